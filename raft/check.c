@@ -106,10 +106,11 @@ static void check_outbox(const struct raft *r)
 {
     for (size_t i = 0; i < r->messages.count; i++) {
         const struct raft_message *m = &r->messages.list[i];
-        must(m->to != r->id);                        /* O1 */
-        must(m->type != RAFT_MSG_APPEND_RESPONSE);   /* O1 */
-        must(m->type != RAFT_MSG_VOTE_RESPONSE);     /* O1 */
-        must(m->type != RAFT_MSG_PRE_VOTE_RESPONSE); /* O1 */
+        must(m->to != r->id);                                           /* O1 */
+        must(m->type != RAFT_MSG_APPEND_RESPONSE);                      /* O1 */
+        must(m->type != RAFT_MSG_VOTE_RESPONSE);                        /* O1 */
+        must(m->type != RAFT_MSG_PRE_VOTE_RESPONSE);                    /* O1 */
+        must(m->type != RAFT_MSG_VOTE || !r->config.asks_when_durable); /* O1 */
     }
 }
 

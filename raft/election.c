@@ -111,6 +111,10 @@ void raft_on_vote_request(struct raft *r, const struct raft_message *m)
                                  .to = m->from,
                                  .term = granted ? m->term : r->term,
                                  .reject = !granted};
+    if (r->config.voters_tell_commit) {
+        reply.commit = r->log.committed;
+        reply.log_term = raft_log_term_or_zero(&r->log, reply.commit);
+    }
     raft_send_take(r, &reply);
     if (granted && !pre) {
         r->election_elapsed = 0;
@@ -118,10 +122,26 @@ void raft_on_vote_request(struct raft *r, const struct raft_message *m)
     }
 }
 
+/* The entry that a voter knows to be committed is so here, too, if it is here.
+ */
+static void learn_commit(struct raft *r, const struct raft_message *m)
+{
+    const struct raft_entry_id id = {m->log_term, m->commit};
+    if (m->log_term != 0 && m->commit > r->log.committed &&
+        raft_log_has(&r->log, id)) {
+        raft_log_commit_to(&r->log, m->commit);
+    }
+}
+
 void raft_on_vote_response(struct raft *r, const struct raft_message *m)
 {
     const bool pre = r->role == RAFT_PRE_CANDIDATE;
     must(pre || r->role == RAFT_CANDIDATE);
+    learn_commit(r, m);
+    if (has_conf_change(r, r->log.committed)) { /* as raft_hup() */
+        raft_become_follower(r, r->term, RAFT_NONE);
+        return;
+    }
     raft_members_record_vote(&r->members, m->from, !m->reject);
     switch (raft_members_tally(&r->members)) {
     case RAFT_VOTE_PENDING:

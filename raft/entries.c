@@ -46,12 +46,8 @@ void raft_entries_fini(struct raft_entries *list)
 
 static size_t varint_size(uint64_t value)
 {
-    size_t size = 1;
-    while (value >= 128) {
-        value >>= 7;
-        size++;
-    }
-    return size;
+    /* (bits - 1) / 7 + 1, for 1 to 64 bits */
+    return (size_t)((63 - __builtin_clzll(value | 1)) * 9 + 73) / 64;
 }
 
 /* Field tags are one byte each; a normal entry's type and an empty payload are

@@ -66,7 +66,8 @@ void raft_send_take(struct raft *r, struct raft_message *m)
         m->term = r->term;
     }
     raft_trace_sent(r, m);
-    if (is_promise(m->type)) {
+    const bool asks = m->type == RAFT_MSG_VOTE && r->config.asks_when_durable;
+    if (is_promise(m->type) || asks) {
         raft_outbox_push_take(&r->after_append, m);
     } else {
         must(m->to != r->id);

@@ -132,6 +132,14 @@ struct raft_config {
      * who ask it: never, without pre_vote, from one whose older configuration
      * does not have it (README.md).  Off as published. */
     bool answer_old_candidates;
+    /* Who is asked for a vote says what it knows to be committed: a candidate
+     * that does not know that a joint configuration is over may need the vote
+     * of somebody who has gone with it (README.md).  Off as published. */
+    bool voters_tell_commit;
+    /* A candidate asks for votes when its term and its log are durable.  Off as
+     * published, where with async_storage_writes one that crashes may lead a
+     * term twice (README.md). */
+    bool asks_when_durable;
     /* A leader commits only what the members that raft_require() names have
      * acknowledged, too, and in a new term nothing before that was called: for
      * hosts whose followers answer reads.  Off as published. */
@@ -234,6 +242,8 @@ enum status raft_read_index(struct raft *r, struct payload *context) MUST_USE;
  * this leader commits it; until the next call, or the end of the term.  At most
  * RAFT_MEMBERS_MAX; who is no member acknowledges nothing. */
 void raft_require(struct raft *r, const uint64_t *ids, size_t count);
+/* How much a quorum has: raft_require() names who else is waited for. */
+uint64_t raft_quorum_index(const struct raft *r);
 /* Section 3.10.  Given up after an election timeout; forwarded by followers. */
 void raft_transfer_leader(struct raft *r, uint64_t to);
 /* A follower that knows better forgets its leader and may vote again; no

@@ -176,6 +176,11 @@ bool raft_maybe_commit(struct raft *r)
     return moves;
 }
 
+uint64_t raft_quorum_index(const struct raft *r)
+{
+    return raft_members_committed(&r->members);
+}
+
 void raft_require(struct raft *r, const uint64_t *ids, size_t count)
 {
     must(r->config.host_requires);

@@ -271,3 +271,38 @@ TEST(election, an_unapplied_configuration_change_forbids_to_campaign)
     cluster_elect(c, 3);
     cluster_free(c);
 }
+
+/* 1 campaigns, and only the others' disks work. */
+static struct cluster *campaign_without_disk(bool asks_when_durable)
+{
+    struct raft_config config = cluster_config();
+    config.pre_vote = false;
+    config.asks_when_durable = asks_when_durable;
+    struct cluster *c = cluster_new(&config, 3, 3, 1);
+    raft_campaign(cluster_raft(c, 1));
+    for (int round = 0; round < 4; round++) {
+        for (uint64_t id = 1; id <= 3; id++) {
+            cluster_pump(c, id);
+            while (id != 1 && cluster_append_one(c, id)) {
+            }
+        }
+        while (c->network.count > 0) {
+            cluster_deliver(c, 0, false);
+        }
+    }
+    return c;
+}
+
+/* Danger: after a crash it leads the same term again, with other entries. */
+TEST(election, nobody_leads_a_term_that_it_could_forget)
+{
+    struct cluster *c = campaign_without_disk(false);
+    EXPECT_INT(cluster_leader(c), 1); /* as published */
+    cluster_free(c);
+    c = campaign_without_disk(true);
+    EXPECT_INT(cluster_leader(c), RAFT_NONE);
+    EXPECT_INT(cluster_status(c, 2).hard.vote, RAFT_NONE);
+    cluster_settle(c);
+    EXPECT_INT(cluster_leader(c), 1);
+    cluster_free(c);
+}

@@ -251,6 +251,73 @@ TEST(membership, a_removed_member_hands_on_what_it_alone_has)
     cluster_free(c);
 }
 
+/* Member 3 does not hear that the last entry of 2 is committed, nor 2 of what
+ * is behind that. */
+static void go_on_half_heard(struct cluster *c, uint64_t last)
+{
+    for (int i = 0; i < 20; i++) {
+        cluster_tick(c, 1);
+        for (uint64_t id = 1; id <= 3; id++) {
+            cluster_pump(c, id);
+            while (cluster_append_one(c, id) || cluster_apply_one(c, id)) {
+            }
+        }
+        for (size_t count = c->network.count; count > 0; count--) {
+            const struct raft_message *m = &c->network.list[0];
+            if ((m->to == 3 && m->commit >= last) ||
+                (m->to == 2 && m->index + m->entries.count > last)) {
+                cluster_lose(c, 0);
+            } else {
+                cluster_deliver(c, 0, false);
+            }
+        }
+    }
+}
+
+/* 3 took the place of 1, which has gone when 2 knew that. */
+static struct cluster *left_joint(const struct raft_config *config)
+{
+    struct cluster *c = cluster_new(config, 3, 2, 1);
+    const struct raft_conf_change enter = {
+        .transition = RAFT_TRANSITION_JOINT_EXPLICIT,
+        .changes_count = 2,
+        .changes = {{RAFT_ADD_NODE, 3}, {RAFT_REMOVE_NODE, 1}}};
+    const struct raft_conf_change leave = {.changes_count = 0};
+    cluster_elect(c, 1);
+    EXPECT_INT(cluster_change(c, 1, &enter), ST_OK);
+    cluster_settle(c);
+    cluster_snapshot(c, 1, 1000);
+    cluster_pass_all(c, 5);
+    EXPECT_INT(cluster_change(c, 1, &leave), ST_OK);
+    const uint64_t last = cluster_status(c, 1).last_index;
+    EXPECT_INT(cluster_propose(c, 1), ST_OK);
+    go_on_half_heard(c, last);
+    EXPECT_INT(cluster_status(c, 2).applied, last);
+    EXPECT_INT(cluster_status(c, 2).last_index, last);
+    EXPECT_INT(cluster_status(c, 3).last_index, last + 1);
+    EXPECT(cluster_status(c, 3).hard.commit < last);
+    cluster_lose_all(c);
+    cluster_crash(c, 1, 0);
+    return c;
+}
+
+/* Danger: the only one who may lead, for it has the newest entry, believes that
+ * it needs the vote of who has gone. */
+TEST(membership, a_candidate_learns_that_a_joint_configuration_is_over)
+{
+    struct raft_config config = cluster_config();
+    struct cluster *c = left_joint(&config);
+    cluster_pass_all(c, 300);
+    EXPECT_INT(cluster_leader(c), RAFT_NONE); /* as published */
+    cluster_free(c);
+    config.voters_tell_commit = true;
+    c = left_joint(&config);
+    cluster_pass_all(c, 300);
+    EXPECT_INT(cluster_leader(c), 3);
+    EXPECT_INT(cluster_status(c, 2).applied, cluster_status(c, 3).applied);
+    cluster_free(c);
+}
+
 static void change_one(struct cluster *c, uint64_t id,
                        enum raft_conf_change_type type, uint64_t node)
 {

@@ -38,6 +38,8 @@ static struct raft_config random_config(struct prng *p)
     config.asker_confirms = prng_chance(p, 2, 3);
     config.proposals_bear_term = prng_chance(p, 2, 3);
     config.answer_old_candidates = !config.pre_vote || prng_chance(p, 1, 2);
+    config.asks_when_durable = true;
+    config.voters_tell_commit = prng_chance(p, 1, 2);
     config.max_inflight_messages = 1 + (uint32_t)prng_below(p, 8);
     config.max_size_per_message =
         prng_chance(p, 1, 2) ? RAFT_NO_LIMIT : prng_below(p, 80);
