@@ -109,8 +109,8 @@ struct exchange {
     const struct api_rpc *rpc;
     struct grpc_http_request *request; /* NULL: answered, or gone */
     struct grpc_call *call;
-    struct list link; /* in api->exchanges, with requests to be given */
-    struct buf first; /* the first one, until it is */
+    struct api_work work; /* there are requests to be given */
+    struct buf first;     /* the first one, until it is */
     bool has_first;
     struct buf text; /* of a stream: the others */
     size_t text_at;  /* what of them has been given */
@@ -134,7 +134,7 @@ static void leave(struct exchange *x)
     if (x->inside > 0 || x->request != NULL) {
         return;
     }
-    list_remove(&x->link);
+    list_remove(&x->work.link);
     grpc_local_free(x->call);
     buf_fini(&x->first);
     buf_fini(&x->text);
@@ -238,17 +238,10 @@ static void on_end(void *arg, int code, const char *text)
 
 /* --- requests --- */
 
-static void feed_later(struct exchange *x)
-{
-    if (list_is_empty(&x->link)) {
-        list_push(&x->api->exchanges, &x->link);
-    }
-    loop_hook_want(&x->api->hook);
-}
-
 static void on_resume(void *arg)
 {
-    feed_later(arg);
+    struct exchange *x = arg;
+    api_work_later(x->api, &x->work);
 }
 
 /* As in etcd the first value that is no request is the end. */
@@ -272,7 +265,7 @@ static void feed(struct exchange *x)
     struct buf message = {0};
     for (int i = 0; !x->all_given && grpc_local_takes(x->call); i++) {
         if (i == REQUESTS_A_TURN) {
-            feed_later(x);
+            api_work_later(x->api, &x->work);
             break;
         }
         if (x->has_first) {
@@ -290,18 +283,12 @@ static void feed(struct exchange *x)
     }
 }
 
-void api_gateway_turn(struct api *a)
+static void feed_more(struct api_work *work)
 {
-    struct list now;
-    list_init(&now);
-    list_splice(&now, &a->exchanges);
-    struct list *link;
-    while ((link = list_pop(&now)) != NULL) {
-        struct exchange *x = container_of(link, struct exchange, link);
-        enter(x);
-        feed(x);
-        leave(x);
-    }
+    struct exchange *x = container_of(work, struct exchange, work);
+    enter(x);
+    feed(x);
+    leave(x);
 }
 
 static void gone(struct api_page *page)
@@ -350,7 +337,8 @@ static void call(struct api *a, struct grpc_http_request *r,
     x->route = route;
     x->rpc = &api_rpcs[rpc];
     x->request = r;
-    list_init(&x->link);
+    x->work.run = feed_more;
+    list_init(&x->work.link);
     grpc_http_set_state(r, &x->page);
     x->call = grpc_local_new(&a->grpc_methods[rpc], &to);
     add_metadata(x->call, r);

@@ -57,6 +57,12 @@ struct api_counts {
     uint64_t leader_changes, health_success, health_failures;
 };
 
+/* What watch streams, long ranges and others leave to the end of the turn. */
+struct api_work {
+    struct list link;
+    void (*run)(struct api_work *w);
+};
+
 struct api {
     struct loop *loop;
     struct kv *kv;
@@ -77,9 +83,6 @@ struct api {
     size_t pool_count;
     struct list watch_streams;
     struct list lease_streams;
-    struct list busy_streams;       /* watch streams with work for the hook */
-    struct list exchanges;          /* gateway.c: likewise */
-    struct list busy_ranges;        /* range.c: likewise */
     struct list leaderless_calls;   /* writes that wait for a leader */
     struct loop_timer *retry_timer; /* while there are some */
     size_t held; /* calls of kv and admin that are not done, all kinds */
@@ -94,6 +97,12 @@ struct api {
     struct times snapshots; /* from asking to the last piece */
     int64_t started_ns;
 };
+
+/* It runs before the loop sleeps, and after others. */
+static inline void api_work_later(struct api *a, struct api_work *w)
+{
+    loop_hook_mark(&a->hook, &w->link);
+}
 
 /* --- server.c --- */
 
@@ -218,8 +227,6 @@ void api_release(struct api_call *c);
 struct api_error api_check_range(const struct kv_range_spec *s);
 struct api_error api_check_txn(const struct kv_txn_spec *t, uint32_t ops_max);
 
-void api_watch_turn(struct api *a);
-void api_range_turn(struct api *a);
 /* A transaction of ranges alone has been answered: true: they are long, and
  * this goes on until they are complete. */
 bool api_long_txn(struct api_call *c);
@@ -236,7 +243,6 @@ struct api_page {
 /* gateway.c: false: the path is none of its own. */
 bool api_gateway(struct api *a, struct grpc_http_request *r,
                  struct bytes method, struct bytes path, struct bytes body);
-void api_gateway_turn(struct api *a);
 /* page.c: likewise. */
 bool api_page(const struct api *a, struct grpc_http_request *r,
               struct bytes method, struct bytes path);

@@ -122,6 +122,16 @@ static void add_figures(struct buf *b, const struct admin_figures *f)
             "Entries that took over 100 ms to apply.");
     counter(b, "etcd_server_slow_read_indexes_total", f->slow_reads,
             "Reads that the leader did not confirm in time.");
+    if (f->lease_waits.rows > 0) { /* it takes part */
+        counter(b, "keelfs_read_lease_reads_total", f->leased_reads,
+                "Linearizable reads answered by a lease, nobody was asked.");
+        gauge(b, "keelfs_read_lease_held", f->has_read_lease,
+              "Whether this member has a lease to answer reads itself.");
+        add_durations(b, "keelfs_read_lease_wait_seconds",
+                      "How long writes waited for a member with a lease when a "
+                      "quorum had them.",
+                      &f->lease_waits);
+    }
     gauge(b, "etcd_server_proposals_pending", f->proposed, "Writes under way.");
     counter(b, "etcd_server_heartbeat_send_failures_total", f->late_heartbeats,
             "Heartbeats that this leader sent too late.");

@@ -50,7 +50,7 @@ struct long_answer {
     struct list pieces; /* of the whole answer, in the end */
     size_t size;        /* of all parts */
     struct api_call *call;
-    struct list link; /* in api->busy_ranges while it has steps to do */
+    struct api_work work; /* it has steps to do */
 
     /* Of a transaction. */
     bool is_txn, succeeded;
@@ -89,17 +89,9 @@ static void long_free(void *own)
         free_pieces(&p->extras);
     }
     free_pieces(&l->pieces);
-    list_remove(&l->link);
+    list_remove(&l->work.link);
     free(l->parts);
     free(l);
-}
-
-/* It runs again before the loop sleeps, and after others. */
-static void step_later(struct long_answer *l)
-{
-    struct api *a = l->call->api;
-    list_push(&a->busy_ranges, &l->link);
-    loop_hook_want(&a->hook);
 }
 
 /* Where more is encoded. */
@@ -223,11 +215,11 @@ static bool give_some(struct long_answer *l, struct part *p)
 static bool step(struct long_answer *l, struct part *p)
 {
     if (p->sorted != NULL && !api_sorted_step(p->sorted, p->gathered)) {
-        step_later(l);
+        api_work_later(l->call->api, &l->work);
     } else if (!p->gathered) {
         api_slices_ask(l->call, &p->slices, long_done);
     } else if (p->sorted != NULL && !give_some(l, p)) {
-        step_later(l);
+        api_work_later(l->call->api, &l->work);
     } else {
         return true;
     }
@@ -236,7 +228,6 @@ static bool step(struct long_answer *l, struct part *p)
 
 static void go_on(struct long_answer *l)
 {
-    list_remove(&l->link);
     while (l->at < l->count) {
         struct part *p = &l->parts[l->at];
         if (!step(l, p)) {
@@ -252,14 +243,9 @@ static void go_on(struct long_answer *l)
     long_send(l);
 }
 
-void api_range_turn(struct api *a)
+static void go_on_later(struct api_work *w)
 {
-    struct list now;
-    list_init(&now);
-    list_splice(&now, &a->busy_ranges);
-    while (!list_is_empty(&now)) {
-        go_on(container_of(now.next, struct long_answer, link));
-    }
+    go_on(container_of(w, struct long_answer, work));
 }
 
 /* --- slices --- */
@@ -287,7 +273,8 @@ static struct long_answer *long_new(struct api_call *c, size_t count)
     l->call = c;
     l->parts = xcalloc(count, sizeof *l->parts);
     l->count = count;
-    list_init(&l->link);
+    l->work.run = go_on_later;
+    list_init(&l->work.link);
     list_init(&l->pieces);
     c->own = l;
     c->free_own = long_free;

@@ -70,6 +70,13 @@ struct proto_limits api_proto_limits(const struct api *a)
             ((size_t)4 << 20)};
 }
 
+static bool run_work(struct list *link)
+{
+    struct api_work *w = container_of(link, struct api_work, link);
+    w->run(w);
+    return false; /* what is left was marked again */
+}
+
 static bool turn_over(void *arg)
 {
     struct api *a = arg;
@@ -79,14 +86,7 @@ static bool turn_over(void *arg)
         a->auth_seen = revision;
         watch_check_all(a);
     }
-    if (!list_is_empty(&a->busy_streams)) {
-        api_watch_turn(a);
-    }
-    if (!list_is_empty(&a->exchanges)) {
-        api_gateway_turn(a);
-    }
-    api_range_turn(a);
-    return false;
+    return loop_hook_serve(&a->hook, run_work);
 }
 
 /* --- leaders --- */
@@ -224,9 +224,6 @@ struct api *api_new(struct loop *loop, struct kv *kv, struct admin *admin,
     list_init(&a->leaderless_calls);
     list_init(&a->watch_streams);
     list_init(&a->lease_streams);
-    list_init(&a->busy_streams);
-    list_init(&a->exchanges);
-    list_init(&a->busy_ranges);
     a->snapshots = times_of(10 * NS_PER_MS, 18);
     make_methods(a);
     api_http_init(a, false, &a->http);

@@ -10,9 +10,11 @@
 
 #define MOVES_MAX 16384 /* of a step; each some ten nanoseconds */
 #define DROPS_MAX 4096  /* likewise; their memory is cold */
-/* Beyond twice of what the limit lets through, before the rest is cut off. */
-#define SPARE_ITEMS 2048
-#define SPARE_BYTES (8 << 20)
+/* What is kept beyond the limit before it is cut off: as much again as the
+ * limit lets through, and these; but never more bytes than the last. */
+#define SPARE_ITEMS     2048
+#define SPARE_BYTES     ((uint64_t)8 << 20)
+#define SPARE_BYTES_MAX ((uint64_t)32 << 20)
 
 /* What is kept of one slice, in one piece of memory. */
 struct block {
@@ -253,7 +255,9 @@ bool api_sorted_step(struct api_sorted *s, bool last)
         s->has_cut = true;
     }
     s->cutting = s->limit > 0 && s->count > s->limit;
-    s->bytes_max = 2 * s->bytes + SPARE_BYTES;
+    s->bytes_max = s->bytes + (s->bytes + SPARE_BYTES < SPARE_BYTES_MAX
+                                   ? s->bytes + SPARE_BYTES
+                                   : SPARE_BYTES_MAX);
     return !s->cutting;
 }
 

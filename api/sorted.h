@@ -6,7 +6,7 @@
  *
  * Items that compare equal stay in the order in which they came.  With a limit
  * no more than twice that is kept, in number and in bytes, and two slices or
- * 8 MiB.
+ * 8 MiB; and never more than 32 MiB beside it.
  */
 #ifndef API_SORTED_H
 #define API_SORTED_H

@@ -234,10 +234,7 @@ static void cancel(struct watch_stream *s, int64_t id)
 
 void watch_make_busy(struct watch_stream *s)
 {
-    if (list_is_empty(&s->busy_link)) {
-        list_push(&api_of(s)->busy_streams, &s->busy_link);
-    }
-    loop_hook_want(&api_of(s)->hook);
+    api_work_later(api_of(s), &s->work);
 }
 
 void watch_free(struct watch_stream *s)
@@ -250,7 +247,7 @@ void watch_free(struct watch_stream *s)
     api_early_drop(&s->early);
     loop_timer_free(s->progress_timer);
     list_remove(&s->link);
-    list_remove(&s->busy_link);
+    list_remove(&s->work.link);
     api_of(s)->counts.watch_streams--;
     free(s);
 }
@@ -337,7 +334,8 @@ const struct grpc_handler *api_watch_begin(struct api_method *m,
     s->method = m;
     s->grpc = c;
     s->wants_leader = api_wants_leader(c);
-    list_init(&s->busy_link);
+    s->work.run = watch_work;
+    list_init(&s->work.link);
     list_init(&s->parked);
     list_push(&a->watch_streams, &s->link);
     a->counts.watch_streams++;

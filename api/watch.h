@@ -19,9 +19,9 @@
 struct watch_stream {
     struct api_method *method;
     struct grpc_call *grpc;
-    struct list link;      /* api->watch_streams */
-    struct list busy_link; /* api->busy_streams */
-    struct hmap watchers;  /* by id */
+    struct list link;     /* api->watch_streams */
+    struct api_work work; /* of watch_feed.c */
+    struct hmap watchers; /* by id */
     struct api_early early;
     struct list parked;
     int64_t next_id;
@@ -59,8 +59,9 @@ void watch_check_all(struct api *a);
 /* Ends the stream with all its watchers. */
 void watch_end(struct watch_stream *s, struct api_error why);
 void watch_free(struct watch_stream *s);
-/* The hook shall look at the stream at the end of the turn. */
+/* The stream is looked at before the loop sleeps. */
 void watch_make_busy(struct watch_stream *s);
+void watch_work(struct api_work *w);
 
 /* Begins with next_revision. */
 void watch_feed(struct watcher *w);

@@ -269,9 +269,9 @@ void watch_want_notices(struct watch_stream *s)
 
 /* --- the end of a turn --- */
 
-/* True: the stream waits for what a later turn brings. */
-static bool run_stream(struct watch_stream *s)
+void watch_work(struct api_work *work)
 {
+    struct watch_stream *s = container_of(work, struct watch_stream, work);
     unsigned left = UNPARK_MAX;
     while (!s->full && left > 0 && !list_is_empty(&s->parked)) {
         left--;
@@ -290,22 +290,9 @@ static bool run_stream(struct watch_stream *s)
     }
     if (!s->full && !list_is_empty(&s->parked)) {
         watch_make_busy(s);
-    }
-    return s->wants_progress;
-}
-
-void api_watch_turn(struct api *a)
-{
-    struct list now; /* what is made busy meanwhile is the next turn's */
-    list_init(&now);
-    list_splice(&now, &a->busy_streams);
-    struct list *node;
-    while ((node = list_pop(&now)) != NULL) {
-        struct watch_stream *s =
-            container_of(node, struct watch_stream, busy_link);
-        if (run_stream(s) && list_is_empty(&s->busy_link)) {
-            list_push(&a->busy_streams, &s->busy_link);
-        }
+    } else if (s->wants_progress && list_is_empty(&work->link)) {
+        /* When there is another turn: it waits for what that brings. */
+        list_push(&api_of(s)->hook.marked, &work->link);
     }
 }
 

@@ -35,16 +35,20 @@ static void grow(struct buf *b, size_t capacity)
     b->capacity = capacity;
 }
 
+static void grow_for(struct buf *b, size_t size)
+{
+    size_t capacity = b->capacity > 0 ? b->capacity * 2 : BUF_CAPACITY_MIN;
+    while (capacity < b->size + size) {
+        capacity *= 2;
+    }
+    grow(b, capacity > LARGE && capacity < LARGE_ROOM ? LARGE_ROOM : capacity);
+}
+
 uint8_t *buf_reserve(struct buf *b, size_t size)
 {
     must(size <= SIZE_MAX / 4 && b->size <= SIZE_MAX / 4);
     if (b->size + size > b->capacity) {
-        size_t capacity = b->capacity > 0 ? b->capacity * 2 : BUF_CAPACITY_MIN;
-        while (capacity < b->size + size) {
-            capacity *= 2;
-        }
-        grow(b,
-             capacity > LARGE && capacity < LARGE_ROOM ? LARGE_ROOM : capacity);
+        grow_for(b, size);
     }
     return b->data == NULL ? NULL : b->data + b->size;
 }

@@ -48,26 +48,41 @@ uint64_t read_u64(struct reader *r)
     return b.size > 0 ? get_u64(b.data) : 0;
 }
 
+/* The seven bits of each of eight bytes, side by side. */
+static uint64_t squeeze(uint64_t bytes)
+{
+    bytes &= UINT64_C(0x7F7F7F7F7F7F7F7F);
+    bytes = (bytes & UINT64_C(0x007F007F007F007F)) |
+            (bytes & UINT64_C(0x7F007F007F007F00)) >> 1;
+    bytes = (bytes & UINT64_C(0x00003FFF00003FFF)) |
+            (bytes & UINT64_C(0x3FFF00003FFF0000)) >> 2;
+    return (bytes & UINT64_C(0x000000000FFFFFFF)) |
+           (bytes & UINT64_C(0x0FFFFFFF00000000)) >> 4;
+}
+
 static uint64_t read_long_varint(struct reader *r)
 {
+    const uint8_t *data = r->left.data;
+    const size_t end =
+        r->left.size < VARINT_SIZE_MAX ? r->left.size : VARINT_SIZE_MAX;
     uint64_t value = 0;
-    for (size_t i = 0; i < r->left.size && i < VARINT_SIZE_MAX; i++) {
-        const uint8_t byte = r->left.data[i];
-        if (i == VARINT_SIZE_MAX - 1 && byte > 1) {
-            break; /* more than 64 bits */
-        }
-        value |= (uint64_t)(byte & 0x7F) << (7 * i);
-        if ((byte & 0x80) != 0) {
-            continue;
-        }
-        if (byte == 0 && i > 0) {
-            break; /* a shorter form exists */
-        }
-        r->left = bytes_after(r->left, i + 1);
-        return value;
+    size_t i = 0;
+    const uint64_t ends = UINT64_C(0x8080808080808080);
+    if (end >= 8 && (get_u64(data) & ends) == ends) { /* ids, times */
+        value = squeeze(get_u64(data));
+        i = 8;
     }
-    fail(r);
-    return 0;
+    while (i < end && data[i] >= 0x80) {
+        value |= (uint64_t)(data[i] & 0x7F) << (7 * i);
+        i++;
+    }
+    if (i == end || data[i] == 0 || /* no end; a shorter form exists */
+        (i == VARINT_SIZE_MAX - 1 && data[i] > 1)) { /* more than 64 bits */
+        fail(r);
+        return 0;
+    }
+    r->left = bytes_after(r->left, i + 1);
+    return value | (uint64_t)data[i] << (7 * i);
 }
 
 uint64_t read_varint(struct reader *r)
@@ -121,14 +136,15 @@ void write_u64(struct buf *b, uint64_t value)
 
 void write_varint(struct buf *b, uint64_t value)
 {
-    uint8_t bytes[VARINT_SIZE_MAX];
-    size_t size = 0;
+    uint8_t *to = b->capacity - b->size >= VARINT_SIZE_MAX
+                      ? b->data + b->size
+                      : buf_reserve(b, VARINT_SIZE_MAX);
     while (value >= 0x80) {
-        bytes[size++] = (uint8_t)(value | 0x80);
+        *to++ = (uint8_t)(value | 0x80);
         value >>= 7;
     }
-    bytes[size++] = (uint8_t)value;
-    buf_append(b, (struct bytes){bytes, size});
+    *to++ = (uint8_t)value;
+    b->size = (size_t)(to - b->data);
 }
 
 void write_svarint(struct buf *b, int64_t value)

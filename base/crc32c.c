@@ -2,6 +2,10 @@
 
 #include "base/crc32c.h"
 
+#if defined(__x86_64__)
+#include <immintrin.h>
+#endif
+
 #include "base/codec.h"
 
 /* The remainder of each byte under the reflected polynomial 0x82F63B78. */
@@ -88,34 +92,114 @@ uint32_t crc32c_join(uint32_t first, uint32_t second, uint64_t second_size)
 
 #if defined(__x86_64__)
 
-__attribute__((target("sse4.2"))) static uint32_t
-by_instruction(uint32_t before, struct bytes more)
+/* x^(8n - 33) modulo the polynomial, for n = 8, 16, ... 2048 bytes. */
+static const uint32_t powers[256] = {
+    0x00000001, 0x493C7D27, 0xF20C0DFE, 0xBA4FC28E, 0x3DA6D0CB, 0xDDC0152B,
+    0x1C291D04, 0x9E4ADDF8, 0x740EEF02, 0x39D3B296, 0x083A6EEC, 0x0715CE53,
+    0xC49F4F67, 0x47DB8317, 0x2AD91C30, 0x0D3B6092, 0x6992CEA2, 0xC96CFDC0,
+    0x7E908048, 0x878A92A7, 0x1B3D8F29, 0xDAECE73E, 0xF1D0F55E, 0xAB7AFF2A,
+    0xA87AB8A8, 0x2162D385, 0x8462D800, 0x83348832, 0x71D111A8, 0x299847D5,
+    0xFFD852C6, 0xB9E02B86, 0xDCB17AA4, 0x18B33A4E, 0xF37C5AEE, 0xB6DD949B,
+    0x6051D5A2, 0x78D9CCB7, 0x18B0D4FF, 0xBAC2FD7B, 0x21F3D99C, 0xA60CE07B,
+    0x8F158014, 0xCE7F39F4, 0xA00457F7, 0x61D82E56, 0x8D6D2C43, 0xD270F1A2,
+    0x00AC29CF, 0xC619809D, 0xE9ADF796, 0x2B3CAC5D, 0x96638B34, 0x65863B64,
+    0xE0E9F351, 0x1B03397F, 0x9AF01F2D, 0xEBB883BD, 0x2CFF42CF, 0xB3E32C28,
+    0x88F25A3A, 0x064F7F26, 0x4E36F0B0, 0xDD7E3B0C, 0xBD6F81F8, 0xF285651C,
+    0x91C9BD4B, 0x10746F3C, 0x885F087B, 0xC7A68855, 0x4C144932, 0x271D9844,
+    0x52148F02, 0x8E766A0C, 0xA3C6F37A, 0x93A5F730, 0xD7C0557F, 0x6CB08E5C,
+    0x63DED06A, 0x6B749FB2, 0x4D56973C, 0x1393E203, 0x9669C9DF, 0xCEC3662E,
+    0xE417F38A, 0x96C515BB, 0x4B9E0F71, 0xE6FC4E6A, 0xD104B8FC, 0x8227BB8A,
+    0x5B397730, 0xB0CD4768, 0xE78EB416, 0x39C7FF35, 0x61FF0E01, 0xD7A4825C,
+    0x8D96551C, 0x0AB3844B, 0x0BF80DD2, 0x0167D312, 0x8821ABED, 0xF6076544,
+    0x6A45D2B2, 0x26F6A60A, 0xD8D26619, 0xA741C1BF, 0xDE87806C, 0x98D8D9CB,
+    0x14338754, 0x49C3CC9C, 0x5BD2011F, 0x68BCE87A, 0xDD07448E, 0x57A3D037,
+    0xDDE8F5B9, 0x6956FC3B, 0xA3E3E02C, 0x42D98888, 0xD73C7BEA, 0x3771E98F,
+    0x80FF0093, 0xB42AE3D9, 0x8FE4C34D, 0x2178513A, 0xDF99FC11, 0xE0AC139E,
+    0x6C23E841, 0x170076FA, 0xFE314258, 0x444DD413, 0x0D8373A0, 0x6F345E45,
+    0x19E3635E, 0x41D17B64, 0x29F268B4, 0xFF0DBA97, 0x1DC0632A, 0xA2B73DF1,
+    0x1614F396, 0xF872E54C, 0x9E2993D3, 0x1E41E9FC, 0x6BEBD73C, 0x86D8E4D2,
+    0x63AE91E6, 0x651BD98B, 0xF8C9DA7A, 0x5BB8F1BC, 0x945A19C1, 0xA90FD27A,
+    0xEE8213B7, 0xB3AF077A, 0x93781DC7, 0x4984D782, 0xCCC4A1B9, 0xCA6EF3AC,
+    0xA2C2D971, 0x234E0B26, 0x1CAD4452, 0xDD66CBBB, 0x74922601, 0x4597456A,
+    0xC55F7EAB, 0xE9E28EB4, 0xA1962329, 0x7B3FF57A, 0x2D370749, 0xC9C8B782,
+    0x397D84A1, 0x3F70CC6F, 0x79113270, 0x93E106A4, 0xBC817803, 0x62EC6C6D,
+    0x88EB3C07, 0xD813B325, 0x6E4CB630, 0x0DF04680, 0x71971D5C, 0x2342001E,
+    0xF33B8BC6, 0x0A2A8D7E, 0x9FB3BBC0, 0x6D9A4957, 0x6EF22B23, 0xE8B6368B,
+    0xCE2DF768, 0xD2C3ED1A, 0xE53A4FC7, 0x995A5724, 0xBE60A91A, 0x9EF68D35,
+    0x1DFA0A15, 0x0C139B31, 0x8EC52396, 0xF2271E60, 0x0E766B11, 0x0B0BF8CA,
+    0x475846A4, 0x2664FD8B, 0xB2A3DFA6, 0xED64812D, 0xDC1A160C, 0x02EE03B2,
+    0x79AFDF1C, 0x8604AE0F, 0x07AC6E46, 0x363BD6B3, 0x15F85253, 0x135C83FD,
+    0x1BEC24DD, 0x5FABE670, 0x4C36CD5B, 0x35EC3279, 0xE0A22E29, 0x00BCF5F6,
+    0x7C2B6ED9, 0x8AE00689, 0x06FF88FD, 0x17F27698, 0xF7317CF0, 0x58CA5F00,
+    0x61B6E40B, 0xAA7C7AD5, 0xDE8A97F8, 0xB5CFCA28, 0x88F61445, 0xDED288F8,
+    0xD4520E9E, 0x59F229BC, 0x0C592BD5, 0x6D390DEC, 0x38EDFAF3, 0x37170390,
+    0x72CBFCDB, 0x6353C1CC, 0x348331A5, 0xC4584F5C, 0xC3977C19, 0xF48642E9,
+    0xDAFAEA7C, 0x531377E2, 0x73DB4C04, 0xDD35BC8D, 0x72675CE8, 0xB25B29F2,
+    0x3EC2FF83, 0x9A5EDE41, 0xE8C7A017, 0xA563905D, 0xCF4BFAEF, 0x45CDDF4E,
+    0x6BDE1AC7, 0xACFA3103, 0xAE1175C2, 0xA51B6135,
+};
+
+#define LANE_MAX   ((size_t)1024)
+#define LANES_MIN  ((size_t)96) /* bytes from which on three are faster */
+#define WITH_LANES __attribute__((target("sse4.2,pclmul")))
+
+/* a times what `size` bytes behind it make of it, not yet reduced: the product
+ * of two numbers of 32 bits, which the instruction takes for 8 bytes of a
+ * message and multiplies by x^33. */
+WITH_LANES static inline uint64_t moved(uint64_t a, size_t size)
+{
+    const __m128i product =
+        _mm_clmulepi64_si128(_mm_cvtsi64_si128((int64_t)a),
+                             _mm_cvtsi32_si128((int)powers[size / 8 - 1]), 0);
+    return (uint64_t)_mm_cvtsi128_si64(product);
+}
+
+/* The instruction takes three cycles, but another one can begin in each: so
+ * three lanes of the bytes are summed side by side. */
+WITH_LANES static uint64_t by_lanes(uint64_t crc, const uint8_t *at,
+                                    size_t lane)
+{
+    uint64_t second = 0, third = 0;
+    for (const uint8_t *end = at + lane; at < end; at += 8) {
+        crc = _mm_crc32_u64(crc, get_u64(at));
+        second = _mm_crc32_u64(second, get_u64(at + lane));
+        third = _mm_crc32_u64(third, get_u64(at + 2 * lane));
+    }
+    return third ^ _mm_crc32_u64(0, moved(crc, 2 * lane) ^ moved(second, lane));
+}
+
+WITH_LANES static uint32_t by_instruction(uint32_t before, struct bytes more)
 {
     uint64_t crc = (uint32_t)~before;
     const uint8_t *at = more.data;
     size_t left = more.size;
+    while (left >= LANES_MIN) {
+        const size_t lane = left / 24 * 8 < LANE_MAX ? left / 24 * 8 : LANE_MAX;
+        crc = by_lanes(crc, at, lane);
+        at += 3 * lane;
+        left -= 3 * lane;
+    }
     for (; left >= 8; left -= 8, at += 8) {
-        crc = __builtin_ia32_crc32di(crc, get_u64(at));
+        crc = _mm_crc32_u64(crc, get_u64(at));
     }
     uint32_t rest = (uint32_t)crc;
     if ((left & 4) != 0) {
-        rest = __builtin_ia32_crc32si(rest, get_u32(at));
+        rest = _mm_crc32_u32(rest, get_u32(at));
         at += 4;
     }
     if ((left & 2) != 0) {
-        rest = __builtin_ia32_crc32hi(rest,
-                                      (uint16_t)(at[0] | (unsigned)at[1] << 8));
+        rest = _mm_crc32_u16(rest, (uint16_t)(at[0] | (unsigned)at[1] << 8));
         at += 2;
     }
     if ((left & 1) != 0) {
-        rest = __builtin_ia32_crc32qi(rest, *at);
+        rest = _mm_crc32_u8(rest, *at);
     }
     return ~rest;
 }
 
 uint32_t crc32c(uint32_t before, struct bytes more)
 {
-    if (__builtin_cpu_supports("sse4.2")) {
+    if (__builtin_cpu_supports("sse4.2") && __builtin_cpu_supports("pclmul")) {
         return by_instruction(before, more);
     }
     return crc32c_by_table(before, more);

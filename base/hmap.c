@@ -8,6 +8,7 @@
 #include "base/must.h"
 
 #define HMAP_BUCKETS_MIN 16
+#define HMAP_AHEAD       8 /* buckets whose nodes are fetched before a split */
 
 void hmap_fini(struct hmap *m)
 {
@@ -15,9 +16,19 @@ void hmap_fini(struct hmap *m)
     *m = (struct hmap){0};
 }
 
+/* The greatest power of two that is not above n. */
+static size_t power_below(size_t n)
+{
+    return (size_t)1 << (63 - __builtin_clzll(n));
+}
+
+/* Linear hashing: the buckets up to the last power of two were split one by one
+ * as far as there are buckets behind that. */
 static size_t bucket_of(const struct hmap *m, uint64_t hash)
 {
-    return (size_t)hash & (m->buckets_count - 1);
+    const size_t half = power_below(m->buckets_count);
+    const size_t bucket = (size_t)hash & (2 * half - 1);
+    return bucket < m->buckets_count ? bucket : bucket - half;
 }
 
 static void link_node(struct hmap *m, struct hmap_node *node)
@@ -27,24 +38,41 @@ static void link_node(struct hmap *m, struct hmap_node *node)
     m->buckets[bucket] = node;
 }
 
-/* A node stays in its bucket or moves behind the old end, so that what was
- * empty at the beginning still is. */
+/* One bucket more, so that no insertion takes long.  A node stays in its bucket
+ * or moves behind the old end, so that what was empty at the beginning still
+ * is. */
 static void grow(struct hmap *m)
 {
-    struct hmap_node **old = m->buckets;
-    const size_t old_count = m->buckets_count;
-
-    m->buckets_count = old_count > 0 ? old_count * 2 : HMAP_BUCKETS_MIN;
-    m->buckets = xcalloc(m->buckets_count, sizeof(struct hmap_node *));
-    for (size_t i = 0; i < old_count; i++) {
-        struct hmap_node *node = old[i];
-        while (node != NULL) {
-            struct hmap_node *next = node->next;
-            link_node(m, node);
-            node = next;
+    const size_t count = m->buckets_count;
+    if (count == 0) {
+        m->buckets = xcalloc(HMAP_BUCKETS_MIN, sizeof(struct hmap_node *));
+        m->buckets_count = HMAP_BUCKETS_MIN;
+        return;
+    }
+    const size_t half = power_below(count);
+    if (count == half) {
+        struct hmap_node **more =
+            xmalloc(2 * half * sizeof(struct hmap_node *));
+        memcpy(more, m->buckets, half * sizeof(struct hmap_node *));
+        free(m->buckets);
+        m->buckets = more;
+    }
+    if (count - half + HMAP_AHEAD < half) {
+        struct hmap_node *const *next = &m->buckets[count - half];
+        __builtin_prefetch(next[HMAP_AHEAD]);
+        if (next[HMAP_AHEAD / 2] != NULL) {
+            __builtin_prefetch(next[HMAP_AHEAD / 2]->next);
         }
     }
-    free(old);
+    struct hmap_node *node = m->buckets[count - half];
+    m->buckets[count - half] = NULL;
+    m->buckets[count] = NULL;
+    m->buckets_count++;
+    while (node != NULL) {
+        struct hmap_node *next = node->next;
+        link_node(m, node);
+        node = next;
+    }
 }
 
 void hmap_insert(struct hmap *m, struct hmap_node *node, uint64_t hash)
@@ -88,6 +116,11 @@ struct hmap_node *hmap_first(const struct hmap *m, uint64_t hash)
         return NULL;
     }
     return with_hash(m->buckets[bucket_of(m, hash)], hash);
+}
+
+struct hmap_node *const *hmap_bucket(const struct hmap *m, uint64_t hash)
+{
+    return m->count == 0 ? NULL : &m->buckets[bucket_of(m, hash)];
 }
 
 struct hmap_node *hmap_next(const struct hmap_node *node)

@@ -1,6 +1,6 @@
-/* Intrusive hash map: chained, doubling, from a 64-bit hash to nodes that the
- * caller embeds and owns.  Equality is the caller's: it walks the nodes of one
- * hash.  Only the bucket array is allocated. */
+/* Intrusive hash map: chained, growing evenly, from a 64-bit hash to nodes that
+ * the caller embeds and owns.  Equality is the caller's: it walks the nodes of
+ * one hash.  Only the bucket array is allocated. */
 #ifndef BASE_HMAP_H
 #define BASE_HMAP_H
 
@@ -17,7 +17,7 @@ struct hmap_node {
 /* Zeroed is empty; hmap_fini() frees the buckets, not the nodes. */
 struct hmap {
     struct hmap_node **buckets;
-    size_t buckets_count; /* a power of two, or 0 */
+    size_t buckets_count; /* as many as nodes */
     size_t count;         /* read-only: nodes inside */
     size_t emptied;       /* private: no node in the buckets before this one */
 };
@@ -31,6 +31,8 @@ void hmap_remove(struct hmap *m, struct hmap_node *node);
  * hash; NULL at the end. */
 struct hmap_node *hmap_first(const struct hmap *m, uint64_t hash);
 struct hmap_node *hmap_next(const struct hmap_node *node);
+/* Where hmap_first() begins, for who prefetches; NULL: the map is empty. */
+struct hmap_node *const *hmap_bucket(const struct hmap *m, uint64_t hash);
 /* Any node at all, for emptying a map, in time that adds up to the size of the
  * map; NULL when there is none. */
 struct hmap_node *hmap_any(struct hmap *m);

@@ -20,7 +20,7 @@ struct mirror_entry {
     struct payload *value; /* NULL: not kept, unless it is empty */
     struct payload *attrs;
     int64_t create_revision, mod_revision, version, lease;
-    int64_t mtime_ns;
+    int64_t mtime_ns, written_ns;
     uint64_t size, ino; /* ino: 0 where the store has none */
     uint32_t sum;
     uint32_t load; /* the last one that has seen it */

@@ -168,6 +168,7 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
     }
     if (item->ino != 0) { /* the store knows better */
         e->mtime_ns = item->mtime_ns;
+        e->written_ns = item->written_ns;
         mirror_set_attrs(e, item->attrs);
     } else if (!same_bytes) {
         e->mtime_ns = now_ns > e->mtime_ns ? now_ns : e->mtime_ns + 1;
@@ -231,6 +232,7 @@ struct kv_item mirror_item(const struct mirror_entry *e)
                                    : hash != 0 ? hash
                                                : 1,
                             .mtime_ns = e->mtime_ns,
+                            .written_ns = e->written_ns,
                             .attrs = payload_bytes(e->attrs)};
 }
 

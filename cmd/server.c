@@ -13,6 +13,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -371,6 +372,17 @@ static void finish(struct server *s)
     loop_free(s->loop);
 }
 
+/* Memtables and the pages of a flush come and go by the megabyte.  By itself
+ * glibc asks the kernel for them page by page, and gives them back at once. */
+static void keep_some_memory(void)
+{
+#ifdef M_TOP_PAD
+    (void)mallopt(M_TOP_PAD, 4 << 20);
+    (void)mallopt(M_MMAP_THRESHOLD, 4 << 20);
+    (void)mallopt(M_TRIM_THRESHOLD, 32 << 20);
+#endif
+}
+
 /* *ret_successor: who is to go on with *mounted; pid 0: nobody. */
 static int serve(const struct server_options *o,
                  const struct fs_options *fs_options,
@@ -382,6 +394,7 @@ static int serve(const struct server_options *o,
     struct fault fault;
     const struct loop_options loop_options = {.spin_us = o->spin_us};
     capabilities_reduce(); /* before there are threads */
+    keep_some_memory();
     if (loop_new(&loop_options, &s.loop, &fault) != ST_OK) {
         log_error("cannot start: %s", fault.text);
         return 1;

@@ -423,7 +423,7 @@ enum status server_options_from(const struct flags *f,
     o.defragment_bytes =
         (uint64_t)flags_int(f, "bootstrap-defrag-threshold-megabytes") << 20;
     o.initial_check = flags_bool(f, "initial-corrupt-check");
-    o.read_leases = flags_bool(f, "experimental-read-leases");
+    o.read_leases = flags_bool(f, "read-leases");
     o.compare_ms = milliseconds(f, "corrupt-check-time");
     o.in_memory = flags_bool(f, "memory-mlock");
     o.wal_dir = flags_text(f, "wal-dir");

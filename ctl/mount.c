@@ -94,7 +94,8 @@ static void copied(void *arg, enum status st)
     struct mounting *m = arg;
     m->loaded |= st == ST_OK;
     if (st != ST_OK) {
-        log_warn("cannot read the cluster's keys: %s", status_text(st));
+        log_warn("cannot read the cluster's keys: %s",
+                 m->error[0] != '\0' ? m->error : status_text(st));
     }
 }
 

@@ -276,10 +276,10 @@ static void command(struct stream *s, char *line)
 {
     static const struct ctl_command watch = {.name = "watch",
                                              .flags = ctl_watch_flags};
-    char *words[64];
+    char **words; /* what is watched refers to them */
     struct args a;
     struct fault fault;
-    const int count = words_split(line, words, NULL, (int)count_of(words));
+    const int count = words_split(line, &words, NULL);
     if (count > 0 && strcmp(words[0], "progress") == 0) {
         Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
         Etcdserverpb__WatchProgressRequest progress =
@@ -291,9 +291,7 @@ static void command(struct stream *s, char *line)
         return;
     }
     const char *why = "only support watch";
-    if (count == (int)count_of(words)) {
-        why = "too many words"; /* and the rest is not even read */
-    } else if (count > 0 && strcmp(words[0], "watch") == 0) {
+    if (count > 0 && strcmp(words[0], "watch") == 0) {
         why = args_read(&a, &watch, count - 1, words + 1, &fault) == ST_OK
                   ? add(&a)
                   : fault.text;

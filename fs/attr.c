@@ -70,6 +70,12 @@ void fs_attr_give(struct stat *attr, const struct fs_record *r)
     }
 }
 
+/* When the bytes were committed, or a directory's entries. */
+static int64_t written_ns(const struct fs_node *n)
+{
+    return n->written_ns != 0 ? n->written_ns : n->mtime_ns;
+}
+
 void fs_attr_changes(const struct fs *fs, const struct fs_node *n,
                      struct fs_record *r)
 {
@@ -79,8 +85,8 @@ void fs_attr_changes(const struct fs *fs, const struct fs_node *n,
         return;
     }
     r->given |= FS_GIVEN_TIMES;
-    r->mtime_ns = set ? n->record.mtime_ns : n->mtime_ns;
-    r->atime_ns = set ? n->record.atime_ns : n->mtime_ns;
+    r->mtime_ns = set ? n->record.mtime_ns : written_ns(n);
+    r->atime_ns = set ? n->record.atime_ns : written_ns(n);
     r->sum = n->sum;
 }
 
@@ -101,11 +107,11 @@ void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret)
         .st_uid = fs->options.uid,
         .st_gid = fs->options.gid,
         .st_blksize = 4096,
-        .st_mtim = committed,
+        .st_mtim = time_of(written_ns(n)),
         .st_ctim = n->record.changed_ns > n->mtime_ns
                        ? time_of(n->record.changed_ns)
                        : committed,
-        .st_atim = committed,
+        .st_atim = time_of(written_ns(n)),
     };
     fs_attr_set_size(ret, n->size);
     fs_attr_give(ret, &n->record);
@@ -190,7 +196,8 @@ void fs_attr_of_item(const struct fs *fs, const struct kv_item *item,
                         .directory = item->group,
                         .special = fs_item_special(item),
                         .size = item->value_size,
-                        .mtime_ns = item->mtime_ns};
+                        .mtime_ns = item->mtime_ns,
+                        .written_ns = item->written_ns};
     fs_record_of_item(item, &n.record);
     fs_attr_of(fs, &n, ret);
 }

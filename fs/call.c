@@ -129,7 +129,7 @@ struct fs_call *fs_call_begin(struct fs *fs, fuse_req_t req,
     if (kind == FS_CALL_WAITS) {
         buf_append(&c->raw, (struct bytes){fs->input.mem, fs->input.size});
     }
-    fs_looked_up(fs, fs_asker_of(req).thread, NULL, false);
+    fs_looked_up(fs, fs_asker_of(req).thread, NULL, false, false);
     fuse_req_interrupt_func(req, on_interrupt, c);
     return c;
 }
@@ -418,7 +418,7 @@ void fs_reply_entry(struct fs_call *c, struct fs_node *n)
     n->seen = true;
     (void)fs_node_hold(n);
     if (reads) {
-        fs_looked_up(c->fs, fs_asker_of(c->req).thread, n, whole);
+        fs_looked_up(c->fs, fs_asker_of(c->req).thread, n, whole, c->by_path);
     }
     if (fuse_reply_entry(c->req, &entry) != 0) {
         n->lookups--;

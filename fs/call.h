@@ -83,7 +83,7 @@ struct fs_call {
     size_t size;
     off_t offset;
     int flags;
-    mode_t mode;    /* of what it makes */
+    mode_t mode;    /* of what it makes, or was told of before */
     bool opens;     /* and opens it */
     struct buf raw; /* the request, if it may wait without limit */
     struct stat attr;
@@ -130,6 +130,8 @@ bool fs_call_moved(struct fs_call *c, void (*again)(struct fs_call *c));
 /* The same before anything is asked: the file may have left that name between
  * the look-up and this call.  True: ESTALE has been replied. */
 bool fs_call_doubts_path(struct fs_call *c);
+/* The same for who knows that c->node has moved since it was looked up. */
+bool fs_call_doubts_look_up(struct fs_call *c);
 /* Whether that walk, too, found a file that is gone by now: it was there while
  * the system call ran, which is enough for one that only reads. */
 bool fs_call_was_there(const struct fs_call *c);

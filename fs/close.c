@@ -56,6 +56,16 @@ static void flush_step(struct fs_call *c)
     fs_publish(w, FS_PUBLISH_CLOSE);
 }
 
+/* Threads of one process that close at once need one look at its descriptors.
+ */
+static bool may_have_company(const struct fs_call *c)
+{
+    const struct fs *fs = c->fs;
+    const uint32_t thread = fs_asker_of(c->req).thread;
+    return fs->closes != NULL && c->handle->wrote && thread != 0 &&
+           fs->system.thread_group(thread) != thread;
+}
+
 void fs_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     (void)id;
@@ -65,7 +75,11 @@ void fs_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         return;
     }
     c->handle = fs_handle_of(c->fs, file);
-    flush_step(c);
+    if (may_have_company(c)) {
+        fs_call_wait(c, c->fs->closes, flush_step);
+    } else {
+        flush_step(c);
+    }
 }
 
 static void fsync_step(struct fs_call *c)

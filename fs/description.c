@@ -12,12 +12,14 @@
  */
 
 #include <fcntl.h>
+#include <sys/stat.h>
 
 #include "base/must.h"
 #include "fs/handle.h"
 
 #define PROCESSES_MAX   64
 #define DESCRIPTORS_MAX 32
+#define NEWER_MAX       16 /* threads that are asked whose they are */
 
 struct search {
     const struct fs *fs;
@@ -26,6 +28,8 @@ struct search {
     size_t groups_count;
     struct fs_descriptor found[DESCRIPTORS_MAX];
     size_t found_count;
+    uint32_t
+        newest; /* no thread up to this one is left to be found; 0: unknown */
     bool blind; /* somebody's descriptors cannot be seen */
 };
 
@@ -61,22 +65,14 @@ static void add_descriptor(struct search *s, const struct fs_descriptor *d)
     }
 }
 
-static struct bytes last_component(struct bytes key)
-{
-    size_t from = key.size;
-    while (from > 0 && key.data[from - 1] != '/') {
-        from--;
-    }
-    return bytes_after(key, from);
-}
-
-static void look_at(struct search *s, uint32_t group)
+static void look_at(struct search *s, uint32_t group, bool waits)
 {
     const struct fs_system *system = &s->fs->system;
-    const struct fs_node *n = s->of->node;
-    const struct fs_file file = {.name = last_component(fs_node_key(n)),
-                                 .number = n->id,
-                                 .device = s->fs->device};
+    const struct fs_file file = {.number = s->of->node->id,
+                                 .device = s->fs->device,
+                                 .rights = fs_rights_of(s->of->flags),
+                                 .waits = waits,
+                                 .seen = s->fs->seen};
     struct fs_descriptor some[DESCRIPTORS_MAX];
     const size_t count =
         system->descriptors(group, &file, some, count_of(some));
@@ -110,10 +106,37 @@ static size_t count_views(const struct search *s)
     return count;
 }
 
+/* Each thread has a list of children.  Mostly it is less to ask all that began
+ * since the open for their parents.  False: those are more than `max`. */
+static bool add_newer(struct search *s, uint32_t max)
+{
+    const struct fs_system *system = &s->fs->system;
+    const uint32_t newest = s->newest != 0 ? system->newest() : 0;
+    if (newest == 0 || newest < s->newest || newest - s->newest > max) {
+        return false;
+    }
+    while (s->newest < newest) {
+        if (has(s, system->parent(++s->newest))) {
+            add_group(s, system->thread_group(s->newest));
+        }
+    }
+    return true;
+}
+
+static void add_children(struct search *s, uint32_t group)
+{
+    uint32_t children[PROCESSES_MAX];
+    const size_t count = s->fs->system.children(
+        group, s->fs->now_ns - s->of->opened_ns, children, PROCESSES_MAX);
+    for (size_t i = 0; i < count; i++) {
+        add_group(s, children[i]);
+    }
+}
+
 bool fs_handle_is_held(struct fs_handle *h, uint32_t thread)
 {
     const struct fs *fs = h->fs;
-    struct search s = {.fs = fs, .of = h};
+    struct search s = {.fs = fs, .of = h, .newest = h->newest};
     if (thread == 0) {
         /* It cannot be seen.  A shell closes a copy before anything is written:
          * what is only emptied or made waits for the last close. */
@@ -125,15 +148,12 @@ bool fs_handle_is_held(struct fs_handle *h, uint32_t thread)
         add_group(&s, h->users[i]);
     }
     for (size_t i = 0; i < s.groups_count; i++) {
-        look_at(&s, s.groups[i]);
+        look_at(&s, s.groups[i], s.groups[i] == closer);
         if (s.found_count > 0 && s.found_count >= count_views(&s)) {
             return true;
         }
-        uint32_t children[PROCESSES_MAX];
-        const size_t count = fs->system.children(
-            s.groups[i], fs->now_ns - h->opened_ns, children, PROCESSES_MAX);
-        for (size_t k = 0; k < count; k++) {
-            add_group(&s, children[k]);
+        if (!add_newer(&s, thread != closer ? NEWER_MAX : 0)) {
+            add_children(&s, s.groups[i]);
         }
     }
     /* Where nothing can be seen the opener decides, once something is there. */

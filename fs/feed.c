@@ -41,6 +41,9 @@ struct told {
     struct bytes from, to;  /* a directory moved in one piece; empty: none */
     bool swaps;             /* and the one that was there to its old place */
     struct fs_node **moved; /* by event: the file that a move brought; held */
+    struct bytes in;        /* the directory that was asked about last, ... */
+    bool
+        is_known; /* ... and whether the table may have it, or anything below */
 };
 
 /* --- operations --- */
@@ -564,6 +567,27 @@ static void find_moved_files(struct told *t)
     }
 }
 
+/* A file comes, changes or goes in a directory that stays, and of which nothing
+ * is known here.  So it is with most of a large revision. */
+static bool concerns_nobody(struct told *t, const struct kv_event *e)
+{
+    const struct bytes in = group_of(e->item.key, 0);
+    if (e->groups_changed > 0 || in.size == e->item.key.size ||
+        (e->moved_from.size > 0 && !came_along(t, e))) {
+        t->in = BYTES_NONE; /* this may make it known */
+        return false;
+    }
+    /* The directory of keys without a slash, %root, has an empty name. */
+    const struct bytes beginning = {e->item.key.data,
+                                    in.size > 0 ? in.size : 1};
+    if (!bytes_equal(beginning, t->in)) {
+        t->in = beginning;
+        t->is_known = fs_nodes_any_below(t->fs, beginning) ||
+                      (in.size == 0 && fs_node_find(t->fs, true, in) != NULL);
+    }
+    return !t->is_known;
+}
+
 static void take_revision(struct told *t)
 {
     struct fs *fs = t->fs;
@@ -577,6 +601,9 @@ static void take_revision(struct told *t)
     }
     find_moved_files(t);
     for (size_t i = 0; i < t->count; i++) {
+        if (concerns_nobody(t, &t->events[i])) {
+            continue;
+        }
         if (t->events[i].type == KV_EVENT_PUT) {
             put(t, i);
         } else {

@@ -138,12 +138,15 @@ void fs_getattr_ask(struct fs_call *c)
 /* --- by path, or by an open file --- */
 
 void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
-                  bool whole)
+                  bool whole, bool known)
 {
     const size_t at = thread % FS_LOOKS_MAX;
     fs->looked[at].thread = thread;
     fs->looked[at].node = n != NULL ? n->id : 0;
+    fs->looked[at].key_hash = n != NULL ? hash_bytes(fs_node_key(n), 0) : 0;
+    fs->looked[at].at_ns = fs->now_ns;
     fs->looked[at].whole = whole;
+    fs->looked[at].known = known;
 }
 
 bool fs_asks_by_descriptor(const struct fs *fs, uint32_t thread)
@@ -152,6 +155,16 @@ bool fs_asks_by_descriptor(const struct fs *fs, uint32_t thread)
     return thread != 0 && fs->looked[at].thread == thread &&
            fs->looked[at].node == 0 &&
            fs->options.consistency == FS_LINEARIZABLE;
+}
+
+const struct fs_node *fs_last_looked_up(struct fs *fs, uint32_t thread,
+                                        bool *ret_known)
+{
+    const size_t at = thread % FS_LOOKS_MAX;
+    *ret_known = fs->looked[at].known;
+    return fs->looked[at].thread == thread && fs->looked[at].node != 0
+               ? fs_node_of(fs, fs->looked[at].node)
+               : NULL;
 }
 
 bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n)
@@ -214,6 +227,22 @@ static void moved(struct fs_call *c)
     fs_reply_own_attr(c, &attr);
 }
 
+/* Within one system call GETATTR follows LOOKUP sooner than that. */
+#define SAME_CALL_NS 20000000LL
+
+/* Whether the thread asks by a name that the node has left since its look-up.
+ * Who has opened it with O_PATH sends the same requests, and follows it. */
+static bool has_left_path(const struct fs *fs, uint32_t thread,
+                          const struct fs_node *n)
+{
+    const size_t at = thread % FS_LOOKS_MAX;
+    return n->life == FS_THERE && fs->looked[at].thread == thread &&
+           fs->looked[at].key_hash != hash_bytes(fs_node_key(n), 0) &&
+           fs->system.stats_path != NULL &&
+           fs->system.stats_path(thread, fs->now_ns - fs->looked[at].at_ns <
+                                             SAME_CALL_NS);
+}
+
 void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
@@ -239,12 +268,16 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         (void)fuse_reply_attr(req, &attr, 0); /* not for others to see */
         return;
     }
+    const bool has_left = by_path && has_left_path(fs, thread, n);
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
     if (c == NULL) {
         return;
     }
     fs_call_hold_node(c, n);
     c->by_path = by_path;
+    if (has_left && h == NULL && fs_call_doubts_look_up(c)) {
+        return;
+    }
     if (h != NULL) {
         fs_handle_move(c, h, use, moved);
     } else if (n->directory && n->life == FS_GONE && !n->lost && !by_path) {

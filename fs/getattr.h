@@ -12,9 +12,12 @@ void fs_getattr_ask(struct fs_call *c);
 void fs_getattr_again(struct fs_call *c);
 /* A thread was told of this file by name: its next question may be about that.
  * NULL: it went on to something else.  whole: it was told the attributes, too.
- */
+ * known: it is known what for. */
 void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
-                  bool whole);
+                  bool whole, bool known);
+/* What that was, and `known` of it; NULL: nothing. */
+const struct fs_node *fs_last_looked_up(struct fs *fs, uint32_t thread,
+                                        bool *ret_known);
 /* Whether it is about that: a call by path.  It counts once. */
 bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n);
 /* Whether a thread that asks about the file does so through a descriptor, as

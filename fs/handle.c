@@ -11,6 +11,7 @@
 #include "fs/feed.h"
 #include "fs/kept.h"
 #include "fs/past.h"
+#include "fs/replay.h"
 
 struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n)
 {
@@ -29,11 +30,17 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     struct fs_handle *h = fs_handle_inner(c->fs, n);
     h->number = fs_opened_add(c->fs, h);
     h->flags = c->flags;
+    if ((h->flags & O_ACCMODE) != O_RDONLY && c->fs->system.newest != NULL) {
+        h->newest = c->fs->system.newest();
+    }
     h->writes = (c->flags & O_ACCMODE) != O_RDONLY;
     h->appends =
         (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) == (O_WRONLY | O_APPEND);
     h->privileged = fs_asker_of(c->req).uid == 0;
     list_push(&n->handles, &h->node_link);
+    if (h->writes) { /* no sooner: a mount that nobody uses is never busy */
+        fs_replay_first_poll(c->fs);
+    }
     if (n->kept_late) {
         fs_kept_attr_end(c->fs, n);
     }

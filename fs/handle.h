@@ -98,6 +98,7 @@ struct fs_handle {
     bool privileged; /* root opened it: what is written takes no bits off */
     bool released;   /* the kernel has closed it */
     int64_t opened_ns;
+    uint32_t newest; /* fs_system.newest() by then; 0: unknown */
 
     /* Thread groups known to have the description: who opened it, and who wrote
      * or had it last.  0: of another pid namespace. */

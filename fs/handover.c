@@ -31,7 +31,7 @@
 /* magic, version, checksum of what follows; a version for each change of what
  * any of the functions in fs/carry.h does. */
 #define MAGIC     0x6f76686bU
-#define VERSION   2
+#define VERSION   3
 #define HEAD_SIZE 12
 
 /* --- until all is quiet --- */

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/falloc.h>
+#include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -143,6 +144,16 @@ static void refresh(int at, const char *name)
                 STATX_BASIC_STATS, &stx);
 }
 
+static void poll_once(int root)
+{
+    struct pollfd p = {
+        .fd = openat(root, ".keelfs/revision", O_RDONLY | O_CLOEXEC)};
+    if (p.fd >= 0) {
+        (void)poll(&p, 1, 0);
+        (void)close(p.fd);
+    }
+}
+
 static void rename_to(int at, const char *name, const struct fs_order *order)
 {
     const int other = open_directory(order, &order->other);
@@ -161,7 +172,8 @@ static void carry_out(const struct fs_order *order)
         return;
     }
     if (order->refresh && order->type != FS_OP_CREATE &&
-        order->type != FS_OP_MKDIR && order->type != FS_OP_STAT) {
+        order->type != FS_OP_MKDIR && order->type != FS_OP_STAT &&
+        order->type != FS_OP_POLL) {
         refresh(at, name);
     }
     switch (order->type) {
@@ -201,6 +213,9 @@ static void carry_out(const struct fs_order *order)
         break;
     case FS_OP_STAT:
         refresh(at, name);
+        break;
+    case FS_OP_POLL:
+        poll_once(at);
         break;
     }
     (void)close(at); /* none stays open: it would make umount busy */

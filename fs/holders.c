@@ -1,7 +1,9 @@
 /* Who holds a directory: /proc shows working directories, open descriptors and
  * marks of inotify and fanotify (proc_pid_fdinfo(5)), of all processes that the
  * node's pid namespace has.  Nothing here asks a filesystem: neither ours,
- * which would have to answer, nor one whose server is gone. */
+ * which would have to answer, nor one whose server is gone.  The links of who
+ * is in execve() wait for whatever mount it closes a file of: it is looked at
+ * when that is over, and may hold all if it hangs there. */
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -10,14 +12,20 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
+#include <time.h>
 #include <unistd.h>
 
+#include "fs/internal.h"
 #include "fs/linger.h"
+
+#define PAUSE_NS   2000000
+#define PAUSES_MAX 250 /* of one look */
 
 struct search {
     struct fs_look *look;
     uint32_t major, minor; /* of the mount's device */
     int process;           /* its directory in /proc */
+    unsigned pauses;
 };
 
 static void found(const struct search *s, uint64_t id)
@@ -86,7 +94,46 @@ static void see(const struct search *s, const char *link, const char *fd)
     }
 }
 
-static void see_process(struct search *s)
+/* It has memory, and no program in it yet. */
+static bool may_begin(int process)
+{
+    char text[128]; /* "SIZE RESIDENT SHARED TEXT …" */
+    unsigned long pages[4];
+    const int fd = openat(process, "statm", O_RDONLY | O_CLOEXEC);
+    const ssize_t size = fd < 0 ? 0 : read(fd, text, sizeof text - 1);
+    text[size > 0 ? size : 0] = '\0';
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    char *at = text;
+    for (size_t i = 0; i < count_of(pages); i++) {
+        pages[i] = strtoul(at, &at, 10);
+    }
+    return pages[0] > 0 && pages[3] == 0;
+}
+
+/* Who hung at the last look is not waited for again. */
+static bool hangs_in_execve(struct search *s, bool hung)
+{
+    static const struct timespec pause = {.tv_nsec = PAUSE_NS};
+    while (may_begin(s->process)) {
+        if (hung || s->pauses++ >= PAUSES_MAX) {
+            return true;
+        }
+        (void)nanosleep(&pause, NULL);
+    }
+    return false;
+}
+
+/* It is in execve(), and keeps where it is. */
+static void see_none(const struct search *s)
+{
+    for (size_t i = 0; i < s->look->count; i++) {
+        s->look->at[i].held = true;
+    }
+}
+
+static void see_process(const struct search *s)
 {
     char link[64];
     const int fds =
@@ -119,16 +166,25 @@ void fs_holders_look(struct fs_look *look)
         s.major = stx.stx_dev_major;
         s.minor = stx.stx_dev_minor;
     }
-    while (d != NULL && (e = readdir(d)) != NULL) {
+    const long hung = look->hung;
+    look->hung = 0;
+    while (look->hung == 0 && d != NULL && (e = readdir(d)) != NULL) {
         if (e->d_name[0] < '1' || e->d_name[0] > '9') {
             continue;
         }
         s.process =
             openat(dirfd(d), e->d_name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-        if (s.process >= 0) {
-            see_process(&s);
-            (void)close(s.process);
+        if (s.process < 0) {
+            continue;
         }
+        const long process = strtol(e->d_name, NULL, 10);
+        if (hangs_in_execve(&s, process == hung)) {
+            look->hung = process;
+            see_none(&s);
+        } else {
+            see_process(&s);
+        }
+        (void)close(s.process);
     }
     if (d != NULL) {
         (void)closedir(d);

@@ -65,14 +65,35 @@ struct fs_node *fs_node_find_ino(struct fs *fs, uint64_t ino)
     return NULL;
 }
 
+/* The first of that kind whose key begins with these bytes; NULL: none. */
+static struct fs_node *first_with(const struct fs *fs, bool directory,
+                                  struct bytes key)
+{
+    uint8_t room[256];
+    uint8_t *text = key.size < sizeof room ? room : xmalloc(key.size + 1);
+    const struct bytes name = {text, key.size + 1};
+    text[0] = directory ? 'd' : 'f';
+    if (key.size > 0) {
+        memcpy(text + 1, key.data, key.size);
+    }
+    struct omap_node *at = omap_from(&fs->nodes_by_key, name);
+    const bool found = at != NULL && bytes_starts_with(at->key, name);
+    if (text != room) {
+        free(text);
+    }
+    return found ? container_of(at, struct fs_node, by_key) : NULL;
+}
+
 struct fs_node *fs_node_find(struct fs *fs, bool directory, struct bytes key)
 {
-    struct buf name = {.size = 0};
-    buf_append_byte(&name, directory ? 'd' : 'f');
-    buf_append(&name, key);
-    struct omap_node *at = omap_find(&fs->nodes_by_key, buf_bytes(&name));
-    buf_fini(&name);
-    return at == NULL ? NULL : container_of(at, struct fs_node, by_key);
+    struct fs_node *n = first_with(fs, directory, key);
+    return n != NULL && fs_node_key(n).size == key.size ? n : NULL;
+}
+
+bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning)
+{
+    return first_with(fs, true, beginning) != NULL ||
+           first_with(fs, false, beginning) != NULL;
 }
 
 static bool is_named(const struct fs_node *n)
@@ -330,7 +351,9 @@ static uint32_t sum_of_time(int64_t ns)
 
 static uint32_t sum_of(const struct kv_item *item)
 {
-    return item->group ? sum_of_time(item->mtime_ns) : item->value_sum;
+    return item->group ? sum_of_time(item->written_ns != 0 ? item->written_ns
+                                                           : item->mtime_ns)
+                       : item->value_sum;
 }
 
 /* Its record is the directory's: no publication may write it. */
@@ -393,6 +416,7 @@ static void take_record(struct fs_node *n, const struct kv_item *item)
         !is_markers_value(item) && ((written.given & FS_GIVEN_TIMES) != 0 ||
                                     written.kind != n->record.kind);
     n->sum = sum_of(item);
+    n->written_ns = item->written_ns;
 }
 
 void fs_node_update(struct fs *fs, struct fs_node *n,
@@ -599,6 +623,7 @@ static void carry_node(struct fs_carry *c, struct fs_node *n)
     CARRY(c, n->create_revision);
     CARRY(c, n->mod_revision);
     CARRY(c, n->mtime_ns);
+    CARRY(c, n->written_ns);
     CARRY(c, n->size);
     CARRY(c, n->sum);
     CARRY(c, n->lease);

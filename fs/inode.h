@@ -55,7 +55,7 @@ struct fs_node {
 
     /* What is known of the key. */
     int64_t create_revision, mod_revision;
-    int64_t mtime_ns;
+    int64_t mtime_ns, written_ns; /* as in kv_item */
     uint64_t size;
     uint32_t sum;  /* of the value; of a directory's own time */
     int64_t lease; /* 0: none */
@@ -104,6 +104,8 @@ struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t id);
 struct fs_node *fs_node_numbered(const struct fs *fs, fuse_ino_t id);
 /* The key's file, or the directory with that beginning; NULL when unknown. */
 struct fs_node *fs_node_find(struct fs *fs, bool directory, struct bytes key);
+/* Whether anything is known whose key begins like that. */
+bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning);
 struct fs_node *fs_node_find_ino(struct fs *fs, uint64_t ino);
 
 static inline struct bytes fs_node_key(const struct fs_node *n)

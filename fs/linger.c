@@ -60,6 +60,10 @@ void fs_linger_end(struct fs *fs, struct fs_node *n, bool tells)
 
 void fs_linger_back(struct fs *fs, struct fs_node *n)
 {
+    struct fs_look *look = &fs->linger->look;
+    for (size_t i = 0; i < look->count; i++) {
+        look->at[i].outdated |= look->at[i].node == n;
+    }
     (void)fs_node_hold(n);
     n->empty = false;
     list_remove(&n->state_link);
@@ -97,7 +101,7 @@ static void take_answers(struct fs *fs, struct fs_look *look)
         any = false;
         for (size_t i = 0; i < look->count; i++) {
             struct fs_looked_at *at = &look->at[i];
-            if (at->node->empty && !at->held &&
+            if (at->node->empty && !at->held && !at->outdated &&
                 !has_empty_below(fs, at->node) &&
                 !fs_has_pending_below(fs, fs_node_key(at->node))) {
                 fs_linger_end(fs, at->node, true);
@@ -107,7 +111,7 @@ static void take_answers(struct fs *fs, struct fs_look *look)
     }
     for (size_t i = 0; i < look->count; i++) {
         struct fs_node *n = look->at[i].node;
-        if (n->empty) {
+        if (n->empty && !look->at[i].outdated) {
             show(fs, n);
             fs_call_wake(&n->waiters);
         }

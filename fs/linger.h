@@ -23,12 +23,14 @@
 /* A question to a thread that sees who holds what (fs/holders.c). */
 struct fs_look {
     const char *mount_point;
+    long hung; /* the thread's: who hung in execve() at the last look, or 0 */
     size_t count;
     struct fs_looked_at {
         struct fs_node *node; /* held; the thread does not touch it */
         uint64_t id;
         char name[FS_NAME_MAX + 1];
-        bool held; /* the answer */
+        bool held;     /* the answer */
+        bool outdated; /* the loop's: the directory has had a key since */
     } at[FS_LOOK_MAX];
 };
 

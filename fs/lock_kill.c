@@ -3,8 +3,7 @@
  * Holders are found as they are in /proc: who has the file open, and asked for
  * the lock, opened the file, or descends from who did; and all that descend
  * from them.  When nobody is left who opened it, it was handed on: then whoever
- * has the file open, and did not open it himself, is one.  Reading the links of
- * /proc/PID/fd asks the mount nothing. */
+ * has the file open, and did not open it himself, is one. */
 
 #include <ctype.h>
 #include <dirent.h>
@@ -17,7 +16,6 @@
 #include "base/must.h"
 #include "fs/handle.h"
 #include "fs/lock_state.h"
-#include "fs/path.h"
 
 #define ANCESTORS_MAX 64
 
@@ -54,25 +52,11 @@ static bool descends(const struct fs *fs, uint32_t id, const struct groups *g)
     return false;
 }
 
-static bool has_open(uint32_t id, struct bytes path)
+static bool has_open(const struct fs *fs, uint32_t id, uint64_t number)
 {
-    char name[64];
-    bool found = false;
-    (void)snprintf(name, sizeof name, "/proc/%u/fd", id);
-    DIR *fds = opendir(name);
-    const struct dirent *e;
-    char *to = xcalloc(1, path.size + 1);
-    while (!found && fds != NULL && (e = readdir(fds)) != NULL) {
-        (void)snprintf(name, sizeof name, "/proc/%u/fd/%.20s", id, e->d_name);
-        const ssize_t size = readlink(name, to, path.size + 1);
-        found =
-            size == (ssize_t)path.size && memcmp(to, path.data, path.size) == 0;
-    }
-    free(to);
-    if (fds != NULL) {
-        (void)closedir(fds);
-    }
-    return found;
+    const struct fs_file file = {.number = number, .device = fs->device};
+    struct fs_descriptor any;
+    return fs->system.descriptors(id, &file, &any, 1) == 1;
 }
 
 static void all_processes(struct groups *ret)
@@ -93,11 +77,12 @@ static void all_processes(struct groups *ret)
 }
 
 /* Who asked for locks on the file and who opened it for them; and who opened it
- * for himself. */
-static void sort_out(const struct fs_locked *l, struct groups *holders,
-                     struct groups *others)
+ * for himself.  The number of the file, 0 when it is not open. */
+static uint64_t sort_out(const struct fs_locked *l, struct groups *holders,
+                         struct groups *others)
 {
     const struct fs *fs = l->fs;
+    uint64_t number = 0;
     for (size_t i = 0; i < l->own.count; i++) {
         const struct fs_lock *lock = &l->own.locks[i];
         add(holders, fs->system.thread_group(lock->pid));
@@ -105,16 +90,20 @@ static void sort_out(const struct fs_locked *l, struct groups *holders,
     }
     list_each (at, &fs->handles) {
         const struct fs_handle *h = container_of(at, struct fs_handle, link);
+        if (fs_lock_number(h->node) != l->number) {
+            continue;
+        }
+        number = h->node->id;
         for (size_t i = 0; i < h->users_count; i++) {
-            if (fs_lock_number(h->node) == l->number &&
-                !has(holders, h->users[i])) {
+            if (!has(holders, h->users[i])) {
                 add(others, h->users[i]);
             }
         }
     }
+    return number;
 }
 
-static void kill_holders(const struct fs_locked *l, struct bytes path)
+static void kill_holders(const struct fs_locked *l)
 {
     const struct fs *fs = l->fs;
     struct groups all = {.count = 0};
@@ -122,13 +111,14 @@ static void kill_holders(const struct fs_locked *l, struct bytes path)
     struct groups others = {.count = 0};
     struct groups found = {.count = 0};
     all_processes(&all);
-    sort_out(l, &holders, &others);
-    for (int handed_on = 0; handed_on < 2 && found.count == 0; handed_on++) {
+    const uint64_t number = sort_out(l, &holders, &others);
+    for (int handed_on = 0; number != 0 && handed_on < 2 && found.count == 0;
+         handed_on++) {
         for (size_t i = 0; i < all.count; i++) {
             const uint32_t id = all.ids[i];
             if ((handed_on != 0 ? !descends(fs, id, &others)
                                 : descends(fs, id, &holders)) &&
-                has_open(id, path)) {
+                has_open(fs, id, number)) {
                 add(&found, id);
             }
         }
@@ -151,19 +141,10 @@ size_t fs_holders_killed(const struct fs *fs)
 
 void fs_lock_kill_holders(struct fs *fs)
 {
-    struct buf path = {.size = 0};
     list_each (at, &fs->locks->all) {
         const struct fs_locked *l = container_of(at, struct fs_locked, link);
-        if (l->own.count == 0 || fs->mount_point == NULL) {
-            continue;
-        }
-        buf_clear(&path);
-        buf_append(&path, bytes_of(fs->mount_point));
-        buf_append_byte(&path, '/');
-        if (fs_path_of(buf_bytes(&fs->prefix), fs_locked_name(l), true,
-                       &path)) {
-            kill_holders(l, buf_bytes(&path));
+        if (l->own.count != 0 && fs->mount_point != NULL) {
+            kill_holders(l);
         }
     }
-    buf_fini(&path);
 }

@@ -1,7 +1,10 @@
 /* LOOKUP: (directory, name) -> entry.
  *
  * A name that is there may be answered from applied state: the call that ends
- * the walk confirms it.  That there is none is confirmed with the leader.
+ * the walk confirms it.  But for a system call that makes a name the kernel
+ * ends there by itself, so for that one what is found is confirmed with the
+ * leader, once in a walk, unless a read lease vouches for it.  That there is
+ * none is confirmed always.
  */
 
 #include <errno.h>
@@ -10,6 +13,7 @@
 
 #include "base/must.h"
 #include "fs/attr.h"
+#include "fs/getattr.h"
 #include "fs/handlers.h"
 #include "fs/linger.h"
 #include "fs/names.h"
@@ -77,6 +81,34 @@ static bool is_closed(struct fs_call *c, const struct fs_node *n)
     return !may;
 }
 
+static void confirm(struct fs_call *c)
+{
+    fs_call_locks_once(c, c->target.parent); /* shared, in the kernel */
+    fs_intent_begin(c);
+    ask(c, false);
+}
+
+/* Whether the kernel judges by itself what was found, which may have gone.  Who
+ * goes on from the directory that he was told of just before is in the same
+ * system call: what that is for was asked at its first step. */
+static bool is_judged_there(struct fs_call *c, bool is_directory)
+{
+    const struct fs *fs = c->fs;
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    if (c->by_path || fs->system.makes == NULL || status.members_count == 1) {
+        return false; /* alone, what is applied is all that was acknowledged */
+    }
+    if (status.current && status.header.revision == fs_call_revision(c)) {
+        return false; /* nor does it matter what the system call is */
+    }
+    const enum fs_makes makes = fs->system.makes(fs_asker_of(c->req).thread);
+    c->by_path = makes != FS_MAKES_PATH;
+    return makes == FS_MAKES_NAME || makes == FS_MAKES_UNSEEN ||
+           (makes == FS_MAKES_MOVE && c->mode != 0 &&
+            S_ISDIR(c->mode) != is_directory); /* than what moves */
+}
+
 static void looked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -86,6 +118,13 @@ static void looked(struct fs_call *c)
     }
     const struct fs_found found =
         fs_target_found(&c->target, c->txn.result.results);
+    const bool may_be_old = c->success[0].range.serializable &&
+                            fs->options.consistency == FS_LINEARIZABLE;
+    if ((found.directory != NULL || found.file != NULL) && may_be_old &&
+        is_judged_there(c, found.directory != NULL)) {
+        confirm(c);
+        return;
+    }
     if (found.directory != NULL) {
         fs_reply_entry(c, fs_node_of_directory(fs, buf_bytes(&c->target.below),
                                                found.directory));
@@ -107,11 +146,8 @@ static void looked(struct fs_call *c)
     if (c->target.kind == FS_TARGET_KEY && finds_empty(c)) {
         return;
     }
-    if (c->success[0].range.serializable &&
-        fs->options.consistency == FS_LINEARIZABLE) {
-        fs_call_locks_once(c, c->target.parent); /* shared, in the kernel */
-        fs_intent_begin(c);
-        ask(c, false);
+    if (may_be_old) {
+        confirm(c);
         return;
     }
     fs_reply_errno(c, ENOENT);
@@ -127,11 +163,16 @@ static void ask(struct fs_call *c, bool serializable)
 
 void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    struct fs_call *c =
-        fs_call_begin(fuse_req_userdata(req), req, FS_CALL_READS);
+    struct fs *fs = fuse_req_userdata(req);
+    bool known;
+    const struct fs_node *before =
+        fs_last_looked_up(fs, fs_asker_of(req).thread, &known);
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
     if (c == NULL) {
         return;
     }
+    c->by_path = before != NULL && known && before->id == parent;
+    c->mode = before == NULL ? 0 : before->directory ? S_IFDIR : S_IFREG;
     const int error = fs_target_resolve(c, &c->target, parent, name);
     if (error != 0) {
         fs_reply_errno(c, error == EINVAL ? ENOENT : error);

@@ -51,6 +51,7 @@ void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
     struct fs *fs = fuse_req_userdata(req);
     struct fs_node *n = fs_node_of(fs, id);
     const struct fs_asker who = fs_asker_of(req);
+    fs_looked_up(fs, who.thread, NULL, false, false);
     if (n == NULL || n->life != FS_THERE || n->directory ||
         fs->options.consistency == FS_SERIALIZABLE) {
         const int error = n == NULL                        ? ESTALE

@@ -292,6 +292,19 @@ void fs_replay_add(struct fs *fs, struct fs_op *op)
     fs_replay_dispatch(fs);
 }
 
+void fs_replay_first_poll(struct fs *fs)
+{
+    if (fs->helpers != NULL && !fs->replay->has_polled) {
+        struct fs_op *op = op_alloc();
+        fs->replay->has_polled = true;
+        op->type = FS_OP_POLL;
+        op->place.in = fs_node_hold(fs->root);
+        op->place.op = op;
+        buf_append_byte(&op->place.name, 0);
+        fs_replay_add(fs, op);
+    }
+}
+
 /* --- what this mount's own calls have told already --- */
 
 /* The new name is what is left: it takes the old one's part, with its own turn.

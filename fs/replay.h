@@ -31,7 +31,8 @@ enum fs_op_type {
     FS_OP_EXCHANGE,
     FS_OP_ATTRIB,
     FS_OP_TRUNCATE, /* to the same size: a MODIFY and nothing else */
-    FS_OP_STAT      /* so that the kernel learns the committed size */
+    FS_OP_STAT,     /* so that the kernel learns the committed size */
+    FS_OP_POLL      /* so that it learns not to send polls here */
 };
 
 /* A name in a directory, and its turn in that directory's queue. */
@@ -109,6 +110,7 @@ struct fs_pace {
 };
 
 struct fs_replay {
+    bool has_polled;
     struct fs *fs;
     struct list busy;    /* directories with operations, in turn */
     struct list resting; /* not in any queue yet (fs/pace.h) */
@@ -144,6 +146,10 @@ void fs_op_free(struct fs *fs, struct fs_op *op); /* NULL is fine */
 void fs_op_finish(struct fs *fs, struct fs_op *op);
 /* Takes the operation; runs it when its turn has come. NULL is fine. */
 void fs_replay_add(struct fs *fs, struct fs_op *op);
+/* The kernel asks a mount once whether its files can be polled.  A program
+ * whose epoll is the first holds that meanwhile, and the loop may be waiting
+ * for it (process.c): so a helper is the first.  Real mounts alone, once. */
+void fs_replay_first_poll(struct fs *fs);
 /* Its turn begins: for fs/pace.c. */
 void fs_op_enter(struct fs *fs, struct fs_op *op);
 /* Runs what can be run: after an operation was added, or a lock given back. */

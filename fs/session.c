@@ -284,6 +284,9 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
         return fs_helpers_on_readable(fs);
     }
     size_t count = 0;
+    struct list closes;
+    list_init(&closes);
+    fs->closes = &closes;
     while (count < FS_READ_BATCH && !fs->paused &&
            !fuse_session_exited(fs->session)) {
         const int size = fuse_session_receive_buf(fs->session, &fs->input);
@@ -303,6 +306,12 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
         fuse_session_process_buf(fs->session, &fs->input);
         count++;
     }
+    struct buf seen = {.size = 0};
+    fs->closes = NULL;
+    fs->seen = &seen;
+    fs_call_wake(&closes);
+    fs->seen = NULL;
+    buf_fini(&seen);
     return count;
 }
 

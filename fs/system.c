@@ -51,11 +51,11 @@ static uint32_t thread_group(uint32_t thread)
         uint32_t thread, group;
     } seen[256];
     const size_t at = thread % count_of(seen);
-    if (is_in_group(thread, thread)) {
-        return thread;
-    }
     if (seen[at].thread == thread && is_in_group(thread, seen[at].group)) {
         return seen[at].group;
+    }
+    if (is_in_group(thread, thread)) {
+        return thread;
     }
     uint64_t group;
     if (!status_line(thread, "\nTgid:", 10, &group)) {
@@ -104,6 +104,20 @@ static int opens(uint32_t thread)
                                                    : FS_OPENS_UNSEEN;
 }
 
+static enum fs_makes makes(uint32_t thread)
+{
+    char text[256];
+    return read_syscall(thread, text, sizeof text) ? fs_syscall_makes(text)
+                                                   : FS_MAKES_NONE;
+}
+
+static bool stats_path(uint32_t thread, bool unseen)
+{
+    char text[256];
+    return read_syscall(thread, text, sizeof text) &&
+           fs_syscall_stats_path(text, unseen);
+}
+
 static int64_t awake_ns(void)
 {
     struct timespec now;
@@ -116,7 +130,10 @@ const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .is_dying = is_dying,
                                          .is_writing = is_writing,
                                          .opens = opens,
+                                         .makes = makes,
+                                         .stats_path = stats_path,
                                          .parent = fs_process_parent,
                                          .children = fs_process_children,
+                                         .newest = fs_process_newest,
                                          .descriptors = fs_process_descriptors,
                                          .was_killed = fs_process_was_killed};

@@ -48,11 +48,16 @@ static void walk_again(struct fs_call *c)
 
 bool fs_call_doubts_path(struct fs_call *c)
 {
-    const struct fs *fs = c->fs;
     const struct fs_node *n = c->node;
+    return n->moved_ns != 0 && c->fs->now_ns - n->moved_ns <= WALKS_NS &&
+           fs_call_doubts_look_up(c);
+}
+
+bool fs_call_doubts_look_up(struct fs_call *c)
+{
+    const struct fs *fs = c->fs;
     struct kv_status status;
-    if (n->moved_ns == 0 || fs->now_ns - n->moved_ns > WALKS_NS ||
-        fs->options.consistency == FS_SERIALIZABLE || fs_call_walks_again(c)) {
+    if (fs->options.consistency == FS_SERIALIZABLE || fs_call_walks_again(c)) {
         return false;
     }
     kv_status(fs->kv, &status);

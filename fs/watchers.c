@@ -1,5 +1,7 @@
 /* Looking for marks of inotify and fanotify: /proc/PID/fdinfo shows on which
- * device each lies (proc_pid_fdinfo(5)). */
+ * device each lies (proc_pid_fdinfo(5)).  The links in /proc/PID/fd would say
+ * whose file that is, but wait for a process that is in execve(), and so for
+ * whatever mount it closes a file of. */
 
 #include "fs/watchers.h"
 
@@ -60,7 +62,7 @@ static bool marks_are_about(int process, const char *fd, unsigned long device)
         if (info >= 0) {
             (void)close(info);
         }
-        return info < 0 && errno != ENOENT; /* closed meanwhile */
+        return false; /* closed meanwhile, or about to be by who ends */
     }
     bool found = false;
     while (!found && fgets(line, sizeof line, f) != NULL) {
@@ -68,20 +70,6 @@ static bool marks_are_about(int process, const char *fd, unsigned long device)
     }
     (void)fclose(f);
     return found;
-}
-
-static bool is_notify(int process, const char *fd)
-{
-    char path[2 * NAME_SIZE];
-    char link[NAME_SIZE];
-    (void)snprintf(path, sizeof path, "fd/%.*s", NAME_SIZE - 1, fd);
-    const ssize_t size = readlinkat(process, path, link, sizeof link - 1);
-    if (size <= 0) {
-        return false;
-    }
-    link[size] = '\0';
-    return strcmp(link, "anon_inode:inotify") == 0 ||
-           strcmp(link, "anon_inode:[fanotify]") == 0;
 }
 
 /* NULL: errno. */
@@ -104,8 +92,8 @@ static bool thread_watches(int at, const char *id, unsigned long device)
     bool found = d == NULL && (errno == EACCES || errno == EPERM);
     const struct dirent *e;
     while (d != NULL && !found && (e = readdir(d)) != NULL) {
-        found = e->d_name[0] != '.' && is_notify(thread, e->d_name) &&
-                marks_are_about(thread, e->d_name, device);
+        found =
+            e->d_name[0] != '.' && marks_are_about(thread, e->d_name, device);
     }
     if (d != NULL) {
         (void)closedir(d);

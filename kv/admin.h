@@ -130,7 +130,11 @@ struct admin_figures {
     uint64_t slow_reads; /* that timed out before the leader confirmed them */
     uint64_t proposed;   /* writes under way now */
     uint64_t
-        late_heartbeats; /* of a leader that was busy with something else */
+        late_heartbeats;   /* of a leader that was busy with something else */
+    uint64_t leased_reads; /* answered by a read lease, nobody was asked */
+    bool has_read_lease;   /* now */
+    struct times lease_waits; /* of a leader: how long a quorum had what
+                                 somebody with a read lease had not */
     struct times log_syncs;
     struct times store_commits; /* with all that they write */
     /* Of the defragmentation under way: bytes copied, and in all, about. */

@@ -177,6 +177,8 @@ struct kv_status {
     bool corrupt;   /* this member's state differs from the others'
                        (its CORRUPT alarm): it serves nothing */
     bool writable;  /* a write begun now has a leader to go to */
+    bool current;   /* header.revision is known to be the cluster's newest, now:
+                       a read lease says so */
     bool plain; /* attribute records and numbers of files are kept on this side
                    alone: others see neither, nor links and special files */
     uint64_t size_bytes;        /* of the store's file, never below used */

@@ -10,8 +10,6 @@
 
 #include "kv/words.h"
 
-#define WORDS_MAX 64
-
 static void *keep(struct txn_text *t, void *memory)
 {
     /* Doubles at powers of two. */
@@ -189,8 +187,8 @@ static const struct {
 };
 
 struct op_line {
-    struct bytes words[WORDS_MAX]; /* behind the command, without flags */
-    size_t words_count;
+    struct bytes words[2]; /* behind the command, without flags: the first */
+    size_t words_count;    /* of all */
     int64_t numbers[FLAGS_COUNT];   /* YES_OR_NO too */
     const char *texts[FLAGS_COUNT]; /* NULL: not given */
 };
@@ -202,7 +200,7 @@ static bool read_yes(const char *text, int64_t *ret)
                                         "False", "True", "FALSE", "TRUE"};
     for (size_t i = 0; i < count_of(words); i++) {
         if (strcmp(text, words[i]) == 0) {
-            *ret = i % 2;
+            *ret = i % 2 == 0 ? 0 : 1;
             return true;
         }
     }
@@ -242,8 +240,11 @@ static bool read_words(struct op_line *l, unsigned command, char *const *words,
     bool over = false; /* the flags are */
     for (int i = 1; i < count; i++) {
         if (over || words[i][0] != '-' || words[i][1] == '\0') {
-            l->words[l->words_count++] =
-                (struct bytes){(const uint8_t *)words[i], sizes[i]};
+            if (l->words_count < count_of(l->words)) {
+                l->words[l->words_count] =
+                    (struct bytes){(const uint8_t *)words[i], sizes[i]};
+            }
+            l->words_count++;
         } else if (strcmp(words[i], "--") == 0) {
             over = true;
         } else if (words[i][1] != '-' ||
@@ -415,10 +416,10 @@ static enum status read_op(struct txn_text *t, const char *line,
     } commands[] = {
         {"get", GET, read_get}, {"put", PUT, read_put}, {"del", DEL, read_del}};
     struct op_line l = {.words_count = 0};
-    char *words[WORDS_MAX];
-    size_t sizes[WORDS_MAX];
+    char **words;
+    size_t *sizes;
     size_t i = 0;
-    const int count = words_split(line, words, sizes, WORDS_MAX);
+    const int count = words_split(line, &words, &sizes);
     for (int word = 0; word < count; word++) {
         (void)keep(t, words[word]);
     }
@@ -428,9 +429,13 @@ static enum status read_op(struct txn_text *t, const char *line,
     }
     if (count == 0 || i == count_of(commands) ||
         !read_words(&l, commands[i].command, words, sizes, count)) {
-        return wrong(t, TXN_BAD_LINE, reterr, "invalid txn request: ", line);
+        i = count_of(commands);
     }
-    return commands[i].read(t, &l, ret, reterr);
+    free((void *)words);
+    free(sizes);
+    return i == count_of(commands)
+               ? wrong(t, TXN_BAD_LINE, reterr, "invalid txn request: ", line)
+               : commands[i].read(t, &l, ret, reterr);
 }
 
 /* --- lines --- */

@@ -59,6 +59,8 @@ struct kv_item {
                      by a move, never reused; 0 where the store has none */
     int64_t mtime_ns;   /* commit time, Unix; grows with each revision of a key;
                            0 where the store has none */
+    int64_t written_ns; /* mtime_ns as it was before a move (kv_move), until the
+                           next put, or a group's entries change; else 0 */
     struct bytes attrs; /* opaque attribute record; empty: none */
     uint32_t value_sum; /* CRC-32C of the value, also where only keys were asked
                            for */
@@ -169,6 +171,8 @@ struct kv_delete_range {
  * no-op.  Nothing to move: nothing happens, moved is 0.
  * ST_TOO_MANY_OPS when more than KV_MOVE_KEYS_MAX keys would move; unless it
  * is `whole`, which ST_OLD_MEMBER refuses beside members of the first release.
+ * Once a store holds anything that those do not know, a move that is `whole`
+ * for one, what moves keeps its time in kv_item.written_ns.
  */
 struct kv_move {
     struct bytes from;
@@ -178,7 +182,7 @@ struct kv_move {
                          create_revision, version and ino live on, unless the
                          source has a lease of its own */
     bool exchange;    /* single keys, both must exist: they change places */
-    bool whole;       /* with prefix: however many keys there are */
+    bool whole;       /* however many keys there are, and with their times */
 };
 #define KV_MOVE_KEYS_MAX 4096
 

@@ -50,12 +50,15 @@ static char *copy(const char *from, size_t size)
     return to;
 }
 
-int words_split(const char *line, char **ret, size_t *ret_sizes, int most)
+int words_split(const char *line, char ***ret, size_t **ret_sizes)
 {
+    const size_t most = strlen(line) / 2 + 1; /* letters, and spaces between */
+    char **words = (char **)xcalloc(most, sizeof words[0]);
+    size_t *sizes = xcalloc(most, sizeof sizes[0]);
     struct buf word = {0};
     int count = 0;
     const char *at = line + strspn(line, " \t");
-    while (*at != '\0' && count < most) {
+    while (*at != '\0') {
         const char *from = at;
         size_t size;
         if (*at == '"' && words_unquote(&at, &word)) {
@@ -69,12 +72,16 @@ int words_split(const char *line, char **ret, size_t *ret_sizes, int most)
             size = strcspn(at, " \t");
             at += size;
         }
-        if (ret_sizes != NULL) {
-            ret_sizes[count] = size;
-        }
-        ret[count++] = copy(from, size);
+        sizes[count] = size;
+        words[count++] = copy(from, size);
         at += strspn(at, " \t");
     }
     buf_fini(&word);
+    *ret = words;
+    if (ret_sizes != NULL) {
+        *ret_sizes = sizes;
+    } else {
+        free(sizes);
+    }
     return count;
 }

@@ -31,7 +31,7 @@ static void asked_done(struct kv_call *call)
     struct admin_hash *hash = container_of(call, struct admin_hash, call);
     struct check *c = container_of(hash, struct check, asked);
     c->asked_out = false;
-    if (call->status != ST_STOPPED) {
+    if (call->status != ST_STOPPED && call->status != ST_TOO_MANY) {
         answer(container_of(c, struct upkeep, check), call->status, hash->hash);
     }
 }
@@ -91,17 +91,19 @@ static void judge(struct upkeep *u, int64_t now_ns)
     c->due = verdict == VERDICT_UNDECIDED; /* again, with more of them */
 }
 
-static void vote(struct upkeep *u, uint64_t member, uint32_t hash)
+/* hash: NULL, it has none. */
+static void vote(struct upkeep *u, uint64_t member, const uint32_t *hash)
 {
     struct check *c = &u->check;
     bool all = true;
     for (size_t i = 0; i < c->votes_count; i++) {
         struct verdict_vote *v = &c->votes[i];
         if (v->member == member) {
-            v->answered = true;
-            v->hash = hash;
+            v->answered = hash != NULL;
+            v->declined = hash == NULL;
+            v->hash = hash != NULL ? *hash : 0;
         }
-        all = all && v->answered;
+        all = all && (v->answered || v->declined);
     }
     if (all && !c->own_out) {
         judge(u, loop_now_ns());
@@ -118,7 +120,7 @@ static void own_done(struct kv_call *call)
         return;
     }
     if (call->status == ST_OK) {
-        vote(u, call->header.member_id, hash->hash);
+        vote(u, call->header.member_id, &hash->hash);
     } else {
         c->asking = false; /* compacted further, or stopping */
     }
@@ -131,8 +133,8 @@ void check_on_answer(struct upkeep *u, uint64_t from, struct bytes body)
     const uint64_t number = read_u64(&r);
     const bool ok = read_u8(&r) == 1;
     const uint32_t hash = read_u32(&r);
-    if (reader_done(&r) && ok && c->asking && number == c->number) {
-        vote(u, from, hash);
+    if (reader_done(&r) && c->asking && number == c->number) {
+        vote(u, from, ok ? &hash : NULL);
     }
 }
 
@@ -143,7 +145,8 @@ static void ask(struct upkeep *u, int64_t now_ns)
     c->again_ns = now_ns + AGAIN_NS;
     for (size_t i = 0; i < c->votes_count; i++) {
         const uint64_t member = c->votes[i].member;
-        if (c->votes[i].answered || member == u->node->member_id) {
+        if (c->votes[i].answered || c->votes[i].declined ||
+            member == u->node->member_id) {
             continue;
         }
         struct buf frame = {0};

@@ -13,7 +13,8 @@
  * that says.
  *
  * What is lost does no harm: who has not answered is asked again every ten
- * seconds, and takes no notice while he computes.
+ * seconds, and takes no notice while he computes.  Who says that he has no hash
+ * (that may have cost him reading all there is) is not.
  */
 #ifndef NODE_CHECK_H
 #define NODE_CHECK_H

@@ -15,10 +15,11 @@
 
 #define THREADS    4
 #define CHUNK      ((size_t)64 << 10)
-#define BYTES_MAX  ((size_t)1 << 20)       /* of struct part */
-#define PAGES_MAX  256u                    /* of one question to the kernel */
-#define LOOK_NS    (10 * INT64_C(1000000)) /* whether the loop was held */
-#define ASK_NS     (10000 * INT64_C(1000000)) /* since it was */
+#define BYTES_MAX  ((size_t)1 << 20)         /* of struct part */
+#define PAGES_MAX  256u                      /* of one question to the kernel */
+#define LOOK_NS    (10 * INT64_C(1000000))   /* whether the loop was held */
+#define ASK_NS     (1000 * INT64_C(1000000)) /* since it was */
+#define TRY_NS     (10 * INT64_C(1000000))   /* since it may have been */
 #define SEEN_NS    (1000 * INT64_C(1000000))
 #define SEEN_COUNT ((size_t)1 << 14)
 
@@ -48,7 +49,7 @@ struct fetcher {
     struct buf parts, numbers;
 
     int64_t now_ns, looked_ns, ask_until_ns;
-    long faults; /* for which the disk held the loop, so far */
+    long faults, blocks; /* that held the loop, and what it read, so far */
     struct {
         uint64_t page;
         int64_t until_ns;
@@ -197,6 +198,9 @@ static bool start_threads(struct fetcher *f)
     return true;
 }
 
+/* The kernel counts a fault as one of the disk's also when the page was there,
+ * and locked for a moment: a flush that writes beside it does that many times a
+ * second.  So where nothing was read, the next look-ups find out. */
 void fetcher_turn(struct fetcher *f, int64_t now_ns)
 {
     struct rusage used;
@@ -207,9 +211,13 @@ void fetcher_turn(struct fetcher *f, int64_t now_ns)
     f->looked_ns = now_ns;
     must(getrusage(RUSAGE_THREAD, &used) == 0);
     if (used.ru_majflt > f->faults) {
+        const int64_t until_ns =
+            now_ns + (used.ru_inblock > f->blocks ? ASK_NS : TRY_NS);
         f->faults = used.ru_majflt;
+        f->blocks = used.ru_inblock;
         if (start_threads(f)) {
-            f->ask_until_ns = now_ns + ASK_NS;
+            f->ask_until_ns =
+                until_ns > f->ask_until_ns ? until_ns : f->ask_until_ns;
         } else {
             f->looked_ns = now_ns + ASK_NS;
         }

@@ -6,7 +6,7 @@
  * file may have been replaced, the call given up.
  *
  * Asking costs system calls.  None is made as long as the loop has not been
- * held for ten seconds, and a page that memory has is asked about once a
+ * held for a second, and a page that memory has is asked about once a
  * second.
  */
 #ifndef NODE_FETCH_H

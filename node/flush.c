@@ -4,7 +4,8 @@
 #include "base/must.h"
 #include "node/node_internal.h"
 
-#define RETRY_NS (1000 * INT64_C(1000000)) /* when the disk was full */
+#define OTHERS_NS (100 * INT64_C(1000000))  /* who asked since may ask again */
+#define RETRY_NS  (1000 * INT64_C(1000000)) /* when the disk was full */
 
 static void run(struct worker_job *job)
 {
@@ -48,9 +49,25 @@ static void done(struct worker_job *job)
     finish(n);
 }
 
+/* Whether anybody would gain by a rest. */
+static bool serves_others(struct node *n)
+{
+    struct flush_job *j = &n->flush;
+    const int64_t now_ns = loop_now_ns();
+    if (replica_served(n->replica) != j->served) {
+        j->served = replica_served(n->replica);
+        j->served_ns = now_ns;
+    }
+    return now_ns - j->served_ns < OTHERS_NS;
+}
+
 void node_flush(struct node *n, bool all)
 {
     struct flush_job *j = &n->flush;
+    if (j->flush != NULL) { /* whoever waits for it, or fills the next one */
+        store_flush_may_rest(j->flush, serves_others(n) && !all &&
+                                           !store_wants_flush(n->store));
+    }
     if (worker_is_busy(n->store_worker)) {
         return;
     }
@@ -70,6 +87,9 @@ void node_flush_finish(struct node *n)
     struct flush_job *j = &n->flush;
     /* Joins the threads: what they were doing is done. */
     const bool was_out = worker_is_busy(n->store_worker);
+    if (j->flush != NULL) {
+        store_flush_may_rest(j->flush, false);
+    }
     worker_free(n->wal_worker);
     n->wal_worker = NULL;
     worker_free(n->store_worker);

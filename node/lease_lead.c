@@ -30,13 +30,15 @@ static bool any_expired(const struct replica *r)
            first != NULL && first->at <= lease_now(r);
 }
 
-/* A gap between turns in which this process cannot have run. */
+/* A gap between turns in which this process cannot have run, or nobody could
+ * renew: what was asked waits for what is being applied. */
 static void note_time(struct replica *r)
 {
     struct leases *t = &r->leases;
     const int64_t gap_ns = r->clock.now_ns - t->turn_ns;
     const int64_t long_ns = r->options.tick_ns * r->options.election_ticks;
-    if (t->turn_ns != 0 && long_ns > 0 && gap_ns > long_ns) {
+    if (store_is_applying(r->store) ||
+        (t->turn_ns != 0 && long_ns > 0 && gap_ns > long_ns)) {
         t->pauses_ns += gap_ns;
     }
     t->turn_ns = r->clock.now_ns;

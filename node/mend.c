@@ -23,7 +23,10 @@ enum status mend_log(struct disk *disk, const struct wal_options *options,
 {
     uint64_t index, term;
     size_t count;
-    replica_recover_until(r, recovery->damaged_index, &index, &term);
+    const uint64_t unsure = recovery->sure_index + 1;
+    replica_recover_until(
+        r, unsure < recovery->damaged_index ? unsure : recovery->damaged_index,
+        &index, &term);
     const struct raft_entry *good = replica_recovered(r, &count);
     enum status st =
         wal_mend(disk, options, recovery, index, term, ret, reterr);

@@ -1,9 +1,10 @@
 /* A log with damage in the middle goes on without its end.
  *
  * Only with other members: they have what was promised, or it was not
- * committed.  What is good before the damage stays, all behind goes, and
- * consensus is told which entry was the last (raft/lost.c), so that the member
- * votes as if it still had it, and does not lead, until everything is back.
+ * committed.  What was committed before the damage stays; all else goes, for
+ * what is damaged may have replaced it; and consensus is told which entry was
+ * the last (raft/lost.c), so that the member votes as if it still had it, and
+ * does not lead, until everything is back.
  *
  * The caller keeps that entry's identifier where it outlives a crash before it
  * calls this, and until replica_has_lost() is false.

@@ -33,6 +33,8 @@ struct save_job {
 struct flush_job {
     struct worker_job job;
     int64_t took_ns;
+    uint64_t served;   /* replica_served(), as the loop saw it last, ... */
+    int64_t served_ns; /* ... and when that had grown */
     struct store_flush *flush; /* NULL: none is under way */
     enum status status;
     struct fault fault;
@@ -79,6 +81,8 @@ struct node {
     struct node_auth *auth;
     struct fetcher *fetcher; /* fetch.h */
     struct save_job save;
+    uint64_t answered; /* calls, when something was saved, or gave way: */
+    bool gave_way;     /* to answers that had not left */
     struct flush_job flush;
     struct times log_syncs, store_commits;
     int64_t ticked_ns; /* the last heartbeat */
@@ -86,6 +90,7 @@ struct node {
     struct promoting promoting;
     int64_t flush_retry_ns; /* after a full disk: not before */
     int64_t tend_retry_ns;  /* likewise */
+    int64_t idle_ns; /* from then on the log has time for its next segment */
 
     void (*ready)(void *arg);
     void (*failed)(void *arg, enum status why, const struct fault *fault);
@@ -117,10 +122,14 @@ void node_fail(struct node *n, enum status why, const struct fault *fault);
 enum status save_append(struct save_job *j,
                         const struct raft_message *m) MUST_USE;
 
+/* What goes on where the save before ends becomes a part of it: one record, and
+ * one write. True: *more is empty now. False: it replaces entries. */
+bool save_join(struct raft_message *to, struct raft_message *more);
+
 /* save.c: a write of the log lacks room on the disk (wal/wal.h). */
 bool node_wait_for_room(void *arg, const struct fault *why);
 /* Sends the replica's saves to the log.  True when they were made
- * durable at once, by the loop itself. */
+ * durable at once, by the loop itself, or will be in the next round. */
 bool node_save(struct node *n);
 void node_save_fini(struct node *n);
 

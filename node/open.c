@@ -135,7 +135,15 @@ static enum status force_new_cluster(struct node *n,
 {
     log_warn("--force-new-cluster: this member goes on alone; start it without "
              "that flag from now on, and add new members");
-    return replica_force_alone(n->replica, recovery->last_index, reterr);
+    enum status st =
+        replica_force_alone(n->replica, recovery->last_index, reterr);
+    if (st == ST_OK && n->mending) { /* nobody is left who has it */
+        log_warn("what the log has lost is gone for good");
+        replica_set_lost(n->replica, 0, 0);
+        n->mending = false;
+        st = data_dir_end_mending(&n->dir, reterr);
+    }
+    return st;
 }
 
 static void want_turn(void *arg)
@@ -209,6 +217,9 @@ static enum status open_log(struct node *n, const struct node_options *o,
                               &recovery, &n->wal, reterr);
     if (st == ST_CORRUPT && recovery.end_is_known &&
         !replica_is_alone(n->replica)) {
+        if (o->force_new_cluster) { /* the others have nothing better */
+            recovery.sure_index = recovery.damaged_index;
+        }
         st = mend(n, &wo, &recovery, reterr);
     }
     if (st != ST_OK) {

@@ -106,6 +106,17 @@ void pending_set_logged(struct pending_table *t, struct pending *p)
     move_to(p, &t->logged, PENDING_PROPOSED);
 }
 
+void pending_set_being_applied(struct pending_table *t, struct pending *p)
+{
+    must(p->place == PENDING_PROPOSED);
+    pending_set_deadline(t, p, INT64_MAX);
+}
+
+bool pending_is_being_applied(const struct pending *p)
+{
+    return p->place == PENDING_PROPOSED && p->deadline.at == INT64_MAX;
+}
+
 bool pending_is_made_of(const struct pending *p, const struct payload *entry)
 {
     return p->command != NULL &&
@@ -234,6 +245,7 @@ void pending_done(struct pending_table *t, struct pending *p, enum status st)
     move_to(p, &t->spare, PENDING_FINISHED);
     must(t->count > 0);
     t->count--;
+    t->answered++;
     call->state = NULL;
     call->status = st;
     call->done(call);

@@ -104,6 +104,7 @@ struct pending_table {
     struct list spare;
     uint64_t reads_expired; /* while they waited for a read index */
     uint64_t ticket_last;
+    uint64_t answered;
     size_t count; /* everything that is not spare */
     size_t count_max;
 };
@@ -127,6 +128,10 @@ void pending_set_sent(struct pending_table *t, struct pending *p,
                       int64_t now_ns);
 /* Its entry has been seen: it need not be. */
 void pending_set_logged(struct pending_table *t, struct pending *p);
+/* Its entry is being applied, in steps: however long it takes, the call is told
+ * how that ends. */
+void pending_set_being_applied(struct pending_table *t, struct pending *p);
+bool pending_is_being_applied(const struct pending *p);
 /* Whether an entry with its ticket is the one that was proposed: whoever leads
  * could have made another. */
 bool pending_is_made_of(const struct pending *p, const struct payload *entry);

@@ -306,6 +306,30 @@ static void send_refusal(struct replica *r, uint64_t to, uint64_t number,
     r->options.say(r->options.host, to, &frame);
 }
 
+/* What was taken is refused, and that is remembered. */
+static void refuse_taken(struct replica *r, uint64_t from, uint64_t number,
+                         enum status st)
+{
+    struct questions *t = &r->questions;
+    const size_t at = t->refusals_count++ % QUESTIONS_REFUSALS_MAX;
+    t->refusals[at] = (struct refusal){raft_term(r->raft), from, number, st};
+    send_refusal(r, from, number, st);
+}
+
+/* What was said in this term, if anything was. */
+static void refuse_again(struct replica *r,
+                         const struct membership_stamp *stamp)
+{
+    for (size_t i = 0; i < QUESTIONS_REFUSALS_MAX; i++) {
+        const struct refusal *f = &r->questions.refusals[i];
+        if (f->term == raft_term(r->raft) && f->from == stamp->member &&
+            f->number == stamp->ticket) {
+            send_refusal(r, f->from, f->number, f->why);
+            return;
+        }
+    }
+}
+
 static void take_order(struct replica *r, uint64_t from, struct bytes command)
 {
     struct membership_stamp stamp;
@@ -322,9 +346,9 @@ static void take_order(struct replica *r, uint64_t from, struct bytes command)
     if (!replica_leads(r)) {
         send_refusal(r, stamp.member, stamp.ticket, ST_NO_LEADER);
     } else if (!replica_takes(r, &stamp)) {
-        /* asked again: what is said of it is said once */
+        refuse_again(r, &stamp);
     } else if (count >= ORDERS_MAX) {
-        send_refusal(r, stamp.member, stamp.ticket, ST_TOO_MANY);
+        refuse_taken(r, stamp.member, stamp.ticket, ST_TOO_MANY);
     } else {
         take(r, &r->orders,
              (struct question){.from = stamp.member,
@@ -340,7 +364,7 @@ void question_refuse(struct replica *r, struct question *q, enum status st)
     if (q->from == 0) {
         pending_finish(&r->pending, question_call(q), st);
     } else {
-        send_refusal(r, q->from, q->number, st);
+        refuse_taken(r, q->from, q->number, st);
         forget(r, q);
     }
 }

@@ -26,6 +26,8 @@
 /* Second in frames of TOPIC_ORDERS. */
 enum order_frame { ORDER_ASKED = 1, ORDER_REFUSED = 2, ORDER_PASSED = 3 };
 
+#define QUESTIONS_REFUSALS_MAX 64
+
 struct questions {
     struct list queued;    /* ours, to be sent somewhere */
     struct list forwarded; /* ours, asked again then: */
@@ -36,6 +38,13 @@ struct questions {
     struct list answered;   /* ours, until they count */
     struct list replies;    /* to other members, being written */
     size_t others_count;    /* not answered yet */
+    /* Others' changes of members that were refused last, in which term: who
+     * asks again has not heard it. */
+    struct refusal {
+        uint64_t term, from, number;
+        enum status why;
+    } refusals[QUESTIONS_REFUSALS_MAX];
+    size_t refusals_count; /* so far */
 };
 
 void questions_init(struct questions *t);

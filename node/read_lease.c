@@ -18,14 +18,38 @@ static bool leads(const struct raft *r)
     return raft_role(r) == RAFT_LEADER;
 }
 
+static struct read_lease_log log_of(const struct raft *r, uint64_t applied)
+{
+    return (struct read_lease_log){.term = raft_term(r),
+                                   .conf_index = raft_conf_index(r),
+                                   .applied = applied,
+                                   .last = leads(r) ? raft_commit(r)
+                                                    : raft_last_index(r)};
+}
+
+bool read_leases_cover(const struct read_leases *l, const struct raft *r,
+                       uint64_t applied, int64_t now_ns)
+{
+    const struct read_lease_log log = log_of(r, applied);
+    return leads(r) ? read_lease_covers_leading(&l->grantor, &log, now_ns)
+                    : read_lease_covers(&l->reader, &log, now_ns);
+}
+
 bool read_leases_may_read(struct read_leases *l, const struct raft *r,
                           uint64_t applied, int64_t now_ns)
 {
-    const struct read_lease_log log = {.term = raft_term(r),
-                                       .conf_index = raft_conf_index(r),
-                                       .applied = applied,
-                                       .last = raft_last_index(r)};
-    return !leads(r) && read_lease_may_read(&l->reader, &log, now_ns);
+    const struct read_lease_log log = log_of(r, applied);
+    return leads(r) ? read_lease_may_read_leading(&l->grantor, &log, now_ns)
+                    : read_lease_may_read(&l->reader, &log, now_ns);
+}
+
+bool read_leases_hold(const struct read_leases *l, const struct raft *r,
+                      int64_t now_ns)
+{
+    const struct read_lease_grantor *g = &l->grantor;
+    const uint64_t term = leads(r) ? g->term : l->reader.term;
+    return now_ns < (leads(r) ? g->own_until_ns : l->reader.until_ns) &&
+           term == raft_term(r);
 }
 
 static void say_to_leader(const struct read_leases *l, const struct raft *r,
@@ -47,6 +71,8 @@ static struct read_lease_view view(struct read_leases *l, const struct raft *r,
     struct read_lease_view v = {.term = s.hard.term,
                                 .applied = applied,
                                 .last = s.last_index,
+                                .committed = s.hard.commit,
+                                .quorum = raft_quorum_index(r),
                                 .voters = l->voters,
                                 .settled = l->grantor.term == s.hard.term ||
                                            !raft_conf_may_change(r)};
@@ -109,7 +135,7 @@ void read_leases_turn(struct read_leases *l, struct raft *r, uint64_t applied,
                       int64_t now_ns)
 {
     if (!leads(r)) {
-        read_lease_follow(&l->grantor, raft_term(r), raft_leader(r));
+        read_lease_follow(&l->grantor);
         return;
     }
     const struct read_lease_view v = view(l, r, applied);

@@ -14,6 +14,7 @@
 #ifndef NODE_READ_LEASE_H
 #define NODE_READ_LEASE_H
 
+#include "base/times.h"
 #include "raft/raft.h"
 
 /* A grantor counts a lease for longer than its reader, whose clock may be the
@@ -63,6 +64,9 @@ struct read_lease_log {
     uint64_t applied, last;
 };
 /* Whether the applied state answers a read that was submitted before now_ns. */
+bool read_lease_covers(const struct read_lease_reader *r,
+                       const struct read_lease_log *log, int64_t now_ns);
+/* The same for such a read, which makes it want a lease. */
 bool read_lease_may_read(struct read_lease_reader *r,
                          const struct read_lease_log *log, int64_t now_ns);
 /* Regularly, at least three times in lease_ns: the next word to the leader. */
@@ -101,6 +105,7 @@ struct read_lease_voter {
 /* Consensus as its leader sees it. */
 struct read_lease_view {
     uint64_t term, applied, last;
+    uint64_t committed, quorum;            /* how much a quorum has */
     const struct read_lease_voter *voters; /* but for this member */
     size_t voters_count;
     /* These are all that an earlier leader can have granted leases to: its log
@@ -111,15 +116,23 @@ struct read_lease_view {
 struct read_lease_grantor {
     int64_t lease_ns, shunned_ns;
     uint64_t term; /* that it grants in; 0: it does not lead */
-    uint64_t followed_term, followed; /* the last leader that it knew */
     struct read_lease_said said[RAFT_MEMBERS_MAX];
     size_t said_count;
     struct read_lease_hold holds[RAFT_MEMBERS_MAX];
     size_t holds_count;
     uint64_t round; /* counts confirmations */
     bool confirming, confirmed;
+    int64_t round_ns; /* when it began */
     uint64_t confirmed_index;
+    /* Its own lease: from the last round that was confirmed. */
+    bool has_read, wants_own;
+    int64_t own_until_ns;
+    uint64_t own_index;
     uint64_t mark; /* the end of the log, an interval ago */
+    /* A quorum has that entry, somebody with a lease has not; 0: none. */
+    uint64_t waits_for;
+    int64_t waits_since_ns;
+    struct times waits;
     /* To be carried out after read_lease_lead(), and forgotten: */
     struct read_lease_message say[2 * RAFT_MEMBERS_MAX];
     size_t say_count;
@@ -131,16 +144,24 @@ struct read_lease_grantor {
 };
 
 void read_lease_grantor_init(struct read_lease_grantor *g, int64_t lease_ns);
-/* This member does not lead; who does, as far as it knows. */
-void read_lease_follow(struct read_lease_grantor *g, uint64_t term,
-                       uint64_t leader);
+/* This member does not lead. */
+void read_lease_follow(struct read_lease_grantor *g);
+/* Whether a leader's applied state answers a read that was submitted before
+ * now_ns.  Of the log, last is what it has committed. */
+bool read_lease_covers_leading(const struct read_lease_grantor *g,
+                               const struct read_lease_log *log,
+                               int64_t now_ns);
+/* The same for such a read, which makes it want a lease. */
+bool read_lease_may_read_leading(struct read_lease_grantor *g,
+                                 const struct read_lease_log *log,
+                                 int64_t now_ns);
 /* A follower's word. */
 void read_lease_heard(struct read_lease_grantor *g,
                       const struct read_lease_message *m, int64_t now_ns);
 /* Leading, after anything happened. */
 void read_lease_lead(struct read_lease_grantor *g,
                      const struct read_lease_view *v, int64_t now_ns);
-/* The same regularly: who keeps commits waiting has to give its lease back. */
+/* The same regularly. */
 void read_lease_lead_tick(struct read_lease_grantor *g,
                           const struct read_lease_view *v, int64_t now_ns);
 /* A quorum has confirmed this leader since that round began. */
@@ -164,8 +185,14 @@ struct read_leases {
 void read_leases_init(struct read_leases *l, int64_t lease_ns, uint64_t seed);
 /* Whether what is applied answers the reads that were submitted before now_ns.
  */
+bool read_leases_cover(const struct read_leases *l, const struct raft *r,
+                       uint64_t applied, int64_t now_ns);
+/* The same for such reads, which make it want a lease. */
 bool read_leases_may_read(struct read_leases *l, const struct raft *r,
                           uint64_t applied, int64_t now_ns);
+/* Whether it has one, of use or not. */
+bool read_leases_hold(const struct read_leases *l, const struct raft *r,
+                      int64_t now_ns);
 /* At least three times in lease_ns. */
 void read_leases_tick(struct read_leases *l, const struct raft *r,
                       int64_t now_ns);

@@ -5,21 +5,35 @@
 
 /* Who was slow gets none for so long. */
 #define SHUNNED_NS (5000 * INT64_C(1000000))
+/* A quarter of a heartbeat interval: no commit shall wait longer for it. */
+#define SLOW_NS(lease_ns) ((lease_ns) / 12)
 
 void read_lease_grantor_init(struct read_lease_grantor *g, int64_t lease_ns)
 {
     *g = (struct read_lease_grantor){.lease_ns = lease_ns,
-                                     .shunned_ns = SHUNNED_NS};
+                                     .shunned_ns = SHUNNED_NS,
+                                     .waits = times_of(1000000, 12)};
 }
 
-void read_lease_follow(struct read_lease_grantor *g, uint64_t term,
-                       uint64_t leader)
+void read_lease_follow(struct read_lease_grantor *g)
 {
     g->term = 0;
-    if (leader != RAFT_NONE) {
-        g->followed_term = term;
-        g->followed = leader;
-    }
+}
+
+/* It knows what is committed, for nobody else commits. */
+bool read_lease_covers_leading(const struct read_lease_grantor *g,
+                               const struct read_lease_log *log, int64_t now_ns)
+{
+    return g->term == log->term && now_ns < g->own_until_ns &&
+           log->conf_index <= g->own_index && log->applied == log->last;
+}
+
+bool read_lease_may_read_leading(struct read_lease_grantor *g,
+                                 const struct read_lease_log *log,
+                                 int64_t now_ns)
+{
+    g->has_read = true;
+    return read_lease_covers_leading(g, log, now_ns);
 }
 
 static struct read_lease_said *find_said(struct read_lease_grantor *g,
@@ -76,9 +90,8 @@ find_voter(const struct read_lease_view *v, uint64_t id)
     return i < v->voters_count ? &v->voters[i] : NULL;
 }
 
-/* Earlier leaders may have granted leases to anybody, up to this election; but
- * the leader of the term before had none, for it had left those before its own.
- */
+/* Earlier leaders may have granted leases to anybody, up to this election, and
+ * had their own. */
 static void take_over(struct read_lease_grantor *g,
                       const struct read_lease_view *v, int64_t now_ns)
 {
@@ -87,19 +100,19 @@ static void take_over(struct read_lease_grantor *g,
     g->term = v->term;
     g->said_count = 0; /* what they said to an earlier one */
     g->holds_count = 0;
-    g->confirming = g->confirmed = false;
+    g->confirming = g->confirmed = g->wants_own = false;
+    g->own_until_ns = 0;
     g->mark = v->last;
+    g->waits_for = 0;
     g->required_changed = true;
     if (!v->settled) {
         g->holds[g->holds_count++] = h;
         return; /* who it is, nobody knows: commits wait, whoever answers */
     }
     for (size_t i = 0; i < v->voters_count; i++) {
+        must(g->holds_count < RAFT_MEMBERS_MAX);
         h.member = v->voters[i].id;
-        if (h.member != g->followed || g->followed_term + 1 != v->term) {
-            must(g->holds_count < RAFT_MEMBERS_MAX);
-            g->holds[g->holds_count++] = h;
-        }
+        g->holds[g->holds_count++] = h;
     }
 }
 
@@ -238,6 +251,10 @@ static void answer(struct read_lease_grantor *g,
     }
     const bool grants = v->settled && all_take_part(g, v, now_ns);
     g->confirming = g->confirmed = false;
+    if (grants) {
+        g->own_until_ns = g->round_ns + g->lease_ns;
+        g->own_index = g->confirmed_index;
+    }
     for (size_t i = 0; i < g->holds_count; i++) {
         struct read_lease_hold *h = &g->holds[i];
         if (h->state == HOLD_CONFIRMING) {
@@ -249,11 +266,13 @@ static void answer(struct read_lease_grantor *g,
     }
 }
 
-static void begin_round(struct read_lease_grantor *g)
+static void begin_round(struct read_lease_grantor *g, int64_t now_ns)
 {
     if (g->confirming) {
         return;
     }
+    g->confirming = g->wants_own;
+    g->wants_own = false;
     for (size_t i = 0; i < g->holds_count; i++) {
         if (g->holds[i].state == HOLD_ASKED) {
             g->holds[i].state = HOLD_CONFIRMING;
@@ -262,6 +281,7 @@ static void begin_round(struct read_lease_grantor *g)
     }
     if (g->confirming) {
         g->round++;
+        g->round_ns = now_ns;
         g->wants_round = true;
     }
 }
@@ -275,6 +295,39 @@ void read_lease_confirmed(struct read_lease_grantor *g, uint64_t round,
     }
 }
 
+/* Who keeps commits waiting has to give its lease back. */
+static void end_slow(struct read_lease_grantor *g,
+                     const struct read_lease_view *v, int64_t now_ns)
+{
+    for (size_t i = 0; i < g->holds_count; i++) {
+        const struct read_lease_hold *h = &g->holds[i];
+        const struct read_lease_voter *voter = find_voter(v, h->member);
+        struct read_lease_said *s = find_said(g, h->member);
+        if (h->life != 0 && voter != NULL && voter->match < g->waits_for &&
+            s != NULL && now_ns >= s->slow_ns) {
+            s->slow_ns = now_ns + g->shunned_ns;
+            say(g, READ_LEASE_ENDED, h);
+        }
+    }
+}
+
+static void watch_commits(struct read_lease_grantor *g,
+                          const struct read_lease_view *v, int64_t now_ns)
+{
+    if (g->waits_for != 0 && v->committed >= g->waits_for) {
+        times_note(&g->waits, now_ns - g->waits_since_ns);
+        g->waits_for = 0;
+    }
+    if (g->waits_for == 0 && g->holds_count > 0 && v->quorum > v->committed) {
+        g->waits_for = v->quorum;
+        g->waits_since_ns = now_ns;
+    }
+    if (g->waits_for != 0 &&
+        now_ns - g->waits_since_ns > SLOW_NS(g->lease_ns)) {
+        end_slow(g, v, now_ns);
+    }
+}
+
 void read_lease_lead(struct read_lease_grantor *g,
                      const struct read_lease_view *v, int64_t now_ns)
 {
@@ -283,25 +336,21 @@ void read_lease_lead(struct read_lease_grantor *g,
     }
     read_words(g, v);
     end_holds(g, v, now_ns);
+    watch_commits(g, v, now_ns);
     answer(g, v, now_ns);
-    begin_round(g);
+    begin_round(g, now_ns);
     require(g);
 }
 
 void read_lease_lead_tick(struct read_lease_grantor *g,
                           const struct read_lease_view *v, int64_t now_ns)
 {
-    for (size_t i = 0; i < g->holds_count && g->term == v->term; i++) {
-        const struct read_lease_hold *h = &g->holds[i];
-        const struct read_lease_voter *voter = find_voter(v, h->member);
-        struct read_lease_said *s = find_said(g, h->member);
-        if (h->life != 0 && voter != NULL && s != NULL &&
-            voter->match < g->mark) {
-            s->slow_ns = now_ns + g->shunned_ns;
-            say(g, READ_LEASE_ENDED, h);
-        }
+    if (g->term == v->term) {
+        watch_commits(g, v, now_ns);
     }
     g->mark = v->last;
+    g->wants_own = g->has_read;
+    g->has_read = false;
 }
 
 void read_lease_end_all(struct read_lease_grantor *g)

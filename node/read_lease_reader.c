@@ -13,13 +13,19 @@ void read_lease_reader_init(struct read_lease_reader *r, int64_t lease_ns,
 
 /* What this member has acknowledged may be committed, and its writer answered,
  * before it hears of that: such a read is for the leader. */
+bool read_lease_covers(const struct read_lease_reader *r,
+                       const struct read_lease_log *log, int64_t now_ns)
+{
+    return now_ns < r->until_ns && log->term == r->term &&
+           log->conf_index <= r->index && log->applied >= r->index &&
+           log->applied == log->last;
+}
+
 bool read_lease_may_read(struct read_lease_reader *r,
                          const struct read_lease_log *log, int64_t now_ns)
 {
     r->has_read = true;
-    return now_ns < r->until_ns && log->term == r->term &&
-           log->conf_index <= r->index && log->applied >= r->index &&
-           log->applied == log->last;
+    return read_lease_covers(r, log, now_ns);
 }
 
 static struct read_lease_message next(struct read_lease_reader *r,

@@ -110,6 +110,8 @@ enum status replica_begin(struct replica *r,
         .step_down_on_removal = true,
         .removed_may_lead = true,
         .answer_old_candidates = true,
+        .voters_tell_commit = true,
+        .asks_when_durable = true,
         .host_requires = r->read_leases != NULL,
         .async_storage_writes = true,
         .seed = r->options.seed,
@@ -202,12 +204,33 @@ bool replica_take_save(struct replica *r, struct raft_message *to)
     return true;
 }
 
+/* Who acknowledges several appends with one write says how far it is once. */
+static bool is_overtaken(const struct raft_message *m, size_t i)
+{
+    const struct raft_message *a = &m->responses[i];
+    if (a->type != RAFT_MSG_APPEND_RESPONSE || a->reject) {
+        return false;
+    }
+    for (size_t k = i + 1; k < m->responses_count; k++) {
+        const struct raft_message *b = &m->responses[k];
+        if (b->type == RAFT_MSG_APPEND_RESPONSE) {
+            return !b->reject && b->to == a->to && b->term == a->term &&
+                   b->index >= a->index;
+        }
+    }
+    return false;
+}
+
 /* What had to wait for a write: to ourselves, or to others. */
-static enum status deliver_responses(struct replica *r, struct raft_message *m,
+static enum status deliver_responses(struct replica *r,
+                                     const struct raft_message *m,
                                      struct fault *reterr)
 {
     for (size_t i = 0; i < m->responses_count; i++) {
         struct raft_message *response = &m->responses[i];
+        if (is_overtaken(m, i)) {
+            continue;
+        }
         if (response->to != r->options.member_id) {
             r->options.send(r->options.host, response);
             continue;
@@ -258,16 +281,49 @@ int64_t replica_is_at(struct replica *r, enum replica_work what)
     return now_ns;
 }
 
+/* Raft hears of the entries before the one that is under way: it must never
+ * take for not applied what the log may forget. */
+static enum status report_part(struct replica *r, struct raft_message *m,
+                               struct fault *reterr)
+{
+    must(m->responses_count == 1);
+    struct raft_entries *all = &m->responses[0].entries;
+    const size_t reported = m->entries.count - all->count;
+    const size_t count = r->applied_entries - reported;
+    if (count == 0) {
+        return ST_OK;
+    }
+    struct raft_message response = m->responses[0];
+    response.entries.count = count;
+    const struct raft_message part = {.responses = &response,
+                                      .responses_count = 1};
+    const enum status st = deliver_responses(r, &part, reterr);
+    for (size_t i = 0; i < count; i++) {
+        payload_drop(all->list[i].payload);
+    }
+    all->count -= count;
+    memmove(all->list, all->list + count, all->count * sizeof *all->list);
+    return st;
+}
+
 #define SLOW_APPLY_NS (100 * INT64_C(1000000)) /* etcd's word for slow */
 
 static enum status apply(struct replica *r, struct raft_message *m,
-                         struct fault *reterr)
+                         bool *ret_done, struct fault *reterr)
 {
-    const int64_t began_ns = replica_is_at(r, REPLICA_APPLIES);
-    const enum status st = replica_apply_message(r, m, reterr);
-    r->slow_applies +=
-        replica_is_at(r, REPLICA_AGREES) - began_ns > SLOW_APPLY_NS;
-    return st == ST_OK ? deliver_responses(r, m, reterr) : st;
+    const int64_t now_ns = replica_is_at(r, REPLICA_APPLIES);
+    if (r->apply_began_ns == 0) {
+        r->apply_began_ns = now_ns;
+    }
+    const enum status st = replica_apply_message(r, m, ret_done, reterr);
+    const int64_t took_ns =
+        replica_is_at(r, REPLICA_AGREES) - r->apply_began_ns;
+    if (st != ST_OK || !*ret_done) {
+        return st == ST_OK ? report_part(r, m, reterr) : st;
+    }
+    r->slow_applies += took_ns > SLOW_APPLY_NS;
+    r->apply_began_ns = 0;
+    return deliver_responses(r, m, reterr);
 }
 
 static enum status carry_out(struct replica *r, struct fault *reterr)
@@ -289,36 +345,47 @@ static enum status carry_out(struct replica *r, struct fault *reterr)
             r->options.send(r->options.host, m);
             continue;
         }
-        if (r->telling) {
-            queue(&r->applies, &r->applies_count, &r->applies_capacity, m);
-            continue;
-        }
-        const enum status st = apply(r, m, reterr);
+        bool done = false;
+        const enum status st = r->telling || r->applies_count > 0
+                                   ? ST_OK
+                                   : apply(r, m, &done, reterr);
         if (st != ST_OK) {
             return st;
         }
+        if (!done) {
+            queue(&r->applies, &r->applies_count, &r->applies_capacity, m);
+        }
     }
     return ST_OK;
+}
+
+/* What waits to be applied, as far as others need not wait for it. */
+static enum status go_on_applying(struct replica *r, struct fault *reterr)
+{
+    enum status st = ST_OK;
+    bool done = true;
+    size_t count = 0;
+    while (count < r->applies_count) {
+        st = apply(r, &r->applies[count], &done, reterr);
+        if (st != ST_OK || !done) {
+            break;
+        }
+        raft_message_fini(&r->applies[count++]);
+    }
+    r->applies_count -= count;
+    memmove(r->applies, r->applies + count,
+            r->applies_count * sizeof *r->applies);
+    return st;
 }
 
 /* The next slice of what first watches have to know of a state that has taken
  * the place of another; then what waited for that. */
 static enum status tell(struct replica *r, struct fault *reterr)
 {
-    enum status st = ST_OK;
     r->telling = r->telling && replica_may_serve(r) == ST_OK &&
                  store_tell(r->store, replica_header(r), NULL);
-    if (r->telling || r->applies_count == 0) {
-        return ST_OK;
-    }
-    for (size_t i = 0; i < r->applies_count; i++) {
-        if (st == ST_OK) {
-            st = apply(r, &r->applies[i], reterr);
-        }
-        raft_message_fini(&r->applies[i]);
-    }
-    r->applies_count = 0;
-    return st;
+    return r->telling || r->applies_count == 0 ? ST_OK
+                                               : go_on_applying(r, reterr);
 }
 
 static enum status carry_out_all(struct replica *r, struct fault *reterr)
@@ -351,11 +418,11 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
     r->submitted = false;
     pending_expire(&r->pending, clock->now_ns);
     replica_send_again(r);
+    replica_watch_staged(r);
     replica_propose_queued(r);
     questions_route(r);
     replica_lead_orders(r);
     replica_watch_alarms(r);
-    replica_watch_staged(r);
     lease_begin(r);
     enum status st = tell(r, reterr);
     if (st == ST_OK) {
@@ -382,6 +449,7 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
         return st;
     }
     more |= r->telling || replica_answer_reads(r);
+    more |= r->applies_count > 0;
     more |= replica_answer_swept(r);
     more |= pending_deliver(&r->pending);
     if (r->telling) {
@@ -404,25 +472,48 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
 
 int64_t replica_next_deadline(const struct replica *r)
 {
-    const int64_t deadline = pending_next_deadline(&r->pending);
+    const int64_t piece_ns = replica_next_piece_ns(r);
+    int64_t deadline = pending_next_deadline(&r->pending);
+    deadline = piece_ns < deadline ? piece_ns : deadline;
     return r->read_in_flight && r->read_retry_ns < deadline ? r->read_retry_ns
                                                             : deadline;
 }
 
+/* Members apply the same entries, and would all flush at the same time: then no
+ * quorum has a quick disk.  So each has its turn.  After a flush that was for
+ * something else, and at first, the next comes when the memtable has a part of
+ * its size, another one on each member. */
+static uint64_t grows_to(const struct replica *r)
+{
+    const struct membership_conf *conf = &r->membership->conf;
+    size_t turn = 1;
+    if (r->flushed_in_turn) {
+        return 100;
+    }
+    for (size_t i = 0; i < conf->voters_count; i++) {
+        turn += conf->voters[i] < r->options.member_id;
+    }
+    return turn < conf->voters_count ? 100 * turn / conf->voters_count : 100;
+}
+
 struct store_flush *replica_flush_begin(struct replica *r, bool all)
 {
+    if (store_is_applying(r->store)) {
+        return NULL;
+    }
+    const bool has_grown = store_fullness(r->store) >= grows_to(r);
     /* Entries that leave nothing in the memtable (refused transactions, say)
      * are in the log too. */
     const bool wanted =
         r->flush_wanted || r->unflushed_bytes >= r->options.log_unflushed_max;
     r->flush_wanted = false;
-    if (!all && !wanted && !store_wants_flush(r->store) &&
-        !store_has_garbage(r->store)) {
+    if (!all && !wanted && !has_grown && !store_has_garbage(r->store)) {
         return NULL;
     }
     struct store_flush *f = store_flush_begin(r->store);
     if (f != NULL) {
         r->unflushed_bytes = 0;
+        r->flushed_in_turn = has_grown;
     }
     return f;
 }
@@ -489,6 +580,17 @@ bool replica_is_ready(const struct replica *r)
 const struct raft *replica_raft(const struct replica *r)
 {
     return r->raft;
+}
+
+uint64_t replica_answered(const struct replica *r)
+{
+    return r->pending.answered;
+}
+
+uint64_t replica_served(const struct replica *r)
+{
+    return r->pending.answered - r->pieces_answered +
+           (uint64_t)store_revision(r->store);
 }
 
 size_t replica_calls(const struct replica *r)

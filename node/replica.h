@@ -235,8 +235,12 @@ bool replica_leads(const struct replica *r);
 const struct raft *replica_raft(const struct replica *r);
 /* Entries that were promised are not durable here again. */
 bool replica_has_lost(const struct replica *r);
-/* How many calls wait. */
+/* How many calls wait; and how many have been answered. */
 size_t replica_calls(const struct replica *r);
+uint64_t replica_answered(const struct replica *r);
+/* Grows when a caller here is answered, or anybody's change is applied; not
+ * with the pieces of a large value. */
+uint64_t replica_served(const struct replica *r);
 /* How many of these wait for a piece of their value alone. */
 size_t replica_stagings(const struct replica *r);
 

@@ -40,8 +40,12 @@ struct replica {
      * differs: until they know, what is committed waits here, and reads wait
      * too (kv.h rule 4). */
     bool telling;
+    /* So it does behind an entry that is large: of the first message so many
+     * are applied, and the next one is under way since then. */
     struct raft_message *applies;
     size_t applies_count, applies_capacity;
+    size_t applied_entries;
+    int64_t apply_began_ns; /* 0: nothing is */
 
     /* The read index that is being confirmed for the calls in pending.reading
      * and whoever called replica_confirm(). */
@@ -78,6 +82,7 @@ struct replica {
     uint64_t leased_reads;
 
     struct list larges;          /* replica_large.c */
+    uint64_t pieces_answered;    /* likewise */
     uint64_t idle_index;         /* what was applied ... */
     int64_t idle_ns;             /* ... then: what came to stagings since? */
     struct store_staging idlest; /* is ended: */
@@ -111,7 +116,8 @@ struct replica {
     struct member_urls told_urls[MEMBERSHIP_MAX];
     struct admin_move_leader *move; /* under way */
     uint32_t move_ticks;            /* since it began */
-    bool flush_wanted; /* a state is to be sent and there is none */
+    bool flush_wanted;    /* a state is to be sent and there is none */
+    bool flushed_in_turn; /* the last time: since the memtable had grown */
 
     struct list auth_listeners;
     bool disk_full;
@@ -250,6 +256,8 @@ void replica_encode_unstage(struct replica *r, const struct store_stamp *stamp);
 void replica_begin_again(struct replica *r, struct pending *p);
 /* In each turn: what is not wanted any more. */
 void replica_watch_staged(struct replica *r);
+/* When the next piece is due; INT64_MAX: none waits for that. */
+int64_t replica_next_piece_ns(const struct replica *r);
 void replica_forget_larges(struct replica *r);
 
 /* replica_write.c: takes queued writes to the log, and commands out of it. */
@@ -261,14 +269,20 @@ enum status replica_check_room(struct replica *r,
 void replica_add_proposal(struct replica *r, size_t at, struct payload *take);
 /* Ends the compactions whose garbage is gone. */
 bool replica_answer_swept(struct replica *r);
+/* *ret_done false: an entry of it is large, and goes on with the next call. */
 enum status replica_apply_message(struct replica *r, struct raft_message *m,
+                                  bool *ret_done,
                                   struct fault *reterr) MUST_USE;
 
 /* replica_read_lease.c */
 void replica_init_read_leases(struct replica *r);
 /* Whether the reads that were submitted by now can be answered at once. */
 bool replica_has_read_lease(struct replica *r);
+/* The same without a read: kv_status.current. */
+bool replica_is_current(const struct replica *r);
 /* Behind all that a turn commits. */
+void replica_tell_read_leases(const struct replica *r,
+                              struct admin_figures *to);
 void replica_turn_read_leases(struct replica *r);
 void replica_tick_read_leases(struct replica *r);
 void replica_hear_about_reads(struct replica *r, uint64_t from,

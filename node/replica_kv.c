@@ -111,11 +111,13 @@ static void replica_compact(struct kv *kv, struct kv_compact *compact)
                          st == ST_OK ? replica_has_leader(r) : st);
 }
 
+/* What is being applied is done in a moment, and then its answer is there. */
 static void replica_cancel(struct kv *kv, struct kv_call *call)
 {
     struct replica *r = replica_of(kv);
     struct pending *p = call->state;
-    if (p != NULL && p->call == call && p->place != PENDING_FINISHED) {
+    if (p != NULL && p->call == call && p->place != PENDING_FINISHED &&
+        !pending_is_being_applied(p)) {
         pending_finish(&r->pending, p, ST_CANCELED);
     }
 }
@@ -201,6 +203,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .disk_full = r->disk_full || log.is_full,
         .no_space = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE),
         .corrupt = replica_may_serve(r) != ST_OK,
+        .current = replica_is_current(r),
         .writable = s.soft.leader != RAFT_NONE && !r->stopped,
         /* What is in memory yet has its place in the file to come. */
         .size_bytes = stats.size_bytes > stats.used_bytes ? stats.size_bytes
@@ -242,6 +245,7 @@ void replica_admin_status(struct replica *r, struct admin_status *ret)
                                .slow_applies = r->slow_applies,
                                .slow_reads = r->pending.reads_expired,
                                .proposed = r->pending.tickets.count};
+    replica_tell_read_leases(r, &ret->figures);
     replica_status(&r->kv, &ret->kv);
     for (size_t i = 0; i < ret->kv.members_count; i++) {
         if (r->members[i].is_self) {

@@ -21,6 +21,10 @@
 /* A staging to which nothing came for so long is ended, or for up to twice that
  * when there are several. */
 #define IDLE_NS (20 * INT64_C(1000000000))
+/* Who has asked for something since then is likely to ask again. */
+#define OTHERS_NS (100 * INT64_C(1000000))
+/* A piece that took less was mostly its bytes, not the wait for a disk. */
+#define QUICK_NS (2 * INT64_C(1000000))
 
 /* What is known of one transaction with a large value. */
 struct large {
@@ -30,7 +34,13 @@ struct large {
     uint64_t ticket;     /* of the transaction, while it waits for an answer */
     struct kv_call call; /* of the next piece, while it is out */
     bool out;
-    bool known; /* the splice is */
+    int64_t out_ns;    /* since then, ... */
+    uint64_t served;   /* ... when others had been served so much */
+    int64_t others_ns; /* when another was, the last time */
+    int64_t due_ns;    /* of the next piece, along with another's write; ... */
+    int64_t latest_ns; /* ... or alone */
+    bool halves;       /* of pieces are what goes */
+    bool known;        /* the splice is */
     struct store_splice splice;
 };
 
@@ -130,22 +140,48 @@ static bool is_staged(const struct replica *r, struct bytes fresh)
     return fresh.size > fitting(r) || fresh.size > r->options.entry_bytes_max;
 }
 
+/* Others who are there have the loop and the log for as long as a piece had
+ * them, or what they do in several steps would wait for a piece at each of
+ * them.  But a disk that hung makes no long rest.  On a quick one a piece takes
+ * several times as long as their writes: there it is smaller, comes less often,
+ * and shares a sync with one of them. */
+static void rest(struct large *l)
+{
+    const struct replica *r = l->r;
+    const int64_t now_ns = r->clock.now_ns;
+    const int64_t took_ns = now_ns - l->out_ns;
+    if (replica_served(r) != l->served) {
+        l->others_ns = now_ns;
+    }
+    const bool shares = l->others_ns != 0 && now_ns - l->others_ns < OTHERS_NS;
+    l->halves = shares && took_ns < QUICK_NS;
+    if (l->halves) {
+        l->due_ns = now_ns + (6 * took_ns < QUICK_NS ? 6 * took_ns : QUICK_NS);
+        l->latest_ns = l->due_ns + took_ns;
+    } else if (shares) {
+        l->due_ns = l->latest_ns =
+            now_ns + (took_ns < OTHERS_NS ? took_ns : OTHERS_NS);
+    }
+}
+
 static void piece_done(struct kv_call *call)
 {
     struct large *l = container_of(call, struct large, call);
     struct replica *r = l->r;
+    r->pieces_answered++;
     l->out = false;
     if (!is_wanted(l)) {
         return;
     }
-    if (call->status == ST_OK || call->status == ST_BUSY ||
-        call->status == ST_TIMEOUT) {
+    if (call->status == ST_OK) {
+        /* replica_watch_staged() goes on with it */
+        pending_set_deadline(&r->pending, l->of,
+                             replica_deadline_of(r, l->of->call));
+        rest(l);
+        r->submitted = true;
+    } else if (call->status == ST_BUSY || call->status == ST_TIMEOUT) {
         /* How far it is now, the store says. */
         pending_requeue(&r->pending, l->of);
-        if (call->status == ST_OK) {
-            pending_set_deadline(&r->pending, l->of,
-                                 replica_deadline_of(r, l->of->call));
-        }
         r->submitted = true;
     } else {
         pending_finish(&r->pending, l->of, call->status);
@@ -210,11 +246,17 @@ bool replica_stages(struct replica *r, struct pending *p)
         fresh.size) {
         return false;
     }
+    if (store_is_filling(r->store) && r->disk_full) {
+        pending_finish(&r->pending, p, ST_NO_SPACE);
+        return true;
+    }
     pending_set_staging(&r->pending, p);
     if (store_is_filling(r->store)) {
         return true; /* replica_watch_staged() goes on with it */
     }
     l->out = true;
+    l->out_ns = r->clock.now_ns;
+    l->served = replica_served(r);
     l->call = (struct kv_call){.done = piece_done};
     (void)replica_submit(r, &l->call, PENDING_STAGE, true, ST_OK);
     return true;
@@ -235,8 +277,10 @@ enum status replica_encode_piece(struct replica *r,
         return ST_BUSY; /* one that was given up has come through */
     }
     struct bytes more = bytes_after(fresh, (size_t)at);
-    if (more.size > r->options.piece_bytes_max) {
-        more.size = (size_t)r->options.piece_bytes_max;
+    const uint64_t most = l->halves ? (r->options.piece_bytes_max + 1) / 2
+                                    : r->options.piece_bytes_max;
+    if (more.size > most) {
+        more.size = (size_t)most;
     }
     store_encode_stage(stamp, s->staged, at, more, &r->command);
     return ST_OK;
@@ -282,7 +326,11 @@ enum status replica_encode_txn(struct replica *r,
 void replica_begin_again(struct replica *r, struct pending *p)
 {
     struct large *l = large_of(r, p);
+    const bool took_time = pending_is_being_applied(p);
     pending_requeue(&r->pending, p);
+    if (took_time) {
+        pending_set_deadline(&r->pending, p, replica_deadline_of(r, p->call));
+    }
     if (l != NULL) {
         l->known = false;
         l->ticket = p->ticket;
@@ -306,8 +354,27 @@ void replica_encode_unstage(struct replica *r, const struct store_stamp *stamp)
     store_encode_unstage(stamp, r->idlest.member, r->idlest.id, &r->command);
 }
 
+static bool waits_for_its_turn(const struct large *l)
+{
+    return !l->out && is_wanted(l) && l->of->place == PENDING_STAGING &&
+           (!store_is_filling(l->r->store) || l->r->disk_full);
+}
+
+int64_t replica_next_piece_ns(const struct replica *r)
+{
+    int64_t next_ns = INT64_MAX;
+    list_each (at, &r->larges) {
+        const struct large *l = container_of(at, struct large, link);
+        if (waits_for_its_turn(l) && l->latest_ns < next_ns) {
+            next_ns = l->latest_ns;
+        }
+    }
+    return next_ns;
+}
+
 void replica_watch_staged(struct replica *r)
 {
+    const bool others_write = !list_is_empty(&r->pending.queued_writes);
     list_each_safe (at, &r->larges) {
         struct large *l = container_of(at, struct large, link);
         if (l->out) {
@@ -316,8 +383,9 @@ void replica_watch_staged(struct replica *r)
         if (!is_wanted(l)) {
             list_remove(&l->link);
             free(l);
-        } else if (l->of->place == PENDING_STAGING &&
-                   !store_is_filling(r->store)) {
+        } else if (waits_for_its_turn(l) &&
+                   (others_write ? l->due_ns : l->latest_ns) <=
+                       r->clock.now_ns) {
             pending_requeue(&r->pending, l->of);
             r->submitted = true;
         }

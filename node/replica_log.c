@@ -4,8 +4,9 @@
 #include "base/must.h"
 #include "node/replica_internal.h"
 
-#define LOG_SLACK_ENTRIES 64 /* compact in such steps at least */
-#define PINNED_FACTOR     4  /* of log_keep_bytes, while a state is sent */
+#define LOG_SLACK_ENTRIES  64   /* compact in such steps at least */
+#define FORGET_ENTRIES_MAX 2048 /* in one turn: each has memory to be freed */
+#define PINNED_FACTOR      4    /* of log_keep_bytes, while a state is sent */
 
 /* How many applied entries are kept for slow followers. */
 uint64_t replica_entries_kept(const struct replica *r)
@@ -226,6 +227,9 @@ void replica_compact_log(struct replica *r)
     const uint64_t first = raft_memory_storage_first_index(r->log);
     if (until < first + keep / 4 + LOG_SLACK_ENTRIES) {
         return;
+    }
+    if (until > first + FORGET_ENTRIES_MAX) {
+        until = first + FORGET_ENTRIES_MAX;
     }
     const enum status st = raft_memory_storage_compact(r->log, until);
     must(st == ST_OK); /* applied entries are in the log */

@@ -2,7 +2,10 @@
  *
  *   TOPIC_READ_LEASES
  *     u8 word, u64 life, varint number; of a grant also varint term,
- *     varint index
+ *     varint index; varint nanoseconds that leases last for who says it
+ *
+ * Who counts on another length is not heard, and so takes no part: it would
+ * read for longer, or as a leader wait for less, than the others believe.
  */
 
 #include "base/codec.h"
@@ -25,6 +28,7 @@ static void say(void *arg, const struct read_lease_message *m)
         write_varint(&frame, m->term);
         write_varint(&frame, m->index);
     }
+    write_varint(&frame, (uint64_t)r->options.read_lease_ns);
     r->options.say(r->options.host, m->member, &frame);
 }
 
@@ -54,9 +58,25 @@ bool replica_has_read_lease(struct replica *r)
     return has;
 }
 
+bool replica_is_current(const struct replica *r)
+{
+    return r->read_leases != NULL &&
+           read_leases_cover(r->read_leases, r->raft,
+                             store_applied_index(r->store), now(r));
+}
+
 uint64_t replica_leased_reads(const struct replica *r)
 {
     return r->leased_reads;
+}
+
+void replica_tell_read_leases(const struct replica *r, struct admin_figures *to)
+{
+    to->leased_reads = r->leased_reads;
+    if (r->read_leases != NULL) {
+        to->has_read_lease = read_leases_hold(r->read_leases, r->raft, now(r));
+        to->lease_waits = r->read_leases->grantor.waits;
+    }
 }
 
 void replica_turn_read_leases(struct replica *r)
@@ -86,7 +106,9 @@ void replica_hear_about_reads(struct replica *r, uint64_t from,
         m.term = read_varint(in);
         m.index = read_varint(in);
     }
-    if (r->read_leases != NULL && reader_done(in) && word <= READ_LEASE_ENDED) {
+    const bool agrees = read_varint(in) == (uint64_t)r->options.read_lease_ns;
+    if (r->read_leases != NULL && agrees && reader_done(in) &&
+        word <= READ_LEASE_ENDED) {
         read_leases_hear(r->read_leases, r->raft, &m, now(r));
     }
 }

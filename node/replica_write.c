@@ -254,7 +254,8 @@ bool replica_answer_swept(struct replica *r)
 /* Members first: the store is told that there was an entry, and what the record
  * says now is of its index. */
 static enum status apply(struct replica *r, const struct raft_entry *e,
-                         struct store_outcome *ret, struct fault *reterr)
+                         bool *ret_done, struct store_outcome *ret,
+                         struct fault *reterr)
 {
     struct bytes command = payload_bytes(e->payload);
     enum status st = ST_OK;
@@ -265,20 +266,48 @@ static enum status apply(struct replica *r, const struct raft_entry *e,
         st = replica_apply_members(r, e, reterr);
         command = BYTES_NONE;
     }
-    return st == ST_OK
-               ? store_apply(r->store, e->index, e->term, command, ret, reterr)
-               : st;
+    return st == ST_OK ? store_apply_step(r->store, e->index, e->term, command,
+                                          ret_done, ret, reterr)
+                       : st;
+}
+
+/* It is being done: who asked is told how it ends, however long it takes. */
+static void wait_for_outcome(struct replica *r, const struct raft_entry *e,
+                             const struct store_outcome *outcome)
+{
+    struct pending *p = asked_for(r, e, outcome);
+    if (p != NULL) {
+        pending_set_being_applied(&r->pending, p);
+    }
+}
+
+static void warm(const struct replica *r, const struct raft_entry *next,
+                 size_t left)
+{
+    struct bytes commands[STORE_WARM_MAX];
+    const size_t count = left < STORE_WARM_MAX ? left : STORE_WARM_MAX;
+    for (size_t i = 0; i < count; i++) {
+        commands[i] = payload_bytes(next[i].payload);
+    }
+    store_warm(r->store, commands, count);
 }
 
 enum status replica_apply_message(struct replica *r, struct raft_message *m,
-                                  struct fault *reterr)
+                                  bool *ret_done, struct fault *reterr)
 {
-    for (size_t i = 0; i < m->entries.count; i++) {
-        const struct raft_entry *e = &m->entries.list[i];
+    for (; r->applied_entries < m->entries.count; r->applied_entries++) {
+        const struct raft_entry *e = &m->entries.list[r->applied_entries];
         must(e->index == store_applied_index(r->store) + 1); /* N1 */
+        const size_t left = m->entries.count - r->applied_entries;
+        if (r->applied_entries % STORE_WARM_MAX == 0 && left > 1) {
+            warm(r, e, left);
+        }
         struct store_outcome outcome = {.stamp = {.ticket = 0}};
-        const enum status st = apply(r, e, &outcome, reterr);
-        if (st != ST_OK) {
+        const enum status st = apply(r, e, ret_done, &outcome, reterr);
+        if (st == ST_OK && !*ret_done) {
+            wait_for_outcome(r, e, &outcome);
+        }
+        if (st != ST_OK || !*ret_done) {
             return st;
         }
         const struct pending *p = asked_for(r, e, &outcome);
@@ -300,5 +329,7 @@ enum status replica_apply_message(struct replica *r, struct raft_message *m,
         }
         propose_lost_again(r, e->term);
     }
+    r->applied_entries = 0;
+    *ret_done = true;
     return ST_OK;
 }

@@ -5,7 +5,7 @@
  * disk has become slow, when a batch is large, or when there are calls that the
  * sync is not for and which would wait for it.  A leader's messages to its
  * followers leave before its own sync begins, so all members sync at once
- * (dissertation section 10.2.1).
+ * (dissertation section 10.2.1); and so do answers to clients.
  */
 
 #include <stdlib.h>
@@ -16,7 +16,8 @@
 #include "node/node_internal.h"
 #include "wal/wal.h"
 
-#define TEND_BYTES (1024 * 1024)
+#define TEND_BYTES (256 * 1024)              /* saves wait for that */
+#define IDLE_NS    (10 * INT64_C(1000000))   /* without a sync */
 #define RETRY_NS   (1000 * INT64_C(1000000)) /* when the disk was full */
 
 /* What the loop may sync: a sync as long as it takes to wake a few threads, and
@@ -73,12 +74,12 @@ static void tend(struct save_job *j)
 static void carry_out(struct worker_job *job)
 {
     struct save_job *j = container_of(job, struct save_job, job);
+    j->synced_ns = 0;
     if (j->tends) {
         tend(j);
         return;
     }
     j->status = ST_OK;
-    j->synced_ns = 0;
     for (size_t i = 0; i < j->count && j->status == ST_OK; i++) {
         j->status = save_append(j, &j->messages[i]);
     }
@@ -127,6 +128,7 @@ static void saved(struct worker_job *job)
     }
     if (j->synced_ns > 0) {
         times_note(&n->log_syncs, j->synced_ns);
+        n->idle_ns = loop_now_ns() + IDLE_NS;
     }
     for (size_t i = 0; i < j->count; i++) {
         if (j->status == ST_OK && !n->broken) {
@@ -141,6 +143,33 @@ static void saved(struct worker_job *job)
     }
 }
 
+bool save_join(struct raft_message *to, struct raft_message *more)
+{
+    const struct raft_entries *before = &to->entries;
+    if (before->count > 0 && more->entries.count > 0 &&
+        more->entries.list[0].index !=
+            before->list[before->count - 1].index + 1) {
+        return false;
+    }
+    if (more->term != 0) {
+        to->term = more->term;
+        to->vote = more->vote;
+        to->commit = more->commit;
+    }
+    raft_entries_add(&to->entries, more->entries.list, more->entries.count);
+    const size_t count = to->responses_count + more->responses_count;
+    if (more->responses_count > 0) {
+        to->responses =
+            xrealloc(to->responses, count * sizeof to->responses[0]);
+        memcpy(to->responses + to->responses_count, more->responses,
+               more->responses_count * sizeof to->responses[0]);
+        to->responses_count = count;
+        more->responses_count = 0; /* they have moved */
+    }
+    raft_message_fini(more);
+    return true;
+}
+
 static void gather(struct node *n)
 {
     struct save_job *j = &n->save;
@@ -151,7 +180,11 @@ static void gather(struct node *n)
             j->messages =
                 xrealloc(j->messages, j->capacity * sizeof *j->messages);
         }
-        (void)replica_take_save(n->replica, &j->messages[j->count++]);
+        struct raft_message *next = &j->messages[j->count];
+        (void)replica_take_save(n->replica, next);
+        if (j->count == 0 || !save_join(next - 1, next)) {
+            j->count++;
+        }
     }
     j->trim = replica_trim_point(n->replica, &j->trim_index, &j->trim_term);
 }
@@ -191,11 +224,27 @@ static bool loop_may_sync(const struct node *n)
            replica_calls(n->replica) - replica_stagings(n->replica) <= entries;
 }
 
-bool node_makes_space(void *arg)
+static bool can_make_space(const struct node *n)
 {
-    const struct node *n = arg;
     return wal_wants_tending(n->wal) && !n->log_waits &&
            loop_now_ns() >= n->tend_retry_ns;
+}
+
+bool node_makes_space(void *arg)
+{
+    struct node *n = arg;
+    n->idle_ns = 0; /* somebody waits for it */
+    return can_make_space(n);
+}
+
+/* What has been answered in this round leaves at its end, and would wait for a
+ * sync by the loop that is not for it: so that comes in the next round. */
+static bool gives_way(struct node *n)
+{
+    const uint64_t answered = replica_answered(n->replica);
+    n->gave_way = !n->gave_way && answered != n->answered;
+    n->answered = answered;
+    return n->gave_way;
 }
 
 bool node_save(struct node *n)
@@ -205,7 +254,7 @@ bool node_save(struct node *n)
     }
     struct save_job *j = &n->save;
     j->wal = n->wal;
-    if (replica_next_save_is_snapshot(n->replica)) {
+    if (j->count == 0 && replica_next_save_is_snapshot(n->replica)) {
         return node_install(n);
     }
     gather(n);
@@ -213,13 +262,16 @@ bool node_save(struct node *n)
     j->tends = j->count == 0 && !j->trim;
     if (j->tends) {
         /* Elections have the disk to themselves. */
-        if (node_makes_space(n) &&
+        if (can_make_space(n) && loop_now_ns() >= n->idle_ns &&
             (n->was_ready || replica_calls(n->replica) > 0)) {
             worker_run(n->wal_worker, &j->job);
         }
         return false;
     }
     if (!j->trim && (!may_write(j) || loop_may_sync(n))) {
+        if (may_write(j) && gives_way(n)) {
+            return true;
+        }
         if (n->peers != NULL && replica_leads(n->replica)) {
             loop_does(n->loop, LOOP_PEERS);
             peers_flush(n->peers);

@@ -9,6 +9,7 @@
 struct verdict_vote {
     uint64_t member;
     bool answered;
+    bool declined; /* it has no hash */
     uint32_t hash;
     bool wrong; /* told */
 };

@@ -9,6 +9,7 @@ static void add_item(struct buf *b, const struct kv_item *i)
     wire_add_bytes(b, 3, i->attrs);
     wire_add_number(b, 4, i->value_size);
     wire_add_number(b, 5, i->value_sum);
+    wire_add_number(b, 9, (uint64_t)i->written_ns);
 }
 
 void extension_add_items(struct buf *b, const struct kv_item *items,
@@ -83,6 +84,8 @@ bool extension_read(struct bytes message, struct kv_event *ret)
             i->value_sum = (uint32_t)f.value;
         } else if (f.number == 8) {
             ret->attrs_only = f.value != 0;
+        } else if (f.number == 9) {
+            i->written_ns = (int64_t)f.value;
         }
     }
     return !r.failed;

@@ -4,7 +4,7 @@
  *   RangeRequest, WatchCreateRequest   1001 = 1: the answer is to have extras
  *   RangeResponse, WatchResponse       1001, repeated: one for each kv, event
  *       1 ino  2 mtime_ns  3 attrs  4 value_size  5 value_sum
- *       6 moved_from  7 moved_to  8 attrs_only
+ *       6 moved_from  7 moved_to  8 attrs_only  9 written_ns
  *   PutRequest                         1001 = 1: the record is set; 1002 attrs;
  *                                      1003 = 1: keep_lease
  *   RequestOp                          1001, a move

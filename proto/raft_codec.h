@@ -4,9 +4,8 @@
  * same message.  Both check shape and limits only: kinds and counts, so that
  * the message can be held.  Whether it makes sense is raft_step()'s to judge.
  *
- * Copies: encoding writes each payload once, straight into the buffer
- * (protobuf-c's pack into memory would move every entry a second time, so it is
- * not used).  Decoding copies each once, out of the frame into its own payload.
+ * Copies: encoding writes each payload once, straight into the buffer. Decoding
+ * copies each once, out of the frame into its own payload.
  *
  * Threads: none; payload counts belong to the loop's thread. */
 #ifndef PROTO_RAFT_CODEC_H
@@ -23,8 +22,6 @@
 #define RAFT_CODEC_ENTRIES_MAX ((size_t)1 << 18)
 /* What a read index carries to be known by. */
 #define RAFT_CODEC_CONTEXT_SIZE_MAX ((size_t)64 << 10)
-/* What unpacking may take beside the message, which is then let go. */
-#define RAFT_CODEC_MEMORY_MAX ((size_t)192 << 20)
 
 /* Appends the message to *to, which is left as it was on failure.
  *

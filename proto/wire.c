@@ -89,8 +89,47 @@ static bool skip_group(struct bytes *left)
     return true;
 }
 
+/* A number or bytes whose field is below 16, as nearly all are. False: look at
+ * it again, slowly. */
+static inline bool next_common(struct bytes left, struct wire_field *ret)
+{
+    const uint8_t *at = left.data, *end = at + left.size;
+    if (left.size < 2 || at[0] < 8 || at[0] >= 0x80 ||
+        (at[0] & 7 & ~WIRE_BYTES) != 0) {
+        return false;
+    }
+    const enum wire_type type = (enum wire_type)(at[0] & 7);
+    const uint8_t *p = at + 1;
+    uint64_t value = *p & 0x7f;
+    for (unsigned shift = 7; (*p & 0x80) != 0; shift += 7) {
+        if (++p == end || shift > 28) {
+            return false;
+        }
+        value |= (uint64_t)(*p & 0x7f) << shift;
+    }
+    p++;
+    ret->number = at[0] >> 3;
+    ret->type = type;
+    ret->value = value;
+    ret->bytes = BYTES_NONE;
+    if (type == WIRE_BYTES) {
+        if (value > (size_t)(end - p)) {
+            return false;
+        }
+        ret->value = 0;
+        ret->bytes = (struct bytes){p, (size_t)value};
+        p += value;
+    }
+    ret->size = (size_t)(p - at);
+    return true;
+}
+
 bool wire_next(struct wire_reader *r, struct wire_field *ret)
 {
+    if (next_common(r->left, ret)) {
+        r->left = bytes_after(r->left, ret->size);
+        return true;
+    }
     struct bytes left = r->left;
     uint64_t tag;
     if (left.size == 0) {

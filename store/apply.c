@@ -8,6 +8,7 @@
 #include "store/compacted.h"
 #include "store/lease.h"
 #include "store/pieces.h"
+#include "store/steps.h"
 
 static enum status apply_txn(struct store *s, const struct command *c,
                              struct arena *scratch, struct store_outcome *ret,
@@ -84,8 +85,7 @@ unsigned store_format(const struct store *s)
     return record.size == 0 ? 1 : record.data[0];
 }
 
-static enum status format_seen(struct store *s, uint8_t format,
-                               struct fault *reterr)
+enum status format_seen(struct store *s, uint8_t format, struct fault *reterr)
 {
     return format <= store_format(s)
                ? ST_OK
@@ -93,9 +93,9 @@ static enum status format_seen(struct store *s, uint8_t format,
                                   reterr);
 }
 
-static enum status carry_out(struct store *s, const struct command *c,
-                             uint64_t term, struct store_outcome *ret,
-                             struct fault *reterr)
+enum status apply_command(struct store *s, const struct command *c,
+                          uint64_t term, struct store_outcome *ret,
+                          struct fault *reterr)
 {
     ret->status = auth_check_command(s, c);
     if (ret->status == ST_CORRUPT || ret->status == ST_IO) {
@@ -131,40 +131,88 @@ static enum status carry_out(struct store *s, const struct command *c,
     return ST_CORRUPT; /* the decoder lets nothing else through */
 }
 
-enum status store_apply(struct store *s, uint64_t index, uint64_t term,
-                        struct bytes command, struct store_outcome *ret,
-                        struct fault *reterr)
+static enum status begin(struct store *s, uint64_t index, uint64_t term,
+                         struct bytes command, bool in_steps,
+                         struct store_outcome *ret, struct fault *reterr)
+{
+    arena_clear(&s->outcome_arena);
+    *ret = (struct store_outcome){0};
+    if (command.size == 0) {
+        return ST_OK;
+    }
+    struct command *c = arena_get(&s->outcome_arena, sizeof *c);
+    enum status st = command_decode(command, &s->outcome_arena, c);
+    if (st != ST_OK) {
+        return fault_set(reterr, st,
+                         "cannot apply entry %llu: it is not a command that "
+                         "this program knows",
+                         (unsigned long long)index);
+    }
+    ret->stamp = c->stamp;
+    st = format_seen(s, c->format, reterr);
+    if (st == ST_OK && in_steps && steps_are_for(c)) {
+        st = command_decode(arena_copy(&s->outcome_arena, command),
+                            &s->outcome_arena, c); /* may be gone then */
+        must(st == ST_OK);
+        steps_begin(s, c, term);
+        return ST_OK;
+    }
+    return st == ST_OK ? apply_command(s, c, term, ret, reterr) : st;
+}
+
+static enum status end_steps(struct store *s, struct store_outcome *ret,
+                             struct fault *reterr)
+{
+    struct steps *t = s->steps;
+    *ret = t->outcome;
+    if (t->status != ST_OK) {
+        *reterr = t->fault;
+        return t->status;
+    }
+    if (t->flushed) {
+        t->flushed = false;
+        return store_flush_end(s, s->flush, reterr);
+    }
+    return ST_OK;
+}
+
+enum status store_apply_step(struct store *s, uint64_t index, uint64_t term,
+                             struct bytes command, bool *ret_done,
+                             struct store_outcome *ret, struct fault *reterr)
 {
     struct state_numbers *n = &s->state.numbers;
     must(index == n->index + 1);
     must(term >= n->term);
-    arena_clear(&s->outcome_arena);
-    *ret = (struct store_outcome){0};
-
-    if (command.size > 0) {
-        struct command c;
-        enum status st = command_decode(command, &s->outcome_arena, &c);
-        if (st != ST_OK) {
-            return fault_set(reterr, st,
-                             "cannot apply entry %llu: it is not a command "
-                             "that this program knows",
-                             (unsigned long long)index);
+    enum status st = ST_OK;
+    if (!store_is_applying(s)) {
+        st = begin(s, index, term, command, ret_done != NULL, ret, reterr);
+    }
+    if (st == ST_OK && store_is_applying(s)) {
+        must(ret_done != NULL);
+        *ret_done = steps_go_on(s);
+        if (!*ret_done) {
+            return ST_OK;
         }
-        ret->stamp = c.stamp;
-        st = format_seen(s, c.format, reterr);
-        if (st != ST_OK) {
-            return st;
-        }
-        st = carry_out(s, &c, term, ret, reterr);
-        if (st != ST_OK) {
-            return st;
-        }
+        st = end_steps(s, ret, reterr);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    if (ret_done != NULL) {
+        *ret_done = true;
     }
     n->index = index;
     n->term = term;
     s->dirty = true;
     ret->header.revision = n->revision;
     return ST_OK;
+}
+
+enum status store_apply(struct store *s, uint64_t index, uint64_t term,
+                        struct bytes command, struct store_outcome *ret,
+                        struct fault *reterr)
+{
+    return store_apply_step(s, index, term, command, NULL, ret, reterr);
 }
 
 /* What became of a read.  Where values were left out of it nothing counts, no

@@ -20,6 +20,7 @@ struct apply {
 
     /* While a prefix is moved: new groups below `to` take over the identity of
      * those they replace. */
+    bool keeps_times; /* what moves does */
     const struct kv_move *moving;
 };
 
@@ -38,12 +39,25 @@ static inline int64_t apply_time_after(const struct apply *a, int64_t earlier)
     return earlier + 1;
 }
 
+/* From this store_format() on, what is moved keeps its time. */
+#define FORMAT_TIMES 2
+/* The store holds something of that format from now on. */
+enum status format_seen(struct store *s, uint8_t format,
+                        struct fault *reterr) MUST_USE;
+
 /* The number of a new piece of a value: of its entry, and the place in that. */
 static inline uint64_t apply_piece_id(struct apply *a)
 {
     must(a->pieces < 1U << 20);
     return ((a->s->state.numbers.index + 1) << 20) + a->pieces++;
 }
+
+/* --- apply.c --- */
+
+/* What the command says, but for the index; a failure is the store's. */
+enum status apply_command(struct store *s, const struct command *c,
+                          uint64_t term, struct store_outcome *ret,
+                          struct fault *reterr) MUST_USE;
 
 /* --- compare.c --- */
 
@@ -83,9 +97,6 @@ enum status change_delete_range(struct apply *a,
 enum status change_delete(struct apply *a, struct bytes key,
                           const struct version *live,
                           struct bytes moved_to) MUST_USE;
-/* The live keys of a range, and nothing else, in order. */
-enum status change_list(const struct apply *a, const struct kv_keys *keys,
-                        struct bytes **ret, size_t *ret_count) MUST_USE;
 /* Completes a version (revision and place) and puts it into the memtable. */
 void change_record(struct apply *a, struct bytes key, struct version *v);
 

@@ -9,10 +9,10 @@
 #define ALIGNMENT 8u
 
 /* Small at first, so that thousands of idle arenas are cheap; later chunks
- * are larger, so that a memtable of many megabytes is few chunks, in the
- * kernel's large pages. */
+ * are larger, but none of the kernel's large pages: whoever touches one of
+ * those first waits until all of it is there, for milliseconds. */
 #define CHUNK_SIZE_FIRST ((size_t)4 << 10)
-#define CHUNK_SIZE_MAX   ((size_t)4 << 20)
+#define CHUNK_SIZE_MAX   ((size_t)256 << 10)
 #define CHUNK_SIZE_KEPT  ((size_t)256 << 10) /* by an idle arena */
 
 struct arena_chunk {

@@ -4,6 +4,7 @@
 #include "store/apply.h"
 #include "store/lease.h"
 #include "store/pieces.h"
+#include "store/steps.h"
 
 void change_record(struct apply *a, struct bytes key, struct version *v)
 {
@@ -102,26 +103,7 @@ enum status change_delete(struct apply *a, struct bytes key,
         lease_change(a, key, live->lease, 0);
         change_record(a, key, &v);
     }
-    return st;
-}
-
-enum status change_list(const struct apply *a, const struct kv_keys *keys,
-                        struct bytes **ret, size_t *ret_count)
-{
-    const struct kv_range_spec spec = {.keys = *keys, .keys_only = true};
-    struct kv_range_result found;
-    const enum status st =
-        range_run(a->s, &spec, a->revision, a->arena, false, &found, a->reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    struct bytes *list = arena_get(a->arena, found.items_count * sizeof *list);
-    for (size_t i = 0; i < found.items_count; i++) {
-        list[i] = found.items[i].key;
-    }
-    *ret = list;
-    *ret_count = found.items_count;
-    return ST_OK;
+    return st == ST_OK ? steps_pass(a->s, 1) : st;
 }
 
 static enum status delete_single(struct apply *a, struct bytes key,
@@ -147,11 +129,8 @@ static enum status delete_many(struct apply *a, const struct kv_keys *keys,
         return ST_OK;
     }
     struct merge m = {0};
-    enum status st = merge_open(&m, a->s, a->revision, a->arena, a->reterr);
-    if (st == ST_OK) {
-        m.end = keys_unbounded(keys) ? BYTES_NONE : keys->end;
-        st = merge_seek(&m, keys->key, a->reterr);
-    }
+    enum status st =
+        merge_open_on(&m, a->s, a->revision, keys, a->arena, a->reterr);
     while (st == ST_OK) {
         struct bytes key;
         struct version live;

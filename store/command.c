@@ -609,6 +609,21 @@ bool store_read_stamp(struct bytes command, struct store_stamp *ret)
     return known && good(&d);
 }
 
+struct bytes command_first_key(struct bytes command)
+{
+    struct decoding d = {.r = reader_of(command)};
+    struct command c = {0};
+    uint8_t type;
+    if (!read_head(&d, &c, &type) || type != COMMAND_TXN) {
+        return BYTES_NONE;
+    }
+    if (read_varint(&d.r) == 0) { /* no compares: the operations, a type */
+        (void)read_varint(&d.r);
+        (void)read_u8(&d.r);
+    }
+    return read_sized(&d.r);
+}
+
 enum status command_decode(struct bytes from, struct arena *a,
                            struct command *ret)
 {

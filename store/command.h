@@ -50,4 +50,8 @@ struct command {
 enum status command_decode(struct bytes from, struct arena *a,
                            struct command *ret) MUST_USE;
 
+/* The first key that a transaction names, as a hint: none, or any bytes of the
+ * command, where it is something else. */
+struct bytes command_first_key(struct bytes command);
+
 #endif

@@ -122,7 +122,7 @@ static enum status hash_slice(struct store_flush *f, struct compacted *c,
                              .compact_revision = c->from,
                              .crc = at->crc,
                              .size = at->size};
-    const struct changes_bounds bounds = {.seen_max = f->sweep_rows_max,
+    const struct changes_bounds bounds = {.seen_max = sweep_rows(f),
                                           .bytes_max = SLICE_BYTES};
     enum status st = hasher_add_changes(&h, bounds, &at->next, reterr);
     at->crc = h.crc;

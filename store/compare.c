@@ -1,6 +1,7 @@
 /* Compares: a key, or every key of a range, against an operand. */
 
 #include "store/apply.h"
+#include "store/steps.h"
 
 static bool holds(enum kv_compare_result wanted, int order)
 {
@@ -60,10 +61,12 @@ static enum status compare_one(const struct store *s,
         return st;
     }
     *ret = found.items_count > 0 || nothing_holds(c);
-    for (size_t i = 0; i < found.items_count && *ret; i++) {
+    enum status passed = ST_OK;
+    for (size_t i = 0; i < found.items_count && *ret && passed == ST_OK; i++) {
         *ret = item_holds(c, &found.items[i]);
+        passed = steps_pass(s, 1);
     }
-    return ST_OK;
+    return passed;
 }
 
 enum status compare_all(const struct store *s, const struct kv_compare *list,

@@ -84,7 +84,7 @@ enum status store_compare_step(struct store_comparison *c, size_t rows_max,
         return st;
     }
     h->closed = true;
-    *ret_done = is_told(c->from);
+    *ret_done = is_told(c->from) && !store_is_applying(c->from);
     return ST_OK;
 }
 

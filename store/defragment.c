@@ -177,7 +177,7 @@ bool store_defragment_is_ready(const struct store_defragment *d)
 {
     return d->follows && list_is_empty(&d->kept.list) &&
            list_is_empty(&d->taken) && d->s->flush == NULL &&
-           atomic_load(&d->s->views) == 0;
+           !store_is_applying(d->s) && atomic_load(&d->s->views) == 0;
 }
 
 enum status store_defragment_switch(struct store_defragment *d,

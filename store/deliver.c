@@ -8,7 +8,7 @@
 #include "base/must.h"
 #include "store/difference.h"
 #include "store/events.h"
-#include "store/internal.h"
+#include "store/ready.h"
 #include "store/watcher.h"
 
 /* One slice: so many changes (store_options.watch_changes_max) are looked at
@@ -16,28 +16,6 @@
  * others have their turn; and at most so many bytes. */
 #define SLICE_BYTES    ((uint64_t)4 << 20)
 #define SLICE_WATCHERS 8u /* that catch up in one delivery */
-
-/* A change as an event; without `prev`.  `bare`: large values are left out. */
-static enum status event_of(struct store *s, struct change *c, bool bare,
-                            struct kv_event *ret, struct fault *reterr)
-{
-    struct version *v = &c->version;
-    *ret = (struct kv_event){
-        .type = v->tombstone ? KV_EVENT_DELETE : KV_EVENT_PUT,
-        .groups_changed = v->groups_changed,
-        .attrs_only = v->attrs_only,
-    };
-    if (v->moved && v->tombstone) {
-        ret->moved_to = v->other;
-    } else if (v->moved) {
-        ret->moved_from = v->other;
-    }
-    const bool leaves_out =
-        bare && v->pieced && v->value_size >= STORE_LARGE_MIN;
-    return item_of_version(s, &s->hub.arena, c->key, v,
-                           (struct item_shape){.keys_only = leaves_out},
-                           &ret->item, reterr);
-}
 
 static enum status prev_of(struct store *s, const struct change *c,
                            const struct kv_item **ret)
@@ -85,7 +63,7 @@ static void batch_add(struct hub *h, struct watcher *w,
 struct offer {
     struct store *s;
     struct change *change;
-    bool bare; /* as for event_of() */
+    bool bare; /* as for event_of_change() */
     bool known, prev_known;
     struct kv_event event;
     const struct kv_item *prev;
@@ -100,7 +78,8 @@ static void offer_to(struct offer *o, struct watcher *w)
     }
     if (!o->known) {
         o->known = true;
-        o->st = event_of(o->s, o->change, o->bare, &o->event, NULL);
+        o->st = event_of_change(o->s, &o->s->hub.arena, o->change, o->bare,
+                                &o->event, NULL);
     }
     struct kv_event e = o->event;
     if (w->prev_kv && !o->prev_known) {
@@ -149,7 +128,7 @@ static void offer_to_list(struct offer *o, struct list *watchers)
     }
 }
 
-static void offer_to_synced(struct offer *o)
+static void offer_to_single(struct offer *o)
 {
     struct hub *h = &o->s->hub;
     const uint64_t hash = watcher_hash(o->change->key);
@@ -160,7 +139,6 @@ static void offer_to_synced(struct offer *o)
             offer_to(o, w);
         }
     }
-    offer_to_list(o, &h->ranges);
 }
 
 /* Nothing can be read any more: all synced watchers end. */
@@ -247,12 +225,77 @@ static void forget_difference(struct hub *h)
     h->difference = NULL;
 }
 
+/* Whether the watcher is told all that is ready, as it is; or nothing. */
+static bool wants_all(const struct watcher *w, const struct ready *r)
+{
+    return !w->prev_kv && w->next_revision <= r->revision &&
+           keys_contain(&w->keys, r->least) &&
+           keys_contain(&w->keys, r->greatest);
+}
+
+static bool wants_nothing(const struct watcher *w, const struct ready *r)
+{
+    const struct kv_keys *k = &w->keys;
+    return bytes_compare(k->key, r->greatest) > 0 ||
+           (!keys_single(k) && !keys_unbounded(k) &&
+            bytes_compare(k->end, r->least) <= 0);
+}
+
+/* Offers what is ready, if that follows on `done`. */
+static bool offer_ready(struct store *s, int64_t done, bool first,
+                        struct list *touched)
+{
+    struct hub *h = &s->hub;
+    const struct ready *r = s->ready;
+    if (r == NULL || r->revision != done + 1 ||
+        r->revision != s->state.numbers.revision || (!first && !r->whole)) {
+        return false;
+    }
+    struct list others; /* who are told a part of it */
+    struct list *const all = first ? &h->first : &h->ranges;
+    list_init(&others);
+    list_each_safe (node, all) {
+        struct watcher *w = container_of(node, struct watcher, link);
+        if (wants_all(w, r)) {
+            w->events = r->events;
+            w->events_count = w->events_capacity = r->count;
+            list_push(touched, &w->touched);
+        } else if (!wants_nothing(w, r)) {
+            list_remove(node);
+            list_push(&others, node);
+        }
+    }
+    const bool any = !list_is_empty(&others) || (!first && h->single.count > 0);
+    for (size_t i = 0; any && i < r->count; i++) {
+        const struct kv_event *e = &r->events[i];
+        struct change change = {
+            .key = e->item.key,
+            .version = {.mod_revision = r->revision},
+        };
+        struct offer o = {.s = s,
+                          .change = &change,
+                          .known = true,
+                          .event = *e,
+                          .touched = touched};
+        offer_to_list(&o, &others);
+        if (!first) {
+            offer_to_single(&o);
+        }
+    }
+    list_splice(all, &others);
+    return true;
+}
+
 /* Offers a slice of what follows *done, which moves on. */
 static enum status offer_changes(struct store *s, int64_t *done, bool first,
                                  struct list *touched)
 {
     struct hub *h = &s->hub;
     const int64_t newest = s->state.numbers.revision;
+    if (offer_ready(s, *done, first, touched)) {
+        *done = newest;
+        return ST_OK;
+    }
     struct changes changes = {0};
     int64_t next = newest + 1;
     enum status st = changes_read(
@@ -268,7 +311,8 @@ static enum status offer_changes(struct store *s, int64_t *done, bool first,
         if (first) {
             offer_to_list(&o, &h->first);
         } else {
-            offer_to_synced(&o);
+            offer_to_single(&o);
+            offer_to_list(&o, &h->ranges);
         }
     }
     *done = st == ST_OK ? next - 1 : newest;
@@ -435,13 +479,15 @@ bool store_peek(struct store *s, struct bytes key, struct kv_item *ret)
     struct version v;
     bool found = false;
     if (key.size > 0 && key.data[key.size - 1] == '/') {
-        if (find_group(s, key, &g, NULL) != ST_OK || !g.live ||
+        if (find_group(s, key, s->state.numbers.revision, &g, NULL) != ST_OK ||
+            !g.live ||
             find_live(s, key, s->state.numbers.revision, &found, &v, NULL) !=
                 ST_OK) {
             return false;
         }
         *ret = (struct kv_item){.ino = g.ino,
                                 .mtime_ns = g.mtime_ns,
+                                .written_ns = g.written_ns,
                                 .attrs = found ? v.attrs : BYTES_NONE,
                                 .group = true};
         return true;
@@ -473,6 +519,9 @@ bool store_deliver(struct store *s, struct kv_header header)
     h->delivering = false;
     hub_bury(h);
     arena_clear(&h->arena);
+    if (s->ready != NULL && h->delivered >= s->ready->revision) {
+        ready_free(s);
+    }
     return h->delivered < s->state.numbers.revision ||
            !list_is_empty(&h->catching) || !list_is_empty(&h->ended);
 }

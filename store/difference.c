@@ -96,9 +96,11 @@ static enum status count_groups(const struct store *alive_in,
         if (neighbour != NULL && has_prefix_of(*neighbour, name, size)) {
             break;
         }
-        st = find_group(alive_in, name, &in_one, reterr);
+        st = find_group(alive_in, name, alive_in->state.numbers.revision,
+                        &in_one, reterr);
         if (st == ST_OK) {
-            st = find_group(dead_in, name, &in_other, reterr);
+            st = find_group(dead_in, name, dead_in->state.numbers.revision,
+                            &in_other, reterr);
         }
         if (st != ST_OK || !in_one.live || in_other.live) {
             break;

@@ -1,5 +1,6 @@
 /* What a command is going to read, asked for before it is applied. */
 
+#include "base/must.h"
 #include "store/command.h"
 #include "store/internal.h"
 
@@ -15,7 +16,8 @@ static void expect_key(const struct store *s, struct bytes key)
     (void)!find_live(s, key, s->state.numbers.revision, &found, &v, NULL);
     const size_t group = group_of(key);
     if (group > 0) {
-        (void)!find_group(s, (struct bytes){key.data, group}, &g, NULL);
+        (void)!find_group(s, (struct bytes){key.data, group},
+                          s->state.numbers.revision, &g, NULL);
     }
 }
 
@@ -65,4 +67,20 @@ void store_expect(const struct store *s, struct bytes command)
         expect_txn(s, &c.txn);
     }
     arena_fini(&arena);
+}
+
+_Static_assert(STORE_WARM_MAX <= MEMTABLE_WARM_MAX, "one batch");
+
+void store_warm(const struct store *s, const struct bytes *commands,
+                size_t count)
+{
+    struct bytes keys[STORE_WARM_MAX];
+    must(count <= STORE_WARM_MAX);
+    for (size_t i = 0; i < count; i++) {
+        keys[i] = command_first_key(commands[i]);
+    }
+    memtable_warm_keys(s->active, keys, count);
+    if (s->frozen != NULL) {
+        memtable_warm_keys(s->frozen, keys, count);
+    }
 }

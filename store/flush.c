@@ -16,7 +16,10 @@
 #include "store/compacted.h"
 #include "store/counted.h"
 #include "store/events.h"
+#include "store/pace.h"
+#include "store/ready.h"
 #include "store/record.h"
+#include "store/steps.h"
 
 /* A row of `events` is closed when its keys take this much. */
 #define EVENT_ROW_BYTES ((size_t)64 << 10)
@@ -36,7 +39,8 @@ bool store_has_garbage(const struct store *s)
 
 struct store_flush *store_flush_begin(struct store *s)
 {
-    if (s->flush != NULL || (!s->dirty && !store_has_garbage(s))) {
+    if (s->flush != NULL || store_is_applying(s) ||
+        (!s->dirty && !store_has_garbage(s))) {
         return NULL;
     }
     must(s->frozen == NULL);
@@ -174,8 +178,10 @@ static enum status flush_keys(struct store_flush *f, struct fault *reterr)
     if (st == ST_OK) {
         st = tree_writer_begin(&w.history, &f->trees[TREE_HISTORY], reterr);
     }
-    for (const struct mem_key *k = memtable_from(f->frozen, BYTES_NONE);
-         k != NULL && st == ST_OK; k = mem_key_next(k)) {
+    const struct mem_key *cold = memtable_from(f->frozen, BYTES_NONE);
+    for (const struct mem_key *k = cold; k != NULL && st == ST_OK;
+         k = mem_key_next(k)) {
+        cold = k == cold ? mem_keys_warm(k) : cold;
         st = flush_key(f, &w, k, reterr);
     }
     if (st == ST_OK) {
@@ -202,6 +208,7 @@ static size_t event_row(const struct memtable *m, size_t i, uint8_t *ret_key,
     buf_clear(head);
     const size_t count = memtable_changes_count(m);
     do {
+        memtable_warm_changes(m, i);
         write_sized(head, memtable_change(m, i)->key->key);
         i++;
     } while (i < count && head->size < EVENT_ROW_BYTES &&
@@ -330,6 +337,7 @@ enum status store_flush_run(struct store_flush *f, struct fault *reterr)
     }
     struct counted counted = {.by_id = {0}};
     f->counted = &counted;
+    pace_begin(&f->may_rest);
     enum status st = run_in_txn(f, reterr);
     f->counted = NULL;
     counted_fini(&counted);
@@ -338,6 +346,7 @@ enum status store_flush_run(struct store_flush *f, struct fault *reterr)
     } else {
         st = lmdb_env_commit(f->env, f->txn, reterr);
     }
+    pace_end();
     f->txn = NULL;
     f->done = st == ST_OK;
     if (st != ST_OK) {
@@ -346,11 +355,23 @@ enum status store_flush_run(struct store_flush *f, struct fault *reterr)
     return st;
 }
 
+void store_flush_may_rest(struct store_flush *f, bool may)
+{
+    atomic_store(&f->may_rest, may);
+}
+
 enum status store_flush_end(struct store *s, struct store_flush *f,
                             struct fault *reterr)
 {
     must(s->flush == f);
     must(f->done);
+    if (store_is_applying(s)) {
+        s->steps->flushed = true;
+        return ST_OK;
+    }
+    if (s->ready != NULL && s->ready->revision <= f->numbers.revision) {
+        ready_free(s); /* its bytes lie in what goes now */
+    }
     const enum status st = view_renew(s, reterr);
     if (st != ST_OK) {
         return st;
@@ -380,23 +401,24 @@ enum status store_flush_end(struct store *s, struct store_flush *f,
 #define FLUSH_COST_FACTOR 16 /* of memtable_bytes_max */
 #define FLUSH_SIZE_FACTOR 5
 
-/* Beside a flush the next memtable may grow so many times larger before all
- * writers have to wait. */
-#define FULL_FACTOR 2
+/* Beside a flush the next memtable may grow so much larger before all writers
+ * have to wait. */
+#define FULL_PERCENT 200
 
-static bool has_grown(const struct store *s, uint64_t factor)
+uint64_t store_fullness(const struct store *s)
 {
-    const uint64_t limit = factor * s->options.memtable_bytes_max;
     const uint64_t bytes = memtable_bytes(s->active);
     const uint64_t cost =
         memtable_keys(s->active) * FLUSH_KEY_BYTES + bytes + bytes / 2;
-    return bytes >= limit && (cost >= FLUSH_COST_FACTOR * limit ||
-                              bytes >= FLUSH_SIZE_FACTOR * limit);
+    const uint64_t by_cost = cost / FLUSH_COST_FACTOR;
+    const uint64_t by_size = bytes / FLUSH_SIZE_FACTOR;
+    const uint64_t most = by_cost > by_size ? by_cost : by_size;
+    return 100 * (most < bytes ? most : bytes) / s->options.memtable_bytes_max;
 }
 
 bool store_wants_flush(const struct store *s)
 {
-    return has_grown(s, 1);
+    return store_fullness(s) >= 100;
 }
 
 bool store_is_filling(const struct store *s)
@@ -407,5 +429,5 @@ bool store_is_filling(const struct store *s)
 
 bool store_is_full(const struct store *s)
 {
-    return s->frozen != NULL && has_grown(s, FULL_FACTOR);
+    return s->frozen != NULL && store_fullness(s) >= FULL_PERCENT;
 }

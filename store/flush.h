@@ -17,6 +17,7 @@ struct store_flush {
     bool compacts; /* it hashes, too */
     struct compacting compacting;
     uint32_t sweep_rows_max; /* of store_options */
+    atomic_bool may_rest;    /* the loop says so */
     bool done;
     uint64_t swept; /* versions */
 
@@ -28,5 +29,7 @@ struct store_flush {
 
 /* sweep.c: one bounded slice of garbage, within the flush's transaction. */
 enum status sweep_run(struct store_flush *f, struct fault *reterr) MUST_USE;
+/* That bound; half as many changes are looked at. */
+size_t sweep_rows(const struct store_flush *f);
 
 #endif

@@ -44,12 +44,42 @@ static struct bytes parent_of(struct bytes name)
 
 static enum status load(struct apply *a, struct bytes name, struct group *ret)
 {
-    return find_group(a->s, name, ret, a->reterr);
+    return find_group(a->s, name, a->revision, ret, a->reterr);
 }
 
 static void save(struct apply *a, struct bytes name, const struct group *g)
 {
-    memtable_set_group(a->s->active, name, g);
+    memtable_set_group(a->s->active, name, g, a->revision);
+}
+
+static void touch(const struct apply *a, struct group *g)
+{
+    g->mtime_ns = apply_time_after(a, g->mtime_ns);
+    g->written_ns = 0;
+}
+
+/* The last entry has left a group.  If that is since a prefix moves, the one
+ * that has all of them now, and no others, gets its time. */
+static enum status hand_on_time(struct apply *a, struct bytes name)
+{
+    const struct kv_move *m = a->moving;
+    if (m == NULL || !a->keeps_times || !bytes_starts_with(name, m->from)) {
+        return ST_OK;
+    }
+    struct group was, heir = {0};
+    struct buf to = {0};
+    buf_append(&to, m->to);
+    buf_append(&to, bytes_after(name, m->from.size));
+    enum status st = find_group(a->s, name, a->revision - 1, &was, a->reterr);
+    if (st == ST_OK && was.live) {
+        st = load(a, buf_bytes(&to), &heir);
+    }
+    if (st == ST_OK && heir.live && heir.entries == was.entries) {
+        heir.written_ns = was.written_ns != 0 ? was.written_ns : was.mtime_ns;
+        save(a, buf_bytes(&to), &heir);
+    }
+    buf_fini(&to);
+    return st;
 }
 
 /* The identity of a new group: while a prefix moves, that of the group whose
@@ -100,7 +130,7 @@ enum status groups_add(struct apply *a, struct bytes key, uint64_t ino,
             }
             (*ret_changed)++;
         } else if (!marker) {
-            g.mtime_ns = apply_time_after(a, g.mtime_ns);
+            touch(a, &g);
         }
         if (st != ST_OK) {
             return st;
@@ -131,7 +161,7 @@ enum status groups_remove(struct apply *a, struct bytes key,
     *ret_changed = 0;
     while (name.size > 0) {
         struct group g;
-        const enum status st = load(a, name, &g);
+        enum status st = load(a, name, &g);
         if (st != ST_OK) {
             return st;
         }
@@ -146,12 +176,16 @@ enum status groups_remove(struct apply *a, struct bytes key,
             marker = false;
         } else {
             g.entries--;
-            g.mtime_ns = apply_time_after(a, g.mtime_ns);
+            touch(a, &g);
         }
         g.live = g.marker || g.entries > 0;
         save(a, name, &g);
         if (g.live) {
             break;
+        }
+        st = hand_on_time(a, name);
+        if (st != ST_OK) {
+            return st;
         }
         (*ret_changed)++;
         name = parent_of(name);
@@ -171,7 +205,7 @@ enum status groups_touch(struct apply *a, struct bytes key)
     struct group g;
     const enum status st = load(a, name, &g);
     if (st == ST_OK && g.live) {
-        g.mtime_ns = apply_time_after(a, g.mtime_ns);
+        touch(a, &g);
         save(a, name, &g);
     }
     return st;

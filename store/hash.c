@@ -56,7 +56,9 @@ static enum status add_memory(struct hashing *h, const struct mem_key **at,
     for (const struct mem_version *mv = k->newest; mv != NULL && st == ST_OK;
          mv = mv->older) {
         struct version v = mv->v;
-        st = add_version(h, key, &v);
+        if (v.mod_revision <= h->s->state.numbers.revision) {
+            st = add_version(h, key, &v);
+        }
     }
     return st;
 }
@@ -138,20 +140,24 @@ static void add_group(struct hashing *h, struct bytes name,
 }
 
 static bool memory_group(const struct mem_group **at, struct bytes name,
-                         struct group *ret)
+                         int64_t revision, struct group *ret)
 {
     const struct mem_group *g = *at;
     if (g == NULL || !bytes_equal(g->key, name)) {
         return false;
     }
     *at = mem_group_next(g);
-    *ret = g->g;
-    return true;
+    const struct group *state = mem_group_at(g, revision);
+    if (state != NULL) {
+        *ret = *state;
+    }
+    return state != NULL;
 }
 
 static enum status add_groups_of(struct hashing *h, struct tree_cursor *c)
 {
     const struct store *s = h->s;
+    const int64_t revision = s->state.numbers.revision;
     const struct mem_group *active =
         memtable_groups_from(s->active, BYTES_NONE);
     const struct mem_group *frozen =
@@ -171,8 +177,8 @@ static enum status add_groups_of(struct hashing *h, struct tree_cursor *c)
             (name.size == 0 || bytes_compare(c->row.key, name) < 0)) {
             name = c->row.key;
         }
-        bool known = memory_group(&active, name, &newest);
-        if (memory_group(&frozen, name, known ? &older : &newest)) {
+        bool known = memory_group(&active, name, revision, &newest);
+        if (memory_group(&frozen, name, revision, known ? &older : &newest)) {
             known = true;
         }
         if (!c->at_end && bytes_equal(c->row.key, name)) {

@@ -18,6 +18,7 @@
 #include "store/import.h"
 #include "store/import_rows.h"
 #include "store/incoming.h"
+#include "store/pace.h"
 #include "store/stream.h"
 
 #define INCOMING_NAME "incoming"
@@ -225,7 +226,9 @@ static enum status apply_batch(struct store_import *i, struct fault *reterr)
         mdb_txn_abort(txn);
         return st;
     }
+    pace_begin(NULL);
     rc = mdb_txn_commit(txn);
+    pace_end();
     if (rc != MDB_SUCCESS) {
         return lmdb_fault(reterr, rc, "write a new state");
     }

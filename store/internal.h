@@ -31,6 +31,8 @@ struct compacting {
 };
 
 struct apply;
+struct ready;
+struct steps;
 
 struct store {
     struct store_options options;
@@ -53,9 +55,11 @@ struct store {
     bool dirty;                   /* state changed since the last freeze */
     struct store_counts counts;
 
+    struct steps *steps;        /* steps.h; NULL: none were needed yet */
     struct arena outcome_arena; /* of the latest apply */
     struct kv_txn_result outcome_txn;
     struct hub hub;
+    struct ready *ready; /* for it, of the newest revision (ready.h); or NULL */
 };
 
 struct store_results {
@@ -80,9 +84,11 @@ enum status version_check(struct bytes key, struct version *v,
 /* ST_CORRUPT when the row's head is not a version. */
 enum status version_of_row(const struct tree *t, const struct row *row,
                            struct version *ret, struct fault *reterr) MUST_USE;
-/* The newest state of a group; all zeros when there is none. */
+/* The state of a group for whom that revision is the newest; all zeros when
+ * there is none. */
 enum status find_group(const struct store *s, struct bytes name,
-                       struct group *ret, struct fault *reterr) MUST_USE;
+                       int64_t revision, struct group *ret,
+                       struct fault *reterr) MUST_USE;
 
 /* The end of the keys that begin with `prefix`, as kv_keys.end: "\0" when there
  * is none. The arena holds it. */
@@ -113,6 +119,10 @@ struct merge {
 /* The arena must outlive the keys that are handed out. */
 enum status merge_open(struct merge *m, const struct store *s, int64_t revision,
                        struct arena *keys, struct fault *reterr) MUST_USE;
+/* The same, at the first key of a range, and to its end. */
+enum status merge_open_on(struct merge *m, const struct store *s,
+                          int64_t revision, const struct kv_keys *keys,
+                          struct arena *arena, struct fault *reterr) MUST_USE;
 void merge_close(struct merge *m); /* a zeroed one is fine */
 enum status merge_seek(struct merge *m, struct bytes key,
                        struct fault *reterr) MUST_USE;

@@ -24,6 +24,7 @@ enum status item_of_version(const struct store *s, struct arena *a,
         .lease = v->lease,
         .ino = v->ino,
         .mtime_ns = v->mtime_ns,
+        .written_ns = v->written_ns,
         .attrs = shape.copy ? arena_copy(a, v->attrs) : v->attrs,
     };
     if (!shape.keys_only) {

@@ -12,16 +12,18 @@ static void set_row(struct store *s, int64_t id, const struct lease_row *l)
 {
     uint8_t name[LEASE_NAME_SIZE];
     lease_name_write(name, id);
-    memtable_set_lease(s->active, (struct bytes){name, sizeof name}, l);
+    memtable_set_lease(s->active, (struct bytes){name, sizeof name}, l,
+                       s->state.numbers.revision);
 }
 
-static void set_key(struct store *s, int64_t id, struct bytes key, bool live)
+static void set_key(const struct apply *a, int64_t id, struct bytes key,
+                    bool live)
 {
     const struct lease_row l = {.live = live, .is_key = true};
     struct buf name = {0};
     lease_name_write(buf_extend(&name, LEASE_NAME_SIZE), id);
     buf_append(&name, key);
-    memtable_set_lease(s->active, buf_bytes(&name), &l);
+    memtable_set_lease(a->s->active, buf_bytes(&name), &l, a->revision);
     buf_fini(&name);
 }
 
@@ -31,10 +33,10 @@ void lease_change(struct apply *a, struct bytes key, int64_t from, int64_t to)
         return;
     }
     if (from != 0) {
-        set_key(a->s, from, key, false);
+        set_key(a, from, key, false);
     }
     if (to != 0) {
-        set_key(a->s, to, key, true);
+        set_key(a, to, key, true);
     }
 }
 

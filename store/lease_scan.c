@@ -4,6 +4,7 @@
 #include "base/must.h"
 #include "store/lease.h"
 #include "store/record.h"
+#include "store/steps.h"
 
 void lease_name_write(uint8_t *to, int64_t id)
 {
@@ -16,12 +17,13 @@ enum status lease_find(const struct store *s, int64_t id, struct lease_row *ret,
     uint8_t bytes[LEASE_NAME_SIZE];
     lease_name_write(bytes, id);
     const struct bytes name = {bytes, sizeof bytes};
-    const struct mem_lease *l = memtable_find_lease(s->active, name);
+    const int64_t revision = s->state.numbers.revision;
+    const struct lease_row *l = memtable_find_lease(s->active, name, revision);
     if (l == NULL && s->frozen != NULL) {
-        l = memtable_find_lease(s->frozen, name);
+        l = memtable_find_lease(s->frozen, name, revision);
     }
     if (l != NULL) {
-        *ret = l->l;
+        *ret = *l;
         return ST_OK;
     }
     const struct tree *t = &s->view.trees[TREE_LEASES];
@@ -88,24 +90,29 @@ static bool least_name(const struct lease_scan *scan, struct bytes *ret)
 }
 
 static bool take_memory(const struct mem_lease **at, struct bytes name,
-                        struct lease_row *ret)
+                        int64_t revision, struct lease_row *ret)
 {
     const struct mem_lease *l = *at;
     if (l == NULL || !bytes_equal(l->key, name)) {
         return false;
     }
     *at = mem_lease_next(l);
-    *ret = l->l;
-    return true;
+    const struct lease_row *row = mem_lease_at(l, revision);
+    if (row != NULL) {
+        *ret = *row;
+    }
+    return row != NULL;
 }
 
 /* Asks all sources that stand on the name, newest first, and moves them. */
 static enum status take(struct lease_scan *scan, struct bytes name,
                         struct lease_row *ret, struct fault *reterr)
 {
+    const int64_t revision = scan->store->state.numbers.revision;
     struct lease_row older;
-    bool known = take_memory(&scan->active, name, ret);
-    if (take_memory(&scan->frozen, name, known ? &older : ret)) {
+    *ret = (struct lease_row){.live = false};
+    bool known = take_memory(&scan->active, name, revision, ret);
+    if (take_memory(&scan->frozen, name, revision, known ? &older : ret)) {
         known = true;
     }
     if (scan->cursor.at_end || !bytes_equal(scan->cursor.row.key, name)) {
@@ -125,7 +132,10 @@ enum status lease_scan_next(struct lease_scan *scan, bool *ret_found,
     struct bytes name;
     *ret_found = false;
     while (least_name(scan, &name)) {
-        const enum status st = take(scan, name, ret, reterr);
+        enum status st = take(scan, name, ret, reterr);
+        if (st == ST_OK) {
+            st = steps_pass(scan->store, 1);
+        }
         if (st != ST_OK) {
             return st;
         }

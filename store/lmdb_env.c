@@ -15,11 +15,11 @@
 #include <stdio.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/codec.h"
 #include "base/must.h"
+#include "store/pace.h"
 
 static const char *const tree_names[TREES_COUNT] = {
     [TREE_CURRENT] = "current", [TREE_HISTORY] = "history",
@@ -59,58 +59,14 @@ static bool disk_is_full(const struct lmdb_env *e)
            (uint64_t)disk.f_bavail * disk.f_frsize < DISK_FULL_BYTES;
 }
 
-/* --- what a sync costs others --- */
-
-/* LMDB writes the pages of a commit and then syncs them: tens of megabytes at
- * once, behind which syncs of the log wait, some for a tenth of a second.  So
- * the disk is given a piece of a large file at a time before.  LMDB has no hook
- * there, but calls fdatasync(2), which is the one below, since a program comes
- * before its libraries; if it were not, commits would be as LMDB makes them. */
-#define PIECE_SIZE ((off_t)1 << 20)
-#define PIECES_MIN 8 /* less than that is soon written */
-#define PIECES_MAX 4096
-#define WRITE_PIECE                                                            \
-    (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |                     \
-     SYNC_FILE_RANGE_WAIT_AFTER)
-
-static _Thread_local bool in_pieces; /* what this thread syncs now */
-
-static int write_pieces(int fd)
-{
-    struct stat file;
-    if (fstat(fd, &file) != 0) {
-        return -1;
-    }
-    off_t size = PIECE_SIZE;
-    while (file.st_size / size >= PIECES_MAX) {
-        size *= 2;
-    }
-    if (file.st_size < PIECES_MIN * PIECE_SIZE) {
-        return 0;
-    }
-    for (off_t at = 0; at < file.st_size; at += size) {
-        if (sync_file_range(fd, at, size, WRITE_PIECE) != 0) {
-            /* What it has told of lost pages, fdatasync() does not repeat. */
-            return errno == ENOSYS || errno == EPERM ? 0 : -1;
-        }
-    }
-    return 0;
-}
-
-int fdatasync(int fd)
-{
-    return in_pieces && write_pieces(fd) != 0 ? -1
-                                              : (int)syscall(SYS_fdatasync, fd);
-}
-
 enum status lmdb_env_defer_sync(const struct lmdb_env *e, bool defer,
                                 struct fault *reterr)
 {
     int rc = mdb_env_set_flags(e->env, MDB_NOSYNC, defer);
     if (rc == MDB_SUCCESS && !defer) {
-        in_pieces = true;
+        pace_begin(NULL);
         rc = mdb_env_sync(e->env, 1);
-        in_pieces = false;
+        pace_end();
     }
     return rc == MDB_SUCCESS ? ST_OK : lmdb_fault(reterr, rc, "sync the store");
 }
@@ -118,9 +74,7 @@ enum status lmdb_env_defer_sync(const struct lmdb_env *e, bool defer,
 enum status lmdb_env_commit(const struct lmdb_env *e, MDB_txn *txn,
                             struct fault *reterr)
 {
-    in_pieces = true;
     int rc = mdb_txn_commit(txn);
-    in_pieces = false;
     if (rc == MDB_SUCCESS) {
         return ST_OK;
     }

@@ -4,6 +4,7 @@
 #define STORE_LMDB_ENV_H
 
 #include <lmdb.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 

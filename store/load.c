@@ -91,7 +91,8 @@ enum status store_load_lease(struct store_load *l,
         row.ttl_s = KV_LEASE_TTL_MAX;
     }
     lease_name_write(name, lease->id);
-    memtable_set_lease(s->active, (struct bytes){name, sizeof name}, &row);
+    memtable_set_lease(s->active, (struct bytes){name, sizeof name}, &row,
+                       s->state.numbers.revision);
     s->state.numbers.leases_count++;
     return flush_when_full(s, reterr);
 }
@@ -122,7 +123,8 @@ static enum status detach_strays(struct store *s, struct fault *reterr)
     const struct lease_row gone = {.is_key = true};
     for (struct reader r = reader_of(buf_bytes(&strays));
          st == ST_OK && r.left.size > 0;) {
-        memtable_set_lease(s->active, read_sized(&r), &gone);
+        memtable_set_lease(s->active, read_sized(&r), &gone,
+                           s->state.numbers.revision);
     }
     buf_fini(&strays);
     return st;
@@ -266,6 +268,9 @@ enum status store_load_version(struct store_load *l,
     const struct version *before = found ? &prev : NULL;
     st = from->tombstone ? take_away(&a, from, before, is_kept, &v)
                          : put(&a, from, before, is_kept, &v);
+    if (st == ST_OK && v.written_ns != 0) {
+        st = format_seen(s, FORMAT_TIMES, reterr);
+    }
     if (st != ST_OK) {
         return st;
     }
@@ -289,15 +294,20 @@ enum status store_load_group(struct store_load *l, struct bytes name,
         return fault_set(reterr, ST_CORRUPT,
                          "what is said of a directory cannot be read");
     }
-    const enum status st = find_group(s, name, &now, reterr);
+    enum status st =
+        find_group(s, name, s->state.numbers.revision, &now, reterr);
+    if (st == ST_OK && then.written_ns != 0) {
+        st = format_seen(s, FORMAT_TIMES, reterr);
+    }
     if (st != ST_OK || !now.live) {
         return st;
     }
     now.mtime_ns = then.mtime_ns > now.mtime_ns ? then.mtime_ns : now.mtime_ns;
+    now.written_ns = now.entries == then.entries ? then.written_ns : 0;
     if (!now.marker && then.ino != 0) {
         now.ino = then.ino; /* of a marker it is the key's */
     }
-    memtable_set_group(s->active, name, &now);
+    memtable_set_group(s->active, name, &now, s->state.numbers.revision);
     return flush_when_full(s, reterr);
 }
 

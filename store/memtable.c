@@ -17,6 +17,12 @@
 
 #define SEED UINT64_C(0x6b65656c6d656d74)
 
+/* A key that was added, and what points behind it, level by level. */
+struct finger {
+    struct mem_key *at;
+    struct mem_key **behind[MEMTABLE_LEVELS_MAX];
+};
+
 struct memtable {
     struct arena arena;
     struct prng prng;
@@ -25,10 +31,9 @@ struct memtable {
     struct mem_lease *leases[MEMTABLE_LEVELS_MAX];
     int keys_levels, groups_levels, leases_levels;
     struct hmap by_hash; /* of mem_key.node */
-    /* The key that was added last, and what points behind it, level by level:
-     * keys often come in order. */
-    struct mem_key *last;
-    struct mem_key **behind[MEMTABLE_LEVELS_MAX];
+    /* Keys often come in order, and those of moves in two: that of the last one
+     * first. */
+    struct finger fingers[2];
     struct hmap pieces_by_id;
     const struct mem_piece *pieces;
     struct mem_piece *last_piece;
@@ -133,41 +138,76 @@ static struct mem_key *find_by_hash(const struct memtable *m, uint64_t hash,
     return NULL;
 }
 
-/* Whether the key belongs right behind the last one, and is not there. */
-static bool is_next(const struct memtable *m, uint64_t prefix, struct bytes key)
+/* Whether the key belongs right behind that one, and is not there. */
+static bool is_next(const struct finger *f, uint64_t prefix, struct bytes key)
 {
-    const struct mem_key *last = m->last;
-    const struct mem_key *next = last == NULL ? NULL : last->next[0];
-    return last != NULL && less(last->prefix, last->key, prefix, key) &&
+    const struct mem_key *next = f->at == NULL ? NULL : f->at->next[0];
+    return f->at != NULL && less(f->at->prefix, f->at->key, prefix, key) &&
            (next == NULL || less(prefix, key, next->prefix, next->key));
+}
+
+static void swap_fingers(struct memtable *m)
+{
+    const struct finger other = m->fingers[1];
+    m->fingers[1] = m->fingers[0];
+    m->fingers[0] = other;
+}
+
+/* Whether one stands where the key belongs; it is the first from now on. */
+static bool find_finger(struct memtable *m, uint64_t prefix, struct bytes key)
+{
+    if (is_next(&m->fingers[0], prefix, key)) {
+        return true;
+    }
+    if (!is_next(&m->fingers[1], prefix, key)) {
+        return false;
+    }
+    swap_fingers(m);
+    return true;
+}
+
+/* Where the first finger stands; it moves on, and what pointed behind the other
+ * one may now point at the node. */
+static void link_key(struct memtable *m, struct mem_key *node, int height)
+{
+    struct finger *f = &m->fingers[0], *other = &m->fingers[1];
+    const bool before =
+        other->at != NULL &&
+        less(node->prefix, node->key, other->at->prefix, other->at->key);
+    while (m->keys_levels < height) {
+        f->behind[m->keys_levels] = &m->keys[m->keys_levels];
+        other->behind[m->keys_levels] = &m->keys[m->keys_levels];
+        m->keys_levels++;
+    }
+    for (int level = 0; level < height; level++) {
+        node->next[level] = *f->behind[level];
+        *f->behind[level] = node;
+        if (before && other->behind[level] == f->behind[level]) {
+            other->behind[level] = &node->next[level];
+        }
+        f->behind[level] = &node->next[level];
+    }
+    f->at = node;
 }
 
 static struct mem_key *key_node(struct memtable *m, struct bytes key)
 {
     const uint64_t prefix = prefix_of(key), hash = hash_bytes(key, 0);
-    if (!is_next(m, prefix, key)) {
+    if (!find_finger(m, prefix, key)) {
         struct mem_key *known = find_by_hash(m, hash, key);
         if (known != NULL) {
             return known;
         }
-        (void)search_keys(m, prefix, key, m->behind); /* for its place */
+        swap_fingers(m);
+        (void)search_keys(m, prefix, key, m->fingers[0].behind);
     }
     const int height = height_new(m);
-    while (m->keys_levels < height) {
-        m->behind[m->keys_levels] = &m->keys[m->keys_levels];
-        m->keys_levels++;
-    }
     struct mem_key *node =
         arena_get(&m->arena, sizeof *node + (size_t)height * sizeof(void *));
     node->key = arena_copy(&m->arena, key);
     node->newest = NULL;
     node->prefix = prefix;
-    for (int level = 0; level < height; level++) {
-        node->next[level] = *m->behind[level];
-        *m->behind[level] = node;
-        m->behind[level] = &node->next[level];
-    }
-    m->last = node;
+    link_key(m, node, height);
     hmap_insert(&m->by_hash, &node->node, hash);
     return node;
 }
@@ -204,57 +244,47 @@ void memtable_add(struct memtable *m, struct bytes key, const struct version *v)
     changes_push(m, mv);
 }
 
-void memtable_set_group(struct memtable *m, struct bytes key,
-                        const struct group *g)
-{
-    struct mem_group **places[MEMTABLE_LEVELS_MAX];
-    const uint64_t prefix = prefix_of(key);
-    struct mem_group *found = search_groups(m, prefix, key, places);
-    if (found != NULL && bytes_equal(found->key, key)) {
-        found->g = *g;
-        return;
+/* Defines the setting of what a key has in one of the other two lists. */
+#define DEFINE_SET(name, type, value, state, heads, levels, search)            \
+    void name(struct memtable *m, struct bytes key, const struct state *to,    \
+              int64_t revision)                                                \
+    {                                                                          \
+        struct type **places[MEMTABLE_LEVELS_MAX];                             \
+        const uint64_t prefix = prefix_of(key);                                \
+        struct type *found = search(m, prefix, key, places);                   \
+        if (found != NULL && bytes_equal(found->key, key)) {                   \
+            if (found->revision < revision) {                                  \
+                if (found->before == NULL) {                                   \
+                    found->before = arena_get(&m->arena, sizeof *to);          \
+                }                                                              \
+                *found->before = found->value;                                 \
+                found->revision = revision;                                    \
+            }                                                                  \
+            found->value = *to;                                                \
+            return;                                                            \
+        }                                                                      \
+        const int height = height_new(m);                                      \
+        while (m->levels < height) {                                           \
+            places[m->levels] = &m->heads[m->levels];                          \
+            m->levels++;                                                       \
+        }                                                                      \
+        struct type *node = arena_get(                                         \
+            &m->arena, sizeof *node + (size_t)height * sizeof(void *));        \
+        node->key = arena_copy(&m->arena, key);                                \
+        node->value = *to;                                                     \
+        node->before = NULL;                                                   \
+        node->revision = revision;                                             \
+        node->prefix = prefix;                                                 \
+        for (int level = 0; level < height; level++) {                         \
+            node->next[level] = *places[level];                                \
+            *places[level] = node;                                             \
+        }                                                                      \
     }
-    const int height = height_new(m);
-    while (m->groups_levels < height) {
-        places[m->groups_levels] = &m->groups[m->groups_levels];
-        m->groups_levels++;
-    }
-    struct mem_group *node =
-        arena_get(&m->arena, sizeof *node + (size_t)height * sizeof(void *));
-    node->key = arena_copy(&m->arena, key);
-    node->g = *g;
-    node->prefix = prefix;
-    for (int level = 0; level < height; level++) {
-        node->next[level] = *places[level];
-        *places[level] = node;
-    }
-}
 
-void memtable_set_lease(struct memtable *m, struct bytes key,
-                        const struct lease_row *l)
-{
-    struct mem_lease **places[MEMTABLE_LEVELS_MAX];
-    const uint64_t prefix = prefix_of(key);
-    struct mem_lease *found = search_leases(m, prefix, key, places);
-    if (found != NULL && bytes_equal(found->key, key)) {
-        found->l = *l;
-        return;
-    }
-    const int height = height_new(m);
-    while (m->leases_levels < height) {
-        places[m->leases_levels] = &m->leases[m->leases_levels];
-        m->leases_levels++;
-    }
-    struct mem_lease *node =
-        arena_get(&m->arena, sizeof *node + (size_t)height * sizeof(void *));
-    node->key = arena_copy(&m->arena, key);
-    node->l = *l;
-    node->prefix = prefix;
-    for (int level = 0; level < height; level++) {
-        node->next[level] = *places[level];
-        *places[level] = node;
-    }
-}
+DEFINE_SET(memtable_set_group, mem_group, g, group, groups, groups_levels,
+           search_groups)
+DEFINE_SET(memtable_set_lease, mem_lease, l, lease_row, leases, leases_levels,
+           search_leases)
 
 void memtable_add_piece(struct memtable *m, uint64_t id, struct bytes bytes)
 {
@@ -313,6 +343,79 @@ const struct mem_key *memtable_find(const struct memtable *m, struct bytes key)
     return find_by_hash(m, hash_bytes(key, 0), key);
 }
 
+/* --- the processor's cache --- */
+
+#define CACHE_LINE 64u
+#define VALUE_WARM 512u /* the processor follows longer ones by itself */
+
+static void prefetch(const void *at, size_t size)
+{
+    const uintptr_t end = (uintptr_t)at + size;
+    for (uintptr_t line = (uintptr_t)at & ~(uintptr_t)(CACHE_LINE - 1);
+         line < end; line += CACHE_LINE) {
+        __builtin_prefetch((const void *)line);
+    }
+}
+
+void memtable_warm_keys(const struct memtable *m, const struct bytes *keys,
+                        size_t count)
+{
+    uint64_t hashes[MEMTABLE_WARM_MAX];
+    must(count <= MEMTABLE_WARM_MAX);
+    for (size_t i = 0; i < count; i++) {
+        hashes[i] = hash_bytes(keys[i], 0);
+        __builtin_prefetch(hmap_bucket(&m->by_hash, hashes[i]));
+    }
+    for (size_t i = 0; i < count && m->by_hash.count > 0; i++) {
+        const struct hmap_node *first = *hmap_bucket(&m->by_hash, hashes[i]);
+        if (first != NULL) { /* its key lies behind it */
+            prefetch(first, sizeof(struct mem_key) + CACHE_LINE / 2);
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct hmap_node *node = hmap_first(&m->by_hash, hashes[i]);
+        if (node != NULL) {
+            prefetch(((const struct mem_key *)node)->newest,
+                     sizeof(struct version));
+        }
+    }
+}
+
+const struct mem_key *mem_keys_warm(const struct mem_key *k)
+{
+    const struct mem_version *at[MEMTABLE_WARM_MAX];
+    size_t count = 0;
+    for (; k != NULL && count < MEMTABLE_WARM_MAX; k = mem_key_next(k)) {
+        at[count++] = k->newest;
+        prefetch(k->newest, sizeof *k->newest);
+    }
+    for (size_t depth = 0; count > 0 && depth < MEMTABLE_WARM_MAX; depth++) {
+        size_t left = 0;
+        for (size_t i = 0; i < count; i++) {
+            const struct bytes value = at[i]->v.value;
+            prefetch(value.data,
+                     value.size < VALUE_WARM ? value.size : VALUE_WARM);
+            if (at[i]->older != NULL) {
+                prefetch(at[i]->older, sizeof *at[i]);
+                at[left++] = at[i]->older;
+            }
+        }
+        count = left;
+    }
+    return k;
+}
+
+void memtable_warm_changes(const struct memtable *m, size_t i)
+{
+    if (i + MEMTABLE_WARM_MAX < m->changes_count) {
+        prefetch(m->changes[i + MEMTABLE_WARM_MAX], sizeof(struct mem_version));
+        prefetch(m->changes[i + MEMTABLE_WARM_MAX / 2]->key,
+                 sizeof(struct mem_key) + CACHE_LINE / 2);
+    }
+}
+
+/* --- reading --- */
+
 const struct mem_version *mem_key_at(const struct mem_key *k, int64_t revision)
 {
     const struct mem_version *mv = k->newest;
@@ -328,11 +431,13 @@ const struct mem_group *memtable_groups_from(const struct memtable *m,
     return search_groups(m, prefix_of(key), key, NULL);
 }
 
-const struct mem_group *memtable_find_group(const struct memtable *m,
-                                            struct bytes key)
+const struct group *memtable_find_group(const struct memtable *m,
+                                        struct bytes key, int64_t revision)
 {
     const struct mem_group *found = memtable_groups_from(m, key);
-    return found != NULL && bytes_equal(found->key, key) ? found : NULL;
+    return found != NULL && bytes_equal(found->key, key)
+               ? mem_group_at(found, revision)
+               : NULL;
 }
 
 const struct mem_lease *memtable_leases_from(const struct memtable *m,
@@ -341,11 +446,13 @@ const struct mem_lease *memtable_leases_from(const struct memtable *m,
     return search_leases(m, prefix_of(key), key, NULL);
 }
 
-const struct mem_lease *memtable_find_lease(const struct memtable *m,
-                                            struct bytes key)
+const struct lease_row *memtable_find_lease(const struct memtable *m,
+                                            struct bytes key, int64_t revision)
 {
     const struct mem_lease *found = memtable_leases_from(m, key);
-    return found != NULL && bytes_equal(found->key, key) ? found : NULL;
+    return found != NULL && bytes_equal(found->key, key)
+               ? mem_lease_at(found, revision)
+               : NULL;
 }
 
 size_t memtable_changes_count(const struct memtable *m)
@@ -361,8 +468,15 @@ const struct mem_version *memtable_change(const struct memtable *m, size_t i)
 
 size_t memtable_changes_from(const struct memtable *m, int64_t revision)
 {
-    size_t low = 0;
-    size_t high = m->changes_count;
+    /* Mostly the newest are wanted: from the end, in steps that double. */
+    size_t low = m->changes_count;
+    size_t high = low;
+    for (size_t step = 1;
+         low > 0 && m->changes[low - 1]->v.mod_revision >= revision;
+         step *= 2) {
+        high = low - 1;
+        low = low > step ? low - step : 0;
+    }
     while (low < high) {
         const size_t middle = low + (high - low) / 2;
         if (m->changes[middle]->v.mod_revision < revision) {

@@ -7,8 +7,8 @@
  * was superseded at or before the view's own revision.
  */
 
-#include "store/internal.h"
 #include "store/record.h"
+#include "store/steps.h"
 
 /* Rows of one key in history that are stepped over before a seek is cheaper. */
 #define STEPS_BEFORE_SEEK 4
@@ -26,6 +26,18 @@ enum status merge_open(struct merge *m, const struct store *s, int64_t revision,
     if (st == ST_OK && m->with_history) {
         st =
             tree_cursor_open(&m->history, &s->view.trees[TREE_HISTORY], reterr);
+    }
+    return st;
+}
+
+enum status merge_open_on(struct merge *m, const struct store *s,
+                          int64_t revision, const struct kv_keys *keys,
+                          struct arena *arena, struct fault *reterr)
+{
+    enum status st = merge_open(m, s, revision, arena, reterr);
+    if (st == ST_OK) {
+        m->end = keys_unbounded(keys) ? BYTES_NONE : keys->end;
+        st = merge_seek(m, keys->key, reterr);
     }
     return st;
 }
@@ -207,7 +219,10 @@ enum status merge_next(struct merge *m, bool *ret_found, struct bytes *ret_key,
             key = arena_copy(m->keys, key); /* the next move overwrites it */
         }
         bool found;
-        const enum status st = take(m, key, &found, ret, reterr);
+        enum status st = take(m, key, &found, ret, reterr);
+        if (st == ST_OK) {
+            st = steps_pass(m->store, 1);
+        }
         if (st != ST_OK) {
             return st;
         }

@@ -10,11 +10,11 @@
 #include "base/must.h"
 #include "store/apply.h"
 #include "store/lease.h"
+#include "store/steps.h"
 
-/* All keys that begin with `from`. */
-static struct kv_keys source_keys(const struct kv_move *m, struct arena *arena)
+static struct kv_keys keys_below(struct bytes prefix, struct arena *arena)
 {
-    return (struct kv_keys){.key = m->from, .end = prefix_end(arena, m->from)};
+    return (struct kv_keys){.key = prefix, .end = prefix_end(arena, prefix)};
 }
 
 static enum status must_exist(const struct store *s, struct bytes key,
@@ -31,6 +31,38 @@ static enum status must_exist(const struct store *s, struct bytes key,
     return found ? ST_OK : ST_KEY_NOT_FOUND;
 }
 
+static enum status validate_prefix(const struct store *s,
+                                   const struct kv_move *m, bool *ret_broken,
+                                   struct fault *reterr)
+{
+    struct arena arena = {0};
+    const struct kv_keys keys = keys_below(m->from, &arena);
+    struct merge source = {0};
+    size_t count = 0, longest = 0;
+    bool found = true;
+    enum status st = merge_open_on(&source, s, s->state.numbers.revision, &keys,
+                                   &arena, reterr);
+    while (st == ST_OK && found && (m->whole || count <= KV_MOVE_KEYS_MAX)) {
+        struct bytes key;
+        struct version v;
+        st = merge_next(&source, &found, &key, &v, reterr);
+        if (st == ST_OK && found) {
+            count++;
+            longest = key.size > longest ? key.size : longest;
+        }
+    }
+    merge_close(&source);
+    arena_fini(&arena);
+    *ret_broken = st != ST_OK;
+    if (st == ST_OK && !m->whole && count > KV_MOVE_KEYS_MAX) {
+        return ST_TOO_MANY_OPS;
+    }
+    return st == ST_OK && count > 0 &&
+                   m->to.size + (longest - m->from.size) > KEY_SIZE_MAX
+               ? ST_TOO_LARGE
+               : st;
+}
+
 enum status move_validate(const struct store *s, const struct kv_move *m,
                           bool *ret_broken, struct fault *reterr)
 {
@@ -44,30 +76,7 @@ enum status move_validate(const struct store *s, const struct kv_move *m,
     if (m->to.size > KEY_SIZE_MAX) {
         return ST_TOO_LARGE;
     }
-    if (!m->prefix) {
-        return ST_OK;
-    }
-    struct arena arena = {0};
-    const struct kv_range_spec spec = {.keys = source_keys(m, &arena),
-                                       .keys_only = true,
-                                       .limit =
-                                           m->whole ? 0 : KV_MOVE_KEYS_MAX + 1,
-                                       .count_bounded = true};
-    struct kv_range_result found;
-    enum status st = range_run(s, &spec, s->state.numbers.revision, &arena,
-                               false, &found, reterr);
-    *ret_broken = st != ST_OK;
-    if (st == ST_OK && !m->whole && found.items_count > KV_MOVE_KEYS_MAX) {
-        st = ST_TOO_MANY_OPS;
-    }
-    for (size_t i = 0; st == ST_OK && i < found.items_count; i++) {
-        const size_t rest = found.items[i].key.size - m->from.size;
-        if (m->to.size + rest > KEY_SIZE_MAX) {
-            st = ST_TOO_LARGE;
-        }
-    }
-    arena_fini(&arena);
-    return st;
+    return m->prefix ? validate_prefix(s, m, ret_broken, reterr) : ST_OK;
 }
 
 /* Whether the key's identity can leave with it. */
@@ -78,7 +87,7 @@ static enum status ino_leaves(struct apply *a, struct bytes key, bool *ret)
         return ST_OK;
     }
     struct group g;
-    const enum status st = find_group(a->s, key, &g, a->reterr);
+    const enum status st = find_group(a->s, key, a->revision, &g, a->reterr);
     *ret = st == ST_OK && g.entries == 0;
     return st;
 }
@@ -100,6 +109,12 @@ static struct version moved_version(const struct apply *a,
     if (target != NULL && target->mtime_ns >= v.mtime_ns) {
         v.mtime_ns = apply_time_after(a, target->mtime_ns);
     }
+    /* Two values of one key never show the same time. */
+    v.written_ns =
+        a->keeps_times && (target == NULL || version_written_ns(target) !=
+                                                 version_written_ns(source))
+            ? version_written_ns(source)
+            : 0;
     if (keep) {
         v.lease = target->lease;
         v.create_revision = target->create_revision;
@@ -118,7 +133,7 @@ static enum status adopt_ino(struct apply *a, struct bytes key,
         return ST_OK;
     }
     struct group g;
-    const enum status st = find_group(a->s, key, &g, a->reterr);
+    const enum status st = find_group(a->s, key, a->revision, &g, a->reterr);
     if (st != ST_OK) {
         return st;
     }
@@ -128,7 +143,7 @@ static enum status adopt_ino(struct apply *a, struct bytes key,
     }
     if (g.ino != v->ino) {
         g.ino = v->ino;
-        memtable_set_group(a->s->active, key, &g);
+        memtable_set_group(a->s->active, key, &g, a->revision);
     }
     return ST_OK;
 }
@@ -157,39 +172,45 @@ static enum status place(struct apply *a, struct bytes key, struct version *v,
     return st;
 }
 
-static enum status move_key(struct apply *a, struct bytes from, struct bytes to,
-                            bool keep_target, bool *ret_moved)
+/* What `source` is comes to `to`, where `target` is; NULL: nothing. */
+static enum status carry(struct apply *a, struct bytes from,
+                         struct version *source, struct bytes to,
+                         const struct version *target, bool keep_target)
 {
-    struct version source, target;
-    bool found, replaces, leaves;
-    *ret_moved = false;
-    enum status st =
-        find_live(a->s, from, a->revision, &found, &source, a->reterr);
-    if (st != ST_OK || !found) {
-        return st;
-    }
-    st = version_check(from, &source, a->reterr);
-    if (st == ST_OK) {
-        st = find_live(a->s, to, a->revision, &replaces, &target, a->reterr);
-    }
+    bool leaves;
+    enum status st = version_check(from, source, a->reterr);
     if (st == ST_OK) {
         st = ino_leaves(a, from, &leaves);
     }
     if (st != ST_OK) {
         return st;
     }
-    const bool keep = keep_target && replaces && source.lease == 0;
-    struct version v =
-        moved_version(a, &source, replaces ? &target : NULL, keep, from);
+    const bool keep = keep_target && target != NULL && source->lease == 0;
+    struct version v = moved_version(a, source, target, keep, from);
     if (!keep && !leaves) {
         v.ino = 0;
     }
-    st = place(a, to, &v, replaces ? &target : NULL);
+    st = place(a, to, &v, target);
     if (st == ST_OK) {
-        st = change_delete(a, from, &source, to);
+        st = change_delete(a, from, source, to);
     }
-    *ret_moved = st == ST_OK;
-    return st;
+    return st == ST_OK ? steps_pass(a->s, source->value.size / STEP_BYTES) : st;
+}
+
+static enum status move_key(struct apply *a, const struct kv_move *m,
+                            bool *ret_moved)
+{
+    struct version source, target;
+    bool replaces;
+    enum status st =
+        find_live(a->s, m->from, a->revision, ret_moved, &source, a->reterr);
+    if (st != ST_OK || !*ret_moved) {
+        return st;
+    }
+    st = find_live(a->s, m->to, a->revision, &replaces, &target, a->reterr);
+    return st == ST_OK ? carry(a, m->from, &source, m->to,
+                               replaces ? &target : NULL, m->keep_target)
+                       : st;
 }
 
 /* One side of an exchange: what `from` had comes to `to`. */
@@ -228,28 +249,61 @@ static enum status exchange(struct apply *a, const struct kv_move *m)
     return st == ST_OK ? exchange_side(a, m->to, &y, m->from, &x) : st;
 }
 
+/* What is at the key before the move.  Keys come in order: where nothing is the
+ * merge shows it, and stays. */
+static enum status find_target(const struct apply *a, struct merge *targets,
+                               struct bytes key, bool *ret_found,
+                               struct version *ret)
+{
+    struct bytes at;
+    enum status st = ST_OK;
+    if (merge_stands_on(targets, &at) && bytes_compare(at, key) < 0) {
+        st = merge_seek(targets, key, a->reterr);
+    }
+    *ret_found = false;
+    return st == ST_OK && merge_stands_on(targets, &at) && bytes_equal(at, key)
+               ? find_live(a->s, key, a->revision, ret_found, ret, a->reterr)
+               : st;
+}
+
+/* In one pass, as delete_many(): what is changed stands behind both merges. */
 static enum status move_prefix(struct apply *a, const struct kv_move *m,
                                int64_t *ret_moved)
 {
-    const struct kv_keys keys = source_keys(m, a->arena);
-    struct bytes *list;
-    size_t count;
-    enum status st = change_list(a, &keys, &list, &count);
-    if (st != ST_OK) {
-        return st;
+    const struct kv_keys from = keys_below(m->from, a->arena);
+    const struct kv_keys to = keys_below(m->to, a->arena);
+    struct merge sources = {0}, targets = {0};
+    struct buf name = {0};
+    bool found = true;
+    enum status st =
+        merge_open_on(&sources, a->s, a->revision, &from, a->arena, a->reterr);
+    if (st == ST_OK) {
+        st = merge_open_on(&targets, a->s, a->revision, &to, a->arena,
+                           a->reterr);
     }
-    struct buf to = {0};
     a->moving = m;
-    for (size_t i = 0; i < count && st == ST_OK; i++) {
-        bool moved;
-        buf_clear(&to);
-        buf_append(&to, m->to);
-        buf_append(&to, bytes_after(list[i], m->from.size));
-        st = move_key(a, list[i], buf_bytes(&to), false, &moved);
+    while (st == ST_OK) {
+        struct bytes key;
+        struct version source, target;
+        bool replaces;
+        st = merge_next(&sources, &found, &key, &source, a->reterr);
+        if (st != ST_OK || !found) {
+            break;
+        }
+        buf_clear(&name);
+        buf_append(&name, m->to);
+        buf_append(&name, bytes_after(key, m->from.size));
+        st = find_target(a, &targets, buf_bytes(&name), &replaces, &target);
+        if (st == ST_OK) {
+            st = carry(a, key, &source, buf_bytes(&name),
+                       replaces ? &target : NULL, false);
+            (*ret_moved)++;
+        }
     }
     a->moving = NULL;
-    buf_fini(&to);
-    *ret_moved = (int64_t)count;
+    merge_close(&sources);
+    merge_close(&targets);
+    buf_fini(&name);
     return st;
 }
 
@@ -257,6 +311,7 @@ enum status move_run(struct apply *a, const struct kv_move *m,
                      int64_t *ret_moved)
 {
     *ret_moved = 0;
+    a->keeps_times = store_format(a->s) >= FORMAT_TIMES;
     if (bytes_equal(m->from, m->to)) {
         return ST_OK;
     }
@@ -268,7 +323,7 @@ enum status move_run(struct apply *a, const struct kv_move *m,
         return move_prefix(a, m, ret_moved);
     }
     bool moved;
-    const enum status st = move_key(a, m->from, m->to, m->keep_target, &moved);
+    const enum status st = move_key(a, m, &moved);
     *ret_moved = moved ? 1 : 0;
     return st;
 }

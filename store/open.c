@@ -13,6 +13,8 @@
 #include "store/auth_state.h"
 #include "store/flush.h"
 #include "store/meta_check.h"
+#include "store/ready.h"
+#include "store/steps.h"
 
 void store_options_default(struct store_options *ret)
 {
@@ -22,6 +24,7 @@ void store_options_default(struct store_options *ret)
         .memtable_bytes_max = UINT64_C(5) << 20,
         .sweep_rows_max = 8192,
         .watch_changes_max = 512,
+        .apply_keys_max = 2048,
         .txn_ops_max = 128,
     };
 }
@@ -157,6 +160,9 @@ enum status store_open(const char *path, const struct store_options *options,
     if (s->options.watch_changes_max == 0) {
         s->options.watch_changes_max = defaults.watch_changes_max;
     }
+    if (s->options.apply_keys_max == 0) {
+        s->options.apply_keys_max = defaults.apply_keys_max;
+    }
     s->lock_fd = -1;
     s->path = xmalloc(strlen(path) + 1);
     memcpy(s->path, path, strlen(path) + 1);
@@ -192,6 +198,8 @@ void store_close(struct store *s)
     if (s == NULL) {
         return;
     }
+    steps_free(s);
+    ready_free(s);
     if (s->flush != NULL) {
         state_records_fini(&s->flush->records);
         free(s->flush);

@@ -1,8 +1,8 @@
 /* Ranges: etcd's rules (limit, count, filters, sorting), and listings grouped
  * at the next '/'. */
 
-#include "store/internal.h"
 #include "store/sort.h"
+#include "store/steps.h"
 
 /* The items gathered so far; the array doubles within the arena. */
 struct gather {
@@ -11,13 +11,14 @@ struct gather {
     size_t count, capacity;
 };
 
-static struct kv_item *gather_add(struct gather *g)
+static struct kv_item *gather_add(const struct store *s, struct gather *g)
 {
     if (g->count == g->capacity) {
         const size_t capacity = g->capacity == 0 ? 8 : 2 * g->capacity;
         struct kv_item *items = arena_get(g->arena, capacity * sizeof *items);
-        if (g->count > 0) {
-            memcpy(items, g->items, g->count * sizeof *items);
+        for (size_t i = 0; i < g->count; i++) {
+            items[i] = g->items[i];
+            (void)!steps_pass(s, i % 8 == 0);
         }
         g->items = items;
         g->capacity = capacity;
@@ -61,6 +62,7 @@ struct ranging {
     const struct store *store;
     const struct kv_range_spec *spec;
     int64_t revision;
+    int64_t newest;
     bool at_newest;
     bool copy;
     bool sorted;  /* not in key order */
@@ -97,14 +99,15 @@ static enum status found_key(struct ranging *r, struct bytes key,
     }
     const bool by_value = r->sorted && spec->sort_target == KV_SORT_VALUE;
     struct kv_item item;
-    const enum status st = item_of_version(
+    enum status st = item_of_version(
         r->store, r->gather.arena, key, v,
         (struct item_shape){.keys_only = spec->keys_only && !by_value,
                             .copy = r->copy},
         &item, r->reterr);
     if (st == ST_OK) {
-        *gather_add(&r->gather) = item;
+        *gather_add(r->store, &r->gather) = item;
         r->bytes += item.key.size + item.value.size;
+        st = steps_pass(r->store, item.value.size / STEP_BYTES);
     }
     return st;
 }
@@ -138,10 +141,11 @@ static enum status found_group(struct ranging *r, struct bytes name,
         }
         marker.attrs = found ? marker.attrs : BYTES_NONE;
     }
-    *gather_add(&r->gather) = (struct kv_item){
+    *gather_add(r->store, &r->gather) = (struct kv_item){
         .key = r->copy ? arena_copy(r->gather.arena, name) : name,
         .ino = g->live ? g->ino : 0,
         .mtime_ns = g->live ? g->mtime_ns : 0,
+        .written_ns = g->live ? g->written_ns : 0,
         .attrs =
             r->copy ? arena_copy(r->gather.arena, marker.attrs) : marker.attrs,
         .group = true,
@@ -177,7 +181,7 @@ static enum status pass_group(struct ranging *r, struct merge *m,
         return ST_OK;
     }
     struct group g;
-    enum status st = find_group(r->store, name, &g, r->reterr);
+    enum status st = find_group(r->store, name, r->newest, &g, r->reterr);
     if (st != ST_OK) {
         return st;
     }
@@ -200,7 +204,7 @@ static enum status pass_group(struct ranging *r, struct merge *m,
 static enum status reach_group(struct ranging *r, struct bytes name)
 {
     struct group g = {0};
-    const enum status st = find_group(r->store, name, &g, r->reterr);
+    const enum status st = find_group(r->store, name, r->newest, &g, r->reterr);
     return st == ST_OK ? found_group(r, name, &g) : st;
 }
 
@@ -216,6 +220,7 @@ static enum status walk(struct ranging *r, struct merge *m)
             st = pass_group(r, m, &passed);
         }
         if (st != ST_OK || passed) {
+            st = st == ST_OK ? steps_pass(r->store, 1) : st;
             continue;
         }
         st = merge_next(m, &found, &key, &v, r->reterr);
@@ -279,8 +284,8 @@ static enum status run_many(struct ranging *r)
 static void finish_sorted(struct ranging *r)
 {
     const struct kv_range_spec *spec = r->spec;
-    sort_items(r->gather.items, r->gather.count, spec->sort_target,
-               spec->sort_order);
+    r->gather.items = sort_items(r->store, r->gather.arena, r->gather.items,
+                                 r->gather.count, spec);
     if (spec->limit > 0 && r->gather.count > (uint64_t)spec->limit) {
         r->gather.count = (size_t)spec->limit;
         r->more = true;
@@ -300,6 +305,7 @@ enum status range_run(const struct store *s, const struct kv_range_spec *spec,
         .store = s,
         .spec = spec,
         .revision = spec->revision <= 0 ? newest : spec->revision,
+        .newest = newest,
         .at_newest = spec->revision <= 0 || spec->revision == newest,
         .copy = copy,
         .sorted = sort_is_needed(spec->sort_target, spec->sort_order),

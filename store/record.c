@@ -8,14 +8,19 @@
 #define FLAG_ATTRS_ONLY 0x02u
 #define FLAG_MOVED      0x04u
 #define FLAG_PIECED     0x08u
-#define FLAGS_ALL       0x0fu
+#define FLAG_WRITTEN    0x10u
+#define FLAGS_ALL       0x1fu
+
+#define GROUP_MARKER  0x01u
+#define GROUP_WRITTEN 0x02u
 
 void record_write_version(struct buf *to, const struct version *v)
 {
     write_u8(to, (uint8_t)((v->tombstone ? FLAG_TOMBSTONE : 0) |
                            (v->attrs_only ? FLAG_ATTRS_ONLY : 0) |
                            (v->moved ? FLAG_MOVED : 0) |
-                           (v->pieced ? FLAG_PIECED : 0)));
+                           (v->pieced ? FLAG_PIECED : 0) |
+                           (v->written_ns != 0 ? FLAG_WRITTEN : 0)));
     write_svarint(to, v->mod_revision);
     write_varint(to, v->sub);
     write_varint(to, v->groups_changed);
@@ -33,6 +38,9 @@ void record_write_version(struct buf *to, const struct version *v)
     if (v->pieced) {
         write_varint(to, v->value_size);
         write_u32(to, v->whole_crc);
+    }
+    if (v->written_ns != 0) {
+        write_svarint(to, v->written_ns);
     }
 }
 
@@ -63,6 +71,9 @@ bool record_read_version(struct bytes head, struct version *ret)
         v.value_size = read_varint(&r);
         v.whole_crc = read_u32(&r);
     }
+    if ((flags & FLAG_WRITTEN) != 0 && (v.written_ns = read_svarint(&r)) == 0) {
+        return false;
+    }
     if (!reader_done(&r) || (flags & ~FLAGS_ALL) != 0 || sub > UINT32_MAX ||
         groups_changed > UINT32_MAX || v.mod_revision <= 0 ||
         (v.pieced && v.tombstone)) {
@@ -81,21 +92,30 @@ bool record_is_pieced(struct bytes head)
 
 void record_write_group(struct buf *to, const struct group *g)
 {
-    write_u8(to, g->marker ? 1 : 0);
+    write_u8(to, (uint8_t)((g->marker ? GROUP_MARKER : 0) |
+                           (g->written_ns != 0 ? GROUP_WRITTEN : 0)));
     write_varint(to, g->entries);
     write_varint(to, g->ino);
     write_svarint(to, g->mtime_ns);
+    if (g->written_ns != 0) {
+        write_svarint(to, g->written_ns);
+    }
 }
 
 bool record_read_group(struct bytes head, struct group *ret)
 {
     struct reader r = reader_of(head);
-    const uint8_t marker = read_u8(&r);
-    struct group g = {.live = true, .marker = marker == 1};
+    const uint8_t flags = read_u8(&r);
+    struct group g = {.live = true, .marker = (flags & GROUP_MARKER) != 0};
     g.entries = read_varint(&r);
     g.ino = read_varint(&r);
     g.mtime_ns = read_svarint(&r);
-    if (!reader_done(&r) || marker > 1 || (!g.marker && g.entries == 0)) {
+    if ((flags & GROUP_WRITTEN) != 0 &&
+        (g.written_ns = read_svarint(&r)) == 0) {
+        return false;
+    }
+    if (!reader_done(&r) || flags > (GROUP_MARKER | GROUP_WRITTEN) ||
+        (!g.marker && g.entries == 0)) {
         return false;
     }
     *ret = g;

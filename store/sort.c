@@ -2,9 +2,8 @@
 
 #include "store/sort.h"
 
-#include <stdlib.h>
-
 #include "base/must.h"
+#include "store/steps.h"
 
 bool sort_is_needed(enum kv_sort_target target, enum kv_sort_order order)
 {
@@ -51,35 +50,33 @@ static int by_value(const void *a, const void *b)
     return bytes_compare(x->value, y->value);
 }
 
-static void reverse(struct kv_item *items, size_t count)
+static int (*comparison(enum kv_sort_target target))(const void *, const void *)
 {
-    for (size_t i = 0; i < count / 2; i++) {
-        const struct kv_item kept = items[i];
-        items[i] = items[count - 1 - i];
-        items[count - 1 - i] = kept;
+    switch (target) {
+    case KV_SORT_KEY:
+        return by_key;
+    case KV_SORT_VERSION:
+        return by_version;
+    case KV_SORT_CREATE:
+        return by_create;
+    case KV_SORT_MOD:
+        return by_mod;
+    case KV_SORT_VALUE:
+        return by_value;
     }
-}
-
-/* Puts runs of equal items back into key order after a reversal. */
-static void reverse_ties(struct kv_item *items, size_t count,
-                         int (*compare)(const void *, const void *))
-{
-    size_t from = 0;
-    for (size_t i = 1; i <= count; i++) {
-        if (i == count || compare(&items[from], &items[i]) != 0) {
-            reverse(items + from, i - from);
-            from = i;
-        }
-    }
+    unreachable("check_txn() knows all targets");
 }
 
 /* Merge sort: items come in key order, and equal ones stay in it. */
-static void sort_stable(struct kv_item *items, size_t count,
-                        int (*compare)(const void *, const void *))
+struct kv_item *sort_items(const struct store *s, struct arena *a,
+                           struct kv_item *items, size_t count,
+                           const struct kv_range_spec *spec)
 {
+    int (*const compare)(const void *, const void *) =
+        comparison(spec->sort_target);
+    const bool descends = spec->sort_order == KV_SORT_DESCEND;
     struct kv_item *from = items;
-    struct kv_item *other = xmalloc(count * sizeof *other);
-    struct kv_item *to = other;
+    struct kv_item *to = count < 2 ? NULL : arena_get(a, count * sizeof *items);
     for (size_t width = 1; width < count; width *= 2) {
         for (size_t low = 0; low < count; low += 2 * width) {
             const size_t middle = low + width < count ? low + width : count;
@@ -90,48 +87,16 @@ static void sort_stable(struct kv_item *items, size_t count,
             for (size_t i = low; i < high; i++) {
                 const bool take_left =
                     left < middle &&
-                    (right == high || compare(&from[left], &from[right]) <= 0);
+                    (right == high ||
+                     (descends ? compare(&from[right], &from[left])
+                               : compare(&from[left], &from[right])) <= 0);
                 to[i] = from[take_left ? left++ : right++];
+                (void)!steps_pass(s, i % 8 == 0);
             }
         }
         struct kv_item *swap = from;
         from = to;
         to = swap;
     }
-    if (from != items) {
-        memcpy(items, from, count * sizeof *items);
-    }
-    free(other);
-}
-
-void sort_items(struct kv_item *items, size_t count, enum kv_sort_target target,
-                enum kv_sort_order order)
-{
-    int (*compare)(const void *, const void *) = NULL;
-    switch (target) {
-    case KV_SORT_KEY:
-        compare = by_key;
-        break;
-    case KV_SORT_VERSION:
-        compare = by_version;
-        break;
-    case KV_SORT_CREATE:
-        compare = by_create;
-        break;
-    case KV_SORT_MOD:
-        compare = by_mod;
-        break;
-    case KV_SORT_VALUE:
-        compare = by_value;
-        break;
-    }
-    must(compare != NULL);
-    if (count < 2) {
-        return;
-    }
-    sort_stable(items, count, compare);
-    if (order == KV_SORT_DESCEND) {
-        reverse(items, count);
-        reverse_ties(items, count, compare);
-    }
+    return from;
 }

@@ -38,10 +38,12 @@ struct store_options {
                                    that); up to five times later while it has
                                    few keys of many versions, which cost less */
     uint32_t sweep_rows_max;    /* of a compaction's garbage, deleted by one
-                                   flush; 0: 8192. Half as many keys are looked
-                                   at */
+                                   flush that brings nothing itself; 0: 8192. Half
+                                   as many keys are looked    at */
     uint32_t watch_changes_max; /* looked at for watches at a time, before
                                    others have their turn; 0: 512 */
+    uint32_t apply_keys_max;    /* that one step of store_apply_step() looks at
+                                   or changes; 0: 2048 */
     uint32_t txn_ops_max;       /* 128 */
 };
 void store_options_default(struct store_options *ret);
@@ -210,6 +212,19 @@ enum status store_apply(struct store *s, uint64_t index, uint64_t term,
                         struct bytes command, struct store_outcome *ret,
                         struct fault *reterr) MUST_USE;
 
+/* The same, where others do not have to wait for a command that changes or
+ * looks at many keys: while *ret_done is false it is to be called again for the
+ * same entry.  In between the store is what it was before, for everybody, and
+ * may be read, watched and closed; but nothing else is applied, and no record
+ * set.  store_flush_begin() says NULL, and a flush that ends counts when the
+ * command is done.  ret->stamp is there after the first call, and the last. */
+enum status store_apply_step(struct store *s, uint64_t index, uint64_t term,
+                             struct bytes command, bool *ret_done,
+                             struct store_outcome *ret,
+                             struct fault *reterr) MUST_USE;
+/* In between. */
+bool store_is_applying(const struct store *s);
+
 uint64_t store_applied_index(const struct store *s);
 uint64_t store_applied_term(const struct store *s);
 /* The applied index and term that are durable in LMDB: the log below may go. */
@@ -277,6 +292,11 @@ void store_ask_memory(struct store *s, struct store_memory *m, unsigned ahead);
 /* Asks for what the command is going to read when it is applied, as far as that
  * can be told: nobody waits for it. */
 void store_expect(const struct store *s, struct bytes command);
+/* These commands are applied next: what they look up in the memtables comes
+ * into the processor's cache side by side, which is faster than one by one. */
+#define STORE_WARM_MAX 16
+void store_warm(const struct store *s, const struct bytes *commands,
+                size_t count);
 /* A descriptor of the file, which is the caller's; < 0: there is none. */
 int store_dup_file(const struct store *s);
 
@@ -325,10 +345,16 @@ struct store_flush *store_flush_begin(struct store *s);
  *   ST_CORRUPT, ST_IO */
 enum status store_flush_run(struct store_flush *f,
                             struct fault *reterr) MUST_USE;
+/* Loop thread, also while it runs: nobody waits for it, so it may take longer
+ * and leave others core and disk in between.  Not so at first. */
+void store_flush_may_rest(struct store_flush *f, bool may);
 /* Loop thread, after a run that succeeded: the view moves on and the frozen
  * memtable goes. */
 enum status store_flush_end(struct store *s, struct store_flush *f,
                             struct fault *reterr) MUST_USE;
+/* The active memtable's size, in percent of that at which a flush should begin.
+ */
+uint64_t store_fullness(const struct store *s);
 /* True when the active memtable is over its bound (begin a flush), and when it
  * is twice over that beside one that is being flushed (hold proposals back). */
 bool store_wants_flush(const struct store *s);

@@ -15,6 +15,19 @@
 #include "store/events.h"
 #include "store/record.h"
 
+/* Each change that a flush brings will be garbage one day, so it takes more
+ * than that away: else the sweep would fall behind busy writers for good. */
+#define ROWS_FOR_A_CHANGE 4
+#define SLICES_MAX        64
+
+size_t sweep_rows(const struct store_flush *f)
+{
+    const size_t most = (size_t)SLICES_MAX * f->sweep_rows_max;
+    const size_t rows = f->sweep_rows_max +
+                        ROWS_FOR_A_CHANGE * memtable_changes_count(f->frozen);
+    return rows < most ? rows : most;
+}
+
 /* The keys of one slice; copies, sorted, each once. */
 struct slice {
     struct arena arena;
@@ -83,7 +96,7 @@ static enum status slice_read(struct store_flush *f, struct tree_cursor *c,
         if (revision > f->garbage_revision) {
             break;
         }
-        if (revision > at && sl->count >= (f->sweep_rows_max + 1) / 2) {
+        if (revision > at && sl->count >= (sweep_rows(f) + 1) / 2) {
             sl->next = revision;
             return ST_OK;
         }
@@ -146,7 +159,7 @@ static enum status doom_key(struct store_flush *f, struct tree_cursor *c,
     if (st == ST_OK) {
         st = tree_cursor_seek(c, buf_bytes(&from), reterr);
     }
-    while (st == ST_OK && d->count < f->sweep_rows_max) {
+    while (st == ST_OK && d->count < sweep_rows(f)) {
         struct bytes at;
         int64_t revision;
         over = c->at_end;
@@ -214,12 +227,12 @@ static enum status sweep_history(struct store_flush *f, const struct slice *sl,
     struct doomed d = {0};
     struct tree_cursor c = {0};
     enum status st = tree_cursor_open(&c, &f->trees[TREE_HISTORY], reterr);
-    for (size_t i = 0;
-         i < sl->count && st == ST_OK && d.count < f->sweep_rows_max; i++) {
+    for (size_t i = 0; i < sl->count && st == ST_OK && d.count < sweep_rows(f);
+         i++) {
         st = doom_key(f, &c, sl->keys[i], &d, reterr);
     }
     tree_cursor_close(&c);
-    *ret_all = d.count < f->sweep_rows_max;
+    *ret_all = d.count < sweep_rows(f);
     if (st == ST_OK && d.count > 0) {
         st = delete_doomed(f, &d, reterr);
         f->swept = d.count;

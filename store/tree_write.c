@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "store/pace.h"
 #include "store/tree.h"
 
 enum status tree_writer_begin(struct tree_writer *w, struct tree *t,
@@ -193,6 +194,7 @@ static void changed(struct tree_writer *w, struct bytes key, bool stale,
     buf_append(&w->last, key);
     w->stale = stale;
     w->link = link;
+    pace_rest();
 }
 
 enum status tree_put(struct tree_writer *w, struct bytes key, struct bytes head,

@@ -16,6 +16,7 @@ struct version {
     int64_t lease;
     uint64_t ino;
     int64_t mtime_ns;
+    int64_t written_ns; /* as in kv_item */
     struct bytes attrs;
     struct bytes other; /* moved from (a put) or to (a tombstone) */
 
@@ -27,6 +28,12 @@ struct version {
     bool value_unchecked; /* the value comes from disk and its checksum has not
                              been compared yet */
 };
+
+/* When its value was committed, as far as that is known. */
+static inline int64_t version_written_ns(const struct version *v)
+{
+    return v->written_ns != 0 ? v->written_ns : v->mtime_ns;
+}
 
 /* A row of the lease table: a lease, or a key that is attached to one
  * (store/lease.h). */
@@ -44,6 +51,7 @@ struct group {
     uint64_t entries; /* direct entries below it */
     uint64_t ino;
     int64_t mtime_ns;
+    int64_t written_ns; /* as in kv_item */
 };
 
 #endif

@@ -182,15 +182,16 @@ enum status find_live(const struct store *s, struct bytes key, int64_t revision,
 }
 
 enum status find_group(const struct store *s, struct bytes name,
-                       struct group *ret, struct fault *reterr)
+                       int64_t revision, struct group *ret,
+                       struct fault *reterr)
 {
     must(name.size > 0);
-    const struct mem_group *g = memtable_find_group(s->active, name);
+    const struct group *g = memtable_find_group(s->active, name, revision);
     if (g == NULL && s->frozen != NULL) {
-        g = memtable_find_group(s->frozen, name);
+        g = memtable_find_group(s->frozen, name, revision);
     }
     if (g != NULL) {
-        *ret = g->g;
+        *ret = *g;
         return ST_OK;
     }
     const struct tree *t = &s->view.trees[TREE_DIRS];

@@ -1,7 +1,7 @@
 // The tree beside what is chosen in it.
 import { facts, put } from "./api.js";
 import { bytesOf, endOf, linkTo, nameOf, textOf } from "./bytes.js";
-import { ask, button, el, field, fill } from "./dom.js";
+import { ask, button, el, field, fill, notice } from "./dom.js";
 import { folderView } from "./folder.js";
 import { listen, live } from "./live.js";
 import { readable, user } from "./session.js";
@@ -22,6 +22,7 @@ const roots = () => (user.isRoot ? [{ label: "All keys", prefix: "", from: "\0",
 export class KeysView {
   constructor() {
     this.detail = el("div.detail");
+    this.typed = new Map(); // views of keys that were left in the middle of an edit
     this.place = el("div.place");
     const find = el("input", { type: "search", placeholder: "Find a key", "aria-label": "Go to a key", autocapitalize: "none", spellcheck: "false" });
     const form = el("form.find", { role: "search", onsubmit: event => {
@@ -86,7 +87,16 @@ export class KeysView {
       return;
     }
     const root = this.tree.roots.find(r => r.key === key);
-    const view = kind === "keys" ? new KeyView(key) : null;
+    const left = this.view;
+    if (left?.isTyped) {
+      this.typed.set(left.key, left);
+    }
+    const kept = kind === "keys" && this.typed.get(key)?.isTyped ? this.typed.get(key) : null;
+    this.typed.delete(kept?.key);
+    const view = this.view = kind === "keys" ? kept ?? new KeyView(key) : null;
+    if (left?.isTyped && left !== view) {
+      notice(`What you typed for ${nameOf(left.key)} is not saved. It is there when you come back to it.`);
+    }
     const element = view ? view.element : folderView({
       key, from: root?.from, end: root?.end, label: root?.label, create: () => this.create(key),
     });
@@ -94,7 +104,7 @@ export class KeysView {
     if (isNarrow()) {
       scrollTo(0, 0);
     }
-    view?.load();
+    kept ?? view?.load();
     if (this.tree.selected?.key !== key) {
       await this.tree.reveal(key);
     }

@@ -45,7 +45,7 @@ function valueBox(value) {
 export class KeyView {
   constructor(key) {
     this.key = key;
-    this.edit = null; // { seen, base }: what he began with
+    this.edit = null; // { seen, base }: what he began with; typed: since then he has
     this.head = el("p.facts");
     this.body = el("div");
     this.past = el("div");
@@ -54,8 +54,13 @@ export class KeyView {
     this.newest = 0; // that changed the key
     const stop = listen(news => {
       this.newest = news.findLast(change => change.key === key)?.revision ?? this.newest;
-      this.element.isConnected ? this.catchUp() : stop();
+      this.element.isConnected || this.isTyped ? this.catchUp() : stop();
     });
+  }
+
+  // Then it is worth keeping while something else is looked at.
+  get isTyped() {
+    return this.edit?.typed ?? false;
   }
 
   catchUp() {
@@ -124,6 +129,7 @@ export class KeyView {
     this.edit = { seen: this.now?.revision ?? 0, base: this.now?.value ?? null };
     this.trouble = el("div", { role: "alert" });
     text.value = value === null ? "" : textOf(value);
+    this.body.oninput = () => this.edit && (this.edit.typed = true);
     text.addEventListener("keydown", event => event.key === "Enter" && (event.ctrlKey || event.metaKey) && store());
     fill(this.body,
       value === null ? el("p.state", {}, "This value cannot be typed. A file can replace it.") : field("New value", text),

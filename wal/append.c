@@ -262,12 +262,13 @@ enum status wal_append(struct wal *w, const struct wal_batch *batch,
     if (st != ST_OK) {
         return st;
     }
+    const uint64_t before = w->bytes_written;
     st = write_batch(w, batch, kept, reterr);
     if (st != ST_OK) {
         return st;
     }
     wal_keep_promise(w, batch->entries, batch->entries_count);
-    return wal_make_some_ahead(w, reterr);
+    return wal_make_some_ahead(w, w->bytes_written - before, reterr);
 }
 
 enum status wal_append_state(struct wal *w, struct fault *reterr)

@@ -75,6 +75,17 @@ static uint32_t meta_checksum(uint32_t chain, struct bytes meta)
     return crc32c(crc, bytes_after(meta, CHECKSUM_OFFSET + CHECKSUM_SIZE));
 }
 
+/* What a record leaves free of its last sector, whose room ends there. */
+static void clear_rest(uint8_t *sectors, uint64_t end)
+{
+    const size_t in_room = (size_t)(end % SECTOR_ROOM);
+    if (in_room > 0) {
+        memset(sectors + end / SECTOR_ROOM * SECTOR_SIZE + SECTOR_ROOM_OFFSET +
+                   in_room,
+               0, SECTOR_ROOM - in_room);
+    }
+}
+
 void record_write(struct buf *out, struct sector_place place, uint32_t opening,
                   struct record_head *head, const struct raft_entry *entries)
 {
@@ -100,10 +111,9 @@ void record_write(struct buf *out, struct sector_place place, uint32_t opening,
     head->checksum = meta_checksum(head->chain, meta_bytes);
     put_u32(meta + CHECKSUM_OFFSET, head->checksum);
 
-    const size_t before = out->size;
-    buf_resize(out, before + (size_t)sectors * SECTOR_SIZE);
-    uint8_t *to = out->data + before;
+    uint8_t *to = buf_extend(out, (size_t)sectors * SECTOR_SIZE);
     sectors_fill(to, 0, meta_bytes);
+    clear_rest(to, meta_size);
     free(meta);
     uint64_t at = meta_sectors * SECTOR_ROOM;
     for (uint32_t i = 0; i < head->entries; i++) {
@@ -111,6 +121,7 @@ void record_write(struct buf *out, struct sector_place place, uint32_t opening,
         sectors_fill(to, at, data);
         at += data.size;
     }
+    clear_rest(to, at);
     for (uint32_t i = 0; i < sectors; i++) {
         sector_seal(to + (size_t)i * SECTOR_SIZE,
                     (struct sector_place){place.segment, place.number + i},

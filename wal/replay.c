@@ -316,6 +316,9 @@ static enum status read_segment(struct reading *r, size_t place, uint32_t end,
         }
     }
     segment->index_max = s.index_max;
+    if (s.next > 0) {
+        r->recovery->sure_index = s.head.hard_state.commit;
+    }
     if (st == ST_OK && (s.next != end || s.chain != chain)) {
         char what[CORRUPT_TEXT_SIZE];
         if (bad.index == 0) {

@@ -315,6 +315,7 @@ enum status scan_resume(struct scan *s, bool *ret_found, struct fault *reterr)
             s->last_index = h.last_index;
             s->last_term = h.last_term;
             s->head.start_index = h.start_index;
+            s->head.hard_state = h.hard_state;
             *ret_found = true;
             return ST_OK;
         }

@@ -12,7 +12,7 @@
 #include "wal/internal.h"
 
 #define FILL_SIZE  ((size_t)256 << 10)
-#define SYNC_EVERY ((uint64_t)4 << 20) /* bytes of a segment that is made */
+#define SLICE_SIZE ((uint64_t)64 << 10)
 
 /* Data in sectors takes 512 bytes for each 476. */
 #define BYTES_FOR(data) ((data) + (data) / 12)
@@ -120,17 +120,14 @@ static enum status fill(struct wal *w, uint64_t bytes_max, struct fault *why)
             return st;
         }
         w->made += n;
-        /* So that the last sync does not hold up the log for all of it, when it
-         * is made beside the log's own writes. */
-        if (bytes_max < size && w->made % SYNC_EVERY == 0) {
-            w->syncs++;
-            const enum status synced = w->disk->ops->sync(w->making, why);
-            if (synced != ST_OK) {
-                return synced;
-            }
-        }
     }
-    return ST_OK;
+    if (w->made == size || bytes_max < SLICE_SIZE) {
+        return ST_OK;
+    }
+    /* So that the last sync does not hold up the log for all of it, when it is
+     * made beside the log's own writes. */
+    w->syncs++;
+    return w->disk->ops->sync(w->making, why);
 }
 
 /* The filled file becomes a spare segment. */
@@ -214,12 +211,29 @@ enum status wal_make_spares(struct wal *w, size_t count, struct fault *reterr)
     return ST_OK;
 }
 
-enum status wal_make_some_ahead(struct wal *w, struct fault *reterr)
+/* Nothing in the first half of a segment, in which an older one is often
+ * recycled; all of it when seven eighths are used. */
+static uint64_t bytes_due(const struct wal *w)
 {
-    if (w->spares_count > 0) {
+    const uint64_t left =
+        (uint64_t)(w->live[w->live_count - 1].sectors - w->next) * SECTOR_SIZE;
+    return above(segment_bytes(w) / 2, left) * 8 / 3;
+}
+
+/* A slice behind a batch that took less time than that; more when appends of
+ * that kind are too few. */
+enum status wal_make_some_ahead(struct wal *w, uint64_t batch_bytes,
+                                struct fault *reterr)
+{
+    const uint64_t behind =
+        above(bytes_due(w), w->making != NULL ? w->made : 0);
+    const uint64_t late = above(behind, segment_bytes(w) / 8);
+    if (w->spares_count > 0 || behind == 0 ||
+        (late == 0 && batch_bytes >= SLICE_SIZE)) {
         return ST_OK;
     }
-    const enum status st = make_some(w, FILL_SIZE, reterr);
+    const enum status st =
+        make_some(w, (late / SLICE_SIZE + 1) * SLICE_SIZE, reterr);
     return st == ST_NO_SPACE ? ST_OK : st;
 }
 

@@ -69,6 +69,10 @@ struct wal_recovery {
                                handed over */
     uint64_t damaged_term;  /* 0: its identifier is damaged too */
     char damaged_text[256]; /* where, and what */
+    /* With ST_CORRUPT: up to here entries were committed before the damage.
+     * What was handed over behind that may have been replaced by a record that
+     * is damaged, or behind it. */
+    uint64_t sure_index;
     /* With ST_CORRUPT: what the log says behind the damage, or at it, tells how
      * it ended.  Then hard_state is the newest (but for commit, which is what
      * it says), and the last entry had this index and term; wal_mend() can go

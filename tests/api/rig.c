@@ -27,6 +27,7 @@ int64_t loop_now_ns(void)
 void loop_hook_add(struct loop *l, struct loop_hook *h)
 {
     (void)l;
+    list_init(&h->marked);
     list_push(&hooks, &h->link);
 }
 

@@ -124,29 +124,39 @@ TEST(sorted, is_what_qsort_says)
     }
 }
 
-/* Who wants one of a thousand large values gets it, and does not have all of
- * them kept until then. */
-TEST(sorted, large_values_beyond_the_limit_are_not_kept)
+/* Who wants a few of many large values gets them, and does not have all of the
+ * others kept until then, nor is refused since that is too much. */
+static void ask_for_last(int64_t limit, uint64_t kept_max)
 {
-    static uint8_t value[128 << 10];
-    const struct kv_range_spec asked = {
-        .sort_target = KV_SORT_MOD, .sort_order = KV_SORT_DESCEND, .limit = 1};
+    static uint8_t value[512 << 10];
+    const struct kv_range_spec asked = {.sort_target = KV_SORT_MOD,
+                                        .sort_order = KV_SORT_DESCEND,
+                                        .limit = limit};
     struct api_sorted *s = api_sorted_new(&asked);
-    for (int i = 1; i <= 1000; i++) {
+    for (int i = 1; i <= 500; i++) {
         const struct kv_item item = {.value = {value, sizeof value},
                                      .mod_revision = i};
         api_sorted_add(s, &item, 1);
         while (!api_sorted_step(s, false)) {
         }
-        EXPECT(api_sorted_bytes(s) <= 9 << 20);
+        EXPECT(api_sorted_bytes(s) <= kept_max);
     }
     while (!api_sorted_step(s, true)) {
     }
     struct kv_item got;
     EXPECT(api_sorted_next(s, &got));
-    EXPECT_INT(got.mod_revision, 1000);
+    EXPECT_INT(got.mod_revision, 500);
+    for (int64_t i = 1; i < limit; i++) {
+        EXPECT(api_sorted_next(s, &got));
+    }
     EXPECT(!api_sorted_next(s, &got));
     api_sorted_free(s);
+}
+
+TEST(sorted, large_values_beyond_the_limit_are_not_kept)
+{
+    ask_for_last(1, 10 << 20);
+    ask_for_last(128, (64 + 33) << 20);
 }
 
 /* Who goes away leaves it half done. */

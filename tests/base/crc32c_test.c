@@ -62,6 +62,20 @@ TEST(crc32c, instruction_and_table_agree_at_every_length_and_alignment)
     }
 }
 
+/* Long ones are summed in pieces side by side, of every length there is. */
+TEST(crc32c, instruction_and_table_agree_on_long_ones)
+{
+    static uint8_t data[8000];
+    struct prng chance;
+    prng_init(&chance, test_seed());
+    prng_fill(&chance, data, sizeof data);
+    for (size_t size = 0; size <= sizeof data; size += size < 3200 ? 1 : 61) {
+        const struct bytes b = {data + size % 8, size - size % 8};
+        const uint32_t before = (uint32_t)prng_next(&chance);
+        EXPECT_INT(crc32c(before, b), crc32c_by_table(before, b));
+    }
+}
+
 /* The log chains checksums over records, which rests on this. */
 TEST(crc32c, a_checksum_can_be_continued)
 {

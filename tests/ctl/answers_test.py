@@ -124,14 +124,22 @@ def a_lock_is_nobodys_whose_revision_is_not_known(base):
     server.close()
 
 
+def one_change(requests, context):
+    yield message((1, header(10)), (3, True))
+    yield message((1, header(11)), (11, message((2, message((1, b"k"), (2, 11), (3, 11), (4, 1))))))
+    yield from quiet(requests, context)
+
+
 @test()
-def a_typed_watch_is_read_to_its_end_or_refused(base):
-    server = Mock({"Watch": quiet})
+def a_typed_watch_is_read_to_its_end(base):
+    server = Mock({"Watch": one_change})
+    words = " ".join(map(str, range(1000)))
     with subprocess.Popen([rig.keelfs(), "--endpoints", server.endpoint, "watch", "-i"], stdin=subprocess.PIPE,
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=ENVIRONMENT) as process:
-        _, err = process.communicate("watch k -- echo %s\n" % " ".join(map(str, range(100))))
-    expect("(too many words)\n" in err, err)
-    expect_equal(server.requests("Watch"), [])
+                          stdout=subprocess.PIPE, text=True, env=ENVIRONMENT, preexec_fn=rig.die_with_parent) as process:
+        process.stdin.write("watch k -- echo %s\n" % words)
+        process.stdin.flush()
+        expect(words + "\n" in process.stdout, "what the command was given")
+        process.terminate()
     server.close()
 
 

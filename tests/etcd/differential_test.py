@@ -113,13 +113,16 @@ def one_changed_answer_is_one_difference(left, right):
     changed = []
 
     def perturb(number, answer):
-        if number >= 50 and not changed and isinstance(answer, schema.pb.RangeResponse) and answer.kvs:
+        # Of one item: several may rightly come in another order (D1), which a changed one no longer explains.
+        if (number >= 50 and not changed and isinstance(answer, schema.pb.RangeResponse)
+                and answer.kvs and answer.count == 1):
             changed.append(number)
             answer.kvs[0].version += 1
         return answer
     run = runner_of(left, right, salt=2, perturb=perturb)
     import steps
-    run.run(steps.random_steps(run.world, 300))
+    while not changed and not run.judge.mismatches and run.sent < 3000:
+        run.run(steps.random_steps(run.world, 300))
     run.close()
     tap.expect(changed, "nothing was changed")
     seen = ["%s %s" % (m.method, m.path) for m in run.judge.mismatches]

@@ -111,12 +111,12 @@ def services_through_the_api(at, mounts):
 
 @tap.test(limit=60, needs=SHELL)
 def services_on_the_mount(at, mounts):
-    os.makedirs(mounts[0] + "/services", exist_ok=True)
-    web = start("service/mount.sh", "register", mounts[0] + "/services", "web", "10.0.0.1:80")
-    tap.wait_until(lambda: os.path.exists(mounts[1] + "/services/web"), 10, "the registration")
-    watch = start("service/mount.sh", "watch", mounts[-1] + "/services")
+    os.mkdir(mounts[0] + "/registry")  # not /services, which the API's keys make, and which goes with them
+    web = start("service/mount.sh", "register", mounts[0] + "/registry", "web", "10.0.0.1:80")
+    tap.wait_until(lambda: os.path.exists(mounts[1] + "/registry/web"), 10, "the registration")
+    watch = start("service/mount.sh", "watch", mounts[-1] + "/registry")
     expect_equal(line(watch), "up web 10.0.0.1:80")
-    database = start("service/mount.sh", "register", mounts[1] + "/services", "db", "10.0.0.2:5432")
+    database = start("service/mount.sh", "register", mounts[1] + "/registry", "db", "10.0.0.2:5432")
     expect_equal(line(watch), "up db 10.0.0.2:5432")
     time.sleep(7)  # longer than the lease: it is kept alive
     end(web, signal.SIGKILL)
@@ -124,7 +124,7 @@ def services_on_the_mount(at, mounts):
     end(database, signal.SIGKILL)
     expect_equal(line(watch), "down db")
     end(watch)
-    expect_equal(os.listdir(mounts[0] + "/services"), [], "what is left")
+    expect_equal(os.listdir(mounts[0] + "/registry"), [], "what is left")
 
 
 # --- configuration that reloads itself ---

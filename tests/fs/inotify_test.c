@@ -61,6 +61,20 @@ TEST(inotify, value_changed)
     end();
 }
 
+/* Danger: they are passed over as long as nobody knows of any, and stay so. */
+TEST(inotify, keys_without_a_slash)
+{
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "unseen", "1"));
+    watcher_end(&w);
+    watcher_begin(&w, live_path(&l, 0, "%root"));
+    ELSEWHERE(fake_put(&l.kv, "k", "1"));
+    EXPECT_EVENTS(&w, "CREATE k\nOPEN k\nMODIFY k\nCLOSE_WRITE k\n");
+    ELSEWHERE(fake_delete(&l.kv, "unseen"));
+    EXPECT_EVENTS(&w, "DELETE unseen\n");
+    end();
+}
+
 TEST(inotify, key_deleted)
 {
     begin("");

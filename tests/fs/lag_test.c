@@ -381,6 +381,34 @@ TEST(lag, a_name_that_a_file_has_left_does_not_open_it)
     }
 }
 
+static bool is_stat;
+
+static bool stats_path(uint32_t thread, bool unseen)
+{
+    (void)thread;
+    (void)unseen;
+    return is_stat;
+}
+
+/* Danger: stat finds a directory by the name that it had before a rename which
+ * was over when stat began; or fstat of an O_PATH descriptor fails. */
+TEST(lag, a_name_that_a_directory_has_left_is_not_there_for_stat)
+{
+    struct fuse_attr attr;
+    for (int by_name = 0; by_name < 2; by_name++) {
+        rig_begin(&r, "");
+        r.fs->system.stats_path = stats_path;
+        r.kv.status.role = KV_FOLLOWER;
+        is_stat = by_name == 1;
+        (void)fake_put(&r.kv, "/d/", "");
+        node = rig_walk(&r, "d");
+        (void)fake_move(&r.kv, "/d/", "/e/", true, false);
+        rig_run(&r);
+        EXPECT_INT(rig_getattr(&r, node, &attr), is_stat ? ESTALE : 0);
+        rig_end(&r);
+    }
+}
+
 /* Removed: then it is known to be gone, and the kernel walks again. */
 TEST(lag, calls_that_find_a_file_gone_say_so_when_it_is_told)
 {

@@ -49,6 +49,80 @@ TEST(lookup, only_absence_costs_a_read_index)
     rig_end(&r);
 }
 
+static enum fs_makes thread_makes;
+static size_t sights;
+
+static enum fs_makes makes(uint32_t thread)
+{
+    (void)thread;
+    sights++;
+    return thread_makes;
+}
+
+/* Danger: mkdir says EEXIST for a directory that another node has removed: the
+ * kernel says so by itself, by what a look-up found. */
+TEST(lookup, what_the_kernel_judges_by_itself_is_confirmed)
+{
+    static struct rig r;
+    static const struct {
+        const char *path;
+        enum fs_makes makes;
+        size_t confirmed, seen;
+    } table[] = {
+        {"d", FS_MAKES_NONE, 0, 1},       {"d/e/f", FS_MAKES_NONE, 0, 1},
+        {"d", FS_MAKES_NAME, 1, 1},       {"d/e/f", FS_MAKES_NAME, 1, 1},
+        {"d/e/f", FS_MAKES_UNSEEN, 1, 1}, {"d/e", FS_MAKES_PATH, 0, 2},
+        {"d", FS_MAKES_MOVE, 0, 1},
+    };
+    rig_begin(&r, "");
+    r.fs->system.makes = makes;
+    (void)fake_put(&r.kv, "/d/e/f", "");
+    (void)fake_put(&r.kv, "/g", "");
+    for (size_t i = 0; i < count_of(table); i++) {
+        struct fuse_access_in in = {.mask = 0};
+        (void)rig_ask(&r, FUSE_ACCESS, FUSE_ROOT_ID, &in, sizeof in, NULL, 0);
+        rig_run(&r); /* another system call */
+        EXPECT_INT(rig_reply(&r)->error, 0);
+        r.kv.linearizable = sights = 0;
+        thread_makes = table[i].makes;
+        (void)rig_walk(&r, table[i].path);
+        EXPECT_INT(r.kv.linearizable, table[i].confirmed);
+        EXPECT_INT(sights, table[i].seen);
+    }
+    /* rename("d", "g") is ENOTDIR if g is there, rename("g", "g") is not. */
+    (void)rig_walk(&r, "g");
+    EXPECT_INT(r.kv.linearizable, 1);
+    (void)rig_walk(&r, "g");
+    EXPECT_INT(r.kv.linearizable, 1);
+    r.kv.status.members_count = 1; /* no other has removed anything */
+    thread_makes = FS_MAKES_NAME;
+    (void)rig_walk(&r, "g");
+    EXPECT_INT(r.kv.linearizable, 1);
+    rig_end(&r);
+}
+
+/* Danger: /proc is read for each look-up though the answer is the newest; or
+ * not read for the next one, when the lease has ended in between. */
+TEST(lookup, what_a_read_lease_vouches_for_is_not_judged)
+{
+    static struct rig r;
+    rig_begin(&r, "");
+    r.fs->system.makes = makes;
+    (void)fake_put(&r.kv, "/d/f", "");
+    (void)fake_put(&r.kv, "/g", "");
+    r.kv.linearizable = sights = 0;
+    r.kv.status.current = true;
+    thread_makes = FS_MAKES_MOVE;
+    (void)rig_walk(&r, "d/f");
+    (void)rig_walk(&r, "d");
+    EXPECT_INT(r.kv.linearizable, 0);
+    EXPECT_INT(sights, 0);
+    r.kv.status.current = false; /* within rename("d", "g") */
+    (void)rig_walk(&r, "g");
+    EXPECT_INT(r.kv.linearizable, 1);
+    rig_end(&r);
+}
+
 /* Without a quorum "no such file" would be a lie. */
 TEST(lookup, no_quorum_is_a_timeout)
 {

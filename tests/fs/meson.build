@@ -1,6 +1,6 @@
 fs_test = executable('fs_test',
-  'before_test.c', 'control_test.c', 'draft_test.c', 'fake_kv.c', 'given_test.c', 'handover_test.c', 'kept_test.c', 'lag_test.c', 'lease_test.c', 'lock_table_test.c', 'lock_test.c', 'lookup_test.c',
-  'names_test.c', 'overtake_test.c', 'pace_test.c', 'park_test.c', 'past_test.c', 'path_test.c', 'publish_test.c', 'rig.c', 'saves_test.c', 'txn_test.c', 'usermap_test.c', 'users_test.c', 'xattr_test.c',
+  'before_test.c', 'control_test.c', 'draft_test.c', 'fake_kv.c', 'given_test.c', 'handover_test.c', 'kept_test.c', 'lag_test.c', 'lease_test.c', 'linger_test.c', 'lock_table_test.c', 'lock_test.c', 'lookup_test.c',
+  'names_test.c', 'overtake_test.c', 'pace_test.c', 'park_test.c', 'past_test.c', 'path_test.c', 'process_test.c', 'publish_test.c', 'rig.c', 'saves_test.c', 'txn_test.c', 'usermap_test.c', 'users_test.c', 'xattr_test.c',
   include_directories: root, dependencies: [fs_dep, test_dep])
 test('fs', fs_test, protocol: 'tap', env: tap, suite: 'fast')
 

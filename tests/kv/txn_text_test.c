@@ -139,6 +139,20 @@ TEST(txn_text, every_flag_of_get_put_and_del_counts)
         "| del a prev; del a..b; del \\ff..\\00; ");
 }
 
+/* Danger: what stands behind many words is left out, and nobody says so. */
+TEST(txn_text, a_line_may_have_any_number_of_words)
+{
+    struct buf line = {0};
+    buf_append(&line, bytes_of("\nput a b"));
+    for (int i = 0; i < 1000; i++) {
+        buf_append(&line, bytes_of(" c"));
+    }
+    buf_append(&line, (struct bytes){(const uint8_t *)" --prev-kv\n\n\n", 14});
+    EXPECT_TEXT(read_all((const char *)line.data),
+                "| put a=b lease 0 prev; | ");
+    buf_fini(&line);
+}
+
 TEST(txn_text, what_is_wrong_is_said_as_etcdctl_says_it)
 {
     static const char *const cases[][2] = {

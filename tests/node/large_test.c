@@ -1,6 +1,8 @@
 /* Large values on their way into the log (node/replica_large.c). */
 
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/must.h"
 #include "rig.h"
@@ -75,6 +77,102 @@ TEST(large, a_value_comes_in_pieces_and_at_one_revision)
     rig_end(&r);
 }
 
+/* A large value whose first piece takes so long, while somebody else is there.
+ */
+static void put_beside_another(struct rig *r, struct rig_put *large,
+                               const char *value, int64_t took_ns)
+{
+    struct rig_put small;
+    start(r);
+    rig_put(r, large, "/large", value);
+    rig_put(r, &small, "/small", "1");
+    rig_turn(r);
+    r->clock.now_ns += took_ns;
+    rig_settle(r);
+    EXPECT_TEXT(rig_trace(r), "put /small OK @2\n");
+}
+
+/* Danger: what others do takes several steps, and each of them waits for a
+ * piece: writing a small file took thirty times as long beside a large one. */
+TEST(large, others_have_their_turn_between_two_pieces)
+{
+    static const int64_t took_ns = 2000000;
+    struct rig r;
+    struct rig_put large;
+    char *value = text_of(SIZE, 'A');
+    put_beside_another(&r, &large, value, took_ns);
+    EXPECT_INT(replica_stagings(r.replica), 1);
+    EXPECT_INT(replica_next_deadline(r.replica), r.clock.now_ns + took_ns);
+    r.clock.now_ns += took_ns;
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "put /large OK @3\n");
+
+    rig_put(&r, &large, "/large", value + 1); /* alone, long after that */
+    r.clock.now_ns += 1000000000;
+    rig_turn(&r);
+    r.clock.now_ns += took_ns;
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "put /large OK @4\n");
+    free(value);
+    rig_end(&r);
+}
+
+/* Danger: on a quick disk another's write waits for a piece's sync, and then
+ * for its own. */
+TEST(large, a_piece_goes_along_with_another_write)
+{
+    static const int64_t took_ns = 500000;
+    struct rig r;
+    struct rig_put large, small;
+    char *value = text_of(SIZE, 'A');
+    put_beside_another(&r, &large, value, took_ns);
+    const size_t entries = r.disk.count;
+    r.clock.now_ns = replica_next_deadline(r.replica) - 1;
+    rig_settle(&r);
+    EXPECT_INT(r.disk.count, entries);
+    rig_put(&r, &small, "/small", "2");
+    rig_turn(&r);
+    EXPECT_INT(replica_calls(r.replica), 3); /* the piece is one */
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "put /small OK @3\nput /large OK @4\n");
+    expect_stored(&r, "/large", value);
+    free(value);
+    rig_end(&r);
+}
+
+/* Danger: each of two large ones takes the other's pieces for calls of somebody
+ * who waits, and both rest. */
+TEST(large, two_do_not_wait_for_each_other)
+{
+    struct rig r;
+    struct rig_put puts[2];
+    char *value = text_of(SIZE, 'A');
+    start(&r);
+    rig_put(&r, &puts[0], "/1", value);
+    rig_put(&r, &puts[1], "/2", value);
+    rig_turn(&r);
+    r.clock.now_ns += 2000000;
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "put /1 OK @2\nput /2 OK @3\n");
+    free(value);
+    rig_end(&r);
+}
+
+/* Danger: the disk hung for seconds while a piece was written; as long a rest
+ * helps nobody, and the call is given up before the next piece is there. */
+TEST(large, a_rest_is_short)
+{
+    struct rig r;
+    struct rig_put large;
+    char *value = text_of(SIZE, 'A');
+    put_beside_another(&r, &large, value, 3000000000);
+    r.clock.now_ns += 100000000;
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "put /large OK @3\n");
+    free(value);
+    rig_end(&r);
+}
+
 /* Danger: both were made of the value before, and the second one gets its end
  * from the first. */
 TEST(large, two_that_change_one_value_at_once)
@@ -95,6 +193,40 @@ TEST(large, two_that_change_one_value_at_once)
     free(first);
     free(second);
     free(third);
+    rig_end(&r);
+}
+
+/* Danger: a large file is written for a minute and then "timed out", since the
+ * pieces wait for a flush that the full disk refuses. */
+TEST(large, a_full_disk_is_said_to_who_waits_for_the_next_piece)
+{
+    struct rig r;
+    struct rig_put put;
+    struct fault fault;
+    char key[16];
+    char *value = text_of(SIZE, 'A');
+    start(&r);
+    rig_put(&r, &put, "/small", "1");
+    rig_settle(&r);
+    struct store_flush *f = replica_flush_begin(r.replica, true);
+    EXPECT(f != NULL);
+    for (int i = 0; strstr(rig_trace(&r), " OK @") != NULL; i++) {
+        EXPECT(i < 200);
+        (void)snprintf(key, sizeof key, "/%d", i);
+        rig_put(&r, &put, key, value);
+        rig_settle(&r);
+    }
+    EXPECT_INT(replica_stagings(r.replica), 1); /* one waits for the flush */
+    replica_set_disk_full(r.replica, true);
+    rig_settle(&r);
+    EXPECT(strstr(rig_trace(&r), " NO_SPACE @") != NULL);
+    replica_set_disk_full(r.replica, false);
+    EXPECT_INT(store_flush_run(f, &fault), ST_OK);
+    EXPECT_INT(store_flush_end(r.store, f, &fault), ST_OK);
+    rig_put(&r, &put, "/later", value);
+    rig_settle(&r);
+    EXPECT(strstr(rig_trace(&r), " OK @") != NULL);
+    free(value);
     rig_end(&r);
 }
 

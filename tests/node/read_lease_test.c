@@ -281,19 +281,33 @@ TEST(read_lease, a_new_leader_waits_for_those_of_earlier_ones)
     expect_required(&l, 0, 0);
 }
 
-/* So that a leader's death costs no more than it did. */
-TEST(read_lease, the_leader_of_the_term_before_had_none)
+/* Danger: one that leads no more, and has not heard of it, shows what is over.
+ */
+TEST(read_lease, a_leader_reads_by_one_of_its_own)
 {
     struct lead l;
-    begin(&l, 5);
-    read_lease_follow(&l.g, 4, 2);
-    read_lease_follow(&l.g, 4, RAFT_NONE);
+    struct read_lease_log log = {.term = 5, .applied = 9, .last = 9};
+    settle(&l);
+    hear(&l, 2, READ_LEASE_IDLE, 1, 1);
+    hear(&l, 3, READ_LEASE_IDLE, 1, 1);
+    read_lease_lead_tick(&l.g, &l.v, 2);
+    read_lease_lead(&l.g, &l.v, 2);
+    EXPECT(!l.g.wants_round); /* nobody reads */
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 3));
+    read_lease_lead_tick(&l.g, &l.v, 10);
     read_lease_lead(&l.g, &l.v, 10);
-    expect_required(&l, 1, 3);
-    begin(&l, 6); /* one of term 5 may have granted it a lease */
-    read_lease_follow(&l.g, 4, 2);
-    read_lease_lead(&l.g, &l.v, 10);
-    expect_required(&l, 2, 2);
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 20));
+    confirm(&l, 30);
+    EXPECT(read_lease_may_read_leading(&l.g, &log, 10 + LEASE - 1));
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 10 + LEASE));
+    log.last = 10; /* committed, and not applied */
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 40));
+    log.applied = log.conf_index = 10; /* a change of the members */
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 40));
+    log.conf_index = 9;
+    EXPECT(read_lease_may_read_leading(&l.g, &log, 40));
+    log.term = 6;
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 40));
 }
 
 /* A member that was added may have a lease, and be none of those that this
@@ -319,17 +333,23 @@ TEST(read_lease, who_keeps_commits_waiting_has_to_give_it_back)
     struct lead l;
     settle(&l);
     hear(&l, 2, READ_LEASE_WANTED, 1, 10);
-    l.v.last = 12;
-    read_lease_lead_tick(&l.g, &l.v, 20);
+    l.v.committed = 9;
+    l.v.last = l.v.quorum = 12;
+    l.voters[1].match = 12;
+    read_lease_lead(&l.g, &l.v, 20);
+    l.v.last = l.v.quorum = 15; /* more comes, and it has some of that */
+    l.v.committed = l.voters[0].match = 11;
+    read_lease_lead(&l.g, &l.v, 20 + LEASE / 12);
     EXPECT_INT(l.g.say_count, 0); /* it has had no time */
-    read_lease_lead_tick(&l.g, &l.v, 30);
+    read_lease_lead_tick(&l.g, &l.v, 21 + LEASE / 12);
     EXPECT_INT(l.g.say_count, 1);
     EXPECT_INT(l.g.say[0].word, READ_LEASE_ENDED);
     EXPECT_INT(l.g.say[0].life, 72);
-    hear(&l, 2, READ_LEASE_IDLE, 2, 40);
+    hear(&l, 2, READ_LEASE_IDLE, 2, 40 + LEASE / 12);
     expect_required(&l, 0, 0);
-    l.voters[0].match = 12;
-    hear(&l, 2, READ_LEASE_WANTED, 3, 50); /* not so soon */
+    l.v.committed = l.voters[0].match = 15;
+    hear(&l, 2, READ_LEASE_WANTED, 3, 50 + LEASE / 12); /* not so soon */
+    EXPECT_INT(l.g.waits.sum_ns, 30 + LEASE / 12);
     expect_required(&l, 0, 0);
     hear(&l, 2, READ_LEASE_WANTED, 4, 50 + 20 * LEASE);
     expect_required(&l, 1, 2);

@@ -466,6 +466,69 @@ TEST(replica, a_log_of_entries_without_effect_is_flushed_and_trimmed)
     rig_end(&r);
 }
 
+static void write_key(struct rig *r, int number)
+{
+    struct rig_put put;
+    char key[16];
+    (void)snprintf(key, sizeof key, "/k%d", number);
+    rig_put(r, &put, key, large_value() + 59 * 1000);
+    rig_settle(r);
+    if (r->of_three) {
+        rig_hear(r, (struct raft_message){
+                        .type = RAFT_MSG_APPEND_RESPONSE,
+                        .from = 8,
+                        .term = 1,
+                        .index = store_applied_index(r->store) + 1});
+        rig_settle(r);
+    }
+    EXPECT_INT(put.calls, 1);
+}
+
+/* How many keys are written until the next flush comes, which is made. */
+static int keys_until_flush(struct rig *r)
+{
+    struct fault fault;
+    struct store_flush *f = NULL;
+    int count = 0;
+    while (f == NULL) {
+        EXPECT(++count < 1000);
+        write_key(r, count);
+        f = replica_flush_begin(r->replica, false);
+    }
+    EXPECT_INT(store_flush_run(f, &fault), ST_OK);
+    EXPECT_INT(store_flush_end(r->store, f, &fault), ST_OK);
+    return count;
+}
+
+/* This one is the first of three: its flushes come a third of the way behind
+ * those of the last, for good, and again after one that all made at once. */
+TEST(replica, members_flush_in_turn)
+{
+    struct rig r = {.of_three = true, .memtable_bytes_max = 64 * 1024};
+    rig_start(&r);
+    rig_elect(&r);
+    for (int i = 0; i < 2; i++) {
+        const int first = keys_until_flush(&r);
+        const int whole = keys_until_flush(&r);
+        EXPECT(first > whole / 4 && first < whole / 2);
+        EXPECT_INT(keys_until_flush(&r), whole);
+        write_key(&r, 1);
+        rig_flush(&r);
+    }
+    rig_end(&r);
+}
+
+TEST(replica, alone_flushes_when_its_memtable_is_full)
+{
+    struct rig r = {.memtable_bytes_max = 64 * 1024};
+    rig_start(&r);
+    rig_settle(&r);
+    const int whole = keys_until_flush(&r);
+    const int next = keys_until_flush(&r);
+    EXPECT(next - whole < 5 && whole - next < 5);
+    rig_end(&r);
+}
+
 /* A store from one copy and a log from another would serve a mixture. */
 TEST(replica, a_log_that_does_not_match_the_store_is_refused)
 {

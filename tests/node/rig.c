@@ -177,6 +177,10 @@ enum status rig_try_start(struct rig *r, struct fault *reterr)
     store_options_default(&so);
     so.map_size = 64 * 1024 * 1024;
     so.quota_bytes = r->quota_bytes;
+    so.apply_keys_max = r->apply_keys_max;
+    if (r->memtable_bytes_max > 0) {
+        so.memtable_bytes_max = r->memtable_bytes_max;
+    }
     EXPECT_INT(store_open(r->directory, &so, &r->store, reterr), ST_OK);
     const struct replica_options ro = {
         .cluster_id = 99,
@@ -271,13 +275,18 @@ static void save(struct rig *r, struct raft_message *m)
     r->saves++;
 }
 
-void rig_save_one(struct rig *r)
+void rig_keep_one(struct rig *r)
 {
     struct raft_message m;
     struct fault fault = {{0}};
     EXPECT(replica_take_save(r->replica, &m));
     save(r, &m);
     EXPECT_INT(replica_saved(r->replica, &m, &fault), ST_OK);
+}
+
+void rig_save_one(struct rig *r)
+{
+    rig_keep_one(r);
     rig_turn(r);
 }
 

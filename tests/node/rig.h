@@ -19,9 +19,11 @@ struct rig {
     int64_t linked_ns; /* connected since then (< 0: not), */
     bool old_leader;   /* and of the first version */
     int64_t read_lease_ns; /* 0: none */
-    uint64_t quota_bytes;  /* 0: the store's default */
+    uint64_t quota_bytes;  /* 0: the store's default, as here: */
+    uint64_t memtable_bytes_max;
     uint64_t log_keep_entries;
     uint64_t large_bytes_min; /* 0: as ever */
+    uint32_t apply_keys_max;  /* likewise */
 
     /* What reads are told of memory: while there is one; its has() is the
      * test's. The numbers of those that wait. */
@@ -56,7 +58,8 @@ void rig_elect(struct rig *r);
 
 /* Turns until nothing is left to do, making nothing durable. */
 void rig_turn(struct rig *r);
-/* Makes the oldest save asked for durable, and turns. */
+/* Makes the oldest save asked for durable; and turns. */
+void rig_keep_one(struct rig *r);
 void rig_save_one(struct rig *r);
 /* Makes all saves asked for durable, and turns, until nothing is left. */
 void rig_settle(struct rig *r);

@@ -170,6 +170,54 @@ static struct raft_message append(uint64_t from, uint64_t term, uint64_t index,
     return m;
 }
 
+/* Saves that gathered while the log was written took a record each, and a write
+ * each.  Entries that replace others must stay behind them. */
+TEST(three, saves_that_go_on_are_one)
+{
+    struct raft_message first = append(8, 1, 0, 0), more = append(8, 1, 1, 1);
+    struct raft_message other = append(9, 3, 1, 1), told = {.term = 2};
+    first.vote = 8;
+    more.term = 0; /* nothing new in the hard state */
+    told.vote = 9;
+    told.commit = 1;
+    told.responses = xcalloc(1, sizeof told.responses[0]);
+    told.responses_count = 1;
+    EXPECT(save_join(&first, &more));
+    EXPECT_INT(first.entries.count, 2);
+    EXPECT_INT(first.term, 1);
+    EXPECT_INT(first.vote, 8);
+    EXPECT(save_join(&first, &told));
+    EXPECT_INT(first.entries.count, 2);
+    EXPECT_INT(first.responses_count, 1);
+    EXPECT_INT(first.term, 2);
+    EXPECT_INT(first.vote, 9);
+    EXPECT(!save_join(&first, &other));
+    EXPECT_INT(other.entries.count, 1);
+    EXPECT_INT(first.term, 2);
+    raft_message_fini(&first);
+    raft_message_fini(&other);
+}
+
+/* What came while the log was written was acknowledged append by append. */
+TEST(three, a_follower_says_once_how_far_its_log_is)
+{
+    struct rig r;
+    struct fault fault;
+    begin(&r);
+    rig_hear(&r, heartbeat(8, 1));
+    rig_settle(&r);
+    (void)rig_sent(&r);
+    for (uint64_t index = 0; index < 3; index++) {
+        struct raft_message m = append(8, 1, index, index > 0);
+        m.to = 7;
+        EXPECT_INT(replica_receive(r.replica, &m, &fault), ST_OK);
+        raft_message_fini(&m);
+    }
+    rig_settle(&r);
+    EXPECT_TEXT(rig_sent(&r), "to 8: MsgAppResp index 3 commit 0\n");
+    rig_end(&r);
+}
+
 static void grant(struct rig *r, uint64_t number)
 {
     struct buf frame = {0};
@@ -179,6 +227,7 @@ static void grant(struct rig *r, uint64_t number)
     write_varint(&frame, number);
     write_varint(&frame, 1); /* term, index */
     write_varint(&frame, 1);
+    write_varint(&frame, (uint64_t)r->read_lease_ns);
     replica_hear(r->replica, 8, buf_bytes(&frame));
     buf_fini(&frame);
 }
@@ -392,6 +441,29 @@ TEST(three, a_change_of_members_that_is_lost_is_asked_for_again)
         r.clock.now_ns += 501 * INT64_C(1000000);
         rig_turn(&r);
         EXPECT_TEXT(rig_sent(&r), "to 8: topic 16, 1\n");
+    }
+    rig_end(&r);
+}
+
+/* A connection that broke took the refusal along: whoever asks again is told
+ * again, and nothing is judged anew. */
+TEST(three, a_refusal_that_was_lost_is_said_again)
+{
+    struct rig r = {.of_three = true};
+    const struct membership_stamp stamp = {77, 8};
+    const struct membership_change change = {.op = MEMBERSHIP_REMOVE, .id = 55};
+    rig_start(&r);
+    rig_elect(&r);
+    (void)rig_sent(&r);
+    for (int i = 0; i < 3; i++) {
+        struct buf frame = {0};
+        write_u8(&frame, TOPIC_ORDERS);
+        write_u8(&frame, ORDER_ASKED);
+        membership_encode(&stamp, &change, 1, &frame);
+        replica_hear(r.replica, 8, buf_bytes(&frame));
+        buf_fini(&frame);
+        rig_turn(&r);
+        EXPECT(strstr(rig_sent(&r), "to 8: topic 16, 2\n") != NULL);
     }
     rig_end(&r);
 }

@@ -44,6 +44,72 @@ TEST(upkeep, hashes_count_what_was_just_written)
     host_stop(&h);
 }
 
+struct order {
+    struct host *host;
+    struct kv_range range;
+    struct kv_txn txn;
+    bool read_is_out, written;
+    int64_t synced_ns; /* when the read's answer could leave */
+};
+
+static int64_t synced_ns(const struct host *h)
+{
+    struct admin_status status;
+    admin_status(h->admin, &status);
+    return status.figures.log_syncs.sum_ns;
+}
+
+static void was_read(struct kv_call *call)
+{
+    EXPECT_INT(call->status, ST_OK);
+}
+
+static void was_written(struct kv_call *call)
+{
+    container_of(call, struct order, txn.call)->written = true;
+}
+
+/* As a connection does at the end of each round. */
+static bool send_answers(void *arg)
+{
+    struct order *o = arg;
+    if (o->range.call.state == NULL && !o->read_is_out) {
+        o->read_is_out = true;
+        o->synced_ns = synced_ns(o->host);
+    }
+    return false;
+}
+
+/* The loop syncs by itself when nobody waits for anything else, and once the
+ * log's thread has made the next segment. */
+TEST(upkeep, an_answer_does_not_wait_for_the_sync_of_others)
+{
+    struct host h = {0};
+    host_start(&h);
+    const struct kv_op put = {
+        .type = KV_OP_PUT,
+        .put = {.key = bytes_of("a"), .value = bytes_of("1")}};
+    for (int i = 0; i < 1000; i++) {
+        struct order o = {
+            .host = &h,
+            .range = {.call = {.done = was_read},
+                      .spec = {.keys = {.key = bytes_of("a")}}},
+            .txn = {.call = {.done = was_written},
+                    .spec = {.success = &put, .success_count = 1}}};
+        struct loop_hook hook = {.run = send_answers, .arg = &o};
+        const int64_t before_ns = synced_ns(&h);
+        kv_range(h.kv, &o.range);
+        kv_txn(h.kv, &o.txn);
+        loop_hook_add(h.loop, &hook);
+        host_until(&h, &o.written);
+        loop_hook_remove(&hook);
+        EXPECT(o.read_is_out);
+        EXPECT_INT(o.synced_ns - before_ns, 0);
+        EXPECT(synced_ns(&h) > before_ns);
+    }
+    host_stop(&h);
+}
+
 /* A caller that goes away, and a node that stops, must not be answered twice,
  * nor left waiting. */
 TEST(upkeep, calls_end_when_cancelled_and_when_the_node_stops)

@@ -31,8 +31,8 @@ BUGS = [
      "raft_members_record_vote(&r->members, m->from, BUG || !m->reject);"),
     ("promise-before-sync",
      "votes and acknowledgements leave before they are durable",
-     "raft/outbox.c", "    if (is_promise(m->type)) {",
-     "    if (is_promise(m->type) && !(BUG && m->to != r->id)) {"),
+     "raft/outbox.c", "    if (is_promise(m->type) || asks) {",
+     "    if ((is_promise(m->type) || asks) && !(BUG && m->to != r->id)) {"),
     ("commit-by-half", "half of the members commit an entry", "raft/quorum.c",
      "    const size_t majority = count / 2 + 1;",
      "    const size_t majority = count / 2 + (BUG ? count == 1 : 1);"),
@@ -105,6 +105,9 @@ BUGS = [
     ("lost-and-leads", "who has lost what it promised becomes leader",
      "raft/role.c", "r->log.unstable.snapshot == NULL && r->lost.index == 0;",
      "r->log.unstable.snapshot == NULL && (BUG || r->lost.index == 0);"),
+    ("asks-before-durable", "a candidate asks for votes before its term is on its disk",
+     "node/replica.c", "        .asks_when_durable = true,",
+     "        .asks_when_durable = !BUG,"),
     ("vote-not-written", "the log leaves out a vote without entries",
      "wal/append.c",
      "    if (batch->hard_state == NULL && batch->entries_count == 0) {",
@@ -144,11 +147,17 @@ BUGS = [
     ("lease-of-a-slow-clock", "a clock runs half as fast as it should",
      "node/read_lease_reader.c", "    return now_ns < r->until_ns &&",
      "    return now_ns < r->until_ns + (BUG ? r->lease_ns : 0) &&"),
+    ("lease-without-margin", "all clocks are taken to run alike",
+     "node/read_lease.h", "((lease_ns) + (lease_ns) / 10)",
+     "((lease_ns) + (BUG ? 0 : (lease_ns) / 10))"),
     ("lease-outlives-its-leader", "a new leader waits for nobody with a lease",
      "node/read_lease_grantor.c",
-     "        if (h.member != g->followed || g->followed_term + 1 != v->term) {",
-     "        if (!BUG && (h.member != g->followed ||\n"
-     "                     g->followed_term + 1 != v->term)) {"),
+     "        g->holds[g->holds_count++] = h;\n    }",
+     "        g->holds[g->holds_count] = h;\n"
+     "        g->holds_count += !BUG;\n    }"),
+    ("lease-of-a-leader-too-long", "a leader reads on when another may have begun",
+     "node/read_lease_grantor.c", "g->own_until_ns = g->round_ns + g->lease_ns;",
+     "g->own_until_ns = g->round_ns + (BUG ? 2 : 1) * g->lease_ns;"),
     ("lease-shows-what-is-over",
      "a read by a lease is answered although something that was acknowledged is "
      "not applied", "node/read_lease_reader.c", "log->applied == log->last;",
@@ -252,10 +261,15 @@ BUGS = [
      "        number = item->create_revision;",
      "        number = BUG && item->create_revision != 0 && c->number != 0\n"
      "                     ? c->number : item->create_revision;"),
-    ("delete-counts-wrong", "a range delete leaves out its last key",
-     "store/change.c", "    *ret_count = found.items_count;",
-     "    *ret_count = found.items_count -\n"
-     "                 (BUG && a->revision % 64 == 0 && found.items_count > 0 ? 1 : 0);"),
+    ("rename-leaves-one", "a directory that is renamed leaves its first key behind",
+     "store/move.c", "        buf_clear(&name);\n        buf_append(&name, m->to);\n",
+     "        if (BUG && a->revision % 16 == 0 && *ret_moved == 0) {\n"
+     "            (*ret_moved)++;\n            continue;\n        }\n"
+     "        buf_clear(&name);\n        buf_append(&name, m->to);\n"),
+    ("half-done-numbers", "in the middle of a large entry the store shows what it will be",
+     "store/steps.c", "    s->state.numbers = numbers;\n    return false;",
+     "    s->state.numbers = numbers;\n"
+     "    s->state.numbers.revision += BUG ? 1 : 0;\n    return false;"),
 
     # --- watches ---
     ("watch-hand-over", "the revision at the hand-over is never delivered",
@@ -507,8 +521,9 @@ MEMBERS = {"state-with-newer-configuration": 3, "joint-by-new-half": 3,
            "removed-leader-stays": 3, "removed-too-early": 1,
            "first-entry-again": 1, "removed-never-leads": 1}
 
-# Found by walks of consensus with read leases (tests/sim/read_lease_walks.c).
-WALKS = {b[0] for b in BUGS if b[0].startswith("lease-") and
+# Found by squalls (tests/sim/squalls.c), and by walks of consensus with read leases
+# (tests/sim/read_lease_walks.c).
+SQUALLS = {b[0] for b in BUGS if b[0].startswith("lease-") and
          b[2].startswith("node/read_lease")}
 
 # Each seed has changes of the members.

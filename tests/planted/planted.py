@@ -19,7 +19,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from bugs import BUGS, CHANGES, MEMBERS, RARE, WALKS
+from bugs import BUGS, CHANGES, MEMBERS, RARE, SQUALLS
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SEED_SECONDS = 60  # a run takes a fraction of one; a bug may make it hang
@@ -118,23 +118,30 @@ def why_it_stopped(done):
     return "invariant: " + (lines[-1] if lines else f"signal {-done.returncode}")
 
 
-def hunt_by_walks(simulator, environment, first_seed, seeds):
-    """A hundred take as long as one seed of the simulator."""
+def hunt_leases(simulator, environment, first_seed, seeds):
+    """Whole members have to find it, and so has consensus alone: the number of squalls.
+    Of these, twenty take as long as one other seed; of walks, a hundred."""
     walks = os.path.join(os.path.dirname(simulator), "read_lease_walks")
-    environment = dict(environment, SEED=str(first_seed), WALKS=str(100 * seeds))
-    done = subprocess.run([walks], env=environment, capture_output=True, text=True)
-    found = re.search(r"walk number (\d+)", done.stdout + done.stderr)
+    walked = subprocess.run(
+        [walks], env=dict(environment, SEED=str(first_seed), WALKS=str(100 * seeds)),
+        capture_output=True, text=True)
+    if "walk number" not in walked.stdout + walked.stderr:
+        return None, "walks do not find it"
+    done = subprocess.run(
+        [simulator, "--squalls", "--seed", str(first_seed), "--seeds", str(20 * seeds)],
+        env=environment, capture_output=True, text=True)
+    found = re.search(r"seed (\d+) .*FAILED", done.stdout)
     if found:
-        return int(found.group(1)), "a read misses what somebody has seen"
-    return None, "not found"
+        return int(found.group(1)) - first_seed + 1, why_it_stopped(done)
+    return None, "squalls do not find it"
 
 
 def hunt(simulator, name, first_seed, seeds):
     """The number of seeds it took, and what found it; (None, …) when nothing
     did."""
     environment = dict(os.environ, KEELFS_PLANTED=name)
-    if name in WALKS:
-        return hunt_by_walks(simulator, environment, first_seed, seeds)
+    if name in SQUALLS:
+        return hunt_leases(simulator, environment, first_seed, seeds)
     more = ["--changes", "1"] if name in CHANGES else []
     more += ["--members", str(MEMBERS[name])] if name in MEMBERS else []
     for i in range(seeds):

@@ -1,5 +1,6 @@
 /* Messages to bytes and back, and what neither direction lets pass. */
 
+#include "proto/raft.pb-c.h"
 #include "tests/proto/rig.h"
 
 /* --- there and back --- */
@@ -17,6 +18,36 @@ TEST(codec, gives_back_every_message)
         EXPECT_INT(raft_codec_encode(&m, &b, &fault), ST_OK);
         EXPECT_INT(raft_codec_decode(buf_bytes(&b), &back, &fault), ST_OK);
         expect_same_message(&back, &m);
+        raft_message_fini(&back);
+        raft_message_fini(&m);
+        buf_fini(&b);
+    }
+}
+
+/* Members of the first release read and write with protobuf-c: it takes what is
+ * written here, writes the same bytes, and what it writes is read here. */
+TEST(codec, agrees_with_protobuf_c)
+{
+    struct prng p;
+    prng_init(&p, test_seed());
+    for (int i = 0; i < 500; i++) {
+        struct raft_message m = random_message(&p), back;
+        struct buf b = {0};
+        struct fault fault;
+        EXPECT_INT(raft_codec_encode(&m, &b, &fault), ST_OK);
+        Keelfs__Raft__Message *theirs =
+            keelfs__raft__message__unpack(NULL, b.size, b.data);
+        EXPECT(theirs != NULL);
+        EXPECT_INT(theirs->n_entries, m.entries.count);
+        struct payload *packed =
+            payload_new(keelfs__raft__message__get_packed_size(theirs));
+        (void)keelfs__raft__message__pack(theirs, packed->data);
+        EXPECT_BYTES(payload_bytes(packed), buf_bytes(&b));
+        EXPECT_INT(raft_codec_decode(payload_bytes(packed), &back, &fault),
+                   ST_OK);
+        expect_same_message(&back, &m);
+        keelfs__raft__message__free_unpacked(theirs, NULL);
+        payload_drop(packed);
         raft_message_fini(&back);
         raft_message_fini(&m);
         buf_fini(&b);
@@ -233,7 +264,7 @@ TEST(codec, holds_as_many_entries_as_it_says)
     EXPECT_INT(back.entries.count, RAFT_CODEC_ENTRIES_MAX);
     raft_message_fini(&back);
     wire_sized(&b, 7, BYTES_NONE);
-    expect_refused(&b, "elements");
+    expect_refused(&b, "more than 262144 entries");
 
     raft_entries_add(&m.entries, &e, 1);
     EXPECT_INT(raft_codec_encode(&m, &b, &fault), ST_TOO_LARGE);

@@ -78,6 +78,7 @@ static inline void expect_same_message(const struct raft_message *a,
     EXPECT_INT(a->type, b->type);
     EXPECT_INT(a->reject, b->reject);
     EXPECT_INT(a->transfer, b->transfer);
+    EXPECT_INT(a->lost, b->lost);
     EXPECT_INT(a->to, b->to);
     EXPECT_INT(a->from, b->from);
     EXPECT_INT(a->term, b->term);
@@ -158,6 +159,7 @@ static inline struct raft_message random_message(struct prng *p)
         .from = 1 + prng_below(p, UINT64_MAX - 3),
         .reject = prng_chance(p, 1, 2),
         .transfer = prng_chance(p, 1, 2),
+        .lost = prng_chance(p, 1, 2),
         .term = random_number(p),
         .log_term = random_number(p),
         .index = random_number(p),

@@ -168,6 +168,7 @@ def a_follower_killed_while_it_takes_the_state_comes_right(base):
         for turn in range(OPTIONS.transfers):
             late.kill()
             fill(leader.root, chance, values, 300)
+            tap.settle(1)  # the flush rests beside a writer, and the log goes behind it
             late.spawn()
             # Another leader may have sent the entries meanwhile.
             moment = ("taking the state", "is complete", "is in place|is not needed")[turn % 3]

@@ -3,7 +3,8 @@
 leader may die, and a minority knows that it is one.
 
 --kills N: the leader is killed N times in the test of that (default 1).
---writes N: writes read back on another node (default 300)."""
+--writes N: writes read back on another node (default 300).
+--removals N: names of each kind made anew on another node (default 30)."""
 
 import os
 import random
@@ -28,6 +29,7 @@ CHANGED = ["OPEN", "MODIFY", "CLOSE_WRITE"]
 def more(parser):
     parser.add_argument("--kills", type=int, default=1)
     parser.add_argument("--writes", type=int, default=300)
+    parser.add_argument("--removals", type=int, default=30)
 
 
 def seeded():
@@ -288,6 +290,31 @@ def an_exclusive_create_has_one_winner_of_three_nodes(base):
         c.stop()
 
 
+@test(limit=120)
+def a_name_that_another_node_has_removed_is_free(base):
+    """The kernel itself says EEXIST, or EISDIR, of what a look-up has found."""
+    def make(path):
+        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
+
+    with cluster.Cluster(base, options=cluster.PATIENT) as c:
+        leader, others = c.followers()
+        for here, there in ((leader.root, others[0].root), (others[0].root, others[1].root),
+                            (others[1].root, leader.root)):
+            there += "/" + os.path.basename(os.path.dirname(there))
+            here += there[there.rindex("/"):]
+            os.mkdir(there)
+            calls.put(there + "/moves", b"")
+            for number in range(OPTIONS.removals):
+                for what, call, remove in (("mkdir", os.mkdir, os.rmdir), ("O_EXCL", make, os.unlink),
+                                           ("rename", lambda path: os.rename(there + "/moves", path), os.rmdir)):
+                    name = "/%s%d" % (what, number)
+                    (os.mkdir if remove is os.rmdir else make)(there + name)
+                    remove(here + name)
+                    expect_equal(calls.errno_of(lambda: call(there + name)), "ok", what)
+                os.rename(there + name, there + "/moves")
+        c.stop()
+
+
 @test(limit=60)
 def a_slow_follower_does_not_slow_the_others(base):
     """It is stopped for three seconds, as by a disk that hangs."""
@@ -317,7 +344,7 @@ def one_write_costs_one_sync_on_each_member(base):
     """Telling followers what is committed must not cost them a sync again."""
     count = 100
     logs = {n: os.path.join(base, "%d.strace" % n) for n in (1, 2, 3)}
-    wrap = {n: ["strace", "-f", "-qq", "--seccomp-bpf", "-o", logs[n], "-e", "trace=fdatasync,fsync,msync"]
+    wrap = {n: ["strace", "-f", "-qq", "-y", "--seccomp-bpf", "-o", logs[n], "-e", "trace=fdatasync,fsync,msync"]
             for n in logs}
 
     def syncs():
@@ -325,7 +352,8 @@ def one_write_costs_one_sync_on_each_member(base):
         total = 0
         for log in logs.values():
             with open(log) as f:
-                total += sum(1 for line in f if "resumed" not in line)
+                # The log's next segment is filled in slices, on a slow disk still now.
+                total += sum(1 for line in f if "resumed" not in line and "/making.tmp>" not in line)
         return total
     with cluster.Cluster(base, wrap=wrap) as c:
         leader = c.leader()

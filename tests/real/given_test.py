@@ -181,7 +181,8 @@ def copies_are_whole(tree, local):
 def make_rebuilds_what_was_touched(tree, local):
     same(tree, local, r"""
         printf 'out: in\n\tcat in >out; echo built\n' >Makefile; echo 1 >in
-        make -s; make -s; touch in; make -s; make -s; touch -d 2001-01-01 in; make -s; touch -d 2000-01-01 out; make -s
+        make -s; make -s; sleep 0.02  # times of a local disk move by ticks
+        touch in; make -s; make -s; touch -d 2001-01-01 in; make -s; touch -d 2000-01-01 out; make -s
         """)
 
 
@@ -449,6 +450,52 @@ def keys_made_over_the_api_have_the_mounts_defaults(tree, local):
         node.stop()
     finally:
         node.close()
+
+
+MOVES = """
+    times() { (cd "$1" && find . -printf '%p %T@\\n' | sort); }
+    mkdir -p d/sub/empty d/set empty; echo old >d/out; sleep 0.02; echo new >d/in; echo x >d/sub/f
+    printf 'out: in\\n\\tcp in out\\n' >d/Makefile; touch -d 2001-02-03 d/set
+    was=$(times d); changed=$(stat -c %z d); sleep 0.02
+    mv d e; diff <(echo "$was") <(times e); test "$(stat -c %z e)" != "$changed" && echo changed
+    mv -T e empty; diff <(echo "$was") <(times empty); cd empty; make
+    was=$(stat -c %y in); changed=$(stat -c %z in); sleep 0.02
+    mv in out; test "$(stat -c %z out)" != "$changed" && echo changed
+    test "$(stat -c %y out)" = "$was" && echo kept; chmod 600 out; test "$(stat -c %y out)" = "$was" && echo kept
+    for change in 'sub/f echo x >sub/f' 'sub touch sub/g' 'set mkdir set/h' 'out touch out' \\
+            'Makefile touch Makefile' 'sub/empty touch sub/empty'; do
+        was=$(stat -c %y ${change%% *}); eval "${change#* }"; test "$(stat -c %y ${change%% *})" = "$was" || echo moved
+    done
+    """
+
+
+@test(needs=("make",), limit=60)
+def what_is_renamed_keeps_its_time(tree, local):
+    """Where that is asked for, and where the first release cannot come back anyway."""
+    for name, options, first in (("keep", "rename_times=keep", b""), ("auto", None, bytes(70000))):
+        here = os.path.join(local, name)
+        os.mkdir(here)
+        node = rig.Node(mount_options=options)
+        try:
+            node.start()
+            a, b = node.mounts
+            calls.put(a + "/first", first)
+            expect_lines(run(MOVES, a), run(MOVES, here))
+            with open(a + "/.keelfs/txn", "r+b", buffering=0) as txn:
+                txn.write(b"\nput /x 1\nput /y 2\nput /z 3\n\n\n")
+                txn.read(4096)
+            made = os.stat(a + "/y").st_mtime_ns
+            os.rename(a + "/x", a + "/y")
+            expect(os.stat(a + "/y").st_mtime_ns != made, "another value shows the same time")
+            os.rename(a + "/z", a + "/w")
+            expect_equal(os.stat(a + "/w").st_mtime_ns, made, "a key that no mount made")
+            was = listing(a)
+            expect_equal(listing(b), was, "the other mount, and the first")
+            node.stop()
+            node.start()
+            expect_equal(listing(a), was, "after a restart")
+        finally:
+            node.close()
 
 
 if __name__ == "__main__":

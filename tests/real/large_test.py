@@ -178,11 +178,56 @@ def others_go_on_while_a_large_file_is_written(base):
             return 1000 * sorted(times)[len(times) * 99 // 100]
 
         alone = p99(lambda: time.sleep(3))
-        beside = p99(lambda: subprocess.run(["dd", "if=/dev/stdin", "of=" + root + "/big", "bs=1M", "iflag=fullblock",
-                                             "status=none"], input=data, check=True))
-        tap.note("p99 of another writer: %.1f ms alone, %.1f ms beside 64 MiB" % (alone, beside))
-        expect(calls.read(root + "/big") == data, "other bytes")
-        expect(max(times) < 3 * tap.SLOW, "a small file took %.1f s" % max(times))
+        calls.put(base + "/data", data)  # from a pipe this process would feed it, and have its own threads wait
+        for name in ("first", "second"):  # beside the first a new member makes a segment of its log, too
+            command = ["dd", "if=" + base + "/data", "of=%s/%s" % (root, name), "bs=1M", "status=none"]
+            beside = p99(lambda: subprocess.run(command, check=True))
+            tap.note("p99 of another writer: %.2f ms alone, %.2f ms beside the %s 64 MiB" % (alone, beside, name))
+            expect(max(times) < 3 * tap.SLOW, "a small file took %.1f s" % max(times))
+        expect(calls.read(root + "/first") == data == calls.read(root + "/second"), "other bytes")
+
+
+def txn(root, text):
+    fd = os.open(root + "/.keelfs/txn", os.O_RDWR)
+    try:
+        os.write(fd, text.encode())
+        return os.read(fd, 65536).decode()
+    finally:
+        os.close(fd)
+
+
+@test(limit=200)
+def a_large_directory_moves_and_goes_whole_for_all_who_look(base):
+    """Members apply that in steps, and serve others between them."""
+    count = 20000
+    options = {1: "timeout=60s", 2: "timeout=60s,consistency=serializable", 3: "timeout=60s"}
+    with cluster.Cluster(base, 3, options, ["--max-txn-ops", str(count)]) as c:
+        root = c.members[0].root
+        for first in range(0, count, 5000):
+            puts = "".join("put /many/%d x\n" % n for n in range(first, first + 5000))
+            expect(txn(root, "\n" + puts + "\n\n").startswith("SUCCESS"), "the files are not made")
+        c.agree()
+        seen, over = [], threading.Event()
+
+        def look(member):
+            while not over.is_set():
+                for name in ("many", "moved"):
+                    try:
+                        seen.append(len(os.listdir("%s/%s" % (member.root, name))))
+                    except FileNotFoundError:
+                        seen.append(0)
+
+        threads = [threading.Thread(target=look, args=(m,)) for m in c.members]
+        for t in threads:
+            t.start()
+        os.rename(root + "/many", root + "/moved")
+        expect(len(os.listdir(root + "/moved")) == count, "not all files have moved")
+        expect(txn(root, "\ndel /moved/ --prefix\n\n\n").startswith("SUCCESS\n\n%d" % count), "not all files are gone")
+        c.agree()
+        over.set()
+        for t in threads:
+            t.join()
+        expect(set(seen) <= {0, count}, "somebody saw a part: %s" % sorted(set(seen)))
 
 
 if __name__ == "__main__":

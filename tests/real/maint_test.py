@@ -175,6 +175,27 @@ def a_member_that_differs_is_found_though_a_question_was_lost(base):
         tap.wait_until(lambda: "memberID:%d alarm:CORRUPT" % bad_id in ctl(asked, "alarm", "list"), 30, "the alarm")
 
 
+@test(limit=120)
+def a_member_that_cannot_say_its_hash_is_not_asked_time_and_again(base):
+    """It reads all it has each time."""
+    three = members_of(base, 3)
+    with Running(three):
+        leader = status(three[0])["leader"]
+        bad = next(m for m in three if status(m)["header"]["member_id"] != leader)
+        ctl(bad, "put", "a", "to be damaged")
+        ctl(bad, "put", "b", "1")
+        hash_of(bad)  # it is in the file then
+        with open(os.path.join(bad.data, "store", "data.mdb"), "r+b") as f:
+            data = f.read()
+            for found in re.finditer(b"to be damaged", data):
+                f.seek(found.start())
+                f.write(b"T")
+        ctl(bad, "compaction", str(status(bad)["header"]["revision"]))
+        tap.wait_until(lambda: "cannot be hashed" in bad.output(), 30, "the comparison")
+        time.sleep(22)
+        expect_equal(bad.output().count("cannot be hashed"), 1, "times that it tried")
+
+
 @test(limit=180)
 def a_member_that_differs_is_found_at_the_next_compaction_and_stops_serving(base):
     three = one_that_differs(base)

@@ -325,6 +325,41 @@ def the_last_one_left_goes_on_alone_when_it_is_forced_to(base):
         expect("removed from the cluster" in given_up[0].output(), given_up[0].output()[-1500:])
 
 
+def change_byte(folder, text):
+    """Of the one place in the folder's files that holds the text."""
+    for name in os.listdir(folder):
+        with open(os.path.join(folder, name), "r+b") as f:
+            at = f.read().find(text)
+            if at >= 0:
+                f.seek(at)
+                f.write(b"X")
+                return
+    raise tap.Failure("%r is in no file of %s" % (text, folder))
+
+
+@test(limit=120)
+def the_last_one_left_goes_on_alone_with_a_damaged_log(base):
+    """What it lost nobody else can give back: it must not wait for that."""
+    with Group(base) as g:
+        first = g.first()
+        g.grow("n2")
+        for name, value in (("kept", b"1"), ("more", b"2"), ("damaged", b"needle"), ("behind", b"3")):
+            calls.put("%s/%s" % (first.root, name), value)
+        g.agree()
+        for m in g.now:
+            m.kill()
+        change_byte(first.data + "/wal", b"needle")
+        first.arguments.append("--force-new-cluster")
+        first.start(30)
+        for name, value in (("kept", b"1"), ("more", b"2")):
+            expect_equal(calls.read("%s/%s" % (first.root, name)), value, "%s, written before the damage" % name)
+        calls.put(first.root + "/alone", b"2")
+        first.kill()
+        first.arguments.remove("--force-new-cluster")
+        first.start(30)
+        expect_equal(calls.read(first.root + "/alone"), b"2", "after a restart without the flag")
+
+
 def change(member, *flags, ok=True):
     """`keelfs member change`: several at once."""
     done = subprocess.run([rig.keelfs(), "member", "change", "--endpoints", member.client_url, *flags],

@@ -46,6 +46,7 @@ real_tests = {
   'etcdctl': [300, []],
   'large': [400, []],
   'lease': [400, []],
+  'read_lease': [400, []],
   'links': [240, []],
   'lock': [500, []],
   'lock_cluster': [500, []],

@@ -158,7 +158,7 @@ def steps_of(text):
 def masked(line):
     """Without times, numbers, ids and the widths of columns."""
     line = re.sub(r"\b(n|10\.0\.0\.)(\d)\b", lambda m: m.group(1) + "_abcdefghi"[int(m.group(2))], line)
-    line = re.sub(r"\b[-\d]+T[:.\d]+Z|\b[0-9a-f]{7,16}\b|\d+(\.\d+)?(µs|ms|s)?\b", "#", line)
+    line = re.sub(r"\b[-\d]+T[:.\d]+Z|\b[0-9a-f]{7,16}\b|\d+(\.\d+)?(µs|ms|s|M)?\b", "#", line)
     return re.sub(r"[-\s]+", " ", line).strip()
 
 

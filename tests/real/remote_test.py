@@ -72,6 +72,9 @@ def what_cannot_be_mounted_is_said(base):
     expect_equal(done.returncode, 1, "status without a cluster")
     expect("the cluster does not answer" in done.stderr, done.stderr)
     expect(tap.clock() - started < 8 * tap.SLOW, "it took %g s" % (tap.clock() - started))
+    done = remote.run("mount", "--patience", "3s", "-o", "timeout=1s", "127.0.0.1:1", point)
+    for line in done.stderr.splitlines():
+        expect("127.0.0.1:1: cannot connect" in line, "it does not say why: " + line)
     for words, status, says in ((("127.0.0.1:1",), 2, "ENDPOINTS and one DIR"),
                                 (("127.0.0.1:1", base + "/none"), 1, "none"),
                                 (("127.0.0.1:1", point, "-o", "colour=red"), 2, "colour=red"),

@@ -5,9 +5,13 @@ is left behind in one.
 
 Each case is a process of its own, which opens what it needs while all is well."""
 
+import contextlib
 import ctypes
 import os
+import select
 import signal
+import subprocess
+import threading
 import time
 
 import calls
@@ -214,6 +218,7 @@ def no_call_is_stuck_without_a_quorum(base):
         cases, go = begin(c)
         for m in c.members[1:]:
             m.freeze()
+        tap.settle(0.5)  # until its read lease is over a member rightly answers reads
         said, waiting, stuck = judge(cases, go, "without a quorum")
         expect(not waiting, "calls that did not come back: %s" % [case.name for case in waiting])
         expect_none_stuck(stuck, "without a quorum")
@@ -260,6 +265,106 @@ def calls_into_a_stopped_node_can_be_ended(base):
 @test(limit=90)
 def who_waits_for_a_stopped_node_is_free_when_it_is_killed(base):
     stopped(base, "stopped and then killed", lambda node: node.kill())
+
+
+@contextlib.contextmanager
+def somebody_in_execve(base, where="/"):
+    """He closes a file there, of a mount whose node is stopped, under a lock that much of /proc waits for."""
+    frozen = rig.Node(base=os.path.join(base, "frozen"))
+    frozen.start()
+    fd = os.open(frozen.mounts[0] + "/f", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
+    os.write(fd, b"written")
+    os.kill(frozen.pid, signal.SIGSTOP)
+    child = os.fork()
+    if child == 0:
+        os.chdir(where)
+        os.execv("/bin/true", ["true"])
+    try:
+        yield
+    finally:
+        os.kill(frozen.pid, signal.SIGCONT)
+        os.waitpid(child, 0)
+        os.close(fd)
+        frozen.stop()
+
+
+@test(limit=90, needs=["inotifywait"])
+def a_stopped_node_holds_up_no_other(base):
+    """Another node looks in /proc for those who watch its mount."""
+    node = rig.Node(base=os.path.join(base, "node"))
+    node.start()
+    here, there = node.mounts
+    os.mkdir(here + "/d")
+    watch = subprocess.Popen(["inotifywait", "-q", "-m", there + "/d"], stdout=subprocess.DEVNULL)
+    tap.settle(0.5)
+    with somebody_in_execve(base):
+        for number in range(1000):
+            calls.put(here + "/d/f%d" % (number % 3), b"%d" % number)
+        watch.kill()
+        watch.wait()
+        expect(node.stop() == 0, "its status")
+
+
+def transact(root, lines):
+    fd = os.open(root + "/.keelfs/txn", os.O_RDWR)
+    os.write(fd, b"\n" + lines + b"\n\n\n")
+    answer = os.read(fd, 10000)
+    os.close(fd)
+    return answer
+
+
+@test(limit=90)
+def who_hangs_in_execve_may_be_in_any_directory(base):
+    """A directory that nobody made is there for as long as somebody holds it, which /proc shows, but on some
+    kernels not of who closes a file in execve()."""
+    node = rig.Node(base=os.path.join(base, "node"))
+    node.start()
+    here, there = node.mounts
+    transact(here, b"put /d/f value")
+    with somebody_in_execve(base, there + "/d"):
+        tap.settle(0.5)
+        transact(here, b"del /d/f")
+        expect(os.listdir(there + "/d") == [], "it is there, and empty")
+        expect(node.stop() == 0, "its status")
+
+
+@test(limit=90)
+def who_passes_through_execve_holds_no_directory(base):
+    """Else `mkdir -p` is content with a directory that nobody holds, and it goes a second later."""
+    starters = [subprocess.Popen(["sh", "-c", "while :; do /bin/true; done"]) for _ in range(3)]
+    with cluster.Cluster(base) as c:
+        here, there = c.members[0].root, c.members[1].root
+        for number in range(400):
+            transact(here, b"put /d%d/f value" % number)
+            os.stat("%s/d%d" % (there, number))
+            transact(here, b"del /d%d/f" % number)
+            os.mkdir("%s/d%d" % (there, number))
+        for starter in starters:
+            starter.kill()
+            starter.wait()
+        c.stop()
+
+
+@test()
+def no_poll_waits_for_the_node(base):
+    """Who polls holds its epoll meanwhile, and the node may be waiting for that in /proc."""
+    node = rig.Node(base=base)
+    try:
+        node.start()
+        calls.put(node.mounts[0] + "/f", b"1")
+        time.sleep(tap.SLOW)  # the mount's own poll shows nowhere
+        with open(node.mounts[0] + "/f", "rb") as f:
+            polls = threading.Thread(target=select.select, args=([f], [], [], 0))
+            os.kill(node.pid, signal.SIGSTOP)
+            try:
+                time.sleep(0.2)
+                polls.start()
+                polls.join(5 * tap.SLOW)
+                expect(not polls.is_alive(), "the first poll waits")
+            finally:
+                os.kill(node.pid, signal.SIGCONT)
+    finally:
+        node.close()
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 """Programs that have never heard of us work on the mount (filesystem.md
 section 11): copying, archiving, editing, searching, version control."""
 
+import contextlib
 import os
 import random
 import signal
@@ -153,7 +154,11 @@ def tail_F_follows_a_file_written_on_the_other_mount(tree):
 
 def has_open(process, path):
     folder = "/proc/%d/fd/" % process.pid
-    return path in [os.readlink(folder + name) for name in os.listdir(folder)]
+    for name in os.listdir(folder):
+        with contextlib.suppress(FileNotFoundError):  # closed meanwhile
+            if os.readlink(folder + name) == path:
+                return True
+    return False
 
 
 @test(limit=60)

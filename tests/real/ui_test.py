@@ -198,6 +198,30 @@ def an_edit_is_saved_and_no_other_is_lost(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
+def what_was_typed_stays_while_another_key_is_looked_at(b: Browser, s: Server) -> None:
+    s.put("/typed/a", "one")
+    s.put("/typed/b", "another")
+    key_page(b, s, "/typed/a")
+    b.click("Edit")
+    b.type("New value", "mine")
+    b.js("location.hash = '#/keys/%2Ftyped%2Fb'")
+    b.sees("another", "not saved")
+    b.click("Members")
+    s.put("/typed/a", "theirs")
+    b.js("location.hash = '#/keys/%2Ftyped%2Fa'")
+    b.sees("Somebody else has changed this key", "theirs")
+    b.click("Keep mine")
+    b.click("Save")
+    b.sees("Saved in revision")
+    expect_equal(s.get("/typed/a"), "mine", "what was typed")
+    b.click("Edit")  # and nothing is typed
+    b.js("location.hash = '#/keys/%2Ftyped%2Fb'")
+    b.sees("another")
+    b.js("location.hash = '#/keys/%2Ftyped%2Fa'")
+    b.sees("2 versions" if s.get("/typed/a") is None else "3 versions")
+
+
+@test(limit=120)
 def a_value_goes_back_and_a_deleted_one_returns(b: Browser, s: Server) -> None:
     first = s.put("/past/a", "a good value\nthe same")
     s.put("/past/a", "a bad value\nthe same")

@@ -113,6 +113,19 @@ def a_child_uses_what_it_inherited(tree):
 
 
 @test()
+def a_program_that_starts_closes_what_it_may_not_have(tree):
+    """The kernel closes it in execve(), under a lock: who asks for much of what /proc says of
+    that process waits until the close is answered."""
+    a, b = tree.fresh("starts")
+    fd = os.open(a + "/f", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+    for number in range(20):
+        os.write(fd, b"%d " % number)
+        os.waitpid(os.posix_spawn("/bin/true", ["true"], {}), 0)
+    os.close(fd)
+    expect_equal(calls.read(b + "/f"), b"".join(b"%d " % n for n in range(20)), "after the close")
+
+
+@test()
 def a_part_never_replaces_a_good_value(tree):
     a, b = tree.fresh("parts")
     big = rig.directory() + "/big"

@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
 """filesystem.md section 4: when what was written becomes visible, and how."""
 
+import concurrent.futures
+import contextlib
 import os
 import subprocess
+import threading
 import time
 
 import calls
@@ -496,6 +499,62 @@ def a_file_that_is_renamed_while_open_is_published_under_its_new_name(tree):
     os.close(fd)
     expect_equal(calls.read(b + "/new"), b"value 2")
     expect_equal(calls.read_or_none(b + "/old"), None, "the old name")
+
+
+@test(limit=60)
+def threads_that_close_at_once_publish_what_nobody_has_any_more(tree):
+    """A copy of the descriptor, here or in a child, holds the value back; the last close publishes it."""
+    a, b = tree.fresh("threads")
+
+    def write(number):
+        name = "/%d" % number
+        calls.put(a + name, b"old")
+        fd = os.open(a + name, os.O_WRONLY | os.O_TRUNC)
+        os.write(fd, b"new")
+        copy = os.dup(fd) if number % 2 else None
+        os.close(fd)
+        if copy is not None:
+            expect_equal(calls.read(b + name), b"old", "while a copy is open")
+            os.close(copy)
+        expect_equal(calls.read(b + name), b"new", "after the last close")
+
+    def hand_on():
+        with open(a + "/0", "wb", buffering=0) as f:
+            f.write(b"newer")
+            child = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=f)
+        expect_equal(calls.read(b + "/0"), b"new", "while a child has it")
+        child.communicate(b" still")
+        expect_equal(calls.read(b + "/0"), b"newer still", "after the child")
+
+    with concurrent.futures.ThreadPoolExecutor(16) as pool:
+        list(pool.map(write, range(300)))
+        pool.submit(hand_on).result()
+
+
+@test(limit=60)
+def a_close_reads_nothing_for_each_thread_or_file_of_its_process(tree):
+    if not all(os.path.exists(p) for p in ("/proc/sys/kernel/ns_last_pid", "/proc/self/io")):
+        raise tap.Skip("this kernel does not tell its newest process, or count reads")
+    node, over = rig.Node(mounts=("a",)), threading.Event()
+
+    def reads():
+        with open("/proc/%d/task/%d/io" % (node.pid, node.pid)) as f:
+            return int(dict(line.split(": ") for line in f)["syscr"])
+
+    def cost():
+        before = reads()
+        calls.put(node.mounts[0] + "/f", b"1")
+        return reads() - before
+
+    with contextlib.ExitStack() as stack:
+        stack.callback(node.close)
+        node.start()
+        stack.callback(over.set)
+        for _ in range(200):
+            threading.Thread(target=over.wait).start()
+            stack.enter_context(open(node.base + "/other", "wb"))
+        least = min(cost() for _ in range(100))
+        expect(least < 100, "%d reads for one file" % least)
 
 
 if __name__ == "__main__":

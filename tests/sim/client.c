@@ -143,7 +143,7 @@ static void read(struct client *c, struct record *r, struct kv_keys keys)
         r->asked = 1 + (int64_t)prng_below(
                            &s->prng, (uint64_t)c->known_revision[r->key] + 1);
     }
-    r->serializable = prng_chance(&s->prng, 1, 4);
+    r->serializable = s->squalls == NULL && prng_chance(&s->prng, 1, 4);
     c->range.spec.serializable = r->serializable;
     c->range.spec.revision = r->asked;
     c->range.call.done = read_done;
@@ -249,8 +249,11 @@ static void ask(struct client *c, struct record *r)
         CALL_PAIR, CALL_PAIR, CALL_PAIR, CALL_DELETE, CALL_DELETE, CALL_SWAP,
         CALL_SWAP, CALL_SWAP, CALL_SWAP};
     const uint64_t pick = prng_below(&c->sim->prng, 60);
-    const enum call_kind kind =
+    enum call_kind kind =
         pick == 59 ? CALL_COMPACT : kinds[pick % count_of(kinds)];
+    if (c->sim->squalls != NULL && pick >= count_of(kinds)) {
+        kind = CALL_GET;
+    }
     switch (kind) {
     case CALL_GET:
         get(c, r);

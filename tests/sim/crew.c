@@ -466,6 +466,7 @@ static void carry_out(struct hand *h)
         break;
     case FS_OP_ATTRIB:
     case FS_OP_TRUNCATE:
+    case FS_OP_POLL: /* of real mounts alone */
     case FS_OP_STAT:
         task_look_up(&h->task, h->at.directory, h->at.name, found_for_attr);
         break;

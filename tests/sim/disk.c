@@ -100,7 +100,7 @@ static void trouble(struct sim *s, struct event *e)
 void disk_init(struct sim *s)
 {
     prng_init(&s->disk_prng, s->options.seed ^ (UINT64_C(78) << 32));
-    if (prng_chance(&s->disk_prng, 1, 3)) {
+    if (!s->profile.sound_disks && prng_chance(&s->disk_prng, 1, 3)) {
         s->profile.bad_disks = true;
         sim_at(s, &s->disk_trouble, 2000 * MS, trouble);
     }

@@ -33,6 +33,7 @@
 
 struct sim;
 struct stories;
+struct squalls;
 
 struct member {
     struct sim *sim;
@@ -81,7 +82,8 @@ struct member {
 
     struct store_memory memory; /* pages.c */
     struct buf fetching;        /* numbers of reads that wait */
-    struct event tick, saved, flushed, fetched, comparing, restart, doom, join;
+    struct event tick, saved, flushed, going_on, fetched, comparing, restart,
+        doom, join;
     struct event stop, room;
     uint64_t struck;           /* faults of its disk before it started */
     enum sim_fault disk_fault; /* what is planned */
@@ -226,7 +228,9 @@ struct profile {
     bool bad_disks;    /* that fail and are full */
     bool forgets;      /* compacts beyond what members that are behind have */
     uint64_t message_bytes_max;
-    uint64_t lasts_ns; /* at most, a crash or a pause */
+    uint64_t lasts_ns;  /* at most, a crash or a pause */
+    int64_t timeout_ms; /* of calls */
+    bool sound_disks;   /* nothing is wrong with any */
 };
 
 struct sim {
@@ -247,11 +251,13 @@ struct sim {
     struct membership *first; /* the first members */
     struct steward *steward;
     struct stories *stories;                     /* NULL: there are none */
+    struct squalls *squalls;                     /* likewise */
     bool cut[MEMBERS_MAX][MEMBERS_MAX];          /* [from][to] */
     int64_t linked_ns[MEMBERS_MAX][MEMBERS_MAX]; /* not cut since, or from
                                                     then on */
     struct prng link_prng, pages_prng;           /* their own */
     int64_t healed_ns;
+    int64_t late_until_ns; /* messages that were held up arrive until then */
     int64_t arrived[MEMBERS_MAX][MEMBERS_MAX]; /* the last in order */
     struct changes all; /* the history, as the members' own watches tell it */
     struct client clients[CLIENTS_MAX];
@@ -293,6 +299,11 @@ static inline uint32_t member_number(const struct member *m)
 struct member *sim_pick(struct sim *s, struct prng *prng);
 /* The first that is up; there is one. */
 struct member *sim_any_up(struct sim *s);
+/* NULL: there is none. */
+struct member *sim_leader(struct sim *s);
+/* If it is up, for so long. */
+void sim_crash(struct member *m, int64_t lasts_ns);
+void sim_pause(struct member *m, int64_t lasts_ns);
 
 static inline void sim_count(struct sim *s, enum sim_fault what)
 {
@@ -337,6 +348,8 @@ bool changes_take(struct changes *due, size_t *next, const struct change *c);
 bool member_export(struct member *m, struct raft_message *message,
                    struct buf *to);
 
+/* 0: there are none. */
+int64_t sim_read_lease_ns(const struct sim *s);
 struct wal_options member_wal_options(const struct member *m);
 struct store_options member_store_options(const struct sim *s);
 
@@ -427,6 +440,8 @@ void network_free(struct event *e); /* one that never arrived */
 void network_send(struct sim *s, uint64_t from, struct raft_message *take);
 void network_heal(struct sim *s);
 void network_partition(struct sim *s);
+/* Only clients still reach it. */
+void network_isolate(struct sim *s, const struct member *m);
 
 /* client.c */
 void client_init(struct sim *s, uint32_t number);
@@ -450,6 +465,11 @@ void stories_forget(struct sim *s, const struct member *m);
 /* Whether one more mount answers from its member's own state. */
 bool stories_draw_serializable(struct sim *s);
 void stories_check(struct sim *s);
+
+/* squalls.c: short runs about read leases */
+void squalls_draw_profile(struct sim *s);
+void squalls_begin(struct sim *s);
+void squalls_fini(struct sim *s);
 
 /* told.c: what watchers on the mounts were told must be so. */
 void told_check(struct sim *s);

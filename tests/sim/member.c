@@ -43,7 +43,7 @@ static int64_t boot_ns(void *arg)
 }
 
 /* Some outlive elections. */
-static int64_t read_lease_ns(const struct sim *s)
+int64_t sim_read_lease_ns(const struct sim *s)
 {
     static const int64_t ticks[] = {3, 15, 40};
     return s->options.read_leases
@@ -190,6 +190,10 @@ struct store_options member_store_options(const struct sim *s)
     so.sweep_rows_max =
         sweep_rows_max[s->options.seed / 2 % count_of(sweep_rows_max)];
     so.watch_changes_max = 5;
+    so.apply_keys_max = 1 + (uint32_t)(s->options.seed / 3 % 4);
+    if (s->options.squalls) {
+        so.memtable_bytes_max = 1024 * 1024;
+    }
     return so;
 }
 
@@ -225,11 +229,14 @@ static enum status open_member(struct member *m, struct fault *reterr)
         .tick_ns = TICK_NS,
         .seed = hash_u64(m->sim->options.seed ^ m->id ^ (++m->life << 32)),
         .calls_max = 1024,
-        .timeout_ms = 5000,
+        .timeout_ms = m->sim->profile.timeout_ms,
         .request_bytes_max = 64 * 1024,
         .value_bytes_max = 64 * 1024,
         /* In half of all runs most values are large. */
-        .large_bytes_min = m->sim->options.seed % 4 < 2 ? 16 : 64 * 1024,
+        .large_bytes_min =
+            m->sim->options.seed % 4 < 2 && !m->sim->options.squalls
+                ? 16
+                : 64 * 1024,
         .entry_bytes_max = 28,
         .piece_bytes_max = 7,
         .message_bytes_max = m->sim->profile.message_bytes_max,
@@ -244,7 +251,7 @@ static enum status open_member(struct member *m, struct fault *reterr)
         .memory = pages_memory,
         .fetch = pages_fetch,
         .now_ns = now_ns,
-        .read_lease_ns = read_lease_ns(m->sim),
+        .read_lease_ns = sim_read_lease_ns(m->sim),
         .boot_ns = boot_ns,
         .host = m,
     };
@@ -302,7 +309,8 @@ void member_start(struct member *m)
     m->died_ns = 0;
     lessees_forget(m);
     begin_watch(m);
-    const size_t mounts = 1 + prng_below(&m->sim->prng, MOUNTS);
+    const size_t mounts =
+        m->sim->options.squalls ? 0 : 1 + prng_below(&m->sim->prng, MOUNTS);
     for (size_t i = 0; i < mounts; i++) {
         /* The second one: processes whose calls are held against real time use
          * the first. */
@@ -340,6 +348,7 @@ static void close_member(struct member *m)
     heap_remove(&m->sim->events, &m->tick.at);
     heap_remove(&m->sim->events, &m->saved.at);
     heap_remove(&m->sim->events, &m->flushed.at);
+    heap_remove(&m->sim->events, &m->going_on.at);
     pages_forget(m);
 }
 
@@ -392,6 +401,7 @@ void member_fini(struct member *m)
     free_member(m); /* of a start that failed half-way */
     disk_sim_free(m->disk_sim);
     buf_fini(&m->fetching);
+    changes_fini(&m->due);
     free(m->first);
 }
 
@@ -550,13 +560,34 @@ static void begin_flush(struct member *m)
     if (m->flushing != NULL) {
         return;
     }
-    const bool all = prng_chance(&m->sim->prng, 1, 500);
+    const bool all =
+        m->sim->squalls == NULL && prng_chance(&m->sim->prng, 1, 500);
     m->flushing = replica_flush_begin(m->replica, all);
     if (m->flushing != NULL) {
         const int64_t took =
             (int64_t)prng_below(&m->sim->prng, 50 * MS) + aim_at_flush(m);
         sim_at(m->sim, &m->flushed, m->sim->now_ns + took, flushed);
     }
+}
+
+static void go_on(struct sim *s, struct event *e)
+{
+    (void)s;
+    member_turn(container_of(e, struct member, going_on));
+}
+
+/* In the middle of a large entry others have their turn, now and then for a
+ * while. */
+static bool rests(struct member *m)
+{
+    struct sim *s = m->sim;
+    if (!store_is_applying(m->store) || !prng_chance(&s->prng, 1, 3)) {
+        return false;
+    }
+    s->report->rests++;
+    sim_at(s, &m->going_on, s->now_ns + (int64_t)prng_below(&s->prng, 3 * MS),
+           go_on);
+    return true;
 }
 
 void member_turn(struct member *m)
@@ -584,6 +615,7 @@ void member_turn(struct member *m)
             more |=
                 m->mounts[i] != NULL && mount_turn(m->mounts[i], clock.now_ns);
         }
+        more = more && !rests(m);
     }
     if (!m->watches) {
         begin_watch(m);

@@ -89,16 +89,6 @@ static bool wants(const struct steward *o)
     return o->comer != NULL || o->leaver != NULL;
 }
 
-static struct member *leader(struct sim *s)
-{
-    for (uint32_t i = 0; i < s->members_count; i++) {
-        if (s->members[i].up && replica_leads(s->members[i].replica)) {
-            return &s->members[i];
-        }
-    }
-    return NULL;
-}
-
 /* --- coming --- */
 
 static void new_member(struct sim *s, struct member **ret)
@@ -338,7 +328,7 @@ static void ask_to_remove(struct steward *o, uint64_t id)
 static void order_jointly(struct steward *o, uint64_t id)
 {
     struct sim *s = o->sim;
-    struct member *l = leader(s);
+    struct member *l = sim_leader(s);
     again(o);
     o->is_listed = false;
     if (l == NULL || l->paused) {
@@ -377,7 +367,7 @@ static void moved(struct kv_call *call)
 
 static void hand_over(struct steward *o)
 {
-    struct member *l = leader(o->sim);
+    struct member *l = sim_leader(o->sim);
     const uint64_t to = o->list[prng_below(&o->prng, o->count)].id;
     o->is_listed = false;
     if (l == NULL || l->paused || l->id == to) {
@@ -396,18 +386,27 @@ static void hand_over(struct steward *o)
 /* Of those listed; NULL: somebody whom nobody runs. */
 static struct member *any_listed(struct steward *o)
 {
-    struct member *l = leader(o->sim);
+    struct member *l = sim_leader(o->sim);
     if (l != NULL && prng_chance(&o->prng, 1, 3)) {
         return l;
     }
     return network_member(o->sim, o->list[prng_below(&o->prng, o->count)].id);
 }
 
+/* The list shows the new members while a quorum of the old ones is still
+ * needed.
+ */
+static bool may_be_joint(const struct member *m)
+{
+    return !m->gone && m->up &&
+           replica_membership(m->replica)->conf.outgoing_count > 0;
+}
+
 static bool is_quiet(const struct sim *s)
 {
     const struct steward *o = s->steward;
     for (uint32_t i = 0; i < s->members_count; i++) {
-        if (s->members[i].lost_index > 0) {
+        if (s->members[i].lost_index > 0 || may_be_joint(&s->members[i])) {
             return false;
         }
     }
@@ -653,7 +652,7 @@ static bool knows_the_same(const struct member *a, const struct member *b)
 void membership_check_end(struct sim *s)
 {
     const struct steward *o = s->steward;
-    const struct member *l = leader(s);
+    const struct member *l = sim_leader(s);
     if (wants(o)) {
         membership_describe(s);
         sim_fail(s, "what the operator wanted %.1f s ago never came to be",
@@ -677,6 +676,7 @@ void membership_check_end(struct sim *s)
         if (!m->gone && membership_find(in, m->id) == NULL) {
             sim_fail(s, "member %u was removed and has not ended", i + 1);
         } else if (!m->gone && m->up && !knows_the_same(l, m)) {
+            membership_describe(s);
             sim_fail(s, "members %u and %u know other members",
                      member_number(l), i + 1);
         }

@@ -102,8 +102,9 @@ static int64_t arrival(struct sim *s, const struct member *from,
     }
     if (!s->healed && s->profile.slow_network && prng_chance(&s->prng, 1, 40)) {
         sim_count(s, SIM_FAULT_DELAY);
-        return at + (int64_t)prng_below(&s->prng, 6000 * MS); /* from another
-                                                                 term */
+        at += (int64_t)prng_below(&s->prng, 6000 * MS); /* from another term */
+        s->late_until_ns = at > s->late_until_ns ? at : s->late_until_ns;
+        return at;
     }
     int64_t *last = &s->arrived[from - s->members][to - s->members];
     *last = at > *last ? at : *last + 1;
@@ -299,6 +300,17 @@ void network_heal(struct sim *s)
             set_cut(s, a, b, false);
         }
     }
+}
+
+void network_isolate(struct sim *s, const struct member *m)
+{
+    const uint32_t one = member_number(m) - 1;
+    for (uint32_t i = 0; i < MEMBERS_MAX; i++) {
+        set_cut(s, one, i, i != one);
+        set_cut(s, i, one, i != one);
+    }
+    sim_count(s, SIM_FAULT_PARTITION_ALONE);
+    sim_note(s, "%u is cut off", member_number(m));
 }
 
 /* Splits in two, isolates one, cuts one direction only, or leaves one between

@@ -305,7 +305,8 @@ static void walk(uint64_t seed)
     config.host_requires = config.asker_confirms = true;
     config.proposals_bear_term = config.answer_old_candidates = true;
     config.check_quorum = prng_chance(&w->p, 1, 2); /* else leaders change */
-    config.step_down_on_removal = true;
+    config.asks_when_durable = true;
+    config.step_down_on_removal = config.voters_tell_commit = true;
     const size_t voters = 2 + (size_t)prng_below(&w->p, 4);
     const size_t others = (size_t)prng_below(&w->p, 3);
     const int64_t tick = MOMENT * (int64_t)(voters + others);

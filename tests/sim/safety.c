@@ -286,6 +286,11 @@ static void check_elected(struct member *m, const struct membership_conf *conf,
     if (!votes_in(conf, m->id) && !replica_was_removed(m->replica)) {
         sim_fail(m->sim, "member %u leads term %llu and has no vote itself",
                  member_number(m), (unsigned long long)term);
+    } else if (!voted(promises_of(m), term, m->id)) {
+        sim_fail(
+            m->sim,
+            "member %u leads term %llu, which a crash would make it forget",
+            member_number(m), (unsigned long long)term);
     } else if (!is_quorum(m->sim, conf, 0, term, m->id)) {
         sim_fail(m->sim,
                  "member %u leads term %llu without the votes of a quorum",

@@ -53,7 +53,8 @@ void sim_restart(struct sim *s, struct event *e)
 {
     struct member *m = container_of(e, struct member, restart);
     if (!m->up && !m->gone) {
-        if (!s->profile.old_leaders && prng_chance(&s->prng, 1, 4)) {
+        if (!s->profile.old_leaders && !s->profile.sound_disks &&
+            prng_chance(&s->prng, 1, 4)) {
             member_damage(m);
         }
         member_start(m);
@@ -98,6 +99,34 @@ struct member *sim_any_up(struct sim *s)
     return m;
 }
 
+struct member *sim_leader(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->members_count; i++) {
+        if (s->members[i].up && replica_leads(s->members[i].replica)) {
+            return &s->members[i];
+        }
+    }
+    return NULL;
+}
+
+void sim_crash(struct member *m, int64_t lasts_ns)
+{
+    if (m->up) {
+        member_crash(m);
+        sim_at(m->sim, &m->restart, m->sim->now_ns + lasts_ns, sim_restart);
+    }
+}
+
+void sim_pause(struct member *m, int64_t lasts_ns)
+{
+    if (m->up && !m->paused) {
+        m->paused = true;
+        sim_count(m->sim, SIM_FAULT_PAUSE);
+        sim_note(m->sim, "%u pauses", member_number(m));
+        sim_at(m->sim, &m->restart, m->sim->now_ns + lasts_ns, unpause);
+    }
+}
+
 /* Leaders are where it hurts. */
 static struct member *victim(struct sim *s)
 {
@@ -122,19 +151,11 @@ static void cause_trouble(struct sim *s, struct event *e)
     switch (prng_below(&s->prng, 9)) {
     case 0:
     case 1:
-        if (m->up) {
-            member_crash(m);
-            sim_at(s, &m->restart, s->now_ns + lasts, sim_restart);
-        }
+        sim_crash(m, lasts);
         break;
     case 2:
     case 3:
-        if (m->up && !m->paused) {
-            m->paused = true;
-            sim_count(s, SIM_FAULT_PAUSE);
-            sim_note(s, "%u pauses", member_number(m));
-            sim_at(s, &m->restart, s->now_ns + lasts, unpause);
-        }
+        sim_pause(m, lasts);
         break;
     case 4:
     case 5:
@@ -157,6 +178,9 @@ static void heal(struct sim *s)
 {
     s->healed = true;
     s->healed_ns = s->now_ns;
+    if (s->squalls != NULL) {
+        s->profile.think_ns = 300 * MS;
+    }
     for (uint32_t i = 0; i < s->members_count; i++) {
         disk_calm(&s->members[i]);
     }
@@ -193,6 +217,8 @@ static void run_until(struct sim *s, int64_t end_ns)
  * and must have seen everything in the end. */
 static void settle(struct sim *s)
 {
+    /* An operator waits until members were connected for a while. */
+    const int rounds = s->options.squalls && !s->options.changes ? 20 : 100;
     s->healed_for_good = true;
     for (uint32_t i = 0; i < WATCHERS_MAX; i++) {
         heap_remove(&s->events, &s->watchers[i].next.at);
@@ -200,7 +226,7 @@ static void settle(struct sim *s)
     for (uint32_t i = 0; i < s->options.clients; i++) {
         heap_remove(&s->events, &s->clients[i].next.at);
     }
-    for (int i = 0; i < 100; i++) {
+    for (int i = 0; i < rounds; i++) {
         run_until(s, s->now_ns + 200 * MS);
         for (uint32_t c = 0; c < s->options.clients; c++) {
             heap_remove(&s->events, &s->clients[c].next.at);
@@ -230,6 +256,7 @@ static void tear_down(struct sim *s)
     heap_remove(&s->events, &s->officer.next.at);
     disk_fini(s);
     lockers_fini(s);
+    squalls_fini(s);
     stories_fini(s);
     membership_fini(s);
     for (uint32_t i = 0; i < s->members_count; i++) {
@@ -255,6 +282,7 @@ static void draw_profile(struct sim *s)
 {
     static const uint64_t calm[] = {300, 1500, 4000};
     struct profile *p = &s->profile;
+    p->timeout_ms = 5000;
     p->calm_ns = calm[prng_below(&s->prng, count_of(calm))] * MS;
     p->message_bytes_max = prng_chance(&s->prng, 1, 2) ? 1 : 1024 * 1024;
     p->lasts_ns = (prng_chance(&s->prng, 1, 4) ? 12000 : 3000) * MS;
@@ -267,6 +295,48 @@ static void draw_profile(struct sim *s)
     p->weak_links = prng_chance(&s->link_prng, 1, 2);
     aim_draw_profile(s);
     pages_draw_profile(s);
+    if (s->options.squalls) {
+        squalls_draw_profile(s);
+    }
+}
+
+/* What asks of the members, and what strikes them. */
+static void begin_load(struct sim *s)
+{
+    for (uint32_t i = 0; i < s->options.clients; i++) {
+        client_init(s, i);
+    }
+    if (s->options.squalls) {
+        squalls_begin(s);
+        return;
+    }
+    for (uint32_t i = 0; i < PROCESSES_MAX; i++) {
+        process_init(s, i);
+    }
+    for (uint32_t i = 0; i < WATCHERS_MAX; i++) {
+        watcher_init(s, i);
+    }
+    must(s->options.lessees <= LESSEES_MAX);
+    for (uint32_t i = 0; i < s->options.lessees; i++) {
+        lessee_init(s, i);
+    }
+    users_init(s);
+    sim_at(s, &s->fault, 3000 * MS, cause_trouble);
+}
+
+void sim_name_replay(const struct sim_options *o, char ret[200])
+{
+    if (o->squalls) {
+        (void)snprintf(ret, 200, "./dev sim --squalls --seed %llu --trace",
+                       (unsigned long long)o->seed);
+        return;
+    }
+    (void)snprintf(ret, 200,
+                   "./dev sim --seed %llu --members %u --lessees %u "
+                   "--stories %u --changes %d%s%s --trace",
+                   (unsigned long long)o->seed, o->members, o->lessees,
+                   o->stories, o->changes, o->handovers ? " --handovers" : "",
+                   o->read_leases ? " --read-leases" : "");
 }
 
 void sim_run(const struct sim_options *options, struct sim_report *ret)
@@ -300,25 +370,15 @@ void sim_run(const struct sim_options *options, struct sim_report *ret)
     for (uint32_t i = 0; i < options->members && !sim_failed(s); i++) {
         member_start(&s->members[i]);
     }
-    for (uint32_t i = 0; i < options->clients; i++) {
-        client_init(s, i);
-    }
-    for (uint32_t i = 0; i < PROCESSES_MAX; i++) {
-        process_init(s, i);
-    }
-    for (uint32_t i = 0; i < WATCHERS_MAX; i++) {
-        watcher_init(s, i);
-    }
-    must(options->lessees <= LESSEES_MAX);
-    for (uint32_t i = 0; i < options->lessees; i++) {
-        lessee_init(s, i);
-    }
-    users_init(s);
+    begin_load(s);
     membership_begin(s);
-    sim_at(s, &s->fault, 3000 * MS, cause_trouble);
     run_until(s, options->faults_ms * MS);
     if (!sim_failed(s)) {
         heal(s);
+        /* Who still hears a dead leader elects no other. */
+        if (s->late_until_ns > s->now_ns) {
+            run_until(s, s->late_until_ns);
+        }
         const uint64_t before = ret->acknowledged;
         run_until(s, s->now_ns + options->healed_ms * MS);
         settle(s);

@@ -23,6 +23,7 @@ struct sim_options {
     bool changes;      /* members come and go */
     bool handovers;    /* mounts go on as if in other processes */
     bool read_leases;  /* followers answer reads themselves */
+    bool squalls;      /* nothing but what is about that (squalls.c) */
     int64_t faults_ms; /* length of the safety phase, virtual */
     int64_t healed_ms; /* and of the phase that must make progress */
     FILE *trace;       /* NULL: none; else one line an event */
@@ -36,6 +37,7 @@ struct sim_report {
     uint64_t leased_reads; /* answered by a follower itself */
     uint64_t unknown;      /* writes whose outcome nobody was told */
     uint64_t leaders, flushes;
+    uint64_t rests;              /* of members in the middle of a large entry */
     uint64_t faults[SIM_FAULTS]; /* how often each kind struck */
     uint64_t renewals, leases_ended;
     uint64_t locks_held, fenced_writes;
@@ -44,7 +46,14 @@ struct sim_report {
     char failure[512]; /* empty: all promises held */
 };
 
+/* A short run, all of which the seed decides: hundreds of them take a minute.
+ */
+struct sim_options sim_squall(uint64_t seed);
+
 /* Runs in a new temporary directory, which it removes. */
 void sim_run(const struct sim_options *options, struct sim_report *ret);
+
+/* The command that runs it again, and shows every event. */
+void sim_name_replay(const struct sim_options *o, char ret[200]);
 
 #endif

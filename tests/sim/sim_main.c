@@ -1,6 +1,6 @@
 /* keelfs-sim [--seed N] [--seeds COUNT] [--minutes M] [--members N]
  *            [--lessees N] [--stories N] [--changes 0|1] [--handovers]
- *            [--read-leases] [--trace] [--keep FILE]
+ *            [--read-leases] [--squalls] [--trace] [--keep FILE]
  *
  * Runs one seed after another until the count or the time is used up; stops at
  * the first failure, prints the command that replays it, and adds the seed to
@@ -42,8 +42,8 @@ static void keep(const char *path, const struct sim_options *o,
     FILE *f = path != NULL ? fopen(path, "a") : NULL;
     if (f != NULL) {
         (void)fprintf(f, "%llu %u %u %u %d %s\n", (unsigned long long)o->seed,
-                      o->members, o->lessees, o->stories, o->changes,
-                      r->failure);
+                      o->squalls ? 0 : o->members, o->lessees, o->stories,
+                      o->changes, r->failure);
         (void)fclose(f);
         (void)printf("it is kept in %s\n", path);
     }
@@ -52,13 +52,10 @@ static void keep(const char *path, const struct sim_options *o,
 static void report_failure(const struct sim_options *o,
                            const struct sim_report *r)
 {
-    (void)printf("seed %llu with %u members FAILED: %s\n"
-                 "replay: ./dev sim --seed %llu --members %u --lessees %u "
-                 "--stories %u --changes %d%s%s --trace\n",
-                 (unsigned long long)o->seed, o->members, r->failure,
-                 (unsigned long long)o->seed, o->members, o->lessees,
-                 o->stories, o->changes, o->handovers ? " --handovers" : "",
-                 o->read_leases ? " --read-leases" : "");
+    char replay[200];
+    sim_name_replay(o, replay);
+    (void)printf("seed %llu with %u members FAILED: %s\nreplay: %s\n",
+                 (unsigned long long)o->seed, o->members, r->failure, replay);
 }
 
 int main(int argc, char **argv)
@@ -73,6 +70,7 @@ int main(int argc, char **argv)
         {"changes", required_argument, NULL, 'c'},
         {"handovers", no_argument, NULL, 'h'},
         {"read-leases", no_argument, NULL, 'r'},
+        {"squalls", no_argument, NULL, 'q'},
         {"trace", no_argument, NULL, 't'},
         {"keep", required_argument, NULL, 'f'},
         {0}};
@@ -80,7 +78,7 @@ int main(int argc, char **argv)
     double minutes = 1;
     uint32_t members = 0, lessees = 3, stories = 3;
     int changes = -1; /* of the members: every third seed has them */
-    bool trace = false, handovers = false, read_leases = false;
+    bool trace = false, handovers = false, read_leases = false, squalls = false;
     const char *kept = NULL;
     int flag;
     while ((flag = getopt_long(argc, argv, "", flags, NULL)) != -1) {
@@ -113,6 +111,9 @@ int main(int argc, char **argv)
         case 'r':
             read_leases = true;
             break;
+        case 'q':
+            squalls = true;
+            break;
         case 't':
             trace = true;
             break;
@@ -132,7 +133,7 @@ int main(int argc, char **argv)
     struct sim_report sum = {0};
     uint64_t runs = 0;
     while (seeds > 0 ? runs < seeds : seconds_now() - began < minutes * 60) {
-        const struct sim_options o = {
+        struct sim_options o = {
             .seed = seed + runs,
             .members = members > 0 ? members : 1 + 2 * ((seed + runs) % 3),
             .clients = 6,
@@ -144,9 +145,12 @@ int main(int argc, char **argv)
             .handovers = handovers,
             .read_leases = read_leases,
             .faults_ms = 30000,
-            .healed_ms = 10000,
-            .trace = trace ? stdout : NULL};
+            .healed_ms = 10000};
         struct sim_report r;
+        if (squalls) {
+            o = sim_squall(seed + runs);
+        }
+        o.trace = trace ? stdout : NULL;
         sim_run(&o, &r);
         if (r.failure[0] != '\0') {
             report_failure(&o, &r);
@@ -160,6 +164,7 @@ int main(int argc, char **argv)
         sum.unknown += r.unknown;
         sum.leaders += r.leaders;
         sum.flushes += r.flushes;
+        sum.rests += r.rests;
         sum.virtual_ms += r.virtual_ms;
         sum.renewals += r.renewals;
         sum.leases_ended += r.leases_ended;
@@ -176,7 +181,7 @@ int main(int argc, char **argv)
         "%llu seeds from %llu, %.1f simulated hours in %.0f s (%.0f "
         "times real time; %.0f for each core)\n"
         "%llu writes acknowledged, %llu unknown, %llu reads (%llu by leases), "
-        "%llu leaders, %llu flushes\n"
+        "%llu leaders, %llu flushes, %llu rests in large entries\n"
         "%llu renewals, %llu leases ended, %llu locks won, %llu writes with "
         "their tokens, %llu stories; trace %016llx\n",
         (unsigned long long)runs, (unsigned long long)seed,
@@ -186,7 +191,8 @@ int main(int argc, char **argv)
         (unsigned long long)sum.acknowledged, (unsigned long long)sum.unknown,
         (unsigned long long)sum.reads, (unsigned long long)sum.leased_reads,
         (unsigned long long)sum.leaders, (unsigned long long)sum.flushes,
-        (unsigned long long)sum.renewals, (unsigned long long)sum.leases_ended,
+        (unsigned long long)sum.rests, (unsigned long long)sum.renewals,
+        (unsigned long long)sum.leases_ended,
         (unsigned long long)sum.locks_held,
         (unsigned long long)sum.fenced_writes, (unsigned long long)sum.stories,
         (unsigned long long)sum.trace_hash);

@@ -18,12 +18,9 @@ static void run_options(const struct sim_options *o, struct sim_report *ret)
 {
     sim_run(o, ret);
     if (ret->failure[0] != '\0') {
-        fail_msg("%s; replay: ./dev sim --seed %llu --members %u --lessees %u "
-                 "--stories %u --changes %d%s%s --trace",
-                 ret->failure, (unsigned long long)o->seed, o->members,
-                 o->lessees, o->stories, o->changes,
-                 o->handovers ? " --handovers" : "",
-                 o->read_leases ? " --read-leases" : "");
+        char replay[200];
+        sim_name_replay(o, replay);
+        fail_msg("%s; replay: %s", ret->failure, replay);
     }
 }
 
@@ -70,6 +67,7 @@ TEST(sim, the_same_seed_gives_the_same_trace)
     EXPECT(a.faults[SIM_FAULT_CRASH] + c.faults[SIM_FAULT_CRASH] > 0);
     EXPECT(a.faults[SIM_FAULT_DROP] + c.faults[SIM_FAULT_DROP] > 0);
     EXPECT(a.leaders + c.leaders > 2 && a.flushes + c.flushes > 0);
+    EXPECT(a.rests + c.rests > 0);
 }
 
 /* kept.txt says what each of them found. */
@@ -91,6 +89,9 @@ TEST(sim, seeds_that_failed_once_stay_mended)
             o.lessees = lessees;
             o.stories = stories;
             o.changes = changes != 0;
+            if (members == 0) {
+                o = sim_squall(seed);
+            }
             run_options(&o, &r);
             runs++;
         }
@@ -172,6 +173,19 @@ TEST(sim, followers_that_answer_reads_miss_nothing)
         reads += r.leased_reads;
     }
     EXPECT(reads > 200);
+}
+
+/* The same, where it is likeliest. */
+TEST(sim, reads_miss_nothing_in_squalls)
+{
+    uint64_t reads = 0;
+    for (uint64_t i = 0; i < 200; i++) {
+        const struct sim_options o = sim_squall(test_seed() * 1000 + i);
+        struct sim_report r;
+        run_options(&o, &r);
+        reads += r.leased_reads;
+    }
+    EXPECT(reads > 20000);
 }
 
 TEST(sim, five_members_keep_their_promises)

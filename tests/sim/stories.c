@@ -9,9 +9,9 @@
 #include <fcntl.h>
 #include <stdlib.h>
 
+#include "base/fiber.h"
 #include "base/hmap.h"
 #include "base/must.h"
-#include "tests/sim/fiber.h"
 #include "tests/sim/internal.h"
 #include "tests/sim/program.h"
 
@@ -211,7 +211,7 @@ static bool is_there(struct story *t, struct program *p, const char *path,
 static void moves_a_directory(struct story *t)
 {
     char from[PATH_SIZE], to[PATH_SIZE], path[PATH_SIZE], names[256];
-    uint64_t numbers[FILES_MAX];
+    uint64_t numbers[FILES_MAX] = {0};
     uint8_t value[VALUE_SIZE_MAX];
     struct program *maker = enters(t, true);
     struct program *mover = enters(t, false);

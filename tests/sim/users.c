@@ -15,7 +15,8 @@ static void act(struct sim *s, struct event *e);
 
 static bool has_users(const struct sim *s)
 {
-    return s->options.seed % 7 == 1 || s->options.seed % 7 == 6;
+    return !s->options.squalls &&
+           (s->options.seed % 7 == 1 || s->options.seed % 7 == 6);
 }
 
 /* What is there already will do. */

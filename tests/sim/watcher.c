@@ -289,6 +289,9 @@ void watcher_init(struct sim *s, uint32_t number)
 
 void watcher_fini(struct watcher *w)
 {
+    if (w->sim == NULL) {
+        return; /* it never began */
+    }
     heap_remove(&w->sim->events, &w->next.at);
     heap_remove(&w->sim->events, &w->bookmark.at);
     changes_fini(&w->seen);

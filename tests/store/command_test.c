@@ -128,6 +128,30 @@ TEST(command, everything_is_read_back)
     arena_fini(&arena);
 }
 
+/* A wrong one would cost time alone, so no other test notices it. */
+TEST(command, the_first_key_is_told_without_decoding)
+{
+    const struct store_stamp stamp = {.time_ns = 1, .ticket = 2, .member = 3};
+    const struct kv_op put = {
+        .type = KV_OP_PUT,
+        .put = {.key = bytes_of("k"), .value = bytes_of("v")}};
+    const struct kv_compare compare = {.keys = {.key = bytes_of("guard")}};
+    struct kv_txn_spec txn = {.success = &put, .success_count = 1};
+    struct buf command = {0};
+    store_encode_txn(&stamp, &txn, &command);
+    EXPECT_BYTES(command_first_key(buf_bytes(&command)), bytes_of("k"));
+    txn.compares = &compare;
+    txn.compares_count = 1;
+    buf_clear(&command);
+    store_encode_txn(&stamp, &txn, &command);
+    EXPECT_BYTES(command_first_key(buf_bytes(&command)), bytes_of("guard"));
+    buf_clear(&command);
+    store_encode_compact(&stamp, 5, &command);
+    EXPECT_INT(command_first_key(buf_bytes(&command)).size, 0);
+    EXPECT_INT(command_first_key(BYTES_NONE).size, 0);
+    buf_fini(&command);
+}
+
 /* A command cut short or with something behind it is not a shorter or a longer
  * command. */
 TEST(command, cut_and_extended_commands_are_refused)
@@ -176,6 +200,7 @@ TEST(command, noise_is_survived)
             }
         }
         arena_clear(&arena);
+        EXPECT(command_first_key(buf_bytes(&noise)).size <= noise.size);
         if (command_decode(buf_bytes(&noise), &arena, &c) == ST_OK &&
             c.type == COMMAND_TXN) {
             const enum status st = check_txn(&c.txn);

@@ -237,3 +237,25 @@ TEST(compact, a_time_has_its_revision)
     EXPECT_TEXT(revision_at(&r, times[7]), "OK 7");
     rig_end(&r);
 }
+
+/* Every flush brings many times what a slice sweeps by itself. */
+TEST(compact, the_sweep_keeps_up_with_writers)
+{
+    struct rig r;
+    rig_begin(&r);
+    r.options.sweep_rows_max = 16;
+    rig_restart(&r);
+    for (int round = 0; round < 4; round++) {
+        const int64_t at = store_revision(r.store);
+        (void)rig_do(&r, "compact %lld", (long long)at);
+        for (int flush = 0; flush < 8; flush++) {
+            for (int i = 0; i < 100; i++) {
+                (void)rig_do(&r, "put k%d v", flush * 100 + i);
+            }
+            rig_deliver(&r);
+            rig_flush(&r);
+        }
+        EXPECT_INT(store_swept_revision(r.store), at);
+    }
+    rig_end(&r);
+}

@@ -155,6 +155,7 @@ TEST(hashes, hash_kv_without_what_the_released_version_has_swept)
             (void)rig_do(&r, "put k%d %d", i % 3, i);
         }
         (void)rig_do(&r, "compact 4");
+        rig_deliver(&r); /* else nothing is garbage yet */
         rig_settle(&r);
         (void)rig_do(&r, "compact 13");
         for (int i = 0; i < flushes && store_has_garbage(r.store); i++) {

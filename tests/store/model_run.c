@@ -2,7 +2,8 @@
  * result, ranges at old revisions, grouped listings, events, and a hash of all
  * rows against a second store that never flushes.  Flushes are begun, run and
  * ended at random moments; now and then the store is closed and replays its
- * log.
+ * log.  The second store applies in one go; the first also in steps, and all
+ * that is done between commands is done between the steps of one, too.
  */
 
 #include "model_run.h"
@@ -38,9 +39,10 @@ struct run {
     struct observer observers[WATCHES];
 
     /* Bytes of the operations under construction. */
-    uint8_t text[64][1024];
+    uint8_t text[96][1024];
     unsigned texts;
-    size_t checked; /* results of the present transaction */
+    size_t checked;   /* results of the present transaction */
+    unsigned between; /* times that a command was not done yet */
 };
 
 #define AGREE(r, condition)                                                    \
@@ -799,6 +801,46 @@ static void step(struct run *r)
     }
 }
 
+/* Whatever is looked at is what it was before the command. */
+static void between(struct rig *rig)
+{
+    struct run *r = container_of(rig, struct run, rig);
+    const unsigned texts = r->texts;
+    AGREE(r, store_is_applying(rig->store));
+    r->between++;
+    switch (below(r, 40)) {
+    case 0:
+    case 1:
+    case 2: {
+        const struct kv_range_spec spec = random_range(r);
+        check_range(r, &spec);
+        break;
+    }
+    case 3:
+    case 4:
+    case 5:
+        step_flush(r);
+        break;
+    case 6:
+        change_watches(r);
+        break;
+    case 7:
+        deliver_all(r);
+        break;
+    case 8:
+        check_everything(r);
+        break;
+    case 9:
+        if (below(r, 8) == 0) {
+            step_restart(r);
+        }
+        break;
+    default:
+        break;
+    }
+    r->texts = texts;
+}
+
 void model_run(const struct model_run_options *options)
 {
     struct run *r = xcalloc(1, sizeof *r);
@@ -807,12 +849,17 @@ void model_run(const struct model_run_options *options)
     prng_init(&r->prng, options->seed);
     rig_begin(&r->rig);
     rig_begin(&r->mirror);
+    r->rig.options.apply_keys_max = 1 + below(r, 4);
+    r->rig.options.watch_changes_max = 1 + below(r, 4);
+    rig_restart(&r->rig);
+    r->rig.between = between;
     model_init(&r->model);
     for (unsigned i = 0; i < options->steps; i++) {
         step(r);
     }
     check_everything(r);
     deliver_all(r);
+    AGREE(r, r->between > 0);
     if (r->flush == NULL) {
         rig_flush(&r->rig);
         check_transfer(r);

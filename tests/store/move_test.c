@@ -145,6 +145,35 @@ TEST(move, a_prefix_has_a_limit)
     rig_end(&r);
 }
 
+/* Members of the first release would not, and have another state then. */
+TEST(move, times_are_kept_from_the_second_format_on)
+{
+    struct rig r;
+    struct kv_item was, is;
+    rig_begin(&r);
+    (void)rig_do(&r, "put c/s/x v");
+    (void)rig_do(&r, "move c/ d/ prefix");
+    EXPECT(store_peek(r.store, bytes_of("d/s/x"), &was));
+    EXPECT_INT(was.written_ns, 0);
+    EXPECT_INT(group_at(&r, "d/s/").written_ns, 0);
+    const int64_t sub_ns = group_at(&r, "d/s/").mtime_ns;
+    (void)rig_do(&r, "move d/ e/ prefix whole");
+    rig_flush(&r);
+    (void)rig_do(&r, "put f/other v");
+    (void)rig_do(&r, "move e/ f/ prefix");
+    EXPECT(store_peek(r.store, bytes_of("f/s/x"), &is));
+    EXPECT_INT(is.written_ns, was.mtime_ns);
+    EXPECT(is.mtime_ns > was.mtime_ns);
+    EXPECT_INT(group_at(&r, "f/s/").written_ns, sub_ns);
+    EXPECT_INT(group_at(&r, "f/").written_ns, 0); /* it has got an entry */
+    (void)rig_do(&r, "put f/s/x v");
+    (void)rig_do(&r, "put f/s/y v");
+    EXPECT(store_peek(r.store, bytes_of("f/s/x"), &is));
+    EXPECT_INT(is.written_ns, 0);
+    EXPECT_INT(group_at(&r, "f/s/").written_ns, 0);
+    rig_end(&r);
+}
+
 /* The index: identity from the first key to the last, time with every change
  * of the set of entries, and only then. */
 TEST(groups, time_moves_with_entries_and_identity_lasts_a_life)

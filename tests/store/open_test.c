@@ -7,10 +7,12 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/must.h"
 #include "rig.h"
+#include "store/pace.h"
 
 /* Two processes on one file would each lose the other's writes. */
 TEST(open, a_second_user_is_refused_by_name)
@@ -258,19 +260,49 @@ TEST(flush, a_full_memtable_asks_and_two_hold_proposals_back)
 static struct {
     int64_t longest; /* that was to be written at once */
     int error;       /* of the next call */
+    int64_t work_ns; /* how long each takes at least */
+    int64_t ended_ns, rested_ns;
 } pieces;
+
+static int64_t now_ns(void)
+{
+    struct timespec now;
+    must(clock_gettime(CLOCK_MONOTONIC, &now) == 0);
+    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
 
 int __real_sync_file_range(int fd, off_t at, off_t size, unsigned flags);
 int __wrap_sync_file_range(int fd, off_t at, off_t size, unsigned flags);
 int __wrap_sync_file_range(int fd, off_t at, off_t size, unsigned flags)
 {
+    const struct timespec work = {.tv_nsec = pieces.work_ns};
+    const int64_t rested_ns = now_ns() - pieces.ended_ns;
+    pieces.rested_ns =
+        rested_ns < pieces.rested_ns ? rested_ns : pieces.rested_ns;
     pieces.longest = size > pieces.longest ? size : pieces.longest;
     if (pieces.error != 0) {
         errno = pieces.error;
         pieces.error = 0;
         return -1;
     }
-    return __real_sync_file_range(fd, at, size, flags);
+    (void)nanosleep(&work, NULL);
+    const int rc = __real_sync_file_range(fd, at, size, flags);
+    pieces.ended_ns = now_ns();
+    return rc;
+}
+
+/* What LMDB has to write for it is 12 MB. */
+static struct store_flush *large_flush(struct rig *r)
+{
+    static uint8_t value[1 << 20];
+    for (int i = 0; i < 12; i++) {
+        const uint8_t key[] = {(uint8_t)('a' + i)};
+        const struct kv_op put = {
+            .type = KV_OP_PUT,
+            .put = {.key = {key, sizeof key}, .value = {value, sizeof value}}};
+        EXPECT_INT(rig_op(r, &put), ST_OK);
+    }
+    return store_flush_begin(r->store);
 }
 
 /* The log's syncs wait for what the disk was given before them; and of pages
@@ -278,16 +310,8 @@ int __wrap_sync_file_range(int fd, off_t at, off_t size, unsigned flags)
 TEST(flush, gives_the_disk_a_large_file_in_pieces_and_heeds_their_errors)
 {
     struct rig r;
-    static uint8_t value[1 << 20];
     rig_begin(&r);
-    for (int i = 0; i < 12; i++) {
-        const uint8_t key[] = {(uint8_t)('a' + i)};
-        const struct kv_op put = {
-            .type = KV_OP_PUT,
-            .put = {.key = {key, sizeof key}, .value = {value, sizeof value}}};
-        EXPECT_INT(rig_op(&r, &put), ST_OK);
-    }
-    struct store_flush *f = store_flush_begin(r.store);
+    struct store_flush *f = large_flush(&r);
     pieces.longest = 0;
     pieces.error = EIO;
     EXPECT_INT(store_flush_run(f, &r.fault), ST_IO);
@@ -295,8 +319,48 @@ TEST(flush, gives_the_disk_a_large_file_in_pieces_and_heeds_their_errors)
     pieces.error = ENOSYS; /* a sandbox: it goes without */
     EXPECT_INT(store_flush_run(f, &r.fault), ST_OK);
     EXPECT_INT(store_flush_end(r.store, f, &r.fault), ST_OK);
-    EXPECT_INT(pieces.longest, 1 << 20);
+    EXPECT_INT(pieces.longest, 128 << 10);
     rig_end(&r);
+}
+
+/* Between two pieces others have the disk for as long as one took. */
+TEST(flush, leaves_the_disk_to_others_when_it_may)
+{
+    struct rig r;
+    rig_begin(&r);
+    struct store_flush *f = large_flush(&r);
+    store_flush_may_rest(f, true);
+    pieces.work_ns = 1000000;
+    pieces.ended_ns = 0;
+    pieces.rested_ns = INT64_MAX;
+    EXPECT_INT(store_flush_run(f, &r.fault), ST_OK);
+    EXPECT_INT(store_flush_end(r.store, f, &r.fault), ST_OK);
+    EXPECT(pieces.ended_ns > 0);
+    EXPECT(pieces.rested_ns >= pieces.work_ns);
+    pieces.work_ns = 0;
+    rig_end(&r);
+}
+
+/* Danger: writers stand still for seconds while 16,384 pieces with a page each
+ * are waited for, one after the other. */
+TEST(flush, a_very_large_file_goes_in_few_pieces_when_it_is_in_a_hurry)
+{
+    const off_t size = (off_t)3 << 30;
+    atomic_bool may_rest = true;
+    FILE *f = tmpfile();
+    EXPECT(f != NULL);
+    EXPECT_INT(ftruncate(fileno(f), size), 0);
+    pace_begin(&may_rest);
+    pieces.longest = 0;
+    pieces.error = ENOSYS; /* the first one is enough */
+    EXPECT_INT(fdatasync(fileno(f)), 0);
+    EXPECT(pieces.longest > 0 && pieces.longest <= size / 8192);
+    may_rest = false;
+    pieces.error = ENOSYS;
+    EXPECT_INT(fdatasync(fileno(f)), 0);
+    EXPECT(pieces.longest >= size / 512);
+    pace_end();
+    EXPECT_INT(fclose(f), 0);
 }
 
 static void *run_flush(void *arg)

@@ -46,8 +46,17 @@ void rig_end(struct rig *r)
 
 static enum status apply(struct rig *r, uint64_t index, struct bytes command)
 {
-    const enum status st =
-        store_apply(r->store, index, 1, command, &r->outcome, &r->fault);
+    bool done = r->between == NULL;
+    enum status st =
+        done ? store_apply(r->store, index, 1, command, &r->outcome, &r->fault)
+             : ST_OK;
+    while (st == ST_OK && !done) {
+        st = store_apply_step(r->store, index, 1, command, &done, &r->outcome,
+                              &r->fault);
+        if (st == ST_OK && !done) {
+            r->between(r);
+        }
+    }
     if (st != ST_OK) {
         fail_msg("apply of %llu: %s: %s", (unsigned long long)index,
                  status_name(st), r->fault.text);
@@ -59,6 +68,8 @@ static enum status apply(struct rig *r, uint64_t index, struct bytes command)
 
 void rig_restart(struct rig *r)
 {
+    void (*const between)(struct rig * r) = r->between;
+    r->between = NULL;
     store_close(r->store);
     open_store(r);
     struct reader log = reader_of(buf_bytes(&r->log));
@@ -69,6 +80,7 @@ void rig_restart(struct rig *r)
         }
     }
     EXPECT(reader_done(&log));
+    r->between = between;
 }
 
 void rig_flush(struct rig *r)
@@ -97,10 +109,10 @@ void rig_settle(struct rig *r)
 
 static enum status apply_next(struct rig *r, struct buf *command)
 {
-    write_sized(&r->log, buf_bytes(command));
+    const enum status st = apply(r, r->index, buf_bytes(command));
     /* The log's copy is what stays; the command goes before the outcome is
      * looked at, so that nothing may be borrowed from it. */
-    const enum status st = apply(r, r->index, buf_bytes(command));
+    write_sized(&r->log, buf_bytes(command));
     r->index++;
     r->time_ns += 1000;
     buf_fini(command);

@@ -32,6 +32,9 @@ struct rig {
     struct buf log;  /* all commands, sized: for replays */
     struct fault fault;
     struct store_outcome outcome; /* of the latest command */
+    /* Commands are applied in steps, and this is called between them. NULL: in
+     * one go, as ever in replays. */
+    void (*between)(struct rig *r);
 };
 
 void rig_begin(struct rig *r);

@@ -24,9 +24,13 @@ static uint32_t new_state(struct buf *stream)
     struct prng chance;
     prng_init(&chance, test_seed());
     rig_begin(&from);
-    transfer_fill(&from, &chance, 60);
-    transfer_settle(&from, 1);
-    transfer_send(&from, 4096, stream);
+    while (stream->size <
+           24000) { /* enough for a disk to be full at many points */
+        transfer_fill(&from, &chance, 60);
+        transfer_settle(&from, 1);
+        buf_clear(stream);
+        transfer_send(&from, 4096, stream);
+    }
     const uint32_t digest = transfer_digest(&from);
     rig_end(&from);
     return digest;

@@ -510,6 +510,61 @@ TEST(damage, a_crash_while_mending_leaves_the_old_log_or_the_new)
     EXPECT(old > 0 && mended > 0);
 }
 
+/* Danger: a damaged record had replaced entries, which are taken for what the
+ * log held, and applied instead. */
+TEST(damage, what_it_may_have_replaced_is_not_sure)
+{
+    const struct wal_options o = rig_options(32768);
+    const struct raft_hard_state hs = {.term = 16, .commit = 3};
+    struct rig_log log = {0};
+    struct disk_sim *sim = make_log(&log, 5, &o);
+    struct wal *w = rig_open_well(sim, &o);
+    rig_write(w, &log, (struct rig_batch){6, 16, 1, 300, &hs});
+    rig_write(w, &log, (struct rig_batch){4, 17, 1, 300, NULL});
+    rig_write(w, &log, (struct rig_batch){5, 17, 1, 300, NULL});
+    wal_close(w);
+    wipe(sim, "00000001.wal", 15); /* the first of the last but one */
+    struct rig_recovery r;
+    struct fault f;
+    EXPECT_INT(rig_open_sim(sim, &o, &r, &w, &f), ST_CORRUPT);
+    EXPECT(r.wal.end_is_known);
+    EXPECT_INT(r.wal.end_index, 5);
+    EXPECT_INT(r.wal.end_term, 17);
+    EXPECT_INT(r.wal.damaged_index, 7);
+    EXPECT_INT(r.wal.sure_index, 3);
+    rig_recovery_fini(&r);
+    rig_log_fini(&log);
+    disk_sim_free(sim);
+}
+
+/* Danger: a vote is forgotten.  The record that had it is damaged, and only one
+ * that was never synced, and is torn, comes behind it. */
+TEST(damage, before_a_torn_record_loses_no_vote)
+{
+    const struct wal_options o = rig_options(32768);
+    const struct raft_hard_state hs = {.term = 16, .vote = 7, .commit = 3};
+    struct rig_log log = {0};
+    struct disk_sim *sim = make_log(&log, 5, &o);
+    struct wal *w = rig_open_well(sim, &o);
+    rig_write(w, &log, (struct rig_batch){6, 16, 1, 300, &hs});
+    rig_write(w, &log, (struct rig_batch){7, 16, 1, 300, NULL});
+    wal_close(w);
+    disk_sim_flip(sim, "00000001.wal", 13 * SECTOR + 100, 0x10);
+    wipe(sim, "00000001.wal", 16); /* the data of the last */
+    struct rig_recovery r;
+    struct fault f;
+    EXPECT_INT(rig_open_sim(sim, &o, &r, &w, &f), ST_CORRUPT);
+    EXPECT_INT(r.wal.damaged_index, 6);
+    EXPECT(r.wal.end_is_known);
+    EXPECT_INT(r.wal.end_index, 6);
+    EXPECT_INT(r.wal.end_term, 16);
+    EXPECT_INT(r.wal.hard_state.term, 16);
+    EXPECT_INT(r.wal.hard_state.vote, 7);
+    rig_recovery_fini(&r);
+    rig_log_fini(&log);
+    disk_sim_free(sim);
+}
+
 /* Danger: who it voted for is guessed.  A damaged head of the last record may
  * have been a vote: the end is not known. */
 TEST(damage, of_the_last_head_leaves_the_end_unknown)

@@ -32,8 +32,10 @@ static struct rig_log make_log(struct image *image,
         struct rig_log before = rig_log_copy(&log);
         rig_write(w, &log, b);
         wal_stats(w, &stats);
-        if (disk_sim_contents(sim, "00000003.wal").data != NULL) {
-            rig_log_fini(&log); /* it went into the next segment */
+        const struct bytes next = disk_sim_contents(sim, "00000002.wal");
+        if (next.size > 0 &&
+            next.data[4] == 2) { /* the id in its first stamp */
+            rig_log_fini(&log);  /* it went into the next segment */
             log = before;
             break;
         }

@@ -1,12 +1,14 @@
-#include "tests/sim/fiber.h"
+#include "base/fiber.h"
 
 #include <stdbool.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <ucontext.h>
 
 #include "base/must.h"
 
-#define STACK_SIZE (128 * 1024)
+#define STACK_SIZE ((size_t)256 << 10)
+#define GUARD_SIZE ((size_t)64 << 10) /* a page, on any machine */
 
 struct fiber {
     ucontext_t own, back;
@@ -14,10 +16,10 @@ struct fiber {
     bool runs;
     void (*run)(void *arg);
     void *arg;
-    char stack[STACK_SIZE];
+    char *stack; /* the guard first: stacks grow down */
 };
 
-static struct fiber *now;
+static _Thread_local struct fiber *now;
 
 static void begin(void)
 {
@@ -28,18 +30,27 @@ static void begin(void)
 struct fiber *fiber_new(void (*run)(void *arg), void *arg)
 {
     struct fiber *f = xcalloc(1, sizeof *f);
+    void *stack;
     f->run = run;
     f->arg = arg;
+    must(posix_memalign(&stack, GUARD_SIZE, GUARD_SIZE + STACK_SIZE) == 0);
+    must(mprotect(stack, GUARD_SIZE, PROT_NONE) == 0);
+    f->stack = stack;
     must(getcontext(&f->own) == 0);
-    f->own.uc_stack.ss_sp = f->stack;
-    f->own.uc_stack.ss_size = sizeof f->stack;
+    f->own.uc_stack.ss_sp = f->stack + GUARD_SIZE;
+    f->own.uc_stack.ss_size = STACK_SIZE;
     makecontext(&f->own, begin, 0);
     return f;
 }
 
 void fiber_free(struct fiber *f)
 {
-    must(f == NULL || !f->runs);
+    if (f == NULL) {
+        return;
+    }
+    must(!f->runs);
+    must(mprotect(f->stack, GUARD_SIZE, PROT_READ | PROT_WRITE) == 0);
+    free(f->stack);
     free(f);
 }
 

@@ -1,0 +1,213 @@
+/* Short runs of nothing but what read leases are about (node/read_lease.h):
+ * clients that write and read at every member, and somewhere a lease that is
+ * not over yet.  Leadership changes hands while a holder is cut off, and its
+ * clients are not; processes sleep through the end of what they have, or end,
+ * and come back at once; clocks are as different as is allowed.
+ *
+ * Nothing happens to disks, there are no mounts, nobody compacts, and stores
+ * are flushed only for changes of members: thousands of such runs take a
+ * minute. */
+
+#include <stdlib.h>
+
+#include "base/hmap.h"
+#include "base/must.h"
+#include "tests/sim/internal.h"
+
+#define DRIFT_MAX 10000 /* ppm, as member_init() draws it */
+
+struct squalls {
+    struct sim *sim;
+    struct prng prng; /* its own */
+    struct event next, cut;
+    struct member *old; /* the leader that is cut off then */
+    struct admin_move_leader move;
+    bool moves;
+    int64_t lease_ns;
+};
+
+struct sim_options sim_squall(uint64_t seed)
+{
+    static const uint32_t members[] = {3, 3, 3, 5, 2};
+    return (struct sim_options){.seed = seed,
+                                .members = members[seed % count_of(members)],
+                                .clients = 6,
+                                .changes = seed % 6 == 0,
+                                .read_leases = true,
+                                .squalls = true,
+                                .faults_ms = 12000,
+                                .healed_ms = 8000};
+}
+
+void squalls_draw_profile(struct sim *s)
+{
+    struct prng *p = &s->prng;
+    s->profile = (struct profile){
+        .calm_ns = 300 * MS,
+        .lasts_ns = 1500 * MS,
+        .think_ns = (prng_chance(p, 1, 2) ? 10 : 40) * MS,
+        .message_bytes_max = prng_chance(p, 1, 4) ? 1 : 1024 * 1024,
+        .timeout_ms = prng_chance(p, 3, 4) ? 200 : 2000,
+        .leaders_die = prng_chance(p, 1, 4),
+        .slow_disk = prng_chance(p, 1, 4),
+        .slow_network = prng_chance(p, 1, 3),
+        .lossy_network = prng_chance(p, 1, 6),
+        .weak_links = prng_chance(p, 1, 3),
+        .strict = prng_chance(p, 1, 2),
+        .sound_disks = true,
+    };
+}
+
+/* --- what strikes --- */
+
+static struct member *follower(struct squalls *q, const struct member *leader)
+{
+    struct member *m = sim_pick(q->sim, &q->prng);
+    return m != leader ? m : sim_pick(q->sim, &q->prng);
+}
+
+static void moved(struct kv_call *call)
+{
+    struct squalls *q = container_of(call, struct squalls, move.call);
+    q->moves = false;
+    if (call->status == ST_OK) {
+        sim_count(q->sim, SIM_FAULT_LEADER_MOVED);
+    }
+}
+
+static void hand_over(struct squalls *q, struct member *leader)
+{
+    const struct member *to = follower(q, leader);
+    if (q->moves || !leader->up || leader->paused || to == leader) {
+        return;
+    }
+    q->moves = true;
+    q->move = (struct admin_move_leader){
+        .call = {.done = moved, .timeout_ms = 1000}, .to = to->id};
+    sim_note(q->sim, "%u is to lead", member_number(to));
+    replica_move_leader(leader->replica, &q->move);
+    member_turn(leader);
+}
+
+static void cut_old(struct sim *s, struct event *e)
+{
+    const struct squalls *q = container_of(e, struct squalls, cut);
+    if (!s->healed) {
+        network_isolate(s, q->old);
+    }
+}
+
+/* As node_stop(); it may be back at once. */
+static void stop_in_order(struct squalls *q, struct member *m)
+{
+    struct sim *s = q->sim;
+    if (m->up && !m->paused) {
+        (void)replica_end_read_leases(m->replica);
+        member_stop(m);
+        sim_at(s, &m->restart,
+               s->now_ns + 1 + (int64_t)prng_below(&q->prng, 500 * MS),
+               sim_restart);
+    }
+}
+
+/* About as long as a lease, or an election. */
+static int64_t some_time(struct squalls *q)
+{
+    const uint64_t lease = 2 * (uint64_t)q->lease_ns;
+    const uint64_t most =
+        lease < 1500 * MS || prng_chance(&q->prng, 1, 4) ? lease : 1500 * MS;
+    return 1 + (int64_t)prng_below(&q->prng, most);
+}
+
+static void strike(struct squalls *q, struct member *leader)
+{
+    struct sim *s = q->sim;
+    struct member *m = follower(q, leader);
+    switch (prng_below(&q->prng, 12)) {
+    case 0:
+    case 1:
+    case 2: /* who has a lease does not hear that another leads */
+        network_isolate(s, m);
+        hand_over(q, leader);
+        break;
+    case 3: /* who led does not hear of it, perhaps, and has a lease, too */
+        hand_over(q, leader);
+        q->old = leader;
+        sim_at(s, &q->cut, s->now_ns + (int64_t)prng_below(&q->prng, 5 * MS),
+               cut_old);
+        break;
+    case 4:
+        network_isolate(s, m);
+        break;
+    case 5: /* an earlier leader, which grants on */
+        network_isolate(s, leader);
+        break;
+    case 6:
+        network_partition(s);
+        break;
+    case 7:
+        sim_pause(m, some_time(q));
+        break;
+    case 8:
+        sim_pause(leader, some_time(q));
+        break;
+    case 9: /* while somebody does not hear of it */
+        network_isolate(s, m);
+        sim_crash(leader, some_time(q));
+        break;
+    case 10:
+        sim_crash(m, some_time(q));
+        break;
+    default:
+        stop_in_order(q, prng_chance(&q->prng, 1, 2) ? leader : m);
+        break;
+    }
+}
+
+static void act(struct sim *s, struct event *e)
+{
+    struct squalls *q = container_of(e, struct squalls, next);
+    struct member *leader = sim_leader(s);
+    if (s->healed) {
+        return;
+    }
+    int64_t calm_ns = 0; /* leases are granted then */
+    if (!network_is_whole(s)) {
+        network_heal(s);
+        calm_ns = 50 * MS + (int64_t)prng_below(&q->prng, 350 * MS);
+    } else if (leader != NULL) {
+        strike(q, leader);
+        calm_ns = some_time(q);
+    }
+    sim_at(s, e, s->now_ns + calm_ns + 10 * MS, act);
+}
+
+/* --- a run --- */
+
+void squalls_begin(struct sim *s)
+{
+    if (!s->options.squalls) {
+        return;
+    }
+    struct squalls *q = xcalloc(1, sizeof *q);
+    q->sim = s;
+    q->lease_ns = sim_read_lease_ns(s);
+    prng_init(&q->prng, hash_u64(s->options.seed ^ 0x73717561));
+    for (uint32_t i = 0; i < s->members_count; i++) {
+        if (prng_chance(&q->prng, 1, 2)) { /* the slowest, or the fastest */
+            s->members[i].clock_drift_ppm =
+                prng_chance(&q->prng, 1, 2) ? DRIFT_MAX : -DRIFT_MAX;
+        }
+    }
+    s->squalls = q;
+    sim_at(s, &q->next, 500 * MS, act);
+}
+
+void squalls_fini(struct sim *s)
+{
+    if (s->squalls != NULL) {
+        heap_remove(&s->events, &s->squalls->next.at);
+        heap_remove(&s->events, &s->squalls->cut.at);
+        free(s->squalls);
+    }
+}
