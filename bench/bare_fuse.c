@@ -3,8 +3,9 @@
  *
  *   bare_fuse MOUNTPOINT ENTRIES VALUE_SIZE SPIN_US
  *
- * One directory `many` with files key-0000000…, each VALUE_SIZE bytes.  As
- * keelfs does it: one thread, which polls the device without sleeping for
+ * One directory `many` with files key-0000000…, each VALUE_SIZE bytes; they
+ * are writer-0… too, and what is written to them is thrown away.  As keelfs
+ * does it: one thread, which polls the device without sleeping for
  * SPIN_US after the last request; attributes and entries are not cached, files
  * are opened with direct_io, and handles for reading without a flush.  SIGTERM
  * ends it.
@@ -55,8 +56,9 @@ static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     char *end = NULL;
     if (parent == FUSE_ROOT_ID && strcmp(name, "many") == 0) {
         e.ino = INO_MANY;
-    } else if (parent == INO_MANY && strncmp(name, "key-", 4) == 0) {
-        const unsigned long i = strtoul(name + 4, &end, 10);
+    } else if (parent == INO_MANY && (strncmp(name, "key-", 4) == 0 ||
+                                      strncmp(name, "writer-", 7) == 0)) {
+        const unsigned long i = strtoul(strchr(name, '-') + 1, &end, 10);
         e.ino = *end == '\0' ? INO_FIRST + i : 0;
     }
     if (e.ino == 0 || !attributes_of(e.ino, &e.attr)) {
@@ -96,6 +98,34 @@ static void on_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t offset,
     (void)fuse_reply_buf(req, array.value + at, left < size ? left : size);
 }
 
+static void on_write(fuse_req_t req, fuse_ino_t ino, const char *data,
+                     size_t size, off_t offset, struct fuse_file_info *f)
+{
+    (void)ino;
+    (void)data;
+    (void)offset;
+    (void)f;
+    (void)fuse_reply_write(req, size);
+}
+
+static void on_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *f)
+{
+    (void)ino;
+    (void)f;
+    (void)fuse_reply_err(req, 0);
+}
+
+/* Whoever has extended attributes is asked for a file's capabilities before it
+ * is cut off. */
+static void on_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name,
+                        size_t size)
+{
+    (void)ino;
+    (void)name;
+    (void)size;
+    (void)fuse_reply_err(req, ENODATA);
+}
+
 static void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *f)
 {
     (void)ino;
@@ -131,6 +161,9 @@ static const struct fuse_lowlevel_ops operations = {
     .getattr = on_getattr,
     .open = on_open,
     .read = on_read,
+    .write = on_write,
+    .flush = on_flush,
+    .getxattr = on_getxattr,
     .opendir = on_opendir,
     .readdir = on_readdir,
 };

@@ -57,7 +57,7 @@ def memory_of(pids):
 
 class Api:
     """A cluster of `size` members that speak etcd's API on loopback: stock etcd,
-    or keelfs without mounts."""
+    or keelfs, with a mount on each member where options.mounts says so."""
 
     def __init__(self, kind, options, base, size, wrap=None):
         self.name, self.options = kind, options
@@ -77,6 +77,9 @@ class Api:
             client, peer = ["%s://127.0.0.1:%d" % (scheme, ports[n - 1]) for ports in (self.clients, self.peers)]
             where = os.path.join(base, "%s-%d-%d" % (kind, size, n))
             command = ["etcd"] if kind == "etcd" else [os.environ["KEELFS"], "server"]
+            if kind != "etcd" and getattr(options, "mounts", False):
+                os.mkdir(where + ".mount")
+                command += ["--mount", where + ".mount"]
             self.logs.append(where + ".log")
             with open(where + ".log", "wb") as log:
                 self.processes.append(subprocess.Popen(
@@ -146,6 +149,30 @@ class Api:
             except subprocess.TimeoutExpired:
                 p.kill()
                 p.wait()
+
+
+class Bare:
+    """The FUSE server that answers from an array."""
+
+    def __init__(self, options, base, entries, size, spin_us):
+        self.path = os.path.join(base, "bare-%d" % entries)
+        os.makedirs(self.path, exist_ok=True)
+        self.process = subprocess.Popen([tool(options, "bare-fuse"), self.path, str(entries), str(size), str(spin_us)],
+                                        preexec_fn=rig.die_with_parent)
+        end = time.monotonic() + 10
+        while not rig.mounts_at(self.path):
+            if time.monotonic() > end or self.process.poll() is not None:
+                raise RuntimeError("the bare FUSE server did not start")
+            time.sleep(0.01)
+
+    def close(self):
+        self.process.terminate()
+        try:
+            self.process.wait(5)
+        except subprocess.TimeoutExpired:
+            self.process.kill()
+            self.process.wait()
+        rig.unmount(self.path)
 
 
 # --- words ---
