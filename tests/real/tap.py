@@ -8,6 +8,7 @@ that does not help (a request that nobody will ever answer) the caller's
 """
 
 import argparse
+import collections
 import ctypes
 import json
 import mmap
@@ -22,6 +23,12 @@ import traceback
 
 # Under sanitizers and emulators everything takes longer: limits are scaled.
 SLOW = float(os.environ.get("KEELFS_SLOW", "1"))
+
+# `./dev soak` sets this: the tests marked soak= run too, and elapsed times and rates are checked.
+SOAK = os.environ.get("KEELFS_SOAK") == "1"
+
+# The source of all randomness. `./dev soak` passes a fresh one.
+SEED = int(os.environ.get("SEED", "1"))
 
 # --- a clock for limits ---
 
@@ -88,15 +95,16 @@ class Failure(AssertionError):
     """Raised by the expect functions."""
 
 
+Test = collections.namedtuple("Test", "name body limit needs plain soak")
 TESTS = []
 
 
-def test(limit=30, needs=(), plain=False):
+def test(limit=30, needs=(), plain=False, soak=None):
     """Registers a test.  limit: seconds.  needs: programs it calls.  plain: it
     must hold on an ordinary directory as well, so that the test itself can be
-    tested (KEELFS_PLAIN=DIR)."""
+    tested (KEELFS_PLAIN=DIR).  soak: why it runs only in the soak, or by name."""
     def register(body):
-        TESTS.append((body.__name__.replace("_", " "), body, limit, tuple(needs), plain))
+        TESTS.append(Test(body.__name__.replace("_", " "), body, limit, tuple(needs), plain, soak))
         return body
     return register
 
@@ -104,6 +112,11 @@ def test(limit=30, needs=(), plain=False):
 def expect(condition, text):
     if not condition:
         raise Failure(text)
+
+
+def expect_timely(condition, text):
+    """A check of elapsed time or of a rate. A busy machine can fail it, so only the soak applies it."""
+    expect(condition or not SOAK, text)
 
 
 def expect_equal(actual, wanted, what="value"):
@@ -321,16 +334,24 @@ def _missing(needs):
     return [n for n in needs if shutil.which(n) is None]
 
 
+def _is_chosen(t, names):
+    only = os.environ.get("KEELFS_ONLY")  # whole names, one a line: the runner's second run
+    if only:
+        return t.name in only.splitlines()
+    if names:
+        return any(n in t.name for n in names)
+    return SOAK or not t.soak
+
+
 def run(options, rig, before_each=None):
     """Runs the chosen tests.  rig.arguments() gives what bodies are called
     with; rig.unhang() cuts a connection; rig.after() returns text when the
     surroundings are broken (the node died)."""
-    chosen = [t for t in TESTS
-              if not options.names or any(n in t[0] for n in options.names)]
+    chosen = [t for t in TESTS if _is_chosen(t, options.names)]
     print("TAP version 13")
     print("1..%d" % len(chosen), flush=True)
     failed = 0
-    for number, (name, body, limit, needs, plain) in enumerate(chosen, 1):
+    for number, (name, body, limit, needs, plain, _) in enumerate(chosen, 1):
         started = time.monotonic()
         if _missing(needs):
             outcome, text = "skip", "%s is not installed" % ", ".join(_missing(needs))
@@ -356,7 +377,7 @@ def run(options, rig, before_each=None):
             failed += 1
             print("not ok %d - %s" % (number, name))
             note(text)
-        if took > 5:
+        if took > 1:
             note("took %.1f s" % took)
         sys.stdout.flush()
     return failed
