@@ -325,10 +325,10 @@ const struct flag server_flags[] = {
     MOOT(GATE, "priority-request", "false", "PriorityRequest",
          "has no effect: no request waits for a queue of others",
          "let urgent requests pass"),
-    USED(GATE, "read-leases", "true", "ReadLeases",
+    USED(GATE, "read-leases", "false", "ReadLeases",
          "let followers answer linearizable reads themselves, with writes that "
-         "wait for them; trusts clocks, see docs/OPERATIONS.md; off on one "
-         "member is off for all"),
+         "wait for them; trusts clocks, see docs/OPERATIONS.md; takes "
+         "effect once every member has it"),
     USED(DURATION, "corrupt-check-time", "0s", "",
          "time between comparisons of the members' states, a minute at least, "
          "beside those after compactions; 0 for none"),

@@ -47,8 +47,18 @@ def figures(member):
     return {name: float(value) for name, value in lines}
 
 
+def members_with(base, *flags):
+    """One member for each list of flags."""
+    members = served.members_of(base, len(flags))
+    for member, own in zip(members, flags):
+        member.arguments = [*member.arguments, *own]
+    return members
+
+
 def cluster(base):
-    return served.Running(served.members_of(base, 3))
+    """Each member has another spelling of the flag."""
+    return served.Running(members_with(base, ["--read-leases"], ["--experimental-read-leases"],
+                                       ["--feature-gates=ReadLeases=true"]))
 
 
 def roles(members):
@@ -113,12 +123,11 @@ def every_member_answers_reads_itself(base):
 
 @test(limit=120)
 def nobody_answers_by_a_lease_beside_one_who_counts_otherwise(base):
-    """It has them off, or would read for longer than the leader waits for it."""
-    for name, flags in (("off", ["--read-leases=false"]),
-                        ("slow", ["--heartbeat-interval=200", "--election-timeout=2000"])):
+    """It has them off, which is the default, or would read for longer than the leader waits for it."""
+    for name, flags in (("off", []),
+                        ("slow", ["--read-leases", "--heartbeat-interval=200", "--election-timeout=2000"])):
         os.mkdir(os.path.join(base, name))
-        members = served.members_of(os.path.join(base, name), 3)
-        members[2].arguments += flags
+        members = members_with(os.path.join(base, name), ["--read-leases"], ["--read-leases"], flags)
         with served.Running(members):
             clients = [Client(m) for m in members]
             clients[0].put(7)
