@@ -4,8 +4,6 @@ cmd_test = executable('cmd_test',
 test('cmd', cmd_test, protocol: 'tap', env: tap, suite: 'fast')
 
 python = import('python').find_installation('python3')
-test('report', python, args: files('report_test.py'), protocol: 'tap',
-  suite: 'fast')
 
 cmd_env = environment({
   'KEELFS': meson.project_build_root() / 'cmd' / 'keelfs',
@@ -13,6 +11,6 @@ cmd_env = environment({
 })
 foreach name, seconds : {'bad_input': 120, 'server': 240, 'cluster': 300}
   test('cmd ' + name, python, args: files(name + '_test.py'), env: cmd_env,
-    depends: keelfs_exe, protocol: 'tap', suite: 'slow', timeout: seconds,
+    depends: keelfs_exe, protocol: 'tap', suite: 'real', timeout: seconds,
     is_parallel: false)
 endforeach

@@ -6,5 +6,5 @@ test('ctl', ctl_test, protocol: 'tap', env: tap, suite: 'fast')
 foreach name, seconds : {'answers': 200, 'progress': 200, 'top': 200}
   test('ctl ' + name, find_program('/usr/bin/python3', 'python3'),
     args: files(name + '_test.py'), env: cmd_env, depends: keelfs_exe,
-    protocol: 'tap', suite: 'slow', timeout: seconds)
+    protocol: 'tap', suite: 'real', timeout: seconds)
 endforeach

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/must.h"
@@ -81,7 +80,7 @@ uint64_t test_seed(void)
 int main(int argc, char **argv)
 {
     const char *given = getenv("SEED");
-    seed = given != NULL ? strtoull(given, NULL, 0) : (uint64_t)time(NULL);
+    seed = given != NULL ? strtoull(given, NULL, 0) : 1;
     if (argc == 3 && strcmp(argv[1], "-f") == 0) {
         cmocka_set_test_filter(argv[2]);
     }

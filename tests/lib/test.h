@@ -45,7 +45,7 @@ void test_expect_bytes(struct bytes actual, struct bytes wanted,
 /* A new empty directory under $TMPDIR or /tmp, removed when the test binary
  * ends; lives until then. */
 const char *test_directory(void);
-/* The seed of this run: $SEED, or one from the clock, printed on failure. */
+/* The seed of this run: $SEED, or 1. It is printed on failure. */
 uint64_t test_seed(void);
 
 #endif

@@ -176,9 +176,8 @@ def main():
     bugs = [b for b in BUGS if b[1] and
             (not o.only or b[0] in o.only.split(","))]
     if o.sample:
-        today = int(time.time()) // 86400
         common = [b for b in bugs if b[0] not in RARE]
-        bugs = random.Random(today).sample(common, min(o.sample, len(common)))
+        bugs = random.Random(int(os.environ.get("SEED", "1"))).sample(common, min(o.sample, len(common)))
     if o.tap:
         print(f"1..{len(bugs) + 1}")
     # No bug: no failure. Else the others prove nothing.

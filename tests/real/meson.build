@@ -73,15 +73,14 @@ foreach name, seconds : {'writing': 300, 'names': 300, 'events': 400, 'saves': 4
   endforeach
 endforeach
 
-# These compare how long things take, and come last, alone. All others mostly
-# wait, and run side by side, the long ones first.
+# In the soak these compare how long things take, and run alone.
 alone = ['cluster', 'hostile', 'large']
 
 foreach name, how : real_tests
   test('real ' + name, python3, args: [files(name.split(' ')[0] + '_test.py'), how[1]],
     env: real_env, depends: real_needs, protocol: 'tap', suite: 'real',
     timeout: how[0], is_parallel: name not in alone,
-    priority: name in alone ? -1 : how[0])
+    priority: how[0])
 endforeach
 
 # Calls through the API: with Debian's own python, which has its gRPC.
@@ -95,4 +94,4 @@ test('real tls', find_program('/usr/bin/python3', 'python3'),
   protocol: 'tap', suite: 'real', timeout: 600, priority: 600)
 
 test('guarantees', python3, args: [files('guarantees_test.py')], env: real_env,
-  protocol: 'tap', suite: 'fast')
+  protocol: 'tap', suite: 'tree')

@@ -11,7 +11,7 @@ sim_env = environment({'CMOCKA_MESSAGE_OUTPUT': 'TAP', 'SEED': '600'})
 test('sim', sim_test, protocol: 'tap', env: sim_env, suite: 'slow', timeout: 300)
 disk_sim_lib = static_library('disk_sim_alone', '../lib/disk_medium.c',
   '../lib/disk_sim.c', include_directories: root, dependencies: [base_dep])
-executable('keelfs-sim', 'sim_main.c', sim_sources, link_with: disk_sim_lib, dependencies: [node_dep, fs_dep])
+executable('keelfs-sim', 'sim_main.c', objects: sim_lib.extract_all_objects(recursive: false), link_with: disk_sim_lib, dependencies: [node_dep, fs_dep])
 # Consensus and read leases alone, many walks in little time.
 walks = executable('read_lease_walks', 'read_lease_walks.c',
   '../raft/cluster.c', '../raft/cluster_check.c', '../raft/cluster_fault.c', '../raft/cluster_story.c',

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""lint.py ROOT BUILD: clang-tidy, flake8 and mypy on what is new.
+"""lint.py ROOT BUILD: clang-tidy, flake8 and mypy on every file added since release 0.1.0,
+and no merge-conflict markers in any file.
 
-Files that the last release had are left alone, and so are newer ones while they are as
-they were at BASE. Move that on with a release, so that there is never much to look at."""
+The files of that release are exempt, wherever they have been moved since."""
 
 import os
 import re
@@ -13,56 +13,90 @@ from concurrent.futures import ThreadPoolExecutor
 
 import tidy
 
-RELEASED = "c4a2cd9"
-BASE = "a016356"
+FIRST_RELEASE = "c4a2cd9"
+CONFLICT_MARKER = re.compile(rb"^(?:(?:<{7}|>{7}|\|{7})(?: .*)?|={7})\r?$", re.M)
 
 
-def git(root: str, *words: str) -> list[str]:
-    """The lines of its answer; none when it has none."""
-    done = subprocess.run(["git", "-c", "safe.directory=*", "-C", root, *words],
-                          stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-    return done.stdout.splitlines() if done.returncode == 0 else []
+def git(root: str, *arguments: str) -> list[str]:
+    """The fields of a command's output; the command must have -z."""
+    done = subprocess.run(["git", "-c", "safe.directory=*", "-C", root, *arguments],
+                          stdout=subprocess.PIPE, text=True, check=True)
+    return [field for field in done.stdout.split("\0") if field]
 
 
-def is_known(root: str, commit: str) -> bool:
-    return git(root, "rev-parse", "--verify", "-q", commit + "^{commit}") != []
+def all_files(root: str) -> list[str]:
+    listed = git(root, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    return sorted(path for path in set(listed) if os.path.isfile(os.path.join(root, path)))
 
 
-def newer(root: str) -> list[str]:
-    added = git(root, "diff", "--name-only", "--diff-filter=A", "--no-renames", RELEASED)
-    changed = git(root, "diff", "--name-only", "--diff-filter=d", "--no-renames", BASE)
-    return sorted(set(added) & set(changed))
+def exempt_files(root: str, release: str) -> set[str]:
+    """Moves are followed commit by commit: across many commits a file changes too much for git to recognize it."""
+    exempt = set(git(root, "ls-tree", "-z", "-r", "--name-only", release))
+    renames = ["-z", "--name-status", "--find-renames", "-l0", "--diff-filter=R"]
+    moves = git(root, "log", "--reverse", "--topo-order", "--format=", *renames, release + "..HEAD")
+    moves += git(root, "diff", *renames, "HEAD")
+    for source, target in zip(moves[1::3], moves[2::3]):
+        if source in exempt:
+            exempt.remove(source)
+            exempt.add(target)
+    return exempt
+
+
+def content(root: str, path: str) -> bytes:
+    with open(os.path.join(root, path), "rb") as file:
+        return file.read()
+
+
+def is_python(root: str, path: str) -> bool:
+    return path.endswith(".py") or re.match(rb"#!.*python", content(root, path)) is not None
+
+
+def conflict_markers(root: str, files: list[str]) -> list[str]:
+    found = []
+    for path in files:
+        text = content(root, path)
+        if b"\0" not in text:
+            found += ["%s:%d" % (path, text.count(b"\n", 0, m.start()) + 1) for m in CONFLICT_MARKER.finditer(text)]
+    return found
 
 
 def problems(root: str, *command: str) -> list[str]:
-    """The lines of its output that name a place in our files."""
+    """The lines of a tool's output that name a place in a file."""
     done = subprocess.run(command, cwd=root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     found = [line.replace(root + "/", "") for line in done.stdout.splitlines()
              if re.match(r"\S+:\d+:(\d+:)? (?!note)", line)]
-    return found or ([done.stdout] if done.returncode != 0 else [])
+    return found or ((done.stdout.splitlines() or ["%s failed" % command[0]]) if done.returncode != 0 else [])
+
+
+def tool_calls(root: str, build: str, files: list[str]) -> dict[str, list[list[str]]]:
+    python = [f for f in files if is_python(root, f)]
+    headers = "(^|/)(%s)$" % "|".join(re.escape(f) for f in files if f.endswith(".h"))
+    return {
+        "clang-tidy": [["-p", build, "--quiet", "--header-filter=" + headers, f] for f in files if f.endswith(".c")],
+        "flake8": [[*python]] if python else [],
+        # One by one, since scripts in different folders may have one name. Exempt modules have no types.
+        "mypy": [["--strict", "--follow-imports=silent", "--allow-untyped-calls", "--cache-dir", build + "/mypy-cache", f]
+                 for f in python if not f.startswith("tests/")],
+    }
 
 
 def main() -> None:
     root, build = map(os.path.abspath, sys.argv[1:3])
     tap = tidy.Tap()
-    if not is_known(root, RELEASED) or not is_known(root, BASE):
-        print("1..0 # SKIP the history does not reach back to %s" % BASE)
-        return
-    files = newer(root)
-    python = [f for f in files if f.endswith(".py")]
-    product = [f for f in python if not f.startswith("tests/")]
-    rules = {
-        "clang-tidy": [["-p", build, "--quiet", f] for f in files if f.endswith(".c")],
-        "flake8": [python] if python else [],
-        "mypy": [["--strict", "--cache-dir=/dev/null", *product]] if product else [],
-    }
-    with ThreadPoolExecutor(os.cpu_count()) as pool:
-        for tool, calls in rules.items():
+    files = all_files(root)
+    tap.rule("no file has a merge-conflict marker", conflict_markers(root, files))
+    try:
+        new = sorted(set(files) - exempt_files(root, sys.argv[3] if len(sys.argv) > 3 else FIRST_RELEASE))
+    except subprocess.CalledProcessError:
+        tap.rule("the history is complete", ["commit %s is missing: run git fetch --unshallow" % FIRST_RELEASE])
+        tap.end()
+    with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        for tool, calls in tool_calls(root, build, new).items():
             if shutil.which(tool) is None:
-                tap.rule("%s # SKIP it is not installed" % tool, [])
-                continue
-            found = pool.map(lambda words: problems(root, tool, *words), calls)
-            tap.rule("%s finds nothing in new files" % tool, [line for lines in found for line in lines])
+                found = ["%s is not installed" % tool]
+            else:
+                found = sorted({line for lines in pool.map(lambda call: problems(root, tool, *call), calls) for line in lines})
+            tap.rule("%s finds nothing in new files" % tool, found)
     tap.end()
 
 

@@ -27,21 +27,23 @@ endforeach
 # Each header is compiled by itself: a matter of how busy the machine is.
 compiles_s = 120
 
-test('tidy includes', python, protocol: 'tap', suite: 'fast',
+test('tidy includes', python, protocol: 'tap', suite: 'tree',
   args: [files('check_includes.py'), tidy_root, layers])
-test('tidy words', python, protocol: 'tap', suite: 'fast',
+test('tidy words', python, protocol: 'tap', suite: 'tree',
   args: [files('check_words.py'), tidy_root, layers])
-test('tidy links', python, protocol: 'tap', suite: 'fast',
+test('tidy links', python, protocol: 'tap', suite: 'tree',
   args: [files('check_links.py'), tidy_root, layers])
-test('tidy headers', python, protocol: 'tap', suite: 'fast',
+test('tidy headers', python, protocol: 'tap', suite: 'tree',
   args: [files('check_headers.py'), tidy_root, layers, cc.cmd_array(),
          header_flags], timeout: compiles_s)
-test('tidy purity', python, protocol: 'tap', suite: 'fast',
+test('tidy purity', python, protocol: 'tap', suite: 'tree',
   args: [files('check_purity.py'), layers, nm, pure_args],
   depends: pure_libs)
-test('tidy selftest', python, protocol: 'tap', suite: 'fast',
+test('tidy selftest', python, protocol: 'tap', suite: 'tree',
   args: [files('selftest.py'), cc.cmd_array()[-1], nm, find_program('ar').full_path()],
   timeout: compiles_s)
-test('tidy lint', python, protocol: 'tap', suite: 'slow',
+test('tidy lint', python, protocol: 'tap', suite: 'tree',
   args: [files('lint.py'), tidy_root, meson.project_build_root()],
-  depends: keelfs_exe, timeout: compiles_s)
+  depends: keelfs_exe, timeout: 600, priority: 100)
+test('tidy lint selftest', python, protocol: 'tap', suite: 'tree',
+  args: files('lint_selftest.py'), timeout: compiles_s)

@@ -6,8 +6,8 @@ torture_env = environment({
 })
 
 test('torture judge', torture_python, args: [files('judge_test.py')],
-  env: torture_env, protocol: 'tap', suite: 'fast')
+  env: torture_env, protocol: 'tap', suite: 'slow')
 test('torture', torture_python,
   args: [files('torture.py'), '--tap', '--seconds', '40'], env: torture_env,
-  depends: keelfs_exe, protocol: 'tap', suite: 'real', timeout: 240,
+  depends: keelfs_exe, protocol: 'tap', suite: ['real', 'soak'], timeout: 240,
   is_parallel: false)

@@ -1,14 +1,12 @@
 #!/usr/bin/env python3
-"""tests/report.py: a failure that is not counted is worse than none found.
-Each row is one test as meson logs it, and the last line wanted."""
+"""report.py: a failure that is not counted is worse than none found.
+Each row is one run of a program, and the last line wanted."""
 
-import json
-import os
-import subprocess
+import contextlib
+import io
 import sys
-import tempfile
 
-REPORT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "report.py")
+import report
 
 ROWS = [
     ("all pass", "OK", 0, "1..2\nok 1 - a\nok 2 - b\n", "2 passed, 0 failed"),
@@ -40,36 +38,50 @@ ROWS = [
 ]
 
 
-def report(lines, missing=False):
-    with tempfile.TemporaryDirectory() as directory:
-        path = os.path.join(directory, "log.json")
-        if not missing:
-            with open(path, "w") as log:
-                log.write("".join(line + "\n" for line in lines))
-        done = subprocess.run([sys.executable, REPORT, path], stdout=subprocess.PIPE, check=False)
-    return done.returncode, done.stdout.decode()
+# The first run, the second, the last line, and whether a test is listed as flaky.
+ONE_FAILS = ("FAIL", 1, "1..2\nok 1 - a\nnot ok 2 - b\n")
+SECOND_RUNS = [
+    ("passes alone", ONE_FAILS, ("OK", 0, "1..1\nok 1 - b\n"), "2 passed, 0 failed", True),
+    ("fails again", ONE_FAILS, ("FAIL", 1, "1..1\nnot ok 1 - b\n"), "1 passed, 1 failed", False),
+    ("is skipped the second time", ONE_FAILS, ("OK", 0, "1..1\nok 1 - b # SKIP no fuse\n"), "1 passed, 1 failed", False),
+    ("does not run the second time", ONE_FAILS, ("OK", 0, "1..0\n"), "1 passed, 1 failed", False),
+    ("passes, but then its program crashes", ONE_FAILS, ("FAIL", -6, "1..1\nok 1 - b\n"), "1 passed, 1 failed", False),
+    ("one of two passes alone", ("FAIL", 1, "1..2\nnot ok 1 - a\nnot ok 2 - b\n"),
+     ("FAIL", 1, "1..2\nok 1 - a\nnot ok 2 - b\n"), "1 passed, 1 failed", True),
+    ("a program that timed out passes", ("TIMEOUT", -2, "1..2\nok 1 - a\n"),
+     ("OK", 0, "1..2\nok 1 - a\nok 2 - b\n"), "2 passed, 0 failed", True),
+    ("a program that timed out is skipped", ("TIMEOUT", -2, "1..2\nok 1 - a\n"),
+     ("OK", 0, "1..0 # SKIP no fuse\n"), "1 passed, 1 failed", False),
+]
+
+
+def summarize(entries):
+    with contextlib.redirect_stdout(io.StringIO()) as output:
+        status = report.summarize(entries)
+    return status, output.getvalue()
 
 
 def entry(result, code, text):
-    return json.dumps({"name": "keelfs:fast / x", "result": result, "returncode": code,
-                       "stdout": text, "stderr": ""})
+    return {"name": "x", "result": result, "returncode": code, "stdout": text, "stderr": ""}
 
 
 def main():
     checks = []
     for name, result, code, text, wanted in ROWS:
-        status, output = report([entry(result, code, text)])
+        status, output = summarize([entry(result, code, text)])
         # Nothing but skips is nothing: that is a failure too.
         bad = ", 0 failed" not in wanted or wanted.startswith("0 passed")
         right = output.splitlines()[-1] == wanted and status == (1 if bad else 0)
         checks.append((name, right, output))
-    status, output = report([])
+    status, output = summarize([])
     checks.append(("nothing at all fails", status == 1 and output.endswith("0 passed, 0 failed\n"), output))
-    status, output = report([], missing=True)
-    checks.append(("a missing log fails", status == 1 and output.endswith("0 passed, 1 failed\n"), output))
-    status, output = report([entry("OK", 0, "1..1\n# skip: the reason\nnot ok 1 # SKIP a.b\n")])
+    for name, first, second, wanted, flaky in SECOND_RUNS:
+        status, output = summarize([{**entry(*first), "again": entry(*second)}])
+        right = output.splitlines()[-1] == wanted and status == (0 if ", 0 failed" in wanted else 1)
+        checks.append(("second run: " + name, right and ("FLAKY x" in output) == flaky and first[2] in output, output))
+    status, output = summarize([entry("OK", 0, "1..1\n# skip: the reason\nnot ok 1 # SKIP a.b\n")])
     checks.append(("the reason is printed", "x: a.b (the reason)" in output, output))
-    status, output = report([entry("FAIL", 1, "1..2\nnot ok 1 - a\n# no disk\nok 2 - b\n# took 9 s\n")])
+    status, output = summarize([entry("FAIL", 1, "1..2\nnot ok 1 - a\n# no disk\nok 2 - b\n# took 9 s\n")])
     checks.append(("the end says why", output.endswith("FAILED x: a\n    no disk\n1 passed, 1 failed\n"), output))
     print("1..%d" % len(checks))
     for number, (name, right, output) in enumerate(checks, 1):

@@ -1,0 +1,132 @@
+"""Runs test programs side by side, each in a session and a network of its own."""
+
+import collections
+import concurrent.futures
+import dataclasses
+import functools
+import os
+import signal
+import subprocess
+import tempfile
+import threading
+import time
+
+# Tests of real processes mostly wait; the others compute.
+LANES = {"real": 3 * len(os.sched_getaffinity(0)), "compute": len(os.sched_getaffinity(0))}
+OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+GRACE_SECONDS = 10  # between SIGINT and SIGKILL
+
+
+@dataclasses.dataclass
+class Job:
+    name: str
+    command: list
+    directory: str
+    timeout: float
+    env: dict = dataclasses.field(default_factory=dict)
+    real: bool = False   # it starts servers or mounts
+    alone: bool = False  # nothing else may run meanwhile
+    after: "Job" = None  # a build that it needs
+
+
+@functools.lru_cache(maxsize=None)
+def own_network():
+    """What to put before a command. Without the right to it, tests share the machine's ports."""
+    try:
+        return OWN_NETWORK if subprocess.run([*OWN_NETWORK, "true"], stderr=subprocess.DEVNULL).returncode == 0 else []
+    except FileNotFoundError:
+        return []
+
+
+def lower_priority(pid):
+    """Servers under test have real timers, so they get the processors first."""
+    try:
+        os.setpriority(os.PRIO_PGRP, pid, 10)
+        with open("/proc/%d/autogroup" % pid, "w") as group:  # where sessions share the time equally
+            group.write("10")
+    except OSError:
+        pass
+
+
+def signal_group(pid, number):
+    try:
+        os.killpg(pid, number)
+    except ProcessLookupError:
+        pass
+
+
+def reap(pid, seconds, stop):
+    """(wait status, resource usage), or None if the process outlasts the time or stop is set."""
+    end = time.monotonic() + seconds
+    while True:
+        found, status, usage = os.wait4(pid, os.WNOHANG)
+        if found:
+            return status, usage
+        if time.monotonic() > end or stop.wait(0.02):
+            return None
+
+
+def execute(job, stop=None):
+    """Runs one job and returns its log entry. Output goes to files: a pipe would be held
+    open by any process that the test leaves behind."""
+    began = time.monotonic()
+    entry = {"name": job.name, "result": "ERROR", "returncode": -1, "stdout": "", "stderr": "", "seconds": 0, "cpu": 0}
+    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
+        try:
+            process = subprocess.Popen((own_network() if job.real else []) + job.command, cwd=job.directory,
+                                       env={**os.environ, **job.env}, stdin=subprocess.DEVNULL, stdout=out, stderr=err,
+                                       start_new_session=True)
+        except OSError as error:
+            return {**entry, "stderr": str(error)}
+        if not job.real:
+            lower_priority(process.pid)
+        ended = reap(process.pid, job.timeout, stop or threading.Event())
+        timed_out = ended is None
+        for number in (signal.SIGINT, signal.SIGKILL):  # SIGINT lets a test unmount
+            if ended is None:
+                signal_group(process.pid, number)
+                ended = reap(process.pid, GRACE_SECONDS, threading.Event())
+        signal_group(process.pid, signal.SIGKILL)
+        if ended is not None:
+            process.returncode = entry["returncode"] = os.waitstatus_to_exitcode(ended[0])
+            entry["cpu"] = round(ended[1].ru_utime + ended[1].ru_stime, 1)
+        for name, file in (("stdout", out), ("stderr", err)):
+            file.seek(0)
+            entry[name] = file.read().decode("utf-8", "replace")
+    entry["result"] = "TIMEOUT" if timed_out else "OK" if entry["returncode"] == 0 else "FAIL"
+    entry["seconds"] = round(time.monotonic() - began, 1)
+    return entry
+
+
+def run(jobs, finished, may_start=lambda: True):
+    """Runs the jobs in their order, as far as lanes and builds allow, and calls
+    finished(job, entry) for each. Returns those that may_start() held back."""
+    waiting, running, done = list(jobs), {}, set()
+    stop = threading.Event()
+
+    def lane(job):
+        return "real" if job.real else "compute"
+
+    def can_start(job):
+        busy = collections.Counter(map(lane, running.values()))
+        if any(other.alone for other in running.values()) or (job.after is not None and id(job.after) not in done):
+            return False
+        return not running if job.alone else busy[lane(job)] < LANES[lane(job)]
+
+    with concurrent.futures.ThreadPoolExecutor(sum(LANES.values())) as pool:
+        try:
+            while True:
+                for job in list(waiting):
+                    if can_start(job) and may_start():
+                        waiting.remove(job)
+                        running[pool.submit(execute, job, stop)] = job
+                    elif job.alone:
+                        break  # or it would wait for the end of all the others
+                if not running:
+                    return waiting
+                for future in concurrent.futures.wait(running, return_when=concurrent.futures.FIRST_COMPLETED).done:
+                    job = running.pop(future)
+                    done.add(id(job))
+                    finished(job, future.result())
+        finally:
+            stop.set()

@@ -1,0 +1,160 @@
+"""Counts what the test programs printed: every TAP line is one test.
+
+summarize() prints the output of what failed or was flaky, the reasons for skips, the
+failures once more in short, and as its last line "N passed, N failed", with ", N skipped"
+when there are any."""
+
+import collections
+import re
+
+LINE = re.compile(r"(not )?ok\b *(\d+)? *(?:- *)?(.*?)(?: *# *(skip|todo)\b[: ]*(.*))?$", re.I)
+PLAN = re.compile(r"1\.\.(\d+)(?: *# *skip\S*[: ]*(.*))?$", re.I)
+REASON = re.compile(r"# *skip: *(.*)$", re.I)
+
+# So much of what a failed test says comes again at the end.
+WHY_LINES, WHY_CHARACTERS = 6, 200
+
+# test: the name on its TAP line, or None if the program failed as a whole.
+Failure = collections.namedtuple("Failure", "title why test", defaults=[None])
+
+
+class Count:
+    def __init__(self):
+        self.passed = 0
+        self.failed = []   # of Failure
+        self.flaky = []    # of Failure: they passed in the second run, and are counted as passed
+        self.skipped = []  # (name, why)
+
+
+def read_tap(name, text):
+    """The lines of one TAP stream: a Count, and the plan (None: there is none)."""
+    count = Count()
+    plan = None
+    reason = ""
+    failed_numbers = set()  # cmocka repeats the line of a test that aborts
+    blamed = None           # what the comments that come now are about
+    for line in text.splitlines():
+        found = REASON.match(line)
+        if found:
+            reason = found.group(1)
+            continue
+        if line.startswith("#") and blamed is not None and len(blamed) < WHY_LINES:
+            blamed.append(line[1:].strip()[:WHY_CHARACTERS])
+            continue
+        found = PLAN.match(line)
+        if found:
+            plan = int(found.group(1))
+            if plan == 0:
+                count.skipped.append((name, found.group(2) or reason or "no reason given"))
+            continue
+        if line.startswith("Bail out!"):
+            count.failed.append(Failure(name, [line]))
+            continue
+        found = LINE.match(line)
+        if not found:
+            continue
+        blamed = None
+        bad, number, test, directive, why = found.groups()
+        title = "%s: %s" % (name, test or number or "?")
+        if directive and directive.lower() == "skip":
+            # cmocka writes "not ok 3 # SKIP name", with the reason before it.
+            if title.endswith(": " + (number or "?")) and why:
+                title, why = "%s: %s" % (name, why), reason
+            count.skipped.append((title, why or reason or "no reason given"))
+        elif bad and not directive:
+            if number is None or number not in failed_numbers:
+                blamed = []
+                count.failed.append(Failure(title, blamed, test or None))
+            failed_numbers.add(number)
+        else:
+            count.passed += 1
+        reason = ""
+    return count, plan
+
+
+def ran(count):
+    return count.passed + len(count.failed) + len(count.skipped)
+
+
+def read_entry(entry):
+    """One run of one program."""
+    name, text = entry["name"], entry["stdout"]
+    count, plan = read_tap(name, text)
+    problem = None
+    if entry["result"] == "TIMEOUT":
+        problem = "it did not finish in time"
+    elif not re.search(r"^(1\.\.\d|(not )?ok\b)", text, re.M):  # no TAP: the exit status is all there is
+        count = Count()
+        count.passed = int(entry["returncode"] == 0)
+    elif plan is None:
+        problem = "it printed no plan"
+    elif plan > 0 and plan != ran(count):
+        problem = "it planned %d tests and ran %d" % (plan, ran(count))
+    if problem is None and entry["returncode"] != 0 and not count.failed:
+        problem = "its exit status is %d" % entry["returncode"]
+    if problem is not None:
+        count.failed.append(Failure(name, [problem]))
+    return count
+
+
+def read_both_runs(entry):
+    """A failure is flaky only if the second run shows that very test to pass."""
+    first = read_entry(entry)
+    if "again" not in entry:
+        return first
+    second = read_entry({**entry["again"], "name": entry["name"]})
+    if any(f.test is None for f in first.failed):  # the whole program ran again
+        if second.failed or second.passed == 0:
+            return first
+        second.flaky = first.failed
+        return second
+    if any(f.test is None for f in second.failed):
+        return first
+    passes = {m.group(3) for m in map(LINE.match, entry["again"]["stdout"].splitlines())
+              if m and not m.group(1) and not m.group(4)}
+    first.flaky = [f for f in first.failed if f.test in passes]
+    first.failed = [f for f in first.failed if f.test not in passes]
+    first.passed += len(first.flaky)
+    return first
+
+
+def show_output(entry):
+    print("\n==== %s%s ====" % (entry["name"], " (SEED=%s)" % entry["seed"] if "seed" in entry else ""))
+    for stream in ("stdout", "stderr"):
+        lines = entry[stream].rstrip().splitlines()
+        if len(lines) > 400:
+            lines = lines[:200] + ["... %d lines ..." % (len(lines) - 400)] + lines[-200:]
+        if lines:
+            print("\n".join(lines))
+
+
+def summarize(entries):
+    """Returns the exit status: 1 if something failed or nothing ran."""
+    total = Count()
+    for entry in entries:
+        count = read_both_runs(entry)
+        total.passed += count.passed
+        total.failed += count.failed
+        total.flaky += count.flaky
+        total.skipped += count.skipped
+        if count.failed or count.flaky:
+            show_output(entry)
+        if count.failed and "again" in entry:
+            show_output(entry["again"])
+    if total.skipped:
+        print("\nskipped:")
+        for title, why in total.skipped:
+            print("  %s (%s)" % (title, why))
+    for label, failures in (("FLAKY", total.flaky), ("FAILED", total.failed)):
+        if failures:
+            print()
+        for failure in failures:
+            print("%s %s%s" % (label, failure.title, "".join("\n    " + line for line in failure.why)))
+    nothing = total.passed == 0 and not total.failed
+    if nothing:
+        print("nothing ran")
+    line = "%d passed, %d failed" % (total.passed, len(total.failed))
+    if total.skipped:
+        line += ", %d skipped" % len(total.skipped)
+    print(line)
+    return 1 if total.failed or nothing else 0

@@ -1,0 +1,166 @@
+#!/usr/bin/env python3
+"""Builds and runs the tests that the meson.build files declare: ./dev test and ./dev soak.
+
+    run.py RELEASE-BUILD SANITIZED-BUILD [--soak [--minutes M]] [--seed N] [NAME...]
+
+README.md describes the suites."""
+
+import argparse
+import dataclasses
+import json
+import math
+import os
+import random
+import signal
+import subprocess
+import sys
+import time
+
+import jobs
+import report
+
+FIXED_SEED = 1
+HANG_FACTOR = 10  # times a test's declared timeout
+BUILD_SECONDS = 3600
+COMMON_ENV = {"MALLOC_PERTURB_": "165", "PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1",
+              "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}
+TEST_ENV = {"KEELFS_SOAK": "0", "KEELFS_SLOW": "4"}
+SOAK_ENV = {"KEELFS_SOAK": "1", "KEELFS_SLOW": "1"}
+
+
+def introspect(build, what):
+    return json.loads(subprocess.run(["meson", "introspect", "--" + what, build], check=True, stdout=subprocess.PIPE).stdout)
+
+
+def suites(test):
+    return {suite.split(":")[-1] for suite in test["suite"]}
+
+
+def declared(build, names, wanted):
+    """The tests of a build that wanted(suites) accepts, highest priority first."""
+    tests = [t for t in introspect(build, "tests")
+             if wanted(suites(t)) and (not names or any(name in t["name"] for name in names))]
+    return sorted(tests, key=lambda t: -t["priority"])
+
+
+def targets_of(tests):
+    return {target for t in tests for target in t["depends"]}
+
+
+def untested_targets(build):
+    """Benchmarks, man pages and the like: they must at least build."""
+    return {target["id"] for target in introspect(build, "targets")} - targets_of(introspect(build, "tests"))
+
+
+def build_job(name, build, needed, after):
+    files = [os.path.relpath(file, build) for target in introspect(build, "targets") if target["id"] in needed
+             for file in target["filename"]]
+    return jobs.Job(name, ["ninja", "--quiet", *files] if files else ["true"], build, BUILD_SECONDS, after=after)
+
+
+def test_job(test, build, after, soak):
+    return jobs.Job(test["name"], test["cmd"], test["workdir"] or build, test["timeout"] * HANG_FACTOR,
+                    {**COMMON_ENV, **test["env"]}, "real" in suites(test), soak and not test["is_parallel"], after)
+
+
+def plan(options, soak):
+    """(builds, tests). The servers are built first, so that the other builds run beside their tests."""
+    def chosen(*kinds):
+        return lambda found: bool(found & set(kinds)) and (soak or "soak" not in found) and not (soak and "tree" in found)
+
+    builds, tests = [], []
+    for name, build, kinds in (("build of the programs", options.release, ["real"]),
+                               ("build of the slow tests", options.release, ["slow", "tree"]),
+                               ("build with sanitizers", options.sanitized, ["fast"])):
+        found = declared(build, options.names, chosen(*kinds))
+        needed = targets_of(found) | (untested_targets(build) if "tree" in kinds and not options.names else set())
+        builds.append(build_job(name, build, needed, builds[-1] if builds else None))
+        tests += [test_job(t, build, builds[-1], soak) for t in found]
+    return builds, tests
+
+
+def with_env(job, env):
+    """A variable that the test declares, such as a seed of its own, has precedence."""
+    return dataclasses.replace(job, env={**env, **job.env})
+
+
+class Log:
+    """Prints a line for each job that ends, and keeps the entries for the report."""
+
+    def __init__(self, path):
+        self.file = open(path, "w", encoding="utf-8")
+        self.began = time.monotonic()
+        self.entries = []
+
+    def show(self, entry, verdict):
+        print("%5.0f s  %-6s %s (%.0f s, %.0f s of CPU)" % (
+            time.monotonic() - self.began, verdict, entry["name"], entry["seconds"], entry["cpu"]), flush=True)
+        print(json.dumps(entry), file=self.file, flush=True)
+
+    def test_ended(self, job, entry):
+        entry["seed"] = job.env["SEED"]
+        self.show(entry, "FAILED" if report.read_entry(entry).failed else "ok")
+        self.entries.append((job, entry))
+
+    def build_ended(self, _job, entry):
+        self.show(entry, "ok" if entry["result"] == "OK" else "FAILED")
+        if entry["result"] != "OK":
+            sys.exit(report.summarize([entry]))  # what is in the directory may be an older build
+
+
+def run_again(log):
+    """A test of real processes that failed gets one more run, alone."""
+    for job, entry in log.entries:
+        failed = report.read_entry(entry).failed
+        if job.real and failed:
+            only = [] if any(f.test is None for f in failed) else [f.test for f in failed]
+            entry["again"] = jobs.execute(dataclasses.replace(
+                job, name=job.name + ", second run", env={**job.env, "KEELFS_ONLY": "\n".join(only)}))
+            log.show(entry["again"], "FAILED" if report.read_entry(entry["again"]).failed else "ok")
+
+
+def test(options, log):
+    builds, tests = plan(options, soak=False)
+    tests = [with_env(job, {**TEST_ENV, "SEED": str(options.seed or FIXED_SEED)}) for job in tests]
+    jobs.run(builds + tests, lambda job, entry: (log.build_ended if job in builds else log.test_ended)(job, entry))
+    run_again(log)
+
+
+def soak(options, log):
+    """Rounds of all tests in random order, each with a new seed: one round, or as many as the time allows."""
+    builds, tests = plan(options, soak=True)
+    jobs.run(builds, log.build_ended)
+    jobs.LANES.update(real=len(os.sched_getaffinity(0)) + 1, compute=1)  # elapsed times are checked
+    end = time.monotonic() + 60 * (options.minutes or math.inf)
+    seed = options.seed or random.SystemRandom().randrange(1, 1 << 30)
+    while tests and time.monotonic() < end:
+        print("a round with SEED=%d" % seed, flush=True)
+        round_ = [dataclasses.replace(job, after=None, env={**job.env, **SOAK_ENV, "SEED": str(seed)}) for job in tests]
+        random.Random(seed).shuffle(round_)
+        left = jobs.run(round_, log.test_ended, lambda: time.monotonic() < end)
+        if left:
+            print("the time is over; not started in this round: " + ", ".join(sorted(job.name for job in left)))
+        if not options.minutes:
+            break
+        seed = random.Random(seed).randrange(1, 1 << 30)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("release", type=os.path.abspath)
+    parser.add_argument("sanitized", type=os.path.abspath)
+    parser.add_argument("names", nargs="*", help="run only the test programs whose name contains one of these")
+    parser.add_argument("--soak", action="store_true")
+    parser.add_argument("--minutes", type=float, help="of the soak: no test starts later")
+    parser.add_argument("--seed", type=int)
+    options = parser.parse_intermixed_args()
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda *_: sys.exit("interrupted"))
+    os.environ.pop("KEELFS_ONLY", None)
+    log = Log(os.path.join(options.release, "soak-log.json" if options.soak else "test-log.json"))
+    (soak if options.soak else test)(options, log)
+    return report.summarize([entry for _, entry in log.entries])
+
+
+if __name__ == "__main__":
+    sys.exit(main())

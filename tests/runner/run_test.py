@@ -1,0 +1,78 @@
+#!/usr/bin/env python3
+"""run.py on a small project of shell scripts: what runs where, with which seed, and how often."""
+
+import os
+import subprocess
+import sys
+import tempfile
+
+RUN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "run.py")
+
+PROJECT = """project('sample')
+script = find_program('fails_once')
+test('server', script, args: 'server', suite: 'real')
+test('unit', script, args: 'unit', suite: 'slow')
+test('long', script, args: 'long', suite: ['real', 'soak'])
+test('hang', find_program('sleep'), args: '1000', suite: 'slow', timeout: 1)
+test('unbuilt', script, args: 'unbuilt', suite: 'fast',
+  depends: custom_target(output: 'nothing', command: find_program('false')))
+"""
+
+# Its second test fails in the first run only. It records each run in a file.
+SCRIPT = """#!/bin/sh
+echo "$SEED $KEELFS_SOAK $KEELFS_ONLY" >>"$1.runs"
+if [ "$(wc -l <"$1.runs")" = 1 ]; then
+    printf '1..2\\nok 1 - a\\nnot ok 2 - b\\n# the first output\\n'
+    exit 1
+fi
+printf '1..1\\nok 1 - b\\n'
+"""
+
+
+def run(build, *arguments):
+    """(exit status, output, the runs of each program)"""
+    done = subprocess.run([sys.executable, RUN, build, build, *arguments], env={**os.environ, "SEED": "99"},
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    runs = {}
+    for name in os.listdir(build):
+        if name.endswith(".runs"):
+            with open(os.path.join(build, name)) as file:
+                runs[name.removesuffix(".runs")] = [line.split() for line in file]
+            os.remove(os.path.join(build, name))
+    return done.returncode, done.stdout, runs
+
+
+def checks(build):
+    status, output, runs = run(build, "server", "long")
+    yield "the seed is fixed, soak tests are left out, and only the failed test runs again", \
+        runs == {"server": [["1", "0"], ["1", "0", "b"]]}, output
+    yield "a flaky test is listed with its first output and does not fail the command", \
+        status == 0 and output.endswith("FLAKY server: b\n    the first output\n2 passed, 0 failed\n"), output
+    status, output, runs = run(build, "unit", "hang")
+    yield "a unit test gets no second run", status == 1 and len(runs["unit"]) == 1, output
+    yield "a program that hangs is ended", output.endswith("1 passed, 2 failed\n") and "not finish in time" in output, output
+    status, output, runs = run(build, "--soak", "--seed", "7", "server", "long")
+    yield "the soak runs soak tests too, and a flaky test fails it", \
+        status == 1 and runs == {"server": [["7", "1"]], "long": [["7", "1"]]}, output
+    status, output, runs = run(build, "unbuilt")
+    yield "a failed build fails the command", status == 1 and not runs and output.endswith("0 passed, 1 failed\n"), output
+
+
+def main():
+    with tempfile.TemporaryDirectory() as source:
+        for name, text in (("meson.build", PROJECT), ("fails_once", SCRIPT)):
+            with open(os.path.join(source, name), "w") as file:
+                file.write(text)
+        os.chmod(os.path.join(source, "fails_once"), 0o755)
+        subprocess.run(["meson", "setup", "build"], cwd=source, check=True, stdout=subprocess.DEVNULL)
+        results = list(checks(os.path.join(source, "build")))
+    print("1..%d" % len(results))
+    for number, (name, right, output) in enumerate(results, 1):
+        print("%s %d - %s" % ("ok" if right else "not ok", number, name))
+        if not right:
+            print("".join("# %s\n" % line for line in output.splitlines()), end="")
+    return 0 if all(right for _, right, _ in results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

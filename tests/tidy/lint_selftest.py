@@ -1,0 +1,73 @@
+#!/usr/bin/env python3
+"""lint.py on a small repository in which every file has a fault."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+
+import tidy
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+BAD_C = "#include <stdlib.h>\nint number(const char *text);\nint number(const char *text) { return atoi(text); }\n"
+BAD_PYTHON = "import os\n\n\ndef untyped(value):\n    return value\n"
+
+
+def write(root, path, text):
+    os.makedirs(os.path.dirname(os.path.join(root, path)), exist_ok=True)
+    with open(os.path.join(root, path), "w") as file:
+        file.write(text)
+
+
+def make_repository(root):
+    def git(*arguments):
+        subprocess.run(["git", "-c", "user.name=test", "-c", "user.email=test@example.org", "-C", root, *arguments],
+                       check=True, stdout=subprocess.DEVNULL)
+
+    def commit():
+        git("add", "-A")
+        git("commit", "-m", "change")
+
+    git("init", "-q")
+    shutil.copy(os.path.join(HERE, "..", "..", ".clang-tidy"), root)
+    write(root, "a/released.c", BAD_C)
+    write(root, "a/released.py", BAD_PYTHON)
+    commit()
+    git("tag", "release")
+    git("mv", "a", "b")
+    commit()
+    write(root, "b/released.c", BAD_C.replace("text", "digits").replace("stdlib.h>", "stdlib.h> /* atoi */"))
+    write(root, "new.c", '#include "new.h"\n' + BAD_C)
+    write(root, "new.h", "#define TWICE(x) x + x\n")
+    write(root, "script", "#!/usr/bin/env python3\n" + BAD_PYTHON)
+    write(root, "tests/new.py", BAD_PYTHON)
+    commit()
+    git("mv", "b", "c")
+    write(root, "page.md", "text\n" + ">" * 7 + " theirs\n")
+    write(root, "compile_commands.json", json.dumps(
+        [{"directory": root, "file": f, "command": "cc -c " + f} for f in ("new.c", "c/released.c")]))
+
+
+def main():
+    with tempfile.TemporaryDirectory() as root, tempfile.TemporaryDirectory() as tools:
+        make_repository(root)
+        os.symlink(shutil.which("git"), os.path.join(tools, "git"))
+        full, bare = (subprocess.run([sys.executable, os.path.join(HERE, "lint.py"), root, root, "release"],
+                                     env={**os.environ, "PATH": path}, stdout=subprocess.PIPE, text=True).stdout
+                      for path in (os.environ["PATH"], tools))
+    tap = tidy.Tap()
+    for name, output, right in (
+            ("a conflict marker is found", full, "# page.md:2\n" in full),
+            ("new C files and headers are checked", full, "new.c:4:" in full and "new.h:1:" in full),
+            ("new Python tests and scripts are checked", full, "tests/new.py:1:1: F401" in full and "script:2:1: F401" in full),
+            ("types are required outside the tests only", full, "script:5: error" in full and "new.py:4" not in full),
+            ("released files stay exempt after they are moved and changed", full, "released" not in full),
+            ("a missing tool is a failure", bare, bare.count("not ok") == 4 and bare.count("is not installed") == 3)):
+        tap.rule(name, [] if right else output.splitlines())
+    tap.end()
+
+
+if __name__ == "__main__":
+    main()
