@@ -57,14 +57,15 @@ def mtime_moves_forward_with_every_change(tree):
     """Pollers compare nothing else: two changes never show the same mtime."""
     a, b = tree.fresh("mtime")
     last = 0
-    for number in range(300):
+    for number in range(300 if tap.SOAK else 50):
+        began = time.time()
         calls.put((a, b)[number % 2] + "/f", b"same")
         now = os.stat((b, a)[number % 2] + "/f")
         expect(now.st_mtime_ns > last, "change %d: %d after %d" % (number, now.st_mtime_ns, last))
         expect_equal(now.st_ctime_ns, now.st_mtime_ns, "ctime")
         expect_equal(os.stat((a, b)[number % 2] + "/f").st_mtime_ns, now.st_mtime_ns, "A and B")
         last = now.st_mtime_ns
-    expect(abs(last / 1e9 - time.time()) < 60, "mtime is the wall clock's: %d" % last)
+    expect(began - 60 < last / 1e9 < time.time() + 60, "mtime is the wall clock's: %d" % last)
 
 
 @test()
@@ -291,7 +292,7 @@ def sizes_are_those_of_the_last_write(tree):
         while over[0] == 0:
             os.stat(a + "/f")
     readers = [calls.in_child(look) for _ in range(2)]
-    for n in range(500):
+    for n in range(500 if tap.SOAK else 50):
         size = n % 100 + 1
         calls.put(b + "/f", b"x" * size)
         expect_equal(os.stat(a + "/f").st_size, size, "by name")

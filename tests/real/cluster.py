@@ -1,8 +1,10 @@
 """Several nodes on loopback, and writers that remember what was acknowledged."""
 
 import errno
+import mmap
 import os
 import pickle
+import select
 import signal
 import time
 
@@ -16,6 +18,23 @@ from tap import expect
 CALL_LIMIT = 5  # seconds: what `timeout` is when nobody sets it
 ELECTION = 1.0  # seconds: --election-timeout when nobody sets it
 PATIENT = dict.fromkeys(range(1, 6), "timeout=60s")  # options of mounts whose calls must succeed
+
+
+def patient(in_soak=None):
+    """Mount options whose timeout no load reaches. The soak uses the default timeout, or the given options."""
+    return dict.fromkeys(PATIENT, in_soak) if tap.SOAK else PATIENT
+
+
+def retry(call, *arguments):
+    """Repeats an idempotent call on a mount whose timeout has to be short. The soak allows one attempt."""
+    end = tap.clock() + 30 * tap.SLOW
+    while True:
+        try:
+            return call(*arguments)
+        except OSError as error:
+            if tap.SOAK or error.errno not in (errno.ETIMEDOUT, errno.EROFS) or tap.clock() > end:
+                raise
+        time.sleep(0.02)
 
 
 class Member(rig.Node):
@@ -37,6 +56,8 @@ class Member(rig.Node):
     def freeze(self):
         os.kill(self.pid, signal.SIGSTOP)
         self.is_stopped = True
+        tap.wait_until(lambda: calls.read("/proc/%d/stat" % self.pid).rsplit(b")", 1)[1].split()[0] in b"TtZ", 20,
+                       "the stop of the process", pause=0.0005)
 
     def thaw(self):
         if self.is_stopped:
@@ -168,9 +189,9 @@ def value_of(folder, number):
     return b"%s %d\n" % (folder.encode(), number) * (1 + number % 7)
 
 
-def _write(root, folder, end, last, pipe):
+def _write(root, folder, goes_on, pipe):
     log = Log(folder)
-    while tap.clock() < end and time.monotonic() < last:
+    while goes_on(log):
         number = len(log.acknowledged)
         log.tried = number + 1
         began = tap.clock()
@@ -198,13 +219,49 @@ def _write(root, folder, end, last, pipe):
 def write_for(seconds, places):
     """places: (root, folder) of each writer.  On a busy machine they have thrice the
     time.  Returns handles for logs_of()."""
-    handles, end, last = [], tap.clock() + seconds, time.monotonic() + 3 * seconds
-    for root, folder in places:
-        read_fd, write_fd = os.pipe()
-        pid = calls.in_child(_write, root, folder, end, last, write_fd)
-        os.close(write_fd)
-        handles.append((pid, read_fd, folder))
-    return handles
+    end, last = tap.clock() + seconds, time.monotonic() + 3 * seconds
+    return [_start(root, folder, lambda _: tap.clock() < end and time.monotonic() < last) for root, folder in places]
+
+
+def _start(root, folder, goes_on):
+    read_fd, write_fd = os.pipe()
+    pid = calls.in_child(_write, root, folder, goes_on, write_fd)
+    os.close(write_fd)
+    return pid, read_fd, folder
+
+
+class Writers:
+    """Writers that run until stop(). places: (root, folder) of each."""
+
+    def __init__(self, places):
+        self.roots = [root for root, _ in places]
+        # Shared with the writers: the count of acknowledged writes of each, then the flag that stops them.
+        self.shared = memoryview(mmap.mmap(-1, 8 * (len(places) + 1))).cast("Q")
+        self.handles = [_start(root, folder, lambda log, n=n: self._goes_on(n, log))
+                        for n, (root, folder) in enumerate(places)]
+
+    def _goes_on(self, number, log):
+        self.shared[number] = len(log.acknowledged)
+        return not self.shared[-1]
+
+    def wait(self, members=None, count=10, soak_seconds=0):
+        """Until each writer (on these members) has had `count` more writes acknowledged."""
+        end = time.monotonic() + (soak_seconds if tap.SOAK else 0)
+        wanted = {n: self.shared[n] + count for n, root in enumerate(self.roots)
+                  if members is None or root in [m.root for m in members]}
+        for n, least in wanted.items():
+            _, pipe, folder = self.handles[n]
+            tap.wait_until(lambda: self.shared[n] >= least or select.select([pipe], [], [], 0)[0], 60,
+                           "%d more writes in %s" % (count, folder))
+            if self.shared[n] < least:
+                raise tap.Failure("the writer of %s has ended: %r" % (folder, self.stop()[n].errors))
+        calls.sleep_until(end)
+        return self
+
+    def stop(self):
+        """Returns their logs."""
+        self.shared[-1] = 1
+        return logs_of(self.handles)
 
 
 def logs_of(handles, limit=30):

@@ -25,9 +25,8 @@ def more(parser):
 
 
 def seeded():
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
-    tap.note("seed %d" % seed)
-    return random.Random(seed)
+    tap.note("seed %d" % tap.SEED)
+    return random.Random(tap.SEED)
 
 
 def folders(c, prefix):
@@ -44,15 +43,15 @@ def folders_on(members, prefix):
 
 @test(limit=90)
 def each_node_in_turn_may_be_killed_and_restarted(base):
-    with cluster.Cluster(base, options={n: "timeout=2s" for n in (1, 2, 3)}) as c:
+    with cluster.Cluster(base, options=cluster.patient("timeout=2s")) as c:
         logs = []
         for m in c.members:
             places = folders(c, "while " + m.name)
-            handles = cluster.write_for(2.5 * tap.SLOW, places)
-            time.sleep(0.3)
+            began = time.monotonic()
+            writers = cluster.Writers(places).wait(soak_seconds=0.3)
             m.kill()
             took = m.start(30)
-            logs += cluster.logs_of(handles)
+            logs += writers.wait(c.others(m), soak_seconds=began + 2.5 - time.monotonic()).stop()
             tap.note("%s: ready after %.2f s, %d acknowledged so far" % (
                 m.name, took, sum(len(log.acknowledged) for log in logs)))
             cluster.expect_kept(m.root, logs)
@@ -64,14 +63,13 @@ def each_node_in_turn_may_be_killed_and_restarted(base):
 
 @test(limit=90)
 def all_nodes_killed_at_once_lose_nothing_acknowledged(base):
-    with cluster.Cluster(base) as c:
+    with cluster.Cluster(base, options=cluster.patient()) as c:
         logs = []
         for turn in range(2):
-            handles = cluster.write_for(10 * tap.SLOW, folders(c, "turn %d" % turn))
-            time.sleep(1)
+            writers = cluster.Writers(folders(c, "turn %d" % turn)).wait(soak_seconds=1)
             for m in c.members:
                 m.kill()
-            new = cluster.logs_of(handles)
+            new = writers.stop()
             expect(sum(len(log.acknowledged) for log in new) > 0, "nothing was written")
             logs += new
             took = c.start()
@@ -109,7 +107,7 @@ def expect_values(m, values):
 @test(limit=120)
 def a_follower_behind_the_log_gets_the_whole_state(base):
     chance = seeded()
-    with cluster.Cluster(base, arguments=KEEP) as c:
+    with cluster.Cluster(base, arguments=KEEP, options=cluster.patient()) as c:
         values = {"gone": b"soon", "kept": b"1"}
         for name, value in values.items():
             calls.put("%s/%s" % (c.members[0].root, name), value)
@@ -138,9 +136,13 @@ def a_follower_behind_the_log_gets_the_whole_state(base):
         os.close(held)
         calls.put(leader.root + "/more", b"4")
         values["more"] = b"4"
-        seen = watcher.until(lambda e: e.name == "more" and e.kind == "CLOSE_WRITE", 5 * tap.SLOW)
+        seen = watcher.until(lambda e: e.name == "more" and e.kind == "CLOSE_WRITE", 5)
         expect(seen, "a change after the installation is not seen")
-        watcher.quiet(0.3)
+        for name in set(values) - {"kept"}:
+            if not watcher.until(lambda e: e.name == name and e.kind in ("CREATE", "MOVED_TO"), 5):
+                break
+        for event in (("gone", "DELETE"), ("kept", "MODIFY")):
+            watcher.until(lambda e: (e.name, e.kind) == event, 5)
         names = {e.name for e in watcher.seen if e.kind in ("CREATE", "MOVED_TO")}
         lost = sorted(set(values) - {"kept"} - names)
         expect(not lost, "watchers were not told of the creation of %r" % lost[:5])
@@ -157,7 +159,7 @@ def a_follower_behind_the_log_gets_the_whole_state(base):
         c.stop()
 
 
-@test(limit=1 << 20)
+@test(limit=1 << 20, soak="four transfers of 36 MB, with kills at chosen moments")
 def a_follower_killed_while_it_takes_the_state_comes_right(base):
     chance = seeded()
     # The state takes a while to arrive, and calls wait for it.
@@ -210,13 +212,12 @@ def a_torn_tail_on_one_node_is_repaired_from_the_others(base):
     cut it, and the others have it.  A record that was synced is a promise: when
     the disk loses that, the node must not go on as if it never had it."""
     chance = seeded()
-    with cluster.Cluster(base) as c:
+    with cluster.Cluster(base, options=cluster.patient()) as c:
         leader, (victim, _) = c.followers()
         for damage in ("half a sector", "a shorter file", "a lost promise"):
-            handles = cluster.write_for(1.0, folders(c, damage))
-            time.sleep(0.5)
+            writers = cluster.Writers(folders(c, damage)).wait(soak_seconds=0.5)
             victim.kill()
-            logs = cluster.logs_of(handles)
+            logs = writers.wait(c.others(victim), soak_seconds=0.5).stop()
             path, used = segments(victim)[-1]
             with open(path, "rb") as f:
                 whole = f.read()
@@ -272,17 +273,17 @@ def a_damaged_entry_in_the_middle_of_the_log_is_fetched_from_the_others(base):
     """It says so, gets back what it lost, serves right values, and nothing is
     lost when those it got it from are gone."""
     chance = seeded()
-    with cluster.Cluster(base) as c:
+    with cluster.Cluster(base, options=cluster.patient()) as c:
         leader, (victim, other) = c.followers()
-        logs = cluster.logs_of(cluster.write_for(1.0, folders(c, "before")))
-        for place in (6, 5, 4):  # the rest may be left from earlier use of the file
+        logs = cluster.Writers(folders(c, "before")).wait(count=50, soak_seconds=1).stop()
+        for place in (6, 5, 4) if tap.SOAK else (6,):  # the rest may be left from earlier use of the file
             c.agree()
             victim.kill()
             path, used = newest(victim)
             damage(path, used[len(used) // place], chance)
-            handles = cluster.write_for(0.7, folders_on(c.others(victim), "while %d" % place))
+            writers = cluster.Writers(folders_on(c.others(victim), "while %d" % place))
             took = victim.start(30)
-            logs += cluster.logs_of(handles)
+            logs += writers.wait(soak_seconds=0.7 - took).stop()
             text = victim.output()
             expect("the log is damaged: segment" in text and "are fetched from the other members again" in text,
                    "it does not say what happened:\n%s" % text[-1500:])
@@ -310,7 +311,7 @@ def a_member_that_lost_entries_does_not_help_to_elect_one_that_lacks_them(base):
     """Two of three have what was acknowledged; one of them has its log damaged
     and the other is away: the third must not lead."""
     chance = seeded()
-    with cluster.Cluster(base) as c:
+    with cluster.Cluster(base, options=cluster.patient()) as c:
         keeper, (victim, other) = c.followers()
         calls.put(keeper.root + "/first", b"1")
         c.agree()
@@ -327,13 +328,13 @@ def a_member_that_lost_entries_does_not_help_to_elect_one_that_lacks_them(base):
         other.spawn()
         victim.spawn()
         tap.wait_until(lambda: "are fetched from the other members again" in victim.output(), 20, "the damage")
-        time.sleep(5 * cluster.ELECTION)
+        time.sleep((5 if tap.SOAK else 3) * cluster.ELECTION)
         for m in (other, victim):
             expect(m.alive() and not m.is_ready(), "%s found a leader:\n%s" % (m.name, m.output()[-1500:]))
         # A crash in the middle of the repair changes nothing.
         victim.kill()
         victim.spawn()
-        time.sleep(3 * cluster.ELECTION)
+        time.sleep((3 if tap.SOAK else 2) * cluster.ELECTION)
         for m in (other, victim):
             expect(m.alive() and not m.is_ready(), "%s found a leader:\n%s" % (m.name, m.output()[-1500:]))
         keeper.start(30)
@@ -351,9 +352,9 @@ def the_only_member_refuses_a_damaged_log_and_says_what_to_do(base):
     """Nobody else has what is lost: nothing is changed, and with the byte as it
     was the node starts again."""
     chance = seeded()
-    with cluster.Cluster(base, size=1) as c:
+    with cluster.Cluster(base, size=1, options=cluster.patient()) as c:
         only = c.members[0]
-        logs = cluster.logs_of(cluster.write_for(0.7, folders(c, "before")))
+        logs = cluster.Writers(folders(c, "before")).wait(count=60, soak_seconds=0.7).stop()
         only.kill()
         path, used = newest(only)
         with open(path, "rb") as f:

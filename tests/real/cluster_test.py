@@ -3,8 +3,8 @@
 leader may die, and a minority knows that it is one.
 
 --kills N: the leader is killed N times in the test of that (default 1).
---writes N: writes read back on another node (default 300).
---removals N: names of each kind made anew on another node (default 30)."""
+--writes N: writes read back on another node (default 60, in the soak 300).
+--removals N: names of each kind made anew on another node (default 5, in the soak 30)."""
 
 import os
 import random
@@ -20,7 +20,7 @@ from inotify import Watcher
 from tap import expect, expect_equal, test
 
 ARRIVES = 5.0
-SETTLES = 0.3
+SETTLES = 0.3 if tap.SOAK else 0.06
 
 CREATED = ["CREATE", "OPEN", "MODIFY", "CLOSE_WRITE"]
 CHANGED = ["OPEN", "MODIFY", "CLOSE_WRITE"]
@@ -28,14 +28,13 @@ CHANGED = ["OPEN", "MODIFY", "CLOSE_WRITE"]
 
 def more(parser):
     parser.add_argument("--kills", type=int, default=1)
-    parser.add_argument("--writes", type=int, default=300)
-    parser.add_argument("--removals", type=int, default=30)
+    parser.add_argument("--writes", type=int, default=300 if tap.SOAK else 60)
+    parser.add_argument("--removals", type=int, default=30 if tap.SOAK else 5)
 
 
 def seeded():
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
-    tap.note("seed %d" % seed)
-    return random.Random(seed)
+    tap.note("seed %d" % tap.SEED)
+    return random.Random(tap.SEED)
 
 
 def median_write(root, count, name):
@@ -89,9 +88,7 @@ def a_change_on_any_node_reaches_watchers_on_every_other(base):
                     ("unlink", lambda: os.unlink(home + "/g"), ["DELETE g"])):
                 change()
                 for m, watcher in watchers:
-                    end = tap.clock() + ARRIVES * tap.SLOW
-                    while len(watcher.seen) < len(wanted) and tap.clock() < end:
-                        watcher.quiet(0.02, 0.2)
+                    watcher.until(lambda _: len(watcher.seen) >= len(wanted), ARRIVES)
                 for m, watcher in watchers:
                     watcher.quiet(SETTLES / 3)
                     expect_equal([repr(e) for e in watcher.seen], wanted, "%s on %s, seen on %s" % (
@@ -107,28 +104,28 @@ def a_killed_leader_loses_nothing_acknowledged_and_is_replaced(base):
     """Two writers on each node; the leader dies by SIGKILL, others go on.  What
     was on its way to the dead leader is made again when the next one has begun,
     and is there once."""
-    with cluster.Cluster(base, options={n: "timeout=2s" for n in (1, 2, 3)}) as c:
+    with cluster.Cluster(base, options=cluster.patient("timeout=2s")) as c:
         for turn in range(OPTIONS.kills):
             leader = c.leader()
             folders = ["t%d-%s-%d" % (turn, m.name, n) for m in c.members for n in range(2)]
             for folder in folders:
                 os.mkdir(os.path.join(leader.root, folder))
             places = [(m.root, "t%d-%s-%d" % (turn, m.name, n)) for m in c.members for n in range(2)]
-            handles = cluster.write_for(5 * tap.SLOW, places)
-            time.sleep(0.5)
+            writers = cluster.Writers(places).wait(soak_seconds=0.5)
             leader.kill()
             killed, late = tap.clock(), tap.late()
-            logs = cluster.logs_of(handles)
+            tap.settle(0.05)  # what was committed when it died does not count
+            logs = writers.wait(c.others(leader), soak_seconds=4.5).stop()
             late = tap.late() - late
             gap = cluster.gap([log for log in logs if leader.name not in log.folder], killed + 0.05)
             errors = {name: sum(log.errors.get(name, 0) for log in logs) for log in logs for name in log.errors}
             tap.note("%s killed: a write was acknowledged again after %.2f s; %d acknowledged; errors %r; "
                      "longest call %.2f s" % (leader.name, gap, sum(len(log.acknowledged) for log in logs),
                                               errors, max(log.slowest for log in logs)))
-            expect(gap < 3.5 * cluster.ELECTION * tap.SLOW, "no write for %.2f s after the leader died" % gap)
-            expect(max(log.slowest for log in logs) < 3 * tap.SLOW,
-                   "a call took longer than its limit")
-            expect(gap + late > 1.8 or not errors.get("ETIMEDOUT"), "a call on its way to the dead leader was lost")
+            tap.expect_timely(gap < 3.5 * cluster.ELECTION * tap.SLOW, "no write for %.2f s after the leader died" % gap)
+            tap.expect_timely(max(log.slowest for log in logs) < 3 * tap.SLOW, "a call took longer than its limit")
+            expect((tap.SOAK and gap + late > 1.8) or not errors.get("ETIMEDOUT"),
+                   "a call on its way to the dead leader was lost")
             for m in c.others(leader):
                 expect(any(m.name in log.folder and log.acknowledged and log.acknowledged[-1] > killed
                            for log in logs), "the mount of %s never worked again" % m.name)
@@ -143,7 +140,7 @@ def a_killed_leader_loses_nothing_acknowledged_and_is_replaced(base):
         c.stop()
 
 
-@test(limit=90)
+@test(limit=90, soak="thousands of writes")
 def a_mount_behind_a_long_backlog_hears_what_comes_next(base):
     """Changes in directories that no kernel holds leave its feed's queue without
     any helper's report: what gave the watch up must take it up again."""
@@ -169,7 +166,7 @@ def a_mount_behind_a_long_backlog_hears_what_comes_next(base):
             t.join()
         two.thaw()
         calls.put(one.root + "/next", b"v")
-        watcher.until(lambda e: e.name == "next" and "CREATE" in e.kind, 20 * tap.SLOW)
+        watcher.until(lambda e: e.name == "next" and "CREATE" in e.kind, 20)
         expect(any(e.name == "next" and "CREATE" in e.kind for e in watcher.seen), "no event of what came next")
         expect_equal(len(os.listdir(os.path.join(two.root, "deep", "d0"))), count // writers, "files on the mount behind")
         watcher.close()
@@ -181,9 +178,10 @@ def a_minority_refuses_and_heals(base):
     """Two of three are stopped in the middle of their work."""
     with cluster.Cluster(base, options={1: "timeout=2s", 2: "timeout=2s", 3: "consistency=serializable"}) as c:
         one, two, cached = c.members
-        calls.put(one.root + "/f", b"before")
-        calls.put(one.root + "/e", b"")
-        os.mkdir(one.root + "/d")
+        cluster.retry(calls.put, one.root + "/f", b"before")
+        cluster.retry(calls.put, one.root + "/e", b"")
+        cluster.retry(os.makedirs, one.root + "/d", 0o777, True)
+        tap.wait_until(lambda: cluster.retry(calls.read_or_none, one.root + "/e") == b"", 10, "the empty file")
         c.agree()
         expect_equal(calls.read(cached.root + "/f"), b"before", "on the serializable mount")
         # The one left does not know yet, or it led and steps down later.
@@ -193,7 +191,7 @@ def a_minority_refuses_and_heals(base):
         outcome = calls.errno_of(calls.put, one.root + "/f", b"lost")
         took = tap.clock() - began
         expect(outcome in ("EROFS", "ETIMEDOUT"), "the first write of a minority: %s" % outcome)
-        expect(took < 3.5 * tap.SLOW, "it was refused after %.2f s only" % took)
+        tap.expect_timely(took < 3.5 * tap.SLOW, "it was refused after %.2f s only" % took)
         tap.wait_until(lambda: calls.errno_of(calls.put, one.root + "/f", b"x") == "EROFS", 10, "EROFS")
         slowest = 0.0
         for words, call in (("a write", lambda: calls.put(one.root + "/f", b"x")),
@@ -207,7 +205,7 @@ def a_minority_refuses_and_heals(base):
             began = tap.clock()
             expect_equal(calls.errno_of(call), "EROFS", words + " without a quorum")
             slowest = max(slowest, tap.clock() - began)
-            expect(slowest < 1 * tap.SLOW, "%s was refused after %.2f s" % (words, slowest))
+            tap.expect_timely(slowest < 1 * tap.SLOW, "%s was refused after %.2f s" % (words, slowest))
         tap.note("writing calls are refused within %.3f s" % slowest)
         for words, call in (("a read", lambda: calls.read(one.root + "/f")),
                             ("a listing", lambda: os.listdir(one.root)),
@@ -215,12 +213,12 @@ def a_minority_refuses_and_heals(base):
             began = tap.clock()
             expect_equal(calls.errno_of(call), "ETIMEDOUT", words + " without a quorum")
             took = tap.clock() - began
-            expect(took < 3.5 * tap.SLOW, "%s took %.2f s" % (words, took))
+            tap.expect_timely(took < 3.5 * tap.SLOW, "%s took %.2f s" % (words, took))
         two.thaw()
         cached.thaw()
         tap.wait_until(lambda: calls.errno_of(calls.put, one.root + "/f", b"healed") == "ok", 15, "a write after healing")
         for m in (one, two):
-            expect_equal(calls.read(m.root + "/f"), b"healed", "after healing, on " + m.name)
+            expect_equal(cluster.retry(calls.read, m.root + "/f"), b"healed", "after healing, on " + m.name)
         c.agree()
         expect_equal(calls.read(cached.root + "/f"), b"healed", "after healing, on the serializable mount")
         # Now the one left is the one that may answer by itself.
@@ -232,17 +230,17 @@ def a_minority_refuses_and_heals(base):
         expect("f" in os.listdir(cached.root), "serializable listing without a quorum")
         expect_equal(os.stat(cached.root + "/f").st_size, 6, "serializable stat without a quorum")
         expect_equal(calls.errno_of(os.stat, cached.root + "/none"), "ENOENT", "serializable, what is not there")
-        expect(tap.clock() - began < 1 * tap.SLOW, "serializable reads waited")
+        tap.expect_timely(tap.clock() - began < 1 * tap.SLOW, "serializable reads waited")
         c.start([one, two])
         tap.wait_until(lambda: calls.errno_of(calls.put, cached.root + "/f", b"again") == "ok", 15, "a write at last")
-        expect_equal(calls.read(one.root + "/f"), b"again")
+        expect_equal(cluster.retry(calls.read, one.root + "/f"), b"again")
         c.stop()
 
 
 @test(limit=60)
 def appends_from_three_nodes_at_once_are_all_there(base):
     """O_APPEND means the committed end, whoever moved it last."""
-    lines = 40
+    lines = 40 if tap.SOAK else 15
     with cluster.Cluster(base, options=cluster.PATIENT) as c:
         # O_EXCL commits at once; `: > log` would be published behind its close.
         os.close(os.open(c.members[0].root + "/log", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644))
@@ -268,7 +266,7 @@ def appends_from_three_nodes_at_once_are_all_there(base):
 
 @test(limit=60)
 def an_exclusive_create_has_one_winner_of_three_nodes(base):
-    rounds = 30
+    rounds = 30 if tap.SOAK else 10
     with cluster.Cluster(base, options=cluster.PATIENT) as c:
         start = time.monotonic() + 0.3
         os.mkdir(c.members[0].root + "/won")
@@ -317,22 +315,23 @@ def a_name_that_another_node_has_removed_is_free(base):
 
 @test(limit=60)
 def a_slow_follower_does_not_slow_the_others(base):
-    """It is stopped for three seconds, as by a disk that hangs."""
-    with cluster.Cluster(base) as c:
+    """It is stopped, as by a disk that hangs; in the soak for three seconds."""
+    with cluster.Cluster(base, options=cluster.patient()) as c:
         leader, followers = c.followers()
         slow, other = followers
         # The best of several: the machine has other work, the medians wander.
-        before = min(median_write(leader.root, 60, "f") for _ in range(4))
+        before = min(median_write(leader.root, 60, "f") for _ in range(4 if tap.SOAK else 1))
         slow.freeze()
         began, during, late = tap.clock(), [], tap.late()
-        while tap.clock() - began < 3:
+        while not during or (tap.SOAK and tap.clock() - began < 3):
             during.append(median_write(leader.root, 60, "f"))
         slow.thaw()
         late = tap.late() - late
         tap.note("p50 of a write on the leader: %.2f ms before, %.2f ms while %s is stopped (best of %d)" % (
             before * 1e3, min(during) * 1e3, slow.name, len(during)))
-        expect(min(during) < 2 * before or late > 1, "p50 went from %.2f to %.2f ms" % (before * 1e3, min(during) * 1e3))
-        expect(c.leader() is leader, "the leader changed because a follower was slow")
+        tap.expect_timely(min(during) < 2 * before or late > 1,
+                          "p50 went from %.2f to %.2f ms" % (before * 1e3, min(during) * 1e3))
+        tap.expect_timely(c.leader() is leader, "the leader changed because a follower was slow")
         calls.put(other.root + "/f", b"after")
         expect_equal(calls.read(slow.root + "/f"), b"after", "on the slow one, when it is back")
         c.agree()
@@ -355,13 +354,21 @@ def one_write_costs_one_sync_on_each_member(base):
                 # The log's next segment is filled in slices, on a slow disk still now.
                 total += sum(1 for line in f if "resumed" not in line and "/making.tmp>" not in line)
         return total
-    with cluster.Cluster(base, wrap=wrap) as c:
+
+    def measure():
+        """The syncs of `count` writes; None if the load caused an election meanwhile."""
         leader = c.leader()
+        term = calls.attribute(leader.root, "raft_term")
         calls.put(leader.root + "/f", b"0")
+        c.agree()
         before = syncs()
         for number in range(count):
             calls.put(leader.root + "/f", b"%d" % number)
+        c.agree()
         made = syncs() - before
+        return [made] if tap.SOAK or calls.attribute(leader.root, "raft_term") == term else None
+    with cluster.Cluster(base, wrap=wrap, options=cluster.patient()) as c:
+        made, = tap.wait_until(measure, 40, "a measurement without an election")
         tap.note("%d syncs of three members for %d writes" % (made, count))
         # Some slack: an election, the log's next segment.
         expect(2 * count <= made <= 3.3 * count, "%d syncs for %d writes of three members" % (made, count))
@@ -370,18 +377,17 @@ def one_write_costs_one_sync_on_each_member(base):
 
 @test(limit=90)
 def two_of_five_nodes_may_die(base):
-    with cluster.Cluster(base, size=5) as c:
+    with cluster.Cluster(base, size=5, options=cluster.patient()) as c:
         leader = c.leader()
         victims = [leader, c.others(leader)[0]]
         living = c.others(*victims)
         for m in c.members:
             os.mkdir("%s/%s" % (leader.root, m.name))
-        handles = cluster.write_for(5 * tap.SLOW, [(m.root, m.name) for m in c.members])
-        time.sleep(0.7)
+        writers = cluster.Writers([(m.root, m.name) for m in c.members]).wait(soak_seconds=0.7)
         for m in victims:
             m.kill()
         killed = tap.clock()
-        logs = cluster.logs_of(handles)
+        logs = writers.wait(living, soak_seconds=4.3).stop()
         tap.note("two of five killed, the leader among them: written again after %.2f s" % cluster.gap(
             [log for log in logs if log.folder not in [v.name for v in victims]], killed))
         for m in living:

@@ -16,7 +16,7 @@ from ports import free_ports
 from tap import expect, test
 
 KEYS = 12000
-VALUE = os.urandom(500).hex()  # three in a page
+VALUE = random.Random(tap.SEED).randbytes(500).hex()  # three in a page
 
 
 def text(key):
@@ -42,6 +42,7 @@ class Cold:
         self.root = self.node.mounts[0]
 
     def __enter__(self):
+        tap.note("seed %d" % tap.SEED)
         self.node.start()
         for first in range(0, KEYS, 100):
             self.ask("kv/txn", {"success": [{"requestPut": {"key": text(name(n)), "value": text(value(n))}}
@@ -59,7 +60,7 @@ class Cold:
 
     def ask(self, method, message):
         request = urllib.request.Request("%s/v3/%s" % (self.url, method), json.dumps(message).encode())
-        with urllib.request.urlopen(request, timeout=60) as answer:
+        with urllib.request.urlopen(request, timeout=60 * tap.SLOW) as answer:
             return json.loads(answer.read())
 
     def faults_now(self):
@@ -91,7 +92,7 @@ class Cold:
 def gets_and_ranges_of_what_is_not_in_memory_leave_the_loop_free(base):
     """With a store larger than memory all clients waited for each other's reads."""
     with Cold(base) as c:
-        for n in random.Random(1).sample(range(KEYS), 400):
+        for n in random.Random(tap.SEED).sample(range(KEYS), 400):
             got = c.ask("kv/range", {"key": text(name(n))})
             expect(got["kvs"][0]["value"] == text(value(n)), "the value of %s" % name(n))
         c.expect_free("400 gets", 200)
@@ -104,7 +105,7 @@ def gets_and_ranges_of_what_is_not_in_memory_leave_the_loop_free(base):
 @test(limit=120)
 def files_that_are_not_in_memory_leave_the_loop_free(base):
     with Cold(base) as c:
-        for n in random.Random(2).sample(range(KEYS), 300):
+        for n in random.Random(tap.SEED + 1).sample(range(KEYS), 300):
             expect(calls.read(c.root + name(n)) == value(n).encode(), "the content of %s" % name(n))
         expect(len(os.listdir(c.root + "/d5")) == len(range(5, KEYS, 7)), "the names in a directory")
         c.expect_free("300 files", 150)
@@ -134,14 +135,14 @@ class Reader(threading.Thread):
 @test(limit=120)
 def the_file_may_be_replaced_and_the_node_stop_while_pages_come(base):
     with Cold(base) as c:
-        readers = [Reader(c, seed) for seed in range(8)]
+        readers = [Reader(c, tap.SEED + n) for n in range(8)]
         tap.wait_until(lambda: sum(r.right for r in readers) > 20, 60, "gets from the old file")
         c.ask("maintenance/defragment", {})
         before = sum(r.right for r in readers)
         tap.wait_until(lambda: sum(r.right for r in readers) > before + 100, 60, "gets from the new file")
         status = c.node.stop()
         for r in readers:
-            r.join(60)
+            r.join(60 * tap.SLOW)
         expect(status == 0, "a clean stop: %r" % status)
         expect(not any(r.wrong for r in readers), "wrong answers: %r" % [r.wrong for r in readers])
         tap.note("%d gets" % sum(r.right for r in readers))

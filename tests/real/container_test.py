@@ -65,9 +65,10 @@ def programs_in_namespaces_of_their_own(base):
     node = rig.Node(base, mounts=("a", "b"))
     node.start()
     try:
-        for number, wrap in enumerate((("unshare", "--pid", "--fork", "--mount-proc"),
-                                       ("unshare", "--user", "--map-root-user"),
-                                       ("unshare", "--user", "--map-root-user", "--pid", "--fork", "--mount-proc"))):
+        wraps = (("unshare", "--pid", "--fork", "--mount-proc"),
+                 ("unshare", "--user", "--map-root-user"),
+                 ("unshare", "--user", "--map-root-user", "--pid", "--fork", "--mount-proc"))
+        for number, wrap in enumerate(wraps if tap.SOAK else wraps[-1:]):
             can(*wrap)
             os.mkdir(node.mounts[0] + "/%d" % number)
             compare(node.mounts[0] + "/%d" % number, scripts.SCRIPTS, wrap)
@@ -101,7 +102,7 @@ def a_bind_mount_is_the_tree(base):
         expect_equal(said, b"12\n%s\nconf:\nd\n\nconf/d:\nx\nready\n" % (base + "/volume").encode())
         expect_equal(calls.read(b + "/app/conf/d/x"), b"2\n", "outside")
         calls.put(b + "/app/conf/d/x", b"3\n")
-        expect_equal(inside.communicate(b"\n", 20)[0], b"3\n", "inside, what was written outside")
+        expect_equal(inside.communicate(b"\n", 20 * tap.SLOW)[0], b"3\n", "inside, what was written outside")
     finally:
         node.close()
 

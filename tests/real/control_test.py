@@ -40,6 +40,7 @@ def metrics_are_a_file_too(base):
     here = samples(calls.read(server.mounts[0] + "/.keelfs/metrics").decode())
     expect_equal(sorted(there.keys() ^ here.keys()), [], "what only one of them has")
     calls.put(server.mounts[0] + "/f", b"x" * 100000)
+    tap.wait_until(lambda: of_mount(server.mounts[0])["open_files_bytes"] == 0, 10, "the release of the file")
     before = of_mount(server.mounts[0])
     expect_equal((before["has_leader"], before["open_files_bytes"]), (1, 0))
     files = [os.open(server.mounts[0] + "/f", os.O_RDONLY) for _ in range(50)]

@@ -137,7 +137,7 @@ def attributes_have_a_limit_and_rules(tree, _local):
     watcher.add(b)
     os.setxattr(a + "/f", "user.a", b"1", os.XATTR_CREATE)
     expect_equal(os.getxattr(b + "/f", "user.a"), b"1", "on the other mount")
-    expect(watcher.until(lambda e: e.name == "f" and e.kind == "ATTRIB", 5 * tap.SLOW), "seen: %r" % watcher.seen)
+    expect(watcher.until(lambda e: e.name == "f" and e.kind == "ATTRIB", 5), "seen: %r" % watcher.seen)
     watcher.close()
     large = b"x" * (65536 - len("user.large") - 1 - len("user.a") - 1 - 1)
     for call, error in ((lambda: os.setxattr(a + "/f", "user.a", b"", os.XATTR_CREATE), "EEXIST"),
@@ -199,7 +199,10 @@ def a_directorys_time_moves_with_a_file_that_is_written_slowly(tree, _local):
         for look in ("stat -c %Y .", "ls -ld ."):
             said = run("touch -d @5 .; mkdir -p d; cd d; sleep 0.01; touch -d @7 ../mark; for i in 1 2 3; do "
                        "{ echo v; %s >&2; } >f$i; done 2>/dev/null; sleep 0.5; stat -c %%y ." % look, mount)
-            expect_equal(said, run("stat -c %y d", other), "its time on both mounts, after " + look)
+            what = "the same time on both mounts, after " + look
+            tap.expect_timely(said == run("stat -c %y d", other), "not yet " + what)
+            tap.wait_until(lambda: run("cat d/f1 d/f2 d/f3", other) == "v\n" * 3, 10, "the files on the other mount")
+            tap.wait_until(lambda: run("stat -c %y d", mount) == run("stat -c %y d", other), 5, what)
         node.stop()
     finally:
         node.close()

@@ -261,7 +261,7 @@ class Lease(Load):
         if 3 in state.leases:
             begun = tap.clock()
             expect(caller.perform(("expire", 3)) is None, "the short lease does not end")
-            tap.expect(tap.clock() - begun < (self.SHORT + 3) * tap.SLOW, "the short lease ended late")
+            tap.expect_timely(tap.clock() - begun < (self.SHORT + 3) * tap.SLOW, "the short lease ended late")
             state = state.after(("expire", 3))
             crash_model.compare(caller.view(self.looks_at_members), [state])
 

@@ -15,7 +15,7 @@ import tap
 from tap import expect, expect_equal, test
 
 WRITERS = 4
-ROUNDS = 25
+ROUNDS = 25 if tap.SOAK else 5
 
 
 def more(parser):
@@ -33,8 +33,15 @@ def prepare(node):
     return states, calls.revision(root)
 
 
+def wait_for_writes(node, revision, count):
+    """Until so many operations after that revision are acknowledged: each writer has one more under way at most."""
+    tap.wait_until(lambda: calls.revision(node.mounts[0]) >= revision + count + WRITERS, 60, "%d operations" % count)
+
+
 def round_of(node, states, revision, chance, number):
     writers = history.start_writers(node.mounts, states, chance.randrange(1 << 30))
+    if number == 0:
+        wait_for_writes(node, revision, OPTIONS.rounds + 1)
     time.sleep(chance.choice((0.005, 0.03, 0.1, 0.2, 0.4)) * chance.random() * 2)
     node.kill()
     reports = history.collect(writers)
@@ -52,7 +59,7 @@ def round_of(node, states, revision, chance, number):
 
 @test(limit=1 << 20)
 def nothing_acknowledged_is_lost_by_kill_9(base):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
+    seed = tap.SEED
     chance = random.Random(seed)
     tap.note("seed %d, %d rounds" % (seed, OPTIONS.rounds))
     node = rig.Node(base=base)
@@ -91,12 +98,14 @@ def keep(node):
 @test(limit=120)
 def a_clean_stop_under_load_loses_nothing_either(base):
     """SIGTERM answers or refuses what is under way; it does not half do it."""
+    tap.note("seed %d" % tap.SEED)
     node = rig.Node(base=base)
     try:
         states, revision = prepare(node)
         for number in range(3):
-            writers = history.start_writers(node.mounts, states, 77 + number)
-            time.sleep(0.3)
+            writers = history.start_writers(node.mounts, states, tap.SEED + number)
+            wait_for_writes(node, revision, 20)
+            time.sleep(0.3 if tap.SOAK else 0)
             code = node.stop()
             expect(code == 0, "exit status %s:\n%s" % (code, node.output()[-1500:]))
             reports = history.collect(writers)

@@ -16,7 +16,8 @@ The last two are made from a trace of all calls and their bytes
 bounded time, everything acknowledged is there, and what was under way is there
 in whole or not at all: keys, history, leases, members.
 
-Without --all a sample is taken, in which each workload has each mode.
+Without --all a sample is taken, in which each workload has each mode; outside the soak
+only of two workloads, unless --load names others.
 strace counts the calls of each thread: a point is (call, N), the N-th of
 whichever thread reaches it first."""
 
@@ -45,6 +46,7 @@ KEPT = {
     ("transaction", "EIO"): ("writev", "store/data.mdb"),      # the last flush fails while the node stops
     ("state transfer", "ENOSPC"): ("openat", "installing"),    # no room for the mark of a state to be installed
 }
+QUICK = ("put", "transaction")  # the workloads of the default run
 VISIT_LIMIT = 90
 # What a process says that stops because of an error.
 WORDS = {"EIO": ("input/output error", "i/o", "eio"), "ENOSPC": ("space", "make room", "full")}
@@ -56,7 +58,7 @@ def more(parser):
     parser.add_argument("--load", action="append", help="only this workload")
     parser.add_argument("--mode", action="append", choices=MODES)
     parser.add_argument("--at", help="one point of the workload and mode: CALL:N")
-    parser.add_argument("--jobs", type=int, default=3, help="workloads at a time")
+    parser.add_argument("--jobs", type=int, default=3 if tap.SOAK else 1, help="workloads at a time")
     parser.add_argument("--keep", metavar="DIR", help="what a failed point left goes there")
 
 
@@ -190,7 +192,7 @@ class Points:
             home = load.home(base, name, {})
             shutil.rmtree(home, ignore_errors=True)
             disk = crash_image.Disk(os.path.join(self.template, name, "data"), trace)
-            disk.play(moment).write(home, "%d %s %s %d" % (SEED, mode, point.name, point.number), mode)
+            disk.play(moment).write(home, "%d %s %s %d" % (tap.SEED, mode, point.name, point.number), mode)
         nodes = load.all(base, {}, {})
         try:
             return True, self.recover(nodes, self.record.until(moment))
@@ -239,7 +241,7 @@ def explore(kind, base, to):
     """All of one workload; the results go to a file."""
     rig.die_with_parent()
     own_network()
-    chance = random.Random("%d %s" % (SEED, kind.name))
+    chance = random.Random("%d %s" % (tap.SEED, kind.name))
     random.seed(chance.random())
     ports = free_ports(2 * len(kind.nodes))
     load = kind({name: (ports[2 * i], ports[2 * i + 1]) for i, name in enumerate(("n1", "n2", "n3")[:len(kind.nodes)])})
@@ -275,7 +277,7 @@ def explore_mode(points, mode, chance):
             r.failures.append("%s, %s at %s number %d on %s: %s\nreplay: SEED=%d crashpoint_test.py --load '%s' "
                               "--mode %s --at %s:%d" % (
                                   points.load.name, mode, point.name, point.number, " ".join(point.paths), failure,
-                                  SEED, points.load.name, mode, point.name, point.number))
+                                  tap.SEED, points.load.name, mode, point.name, point.number))
             tap.note("failed: " + r.failures[-1])
             continue
         r.struck += struck
@@ -305,7 +307,8 @@ def any_write_class_system_call_may_be_the_last_or_fail(base):
         import schema  # noqa: F401
     except ImportError as error:
         raise tap.Skip("the API cannot be called: %s" % error)
-    waiting = [kind for kind in LOADS if not OPTIONS.load or kind.name in OPTIONS.load]
+    names = OPTIONS.load or (None if tap.SOAK or OPTIONS.all else QUICK)
+    waiting = [kind for kind in LOADS if not names or kind.name in names]
     running, results, begun = {}, {}, time.monotonic()
     while waiting or running:
         while waiting and len(running) < OPTIONS.jobs:
@@ -327,7 +330,7 @@ def any_write_class_system_call_may_be_the_last_or_fail(base):
             tap.note("%s, %s: skipped: %s" % (name, mode, r.skipped))
     total, struck = sum(r.points for *_, r in every), sum(r.struck for *_, r in every)
     tap.note("%d points in %.0f s (seed %d): %d struck, %d recoveries, the slowest %.2f s" % (
-        total, time.monotonic() - begun, SEED, struck, sum(r.recovered for *_, r in every),
+        total, time.monotonic() - begun, tap.SEED, struck, sum(r.recovered for *_, r in every),
         max([r.slowest for *_, r in every], default=0)))
     failures = [f for *_, r in every for f in r.failures]
     expect(not failures, "%d points failed:\n%s" % (len(failures), "\n".join(failures[:5])))
@@ -336,5 +339,4 @@ def any_write_class_system_call_may_be_the_last_or_fail(base):
 
 if __name__ == "__main__":
     OPTIONS = tap.parse(__doc__, more)
-    SEED = int(os.environ.get("SEED", random.randrange(1 << 30)))
     raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)

@@ -12,8 +12,11 @@ import shlex
 import signal
 import subprocess
 import sys
+import tempfile
 import time
+import urllib.request
 
+import calls
 import remote
 import rig
 import tap
@@ -21,6 +24,7 @@ from tap import expect, expect_equal, test
 
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "docs", "COMMANDS.md")
 ENVIRONMENT = {**{k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}, "ETCDCTL_API": "3"}
+KINDS = ("keelfs", "etcd") if tap.SOAK else ("keelfs",)  # servers on which both programs are compared
 
 # What is behind `<<<` is standard input.
 KEYS = r"""
@@ -100,10 +104,10 @@ TXNS = [
 LEASES = r"""
 lease grant
 lease grant x
-lease grant 100
-lease grant 100 -w json
-lease grant 100 -w fields
-lease grant 100 -w table
+lease grant 10000
+lease grant 10000 -w json
+lease grant 10000 -w fields
+lease grant 10000 -w table
 lease revoke
 lease revoke zz
 lease revoke 123
@@ -289,7 +293,7 @@ def run_all(base, kind, text):
 
 @test(limit=300, needs=["etcdctl", "etcd"])
 def keys_are_said_as_etcdctl_says_them(base):
-    for kind in ("keelfs", "etcd"):
+    for kind in KINDS:
         run_all(base, kind, KEYS)
 
 
@@ -306,13 +310,13 @@ def transactions_are_read_as_etcdctl_reads_them(base):
 
 @test(limit=200, needs=["etcdctl", "etcd"])
 def leases_are_said_as_etcdctl_says_them(base):
-    for kind in ("keelfs", "etcd"):
+    for kind in KINDS:
         run_all(base, kind, LEASES)
 
 
 @test(limit=300, needs=["etcdctl", "etcd"])
 def members_are_said_as_etcdctl_says_them(base):
-    for kind in ("keelfs", "etcd"):
+    for kind in KINDS:
         run_all(base, kind, CLUSTER)
 
 
@@ -337,12 +341,39 @@ def a_transaction_is_read_to_its_end(base):
 
 class Running:
     def __init__(self, command, *words, **more):
-        self.process = subprocess.Popen([*command, *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+        self.output = tempfile.TemporaryFile()
+        self.process = subprocess.Popen([*command, *words], stdout=self.output, stderr=subprocess.STDOUT,
                                         env=ENVIRONMENT, preexec_fn=rig.die_with_parent, **more)
+
+    def text(self):
+        return os.pread(self.output.fileno(), 1 << 20, 0).decode()
+
+    def wait_for(self, words):
+        try:
+            tap.wait_until(lambda: words in self.text(), 20, "the output %r" % words)
+        except tap.Failure as failure:
+            raise tap.Failure("%s; it said %r" % (failure, self.text())) from None
+
+    def first_line(self):
+        self.wait_for("\n")
+        return self.text().split("\n")[0]
 
     def end(self, number=signal.SIGINT):
         self.process.send_signal(number)
-        return self.process.communicate()[0]
+        self.process.wait()
+        return self.text()
+
+
+def wait_for_watchers(server, count=1):
+    def watchers():
+        with urllib.request.urlopen("http://%s/metrics" % server.endpoint) as answer:
+            return int(answer.read().split(b"\netcd_debugging_mvcc_watcher_total ")[1].split()[0])
+    tap.wait_until(lambda: watchers() >= count, 20, "%d watchers" % count, 0.02)
+
+
+def wait_for_keys(server, prefix, count):
+    words = ("--endpoints", server.endpoint, "get", "--prefix", prefix, "--count-only")
+    tap.wait_until(lambda: int(remote.run(*words).stdout or 0) >= count, 20, "%d keys" % count, 0.02)
 
 
 @test(limit=120, needs=["etcdctl", "etcd"])
@@ -351,15 +382,20 @@ def watches_tell_what_etcdctls_tell(base):
     variants = (["w", "--prefix"], ["w", "--prev-kv"], ["w", "--prev-kv", "-w", "json"],
                 ["w", "--prev-kv", "-w", "fields"], ["w", "--rev", "1"], ["w", "--", "sh", "-c", "env | grep ^ETCD_WATCH | sort"])
     watches = [[Running(command, "watch", *words) for command in pair.commands()] for words in variants]
-    tap.settle(1.5 * tap.SLOW)
+    for server in pair.servers:
+        wait_for_watchers(server, len(variants))
     for command in pair.commands():
         for words in (["put", "w", "1"], ["put", "w", "a b\n"], ["put", "w2", "x"], ["del", "w"]):
             subprocess.run([*command, *words], check=True, capture_output=True, env=ENVIRONMENT)
-    tap.settle(1.5 * tap.SLOW)
+    tap.settle(1.5 if tap.SOAK else 0)  # for output that should not come
     for words, (theirs, ours) in zip(variants, watches):
-        wanted = same(theirs.end())
-        expect(wanted != "", "etcdctl told nothing")
-        expect_equal(same(ours.end()), wanted, "watch " + " ".join(words))
+        theirs.wait_for('"type":1' if "json" in words else "DELETE")
+        try:
+            tap.wait_until(lambda: same(ours.text()) == same(theirs.text()), 10, "the same output")
+        except tap.Failure:
+            expect_equal(same(ours.text()), same(theirs.text()), "watch " + " ".join(words))
+        wanted, got = same(theirs.end()), same(ours.end())
+        tap.expect_timely(got == wanted, "watch %s: %r, not %r" % (" ".join(words), got, wanted))
     pair.close()
 
 
@@ -368,13 +404,14 @@ def a_watch_goes_on_when_its_server_comes_back(base):
     server = remote.Server(base=base)
     server.start()
     watch = Running([rig.keelfs(), "--endpoints", server.endpoint], "watch", "w")
-    tap.settle(0.7)
+    wait_for_watchers(server)
     for value in ("1", "2"):
         done = remote.run("--endpoints", server.endpoint, "put", "w", value)
         expect_equal(done.stdout, "OK\n", done.stderr)
         server.stop()
         server.start()
-    tap.settle(1)
+    watch.wait_for("2\n")
+    tap.settle(1 if tap.SOAK else 0)  # for an event that comes twice
     expect_equal(watch.end(), "PUT\nw\n1\nPUT\nw\n2\n")
     server.close()
 
@@ -386,11 +423,15 @@ def a_watch_forgets_what_it_has_told(base):
     server.start()
     with subprocess.Popen([rig.keelfs(), "--endpoints", server.endpoint, "watch", "w"], stdout=subprocess.DEVNULL,
                           env=ENVIRONMENT, preexec_fn=rig.die_with_parent) as watch:
-        tap.settle(0.7)
+        wait_for_watchers(server)
+        size = 0
         for i in range(40):
             subprocess.run([rig.keelfs(), "--endpoints", server.endpoint, "put", "w"], input=b"%d" % i * 500000,
                            check=True, capture_output=True, env=ENVIRONMENT)
-        tap.settle(0.7)
+            size += len(b"%d" % i) * 500000
+            if i == 39 or not tap.SOAK:  # so that load builds no backlog
+                tap.wait_until(lambda: int(re.search(rb"wchar: (\d+)", calls.read("/proc/%d/io" % watch.pid))[1]) >= size,
+                               20, "the output of event %d" % i)
         with open("/proc/%d/status" % watch.pid, encoding="ascii") as status:
             used_mb = int(re.search(r"RssAnon:\s+(\d+)", status.read()).group(1)) / 1024
         watch.kill()
@@ -409,7 +450,8 @@ def a_check_ends_with_its_user_or_its_server(base):
                                   "--prefix", "long" * 200],
                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                                  env={**ENVIRONMENT, "MALLOC_PERTURB_": "85"}, preexec_fn=rig.die_with_parent)
-        tap.settle(1)
+        wait_for_keys(server, "long", 100)
+        tap.settle(1 if tap.SOAK else 0)
         return check
 
     with begin() as check:
@@ -432,10 +474,11 @@ def a_lock_is_one_for_both_programs(base):
     commands = (["etcdctl", "--endpoints", server.endpoint], [rig.keelfs(), "--endpoints", server.endpoint])
     for holder, other in (commands, commands[::-1]):
         first = Running(holder, "lock", "l")
-        expect(first.process.stdout.readline().startswith("l/"), "the key's name")
+        expect(first.first_line().startswith("l/"), "the key's name")
         second = subprocess.Popen([*other, "lock", "l", "echo", "got it"], stdout=subprocess.PIPE, text=True,
                                   env=ENVIRONMENT)
-        tap.settle(1)
+        wait_for_keys(server, "l/", 2)
+        tap.settle(1 if tap.SOAK else 0.1)
         expect_equal(second.poll(), None, "the second, while the first holds it")
         first.end()
         out, _ = second.communicate()
@@ -447,20 +490,19 @@ def a_lock_is_one_for_both_programs(base):
     server.close()
 
 
-@test(limit=60)
+@test(limit=60, soak="a restart must fit into a lease of five seconds")
 def a_lock_outlives_its_connection_and_not_its_time(base):
     server = remote.Server(base=base)
     server.start()
     ours = [rig.keelfs(), "--endpoints", server.endpoint]
     holder = Running(ours, "lock", "--ttl=5", "l")
-    key = holder.process.stdout.readline().strip()
+    key = holder.first_line()
     server.stop()
     server.start()
     time.sleep(7)  # more than a lease has that nobody renews
     expect_equal(remote.run("--endpoints", server.endpoint, "get", "--keys-only", key).stdout, key + "\n\n", "the lock")
     server.stop()
-    out, _ = holder.process.communicate()
-    expect_equal((holder.process.returncode, out), (1, "\nError: session expired\n"))
+    expect_equal((holder.process.wait(), holder.text()), (1, key + "\n\nError: session expired\n"))
     server.close()
 
 
@@ -470,13 +512,14 @@ def an_election_is_one_for_both_programs(base):
     server.start()
     ours = [rig.keelfs(), "--endpoints", server.endpoint]
     leader = Running(["etcdctl", "--endpoints", server.endpoint], "elect", "e", "one")
-    expect(leader.process.stdout.readline().startswith("e/"), "the key's name")
+    expect(leader.first_line().startswith("e/"), "the key's name")
     next_one = Running(ours, "elect", "e", "two")
     observer = Running(ours, "elect", "-l", "e")
-    tap.settle(1)
+    wait_for_keys(server, "e/", 2)
+    observer.wait_for("one\n")
     leader.end()
-    expect(next_one.process.stdout.readline().startswith("e/"), "the next one's key")
-    tap.settle(0.5)
+    expect(next_one.first_line().startswith("e/"), "the next one's key")
+    observer.wait_for("two\n")
     expect_equal([line for line in observer.end().split("\n") if not line.startswith("e/")], ["one", "two", ""])
     next_one.end()
     server.close()
@@ -502,11 +545,11 @@ def users_may_save_snapshots_and_wait_longer_than_their_tokens(base):
     expect_equal(run("--user", "root:r", "snapshot", "save", saved), "Snapshot saved at %s\n" % saved)
     expect(run("-w", "json", "snapshot", "status", saved).startswith('{"hash":'), "flags before the command")
     watch = Running([rig.keelfs(), "--endpoints", server.endpoint], "--user=root:r", "watch", "w")
-    tap.settle(1)
+    wait_for_watchers(server)
     server.stop()  # and forgets its tokens
     server.start()
     run("--user", "root", "--password", "r", "put", "w", "1")
-    tap.settle(1)
+    watch.wait_for("1\n")
     expect_equal(watch.end(), "PUT\nw\n1\n")
     server.close()
 
@@ -595,12 +638,18 @@ def top_tells_of_keelfs_and_of_etcd(base):
         server = remote.Server(base=os.path.join(base, kind), kind=kind)
         server.start()
         ours = [rig.keelfs(), "--endpoints", server.endpoint]
-        with subprocess.Popen([*ours, "top", "-w", "json", "--interval=2s"], stdout=subprocess.PIPE, text=True,
-                              env=ENVIRONMENT, preexec_fn=rig.die_with_parent) as top:
-            while top.poll() is None:
-                for words in (["put", "/app/config/a", "x"], ["get", "/app/config/a"]):
-                    subprocess.run([*ours, *words], check=True, capture_output=True, env=ENVIRONMENT)
-            told = json.loads(top.stdout.read())
+
+        def report():
+            """None if the load kept all requests out of its interval."""
+            with subprocess.Popen([*ours, "top", "-w", "json", "--interval=2s"], stdout=subprocess.PIPE, text=True,
+                                  env=ENVIRONMENT, preexec_fn=rig.die_with_parent) as top:
+                while top.poll() is None:
+                    for words in (["put", "/app/config/a", "x"], ["get", "/app/config/a"]):
+                        subprocess.run([*ours, *words], check=True, capture_output=True, env=ENVIRONMENT)
+                    time.sleep(0 if tap.SOAK else 0.1)
+                told = json.loads(top.stdout.read())
+            return told if tap.SOAK or (told["puts"] and told["gets"] and told["prefixes"]) else None
+        told = tap.wait_until(report, 10, "a report with puts, gets and prefixes")
         member, = told["members"]
         expect(told["puts"] > 0 and told["gets"] > 0 and told["revision"] > 1, told)
         expect(member["state"] == "leader" and member["name"] == "s1" and member["lag"] < 100, member)

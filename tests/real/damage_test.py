@@ -20,7 +20,7 @@ KEYS = 60
 
 
 def more(parser):
-    parser.add_argument("--flips", type=int, default=10, help="for each kind of damage and state")
+    parser.add_argument("--flips", type=int, default=10 if tap.SOAK else 3, help="for each kind of damage and state")
 
 
 class Original:
@@ -29,7 +29,7 @@ class Original:
     def __init__(self, base, name, clean):
         self.base = os.path.join(base, name)
         self.values = {}
-        chance = random.Random(5)
+        chance = random.Random(tap.SEED)
         node = rig.Node(base=self.base, mounts=("m",))
         try:
             node.start()
@@ -152,7 +152,7 @@ def try_damage(base, original, damage, chance):
             try:
                 return "errors" if serve_and_compare(node, original) else "right"
             except tap.Failure as failure:
-                if node.alive():
+                if tap.ended(node.process, 5) is None:
                     raise
                 # It stopped on finding the damage: the message decides.
                 expect("instead of" not in str(failure), str(failure))
@@ -171,7 +171,7 @@ def try_damage(base, original, damage, chance):
 
 
 def damages(base, name, clean):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
+    seed = tap.SEED
     chance = random.Random(seed)
     original = Original(base, name, clean)
     tap.note("seed %d; files: %s" % (seed, ", ".join(original.files)))

@@ -50,8 +50,8 @@ class Etcd:
         return self
 
     def ready(self):
-        tap.wait_until(lambda: "health" in ctl(self, "endpoint", "health", check=False, timeout=2) and
-                       "is healthy" in ctl(self, "endpoint", "health", check=False, timeout=2),
+        tap.wait_until(lambda: "health" in ctl(self, "endpoint", "health", check=False, timeout=2 * tap.SLOW) and
+                       "is healthy" in ctl(self, "endpoint", "health", check=False, timeout=2 * tap.SLOW),
                        30, "etcd to be ready", pause=0.2)
         return self
 
@@ -212,7 +212,7 @@ def a_stopped_etcd_member_is_taken_over_with_all_it_acknowledged(base):
     rig.need_program("etcd", "etcdctl")
     for folder, version in versions():
         one = Etcd(folder, os.path.join(base, version))
-        one.flags.append("--backend-batch-interval=10s")
+        one.flags.append("--backend-batch-interval=1h")
         with one:
             one.ready()
             fill(one)
@@ -259,7 +259,7 @@ def a_log_on_a_disk_of_its_own_is_taken_over_too(base):
     expect_equal(sums(log), files, "etcd's log")
 
 
-@test(limit=240)
+@test(limit=240, soak="six servers, and elections of stock etcd")
 def three_etcd_members_are_taken_over_together(base):
     """One of them lacks the last write; whoever has it gives it to all."""
     rig.need_program("etcd", "etcdctl")
@@ -322,7 +322,7 @@ def masked(lines):
     return sorted(re.sub(r"\b[0-9a-f]{7,16}\b|(?<=, )\d+$", "#", line) for line in lines)
 
 
-@test(limit=240)
+@test(limit=240, soak="nine servers, and commands with etcdctl's default timeout")
 def the_guide_is_what_happens(base):
     """docs/ETCD.md, command by command, on other ports."""
     rig.need_program("etcd", "etcdctl", "bash")

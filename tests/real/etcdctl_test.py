@@ -7,6 +7,7 @@ The expected output is what etcd's own documentation of etcdctl shows."""
 import base64
 import json
 import os
+import random
 import re
 import subprocess
 import threading
@@ -30,15 +31,16 @@ def port_of(node):
 
 class Trio(cluster.Cluster):
     def __init__(self, base, arguments=()):
-        super().__init__(base, arguments=["--listen-client-urls", "http://127.0.0.1:0",
-                                          "--advertise-client-urls", ADVERTISED, *arguments])
+        super().__init__(base, options=cluster.patient(), arguments=[
+            "--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", ADVERTISED, *arguments])
 
     def endpoints(self, *members):
         return ",".join("127.0.0.1:%d" % port_of(m) for m in members or self.members)
 
 
 def command(endpoints, *words):
-    return ["etcdctl", "--endpoints", endpoints, "--command-timeout=20s", "--dial-timeout=10s", *words]
+    return ["etcdctl", "--endpoints", endpoints, "--command-timeout=%ds" % (20 * tap.SLOW),
+            "--dial-timeout=%ds" % (10 * tap.SLOW), *words]
 
 
 ENVIRONMENT = dict(os.environ, ETCDCTL_API="3")
@@ -50,6 +52,14 @@ def run(endpoints, *words, stdin="", status=0):
     expect_equal(done.returncode, status, "exit status of etcdctl %s\n%s%s" % (" ".join(words), done.stdout,
                                                                               done.stderr))
     return done.stdout if status == 0 else done.stderr
+
+
+def eventually(ask, wanted, what):
+    """For answers that an election changes for a moment. The soak takes the first answer."""
+    end = tap.clock() + 10 * tap.SLOW
+    while (got := ask()) != wanted and not tap.SOAK and tap.clock() < end:
+        tap.settle(0.02)
+    expect_equal(got, wanted, what)
 
 
 class Running:
@@ -143,7 +153,7 @@ def a_watch_hears_what_others_and_mounts_do(base):
         run(one, "put", "/w/early", "1")
         first = json.loads(run(one, "get", "/w/early", "-w", "json"))["kvs"][0]["mod_revision"]
         watch = Running(two, "watch", "--prefix", "/w/", "--rev=%d" % first)
-        plain = Running(one, "watch", "/w/late", "--prev-kv")
+        plain = Running(one, "watch", "/w/late", "--prev-kv", "--rev=%d" % first)
         watch.wait_lines(["PUT", "/w/early", "1"], "the past")
         run(one, "put", "/w/late", "2")
         calls.put(c.members[2].root + "/w/file", b"by file")
@@ -172,9 +182,10 @@ def write_while_away(c, leader, late, turn, compact=False):
     how many events w/ has, and the revision compacted."""
     states = late.output().count("is in place")
     late.freeze()
-    events = 0
+    tap.note("seed %d" % tap.SEED)
+    events, chance = 0, random.Random(tap.SEED + turn)
     for number in range(400):
-        calls.put("%s/big%d" % (leader.root, number), os.urandom(120000))
+        calls.put("%s/big%d" % (leader.root, number), chance.randbytes(120000))
         if number % 8 == 0:
             calls.put("%s/w/%d-%d" % (leader.root, turn, number % 5), b"%d" % number)
             events += 1
@@ -231,14 +242,15 @@ def leases_keep_and_end_keys(base):
     with Trio(base) as c:
         one, two, three = (c.endpoints(m) for m in c.members)
         watch = Running(three, "watch", "--prefix", "/svc/", "--rev=1")
-        granted = re.fullmatch(r"lease ([0-9a-f]{16}) granted with TTL\(60s\)\n", run(one, "lease", "grant", "60"))
+        granted = re.fullmatch(r"lease ([0-9a-f]{16}) granted with TTL\(600s\)\n", run(one, "lease", "grant", "600"))
         expect(granted, "the answer of lease grant")
         lease = granted.group(1)
         expect_equal(run(two, "put", "/svc/a", "1", "--lease=" + lease), "OK\n")
+        expect(os.path.exists(c.members[0].root + "/svc/a"), "the file of a key with a lease")
         told = run(three, "lease", "timetolive", lease, "--keys")
-        expect(re.fullmatch(r"lease %s granted with TTL\(60s\), remaining\(\d+s\), attached keys\(\[/svc/a\]\)\n" % lease,
+        expect(re.fullmatch(r"lease %s granted with TTL\(600s\), remaining\(\d+s\), attached keys\(\[/svc/a\]\)\n" % lease,
                             told), told)
-        expect_equal(run(two, "lease", "keep-alive", "--once", lease), "lease %s keepalived with TTL(60)\n" % lease)
+        expect_equal(run(two, "lease", "keep-alive", "--once", lease), "lease %s keepalived with TTL(600)\n" % lease)
         expect_equal(run(two, "lease", "list"), "found 1 leases\n%s\n" % lease)
         expect_equal(run(three, "lease", "revoke", lease), "lease %s revoked\n" % lease)
         expect_equal(run(one, "get", "/svc/a"), "")
@@ -247,7 +259,7 @@ def leases_keep_and_end_keys(base):
         expect("requested lease not found" in run(one, "put", "k", "v", "--lease=" + lease, status=1), "using it")
         short = re.search("lease ([0-9a-f]+) granted", run(one, "lease", "grant", "10")).group(1)
         run(two, "put", "/svc/b", "2", "--lease=" + short)
-        expect(os.path.exists(c.members[0].root + "/svc/b"), "the file of a key with a lease")
+        tap.expect_timely(os.path.exists(c.members[0].root + "/svc/b"), "the file of a key with a lease")
         watch.wait_lines(["PUT", "/svc/a", "1", "DELETE", "/svc/a", "", "PUT", "/svc/b", "2", "DELETE", "/svc/b", ""],
                          "lives and deaths")
         expect(not os.path.exists(c.members[2].root + "/svc/b"), "the file of a key whose lease has ended")
@@ -263,7 +275,8 @@ def locks_exclude_and_elections_have_one_winner(base):
         first.wait_count(1, "the first lock")
         expect(re.fullmatch("l/[0-9a-f]+", first.lines[0]), first.lines[0])
         second = Running(two, "lock", "l")
-        tap.settle(0.5)
+        tap.wait_until(lambda: len(run(one, "get", "--prefix", "l/", "--keys-only").split()) == 2, 20, "the second's key")
+        tap.settle(0.5 if tap.SOAK else 0.1)
         expect_equal(second.lines, [], "a second owner")
         first.end()
         second.wait_count(1, "the second lock")
@@ -283,7 +296,13 @@ def locks_exclude_and_elections_have_one_winner(base):
 def operators_see_the_cluster(base):
     with Trio(base) as c:
         run(c.endpoints(), "put", "a", "1")
-        statuses = json.loads(run(c.endpoints(), "endpoint", "status", "-w", "json"))
+        c.agree()
+
+        def with_one_leader():
+            found = json.loads(run(c.endpoints(), "endpoint", "status", "-w", "json"))
+            leaders = {s["Status"].get("leader") for s in found}
+            return found if tap.SOAK or (len(leaders) == 1 and all(leaders)) else None
+        statuses = tap.wait_until(with_one_leader, 20, "a leader that all members know")
         expect_equal(len(statuses), 3)
         ids = {s["Status"]["header"]["member_id"] for s in statuses}
         expect_equal(len(ids), 3, "identities")
@@ -292,8 +311,7 @@ def operators_see_the_cluster(base):
             expect(s["dbSize"] > 0, s)
             expect(s["leader"] in ids, s)
             expect(s["raftAppliedIndex"] > 0 and s["raftTerm"] > 0, s)
-        table = run(c.endpoints(), "endpoint", "status", "-w", "table")
-        expect_equal(table.count(" true "), 1, "leaders in\n" + table)
+        eventually(lambda: run(c.endpoints(), "endpoint", "status", "-w", "table").count(" true "), 1, "leaders in the table")
         health = subprocess.run(command(c.endpoints(), "endpoint", "health"), capture_output=True, text=True,
                                 env=ENVIRONMENT)
         expect_equal((health.stdout + health.stderr).count("is healthy"), 3, "healthy members")
@@ -303,6 +321,7 @@ def operators_see_the_cluster(base):
         saved = os.path.join(base, "snapshot")
         run(c.endpoints(c.members[0]), "snapshot", "save", saved)
         expect_equal(os.path.getsize(saved) % 512, 32, "the rest of the snapshot's size by 512")
+        statuses = tap.wait_until(with_one_leader, 20, "a leader that all members know")
         leader = next(s["Status"]["leader"] for s in statuses)
         target = next(i for i in ids if i != leader)
         at_leader = next(s["Endpoint"] for s in statuses if s["Status"]["header"]["member_id"] == leader)
@@ -339,10 +358,9 @@ def http(port, path):
 def the_same_port_answers_http(base):
     with Trio(base) as c:
         port = port_of(c.members[0])
-        expect_equal(http(port, "/health"), (200, '{"health":"true","reason":""}'))
-        expect_equal(http(port, "/livez"), (200, "ok\n"))
-        expect_equal(http(port, "/readyz"), (200, "ok\n"))
-        expect_equal(http(port, "/readyz/linearizable_read"), (200, "ok\n"))
+        eventually(lambda: http(port, "/health"), (200, '{"health":"true","reason":""}'), "/health")
+        for path in ("/livez", "/readyz", "/readyz/linearizable_read"):
+            eventually(lambda: http(port, path), (200, "ok\n"), path)
         expect("[+]serializable_read ok" in http(port, "/readyz?verbose")[1], "the checks by name")
         expect_equal(http(port, "/nothing")[0], 404)
         version = json.loads(http(port, "/version")[1])
@@ -352,7 +370,8 @@ def the_same_port_answers_http(base):
                      'grpc_server_handled_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary",'
                      'grpc_code="OK"} 0'):
             expect(any(got.startswith(line) for got in metrics.splitlines()), line)
-        leader = next(m for m in c.members if "etcd_server_is_leader 1" in http(port_of(m), "/metrics")[1])
+        leader = tap.wait_until(lambda: [m for m in c.members if "etcd_server_is_leader 1" in http(port_of(m), "/metrics")[1]],
+                                20, "a leader in the metrics")[0]
         others = [m for m in c.members if m is not leader]
         leader.freeze()
         others[0].freeze()
@@ -473,7 +492,7 @@ def an_emptied_directory_stays_for_who_holds_it(base):
         watcher = Watcher()
         watcher.add(here + "/services/web", "web")
         watcher.add(here + "/services", "services")
-        working = subprocess.Popen(["sleep", "60"], cwd=here + "/services/db")
+        working = subprocess.Popen(["sleep", "3600"], cwd=here + "/services/db")
         opened = os.open(here + "/services/mail", os.O_RDONLY)
         os.stat(here + "/services/idle")
         try:
@@ -484,7 +503,7 @@ def an_emptied_directory_stays_for_who_holds_it(base):
             expect_equal(sorted(os.listdir(here + "/services")), ["db", "mail", "web"], "what is held")
             expect_equal(os.path.exists(there + "/services"), False, "a mount that nobody looks at")
             run(endpoint, "put", "/services/web/2", "v")
-            found = watcher.until(lambda e: e.name == "2" and "CREATE" in e.kind, 10 * tap.SLOW)
+            found = watcher.until(lambda e: e.name == "2" and "CREATE" in e.kind, 10)
             expect(found is not None, "the next instance was not heard: %r" % watcher.seen)
             expect(not [e for e in watcher.seen
                         if "SELF" in e.kind or e.name == "web" and "OPEN" not in e.kind],
@@ -495,7 +514,7 @@ def an_emptied_directory_stays_for_who_holds_it(base):
             working.kill()
             working.wait()
             os.close(opened)
-        tap.wait_until(lambda: sorted(os.listdir(here + "/services")) == ["mail", "web"], 20 * tap.SLOW,
+        tap.wait_until(lambda: sorted(os.listdir(here + "/services")) == ["mail", "web"], 20,
                        "the end of a directory that was let go")
         for key in ("a/1", "a/b/1", "a/b/c/1", "2"):
             run(endpoint, "put", "/tree/" + key, "v")

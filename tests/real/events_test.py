@@ -18,7 +18,7 @@ from inotify import Watcher
 from tap import expect, expect_equal, test
 
 ARRIVES = 5.0  # an event later than this is lost
-SETTLES = 0.25  # how long nothing may come before it is said that no more will
+SETTLES = 0.25 if tap.SOAK else 0.08  # how long nothing may come before it is said that no more will
 
 CREATED = ["CREATE", "OPEN", "MODIFY", "CLOSE_WRITE"]
 CHANGED = ["OPEN", "MODIFY", "CLOSE_WRITE"]
@@ -36,13 +36,13 @@ def collect(watcher, fence_from):
     """All events up to one that marks the end: a directory made last, in a
     place whose events come after those before it."""
     os.mkdir(fence_from + "/fence")
-    found = watcher.until(lambda e: e.name == "fence" and "CREATE" in e.kind, ARRIVES * tap.SLOW)
+    found = watcher.until(lambda e: e.name == "fence" and "CREATE" in e.kind, ARRIVES)
     expect(found is not None, "the last change was not seen; seen: %r" % watcher.seen)
     watcher.quiet(SETTLES)
     events = [e for e in watcher.seen if e.name != "fence"]
     watcher.seen = []
     os.rmdir(fence_from + "/fence")
-    watcher.until(lambda e: e.name == "fence" and "DELETE" in e.kind, ARRIVES * tap.SLOW)
+    watcher.until(lambda e: e.name == "fence" and "DELETE" in e.kind, ARRIVES)
     watcher.quiet(SETTLES / 2)
     watcher.seen = []
     return events
@@ -56,9 +56,11 @@ def named(kinds, name):
     return ["%s %s" % (kind, name) for kind in kinds]
 
 
-def seen_by(watcher, change, fence_from):
-    """(what the directory's watcher, what the file's watcher saw)"""
+def seen_by(watcher, change, fence_from, *awaited):
+    """(what the directory's watcher, what the file's watcher saw). awaited: events that the fence may overtake."""
     change()
+    for text in awaited:
+        watcher.until(lambda e: repr(e) == text, ARRIVES)
     events = collect(watcher, fence_from)
     return shown(events, "directory"), shown(events, "file"), events
 
@@ -75,9 +77,9 @@ def watched(directory, file=None):
 def a_created_key_is_create_open_modify_close_write(tree):
     for here, there in both_ways(tree, "created"):
         watcher = watched(there)
-        directory, _, _ = seen_by(watcher, lambda: calls.put(here + "/f", b"v"), here)
+        directory, _, _ = seen_by(watcher, lambda: calls.put(here + "/f", b"v"), here, "CLOSE_WRITE f")
         expect_equal(directory, named(CREATED, "f"), "directory's watcher")
-        directory, _, _ = seen_by(watcher, lambda: calls.put(here + "/empty", b""), here)
+        directory, _, _ = seen_by(watcher, lambda: calls.put(here + "/empty", b""), here, "CLOSE_WRITE empty")
         expect_equal(directory, named(CREATED, "empty"), "directory's watcher, an empty file")
 
 
@@ -92,6 +94,7 @@ def an_exclusively_created_key_is_created_then_changed(tree):
             watcher.until(lambda e: e.kind == "CLOSE_WRITE", ARRIVES)
             os.write(fd, b"v")
             os.close(fd)
+            watcher.until(lambda _: len(watcher.seen) >= len(CREATED + CHANGED), ARRIVES)
         directory, _, _ = seen_by(watcher, make, here)
         expect_equal(directory, named(CREATED + CHANGED, "f"), "directory's watcher")
 
@@ -106,7 +109,7 @@ def a_changed_value_is_open_modify_close_write(tree):
                        lambda: os.truncate(here + "/f", 1),
                        lambda: calls.put(here + "/f", b"same size"),
                        lambda: calls.put(here + "/f", b"same size")):
-            directory, file, _ = seen_by(watcher, change, here)
+            directory, file, _ = seen_by(watcher, change, here, "CLOSE_WRITE f", "CLOSE_WRITE")
             expect_equal(directory, named(CHANGED, "f"), "directory's watcher")
             expect_equal(file, CHANGED, "file's watcher")
 
@@ -149,7 +152,7 @@ def a_rename_is_a_pair_with_one_cookie(tree):
         cookies = {e.cookie for e in events if "MOVED" in e.kind}
         expect(len(cookies) == 1 and 0 not in cookies, "cookies %r" % cookies)
         # The watch sits on the inode: it follows the file to its new name.
-        directory, file, _ = seen_by(watcher, lambda: calls.put(here + "/y", b"w"), here)
+        directory, file, _ = seen_by(watcher, lambda: calls.put(here + "/y", b"w"), here, "CLOSE_WRITE y", "CLOSE_WRITE")
         expect_equal((directory, file), (named(CHANGED, "y"), CHANGED), "a change after the rename")
 
 
@@ -167,7 +170,7 @@ def links_are_told_as_links_and_not_followed(tree):
                 (lambda: os.unlink(here + "/m"), ["DELETE m"]),
                 (lambda: os.mkfifo(here + "/p"), ["CREATE p"]),
                 (lambda: os.unlink(here + "/p"), ["DELETE p"])):
-            directory, file, _ = seen_by(watcher, change, here)
+            directory, file, _ = seen_by(watcher, change, here, *wanted)
             expect_equal((directory, file), (wanted, []), "the directory's watcher, the target's")
 
 
@@ -194,7 +197,7 @@ def a_rename_between_directories_reaches_both(tree):
         watcher.add(there + "/from", "from")
         watcher.add(there + "/to", "to")
         collect(watcher, here)
-        _, _, events = seen_by(watcher, lambda: os.rename(here + "/from/x", here + "/to/y"), here)
+        _, _, events = seen_by(watcher, lambda: os.rename(here + "/from/x", here + "/to/y"), here, "MOVED_TO y")
         watcher.quiet(SETTLES)
         expect_equal(shown(events, "from"), ["MOVED_FROM x"], "watcher of the old directory")
         expect_equal(shown(events, "to"), ["MOVED_TO y"], "watcher of the new directory")
@@ -211,7 +214,7 @@ def a_renamed_directory_is_one_pair_and_its_watchers_stay(tree):
         directory, file, _ = seen_by(watcher, lambda: os.rename(here + "/d", here + "/e"), here)
         expect_equal(directory, ["MOVED_FROM|ISDIR d", "MOVED_TO|ISDIR e"], "parent's watcher")
         expect(file in (["MOVE_SELF"], ["MOVE_SELF|ISDIR"]), "its own watcher: %r" % file)
-        _, file, _ = seen_by(watcher, lambda: calls.put(here + "/e/f", b"w"), here)
+        _, file, _ = seen_by(watcher, lambda: calls.put(here + "/e/f", b"w"), here, "CLOSE_WRITE f")
         expect_equal(file, named(CHANGED, "f"), "its own watcher after a change below")
 
 
@@ -222,7 +225,7 @@ def a_program_woken_by_an_event_reads_the_new_value(tree):
         calls.put(here + "/f", b"%08d" % 0)
         expect_equal(calls.read(there + "/f"), b"%08d" % 0)
         watcher = watched(there)
-        for number in range(1, 100):
+        for number in range(1, 100 if tap.SOAK else 20):
             calls.put(here + "/f", b"%08d" % number)
             woken = watcher.until(lambda e: e.name == "f" and e.kind == "MODIFY", ARRIVES)
             expect(woken is not None, "no MODIFY for change %d: %r" % (number, watcher.seen))
@@ -255,11 +258,12 @@ def a_publication_without_close_reaches_the_other_side(tree):
 def the_side_that_changed_sees_its_own_calls_and_one_modify(tree):
     """What the kernel itself reports, and after a publication by close one
     MODIFY; nothing else, in particular no second OPEN or CREATE."""
-    for here, _ in both_ways(tree, "own"):
+    for here, there in both_ways(tree, "own"):
         watcher = watched(here)
 
         def kinds(change):
-            directory, _, _ = seen_by(watcher, change, here)
+            # A fence made on the other mount is replayed, like the MODIFY after a commit.
+            directory, _, _ = seen_by(watcher, change, there)
             return directory
         got = kinds(lambda: calls.put(here + "/f", b"v"))
         once = [k for k in got if not k.startswith("MODIFY")]
@@ -290,7 +294,7 @@ def own_watchers_are_told_when_the_value_is_committed(tree):
         fd = os.open(here + "/f", os.O_WRONLY | os.O_TRUNC)
         os.write(fd, b"new")
         os.close(fd)
-        end = tap.clock() + 2
+        end = tap.clock() + 2 * tap.SLOW
         while tap.clock() < end and b"new" not in last:
             if watcher.until(lambda e: e.kind == "MODIFY", 0.5):
                 watcher.seen = []
@@ -372,7 +376,7 @@ def a_running_programs_file_reports_attrib(tree):
             program.write(sleep.read())
         expect(watcher.until(lambda e: e.name == "program" and e.kind == "CLOSE_WRITE", ARRIVES),
                "the replay, which has it open for writing, does not end: %r" % watcher.seen)
-        running = subprocess.Popen([b + "/program", "30"])
+        running = subprocess.Popen([b + "/program", "3600"])
         try:
             tap.wait_until(lambda: os.path.samefile("/proc/%d/exe" % running.pid, b + "/program"), 5, "its start")
             fd = os.open(a + "/program", os.O_WRONLY | os.O_APPEND)
@@ -403,11 +407,15 @@ def replay_keeps_no_descriptor_on_the_mount(tree):
         watcher = watched(b + "/d")
         for number in range(50):
             calls.put(a + "/d/f%d" % (number % 5), b"%d" % number)
-        watcher.until(lambda e: False, 0.3)
+        calls.put(a + "/d/last", b"v")
+        watcher.until(lambda e: repr(e) == "CLOSE_WRITE last", ARRIVES)
+        watcher.quiet(SETTLES)
         watcher.close()
         rig.need_root("umount")
         done = subprocess.run(["umount", b], stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        expect_equal((done.returncode, done.stdout), (0, b""), "umount")
+        tap.expect_timely((done.returncode, done.stdout) == (0, b""), "umount: %r" % done.stdout)
+        if done.returncode != 0:  # a replay may still be under way
+            tap.wait_until(lambda: subprocess.run(["umount", b], stderr=subprocess.DEVNULL).returncode == 0, 5, "umount", 0.05)
         calls.put(a + "/d/f", b"v")
         expect_equal(calls.read(a + "/d/f"), b"v", "the other mount")
         expect_equal(node.stop(), 0, "exit status")
@@ -562,10 +570,6 @@ def modifications_in_order(events, operations, folder):
                    "%s, stretch %d: %d modifications seen, %d made" % (name, number, have, most))
 
 
-def seed_of_run():
-    return int(os.environ.get("SEED", random.randrange(1 << 30)))
-
-
 def watch_folders(watcher, root, folders):
     for folder in folders:
         watcher.add(os.path.join(root, folder), folder)
@@ -573,7 +577,7 @@ def watch_folders(watcher, root, folders):
 
 @test(limit=150, plain=True)
 def a_thousand_operations_are_seen_on_the_other_side_in_order_and_whole(tree):
-    seed = seed_of_run()
+    seed = tap.SEED
     tap.note("seed %d" % seed)
     a, b = tree.fresh("thousand")
     folders = ["d0", "d1", "d2"]
@@ -583,7 +587,7 @@ def a_thousand_operations_are_seen_on_the_other_side_in_order_and_whole(tree):
     watch_folders(far, b, folders)
     watch_folders(near, a, folders)
     model = Model(random.Random(seed), a, folders)
-    while len(model.operations) < 1000:
+    while len(model.operations) < (1000 if tap.SOAK else 250):
         model.step()
         if len(model.operations) % 16 == 0:
             far.quiet(0)
@@ -591,8 +595,21 @@ def a_thousand_operations_are_seen_on_the_other_side_in_order_and_whole(tree):
     for folder in folders:
         os.mkdir(os.path.join(a, folder, "fence"))
     for folder in folders:
-        far.until(lambda e: e.name == "fence" and e.watch == folder, ARRIVES * tap.SLOW)
-        near.until(lambda e: e.name == "fence" and e.watch == folder, ARRIVES * tap.SLOW)
+        far.until(lambda e: e.name == "fence" and e.watch == folder, ARRIVES)
+        near.until(lambda e: e.name == "fence" and e.watch == folder, ARRIVES)
+
+    def modifications_arrived():
+        """They are paced, so the fence may overtake them."""
+        far.quiet(0)
+        for folder in folders:
+            modifications_in_order(far.seen, model.operations, folder)
+    end = tap.clock() + ARRIVES * tap.SLOW
+    while tap.clock() < end:
+        try:
+            modifications_arrived()
+            break
+        except tap.Failure:
+            time.sleep(0.05)
     far.quiet(SETTLES)
     near.quiet(SETTLES)
     for side, watcher in (("the other side", far), ("the own side", near)):
@@ -621,7 +638,7 @@ def a_thousand_operations_are_seen_on_the_other_side_in_order_and_whole(tree):
 def followers_on_both_sides_end_with_the_true_names(tree):
     """Operations come from both sides at once, on the same names: a program
     that keeps a list by following the events must end with the right list."""
-    seed = seed_of_run()
+    seed = tap.SEED
     tap.note("seed %d" % seed)
     a, b = tree.fresh("followers")
     folders = ["d0", "d1"]
@@ -633,7 +650,7 @@ def followers_on_both_sides_end_with_the_true_names(tree):
     chance = random.Random(seed)
     model = Model(chance, a, folders)
     sides = []
-    while len(model.operations) < 500:
+    while len(model.operations) < (500 if tap.SOAK else 150):
         side, count = chance.choice((a, b)), len(model.operations)
         model.step(side)
         sides += [("A" if side == a else "B", *o[1:], o[0]) for o in model.operations[count:]]

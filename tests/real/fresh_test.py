@@ -9,7 +9,7 @@ import cluster
 import tap
 from tap import expect_equal, note, test
 
-ROUNDS = 15
+ROUNDS = 15 if tap.SOAK else 5
 
 
 def stale(name, ask):

@@ -6,8 +6,9 @@ opens on any of three nodes' mounts, while leaders are killed.
 What a failed close or fsync has done is not known (docs/GUARANTEES.md): the file
 must then hold the old or the new, and the test goes on with another file.
 
---ops N: at least so many operations (default 20000).  --kills N: at least so
-many leaders (default 6).  --seconds N: not longer (default 120)."""
+--ops N: at least so many operations (default 1000, in the soak 20000).
+--kills N: at least so many leaders (default 2, in the soak 6).
+--seconds N: not longer (default 120)."""
 
 import errno
 import os
@@ -32,8 +33,8 @@ MOUNTS = {1: "publish_idle=0s,timeout=3s", 2: "publish_idle=0s,timeout=400ms", 3
 
 
 def more(parser):
-    parser.add_argument("--ops", type=int, default=20000)
-    parser.add_argument("--kills", type=int, default=6)
+    parser.add_argument("--ops", type=int, default=20000 if tap.SOAK else 1000)
+    parser.add_argument("--kills", type=int, default=6 if tap.SOAK else 2)
     parser.add_argument("--seconds", type=float, default=120)
 
 
@@ -238,6 +239,8 @@ class Fsx:
             if self.fd is not None and self.publish("close"):
                 self.do_look()
             done += 2
+            if done >= ops and not tap.SOAK:
+                time.sleep(0.05)  # only kills are missing: spare the processor
         return done
 
     def check_doubts(self):
@@ -248,7 +251,7 @@ class Fsx:
 
 @test(limit=400)
 def one_file_is_its_model_while_leaders_die(base):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
+    seed = tap.SEED
     tap.note("seed %d" % seed)
     with cluster.Cluster(base, options=MOUNTS) as c:
         c.leader()

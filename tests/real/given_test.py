@@ -19,6 +19,7 @@ from tap import expect, expect_equal, test
 
 USER = "setpriv --reuid 4001 --regid 4002 --groups 4003,4004"
 STRANGER = "setpriv --reuid 4101 --regid 4102 --clear-groups"
+ETCDCTL = ("etcdctl", "--dial-timeout=%ds" % (2 * tap.SLOW), "--command-timeout=%ds" % (5 * tap.SLOW))
 
 
 class Trees(rig.TwoMounts):
@@ -49,7 +50,8 @@ def listing(top):
 def run(script, where):
     text = "umask 022\nuser() { %s \"$@\"; }\nstranger() { %s \"$@\"; }\n" % (USER, STRANGER) + script
     done = subprocess.run(["bash", "-c", text], cwd=where, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT, env={"PATH": os.environ["PATH"], "LC_ALL": "C"})
+                          stderr=subprocess.STDOUT,
+                          env={"PATH": os.environ["PATH"], "LC_ALL": "C", "LIMIT": "%d" % (9 * tap.SLOW)})
     return done.stdout.decode().replace(where, "HERE")
 
 
@@ -81,7 +83,7 @@ def chmod_chown_and_touch_are_kept(tree, local):
         touch -m -d '2002-02-03 UTC' f; stat -c '%Y %X' f; touch -a -d '2003-02-03 UTC' f; stat -c '%Y %X' f
         chmod 600 f; chown 1:1 f; stat -c '%a %u %g %Y %X' f; cat f
         touch -d '1969-12-31 23:59:58.5 UTC' f; stat -c '%Y' f; TZ=UTC stat -c '%y' f
-        touch f; test $(stat -c %Y f) -ge $(($(date +%s) - 2)) && echo now
+        before=$(date +%s); touch f; test $(stat -c %Y f) -ge $((before - 2)) && echo now
         """)
 
 
@@ -339,9 +341,9 @@ os.unlink("other"); print(os.readlink("", dir_fd=fd))'""")
 @test(limit=60, needs=("rsync", "tar"))
 def fifos_sockets_and_devices_are_as_on_a_local_disk(tree, local):
     same(tree, local, """
-        mkfifo p; (echo hi >p) & timeout 9 cat p; wait; stat -c '%F %s %a %u %g' p; mkfifo p; ls -F; find . -type p
+        mkfifo p; (echo hi >p) & timeout $LIMIT cat p; wait; stat -c '%F %s %a %u %g' p; mkfifo p; ls -F; find . -type p
         mknod null c 1 3; mknod disk b 7 300; stat -c '%F %t %T %a' null disk; chmod 640 p; touch -d @5 p; mv p r
-        (echo again >r) & timeout 9 cat r; wait; stat -c %a r
+        (echo again >r) & timeout $LIMIT cat r; wait; stat -c %a r
         python3 -c '
 import os, socket
 s = socket.socket(socket.AF_UNIX); s.bind("s"); s.listen(); c = socket.socket(socket.AF_UNIX); c.connect("s")
@@ -356,8 +358,8 @@ for f in (lambda: os.truncate("r", 0), lambda: os.open("s", os.O_RDONLY),
         touch -d @5 s; mkdir from; mv r s null disk from; touch -d @5 from/*; cp -a from copy; rsync -a from/ synced
         rsync -ai from/ synced; tar c --exclude s from | (mkdir t; tar x -C t)
         stat -c '%n %F %a %t %T %Y' copy/* synced/* t/from/*; rm copy/r; ls copy; rm -r copy synced t; touch -d @5 .
-        cd from; chmod 600 r s; stranger timeout 3 cat r; stranger timeout 3 bash -c 'echo x >r'; mkfifo -m 666 all
-        (stranger bash -c 'echo from a stranger >all') & timeout 9 cat all; wait""")
+        cd from; chmod 600 r s; stranger timeout $LIMIT cat r; stranger timeout $LIMIT bash -c 'echo x >r'; mkfifo -m 666 all
+        (stranger bash -c 'echo from a stranger >all') & timeout $LIMIT cat all; wait""")
 
 
 @test(limit=60)
@@ -372,10 +374,10 @@ def fifos_and_devices_are_closed_to_others(tree, local):
             expect_equal(run(script + "stranger stat -c %F p; stranger ls p; stranger test -w p; echo $?; stranger rm -f p",
                              mount).replace("rm: cannot remove 'p': Permission denied\n", ""),
                          "fifo\np\n1\n", "what a stranger sees")
-            for call in ("stranger timeout 3 bash -c 'echo >p'", "cat null", "stranger timeout 3 bash -c 'exec 3<>p'",
+            for call in ("stranger timeout $LIMIT bash -c 'echo >p'", "cat null", "stranger timeout $LIMIT bash -c 'exec 3<>p'",
                          "stranger python3 -c 'import os; f = os.open(\"p\", os.O_PATH); "
                          "os.open(\"/proc/self/fd/%d\" % f, os.O_WRONLY | os.O_NONBLOCK)'",
-                         "chown 4001 p; chmod 400 p; user timeout 3 bash -c 'echo >p'"):
+                         "chown 4001 p; chmod 400 p; user timeout $LIMIT bash -c 'echo >p'"):
                 expect("Permission denied" in run(call, mount), "%s on %s" % (call, mount))
             run("rm p null", mount)
         node.stop()
@@ -416,7 +418,7 @@ def keys_made_over_the_api_have_the_mounts_defaults(tree, local):
         end = re.findall(r"listening at http://([\d.:]+)", node.output())[0]
 
         def put(value):
-            subprocess.run(["etcdctl", "--endpoints", end, "put", "/d/f", value], check=True,
+            subprocess.run([*ETCDCTL, "--endpoints", end, "put", "/d/f", value], check=True,
                            stdout=subprocess.DEVNULL)
 
         def shown(name):
@@ -436,17 +438,17 @@ def keys_made_over_the_api_have_the_mounts_defaults(tree, local):
         expect_equal((shown("/d"), os.listdir(node.mounts[0] + "/d")), ((0o700, 12, 34), []), "it was given something")
         link = node.mounts[0] + "/d/l"
         os.symlink("1", link)
-        expect_equal(subprocess.run(["etcdctl", "--endpoints", end, "get", "--print-value-only", "/d/l"], check=True,
+        expect_equal(subprocess.run([*ETCDCTL, "--endpoints", end, "get", "--print-value-only", "/d/l"], check=True,
                                     stdout=subprocess.PIPE).stdout, b"1\n", "the value of a link")
 
         def put_link(value):
-            subprocess.run(["etcdctl", "--endpoints", end, "put", "/d/l", "--", value], check=True,
+            subprocess.run([*ETCDCTL, "--endpoints", end, "put", "/d/l", "--", value], check=True,
                            stdout=subprocess.DEVNULL)
         watcher = Watcher()
         watcher.add(node.mounts[0] + "/d")
         put_link("2")
         expect_equal((os.path.islink(link), os.path.getsize(link)), (False, 1), "a put makes a file")
-        expect(watcher.until(lambda e: e.name == "l", 5 * tap.SLOW).kind == "OPEN", "seen: %r" % watcher.seen)
+        expect(watcher.until(lambda e: e.name == "l", 5).kind == "OPEN", "seen: %r" % watcher.seen)
         node.stop()
     finally:
         node.close()

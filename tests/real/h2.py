@@ -3,6 +3,8 @@
 import socket
 import struct
 
+import tap
+
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(10)
 END_STREAM = ACK = 1
@@ -72,7 +74,7 @@ class Connection:
     """A connection that reads frames; it answers SETTINGS and PING, and gives the
     windows back."""
 
-    def __init__(self, port, settings=b"", timeout=100, preface=True):
+    def __init__(self, port, settings=b"", timeout=100 * tap.SLOW, preface=True):
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.buffer = b""

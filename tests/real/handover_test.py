@@ -18,6 +18,7 @@ import cluster
 import rig
 import tap
 from inotify import Watcher
+from locks import wait_for_waiter
 from ports import free_ports
 from tap import expect, expect_equal, test
 
@@ -109,10 +110,10 @@ def what_programs_have_stays(base):
     os.close(writes)
     expect_equal(calls.read(b + "/d/written"), b"half 012", "an unfinished file")
     calls.put(a + "/d/read", b"new")
-    found = watcher.until(lambda e: e.watch == "file" and "MODIFY" in e.kind, 5 * tap.SLOW)
+    found = watcher.until(lambda e: e.watch == "file" and "MODIFY" in e.kind, 5)
     expect(found is not None, "the watch on the file hears nothing: %r" % watcher.seen)
     calls.put(a + "/d/more", b"new")
-    found = watcher.until(lambda e: e.name == "more" and "CREATE" in e.kind, 5 * tap.SLOW)
+    found = watcher.until(lambda e: e.name == "more" and "CREATE" in e.kind, 5)
     expect(found is not None, "the watch on the directory hears nothing: %r" % watcher.seen)
     expect(os.fstat(here).st_nlink > 0, "the open directory")
     finish(node)
@@ -127,7 +128,7 @@ def locks_are_kept_and_who_waits_gets_them(base):
     fcntl.flock(holds, fcntl.LOCK_EX)
     other = os.open(b + "/f", os.O_RDWR)
     waits = subprocess.Popen(["flock", b + "/f", "echo", "mine"], stdout=subprocess.PIPE)
-    tap.settle(0.3)
+    wait_for_waiter(b, waits.pid)
     for _ in range(2):
         hand_over(node)
         try:
@@ -135,7 +136,7 @@ def locks_are_kept_and_who_waits_gets_them(base):
             raise tap.Failure("another has the lock too")
         except BlockingIOError:
             pass
-    time.sleep(11)  # longer than a lease that nobody renews
+    time.sleep(11 if tap.SOAK else 0)  # longer than a lease that nobody renews
     expect(waits.poll() is None, "who waits has it before it is free")
     fcntl.flock(holds, fcntl.LOCK_UN)
     expect_equal(waits.communicate()[0], b"mine\n")
@@ -182,6 +183,13 @@ class Load(threading.Thread):
                 self.timed(os.unlink, path)
 
 
+def let_run(loads, soak_seconds):
+    """Until each load has made some more calls."""
+    for load, count in [(load, load.count + 20) for load in loads]:
+        tap.wait_until(lambda: load.count >= count or not load.is_alive(), 30, "more calls in " + load.folder)
+    time.sleep(soak_seconds if tap.SOAK else 0)
+
+
 @test(limit=120)
 def a_load_sees_no_error(base):
     node = started(base)
@@ -195,12 +203,12 @@ def a_load_sees_no_error(base):
     loads = [Load(a + "/0"), Load(b + "/1")]
     for load in loads:
         load.start()
-    wanted = b""
-    for n in range(10):
+    wanted, rounds = b"", 10 if tap.SOAK else 3
+    for n in range(rounds):
         with open(a + "/log", "ab") as f:
             f.write(b"line %d\n" % n)
         wanted += b"line %d\n" % n
-        time.sleep(0.2)
+        let_run(loads, 0.2)
         hand_over(node)
     for load in loads:
         load.over = True
@@ -209,15 +217,15 @@ def a_load_sees_no_error(base):
     tail.kill()
     expect_equal(tail.communicate()[1], b"", "what tail complains of")
     expect_equal([f for load in loads for f in load.failures], [], "failures")
-    tap.note("%d calls during 10 handovers, the slowest %.0f ms"
-             % (sum(load.count for load in loads), 1000 * max(load.slowest for load in loads)))
+    tap.note("%d calls during %d handovers, the slowest %.0f ms"
+             % (sum(load.count for load in loads), rounds, 1000 * max(load.slowest for load in loads)))
     finish(node)
 
 
 @test(limit=150)
 def members_of_a_cluster_hand_over_one_after_the_other(base):
     """The leader, too; what others change meanwhile is told."""
-    with cluster.Cluster(base) as c:
+    with cluster.Cluster(base, options=cluster.patient()) as c:
         first = c.members[0].root
         for n in range(len(c.members)):
             os.mkdir("%s/%d" % (first, n))
@@ -230,9 +238,9 @@ def members_of_a_cluster_hand_over_one_after_the_other(base):
             load.start()
         for member in c.members:
             hand_over(member)
-            time.sleep(0.5)
+            let_run(loads, 0.5)
         calls.put(first + "/0/last", b"")
-        found = watcher.until(lambda e: e.name == "last" and "CREATE" in e.kind, 10 * tap.SLOW)
+        found = watcher.until(lambda e: e.name == "last" and "CREATE" in e.kind, 10)
         expect(found is not None, "the watch on another member hears nothing")
         for load in loads:
             load.over = True
@@ -266,7 +274,7 @@ def program_of(pid):
         return None  # it has ended
 
 
-@test(limit=60)
+@test(limit=60, soak="sends signals at chosen moments of a handover")
 def a_stop_in_the_middle_stops_both(base):
     """Also when the new process has begun to look at the mounts, and is not told."""
     for n, pause in enumerate((0, 0.005, 0.03, 0.06, 0.1, 0.2)):

@@ -5,10 +5,12 @@ under them.  Nothing is ever removed: whatever was acknowledged is in some file 
 the end, and no call fails but for a name that is not there, or is."""
 
 import errno
+import mmap
 import os
 import pickle
 import random
 import subprocess
+import tempfile
 import time
 
 import calls
@@ -18,11 +20,11 @@ import tap
 from tap import expect, expect_equal, test
 
 NAMES = ("a/f", "a/g", "b/f", "b/g", "b/h", "c/f")
-LEAST = 20  # lines of each writer, however slow it is
+LEAST = 40  # lines of each writer, however slow it is
 
 
 def more(parser):
-    parser.add_argument("--seconds", type=float, default=3)
+    parser.add_argument("--seconds", type=float, default=3 if tap.SOAK else 0)
 
 
 def attempt(errors, call, *arguments):
@@ -37,9 +39,9 @@ def attempt(errors, call, *arguments):
         return None
 
 
-def move(mounts, end, chance):
+def move(mounts, over, chance):
     errors = {}
-    while time.monotonic() < end:
+    while not over[0]:
         root, kind = chance.choice(mounts), chance.random()
         names = "abc" if kind < .2 else NAMES
         flag = calls.RENAME_EXCHANGE if .2 <= kind < .4 else calls.RENAME_NOREPLACE
@@ -83,7 +85,7 @@ def none_failed(body, *arguments):
     errors = body(*arguments)
     # The kernel walks a path twice at most; a name that has gone both times is ESTALE.
     for name in ("open ESTALE", "rename2 ESTALE"):
-        expect(errors.pop(name, 0) <= 3, "%s, time and again" % name)
+        tap.expect_timely(errors.pop(name, 0) <= 3, "%s, time and again" % name)
     expect_equal(errors, {}, "calls that failed")
 
 
@@ -96,13 +98,14 @@ def all_text(root):
 
 
 def hop(mounts):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
+    seed = tap.SEED
     tap.note("seed %d, %g s" % (seed, OPTIONS.seconds))
     for name in ("a/f", "b/g"):
         os.makedirs(os.path.join(mounts[0], name[0]))
         calls.put(os.path.join(mounts[0], name), b"start\n")
     end = time.monotonic() + OPTIONS.seconds
-    children = [calls.in_child(none_failed, move, mounts, end, random.Random(seed + n)) for n in range(3)]
+    over = mmap.mmap(-1, 1)
+    children = [calls.in_child(none_failed, move, mounts, over, random.Random(seed + n)) for n in range(3)]
     pipes = []
     for n in range(4):
         reading, writing = os.pipe()
@@ -113,6 +116,7 @@ def hop(mounts):
     for pipe in pipes:
         with os.fdopen(pipe, "rb") as f:
             acknowledged += pickle.load(f)
+    over[0] = 1
     expect_equal(calls.join(*children), 0, "processes with calls that failed (see stderr)")
     for root in mounts:
         found = all_text(root)
@@ -125,9 +129,11 @@ def hop(mounts):
 def watched(mounts, body):
     """With somebody who watches everything, so that changes are replayed."""
     rig.need_program("inotifywait")
-    watchers = [subprocess.Popen(["inotifywait", "-q", "-m", "-r", m], stdout=subprocess.DEVNULL,
-                                 stderr=subprocess.DEVNULL) for m in mounts]
+    logs = [tempfile.NamedTemporaryFile() for _ in mounts]
+    watchers = [subprocess.Popen(["inotifywait", "-m", "-r", m], stdout=subprocess.DEVNULL, stderr=log)
+                for m, log in zip(mounts, logs)]
     try:
+        tap.wait_until(lambda: all(b"Watches established" in calls.read(log.name) for log in logs), 10, "the watches")
         body(mounts)
     finally:
         for w in watchers:

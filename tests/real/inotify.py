@@ -75,8 +75,8 @@ class Watcher:
 
     def until(self, condition, limit):
         """Collects events into self.seen until condition(event) holds for one,
-        or the limit is over.  Returns that event or None."""
-        end = tap.clock() + limit
+        or the limit (times tap.SLOW) is over.  Returns that event or None."""
+        end = tap.clock() + limit * tap.SLOW
         checked = 0
         while True:
             for event in self.seen[checked:]:

@@ -68,7 +68,7 @@ class Member(rig.Node):
     def __init__(self, base: str, number: int, ports: "list[int]", proxies: "list[int]") -> None:
         self.name = "n%d" % number
         everybody = ",".join("n%d=http://127.0.0.1:%d" % (n, port) for n, port in enumerate(proxies, 1))
-        super().__init__(base=os.path.join(base, self.name), mounts=("m",), arguments=[
+        super().__init__(base=os.path.join(base, self.name), mounts=("m",), mount_options=cluster.patient()[number], arguments=[
             "--name", self.name, "--listen-client-urls", "", "--initial-cluster", everybody, "--initial-cluster-token", "test",
             "--listen-peer-urls", "http://127.0.0.1:%d" % ports[number - 1],
             "--initial-advertise-peer-urls", "http://127.0.0.1:%d" % proxies[number - 1]])
@@ -106,7 +106,7 @@ def members_that_start_together_do_not_wait_for_each_other(base):
         for what in "first", "later":
             seconds = g.start()
             tap.note("%s start: all ready after %.2f s" % (what, seconds))
-            expect(seconds < 4 * ELECTION * tap.SLOW, "the %s start took %.2f s" % (what, seconds))
+            tap.expect_timely(seconds < 4 * ELECTION * tap.SLOW, "the %s start took %.2f s" % (what, seconds))
             for m in g.members:
                 m.kill()
 
@@ -126,7 +126,7 @@ def a_write_waits_for_the_way_to_the_leader(base):
             p.passes = 1 << 30
         late.wait_ready(10)
         seconds = took(calls.put, late.root + "/first", b"1")
-        expect(seconds < 2 * ELECTION * tap.SLOW, "its first write took %.2f s" % seconds)
+        tap.expect_timely(seconds < 2 * ELECTION * tap.SLOW, "its first write took %.2f s" % seconds)
 
 
 @test(limit=120)
@@ -134,8 +134,9 @@ def a_connection_that_lost_bytes_heals_with_what_was_on_it(base):
     """The rest of a frame never comes; heartbeats do."""
     with Group(base) as g:
         g.start()
-        leader, (follower, _) = g.followers()
-        for victim, value in ((leader, b"a" * 50000), (follower, b"b" * 50000)):
+        for to_leader, value in ((True, b"a" * 50000), (False, b"b" * 50000)):
+            leader, (follower, _) = g.followers()
+            victim = leader if to_leader else follower
             lost = []
 
             def spoil(data, lost=lost):
@@ -148,7 +149,7 @@ def a_connection_that_lost_bytes_heals_with_what_was_on_it(base):
             expect(lost, "nothing was lost")
             tap.note("%d bytes to the %s were lost: %.2f s" % (
                 lost[0], "leader" if victim is leader else "follower", seconds))
-            expect(seconds < 3 * ELECTION * tap.SLOW, "the write took %.2f s" % seconds)
+            tap.expect_timely(seconds < 3 * ELECTION * tap.SLOW, "the write took %.2f s" % seconds)
             expect(calls.read(follower.root + "/large") == value, "the value is another")
             g.agree()
 

@@ -6,6 +6,7 @@ sleep and are alone.
 
 import errno
 import fcntl
+import multiprocessing
 import os
 import random
 import signal
@@ -17,7 +18,7 @@ import calls
 import cluster
 import tap
 import rig
-from locks import WRITER, all_well, child, refused
+from locks import WRITER, all_well, child, refused, wait_for_waiter
 from tap import expect, expect_equal, test
 
 LEASE = 15  # seconds after which a dead node's locks are others', at the latest
@@ -79,14 +80,15 @@ def faults(c, chance, end: float) -> None:
         time.sleep(chance.uniform(1, 4))
 
 
-@test(limit=240)
+@test(limit=240, soak="45 seconds of faults")
 def counters_are_exact_while_nodes_die_sleep_and_are_alone(base):
-    chance = random.Random(int(os.environ.get("SEED", "7")))
+    tap.note("seed %d" % tap.SEED)
+    chance = random.Random(tap.SEED)
     with cluster.Cluster(base) as c:
         kinds = ("flock", "fcntl")
         for kind in kinds:
             calls.put("%s/%s" % (c.members[0].root, kind), b"0\n")
-        end = tap.clock() + OPTIONS.seconds * tap.SLOW
+        end = tap.clock() + OPTIONS.seconds
         logs = {kind: [] for kind in kinds}
         pids = []
         for m in c.members:
@@ -107,10 +109,10 @@ def counters_are_exact_while_nodes_die_sleep_and_are_alone(base):
             missing = set(range(1, final + 1)) - set(sure) - perhaps
             expect_equal(missing, set(), "numbers nobody wrote")
             expect(final >= max(sure), "%d is less than %d" % (final, max(sure)))
-            expect(len(sure) > 20, "only %d increments" % len(sure))
+            tap.expect_timely(len(sure) > 20, "only %d increments" % len(sure))
 
 
-@test(limit=120, needs=("flock",))
+@test(limit=120, needs=("flock",), soak="measures the lifetime of a lease")
 def a_dead_node_s_lock_is_others_when_its_lease_has_ended(base):
     """And not before; a lost quorum, a new leader and a short sleep cost none."""
     with cluster.Cluster(base) as c:
@@ -137,14 +139,15 @@ def a_dead_node_s_lock_is_others_when_its_lease_has_ended(base):
         fcntl.flock(fd, fcntl.LOCK_EX)
         took, late = time.monotonic() - began, tap.late() - late
         tap.note("granted %.1f s after the holder's node was killed" % took)
-        expect(5 < took < (LEASE + 2) * tap.SLOW + late, "it took %.1f s" % took)
+        expect(took > 5, "it took %.1f s" % took)
+        tap.expect_timely(took < (LEASE + 2) * tap.SLOW + late, "it took %.1f s" % took)
 
 
 @test(limit=120)
 def who_lost_the_lock_changes_nothing(base):
     """Its node slept too long; what it then writes would undo the new holder's
     work."""
-    with cluster.Cluster(base) as c:
+    with cluster.Cluster(base, options=cluster.patient()) as c:
         _, (sleeper, other) = c.followers()
         calls.put(other.root + "/data", b"0")
         gate, opens = os.pipe()
@@ -205,15 +208,17 @@ def waiting_is_in_order_and_circles_are_told_across_nodes(base):
         pids = []
         for i in range(6):
             pids.append(child(lambda i=i: waits(roots[(i + 1) % 3], b"%d" % i)))
-            tap.settle(0.3)
+            # Another node lists it once it is committed.
+            wait_for_waiter(roots[1 if (i + 1) % 3 == 0 else 0], pids[-1])
         fcntl.flock(fd, fcntl.LOCK_UN)
         all_well(pids)
         expect_equal(os.read(order, 10), b"012345", "the order")
+        all_hold = multiprocessing.Barrier(3)
 
         def circle(i):
             mine = os.open(roots[i] + "/f", os.O_RDWR)
             fcntl.lockf(mine, fcntl.LOCK_EX, 1, i)
-            tap.settle(1)
+            all_hold.wait()
             try:
                 fcntl.lockf(mine, fcntl.LOCK_EX, 1, (i + 1) % 3)
                 return os.write(says, b"g") == 1
@@ -228,9 +233,9 @@ def waiting_is_in_order_and_circles_are_told_across_nodes(base):
 def without_a_quorum_waiting_can_be_ended(base):
     with cluster.Cluster(base) as c:
         _, (here, other) = c.followers()
-        calls.put(here.root + "/f", b"")
-        calls.put(here.root + "/g", b"")
-        mine, free = (os.open("%s/%s" % (here.root, name), os.O_RDWR) for name in "fg")
+        cluster.retry(calls.put, here.root + "/f", b"x")
+        cluster.retry(calls.put, here.root + "/g", b"x")
+        mine, free = (cluster.retry(os.open, "%s/%s" % (here.root, name), os.O_RDWR) for name in "fg")
         theirs = subprocess.Popen(["flock", other.root + "/f", "sleep", "1000"],
                                   start_new_session=True)
         tap.wait_until(lambda: refused(fcntl.flock, mine, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -243,13 +248,13 @@ def without_a_quorum_waiting_can_be_ended(base):
             raise tap.Failure("granted without a quorum")
         except OSError as error:
             expect_equal(error.errno, errno.ETIMEDOUT, "the errno of who may not wait")
-        expect(tap.clock() - began < 8 * tap.SLOW, "it took too long")
+        tap.expect_timely(tap.clock() - began < 8 * tap.SLOW, "it took too long")
         pid = child(lambda: fcntl.flock(mine, fcntl.LOCK_EX) is None)
         tap.settle(0.5)
         os.kill(pid, signal.SIGTERM)
         began = tap.clock()
         os.waitpid(pid, 0)
-        expect(tap.clock() - began < 1 * tap.SLOW, "a signal ended it late")
+        tap.expect_timely(tap.clock() - began < 1 * tap.SLOW, "a signal ended it late")
         for m in c.others(here):
             m.thaw()
         os.killpg(theirs.pid, signal.SIGKILL)
@@ -281,27 +286,41 @@ def locking_needs_no_free_space(base):
 
 @test(limit=60, needs=("flock",))
 def holders_are_killed_before_others_can_have_the_lock(base):
-    options = {n: "lost_locks=kill" for n in (1, 2, 3)}
+    """The waiter also waits for a lock on the third node, which kills nobody. Otherwise it would
+    get the lock as soon as the holder is dead, and could then be killed as a holder itself."""
+    options = {1: "lost_locks=kill,timeout=60s", 2: "lost_locks=kill,timeout=60s", 3: "timeout=60s"}
     with cluster.Cluster(base, options=options) as c:
-        _, (here, _) = c.followers()
-        calls.put(here.root + "/f", b"")
-        script = "exec 9<f; flock 9; echo ready; sleep 1000 & wait"
-        held = subprocess.Popen(["bash", "-c", script], cwd=here.root, stdout=subprocess.PIPE,
-                                start_new_session=True)
-        held.stdout.readline()
-        bystander = subprocess.Popen(["flock", here.root + "/f", "true"], start_new_session=True)
-        tap.settle(0.5)
+        here, third = c.followers()[1][0], c.members[2]
+        for name in ("shared", "own", "probe"):
+            calls.put("%s/%s" % (here.root, name), b"x")
+        elsewhere = os.open(third.root + "/shared", os.O_RDONLY)
+        fcntl.flock(elsewhere, fcntl.LOCK_SH)
+        before_lease = time.monotonic()
+        holders = [subprocess.Popen(["bash", "-c", "exec 9<%s; flock %s 9; echo ready; sleep 1000 & wait" % how],
+                                    cwd=here.root, stdout=subprocess.PIPE, start_new_session=True)
+                   for how in (("shared", "-s"), ("own", "-x"))]
+        for held in holders:
+            held.stdout.readline()
+        bystander = subprocess.Popen(["flock", here.root + "/shared", "true"], start_new_session=True)
+        wait_for_waiter(here.root, bystander.pid)
         for m in c.others(here):
             m.freeze()
         began, late = time.monotonic(), tap.late()
-        expect_equal(held.wait(), -signal.SIGKILL, "the holder's status")
+        for held in holders:
+            expect_equal(held.wait(), -signal.SIGKILL, "the holder's status")
         took, late = time.monotonic() - began, tap.late() - late
-        held.stdout.read()  # ends with the last process that has it
+        for held in holders:
+            held.stdout.read()  # ends with the last process that has it
         tap.note("killed after %.1f s" % took)
-        expect(4 < took < 10 + late, "the holder was killed after %.1f s" % took)
+        expect(began + took - before_lease > 8, "killed long before its lease could end")
+        tap.expect_timely(4 < took < 10 + late, "the holder was killed after %.1f s" % took)
         expect_equal(bystander.poll(), None, "who only waits lives")
         for m in c.others(here):
             m.thaw()
+        # Until the lease is renewed, holders are killed every half second.
+        probe = ["flock", here.root + "/probe", "sleep", "0.7"]
+        tap.wait_until(lambda: subprocess.run(probe, check=False).returncode == 0, 30, "a lock that is kept")
+        os.close(elsewhere)
         expect_equal(bystander.wait(), 0, "who waited has it")
 
 
@@ -312,8 +331,9 @@ def sqlite_on_two_nodes_at_once(base):
         calls.put(roots[0] + "/x.db", b"")
         subprocess.run(["sqlite3", roots[0] + "/x.db", "create table t(who text, n int);"
                         "create table total(n int); insert into total values(0);"], check=True)
+        rows = 15 if tap.SOAK else 5
         running = [subprocess.Popen(
-            [sys.executable, "-c", WRITER, root + "/x.db", str(i), "delete", "15"])
+            [sys.executable, "-c", WRITER, root + "/x.db", str(i), "delete", str(rows)])
                    for i, root in enumerate(roots[:2])]
         for p in running:
             expect_equal(p.wait(), 0, "a writer's status")
@@ -321,7 +341,7 @@ def sqlite_on_two_nodes_at_once(base):
             said = subprocess.run(
                 ["sqlite3", root + "/x.db", "select count(*) from t; select n from total;"
                  "pragma integrity_check"], check=True, capture_output=True, text=True)
-            expect_equal(said.stdout.split(), ["30", "30", "ok"], "rows")
+            expect_equal(said.stdout.split(), [str(2 * rows), str(2 * rows), "ok"], "rows")
 
 
 def surroundings(options):

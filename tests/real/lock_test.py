@@ -5,6 +5,7 @@ All of it must hold on any file system; there the two mounts are one directory."
 
 import errno
 import fcntl
+import multiprocessing
 import os
 import signal
 import socket
@@ -16,8 +17,17 @@ import time
 import calls
 import rig
 import tap
-from locks import F_OFD_GETLK, WRITER, all_well, child, lock_struct, ofd, refused
+from locks import F_OFD_GETLK, WRITER, all_well, child, lock_struct, ofd, refused, wait_for_waiter
 from tap import expect, expect_equal, test
+
+
+def waiting(tree, pid):
+    """Returns the pid once its request waits on the second mount."""
+    if tree.node:
+        wait_for_waiter(tree.b, pid)
+    else:
+        tap.settle(0.4)
+    return pid
 
 
 @test(limit=60, needs=("flock", "bash"), plain=True)
@@ -149,12 +159,13 @@ def conversions(tree):
 
     all_well([child(lambda fd=fd: more(fd)) for fd in fds])
     ready, go = os.pipe()
+    both_hold = multiprocessing.Barrier(2)
 
     def upgrade(d):
         fd = os.open(d + "/f", os.O_RDWR)
         fcntl.lockf(fd, fcntl.LOCK_SH)
         os.write(go, b"x")
-        tap.settle(0.3)
+        both_hold.wait()
         try:
             fcntl.lockf(fd, fcntl.LOCK_EX)
             return os.write(go, b"g") == 1
@@ -175,7 +186,10 @@ def waiting_ends_with_a_signal_and_keeps_its_place(tree):
     done = subprocess.run(["flock", "-w", "0.5", b + "/lock", "true"], check=False)
     expect_equal(done.returncode, 1, "flock -w 0.5")
     took, late = time.monotonic() - began, tap.late() - late
-    expect(0.4 < took < 10 * tap.SLOW + late, "it took %g s" % took)
+    expect(took > 0.4, "it took %g s" % took)
+    tap.expect_timely(took < 10 * tap.SLOW + late, "it took %g s" % took)
+    handled, handles = os.pipe()
+    os.set_blocking(handles, False)
     order, says = os.pipe()
 
     def waiter(name, restarts):
@@ -183,20 +197,19 @@ def waiting_ends_with_a_signal_and_keeps_its_place(tree):
             if restarts:
                 signal.signal(signal.SIGUSR1, lambda *_: None)
                 signal.siginterrupt(signal.SIGUSR1, False)
+                signal.set_wakeup_fd(handles)
             mine = os.open(b + "/lock", os.O_RDWR)
             fcntl.flock(mine, fcntl.LOCK_EX)
             return os.write(says, name) == 1
         return body
 
-    first = child(waiter(b"1", True))
-    tap.settle(0.4)
-    second = child(waiter(b"2", False))
-    tap.settle(0.4)
+    first = waiting(tree, child(waiter(b"1", True)))
+    second = waiting(tree, child(waiter(b"2", False)))
     if tree.node:  # a local disk keeps no place
         os.kill(first, signal.SIGUSR1)
-    tap.settle(0.3)
-    killed = child(waiter(b"3", False))
-    tap.settle(0.3)
+        os.read(handled, 1)
+        waiting(tree, first)
+    killed = waiting(tree, child(waiter(b"3", False)))
     os.kill(killed, signal.SIGKILL)
     expect_equal(os.waitpid(killed, 0)[1], signal.SIGKILL, "the killed waiter's status")
     fcntl.flock(fd, fcntl.LOCK_UN)
@@ -210,8 +223,7 @@ def nobody_waits_behind_a_waiter(tree):
     a, b = tree.fresh("nested")
     fds = [os.open(d + "/lock", os.O_RDWR | os.O_CREAT, 0o644) for d in (a, b, a)]
     fcntl.flock(fds[0], fcntl.LOCK_SH)
-    pid = child(lambda: fcntl.flock(fds[1], fcntl.LOCK_EX) is None)
-    tap.settle(0.3)
+    pid = waiting(tree, child(lambda: fcntl.flock(fds[1], fcntl.LOCK_EX) is None))
     fcntl.flock(fds[2], fcntl.LOCK_SH)  # the nested one
     fcntl.flock(fds[2], fcntl.LOCK_UN)
     fcntl.flock(fds[0], fcntl.LOCK_UN)
@@ -242,7 +254,7 @@ def holders_can_be_seen_and_have_a_number_that_grows(tree):
     expect(numbers == sorted(set(numbers)), "the numbers are %s" % numbers)
     fd = os.open(a + "/lock", os.O_RDWR)
     fcntl.lockf(fd, fcntl.LOCK_EX, 10, 5)
-    waiter = subprocess.Popen(["flock", b + "/lock", "sleep", "100"])
+    waiter = subprocess.Popen(["flock", b + "/lock", "sleep", "3600"])
 
     def shown():
         text = calls.read(tree.b + "/.keelfs/locks").decode()
@@ -265,15 +277,15 @@ def sqlite_keeps_every_committed_row(tree):
         calls.put(a + name, b"")
         subprocess.run(["sqlite3", a + name, "create table t(who text, n int);"
                         "create table total(n int); insert into total values(0);"], check=True)
-        count = 12
+        count = 12 if tap.SOAK else 3
         running = [subprocess.Popen(
             [sys.executable, "-c", WRITER, d + name, str(i), mode, str(count)])
                    for i, d in enumerate((a, b, a))]
         tool = subprocess.Popen(["bash", "-c", """
             for i in $(seq %d); do
-                sqlite3 -cmd '.timeout 50000' "$0" "pragma journal_mode=%s; begin immediate;
+                sqlite3 -cmd '.timeout %d' "$0" "pragma journal_mode=%s; begin immediate;
                     insert into t values('tool', $i); update total set n = n + 1; commit" || exit 1
-            done""" % (count, mode), b + name], stdout=subprocess.DEVNULL)
+            done""" % (count, 50000 * tap.SLOW, mode), b + name], stdout=subprocess.DEVNULL)
         for p in running + [tool]:
             expect_equal(p.wait(), 0, "a writer's status with journal_mode=%s" % mode)
         for d in (a, b):

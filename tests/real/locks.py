@@ -6,6 +6,8 @@ import os
 import struct
 import sys
 
+import calls
+import tap
 from tap import expect, expect_equal
 
 F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW = 36, 37, 38
@@ -43,6 +45,14 @@ def child(body) -> int:
     return pid
 
 
+def wait_for_waiter(root: str, pid: int) -> None:
+    """Until the mount lists the process as waiting for a lock."""
+    def listed() -> bool:
+        lines = [line.split() for line in calls.read(root + "/.keelfs/locks").splitlines()]
+        return any(words[0] == b"waits" and int(words[5]) == pid for words in lines)
+    tap.wait_until(listed, 20, "the request of process %d" % pid)
+
+
 def all_well(pids) -> None:
     for pid in pids:
         expect_equal(os.waitpid(pid, 0)[1], 0, "a child's status")
@@ -51,11 +61,11 @@ def all_well(pids) -> None:
 # Inserts rows, and keeps their number elsewhere: DATABASE NAME JOURNAL-MODE ROWS.
 WRITER = """
 import sqlite3, sys
-c = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=50)
+c = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=%d)
 c.execute('pragma journal_mode=' + sys.argv[3])
 for i in range(int(sys.argv[4])):
     c.execute('begin immediate')
     c.execute('insert into t(who, n) values(?, ?)', (sys.argv[2], i))
     c.execute('update total set n = n + 1')
     c.execute('commit')
-"""
+""" % (50 * tap.SLOW)

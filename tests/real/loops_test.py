@@ -20,7 +20,7 @@ LEAST = 40  # rounds of each loop, however slow they are
 
 
 def more(parser):
-    parser.add_argument("--seconds", type=float, default=4)
+    parser.add_argument("--seconds", type=float, default=4 if tap.SOAK else 0)
 
 
 def size_of(number, seed):
@@ -51,6 +51,7 @@ class Progress:
 
     begun = property(lambda self: self.get(0))
     acknowledged = property(lambda self: self.get(1))
+    over = property(lambda self: self.get(2))
 
 
 def identify(value, low, high, seed):
@@ -80,10 +81,10 @@ def write_loop(path, progress, end, seed):
         progress.set(1, number)
 
 
-def read_loop(path, progress, end, seed, style, report):
+def read_loop(path, progress, seed, style, report):
     chance = random.Random(seed + style)
     last, reads = 0, 0
-    while time.monotonic() < end or reads < LEAST:
+    while not progress.over or reads < LEAST:
         floor = max(last, progress.acknowledged)
         fd = os.open(path, os.O_RDONLY)
         pieces = []
@@ -110,18 +111,19 @@ def read_loop(path, progress, end, seed, style, report):
 
 @test(limit=1 << 20, plain=False)
 def no_reader_sees_an_empty_torn_or_backward_value(tree):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
+    seed = tap.SEED
     tap.note("seed %d, %g s" % (seed, OPTIONS.seconds))
     a, b = tree.fresh("loops")
     calls.put(a + "/f", value_of(0, seed))
     progress = Progress()
     end = time.monotonic() + OPTIONS.seconds
     counts, report = os.pipe()
-    writer = calls.in_child(write_loop, a + "/f", progress, end, seed)
-    readers = [calls.in_child(read_loop, (a, b)[n % 2] + "/f", progress, end, seed, n // 2, report)
+    readers = [calls.in_child(read_loop, (a, b)[n % 2] + "/f", progress, seed, n // 2, report)
                for n in range(6)]
+    writer_failed = calls.join(calls.in_child(write_loop, a + "/f", progress, end, seed))
+    progress.set(2, 1)
     failed = calls.join(*readers)
-    expect_equal(calls.join(writer), 0, "the writer failed (see stderr)")
+    expect_equal(writer_failed, 0, "the writer failed (see stderr)")
     expect_equal(failed, 0, "readers that saw something wrong (see stderr)")
     reads = sum(struct.unpack("<I", os.read(counts, 4))[0] for _ in readers)
     tap.note("%d values written, %d read" % (progress.acknowledged, reads))
@@ -155,7 +157,7 @@ def make_again_loop(mounts, folder, end, seed, report):
 
 @test(limit=1 << 20, plain=False)
 def a_name_made_again_on_the_other_mount_keeps_what_is_written(tree):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
+    seed = tap.SEED
     tap.note("seed %d, %g s" % (seed, OPTIONS.seconds))
     mounts = tree.fresh("again")
     end = time.monotonic() + OPTIONS.seconds
