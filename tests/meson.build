@@ -3,6 +3,7 @@ test_lib = static_library('test_lib',
   dependencies: [base_dep, cmocka])
 test_dep = declare_dependency(link_with: test_lib, include_directories: root,
   dependencies: [base_dep, cmocka])
+virtual_time = files('lib/virtual_time.c')
 tap = environment({'CMOCKA_MESSAGE_OUTPUT': 'TAP'})
 
 subdir('base')

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/mount.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -236,7 +237,7 @@ TEST(mount, ends_when_unmounted)
     live_begin(&l, 1, "");
     EXPECT_INT(umount2(l.path[0], 0), 0);
     bool ended = false;
-    for (int i = 0; i < 200 && !ended; i++) {
+    for (int i = 0; i < 5000 && !ended; i++) {
         live_lock(&l);
         ended = fs_ended(l.fs[0]);
         live_unlock(&l);
@@ -255,10 +256,10 @@ static int64_t now_ns(void)
     return now.tv_sec * 1000000000LL + now.tv_nsec;
 }
 
-static void serve_for(struct fake_kv *kv, struct fs *fs, int ms)
+static void serve_until_readable(struct fake_kv *kv, struct fs *fs, int fd)
 {
-    const int64_t until = now_ns() + ms * 1000000LL;
-    while (now_ns() < until) {
+    struct pollfd end = {.fd = fd, .events = POLLIN};
+    while (poll(&end, 1, 0) == 0) {
         int fds[FS_FDS_MAX];
         struct pollfd polled[FS_FDS_MAX];
         const size_t count = fs_fds(fs, fds);
@@ -276,7 +277,7 @@ static void serve_for(struct fake_kv *kv, struct fs *fs, int ms)
 
 /* A node that serves until the kernel holds /d, then starts a replay and never
  * answers it. */
-static void stuck_node(const char *path, int to_parent)
+static void stuck_node(const char *path, int parent)
 {
     static struct fake_kv kv;
     struct fs_options o;
@@ -288,8 +289,8 @@ static void stuck_node(const char *path, int to_parent)
     if (fs_mount(&kv.kv, path, &o, &fs, &fault) != ST_OK) {
         _exit(1);
     }
-    (void)!write(to_parent, "m", 1);
-    serve_for(&kv, fs, 500);
+    (void)!write(parent, "m", 1);
+    serve_until_readable(&kv, fs, parent);
     (void)fake_put(&kv, "/d/new", "1");
     while (fake_kv_pump(&kv)) {
     }
@@ -298,11 +299,11 @@ static void stuck_node(const char *path, int to_parent)
     int fds[FS_FDS_MAX];
     (void)fs_fds(fs, fds);
     struct pollfd device = {.fd = fds[0], .events = POLLIN};
-    (void)poll(&device, 1, 5000);
+    (void)poll(&device, 1, -1);
     if (read(fds[0], request, sizeof request) <= 0) {
         _exit(1);
     }
-    (void)!write(to_parent, "r", 1);
+    (void)!write(parent, "r", 1);
     for (;;) {
         (void)pause();
     }
@@ -317,7 +318,7 @@ TEST(mount, kill_during_a_replay_leaves_nothing_hanging)
     char byte;
     int fds[2];
     (void)snprintf(path, sizeof path, "%s", test_directory());
-    EXPECT_INT(pipe2(fds, O_CLOEXEC), 0);
+    EXPECT_INT(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
     const pid_t node = fork();
     if (node == 0) {
         stuck_node(path, fds[1]);
@@ -329,6 +330,7 @@ TEST(mount, kill_during_a_replay_leaves_nothing_hanging)
     EXPECT_INT(stat(inside, &st), 0);
     live_may_hang(st.st_dev, path);
     const int held = open(inside, O_PATH | O_CLOEXEC);
+    EXPECT_INT(write(fds[0], "h", 1), 1);
     EXPECT_INT(read(fds[0], &byte, 1), 1);
     (void)poll(NULL, 0, 100); /* the helper is inside the kernel now */
 

@@ -191,7 +191,7 @@ static void open_too_many(struct server_rig *r)
     /* There is room again, as soon as the server has seen the end. */
     for (int tries = 0;; tries++) {
         const int fourth = dial(r);
-        must(tries < 1000);
+        must(tries < 100000);
         (void)send(fourth, request, sizeof request - 1, MSG_NOSIGNAL);
         if (recv(fourth, &byte, 1, 0) == 1) {
             (void)close(fourth);

@@ -11,10 +11,10 @@ tls_test = executable('tls_test', 'tls_test.c',
   dependencies: [net_dep, test_dep])
 test('tls', tls_test, protocol: 'tap', env: tap, suite: 'fast')
 
-# Over loopback and with real time, though milliseconds of it.
+# Over loopback.
 peer_test = executable('peer_test',
   'peer_hostile_test.c', 'peer_link_test.c', 'peer_names_test.c',
-  'peer_slow_test.c',
+  'peer_slow_test.c', virtual_time,
   link_args: '-Wl,--wrap=uv_try_write,--wrap=uv_getaddrinfo',
   dependencies: [net_dep, test_dep])
 test('peers', peer_test, protocol: 'tap', env: tap, suite: 'slow',
@@ -41,6 +41,6 @@ test('grpc server', grpc_server_test, protocol: 'tap', env: tap, suite: 'slow',
 grpc_toy = executable('grpc-toy', 'grpc_toy.c', dependencies: [net_dep, base_dep])
 
 grpc_client_test = executable('grpc_client_test',
-  'grpc_client_test.c', 'grpc_dial_test.c',
+  'grpc_client_test.c', 'grpc_dial_test.c', virtual_time,
   dependencies: [net_dep, test_dep, nghttp2])
 test('grpc client', grpc_client_test, protocol: 'tap', env: tap, suite: 'fast')

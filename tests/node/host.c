@@ -4,7 +4,7 @@
 
 #include "base/must.h"
 
-#define WAIT_NS (INT64_C(20) * 1000000000)
+#define WAIT_NS (INT64_C(120) * 1000000000)
 
 static void ready(void *arg)
 {

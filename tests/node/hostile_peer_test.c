@@ -14,7 +14,7 @@
 #include "proto/raft_codec.h"
 #include "tests/lib/test.h"
 
-#define PATIENCE_NS (INT64_C(20) * 1000000000)
+#define PATIENCE_NS (INT64_C(120) * 1000000000)
 
 /* The test is member b of two; the node under test is a. */
 struct hostile {

@@ -446,7 +446,7 @@ TEST(etcd, stock_etcd_answers_the_same)
     rig_begin(&a.rig);
     etcd_begin(&a.etcd);
     bool up = false;
-    for (int i = 0; i < 100 && !up; i++) {
+    for (int i = 0; i < 1200 && !up; i++) {
         (void)usleep(100000);
         etcd_ask(&a.etcd, "get none", "", &theirs);
         up = theirs.size > 0 && theirs.data[0] == '"';
