@@ -4,6 +4,7 @@ held against one rule: it says what was being done, what is wrong with which
 word, and what to do.  No test here needs a mount to succeed."""
 
 import os
+import shutil
 import subprocess
 import sys
 
@@ -283,9 +284,13 @@ def a_data_directory_that_is_a_file_or_out_of_reach_is_refused(base):
 
 @test()
 def a_data_directory_without_rights_is_refused(base):
-    if os.geteuid() == 0:
-        raise tap.Skip("root has every right")
-    os.mkdir(base + "/locked", 0o500)
+    os.mkdir(base + "/locked", 0o555)
+    if os.geteuid() == 0:  # root has every right
+        os.chmod(base, 0o755)
+        os.environ["KEELFS"] = shutil.copy(rig.keelfs(), base)  # the build directory may be closed to others
+        os.setgroups([])
+        os.setgid(65534)
+        os.setuid(65534)
     refused(1, "server", "--data-dir", base + "/locked/data",
             says=["Permission denied", "change its mode"])
 

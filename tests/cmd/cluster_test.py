@@ -21,7 +21,7 @@ class Cluster:
         for i, url in enumerate(urls):
             own = os.path.join(base, "n%d" % i)
             os.makedirs(own)
-            self.nodes.append(rig.Node(base=own, mounts=("m",), arguments=[
+            self.nodes.append(rig.Node(base=own, mounts=("m",), mount_options=rig.PATIENT, arguments=[
                 "--name=n%d" % i, "--initial-cluster", members, "--listen-peer-urls", url,
                 "--initial-advertise-peer-urls", url, "--initial-cluster-token", os.path.basename(base)]))
 
@@ -92,7 +92,7 @@ def one_of_three_is_not_ready_and_can_be_stopped(base):
     cluster = Cluster(base)
     alone = cluster.nodes[0]
     alone.spawn()
-    tap.wait_until(lambda: os.path.isdir(alone.data + "/wal"), 10, "the start")
+    tap.wait_until(lambda: "waiting for a leader" in alone.output(), 10, "the start")
     tap.settle(3)
     expect(not alone.is_ready(), "one of three says it is ready:\n" + alone.output())
     expect_equal(rig.mounts_at(alone.mounts[0]), [], "mounts of a member that is not ready")

@@ -19,6 +19,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import rig  # noqa: E402
 import tap  # noqa: E402
+import waits  # noqa: E402
 from ports import free_ports  # noqa: E402
 from tap import expect, expect_equal, test  # noqa: E402
 
@@ -425,10 +426,15 @@ def a_request_that_takes_long_is_logged(base):
         "--initial-advertise-peer-urls=" + peer, "--listen-client-urls=" + client])
     node.spawn()
     tap.wait_until(lambda: "waiting for a leader" in node.output(), 20, "the start")
-    done = subprocess.run(["etcdctl", "--endpoints", client, "--command-timeout=1s", "put", "a", "b"],
-                          env=dict(os.environ, ETCDCTL_API="3"), capture_output=True)
-    expect(done.returncode != 0, "a put without a quorum succeeded")
-    tap.wait_until(lambda: "a request took long: etcdserverpb.KV/Put" in node.output(), 20, "the line")
+    codes = []
+
+    def attempt():  # on a busy machine etcdctl may give up before it has sent anything
+        codes.append(subprocess.run(["etcdctl", "--endpoints", client, "--command-timeout=1s", "put", "a", "b"],
+                                    env=dict(os.environ, ETCDCTL_API="3"), capture_output=True).returncode)
+        tap.wait_until(lambda: "a request took long: etcdserverpb.KV/Put" in node.output(), 20 if tap.SOAK else 1,
+                       "the line")
+    waits.eventually(attempt, 20)
+    expect(0 not in codes, "a put without a quorum succeeded")
     expect_equal(node.stop(), 0, "exit status")
 
 
@@ -519,7 +525,8 @@ def a_loop_that_is_stuck_can_be_ended_and_leaves_no_mount(base):
     except BlockingIOError:
         os.close(pipe)
     process.send_signal(signal.SIGTERM)
-    time.sleep(1.5)
+    tap.wait_until(lambda: "ShdPnd:\t0000000000000000" in get("/proc/%d/status" % process.pid), 10, "its delivery")
+    tap.settle(1.5)  # signals that come together count as one
     expect(process.poll() is None, "it was not stuck")
     process.send_signal(signal.SIGTERM)
     expect_equal(process.wait(), -signal.SIGTERM, "exit status")
@@ -552,7 +559,11 @@ def a_watchdog_is_fed_by_the_loop(base):
     heard, os.environ["NOTIFY_SOCKET"] = manager(base, "manager")
     os.environ["WATCHDOG_USEC"] = "400000"
     node = started(base)
-    expect_equal({heard.recv(4096) for _ in range(5)}, {b"READY=1", b"WATCHDOG=1"})
+    said = []
+    while len(said) < 5 or b"READY=1" not in said:
+        said.append(heard.recv(4096))
+    expect_equal(set(said), {b"READY=1", b"WATCHDOG=1"})
+    tap.expect_timely(len(said) == 5, "it was ready after %d messages" % len(said))
     node.process.send_signal(signal.SIGSTOP)
     heard.settimeout(0.2)
     try:
@@ -572,8 +583,9 @@ def a_watchdog_is_fed_by_the_loop(base):
     except socket.timeout:
         pass
     node.start()
-    heard.settimeout(1)
+    heard.settimeout(tap.SLOW)
     expect_equal(heard.recv(4096), b"READY=1")
+    heard.settimeout(1)
     try:
         expect(not heard.recv(4096), "another process's watchdog is fed")
     except socket.timeout:

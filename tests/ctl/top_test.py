@@ -2,6 +2,7 @@
 """`keelfs top` beside members that answer, are down, or say nothing."""
 
 import fcntl
+import functools
 import json
 import os
 import pty
@@ -19,6 +20,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import grpc  # noqa: E402
 import rig  # noqa: E402
 import tap  # noqa: E402
+import waits  # noqa: E402
 from mock import Mock, header, message  # noqa: E402
 from tap import expect, expect_equal, test  # noqa: E402
 
@@ -69,27 +71,38 @@ class Cluster:
                               text=True, env=ENVIRONMENT, stdin=subprocess.DEVNULL)
 
 
+def repeated(body):
+    """`top` counts a member that is late as down, which a busy machine can cause."""
+    return functools.wraps(body)(lambda base: waits.eventually(lambda: body(base), 20))
+
+
 def port_of(listener):
     return "127.0.0.1:%d" % listener.getsockname()[1]
 
 
 @test()
+@repeated
 def rates_are_between_two_looks(base):
     cluster = Cluster()
-    told = json.loads(cluster.top("-w", "json", "--interval=3s").stdout)
+    told = json.loads(cluster.top("-w", "json", "--interval=%ds" % (3 if tap.SOAK else 1)).stdout)
     one, = told["members"]
+    expect(one["state"] == "leader" and told["prefixes"], told)
     for name, value, wanted in (("puts", told["puts"], 1000), ("gets", told["gets"], 20000), ("txns", told["txns"], 0),
                                 ("watch events", one["watch_events"], 1000), ("a call", one["call_seconds"], 0.002),
                                 ("fsync", one["fsync_seconds"], 0.002)):
-        expect(wanted * 0.8 <= value <= wanted * 1.2, "%s: %s, not %s" % (name, value, wanted))
+        text = "%s: %s, not %s" % (name, value, wanted)
+        expect(value is not None and (value > 0) == (wanted > 0), text)
+        check = expect if wanted < 1 else tap.expect_timely  # means do not depend on the clock
+        check(wanted * 0.8 <= value <= wanted * 1.2, text)
     expect_equal((one["name"], one["state"], one["lag"], one["db_size"], one["db_size_in_use"], one["db_size_quota"]),
                  ("m1", "leader", 0, 12000000, 7000000, 2147483648))
     folders = {entry["prefix"]: entry["changes"] for entry in told["prefixes"]}
     expect_equal(list(folders)[0], "L2Ev", "the busiest, /a/")
-    expect(3 <= folders["L2Ev"] <= 40, "%s changes a second, not 30" % folders["L2Ev"])
+    tap.expect_timely(3 <= folders["L2Ev"] <= 40, "%s changes a second, not 30" % folders["L2Ev"])
 
 
 @test()
+@repeated
 def who_is_down_holds_up_nobody(base):
     with socket.socket() as dead, socket.create_server(("127.0.0.1", 0)) as silent:
         dead.bind(("127.0.0.1", 0))
@@ -97,7 +110,7 @@ def who_is_down_holds_up_nobody(base):
         began = tap.clock()
         done = cluster.top("--interval=1s")
         took = tap.clock() - began
-    expect(took < 5 * tap.SLOW, "%.1f s" % took)
+    tap.expect_timely(took < 5 * tap.SLOW, "%.1f s" % took)
     lines = [line.split() for line in done.stdout.splitlines()]
     expect_equal([line[:2] for line in lines if line and re.match(r"m\d$", line[0]) and line[1] != "is"],
                  [["m1", "leader"], ["m2", "down"], ["m3", "down"]], done.stdout)
@@ -107,6 +120,7 @@ def who_is_down_holds_up_nobody(base):
 
 
 @test()
+@repeated
 def who_may_not_read_all_keys_is_told_so(base):
     def refuse(requests, _context):
         next(requests)
@@ -120,6 +134,7 @@ def who_may_not_read_all_keys_is_told_so(base):
 
 
 @test()
+@repeated
 def a_token_that_went_with_a_member_is_replaced(base):
     cluster = Cluster()
     status, tokens = cluster.one.answers["Status"], []
@@ -201,9 +216,12 @@ def a_screen_has_its_size_and_no_more(base):
     terminal = Terminal(Cluster())
     terminal.read_until("/a/")
     terminal.resize(5, 30)
-    drawn = terminal.read_until("\x1b[J") and terminal.read_until("\x1b[J")
-    lines = re.sub(r"\x1b\[[\d;?]*[A-Za-z]", "", drawn).split("\r\n")
-    expect(len(lines) == 5 and max(map(len, lines)) == 30, repr(lines))
+
+    def check():  # screens of the old size may still be on their way
+        drawn = terminal.read_until("\x1b[J") and terminal.read_until("\x1b[J")
+        lines = re.sub(r"\x1b\[[\d;?]*[A-Za-z]", "", drawn).split("\r\n")
+        expect(len(lines) == 5 and max(map(len, lines)) == 30, repr(lines))
+    waits.eventually(check)
     terminal.end(lambda t: os.write(t.screen, b"q"))
 
 

@@ -145,7 +145,7 @@ def ask(side: Any, method: str, request: Any, who: str) -> Any:
     stream = side.client.stream(method, metadata) if kind == "bidi" else side.client.stream_of(method, request, metadata)
     if kind == "bidi":
         stream.send(request)
-    stream.wait(lambda got: got or stream.ended, 2 if method.endswith("Observe") else rpc.LIMIT)
+    stream.wait(lambda got: got or stream.ended)
     answer = stream.received[0] if stream.received else stream.ended
     stream.cancel()
     if getattr(answer, "canceled", False):  # a watch is refused inside the stream
@@ -369,7 +369,7 @@ def ghsa_6vch_a_handshake_ends_by_itself(at: list[str]) -> None:
     import tls_test
     base = servers.rig.directory()
     with tls_test.Server(base, pair=tls_test.authority(base).pair("server")) as s:
-        with socket.create_connection(("127.0.0.1", s.port), 5) as c:
+        with socket.create_connection(("127.0.0.1", s.port), 5 * tap.SLOW) as c:
             c.sendall(b"\x16\x03\x01\x02\x00\x01")  # the beginning of a ClientHello
             c.settimeout(30 * tap.SLOW)
             began = time.monotonic()

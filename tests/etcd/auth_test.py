@@ -10,27 +10,26 @@ import os
 import re
 import subprocess
 import sys
-import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import servers  # noqa: E402
 import tap      # noqa: E402
 
-SEED = int(os.environ.get("SEED", "0")) or int.from_bytes(os.urandom(4), "little")
-SECONDS = 15
+SEED = tap.SEED
+REQUESTS = 6000 if tap.SOAK else 1000
 
 
 # Danger: a request is refused that etcd lets through, or the other way round.
-@tap.test(limit=120)
+@tap.test(limit=300)
 def every_answer_about_users_is_the_one_that_etcd_gives(left: str, right: str) -> None:
     import compare
     import users
     tap.note("SEED=%d" % SEED)
     both = users.Both(left, right, SEED)
-    world, end = both.world, time.monotonic() + SECONDS * tap.SLOW
+    world = both.world
     passwords: dict[str, str] = {}
-    while both.sent < 6000 and time.monotonic() < end and not both.judge.mismatches:
+    while both.sent < REQUESTS and not both.judge.mismatches:
         kind = world.random.randrange(100)
         who = world.random.choice(["root"] * 5 + ["ann", "ann", "bob", "cy", users.NOBODY, users.WRONG])
         if kind < 30:

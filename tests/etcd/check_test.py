@@ -6,6 +6,7 @@ not get to serve anybody.
 
 import glob
 import os
+import socket
 import subprocess
 import sys
 from concurrent import futures
@@ -81,6 +82,8 @@ def members_compare_themselves_with_the_others() -> None:
     liars = ((5, ports[6], "another revision"), (0, ports[7], "has something else at revision"))
     for compacted, port, _ in liars:
         calls.in_child(liar, compacted, port)
+        tap.wait_until(lambda: calls.errno_of(lambda: socket.create_connection(("127.0.0.1", port)).close()) == "ok",
+                       20, "the mock's start", pause=0.05)
     members = [servers.Keelfs([GATE], number=n, ports=(ports[:3], ports[3:6])) for n in (1, 2, 3)]
     for member in members:
         member.start()

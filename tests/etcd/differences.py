@@ -4,6 +4,8 @@ of differences.md.  Each has the number of its line there.
 settle() sees two whole answers; of_fields() one field that differs, and returns
 the number of the difference that explains it, or None."""
 
+import tap
+
 
 def _ranges(request, answers):
     """(range request, the answers to it) of a Range, or of a Txn's operations."""
@@ -59,8 +61,10 @@ def settle(world, method, request, left, right):
 
 def of_fields(world, method, request, path, left, right):
     if method == "etcdserverpb.Lease/LeaseTimeToLive" and path == "TTL":
-        if isinstance(left, int) and isinstance(right, int) and abs(left - right) <= 1:
-            return "D2"
+        if isinstance(left, int) and isinstance(right, int):
+            # On a busy machine the two servers get a request seconds apart.
+            if abs(left - right) <= (1 if tap.SOAK or min(left, right) < 0 else 2 * tap.SLOW):
+                return "D2"
     if method == "etcdserverpb.KV/Put" and path.startswith("error.") and request.lease:
         if "lease not found" in left or left == "NOT_FOUND":
             return "D6" if right in ("INVALID_ARGUMENT", "etcdserver: key not found") else None

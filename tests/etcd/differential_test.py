@@ -6,16 +6,14 @@
 """
 
 import os
-import random
 import sys
-import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import servers  # noqa: E402
 import tap      # noqa: E402
 
-SEED = int(os.environ.get("SEED", "0")) or random.SystemRandom().randrange(1, 1 << 32)
+SEED = tap.SEED
 options = None
 
 
@@ -53,12 +51,11 @@ def runner_of(left, right, salt=0, perturb=None):
 
 
 # Danger: a client written for etcd meets an answer that etcd would not give.
-@tap.test(limit=90)
+@tap.test(limit=300)
 def every_answer_is_the_one_that_etcd_gives(left, right):
     import steps
     run = runner_of(left, right)
-    end = time.monotonic() + options.seconds * tap.SLOW
-    while run.sent < options.requests and time.monotonic() < end and not run.judge.mismatches:
+    while run.sent < options.requests and not run.judge.mismatches:
         run.run(steps.random_steps(run.world, 100))
         run.keep_alive()
         run.unnamed_lease()
@@ -76,13 +73,12 @@ def long_ranges_are_those_that_etcd_gives(left, right):
 
 # Danger: an event that is lost, doubled, invented or out of order, or a watch
 # that ends otherwise than a client's library understands.
-@tap.test(limit=90)
+@tap.test(limit=300)
 def every_watch_gets_the_events_that_etcd_sends(left, right):
     import watching
     run = runner_of(left, right, salt=1)
     streams = watching.Streams(run, 3)
-    end = time.monotonic() + options.seconds / 2 * tap.SLOW
-    while run.sent < options.requests / 4 and time.monotonic() < end and not run.judge.mismatches:
+    while run.sent < options.requests / 4 and not run.judge.mismatches:
         watching.random_round(streams, 25)
     streams.check()
     streams.close()
@@ -149,8 +145,7 @@ def one_lost_event_is_seen(left, right):
 
 
 def more(parser):
-    parser.add_argument("--requests", type=int, default=4000)
-    parser.add_argument("--seconds", type=float, default=20, help="no new round after these")
+    parser.add_argument("--requests", type=int, help="how many random ones")
     parser.add_argument("--without", default="", help="not these tests: NAME,NAME")
     parser.add_argument("--services", help="only these: KV,Watch,Lease,...")
     parser.add_argument("--three", action="store_true", help="a follower of three members of keelfs")
@@ -160,6 +155,8 @@ def more(parser):
 def rig_of(parsed):
     global options
     options = parsed
+    if options.requests is None:
+        options.requests = (1500 if parsed.self else 2000 if parsed.three else 4000) if tap.SOAK else 600
     servers.need_modules()
     left_out = parsed.without.split(",")
     tap.TESTS[:] = [t for t in tap.TESTS if t[0] not in left_out]

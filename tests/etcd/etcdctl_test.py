@@ -14,6 +14,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import servers  # noqa: E402  (finds tests/real)
 import rig      # noqa: E402
 import tap      # noqa: E402
+import waits    # noqa: E402
 from tap import expect, expect_equal  # noqa: E402
 
 
@@ -213,8 +214,8 @@ def leases_as_typed(at):
 # Danger: a lease without a keeper lives on, and so does what depends on it.
 @tap.test(limit=60)
 def a_lease_that_nobody_keeps_takes_its_keys_along(at):
-    number = ctl(at, "lease", "grant", "10").split()[1]
     watch = Terminal(at, "watch", "mortal", "--rev", str(revision_of(at) + 1))
+    number = ctl(at, "lease", "grant", "10").split()[1]
     ctl(at, "put", "mortal", "v", "--lease", number)
     expect_equal(watch.lines(5), ["PUT", "mortal", "v", "DELETE", "mortal"], "lines")
     watch.interrupt()
@@ -277,7 +278,11 @@ def members_endpoints_and_health(at):
     expect_equal(sorted(row[4] for row in body), ["false", "false", "true"], "leaders")
     status, out, err = run(at, "endpoint", "health")
     expect(status == 0 and (out + err).count(" is healthy: successfully committed proposal: took = ") == 3, out + err)
-    leader_of(at)
+    waits.eventually(lambda: leader_of(at))
+    waits.eventually(lambda: expect_one_hash(at))
+
+
+def expect_one_hash(at):
     hashes = [line.split(", ")[1] for line in ctl(at, "endpoint", "hashkv").splitlines()]
     expect(len(hashes) == 3 and len(set(hashes)) == 1, "the members' hashes differ: %s" % hashes)
 
@@ -305,11 +310,11 @@ def defragmentation_and_alarms(at):
 # Danger: leadership cannot be moved away from a machine before it is stopped.
 @tap.test(limit=60)
 def leadership_moves_on_request(at):
-    endpoint, leader, other = leader_of(at)
+    endpoint, leader, other = waits.eventually(lambda: leader_of(at))
     follower = [a for a in at if a != endpoint][0]
     expect("no leader endpoint given at [%s]" % follower in refused([follower], "move-leader", other), "another error")
     expect_equal(ctl([endpoint], "move-leader", other), "Leadership transferred from %s to %s\n" % (leader, other))
-    expect_equal(leader_of(at)[1], other, "the leader")
+    waits.eventually(lambda: expect_equal(leader_of(at)[1], other, "the leader"))
     expect("etcdserver: bad leader transferee" in refused([leader_of(at)[0]], "move-leader", "1234"), "another error")
 
 

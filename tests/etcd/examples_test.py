@@ -94,7 +94,7 @@ def a_dead_holder_gives_the_lock_up(at, mounts):
 
 # --- service registration and discovery ---
 
-@tap.test(limit=60, needs=("etcdctl",))
+@tap.test(limit=60, needs=("etcdctl",), soak="waits for three lease periods")
 def services_through_the_api(at, mounts):
     web = start("service/api.py", "register", "web", "10.0.0.1:80", at=at[0])
     watch = start("service/api.py", "watch", at=at[-1])
@@ -109,7 +109,7 @@ def services_through_the_api(at, mounts):
     end(watch)
 
 
-@tap.test(limit=60, needs=SHELL)
+@tap.test(limit=60, needs=SHELL, soak="waits for three lease periods")
 def services_on_the_mount(at, mounts):
     os.mkdir(mounts[0] + "/registry")  # not /services, which the API's keys make, and which goes with them
     web = start("service/mount.sh", "register", mounts[0] + "/registry", "web", "10.0.0.1:80")

@@ -3,6 +3,7 @@ and things that take time.  Each gets a runner on two fresh servers."""
 
 import compare
 import rpc
+import tap
 import watching
 from schema import pb
 from steps import ELECTION, KV, LEASE, LOCK, MAINTENANCE
@@ -193,7 +194,6 @@ def waiting_elections(run):
 
 def _until_keys(run, prefix, count):
     """Waits until both have that many keys: their order is then settled."""
-    import tap
     request = pb.RangeRequest(key=prefix, range_end=prefix[:-1] + b"0", count_only=True)
     for client in run.clients:
         tap.wait_until(lambda: getattr(client.call(KV + "Range", request), "count", 0) == count, 10,
@@ -236,7 +236,8 @@ def ends(run):
                 stream.send(pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"a")))
                 stream.wait(lambda got: got)
             stream.half_close()
-        run.judge.compare(watching.METHOD, "half-closed", *[s.wait_end(1) or "goes on" for s in streams])
+        limit = tap.SLOW if any([s.wait_end(1) for s in streams]) else 0  # if one has ended, the other must
+        run.judge.compare(watching.METHOD, "half-closed", *[s.wait_end(limit) or "goes on" for s in streams])
         for stream in streams:
             stream.cancel()
     # An empty request is none, and does not end the stream.
@@ -253,9 +254,16 @@ def ends(run):
     for number in (41, 42):
         run.both(LEASE + "LeaseGrant", pb.LeaseGrantRequest(ID=number, TTL=600))
     run.both(LOCK + "Lock", pb.LockRequest(name=b"g", lease=41))
-    given_up = [c.start(LOCK + "Lock", pb.LockRequest(name=b"g", lease=42), limit=0.5) for c in run.clients]
-    run.judge.compare(LOCK + "Lock", "given up", *[p.result()[:1] for p in given_up])
+    request = pb.LockRequest(name=b"g", lease=42)
+    waiting = [c.start(LOCK + "Lock", request) for c in run.clients]
+    _until_keys(run, b"g/", 2)
+    for pending in waiting:
+        pending.future.cancel()
     _until_keys(run, b"g/", 1)
+    if tap.SOAK:  # on a busy machine the deadline can pass before the request has arrived
+        given_up = [c.start(LOCK + "Lock", request, limit=0.5) for c in run.clients]
+        run.judge.compare(LOCK + "Lock", "given up", *[p.result()[:1] for p in given_up])
+        _until_keys(run, b"g/", 1)
     run.both(KV + "Range", pb.RangeRequest(key=b"g/", range_end=b"g0", keys_only=True))
 
 

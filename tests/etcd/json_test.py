@@ -205,7 +205,8 @@ def bodies_in_chunks_and_over_http_2(theirs: str, ours: str) -> None:
     for more in ([], ["-H", "Transfer-Encoding: chunked"], ["--http2-prior-knowledge"], ["--http1.0"]):
         for path, body, want in (("put", '{"key":"aA==","value":"YQ=="}', "header"),
                                  ("range", '{"key":"aA=="}', "kvs")):
-            got = subprocess.run(["curl", "-s", "-m", "10", *more, "http://%s/v3/kv/%s" % (ours, path), "-d", body],
+            got = subprocess.run(["curl", "-s", "-m", "%d" % (10 * tap.SLOW), *more,
+                                  "http://%s/v3/kv/%s" % (ours, path), "-d", body],
                                  capture_output=True, check=True, text=True).stdout
             expect(want in json.loads(got), "%s: %s" % (more, got))
 

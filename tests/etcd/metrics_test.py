@@ -20,6 +20,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import servers  # noqa: E402, I001: it knows where the next ones are
 import rig  # noqa: E402
 import tap  # noqa: E402
+import waits  # noqa: E402
 from tap import expect, expect_equal  # noqa: E402
 
 GAUGE, COUNTER, TIMES = "gauge", "counter", "histogram"
@@ -49,6 +50,11 @@ NEEDED: dict[str, tuple[str, set[str], float, float]] = {
     "grpc_server_started_total": (COUNTER, {"grpc_method", "grpc_service", "grpc_type"}, 0, 1e6),
     "process_resident_memory_bytes": (GAUGE, set(), 1, 1e10),
 }
+# What a busy machine can push beyond its bound, besides the histograms: checked in the soak only.
+LOAD_FIGURES = ("etcd_server_leader_changes_seen_total", "etcd_server_proposals_failed_total")
+LOAD_ALERTS = ("LeadersChange|NoLeader|RequestsFail|RequestsSlow|MembersFarApart|ProposalsFail|LogSyncsSlow|"
+               "StoreCommitsSlow")
+
 STEP_S = 30  # between scrapes, as Prometheus is told
 LINE = re.compile(r"^([a-z_]+)(\{.*\})? (\S+)$")
 
@@ -136,6 +142,8 @@ def every_figure_that_rules_need_is_there_and_sane(addresses: list[str]) -> None
     for name, (kind, labels, least, most) in NEEDED.items():
         expect(name in kinds(text), "%s is missing" % name)
         expect_equal({frozenset(found) for found in labels_of(samples, name)}, {frozenset(labels)}, name)
+        if not tap.SOAK and (kind == TIMES or name in LOAD_FIGURES):
+            most = 1e9
         # NaN is the percentile of what did not happen.
         value = expression(name)
         tests.append({"expr": "count((%s) >= %r and (%s) <= %r) > bool 0" % (value, least, value, most),
@@ -245,10 +253,11 @@ def alert_rules_are_silent_until_something_is_wrong(addresses: list[str]) -> Non
     asked = set(re.findall(r"\b(?:up|(?:etcd|grpc)_[a-z_]+)(?=\{)", text))
     missing = asked - {line["series"].partition("{")[0] for line in inputs}
     expect(len(asked) > 10 and not missing, "missing: %s" % sorted(missing))
-    silent: dict[str, object] = {"promql_expr_test": [{"expr": "ALERTS", "eval_time": times_of(12), "exp_samples": []}]}
+    alerts = "ALERTS" if tap.SOAK else 'ALERTS{alertname!~"%s"}' % LOAD_ALERTS
+    silent: dict[str, object] = {"promql_expr_test": [{"expr": alerts, "eval_time": times_of(12), "exp_samples": []}]}
     for rules in filter(None, (path, os.environ.get("RULES"))):
         promtool(inputs, silent, os.path.abspath(rules))
-    for name, (metric, change) in BAD.items():
+    for name, (metric, change) in list(BAD.items())[::1 if tap.SOAK else 5]:
         changed = {line["series"]: line for line in inputs if line["series"].startswith(metric)}
         rest = [line for line in inputs if line["series"] not in changed]
         if change is failing:  # beside those that succeed
@@ -274,8 +283,8 @@ def a_member_that_is_down_is_seen_by_the_others(addresses: list[str]) -> None:
         before = failures()
         group.servers[2].close()
         tap.wait_until(lambda: failures() > before, 10, "the loss of a message")
-        active = [v for name, v in scrape(addresses[0])[1].items() if name.startswith("etcd_network_active_peers")]
-        expect_equal(sorted(active), [0, 1])
+        waits.eventually(lambda: expect_equal(sorted(
+            v for name, v in scrape(addresses[0])[1].items() if name.startswith("etcd_network_active_peers")), [0, 1]))
     finally:
         group.close()
 

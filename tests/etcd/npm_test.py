@@ -61,7 +61,7 @@ def tls_before(address, base):
         front.wait()
 
 
-@tap.test(limit=300, needs=("npm", "node", "git"))
+@tap.test(limit=300, needs=("npm", "node", "git"), soak="needs a checkout of etcd3, and takes minutes")
 def its_own_suite_passes_as_with_etcd(at):
     sources = os.environ.get("ETCD3_SOURCES")
     if sources is None:

@@ -15,7 +15,7 @@ import tap      # noqa: E402
 from tap import expect, expect_equal  # noqa: E402
 
 
-def client(endpoints, number=0, timeout=20):
+def client(endpoints, number=0, timeout=20 * tap.SLOW):
     import etcd3
     host, port = endpoints[number].rsplit(":", 1)
     return etcd3.client(host=host, port=int(port), timeout=timeout)
@@ -78,7 +78,7 @@ def watches_and_their_cancel(at):
     other.delete("pw/1")
     events = []
     while len(events) < 3:
-        events += seen.get(timeout=20).events
+        events += seen.get(timeout=20 * tap.SLOW).events
     expect_equal([(type(e).__name__, e.key, e.value, e.prev_value) for e in events],
                  [("PutEvent", b"pw/1", b"one", b""), ("PutEvent", b"pw/1", b"two", b"one"),
                   ("DeleteEvent", b"pw/1", b"", b"two")], "events")
@@ -99,7 +99,9 @@ def leases_and_locks(at):
     lease = etcd.lease(60)
     etcd.put("pl/1", "v", lease)
     expect_equal((lease.granted_ttl, list(lease.keys)), (60, [b"pl/1"]))
-    expect(30 <= lease.remaining_ttl <= 60, "remaining: %s" % lease.remaining_ttl)
+    remaining = lease.remaining_ttl
+    expect(0 < remaining <= 60, "remaining: %s" % remaining)
+    tap.expect_timely(remaining >= 30, "remaining: %s" % remaining)
     expect_equal([r.TTL for r in lease.refresh()], [60])
     lease.revoke()
     expect_equal(other.get("pl/1"), (None, None))

@@ -14,8 +14,9 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 import grpc  # noqa: E402
 
 import schema  # noqa: E402
+import tap  # noqa: E402
 
-LIMIT = 120  # seconds that one call may take before the test calls it hung
+LIMIT = 120 * tap.SLOW  # seconds that one call may take before the test calls it hung
 
 OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1),
            ("grpc.enable_retries", 0), ("grpc.use_local_subchannel_pool", 1),
@@ -135,7 +136,7 @@ class Client:
         """Waits until a linearizable read is answered."""
         end = time.monotonic() + limit
         while True:
-            answer = self.call("etcdserverpb.KV/Range", schema.pb.RangeRequest(key=b"health"), 2)
+            answer = self.call("etcdserverpb.KV/Range", schema.pb.RangeRequest(key=b"health"), 2 * tap.SLOW)
             if not isinstance(answer, Error):
                 return answer
             if time.monotonic() > end:

@@ -1,10 +1,12 @@
 """Sends each request to both servers at once and has the answers compared."""
 
 import random
+import time
 
 import compare
 import rpc
 import shapes
+import tap
 import world as worlds
 from schema import pb
 
@@ -23,6 +25,7 @@ class Runner:
         self.perturb = perturb
         self.services = services
         self.sent = 0
+        self.short = (None, 0.0)  # a lease that is revoked at once, and until when it surely lives
         for client in self.clients:
             client.wait_serving()
 
@@ -33,14 +36,21 @@ class Runner:
         """One request to both, compared; returns the reference's answer."""
         if not self.uses(method):
             return None
+        if isinstance(request, pb.LeaseGrantRequest):
+            self.short = (request.ID if request.ID in shapes.SHORT_LEASES else None, time.monotonic() + 1)
         pending = [client.start(method, request) for client in self.clients]
         left, right = (p.result() for p in pending)
         self.sent += 1
         if self.perturb is not None:
             right = self.perturb(self.sent, right)
-        self.judge.compare(method, request, left, right)
+        if tap.SOAK or not self._may_have_expired(request):
+            self.judge.compare(method, request, left, right)
         self.world.saw(method.rsplit("/", 1)[1], request, left)
         return left
+
+    def _may_have_expired(self, request):
+        return (isinstance(request, (pb.LeaseTimeToLiveRequest, pb.LeaseRevokeRequest))
+                and request.ID == self.short[0] and time.monotonic() > self.short[1])
 
     def run(self, steps):
         """Until the steps end, or the two differ too much to go on."""

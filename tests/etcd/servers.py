@@ -16,7 +16,7 @@ import tap      # noqa: E402
 from ports import free_ports  # noqa: E402
 
 # By itself it gives up after seconds, which a busy machine may take.
-os.environ.update(ETCDCTL_COMMAND_TIMEOUT="60s", ETCDCTL_DIAL_TIMEOUT="20s")
+os.environ.update(ETCDCTL_COMMAND_TIMEOUT="%ds" % (60 * tap.SLOW), ETCDCTL_DIAL_TIMEOUT="%ds" % (20 * tap.SLOW))
 
 
 def memory():
@@ -45,7 +45,7 @@ def wait_answer(url, process, log, limit=30):
     end = tap.clock() + limit * tap.SLOW
     while True:
         try:
-            with urllib.request.urlopen(url, timeout=20) as answer:
+            with urllib.request.urlopen(url, timeout=20 * tap.SLOW) as answer:
                 if answer.status == 200:
                     return
         except (OSError, urllib.error.URLError):

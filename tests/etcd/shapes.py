@@ -261,6 +261,7 @@ def lease_id(world):
 
 
 # Long enough not to end during a run.
+SHORT_LEASES = range(5000, 6000)  # ids of those with the smallest TTL
 TTLS = [600, 3600, 86400, 9000000000, 9000000001, BIG, 1000000]
 
 

@@ -80,14 +80,15 @@ def watchers_that_never_read_cost_a_bounded_buffer(address, pid):
     reader.send(create(b"slow/", range_end=b"slow0"))
     expect(reader.wait(lambda got: got and got[0].created), "no watch")
     during, late = [], tap.late()
-    write(normal, 1500, during)  # 30 MB of events, 60 with the values before; 200 watches: 12 GB
-    expect(reader.wait(lambda got: sum(len(r.events) for r in got) == 1500), "a watcher that reads was held back")
+    count = 1500 if tap.SOAK else 400  # 8 MB for each: the event and the value before, for 200 watches
+    write(normal, count, during)
+    expect(reader.wait(lambda got: sum(len(r.events) for r in got) == count), "a watcher that reads was held back")
     grown, late = resident(pid) - base, tap.late() - late
     tap.note("memory grew by %.0f MiB; puts: p50 %.1f ms, p99 %.1f ms before, %.1f and %.1f ms during" % (
         grown, percentile(before, .5) * 1e3, percentile(before, .99) * 1e3,
         percentile(during, .5) * 1e3, percentile(during, .99) * 1e3))
     expect(grown < 300, "memory grew by %.0f MiB" % grown)
-    expect(percentile(during, .99) < percentile(before, .99) * 10 + 0.25 * tap.SLOW + late, "others wait")
+    tap.expect_timely(percentile(during, .99) < percentile(before, .99) * 10 + 0.25 * tap.SLOW + late, "others wait")
     for stream in lazy:
         stream.close()
     reader.cancel()
@@ -131,7 +132,7 @@ def streams_of_one_connection_do_not_hold_each_other_up(address, pid):
     expect(reader.wait(lambda got: got), "no watch")
     done = threading.Thread(target=write, args=(client, 400))
     done.start()
-    expect(reader.wait(lambda got: sum(len(r.events) for r in got) == 400, 60), "events are missing")
+    expect(reader.wait(lambda got: sum(len(r.events) for r in got) == 400, 60 * tap.SLOW), "events are missing")
     done.join()
     expect(not done.is_alive(), "puts hang")
     stuck.cancel()
@@ -140,7 +141,7 @@ def streams_of_one_connection_do_not_hold_each_other_up(address, pid):
 
 
 # Danger: a watch that is created and cancelled over and over leaves something.
-@tap.test(limit=120)
+@tap.test(limit=120, soak="needs 15,000 watches to show a leak")
 def watches_that_come_and_go_leave_nothing(address, pid):
     import rpc
     from schema import pb
@@ -170,14 +171,15 @@ def thousands_of_watches_share_a_stream(address, pid):
     from schema import pb
     client = rpc.Client(address)
     stream = client.stream(WATCH)
-    for n in range(5000):
+    count = 5000 if tap.SOAK else 2000
+    for n in range(count):
         stream.send(create(b"many/%d" % n))
-    expect(stream.wait(lambda got: len(got) == 5000), "watches are missing")
-    for n in range(0, 5000, 100):
+    expect(stream.wait(lambda got: len(got) == count), "watches are missing")
+    for n in range(0, count, 100):
         answer = client.call(KV + "Txn", pb.TxnRequest(success=[
             pb.RequestOp(request_put=pb.PutRequest(key=b"many/%d" % m)) for m in range(n, n + 100)]))
         expect(getattr(answer, "succeeded", False), answer)
-    expect(stream.wait(lambda got: sum(len(r.events) for r in got) == 5000), "events are missing")
+    expect(stream.wait(lambda got: sum(len(r.events) for r in got) == count), "events are missing")
     wrong = [r for r in stream.received for e in r.events if e.kv.key != b"many/%d" % r.watch_id]
     expect_equal(len(wrong), 0, "events that went to another watch")
     stream.cancel()

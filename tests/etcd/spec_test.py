@@ -4,6 +4,7 @@
     KEELFS=build/cmd/keelfs tests/etcd/spec_test.py [NAME...]"""
 
 import os
+import random
 import sys
 import time
 
@@ -155,9 +156,9 @@ def a_full_store_takes_writes_again_when_there_is_space(at):
     server.wait()
     client = rpc.Client(server.address)
     put = pb.PutRequest(key=b"full")
-    answers = []
+    answers, chance = [], random.Random(tap.SEED)
     while len(answers) < 60 and not (answers and isinstance(answers[-1], rpc.Error)):
-        put.value = os.urandom(1000000)  # versions share what they have in common
+        put.value = chance.randbytes(1000000)  # versions share what they have in common
         answers.append(client.call(KV + "Put", put))
     full = ("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded")
     expect_equal(error(answers[-1]), full, "after %d MB" % len(answers))
@@ -297,11 +298,13 @@ def requests_may_be_compressed(at):
     channel = grpc.insecure_channel(at[0])
     put = channel.unary_unary("/" + KV + "Put", request_serializer=schema.pb.PutRequest.SerializeToString,
                               response_deserializer=schema.pb.PutResponse.FromString)
-    put(schema.pb.PutRequest(key=b"gz", value=b"z" * 100000), compression=grpc.Compression.Gzip, timeout=10)
+    put(schema.pb.PutRequest(key=b"gz", value=b"z" * 100000), compression=grpc.Compression.Gzip,
+        timeout=10 * tap.SLOW)
     got = client_of(at).call(KV + "Range", schema.pb.RangeRequest(key=b"gz"))
     expect_equal(got.kvs[0].value, b"z" * 100000)
     try:  # small on the wire, and more than a request may be
-        put(schema.pb.PutRequest(key=b"gz", value=b"z" * 30000000), compression=grpc.Compression.Gzip, timeout=10)
+        put(schema.pb.PutRequest(key=b"gz", value=b"z" * 30000000), compression=grpc.Compression.Gzip,
+            timeout=10 * tap.SLOW)
         raise tap.Failure("30 MB were accepted")
     except grpc.RpcError as refused:
         expect_equal(refused.code().name, "RESOURCE_EXHAUSTED", refused.details())
@@ -333,19 +336,22 @@ def notices_keep_time_and_never_overtake_events(_):
         stream = client_of([member.address]).stream(WATCH)
         for key in (b"n/0", b"n/1", b"quiet"):
             stream.send(pb.WatchRequest(create_request=pb.WatchCreateRequest(key=key, progress_notify=True)))
-        expect(stream.wait(lambda got: len(got) == 3), "the watches are not there")
+        expect(stream.wait(lambda got: sum(r.created for r in got) == 3), "the watches are not there")
         streams.append(stream)
     writer = client_of([members[0].address])
     end = tap.clock() + 4
     count = 0
-    while tap.clock() < end:
+
+    def notices(stream):
+        return sum(r.watch_id == 2 and not r.created for r in list(stream.received))
+    while tap.clock() < end if tap.SOAK else count < 150 or min(map(notices, streams)) < 5:
         count += 1
         writer.call(KV + "Put", pb.PutRequest(key=b"n/%d" % (count % 7), value=b"x"))
         if count % 50 == 0:  # something else that the streams do
             for stream in streams:
                 stream.send(pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"new", progress_notify=True)))
     for stream in streams:
-        seen, quiet = {}, 0
+        seen, quiet = {}, notices(stream)
         for response in list(stream.received):
             if response.created:
                 continue
@@ -355,8 +361,7 @@ def notices_keep_time_and_never_overtake_events(_):
             if not response.events:
                 expect(response.header.revision >= seen.get(response.watch_id, 0), "a notice goes back")
                 seen[response.watch_id] = response.header.revision
-                quiet += response.watch_id == 2
-        expect(quiet * tap.SLOW >= 25, "%d notices in 4 s at an interval of 100 ms" % quiet)
+        tap.expect_timely(quiet * tap.SLOW >= 25, "%d notices in 4 s at an interval of 100 ms" % quiet)
         stream.cancel()
     for member in members:
         member.close()

@@ -55,7 +55,7 @@ def leases(world):
 
 def short_lease(world):
     """TTLs below the least: over before the lease is."""
-    number = 5000 + world.random.randrange(1000)
+    number = world.random.choice(shapes.SHORT_LEASES)
     yield LEASE + "LeaseGrant", pb.LeaseGrantRequest(ID=number, TTL=world.random.choice([0, 1, 2, 3, 5, -1, -5, -shapes.BIG]))
     yield LEASE + "LeaseTimeToLive", pb.LeaseTimeToLiveRequest(ID=number, keys=True)
     yield LEASE + "LeaseRevoke", pb.LeaseRevokeRequest(ID=number)

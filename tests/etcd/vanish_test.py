@@ -9,7 +9,6 @@ import os
 import socket
 import subprocess
 import sys
-import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
@@ -90,10 +89,12 @@ def they_are_asked_and_given_up() -> None:
         port = int(server.address.rsplit(":", 1)[1])
         client = watcher(port)
         own = client.getsockname()[1]
-        time.sleep(0.5)
+        tap.wait_until(lambda: (timer_of(port, own) or [""])[0] == KEEPALIVE, 10, "the keepalive timer")
+        tap.settle(0.5)  # the last acknowledgements
         kind, left = timer_of(port, own) or ("none", 0.0)
-        expect(kind == KEEPALIVE and 20 < left <= 30,
-               "%s: timer %s of %.1f s" % (server.name, kind, left))
+        text = "%s: timer %s of %.1f s" % (server.name, kind, left)
+        expect(left <= 30, text)
+        tap.expect_timely(kind == KEEPALIVE and left > 20, text)
         if make is servers.Keelfs:
             vanish(own)
             put = pb.PutRequest(key=b"a", value=b"b")

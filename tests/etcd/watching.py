@@ -10,6 +10,7 @@ import collections
 import compare
 import shapes
 import steps
+import tap
 from schema import pb
 
 METHOD = "etcdserverpb.Watch/Watch"
@@ -82,7 +83,7 @@ class Streams:
         """Waits for `count` more responses without events, compares them."""
         before = self.control[number]
         for side in self.streams[number]:
-            side.wait(lambda got: len(control_of(got)) >= before + count or side.ended, 5)
+            side.wait(lambda got: len(control_of(got)) >= before + count or side.ended, 5 * tap.SLOW)
         answers = [control_of(side.received)[before:before + count] for side in self.streams[number]]
         self.control[number] = before + count
         for n in range(count):
@@ -153,7 +154,7 @@ class Streams:
         events = events_of(received, 0)
         return self.world.revision <= self.opened or (events and events[-1].kv.mod_revision >= self.world.revision)
 
-    patience = 10  # seconds after which what is missing is taken for lost
+    patience = 10 * tap.SLOW  # seconds after which what is missing is taken for lost
     opened = 1  # the revision at which the streams began
 
     def check(self):

@@ -111,7 +111,7 @@ class Machine:
     def close(self):
         self.process.kill()
         self.process.wait()
-        end = tap.clock() + 10
+        end = tap.clock() + 10 * tap.SLOW
         for folder, *_ in os.walk(self.group, topdown=False):
             while tap.clock() < end:
                 try:

@@ -15,6 +15,7 @@ import time
 
 import rig
 import tap
+import waits
 from ports import free_ports
 from served import Member, Running, ctl, fill, hash_of, keelfs, members_of, status
 from tap import expect, expect_equal, test
@@ -107,7 +108,8 @@ def defragmentation_and_snapshots_let_writes_through(base):
         fill(one, 2000, 5000)
         ctl(one, "del", "k00", "--prefix")
         ctl(one, "compaction", str(status(one)["header"]["revision"]), "--physical")
-        at_work = [subprocess.Popen(["etcdctl", "--endpoints", one.url, "--command-timeout", "60s", *words],
+        timeout = "--command-timeout=%ds" % (60 * tap.SLOW)
+        at_work = [subprocess.Popen(["etcdctl", "--endpoints", one.url, timeout, *words],
                                     env=dict(os.environ, ETCDCTL_API="3"), stdout=subprocess.DEVNULL,
                                     stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
                    for words in (["defrag"], ["snapshot", "save", os.path.join(base, "s")])]
@@ -118,7 +120,7 @@ def defragmentation_and_snapshots_let_writes_through(base):
             longest, count = max(longest, tap.clock() - began), count + 1
         expect_equal([p.returncode for p in at_work], [0, 0], "exit codes")
         tap.note("%d puts meanwhile, the longest %.0f ms" % (count, 1000 * longest))
-        expect(longest < 5 * tap.SLOW, "a put took %.1f s" % longest)
+        tap.expect_timely(longest < 5 * tap.SLOW, "a put took %.1f s" % longest)
         expect_equal(ctl(one, "get", "meanwhile", "--print-value-only"), "%d\n" % (count - 1), "the last one")
 
 
@@ -161,7 +163,7 @@ def a_member_that_differs_is_found_by_time_too(base):
         tap.wait_until(lambda: "memberID:%d alarm:CORRUPT" % bad_id in ctl(three[0], "alarm", "list"), 30, "the alarm")
 
 
-@test(limit=120)
+@test(limit=120, soak="depends on when the periodic check runs")
 def a_member_that_differs_is_found_though_a_question_was_lost(base):
     """It went to one who had no connection then."""
     three = one_that_differs(base, ["--corrupt-check-time", "3s"])
@@ -175,7 +177,7 @@ def a_member_that_differs_is_found_though_a_question_was_lost(base):
         tap.wait_until(lambda: "memberID:%d alarm:CORRUPT" % bad_id in ctl(asked, "alarm", "list"), 30, "the alarm")
 
 
-@test(limit=120)
+@test(limit=120, soak="waits 22 s to see that nothing happens")
 def a_member_that_cannot_say_its_hash_is_not_asked_time_and_again(base):
     """It reads all it has each time."""
     three = members_of(base, 3)
@@ -205,6 +207,7 @@ def a_member_that_differs_is_found_at_the_next_compaction_and_stops_serving(base
         watch = subprocess.Popen(["etcdctl", "--endpoints", bad.url, "watch", "b"], stdout=subprocess.DEVNULL,
                                  stderr=subprocess.PIPE, text=True, env=dict(os.environ, ETCDCTL_API="3"),
                                  preexec_fn=rig.die_with_parent)
+        waits.for_watcher(bad.url)
         ctl(good, "put", "b", "1")
         ctl(good, "compaction", str(status(good)["header"]["revision"]))
         bad_id = status(bad)["header"]["member_id"]
@@ -213,7 +216,7 @@ def a_member_that_differs_is_found_at_the_next_compaction_and_stops_serving(base
         tap.wait_until(lambda: "corrupt" in ctl(bad, "get", "a", "--consistency=s", check=False), 10,
                        "the end of serving")
         expect("corrupt" in ctl(bad, "put", "c", "1", check=False), "a write through it")
-        expect("remove it from the cluster" in bad.output(), "what to do")
+        tap.wait_until(lambda: "remove it from the cluster" in bad.output(), 10, "the advice in the log")
         _, err = watch.communicate()
         expect("corrupt" in err, "the end of a watch on it: %s" % err)
         expect_equal(ctl(good, "get", "a", "--print-value-only"), "1\n", "the others serve")
@@ -247,7 +250,7 @@ class Proxy(threading.Thread):
                 if s is self.listener:
                     here = s.accept()[0]
                     try:
-                        there = socket.create_connection(("127.0.0.1", self.target), 1)
+                        there = socket.create_connection(("127.0.0.1", self.target), tap.SLOW)
                     except OSError:
                         here.close()
                         continue
@@ -289,6 +292,7 @@ def a_states_transfer_goes_on_after_a_broken_connection(base):
         for m in early:
             hash_of(m)  # flushes
         ctl(early[0], "put", "last", "one")
+        term = status(early[0])["raftTerm"]
         late.spawn()
         try:
             late.wait_ready(60)
@@ -297,8 +301,9 @@ def a_states_transfer_goes_on_after_a_broken_connection(base):
                            "the last write")
             expect_equal(proxy.cuts, [], "cuts that were not made")
             said = "".join(m.output() for m in early)
-            expect(said.count("goes on at byte") >= 1, "nothing went on:\n" + said[-2000:])
-            expect_equal(said.count("sending the state of entry"), 1, "how often it began")
+            if tap.SOAK or status(early[0])["raftTerm"] == term:  # a new leader rightly starts over
+                expect(said.count("goes on at byte") >= 1, "nothing went on:\n" + said[-2000:])
+                expect_equal(said.count("sending the state of entry"), 1, "how often it began")
             expect_equal(hash_of(late), hash_of(early[0]), "the hash there")
         finally:
             late.kill()

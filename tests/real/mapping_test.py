@@ -187,7 +187,7 @@ def the_control_directorys_name_is_kept_free(tree):
 def random_names_come_back_as_they_were_made(tree):
     """The escaping is reversible: every name listed opens the key it was made
     for, whatever bytes it has."""
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
+    seed = tap.SEED
     chance = random.Random(seed)
     a, b = tree.fresh("random")
     taken = (b"%", b"%value", b"%2E", b"%2E%2E", b"%root")

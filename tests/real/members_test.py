@@ -11,10 +11,12 @@ import calls
 import cluster
 import rig
 import tap
+import waits
 from ports import free_ports
 from tap import expect, expect_equal, test
 
 HEALTHY = 5.5  # seconds: voters must have been connected so long (etcd's HealthInterval)
+TIMEOUT = "--command-timeout=%ds" % (15 * tap.SLOW)
 
 
 class Member(cluster.Member):
@@ -26,7 +28,8 @@ class Member(cluster.Member):
         self.peer_url = "http://127.0.0.1:%d" % self.peer
         self.client_url = "http://127.0.0.1:%d" % self.client
         known = ["%s=%s" % (m.name, m.peer_url) for m in others] + ["%s=%s" % (name, self.peer_url)]
-        rig.Node.__init__(self, base=os.path.join(base, name), mounts=("m",), mount_options="timeout=20s", arguments=[
+        options = "timeout=%ds" % (20 * tap.SLOW)
+        rig.Node.__init__(self, base=os.path.join(base, name), mounts=("m",), mount_options=options, arguments=[
             "--name", name, "--initial-advertise-peer-urls", self.peer_url, "--listen-peer-urls", self.peer_url,
             "--listen-client-urls", self.client_url, "--advertise-client-urls", self.client_url,
             "--initial-cluster-token", "test", "--initial-cluster", ",".join(known),
@@ -40,7 +43,7 @@ class Member(cluster.Member):
 
 def etcdctl(members, *words, ok=True):
     ends = ",".join(m.client_url for m in members)
-    done = subprocess.run(["etcdctl", "--endpoints", ends, "--command-timeout=15s", *words], capture_output=True,
+    done = subprocess.run(["etcdctl", "--endpoints", ends, TIMEOUT, *words], capture_output=True,
                           text=True, env={**os.environ, "ETCDCTL_API": "3"})
     if ok:
         expect(done.returncode == 0, "etcdctl %s: %s%s" % (" ".join(words), done.stdout, done.stderr))
@@ -98,7 +101,7 @@ class Group:
         self.all.append(m)
         tap.wait_until(lambda: "added to cluster" in etcdctl(
             self.now, "member", "add", name, "--peer-urls=" + m.peer_url, *(["--learner"] if learner else []), ok=False),
-            20, "%s to be added" % name)
+            20, "%s to be added" % name, pause=0.2)
         m.start(30)
         self.now.append(m)
         # Not of the new one: a learner does not answer.
@@ -109,7 +112,7 @@ class Group:
         number = id_of(self.now, m.name)
         rest = [other for other in self.now if other is not m]
         tap.wait_until(lambda: "removed from cluster" in etcdctl(rest, "member", "remove", number, ok=False), 20,
-                       "%s to be removed" % m.name)
+                       "%s to be removed" % m.name, pause=0.2)
         self.now = rest
         tap.wait_until(lambda: not m.alive(), 20, "%s to stop" % m.name)
         expect("removed from the cluster" in m.output(), "it does not say why it stopped:\n%s" % m.output()[-1500:])
@@ -132,23 +135,23 @@ def places(members, prefix):
     return found
 
 
-@test(limit=240)
+@test(limit=240, soak="40 s of load on five members")
 def a_cluster_grows_from_one_to_three_to_five_and_loses_its_first_node_under_load(base):
     with Group(base) as g:
         first = g.first()
-        handles = cluster.write_for(6 * tap.SLOW, places([first], "alone"))
+        handles = cluster.write_for(6, places([first], "alone"))
         g.grow("n2")
-        time.sleep(HEALTHY * tap.SLOW)
+        time.sleep(HEALTHY)
         g.grow("n3")
         logs = cluster.logs_of(handles, 60)
-        time.sleep(HEALTHY * tap.SLOW)
-        handles = cluster.write_for(14 * tap.SLOW, places(g.now, "three"))
+        time.sleep(HEALTHY)
+        handles = cluster.write_for(14, places(g.now, "three"))
         g.grow("n4")
-        time.sleep(HEALTHY * tap.SLOW)
+        time.sleep(HEALTHY)
         g.grow("n5")
         logs += cluster.logs_of(handles, 60)
-        time.sleep(HEALTHY * tap.SLOW)
-        handles = cluster.write_for(6 * tap.SLOW, places(g.now[1:], "five"))
+        time.sleep(HEALTHY)
+        handles = cluster.write_for(6, places(g.now[1:], "five"))
         time.sleep(1)
         g.remove(first)
         logs += cluster.logs_of(handles, 60)
@@ -197,12 +200,13 @@ def a_member_that_is_removed_while_it_sleeps_is_told_when_it_wakes(base):
     with Group(base) as g:
         first = g.first()
         g.grow("n2")
-        time.sleep(HEALTHY * tap.SLOW)
+        time.sleep(HEALTHY)
         late = g.grow("n3")
-        time.sleep(HEALTHY * tap.SLOW)
+        time.sleep(HEALTHY)
         number = id_of(g.now, "n3")
         late.freeze()
-        expect("removed from cluster" in etcdctl(g.now[:2], "member", "remove", number), "the removal")
+        expect("removed from cluster" in waits.eventually(lambda: etcdctl(g.now[:2], "member", "remove", number)),
+               "the removal")
         calls.put(first.root + "/k", b"1")
         late.thaw()
         woke = time.monotonic()
@@ -241,7 +245,7 @@ def a_learner_reads_and_is_promoted_when_it_is_in_sync(base):
         late.freeze()
         calls.put(first.root + "/alone", b"3")
         late.thaw()
-        etcdctl([first], "member", "promote", number)
+        waits.eventually(lambda: etcdctl([first], "member", "promote", number))  # once it has caught up
         expect(not listed([first])["n2"].get("isLearner"), "it is a learner still")
         said = etcdctl([first], "member", "promote", number, ok=False)
         expect("can only promote a learner member" in said, said)
@@ -250,7 +254,7 @@ def a_learner_reads_and_is_promoted_when_it_is_in_sync(base):
 
 @test(limit=120)
 def a_wiped_node_cannot_come_back_as_itself_but_as_a_new_member(base):
-    with cluster.Cluster(base) as c:
+    with cluster.Cluster(base, options=cluster.patient()) as c:
         calls.put(c.members[0].root + "/kept", b"1")
         c.agree()
         _, (victim, _) = c.followers()
@@ -272,7 +276,7 @@ def a_member_moves_to_another_address(base):
     with Group(base) as g:
         first = g.first()
         second = g.grow("n2")
-        time.sleep(HEALTHY * tap.SLOW)
+        time.sleep(HEALTHY)
         third = g.grow("n3")
         calls.put(first.root + "/before", b"1")
         g.agree()
@@ -300,7 +304,7 @@ def the_last_one_left_goes_on_alone_when_it_is_forced_to(base):
     with Group(base) as g:
         first = g.first()
         g.grow("n2")
-        time.sleep(HEALTHY * tap.SLOW)
+        time.sleep(HEALTHY)
         g.grow("n3")
         calls.put(first.root + "/kept", b"1")
         g.agree()
@@ -362,11 +366,22 @@ def the_last_one_left_goes_on_alone_with_a_damaged_log(base):
 
 def change(member, *flags, ok=True):
     """`keelfs member change`: several at once."""
-    done = subprocess.run([rig.keelfs(), "member", "change", "--endpoints", member.client_url, *flags],
-                          capture_output=True, text=True)
+    def attempt():
+        done = subprocess.run([rig.keelfs(), "member", "change", "--endpoints", member.client_url, TIMEOUT, *flags],
+                              capture_output=True, text=True)
+        expect(not ok or "unhealthy cluster" not in done.stderr, done.stderr)
+        return done
+    done = waits.eventually(attempt)
     if ok:
         expect(done.returncode == 0, "keelfs member change %s: %s" % (" ".join(flags), done.stderr))
     return done.stdout if ok else "%d: %s" % (done.returncode, done.stderr)
+
+
+def expect_refused(member, flags, words):
+    def attempt():  # until the members have been connected long enough, the reason may be another
+        said = change(member, *flags, ok=False)
+        expect(said.startswith("1: ") and words in said, said)
+    waits.eventually(attempt)
 
 
 @test(limit=240)
@@ -375,21 +390,20 @@ def several_members_are_replaced_at_once_or_none_is(base):
     three; at once it goes from five old ones to three old and two new ones."""
     with Group(base) as g:
         g.together(["n1", "n2", "n3", "n4", "n5"])
-        time.sleep(HEALTHY * tap.SLOW)
+        time.sleep(HEALTHY)
         first, second, third = g.now[:3]
         g.led_by(first)
         old = listed(g.now)
         # What cannot be made whole is not made at all, whoever is asked.
         for flags, words in ((["--remove", "%x" % old["n2"]["ID"], "--remove", "77"], "member not found"),
                              (["--add", "n6=" + third.peer_url, "--remove", "%x" % old["n2"]["ID"]], "already exists")):
-            said = change(third, *flags, ok=False)
-            expect(said.startswith("1: ") and words in said, said)
+            expect_refused(third, flags, words)
         everybody = ["--remove=%x" % old["n%d" % n]["ID"] for n in range(1, 5)]
-        said = change(third, *everybody, "--add=n6=http://127.0.0.1:%d" % free_ports(1)[0], ok=False)
-        expect("not enough started members" in said, said)
+        expect_refused(third, [*everybody, "--add=n6=http://127.0.0.1:%d" % free_ports(1)[0]],
+                       "not enough started members")
         expect_equal(change(third, "--remove", "nobody", ok=False)[:2], "2:", "an id that is none")
         expect_equal(listed(g.now), old, "the members after refusals")
-        handles = cluster.write_for(12 * tap.SLOW, places(g.now[2:], "meanwhile"))
+        writers = cluster.Writers(places(g.now[2:], "meanwhile")).wait()
         comers = [Member(base, name, "existing", [], ()) for name in ("n6", "n7")]
         g.all = g.all + comers
         said = change(third, *["--add=%s=%s" % (m.name, m.peer_url) for m in comers],
@@ -404,7 +418,7 @@ def several_members_are_replaced_at_once_or_none_is(base):
             m.knows(told)
             m.start(30)
         g.now = g.now[2:] + comers
-        logs = cluster.logs_of(handles, 60)
+        logs = writers.wait(soak_seconds=12).stop()
         g.agree()
         for m in g.now:
             cluster.expect_kept(m.root, logs)
@@ -412,15 +426,15 @@ def several_members_are_replaced_at_once_or_none_is(base):
         tap.note("%d writes acknowledged, all there; the slowest took %.2f s" % (
             sum(len(log.acknowledged) for log in logs), slowest))
         # The leader was among those removed: it handed the leadership on.
-        expect(slowest < cluster.ELECTION * tap.SLOW, "a write waited %.2f s, as for an election" % slowest)
+        tap.expect_timely(slowest < cluster.ELECTION * tap.SLOW, "a write waited %.2f s, as for an election" % slowest)
         tap.wait_until(lambda: set(listed(g.now)) == {"n3", "n4", "n5", "n6", "n7"}, 20, "their names")
         # A learner takes a voter's place in one step.
-        time.sleep(HEALTHY * tap.SLOW)
+        time.sleep(HEALTHY)
         g.grow("n8", learner=True)
         now = listed(g.now[:-1])
         leaver = g.now[0]
         tap.wait_until(lambda: change(g.now[1], "--promote=%x" % now["n8"]["ID"], "--remove=%x" % now["n3"]["ID"],
-                                      ok=False).startswith("0:"), 30, "the promotion")
+                                      ok=False).startswith("0:"), 30, "the promotion", pause=0.2)
         tap.wait_until(lambda: not leaver.alive(), 20, "n3 to stop")
         leaver.reap()
         g.now = g.now[1:]
@@ -436,6 +450,7 @@ def leadership_moves_where_etcdctl_says(base):
         first = g.first()
         g.grow("n2")
         number = id_of(g.now, "n2")
+        g.led_by(first)
         said = etcdctl([g.now[1]], "move-leader", number, ok=False)
         expect("no leader endpoint" in said or "not leader" in said, said)
         etcdctl([first], "move-leader", number)
@@ -443,7 +458,7 @@ def leadership_moves_where_etcdctl_says(base):
             g.now[1].root, "member_id"), 10, "the new leader")
 
 
-@test(limit=300)
+@test(limit=300, soak="a long demonstration under load")
 def the_transcript_of_the_documentation_happens(base):
     """examples/members.sh, which anybody can watch: ./dev demo --members."""
     script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "examples", "members.sh")

@@ -9,6 +9,7 @@ import subprocess
 
 import rig
 import tap
+import waits
 from tap import expect, expect_equal, test
 
 WEB, SQL, STRANGER = 4001, 4002, 4003
@@ -50,7 +51,8 @@ class Served:
         os.rename(self.map + ".new", self.map)
 
     def keelfs(self, *words: str) -> str:
-        done = subprocess.run([rig.keelfs(), *words, "--endpoints", "127.0.0.1:" + self.port, *self.user],
+        done = subprocess.run([rig.keelfs(), *words, "--endpoints", "127.0.0.1:" + self.port, *self.user,
+                               "--command-timeout=%ds" % (5 * tap.SLOW)],
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                               check=False)
         text = done.stdout.decode()
@@ -109,10 +111,10 @@ def roles_and_the_map_count_as_soon_as_they_change(base: str) -> None:
         s.refuses(STRANGER, "cat app/sql/password")
         s.write_map("* sql\n")
         tap.settle(1.1)
-        expect_equal(s.run(STRANGER, "cat app/sql/password"), "secret", "with another map")
+        waits.eventually(lambda: expect_equal(s.run(STRANGER, "cat app/sql/password"), "secret", "with another map"))
         s.write_map("* -\n")
         tap.settle(1.1)
-        s.refuses(0, "stat app")
+        waits.eventually(lambda: s.refuses(0, "stat app"))
         s.keelfs("auth", "disable")
         expect_equal(s.run(STRANGER, "cat app/sql/password"), "secret", "without authentication")
         expect_equal(s.node.stop(), 0, "its end")

@@ -3,17 +3,19 @@
 
 import os
 import pty
+import shutil
 import signal
 import subprocess
-import time
 
 import calls
 import remote
 import rig
 import tap
+import waits
 from tap import expect, expect_equal, test
 
 NOBODY = 65534
+CLONE_NEWNS = 0x20000
 
 
 def sbin(base):
@@ -151,22 +153,36 @@ def a_killed_mount_is_replaced_by_the_next_one(base):
     server.close()
 
 
+def fuse_for_all(base):
+    """In a mount namespace of this process, /dev/fuse has the mode that distributions give it."""
+    if rig.libc.unshare(CLONE_NEWNS) != 0:
+        raise tap.Skip("a mount namespace is not allowed here")
+    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+    done = subprocess.run(["sh", "-ec", "mkdir dev; mount -t tmpfs tmpfs dev; mknod -m 666 dev/fuse c 10 229;"
+                           "mount --bind dev/fuse /dev/fuse"], cwd=base, capture_output=True, text=True)
+    if done.returncode != 0:
+        raise tap.Skip(done.stderr.strip())
+
+
 @test(limit=60)
 def who_mounted_unmounts(base):
+    rig.need_root("becoming another user")
     rig.need_program("fusermount3", "setpriv")
+    fuse_for_all(base)
+    binary = shutil.copy(rig.keelfs(), base)  # the build directory may be closed to others
     server = remote.Server(base=base)
     server.start()
     os.mkdir(base + "/theirs")
     os.chown(base + "/theirs", NOBODY, NOBODY)
     os.chmod(base, 0o755)
     user = ["setpriv", "--reuid=%d" % NOBODY, "--regid=%d" % NOBODY, "--clear-groups"]
-    if subprocess.run([*user, "sh", "-c", "exec 3<>/dev/fuse && test -x '%s'" % rig.keelfs()],
+    if subprocess.run([*user, "sh", "-c", "exec 3<>/dev/fuse && test -x '%s'" % binary],
                       stderr=subprocess.DEVNULL).returncode != 0:
         raise tap.Skip("others than root may not use /dev/fuse here")
 
     def run(*words):
         return subprocess.run([*user, *words], capture_output=True, text=True)
-    done = run(rig.keelfs(), "mount", server.endpoint, base + "/theirs")
+    done = run(binary, "mount", server.endpoint, base + "/theirs")
     expect_equal(done.returncode, 0, done.stderr)
     expect_equal(run("sh", "-c", "echo 1 >'%s/theirs/f'" % base).returncode, 0)
     done = run("fusermount3", "-u", base + "/theirs")
@@ -190,31 +206,18 @@ def a_container_hears_of_changes_through_a_bind_mount(base):
             stdout=subprocess.PIPE, text=True)
         try:
             name = "n%d" % process.pid
-            tap.wait_until(lambda: watches(inside.pid), 10, "the watch")
-            for words in (("put", "/app/conf/" + name, "1"), ("put", "/app/conf/" + name, "2"),
-                          ("del", "/app/conf/" + name)):
+            waits.for_inotify(inside.pid)
+            for words, events in ((("put", "/app/conf/" + name, "1"), ["CREATE", "CLOSE_WRITE,CLOSE"]),
+                                  (("put", "/app/conf/" + name, "2"), ["CLOSE_WRITE,CLOSE"]),
+                                  (("del", "/app/conf/" + name), ["DELETE"])):
                 done = remote.run("--endpoints", process.endpoints if hasattr(process, "endpoints")
                                   else process.endpoint, *words)
                 expect_equal(done.returncode, 0, done.stderr)
-                time.sleep(0.1)
-            seen = [inside.stdout.readline().split()[0] for _ in range(4)]
-            expect_equal(seen, ["CREATE", "CLOSE_WRITE,CLOSE", "CLOSE_WRITE,CLOSE", "DELETE"])
+                expect_equal([inside.stdout.readline().split()[0] for _ in events], events, " ".join(words))
         finally:
             inside.kill()
             inside.wait()
         expect_equal(remote.end(process), 0, "exit status")
-
-
-def watches(pid):
-    """Whether the process has an inotify watch."""
-    for fd in os.listdir("/proc/%d/fdinfo" % pid):
-        try:
-            with open("/proc/%d/fdinfo/%s" % (pid, fd)) as f:
-                if "inotify wd" in f.read():
-                    return True
-        except FileNotFoundError:
-            continue
-    return False
 
 
 if __name__ == "__main__":

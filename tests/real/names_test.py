@@ -8,6 +8,7 @@ import time
 import calls
 import cluster
 import tap
+import waits
 from tap import expect, expect_equal, test
 
 
@@ -73,7 +74,7 @@ def rmdir_never_takes_a_file_that_was_just_made(tree):
     """rmdir on A against create on B: a create that succeeded is there, also
     where its publication came after the rmdir; one that failed left nothing."""
     a, b = tree.fresh("rmdir race")
-    for number in range(150):
+    for number in range(150 if tap.SOAK else 30):
         os.mkdir(a + "/d")
 
         def make():
@@ -115,21 +116,13 @@ def rename_over_a_file_replaces_it_at_one_moment(tree):
     """The name is never missing and never holds anything but whole values."""
     a, b = tree.fresh("replace")
     calls.put(a + "/target", b"0" * 4000)
-    end = time.monotonic() + 2
 
-    def replace():
-        number = 0
-        while time.monotonic() < end:
-            number += 1
-            calls.put(a + "/new", b"%d" % (number % 10) * 4000)
-            os.rename(a + "/new", a + "/target")
-    child = calls.in_child(replace)
-    reads = 0
-    while time.monotonic() < end:
+    def replace(number):
+        calls.put(a + "/new", b"%d" % (number % 10) * 4000)
+        os.rename(a + "/new", a + "/target")
+    for reads in waits.beside(replace, 50, seconds=2):
         value = calls.read((a, b)[reads % 2] + "/target")
         expect(len(value) == 4000 and len(set(value)) == 1, "read %s" % tap.short(value, 80))
-        reads += 1
-    expect_equal(calls.join(child), 0, "writers that failed")
 
 
 @test()
@@ -294,7 +287,7 @@ def a_directory_removed_while_in_use_gives_errors_and_no_ghost(tree):
 def a_file_made_while_its_directory_moves_is_in_it(tree):
     """Also when the other mount moves it; one that is not made leaves nothing."""
     a, b = tree.fresh("moving")
-    for number in range(200):
+    for number in range(200 if tap.SOAK else 40):
         old, new = "old%d" % number, "new%d" % number
         os.mkdir("%s/%s" % (a, old))
 
@@ -349,9 +342,16 @@ def links_are_the_same_on_both_mounts(tree):
 def a_link_made_where_a_file_is_being_written_is_not_written_to(tree):
     tree.need_records()
     a, b = tree.fresh("instead")
-    fd = os.open(a + "/f", os.O_WRONLY | os.O_CREAT, 0o644)
-    os.write(fd, b"v")
-    os.symlink("target", b + "/f")
+    while True:
+        began = time.monotonic()
+        fd = os.open(a + "/f", os.O_WRONLY | os.O_CREAT, 0o644)
+        os.write(fd, b"v")
+        made = calls.errno_of(os.symlink, "target", b + "/f")
+        if time.monotonic() - began < 0.9:
+            break
+        calls.errno_of(os.close, fd)  # publish_idle may have run out: again
+        os.unlink(b + "/f")
+    expect_equal(made, "ok", "the link")
     expect_equal(calls.errno_of(os.close, fd), "EIO", "the close")
     expect_equal((os.readlink(a + "/f"), os.readlink(b + "/f")), ("target", "target"))
 

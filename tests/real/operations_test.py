@@ -44,7 +44,7 @@ start | restart)
     (set -a; ETCD_DATA_DIR=/var/lib/keelfs KEELFS_MOUNT=/cluster; . /etc/default/keelfs
         exec setsid keelfs server </dev/null >$log 2>&1) &
     echo $! >$pid
-    for _ in {1..300}; do
+    for _ in $(seq $START_POLLS); do
         kill -0 "$(cat $pid)" 2>/dev/null && ! grep -q 'ready to serve' $log || break
         sleep 0.1
     done
@@ -93,7 +93,8 @@ class Machine:
             ["unshare", "--net", "--mount", "--uts", "--pid", "--fork", "--kill-child",
              "bash", "-c", MACHINE, "machine", here, self.name],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-            env={"PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME": "/root", "ETCDCTL_API": "3"},
+            env={"PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME": "/root", "ETCDCTL_API": "3",
+                 "START_POLLS": "%d" % (300 * tap.SLOW)},
             preexec_fn=rig.die_with_parent)
         self.run("cd")
         ip("link", "add", "to%d" % number, "type", "veth", "peer", "name", "eth", "netns", str(self.shell.pid))
@@ -225,7 +226,7 @@ def follow(base, page):
     expect(not wrong, "\n".join(wrong))
 
 
-@test(limit=900, needs=("ip", "unshare", "curl", "mkfs.ext4"))
+@test(limit=900, needs=("ip", "unshare", "curl", "mkfs.ext4"), soak="takes minutes")
 def the_tasks_of_an_operator_are_what_happens(base):
     follow(base, "OPERATIONS.md")
 

@@ -106,9 +106,9 @@ def killed(m):
 def reloaded(m):
     """Another process has the mounts, and a file that is open stays so; that one is looked after, too."""
     said = m.run("cd /cluster/config && exec 5<timeout && old=$(systemctl show -P MainPID keelfs) && "
-                 "systemctl reload keelfs && for i in $(seq 100); do sleep 0.1; "
+                 "systemctl reload keelfs && for i in $(seq %d); do sleep 0.1; "
                  "[[ $(systemctl show -P MainPID keelfs) == $old ]] || break; done; cat <&5; "
-                 "[[ $(systemctl show -P MainPID keelfs) != $old ]] && echo another", say=True)
+                 "[[ $(systemctl show -P MainPID keelfs) != $old ]] && echo another" % (100 * tap.SLOW), say=True)
     expect_equal(said, "30s\nanother\n", "a file that was open")
     killed(m)
 

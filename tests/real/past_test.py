@@ -12,6 +12,7 @@ import calls
 import ports
 import rig
 import tap
+import waits
 from tap import expect, expect_equal, test
 
 TREE = """
@@ -109,7 +110,8 @@ def changes_are_lines(tree):
     begin = calls.revision(tree.a)
     readers = [subprocess.Popen(["cat", tree.b + path], stdout=subprocess.PIPE)
                for path in ("/.keelfs/log/log/f", "/.keelfs/log/log/%all", "/.keelfs/log@%d/log/f" % begin)]
-    tap.settle(0.5)
+    for reader in readers:
+        waits.for_open(reader.pid, reader.args[1])
     for number in range(300):
         calls.put((a, b)[number % 2] + "/f", b"%d" % number)
     calls.put(a + "/binary", b"\xff\x00")
@@ -141,12 +143,15 @@ def tail_and_a_shell_follow_changes(tree):
     loop = 'while read -r line; do echo "got ${#line}"; done <"$1"'
     readers = [subprocess.Popen(["tail", "-F", path], stdout=subprocess.PIPE),
                subprocess.Popen(["bash", "-c", loop, "bash", path], stdout=subprocess.PIPE)]
-    tap.settle(1)
+    for reader in readers:
+        waits.for_open(reader.pid, path)
+    waits.for_sleep(readers[0].pid)  # tail has skipped to the end
     for number in range(3):
         calls.put(a + "/f", b"%d" % number)
-    expect_equal([line["value"] for line in lines_of(readers[0], 3)], ["0", "1", "2"], "tail -F")
-    for _ in range(3):
-        expect(readers[1].stdout.readline().startswith(b"got 1"), "a line of the shell's loop")
+    lines = [readers[0].stdout.readline().rstrip(b"\n") for _ in range(3)]
+    expect_equal([json.loads(line)["value"] for line in lines], ["0", "1", "2"], "tail -F")
+    for line in lines:
+        expect_equal(readers[1].stdout.readline(), b"got %d\n" % len(line), "a line of the shell's loop")
     for reader in readers:
         reader.terminate()
         reader.wait()

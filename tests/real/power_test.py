@@ -18,7 +18,7 @@ WRITERS = 3
 
 
 def more(parser):
-    parser.add_argument("--rounds", type=int, default=3, help="power cuts for each file system")
+    parser.add_argument("--rounds", type=int, default=3 if tap.SOAK else 1, help="power cuts for each file system")
 
 
 def folders(node):
@@ -30,7 +30,7 @@ def folders(node):
 
 
 def power_loss(base, kind):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
+    seed = tap.SEED
     chance = random.Random(seed)
     disk = disks.Disk(base, kind)
     node = rig.Node(base=base, data=os.path.join(disk.path, "data"))
@@ -40,6 +40,7 @@ def power_loss(base, kind):
         states, revision = folders(node)
         for number in range(OPTIONS.rounds):
             writers = history.start_writers(node.mounts, states, chance.randrange(1 << 30))
+            tap.wait_until(lambda: calls.revision(node.mounts[0]) > revision + 20, 20, "writes")
             time.sleep(0.05 + chance.random() * 0.5)
             disk.power_cut()
             time.sleep(0.05)
@@ -95,7 +96,7 @@ def lost_power_right_after_the_first_start(base):
 
 def full_disk(base, kind, is_copied=False):
     disk = disks.Disk(base, kind, megabytes=640)
-    node = rig.Node(base=base, data=os.path.join(disk.path, "data"), mounts=("m",))
+    node = rig.Node(base=base, data=os.path.join(disk.path, "data"), mounts=("m",), mount_options=rig.PATIENT)
     try:
         node.start()
         root = node.mounts[0]
@@ -186,7 +187,7 @@ def a_start_on_a_full_disk_works_or_says_so(base):
 @test(limit=120)
 def a_quota_is_enospc_for_writes_and_not_for_removals(base):
     quota = 16 << 20
-    node = rig.Node(base=base, mounts=("m",), arguments=["--quota-backend-bytes", str(quota)])
+    node = rig.Node(base=base, mounts=("m",), arguments=["--quota-backend-bytes", str(quota)], mount_options=rig.PATIENT)
     try:
         node.start()
         root, chance, kept, error = node.mounts[0], random.Random(4), {}, None

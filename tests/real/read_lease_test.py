@@ -97,7 +97,7 @@ class Writer(threading.Thread):
 
     def end(self):
         self.ends = True
-        self.join(60)
+        self.join(60 * tap.SLOW)
         expect(not self.is_alive(), "a put hangs")
 
 
@@ -159,7 +159,7 @@ def who_slept_shows_nothing_old(base):
     with cluster(base) as members:
         leader, (sleeper, _) = roles(members)
         writer, reader = Client(leader), Client(sleeper)
-        for number in range(3):  # who kept writes waiting gets no lease for some seconds
+        for number in range(3 if tap.SOAK else 1):  # who kept writes waiting gets no lease for some seconds
             writer.put(2 * number)
             warm([reader], sleeper)
             os.kill(sleeper.pid, signal.SIGSTOP)
@@ -173,7 +173,7 @@ def who_slept_shows_nothing_old(base):
             expect_equal(reader.get(late), 2 * number + 1, "what was read after the write")
 
 
-@test(limit=180)
+@test(limit=180, soak="measures pauses between writes")
 def writes_do_not_wait_for_a_member_that_stops(base):
     """It gives its lease back.  A busy machine may hold a write up: one stop of several
     must cost less than what is left of a lease at least."""

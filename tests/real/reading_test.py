@@ -4,12 +4,13 @@
 import ctypes
 import mmap
 import os
-import time
+import random
 
 import calls
 import cluster
 import rig
 import tap
+import waits
 from tap import expect, expect_equal, test
 
 
@@ -77,7 +78,7 @@ def a_reader_at_the_end_goes_on_to_a_revision_that_adds_to_its_own(tree):
 def a_new_open_sees_every_write_acknowledged_before_it(tree):
     """The default is linearizable: through whichever mount, at once."""
     a, b = tree.fresh("fresh reads")
-    for number in range(300):
+    for number in range(300 if tap.SOAK else 60):
         writer, reader = ((a, b), (b, a))[number % 2]
         value = value_of(number, 1 + number * 7 % 9000)
         calls.put(writer + "/f", value)
@@ -88,7 +89,7 @@ def a_new_open_sees_every_write_acknowledged_before_it(tree):
 @test(plain=True)
 def a_name_exists_and_is_gone_everywhere_at_once(tree):
     a, b = tree.fresh("fresh names")
-    for number in range(200):
+    for number in range(200 if tap.SOAK else 40):
         writer, reader = ((a, b), (b, a))[number % 2]
         expect_equal(calls.errno_of(os.stat, reader + "/x"), "ENOENT", "before it is made")
         calls.put(writer + "/x", b"v")
@@ -102,7 +103,7 @@ def a_name_exists_and_is_gone_everywhere_at_once(tree):
 @test(plain=True)
 def reads_at_every_offset_give_the_right_bytes(tree):
     a, b = tree.fresh("offsets")
-    value = os.urandom(200001)
+    value = random.Random(tap.SEED).randbytes(200001)
     calls.put(a + "/f", value)
     fd = os.open(b + "/f", os.O_RDONLY)
     try:
@@ -183,26 +184,17 @@ def sendfile_outside_of_a_change_gives_the_value(tree):
                 os.close(fd)
     for number in range(50):
         calls.put((a, b)[number % 2] + "/f", value_of(number, 20000))
-        end = tap.clock() + 2
+        end = tap.clock() + 2 * tap.SLOW
         while True:  # the kernel's pages are renewed just behind the answer
             got = by_sendfile(b + "/f")
             if got == value_of(number, 20000):
                 break
             expect(tap.clock() < end, "sendfile of a file at rest gave %s" % tap.short(got, 100))
-    end = time.monotonic() + 2
-
-    def rewrite():
-        number = 0
-        while time.monotonic() < end:
-            number += 1
-            calls.put(a + "/f", value_of(number, 20000))
-    writer = calls.in_child(rewrite)
     total = odd = 0
-    while time.monotonic() < end:
+    for _ in waits.beside(lambda number: calls.put(a + "/f", value_of(number, 20000)), 20, seconds=2):
         got = by_sendfile(b + "/f")
         total += 1
         odd += len(got) != 20000 or len(set(got.split(b"|")[:-1])) > 1
-    expect_equal(calls.join(writer), 0, "writers that failed")
     tap.note("sendfile against a busy writer: %d of %d not one value" % (odd, total))
 
 
@@ -215,24 +207,17 @@ def a_listing_is_one_moment_of_the_directory(tree):
     for name in stay:
         calls.put(os.path.join(a, name), b"v")
     calls.put(a + "/token-0", b"v")
-    end = tap.clock() + 2
 
-    def move():
-        number = 0
-        while tap.clock() < end:
-            os.rename("%s/token-%d" % (a, number), "%s/token-%d" % (a, number + 1))
-            number += 1
-    mover = calls.in_child(move)
+    def move(number):
+        os.rename("%s/token-%d" % (a, number - 1), "%s/token-%d" % (a, number))
     listings, tokens = 0, set()
-    while tap.clock() < end:
+    for _ in waits.beside(move, 20, seconds=2, until=lambda: len(tokens) > 2):
         names = os.listdir((a, b)[listings % 2])
         token = [n for n in names if n.startswith("token")]
         expect_equal(len(token), 1, "tokens %r in one listing" % token)
         expect_equal(sorted(n for n in names if n.startswith("stay")), stay, "what stays")
         tokens.add(token[0])
         listings += 1
-    expect_equal(calls.join(mover), 0, "movers that failed")
-    expect(len(tokens) > 2, "the token never moved during the test")
     tap.note("%d listings, %d different moments" % (listings, len(tokens)))
 
 
@@ -299,7 +284,7 @@ def an_open_directory_that_was_removed_has_no_names_and_can_be_asked(tree):
     expect_equal(calls.errno_of(os.stat, b + "/d"), "ENOENT")
 
 
-@test(limit=120, plain=True)
+@test(limit=120, plain=True, soak="creates 10,000 files")
 def a_directory_of_ten_thousand_lists_each_name_once(tree):
     a, b = tree.fresh("many")
 
@@ -329,7 +314,7 @@ def a_serializable_mount_catches_up_by_itself(tree):
 
         def soon(condition, what):
             tap.wait_until(condition, 2, what, pause=0.001)
-        for number in range(60):
+        for number in range(60 if tap.SOAK else 20):
             here, there = ((a, b), (b, a))[number % 2]
             value = value_of(number, 1 + number * 131)
             calls.put(here + "/f", value)

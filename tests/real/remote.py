@@ -68,7 +68,7 @@ class TwoRemotes:
         if self.processes:
             return
         server = Server(kind=self.kind)
-        self.processes = [server, *(Remote(server.base, server.endpoint, name) for name in ("a", "b"))]
+        self.processes = [server, *(Remote(server.base, server.endpoint, name, rig.PATIENT) for name in ("a", "b"))]
         for process in self.processes:
             process.start()
 

@@ -22,22 +22,28 @@ except ImportError:
     certs = None
 
 KINDS = ("keelfs", "etcd")
+TIMEOUT = "--command-timeout=%ds" % (10 * tap.SLOW)
 
 
 def etcdctl(endpoints, *words):
-    done = subprocess.run(["etcdctl", "--endpoints", endpoints, "--command-timeout=10s", *words],
+    done = subprocess.run(["etcdctl", "--endpoints", endpoints, TIMEOUT, *words],
                           env=dict(os.environ, ETCDCTL_API="3"), capture_output=True, text=True)
     expect_equal(done.returncode, 0, "etcdctl %s: %s" % (" ".join(words), done.stderr))
     return done.stdout
 
 
-def mounted(base, kind, **more):
+def mounted(base, kind, mount_options=rig.PATIENT, **more):
     os.mkdir(os.path.join(base, kind))
     server = Server(base=os.path.join(base, kind), kind=kind)
     server.start()
-    mount = Remote(server.base, server.endpoint, **more)
+    mount = Remote(server.base, server.endpoint, mount_options=mount_options, **more)
     mount.start()
     return server, mount
+
+
+def expect_event(watcher, kind, name):
+    expect(watcher.until(lambda e: (e.kind, e.name) == (kind, name), 20),
+           "no %s of %s among %r" % (kind, name, watcher.seen))
 
 
 def names_seen(watcher, kind):
@@ -71,7 +77,7 @@ def what_cannot_be_mounted_is_said(base):
     done = remote.run("mount", "--patience", "1s", "127.0.0.1:1", point)
     expect_equal(done.returncode, 1, "status without a cluster")
     expect("the cluster does not answer" in done.stderr, done.stderr)
-    expect(tap.clock() - started < 8 * tap.SLOW, "it took %g s" % (tap.clock() - started))
+    tap.expect_timely(tap.clock() - started < 8 * tap.SLOW, "it took %g s" % (tap.clock() - started))
     done = remote.run("mount", "--patience", "3s", "-o", "timeout=1s", "127.0.0.1:1", point)
     for line in done.stderr.splitlines():
         expect("127.0.0.1:1: cannot connect" in line, "it does not say why: " + line)
@@ -102,17 +108,19 @@ def signals_unmount(base):
 def without_its_server_calls_fail_in_time_and_then_it_goes_on(base):
     for kind in KINDS:
         server, mount = mounted(base, kind, mount_options="timeout=2s")
-        calls.put(mount.root + "/f", b"before")
+        cluster.retry(calls.put, mount.root + "/f", b"before")
         server.kill()
         for call in (lambda: calls.read(mount.root + "/f"), lambda: os.listdir(mount.root),
                      lambda: calls.put(mount.root + "/g", b"v")):
             started = tap.clock()
-            expect(calls.errno_of(call) in ("ETIMEDOUT", "EROFS"), "%s: %s" % (kind, calls.errno_of(call)))
-            expect(tap.clock() - started < 12 * tap.SLOW, "a call took %g s" % (tap.clock() - started))
+            for _ in range(2 if tap.SOAK else 1):
+                error = calls.errno_of(call)
+                expect(error in ("ETIMEDOUT", "EROFS"), "%s: %s" % (kind, error))
+            tap.expect_timely(tap.clock() - started < 12 * tap.SLOW, "a call took %g s" % (tap.clock() - started))
         server.start()
         tap.wait_until(lambda: calls.errno_of(calls.read, mount.root + "/f") == "ok", 15, "an answer of " + kind)
-        expect_equal(calls.read(mount.root + "/f"), b"before")
-        calls.put(mount.root + "/g", b"after")
+        expect_equal(cluster.retry(calls.read, mount.root + "/f"), b"before")
+        cluster.retry(calls.put, mount.root + "/g", b"after")
         expect_equal(etcdctl(server.endpoint, "get", "/g", "--print-value-only"), "after\n", kind)
         expect_equal(remote.end(mount), 0, "exit status")
         server.close()
@@ -121,7 +129,7 @@ def without_its_server_calls_fail_in_time_and_then_it_goes_on(base):
 @test(limit=120)
 def a_watcher_misses_nothing_when_endpoints_die(base):
     trio = cluster.Cluster(base, arguments=["--listen-client-urls", "http://127.0.0.1:0",
-                                            "--advertise-client-urls", "http://127.0.0.1:1"])
+                                            "--advertise-client-urls", "http://127.0.0.1:1"], options=cluster.patient())
     with trio:
         endpoints = ["127.0.0.1:" + m.output().split("listening at http://127.0.0.1:")[1].split()[0]
                      for m in trio.members]
@@ -144,7 +152,7 @@ def a_watcher_misses_nothing_when_endpoints_die(base):
                     trio.start([member])
             time.sleep(0.01)
         wanted = [str(number) for number in range(60)]
-        watcher.until(lambda e: e.kind == "CREATE" and e.name == "59", 20)
+        expect_event(watcher, "CREATE", "59")
         expect_equal(names_seen(watcher, "CREATE"), wanted, "files that were created")
         expect_equal(remote.end(mount), 0, "exit status")
 
@@ -160,7 +168,10 @@ def what_was_compacted_meanwhile_is_told_as_the_difference(base):
             calls.put(mount.root + "/d/" + name, b"old")
         watcher = Watcher()
         watcher.add(mount.root + "/d")
-        watcher.quiet(0.5)  # what the files above still cause
+        etcdctl(server.endpoint, "put", "/d/mark", "")  # its events follow those of the files above
+        expect_event(watcher, "CLOSE_WRITE", "mark")
+        etcdctl(server.endpoint, "del", "/d/mark")
+        expect_event(watcher, "DELETE", "mark")
         watcher.seen.clear()
         server.stop()
         elsewhere = Server(base=server.base, kind=kind)
@@ -177,7 +188,8 @@ def what_was_compacted_meanwhile_is_told_as_the_difference(base):
         etcdctl(elsewhere.endpoint, "compaction", str(revision))
         elsewhere.stop()
         server.start()
-        watcher.until(lambda e: e.kind == "CLOSE_WRITE" and e.name == "made", 20)
+        for event in (("CLOSE_WRITE", "made"), ("CLOSE_WRITE", "changed"), ("DELETE", "gone")):
+            expect_event(watcher, *event)
         watcher.quiet(0.5)
         expect_equal((names_seen(watcher, "CREATE"), names_seen(watcher, "DELETE"),
                       sorted(set(names_seen(watcher, "MODIFY")))), (["made"], ["gone"], ["changed", "made"]), kind)
@@ -235,7 +247,7 @@ def a_lock_has_one_holder_on_all_mounts(base):
         busy = subprocess.run(["flock", "-n", other.root + "/lock", "true"])
         expect_equal(busy.returncode, 1, "%s: a lock that another mount holds" % kind)
         holder.communicate("go on\n")
-        free = subprocess.run(["flock", "-w", "10", other.root + "/lock", "true"])
+        free = subprocess.run(["flock", "-w", "%d" % (10 * tap.SLOW), other.root + "/lock", "true"])
         expect_equal(free.returncode, 0, "%s: after it was given up" % kind)
         for process in (one, other):
             expect_equal(remote.end(process), 0, "exit status")
@@ -255,7 +267,7 @@ def it_shows_a_certificate_and_is_a_user(base):
     shown = ["--cacert", ca.file, "--cert", alice.cert_file, "--key", alice.key_file]
 
     def run(*words):
-        done = remote.run("--endpoints", server.endpoint, *shown, *words)
+        done = remote.run("--endpoints", server.endpoint, TIMEOUT, *shown, *words)
         expect_equal(done.returncode, 0, "%s: %s" % (words, done.stderr))
         return done.stdout
     run("user", "add", "root:secret")

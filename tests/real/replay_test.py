@@ -20,7 +20,7 @@ WALL = 0x40000000
 
 
 def more(parser):
-    parser.add_argument("--rounds", type=int, default=8)
+    parser.add_argument("--rounds", type=int, default=8 if tap.SOAK else 3)
 
 
 def threads_of(pid):
@@ -96,7 +96,7 @@ def after_the_kill(node, writers):
 
 @test(limit=1 << 20)
 def kill_9_under_replay_leaves_nothing_hanging(base):
-    seed = int(os.environ.get("SEED", random.randrange(1 << 30)))
+    seed = tap.SEED
     chance = random.Random(seed)
     tap.note("seed %d, %d rounds" % (seed, OPTIONS.rounds))
     node = rig.Node(base=base)
@@ -189,12 +189,13 @@ def a_busy_mount_is_unmounted_at_a_clean_stop(base):
         os.mkdir(a + "/d")
         calls.put(a + "/d/f", b"v")
         read_end, write_end = os.pipe()
+        stopped, tell = os.pipe()
 
         def sits():
             os.chdir(a + "/d")
             fd = os.open("f", os.O_RDWR)
             os.write(write_end, b"x")
-            time.sleep(3)
+            os.read(stopped, 1)
             expect(calls.errno_of(os.pread, fd, 10, 0) != "EINVAL", "read after the stop")
             os._exit(0)
         child = calls.in_child(sits)
@@ -203,6 +204,7 @@ def a_busy_mount_is_unmounted_at_a_clean_stop(base):
         expect_equal(node.stop(limit=10), 0, "exit status")
         tap.note("stopped in %.2f s" % (tap.clock() - started))
         expect_equal(rig.mounts_at(a), [], "mounts left")
+        os.write(tell, b"x")
         ends_soon([child], 10, "processes in the mount")
         node.start()
         expect_equal(calls.read(a + "/d/f"), b"v")

@@ -13,6 +13,7 @@ import time
 import tap
 
 READY = "ready to serve client requests"
+PATIENT = "timeout=%ds" % (5 * tap.SLOW)  # the default, scaled: for mounts whose calls must succeed
 MNT_DETACH = 2
 
 libc = ctypes.CDLL(None, use_errno=True)
@@ -74,7 +75,7 @@ def abort_connection(path):
         control = "/sys/fs/fuse/connections/%d/abort" % minor
         if not os.path.exists(control):
             subprocess.run(["mount", "-t", "fusectl", "none", "/sys/fs/fuse/connections"],
-                           stderr=subprocess.DEVNULL, timeout=60)
+                           stderr=subprocess.DEVNULL, timeout=60 * tap.SLOW)
         try:
             with open(control, "w") as f:
                 f.write("1")
@@ -88,7 +89,7 @@ def unmount(path):
         if not mounts_at(path):
             return
         if libc.umount2(path.encode(), MNT_DETACH) != 0:
-            subprocess.run(["fusermount3", "-uz", path], stderr=subprocess.DEVNULL, timeout=60)
+            subprocess.run(["fusermount3", "-uz", path], stderr=subprocess.DEVNULL, timeout=60 * tap.SLOW)
 
 
 # --- temporary directories ---
@@ -328,7 +329,7 @@ class TwoMounts:
             return
         keelfs()
         need_fuse()
-        self.node = Node(mount_options=mount_options, arguments=arguments)
+        self.node = Node(mount_options=",".join(filter(None, (PATIENT, mount_options))), arguments=arguments)
 
     def ensure(self):
         if self.node is not None and not self.node.alive():

@@ -17,7 +17,7 @@ $(head -c 70000 /dev/zero | tr '\\0' y | cksum)
 X
         cksum <<<"$(head -c 100000 /dev/zero | tr '\\0' x)"; cat <(echo sub) > p; cat p""",
     "jobs in the background": """
-        { (sleep .3; echo late) & echo early; } > f; wait; cat f
+        { (until [ -d go ]; do sleep .05; done; echo late) & echo early; } > f; mkdir go; wait; rmdir go; cat f
         for i in 1 2 3; do echo $i >> g & wait; done; cat g""",
     "one file opened twice": """
         exec 3<> f; echo first >&3; cat f; echo second >> f; cat <&3; exec 3>&-; cat f
@@ -105,7 +105,8 @@ cat f; bash -c 'cat > g' <<< hi; cat g""",
     "read and written by one descriptor": """
         exec 5<>f; echo abc >&5; exec 5>&-; exec 5<>f; read x <&5; echo def >&5; exec 5>&-; cat f; echo $x""",
     "a pid file": """
-        (echo $BASHPID > pid; sleep .2; rm pid) & sleep .1; kill -0 $(cat pid) && echo alive; wait; ls""",
+        (echo $BASHPID > pid; until [ -d seen ]; do sleep .05; done; rm pid) &
+        until [ -s pid ]; do sleep .05; done; kill -0 $(cat pid) && echo alive; mkdir seen; wait; rmdir seen; ls""",
     "signals while writing": """
         trap 'n=$((n+1))' USR1; n=0; (for i in $(seq 30); do kill -USR1 $$; sleep .01
         done) & for i in $(seq 60); do echo $i >> f || echo bad; done; wait; wait; wc -l < f""",

@@ -6,16 +6,17 @@ import os
 import subprocess
 
 import rig
+import tap
 from ports import free_ports
 from tap import expect
 
 
-def ctl(member, *words, check=True, timeout=60):
+def ctl(member, *words, check=True, timeout=60 * tap.SLOW):
     """What etcdctl prints."""
     rig.need_program("etcdctl")
     done = subprocess.run(["etcdctl", "--endpoints", member.url, "--command-timeout", "%ds" % timeout, *words],
                           env=dict(os.environ, ETCDCTL_API="3"), capture_output=True, text=True,
-                          timeout=timeout + 5)
+                          timeout=timeout + 5 * tap.SLOW)
     if check:
         expect(done.returncode == 0, "etcdctl %s: %s" % (" ".join(words), done.stdout + done.stderr))
     return done.stdout if check else done.stdout + done.stderr
@@ -74,7 +75,8 @@ def fill(member, count=200, size=2000, prefix="k", step=50):
     value = "v" * size
     for n in range(0, count, step):
         puts = "".join("put %s%05d %s\n" % (prefix, i, value) for i in range(n, min(n + step, count)))
-        done = subprocess.run(["etcdctl", "--endpoints", member.url, "--command-timeout", "60s", "txn"], input="\n%s\n\n" % puts,
+        done = subprocess.run(["etcdctl", "--endpoints", member.url, "--command-timeout", "%ds" % (60 * tap.SLOW),
+                               "txn"], input="\n%s\n\n" % puts,
                               env=dict(os.environ, ETCDCTL_API="3"), capture_output=True, text=True)
         expect("SUCCESS" in done.stdout, done.stdout + done.stderr)
 

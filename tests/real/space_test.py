@@ -4,12 +4,14 @@ how large it is, and a start takes no longer."""
 
 import contextlib
 import os
+import random
 import urllib.request
 
 import calls
 import cluster
 import rig
 import tap
+import waits
 from ports import free_ports
 from tap import expect, test
 
@@ -17,7 +19,7 @@ SEGMENT = 64 << 20
 # What memtables hold back, the newest 64 MiB for followers that lag, segments
 # begun, made ahead and spare.
 BOUND = 6 * SEGMENT
-VALUE = os.urandom(250000)
+VALUE = random.Random(tap.SEED).randbytes(250000)
 
 
 def facts(root):
@@ -67,27 +69,28 @@ def however_much_is_written_the_log_stays_small_and_a_start_short(base):
     replayed from its beginning makes each restart slower than the last."""
     port = free_ports(1)[0]
     url = "http://127.0.0.1:%d" % port
-    with cluster.Cluster(base, 1, arguments=["--listen-client-urls", url, "--advertise-client-urls", url]) as c:
+    with cluster.Cluster(base, 1, cluster.patient(), ["--listen-client-urls", url, "--advertise-client-urls", url]) as c:
         one = c.members[0]
         sizes, starts, kept = [], [], []
-        for megabytes in (150, 450):
+        for megabytes in (150, 450 if tap.SOAK else 300):  # together more than BOUND
             last = write(one.root, megabytes)
-            sizes.append(expect_small(one, "after %d MB" % megabytes))
+            sizes.append(waits.eventually(lambda: expect_small(one, "after %d MB" % megabytes)))
             kept.append(int(facts(one.root)["log_entries"]))
             one.kill()
             starts.append(one.start(30))
             expect(calls.read(one.root + "/r3") == last, "what was written")
         numbers = measured(url)
         expect("etcd_disk_wal_write_bytes_total" in numbers, "etcd's name for what is written to the log")
-        expect(numbers["keelfs_log_size_in_bytes"] == int(facts(one.root)["log_bytes"]), "two words for one number")
+        waits.eventually(lambda: expect(measured(url)["keelfs_log_size_in_bytes"] == int(facts(one.root)["log_bytes"]),
+                                        "two words for one number"))
         tap.note("log of %s MiB with %s entries; started again after kill -9 in %s s" % (
             [s >> 20 for s in sizes], kept, ["%.2f" % s for s in starts]))
         # A start replays what no flush has had yet: at most a few memtables.
-        expect(kept[1] <= kept[0] + 400, "entries kept: %r" % kept)
-        expect(starts[1] < 3 * starts[0] + 2 * tap.SLOW, "seconds to start: %r" % starts)
+        tap.expect_timely(kept[1] <= kept[0] + 400, "entries kept: %r" % kept)
+        tap.expect_timely(starts[1] < 3 * starts[0] + 2 * tap.SLOW, "seconds to start: %r" % starts)
 
 
-@test(limit=300)
+@test(limit=300, soak="writes 1.2 GB to each member")
 def a_stopped_follower_does_not_hold_the_log(base):
     """Who keeps the log for a member that is gone for a month has no disk left;
     who does not sends that member the state."""

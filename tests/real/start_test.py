@@ -194,7 +194,7 @@ def sigint_stops_as_sigterm_does(base):
             started = tap.clock()
             os.kill(node.pid, number)
             expect_equal(node.reap(limit=10), 0, "exit status")
-            expect(tap.clock() - started < 5, "the stop took %.1f s" % (tap.clock() - started))
+            tap.expect_timely(tap.clock() - started < 5, "the stop took %.1f s" % (tap.clock() - started))
             expect_equal(rig.mounts_at(node.mounts[0]), [], "mounts left")
         finally:
             node.close()

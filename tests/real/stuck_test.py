@@ -18,6 +18,7 @@ import calls
 import cluster
 import rig
 import tap
+import waits
 from tap import expect, test
 
 TIMEOUT = 1   # seconds: the mount's
@@ -135,7 +136,7 @@ class Case:
         rig.die_with_parent()
         os.close(pipe[1])
         before, call = CASES[self.name]
-        opened = before(self.place)
+        opened = cluster.retry(before, self.place)
         os.write(answer, b"ready\n")
         os.read(pipe[0], 1)  # until its other end is closed
         began = tap.clock()
@@ -160,8 +161,10 @@ class Case:
 def begin(c):
     """Every case's process, with its files open."""
     places = [Place(c.members[0].root, number) for number in range(len(CASES))]
-    for place in places:
-        place.make()
+    for number, place in enumerate(places):
+        Place(c.members[1].root, number).make()
+        for path in (place.file, place.other, place.empty):
+            cluster.retry(os.stat, path)
     c.agree()
     pipe = os.pipe()
     cases = [Case(name, place, pipe) for name, place in zip(CASES, places)]
@@ -171,11 +174,12 @@ def begin(c):
     return cases, pipe[1]
 
 
-def judge(cases, go, words):
-    """The cases that are left in a call when they were told to end."""
+def judge(cases, go, words, is_stopped=False):
+    """The cases that are left in a call when they were told to end. is_stopped: calls are
+    expected to wait, so the time that they get is a pause and not a limit."""
     began = tap.clock()
     os.close(go)
-    end = began + (TIMEOUT + SLACK) * tap.SLOW
+    end = began + (TIMEOUT + SLACK) * (1 if is_stopped else tap.SLOW)
     said, waiting = {}, []
     for case in cases:
         answer = case.read(end)
@@ -185,8 +189,9 @@ def judge(cases, go, words):
         else:
             waiting.append(case)
             os.kill(case.pid, signal.SIGKILL)
-    end = tap.clock() + SLACK * tap.SLOW
-    stuck = [case for case in cases if not case.is_gone(end)]
+    killed = tap.clock()
+    stuck = [case for case in cases
+             if not case.is_gone(killed + SLACK * (1 if is_stopped and holds_a_file(case) else tap.SLOW))]
     back = len(cases) - len(waiting)
     tap.note("%s: %d cases: %d came back (%s), the slowest after %.2f s; %d were ended by a signal; %d stuck" % (
         words, len(cases), back, ", ".join("%d %s" % (len(s), o) for o, s in sorted(said.items())),
@@ -209,7 +214,9 @@ def wchan(pid):
 
 
 def three(base):
-    return cluster.Cluster(base, options={n: "timeout=%ds" % TIMEOUT for n in (1, 2, 3)})
+    # On a busy machine publish_idle would publish what the cases need unpublished.
+    options = "timeout=%ds%s" % (TIMEOUT, "" if tap.SOAK else ",publish_idle=0")
+    return cluster.Cluster(base, options={**cluster.patient(options), 1: options})
 
 
 @test(limit=90)
@@ -248,7 +255,7 @@ def stopped(base, words, then):
         cases, go = begin(c)
         c.members[0].freeze()
         try:
-            _, _, stuck = judge(cases, go, words)
+            _, _, stuck = judge(cases, go, words, is_stopped=True)
             expect_none_stuck([case for case in stuck if not holds_a_file(case)], words)
         finally:
             then(c.members[0])
@@ -274,11 +281,15 @@ def somebody_in_execve(base, where="/"):
     fd = os.open(frozen.mounts[0] + "/f", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
     os.write(fd, b"written")
     os.kill(frozen.pid, signal.SIGSTOP)
+    there, tell = os.pipe()
     child = os.fork()
     if child == 0:
         os.chdir(where)
+        os.write(tell, b"x")
         os.execv("/bin/true", ["true"])
     try:
+        os.read(there, 1)
+        waits.for_sleep(child, "request|fuse")
         yield
     finally:
         os.kill(frozen.pid, signal.SIGCONT)
@@ -295,7 +306,7 @@ def a_stopped_node_holds_up_no_other(base):
     here, there = node.mounts
     os.mkdir(here + "/d")
     watch = subprocess.Popen(["inotifywait", "-q", "-m", there + "/d"], stdout=subprocess.DEVNULL)
-    tap.settle(0.5)
+    waits.for_inotify(watch.pid)
     with somebody_in_execve(base):
         for number in range(1000):
             calls.put(here + "/d/f%d" % (number % 3), b"%d" % number)
@@ -321,7 +332,6 @@ def who_hangs_in_execve_may_be_in_any_directory(base):
     here, there = node.mounts
     transact(here, b"put /d/f value")
     with somebody_in_execve(base, there + "/d"):
-        tap.settle(0.5)
         transact(here, b"del /d/f")
         expect(os.listdir(there + "/d") == [], "it is there, and empty")
         expect(node.stop() == 0, "its status")
@@ -331,9 +341,9 @@ def who_hangs_in_execve_may_be_in_any_directory(base):
 def who_passes_through_execve_holds_no_directory(base):
     """Else `mkdir -p` is content with a directory that nobody holds, and it goes a second later."""
     starters = [subprocess.Popen(["sh", "-c", "while :; do /bin/true; done"]) for _ in range(3)]
-    with cluster.Cluster(base) as c:
+    with cluster.Cluster(base, options=cluster.patient()) as c:
         here, there = c.members[0].root, c.members[1].root
-        for number in range(400):
+        for number in range(400 if tap.SOAK else 40):
             transact(here, b"put /d%d/f value" % number)
             os.stat("%s/d%d" % (there, number))
             transact(here, b"del /d%d/f" % number)
@@ -351,7 +361,7 @@ def no_poll_waits_for_the_node(base):
     try:
         node.start()
         calls.put(node.mounts[0] + "/f", b"1")
-        time.sleep(tap.SLOW)  # the mount's own poll shows nowhere
+        tap.settle(1)  # the mount's own poll shows nowhere
         with open(node.mounts[0] + "/f", "rb") as f:
             polls = threading.Thread(target=select.select, args=([f], [], [], 0))
             os.kill(node.pid, signal.SIGSTOP)

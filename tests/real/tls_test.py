@@ -14,6 +14,7 @@ import calls
 import cluster
 import rig
 import tap
+import waits
 from ports import free_ports
 from tap import expect, expect_equal, test
 
@@ -31,11 +32,11 @@ def authority(base):
     return certs.Authority(os.path.join(base, "certs"))
 
 
-def etcdctl(endpoints, ca, pair, *words, status=0):
+def etcdctl(endpoints, ca, pair, *words, status=0, seconds=10 * tap.SLOW):
     """Its output; of a failure what it says."""
     shown = ["--cert", pair.cert_file, "--key", pair.key_file] if pair else []
-    limit = "--command-timeout=%ds" % (10 if status == 0 else 1)
-    done = subprocess.run(["etcdctl", "--endpoints", endpoints, "--cacert", ca.file, *shown, "--dial-timeout=2s", limit,
+    limits = ["--dial-timeout=%ds" % (2 * tap.SLOW), "--command-timeout=%ds" % seconds]
+    done = subprocess.run(["etcdctl", "--endpoints", endpoints, "--cacert", ca.file, *shown, *limits,
                            *words], capture_output=True, text=True, env=ENVIRONMENT)
     expect_equal(done.returncode, status, "exit status of etcdctl %s\n%s%s" % (" ".join(words), done.stdout,
                                                                               done.stderr))
@@ -63,6 +64,14 @@ class Server:
     def says(self, pattern, limit=5):
         """Waits for a line of the log."""
         return tap.wait_until(lambda: re.search(pattern, self.node.output()), limit, "a line with " + pattern)
+
+    def refuses(self, ca, pair, pattern):
+        """The handshake fails and the log says why. etcdctl retries until its timeout, which
+        is short, so on a busy machine it may not get that far."""
+        def attempt():
+            etcdctl(self.url, ca, pair, "get", "a", status=1, seconds=1)
+            self.says(pattern, 5 if tap.SOAK else 0)
+        waits.eventually(attempt, 20)
 
 
 @test(needs=("etcdctl",))
@@ -96,12 +105,10 @@ def clients_that_are_refused_are_named_with_the_reason(base):
                 (ca.pair("c", hosts=("c.example",)), r"only those of a\.example,b\.example are allowed"),
                 (ca.pair("serves", usage=certs.SERVER), r"it is not made for a client")):
             time.sleep(1)  # one line of a kind in a second
-            etcdctl(s.url, ca, pair, "get", "a", status=1)
-            s.says(r"client 127\.0\.0\.1:\d+: refused the client's certificate '%s' \(serial %s\): %s" % (
+            s.refuses(ca, pair, r"client 127\.0\.0\.1:\d+: refused the client's certificate '%s' \(serial %s\): %s" % (
                 pair.certificate.subject.rfc4514_string(), pair.serial, why))
         time.sleep(1)
-        etcdctl(s.url, ca, None, "get", "a", status=1)
-        s.says("refused a client that shows no certificate")
+        s.refuses(ca, None, "refused a client that shows no certificate")
 
 
 @test(limit=60, needs=("etcdctl",))
@@ -109,16 +116,15 @@ def clients_can_be_allowed_by_name(base):
     ca = authority(base)
     with Server(base, "--trusted-ca-file", ca.file, "--client-cert-allowed-cn", "alice,bob", pair=ca.pair("server")) as s:
         expect_equal(etcdctl(s.url, ca, ca.pair("bob", hosts=()), "put", "a", "b"), "OK\n")
-        etcdctl(s.url, ca, ca.pair("carol", hosts=()), "get", "a", status=1)
-        s.says(r"refused the client's certificate 'CN=carol'.*only those of alice,bob are allowed")
+        s.refuses(ca, ca.pair("carol", hosts=()),
+                  r"refused the client's certificate 'CN=carol'.*only those of alice,bob are allowed")
 
 
 @test(limit=60, needs=("etcdctl",))
 def a_client_that_refuses_the_server_is_heard(base):
     ca = authority(base)
     with Server(base, pair=ca.pair("far", hosts=("far.example",))) as s:
-        etcdctl(s.url, ca, None, "get", "a", status=1)
-        s.says("the other side refuses the certificate 'CN=far'")
+        s.refuses(ca, None, "the other side refuses the certificate 'CN=far'")
 
 
 class Busy:
@@ -156,7 +162,7 @@ def replaced_certificates_count_at_once_and_cut_nobody_off(base):
     with Server(base, "--trusted-ca-file", ca.file, pair=server) as s:
         busy = Busy(s.url, ca, alice)
         try:
-            tap.settle(0.5)
+            waits.for_watcher("http://127.0.0.1:%d" % s.metrics)
             before = connections(s.port)
             expect(before, "the watcher is connected")
             for n in range(6):
@@ -244,8 +250,11 @@ def our_own_commands_show_certificates(base):
     with Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, pair=ca.pair("server")) as s:
         done = run(alice, "snapshot", "save", os.path.join(base, "saved"))
         expect_equal((done.returncode, done.stderr), (0, ""), "snapshot save")
-        member, = json.loads(run(alice, "top", "-w", "json", "--interval=500ms").stdout)["members"]
-        expect(member["state"] == "leader" and member["gets"] is not None, "no page over TLS: %s" % member)
+
+        def top():
+            member, = json.loads(run(alice, "top", "-w", "json", "--interval=500ms").stdout)["members"]
+            expect(member["state"] == "leader" and member["gets"] is not None, "no page over TLS: %s" % member)
+        waits.eventually(top)
         done = run(alice, "member", "change", "--remove", "1234")
         expect("member not found" in done.stderr, done.stderr)
         done = run(old, "member", "change", "--remove", "1234")
@@ -289,8 +298,8 @@ def who_is_let_in_is_whom_etcd_lets_in(base):
         found = {}
         for name, pair in clients.items():
             shown = ["--cert", pair.cert_file, "--key", pair.key_file] if pair else []
-            found[name] = subprocess.run(["curl", "-sS", "--max-time", "10", "--cacert", ca.file, *shown,
-                                          url + "/version"], capture_output=True).returncode == 0
+            found[name] = subprocess.run(["curl", "-sS", "--max-time", "%d" % (10 * tap.SLOW), "--cacert", ca.file,
+                                          *shown, url + "/version"], capture_output=True).returncode == 0
         return found
     for flags in ([], ["--trusted-ca-file", ca.file], ["--trusted-ca-file", middle.file],
                   ["--trusted-ca-file", ca.file, "--client-cert-auth", "--client-crl-file", revoked],
@@ -309,7 +318,7 @@ class Trio(cluster.Cluster):
     """Three members, each with a certificate of its own for the others."""
 
     def __init__(self, base, ca, *arguments, secure=True, pairs=None):
-        super().__init__(base)
+        super().__init__(base, options=cluster.patient())
         self.ca = ca
         self.pairs = pairs or [ca.pair("m%d" % n) for n in (1, 2, 3)]
         self.clients = free_ports(3)
@@ -335,8 +344,8 @@ def says(member, pattern, limit=10):
 
 
 def plain(endpoints, *words):
-    done = subprocess.run(["etcdctl", "--endpoints", endpoints, "--command-timeout=10s", *words], capture_output=True,
-                          text=True, env=ENVIRONMENT)
+    done = subprocess.run(["etcdctl", "--endpoints", endpoints, "--command-timeout=%ds" % (10 * tap.SLOW), *words],
+                          capture_output=True, text=True, env=ENVIRONMENT)
     expect_equal(done.returncode, 0, "etcdctl %s: %s" % (" ".join(words), done.stderr))
     return done.stdout
 
@@ -396,7 +405,7 @@ def refused_member(base, ca, pair, there, here):
         expect(not third.is_ready(), "who is refused is ready")
         calls.put(trio.members[0].root + "/a", b"b")
         lines = trio.members[0].output().count("(serial %s)" % pair.serial)
-        expect(lines < 8, "%d lines for one reason" % lines)
+        tap.expect_timely(lines < 8, "%d lines for one reason" % lines)
     except tap.Failure:
         for m in (trio.members[0], third):
             tap.note("%s:\n%s" % (m.name, m.output()[-2000:]))
@@ -473,7 +482,7 @@ def a_cluster_goes_to_https_member_by_member(base):
 
 @test(limit=60)
 def peer_auto_tls_encrypts_without_certificates(base):
-    trio = cluster.Cluster(base, arguments=["--peer-auto-tls"])
+    trio = cluster.Cluster(base, options=cluster.patient(), arguments=["--peer-auto-tls"])
     for m in trio.members:
         m.arguments = [word.replace("http://", "https://") for word in m.arguments]
     with trio:

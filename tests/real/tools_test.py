@@ -2,7 +2,6 @@
 """Programs that have never heard of us work on the mount (filesystem.md
 section 11): copying, archiving, editing, searching, version control."""
 
-import contextlib
 import os
 import random
 import signal
@@ -12,6 +11,7 @@ import time
 import calls
 import rig
 import tap
+import waits
 from tap import expect, expect_equal, test
 
 
@@ -152,15 +152,6 @@ def tail_F_follows_a_file_written_on_the_other_mount(tree):
         finish(out)
 
 
-def has_open(process, path):
-    folder = "/proc/%d/fd/" % process.pid
-    for name in os.listdir(folder):
-        with contextlib.suppress(FileNotFoundError):  # closed meanwhile
-            if os.readlink(folder + name) == path:
-                return True
-    return False
-
-
 @test(limit=60)
 def tail_f_shows_what_is_appended(tree):
     """With its own defaults it reads just as much as fstat says, never more; with
@@ -172,8 +163,9 @@ def tail_f_shows_what_is_appended(tree):
         with open(out, "wb") as f:
             child = subprocess.Popen(["tail", "-f", *options, here + "/log"], stdout=f, stderr=subprocess.DEVNULL)
         try:
-            tap.wait_until(lambda: calls.read(out) == first and has_open(child, here + "/log"), 5, "the first line")
-            tap.settle(0.3)  # it asks for the size next
+            waits.for_open(child.pid, here + "/log")
+            waits.for_sleep(child.pid)  # it has asked for the size
+            tap.wait_until(lambda: calls.read(out) == first, 5, "the first line")
             for number in range(3):
                 fd = os.open(a + "/log", os.O_WRONLY | os.O_APPEND)
                 os.write(fd, b"line %d\n" % number)

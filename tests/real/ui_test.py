@@ -385,9 +385,13 @@ def nothing_is_asked_of_another_host(b: Browser, s: Server) -> None:
         b.open("%s/ui/#/%s" % (s.url, place))
         b.find("Keys")
         b.js("return new Promise(done => setTimeout(done, 300))")
-    asked = [m["params"]["request"]["url"] for m in (json.loads(e["message"])["message"] for e in b.log("performance"))
-             if m["method"] == "Network.requestWillBeSent"]
-    expect(len(asked) > 40, "no requests were seen")
+    asked: list[str] = []
+
+    def enough() -> bool:
+        messages = (json.loads(e["message"])["message"] for e in b.log("performance"))
+        asked.extend(m["params"]["request"]["url"] for m in messages if m["method"] == "Network.requestWillBeSent")
+        return len(asked) > 40
+    tap.wait_until(enough, 8, "more than 40 requests", 0.1)
     expect_equal([url for url in asked if not url.startswith((s.url + "/", "about:", "data:"))], [], "requests elsewhere")
     expect_equal([e["message"] for e in b.log("browser") if e["level"] == "SEVERE"], [], "errors")
 

@@ -29,8 +29,8 @@ CHEAP = ("--bcrypt-cost", "4")
 
 class Trio(cluster.Cluster):
     def __init__(self, base: str, size: int = 3, arguments: tuple[str, ...] = CHEAP) -> None:
-        super().__init__(base, size, arguments=["--listen-client-urls", "http://127.0.0.1:0",
-                                                "--advertise-client-urls", "http://127.0.0.1:1", *arguments])
+        super().__init__(base, size, cluster.patient(), ["--listen-client-urls", "http://127.0.0.1:0",
+                                                       "--advertise-client-urls", "http://127.0.0.1:1", *arguments])
 
 
 def ask(node: Any, path: str, body: dict[str, Any], token: str = "") -> dict[str, Any]:
@@ -122,7 +122,7 @@ def mounts_go_on_while_authentication_begins_and_ends(base: str) -> None:
         writers = [threading.Thread(target=write, args=(n,)) for n in range(3)]
         for writer in writers:
             writer.start()
-        for turn in range(30):
+        for turn in range(30 if tap.SOAK else 9):
             must(c.members[turn % 3], "auth/disable", {}, root)
             must(c.members[(turn + 1) % 3], "auth/enable", {})
             root = login(c.members[0], "root")
@@ -137,7 +137,7 @@ def mounts_go_on_while_authentication_begins_and_ends(base: str) -> None:
         c.stop()
 
 
-@test(limit=120)
+@test(limit=120, soak="compares latencies")
 def passwords_are_checked_beside_everything_else(base: str) -> None:
     """Danger: who guesses passwords stops the service."""
     with Trio(base, 1, ("--bcrypt-cost", "13")) as c:
@@ -176,7 +176,8 @@ def signed_tokens_are_good_on_every_node(base: str) -> None:
     os.makedirs(base, exist_ok=True)
     key = os.path.join(base, "key")
     subprocess.run(["openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", key], check=True)
-    with Trio(base, 3, (*CHEAP, "--auth-token", "jwt,sign-method=ES256,priv-key=%s,ttl=1m" % key)) as c:
+    tokens = "jwt,sign-method=ES256,priv-key=%s,ttl=%ds" % (key, 60 * tap.SLOW)
+    with Trio(base, 3, (*CHEAP, "--auth-token", tokens)) as c:
         root = enable(c.members[0])
         token = login(c.members[0], "web")
         head, claims, _ = (base64.urlsafe_b64decode(part + "=" * (-len(part) % 4)) for part in token.split("."))

@@ -11,6 +11,7 @@ import cluster
 import rig
 import scripts
 import tap
+import waits
 from tap import expect, expect_equal, test
 
 
@@ -58,7 +59,7 @@ def who_reads_on_finds_what_was_written_before(tree):
     os.close(out)
 
 
-@test(limit=60)
+@test(limit=60, soak="paced by the clock")
 def followers_see_a_log_grow_and_emptied(tree):
     """Three lines a second, which never pause; copytruncate; rotation by rename."""
     a, b = tree.fresh("log")
@@ -73,7 +74,7 @@ def followers_see_a_log_grow_and_emptied(tree):
     try:
         time.sleep(2.5)
         expect(b"line 3\n" in calls.read(out), "a log that is written without a pause appears")
-        writer.wait(40)
+        writer.wait(40 * tap.SLOW)
         wanted = b"".join(b"line %d\n" % n for n in range(1, 13)) + b"emptied\nrotated\n"
         # tail looks at the name again after five seconds without a change.
         tap.wait_until(lambda: calls.read(out) == wanted, 15, "all lines, once")
@@ -134,13 +135,13 @@ def a_part_never_replaces_a_good_value(tree):
     calls.put(a + "/f", b"good")
     expect(subprocess.run(["cp", big, a + "/f"], stderr=subprocess.DEVNULL).returncode != 0, "more than --max-value-bytes fit")
     expect_equal(calls.read(b + "/f"), b"good", "after a copy that did not fit")
-    child = subprocess.Popen(["bash", "-c", "exec > f; printf part; exec sleep 9"], cwd=a)
-    time.sleep(0.5)
+    child = subprocess.Popen(["bash", "-c", "exec > f; printf part; exec sleep 600"], cwd=a)
+    waits.for_sleep(child.pid, "nanosleep")
     child.kill()
     child.wait()
     expect_equal(calls.read(b + "/f"), b"good", "after a writer was killed")
-    child = subprocess.Popen(["bash", "-c", "exec > f; echo line; exec sleep 9"], cwd=a)
-    time.sleep(0.5)
+    child = subprocess.Popen(["bash", "-c", "exec > f; echo line; exec sleep 600"], cwd=a)
+    waits.for_sleep(child.pid, "nanosleep")
     child.terminate()
     child.wait()
     tap.wait_until(lambda: calls.read(b + "/f") == b"line\n", 2, "lines are whole")

@@ -3,7 +3,9 @@
 
 import concurrent.futures
 import contextlib
+import itertools
 import os
+import random
 import subprocess
 import threading
 import time
@@ -71,14 +73,13 @@ def a_shell_redirection_never_shows_an_empty_or_partial_value(tree):
     is written; each command that inherits it closes it too."""
     a, b = tree.fresh("redirect")
     calls.put(a + "/f", b"0\n0\n0\n")
-    stop = time.monotonic() + 4
     child = subprocess.Popen(["bash", "-c", """
         for i in 1 2 3 4 5 6 7 8 9 10; do
             { echo $i; /bin/echo $i; (echo $i); } > f
         done"""], cwd=a)
     seen = set()
     try:
-        while child.poll() is None and time.monotonic() < stop:
+        while child.poll() is None:
             seen.add(calls.read(b + "/f"))
     finally:
         child.wait()
@@ -289,15 +290,16 @@ def a_file_is_written_and_given_attributes_in_one_revision(tree):
     tree.need_records()
     a, b = tree.fresh("one revision")
     cost = []
-    for number in range(20):
-        before = calls.revision(tree.a)
+    for number in itertools.takewhile(lambda _: len(cost) < 20, itertools.count()):
+        before, started = calls.revision(tree.a), time.monotonic()
         fd = os.open("%s/f%d" % (a, number), os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         os.write(fd, b"v")
         os.fchmod(fd, 0o640)
         os.utime(fd, (1, 2))
         os.fchown(fd, 5, 6)
         os.close(fd)
-        cost.append(calls.revision(tree.a) - before)
+        if time.monotonic() - started < IDLE * 0.9:
+            cost.append(calls.revision(tree.a) - before)
         found = os.stat("%s/f%d" % (b, number))
         expect_equal((found.st_mode & 0o7777, found.st_uid, found.st_gid, found.st_mtime, found.st_size),
                      (0o640, 5, 6, 2, 1), "on the other mount")
@@ -313,11 +315,13 @@ def an_exclusive_file_loses_nothing_to_who_looks(tree):
     steps = (lambda fd: os.fchmod(fd, 0o640), lambda fd: os.write(fd, b"v"), lambda fd: os.utime(fd, (1, 2)),
              lambda fd: os.fchown(fd, 5, 6), lambda fd: os.fchmod(fd, 0o604), os.close)
     for asked in range(len(steps) + 1):
-        name = "/f%d" % asked
+        name, started = "/f%d" % asked, time.monotonic()
         fd = os.open(a + name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         for number, step in enumerate(steps):
             if number == asked:
-                expect_equal(os.stat(b + name).st_size, 0, "on the other mount, before step %d" % number)
+                size = os.stat(b + name).st_size
+                if time.monotonic() - started < IDLE * 0.9:
+                    expect_equal(size, 0, "on the other mount, before step %d" % number)
             step(fd)
         for mount in (a, b):
             found = os.stat(mount + name)
@@ -390,7 +394,7 @@ def holes_read_as_zeros(tree):
 def the_largest_value_fits_and_a_write_beyond_is_efbig(tree):
     """EFBIG comes at the write that crosses the limit, not at the close."""
     a, b = tree.fresh("large")
-    value = os.urandom(1400 * 1024)
+    value = random.Random(tap.SEED).randbytes(1400 * 1024)
     calls.put(a + "/f", value)
     expect_equal(calls.read(b + "/f") == value, True, "1400 KiB come back")
     fd = os.open(a + "/big", os.O_WRONLY | os.O_CREAT, 0o644)
@@ -527,7 +531,7 @@ def threads_that_close_at_once_publish_what_nobody_has_any_more(tree):
         expect_equal(calls.read(b + "/0"), b"newer still", "after the child")
 
     with concurrent.futures.ThreadPoolExecutor(16) as pool:
-        list(pool.map(write, range(300)))
+        list(pool.map(write, range(300 if tap.SOAK else 64)))
         pool.submit(hand_on).result()
 
 

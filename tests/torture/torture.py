@@ -487,7 +487,7 @@ def main():
     flags.add_argument("--minutes", type=float)
     flags.add_argument("--seconds", type=float, default=60)
     flags.add_argument("--members", type=int, default=3, choices=(3, 5))
-    flags.add_argument("--seed", type=int, default=int(time.time()))
+    flags.add_argument("--seed", type=int, default=tap.SEED)
     flags.add_argument("--tap", action="store_true")
     flags.add_argument("--keep", metavar="DIR", help="the histories and the members' logs go there")
     flags.add_argument("--only", action="append", choices=sorted({f.__name__ for f in Torture.FAULTS}),
