@@ -406,8 +406,10 @@ bool fs_lock_session_is_ready(struct fs *fs)
 bool fs_lock_session_is_sure(const struct fs *fs)
 {
     const struct fs_locks *s = fs->locks;
+    /* Once holders are being killed, a new one might be killed too late. */
+    const int64_t margin_ns = fs->options.kills_holders ? FS_LOCK_DOOM_NS : 0;
     return s->session != 0 && s->loaded &&
-           fs_lock_clock_ns(fs) < s->renewed_ns + s->lasts_ns;
+           fs_lock_clock_ns(fs) < s->renewed_ns + s->lasts_ns - margin_ns;
 }
 
 /* --- life --- */

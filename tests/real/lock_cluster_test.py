@@ -286,8 +286,7 @@ def locking_needs_no_free_space(base):
 
 @test(limit=60, needs=("flock",))
 def holders_are_killed_before_others_can_have_the_lock(base):
-    """The waiter also waits for a lock on the third node, which kills nobody. Otherwise it would
-    get the lock as soon as the holder is dead, and could then be killed as a holder itself."""
+    """One file is locked on this node alone, the other also on the third node, which kills nobody."""
     options = {1: "lost_locks=kill,timeout=60s", 2: "lost_locks=kill,timeout=60s", 3: "timeout=60s"}
     with cluster.Cluster(base, options=options) as c:
         here, third = c.followers()[1][0], c.members[2]
@@ -303,6 +302,8 @@ def holders_are_killed_before_others_can_have_the_lock(base):
             held.stdout.readline()
         bystander = subprocess.Popen(["flock", here.root + "/shared", "true"], start_new_session=True)
         wait_for_waiter(here.root, bystander.pid)
+        successor = subprocess.Popen(["flock", here.root + "/own", "true"], start_new_session=True)
+        wait_for_waiter(here.root, successor.pid)
         for m in c.others(here):
             m.freeze()
         began, late = time.monotonic(), tap.late()
@@ -314,7 +315,9 @@ def holders_are_killed_before_others_can_have_the_lock(base):
         tap.note("killed after %.1f s" % took)
         expect(began + took - before_lease > 8, "killed long before its lease could end")
         tap.expect_timely(4 < took < 10 + late, "the holder was killed after %.1f s" % took)
+        tap.settle(1)
         expect_equal(bystander.poll(), None, "who only waits lives")
+        expect_equal(successor.poll(), None, "status of the process that waits for the killed holder's lock")
         for m in c.others(here):
             m.thaw()
         # Until the lease is renewed, holders are killed every half second.
@@ -322,6 +325,7 @@ def holders_are_killed_before_others_can_have_the_lock(base):
         tap.wait_until(lambda: subprocess.run(probe, check=False).returncode == 0, 30, "a lock that is kept")
         os.close(elsewhere)
         expect_equal(bystander.wait(), 0, "who waited has it")
+        successor.wait()
 
 
 @test(limit=200, needs=("sqlite3",))
