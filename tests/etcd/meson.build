@@ -10,7 +10,7 @@ etcd_env = environment({
 etcd_tests = {
   'differential': ['differential_test.py', 300, []],
   'differential follower': ['differential_test.py', 240,
-    ['--three', '--requests', '2000', '--seconds', '10', 'every', 'expiry', 'waiting']],
+    ['--three', 'every', 'expiry', 'waiting']],
   'users': ['auth_test.py', 300, []],
   'access': ['access_test.py', 400, []],
   'slow watchers': ['slow_test.py', 240, []],
@@ -27,7 +27,7 @@ etcd_tests = {
   'examples': ['examples_test.py', 240, []],
   'compare': ['compare_test.py', 60, []],
   'differential self': ['differential_test.py', 180,
-    ['--self', '--requests', '1500', '--seconds', '6', 'every', 'changed', 'lost']],
+    ['--self', 'every', 'changed', 'lost']],
 }
 
 foreach name, how : etcd_tests

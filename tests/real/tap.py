@@ -81,9 +81,10 @@ def late():
 
 
 def settle(seconds):
-    """A pause in which something can happen that cannot be seen."""
-    end = clock() + seconds
-    while clock() < end:
+    """A pause in which something can happen that cannot be seen. On a busy machine it
+    is longer: up to twice as long, in the soak ten times."""
+    end, latest = clock() + seconds, time.monotonic() + seconds * (1 / LEAST if SOAK else 2)
+    while clock() < end and time.monotonic() < latest:
         time.sleep(TICK)
 
 

@@ -1,4 +1,4 @@
-"""Runs test programs side by side, each in a session and a network of its own."""
+"""Runs test programs side by side, those of real processes in namespaces of their own."""
 
 import collections
 import concurrent.futures
@@ -13,7 +13,9 @@ import time
 
 # Tests of real processes mostly wait; the others compute.
 LANES = {"real": 3 * len(os.sched_getaffinity(0)), "compute": len(os.sched_getaffinity(0))}
-OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+# A server looks at all processes in /proc, so tests must not see each other's. The shell stays as process 1.
+ISOLATION = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",
+             "sh", "-c", 'ip link set lo up && "$@"; exit $?', "sh"]
 GRACE_SECONDS = 10  # between SIGINT and SIGKILL
 
 
@@ -30,10 +32,10 @@ class Job:
 
 
 @functools.lru_cache(maxsize=None)
-def own_network():
-    """What to put before a command. Without the right to it, tests share the machine's ports."""
+def isolation():
+    """What to put before a command. Without the right to it, tests share the machine's ports and /proc."""
     try:
-        return OWN_NETWORK if subprocess.run([*OWN_NETWORK, "true"], stderr=subprocess.DEVNULL).returncode == 0 else []
+        return ISOLATION if subprocess.run([*ISOLATION, "true"], stderr=subprocess.DEVNULL).returncode == 0 else []
     except FileNotFoundError:
         return []
 
@@ -73,7 +75,7 @@ def execute(job, stop=None):
     entry = {"name": job.name, "result": "ERROR", "returncode": -1, "stdout": "", "stderr": "", "seconds": 0, "cpu": 0}
     with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
         try:
-            process = subprocess.Popen((own_network() if job.real else []) + job.command, cwd=job.directory,
+            process = subprocess.Popen((isolation() if job.real else []) + job.command, cwd=job.directory,
                                        env={**os.environ, **job.env}, stdin=subprocess.DEVNULL, stdout=out, stderr=err,
                                        start_new_session=True)
         except OSError as error:

@@ -14,6 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 import tidy
 
 FIRST_RELEASE = "c4a2cd9"
+# The analyzer's default depth takes ten minutes in all, so only the soak uses it.
+DEPTH = [] if os.environ.get("KEELFS_SOAK") == "1" else [
+    "--extra-arg=" + argument for argument in ("-Xclang", "-analyzer-config", "-Xclang", "max-nodes=5000")]
 CONFLICT_MARKER = re.compile(rb"^(?:(?:<{7}|>{7}|\|{7})(?: .*)?|={7})\r?$", re.M)
 
 
@@ -72,7 +75,7 @@ def tool_calls(root: str, build: str, files: list[str]) -> dict[str, list[list[s
     python = [f for f in files if is_python(root, f)]
     headers = "(^|/)(%s)$" % "|".join(re.escape(f) for f in files if f.endswith(".h"))
     return {
-        "clang-tidy": [["-p", build, "--quiet", "--header-filter=" + headers, f] for f in files if f.endswith(".c")],
+        "clang-tidy": [["-p", build, "--quiet", *DEPTH, "--header-filter=" + headers, f] for f in files if f.endswith(".c")],
         "flake8": [[*python]] if python else [],
         # One by one, since scripts in different folders may have one name. Exempt modules have no types.
         "mypy": [["--strict", "--follow-imports=silent", "--allow-untyped-calls", "--cache-dir", build + "/mypy-cache", f]
