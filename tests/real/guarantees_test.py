@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Every promise of docs/GUARANTEES.md has a test that exists, and tests/guarantees.txt,
+"""Every promise of docs/GUARANTEES.md has a test that `./dev test` runs, and tests/guarantees.txt,
 which names them, has no other promises."""
 
 import importlib
+import json
 import os
 import re
+import subprocess
 import sys
 
 import tap
@@ -16,7 +18,7 @@ TABLE = os.path.join(ROOT, "tests", "guarantees.txt")
 
 
 def tests_here():
-    """name of the file -> names of its tests"""
+    """name of the file -> name of the test -> the test"""
     found = {}
     for file in sorted(os.listdir(HERE)):
         if not file.endswith("_test.py") or file == os.path.basename(__file__):
@@ -24,7 +26,7 @@ def tests_here():
         tap.TESTS.clear()
         sys.path.insert(0, HERE)  # before what others have put there: they have an etcdctl_test too
         importlib.import_module(file[:-3])
-        found[file[:-len("_test.py")]] = {name for name, *_ in tap.TESTS}
+        found[file[:-len("_test.py")]] = {t.name: t for t in tap.TESTS}
     tap.TESTS.clear()
     return found
 
@@ -46,14 +48,30 @@ def exists(test, found):
     return name in found.get(file, ()) if colon else os.path.isfile(os.path.join(ROOT, file))
 
 
+def scripts_of_the_test_command(build):
+    """Paths of the scripts that run outside the soak, on members' own mounts."""
+    tests = json.loads(subprocess.run(["meson", "introspect", "--tests", build], check=True, stdout=subprocess.PIPE).stdout)
+    return {os.path.realpath(word) for t in tests for word in t["cmd"]
+            if "keelfs:soak" not in t["suite"] and "--store" not in t["cmd"]}
+
+
+def runs_by_default(test, found, scripts):
+    file, colon, name = test.partition(": ")
+    if colon:
+        return not found[file][name].soak and os.path.realpath(os.path.join(HERE, file + "_test.py")) in scripts
+    return file.endswith(".c") or os.path.realpath(os.path.join(ROOT, file)) in scripts
+
+
 def main():
     found, page, table = tests_here(), promises(), named()
     held = {promise for promise, _ in table}
+    scripts = scripts_of_the_test_command(sys.argv[1] if len(sys.argv) > 1 else os.path.join(ROOT, "build"))
+    tested = {promise for promise, test in table if exists(test, found) and runs_by_default(test, found, scripts)}
     checks = (
         ("every test named in guarantees.txt exists",
          ["%s %s" % line for line in table if not exists(line[1], found)]),
-        ("every promise has a test",
-         ["%s is promised, and guarantees.txt has no test for it" % p for p in page if p not in held]),
+        ("every promise has a test outside the soak",
+         ["%s is promised, and guarantees.txt has no such test for it" % p for p in page if p not in tested]),
         ("every promise of guarantees.txt is on the page, once",
          sorted("%s is %d times on the page" % (p, page.count(p)) for p in held | set(page) if page.count(p) != 1)),
     )

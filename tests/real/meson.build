@@ -93,5 +93,5 @@ test('real tls', find_program('/usr/bin/python3', 'python3'),
   args: [files('tls_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 600, priority: 600)
 
-test('guarantees', python3, args: [files('guarantees_test.py')], env: real_env,
+test('guarantees', python3, args: [files('guarantees_test.py'), meson.project_build_root()], env: real_env,
   protocol: 'tap', suite: 'tree')
