@@ -435,7 +435,7 @@ static enum status take_level(struct planning *p,
 
 static enum status walk(struct planning *p, const struct kv_txn_spec *spec)
 {
-    bool holds;
+    bool holds = false;
     enum status st = take_level(p, spec, &holds);
     const struct kv_op *ops = holds ? spec->success : spec->failure;
     const size_t count = holds ? spec->success_count : spec->failure_count;
@@ -576,7 +576,7 @@ static size_t count_writes(const struct kv_op *ops, size_t count)
 static enum status copy(struct planning *p, const struct kv_txn_spec *spec,
                         struct kv_txn_spec *ret)
 {
-    bool holds;
+    bool holds = false;
     enum status st = take_level(p, spec, &holds);
     if (st != ST_OK) {
         return st;

@@ -1,5 +1,6 @@
 #include "ctl/args.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -135,9 +136,8 @@ static enum status read_environment(struct args *a, struct fault *reterr)
         char variable[64] = "ETCDCTL_";
         size_t size = strlen(variable);
         for (const char *c = ctl_global_flags[i].name; *c != '\0'; c++) {
-            variable[size++] = *c == '-'                ? '_'
-                               : *c >= 'a' && *c <= 'z' ? (char)(*c - 32)
-                                                        : *c;
+            variable[size++] =
+                (char)(*c == '-' ? '_' : toupper((unsigned char)*c));
         }
         variable[size] = '\0';
         const char *value = getenv(variable);

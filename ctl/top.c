@@ -227,13 +227,12 @@ static void add_alarms(struct screen_text *to)
         }
         for (size_t e = 0;
              p != NULL && p->status != NULL && e < p->status->n_errors; e++) {
-            unsigned long long member;
-            char alarm[32];
+            char member[21], alarm[32];
             const char *error = p->status->errors[e];
-            if (sscanf(error, "memberID:%llu alarm:%31s", &member, alarm) ==
+            if (sscanf(error, "memberID:%20[0-9] alarm:%31s", member, alarm) ==
                 2) {
                 (void)snprintf(text, sizeof text, "alarm %s of %s", alarm,
-                               name_of(member, id));
+                               name_of(strtoull(member, NULL, 10), id));
             } else {
                 (void)snprintf(text, sizeof text, "%s says: %s",
                                name_of(all->members[i]->id, id), error);

@@ -78,7 +78,9 @@ struct json {
 /* The next byte that is no space, without taking it; 0 at the end. */
 static uint8_t peek(struct json *j)
 {
-    while (j->left.size > 0 && memchr(" \t\r\n", j->left.data[0], 4) != NULL) {
+    static const char spaces[] = {' ', '\t', '\r', '\n'};
+    while (j->left.size > 0 &&
+           memchr(spaces, j->left.data[0], sizeof spaces) != NULL) {
         j->left = bytes_after(j->left, 1);
     }
     return j->left.size == 0 ? 0 : j->left.data[0];

@@ -79,6 +79,8 @@ static room of_file(fuse_req_t req, fuse_ino_t id,
         }                                                                      \
         r->operation arguments;                                                \
     }
+/* The two fallback tables have every operation. */
+/* NOLINTNEXTLINE(clang-analyzer-core.CallAndMessage) */
 FS_OPERATIONS(ROUTE)
 
 static void init(void *userdata, struct fuse_conn_info *conn)

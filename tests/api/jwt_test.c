@@ -11,11 +11,11 @@
 
 #define NOW INT64_C(1800000000)
 
-static char directory[] = "/tmp/keelfs-jwt-XXXXXX";
+static const char *directory;
 
 static const char *path(const char *name)
 {
-    static char text[2][128];
+    static char text[2][300];
     static unsigned turn;
     char *to = text[turn++ % 2];
     (void)snprintf(to, sizeof text[0], "%s/%s", directory, name);
@@ -32,21 +32,14 @@ static void keep(const char *name, const char *text)
 
 static void begin(void)
 {
-    must(mkdtemp(directory) != NULL);
-}
-
-static void end(void)
-{
-    char command[256];
-    (void)snprintf(command, sizeof command, "rm -r %s", directory);
-    EXPECT_INT(system(command), 0);
-    memcpy(directory + sizeof directory - 7, "XXXXXX", 6);
+    directory = test_directory();
 }
 
 static void run(const char *format, const char *a, const char *b)
 {
     char command[512];
     (void)snprintf(command, sizeof command, format, a, b);
+    /* NOLINTNEXTLINE(cert-env33-c): the commands are this file's own */
     EXPECT_INT(system(command), 0);
 }
 
@@ -127,7 +120,6 @@ TEST(jwt, every_method_signs_what_the_public_key_verifies)
         jwt_free(signs);
         jwt_free(reads);
     }
-    end();
 }
 
 /* Danger: who sends a token chooses how it is verified: not at all, or with the
@@ -143,7 +135,6 @@ TEST(jwt, the_token_does_not_choose_its_method)
                               "VybmFtZSI6InJvb3QifQ."),
                      NOW));
     jwt_free(j);
-    end();
 }
 
 TEST(jwt, options_that_cannot_be_meant_are_refused)
@@ -175,5 +166,4 @@ TEST(jwt, options_that_cannot_be_meant_are_refused)
                    path("key"));
     EXPECT_INT(jwt_new(options, &j, &fault), ST_INVALID);
     EXPECT(strstr(fault.text, "has no private key for RS256") != NULL);
-    end();
 }

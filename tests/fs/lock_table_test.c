@@ -93,7 +93,8 @@ TEST(lock_table, ranges_as_the_kernel_has_them)
         for (size_t step = 0; step < 300; step++) {
             const struct fs_lock l = random_lock(&p, FS_LOCK_RANGE);
             const bool unlocks = prng_chance(&p, 1, 3);
-            struct flock k = flock_of(&l, unlocks ? F_UNLCK : type_of(&l));
+            struct flock k =
+                flock_of(&l, (short)(unlocks ? F_UNLCK : type_of(&l)));
             same_conflict(&t, &l);
             const int got = fcntl(owners[l.owner], F_OFD_SETLK, &k);
             if (unlocks) {
@@ -195,7 +196,10 @@ TEST(lock_record, is_read_as_it_was_written)
     EXPECT(got.all && got.member == r.member);
     EXPECT_BYTES(got.name, r.name);
     EXPECT_INT(got.held.count, 1);
-    EXPECT(memcmp(&got.held.locks[0], &has, sizeof has) == 0);
+    const struct fs_lock *l = &got.held.locks[0];
+    EXPECT(l->kind == has.kind && l->exclusive && l->owner == has.owner);
+    EXPECT(l->start == has.start && l->end == has.end && l->pid == has.pid);
+    EXPECT_INT(l->opener | l->mount | l->handle | l->arrival | l->token, 0);
     EXPECT_INT(got.waits.count, 1);
     EXPECT_INT(got.waits.locks[0].arrival, 99);
 

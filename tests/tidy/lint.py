@@ -77,9 +77,8 @@ def tool_calls(root: str, build: str, files: list[str]) -> dict[str, list[list[s
     return {
         "clang-tidy": [["-p", build, "--quiet", *DEPTH, "--header-filter=" + headers, f] for f in files if f.endswith(".c")],
         "flake8": [[*python]] if python else [],
-        # One by one, since scripts in different folders may have one name. Exempt modules have no types.
-        "mypy": [["--strict", "--follow-imports=silent", "--allow-untyped-calls", "--cache-dir", build + "/mypy-cache", f]
-                 for f in python if not f.startswith("tests/")],
+        # One by one, since scripts in different folders may have one name.
+        "mypy": [["--cache-dir", build + "/mypy-cache", f] for f in python if not f.startswith("tests/")],
     }
 
 

@@ -31,7 +31,8 @@ def make_repository(root):
         git("commit", "-m", "change")
 
     git("init", "-q")
-    shutil.copy(os.path.join(HERE, "..", "..", ".clang-tidy"), root)
+    for settings in (".clang-tidy", ".mypy.ini"):
+        shutil.copy(os.path.join(HERE, "..", "..", settings), root)
     write(root, "a/released.c", BAD_C)
     write(root, "a/released.py", BAD_PYTHON)
     commit()
