@@ -15,8 +15,15 @@
 #include "fs/lock_table.h"
 #include "fs/record.h"
 
+/* Each change of what is carried needs a version: the new field is carried only
+ * from that version on, and version_needed() in handover.c asks for it. */
+#define FS_CARRY_VERSION_MIN   2 /* 0.2.0 */
+#define FS_CARRY_WRITTEN_TIMES 3 /* fs_node.written_ns */
+#define FS_CARRY_VERSION_MAX   3
+
 struct fs_carry {
     struct fs *fs;
+    uint32_t version;
     bool loads;
     struct buf *to;     /* writing */
     struct reader from; /* reading */

@@ -28,10 +28,8 @@
 #include "fs/session.h"
 #include "fs/users.h"
 
-/* magic, version, checksum of what follows; a version for each change of what
- * any of the functions in fs/carry.h does. */
+/* magic, version (fs/carry.h), checksum of what follows */
 #define MAGIC     0x6f76686bU
-#define VERSION   3
 #define HEAD_SIZE 12
 
 /* --- until all is quiet --- */
@@ -146,9 +144,17 @@ static void save_requests(struct fs_carry *c)
     }
 }
 
+/* The oldest version that holds this state, so that the previous release can
+ * take the mount back as long as it can open the store. */
+static uint32_t version_needed(const struct fs *fs)
+{
+    return fs_nodes_any_written_earlier(fs) ? FS_CARRY_WRITTEN_TIMES
+                                            : FS_CARRY_VERSION_MIN;
+}
+
 static void save(struct fs *fs, struct buf *ret)
 {
-    struct fs_carry c = {.fs = fs, .to = ret};
+    struct fs_carry c = {.fs = fs, .to = ret, .version = version_needed(fs)};
     struct terms t = {.wants = fs->wants,
                       .write_max = fs->write_max,
                       .kernel_checks = fs->kernel_checks,
@@ -166,7 +172,7 @@ static void save(struct fs *fs, struct buf *ret)
     fs_carry_fini(&c);
     free_terms(&t);
     put_u32(ret->data, MAGIC);
-    put_u32(ret->data + 4, VERSION);
+    put_u32(ret->data + 4, c.version);
     put_u32(ret->data + 8, crc32c(0, bytes_after(buf_bytes(ret), HEAD_SIZE)));
 }
 
@@ -213,7 +219,8 @@ static void feed(struct fs *fs, struct bytes request)
 static enum status check_head(struct bytes state, struct fault *reterr)
 {
     if (state.size < HEAD_SIZE || get_u32(state.data) != MAGIC ||
-        get_u32(state.data + 4) != VERSION) {
+        get_u32(state.data + 4) < FS_CARRY_VERSION_MIN ||
+        get_u32(state.data + 4) > FS_CARRY_VERSION_MAX) {
         return fault_set(reterr, ST_UNSUPPORTED,
                          "this version does not know the mount's state");
     }
@@ -297,6 +304,7 @@ enum status fs_take_over_with(struct kv *kv, int fd, struct bytes state,
     struct fs *fs = fs_new(kv, options);
     struct fs_carry c = {.fs = fs,
                          .loads = true,
+                         .version = get_u32(state.data + 4),
                          .from = reader_of(bytes_after(state, HEAD_SIZE))};
     struct terms t = {.revision = 0};
     carry_terms(&c, &t);

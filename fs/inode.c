@@ -623,7 +623,9 @@ static void carry_node(struct fs_carry *c, struct fs_node *n)
     CARRY(c, n->create_revision);
     CARRY(c, n->mod_revision);
     CARRY(c, n->mtime_ns);
-    CARRY(c, n->written_ns);
+    if (c->version >= FS_CARRY_WRITTEN_TIMES) {
+        CARRY(c, n->written_ns);
+    }
     CARRY(c, n->size);
     CARRY(c, n->sum);
     CARRY(c, n->lease);
@@ -668,6 +670,20 @@ static void carry_references(struct fs_carry *c, struct fs_node *n)
     } else if (c->loads && n->empty) {
         fs_linger_go_on(fs, n);
     }
+}
+
+bool fs_nodes_any_written_earlier(const struct fs *fs)
+{
+    const struct hmap *all = &fs->nodes_by_id;
+    for (size_t i = 0; i < all->buckets_count; i++) {
+        for (struct hmap_node *at = all->buckets[i]; at != NULL;
+             at = at->next) {
+            if (container_of(at, struct fs_node, by_id)->written_ns != 0) {
+                return true;
+            }
+        }
+    }
+    return false;
 }
 
 void fs_nodes_carry(struct fs_carry *c)

@@ -106,6 +106,8 @@ struct fs_node *fs_node_numbered(const struct fs *fs, fuse_ino_t id);
 struct fs_node *fs_node_find(struct fs *fs, bool directory, struct bytes key);
 /* Whether anything is known whose key begins like that. */
 bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning);
+/* Whether any inode has a written_ns. */
+bool fs_nodes_any_written_earlier(const struct fs *fs);
 struct fs_node *fs_node_find_ino(struct fs *fs, uint64_t ino);
 
 static inline struct bytes fs_node_key(const struct fs_node *n)

@@ -506,7 +506,14 @@ void fs_ops_carry(struct fs_carry *c)
     size_t count = 0;
     struct fs_op **all =
         c->loads || fs->replay == NULL ? NULL : all_of(fs->replay, &count);
-    count = fs_carry_count(c, count);
+    /* A poll is not carried: the next process makes its own. */
+    size_t carried = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (all[i]->type != FS_OP_POLL) {
+            all[carried++] = all[i];
+        }
+    }
+    count = fs_carry_count(c, carried);
     if (c->loads) {
         all = (struct fs_op **)xcalloc(count + 1, sizeof *all);
     }

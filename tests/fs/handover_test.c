@@ -266,11 +266,11 @@ TEST(handover, damaged_and_unknown_state_is_refused)
         enum status st;
     } cases[] = {{0, ST_UNSUPPORTED}, {4, ST_UNSUPPORTED}, {40, ST_CORRUPT}};
     for (size_t i = 0; i < count_of(cases); i++) {
-        saved.data[cases[i].at] ^= 1;
+        saved.data[cases[i].at] ^= 0x80;
         EXPECT_INT(fs_take_over(&r.kv.kv, dup(fd), buf_bytes(&saved),
                                 &r.options, r.now_ns, &fs, &fault),
                    cases[i].st);
-        saved.data[cases[i].at] ^= 1;
+        saved.data[cases[i].at] ^= 0x80;
     }
     struct fs_options other = r.options;
     other.prefix = bytes_of("/other/");
