@@ -62,11 +62,9 @@ struct fs_options {
     bool control_visible; /* .keelfs is listed */
     bool read_only;
     bool allow_other;
-    bool no_exec;            /* nothing in it is run as a program */
-    bool renames_keep_times; /* also where that ends the way back to the first
-                                release */
-    bool copies_links;       /* LINK makes a copy; else it is refused */
-    bool kills_holders;      /* of locks that cannot be kept */
+    bool no_exec;       /* nothing in it is run as a program */
+    bool copies_links;  /* LINK makes a copy; else it is refused */
+    bool kills_holders; /* of locks that cannot be kept */
 
     /* In whose name the store is asked, while authentication is on; both empty:
      * the process's own, which may do everything. */

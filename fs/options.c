@@ -12,8 +12,7 @@ static const char good[] =
     "prefix=, consistency=linearizable|serializable, "
     "events=auto|write|rename|off, fmode=, dmode=, uid=, gid=, timeout=, "
     "publish_idle=, publish_max=, xattrs=shown|hidden, control=hidden|visible, "
-    "lost_locks=error|kill, links=none|copy, rename_times=auto|keep, "
-    "user=, usermap=, ro, rw, "
+    "lost_locks=error|kill, links=none|copy, user=, usermap=, ro, rw, "
     "allow_other, noexec";
 
 void fs_options_default(struct fs_options *ret)
@@ -93,7 +92,6 @@ static bool set_word(struct fs_options *o, const char *name, const char *value)
                                          NULL};
     static const char *const shown[] = {"shown", "hidden", NULL};
     static const char *const control[] = {"hidden", "visible", NULL};
-    static const char *const times[] = {"auto", "keep", NULL};
     static const char *const links[] = {"none", "copy", NULL};
     static const char *const lost[] = {"error", "kill", NULL};
     int word = -1;
@@ -114,9 +112,6 @@ static bool set_word(struct fs_options *o, const char *name, const char *value)
     } else if (strcmp(name, "links") == 0) {
         word = word_of(value, links);
         o->copies_links = word == 1;
-    } else if (strcmp(name, "rename_times") == 0) {
-        word = word_of(value, times);
-        o->renames_keep_times = word == 1;
     } else if (strcmp(name, "lost_locks") == 0) {
         word = word_of(value, lost);
         o->kills_holders = word == 1;

@@ -65,16 +65,6 @@ static void reply_failure(struct fs_call *c, enum status st)
     fs_reply_status(c, st);
 }
 
-/* Asked for as soon as all members know it, as they do kv_put.behind. */
-static bool keeps_times(const struct fs *fs)
-{
-    struct kv_status status = {.behind_min = 0};
-    if (fs->options.renames_keep_times) {
-        kv_status(fs->kv, &status);
-    }
-    return status.behind_min > 0;
-}
-
 /* --- directories --- */
 
 static void move_directory(struct fs_call *c, bool whole);
@@ -205,7 +195,7 @@ static void file_moved(struct fs_call *c)
         } else if (c->other.kind != FS_TARGET_KEY) {
             fs_reply_errno(c, EINVAL); /* %value is a file's name */
         } else {
-            move_directory(c, keeps_times(c->fs));
+            move_directory(c, false);
         }
         return;
     }
@@ -249,8 +239,7 @@ static void move_file(struct fs_call *c)
     c->success[0] = (struct kv_op){.type = KV_OP_MOVE,
                                    .move = {.from = buf_bytes(&c->target.key),
                                             .to = buf_bytes(&c->other.key),
-                                            .keep_target = true,
-                                            .whole = keeps_times(c->fs)}};
+                                            .keep_target = true}};
     txn->success_count = 1;
     size_t looks = fs_target_look(&c->target, c->failure);
     looks += fs_target_look(&c->other, c->failure + looks);
@@ -380,8 +369,7 @@ static void exchange(struct fs_call *c)
     c->success[0] = (struct kv_op){.type = KV_OP_MOVE,
                                    .move = {.from = buf_bytes(&c->target.key),
                                             .to = buf_bytes(&c->other.key),
-                                            .exchange = true,
-                                            .whole = keeps_times(c->fs)}};
+                                            .exchange = true}};
     txn->success_count = 1;
     fs_call_ask(c, exchanged);
 }

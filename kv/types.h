@@ -171,8 +171,8 @@ struct kv_delete_range {
  * no-op.  Nothing to move: nothing happens, moved is 0.
  * ST_TOO_MANY_OPS when more than KV_MOVE_KEYS_MAX keys would move; unless it
  * is `whole`, which ST_OLD_MEMBER refuses beside members of the first release.
- * Once a store holds anything that those do not know, a move that is `whole`
- * for one, what moves keeps its time in kv_item.written_ns.
+ * Once every member supports format 3 (store/store.h), moved keys keep their
+ * time in kv_item.written_ns.
  */
 struct kv_move {
     struct bytes from;
@@ -182,7 +182,7 @@ struct kv_move {
                          create_revision, version and ino live on, unless the
                          source has a lease of its own */
     bool exchange;    /* single keys, both must exist: they change places */
-    bool whole;       /* however many keys there are, and with their times */
+    bool whole;       /* with prefix: however many keys there are */
 };
 #define KV_MOVE_KEYS_MAX 4096
 

@@ -49,12 +49,14 @@ struct peer_tls {
 enum peer_stream { PEER_MESSAGES = 0, PEER_BULK = 1 };
 #define PEER_STREAMS 2
 
-/* Of the handshake. A hub speaks all versions from MIN to MAX.
- *   2  its owner, when it leads, takes a proposal once
- *      (node/replica_forward.c), and knows commands of format 2
+/* Of the handshake. A hub speaks all versions from MIN to MAX.  A member that
+ * speaks version N applies commands up to format N (store/store.h).
+ *   1  0.1.0
+ *   2  0.2.0: as leader it takes a proposal once (node/replica_forward.c)
+ *   3  0.3.0
  */
 #define PEER_VERSION_MIN 1
-#define PEER_VERSION_MAX 2
+#define PEER_VERSION_MAX 3
 
 #define PEER_ADDRESSES_MAX      8 /* of one peer */
 #define PEER_ADDRESSES_SIZE_MAX 1024

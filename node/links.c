@@ -215,10 +215,10 @@ int64_t node_connected_ms(void *arg, uint64_t member)
     return n->peers == NULL ? -1 : peers_connected_ms(n->peers, member);
 }
 
-bool node_speaks_2(void *arg, uint64_t member)
+unsigned node_peer_version(void *arg, uint64_t member)
 {
     const struct node *n = arg;
-    return n->peers != NULL && peers_speak_2(n->peers, member);
+    return n->peers == NULL ? 0 : peers_version(n->peers, member);
 }
 
 /* --- links --- */

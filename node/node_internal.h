@@ -146,7 +146,7 @@ void node_send(void *arg, struct raft_message *take);
 void node_say(void *arg, uint64_t to, struct buf *take);
 bool node_makes_space(void *arg);
 int64_t node_connected_ms(void *arg, uint64_t member);
-bool node_speaks_2(void *arg, uint64_t member);
+unsigned node_peer_version(void *arg, uint64_t member);
 bool node_can_grow(void *arg);
 void node_links_turn(struct node *n); /* after the replica's */
 void node_links_tick(struct node *n);

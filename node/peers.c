@@ -14,6 +14,7 @@
 #include "net/peer.h"
 #include "node/lazy.h"
 #include "proto/raft_codec.h"
+#include "store/store.h"
 
 /* What one member is told without hurry. */
 struct slow_lane {
@@ -324,12 +325,15 @@ int64_t peers_connected_ms(const struct peers *p, uint64_t member)
                : -1;
 }
 
-bool peers_speak_2(const struct peers *p, uint64_t member)
+_Static_assert(PEER_VERSION_MAX == STORE_FORMAT_MAX,
+               "a member announces its formats by its protocol version");
+
+unsigned peers_version(const struct peers *p, uint64_t member)
 {
     struct peer_stream_stats stats;
-    return peer_hub_peer_stats(p->hub, member, PEER_MESSAGES, &stats) ==
-               ST_OK &&
-           stats.version >= 2;
+    return peer_hub_peer_stats(p->hub, member, PEER_MESSAGES, &stats) == ST_OK
+               ? stats.version
+               : 0;
 }
 
 bool peers_link(const struct peers *p, uint64_t member, struct admin_link *ret)

@@ -56,8 +56,8 @@ void peers_remove(struct peers *p, uint64_t member);
 int64_t peers_connected_ms(const struct peers *p, uint64_t member);
 /* False: there is no such peer. */
 bool peers_link(const struct peers *p, uint64_t member, struct admin_link *ret);
-/* There is one, and as a leader that member takes a proposal once. */
-bool peers_speak_2(const struct peers *p, uint64_t member);
+/* The protocol version (net/peer.h) of the connection to it; 0: none. */
+unsigned peers_version(const struct peers *p, uint64_t member);
 
 /* At the end of the turn, or a moment later (node/lazy.h). */
 void peers_send(struct peers *p, struct raft_message *take);

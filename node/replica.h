@@ -94,9 +94,9 @@ struct replica_options {
     /* For how long there has been a connection to it; < 0: there is none.
      * Whether there can be others besides this member.  NULL: none of it. */
     int64_t (*connected_ms)(void *arg, uint64_t member);
-    /* Whether that member is connected and speaks version 2 of the peers'
-     * protocol (net/peer.h).  NULL: all do. */
-    bool (*speaks_2)(void *arg, uint64_t member);
+    /* The protocol version (net/peer.h) that the member speaks; 0: it is not
+     * connected.  NULL: all members are of this version. */
+    unsigned (*peer_version)(void *arg, uint64_t member);
     bool (*can_grow)(void *arg);
     void (*log_stats)(void *arg, struct wal_stats *ret); /* NULL: no log */
     /* Of the store's file, which may be larger than memory: how reads ask what

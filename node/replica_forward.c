@@ -32,12 +32,6 @@ bool replica_has_way(const struct replica *r)
                : leader != RAFT_NONE && connected_ms(r, leader) >= 0;
 }
 
-bool replica_speaks_2(const struct replica *r, uint64_t member)
-{
-    return r->options.speaks_2 == NULL ||
-           r->options.speaks_2(r->options.host, member);
-}
-
 /* --- the follower --- */
 
 static bool is_due(const struct replica *r, const struct pending *p,

@@ -227,11 +227,19 @@ void replica_watch_move(struct replica *r);
 /* replica_start.c: at each tick. */
 void replica_hasten(struct replica *r);
 
+/* replica_format.c */
+/* The protocol version (net/peer.h) of that member; 0: it is not connected. */
+unsigned replica_peer_version(const struct replica *r, uint64_t member);
+static inline bool replica_speaks_2(const struct replica *r, uint64_t member)
+{
+    return replica_peer_version(r, member) >= 2;
+}
+/* The highest format that replica_may_use() allows. */
+uint8_t replica_format(const struct replica *r);
+
 /* replica_forward.c */
 /* Whether what is proposed now can reach somebody who takes it. */
 bool replica_has_way(const struct replica *r);
-/* Of the peers' protocol (net/peer.h). */
-bool replica_speaks_2(const struct replica *r, uint64_t member);
 /* A follower's proposals that the leader may not have got. */
 void replica_send_again(struct replica *r);
 /* Entries on their way into this member's log, from a leader. */

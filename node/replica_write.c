@@ -38,7 +38,8 @@ static enum status encode(struct replica *r, struct pending *p)
 {
     const struct store_stamp stamp = {.time_ns = r->clock.wall_ns,
                                       .ticket = p->ticket,
-                                      .member = r->options.member_id};
+                                      .member = r->options.member_id,
+                                      .format = replica_format(r)};
     buf_clear(&r->command);
     const enum status may = replica_name_caller(r, p);
     if (may != ST_OK) {

@@ -36,6 +36,7 @@ static enum status apply_txn(struct store *s, const struct command *c,
                       .arena = &s->outcome_arena,
                       .time_ns = c->stamp.time_ns,
                       .revision = s->state.numbers.revision + 1,
+                      .keeps_times = c->format >= FORMAT_TIMES,
                       .reterr = reterr};
     st = txn_run(&a, &path, &s->outcome_txn);
     if (st != ST_OK) {
@@ -77,20 +78,17 @@ static enum status apply_alarm(struct store *s,
     return st;
 }
 
-#define FORMAT_RECORD "format"
-
 unsigned store_format(const struct store *s)
 {
-    const struct bytes record = store_record(s, FORMAT_RECORD);
-    return record.size == 0 ? 1 : record.data[0];
+    return state_command_format(&s->state.records);
 }
 
 enum status format_seen(struct store *s, uint8_t format, struct fault *reterr)
 {
     return format <= store_format(s)
                ? ST_OK
-               : store_set_record(s, FORMAT_RECORD, (struct bytes){&format, 1},
-                                  reterr);
+               : store_set_record(s, STATE_FORMAT_RECORD,
+                                  (struct bytes){&format, 1}, reterr);
 }
 
 enum status apply_command(struct store *s, const struct command *c,

@@ -18,9 +18,9 @@ struct apply {
     bool reads_only;     /* results may be borrowed from memtable and map */
     struct fault *reterr;
 
+    bool keeps_times; /* the command's format is FORMAT_TIMES or later */
     /* While a prefix is moved: new groups below `to` take over the identity of
      * those they replace. */
-    bool keeps_times; /* what moves does */
     const struct kv_move *moving;
 };
 
@@ -39,8 +39,10 @@ static inline int64_t apply_time_after(const struct apply *a, int64_t earlier)
     return earlier + 1;
 }
 
-/* From this store_format() on, what is moved keeps its time. */
-#define FORMAT_TIMES 2
+/* In commands of this format or later, moved keys and groups keep their time.
+ * The command's format decides, not the store's: a member that does not know
+ * the rule then refuses the command instead of applying it differently. */
+#define FORMAT_TIMES 3
 /* The store holds something of that format from now on. */
 enum status format_seen(struct store *s, uint8_t format,
                         struct fault *reterr) MUST_USE;

@@ -20,7 +20,7 @@
 static void write_head(struct buf *to, unsigned format, enum command_type type,
                        const struct store_stamp *stamp)
 {
-    write_u8(to, (uint8_t)format);
+    write_u8(to, format > stamp->format ? (uint8_t)format : stamp->format);
     write_u8(to, (uint8_t)type);
     write_svarint(to, stamp->time_ns);
     write_varint(to, stamp->ticket);
@@ -586,7 +586,7 @@ static void read_caller(struct decoding *d, struct command *c)
 static bool read_head(struct decoding *d, struct command *c, uint8_t *ret_type)
 {
     read_caller(d, c);
-    c->format = d->format = read_u8(&d->r);
+    c->format = c->stamp.format = d->format = read_u8(&d->r);
     *ret_type = read_u8(&d->r);
     c->stamp.time_ns = read_svarint(&d->r);
     c->stamp.ticket = read_varint(&d->r);

@@ -39,7 +39,7 @@ struct compacted compacted_read(const struct state_numbers *n,
     c.is_all = (flags & 2) != 0;
     c.crc = read_u32(&r);
     c.size = read_u64(&r);
-    /* Members of the released version compact without a word here, and sweep
+    /* Members of 0.1.0 compact without a word here, and sweep
      * without a hash. */
     const bool is_good = reader_done(&r) && c.to == n->compact_revision &&
                          c.from >= 0 && c.from <= c.to &&

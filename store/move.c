@@ -311,7 +311,6 @@ enum status move_run(struct apply *a, const struct kv_move *m,
                      int64_t *ret_moved)
 {
     *ret_moved = 0;
-    a->keeps_times = store_format(a->s) >= FORMAT_TIMES;
     if (bytes_equal(m->from, m->to)) {
         return ST_OK;
     }

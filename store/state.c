@@ -90,12 +90,29 @@ void state_records_copy(struct state_records *to,
     }
 }
 
+unsigned state_command_format(const struct state_records *r)
+{
+    const struct buf *record = state_records_find(r, STATE_FORMAT_RECORD);
+    return record == NULL || record->size == 0 ? 1 : record->data[0];
+}
+
+uint32_t state_format(const struct state_records *r)
+{
+    const unsigned format = state_command_format(r);
+    return format > STATE_FORMAT_MIN ? format : STATE_FORMAT_MIN;
+}
+
+bool state_format_is_known(uint32_t format)
+{
+    return format >= STATE_FORMAT_MIN && format <= STORE_FORMAT_MAX;
+}
+
 static void encode(struct buf *to, uint64_t txn_id,
                    const struct state_numbers *n, const struct state_local *l,
                    const struct state_records *records)
 {
     write_u32(to, 0); /* the checksum's place */
-    write_u32(to, STATE_FORMAT);
+    write_u32(to, state_format(records));
     write_u64(to, txn_id);
     write_u64(to, n->index);
     write_u64(to, n->term);
@@ -205,11 +222,11 @@ enum status state_load(const struct lmdb_env *e, MDB_txn *txn,
                          "the store is damaged: the checksum of its state is "
                          "wrong; restore this member from a peer or a backup");
     }
-    if (format != STATE_FORMAT) {
+    if (!state_format_is_known(format)) {
         return fault_set(reterr, ST_INVALID,
-                         "the store has format %u, this program reads format "
-                         "%u; use the program that wrote it",
-                         format, STATE_FORMAT);
+                         "the store has format %u, this program reads formats "
+                         "%u to %d; use the program that wrote it",
+                         format, STATE_FORMAT_MIN, STORE_FORMAT_MAX);
     }
     uint64_t txn_id;
     if (!decode(&r, ret, &txn_id)) {

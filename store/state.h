@@ -7,10 +7,11 @@
 #include "store/lmdb_env.h"
 #include "store/store.h"
 
-#define STATE_FORMAT      2u
-#define STATE_RECORDS_MAX 64u
-#define STATE_NAME_MAX    64u
-#define STATE_RECORD_MAX  ((size_t)1 << 20)
+#define STATE_FORMAT_MIN    2u /* see state_format() */
+#define STATE_FORMAT_RECORD "format"
+#define STATE_RECORDS_MAX   64u
+#define STATE_NAME_MAX      64u
+#define STATE_RECORD_MAX    ((size_t)1 << 20)
 
 /* Numbers that are part of the replicated state, and change with each applied
  * entry. */
@@ -75,5 +76,12 @@ enum status state_save(const struct lmdb_env *e, MDB_txn *txn,
                        const struct state_local *local,
                        const struct state_records *records,
                        struct fault *reterr) MUST_USE;
+
+/* The highest format of a command that was applied: store_format(). */
+unsigned state_command_format(const struct state_records *r);
+/* The format number of the state row and of a snapshot stream.  It follows that
+ * of the commands, so a release that does not know them refuses the state. */
+uint32_t state_format(const struct state_records *r);
+bool state_format_is_known(uint32_t format);
 
 #endif

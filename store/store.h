@@ -76,6 +76,8 @@ struct store_stamp {
     int64_t time_ns; /* the proposer's wall clock: mtimes come from it */
     uint64_t ticket; /* the proposer's; comes back in store_outcome */
     uint64_t member; /* who proposed */
+    uint8_t format;  /* the command is written in this format, or in a later
+                        one if its contents need that */
 };
 /* Of any of these commands; false: it is none. */
 bool store_read_stamp(struct bytes command, struct store_stamp *ret);
@@ -195,9 +197,10 @@ struct store_outcome {
     struct bytes login_user, login_token;
 };
 
-/* The format of commands.  1 is all that the first release knows; what needs a
- * later one is proposed only once replica_may_use() has allowed it. */
-#define STORE_FORMAT_MAX 2
+/* Formats of commands and of the state they produce (docs/FORMATS.md): 1 is
+ * that of 0.1.0, 2 of 0.2.0, 3 of 0.3.0.  A command is proposed only in a
+ * format that replica_may_use() allows. */
+#define STORE_FORMAT_MAX 3
 /* The one that this transaction needs. */
 unsigned store_txn_format(const struct kv_txn_spec *txn);
 /* The highest that was applied: part of the state. */

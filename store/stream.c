@@ -64,7 +64,7 @@ void stream_block_end(struct buf *to, size_t begin, uint32_t kind,
 void stream_write_state(struct buf *to, const struct state *s,
                         const struct stream_counts *counts)
 {
-    write_u32(to, STATE_FORMAT);
+    write_u32(to, state_format(&s->records));
     write_u64(to, s->local.identity.cluster_id);
     write_u64(to, s->numbers.index);
     write_u64(to, s->numbers.term);
@@ -194,11 +194,12 @@ enum status stream_read_state(struct bytes body, struct state *ret,
     const struct stream_place start = {.position = STREAM_PREAMBLE_SIZE};
     struct reader r = reader_of(body);
     const uint32_t format = read_u32(&r);
-    if (reader_ok(&r) && format != STATE_FORMAT) {
-        return fault_set(reterr, ST_INVALID,
-                         "the state that is sent has format %u, this program "
-                         "keeps format %u; use the same version on both ends",
-                         format, STATE_FORMAT);
+    if (reader_ok(&r) && !state_format_is_known(format)) {
+        return fault_set(
+            reterr, ST_INVALID,
+            "the state that is sent has format %u, this program "
+            "reads formats %u to %d; use the same version on both ends",
+            format, STATE_FORMAT_MIN, STORE_FORMAT_MAX);
     }
     ret->local.identity.cluster_id = read_u64(&r);
     ret->numbers.index = read_u64(&r);

@@ -216,6 +216,38 @@ TEST(forward, a_leader_that_kept_its_place_takes_what_it_refused)
     rig_end(&r);
 }
 
+/* The format that the store has after a write, beside such members. */
+static unsigned format_after_write(struct rig *r, const char *key)
+{
+    struct rig_put p;
+    const uint64_t index = last_index(r);
+    rig_put(r, &p, key, "1");
+    rig_settle(r);
+    rig_hear(r, (struct raft_message){.type = RAFT_MSG_APPEND_RESPONSE,
+                                      .from = 8,
+                                      .term = raft_term(r->replica->raft),
+                                      .index = index + 1});
+    rig_settle(r);
+    EXPECT_INT(store_applied_index(r->replica->store), index + 1);
+    return store_format(r->replica->store);
+}
+
+TEST(forward, a_format_starts_once_every_member_supports_it)
+{
+    struct rig r;
+    begin(&r);
+    rig_elect(&r);
+    r.versions_behind = STORE_FORMAT_MAX; /* not connected */
+    EXPECT_INT(format_after_write(&r, "/a"), 1);
+    for (unsigned version = 1; version <= STORE_FORMAT_MAX; version++) {
+        r.versions_behind = STORE_FORMAT_MAX - version;
+        EXPECT_INT(format_after_write(&r, "/a"), version);
+    }
+    r.versions_behind = STORE_FORMAT_MAX;
+    EXPECT_INT(replica_format(r.replica), STORE_FORMAT_MAX);
+    rig_end(&r);
+}
+
 /* Danger: a command that an old member does not know stops it. */
 TEST(forward, what_an_old_member_does_not_know_is_not_used)
 {

@@ -67,10 +67,11 @@ static int64_t connected_ms(void *arg, uint64_t member)
     return r->linked_ns < 0 ? -1 : (r->clock.now_ns - r->linked_ns) / 1000000;
 }
 
-static bool speaks_2(void *arg, uint64_t member)
+static unsigned peer_version(void *arg, uint64_t member)
 {
+    const struct rig *r = arg;
     (void)member;
-    return !((struct rig *)arg)->old_leader;
+    return r->old_leader ? 1 : STORE_FORMAT_MAX - r->versions_behind;
 }
 
 static int64_t now_ns(void *arg)
@@ -210,7 +211,7 @@ enum status rig_try_start(struct rig *r, struct fault *reterr)
         .boot_ns = now_ns,
         .say = say,
         .connected_ms = r->of_three ? connected_ms : NULL,
-        .speaks_2 = speaks_2,
+        .peer_version = peer_version,
         .memory = memory,
         .fetch = fetch,
         .host = r,

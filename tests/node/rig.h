@@ -18,8 +18,9 @@ struct rig {
     bool of_three;     /* before rig_start: 8 and 9 are the test's to play, */
     int64_t linked_ns; /* connected since then (< 0: not), */
     bool old_leader;   /* and of the first version */
-    int64_t read_lease_ns; /* 0: none */
-    uint64_t quota_bytes;  /* 0: the store's default, as here: */
+    unsigned versions_behind; /* else: how far the others are behind */
+    int64_t read_lease_ns;    /* 0: none */
+    uint64_t quota_bytes;     /* 0: the store's default, as here: */
     uint64_t memtable_bytes_max;
     uint64_t log_keep_entries;
     uint64_t large_bytes_min; /* 0: as ever */

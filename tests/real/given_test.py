@@ -473,31 +473,26 @@ MOVES = """
 
 @test(needs=("make",), limit=60)
 def what_is_renamed_keeps_its_time(tree, local):
-    """Where that is asked for, and where the first release cannot come back anyway."""
-    for name, options, first in (("keep", "rename_times=keep", b""), ("auto", None, bytes(70000))):
-        here = os.path.join(local, name)
-        os.mkdir(here)
-        node = rig.Node(mount_options=options)
-        try:
-            node.start()
-            a, b = node.mounts
-            calls.put(a + "/first", first)
-            expect_lines(run(MOVES, a), run(MOVES, here))
-            with open(a + "/.keelfs/txn", "r+b", buffering=0) as txn:
-                txn.write(b"\nput /x 1\nput /y 2\nput /z 3\n\n\n")
-                txn.read(4096)
-            made = os.stat(a + "/y").st_mtime_ns
-            os.rename(a + "/x", a + "/y")
-            expect(os.stat(a + "/y").st_mtime_ns != made, "another value shows the same time")
-            os.rename(a + "/z", a + "/w")
-            expect_equal(os.stat(a + "/w").st_mtime_ns, made, "a key that no mount made")
-            was = listing(a)
-            expect_equal(listing(b), was, "the other mount, and the first")
-            node.stop()
-            node.start()
-            expect_equal(listing(a), was, "after a restart")
-        finally:
-            node.close()
+    node = rig.Node()
+    try:
+        node.start()
+        a, b = node.mounts
+        expect_lines(run(MOVES, a), run(MOVES, local))
+        with open(a + "/.keelfs/txn", "r+b", buffering=0) as txn:
+            txn.write(b"\nput /x 1\nput /y 2\nput /z 3\n\n\n")
+            txn.read(4096)
+        made = os.stat(a + "/y").st_mtime_ns
+        os.rename(a + "/x", a + "/y")
+        expect(os.stat(a + "/y").st_mtime_ns != made, "another value shows the same time")
+        os.rename(a + "/z", a + "/w")
+        expect_equal(os.stat(a + "/w").st_mtime_ns, made, "a key that no mount made")
+        was = listing(a)
+        expect_equal(listing(b), was, "the other mount, and the first")
+        node.stop()
+        node.start()
+        expect_equal(listing(a), was, "after a restart")
+    finally:
+        node.close()
 
 
 if __name__ == "__main__":

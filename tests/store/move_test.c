@@ -145,19 +145,23 @@ TEST(move, a_prefix_has_a_limit)
     rig_end(&r);
 }
 
-/* Members of the first release would not, and have another state then. */
-TEST(move, times_are_kept_from_the_second_format_on)
+/* 0.2.0 applies commands of formats 1 and 2 without keeping times, so keeping
+ * them there would make members diverge. */
+TEST(move, times_are_kept_from_the_third_format_on)
 {
     struct rig r;
     struct kv_item was, is;
     rig_begin(&r);
     (void)rig_do(&r, "put c/s/x v");
-    (void)rig_do(&r, "move c/ d/ prefix");
+    (void)rig_do(&r, "move c/ b/ prefix whole");
+    (void)rig_do(&r, "move b/ d/ prefix");
+    EXPECT_INT(store_format(r.store), 2);
     EXPECT(store_peek(r.store, bytes_of("d/s/x"), &was));
     EXPECT_INT(was.written_ns, 0);
     EXPECT_INT(group_at(&r, "d/s/").written_ns, 0);
     const int64_t sub_ns = group_at(&r, "d/s/").mtime_ns;
-    (void)rig_do(&r, "move d/ e/ prefix whole");
+    r.format = 3;
+    (void)rig_do(&r, "move d/ e/ prefix");
     rig_flush(&r);
     (void)rig_do(&r, "put f/other v");
     (void)rig_do(&r, "move e/ f/ prefix");

@@ -121,8 +121,10 @@ static enum status apply_next(struct rig *r, struct buf *command)
 
 static struct store_stamp stamp_next(const struct rig *r)
 {
-    return (struct store_stamp){
-        .time_ns = r->time_ns, .ticket = r->index, .member = 7};
+    return (struct store_stamp){.time_ns = r->time_ns,
+                                .ticket = r->index,
+                                .member = 7,
+                                .format = r->format};
 }
 
 enum status rig_txn(struct rig *r, const struct kv_txn_spec *txn)

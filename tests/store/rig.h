@@ -29,6 +29,7 @@ struct rig {
     struct store_results *results;
     uint64_t index;  /* of the next entry */
     int64_t time_ns; /* of the next command's stamp; grows by 1000 */
+    uint8_t format;  /* of the next command's stamp */
     struct buf log;  /* all commands, sized: for replays */
     struct fault fault;
     struct store_outcome outcome; /* of the latest command */
