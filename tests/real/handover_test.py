@@ -3,10 +3,8 @@
 notice.  Each of them was there before, and is asked afterwards."""
 
 import contextlib
-import ctypes
 import fcntl
 import os
-import re
 import signal
 import socket
 import subprocess
@@ -17,46 +15,11 @@ import calls
 import cluster
 import rig
 import tap
+from handover import hand_over
 from inotify import Watcher
 from locks import wait_for_waiter
 from ports import free_ports
 from tap import expect, expect_equal, test
-
-PR_SET_CHILD_SUBREAPER = 36
-
-
-class Adopted:
-    """A process that came to us when its parent ended, as subprocess.Popen."""
-
-    def __init__(self, pid):
-        self.pid = pid
-        self.code = None
-
-    def poll(self):
-        if self.code is None:
-            pid, status = os.waitpid(self.pid, os.WNOHANG)
-            self.code = os.waitstatus_to_exitcode(status) if pid != 0 else None
-        return self.code
-
-    def wait(self):
-        while self.poll() is None:
-            time.sleep(0.005)
-        return self.code
-
-
-def hand_over(node):
-    """Returns how long it took until the old process had ended."""
-    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    began = time.monotonic()
-    os.kill(node.pid, signal.SIGUSR2)
-    code = node.process.wait()
-    took = time.monotonic() - began
-    text = node.output()
-    expect_equal(code, 0, "the old process's status; it said:\n%s\nand that" % text[-2000:])
-    node.pid = int(re.findall(r"process (\d+) serves the mounts", text)[-1])
-    node.process = Adopted(node.pid)
-    expect(node.alive(), "the new process has ended:\n%s" % text[-2000:])
-    return took
 
 
 def node_of(base, **more):
