@@ -61,6 +61,7 @@ real_tests = {
   'mounting': [400, []],
   'users': [300, []],
   'mount_users': [120, []],
+  'install': [1100, []], # builds the packages first
   'compat': [300, []],
   'container': [400, []],
   'mixed': [1200, []], # builds the released commit first
