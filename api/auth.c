@@ -1,11 +1,13 @@
 /* etcdserverpb.Auth. */
 
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/random.h>
 
 #include "api/auth_internal.h"
+#include "api/json.h"
 #include "base/sha256.h"
 #include "proto/kv_response.h"
 #include "proto/rpc.pb-c.h"
@@ -16,6 +18,25 @@ static void submit(struct api_call *c, const struct auth_spec *spec,
 {
     c->auth = (struct auth_call){.spec = *spec};
     api_submit_auth(c, done);
+}
+
+/* Keeps and checks the request, for text_of(); NULL: it has been refused. */
+static void *take(struct api_call *c, const ProtobufCMessageDescriptor *type,
+                  struct bytes message)
+{
+    return api_unpack(c, type, api_keep(c, message));
+}
+
+/* A string field of the request, whole: protobuf-c's ends at a NUL byte. */
+static struct bytes text_of(const struct api_call *c, uint32_t number)
+{
+    struct wire_reader r = wire_reader_of(c->message);
+    struct wire_field f;
+    struct bytes text = BYTES_NONE;
+    while (wire_next(&r, &f)) {
+        text = f.number == number && f.type == WIRE_BYTES ? f.bytes : text;
+    }
+    return text;
 }
 
 /* Begins the answer with its header; false: there is none to give. */
@@ -108,7 +129,7 @@ static void logged_in(struct kv_call *call)
 void api_authenticate(struct api_call *c, struct bytes message)
 {
     const Etcdserverpb__AuthenticateRequest *q =
-        api_unpack(c, &etcdserverpb__authenticate_request__descriptor, message);
+        take(c, &etcdserverpb__authenticate_request__descriptor, message);
     if (q == NULL) {
         return;
     }
@@ -119,8 +140,8 @@ void api_authenticate(struct api_call *c, struct bytes message)
     const struct bytes digest = {l->digest, sizeof l->digest};
     submit(c,
            &(struct auth_spec){.op = AUTH_LOGIN,
-                               .user = bytes_of(q->name),
-                               .secret = bytes_of(q->password),
+                               .user = text_of(c, 1),
+                               .secret = text_of(c, 2),
                                .token = digest},
            logged_in);
 }
@@ -139,60 +160,98 @@ static void told(struct kv_call *call)
 }
 
 /* The rpcs whose requests name at most a user and a role. */
-#define SIMPLE(function, descriptor, type, operation, done, ...)               \
+#define SIMPLE(function, descriptor, operation, done, ...)                     \
     void function(struct api_call *c, struct bytes message)                    \
     {                                                                          \
-        const type *q = api_unpack(c, &descriptor, message);                   \
-        if (q != NULL) {                                                       \
+        if (take(c, &descriptor, message) != NULL) {                           \
             submit(c, &(struct auth_spec){.op = (operation), __VA_ARGS__},     \
                    done);                                                      \
         }                                                                      \
     }
 
 SIMPLE(api_auth_enable, etcdserverpb__auth_enable_request__descriptor,
-       Etcdserverpb__AuthEnableRequest, AUTH_ENABLE, changed)
+       AUTH_ENABLE, changed)
 SIMPLE(api_auth_disable, etcdserverpb__auth_disable_request__descriptor,
-       Etcdserverpb__AuthDisableRequest, AUTH_DISABLE, changed)
+       AUTH_DISABLE, changed)
 SIMPLE(api_auth_status, etcdserverpb__auth_status_request__descriptor,
-       Etcdserverpb__AuthStatusRequest, AUTH_STATUS, told)
+       AUTH_STATUS, told)
 
 /* --- users --- */
 
+/* "$2a$10$" and 53 digits.  Anything else would lock the user out. */
+static bool is_bcrypt(struct bytes hash)
+{
+    char text[61] = "";
+    if (hash.size != sizeof text - 1) {
+        return false;
+    }
+    memcpy(text, hash.data, hash.size);
+    const int cost = (text[4] - '0') * 10 + text[5] - '0';
+    return fnmatch("$2[aby]$[0-9][0-9]$*", text, 0) == 0 && cost >= 4 &&
+           cost <= 31 &&
+           strspn(text + 7, "./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuv"
+                            "wxyz0123456789") == hash.size - 7;
+}
+
+static void free_hash(void *hash)
+{
+    buf_fini(hash);
+    free(hash);
+}
+
+/* With the password in field 2 or, where that is empty, the base64 of its
+ * bcrypt hash in field `hashed`. */
+static void submit_password(struct api_call *c, struct auth_spec spec,
+                            uint32_t hashed)
+{
+    spec.user = text_of(c, 1);
+    spec.secret = text_of(c, 2);
+    if (spec.secret.size == 0 && text_of(c, hashed).size > 0) {
+        struct buf *hash = c->own = xcalloc(1, sizeof *hash);
+        struct fault fault;
+        c->free_own = free_hash;
+        if (json_read_base64(hash, text_of(c, hashed), &fault) != ST_OK ||
+            !is_bcrypt(buf_bytes(hash))) {
+            api_fail(c, API_BAD_PASSWORD_HASH);
+            return;
+        }
+        spec.secret = buf_bytes(hash);
+        spec.is_hashed = true;
+    }
+    submit(c, &spec, changed);
+}
+
 void api_user_add(struct api_call *c, struct bytes message)
 {
-    const Etcdserverpb__AuthUserAddRequest *q = api_unpack(
-        c, &etcdserverpb__auth_user_add_request__descriptor, message);
+    const Etcdserverpb__AuthUserAddRequest *q =
+        take(c, &etcdserverpb__auth_user_add_request__descriptor, message);
     if (q != NULL) {
-        submit(c,
-               &(struct auth_spec){.op = AUTH_USER_ADD,
-                                   .user = bytes_of(q->name),
-                                   .secret = bytes_of(q->password),
-                                   .no_password = q->options != NULL &&
-                                                  q->options->no_password},
-               changed);
+        const bool none = q->options != NULL && q->options->no_password;
+        submit_password(
+            c, (struct auth_spec){.op = AUTH_USER_ADD, .no_password = none}, 4);
+    }
+}
+
+void api_user_change_password(struct api_call *c, struct bytes message)
+{
+    if (take(c, &etcdserverpb__auth_user_change_password_request__descriptor,
+             message) != NULL) {
+        submit_password(c, (struct auth_spec){.op = AUTH_USER_PASSWORD}, 3);
     }
 }
 
 SIMPLE(api_user_get, etcdserverpb__auth_user_get_request__descriptor,
-       Etcdserverpb__AuthUserGetRequest, AUTH_USER_GET, listed,
-       .user = bytes_of(q->name))
+       AUTH_USER_GET, listed, .user = text_of(c, 1))
 SIMPLE(api_user_list, etcdserverpb__auth_user_list_request__descriptor,
-       Etcdserverpb__AuthUserListRequest, AUTH_USER_LIST, listed)
+       AUTH_USER_LIST, listed)
 SIMPLE(api_user_delete, etcdserverpb__auth_user_delete_request__descriptor,
-       Etcdserverpb__AuthUserDeleteRequest, AUTH_USER_DELETE, changed,
-       .user = bytes_of(q->name))
-SIMPLE(api_user_change_password,
-       etcdserverpb__auth_user_change_password_request__descriptor,
-       Etcdserverpb__AuthUserChangePasswordRequest, AUTH_USER_PASSWORD, changed,
-       .user = bytes_of(q->name), .secret = bytes_of(q->password))
+       AUTH_USER_DELETE, changed, .user = text_of(c, 1))
 SIMPLE(api_user_grant_role,
-       etcdserverpb__auth_user_grant_role_request__descriptor,
-       Etcdserverpb__AuthUserGrantRoleRequest, AUTH_USER_GRANT, changed,
-       .user = bytes_of(q->user), .role = bytes_of(q->role))
+       etcdserverpb__auth_user_grant_role_request__descriptor, AUTH_USER_GRANT,
+       changed, .user = text_of(c, 1), .role = text_of(c, 2))
 SIMPLE(api_user_revoke_role,
        etcdserverpb__auth_user_revoke_role_request__descriptor,
-       Etcdserverpb__AuthUserRevokeRoleRequest, AUTH_USER_REVOKE, changed,
-       .user = bytes_of(q->name), .role = bytes_of(q->role))
+       AUTH_USER_REVOKE, changed, .user = text_of(c, 1), .role = text_of(c, 2))
 
 /* --- roles --- */
 
@@ -221,27 +280,23 @@ static void got_role(struct kv_call *call)
 }
 
 SIMPLE(api_role_add, etcdserverpb__auth_role_add_request__descriptor,
-       Etcdserverpb__AuthRoleAddRequest, AUTH_ROLE_ADD, changed,
-       .role = bytes_of(q->name))
+       AUTH_ROLE_ADD, changed, .role = text_of(c, 1))
 SIMPLE(api_role_get, etcdserverpb__auth_role_get_request__descriptor,
-       Etcdserverpb__AuthRoleGetRequest, AUTH_ROLE_GET, got_role,
-       .role = bytes_of(q->role))
+       AUTH_ROLE_GET, got_role, .role = text_of(c, 1))
 SIMPLE(api_role_list, etcdserverpb__auth_role_list_request__descriptor,
-       Etcdserverpb__AuthRoleListRequest, AUTH_ROLE_LIST, listed)
+       AUTH_ROLE_LIST, listed)
 SIMPLE(api_role_delete, etcdserverpb__auth_role_delete_request__descriptor,
-       Etcdserverpb__AuthRoleDeleteRequest, AUTH_ROLE_DELETE, changed,
-       .role = bytes_of(q->role))
+       AUTH_ROLE_DELETE, changed, .role = text_of(c, 1))
 SIMPLE(api_role_revoke_permission,
        etcdserverpb__auth_role_revoke_permission_request__descriptor,
-       Etcdserverpb__AuthRoleRevokePermissionRequest, AUTH_ROLE_REVOKE, changed,
-       .role = bytes_of(q->role),
-       .permission.keys = keys_of(&q->key, &q->range_end))
+       AUTH_ROLE_REVOKE, changed, .role = text_of(c, 1),
+       .permission.keys = {text_of(c, 2), text_of(c, 3)})
 
 void api_role_grant_permission(struct api_call *c, struct bytes message)
 {
-    const Etcdserverpb__AuthRoleGrantPermissionRequest *q = api_unpack(
-        c, &etcdserverpb__auth_role_grant_permission_request__descriptor,
-        message);
+    const Etcdserverpb__AuthRoleGrantPermissionRequest *q =
+        take(c, &etcdserverpb__auth_role_grant_permission_request__descriptor,
+             message);
     if (q == NULL) {
         return;
     }
@@ -252,7 +307,7 @@ void api_role_grant_permission(struct api_call *c, struct bytes message)
     submit(c,
            &(struct auth_spec){
                .op = AUTH_ROLE_GRANT,
-               .role = bytes_of(q->name),
+               .role = text_of(c, 1),
                .permission = {.access = (enum auth_access)q->perm->permtype,
                               .keys =
                                   keys_of(&q->perm->key, &q->perm->range_end)}},

@@ -63,6 +63,10 @@ bool api_auth_admit_stream(struct api_method *m, struct grpc_call *grpc);
 /* Whether the keys may be read by who calls; ST_OK without users. */
 enum status api_auth_may_read(struct api *a, const struct api_identity *i,
                               const struct kv_keys *keys) MUST_USE;
+/* The same for a stream that is open: by the present roles, and ST_AUTH_TOKEN
+ * once its token is revoked.  A token that only expires ends no stream. */
+enum status api_auth_may_continue(struct api *a, struct api_identity *i,
+                                  const struct kv_keys *keys) MUST_USE;
 
 uint64_t api_auth_revision(const struct api *a); /* 0 without users */
 

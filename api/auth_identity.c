@@ -25,7 +25,7 @@ struct api_session {
     struct list link; /* of sessions, the one used last at the end */
     size_t refs;
     uint8_t digest[SHA256_SIZE];
-    bool known;        /* by its digest */
+    bool is_token;     /* else the name is a certificate's */
     uint64_t since;    /* simple: auth_facts.since of the login */
     uint64_t revision; /* JWT: what it claims; 0: a simple one */
     int64_t until_s;   /* JWT */
@@ -66,7 +66,6 @@ static void forget(struct api_auth *u, struct api_session *s)
 {
     hmap_remove(&u->sessions, &s->node);
     list_remove(&s->link);
-    s->known = false;
     drop(s);
 }
 
@@ -106,7 +105,7 @@ static void remember(struct api_auth *u, struct api_session *s,
         forget(u, old);
     }
     memcpy(s->digest, digest, SHA256_SIZE);
-    s->known = true;
+    s->is_token = true;
     hmap_insert(&u->sessions, &s->node, hash_of(digest));
     use(u, s);
     while (!list_is_empty(&u->by_use)) {
@@ -192,24 +191,37 @@ static struct api_session *verify(struct api_auth *u, struct bytes token,
     return s;
 }
 
+/* Whether the token's user was deleted, or has a new password, since the login.
+ * A JWT may come from a member that is ahead of this one. */
+static bool is_revoked(struct api_auth *u, const struct api_session *s)
+{
+    struct auth_facts facts;
+    auth_facts(u->auth, (struct bytes){s->name, s->name_size}, &facts);
+    if (s->revision == 0) {
+        return !facts.is_known || facts.since != s->since;
+    }
+    return s->revision <= facts.revision &&
+           (!facts.is_known || facts.since > s->revision);
+}
+
 /* NULL: nobody's, or not valid any more. */
 static struct api_session *session_of(struct api_auth *u, struct bytes token)
 {
     uint8_t digest[SHA256_SIZE];
-    struct auth_facts facts;
     uint64_t index;
     api_auth_digest(u->jwt != NULL ? token : simple_part(token, &index),
                     digest);
     struct api_session *s = find(u, digest);
-    if (s == NULL) {
-        return u->jwt != NULL ? verify(u, token, digest) : NULL;
+    if (s == NULL && u->jwt != NULL) {
+        s = verify(u, token, digest);
     }
-    auth_facts(u->auth, (struct bytes){s->name, s->name_size}, &facts);
-    const bool valid = s->revision != 0
-                           ? s->until_s > api_auth_now_s()
-                           : facts.is_known && facts.since == s->since &&
-                                 loop_now_ns() - s->used_ns <= u->ttl_ns;
-    if (!valid) {
+    if (s == NULL) {
+        return NULL;
+    }
+    const bool expired = s->revision != 0
+                             ? s->until_s <= api_auth_now_s()
+                             : loop_now_ns() - s->used_ns > u->ttl_ns;
+    if (expired || is_revoked(u, s)) {
         forget(u, s);
         return NULL;
     }
@@ -408,6 +420,17 @@ enum status api_auth_may_read(struct api *a, const struct api_identity *i,
     return a->auth == NULL
                ? ST_OK
                : auth_allows(a->auth->auth, &i->caller, AUTH_READ, keys);
+}
+
+enum status api_auth_may_continue(struct api *a, struct api_identity *i,
+                                  const struct kv_keys *keys)
+{
+    i->caller.auth_revision = api_auth_revision(a);
+    if (i->caller.auth_revision != 0 && i->session != NULL &&
+        i->session->is_token && is_revoked(a->auth, i->session)) {
+        return ST_AUTH_TOKEN;
+    }
+    return api_auth_may_read(a, i, keys);
 }
 
 uint64_t api_auth_revision(const struct api *a)

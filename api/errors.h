@@ -39,6 +39,8 @@ struct api_error api_error_of(enum status st);
     X(SESSION_EXPIRED, GRPC_UNKNOWN, "mutex: session is expired")              \
     X(NO_PERMISSION_GIVEN, GRPC_INVALID_ARGUMENT,                              \
       "etcdserver: permission not given")                                      \
+    X(BAD_PASSWORD_HASH, GRPC_INVALID_ARGUMENT,                                \
+      "auth: hashedPassword must be a bcrypt hash in base64")                  \
     X(VERIFIES_ONLY, GRPC_UNKNOWN,                                             \
       "auth: token signing attempted with verify-only key")
 

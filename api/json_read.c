@@ -146,8 +146,8 @@ static int digit_of(uint8_t c)
                                   : -1;
 }
 
-static enum status put_base64(struct buf *to, struct bytes text,
-                              struct fault *reterr)
+enum status json_read_base64(struct buf *to, struct bytes text,
+                             struct fault *reterr)
 {
     uint32_t bits = 0;
     size_t digits = 0;
@@ -196,7 +196,7 @@ static enum status put_text(struct buf *to, const ProtobufCFieldDescriptor *f,
     const struct bytes text = {(const uint8_t *)json_object_get_string(from),
                                (size_t)json_object_get_string_len(from)};
     if (f->type == PROTOBUF_C_TYPE_BYTES) {
-        return put_base64(to, text, reterr);
+        return json_read_base64(to, text, reterr);
     }
     buf_append(to, text);
     return ST_OK;

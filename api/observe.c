@@ -75,8 +75,7 @@ static bool may_go_on(struct observer *o)
 {
     struct api_call *c = o->call;
     const struct kv_keys all = {buf_bytes(&o->prefix), buf_bytes(&o->end)};
-    c->identity.caller.auth_revision = api_auth_revision(c->api);
-    const enum status st = api_auth_may_read(c->api, &c->identity, &all);
+    const enum status st = api_auth_may_continue(c->api, &c->identity, &all);
     if (st != ST_OK) {
         api_fail_status(c, st);
     }

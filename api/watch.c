@@ -135,8 +135,8 @@ static void check(struct watcher *w)
     char text[REASON_SIZE];
     struct watch_stream *s = w->stream;
     struct api *a = api_of(s);
-    w->identity.caller.auth_revision = api_auth_revision(a);
-    const enum status st = api_auth_may_read(a, &w->identity, &w->watch.keys);
+    const enum status st =
+        api_auth_may_continue(a, &w->identity, &w->watch.keys);
     if (st == ST_OK) {
         return;
     }

@@ -235,7 +235,10 @@ static void canceled(struct client *c, struct watch_entry *e,
                      const struct message_watch *m)
 {
     hmap_remove(&c->watches, &e->node);
-    if (m->compact_revision == 0) {
+    if (c->user != NULL && status_of_reason(m->reason) == ST_AUTH_TOKEN) {
+        put_into(e, ENTRY_NEW, &c->watches_new); /* after a new login */
+        channel_renew(c);
+    } else if (m->compact_revision == 0) {
         end(c, e, status_of_reason(m->reason), 0);
     } else if (e->from_now) {
         /* It began behind what we knew: of the past there is nothing to miss

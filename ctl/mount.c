@@ -321,13 +321,11 @@ static int serve_behind(struct mounting *m, const struct args *a)
 static char *read_password(const char *path)
 {
     FILE *f = fopen(path, "re");
-    char *line = NULL;
-    size_t capacity = 0;
-    if (f == NULL || getline(&line, &capacity, f) <= 0) {
+    char *line = f != NULL ? password_read_from(f) : NULL;
+    if (line == NULL) {
         ctl_fail(CTL_BAD_ARGS, "no password can be read from %s", path);
     }
     (void)fclose(f);
-    line[strcspn(line, "\r\n")] = '\0';
     return line;
 }
 

@@ -8,14 +8,29 @@
 
 #include "ctl/session.h"
 
-char *password_read(void)
+char *password_read_from(FILE *f)
 {
     char *line = NULL;
     size_t capacity = 0;
-    if (getline(&line, &capacity, stdin) < 0) {
-        ctl_fail(CTL_BAD_ARGS, "failed to read password: EOF");
+    const ssize_t size = getline(&line, &capacity, f);
+    if (size < 0) {
+        free(line);
+        return NULL;
+    }
+    if (strlen(line) != (size_t)size) {
+        ctl_fail(CTL_BAD_ARGS, "the password contains a NUL byte, which this "
+                               "command cannot send: use another password");
     }
     line[strcspn(line, "\r\n")] = '\0';
+    return line;
+}
+
+char *password_read(void)
+{
+    char *line = password_read_from(stdin);
+    if (line == NULL) {
+        ctl_fail(CTL_BAD_ARGS, "failed to read password: EOF");
+    }
     return line;
 }
 

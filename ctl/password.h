@@ -2,6 +2,10 @@
 #ifndef CTL_PASSWORD_H
 #define CTL_PASSWORD_H
 
+#include <stdio.h>
+
+/* The next line of the file, without its end; NULL: there is none. */
+char *password_read_from(FILE *f);
 /* malloc()ed. */
 char *password_ask(const char *prompt);
 /* A new one: asked twice on a terminal. */

@@ -53,6 +53,7 @@ struct auth_spec {
     enum auth_op op;
     struct bytes user, role;
     struct bytes secret; /* a password; it is kept only as its bcrypt hash */
+    bool is_hashed;      /* secret is that hash already */
     bool no_password;    /* known by its certificate alone */
     struct bytes token;  /* a digest: tokens themselves are told to nobody */
     struct auth_permission permission;

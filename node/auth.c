@@ -2,11 +2,13 @@
  *
  * A password is hashed, or checked, on a thread; the loop goes on meanwhile.
  *
- *   USER_ADD, USER_PASSWORD   HASHING -> the replica's write with the hash
- *   LOGIN                     ASKING (that the state is the newest) -> CHECKING
- *                             -> the replica's login; again from the start when
- *                             users have changed in between
+ *   a change   HASHING, if it has a password -> ASKING (that the state is the
+ *              newest), if a user calls -> the replica's write
+ *   LOGIN      ASKING -> CHECKING -> the replica's login; again from the start
+ *              when users have changed in between
  *
+ * A change asks because applying it checks the caller's role and not the token:
+ * a member that lags must not propose it for a token that is revoked.
  * Everything else goes to the replica at once. */
 
 #include "node/auth.h"
@@ -44,7 +46,8 @@ struct work {
     int cost;
     bool is_login, is_right;
     enum status status;
-    char password[PASSWORD_SIZE_MAX + 1];
+    uint8_t password[PASSWORD_SIZE_MAX];
+    size_t password_size;
     char hash[PASSWORD_HASH_SIZE];
 };
 
@@ -83,12 +86,13 @@ static void finish(struct work *w, enum status st)
 static void run(struct lane_job *job)
 {
     struct work *w = container_of(job, struct work, job);
+    const struct bytes password = {w->password, w->password_size};
     if (w->is_login) {
         /* An empty one opens nothing, though a user may have been given it. */
-        w->is_right = password_is(w->password, w->hash, w->cost) &&
-                      w->password[0] != '\0';
+        w->is_right =
+            password_is(password, w->hash, w->cost) && password.size > 0;
     } else {
-        w->status = password_hash(w->password, w->cost, w->hash);
+        w->status = password_hash(password, w->cost, w->hash);
     }
 }
 
@@ -115,8 +119,15 @@ static void write(struct work *w)
                                     .timeout_ms = w->call->call.timeout_ms},
                            .spec = w->call->spec,
                            .result = {.revision = checked}};
-    w->inner.spec.secret = bytes_of(w->hash);
+    if (!w->call->spec.is_hashed) {
+        w->inner.spec.secret = bytes_of(w->hash);
+    }
     replica_auth(w->auth->node->replica, &w->inner);
+}
+
+static bool has_user(const struct auth_call *call)
+{
+    return call->call.caller != NULL && call->call.caller->user.size > 0;
 }
 
 static void worked(struct lane_job *job)
@@ -129,6 +140,8 @@ static void worked(struct lane_job *job)
         finish(w, ST_AUTH_FAILED);
     } else if (w->status != ST_OK) {
         finish(w, w->status);
+    } else if (!w->is_login && has_user(w->call)) {
+        ask(w);
     } else {
         write(w);
     }
@@ -155,6 +168,10 @@ static void asked(struct kv_call *call)
     struct bytes hash;
     if (call->status != ST_OK || w->call == NULL) {
         finish(w, call->status);
+        return;
+    }
+    if (!w->is_login) {
+        write(w);
         return;
     }
     const struct store *s = w->auth->node->store;
@@ -186,19 +203,21 @@ static void ask(struct work *w)
 
 static bool has_password(const struct auth_spec *spec)
 {
-    return spec->op == AUTH_LOGIN || spec->op == AUTH_USER_PASSWORD ||
-           (spec->op == AUTH_USER_ADD && !spec->no_password);
+    return !spec->is_hashed &&
+           (spec->op == AUTH_LOGIN || spec->op == AUTH_USER_PASSWORD ||
+            (spec->op == AUTH_USER_ADD && !spec->no_password));
 }
 
 static void submit(struct auth *base, struct auth_call *call)
 {
     struct node_auth *a = auth_of(base);
     call->result = (struct auth_result){0};
-    if (!has_password(&call->spec)) {
+    const bool hashes = has_password(&call->spec);
+    if (!hashes && (call->spec.op > AUTH_LOGIN || !has_user(call))) {
         replica_auth(a->node->replica, call);
         return;
     }
-    const struct bytes password = call->spec.secret;
+    const struct bytes password = hashes ? call->spec.secret : BYTES_NONE;
     enum status st = a->node->broken               ? ST_STOPPED
                      : a->works_count >= WORKS_MAX ? ST_TOO_MANY
                                                    : ST_OK;
@@ -206,7 +225,7 @@ static void submit(struct auth *base, struct auth_call *call)
     if (st == ST_OK && password.size > PASSWORD_SIZE_MAX) {
         st = is_login ? ST_AUTH_FAILED : ST_PASSWORD_SIZE;
     }
-    if (st == ST_OK && !is_login) {
+    if (st == ST_OK && hashes && !is_login) {
         /* Nobody makes this member work who may not have it done. */
         st = store_allows_auth(a->node->store, call->call.caller, &call->spec);
     }
@@ -219,13 +238,14 @@ static void submit(struct auth *base, struct auth_call *call)
     w->call = call;
     w->cost = a->cost;
     w->is_login = is_login;
+    w->password_size = password.size;
     if (password.size > 0) {
         memcpy(w->password, password.data, password.size);
     }
     list_push(&a->works, &w->link);
     a->works_count++;
     call->call.state = w;
-    if (w->is_login) {
+    if (is_login || !hashes) {
         ask(w);
     } else {
         begin(w);

@@ -3,17 +3,53 @@
 #include "node/password.h"
 
 #include <crypt.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/must.h"
+#include "base/sha256.h"
+
+#define SALT_AT   7 /* after "$2b$10$" */
+#define SALT_SIZE 22
+
+/* libxcrypt takes a C string.  A password with a NUL byte is replaced by the
+ * byte 0xff, which no UTF-8 has, and its salted SHA-256 in hexadecimal. */
+static void key_of(struct bytes password, const char *setting,
+                   char ret[PASSWORD_SIZE_MAX + 1])
+{
+    must(password.size <= PASSWORD_SIZE_MAX);
+    memset(ret, 0, PASSWORD_SIZE_MAX + 1);
+    if (password.size > 0) {
+        memcpy(ret, password.data, password.size);
+    }
+    if (strlen(ret) == password.size) {
+        return;
+    }
+    struct sha256 sha;
+    uint8_t digest[SHA256_SIZE];
+    sha256_init(&sha);
+    sha256_add(&sha,
+               (struct bytes){(const uint8_t *)setting + SALT_AT, SALT_SIZE});
+    sha256_add(&sha, password);
+    sha256_end(&sha, digest);
+    ret[0] = '\xff';
+    for (size_t i = 0; i < sizeof digest; i++) {
+        (void)snprintf(ret + 1 + 2 * i, 3, "%02x", digest[i]);
+    }
+    explicit_bzero(&sha, sizeof sha);
+    explicit_bzero(digest, sizeof digest);
+}
 
 /* bcrypt's hash under that setting (a hash is one); false: it is none. */
-static bool hash(const char *password, const char *setting,
+static bool hash(struct bytes password, const char *setting,
                  char ret[PASSWORD_HASH_SIZE])
 {
     struct crypt_data *data = xcalloc(1, sizeof *data); /* 32 KiB */
-    const char *text = crypt_r(password, setting, data);
+    char key[PASSWORD_SIZE_MAX + 1];
+    key_of(password, setting, key);
+    const char *text = crypt_r(key, setting, data);
+    explicit_bzero(key, sizeof key);
     const bool good = text != NULL && strlen(text) == PASSWORD_HASH_SIZE - 1 &&
                       text[0] == '$';
     if (good) {
@@ -24,7 +60,7 @@ static bool hash(const char *password, const char *setting,
     return good;
 }
 
-enum status password_hash(const char *password, int cost,
+enum status password_hash(struct bytes password, int cost,
                           char ret[PASSWORD_HASH_SIZE])
 {
     char setting[CRYPT_GENSALT_OUTPUT_SIZE];
@@ -45,7 +81,7 @@ static bool is_equal(const char *a, const char *b, size_t size)
     return difference == 0;
 }
 
-bool password_is(const char *password, const char *known, int cost)
+bool password_is(struct bytes password, const char *known, int cost)
 {
     char setting[PASSWORD_HASH_SIZE], made[PASSWORD_HASH_SIZE];
     if (strlen(known) != sizeof setting - 1 || strncmp(known, "$2", 2) != 0) {

@@ -5,6 +5,7 @@
 
 #include <stdbool.h>
 
+#include "base/bytes.h"
 #include "base/must.h"
 #include "base/status.h"
 
@@ -14,9 +15,9 @@
 #define PASSWORD_HASH_SIZE 61 /* with its NUL */
 
 /* ST_IO: the system has no bcrypt, or no randomness. */
-enum status password_hash(const char *password, int cost,
+enum status password_hash(struct bytes password, int cost,
                           char ret[PASSWORD_HASH_SIZE]) MUST_USE;
 /* Takes as long for what is no hash as for one of that cost. */
-bool password_is(const char *password, const char *hash, int cost);
+bool password_is(struct bytes password, const char *hash, int cost);
 
 #endif

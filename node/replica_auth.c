@@ -97,6 +97,13 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
         }
         return ST_OK;
     }
+    /* The log refuses a revoked token for keys and leases; the rest it judges
+     * by the role root alone. */
+    if (p->kind != PENDING_TXN && p->kind != PENDING_LEASE &&
+        p->kind != PENDING_STAGE && p->kind != PENDING_UNSTAGE &&
+        store_auth_is_revoked(r->store, p->call->caller)) {
+        return ST_AUTH_TOKEN;
+    }
     const enum status st = replica_allows(r, p);
     if (st != ST_OK &&
         (!replica_may_be_behind(r) || p->kind == PENDING_MEMBERS)) {

@@ -20,6 +20,10 @@ bool store_auth_enabled(const struct store *s);
 bool store_has_users(const struct store *s);
 void store_auth_facts(const struct store *s, struct bytes user,
                       struct auth_facts *ret);
+/* Whether the caller's user has had a new password since the caller was
+ * identified.  No part of applying a command: members of 0.2.0 do not ask. */
+bool store_auth_is_revoked(const struct store *s,
+                           const struct kv_caller *caller);
 /* The bcrypt hash to check a password against, borrowed until the next apply.
  *   ST_AUTH_NOT_ENABLED
  *   ST_AUTH_FAILED  no such user

@@ -402,6 +402,13 @@ void store_auth_facts(const struct store *s, struct bytes user,
     }
 }
 
+bool store_auth_is_revoked(const struct store *s,
+                           const struct kv_caller *caller)
+{
+    const struct auth_user *u = caller != NULL ? find(s, caller->user) : NULL;
+    return u != NULL && u->since > caller->auth_revision;
+}
+
 enum status store_auth_secret(const struct store *s, struct bytes user,
                               struct bytes *ret)
 {

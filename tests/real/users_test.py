@@ -5,9 +5,11 @@ without holding anybody up.  All of it by JSON, which needs no library."""
 from __future__ import annotations
 
 import base64
+import http.client
 import json
 import os
 import re
+import signal
 import subprocess
 import threading
 import time
@@ -17,6 +19,7 @@ from typing import Any
 
 import calls
 import cluster
+import remote
 import rig
 import tap
 import tls_test
@@ -212,6 +215,138 @@ def a_certificate_s_name_is_its_user(base: str) -> None:
         expect("permission denied" in typed(web, "put", "/b", "1", status=1), "another's key")
         expect("permission denied" in typed(eve, "put", "/app/a", "1", status=1), "a name that is no user")
         expect_equal(typed(web, "--user", "root:pw", "put", "/b", "1"), "OK", "a token counts before the certificate")
+
+
+def watch(node: Any, token: str) -> Any:
+    """The stream of a watch that has been created."""
+    port = re.findall(r"listening at http://127\.0\.0\.1:(\d+)", node.output())[-1]
+    stream = urllib.request.urlopen(urllib.request.Request(
+        "http://127.0.0.1:%s/v3/watch" % port, json.dumps({"create_request": {"key": KEY}}).encode(),
+        {"Authorization": token}))
+    expect_equal(json.loads(stream.readline())["result"].get("canceled"), None, "a new watch")
+    return stream
+
+
+ROOTS_METHODS = {"kv/range": {"key": KEY}, "kv/compaction": {"revision": 1}, "lease/grant": {"TTL": 60},
+                 "maintenance/status": {}, "maintenance/hash": {}, "maintenance/defragment": {},
+                 "maintenance/snapshot": {}, "maintenance/alarm": {}, "cluster/member/remove": {"ID": 1},
+                 "auth/user/list": {}, "auth/user/get": {"name": "web"}, "auth/role/add": {"name": "more"},
+                 "auth/user/changepw": {"name": "root", "password": "mine"}, "auth/disable": {}}
+
+
+@test(limit=90)
+def a_new_password_or_a_deleted_user_ends_tokens_for_every_method(base: str) -> None:
+    """Danger: a stolen token of root still manages users, saves snapshots, or keeps watching."""
+    calls.put(base + "/secret", b"s" * 32)
+    for kind in ("simple", "jwt,sign-method=HS256,priv-key=%s/secret" % base):
+        os.mkdir("%s/%s" % (base, kind[:3]))
+        with Trio("%s/%s" % (base, kind[:3]), 1, (*CHEAP, "--auth-token", kind)) as c:
+            node = c.members[0]
+            old = enable(node)
+            must(node, "auth/user/grant", {"user": "web", "role": "root"}, old)
+            old, web = login(node, "root"), login(node, "web")
+            roots_watch, webs_watch = watch(node, old), watch(node, web)
+            must(node, "auth/user/changepw", {"name": "root", "password": "new"}, old)
+            root = login(node, "root", "new")
+            must(node, "kv/put", {"key": KEY}, root)
+            expect(json.loads(roots_watch.readline())["result"].get("canceled"), "root's watch continues")
+            expect("events" in json.loads(webs_watch.readline())["result"], "another user's watch has ended")
+            must(node, "auth/user/delete", {"name": "web"}, root)
+            must(node, "auth/user/add", {"name": "web", "password": "secret"}, root)
+            must(node, "auth/user/grant", {"user": "web", "role": "root"}, root)
+            expect(json.loads(webs_watch.readline())["result"].get("canceled"), "a deleted user's watch continues")
+            for token in (old, web):
+                for path, body in ROOTS_METHODS.items():
+                    answer = json.dumps(ask(node, path, body, token))
+                    expect("invalid auth token" in answer, "%s with %s: %s" % (path, kind, answer[:200]))
+            c.stop()
+
+
+@test(limit=90)
+def a_member_that_lags_changes_no_user_for_a_revoked_token(base: str) -> None:
+    with Trio(base) as c:
+        old = enable(c.members[0])
+        leader = c.leader()
+        late = next(member for member in c.members if member is not leader)
+        must(late, "auth/user/list", {}, old)
+        port = int(re.findall(r"listening at http://127\.0\.0\.1:(\d+)", late.output())[-1])
+        connection = http.client.HTTPConnection("127.0.0.1", port)
+        connection.request("GET", "/version")
+        connection.getresponse().read()
+        os.kill(late.pid, signal.SIGSTOP)
+        try:
+            must(leader, "auth/user/changepw", {"name": "root", "password": "new"}, old)
+            connection.request("POST", "/v3/auth/disable", "{}", {"Authorization": old})
+        finally:
+            os.kill(late.pid, signal.SIGCONT)
+        expect_equal(json.load(connection.getresponse()).get("message"), "etcdserver: invalid auth token")
+        login(leader, "root", "new")
+        c.stop()
+
+
+def opens(node: Any, name: str, password: str) -> bool:
+    return "token" in ask(node, "auth/authenticate", {"name": name, "password": password})
+
+
+@test(limit=60)
+def a_password_is_not_cut_at_a_nul_byte(base: str) -> None:
+    with Trio(base, 1) as c:
+        node = c.members[0]
+        root = enable(node)
+        passwords = ("secret", "secret\0", "secret\0one", "secret\0two", "secret\0secret", "\0x")
+        for password in passwords:
+            must(node, "auth/user/changepw", {"name": "web", "password": password}, root)
+            expect_equal([one for one in ("", *passwords) if opens(node, "web", one)], [password])
+        expect(not opens(node, "root\0x", "secret"), "a name is cut")
+        expect("error" in ask(node, "auth/user/delete", {"name": "web\0x"}, root), "a name is cut")
+        calls.put(base + "/password", b"secret\0one\n")
+        done = subprocess.run([rig.keelfs(), "mount", "--user", "web", "--password-file", base + "/password",
+                               "127.0.0.1:1", base], capture_output=True, text=True)
+        expect("NUL byte" in done.stderr, "a password file: " + done.stderr)
+        c.stop()
+
+
+@test(limit=60)
+def a_password_can_be_set_by_its_hash(base: str) -> None:
+    """The hash is that of "U*U" by crypt(3); etcd takes it in base64."""
+    known = b"$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
+    with Trio(base, 1) as c:
+        node = c.members[0]
+        root = enable(node)
+        web = login(node, "web")
+
+        def change(hashed: bytes, **more: str) -> dict[str, Any]:
+            return ask(node, "auth/user/changepw", {"name": "web", "hashedPassword": hashed.decode(), **more}, root)
+
+        for bad in (known, *map(base64.b64encode, (b"plain", known[:-1], known.replace(b"$05$", b"$99$")))):
+            expect_equal(change(bad).get("code"), 3, "the hash %r" % bad)
+        must(node, "kv/range", {"key": KEY}, web)
+        for version in (b"$2a$", b"$2b$"):  # etcd's, and that of keelfs 0.2.0
+            expect("error" not in change(base64.b64encode(version + known[4:])), "a good hash")
+            expect_equal([one for one in ("U*U", "secret", "") if opens(node, "web", one)], ["U*U"])
+        expect_equal(ask(node, "kv/range", {"key": KEY}, web).get("code"), 16, "the old token")
+        change(base64.b64encode(known), password="plain")
+        expect(opens(node, "web", "plain"), "a password counts before a hash")
+        must(node, "auth/user/add", {"name": "new", "hashedPassword": base64.b64encode(known).decode()}, root)
+        expect(opens(node, "new", "U*U"), "a new user's hash")
+        c.stop()
+
+
+@test(limit=60)
+def a_remote_mount_logs_in_again_when_its_watch_is_revoked(base: str) -> None:
+    with Trio(base, 1) as c:
+        node = c.members[0]
+        root = enable(node)
+        endpoint = re.findall(r"listening at http://(127\.0\.0\.1:\d+)", node.output())[-1]
+        mount = remote.Remote(base, endpoint, "remote", "consistency=serializable", ["--user", "root:secret"])
+        try:
+            mount.start()
+            must(node, "auth/user/changepw", {"name": "root", "password": "secret"}, root)
+            calls.put(node.root + "/f", b"later")
+            tap.wait_until(lambda: calls.read_or_none(mount.root + "/f") == b"later", 20, "the change")
+        finally:
+            mount.close()
+        c.stop()
 
 
 if __name__ == "__main__":
