@@ -54,7 +54,8 @@ static struct kv_range_spec page_of(const struct client_request *r,
     struct kv_range_spec spec = {
         .keys = {buf_bytes(&s->position), s->spec->keys.end},
         .limit = (int64_t)s->page,
-        .revision = r->scan_revision > 0 ? r->scan_revision : s->spec->revision,
+        .revision =
+            s->spec->revision > 0 ? s->spec->revision : r->scan_revision,
         .keys_only = s->spec->keys_only || !has_room(s),
         .serializable = s->spec->serializable && r->scan_revision == 0};
     return spec;
@@ -74,6 +75,7 @@ static void add_item(struct client_request *r, struct client_scan *s,
     }
     item.key = arena_copy(&r->arena, item.key);
     item.value = arena_copy(&r->arena, item.value);
+    item.attrs = arena_copy(&r->arena, item.attrs);
     s->items[s->items_count++] = item;
 }
 
@@ -116,7 +118,11 @@ static bool take_key(struct client_request *r, struct client_scan *s,
         return count_item(r, s, *item);
     }
     buf_append(&s->group, group);
-    return count_item(r, s, (struct kv_item){.key = group, .group = true});
+    /* A directory's record is its marker's, which is the first of its keys. */
+    const struct bytes attrs =
+        group.size == item->key.size ? item->attrs : BYTES_NONE;
+    return count_item(
+        r, s, (struct kv_item){.key = group, .attrs = attrs, .group = true});
 }
 
 /* Behind the last key of the page, or behind the group it lies in. */
