@@ -153,6 +153,38 @@ static void open_file_free(struct fs *fs, struct open_file *f)
     free(f);
 }
 
+static void reply_open(struct fs *fs, fuse_req_t req,
+                       struct fuse_file_info *file, struct open_file *f)
+{
+    f->number = fs_opened_add(fs, f);
+    list_push(&fs->controls, &f->link);
+    file->fh = f->number;
+    file->direct_io = 1; /* or the size, 0, would end it */
+    if (fuse_reply_open(req, file) != 0) {
+        open_file_free(fs, f); /* nobody will release it */
+    }
+}
+
+static void locks_filtered(struct fs_call *c)
+{
+    struct open_file *f = xcalloc(1, sizeof *f);
+    buf_append(&f->text, buf_bytes(&c->data));
+    reply_open(c->fs, c->req, &c->file, f);
+    fs_call_replied(c);
+}
+
+/* Without the files whose names are hidden from the user. */
+static void open_locks(struct fs *fs, fuse_req_t req,
+                       const struct fuse_file_info *file)
+{
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    if (c != NULL) {
+        c->file = *file;
+        fs_control_locks(fs, fs_filter_of_call(c));
+        fs_filter_finish(c, locks_filtered);
+    }
+}
+
 void fs_control_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
@@ -173,17 +205,15 @@ void fs_control_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         (void)fuse_reply_err(req, EACCES); /* it names files */
         return;
     }
+    if (id == id_of(FS_CONTROL_LOCKS) && !fs_sees_all(who.uid)) {
+        open_locks(fs, req, file);
+        return;
+    }
     struct open_file *f = xcalloc(1, sizeof *f);
-    f->number = fs_opened_add(fs, f);
-    list_push(&fs->controls, &f->link);
     f->txn = is_txn(id) ? fs_txn_new(fs) : NULL;
     fs_control_text(fs, (enum fs_control_file)(id - FS_CONTROL_ID_FIRST - 1),
                     &f->text);
-    file->fh = f->number;
-    file->direct_io = 1; /* or the size, 0, would end it */
-    if (fuse_reply_open(req, file) != 0) {
-        open_file_free(fs, f); /* nobody will release it */
-    }
+    reply_open(fs, req, file, f);
 }
 
 void fs_control_read(fuse_req_t req, size_t size, off_t offset,

@@ -218,8 +218,9 @@ static void add_locks_of(struct locks_text *t, const char *what,
     }
 }
 
+/* With a filter, each file's lines go there from `to`. */
 static void add_locks(const struct fs *fs, const struct kv_status *s,
-                      struct buf *to)
+                      struct buf *to, struct fs_filter *filter)
 {
     struct locks_text t = {.status = s, .to = to};
     list_each (at, &fs->locks->all) {
@@ -244,8 +245,21 @@ static void add_locks(const struct fs *fs, const struct kv_status *s,
                 &container_of(o, struct fs_lock_other, link)->record;
             add_locks_of(&t, "waits", r->member, &r->waits);
         }
+        if (filter != NULL) {
+            fs_filter_add(filter, fs_locked_name(l), 0, 1, buf_bytes(to));
+            buf_clear(to);
+        }
     }
     buf_fini(&t.path);
+}
+
+void fs_control_locks(struct fs *fs, struct fs_filter *to)
+{
+    struct kv_status s;
+    struct buf lines = {.size = 0};
+    kv_status(fs->kv, &s);
+    add_locks(fs, &s, &lines, to);
+    buf_fini(&lines);
 }
 
 void fs_control_text(struct fs *fs, enum fs_control_file file, struct buf *to)
@@ -270,7 +284,7 @@ void fs_control_text(struct fs *fs, enum fs_control_file file, struct buf *to)
         add_health(&s, to);
         break;
     case FS_CONTROL_LOCKS:
-        add_locks(fs, &s, to);
+        add_locks(fs, &s, to, NULL);
         break;
     case FS_CONTROL_METRICS:
         if (fs->options.host != NULL) {

@@ -2,6 +2,7 @@
 #ifndef FS_CONTROL_TEXT_H
 #define FS_CONTROL_TEXT_H
 
+#include "fs/filter.h"
 #include "fs/internal.h"
 
 enum fs_control_file {
@@ -20,5 +21,7 @@ extern const char *const fs_control_names[FS_CONTROL_FILES_COUNT];
 
 /* Appends the text.  Asks nothing but kv_status(). */
 void fs_control_text(struct fs *fs, enum fs_control_file file, struct buf *to);
+/* The text of `locks`, for a user who may not see every name. */
+void fs_control_locks(struct fs *fs, struct fs_filter *to);
 
 #endif

@@ -616,6 +616,20 @@ static void take_revision(struct told *t)
     free((void *)t->moved);
 }
 
+/* Stock etcd has no modes in its history: see fs_past_is_closed(). */
+static void note_mode(struct fs *fs, const struct kv_item *item)
+{
+    struct fs_record r;
+    if (fs->plain && fs_record_read(item->attrs, &r) && r.given != 0) {
+        const bool directory = fs_key_is_marker(item->key);
+        const uint32_t open = directory ? 0555 : 0444;
+        const uint32_t mode = (r.given & FS_GIVEN_MODE) != 0 ? r.mode
+                              : directory ? fs->options.directory_mode
+                                          : fs->options.file_mode;
+        fs->lost_modes |= (mode & open) != open;
+    }
+}
+
 static void on_events(struct kv_watch *watch, const struct kv_event *events,
                       size_t count, struct kv_header header)
 {
@@ -627,6 +641,7 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
                          .revision = events[i].item.mod_revision,
                          .own = watch->maker == feed->fs};
         while (i < count && events[i].item.mod_revision == t.revision) {
+            note_mode(feed->fs, &events[i].item);
             i++;
             t.count++;
         }

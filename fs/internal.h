@@ -138,8 +138,9 @@ struct fs {
     int64_t started_wall_ns;
     uint32_t write_max;
     bool mounted;
-    bool taken;         /* by another process */
-    bool plain;         /* of kv_status */
+    bool taken;      /* by another process */
+    bool plain;      /* of kv_status */
+    bool lost_modes; /* plain, and a private mode was set: history lacks it */
     bool kernel_checks; /* modes, too, by the attributes that it keeps */
     bool stopping;
     bool pauses;  /* fs/handover.c: no replay begins, ... */
@@ -191,6 +192,7 @@ struct fs {
     struct list past_files;   /* open ones */
     uint64_t logs_bytes;      /* changes that those of log/ keep */
     uint64_t txns_bytes;      /* questions and answers that those of txn keep */
+    size_t filters_asking;    /* reads of fs/filter.h in flight */
     struct fs_locks *locks;
     struct fs_users *users; /* fs/users.h; NULL: the store is asked as us */
 

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "base/must.h"
+#include "fs/filter.h"
 #include "fs/lease.h"
 #include "fs/lease_dir.h"
 #include "fs/opened.h"
@@ -39,21 +40,6 @@ static void add_key(struct buf *to, struct bytes key)
     buf_append_byte(to, '\n');
 }
 
-static void describe(const struct kv_lease_result *r, enum fs_leases_part part,
-                     struct buf *to)
-{
-    char text[32];
-    if (part == FS_LEASES_KEYS) {
-        for (size_t i = 0; i < r->keys_count; i++) {
-            add_key(to, r->keys[i]);
-        }
-        return;
-    }
-    (void)snprintf(text, sizeof text, "%" PRId64 "\n",
-                   part == FS_LEASES_TTL ? r->ttl_s : r->granted_ttl_s);
-    buf_append(to, bytes_of(text));
-}
-
 static void reply_open(struct fs *fs, fuse_req_t req,
                        struct fuse_file_info *file, struct fs_lease_file *f)
 {
@@ -66,6 +52,37 @@ static void reply_open(struct fs *fs, fuse_req_t req,
     }
 }
 
+static void described(struct fs_call *c)
+{
+    struct fs_lease_file *f = xcalloc(1, sizeof *f);
+    buf_append(&f->text, buf_bytes(&c->data));
+    reply_open(c->fs, c->req, &c->file, f);
+    fs_call_replied(c);
+}
+
+static void describe(struct fs_call *c, const struct kv_lease_result *r,
+                     enum fs_leases_part part)
+{
+    if (part == FS_LEASES_KEYS) {
+        struct fs_filter *filter = fs_filter_of_call(c);
+        struct buf line = {.size = 0};
+        for (size_t i = 0; i < r->keys_count; i++) {
+            buf_clear(&line);
+            add_key(&line, r->keys[i]);
+            fs_filter_add(filter, r->keys[i], 0, 1, buf_bytes(&line));
+        }
+        buf_fini(&line);
+        fs_filter_finish(c, described);
+        return;
+    }
+    char text[32];
+    (void)snprintf(text, sizeof text, "%" PRId64 "\n",
+                   part == FS_LEASES_TTL ? r->ttl_s : r->granted_ttl_s);
+    buf_clear(&c->data);
+    buf_append(&c->data, bytes_of(text));
+    described(c);
+}
+
 static void opened(struct fs_call *c)
 {
     if (fs_call_status(c) != ST_OK) {
@@ -76,10 +93,7 @@ static void opened(struct fs_call *c)
         fs_reply_errno(c, ESTALE); /* it has ended */
         return;
     }
-    struct fs_lease_file *f = xcalloc(1, sizeof *f);
-    describe(&c->lease.result, (enum fs_leases_part)c->flags, &f->text);
-    reply_open(c->fs, c->req, &c->file, f);
-    fs_call_replied(c);
+    describe(c, &c->lease.result, (enum fs_leases_part)c->flags);
 }
 
 static void open_of_lease(fuse_req_t req, struct fs *fs, int64_t lease,

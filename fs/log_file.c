@@ -2,7 +2,9 @@
  *
  * A handle has a watch, which rests while the reader does not keep up and goes
  * on from where it was.  A read waits for the next change; who has asked for
- * the end of the file, as tail(1) does, is told that there is no more yet. */
+ * the end of the file, as tail(1) does, is told that there is no more yet.
+ *
+ * A change in a directory that was closed to the reader then has no line. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -13,6 +15,7 @@
 #include "base/must.h"
 #include "fs/attr.h"
 #include "fs/carry.h"
+#include "fs/filter.h"
 #include "fs/log_text.h"
 #include "fs/opened.h"
 #include "fs/past.h"
@@ -24,17 +27,16 @@
 #define WAITING_MAX ((size_t)4 << 20)
 #define KEPT        ((size_t)1 << 20)
 #define LOOK_NS     10000000LL
-#define GROUPS_MAX  256
 
 struct fs_log {
     struct kv_watch watch; /* of `key` to `end` */
     struct buf key, end;
     struct fs *fs;
     fuse_ino_t id;
-    uint32_t opener;   /* its thread group */
-    uint32_t uid, gid; /* whose that is */
-    gid_t groups[GROUPS_MAX];
-    int groups_count;
+    uint32_t opener;         /* its thread group */
+    struct fs_reader reader; /* whose that is */
+    struct fs_filter
+        *filter; /* lines on their way to the text; NULL: stopped */
     struct fs_past_file *file; /* its text: the stream from `offset` on */
     uint64_t offset;
     uint64_t counted; /* bytes, in fs->logs_bytes */
@@ -47,27 +49,12 @@ struct fs_log {
     struct fs_timer look;
 };
 
-/* Root, and who runs the mount. */
-static bool may_know_all(const struct fs_log *l)
-{
-    return l->uid == 0 || l->uid == geteuid();
-}
-
 /* What the file had with that value decides, as in at/. */
 static bool may_read(const struct fs_log *l, const struct kv_item *item)
 {
     struct stat attr;
-    if (may_know_all(l)) {
-        return true;
-    }
     fs_attr_of_item(l->fs, item, &attr);
-    bool in_group = attr.st_gid == l->gid;
-    for (int i = 0; i < l->groups_count && i < GROUPS_MAX; i++) {
-        in_group |= attr.st_gid == l->groups[i];
-    }
-    return (attr.st_mode & (attr.st_uid == l->uid ? S_IRUSR
-                            : in_group            ? S_IRGRP
-                                                  : S_IROTH)) != 0;
+    return fs_reader_may(&l->reader, &attr, R_OK);
 }
 
 static void count_bytes(struct fs_log *l, uint64_t now)
@@ -76,10 +63,33 @@ static void count_bytes(struct fs_log *l, uint64_t now)
     l->counted = now;
 }
 
+static void on_text(void *arg)
+{
+    struct fs_log *l = arg;
+    count_bytes(l, l->file->text.capacity + fs_filter_bytes(l->filter));
+    fs_call_wake(&l->readers);
+}
+
+static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
+{
+    const int64_t revision = e.item.mod_revision;
+    if (!fs_sees_all(
+            l->reader.uid)) { /* it may have come from a closed place */
+        e.moved_from = e.moved_to = BYTES_NONE;
+    }
+    buf_clear(line);
+    fs_log_line(&e, may_read(l, &e.item), line);
+    /* A deletion may take the directories along. */
+    fs_filter_add(l->filter, e.item.key,
+                  e.type == KV_EVENT_DELETE ? revision - 1 : revision, revision,
+                  buf_bytes(line));
+}
+
 static void on_events(struct kv_watch *w, const struct kv_event *events,
                       size_t count, struct kv_header header)
 {
     struct fs_log *l = container_of(w, struct fs_log, watch);
+    struct buf line = {.size = 0};
     (void)header;
     if (l->fs->logs_bytes > FS_LOGS_BYTES_MAX && list_is_empty(&l->readers)) {
         kv_unwatch(l->fs->kv, w); /* they are told when somebody asks */
@@ -89,19 +99,15 @@ static void on_events(struct kv_watch *w, const struct kv_event *events,
     for (size_t i = 0; i < count; i++) {
         l->next = events[i].item.mod_revision + 1;
         if (!bytes_starts_with(events[i].item.key, FS_RESERVED)) {
-            struct kv_event e = events[i];
-            if (!may_know_all(l)) { /* it may have come from a closed place */
-                e.moved_from = e.moved_to = BYTES_NONE;
-            }
-            fs_log_line(&e, may_read(l, &e.item), &l->file->text);
+            add_event(l, events[i], &line);
         }
     }
-    count_bytes(l, l->file->text.capacity);
-    if (l->file->text.size > WAITING_MAX + KEPT) {
+    buf_fini(&line);
+    if (l->file->text.size + fs_filter_bytes(l->filter) > WAITING_MAX + KEPT) {
         kv_unwatch(l->fs->kv, w);
         l->state = RESTS;
     }
-    fs_call_wake(&l->readers);
+    on_text(l);
 }
 
 static void on_end(struct kv_watch *w, enum status why, int64_t compact)
@@ -134,10 +140,12 @@ static void go_on(struct fs_log *l)
 
 /* --- opening --- */
 
-static struct fs_log *log_new(struct fs_past_file *f)
+static struct fs_log *log_new(struct fs *fs, struct fs_past_file *f)
 {
     struct fs_log *l = xcalloc(1, sizeof *l);
+    l->fs = fs;
     l->file = f;
+    l->filter = fs_filter_new(fs, &l->reader, &f->text, on_text, l);
     l->look.fire = on_look;
     list_init(&l->readers);
     return l;
@@ -150,15 +158,11 @@ static void opened(struct fs_call *c)
         return;
     }
     struct fs_past_file *f = fs_past_file_new(c->fs);
-    struct fs_log *l = f->log = log_new(f);
-    l->fs = c->fs;
+    struct fs_log *l = f->log = log_new(c->fs, f);
     l->id = (fuse_ino_t)c->size;
     const struct fs_asker who = fs_asker_of(c->req);
     l->opener = c->fs->system.thread_group(who.thread);
-    l->uid = who.uid;
-    l->gid = who.gid;
-    l->groups_count =
-        who.uid != 0 ? fuse_req_getgroups(c->req, GROUPS_MAX, l->groups) : 0;
+    fs_reader_of(c->req, &l->reader);
     l->until = fs_call_revision(c);
     l->next = c->offset != 0 ? c->offset : l->until + 1;
     buf_append(&l->key, buf_bytes(&c->target.below));
@@ -215,7 +219,8 @@ static void read_on(struct fs_call *c)
     const uint64_t offset = (uint64_t)c->offset;
     const struct fs_asker who = fs_asker_of(c->req);
     const struct kv_keys keys = {buf_bytes(&l->key), buf_bytes(&l->end)};
-    if (!fs_users_may(&who, AUTH_READ, &keys)) {
+    if (!fs_users_may(&who, AUTH_READ, &keys) ||
+        fs_past_is_closed(l->fs, l->reader.uid)) {
         fs_reply_errno(c, EACCES); /* no longer */
         return;
     }
@@ -233,11 +238,16 @@ static void read_on(struct fs_call *c)
                                                         : c->size});
         return;
     }
-    go_on(l);
-    const bool all_told =
-        l->state == WATCHES && kv_watched(l->fs->kv, &l->watch) >= l->until;
-    if (l->state == ENDED) {
-        fs_reply_status(c, l->why);
+    const enum status st =
+        l->filter != NULL ? fs_filter_status(l->filter) : l->why;
+    const bool judged = st != ST_OK || fs_filter_next(l->filter) == 0;
+    if (st == ST_OK && judged) {
+        go_on(l);
+    }
+    const bool all_told = judged && l->state == WATCHES &&
+                          kv_watched(l->fs->kv, &l->watch) >= l->until;
+    if (st != ST_OK || (l->state == ENDED && judged)) {
+        fs_reply_status(c, st != ST_OK ? st : l->why);
     } else if (l->grows && all_told) {
         fs_reply_bytes(c, BYTES_NONE);
     } else if ((c->file.flags & O_NONBLOCK) != 0 || is_crowded(l->fs)) {
@@ -315,6 +325,8 @@ void fs_log_end(struct fs_log *l)
         kv_unwatch(l->fs->kv, &l->watch);
     }
     fs_timer_stop(l->fs, &l->look);
+    fs_filter_free(l->filter);
+    l->filter = NULL;
     l->state = ENDED;
     l->why = ST_STOPPED;
     fs_call_wake(&l->readers);
@@ -337,14 +349,22 @@ static void carry_log(struct fs_carry *c, struct fs_log *l)
     CARRY(c, l->end);
     CARRY(c, l->id);
     CARRY(c, l->opener);
-    CARRY(c, l->uid);
-    CARRY(c, l->gid);
-    CARRY(c, l->groups_count);
-    for (int i = 0; i < l->groups_count && i < GROUPS_MAX; i++) {
-        CARRY(c, l->groups[i]);
+    CARRY(c, l->reader.uid);
+    CARRY(c, l->reader.gid);
+    CARRY(c, l->reader.groups_count);
+    for (int i = 0; i < l->reader.groups_count && i < FS_READER_GROUPS_MAX;
+         i++) {
+        CARRY(c, l->reader.groups[i]);
     }
     CARRY(c, l->offset);
-    CARRY(c, l->next);
+    /* Lines that wait in the filter are made again.  Only files of one key have
+     * any, so there is one for a revision. */
+    int64_t unjudged = l->filter != NULL ? fs_filter_next(l->filter) : 0;
+    if (unjudged != 0) {
+        CARRY(c, unjudged);
+    } else {
+        CARRY(c, l->next);
+    }
     CARRY(c, l->state);
     CARRY(c, l->why);
     CARRY(c, l->grows);
@@ -367,8 +387,7 @@ void fs_logs_carry(struct fs_carry *c)
         CARRY(c, f->text);
         CARRY(c, is_log);
         if (is_log) {
-            f->log = c->loads ? log_new(f) : f->log;
-            f->log->fs = fs;
+            f->log = c->loads ? log_new(fs, f) : f->log;
             carry_log(c, f->log);
         }
         if (c->loads) {

@@ -11,6 +11,7 @@
 
 #include "base/must.h"
 #include "fs/attr.h"
+#include "fs/filter.h"
 #include "fs/handlers.h"
 #include "fs/path.h"
 #include "fs/rooms.h"
@@ -108,6 +109,18 @@ bool fs_past_is_name(fuse_ino_t parent, const char *name)
            (parent == FS_CONTROL_ID_FIRST &&
             (strcmp(name, FS_AT_NAME) == 0 || strcmp(name, FS_LOG_NAME) == 0 ||
              strncmp(name, LOG_AT_NAME, strlen(LOG_AT_NAME)) == 0));
+}
+
+bool fs_past_is_closed(const struct fs *fs, uint32_t uid)
+{
+    return fs->lost_modes && !fs_sees_all(uid);
+}
+
+bool fs_past_allows(const struct fs *fs, fuse_ino_t id,
+                    const struct fs_asker *who, int want)
+{
+    return !fs_past_is_closed(fs, who->uid) &&
+           fs_attr_allows(fs_past_attr(fs, id), who, want);
 }
 
 /* Of what has no attributes of its own. */
@@ -222,6 +235,21 @@ static struct fs_past in_target(const struct fs_call *c, bool directory)
         .key = buf_bytes(directory ? &c->target.below : &c->target.key)};
 }
 
+static void attributes_found(struct fs_call *c)
+{
+    const struct kv_range_result *r = &c->range.result;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+    } else if (r->items_count == 0) {
+        fs_reply_errno(c, ESTALE);
+    } else {
+        const struct fs_past what = in_target(c, r->items[0].group);
+        struct stat attr;
+        fs_attr_of_item(c->fs, &r->items[0], &attr);
+        reply_found(c, &what, &attr, true);
+    }
+}
+
 static void found(struct fs_call *c)
 {
     if (fs_call_status(c) != ST_OK) {
@@ -242,6 +270,13 @@ static void found(struct fs_call *c)
     if (!directory && item == NULL &&
         (!log || c->target.kind == FS_TARGET_DIRECTORY)) {
         fs_reply_errno(c, ENOENT);
+        return;
+    }
+    if (!log && item != NULL && item->attrs.size == 0) {
+        /* Over the API a range brings the record, and a transaction not. */
+        *fs_call_range(c) = c->success[directory ? 1 : 0].range;
+        c->inner = true; /* the name was permitted */
+        fs_call_ask(c, attributes_found);
         return;
     }
     const struct fs_past what = in_target(c, directory);
@@ -313,7 +348,7 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         return;
     }
     const struct fs_past *in = fs_past_of(fs, parent);
-    if (in == NULL || !fs_attr_allows(fs_past_attr(fs, parent), &who, X_OK)) {
+    if (in == NULL || !fs_past_allows(fs, parent, &who, X_OK)) {
         (void)fuse_reply_err(req, in == NULL ? ESTALE : EACCES);
     } else if (in->top) {
         lookup_moment(req, fs, name);
@@ -354,10 +389,10 @@ static void access_to(fuse_req_t req, fuse_ino_t id, int mask)
     const struct fs *fs = fuse_req_userdata(req);
     const struct stat *attr = fs_past_attr(fs, id);
     const struct fs_asker who = fs_asker_of(req);
-    (void)fuse_reply_err(req, attr == NULL                        ? ESTALE
-                              : (mask & W_OK) != 0                ? EROFS
-                              : !fs_attr_allows(attr, &who, mask) ? EACCES
-                                                                  : 0);
+    (void)fuse_reply_err(req, attr == NULL                          ? ESTALE
+                              : (mask & W_OK) != 0                  ? EROFS
+                              : !fs_past_allows(fs, id, &who, mask) ? EACCES
+                                                                    : 0);
 }
 
 /* The rest of it is in past_files.c and past_listing.c. */

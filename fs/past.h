@@ -17,6 +17,7 @@
 #ifndef FS_PAST_H
 #define FS_PAST_H
 
+#include "fs/attr.h"
 #include "fs/call.h"
 #include "fs/control.h"
 
@@ -36,6 +37,13 @@ struct fs_past {
 
 /* Whether the name is one of them, or would be in them. */
 bool fs_past_is_name(fuse_ino_t parent, const char *name);
+
+/* Whether all history is closed to the user.  A mount of stock etcd keeps only
+ * the present modes, so once any was private it cannot tell what was. */
+bool fs_past_is_closed(const struct fs *fs, uint32_t uid);
+/* Whether all of R_OK and X_OK in `want` are granted on a node of these. */
+bool fs_past_allows(const struct fs *fs, fuse_ino_t id,
+                    const struct fs_asker *who, int want);
 
 /* The revision that a name in at/ stands for, in the local view.
  *   ST_NOT_FOUND  no such name;  ST_COMPACTED, ST_FUTURE_REVISION */

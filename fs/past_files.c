@@ -75,11 +75,10 @@ void fs_past_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     const int want = (file->flags & TO_EXECUTE) != 0 ? X_OK : R_OK;
     const bool writes =
         (file->flags & O_ACCMODE) != O_RDONLY || (file->flags & O_TRUNC) != 0;
-    const int error = what == NULL ? ESTALE
-                      : writes     ? EROFS
-                      : !fs_attr_allows(fs_past_attr(fs, id), &who, want)
-                          ? EACCES
-                          : 0;
+    const int error = what == NULL                          ? ESTALE
+                      : writes                              ? EROFS
+                      : !fs_past_allows(fs, id, &who, want) ? EACCES
+                                                            : 0;
     if (error != 0) {
         (void)fuse_reply_err(req, error); /* or aborted */
         return;

@@ -52,11 +52,10 @@ void fs_past_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     struct fs *fs = fuse_req_userdata(req);
     const struct fs_past *what = fs_past_of(fs, id);
     const struct fs_asker who = fs_asker_of(req);
-    const int error = what == NULL                     ? ESTALE
-                      : !what->directory && !what->top ? ENOTDIR
-                      : !fs_attr_allows(fs_past_attr(fs, id), &who, R_OK)
-                          ? EACCES
-                          : 0;
+    const int error = what == NULL                          ? ESTALE
+                      : !what->directory && !what->top      ? ENOTDIR
+                      : !fs_past_allows(fs, id, &who, R_OK) ? EACCES
+                                                            : 0;
     if (error != 0) {
         (void)fuse_reply_err(req, error); /* or aborted, here and below */
         return;

@@ -45,13 +45,12 @@ static void ask(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
         return;
     }
     const struct fs_asker who = fs_asker_of(req);
-    const int error = what == NULL                     ? ESTALE
-                      : what->log || what->top         ? EOPNOTSUPP
-                      : name == NULL                   ? 0
-                      : strncmp(name, "user.", 5) != 0 ? EOPNOTSUPP
-                      : !fs_attr_allows(fs_past_attr(fs, id), &who, R_OK)
-                          ? EACCES
-                          : 0;
+    const int error = what == NULL                          ? ESTALE
+                      : what->log || what->top              ? EOPNOTSUPP
+                      : name == NULL                        ? 0
+                      : strncmp(name, "user.", 5) != 0      ? EOPNOTSUPP
+                      : !fs_past_allows(fs, id, &who, R_OK) ? EACCES
+                                                            : 0;
     if (error != 0) {
         fs_reply_errno(c, error);
         return;

@@ -179,7 +179,7 @@ static void destroy(struct fs *fs)
 
 void fs_maybe_destroy(struct fs *fs)
 {
-    if (!fs->stopping || !list_is_empty(&fs->calls) ||
+    if (!fs->stopping || !list_is_empty(&fs->calls) || fs->filters_asking > 0 ||
         !fs_locks_have_ended(fs)) {
         return;
     }

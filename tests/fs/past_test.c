@@ -189,3 +189,83 @@ TEST(past, who_waits_for_changes_leaves_room_for_others)
     EXPECT_INT(rig_release(&r, node, h), 0);
     rig_end(&r);
 }
+
+/* Another user's log of /d/f, with two changes whose directories the store has
+ * not been asked for to the end. */
+static uint64_t log_with_waiting_lines(uint64_t *ret_handle)
+{
+    rig_begin(&r, "allow_other");
+    (void)fake_put(&r.kv, "/d/f", "0");
+    rig_run(&r);
+    r.uid = r.gid = 54321;
+    const uint64_t node = rig_walk(&r, ".keelfs/log/d/f");
+    EXPECT_INT(rig_open(&r, node, O_RDONLY | O_NONBLOCK, ret_handle), 0);
+    r.kv.hold = true;
+    (void)fake_put(&r.kv, "/d/f", "1");
+    (void)fake_put(&r.kv, "/d/f", "2");
+    rig_run(&r);
+    EXPECT_INT(fake_kv_waiting(&r.kv), 1);
+    r.kv.hold = false;
+    return node;
+}
+
+static void expect_both_lines(uint64_t node, uint64_t handle)
+{
+    const struct rig_reply *reply = rig_pread(&r, node, handle, 0, 4096);
+    size_t lines = 0;
+    for (size_t i = 0; i < reply->size; i++) {
+        lines += reply->body[i] == '\n';
+    }
+    EXPECT_INT(lines, 2);
+    EXPECT(memmem(reply->body, reply->size, "\"1\"", 3) != NULL);
+    EXPECT(memmem(reply->body, reply->size, "\"2\"", 3) != NULL);
+}
+
+TEST(past, lines_that_wait_for_their_directories_outlive_a_store_that_is_away)
+{
+    uint64_t h;
+    const uint64_t node = log_with_waiting_lines(&h);
+    r.kv.fail = ST_NO_LEADER;
+    rig_pass(&r, 100);
+    r.kv.fail = ST_OK;
+    rig_pass(&r, 100);
+    expect_both_lines(node, h);
+    rig_end(&r);
+}
+
+TEST(past, lines_that_wait_for_their_directories_outlive_a_handover)
+{
+    uint64_t h;
+    const uint64_t node = log_with_waiting_lines(&h);
+    r.kv.fail = ST_NO_LEADER;
+    rig_run(&r);
+    r.kv.fail = ST_OK;
+    rig_hand_over(&r, NULL);
+    rig_run(&r);
+    expect_both_lines(node, h);
+    rig_end(&r);
+}
+
+TEST(past, a_line_whose_directories_are_compacted_ends_the_log)
+{
+    uint64_t h;
+    const uint64_t node = log_with_waiting_lines(&h);
+    r.kv.fail = ST_COMPACTED;
+    rig_run(&r);
+    r.kv.fail = ST_OK;
+    EXPECT_INT(rig_pread(&r, node, h, 0, 4096)->error, ESTALE);
+    rig_end(&r);
+}
+
+TEST(past, a_log_is_closed_and_a_mount_ends_while_lines_wait)
+{
+    uint64_t h;
+    const uint64_t node = log_with_waiting_lines(&h);
+    r.kv.hold = true;
+    EXPECT_INT(rig_release(&r, node, h), 0);
+    EXPECT_INT(r.kv.cancelled, 1);
+    r.kv.hold = false;
+    rig_end(&r);
+    (void)log_with_waiting_lines(&h);
+    rig_end(&r);
+}
