@@ -1,4 +1,4 @@
-/* What revisions give for free: log, diff and revert. */
+/* What revisions give for free: log and diff. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -18,11 +18,6 @@ const struct ctl_flag ctl_log_flags[] = {
 };
 const struct ctl_flag ctl_diff_flags[] = {
     {"name-only", 0, CTL_BOOL, "false", "only which keys: A, D or M each"},
-    {0},
-};
-const struct ctl_flag ctl_revert_flags[] = {
-    {"to", 0, CTL_INT, "0", "the revision whose value is wanted"},
-    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
     {0},
 };
 
@@ -276,103 +271,5 @@ int ctl_diff(const struct args *a)
         i += way <= 0;
         j += way >= 0;
     }
-    return 0;
-}
-
-/* --- revert --- */
-
-#define REVERTS_MAX 64 /* in one transaction */
-
-static const Mvccpb__KeyValue *find(const Etcdserverpb__RangeResponse *r,
-                                    const Mvccpb__KeyValue *kv)
-{
-    for (size_t i = 0; i < r->n_kvs; i++) {
-        if (order(r->kvs[i], kv) == 0) {
-            return r->kvs[i];
-        }
-    }
-    return NULL;
-}
-
-/* The key is to be as `old`, NULL: gone; it is `now`, NULL: not there. */
-static void add(Etcdserverpb__TxnRequest *request, const Mvccpb__KeyValue *now,
-                const Mvccpb__KeyValue *old)
-{
-    if (request->n_success == REVERTS_MAX) {
-        ctl_fail(CTL_BAD_ARGS, "more than %d keys differ: take a longer prefix",
-                 REVERTS_MAX);
-    }
-    Etcdserverpb__Compare *c = xcalloc(1, sizeof *c);
-    etcdserverpb__compare__init(c);
-    c->key = (now != NULL ? now : old)->key;
-    c->target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__MOD;
-    c->target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_MOD_REVISION;
-    c->mod_revision = now != NULL ? now->mod_revision : 0;
-    request->compare[request->n_compare++] = c;
-    Etcdserverpb__RequestOp *op = xcalloc(1, sizeof *op);
-    etcdserverpb__request_op__init(op);
-    if (old != NULL) {
-        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-        op->request_put = xcalloc(1, sizeof *op->request_put);
-        etcdserverpb__put_request__init(op->request_put);
-        op->request_put->key = old->key;
-        op->request_put->value = old->value;
-        op->request_put->ignore_lease = now != NULL;
-    } else {
-        op->request_case =
-            ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-        op->request_delete_range = xcalloc(1, sizeof *op->request_delete_range);
-        etcdserverpb__delete_range_request__init(op->request_delete_range);
-        op->request_delete_range->key = now->key;
-    }
-    request->success[request->n_success++] = op;
-}
-
-static bool same_value(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
-{
-    return bytes_equal((struct bytes){a->value.data, a->value.len},
-                       (struct bytes){b->value.data, b->value.len});
-}
-
-int ctl_revert(const struct args *a)
-{
-    Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
-    Etcdserverpb__Compare *compares[REVERTS_MAX];
-    Etcdserverpb__RequestOp *ops[REVERTS_MAX];
-    const int64_t to = args_int(a, "to");
-    if (a->words_count != 1 || to <= 0) {
-        ctl_fail(CTL_BAD_ARGS, "revert takes one KEY and --to REV");
-    }
-    request.compare = compares;
-    request.success = ops;
-    ProtobufCBinaryData key = keys_bytes(a->words[0]);
-    const ProtobufCBinaryData end = end_of(a, &key);
-    session_begin(a);
-    const Etcdserverpb__RangeResponse *old = range(key, end, to);
-    const Etcdserverpb__RangeResponse *now = range(key, end, 0);
-    for (size_t i = 0; i < now->n_kvs; i++) {
-        const Mvccpb__KeyValue *was = find(old, now->kvs[i]);
-        if (was == NULL || !same_value(was, now->kvs[i])) {
-            add(&request, now->kvs[i], was);
-        }
-    }
-    for (size_t i = 0; i < old->n_kvs; i++) {
-        if (find(now, old->kvs[i]) == NULL) {
-            add(&request, NULL, old->kvs[i]);
-        }
-    }
-    if (request.n_success == 0) {
-        (void)printf("nothing differs from revision %" PRId64 "\n", to);
-        return 0;
-    }
-    const Etcdserverpb__TxnResponse *r =
-        session_ask("/etcdserverpb.KV/Txn", &request.base,
-                    &etcdserverpb__txn_response__descriptor);
-    if (!r->succeeded) {
-        ctl_fail(CTL_ERROR, "somebody has changed it meanwhile: look again");
-    }
-    (void)printf("%zu keys as at revision %" PRId64 ", in revision %" PRId64
-                 "\n",
-                 request.n_success, to, r->header->revision);
     return 0;
 }

@@ -9,6 +9,8 @@
  *                                      1003 = 1: keep_lease
  *   RequestOp                          1001, a move
  *       1 from  2 to  3 prefix  4 keep_target  5 exchange  6 whole
+ *                                      1002, a put as in field 2, for JSON: the
+ *       gateway of 0.2.0 drops a put's record silently, and refuses this
  *   ResponseOp                         1001, a move's: 2 moved
  *   StatusResponse                     1001 = 1: the server knows all this
  */
@@ -20,7 +22,7 @@
 #include "kv/types.h"
 
 #define EXTENSION            1001
-#define EXTENSION_ATTRS      1002 /* of PutRequest */
+#define EXTENSION_ATTRS      1002 /* of PutRequest, RequestOp */
 #define EXTENSION_KEEP_LEASE 1003
 
 /* Appended to a response: to RangeResponse, to WatchResponse. */

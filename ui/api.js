@@ -84,6 +84,7 @@ export async function range(from, end, options = {}) {
     lease: kv.lease || "0",
     size: Number(answer.extras?.[i]?.value_size || 0),
     time: answer.extras?.[i]?.mtime_ns,
+    attrs: decode(answer.extras?.[i]?.attrs),
   }));
   return { keys, more: !!answer.more, count: Number(answer.count || 0), revision: Number(answer.header.revision) };
 }
@@ -91,14 +92,13 @@ export async function range(from, end, options = {}) {
 export const facts = async (key, revision = 0) =>
   (await range(key, null, { keys_only: true, revision })).keys[0];
 
-// Changes a key if it is still as it was seen; seen: its revision, 0: not there.
+// The compare that a key is still as it was seen; seen: its revision, 0: not there.
+export const unchanged = (key, seen) => ({ key: encode(key), result: "EQUAL", target: "MOD", mod_revision: seen });
+
+// Changes a key if it is still as it was seen.
 // Returns the new revision, 0 when somebody else was first.
 async function change(key, seen, operation) {
-  const target = seen === 0 ? { target: "CREATE", create_revision: 0 } : { target: "MOD", mod_revision: seen };
-  const answer = await call("kv/txn", {
-    compare: [{ key: encode(key), result: "EQUAL", ...target }],
-    success: [operation],
-  });
+  const answer = await call("kv/txn", { compare: [unchanged(key, seen)], success: [operation] });
   return answer.succeeded ? Number(answer.header.revision) : 0;
 }
 

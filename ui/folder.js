@@ -38,7 +38,7 @@ async function* differences(from, end, before, after) {
   }
 }
 
-function row({ key, old, now }, after) {
+function row({ key, old, now }, before, after) {
   const what = !old ? "created" : !now ? "deleted" : "changed";
   const body = el("div");
   const show = async () => {
@@ -46,7 +46,7 @@ function row({ key, old, now }, after) {
     fill(body, difference(a ? a.value : null, b ? b.value : null), old && after === 0 && mayWrite(key)
       ? el(".actions", {}, button("Go back", async event => {
         event.target.disabled = true;
-        notice(await revert(key, old.revision, now?.revision ?? 0));
+        notice(await revert(key, old.revision, now?.revision ?? 0, before));
       }, { "aria-label": `Give ${nameOf(key)} its value of revision ${old.revision}` })) : null);
   };
   const details = el("details", { ontoggle: () => details.open && body.childElementCount === 0 && show().catch(e => notice(e.message)) },
@@ -70,7 +70,7 @@ export function folderView({ key, from = key || "\0", end = endOf(key), label, c
         if (++found > SHOWN) {
           break;
         }
-        rows.append(row(one, Number(after.value)));
+        rows.append(row(one, Number(before.value), Number(after.value)));
       }
       state.textContent = found === 0 ? "Nothing differs."
         : found > SHOWN ? `The first ${count(SHOWN, "key")} that differ:` : `${count(found, "key")} ${found === 1 ? "differs" : "differ"}:`;

@@ -5,6 +5,7 @@ import { difference } from "./diff.js";
 import { ask, button, count, el, field, fill, notice, size, time } from "./dom.js";
 import { History, valueAt } from "./history.js";
 import { listen } from "./live.js";
+import { restore } from "./restore.js";
 import { mayWrite } from "./session.js";
 
 const LOADED_MAX = 4 << 20; // bytes without being asked
@@ -45,7 +46,7 @@ function valueBox(value) {
 export class KeyView {
   constructor(key) {
     this.key = key;
-    this.edit = null; // { seen, base }: what he began with; typed: since then he has
+    this.edit = null; // { seen, base, at }: what he began with, at which revision; typed: since then he has
     this.head = el("p.facts");
     this.body = el("div");
     this.past = el("div");
@@ -126,7 +127,7 @@ export class KeyView {
         await this.store(file.files.length > 0 ? await readFile(file.files[0]) : typed());
       }
     };
-    this.edit = { seen: this.now?.revision ?? 0, base: this.now?.value ?? null };
+    this.edit = { seen: this.now?.revision ?? 0, base: this.now?.value ?? null, at: this.now ? this.seenAt : 0 };
     this.trouble = el("div", { role: "alert" });
     text.value = value === null ? "" : textOf(value);
     this.body.oninput = () => this.edit && (this.edit.typed = true);
@@ -141,9 +142,11 @@ export class KeyView {
   async store(value) {
     this.isBusy = true;
     try {
-      const revision = await put(this.key, value, this.edit.seen);
+      const { seen, at } = this.edit;
+      const { revision, warning = "" } = seen === 0 && at !== 0 // deleted meanwhile: a private file stays private
+        ? await restore(this.key, at, value, seen) : { revision: await put(this.key, value, seen) };
       if (revision !== 0) {
-        notice(`Saved in revision ${revision}.`);
+        notice(`Saved in revision ${revision}.${warning}`);
         await this.load();
       } else {
         await this.warn();
@@ -197,12 +200,13 @@ export class KeyView {
   }
 }
 
-// Gives a key the value it had, if it is still as it was seen; says how that went.
-export async function revert(key, revision, seen) {
+// Gives a key the value and the attributes it had, if it is still as it was seen; says how that went.
+// at: a later revision that has the same value, whose directories count.
+export async function revert(key, revision, seen, at = revision) {
   try {
-    const old = await valueAt(key, revision);
-    const done = await put(key, old.value, seen);
-    return done ? `The value is that of revision ${revision} again, in revision ${done}.`
+    const old = await valueAt(key, at);
+    const done = await restore(key, at, old.value, seen);
+    return done.revision ? `The value is that of revision ${revision} again, in revision ${done.revision}.${done.warning}`
       : "Somebody else has changed it meanwhile. Look again.";
   } catch (error) {
     return error.message;

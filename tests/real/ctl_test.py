@@ -719,6 +719,11 @@ def page():
              "`--metrics=extensive`) and of syncs of the log since the last report. The busiest prefixes come from a "
              "watch of all keys: its user must be allowed to read them, it brings here all that is written, and its "
              "events are among those counted. In a pipe `top` prints one report.", "",
+             "`revert` is one transaction of up to 64 keys. It restores modes, owners, links and extended attributes"
+             " with the values, and the directories above them that are gone. It refuses to put a file that only its"
+             " directory kept private into a directory that is open to more users now. A file that exists is changed"
+             " in place, so a process that has it open can read the restored value. `revert` warns where it cannot "
+             "know modes: on stock etcd, and for directories that its user may not read.", "",
              "What differs from etcdctl on purpose:", "",
              "- a flag wins over its variable, where etcdctl refuses both;",
              "- `get --count-only` prints the number in every form;",

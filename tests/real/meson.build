@@ -35,6 +35,7 @@ real_tests = {
   'loops': [60, []],
   'crash': [240, []],
   'past': [300, []],
+  'private': [200, []],
   'power': [400, []],
   'damage': [240, []],
   'fsx': [450, []],

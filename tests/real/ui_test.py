@@ -243,6 +243,48 @@ def a_value_goes_back_and_a_deleted_one_returns(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
+def going_back_restores_modes_and_directories(b: Browser, s: Server) -> None:
+    """Records as docs/FORMATS.md has them: inode number, mode, owner."""
+    number, private, open_to_all = b"\x01\x01\x63", b"\x02\x02\xc0\x03\x03\x01\x07", b"\x02\x02\xed\x03"
+
+    def make(key: str, record: bytes) -> int:
+        return int(s.ask("kv/put", key=coded(key), value=coded("" if key.endswith("/") else "secret"), set_attrs=True,
+                         attrs=coded(b"\x01" + record))["header"]["revision"])
+
+    def record_of(key: str) -> tuple[bytes, str]:
+        found = s.ask("kv/range", key=coded(key), extended=True)
+        return base64.b64decode(found["extras"][0].get("attrs", ""))[1:], found["kvs"][0]["mod_revision"]
+
+    def go_back() -> None:
+        key_page(b, s, "/modes/f")
+        b.click("Go back to Revision %d" % revision)
+
+    make("/modes/", private)
+    revision = make("/modes/f", number + open_to_all)
+    s.ask("kv/deleterange", key=coded("/modes/"), range_end=coded("/modes0"))
+    make("/modes/", open_to_all)
+    go_back()
+    b.sees("its directory /modes/ is open to more users now")
+    expect_equal(s.get("/modes/f"), None, "a private file in an open directory")
+    s.ask("kv/deleterange", key=coded("/modes/"))
+    go_back()
+    b.sees("The value is that of revision %d again" % revision)
+    record, together = record_of("/modes/f")
+    expect_equal(record, open_to_all, "the file's record, without its old inode number")
+    expect_equal(record_of("/modes/"), (private, together), "the directory's, in the same revision")
+
+    make("/modes/f", private)
+    key_page(b, s, "/modes/f")
+    b.click("Edit")
+    b.type("New value", "edited")
+    s.ask("kv/deleterange", key=coded("/modes/f"))
+    b.click("Keep mine")
+    b.click("Save")
+    b.sees("Saved in revision")
+    expect_equal(record_of("/modes/f")[0], private, "a file that was deleted while it was edited")
+
+
+@test(limit=120)
 def a_folder_is_compared_with_its_past(b: Browser, s: Server) -> None:
     s.put("/folder/kept", "1")
     s.put("/folder/gone", "text that was lost")
