@@ -75,8 +75,8 @@ static void leave(struct client *c)
 static void go_on(struct client *c)
 {
     const bool was_ready = c->state == CHANNEL_READY;
+    c->state = CHANNEL_WAITING; /* leave() queues the keepalives for a retry */
     leave(c);
-    c->state = CHANNEL_WAITING;
     c->endpoint = (c->endpoint + 1) % c->endpoints_count;
     c->failures = was_ready ? 0 : c->failures + 1;
     if (c->failures == 0 && c->endpoints_count > 1) {
@@ -260,8 +260,6 @@ static void status_came(struct grpc_client_call *call,
     } else if (how->code != GRPC_UNIMPLEMENTED) {
         if (c->state == CHANNEL_GREETING) {
             go_on(c);
-        } else {
-            set_timer(c, c->options.status_ms);
         }
         return;
     }
@@ -306,8 +304,9 @@ static void greet(struct client_conn *n)
 
 static void look_at_member(struct client_conn *n)
 {
-    if (n->call.client == NULL &&
-        grpc_client_is_open(grpc_conn_client(n->grpc))) {
+    if (!grpc_client_is_open(grpc_conn_client(n->grpc))) {
+        go_on(n->client); /* a protocol error, or no stream IDs are left */
+    } else if (n->call.client == NULL) {
         ask(n, "/etcdserverpb.Maintenance/Status", NULL, status_came);
     }
 }
@@ -323,6 +322,7 @@ static void timer_fired(void *arg)
         go_on(c);
         break;
     case CHANNEL_READY:
+        set_timer(c, c->options.status_ms); /* the response may never come */
         look_at_member(c->conn);
         break;
     case CHANNEL_OPENING:

@@ -8,6 +8,12 @@
 /* What one answer may make us allocate. */
 #define ARENA_SIZE_MAX ((size_t)2 << 30)
 
+/* Revisions are added to, so they must stay far from overflow. */
+static bool is_revision(int64_t revision)
+{
+    return revision >= 0 && revision <= INT64_MAX / 2;
+}
+
 static int64_t number(const struct wire_field *f)
 {
     return (int64_t)f->value;
@@ -65,7 +71,7 @@ static MUST_USE enum status read_header(struct bytes message,
             break;
         }
     }
-    return end_of(&r);
+    return is_revision(ret->revision) ? end_of(&r) : ST_IO;
 }
 
 enum status message_read_header(struct bytes answer, struct kv_header *ret)
@@ -106,7 +112,8 @@ static MUST_USE enum status read_item(struct bytes message, bool keys_only,
     if (keys_only) {
         ret->value = BYTES_NONE;
     }
-    return end_of(&r);
+    return ret->key.size > 0 && is_revision(ret->mod_revision) ? end_of(&r)
+                                                               : ST_IO;
 }
 
 /* One for each item, from a store that has them. */
@@ -171,9 +178,17 @@ enum status message_read_range(struct arena *a, struct bytes answer,
             ret->count = number(&f);
         }
     }
-    return r.failed ? ST_IO
-                    : read_items(a, answer, 2, spec->keys_only, &ret->items,
-                                 &ret->items_count);
+    enum status st = r.failed ? ST_IO
+                              : read_items(a, answer, 2, spec->keys_only,
+                                           &ret->items, &ret->items_count);
+    for (size_t i = 0; st == ST_OK && i < ret->items_count; i++) {
+        const struct kv_item *item = &ret->items[i];
+        if (!keys_contain(&spec->keys, item->key) ||
+            (!spec->keys_only && item->value.size != item->value_size)) {
+            st = ST_IO;
+        }
+    }
+    return st;
 }
 
 static MUST_USE enum status read_put(struct arena *a, struct bytes answer,
@@ -425,7 +440,7 @@ static MUST_USE enum status read_events(struct arena *a, struct bytes answer,
         if (f.number == 11 && f.type == WIRE_BYTES) {
             st = read_event(a, f.bytes, &events[at]);
             const int64_t revision = events[at++].item.mod_revision;
-            if (revision < before) {
+            if (revision < before || revision == 0) {
                 st = ST_IO; /* revisions go up */
             }
             before = revision;

@@ -11,7 +11,7 @@
 
 #define PAGE_KEYS_MIN 16
 #define PAGE_KEYS_MAX 4096
-#define PAGE_BYTES    (INT64_C(2) << 20)
+#define PAGE_BYTES    (UINT64_C(2) << 20)
 #define AGAIN_MS      300
 
 static const uint8_t zero[1];
@@ -343,10 +343,10 @@ static void page_came(struct kv_call *call)
         m->header = call->header;
     }
     const int64_t now_ns = mirror_wall_ns();
-    int64_t size = 0;
+    uint64_t size = 0;
     for (size_t i = 0; i < r->items_count; i++) {
         take_item(m, &r->items[i], now_ns);
-        size += (int64_t)(r->items[i].key.size + r->items[i].value_size + 64);
+        size += r->items[i].key.size + r->items[i].value_size + 64;
     }
     m->page_limit *= size < PAGE_BYTES / 4 ? 4 : 1;
     m->page_limit = size > PAGE_BYTES ? m->page_limit / 4 : m->page_limit;

@@ -29,6 +29,12 @@ bool mirror_has_below(const struct mirror_keys *k, struct bytes beginning)
     return node != NULL && bytes_starts_with(node->key, beginning);
 }
 
+/* The next modification time: it grows even if the clock does not. */
+static int64_t later(int64_t old_ns, int64_t now_ns)
+{
+    return now_ns > old_ns ? now_ns : old_ns + (old_ns < INT64_MAX);
+}
+
 /* --- directories --- */
 
 static struct mirror_group *group_find(const struct mirror_keys *k,
@@ -55,8 +61,9 @@ static void group_touch(struct mirror_keys *k, struct bytes name,
         g->size = name.size;
         hmap_insert(&k->groups, &g->node, hash_bytes(name, 1));
     }
-    g->mtime_ns =
-        now_ns > g->mtime_ns ? now_ns : g->mtime_ns + (k->loads ? 0 : 1);
+    if (!k->loads || now_ns > g->mtime_ns) {
+        g->mtime_ns = later(g->mtime_ns, now_ns);
+    }
 }
 
 static void group_end(struct mirror_keys *k, struct bytes name)
@@ -171,7 +178,7 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
         e->written_ns = item->written_ns;
         mirror_set_attrs(e, item->attrs);
     } else if (!same_bytes) {
-        e->mtime_ns = now_ns > e->mtime_ns ? now_ns : e->mtime_ns + 1;
+        e->mtime_ns = later(e->mtime_ns, now_ns);
     }
     e->ino = item->ino;
     drop_value(k, e);

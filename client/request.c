@@ -223,7 +223,8 @@ void requests_expire(void *client)
         struct client_request *r =
             container_of(first, struct client_request, expires);
         const bool under_way = r->call.client != NULL; /* may be done */
-        const bool suspect = under_way && r->conn == c->conn;
+        const bool suspect =
+            (under_way || r->is_keepalive) && r->conn == c->conn;
         take_back(r);
         request_end(r, under_way || r->tried || r->is_keepalive ? ST_TIMEOUT
                                                                 : ST_NO_LEADER);

@@ -194,8 +194,10 @@ static enum status status_of_reason(struct bytes reason)
 {
     /* "rpc error: code = PermissionDenied desc = etcdserver: …" */
     static const char description[] = "desc = ";
-    const uint8_t *at =
-        memmem(reason.data, reason.size, description, sizeof description - 1);
+    const uint8_t *at = reason.size == 0
+                            ? NULL
+                            : memmem(reason.data, reason.size, description,
+                                     sizeof description - 1);
     if (at != NULL) {
         reason = bytes_after(reason, (size_t)(at - reason.data) +
                                          sizeof description - 1);
