@@ -184,6 +184,7 @@ static void member_known(struct client_conn *n)
     c->state = CHANNEL_READY;
     c->ready_ns = loop_now_ns();
     c->failures = 0;
+    client_gap(c);
     if (c->options.on_connection != NULL) {
         c->options.on_connection(c->options.arg, true,
                                  c->endpoints[c->endpoint], "");

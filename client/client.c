@@ -42,6 +42,19 @@ void client_forget(struct client *c)
     c->header = (struct kv_header){0};
 }
 
+void client_on_gap(struct client *c, void (*on_gap)(void *arg), void *arg)
+{
+    c->on_gap = on_gap;
+    c->gap_arg = arg;
+}
+
+void client_gap(struct client *c)
+{
+    if (c->on_gap != NULL) {
+        c->on_gap(c->gap_arg);
+    }
+}
+
 static void again(void *arg)
 {
     struct client *c = arg;

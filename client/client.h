@@ -70,4 +70,15 @@ void client_free(struct client *c);
 
 struct kv *client_kv(struct client *c);
 
+/* --- for a cache of the keys --- */
+
+/* A gap is a new connection, or a watch stream that the other side has ended
+ * (a proxy keeps the connection). The cluster may have been restored from a
+ * backup meanwhile, which neither its IDs nor its revision need show.
+ * on_gap() runs before any request or watch is resumed. NULL removes it. */
+void client_on_gap(struct client *c, void (*on_gap)(void *arg), void *arg);
+/* Stops a write from being sent or retried: it ends with ST_NO_LEADER instead.
+ * An attempt that is in flight still gets its response. */
+void client_withdraw(struct kv_call *call);
+
 #endif

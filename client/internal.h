@@ -56,6 +56,7 @@ struct client_request {
     bool is_keepalive; /* goes over the lease stream */
     bool is_revoke;    /* what is gone at a repetition was revoked */
     bool tried;        /* a server may have seen it */
+    bool is_withdrawn; /* not to be sent any more */
     bool is_newest;    /* its answer is of the present */
     unsigned attempts;
     int64_t seen; /* client.seen when it was sent */
@@ -97,7 +98,9 @@ struct client {
     char *user, *password; /* NULL: none */
     struct buf token;      /* of the user; empty: none is needed */
 
-    int64_t seen; /* the highest revision any server spoke of */
+    int64_t seen;              /* the highest revision any server spoke of */
+    void (*on_gap)(void *arg); /* NULL: none */
+    void *gap_arg;
 
     /* The lease stream; see lease.c. */
     struct grpc_client_call lease_call;
@@ -129,6 +132,8 @@ void client_mark(struct client *c);
 void client_saw(struct client *c, const struct kv_header *header);
 /* The cluster was restored, or is another: its revisions started over. */
 void client_forget(struct client *c);
+/* Reports a gap: see client_on_gap(). */
+void client_gap(struct client *c);
 /* What waits is tried again, after so long or sooner. */
 void client_again(struct client *c, int64_t ms);
 

@@ -12,6 +12,9 @@
 
 #include <time.h>
 
+#include "client/client.h"
+#include "client/message.h"
+
 #define REQUEST_MS 7000
 #define TICK_MS    200 /* how late a request may end */
 
@@ -19,8 +22,8 @@
 struct sync {
     struct mirror *mirror;
     struct kv_range range;
-    uint64_t number;
-    int64_t known; /* the copy's revision when it was sent */
+    uint64_t number, epoch;
+    int64_t known; /* the copy's revision when it was sent; 0: unverified */
 };
 
 static struct mirror *mirror_of(struct kv *kv)
@@ -131,9 +134,16 @@ static void wait_for(struct mirror_ask *a, int64_t revision)
 {
     a->needs = revision > a->needs ? revision : a->needs;
     a->stage = ASK_WAITING;
-    if (a->needs <= a->mirror->revision) {
+    if (a->needs <= a->mirror->revision || a->epoch != a->mirror->epoch) {
         look(a->mirror);
     }
+}
+
+/* The cluster contradicts the copy, although no gap was seen. */
+static void distrust(struct mirror *m)
+{
+    m->is_intact = false;
+    mirror_on_gap(m);
 }
 
 static void fetched(struct kv_call *call)
@@ -155,11 +165,12 @@ static void fetched(struct kv_call *call)
         struct mirror_entry *e = mirror_find(&m->keys, item->key);
         if (e != NULL && mirror_is_version(e, item)) {
             mirror_keep_value(&m->keys, e, item->value);
-        } else if (e != NULL && e->mod_revision == item->mod_revision) {
-            mirror_feed_reload(m);
+        } else if (e != NULL && e->mod_revision == item->mod_revision &&
+                   a->epoch == m->epoch) {
+            distrust(m);
         }
     }
-    wait_for(a, 0); /* what is newer came with its event */
+    wait_for(a, call->header.revision); /* newer values come as events */
 }
 
 /* The values are somewhere else than in memory. */
@@ -286,11 +297,16 @@ static void written(struct kv_call *call)
         (a->mirror->plain
              ? mirror_plan_was_taken(&a->plan, r)
              : mirror_plan_was_done(&a->plan, &a->arena, r, &changed));
-    if (taken && changed) {
+    const bool withdrawn = st == ST_NO_LEADER && a->epoch != a->mirror->epoch;
+    if (taken && changed && call->header.revision <= a->mirror->revision) {
+        answer(a, ST_TIMEOUT); /* a load has passed over its events */
+    } else if (taken && changed) {
         a->needs = call->header.revision;
         a->stage = ASK_WRITTEN;
     } else if (a->call == NULL) {
         ask_free(a);
+    } else if (withdrawn && left_ms(a) > 1) {
+        wait_for(a, 0); /* to be planned again, on the verified copy */
     } else if (st == ST_OK) {
         a->done = taken;
         wait_for(a, call->header.revision);
@@ -311,6 +327,19 @@ struct mirror_ask *mirror_written(struct mirror *m, int64_t revision)
         }
     }
     return NULL;
+}
+
+void mirror_end_lost_writes(struct mirror *m)
+{
+    list_each_safe (at, &m->asks) {
+        struct mirror_ask *a = container_of(at, struct mirror_ask, link);
+        if (a->stage == ASK_WRITTEN && !m->is_intact) {
+            if (a->call != NULL) {
+                end_soon(a, ST_TIMEOUT);
+            }
+            ask_free(a);
+        }
+    }
 }
 
 void mirror_write_is_over(struct mirror_ask *a)
@@ -374,18 +403,36 @@ static void run_txn(struct mirror_ask *a)
 
 /* --- the cluster's revision --- */
 
+void mirror_on_gap(void *mirror)
+{
+    struct mirror *m = mirror;
+    if (m->stopping) {
+        return;
+    }
+    m->epoch++;
+    list_each (at, &m->asks) {
+        struct mirror_ask *a = container_of(at, struct mirror_ask, link);
+        /* It may carry values and revisions of a lost history. */
+        if (m->options.client != NULL && a->stage == ASK_SENT &&
+            a->inner.txn.call.done == written) {
+            client_withdraw(&a->inner.txn.call);
+        }
+    }
+    mirror_feed_verify(m);
+    look(m);
+}
+
 static void sync_done(struct kv_call *call)
 {
     struct sync *s = container_of(call, struct sync, range.call);
     struct mirror *m = s->mirror;
     const enum status st = call->status;
     const int64_t revision = call->header.revision;
-    const bool another =
-        st == ST_OK && (revision < s->known ||
-                        (m->header.cluster_id != 0 &&
-                         call->header.cluster_id != m->header.cluster_id));
-    if (another && !m->stopping) {
-        mirror_feed_reload(m);
+    if (st == ST_OK && s->known > 0 && s->epoch == m->epoch &&
+        (revision < s->known ||
+         (m->header.cluster_id != 0 &&
+          call->header.cluster_id != m->header.cluster_id))) {
+        distrust(m);
     }
     bool more = true;
     while (more) { /* `done` may do anything to the list */
@@ -402,7 +449,8 @@ static void sync_done(struct kv_call *call)
             }
             a->synced = true;
             a->needs = 0;
-            wait_for(a, another ? 0 : revision);
+            a->epoch = s->epoch;
+            wait_for(a, revision);
         }
     }
     free(s);
@@ -422,7 +470,8 @@ static void send_syncs(struct mirror *m)
             s = xcalloc(1, sizeof *s);
             s->mirror = m;
             s->number = ++numbers;
-            s->known = m->revision;
+            s->epoch = m->epoch;
+            s->known = m->is_loaded ? m->revision : 0;
             s->range = (struct kv_range){
                 .call = {.done = sync_done,
                          .timeout_ms = m->options.request_ms},
@@ -447,6 +496,7 @@ static void sync(struct mirror_ask *a)
 
 static void run(struct mirror_ask *a)
 {
+    a->epoch = a->mirror->epoch;
     if (a->done) {
         mirror_write_is_over(a);
     } else if (a->is_txn) {
@@ -467,6 +517,21 @@ static bool is_serializable(const struct mirror_ask *a)
            spec->success[0].range.serializable;
 }
 
+/* Serializable reads do not wait for a verification that has no leader to ask.
+ */
+static bool can_run(const struct mirror_ask *a)
+{
+    const struct mirror *m = a->mirror;
+    struct kv_status status;
+    if (m->is_loaded) {
+        return a->needs <= m->revision;
+    }
+    kv_status(m->remote, &status);
+    return m->is_intact && !status.writable && a->needs == 0 &&
+           is_serializable(a) &&
+           (!a->is_txn || message_txn_is_read(&txn_of(a)->spec));
+}
+
 /* Whatever can go on does; one at a time, since `done` may end others. */
 static bool run_one(struct mirror *m)
 {
@@ -480,8 +545,10 @@ static bool run_one(struct mirror *m)
                 a->stage = ASK_WAITING;
             }
         }
-        if (a->stage == ASK_WAITING && m->is_loaded &&
-            a->needs <= m->revision) {
+        if (a->stage == ASK_WAITING && a->needs > 0 && a->epoch != m->epoch) {
+            sync(a); /* that revision may be of a lost history */
+        }
+        if (a->stage == ASK_WAITING && can_run(a)) {
             run(a);
             return true;
         }
@@ -539,6 +606,7 @@ static void on_time(void *arg)
         }
     }
     if (any) {
+        look(m); /* the leader may be gone: see can_run() */
         mirror_wake_at(m, now_ns + TICK_MS * NS_PER_MS);
     }
     mirror_feed_on_time(m, now_ns);
@@ -686,6 +754,9 @@ struct mirror *mirror_new(struct loop *l, struct kv *remote,
     m->hook = (struct loop_hook){.run = end_of_turn, .arg = m};
     loop_hook_add(l, &m->hook);
     m->timer = loop_timer_new(l, on_time, m);
+    if (m->options.client != NULL) {
+        client_on_gap(m->options.client, mirror_on_gap, m);
+    }
     mirror_feed_begin(m);
     return m;
 }
@@ -693,6 +764,9 @@ struct mirror *mirror_new(struct loop *l, struct kv *remote,
 void mirror_stop(struct mirror *m)
 {
     m->stopping = true;
+    if (m->options.client != NULL) {
+        client_on_gap(m->options.client, NULL, NULL);
+    }
     mirror_feed_stop(m);
 }
 
@@ -709,6 +783,7 @@ void mirror_free(struct mirror *m)
     loop_hook_remove(&m->hook);
     loop_timer_free(m->timer);
     buf_fini(&m->page_key);
+    buf_fini(&m->witness.key);
     mirror_keys_fini(&m->keys);
     free(m);
 }

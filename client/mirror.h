@@ -3,9 +3,10 @@
  *
  * The copy holds every key of some ranges with its versions, size and checksum,
  * and the values that were read or written last.  It is loaded once, then fed
- * by a watch.  When the watch has missed something that is compacted, or the
- * cluster was restored from a backup, everything is loaded again and the
- * difference is told as changes.
+ * by a watch.  After each gap (client.h) it is verified against the cluster
+ * before it answers anything.  When the watch has missed something that is
+ * compacted, or the cluster was restored from a backup, everything is loaded
+ * again and the difference is told as changes.
  *
  *  - A read asks the cluster for its revision, waits until the copy has it, and
  *    is answered from the copy: linearizable.  `serializable` does not ask.
@@ -31,12 +32,15 @@
 #include "kv/kv.h"
 #include "net/loop.h"
 
+struct client;
 struct mirror;
 
 struct mirror_options {
     /* What is copied; the ranges lie apart.  Borrowed for the mirror's life. */
     const struct kv_keys *keys;
     size_t keys_count;
+    /* The client behind `remote`; NULL: a store that has no gaps. */
+    struct client *client;
     int64_t request_ms; /* of requests that say nothing */
     /* The copy is complete for the first time; or why it is not yet, which is
      * tried again (ST_OK: complete).  May be NULL. */

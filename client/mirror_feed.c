@@ -1,6 +1,13 @@
 /* What feeds the copy: a load in pages, then a watch from there on.
  *
- *   load --complete--> watch --missed something, or another history--> load
+ *   load --complete--> watch --missed something, or a gap--> load
+ *
+ * After a gap the cluster may have been restored, and may have reached the same
+ * revisions with other contents.  So the keys are loaded at the copy's own
+ * revision: whatever the history, the watch then resumes from a true state, and
+ * without a restore it misses no event.  If that revision is a put on a keelfs
+ * server, reading that one key is enough (struct mirror_witness).  If the
+ * cluster lacks the revision, the newest one is loaded.
  *
  * While it is loaded again the copy is brought up to date key by key, and each
  * difference is told as a change; nobody is answered from it until that is
@@ -48,6 +55,28 @@ static bool is_kept(const struct mirror *m, struct bytes key)
     return false;
 }
 
+/* --- the witness --- */
+
+static void set_witness(struct mirror *m, const struct kv_item *item)
+{
+    struct mirror_witness *w = &m->witness;
+    if (item->ino != 0 && item->mtime_ns != 0) {
+        buf_clear(&w->key);
+        buf_append(&w->key, item->key);
+        w->revision = item->mod_revision;
+        w->mtime_ns = item->mtime_ns;
+        w->sum = item->value_sum;
+    }
+}
+
+static bool is_witness(const struct mirror_witness *w,
+                       const struct kv_range_result *r)
+{
+    return r->items_count == 1 && r->items[0].mod_revision == w->revision &&
+           r->items[0].mtime_ns == w->mtime_ns &&
+           r->items[0].value_sum == w->sum;
+}
+
 /* --- one change --- */
 
 /* `c`: what this mirror's own call did to the key; NULL: somebody else, who
@@ -81,6 +110,8 @@ static struct kv_event removal(struct mirror *m, struct mirror_entry *entry,
                                struct buf *key)
 {
     const struct kv_item was = mirror_item(entry);
+    /* After a restore too, a deletion is newer than the version it removes. */
+    revision = revision > was.mod_revision ? revision : was.mod_revision + 1;
     buf_clear(key);
     buf_append(key, was.key);
     struct kv_event e = {.type = KV_EVENT_DELETE,
@@ -163,6 +194,9 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
     struct buf unused = {0};
     size_t told_count = 0;
     for (size_t i = 0; i < count; i++) {
+        if (events[i].type == KV_EVENT_PUT && m->witness.revision != revision) {
+            set_witness(m, &events[i].item);
+        }
         if (is_kept(m, events[i].item.key)) {
             told[told_count++] = events[i];
         }
@@ -230,6 +264,12 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
 static void begin_watch(struct mirror *m);
 static void begin_load(struct mirror *m);
 
+static void retry_at(struct mirror *m, int64_t at_ns)
+{
+    m->again_ns = at_ns;
+    mirror_wake_at(m, at_ns);
+}
+
 static void on_end(struct kv_watch *watch, enum status why,
                    int64_t compact_revision)
 {
@@ -240,14 +280,14 @@ static void on_end(struct kv_watch *watch, enum status why,
         return;
     }
     if (why == ST_COMPACTED) {
+        m->is_intact = false;
         begin_load(m);
         return;
     }
     if (m->options.on_state != NULL) {
         m->options.on_state(m->options.arg, why);
     }
-    m->again_ns = loop_now_ns() + AGAIN_MS * NS_PER_MS;
-    mirror_wake_at(m, m->again_ns);
+    retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
 }
 
 static void begin_watch(struct mirror *m)
@@ -269,11 +309,18 @@ static void take_item(struct mirror *m, const struct kv_item *item,
                       int64_t now_ns)
 {
     struct mirror_entry *old = mirror_find(&m->keys, item->key);
+    /* An intact copy must not get a witness before all of it is verified. */
+    if (item->mod_revision == m->load_revision && !m->is_intact) {
+        set_witness(m, item);
+    }
     if (old != NULL && mirror_is_version(old, item)) {
         old->load = m->load;
         return;
     }
-    if (old != NULL && old->create_revision != item->create_revision) {
+    m->is_intact = false;
+    /* Watchers rely on a key's revisions to grow for as long as it exists. */
+    if (old != NULL && (old->create_revision != item->create_revision ||
+                        old->mod_revision >= item->mod_revision)) {
         struct buf key = {0};
         const struct kv_event gone =
             removal(m, old, item->mod_revision - 1, now_ns, &key);
@@ -294,6 +341,7 @@ static void remove_unseen(struct mirror *m)
             container_of(node, struct mirror_entry, node);
         node = omap_next(node);
         if (entry->load != m->load) {
+            m->is_intact = false;
             const struct kv_event e =
                 removal(m, entry, m->load_revision, mirror_wall_ns(), &key);
             tell(m, &e, 1, NULL);
@@ -306,12 +354,11 @@ static void ask_page(struct mirror *m);
 
 static void loaded(struct mirror *m)
 {
-    remove_unseen(m);
-    m->loads = false;
-    m->is_loaded = m->was_loaded = true;
+    mirror_end_lost_writes(m);
+    m->is_loaded = m->was_loaded = m->is_intact = true;
+    m->loaded_ns = loop_now_ns();
     m->keys.loads = false;
     m->revision = m->load_revision;
-    m->header.revision = m->revision;
     begin_watch(m);
     if (m->options.on_state != NULL) {
         m->options.on_state(m->options.arg, ST_OK);
@@ -319,28 +366,63 @@ static void loaded(struct mirror *m)
     mirror_moved_on(m);
 }
 
+/* Ends a request of the load.  False: the load starts over, now or later. */
+static bool accept_response(struct mirror *m)
+{
+    const struct kv_call *call = &m->page.call;
+    const bool is_missing =
+        call->status == ST_COMPACTED || call->status == ST_FUTURE_REVISION;
+    m->loads = false;
+    if (m->stopping) {
+        return false;
+    }
+    if (m->page_epoch != m->epoch) {
+        begin_load(m);
+        return false;
+    }
+    if (is_missing && m->is_intact) {
+        m->is_intact = false;
+        begin_load(m);
+        return false;
+    }
+    if (call->status != ST_OK) {
+        if (!is_missing && m->options.on_state != NULL) {
+            m->options.on_state(m->options.arg, call->status);
+        }
+        retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
+        return false;
+    }
+    struct kv_status status;
+    kv_status(m->remote, &status);
+    m->plain = status.plain;
+    if (m->load_revision == 0) {
+        m->load_revision = call->header.revision;
+    }
+    m->header = call->header;
+    m->header.revision = m->load_revision;
+    return true;
+}
+
+static void witness_came(struct kv_call *call)
+{
+    struct mirror *m = container_of(call, struct mirror, page.call);
+    if (!accept_response(m)) {
+        return;
+    }
+    if (is_witness(&m->witness, &m->page.result)) {
+        loaded(m);
+    } else {
+        m->is_intact = false; /* another history */
+        begin_load(m);
+    }
+}
+
 static void page_came(struct kv_call *call)
 {
     struct mirror *m = container_of(call, struct mirror, page.call);
     const struct kv_range_result *r = &m->page.result;
-    m->loads = false;
-    if (m->stopping) {
+    if (!accept_response(m)) {
         return;
-    }
-    if (call->status != ST_OK) {
-        if (call->status != ST_COMPACTED && m->options.on_state != NULL) {
-            m->options.on_state(m->options.arg, call->status);
-        }
-        m->again_ns = loop_now_ns() + AGAIN_MS * NS_PER_MS;
-        mirror_wake_at(m, m->again_ns);
-        return;
-    }
-    if (m->load_revision == 0) {
-        struct kv_status status;
-        kv_status(m->remote, &status);
-        m->plain = status.plain;
-        m->load_revision = call->header.revision;
-        m->header = call->header;
     }
     const int64_t now_ns = mirror_wall_ns();
     uint64_t size = 0;
@@ -364,23 +446,31 @@ static void page_came(struct kv_call *call)
     if (m->page_range < m->options.keys_count) {
         ask_page(m);
     } else {
+        remove_unseen(m);
         loaded(m);
     }
 }
 
-static void ask_page(struct mirror *m)
+static void ask_keys(struct mirror *m, struct kv_keys keys,
+                     void (*done)(struct kv_call *call))
 {
-    const struct kv_keys *keys = &m->options.keys[m->page_range];
-    m->page = (struct kv_range){
-        .call = {.done = page_came},
-        .spec = {.keys = {.key = m->page_key.size > 0 ? buf_bytes(&m->page_key)
-                                                      : keys->key,
-                          .end = keys->end},
-                 .limit = m->page_limit,
-                 .keys_only = !m->plain,
-                 .revision = m->load_revision}};
+    m->page = (struct kv_range){.call = {.done = done},
+                                .spec = {.keys = keys,
+                                         .limit = m->page_limit,
+                                         .keys_only = !m->plain,
+                                         .revision = m->load_revision}};
+    m->page_epoch = m->epoch;
     m->loads = true;
     kv_range(m->remote, &m->page);
+}
+
+static void ask_page(struct mirror *m)
+{
+    struct kv_keys keys = m->options.keys[m->page_range];
+    if (m->page_key.size > 0) {
+        keys.key = buf_bytes(&m->page_key);
+    }
+    ask_keys(m, keys, page_came);
 }
 
 static void begin_load(struct mirror *m)
@@ -388,12 +478,18 @@ static void begin_load(struct mirror *m)
     m->is_loaded = false;
     m->keys.loads = !m->was_loaded;
     m->load++;
-    m->load_revision = 0;
+    m->load_revision = m->is_intact ? m->revision : 0;
     m->page_range = 0;
     m->page_limit = PAGE_KEYS_MIN;
     m->again_ns = 0;
     buf_clear(&m->page_key);
-    ask_page(m);
+    if (m->load_revision > 0 && m->witness.revision == m->load_revision) {
+        ask_keys(m, (struct kv_keys){.key = buf_bytes(&m->witness.key)},
+                 witness_came);
+    } else {
+        m->witness.revision = 0;
+        ask_page(m);
+    }
 }
 
 /* --- what no revision stands for --- */
@@ -415,14 +511,15 @@ void mirror_feed_attrs(struct mirror *m, struct mirror_ask *a)
 
 /* --- life --- */
 
-void mirror_feed_reload(struct mirror *m)
+void mirror_feed_verify(struct mirror *m)
 {
-    if (m->feeds) {
-        kv_unwatch(m->remote, &m->feed);
-        m->feeds = false;
-    }
-    if (m->is_loaded) { /* else it is under way, or soon tried again */
-        begin_load(m);
+    mirror_feed_stop(m);
+    if (m->loads) {
+        kv_cancel(m->remote, &m->page.call); /* its end restarts the load */
+    } else if (m->is_loaded) { /* otherwise a retry is scheduled */
+        m->is_loaded = false;
+        /* A server that ends every watch must not be read in a tight loop. */
+        retry_at(m, m->loaded_ns + AGAIN_MS * NS_PER_MS);
     }
 }
 

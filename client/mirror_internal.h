@@ -146,8 +146,9 @@ struct mirror_ask {
     enum mirror_stage stage;
     bool is_txn;
     bool synced;
-    bool done;     /* it changed nothing: only its results are missing */
-    int64_t needs; /* revision */
+    bool done;      /* it changed nothing: only its results are missing */
+    int64_t needs;  /* revision */
+    uint64_t epoch; /* of the mirror, when the cluster was last asked */
     int64_t deadline_ns;
     struct arena arena;
     struct mirror_plan plan;
@@ -158,6 +159,13 @@ struct mirror_ask {
         struct kv_lease lease;
         struct kv_compact compact;
     } inner;
+};
+
+/* A put on a keelfs server. Its commit time identifies the history up to it. */
+struct mirror_witness {
+    struct buf key;
+    int64_t revision, mtime_ns; /* revision 0: there is none */
+    uint32_t sum;
 };
 
 struct mirror {
@@ -174,6 +182,8 @@ struct mirror {
     struct mirror_keys keys;
     int64_t revision; /* everything up to here is in the copy, and told */
     struct kv_header header;
+    /* Counts gaps. Revisions from an earlier epoch may be of a lost history. */
+    uint64_t epoch;
 
     struct list asks;    /* all that are under way */
     struct list over;    /* kv_call.link: to be told so */
@@ -185,6 +195,10 @@ struct mirror {
     struct kv_range page;
     struct buf page_key;
     bool feeds, loads, is_loaded, was_loaded;
+    bool is_intact; /* the copy is the state at `revision`, in some history */
+    struct mirror_witness witness;
+    uint64_t page_epoch;
+    int64_t loaded_ns; /* when the last load ended */
     size_t page_range; /* of options.keys */
     int64_t page_limit;
     int64_t load_revision;
@@ -198,6 +212,10 @@ void mirror_moved_on(struct mirror *m);
 struct mirror_ask *mirror_written(struct mirror *m, int64_t revision);
 /* Its events have been told. */
 void mirror_write_is_over(struct mirror_ask *a);
+/* A load is complete. Ends the writes whose events will never come. */
+void mirror_end_lost_writes(struct mirror *m);
+/* The cluster may have another history now. */
+void mirror_on_gap(void *mirror);
 void mirror_wake_at(struct mirror *m, int64_t at_ns);
 int64_t mirror_wall_ns(void);
 
@@ -205,8 +223,8 @@ int64_t mirror_wall_ns(void);
 void mirror_feed_begin(struct mirror *m);
 void mirror_feed_stop(struct mirror *m);
 void mirror_feed_on_time(struct mirror *m, int64_t now_ns);
-/* The history is another: everything anew. */
-void mirror_feed_reload(struct mirror *m);
+/* Stops the watch until the copy has been compared with the cluster. */
+void mirror_feed_verify(struct mirror *m);
 /* Tells of changes that no revision stands for. */
 void mirror_feed_attrs(struct mirror *m, struct mirror_ask *a);
 

@@ -112,7 +112,9 @@ static void send_now(struct client_request *r)
 void request_go(struct client_request *r)
 {
     struct client *c = r->client;
-    if (!channel_is_ready(c)) {
+    if (r->is_withdrawn) {
+        request_end(r, ST_NO_LEADER);
+    } else if (!channel_is_ready(c)) {
         list_remove(&r->link);
         list_push(&c->waiting, &r->link);
     } else if (r->is_keepalive) {
@@ -243,6 +245,12 @@ void requests_cancel(struct client *c, struct kv_call *kv)
         request_end(r, ST_CANCELED);
     }
     (void)c;
+}
+
+void client_withdraw(struct kv_call *call)
+{
+    struct client_request *r = call->state;
+    r->is_withdrawn = r->is_once; /* then it waits only if nothing was done */
 }
 
 bool requests_deliver(struct client *c)

@@ -137,6 +137,12 @@ static void stream_ended(struct grpc_client_call *call,
     if (how->answered && how->code == GRPC_UNAVAILABLE) {
         channel_suspect(c);
     }
+    /* A member that has lost its leader is still the same member.  Without a
+     * connection, the next one reports the gap. */
+    if (channel_is_ready(c) &&
+        (how->code == GRPC_OK || status_of_outcome(how) != ST_NO_LEADER)) {
+        client_gap(c);
+    }
     client_again(c, AGAIN_MS);
 }
 

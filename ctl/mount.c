@@ -231,6 +231,7 @@ static enum status begin(struct mounting *m, const struct args *a,
     }
     const struct mirror_options mo = {.keys = m->kept,
                                       .keys_count = choose_keys(m),
+                                      .client = m->client,
                                       .request_ms = m->options.timeout_ms,
                                       .on_state = copied,
                                       .arg = m};

@@ -143,6 +143,7 @@ static int reply_entry(fuse_req_t req, struct fs *fs,
                        bool lasts)
 {
     const fuse_ino_t id = fs_past_id(fs, what, attr);
+    lasts = lasts && fs_past_is_cached(fs);
     const struct fuse_entry_param entry = {
         .ino = id,
         .generation = FS_GENERATION,

@@ -49,6 +49,13 @@ bool fs_past_allows(const struct fs *fs, fuse_ino_t id,
  *   ST_NOT_FOUND  no such name;  ST_COMPACTED, ST_FUTURE_REVISION */
 enum status fs_past_revision(struct fs *fs, const char *name, int64_t *ret);
 
+/* Whether the kernel may cache at/.  A remote cluster can be restored from a
+ * backup while it is mounted, which gives revisions other contents. */
+static inline bool fs_past_is_cached(const struct fs *fs)
+{
+    return fs->options.original == fs->kv;
+}
+
 /* --- past_nodes.c --- */
 
 struct fs_pasts;

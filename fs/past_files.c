@@ -60,7 +60,7 @@ static void opened(struct fs_call *c)
     struct fs_past_file *f = fs_past_file_new(c->fs);
     buf_append(&f->text, value);
     c->file.fh = f->number;
-    c->file.keep_cache = 1;
+    c->file.keep_cache = fs_past_is_cached(c->fs);
     if (fuse_reply_open(c->req, &c->file) != 0) {
         fs_past_file_free(f); /* nobody will release it */
     }

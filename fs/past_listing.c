@@ -78,7 +78,7 @@ void fs_past_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     c->file = *file;
     c->file.fh = l->number;
     c->file.cache_readdir = 1;
-    c->file.keep_cache = 1;
+    c->file.keep_cache = fs_past_is_cached(fs);
     fs_call_keep(c, l, free_listing);
     struct kv_txn_spec *txn = fs_call_txn(c);
     txn->success_count = fs_listing_ask_beside(l, &c->target.key, c->success);
@@ -171,8 +171,9 @@ static void reply(struct fs_call *c, const struct kv_range_result *r)
                 entry.ino = fs_past_id(c->fs, &what, &entry.attr);
                 entry.attr = *fs_past_attr(c->fs, entry.ino);
                 entry.generation = FS_GENERATION;
-                entry.attr_timeout = FS_CACHE_S;
-                entry.entry_timeout = fs_names_may_stay(c->fs) ? FS_CACHE_S : 0;
+                entry.attr_timeout = fs_past_is_cached(c->fs) ? FS_CACHE_S : 0;
+                entry.entry_timeout =
+                    fs_names_may_stay(c->fs) ? entry.attr_timeout : 0;
             }
         }
         c->offset++;

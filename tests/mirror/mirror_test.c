@@ -218,7 +218,8 @@ TEST(mirror, another_history_is_read_anew)
     another_history(w);
     EXPECT_INT(rig_range(&w->rig, &spec, w->text, sizeof w->text), ST_OK);
     EXPECT_TEXT(w->text, "/d/a=other@2,2,1 1");
-    EXPECT_TEXT(w->told, "put /long put /d/a put /long ");
+    EXPECT_TEXT(w->told,
+                "put /long delete /d/a put /d/a delete /long put /long ");
     end(w);
 }
 

@@ -218,6 +218,50 @@ def a_cluster_that_begins_anew_is_followed(base):
     server.close()
 
 
+def restore_behind_a_paused_mount(base, kind):
+    server, mount = mounted(base, kind)
+    backup, root = os.path.join(server.base, "backup.db"), mount.root
+    etcdctl(server.endpoint, "put", "/kept", "kept")
+    etcdctl(server.endpoint, "snapshot", "save", backup)
+    for key, value in (("/same", "lost"), ("/lost", "1"), ("/last", "1")):
+        etcdctl(server.endpoint, "put", key, value)
+    past = root + "/.keelfs/at/4"
+    for directory in (root, past):
+        expect_equal(calls.read(directory + "/same"), b"lost")
+    expect_equal(sorted(os.listdir(past)), ["kept", "lost", "same"])
+    mount.process.send_signal(signal.SIGSTOP)
+    try:
+        server.stop()
+        subprocess.run(["rm", "-r", server.data], check=True)
+        peer = "http://127.0.0.1:%d" % server.peer_port
+        subprocess.run(["etcdctl" if kind == "etcd" else rig.keelfs(), "snapshot", "restore", backup,
+                        "--data-dir", server.data, "--name", "s1", "--initial-cluster", "s1=" + peer,
+                        "--initial-advertise-peer-urls", peer],
+                       env=dict(os.environ, ETCDCTL_API="3"), capture_output=True, check=True)
+        server.start()
+        # The same revisions again, and the last of them with the same change.
+        for key, value in (("/same", "true"), ("/new", "1"), ("/last", "1"), ("/more", "1")):
+            etcdctl(server.endpoint, "put", key, value)
+    finally:
+        mount.process.send_signal(signal.SIGCONT)
+    tap.wait_until(lambda: calls.errno_of(os.listdir, root) == "ok", 30, "a listing")
+    expect_equal(sorted(os.listdir(root)), ["kept", "last", "more", "new", "same"], kind)
+    expect_equal(sorted(os.listdir(past)), ["kept", "new", "same"], kind)
+    for directory in (root, past):
+        expect_equal(calls.read(directory + "/same"), b"true", directory)
+    expect(not os.path.exists(past + "/lost"), "a name of the lost history is still there")
+    calls.put(root + "/same", b"written")
+    expect_equal(etcdctl(server.endpoint, "get", "/same", "--print-value-only"), "written\n")
+    expect_equal(remote.end(mount), 0, "exit status")
+    server.close()
+
+
+@test(limit=120)
+def a_restored_cluster_that_has_passed_the_mount_is_followed(base):
+    for kind in KINDS:
+        restore_behind_a_paused_mount(base, kind)
+
+
 @test(limit=60)
 def a_prefix_is_all_that_is_shown(base):
     server = Server(base=base, kind="etcd")
