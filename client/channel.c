@@ -261,6 +261,8 @@ static void status_came(struct grpc_client_call *call,
     } else if (how->code != GRPC_UNIMPLEMENTED) {
         if (c->state == CHANNEL_GREETING) {
             go_on(c);
+        } else if (how->code == GRPC_DEADLINE_EXCEEDED) {
+            channel_suspect(c);
         }
         return;
     }
@@ -309,6 +311,8 @@ static void look_at_member(struct client_conn *n)
         go_on(n->client); /* a protocol error, or no stream IDs are left */
     } else if (n->call.client == NULL) {
         ask(n, "/etcdserverpb.Maintenance/Status", NULL, status_came);
+    } else {
+        channel_suspect(n->client); /* the last request is still unanswered */
     }
 }
 
