@@ -294,9 +294,8 @@ static void written(struct kv_call *call)
     bool changed = true;
     const bool taken =
         st == ST_OK &&
-        (a->mirror->plain
-             ? mirror_plan_was_taken(&a->plan, r)
-             : mirror_plan_was_done(&a->plan, &a->arena, r, &changed));
+        (a->plain ? mirror_plan_was_taken(&a->plan, r)
+                  : mirror_plan_was_done(&a->plan, &a->arena, r, &changed));
     const bool withdrawn = st == ST_NO_LEADER && a->epoch != a->mirror->epoch;
     if (taken && changed && call->header.revision <= a->mirror->revision) {
         answer(a, ST_TIMEOUT); /* a load has passed over its events */
@@ -378,8 +377,9 @@ static void run_txn(struct mirror_ask *a)
     }
     arena_fini(&a->arena);
     a->arena = (struct arena){0};
+    a->plain = m->plain;
     const enum status st =
-        m->plain ? mirror_plan(&m->keys, &a->arena, &txn->spec, &a->plan)
+        a->plain ? mirror_plan(&m->keys, &a->arena, &txn->spec, &a->plan)
                  : mirror_plan_whole(&m->keys, &a->arena, &txn->spec, &a->plan);
     if (st == ST_NOT_FOUND) {
         fetch(a, a->plan.missing, 0);

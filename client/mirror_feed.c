@@ -318,6 +318,12 @@ static void take_item(struct mirror *m, const struct kv_item *item,
         return;
     }
     m->is_intact = false;
+    /* Etcd has no attributes: a mode that was set here outlives a restore. */
+    const bool keeps_attrs = old != NULL && item->ino == 0 &&
+                             old->create_revision == item->create_revision;
+    struct buf attrs = {0};
+    buf_append(&attrs, keeps_attrs ? payload_bytes(old->attrs) : BYTES_NONE);
+    const struct mirror_change change = {.attrs = buf_bytes(&attrs)};
     /* Watchers rely on a key's revisions to grow for as long as it exists. */
     if (old != NULL && (old->create_revision != item->create_revision ||
                         old->mod_revision >= item->mod_revision)) {
@@ -327,7 +333,10 @@ static void take_item(struct mirror *m, const struct kv_item *item,
         tell(m, &gone, 1, NULL);
         buf_fini(&key);
     }
-    const struct kv_event e = put(m, item, NULL, now_ns);
+    const bool is_replaced = mirror_find(&m->keys, item->key) == NULL;
+    const struct kv_event e =
+        put(m, item, keeps_attrs && is_replaced ? &change : NULL, now_ns);
+    buf_fini(&attrs);
     mirror_find(&m->keys, item->key)->load = m->load;
     tell(m, &e, 1, NULL);
 }

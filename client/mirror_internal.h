@@ -145,6 +145,7 @@ struct mirror_ask {
     const void *maker;
     enum mirror_stage stage;
     bool is_txn;
+    bool plain; /* as the store was when the transaction was planned */
     bool synced;
     bool done;      /* it changed nothing: only its results are missing */
     int64_t needs;  /* revision */

@@ -229,6 +229,8 @@ def restore_behind_a_paused_mount(base, kind):
     for directory in (root, past):
         expect_equal(calls.read(directory + "/same"), b"lost")
     expect_equal(sorted(os.listdir(past)), ["kept", "lost", "same"])
+    if kind == "etcd":
+        os.chmod(root + "/same", 0o600)  # the mount alone knows this
     mount.process.send_signal(signal.SIGSTOP)
     try:
         server.stop()
@@ -250,6 +252,8 @@ def restore_behind_a_paused_mount(base, kind):
     for directory in (root, past):
         expect_equal(calls.read(directory + "/same"), b"true", directory)
     expect(not os.path.exists(past + "/lost"), "a name of the lost history is still there")
+    if kind == "etcd":
+        expect_equal(os.stat(root + "/same").st_mode & 0o777, 0o600, "the mode")
     calls.put(root + "/same", b"written")
     expect_equal(etcdctl(server.endpoint, "get", "/same", "--print-value-only"), "written\n")
     expect_equal(remote.end(mount), 0, "exit status")
