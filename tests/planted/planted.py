@@ -20,6 +20,9 @@ import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from bugs import BUGS, CHANGES, MEMBERS, RARE, SQUALLS
+from client_bugs import CLIENT_BUGS
+
+BUGS = BUGS + CLIENT_BUGS
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SEED_SECONDS = 60  # a run takes a fraction of one; a bug may make it hang
@@ -103,7 +106,7 @@ def build(directory):
         if done.returncode != 0:
             sys.exit(done.stdout)
     done = subprocess.run(["ninja", "-C", out, "tests/sim/keelfs-sim",
-                           "tests/sim/read_lease_walks"], **quiet)
+                           "tests/sim/read_lease_walks", "tests/mirror/client_sim"], **quiet)
     if done.returncode != 0:
         sys.exit(done.stdout)
     return os.path.join(out, "tests/sim/keelfs-sim")
@@ -136,10 +139,24 @@ def hunt_leases(simulator, environment, first_seed, seeds):
     return None, "squalls do not find it"
 
 
+def hunt_client(simulator, environment, first_seed, seeds):
+    """The simulation of client/. Five of its seeds are run for each one asked for."""
+    program = os.path.join(os.path.dirname(simulator), "../mirror/client_sim")
+    done = subprocess.run(
+        [program], env=dict(environment, SEED=str(first_seed), CLIENT_SEEDS=str(5 * seeds)),
+        capture_output=True, text=True)
+    found = re.search(r"seed (\d+) .*FAILED", done.stderr)
+    if found:
+        return int(found.group(1)) - first_seed + 1, why_it_stopped(done)
+    return None, "not found"
+
+
 def hunt(simulator, name, first_seed, seeds):
     """The number of seeds it took, and what found it; (None, …) when nothing
     did."""
     environment = dict(os.environ, KEELFS_PLANTED=name)
+    if any(name == bug[0] for bug in CLIENT_BUGS):
+        return hunt_client(simulator, environment, first_seed, seeds)
     if name in SQUALLS:
         return hunt_leases(simulator, environment, first_seed, seeds)
     more = ["--changes", "1"] if name in CHANGES else []
