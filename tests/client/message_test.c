@@ -6,8 +6,16 @@
 #include "client/message.h"
 #include "tests/lib/test.h"
 
+#define ALL_KEYS                                                               \
+    {                                                                          \
+        {(const uint8_t *)"", 1},                                              \
+        {                                                                      \
+            (const uint8_t *)"", 1                                             \
+        }                                                                      \
+    }
+
 static const struct kv_op ops[] = {
-    {.type = KV_OP_RANGE},
+    {.type = KV_OP_RANGE, .range = {.keys = ALL_KEYS}},
     {.type = KV_OP_PUT, .put = {.keep_lease = true}},
     {.type = KV_OP_DELETE_RANGE}};
 static const struct kv_txn_spec txn = {
@@ -16,7 +24,7 @@ static const struct kv_txn_spec txn = {
 static void read_all(struct bytes answer)
 {
     struct arena a = {0};
-    const struct kv_range_spec spec = {.keys_only = false};
+    const struct kv_range_spec spec = {.keys = ALL_KEYS};
     struct kv_range_result range;
     struct kv_txn_result result;
     struct message_watch watch;
@@ -121,4 +129,23 @@ TEST(message, transactions_have_a_depth)
     EXPECT_INT(message_check_txn(&specs[KV_TXN_DEPTH_MAX - 2], 1, true), ST_OK);
     EXPECT_INT(message_check_txn(&specs[KV_TXN_DEPTH_MAX - 1], 1, true),
                ST_TOO_MANY_OPS);
+}
+
+/* A load whose page ends with such a key would never advance. */
+TEST(message, a_key_outside_the_range_is_an_error)
+{
+    struct arena a = {0};
+    struct buf answer = {0};
+    struct kv_range_result result;
+    struct kv_range_spec spec = {.keys = {bytes_of("a"), bytes_of("c")}};
+    const size_t kv = wire_begin(&answer, 2);
+    wire_add_text(&answer, 1, "b");
+    wire_end(&answer, kv);
+    EXPECT_INT(message_read_range(&a, buf_bytes(&answer), &spec, &result),
+               ST_OK);
+    spec.keys.key = bytes_of("bb");
+    EXPECT_INT(message_read_range(&a, buf_bytes(&answer), &spec, &result),
+               ST_IO);
+    buf_fini(&answer);
+    arena_fini(&a);
 }

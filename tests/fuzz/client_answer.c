@@ -6,17 +6,26 @@
 #include "proto/kv_response.h"
 #include "tests/fuzz/fuzz.h"
 
+#define ALL_KEYS                                                               \
+    {                                                                          \
+        {(const uint8_t *)"", 1},                                              \
+        {                                                                      \
+            (const uint8_t *)"", 1                                             \
+        }                                                                      \
+    }
+
 static const struct kv_op inner_ops[] = {{.type = KV_OP_RANGE}};
 static const struct kv_txn_spec inner = {.success = inner_ops,
                                          .success_count = 1};
 static const struct kv_op ops[] = {
-    {.type = KV_OP_RANGE, .range = {.keys_only = true, .limit = 3}},
+    {.type = KV_OP_RANGE,
+     .range = {.keys = ALL_KEYS, .keys_only = true, .limit = 3}},
     {.type = KV_OP_PUT, .put = {.keep_lease = true}},
     {.type = KV_OP_DELETE_RANGE, .delete_range = {.prev_kv = true}},
     {.type = KV_OP_TXN, .txn = &inner}};
 static const struct kv_txn_spec txn = {
     .success = ops, .success_count = 4, .failure = ops, .failure_count = 1};
-static const struct kv_range_spec range = {.limit = 100};
+static const struct kv_range_spec range = {.keys = ALL_KEYS, .limit = 100};
 
 static void touch_items(const struct kv_item *items, size_t count)
 {

@@ -59,7 +59,7 @@ struct world {
     size_t keys_count; /* in there */
     int64_t request_ms;
     struct loop_timer *others, *faults;
-    bool is_running, is_loaded;
+    bool is_running, is_loaded, reads_all;
     unsigned restores; /* before the client's last connection */
     struct caller callers[CALLERS];
 
@@ -319,9 +319,9 @@ static void submit_read(struct caller *c)
     c->range = (struct kv_range){
         .call = {.done = done},
         .spec = {.keys = w.mirrored,
-                 .keys_only = sim_one_in(2),
+                 .keys_only = !w.reads_all && sim_one_in(2),
                  .serializable = c->operation == READ_SERIALIZABLE}};
-    if (sim_one_in(3)) {
+    if (!w.reads_all && sim_one_in(3)) {
         c->range.spec.keys = (struct kv_keys){.key = sim_key(some_key())};
     }
     kv_range(store_of(c), &c->range);
@@ -501,6 +501,24 @@ static void check_recovery(void)
     }
 }
 
+/* The copy has every value after a read of all of them. */
+static void check_without_leader(void)
+{
+    struct caller *c = &w.callers[0];
+    w.reads_all = true;
+    submit(c, READ);
+    sim_run_for((w.request_ms + LATE_MS) * MS);
+    for (size_t i = 0; i < sim.endpoints_count; i++) {
+        sim.endpoints[i] = (struct sim_endpoint){.leaderless_ns = INT64_MAX};
+    }
+    sim_conn_kill(sim.newest, false);
+    sim_run_for(sim_below(2000 * MS));
+    submit(c, READ_SERIALIZABLE);
+    sim_run_for((w.request_ms + LATE_MS) * MS);
+    sim_check(!c->is_busy && c->status == ST_OK,
+              "a serializable read needs a leader");
+}
+
 static void end(void)
 {
     mirror_stop(w.mirror);
@@ -545,6 +563,7 @@ static uint64_t run(uint64_t seed)
     } else {
         sim_run_for(FAULTS_MS * MS);
         check_recovery();
+        check_without_leader();
     }
     end();
     return sim.digest;

@@ -30,6 +30,8 @@ CLIENT_BUGS = [
      "client/request.c", "    if (r->is_withdrawn) {", "    if (!BUG && r->is_withdrawn) {"),
     ("client-unverified-read", "serializable reads never wait for the verification",
      "client/mirror.c", "!status.writable", "(BUG || !status.writable)"),
+    ("client-serializable-needs-leader", "serializable reads always wait for it",
+     "client/mirror.c", "    return m->is_intact &&", "    return !BUG && m->is_intact &&"),
     ("client-revision-goes-back", "a file's revision goes back after a restore",
      "client/mirror_feed.c", "old->mod_revision >= item->mod_revision",
      "(!BUG && old->mod_revision >= item->mod_revision)"),
