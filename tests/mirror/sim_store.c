@@ -58,8 +58,12 @@ static struct sim_state *next_state(void)
 
 static void commit(struct sim_state *s)
 {
-    if (memcmp(s->keys, sim.history[sim.revision]->keys, sizeof s->keys) != 0) {
-        make_current(s);
+    const struct sim_state *before = sim.history[sim.revision];
+    for (size_t i = 0; i < SIM_KEYS; i++) {
+        if (s->keys[i].mod_revision != before->keys[i].mod_revision) {
+            make_current(s);
+            return;
+        }
     }
 }
 
