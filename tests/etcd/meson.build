@@ -32,6 +32,7 @@ etcd_tests = {
 
 foreach name, how : etcd_tests
   test('etcd ' + name, etcd_python, args: [files(how[0]), how[2]],
-    env: etcd_env, depends: keelfs_exe, protocol: 'tap', suite: 'real',
+    env: etcd_env, depends: keelfs_exe, protocol: 'tap',
+    suite: name == 'differential self' ? ['real', 'soak'] : 'real',
     timeout: how[1], priority: how[1])
 endforeach

@@ -4,5 +4,5 @@ test('etcdfile', test_etcdfile, protocol: 'tap', env: tap, suite: 'fast')
 
 test_etcdfile_slow = executable('etcdfile_slow', 'million_slow.c',
   dependencies: [etcdfile_dep, test_dep])
-test('etcdfile slow', test_etcdfile_slow, protocol: 'tap', env: tap, suite: 'slow',
+test('etcdfile slow', test_etcdfile_slow, protocol: 'tap', env: tap, suite: ['slow', 'soak'],
   timeout: 600)

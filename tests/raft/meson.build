@@ -11,4 +11,4 @@ test('raft', raft_test, protocol: 'tap', env: tap, suite: 'fast')
 
 # The same walks, many more of them.
 test('raft walks', raft_test, args: ['-f', 'random*'], protocol: 'tap',
-  env: ['CMOCKA_MESSAGE_OUTPUT=TAP', 'WALKS=3000'], suite: 'slow', timeout: 300)
+  env: ['CMOCKA_MESSAGE_OUTPUT=TAP', 'WALKS=3000'], suite: ['slow', 'soak'], timeout: 300)

@@ -20,11 +20,24 @@ tap.TESTS.clear()  # operations_test's own
 
 TOP = os.path.realpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", ".."))
 
+# Saves minutes outside the soak: an object that the tests' own build has is copied, not compiled.
+COMPILER = """#!/bin/sh
+for word; do
+    [ "$previous" = -o ] && [ "${word%.o}" != "$word" ] && cp "$BUILT/$word" "$word" 2>/dev/null && exit
+    previous=$word
+done
+exec cc "$@"
+"""
+
 
 def build_packages(base):
-    """In a folder of the test, and unoptimized, which takes a quarter of the time."""
-    done = subprocess.run([os.path.join(TOP, "dev"), "package", base],
-                          env={**os.environ, "DEB_BUILD_OPTIONS": "noopt noautodbgsym", "DEB_CFLAGS_APPEND": "-g0"},
+    env = {**os.environ, "DEB_BUILD_OPTIONS": "noautodbgsym"}
+    if not tap.SOAK:
+        env.update(CC=os.path.join(base, "compiler"), BUILT=os.path.dirname(os.path.dirname(rig.keelfs())))
+        with open(env["CC"], "w") as f:
+            f.write(COMPILER)
+        os.chmod(env["CC"], 0o755)
+    done = subprocess.run([os.path.join(TOP, "dev"), "package", base], env=env,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     expect_equal(done.returncode, 0, "status of ./dev package (%s)" % done.stdout)
     return glob.glob(os.path.join(base, "build-package", "*.deb"))

@@ -77,10 +77,13 @@ endforeach
 
 # In the soak these compare how long things take, and run alone.
 alone = ['cluster', 'hostile', 'large']
+# Repetitions of other files' tests, which run in the soak only.
+soak = ['names on two nodes', 'names on etcd', 'saves on etcd', 'events on etcd']
 
 foreach name, how : real_tests
   test('real ' + name, python3, args: [files(name.split(' ')[0] + '_test.py'), how[1]],
-    env: real_env, depends: real_needs, protocol: 'tap', suite: 'real',
+    env: real_env, depends: real_needs, protocol: 'tap',
+    suite: name in soak ? ['real', 'soak'] : 'real',
     timeout: how[0], is_parallel: name not in alone,
     priority: how[0])
 endforeach

@@ -17,6 +17,8 @@ from tap import expect, expect_equal, test
 DOWN, RIGHT, ENTER = "\ue015", "\ue014", "\ue007"
 MARKUP = "<img src=x onerror=\"window.hurt=1\"><script>window.hurt=1</script>"
 
+SLOW_BROWSER = "each browser test takes seconds of CPU"
+
 
 def coded(text: str | bytes) -> str:
     return base64.b64encode(text if isinstance(text, bytes) else text.encode()).decode()
@@ -110,7 +112,7 @@ def the_tree_leads_to_a_value(b: Browser, s: Server) -> None:
     b.sees("deleted")
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def the_tree_obeys_the_keyboard(b: Browser, s: Server) -> None:
     s.put("/keyboard/a", "typed")
     b.open("about:blank")
@@ -156,7 +158,7 @@ def the_tree_misses_no_change_while_it_is_read(b: Browser, s: Server) -> None:
     b.find("third")
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def folders_of_many_keys_come_in_pages(b: Browser, s: Server) -> None:
     names = ["/many/%04d/%d" % (n // 5, n % 5) for n in range(2200)]
     for start in range(0, len(names), 110):
@@ -197,7 +199,7 @@ def an_edit_is_saved_and_no_other_is_lost(b: Browser, s: Server) -> None:
     expect_equal(s.get("/edit"), "mine", "what is to replace it")
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def what_was_typed_stays_while_another_key_is_looked_at(b: Browser, s: Server) -> None:
     s.put("/typed/a", "one")
     s.put("/typed/b", "another")
@@ -284,7 +286,7 @@ def going_back_restores_modes_and_directories(b: Browser, s: Server) -> None:
     expect_equal(record_of("/modes/f")[0], private, "a file that was deleted while it was edited")
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def a_folder_is_compared_with_its_past(b: Browser, s: Server) -> None:
     s.put("/folder/kept", "1")
     s.put("/folder/gone", "text that was lost")
@@ -302,7 +304,7 @@ def a_folder_is_compared_with_its_past(b: Browser, s: Server) -> None:
     tap.wait_until(lambda: s.get("/folder/gone") == "text that was lost", 5, "its return")
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def what_mounts_keep_is_not_in_the_way(b: Browser, s: Server) -> None:
     before = s.put("/made/file", "1")
     s.put("/made/", "")  # the directory
@@ -339,7 +341,7 @@ def markup_stays_text(b: Browser, s: Server) -> None:
     expect("default-src 'none'" in policy and "unsafe" not in policy, policy)
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def bytes_and_large_values_are_no_burden(b: Browser, s: Server) -> None:
     s.put("/bytes", b"\x00\xff\x10end")
     key_page(b, s, "/bytes")
@@ -350,7 +352,7 @@ def bytes_and_large_values_are_no_burden(b: Browser, s: Server) -> None:
     expect(len(b.text()) < 100000, "all of it is on the page")
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def of_a_heavy_past_only_the_end_is_read(b: Browser, s: Server) -> None:
     for _ in range(60):
         s.put("/heavy", "x" * 100000)
@@ -400,7 +402,7 @@ def who_may_only_read_is_told_so(b: Browser, s: Server) -> None:
         own.close()
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def a_phone_shows_all_without_scrolling_sideways(b: Browser, s: Server) -> None:
     key = "/phone/" + "a-long-name-" * 12
     s.put(key, "a long line " * 40)
@@ -418,7 +420,7 @@ def a_phone_shows_all_without_scrolling_sideways(b: Browser, s: Server) -> None:
         b.size(1280, 800)
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def nothing_is_asked_of_another_host(b: Browser, s: Server) -> None:
     b.log("performance")
     b.log("browser")

@@ -40,16 +40,6 @@ def isolation():
         return []
 
 
-def lower_priority(pid):
-    """Servers under test have real timers, so they get the processors first."""
-    try:
-        os.setpriority(os.PRIO_PGRP, pid, 10)
-        with open("/proc/%d/autogroup" % pid, "w") as group:  # where sessions share the time equally
-            group.write("10")
-    except OSError:
-        pass
-
-
 def signal_group(pid, number):
     try:
         os.killpg(pid, number)
@@ -80,8 +70,6 @@ def execute(job, stop=None):
                                        start_new_session=True)
         except OSError as error:
             return {**entry, "stderr": str(error)}
-        if not job.real:
-            lower_priority(process.pid)
         ended = reap(process.pid, job.timeout, stop or threading.Event())
         timed_out = ended is None
         for number in (signal.SIGINT, signal.SIGKILL):  # SIGINT lets a test unmount

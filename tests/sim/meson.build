@@ -18,6 +18,6 @@ walks = executable('read_lease_walks', 'read_lease_walks.c',
   dependencies: [node_dep, test_dep])
 test('read lease walks', walks, protocol: 'tap', env: tap, suite: 'fast')
 test('read lease walks, many', walks, protocol: 'tap',
-  env: ['CMOCKA_MESSAGE_OUTPUT=TAP', 'WALKS=3000'], suite: 'slow', timeout: 300)
+  env: ['CMOCKA_MESSAGE_OUTPUT=TAP', 'WALKS=3000'], suite: ['slow', 'soak'], timeout: 300)
 test('sim checkers', executable('linear_test', 'linear_test.c', 'linear.c',
   dependencies: [test_dep]), protocol: 'tap', env: tap, suite: 'fast')

@@ -12,4 +12,4 @@ wal_mutation_test = executable('wal_mutation_test', 'mutation_test.c',
   c_args: '-DMUTATION_STEP=1', link_with: wal_rig,
   include_directories: root, dependencies: [wal_dep, test_dep])
 test('wal_mutation', wal_mutation_test, protocol: 'tap', env: tap,
-  suite: 'slow', timeout: 600)
+  suite: ['slow', 'soak'], timeout: 600)
