@@ -185,8 +185,10 @@ static EVP_PKEY *pem_key(const struct buf *file, bool is_private)
 {
     BIO *bio = BIO_new_mem_buf(file->data, (int)file->size);
     must(bio != NULL);
-    EVP_PKEY *key = is_private ? PEM_read_bio_PrivateKey(bio, NULL, NULL, NULL)
-                               : PEM_read_bio_PUBKEY(bio, NULL, NULL, NULL);
+    char password[] = ""; /* or OpenSSL prompts for one, and blocks */
+    EVP_PKEY *key = is_private
+                        ? PEM_read_bio_PrivateKey(bio, NULL, NULL, password)
+                        : PEM_read_bio_PUBKEY(bio, NULL, NULL, password);
     BIO_free(bio);
     return key;
 }

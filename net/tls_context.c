@@ -98,10 +98,13 @@ static enum status load_shown(struct tls_context *c,
     if (SSL_CTX_use_certificate_chain_file(c->ssl, o->cert_file) != 1) {
         return unusable(o->cert_file, "certificate", reterr);
     }
+    /* OpenSSL has a slot for each key type. It loads a key of another type than
+     * the certificate's without an error, into a slot without a certificate. */
     const int done =
         SSL_CTX_use_PrivateKey_file(c->ssl, o->key_file, SSL_FILETYPE_PEM);
-    if (done != 1 &&
-        ERR_GET_REASON(ERR_peek_last_error()) == X509_R_KEY_VALUES_MISMATCH) {
+    if (done == 1 ? SSL_CTX_check_private_key(c->ssl) != 1
+                  : ERR_GET_REASON(ERR_peek_last_error()) ==
+                        X509_R_KEY_VALUES_MISMATCH) {
         ERR_clear_error();
         return fault_set(reterr, ST_INVALID,
                          "the key '%s' is not that of the certificate '%s'",

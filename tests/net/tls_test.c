@@ -2,6 +2,7 @@
  * certificates. */
 
 #include <openssl/err.h>
+#include <openssl/pem.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -437,6 +438,37 @@ TEST(tls, changed_files_count_for_new_sessions)
     EXPECT_BYTES(buf_bytes(&t.server.said), bytes_of("still here"));
     end(&u);
     end(&t);
+}
+
+TEST(tls, a_key_of_another_type_is_refused_and_the_previous_pair_stays)
+{
+    EVP_PKEY *const keys[] = {EVP_RSA_gen(2048), EVP_EC_gen("P-384"),
+                              EVP_PKEY_Q_keygen(NULL, NULL, "ED25519"),
+                              EVP_PKEY_Q_keygen(NULL, NULL, "ED448"),
+                              EVP_PKEY_Q_keygen(NULL, NULL, "X25519")};
+    for (size_t i = 0; i < 2 * count_of(keys); i++) {
+        char name[32];
+        (void)snprintf(name, sizeof name, "type-%zu", i);
+        const struct pair p = own(name, "localhost", 1);
+        struct tls_options o = server_of(&p);
+        o.is_server = i % 2 == 0;
+        struct tls *t = made(&o);
+        const struct tls_context *before = t->context;
+        FILE *file = fopen(p.key, "we");
+        must(file != NULL);
+        EXPECT(
+            PEM_write_PrivateKey(file, keys[i / 2], NULL, NULL, 0, NULL, NULL));
+        EXPECT_INT(fclose(file), 0);
+        tls_session_free(tls_session_new(t, "localhost"));
+        EXPECT(t->context == before);
+        tls_free(t);
+        struct fault fault;
+        EXPECT_INT(tls_new(&o, &t, &fault), ST_INVALID);
+        EXPECT(strstr(fault.text, p.key) != NULL);
+    }
+    for (size_t i = 0; i < count_of(keys); i++) {
+        EVP_PKEY_free(keys[i]);
+    }
 }
 
 TEST(tls, files_that_are_no_good_are_named)
