@@ -114,7 +114,7 @@ static void probe_free(struct probe *p)
 
 static void answer_health(struct probe *p, const char *reason)
 {
-    char text[256];
+    char text[512];
     struct api *a = p->api;
     const bool good = reason[0] == '\0';
     a->counts.health_success += good;
@@ -172,6 +172,8 @@ static void begin_health(struct probe *p, struct bytes query)
         answer_health(p, "ALARM CORRUPT");
     } else if (!serializable && api_status(p->api)->leader == 0) {
         answer_health(p, "RAFT NO LEADER");
+    } else if (!serializable && api_status(p->api)->not_joined) {
+        answer_health(p, KV_NOT_JOINED_TEXT);
     } else {
         read_health_key(p, serializable, health_read);
     }
@@ -203,7 +205,7 @@ static void add(struct buf *b, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 static void add(struct buf *b, const char *format, ...)
 {
-    char line[320];
+    char line[512];
     va_list args;
     va_start(args, format);
     const int size = vsnprintf(line, sizeof line, format, args);
@@ -275,6 +277,10 @@ static void next_check(struct probe *p)
             read_health_key(p, true, check_read);
             return;
         case CHECK_LINEARIZABLE:
+            if (api_status(p->api)->not_joined) { /* not the cluster's data */
+                fail_check(p, p->reading, KV_NOT_JOINED_TEXT);
+                break;
+            }
             read_health_key(p, false, check_read);
             return;
         case CHECK_LEARNER:

@@ -11,6 +11,7 @@
 #include "ctl/print.h"
 #include "ctl/session.h"
 #include "ctl/waiting.h"
+#include "kv/kv.h"
 #include "net/loop.h"
 
 const struct ctl_flag ctl_endpoint_flags[] = {
@@ -68,6 +69,20 @@ struct health {
     bool healthy;
 };
 
+static bool has_not_joined(void)
+{
+    Etcdserverpb__StatusRequest status = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    const char *why;
+    const Etcdserverpb__StatusResponse *r =
+        session_try("/etcdserverpb.Maintenance/Status", &status.base,
+                    &etcdserverpb__status_response__descriptor, &why);
+    bool found = false;
+    for (size_t i = 0; r != NULL && i < r->n_errors; i++) {
+        found |= strcmp(r->errors[i], KV_NOT_JOINED_TEXT) == 0;
+    }
+    return found;
+}
+
 /* A read by quorum, and no alarm; a user who may not read the key has shown as
  * much. */
 static const char *sickness(void)
@@ -81,6 +96,9 @@ static const char *sickness(void)
                     &etcdserverpb__range_response__descriptor, &why) == NULL &&
         strcmp(why, denied) != 0) {
         return strdup(why);
+    }
+    if (has_not_joined()) {
+        return KV_NOT_JOINED_TEXT;
     }
     const Etcdserverpb__AlarmResponse *r =
         session_try("/etcdserverpb.Maintenance/Alarm", &alarms.base,

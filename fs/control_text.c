@@ -191,6 +191,9 @@ static void add_health(const struct kv_status *s, struct buf *to)
             add(to, "%s", troubles[i]);
         }
     }
+    if (s->not_joined) {
+        add(to, "%s", KV_NOT_JOINED_TEXT);
+    }
     if (to->size == 0) {
         add(to, "ok");
     }

@@ -160,6 +160,13 @@ struct kv_member {
     bool is_self, is_learner;
 };
 
+#define KV_NOT_JOINED_TEXT                                                     \
+    "this member has only ever run alone and has not joined the others in "    \
+    "--initial-cluster, so its writes reach none of them. To join, stop it, "  \
+    "move its data directory away and start it again (after 'keelfs member "   \
+    "add' if that cluster does not list it). To stay alone, remove the "       \
+    "others from --initial-cluster"
+
 /* Facts about the local view, without waiting. */
 struct kv_status {
     struct kv_header header;
@@ -181,8 +188,9 @@ struct kv_status {
                        a read lease says so */
     bool plain; /* attribute records and numbers of files are kept on this side
                    alone: others see neither, nor links and special files */
-    uint64_t size_bytes;        /* of the store's file, never below used */
-    uint64_t used_bytes;        /* of it, in use */
+    bool not_joined;     /* it serves, but is not healthy: KV_NOT_JOINED_TEXT */
+    uint64_t size_bytes; /* of the store's file, never below used */
+    uint64_t used_bytes; /* of it, in use */
     uint64_t quota_bytes;       /* writes beyond are refused */
     uint64_t keys_count;        /* live keys */
     uint64_t log_bytes;         /* of the log's files; 0: none is known of */

@@ -291,6 +291,32 @@ static bool other_address(const char *part, size_t size, const char *name,
     return identity_strip_urls(url, to, to_size, reterr) == ST_OK;
 }
 
+/* Asks all of the list and adds their answers to *sum.  cluster_id: the only
+ * cluster whose answers count; 0: any. */
+static enum status collect_answers(struct asked *list, size_t count,
+                                   uint64_t cluster_id,
+                                   const struct peer_tls *tls,
+                                   struct join_result *sum,
+                                   struct fault *reterr)
+{
+    enum status st = ST_OK;
+    if (count > 0) {
+        st = ask_all((struct bytes){question, sizeof question}, list, count,
+                     NULL, tls, reterr);
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct join_result one = {.members = xcalloc(1, sizeof *one.members)};
+        if (st == ST_OK && read_answer(&list[i], &one, reterr) == ST_OK &&
+            (cluster_id == 0 || one.cluster_id == cluster_id)) {
+            join_take_answer(sum, &one);
+        } else {
+            free(one.members);
+        }
+        buf_fini(&list[i].answer);
+    }
+    return st;
+}
+
 #define ADDRESSES_MAX 256 /* more URLs than that are not asked */
 
 static enum status ask_others(const char *name, const char *initial_cluster,
@@ -314,20 +340,7 @@ static enum status ask_others(const char *name, const char *initial_cluster,
         at += part;
         at += *at == ',';
     }
-    enum status st = ST_OK;
-    if (count > 0) {
-        st = ask_all((struct bytes){question, sizeof question}, list, count,
-                     NULL, tls, reterr);
-    }
-    for (size_t i = 0; i < count; i++) {
-        struct join_result one = {.members = xcalloc(1, sizeof *one.members)};
-        if (st == ST_OK && read_answer(&list[i], &one, reterr) == ST_OK) {
-            join_take_answer(ret, &one);
-        } else {
-            free(one.members);
-        }
-        buf_fini(&list[i].answer);
-    }
+    const enum status st = collect_answers(list, count, 0, tls, ret, reterr);
     free(list);
     free(addresses);
     return st;
@@ -357,5 +370,92 @@ enum status join_existing(const char *name, const char *advertised,
                  (unsigned long long)ret->member_id,
                  (unsigned long long)ret->cluster_id);
     }
+    return st;
+}
+
+bool join_names_others(const char *initial_cluster, const char *name,
+                       const char *own_urls)
+{
+    for (const char *at = initial_cluster; *at != '\0';) {
+        const size_t part = strcspn(at, ",");
+        const size_t name_size = strcspn(at, "=,");
+        if (name_size < part && !is_same_url(name, at, name_size) &&
+            !is_same_url(own_urls, at + name_size + 1, part - name_size - 1)) {
+            return true;
+        }
+        at += part;
+        at += *at == ',';
+    }
+    return false;
+}
+
+/* --- before --force-new-cluster --- */
+
+/* Asks the members of `m` but this one, except where `before` (may be NULL) has
+ * the same member with the same URLs.  `m` may be sum->members. */
+static enum status ask_members(const struct membership *m,
+                               const struct membership *before,
+                               uint64_t cluster_id, uint64_t member_id,
+                               const struct peer_tls *tls,
+                               struct join_result *sum, struct fault *reterr)
+{
+    char(*addresses)[MEMBERSHIP_URLS_MAX + 1] =
+        xcalloc(MEMBERSHIP_MAX, sizeof *addresses);
+    struct asked *list = xcalloc(MEMBERSHIP_MAX, sizeof *list);
+    size_t count = 0;
+    for (size_t i = 0; i < m->count; i++) {
+        const struct membership_member *one = &m->members[i];
+        const struct membership_member *asked =
+            before != NULL ? membership_find(before, one->id) : NULL;
+        if (one->id != member_id &&
+            (asked == NULL || strcmp(asked->peer_urls, one->peer_urls) != 0) &&
+            identity_strip_urls(one->peer_urls, addresses[count],
+                                sizeof addresses[count], reterr) == ST_OK) {
+            list[count].addresses = addresses[count];
+            count++;
+        }
+    }
+    const enum status st =
+        collect_answers(list, count, cluster_id, tls, sum, reterr);
+    free(list);
+    free(addresses);
+    return st;
+}
+
+static bool has_majority(const struct join_result *sum, uint64_t member_id,
+                         const uint64_t *voters, size_t count)
+{
+    size_t alive = 0;
+    for (size_t i = 0; i < count; i++) {
+        alive += voters[i] == member_id || has_answered(sum, voters[i]);
+    }
+    return count == 0 || alive > count / 2;
+}
+
+enum status join_check_forced(uint64_t cluster_id, uint64_t member_id,
+                              const struct membership *known,
+                              const struct peer_tls *tls, struct fault *reterr)
+{
+    struct join_result sum = {.members = NULL};
+    enum status st =
+        ask_members(known, NULL, cluster_id, member_id, tls, &sum, reterr);
+    if (st == ST_OK && sum.answered_count > 0) { /* ours may be outdated */
+        st = ask_members(sum.members, known, cluster_id, member_id, tls, &sum,
+                         reterr);
+    }
+    if (st == ST_OK && sum.answered_count > 0) {
+        const struct membership_conf *c = &sum.members->conf;
+        if (has_majority(&sum, member_id, c->voters, c->voters_count) &&
+            has_majority(&sum, member_id, c->outgoing, c->outgoing_count)) {
+            st = fault_set(
+                reterr, ST_EXISTS,
+                "--force-new-cluster is refused: %zu of the other members "
+                "respond, which is enough for a quorum, and the cluster would "
+                "be split in two. Start without the flag "
+                "(ETCD_FORCE_NEW_CLUSTER), or stop the others for good first",
+                sum.answered_count);
+        }
+    }
+    free(sum.members);
     return st;
 }

@@ -43,9 +43,24 @@ enum status join_existing(const char *name, const char *advertised,
                           const struct peer_tls *tls, struct join_result *ret,
                           struct fault *reterr) MUST_USE;
 
-/* Its parts that ask nobody: one answer, which is used up; and what all of them
- * say.  Whoever answers may be behind: who was started is known for sure only
- * to so many voters that every quorum has one of them, besides this member. */
+/* Before --force-new-cluster: asks the members in `known`, and those that they
+ * name.
+ *   ST_EXISTS  those that respond form a quorum, by themselves or with this
+ *              member: forcing would split a working cluster in two */
+enum status join_check_forced(uint64_t cluster_id, uint64_t member_id,
+                              const struct membership *known,
+                              const struct peer_tls *tls,
+                              struct fault *reterr) MUST_USE;
+
+/* Whether initial_cluster has an entry with neither this name nor one of these
+ * peer URLs. */
+bool join_names_others(const char *initial_cluster, const char *name,
+                       const char *own_urls);
+
+/* The parts of join_existing() that ask nobody: one answer, which is used up;
+ * and what all of them say.  Whoever answers may be behind: who was started is
+ * known for sure only to so many voters that every quorum has one of them,
+ * besides this member. */
 void join_take_answer(struct join_result *sum, struct join_result *one);
 enum status join_take_place(struct join_result *ret, const char *advertised,
                             struct fault *reterr) MUST_USE;

@@ -121,6 +121,9 @@ static bool turn(void *arg)
     }
     if (!n->was_ready && replica_is_ready(n->replica)) {
         n->was_ready = true;
+        if (replica_has_not_joined(n->replica)) {
+            log_error("%s", KV_NOT_JOINED_TEXT);
+        }
         n->ready(n->arg);
     }
     const int64_t deadline = replica_next_deadline(n->replica);

@@ -56,6 +56,7 @@ void node_options_default(struct node_options *ret);
 /* Opens the data directory, replays the log, and becomes a member.
  *   ST_BUSY     another process has the directory
  *   ST_INVALID  the directory holds something else, or options contradict it
+ *   ST_EXISTS   force_new_cluster, but the cluster still has a quorum
  *   ST_CORRUPT, ST_NO_SPACE, ST_IO
  * ready(arg) is called once, when the member first knows a leader and has
  * applied everything known to be committed; failed(arg, …) once, when the node

@@ -152,6 +152,15 @@ static void want_turn(void *arg)
     loop_hook_want(&n->hook);
 }
 
+static bool expects_others(const struct node_options *o,
+                           const struct join_result *who)
+{
+    const struct membership_member *self =
+        membership_find(who->members, who->member_id);
+    return self != NULL &&
+           join_names_others(o->initial_cluster, o->name, self->peer_urls);
+}
+
 static enum status open_log(struct node *n, const struct node_options *o,
                             const struct join_result *who, bool is_new,
                             struct disk *disk, struct fault *reterr)
@@ -163,6 +172,7 @@ static enum status open_log(struct node *n, const struct node_options *o,
         .name = o->name,
         .client_urls = o->advertise_client_urls,
         .cluster_token = o->cluster_token,
+        .expects_others = expects_others(o, who),
         .strict = o->strict_reconfig,
         .learners_max = o->learners_max,
         .election_ticks = (uint32_t)(o->election_ms / o->heartbeat_ms),
@@ -316,6 +326,10 @@ static enum status open_parts(struct node *n, const struct node_options *o,
     if (st == ST_OK) {
         st = stored.member_id != 0 ? who_it_was(n, &stored, &who, reterr)
                                    : who_is_new(o, has_log, &who, reterr);
+    }
+    if (st == ST_OK && o->force_new_cluster) {
+        st = join_check_forced(who.cluster_id, who.member_id, who.members,
+                               &o->peer_tls, reterr);
     }
     if (st != ST_OK) {
         disk->ops->free(disk);

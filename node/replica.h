@@ -52,6 +52,7 @@ struct replica_options {
     /* What this member says of itself once it is in; NULL: nothing. */
     const char *name, *client_urls;
     const char *cluster_token; /* part of the ids of new members; NULL: none */
+    bool expects_others;       /* --initial-cluster names other members */
     bool strict;               /* no change of members may cost the quorum */
     size_t learners_max;       /* at once */
     uint32_t election_ticks, heartbeat_ticks;
@@ -143,6 +144,8 @@ const struct raft_entry *replica_recovered(const struct replica *r,
 void replica_set_lost(struct replica *r, uint64_t index, uint64_t term);
 /* The only member there is: nobody has what it loses. */
 bool replica_is_alone(const struct replica *r);
+/* kv_status.not_joined */
+bool replica_has_not_joined(const struct replica *r);
 /* Then this, once.
  *   ST_CORRUPT  log and store contradict each other                          */
 enum status replica_begin(struct replica *r,

@@ -204,6 +204,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .no_space = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE),
         .corrupt = replica_may_serve(r) != ST_OK,
         .current = replica_is_current(r),
+        .not_joined = replica_has_not_joined(r),
         .writable = s.soft.leader != RAFT_NONE && !r->stopped,
         /* What is in memory yet has its place in the file to come. */
         .size_bytes = stats.size_bytes > stats.used_bytes ? stats.size_bytes

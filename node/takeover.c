@@ -158,14 +158,14 @@ static void text_of(const struct buf *from, char *to, size_t size)
 }
 
 /* This one alone votes; the others have to come for the state first. */
-static struct membership *first_members(const struct taking *t)
+static struct membership *first_members(const struct taking *t, bool alone)
 {
     struct membership *m = xcalloc(1, sizeof *m);
     for (size_t i = 0; i < t->count; i++) {
         const struct etcd_member *from = &t->members[i];
         const bool is_self = from == t->self;
         struct membership_member one = {.id = from->id, .started = is_self};
-        if (!is_self && t->options->force_new_cluster) {
+        if (!is_self && alone) {
             continue;
         }
         if (is_self) {
@@ -255,7 +255,7 @@ static enum status take(struct taking *t, struct fault *reterr)
         st = fill_store(t, reterr);
     }
     if (st == ST_OK) {
-        struct membership *m = first_members(t);
+        struct membership *m = first_members(t, t->options->force_new_cluster);
         st = building_set_members(&t->building, m, reterr);
         free(m);
     }
@@ -491,6 +491,11 @@ static enum status run(struct taking *t, struct takeover *ret,
     }
     if (st == ST_OK && !t->options->force_new_cluster) {
         st = choose(t, &joins, reterr);
+    } else if (st == ST_OK) {
+        struct membership *all = first_members(t, false);
+        st = join_check_forced(t->info.cluster_id, t->info.member_id, all,
+                               &t->options->peer_tls, reterr);
+        free(all);
     }
     if (st != ST_OK) {
         return st;
