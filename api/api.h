@@ -54,16 +54,16 @@ void api_options_default(struct api_options *ret);
 struct api *api_new(struct loop *loop, struct kv *kv, struct admin *admin,
                     const struct api_options *options);
 
+struct jwt;
 struct api_auth_options {
-    const char *token; /* --auth-token: "simple", or "jwt,…" */
-    int64_t ttl_s;     /* --auth-token-ttl: how long a simple one may rest */
+    const struct jwt *jwt; /* api/auth.h; NULL: simple tokens */
+    int64_t ttl_s; /* --auth-token-ttl: how long a simple one may rest */
 };
 /* Before the first api_listen(), once: there are users and roles.  Without it
- * Auth's calls end with UNIMPLEMENTED.  auth is borrowed until api_free().
- *   ST_INVALID, and what reading keys gives */
-enum status api_use_auth(struct api *a, struct auth *auth,
-                         const struct api_auth_options *options,
-                         struct fault *reterr) MUST_USE;
+ * Auth's calls end with UNIMPLEMENTED.  auth and jwt are borrowed until
+ * api_free(). */
+void api_use_auth(struct api *a, struct auth *auth,
+                  const struct api_auth_options *options);
 
 enum api_port {
     API_PORT_CLIENTS, /* --listen-client-urls: everything */

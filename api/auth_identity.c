@@ -444,27 +444,12 @@ uint64_t api_auth_revision(const struct api *a)
 
 /* --- life --- */
 
-enum status api_use_auth(struct api *a, struct auth *auth,
-                         const struct api_auth_options *options,
-                         struct fault *reterr)
+void api_use_auth(struct api *a, struct auth *auth,
+                  const struct api_auth_options *options)
 {
-    static const char jwt[] = "jwt,";
     struct api_auth *u = xcalloc(1, sizeof *u);
     must(a->auth == NULL);
-    if (strncmp(options->token, jwt, sizeof jwt - 1) == 0) {
-        const enum status st =
-            jwt_new(options->token + sizeof jwt - 1, &u->jwt, reterr);
-        if (st != ST_OK) {
-            free(u);
-            return st;
-        }
-    } else if (strcmp(options->token, "simple") != 0) {
-        free(u);
-        return fault_set(reterr, ST_INVALID,
-                         "--auth-token is '%s': it must be simple, or jwt and "
-                         "its options",
-                         options->token);
-    }
+    u->jwt = options->jwt;
     u->auth = auth;
     u->ttl_ns = options->ttl_s * 1000 * NS_PER_MS;
     u->listener.on_login = on_login;
@@ -473,7 +458,6 @@ enum status api_use_auth(struct api *a, struct auth *auth,
     u->retry_timer = loop_timer_new(a->loop, retry, u);
     auth_listen(auth, &u->listener);
     a->auth = u;
-    return ST_OK;
 }
 
 void api_auth_free(struct api *a)
@@ -488,7 +472,6 @@ void api_auth_free(struct api *a)
     }
     hmap_fini(&u->sessions);
     loop_timer_free(u->retry_timer);
-    jwt_free(u->jwt);
     free(u);
     a->auth = NULL;
 }

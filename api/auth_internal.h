@@ -8,9 +8,9 @@
 struct api_auth {
     struct auth *auth;
     struct auth_listener listener;
-    struct jwt *jwt;      /* NULL: simple tokens */
-    int64_t ttl_ns;       /* of simple ones */
-    struct hmap sessions; /* by the token's digest */
+    const struct jwt *jwt; /* NULL: simple tokens */
+    int64_t ttl_ns;        /* of simple ones */
+    struct hmap sessions;  /* by the token's digest */
     struct list by_use;
     struct list early; /* struct api_early */
     size_t early_size; /* of their messages */

@@ -148,8 +148,9 @@ static struct api_options options_of(const struct server_options *o)
 
 enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
                          struct auth *auth,
-                         const struct server_options *options, struct tls *tls,
-                         struct clients **ret, struct fault *reterr)
+                         const struct server_options *options,
+                         const struct server_tls *tls, struct clients **ret,
+                         struct fault *reterr)
 {
     struct api_options api_options = options_of(options);
     struct clients *c = xcalloc(1, sizeof *c);
@@ -157,17 +158,14 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
     api_options.slow_arg = c;
     api_options.refused = refused;
     api_options.metrics = more_metrics;
-    api_options.tls = tls;
+    api_options.tls = tls->clients;
     struct fault why;
     c->api = api_new(loop, kv, admin, &api_options);
     const struct api_auth_options auth_options = {
-        .token = options->auth_token, .ttl_s = options->auth_token_ttl_s};
-    enum status st = api_use_auth(c->api, auth, &auth_options, &why);
-    if (st != ST_OK) {
-        clients_free(c);
-        return fault_set(reterr, st, "%s", why.text);
-    }
-    st = listen_at_each(c, options->listen_client_urls, API_PORT_CLIENTS, &why);
+        .jwt = tls->jwt, .ttl_s = options->auth_token_ttl_s};
+    api_use_auth(c->api, auth, &auth_options);
+    enum status st =
+        listen_at_each(c, options->listen_client_urls, API_PORT_CLIENTS, &why);
     if (st != ST_OK && !options->client_urls_given &&
         options->mounts_count > 0) {
         log_warn("no port for clients: %s; the mounts are served all the same "

@@ -10,11 +10,12 @@ struct clients;
 
 /* Listens at every URL of the options.  A default that somebody else listens at
  * is no failure when there are mounts to serve: a warning says so.  The status
- * and text are api_listen()'s.  tls: NULL for none; borrowed until the end. */
+ * and text are api_listen()'s.  tls is borrowed until the end. */
 enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
                          struct auth *auth,
-                         const struct server_options *options, struct tls *tls,
-                         struct clients **ret, struct fault *reterr) MUST_USE;
+                         const struct server_options *options,
+                         const struct server_tls *tls, struct clients **ret,
+                         struct fault *reterr) MUST_USE;
 
 /* /metrics says something of them from now on; NULL: no more. */
 void clients_show_mounts(struct clients *c, const struct mounts *m);

@@ -12,16 +12,18 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "base/codec.h"
 #include "base/must.h"
 
-#define VARIABLE   "HANDOVER_OF_KEELFS"
-#define THEIR_FD   3
-#define MOUNTS_MAX 64 /* descriptors in one message */
-#define WAIT_MS    1000
+#define VARIABLE     "HANDOVER_OF_KEELFS"
+#define THEIR_FD     3
+#define MOUNTS_MAX   64 /* descriptors in one message */
+#define WAIT_MS      1000
+#define EXIT_POLL_MS 10
 
 enum word { READY = 'r', TAKE = 't', SERVED = 's' };
 
@@ -104,6 +106,15 @@ static int hear(int fd, int fds[MOUNTS_MAX + 1], size_t *ret_count)
 
 /* --- the old process --- */
 
+/* A reload ignores this flag, but one that goes back to 0.2.0 would not. */
+static bool is_force_flag(const char *word)
+{
+    static const char name[] = "force-new-cluster";
+    const size_t dashes = strspn(word, "-");
+    return dashes > 0 && strcspn(word + dashes, "=") == sizeof name - 1 &&
+           strncmp(word + dashes, name, sizeof name - 1) == 0;
+}
+
 /* The words of /proc/self/cmdline, each ended by a NUL. */
 static char **own_words(struct buf *text)
 {
@@ -121,7 +132,9 @@ static char **own_words(struct buf *text)
     size_t count = 0;
     for (size_t at = 0; at < text->size;
          at += strlen((char *)text->data + at) + 1) {
-        words[count++] = (char *)text->data + at;
+        if (!is_force_flag((char *)text->data + at)) {
+            words[count++] = (char *)text->data + at;
+        }
     }
     return words;
 }
@@ -129,7 +142,8 @@ static char **own_words(struct buf *text)
 /* Ours, and where the socket is; not whom the service manager watches. */
 static char **their_environment(char *socket)
 {
-    static const char *const left_out[] = {"WATCHDOG_PID=", VARIABLE "="};
+    static const char *const left_out[] = {"WATCHDOG_PID=", VARIABLE "=",
+                                           "ETCD_FORCE_NEW_CLUSTER="};
     size_t count = 0;
     while (environ[count] != NULL) {
         count++;
@@ -137,13 +151,49 @@ static char **their_environment(char *socket)
     char **all = (char **)xcalloc(count + 2, sizeof *all);
     size_t at = 0;
     for (size_t i = 0; i < count; i++) {
-        if (strncmp(environ[i], left_out[0], strlen(left_out[0])) != 0 &&
-            strncmp(environ[i], left_out[1], strlen(left_out[1])) != 0) {
+        bool is_kept = true;
+        for (size_t j = 0; j < count_of(left_out); j++) {
+            is_kept &=
+                strncmp(environ[i], left_out[j], strlen(left_out[j])) != 0;
+        }
+        if (is_kept) {
             all[at++] = environ[i];
         }
     }
     all[at] = socket;
     return all;
+}
+
+/* Spawns from an intermediate process that exits at once, so that the service
+ * manager or init adopts the new one. Returns 0 or an errno value. */
+static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
+                        char **words, char **environment)
+{
+    struct {
+        pid_t pid;
+        int error;
+    } result = {.error = ECHILD};
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) {
+        return errno;
+    }
+    const pid_t intermediate = fork();
+    if (intermediate == 0) {
+        result.error = posix_spawnp(&result.pid, words[0], actions, NULL, words,
+                                    environment);
+        _exit(write(ends[1], &result, sizeof result) < 0);
+    }
+    if (intermediate < 0) {
+        result.error = errno;
+    } else {
+        while (waitpid(intermediate, NULL, 0) < 0 && errno == EINTR) {
+        }
+        (void)!read(ends[0], &result, sizeof result); /* or ECHILD stays */
+    }
+    (void)close(ends[0]);
+    (void)close(ends[1]);
+    *ret = result.pid;
+    return result.error;
 }
 
 enum status handover_begin(struct successor *ret, struct fault *reterr)
@@ -165,10 +215,11 @@ enum status handover_begin(struct successor *ret, struct fault *reterr)
     char **environment = their_environment(socket);
     must(posix_spawn_file_actions_init(&actions) == 0);
     must(posix_spawn_file_actions_adddup2(&actions, pair[1], THEIR_FD) == 0);
-    const int error = words[0] == NULL
-                          ? ENOENT
-                          : posix_spawnp(&ret->pid, words[0], &actions, NULL,
-                                         words, environment);
+    must(posix_spawn_file_actions_addclosefrom_np(&actions, THEIR_FD + 1) == 0);
+    const int error = words[0] == NULL ? ENOENT
+                                       : spawn_orphan(&ret->pid, &actions,
+                                                      words, environment);
+    ret->pidfd = error == 0 ? (int)syscall(SYS_pidfd_open, ret->pid, 0) : -1;
     (void)posix_spawn_file_actions_destroy(&actions);
     (void)close(pair[1]);
     ret->fd = pair[0];
@@ -184,20 +235,40 @@ enum status handover_begin(struct successor *ret, struct fault *reterr)
     return st;
 }
 
-void handover_cancel(struct successor *s)
+static bool has_exited(const struct successor *s)
+{
+    struct pollfd process = {.fd = s->pidfd, .events = POLLIN};
+    return s->pidfd >= 0 ? poll(&process, 1, 0) > 0 : kill(s->pid, 0) != 0;
+}
+
+static void kill_successor(const struct successor *s)
+{
+    if (!has_exited(s)) { /* or its pid may be another process's by now */
+        (void)kill(s->pid, SIGKILL);
+    }
+}
+
+void handover_wait(const struct successor *s)
+{
+    for (int ms = 0; ms < HANDOVER_TIMEOUT_S * 1000 && !has_exited(s);
+         ms += EXIT_POLL_MS) {
+        (void)poll(NULL, 0, EXIT_POLL_MS);
+    }
+}
+
+void handover_release(struct successor *s)
 {
     (void)close(s->fd);
-    (void)kill(s->pid, SIGKILL); /* it has nothing of ours yet */
+    if (s->pidfd >= 0) {
+        (void)close(s->pidfd);
+    }
     *s = (struct successor){.pid = 0};
 }
 
-/* It has ended, or does now that nobody speaks to it. */
-static void bury(struct successor *s)
+void handover_cancel(struct successor *s)
 {
-    (void)close(s->fd);
-    s->fd = -1;
-    while (waitpid(s->pid, NULL, 0) < 0 && errno == EINTR) {
-    }
+    kill_successor(s);
+    handover_release(s);
 }
 
 bool handover_is_wanted(struct successor *s)
@@ -207,7 +278,7 @@ bool handover_is_wanted(struct successor *s)
     if (hear(s->fd, fds, &count) == READY) {
         return true;
     }
-    bury(s);
+    handover_cancel(s);
     return false;
 }
 
@@ -234,7 +305,7 @@ static int write_down(const struct handover *h)
     return fd;
 }
 
-bool handover_give(struct successor *s, const struct handover *h,
+bool handover_give(struct successor *s, const struct handover *h, int timeout_s,
                    void (*waits)(const struct successor *s))
 {
     int fds[MOUNTS_MAX + 1];
@@ -249,12 +320,17 @@ bool handover_give(struct successor *s, const struct handover *h,
         (void)close(fds[0]);
     }
     struct pollfd answer = {.fd = s->fd, .events = POLLIN};
-    while (served && poll(&answer, 1, WAIT_MS) <= 0) {
+    for (int i = 0; served && i < timeout_s && poll(&answer, 1, WAIT_MS) <= 0;
+         i++) {
         waits(s);
     }
+    /* From here on its answer fails to be sent, so both agree on who serves. */
+    (void)shutdown(s->fd, SHUT_RD);
     served = served && hear(s->fd, fds, &count) == SERVED;
     if (!served) {
-        bury(s);
+        kill_successor(s);
+        handover_wait(s); /* it may hold the data directory and the ports */
+        handover_release(s);
     }
     return served;
 }
@@ -264,6 +340,11 @@ bool handover_give(struct successor *s, const struct handover *h,
 bool handover_is_offered(void)
 {
     return getenv(VARIABLE) != NULL;
+}
+
+void handover_close_inherited(void)
+{
+    closefrom(THEIR_FD + 1);
 }
 
 static bool read_down(int fd, struct handover *ret, const int *fds,
@@ -309,9 +390,14 @@ enum status handover_receive(struct handover *ret, struct fault *reterr)
                                 "understood");
 }
 
-void handover_done(void)
+bool handover_done(void)
 {
-    (void)say(THEIR_FD, SERVED, NULL, 0);
+    /* A hang-up means that the old process is gone: nobody else will serve. */
+    struct pollfd old = {.fd = THEIR_FD};
+    if (!say(THEIR_FD, SERVED, NULL, 0) && poll(&old, 1, 0) <= 0) {
+        return false;
+    }
     (void)close(THEIR_FD);
     (void)unsetenv(VARIABLE);
+    return true;
 }

@@ -282,7 +282,7 @@ static void warn_of_request_timeouts(void)
 }
 
 /* Opened below one of our own mounts it would wait for ourselves. */
-static enum status check_map(struct bytes map, const char *const *mounts,
+enum status mounts_check_map(struct bytes map, const char *const *mounts,
                              size_t count, struct fault *reterr)
 {
     char place[PATH_MAX], mount[PATH_MAX];
@@ -329,7 +329,7 @@ enum status mounts_open(struct loop *loop, struct kv *kv,
                         const struct fs_options *options, struct mounts **ret,
                         struct fault *reterr)
 {
-    enum status st = check_map(options->usermap, paths, count, reterr);
+    enum status st = mounts_check_map(options->usermap, paths, count, reterr);
     if (st != ST_OK) {
         return st;
     }

@@ -8,6 +8,10 @@
 
 struct mounts;
 
+/* ST_INVALID: the file of the option usermap= is inside one of the mounts. */
+enum status mounts_check_map(struct bytes map, const char *const *mounts,
+                             size_t count, struct fault *reterr) MUST_USE;
+
 /* Mounts kv at each path; on failure none stays mounted.  The status and text
  * are fs_mount()'s, with advice.  The options outlive them. */
 enum status mounts_open(struct loop *loop, struct kv *kv,

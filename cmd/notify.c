@@ -116,13 +116,18 @@ static void tell_once(const char *line)
 
 void notify_alive(void)
 {
-    tell_once("WATCHDOG=1");
+    if (getenv("WATCHDOG_USEC") != NULL) {
+        tell_once("WATCHDOG=1");
+    }
 }
 
 void notify_successor(pid_t pid)
 {
     char line[64];
     (void)snprintf(line, sizeof line, "MAINPID=%ld", (long)pid);
+    /* The new process's first WATCHDOG=1 was ignored, and its next one is half
+     * a period away. */
+    notify_alive();
     tell_once(line);
 }
 

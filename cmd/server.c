@@ -32,17 +32,24 @@
 #include "cmd/notify.h"
 #include "cmd/paths.h"
 #include "cmd/progress.h"
+#include "cmd/reload_check.h"
 #include "cmd/server_flags.h"
 #include "cmd/server_options.h"
 #include "cmd/signals.h"
 #include "cmd/wal_dir.h"
+
+#define SECOND_NS INT64_C(1000000000)
+
+/* Calls on the mounts block during a reload. Without a quorum no leader comes,
+ * and after this time they are served as they were before the reload. */
+#define LEADER_TIMEOUT_NS (5 * SECOND_NS)
 
 struct server {
     const struct server_options *options;
     struct fs_options fs_options;
     struct fs_host host; /* theirs */
     struct loop *loop;
-    struct server_tls tls;
+    const struct server_tls *tls;
     struct node *node;
     struct clients *clients;
     struct mounts *mounts;
@@ -55,6 +62,9 @@ struct server {
     struct handover *mounted;    /* mounts that are there already */
     struct successor successor;  /* pid 0: none */
     struct loop_poll *speaks;
+    struct loop_timer *successor_timeout;
+    struct loop_timer *leader_timeout; /* in a reload; else NULL */
+    bool leader_is_late;
     bool hands_over; /* it is ready to take the mounts */
     bool ready;      /* the node is; its mounts may be made */
     bool serves;     /* they are */
@@ -84,10 +94,18 @@ static const char *advice(enum status why)
     return "";
 }
 
-static void stop(struct server *s, int exit_status)
+static void begin_stopping(struct server *s)
 {
     s->stopping = true;
-    notify_stopping(s->notify);
+    if (!handover_is_offered()) { /* or the service goes on in the old process
+                                   */
+        notify_stopping(s->notify);
+    }
+}
+
+static void stop(struct server *s, int exit_status)
+{
+    begin_stopping(s);
     if (exit_status > s->exit_status) {
         s->exit_status = exit_status;
     }
@@ -106,8 +124,7 @@ static void patience_is_over(void *arg)
 
 static void stop_gently(struct server *s)
 {
-    s->stopping = true;
-    notify_stopping(s->notify);
+    begin_stopping(s);
     clients_drain(s->clients);
     s->patience = loop_timer_new(s->loop, patience_is_over, s);
     loop_timer_at(s->patience, loop_now_ns() + PATIENCE_NS);
@@ -138,16 +155,36 @@ static void begin_to_pause(void *arg)
     s->hands_over = true;
 }
 
+static void stop_waiting_for_successor(struct server *s)
+{
+    loop_poll_stop(s->speaks);
+    s->speaks = NULL;
+    loop_timer_free(s->successor_timeout);
+    s->successor_timeout = NULL;
+}
+
+static void successor_timed_out(void *arg)
+{
+    struct server *s = arg;
+    log_error("the new process was not ready within %d s and is killed; this "
+              "one goes on",
+              HANDOVER_TIMEOUT_S);
+    stop_waiting_for_successor(s);
+    handover_cancel(&s->successor);
+}
+
 static void successor_speaks(void *arg, int fd)
 {
     struct server *s = arg;
     (void)fd;
-    loop_poll_stop(s->speaks);
-    s->speaks = NULL;
-    if (s->stopping || !handover_is_wanted(&s->successor)) {
+    stop_waiting_for_successor(s);
+    if (s->stopping) {
+        handover_cancel(&s->successor);
+        return;
+    }
+    if (!handover_is_wanted(&s->successor)) {
         log_error("the new process has ended before it was ready; this one "
                   "goes on");
-        s->successor.pid = 0;
         return;
     }
     log_info("process %ld goes on with the mounts", (long)s->successor.pid);
@@ -171,6 +208,12 @@ static void begin_to_hand_over(struct server *s)
     } else {
         s->speaks =
             loop_poll_start(s->loop, s->successor.fd, successor_speaks, s);
+        s->successor_timeout = loop_timer_new(s->loop, successor_timed_out, s);
+        loop_timer_at(s->successor_timeout,
+                      loop_now_ns() + HANDOVER_TIMEOUT_S * SECOND_NS);
+        log_info("SIGUSR2: reloading with the same command line and "
+                 "environment; changes to those, as in /etc/default/keelfs, "
+                 "need a restart");
     }
 }
 
@@ -193,8 +236,7 @@ static void signalled(void *arg, int signal)
     log_info("SIG%s: unmounting and stopping (once more: at once)",
              sigabbrev_np(signal));
     if (s->successor.pid != 0) {
-        loop_poll_stop(s->speaks);
-        s->speaks = NULL;
+        stop_waiting_for_successor(s);
         handover_cancel(&s->successor);
         if (s->stopping) { /* clients have been told already */
             loop_stop(s->loop);
@@ -233,8 +275,8 @@ static void checked(void *arg, enum status st, const struct fault *fault)
 static enum status open_clients(struct server *s, struct fault *reterr)
 {
     return clients_open(s->loop, node_kv(s->node), node_admin(s->node),
-                        node_auth(s->node), s->options, s->tls.clients,
-                        &s->clients, reterr);
+                        node_auth(s->node), s->options, s->tls, &s->clients,
+                        reterr);
 }
 
 static void defragmented(struct kv_call *call)
@@ -251,6 +293,21 @@ static void defragment(struct server *s)
         gain >= s->options->defragment_bytes) {
         s->defragment = (struct admin_defragment){.call.done = defragmented};
         admin_defragment(node_admin(s->node), &s->defragment);
+    }
+}
+
+/* Mounts that the previous process had and the new settings do not name. */
+static void detach_dropped(const struct server *s)
+{
+    for (size_t i = 0; i < s->mounted->count; i++) {
+        const char *path = s->mounted->mounts[i].path;
+        bool is_named = false;
+        for (size_t j = 0; j < s->options->mounts_count; j++) {
+            is_named |= strcmp(s->options->mounts[j], path) == 0;
+        }
+        if (!is_named) {
+            fs_detach(path);
+        }
     }
 }
 
@@ -278,12 +335,17 @@ static void open_all(struct server *s)
     }
     clients_show_mounts(s->clients, s->mounts);
     s->serves = true;
-    handover_fini(s->mounted);
-    if (handover_is_offered()) {
-        handover_done();
+    if (handover_is_offered() && !handover_done()) {
+        _exit(1); /* a clean stop would unmount what the old process serves */
     }
-    announce(s);
-    defragment(s);
+    detach_dropped(s);
+    handover_fini(s->mounted);
+}
+
+static void leader_timed_out(void *arg)
+{
+    struct server *s = arg;
+    s->leader_is_late = true;
 }
 
 static bool turn_over(void *arg)
@@ -294,20 +356,62 @@ static bool turn_over(void *arg)
     } else if (s->stopping && s->patience != NULL && clients_idle(s->clients)) {
         loop_stop(s->loop);
     }
+    if (s->leader_is_late && !s->serves && !s->stopping) {
+        log_warn("the member is not ready yet; serving the mounts meanwhile");
+        open_all(s);
+    }
     if (!s->ready || s->stopping) {
         return false;
     }
     s->ready = false;
     if (s->options->initial_check && !s->is_checked) {
         s->check = initial_check_start(s->loop, node_admin(s->node),
-                                       s->tls.asking, checked, s);
-    } else {
+                                       s->tls->asking, checked, s);
+        return false;
+    }
+    if (!s->serves) {
         open_all(s);
+    }
+    if (s->serves) {
+        announce(s);
+        defragment(s);
     }
     return false;
 }
 
 /* --- start and end --- */
+
+static enum status cannot_start(const struct server_options *o, enum status st,
+                                const struct fault *why, struct fault *reterr)
+{
+    return fault_set(reterr, st,
+                     "cannot start a node with its data in '%s': %s%s",
+                     o->data_dir, why->text, advice(st));
+}
+
+/* Everything that can be checked without opening the data. In a reload the old
+ * process still serves. */
+static enum status prepare(const struct server_options *o,
+                           const struct fs_options *fs_options,
+                           struct server_tls *ret, struct fault *reterr)
+{
+    struct fault why;
+    enum status st = handover_is_offered() ? reload_check(o, &why) : ST_OK;
+    if (st == ST_OK) {
+        st = mounts_check_map(fs_options->usermap, o->mounts, o->mounts_count,
+                              &why);
+    }
+    if (st == ST_OK) {
+        st = paths_make_parents(o->data_dir, &why);
+    }
+    if (st == ST_OK && o->wal_dir[0] != '\0') {
+        st = wal_dir_place(o->data_dir, o->wal_dir, &why);
+    }
+    if (st == ST_OK) {
+        st = server_tls_open(o, ret, &why);
+    }
+    return st == ST_OK ? ST_OK : cannot_start(o, st, &why, reterr);
+}
 
 static enum status start_node(struct server *s, struct fault *reterr)
 {
@@ -315,29 +419,18 @@ static enum status start_node(struct server *s, struct fault *reterr)
     node_options_default(&options);
     server_options_to_node(s->options, &options);
     struct fault why;
-    enum status st = paths_make_parents(options.data_dir, &why);
-    if (st == ST_OK && s->options->wal_dir[0] != '\0') {
-        st = wal_dir_place(options.data_dir, s->options->wal_dir, &why);
-    }
-    if (st == ST_OK) {
-        st = server_tls_open(s->options, &s->tls, &why);
-    }
-    if (st == ST_OK) {
-        options.peer_tls = (struct peer_tls){
-            .here = s->tls.peers,
-            .there = s->tls.connected,
-            .from_anywhere = s->options->tls.any_peer_address};
-        options.taking_over = progress_moved;
-        progress_begin("taking over from etcd", NULL);
-        st = node_start(s->loop, &options, node_is_ready, node_has_failed, s,
-                        &s->node, &why);
-        progress_end();
-    }
+    options.peer_tls =
+        (struct peer_tls){.here = s->tls->peers,
+                          .there = s->tls->connected,
+                          .from_anywhere = s->options->tls.any_peer_address};
+    options.taking_over = progress_moved;
+    progress_begin("taking over from etcd", NULL);
+    enum status st = node_start(s->loop, &options, node_is_ready,
+                                node_has_failed, s, &s->node, &why);
+    progress_end();
     if (st != ST_OK) {
         s->node = NULL;
-        return fault_set(reterr, st,
-                         "cannot start a node with its data in '%s': %s%s",
-                         options.data_dir, why.text, advice(st));
+        return cannot_start(s->options, st, &why, reterr);
     }
     if (s->mounted->count > 0) {
         s->fs_options.auth = node_auth(s->node);
@@ -366,7 +459,8 @@ static void finish(struct server *s)
     notify_free(s->notify);
     node_stop(s->node);
     clients_free(s->clients);
-    server_tls_close(&s->tls);
+    stop_waiting_for_successor(s);
+    loop_timer_free(s->leader_timeout);
     loop_timer_free(s->patience);
     loop_hook_remove(&s->hook);
     loop_free(s->loop);
@@ -383,18 +477,25 @@ static void keep_some_memory(void)
 #endif
 }
 
-/* *ret_successor: who is to go on with *mounted; pid 0: nobody. */
-static int serve(const struct server_options *o,
+/* is_reload: the member ran until just now, in this process or the previous
+ * one. *ret_successor: who is to go on with *mounted; pid 0: nobody. */
+static int serve(const struct server_options *given,
                  const struct fs_options *fs_options,
+                 const struct server_tls *tls, bool is_reload,
                  struct log_files *log_files, struct handover *mounted,
                  struct successor *ret_successor)
 {
-    struct server s = {
-        .options = o, .fs_options = *fs_options, .mounted = mounted};
+    struct server_options o = *given;
+    if (is_reload) { /* these apply to a start only */
+        o.force_new_cluster = false;
+        o.initial_check = false;
+    }
+    struct server s = {.options = &o,
+                       .fs_options = *fs_options,
+                       .tls = tls,
+                       .mounted = mounted};
     struct fault fault;
-    const struct loop_options loop_options = {.spin_us = o->spin_us};
-    capabilities_reduce(); /* before there are threads */
-    keep_some_memory();
+    const struct loop_options loop_options = {.spin_us = o.spin_us};
     if (loop_new(&loop_options, &s.loop, &fault) != ST_OK) {
         log_error("cannot start: %s", fault.text);
         return 1;
@@ -413,9 +514,15 @@ static int serve(const struct server_options *o,
     if (st == ST_OK) {
         signals_keep(SIGUSR2);
     }
+    if (st == ST_OK && is_reload) {
+        s.leader_timeout = loop_timer_new(s.loop, leader_timed_out, &s);
+        loop_timer_at(s.leader_timeout, loop_now_ns() + LEADER_TIMEOUT_NS);
+    }
     if (st != ST_OK) {
         log_error("%s", fault.text);
-        s.exit_status = 1;
+        /* systemd does not retry after 2. A retry would force the new cluster
+         * as soon as the others are unreachable for a moment. */
+        s.exit_status = o.force_new_cluster && st == ST_EXISTS ? 2 : 1;
     } else {
         loop_run(s.loop);
     }
@@ -431,6 +538,9 @@ static int serve(const struct server_options *o,
         *ret_successor = s.successor;
     } else if (st == ST_OK) {
         log_info("stopped");
+    }
+    if (!hands_over && s.successor.pid != 0) {
+        handover_cancel(&s.successor);
     }
     return s.exit_status;
 }
@@ -453,35 +563,60 @@ static void take_away(struct handover *mounted)
     }
 }
 
+/* The new process serves the mounts. */
+static void leave_to(struct successor *next, struct handover *mounted)
+{
+    notify_successor(next->pid);
+    log_info("process %ld serves the mounts", (long)next->pid);
+    handover_fini(mounted);
+    if (signals_came()) {
+        /* A service manager that is stopping waits for this process only. */
+        (void)kill(next->pid, SIGTERM);
+        handover_wait(next);
+    }
+    handover_release(next);
+}
+
+/* The keys stay loaded throughout: when a reload fails, this process resumes
+ * with them, whatever their files hold by then. */
 static int serve_on(const struct server_options *o,
                     const struct fs_options *fs_options,
                     struct log_files *log_files)
 {
     struct handover mounted = {.count = 0};
+    struct server_tls tls = {.clients = NULL};
     struct fault why;
     int exit_status = 0;
-    if (handover_is_offered() && handover_receive(&mounted, &why) != ST_OK) {
+    bool is_reload = handover_is_offered();
+    capabilities_reduce(); /* before there are threads */
+    keep_some_memory();
+    if (prepare(o, fs_options, &tls, &why) != ST_OK ||
+        (is_reload && handover_receive(&mounted, &why) != ST_OK)) {
         log_error("%s", why.text);
+        server_tls_close(&tls);
         return 1;
     }
-    for (bool more = true; more;) {
+    for (bool more = true; more; is_reload = true) {
         struct successor next = {.pid = 0};
-        exit_status = serve(o, fs_options, log_files, &mounted, &next);
+        exit_status =
+            serve(o, fs_options, &tls, is_reload, log_files, &mounted, &next);
         more = false;
-        if (next.pid != 0 &&
-            handover_give(&next, &mounted, wait_for_successor)) {
-            notify_successor(next.pid);
-            log_info("process %ld serves the mounts", (long)next.pid);
-            handover_fini(&mounted);
-            if (signals_came()) { /* while it took them */
-                (void)kill(next.pid, SIGTERM);
-            }
-        } else if (next.pid != 0 && !signals_came()) {
-            log_error("the new process has ended before it served the mounts; "
-                      "this one goes on");
+        if (next.pid == 0) {
+            break;
+        }
+        if (handover_give(&next, &mounted, HANDOVER_TIMEOUT_S,
+                          wait_for_successor)) {
+            leave_to(&next, &mounted);
+        } else if (signals_came()) {
+            log_info("stopped");
+        } else {
+            log_error("the new process has ended before it served the mounts, "
+                      "or was killed after %d s; this one goes on",
+                      HANDOVER_TIMEOUT_S);
             more = true;
         }
     }
+    server_tls_close(&tls);
     if (!handover_is_offered()) { /* or who offers them takes them back */
         take_away(&mounted);
     }
@@ -652,6 +787,11 @@ int server_main(int argc, char *const *argv, char *const *environment)
     struct fault fault;
     struct server_options o = {0};
     int exit_status = 0;
+    (void)signal(SIGUSR2,
+                 SIG_IGN); /* a reload must not kill a starting server */
+    if (handover_is_offered()) {
+        handover_close_inherited();
+    }
     flags_init(&f, server_flags, server_flags_count);
     enum status st = flags_read_line(&f, argc, argv, &fault);
     if (st == ST_OK && f.help) {

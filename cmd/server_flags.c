@@ -361,7 +361,9 @@ const struct flag server_flags[] = {
 
 #define GROUP "Unsafe"
     USED(BOOL, "force-new-cluster", "false", "",
-         "go on with this member's data alone: the others are given up"),
+         "continue as a single-node cluster with this member's data; refused "
+         "while enough other members respond to form a quorum, ignored by a "
+         "reload"),
     MOOT(BOOL, "unsafe-no-fsync", "false", "",
          "has no effect: what is acknowledged is on disk",
          "do not sync the log to disk"),

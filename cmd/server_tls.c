@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "api/auth.h"
 #include "base/log.h"
 #include "cmd/flag_value.h"
 #include "cmd/paths.h"
@@ -316,6 +317,21 @@ static enum status open_peers(const struct server_options *o,
                        : st;
 }
 
+static enum status open_jwt(const char *token, struct jwt **ret,
+                            struct fault *reterr)
+{
+    static const char prefix[] = "jwt,";
+    if (strncmp(token, prefix, sizeof prefix - 1) == 0) {
+        return jwt_new(token + sizeof prefix - 1, ret, reterr);
+    }
+    return strcmp(token, "simple") == 0
+               ? ST_OK
+               : fault_set(reterr, ST_INVALID,
+                           "--auth-token is '%s': it must be simple, or jwt "
+                           "and its options",
+                           token);
+}
+
 static void say_shown(const struct tls *t, const char *whose)
 {
     if (t != NULL) {
@@ -335,6 +351,9 @@ enum status server_tls_open(const struct server_options *o,
         static char whose[] = "comparing members";
         st = open_one(&o->tls.asking, whose, &ret->asking, reterr);
     }
+    if (st == ST_OK) {
+        st = open_jwt(o->auth_token, &ret->jwt, reterr);
+    }
     if (st != ST_OK) {
         server_tls_close(ret);
         return st;
@@ -350,6 +369,7 @@ void server_tls_close(struct server_tls *t)
     tls_free(t->peers);
     tls_free(t->connected);
     tls_free(t->asking);
+    jwt_free(t->jwt);
     *t = (struct server_tls){0};
 }
 

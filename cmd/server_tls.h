@@ -26,6 +26,7 @@ enum status server_tls_options_from(const struct flags *f,
 
 struct server_tls {
     struct tls *clients, *peers, *connected, *asking; /* NULL: not needed */
+    struct jwt *jwt; /* the key of --auth-token; NULL: simple tokens */
 };
 
 /* Reads the files, or makes them in the data directory. */

@@ -56,12 +56,14 @@ static void readable(void *arg, int fd)
     }
 }
 
-/* Who was started with SIGHUP ignored (nohup) shall outlive the terminal. */
+/* Who was started with SIGHUP ignored (nohup) shall outlive the terminal.
+ * SIGUSR2 is left alone in a process that reloads on it. */
 static bool is_unwanted(int number)
 {
     struct sigaction now;
     must(sigaction(number, NULL, &now) == 0);
-    return number == SIGHUP && now.sa_handler == SIG_IGN;
+    return (number == SIGHUP && now.sa_handler == SIG_IGN) ||
+           (number == SIGUSR2 && now.sa_handler != SIG_DFL);
 }
 
 enum status signals_watch(struct loop *l, void (*fire)(void *arg, int signal),

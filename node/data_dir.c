@@ -253,3 +253,19 @@ bool data_dir_is_promoting(const struct data_dir *d)
 {
     return access(d->promoting, F_OK) == 0;
 }
+
+bool data_dir_is_in_use(const char *path)
+{
+    char wal[DATA_DIR_PATH_MAX];
+    struct disk *disk;
+    struct fault fault;
+    const int size = snprintf(wal, sizeof wal, "%s/wal", path);
+    if (size < 0 || (size_t)size >= sizeof wal || access(wal, F_OK) != 0) {
+        return false;
+    }
+    const enum status st = disk_open(wal, &disk, &fault);
+    if (st == ST_OK) {
+        disk->ops->free(disk);
+    }
+    return st == ST_BUSY;
+}

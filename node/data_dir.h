@@ -37,6 +37,10 @@ struct data_dir {
 enum status data_dir_open(const char *path, struct data_dir *ret,
                           struct fault *reterr) MUST_USE;
 
+/* Whether a running member holds the directory's lock. Creates nothing in a
+ * directory that has no log. */
+bool data_dir_is_in_use(const char *path);
+
 /* Says durably what is being installed; takes it back; reads it (ST_NOT_FOUND
  * when nothing was being installed, ST_CORRUPT). */
 enum status data_dir_mark(const struct data_dir *d, uint64_t index,

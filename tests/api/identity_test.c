@@ -24,11 +24,8 @@ static void begin(struct rig *r)
 {
     static const struct auth_ops ops = {.facts = facts, .listen = listen_not};
     static struct auth auth = {&ops};
-    struct fault fault;
     rig_begin(r);
-    EXPECT_INT(api_use_auth(r->api, &auth,
-                            &(struct api_auth_options){"simple", 300}, &fault),
-               ST_OK);
+    api_use_auth(r->api, &auth, &(struct api_auth_options){.ttl_s = 300});
 }
 
 /* Refuses what reached the keystore; how many that were. */

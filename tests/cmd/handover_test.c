@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -14,7 +15,8 @@
 #define STATE_SIZE 3000000 /* more than a socket takes at once */
 
 /* As the environment says: "" ends at once, "takes" when it has the mounts,
- * "serves" says that it serves them, and writes to the second. */
+ * "serves" says that it serves them, and writes to the second, "hangs"
+ * never answers. */
 __attribute__((constructor)) static void be_successor(void)
 {
     const char *part = getenv("PART");
@@ -30,8 +32,10 @@ __attribute__((constructor)) static void be_successor(void)
     if (strcmp(part, "serves") == 0 && h.count == 2 && m != NULL &&
         m->state.size == STATE_SIZE && m->state.data[STATE_SIZE - 1] == 7 &&
         write(m->fd, "here", 4) == 4) {
-        handover_done();
-        _exit(handover_is_offered() ? 4 : 0);
+        _exit(handover_done() && !handover_is_offered() ? 0 : 4);
+    }
+    while (strcmp(part, "hangs") == 0) {
+        (void)pause();
     }
     _exit(5);
 }
@@ -55,17 +59,20 @@ static void give(const char *part, bool wanted, bool served)
     m->fd = ends[1];
     buf_resize(&m->state, STATE_SIZE);
     m->state.data[STATE_SIZE - 1] = 7;
+    EXPECT_INT(prctl(PR_SET_CHILD_SUBREAPER, 1), 0);
     EXPECT_INT(handover_begin(&s, &fault), ST_OK);
+    const pid_t pid = s.pid;
     EXPECT_INT(handover_is_wanted(&s), wanted);
     if (wanted) {
-        EXPECT_INT(handover_give(&s, &h, waits), served);
+        const int timeout_s = strcmp(part, "hangs") == 0 ? 1 : 600;
+        EXPECT_INT(handover_give(&s, &h, timeout_s, waits), served);
     }
     if (served) {
         EXPECT_INT(read(ends[0], text, 4), 4);
         EXPECT_TEXT(text, "here");
-        EXPECT_INT(waitpid(s.pid, NULL, 0), s.pid);
-        (void)close(s.fd);
+        handover_release(&s);
     }
+    EXPECT_INT(waitpid(pid, NULL, 0), pid);
     handover_fini(&h);
     EXPECT_INT(read(ends[0], text, 1), 0); /* nobody has the other end */
     (void)close(ends[0]);
@@ -80,4 +87,9 @@ TEST(handover, who_ends_too_soon_leaves_all_as_it_was)
 {
     give("", false, false);
     give("takes", true, false);
+}
+
+TEST(handover, a_new_process_that_hangs_is_killed)
+{
+    give("hangs", true, false);
 }

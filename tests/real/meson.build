@@ -23,6 +23,7 @@ real_tests = {
   'attributes': [180, []],
   'given': [180, []],
   'handover': [240, []],
+  'reload': [400, []],
   'copies': [400, []],
   'tools': [300, []],
   'saves': [300, []],

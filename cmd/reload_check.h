@@ -1,0 +1,13 @@
+/* What the new process of a reload checks while the old one still serves, in
+ * addition to the checks of every start. */
+#ifndef CMD_RELOAD_CHECK_H
+#define CMD_RELOAD_CHECK_H
+
+#include "cmd/server_options.h"
+
+/* Fails if the data directory is not the running member's, or if an address to
+ * listen at does not belong to this machine. */
+enum status reload_check(const struct server_options *o,
+                         struct fault *reterr) MUST_USE;
+
+#endif
