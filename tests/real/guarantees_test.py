@@ -25,6 +25,7 @@ def tests_here():
             continue
         tap.TESTS.clear()
         sys.path.insert(0, HERE)  # before what others have put there: they have an etcdctl_test too
+        sys.modules.pop(file[:-3], None)  # another test file may have imported it
         importlib.import_module(file[:-3])
         found[file[:-len("_test.py")]] = {t.name: t for t in tap.TESTS}
     tap.TESTS.clear()
