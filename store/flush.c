@@ -37,6 +37,13 @@ bool store_has_garbage(const struct store *s)
     return s->state.local.swept_revision < garbage_revision(s);
 }
 
+bool store_sweep_is_behind(const struct store *s)
+{
+    const struct state *state = &s->state;
+    return state->local.swept_revision <
+           compacted_read(&state->numbers, &state->local, &state->records).from;
+}
+
 struct store_flush *store_flush_begin(struct store *s)
 {
     if (s->flush != NULL || store_is_applying(s) ||
@@ -98,6 +105,7 @@ static enum status put_history(struct store_flush *f, struct writers *w,
                                int64_t superseded, struct fault *reterr)
 {
     if (is_garbage(f, superseded)) {
+        f->swept++;
         return ST_OK;
     }
     buf_clear(&w->key);
@@ -133,6 +141,7 @@ static enum status put_old(struct store_flush *f, struct writers *w,
                            struct fault *reterr)
 {
     if (is_garbage(f, superseded)) {
+        f->swept++;
         return counted_forget(f->counted, &f->trees[TREE_CURRENT], row, reterr);
     }
     buf_clear(&w->key);
@@ -337,6 +346,7 @@ enum status store_flush_run(struct store_flush *f, struct fault *reterr)
     }
     struct counted counted = {.by_id = {0}};
     f->counted = &counted;
+    f->swept = 0;
     pace_begin(&f->may_rest);
     enum status st = run_in_txn(f, reterr);
     f->counted = NULL;

@@ -19,7 +19,7 @@ struct store_flush {
     uint32_t sweep_rows_max; /* of store_options */
     atomic_bool may_rest;    /* the loop says so */
     bool done;
-    uint64_t swept; /* versions */
+    uint64_t swept; /* versions: deleted, or garbage before they were written */
 
     /* During the run. */
     struct counted *counted; /* how often pieces are named */

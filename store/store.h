@@ -38,8 +38,8 @@ struct store_options {
                                    that); up to five times later while it has
                                    few keys of many versions, which cost less */
     uint32_t sweep_rows_max;    /* of a compaction's garbage, deleted by one
-                                   flush that brings nothing itself; 0: 8192. Half
-                                   as many keys are looked    at */
+                                   flush, plus four for each change that it
+                                   brings; 0: 8192 */
     uint32_t watch_changes_max; /* looked at for watches at a time, before
                                    others have their turn; 0: 512 */
     uint32_t apply_keys_max;    /* that one step of store_apply_step() looks at
@@ -368,6 +368,8 @@ bool store_is_filling(const struct store *s);
 
 /* --- compaction leaves garbage; it is swept in slices by the flushes --- */
 bool store_has_garbage(const struct store *s);
+/* Some of it is from before the latest compaction: flushes should not rest. */
+bool store_sweep_is_behind(const struct store *s);
 /* Nothing is left of what compactions up to this revision superseded. */
 int64_t store_swept_revision(const struct store *s);
 

@@ -18,14 +18,11 @@
 /* Each change that a flush brings will be garbage one day, so it takes more
  * than that away: else the sweep would fall behind busy writers for good. */
 #define ROWS_FOR_A_CHANGE 4
-#define SLICES_MAX        64
 
 size_t sweep_rows(const struct store_flush *f)
 {
-    const size_t most = (size_t)SLICES_MAX * f->sweep_rows_max;
-    const size_t rows = f->sweep_rows_max +
-                        ROWS_FOR_A_CHANGE * memtable_changes_count(f->frozen);
-    return rows < most ? rows : most;
+    return f->sweep_rows_max +
+           ROWS_FOR_A_CHANGE * memtable_changes_count(f->frozen);
 }
 
 /* The keys of one slice; copies, sorted, each once. */
@@ -235,7 +232,7 @@ static enum status sweep_history(struct store_flush *f, const struct slice *sl,
     *ret_all = d.count < sweep_rows(f);
     if (st == ST_OK && d.count > 0) {
         st = delete_doomed(f, &d, reterr);
-        f->swept = d.count;
+        f->swept += d.count;
     }
     buf_fini(&d.keys);
     return st;

@@ -259,3 +259,49 @@ TEST(compact, the_sweep_keeps_up_with_writers)
     }
     rig_end(&r);
 }
+
+/* However large the flushes are beside a slice, each removes at least as many
+ * versions as it brings, and every version that goes is counted: also one that
+ * was compacted before it reached the file. */
+TEST(compact, the_sweep_keeps_up_with_flushes_of_any_size)
+{
+    enum { KEYS = 50, WRITES = 1000, ROUNDS = 8 };
+    struct rig r;
+    struct store_stats stats;
+    rig_begin(&r);
+    r.options.sweep_rows_max = 2;
+    rig_restart(&r);
+    for (int round = 0; round < ROUNDS; round++) {
+        for (int i = 1; i <= WRITES; i++) {
+            (void)rig_do(&r, "put k%d v", i % KEYS);
+            if (i % (WRITES / 4) == 0) {
+                EXPECT_INT(rig_compact(&r, store_revision(r.store)), ST_OK);
+            }
+        }
+        rig_deliver(&r);
+        rig_flush(&r);
+        EXPECT_INT(history_rows(&r), 0);
+    }
+    store_stats(r.store, &stats);
+    EXPECT_INT(stats.counts.swept, ROUNDS * WRITES - KEYS);
+    rig_end(&r);
+}
+
+/* A flush does not rest while a compaction has overtaken the sweep. */
+TEST(compact, the_sweep_is_behind_when_the_next_compaction_comes_first)
+{
+    struct rig r;
+    rig_begin(&r);
+    for (int i = 0; i < 4; i++) {
+        (void)rig_do(&r, "put a %d", i); /* 2 to 5 */
+    }
+    rig_deliver(&r);
+    EXPECT_INT(rig_compact(&r, 3), ST_OK);
+    EXPECT(!store_sweep_is_behind(r.store));
+    EXPECT_INT(rig_compact(&r, 4), ST_OK);
+    EXPECT(store_sweep_is_behind(r.store));
+    rig_settle(&r);
+    EXPECT_INT(rig_compact(&r, 5), ST_OK);
+    EXPECT(!store_sweep_is_behind(r.store));
+    rig_end(&r);
+}
