@@ -1,7 +1,4 @@
-/* Making, installing and removing the directory of an incoming state.
- *
- * LMDB's lock file is made here, with its blocks: LMDB makes it with holes and
- * writes through a map, which on a full disk ends the process. */
+/* Making, installing and removing the directory of an incoming state. */
 
 #include "store/incoming.h"
 
@@ -13,9 +10,6 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-/* LMDB makes use of what there is beyond what it needs (8 KiB). */
-#define LOCK_FILE_BYTES 16384
 
 enum status incoming_of(const char *store, const char *name,
                         struct incoming *ret, struct fault *reterr)
@@ -44,25 +38,9 @@ static enum status open_directory(const char *path, int flags, int *ret,
     return ST_OK;
 }
 
-static enum status make_lock_file(int directory, struct fault *reterr)
-{
-    const int fd = openat(directory, "lock.mdb",
-                          O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0) {
-        return fault_sys(reterr, errno, "cannot make LMDB's lock file");
-    }
-    const int error = posix_fallocate(fd, 0, LOCK_FILE_BYTES);
-    (void)close(fd); /* it holds nothing that matters */
-    return error == 0 ? ST_OK
-                      : fault_sys(reterr, error,
-                                  "cannot make room for LMDB's "
-                                  "lock file");
-}
-
 enum status incoming_make(const struct incoming *in, struct fault *reterr)
 {
-    int fd = -1;
-    enum status st = incoming_remove(in, reterr);
+    const enum status st = incoming_remove(in, reterr);
     if (st != ST_OK) {
         return st;
     }
@@ -74,12 +52,7 @@ enum status incoming_make(const struct incoming *in, struct fault *reterr)
         return fault_sys(reterr, errno, "cannot make the directory '%s'",
                          in->path);
     }
-    st = open_directory(in->path, O_NOFOLLOW, &fd, reterr);
-    if (st == ST_OK) {
-        st = make_lock_file(fd, reterr);
-        (void)close(fd); /* nothing was written through it */
-    }
-    return st;
+    return ST_OK;
 }
 
 bool incoming_is_full(const struct incoming *in, uint64_t bytes)

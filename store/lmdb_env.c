@@ -206,10 +206,44 @@ static enum status open_databases(struct lmdb_env *e, struct fault *reterr)
     return ST_OK;
 }
 
+/* LMDB makes its lock file sparse and writes to it through a mapping, which on
+ * a full disk is SIGBUS.  So its blocks are allocated first. */
+#define LOCK_FILE_BYTES 8192 /* for LMDB's default of 126 readers */
+
+static enum status allocate_lock_file(const char *path, unsigned flags,
+                                      struct fault *reterr)
+{
+    char name[4096];
+    const int size =
+        snprintf(name, sizeof name, "%s%s", path,
+                 (flags & MDB_NOSUBDIR) != 0 ? "-lock" : "/lock.mdb");
+    if (size < 0 || (size_t)size >= sizeof name) {
+        return fault_set(reterr, ST_INVALID,
+                         "the path of the store's directory is too long");
+    }
+    const int fd = open(name, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return fault_sys(reterr, errno, "cannot open '%s'", name);
+    }
+    /* Some file systems want free space even to allocate what is there. */
+    struct stat file;
+    int error = fstat(fd, &file) == 0 ? 0 : errno;
+    if (error == 0 && (file.st_size < LOCK_FILE_BYTES || file.st_blocks == 0)) {
+        error = posix_fallocate(fd, 0, LOCK_FILE_BYTES);
+    }
+    (void)close(fd); /* nothing was written */
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot allocate '%s'", name);
+}
+
 static enum status open_at(struct lmdb_env *e, const char *path, unsigned flags,
                            uint64_t map_size, struct fault *reterr)
 {
     *e = (struct lmdb_env){0};
+    enum status st = allocate_lock_file(path, flags, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
     int rc = mdb_env_create(&e->env);
     if (rc != MDB_SUCCESS) {
         e->env = NULL;
@@ -237,7 +271,7 @@ static enum status open_at(struct lmdb_env *e, const char *path, unsigned flags,
     MDB_stat stat;
     must(mdb_env_stat(e->env, &stat) == MDB_SUCCESS); /* only reads the meta */
     e->page_size = stat.ms_psize;
-    enum status st = check_size(e, reterr);
+    st = check_size(e, reterr);
     if (st == ST_OK) {
         st = open_databases(e, reterr);
     }
