@@ -505,7 +505,11 @@ static enum status change_members(struct etcd_log *l, struct bytes data)
         etcd_member_fini(&c.member);
         return ST_OK;
     }
-    struct etcd_member *m = find_member(l, c.id, true);
+    struct etcd_member *m = find_member(l, c.id, c.op != ETCD_CONF_UPDATE);
+    if (m == NULL) { /* etcd logs an update before it finds no such member */
+        etcd_member_fini(&c.member);
+        return ST_OK;
+    }
     if (c.op != ETCD_CONF_UPDATE) {
         m->is_learner = c.op == ETCD_CONF_ADD_LEARNER;
     }

@@ -131,7 +131,7 @@ static bool next_url(struct bytes *list, struct bytes *ret)
     return true;
 }
 
-static bool share_a_url(struct bytes a, struct bytes b)
+bool membership_share_a_url(struct bytes a, struct bytes b)
 {
     struct bytes x, y;
     while (next_url(&a, &x)) {
@@ -161,7 +161,8 @@ static enum status check_urls(const struct membership *m,
     }
     for (size_t i = 0; i < m->count; i++) {
         if (m->members[i].id != c->id &&
-            share_a_url(bytes_of(m->members[i].peer_urls), c->peer_urls)) {
+            membership_share_a_url(bytes_of(m->members[i].peer_urls),
+                                   c->peer_urls)) {
             return ST_PEER_URL_EXISTS;
         }
     }

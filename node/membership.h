@@ -64,6 +64,8 @@ struct membership {
 const struct membership_member *membership_find(const struct membership *m,
                                                 uint64_t id);
 bool membership_was_removed(const struct membership *m, uint64_t id);
+/* Of two lists of URLs that are joined by commas. */
+bool membership_share_a_url(struct bytes a, struct bytes b);
 /* Removed, and its vote is needed no more: until a joint configuration ends it
  * is, and may be what ends it. */
 bool membership_has_left(const struct membership *m, uint64_t id);

@@ -119,7 +119,7 @@ static bool turn(void *arg)
     if (!upkeep_holds_flushes(n->upkeep)) {
         node_flush(n, upkeep_wants_flush(n->upkeep));
     }
-    if (!n->was_ready && replica_is_ready(n->replica)) {
+    if (!n->was_ready && !n->promoting.wanted && replica_is_ready(n->replica)) {
         n->was_ready = true;
         if (replica_has_not_joined(n->replica)) {
             log_error("%s", KV_NOT_JOINED_TEXT);

@@ -67,6 +67,13 @@ enum status replica_keep_membership(struct replica *r, struct fault *reterr)
     return st;
 }
 
+static int by_id(const void *a, const void *b)
+{
+    const uint64_t *x = a;
+    const uint64_t *y = b;
+    return (*x > *y) - (*x < *y);
+}
+
 static enum status read_record(struct replica *r, struct fault *reterr)
 {
     const struct bytes record = store_record(r->store, MEMBERSHIP_RECORD);
@@ -74,6 +81,9 @@ static enum status read_record(struct replica *r, struct fault *reterr)
         return ST_OK; /* an older version's: the first members */
     }
     const enum status st = membership_read(record, r->membership);
+    /* Releases up to 0.2.0 stored etcd's members in the order of its log. */
+    struct membership_conf *conf = &r->membership->conf;
+    qsort(conf->learners, conf->learners_count, sizeof *conf->learners, by_id);
     return st == ST_OK ? ST_OK
                        : fault_set(reterr, ST_CORRUPT,
                                    "the store's record of the members cannot "

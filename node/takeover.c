@@ -107,6 +107,20 @@ static enum status open_db(struct taking *t, struct fault *reterr)
     return ST_OK;
 }
 
+/* etcd logs a `member add` before it refuses it for a peer URL that is in use.
+ * Such a member never starts, and so has no name. */
+static bool was_refused(const struct taking *t, const struct etcd_member *m)
+{
+    bool taken = false;
+    for (size_t i = 0; i < t->count; i++) {
+        const struct etcd_member *other = &t->members[i];
+        taken |= other->name.size > 0 &&
+                 membership_share_a_url(buf_bytes(&other->peer_urls),
+                                        buf_bytes(&m->peer_urls));
+    }
+    return taken && m->name.size == 0 && m->id != t->info.member_id;
+}
+
 static enum status open_log(struct taking *t, struct fault *reterr)
 {
     size_t count;
@@ -125,7 +139,16 @@ static enum status open_log(struct taking *t, struct fault *reterr)
         buf_append(&m->name, buf_bytes(&from[t->count].name));
         buf_append(&m->peer_urls, buf_bytes(&from[t->count].peer_urls));
         st = etcd_db_member(&t->db, m, reterr);
-        t->self = m->id == t->info.member_id ? m : t->self;
+    }
+    for (size_t i = 0; i < t->count;) {
+        struct etcd_member *m = &t->members[i];
+        if (was_refused(t, m)) {
+            etcd_member_fini(m);
+            *m = t->members[--t->count];
+        } else {
+            t->self = m->id == t->info.member_id ? m : t->self;
+            i++;
+        }
     }
     return st != ST_OK || t->self != NULL
                ? st
@@ -174,13 +197,16 @@ static struct membership *first_members(const struct taking *t, bool alone)
                     sizeof one.client_urls);
         }
         text_of(&from->peer_urls, one.peer_urls, sizeof one.peer_urls);
-        if (!membership_add_first(m, &one)) {
-            continue; /* more than there can be: they are added again */
-        }
-        if (is_self) {
-            m->conf.voters[m->conf.voters_count++] = one.id;
+        /* Those beyond the most that there can be are added again. */
+        (void)!membership_add_first(m, &one);
+    }
+    /* In order of ids, as raft needs them; etcd's log has any order. */
+    for (size_t i = 0; i < m->count; i++) {
+        const uint64_t id = m->members[i].id;
+        if (id == t->self->id) {
+            m->conf.voters[m->conf.voters_count++] = id;
         } else {
-            m->conf.learners[m->conf.learners_count++] = one.id;
+            m->conf.learners[m->conf.learners_count++] = id;
         }
     }
     return m;

@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import subprocess
+import urllib.request
 
 import rig
 import tap
@@ -283,6 +284,41 @@ def three_etcd_members_are_taken_over_together(base):
         expect_equal(ctl(nodes[0], "member", "list"), members, "the members")
         nodes[0].kill()
         tap.wait_until(lambda: "OK" in ctl(nodes[1], "put", "last", "without n1", check=False), 30, "another leader")
+
+
+@test(limit=120)
+def a_cluster_that_grew_is_taken_over_and_serves_when_it_is_ready(base):
+    """etcd's log has the members in the order they were added, and the changes that it refused too."""
+    rig.need_program("etcd", "etcdctl")
+    folder, _ = next(versions())
+    ports = free_ports(2)
+    pair = [Etcd(folder, os.path.join(base, "n%d" % (n + 1)), "n%d" % (n + 1), ports, n) for n in range(2)]
+    # A first member's id is the SHA-1 of its URL and the token: both in the upper half.
+    token = next(t for t in map(str, range(1000))
+                 if all(hashlib.sha1((m.own + t).encode()).digest()[0] >= 0x80 for m in pair))
+    for m in pair:
+        m.flags += ["--initial-cluster-token", token, "--strict-reconfig-check=false"]
+    with pair[0], pair[1]:
+        one = pair[0].ready()
+        for n in range(100):  # a learner with a smaller id, which never starts
+            added = int(ctl(one, "member", "add", "n3", "--learner", "--peer-urls",
+                            "http://127.0.0.%d:%d" % (n + 2, ports[0])).split()[1], 16)
+            if added < 1 << 63:
+                break
+            ctl(one, "member", "remove", "%x" % added)
+        for refused, why in ((["add", "again", "--peer-urls", one.own], "already exists"),
+                             (["update", "abc", "--peer-urls", "http://127.0.0.1:1"], "not found")):
+            said = ctl(one, "member", *refused, check=False)
+            expect(why in said, said)
+        ctl(one, "put", "last", "of etcd")
+        members = ctl(one, "member", "list")
+    with Running([Taken(m) for m in pair]) as nodes:
+        for node in nodes:  # at once, and not by a client that retries
+            request = urllib.request.Request(node.url + "/v3/kv/put", b'{"key": "YQ=="}')
+            urllib.request.urlopen(request).close()
+        for node in nodes:
+            expect_equal(ctl(node, "get", "last"), "last\nof etcd\n", "what was taken over")
+            expect_equal(ctl(node, "member", "list"), members, "the members")
 
 
 @test(limit=120)
