@@ -1,6 +1,6 @@
 yaml = dependency('yaml-0.1')
 cmd_lib = static_library('cmd',
-  'capabilities.c', 'clients.c', 'flag_value.c', 'flags.c', 'flags_environment.c', 'flags_file.c', 'flags_review.c', 'handover.c', 'help.c', 'host.c', 'initial_check.c',
+  'bus_error.c', 'capabilities.c', 'clients.c', 'flag_value.c', 'flags.c', 'flags_environment.c', 'flags_file.c', 'flags_review.c', 'handover.c', 'help.c', 'host.c', 'initial_check.c',
   'log_files.c', 'log_options.c',
   'mounts.c', 'mounts_metrics.c', 'nearest.c', 'notify.c', 'paths.c', 'progress.c', 'reload_check.c', 'server.c', 'server_checks.c',
   'server_flags.c', 'server_options.c', 'server_tls.c', 'signals.c',

@@ -6,7 +6,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/bus_error.h"
 #include "cmd/help.h"
+#include "cmd/mounts.h"
 #include "cmd/nearest.h"
 #include "cmd/server.h"
 #include "ctl/help.h"
@@ -142,6 +144,7 @@ int main(int argc, char **argv)
     if (!standard_descriptors_open()) {
         return 1; /* and there is no way to say so */
     }
+    bus_error_catch(mounts_detach);
     int exit_status = 0;
     if (mount_helper_is(argv[0])) {
         argv = mount_helper_words(argc, argv, &argc, &exit_status);
