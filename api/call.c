@@ -379,6 +379,17 @@ bool api_call_back(struct api_call *c)
     return true;
 }
 
+bool api_call_back_from_disk(struct api_call *c)
+{
+    if (c->waiting->status != ST_NO_SPACE) {
+        return api_call_back(c);
+    }
+    if (api_call_returned(c)) {
+        api_fail(c, API_DISK_FULL);
+    }
+    return false;
+}
+
 /* --- answers --- */
 
 struct buf *api_begin(struct api_call *c)

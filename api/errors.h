@@ -24,6 +24,8 @@ struct api_error api_error_of(enum status st);
       "grpc: trying to send message larger than max (2147483647)")             \
     X(WATCH_CANCELED, GRPC_CANCELLED, "etcdserver: watch canceled")            \
     X(NOT_SUPPORTED, GRPC_UNIMPLEMENTED, "not supported by this server")       \
+    X(DISK_FULL, GRPC_RESOURCE_EXHAUSTED,                                      \
+      "the member's disk is full: no space left on device")                    \
     X(UNKNOWN_SERVICE, GRPC_NOT_FOUND, "unknown service")                      \
     X(BAD_DOWNGRADE_FORMAT, GRPC_INVALID_ARGUMENT,                             \
       "etcdserver: wrong downgrade target version format")                     \

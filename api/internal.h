@@ -198,6 +198,8 @@ bool api_submit_admin(struct api_call *c, struct kv_call *call,
 /* kv or admin is done: false when nobody is to be answered any more, or the
  * client has just been told why it failed. */
 bool api_call_back(struct api_call *c);
+/* The same for calls that the quota never refuses: ST_NO_SPACE is the disk. */
+bool api_call_back_from_disk(struct api_call *c);
 /* The same, but failing is left to who asks. */
 bool api_call_returned(struct api_call *c);
 

@@ -158,7 +158,7 @@ void api_txn(struct api_call *c, struct bytes message)
 static void compact_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, compact.call);
-    if (api_call_back(c)) {
+    if (c->compact.physical ? api_call_back_from_disk(c) : api_call_back(c)) {
         kv_response_header(api_begin(c), &c->compact.call.header);
         api_send_end(c);
     }

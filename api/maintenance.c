@@ -167,7 +167,7 @@ void api_hash_kv(struct api_call *c, struct bytes message)
 static void defragment_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, defragment.call);
-    if (api_call_back(c)) {
+    if (api_call_back_from_disk(c)) {
         (void)api_begin(c);
         api_send_end(c);
     }

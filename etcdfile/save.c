@@ -60,12 +60,12 @@ struct etcd_save {
     struct buf row;
 };
 
-enum status etcd_save_begin(struct store *s, int64_t made_ns,
+enum status etcd_save_begin(struct store *s, bool unflushed, int64_t made_ns,
                             const struct etcd_member *members, size_t count,
                             struct etcd_save **ret, struct fault *reterr)
 {
     struct store_scan *scan;
-    const enum status st = store_scan_begin(s, &scan, reterr);
+    const enum status st = store_scan_begin(s, unflushed, &scan, reterr);
     if (st != ST_OK) {
         return st;
     }

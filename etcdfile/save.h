@@ -14,8 +14,9 @@
 struct etcd_save;
 
 /* Takes a view of what is durable, as store_export_begin(), with its rules.
- * Loop thread; does not block.  The members are copied. */
-enum status etcd_save_begin(struct store *s, int64_t made_ns,
+ * Loop thread; does not block.  The members are copied.  unflushed: as in
+ * store_scan_begin(). */
+enum status etcd_save_begin(struct store *s, bool unflushed, int64_t made_ns,
                             const struct etcd_member *members, size_t count,
                             struct etcd_save **ret,
                             struct fault *reterr) MUST_USE;

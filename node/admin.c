@@ -91,6 +91,39 @@ static void begin_ready(struct upkeep *u)
         struct upkeep_op *op = container_of(link, struct upkeep_op, link);
         if (!op->begun && op->wait_index <= durable) {
             op->begun = true;
+            op->unflushed = false;
+            op->kind->begin(u, op);
+        }
+    }
+}
+
+/* Copies of the memtables are large: one for each kind at a time. */
+static bool may_begin_unflushed(const struct upkeep *u,
+                                const struct upkeep_op *op)
+{
+    const struct store *store = u->node->store;
+    bool may = !op->begun && !u->held && !store_is_applying(store) &&
+               op->wait_index <= store_applied_index(store);
+    list_each (link, &u->ops) {
+        const struct upkeep_op *other =
+            container_of(link, struct upkeep_op, link);
+        may = may &&
+              !(other->kind == op->kind && other->begun && other->unflushed);
+    }
+    return may;
+}
+
+void upkeep_disk_is_full(struct upkeep *u)
+{
+    list_each_safe (link, &u->ops) {
+        struct upkeep_op *op = container_of(link, struct upkeep_op, link);
+        if (op->call == NULL) {
+            continue;
+        }
+        if (op->kind->disk_full != NULL) {
+            op->kind->disk_full(u, op);
+        } else if (may_begin_unflushed(u, op)) {
+            op->begun = op->unflushed = true;
             op->kind->begin(u, op);
         }
     }

@@ -200,6 +200,16 @@ static void leave(struct upkeep *u, struct upkeep_op *op)
     end(d, d->leaves_with);
 }
 
+/* It can neither begin nor switch files while a flush cannot end, and its new
+ * file may be what the flush lacks the room for. */
+static void disk_full(struct upkeep *u, struct upkeep_op *op)
+{
+    if (!defragment_of(op)->switched) {
+        log_warn("the store is not defragmented: the disk is full");
+        upkeep_give_up(u, op, ST_NO_SPACE);
+    }
+}
+
 static void free_op(struct upkeep_op *op)
 {
     struct defragment_op *d = defragment_of(op);
@@ -211,6 +221,7 @@ static const struct upkeep_op_kind defragment_kind = {.begin = begin,
                                                       .leave = leave,
                                                       .turn = turn,
                                                       .tick = tick,
+                                                      .disk_full = disk_full,
                                                       .free = free_op};
 
 void upkeep_defragmented(const struct upkeep *u, uint64_t *ret_done,

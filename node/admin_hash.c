@@ -61,8 +61,12 @@ static void done(struct lane_job *job)
 static void begin(struct upkeep *u, struct upkeep_op *op)
 {
     struct hash_op *h = hash_of(op);
-    enum status st = store_hasher_begin(u->node->store, h->kind, h->revision,
-                                        &h->hasher, &h->fault);
+    struct store *store = u->node->store;
+    enum status st =
+        op->unflushed ? store_hasher_begin_unflushed(
+                            store, h->kind, h->revision, &h->hasher, &h->fault)
+                      : store_hasher_begin(store, h->kind, h->revision,
+                                           &h->hasher, &h->fault);
     if (st == ST_OK) {
         h->job = (struct lane_job){.run = run, .done = done};
         st = lane_run(&u->slow, &h->job, &h->fault);

@@ -95,7 +95,8 @@ static enum status begin_saving(struct snapshot_op *s, struct store *store,
         buf_append(&list[i].peer_urls, bytes_of(from->peer_urls));
         buf_append(&list[i].client_urls, bytes_of(from->client_urls));
     }
-    st = etcd_save_begin(store, now_ns, list, m->count, &s->save, reterr);
+    st = etcd_save_begin(store, s->op.unflushed, now_ns, list, m->count,
+                         &s->save, reterr);
     for (size_t i = 0; i < m->count; i++) {
         etcd_member_fini(&list[i]);
     }

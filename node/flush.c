@@ -2,7 +2,7 @@
 
 #include "base/log.h"
 #include "base/must.h"
-#include "node/node_internal.h"
+#include "node/upkeep.h"
 
 #define OTHERS_NS (100 * INT64_C(1000000))  /* who asked since may ask again */
 #define RETRY_NS  (1000 * INT64_C(1000000)) /* when the disk was full */
@@ -26,6 +26,7 @@ static void finish(struct node *n)
                      j->fault.text);
         }
         replica_set_disk_full(n->replica, true);
+        upkeep_disk_is_full(n->upkeep);
         n->flush_retry_ns = loop_now_ns() + RETRY_NS;
         return;
     }
@@ -66,7 +67,8 @@ void node_flush(struct node *n, bool all)
     struct flush_job *j = &n->flush;
     if (j->flush != NULL) { /* whoever waits for it, or fills the next one */
         store_flush_may_rest(j->flush, serves_others(n) && !all &&
-                                           !store_wants_flush(n->store));
+                                           !store_wants_flush(n->store) &&
+                                           !store_sweep_is_behind(n->store));
     }
     if (worker_is_busy(n->store_worker)) {
         return;

@@ -521,6 +521,13 @@ struct store_flush *replica_flush_begin(struct replica *r, bool all)
 void replica_set_disk_full(struct replica *r, bool full)
 {
     r->disk_full = full;
+    if (full) { /* physical compactions would wait until there is room */
+        list_each_safe (link, &r->pending.sweeping) {
+            pending_finish(&r->pending,
+                           container_of(link, struct pending, link),
+                           ST_NO_SPACE);
+        }
+    }
 }
 
 void replica_release_store(struct replica *r, struct store_comparison *c)

@@ -205,7 +205,8 @@ enum status replica_saved(struct replica *r, struct raft_message *done,
  * to flush; NULL otherwise. */
 struct store_flush *replica_flush_begin(struct replica *r, bool all);
 /* The disk had no room for a flush, or has again: while set, writes are
- * refused with ST_NO_SPACE once the memtables are full. */
+ * refused with ST_NO_SPACE once the memtables are full.  Each failure ends the
+ * wait of physical compactions with ST_NO_SPACE. */
 void replica_set_disk_full(struct replica *r, bool full);
 /* A save that carries a snapshot: before replica_saved() the host puts the
  * state of exactly that index in place.  In between the replica has no store

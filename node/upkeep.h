@@ -6,8 +6,9 @@
  * cancelled.
  *
  * Operations read what is durable, so each waits until what was applied when it
- * was asked for has been flushed, which is asked for too.  What blocks is done
- * by lanes (lane.h).  Threads: everything here is the loop's.
+ * was asked for has been flushed, which is asked for too.  When the disk is too
+ * full for that, they read a copy of the memtables, or fail.  What blocks is
+ * done by lanes (lane.h).  Threads: everything here is the loop's.
  */
 #ifndef NODE_UPKEEP_H
 #define NODE_UPKEEP_H
@@ -31,7 +32,8 @@ struct upkeep_op {
     uint64_t wait_index;  /* it begins when this is durable */
     int64_t deadline_ns;  /* of waiting and running; INT64_MAX: none */
     bool begun;
-    uint64_t turn; /* the one it had last */
+    bool unflushed; /* it began without a flush, on a copy of the memtables */
+    uint64_t turn;  /* the one it had last */
 };
 
 struct upkeep_op_kind {
@@ -45,6 +47,9 @@ struct upkeep_op_kind {
      * something; and with each heartbeat interval.  Both may end it. */
     bool (*turn)(struct upkeep *u, struct upkeep_op *op);
     void (*tick)(struct upkeep *u, struct upkeep_op *op, int64_t now_ns);
+    /* A flush failed on a full disk; begun or not, this may end it.  NULL: it
+     * only reads, and begins without the flush. */
+    void (*disk_full)(struct upkeep *u, struct upkeep_op *op);
     /* No thread is at work for it. */
     void (*free)(struct upkeep_op *op);
 };
@@ -79,6 +84,8 @@ void upkeep_stop(struct upkeep *u);
 
 /* Whether somebody waits for a flush. */
 bool upkeep_wants_flush(const struct upkeep *u);
+/* A flush has just failed on a full disk, and is not running again yet. */
+void upkeep_disk_is_full(struct upkeep *u);
 /* The store is to be replaced: true when nothing here uses it any more, and
  * then nothing does until upkeep_store_replaced(). */
 bool upkeep_leave_store(struct upkeep *u);

@@ -15,13 +15,13 @@ int64_t store_durable_revision(const struct store *s)
     return s->durable.revision;
 }
 
-enum status store_hasher_begin(struct store *s, enum store_hash_kind kind,
-                               int64_t revision, struct store_hasher **ret,
-                               struct fault *reterr)
+static enum status begin(struct store *s, bool unflushed,
+                         enum store_hash_kind kind, int64_t revision,
+                         struct store_hasher **ret, struct fault *reterr)
 {
     struct store_hasher *h = xcalloc(1, sizeof *h);
     h->kind = kind;
-    enum status st = shadow_open(s, &h->shadow, reterr);
+    enum status st = shadow_open(s, unflushed, &h->shadow, reterr);
     if (st == ST_OK) {
         const struct state_numbers *n = &h->shadow->state.numbers;
         h->revision = revision > 0 ? revision : n->revision;
@@ -48,6 +48,22 @@ enum status store_hasher_begin(struct store *s, enum store_hash_kind kind,
     }
     *ret = h;
     return ST_OK;
+}
+
+enum status store_hasher_begin(struct store *s, enum store_hash_kind kind,
+                               int64_t revision, struct store_hasher **ret,
+                               struct fault *reterr)
+{
+    return begin(s, false, kind, revision, ret, reterr);
+}
+
+enum status store_hasher_begin_unflushed(struct store *s,
+                                         enum store_hash_kind kind,
+                                         int64_t revision,
+                                         struct store_hasher **ret,
+                                         struct fault *reterr)
+{
+    return begin(s, true, kind, revision, ret, reterr);
 }
 
 void store_hasher_stop(struct store_hasher *h)

@@ -42,6 +42,13 @@ struct store_hasher;
 enum status store_hasher_begin(struct store *s, enum store_hash_kind kind,
                                int64_t revision, struct store_hasher **ret,
                                struct fault *reterr) MUST_USE;
+/* The same over all that is applied, for when a flush has failed: copies the
+ * memtables. Not while a flush is running or store_is_applying(). */
+enum status store_hasher_begin_unflushed(struct store *s,
+                                         enum store_hash_kind kind,
+                                         int64_t revision,
+                                         struct store_hasher **ret,
+                                         struct fault *reterr) MUST_USE;
 /* Blocks: reads everything.  On any thread, once.
  *   ST_CANCELED  store_hasher_stop() was called
  *   ST_CORRUPT, ST_IO                                                        */

@@ -96,7 +96,9 @@ struct bytes prefix_end(struct arena *a, struct bytes prefix);
 
 /* --- shadow.c: a store that only reads what is durable in another --- */
 
-enum status shadow_open(struct store *s, struct store **ret,
+/* unflushed: with a copy of the memtables, so it has all that is applied. Only
+ * while no flush is running and no command is being applied in steps. */
+enum status shadow_open(struct store *s, bool unflushed, struct store **ret,
                         struct fault *reterr) MUST_USE;
 void shadow_close(struct store *shadow); /* NULL is fine */
 

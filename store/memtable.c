@@ -333,6 +333,24 @@ const struct mem_naming *memtable_namings(const struct memtable *m)
     return m->namings;
 }
 
+void memtable_copy(struct memtable *to, const struct memtable *from)
+{
+    for (size_t i = 0; i < from->changes_count; i++) {
+        memtable_add(to, from->changes[i]->key->key, &from->changes[i]->v);
+    }
+    for (const struct mem_group *g = from->groups[0]; g != NULL;
+         g = g->next[0]) {
+        memtable_set_group(to, g->key, &g->g, 0);
+    }
+    for (const struct mem_lease *l = from->leases[0]; l != NULL;
+         l = l->next[0]) {
+        memtable_set_lease(to, l->key, &l->l, 0);
+    }
+    for (const struct mem_piece *p = from->pieces; p != NULL; p = p->next) {
+        memtable_add_piece(to, p->id, p->bytes);
+    }
+}
+
 const struct mem_key *memtable_from(const struct memtable *m, struct bytes key)
 {
     return search_keys(m, prefix_of(key), key, NULL);

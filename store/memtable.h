@@ -88,6 +88,10 @@ const struct mem_piece *memtable_pieces(const struct memtable *m);
 void memtable_add_naming(struct memtable *m, struct bytes list, int count);
 const struct mem_naming *memtable_namings(const struct memtable *m);
 
+/* Copies all that a reader of the newest state finds in `from`, which is newer
+ * than everything in `to`. The copy cannot be flushed. */
+void memtable_copy(struct memtable *to, const struct memtable *from);
+
 /* NULL: not here. */
 const struct mem_key *memtable_find(const struct memtable *m, struct bytes key);
 /* The first node with a key >= key; NULL at the end. */

@@ -27,15 +27,16 @@ struct store_scan {
     struct arena value; /* one that was in pieces */
 
     struct tree_cursor groups;
+    const struct mem_group *mem_group; /* the next one in the memtable */
     bool groups_open;
     struct buf kept;
 };
 
-enum status store_scan_begin(struct store *s, struct store_scan **ret,
-                             struct fault *reterr)
+enum status store_scan_begin(struct store *s, bool unflushed,
+                             struct store_scan **ret, struct fault *reterr)
 {
     struct store_scan *scan = xcalloc(1, sizeof *scan);
-    const enum status st = shadow_open(s, &scan->shadow, reterr);
+    const enum status st = shadow_open(s, unflushed, &scan->shadow, reterr);
     if (st != ST_OK) {
         free(scan);
         return st;
@@ -105,6 +106,14 @@ struct measuring {
     int64_t superseded; /* by the row before, of the same key; 0: not known */
 };
 
+static void measure_version(struct measuring *m, struct bytes key,
+                            struct version v)
+{
+    v.value.size = (size_t)v.value_size;
+    const struct store_load_version one = row_of(key, &v, &m->kept);
+    m->add(m->arg, &one);
+}
+
 static enum status measure_row(struct measuring *m, const struct tree *t,
                                const struct row *row, struct fault *reterr)
 {
@@ -131,9 +140,7 @@ static enum status measure_row(struct measuring *m, const struct tree *t,
             return ST_OK;
         }
     }
-    v.value.size = (size_t)v.value_size;
-    const struct store_load_version one = row_of(key, &v, &m->kept);
-    m->add(m->arg, &one);
+    measure_version(m, key, v);
     return ST_OK;
 }
 
@@ -163,6 +170,11 @@ enum status store_scan_measure(const struct store_scan *s,
         }
         tree_cursor_close(&c);
     }
+    const struct memtable *unflushed = s->shadow->active;
+    for (size_t i = 0; i < memtable_changes_count(unflushed); i++) {
+        const struct mem_version *mv = memtable_change(unflushed, i);
+        measure_version(&m, mv->key->key, mv->v);
+    }
     buf_fini(&m.kept);
     buf_fini(&m.key);
     buf_fini(&m.scratch);
@@ -180,7 +192,10 @@ static enum status next_older(struct store_scan *s, bool *ret_found,
     enum status st = older_next(&s->older, &k, reterr);
     *ret_found = st == ST_OK && k != NULL;
     s->older_over = k == NULL;
-    if (*ret_found) {
+    if (*ret_found && k->mod_revision > s->shadow->view.revision) {
+        const struct mem_key *in = memtable_find(s->shadow->active, k->key);
+        v = mem_key_at(in, k->mod_revision)->v;
+    } else if (*ret_found) {
         st = changes_version(s->shadow, k->key, k->mod_revision, &v, reterr);
     }
     if (st == ST_OK && *ret_found) {
@@ -233,25 +248,54 @@ enum status store_scan_version(struct store_scan *s, bool *ret_found,
 
 /* --- directories --- */
 
+/* Moves past the least name in the memtable and the view; the memtable's state
+ * of it counts.  The name stays valid: it is in the map, or the memtable. */
+static enum status take_group(struct store_scan *s, bool *ret_live,
+                              struct bytes *ret_name, struct fault *reterr)
+{
+    const struct mem_group *g = s->mem_group;
+    const int order = g == NULL ? 1
+                      : s->groups.at_end
+                          ? -1
+                          : bytes_compare(g->key, s->groups.row.key);
+    buf_clear(&s->kept);
+    if (order > 0) {
+        *ret_live = true;
+        *ret_name = s->groups.row.key;
+        buf_append(&s->kept, s->groups.row.head);
+    } else {
+        *ret_live = g->g.live;
+        *ret_name = g->key;
+        if (g->g.live) {
+            record_write_group(&s->kept, &g->g);
+        }
+        s->mem_group = mem_group_next(g);
+    }
+    return order >= 0 ? tree_cursor_next(&s->groups, reterr) : ST_OK;
+}
+
 enum status store_scan_group(struct store_scan *s, bool *ret_found,
                              struct bytes *ret_name, struct bytes *ret_kept,
                              struct fault *reterr)
 {
     enum status st = ST_OK;
-    if (s->groups_open) {
-        st = tree_cursor_next(&s->groups, reterr);
-    } else {
+    if (!s->groups_open) {
         st = tree_cursor_open(&s->groups, &s->shadow->view.trees[TREE_DIRS],
                               reterr);
         if (st == ST_OK) {
             st = tree_cursor_seek(&s->groups, BYTES_NONE, reterr);
         }
+        s->mem_group = memtable_groups_from(s->shadow->active, BYTES_NONE);
         s->groups_open = true;
     }
-    *ret_found = st == ST_OK && !s->groups.at_end;
+    bool live = false;
+    while (st == ST_OK && !live &&
+           (s->mem_group != NULL || !s->groups.at_end)) {
+        st = take_group(s, &live, ret_name, reterr);
+    }
+    *ret_found = st == ST_OK && live;
     if (*ret_found) {
-        *ret_name = s->groups.row.key;
-        *ret_kept = s->groups.row.head;
+        *ret_kept = buf_bytes(&s->kept);
     } else {
         tree_cursor_close(&s->groups);
         s->groups = (struct tree_cursor){0};

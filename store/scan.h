@@ -10,8 +10,12 @@
 
 struct store_scan;
 
-/* ST_IO, ST_CORRUPT */
-enum status store_scan_begin(struct store *s, struct store_scan **ret,
+/* unflushed: it also has what is not durable yet, for when a flush has failed.
+ * That copies the memtables; not while a flush is running or
+ * store_is_applying().
+ *   ST_IO, ST_CORRUPT */
+enum status store_scan_begin(struct store *s, bool unflushed,
+                             struct store_scan **ret,
                              struct fault *reterr) MUST_USE;
 void store_scan_free(struct store_scan *s); /* NULL is fine */
 

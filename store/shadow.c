@@ -1,12 +1,26 @@
 /* A store that only reads, over a view of its own: what is durable in another
  * one at a moment.  It has all reading functions, on any one thread at a time,
- * and neither memory nor watches. */
+ * and no watches.  When a full disk prevents a flush, it can take a copy of the
+ * memtables along. */
 
 #include <stdlib.h>
 
+#include "base/must.h"
 #include "store/internal.h"
 
-enum status shadow_open(struct store *s, struct store **ret,
+static void copy_unflushed(struct store *shadow, const struct store *s)
+{
+    must(!store_is_applying(s));
+    if (s->frozen != NULL) {
+        memtable_copy(shadow->active, s->frozen);
+    }
+    memtable_copy(shadow->active, s->active);
+    shadow->state.numbers = s->state.numbers;
+    state_records_fini(&shadow->state.records);
+    state_records_copy(&shadow->state.records, &s->state.records);
+}
+
+enum status shadow_open(struct store *s, bool unflushed, struct store **ret,
                         struct fault *reterr)
 {
     struct store *shadow = xcalloc(1, sizeof *shadow);
@@ -33,6 +47,9 @@ enum status shadow_open(struct store *s, struct store **ret,
     if (st != ST_OK) {
         shadow_close(shadow);
         return st;
+    }
+    if (unflushed) {
+        copy_unflushed(shadow, s);
     }
     *ret = shadow;
     return ST_OK;

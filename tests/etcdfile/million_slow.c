@@ -129,7 +129,7 @@ static void save(struct store *s, struct file *to)
     struct etcd_save *save;
     struct fault fault;
     struct buf piece = {0};
-    EXPECT_INT(etcd_save_begin(s, 1, NULL, 0, &save, &fault), ST_OK);
+    EXPECT_INT(etcd_save_begin(s, false, 1, NULL, 0, &save, &fault), ST_OK);
     for (bool done = false; !done;) {
         EXPECT_INT(etcd_save_next(save, &piece, &done, &fault), ST_OK);
         append(to, &piece);

@@ -119,7 +119,7 @@ static void ours(struct buf *to)
     must(etcd_db_open(&db, &source, &fault) == ST_OK);
     must(store_open(fuzz_directory(), &so, &store, &fault) == ST_OK);
     must(etcd_db_load(&db, store, &how, &fault) == ST_OK);
-    must(etcd_save_begin(store, 1, NULL, 0, &save, &fault) == ST_OK);
+    must(etcd_save_begin(store, false, 1, NULL, 0, &save, &fault) == ST_OK);
     for (bool done = false; !done;) {
         must(etcd_save_next(save, to, &done, &fault) == ST_OK);
     }

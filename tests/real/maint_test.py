@@ -2,6 +2,7 @@
 """Upkeep as an operator does it: etcdctl and `keelfs snapshot` against running
 members.  What etcdctl prints is the interface: its words are compared."""
 
+import contextlib
 import hashlib
 import json
 import os
@@ -99,6 +100,70 @@ def a_full_store_raises_nospace_and_clears_it_when_there_is_room(base):
         after = status(one)
         expect(after["dbSize"] < before / 2, "the file shrank: %d, %d" % (before, after["dbSize"]))
         expect_equal(ctl(one, "get", "small"), "small\nx\n", "a get after it")
+
+
+@contextlib.contextmanager
+def small_disk(path):
+    """Mounts a file system in memory; the function that it yields fills it to the last block."""
+    rig.need_root("mounting a tmpfs")
+    os.makedirs(path)
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=32m,mode=700", "disk", path]).returncode != 0:
+        raise tap.Skip("a tmpfs cannot be mounted")
+
+    def fill_up():
+        with open(os.path.join(path, "filler"), "ab") as f:
+            disk = os.statvfs(path)
+            os.posix_fallocate(f.fileno(), f.tell(), disk.f_bavail * disk.f_frsize)
+    try:
+        yield fill_up
+    finally:
+        rig.unmount(path)
+
+
+@test(limit=90)
+def maintenance_on_a_full_disk_works_or_says_why(base):
+    """What only reads works, with all that was acknowledged; what needs room fails."""
+    one = members_of(base, 1)[0]
+    disk, saved = os.path.join(one.data, "store"), os.path.join(base, "saved.db")
+
+    def expect_refused(*words):
+        said = ctl(one, *words, check=False, timeout=20)
+        expect("no space left on device" in said, "%s on a full disk: %s" % (" ".join(words), said))
+
+    with small_disk(disk) as fill_up, Running([one]):
+        fill(one, 50)
+        hash_of(one)  # all of it into the file
+        fill_up()
+        expect_refused("defrag")  # with nothing to flush
+        fill(one, 50, prefix="unflushed/")
+        expect_refused("defrag")
+        ctl(one, "del", "k00007")
+        revision = status(one)["header"]["revision"]
+        expect_refused("compaction", "--physical", str(revision - 1))
+        ctl(one, "put", "last", "acknowledged")
+        ctl(one, "snapshot", "save", saved)
+        keys, hashed = ctl(one, "get", "", "--prefix"), hash_of(one)
+        os.unlink(os.path.join(disk, "filler"))
+        expect("Finished defragmenting" in ctl(one, "defrag"), "defrag when there is room")
+        expect_equal(hash_of(one), hashed, "HashKV once all is flushed")
+    two = members_of(os.path.join(base, "again"), 1)[0]
+    code, _, err = keelfs("snapshot", "restore", saved, "--data-dir", two.data, "--name", "n1", "--initial-cluster",
+                          two.initial, "--initial-advertise-peer-urls", two.own)
+    expect_equal(code, 0, "restore: %s" % err)
+    with Running([two]):
+        expect_equal(ctl(two, "get", "", "--prefix"), keys, "the restored keys")
+        expect_equal(hash_of(two), hashed, "HashKV of what was restored")
+
+
+@test(limit=30)
+def a_first_start_on_a_full_disk_says_why_it_fails(base):
+    """LMDB writes its lock file through a mapping, where no room is SIGBUS."""
+    one = members_of(base, 1)[0]
+    with small_disk(os.path.join(one.data, "store")) as fill_up:
+        fill_up()
+        one.spawn()
+        expect_equal(one.reap(), 1, "exit status")
+        expect("No space left on device" in one.output(), one.output())
 
 
 @test(limit=120)

@@ -1,7 +1,7 @@
 store_test_common = ['flips.c', 'model.c', 'model_run.c', 'rig.c']
 test_store = executable('store_test', 'alarm_test.c', 'auth_test.c', 'command_test.c', 'compact_test.c', 'damage_test.c',
   'flips_fast.c', 'memory_test.c', 'defragment_test.c', 'difference_test.c', 'hashes_test.c', 'kv_test.c', 'lease_test.c', 'memtable_test.c', 'model_fast.c', 'move_test.c', 'open_test.c', 'pieces_test.c',
-  'range_test.c', 'size_test.c', 'txn_test.c', 'watch_test.c',
+  'range_test.c', 'size_test.c', 'txn_test.c', 'unflushed_test.c', 'watch_test.c',
   store_test_common, link_args: '-Wl,--wrap=sync_file_range',
   dependencies: [store_dep, test_dep, threads])
 test('store', test_store, protocol: 'tap', env: tap, suite: 'fast')
