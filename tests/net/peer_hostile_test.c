@@ -82,14 +82,14 @@ TEST(hostile, another_version_is_told_which_are_spoken)
     struct scene s;
     scene_begin(&s, member_options(1));
     struct peer_hello hello = raw_hello(7, 1);
-    hello.version_min = 3;
+    hello.version_min = 4;
     hello.version_max = 9;
     struct buf b = {0};
     raw_greet(&b, &hello);
     struct raw_ending e = {.fd = raw_connect(s.a.port)};
     raw_send(e.fd, buf_bytes(&b));
     EXPECT(rig_run_ticking(&s.rig, is_closed, &e));
-    const char *why = "peer protocol versions 3 to 9 are spoken there, 1 to 2 "
+    const char *why = "peer protocol versions 4 to 9 are spoken there, 1 to 3 "
                       "here";
     struct peer_header header;
     struct peer_reject reject;
@@ -456,7 +456,10 @@ TEST(hostile, answers_are_not_believed_either)
         {.version = 1, .cluster_id = 0xbad, .from = 9, .to = 1},
         {.version = 1, .cluster_id = CLUSTER, .from = 8, .to = 1},
         {.version = 1, .cluster_id = CLUSTER, .from = 9, .to = 2},
-        {.version = 3, .cluster_id = CLUSTER, .from = 9, .to = 1},
+        {.version = PEER_VERSION_MAX + 1,
+         .cluster_id = CLUSTER,
+         .from = 9,
+         .to = 1},
     };
     for (size_t i = 0; i < count_of(wrong); i++) {
         buf_clear(&body);
