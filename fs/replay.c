@@ -365,7 +365,7 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
         const bool second =
             op->other.in != NULL && fs_place_is(&op->other, t->parent, name);
         if ((!first && !second) || op->told || op->revision >= revision ||
-            op->type == FS_OP_STAT || op->type == FS_OP_TRUNCATE) {
+            op->type == FS_OP_STAT) {
             continue;
         }
         if (op->running) {

@@ -187,3 +187,21 @@ TEST(overtake, what_was_never_published_is_told_to_be_gone)
     EXPECT_TEXT(rest(), "");
     end();
 }
+
+/* Otherwise a watcher gets MODIFY for a name after its MOVED_FROM. */
+TEST(overtake, a_rename_here_drops_the_event_for_the_last_close)
+{
+    uint64_t node, handle;
+    begin("");
+    (void)fake_put(&r.kv, "/busy", "1");
+    rig_run(&r);
+    EXPECT_TEXT(heard, "Cbusy"); /* the next event waits for this one */
+    EXPECT_INT(rig_create(&r, FUSE_ROOT_ID, "a", O_WRONLY, &node, &handle), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "x", 0), 0);
+    EXPECT_INT(rig_flush(&r, node, handle), 0);
+    EXPECT_INT(rig_release(&r, node, handle), 0);
+    EXPECT_INT(r.fs->replay->queued, 2);
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "a", FUSE_ROOT_ID, "b", 0), 0);
+    EXPECT_TEXT(rest(), "");
+    end();
+}
