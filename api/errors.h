@@ -16,6 +16,8 @@ struct api_error api_error_of(enum status st);
     X(INVALID_SORT, GRPC_INVALID_ARGUMENT, "etcdserver: invalid sort option")  \
     X(INVALID_VERSION, GRPC_INVALID_ARGUMENT,                                  \
       "etcdserver: invalid client api version")                                \
+    X(NO_STATE, GRPC_UNAVAILABLE,                                              \
+      "etcdserver: member has not received the cluster's data yet")            \
     X(STREAM_SORT, GRPC_UNIMPLEMENTED,                                         \
       "RangeStream does not support sorting, except by key ascending")         \
     X(STREAM_FILTER, GRPC_UNIMPLEMENTED,                                       \

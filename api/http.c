@@ -18,7 +18,7 @@ struct probe {
     struct api *api;
     struct grpc_http_request *request; /* NULL: it has gone */
     struct kv_range range;
-    bool verbose;
+    bool verbose, live;
     uint32_t wanted, failed; /* bits: checks */
     bool alarm_nospace, alarm_corrupt;
     const char *reasons[8];
@@ -105,6 +105,20 @@ static void note_alarms(struct probe *p)
     }
 }
 
+/* Why clients should use another member; NULL: no reason. */
+static const char *why_unready(struct api *a, bool serializable)
+{
+    const struct kv_status *s = api_status(a);
+    if (s->no_state) {
+        return "member has not received the cluster's data yet";
+    }
+    if (s->not_joined && !serializable) { /* not the cluster's data */
+        return KV_NOT_JOINED_TEXT;
+    }
+    return s->behind && !serializable ? "member is far behind the leader"
+                                      : NULL;
+}
+
 /* --- /health --- */
 
 static void probe_free(struct probe *p)
@@ -172,8 +186,8 @@ static void begin_health(struct probe *p, struct bytes query)
         answer_health(p, "ALARM CORRUPT");
     } else if (!serializable && api_status(p->api)->leader == 0) {
         answer_health(p, "RAFT NO LEADER");
-    } else if (!serializable && api_status(p->api)->not_joined) {
-        answer_health(p, KV_NOT_JOINED_TEXT);
+    } else if (why_unready(p->api, serializable) != NULL) {
+        answer_health(p, why_unready(p->api, serializable));
     } else {
         read_health_key(p, serializable, health_read);
     }
@@ -261,6 +275,20 @@ static void check_read(struct kv_call *call)
     next_check(p);
 }
 
+/* False: the check is over without a read.  A member that waits for its first
+ * snapshot is live: a restart would only begin the transfer again. */
+static bool begin_read_check(struct probe *p)
+{
+    const bool serializable = checks[p->reading].kind == CHECK_SERIALIZABLE;
+    const char *why = why_unready(p->api, serializable);
+    if (why == NULL) {
+        read_health_key(p, serializable, check_read);
+    } else if (!p->live) {
+        fail_check(p, p->reading, why);
+    }
+    return why == NULL;
+}
+
 static void next_check(struct probe *p)
 {
     for (; p->reading < count_of(checks); p->reading++) {
@@ -274,15 +302,11 @@ static void next_check(struct probe *p)
             }
             break;
         case CHECK_SERIALIZABLE:
-            read_health_key(p, true, check_read);
-            return;
         case CHECK_LINEARIZABLE:
-            if (api_status(p->api)->not_joined) { /* not the cluster's data */
-                fail_check(p, p->reading, KV_NOT_JOINED_TEXT);
-                break;
+            if (begin_read_check(p)) {
+                return;
             }
-            read_health_key(p, false, check_read);
-            return;
+            break;
         case CHECK_LEARNER:
             (void)api_status(p->api);
             if (p->api->is_learner) {
@@ -310,6 +334,7 @@ static void begin_checks(struct probe *p, bool live, struct bytes name,
                          struct bytes query)
 {
     struct bytes key, value;
+    p->live = live;
     p->wanted = checks_of(live, name);
     if (p->wanted == 0) {
         struct grpc_http_request *r = p->request;

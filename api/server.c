@@ -144,6 +144,14 @@ void api_finish(struct api_method *m, struct grpc_call *c, struct api_error why)
     grpc_finish(c, why.code, why.text);
 }
 
+/* These report the local state at once; other reads wait in kv until there is
+ * one. */
+static bool reports_local_state(const struct api_rpc *rpc)
+{
+    return rpc->begin == api_watch_begin || rpc->run == api_snapshot ||
+           rpc->run == api_hash || rpc->run == api_hash_kv;
+}
+
 bool api_admit(struct api_method *m, struct grpc_call *c)
 {
     struct api *a = m->api;
@@ -159,6 +167,10 @@ bool api_admit(struct api_method *m, struct grpc_call *c)
     }
     if (now->leader == 0 && api_wants_leader(c)) {
         api_finish(m, c, api_error_of(ST_NO_LEADER));
+        return false;
+    }
+    if (now->no_state && reports_local_state(m->rpc)) {
+        api_finish(m, c, API_NO_STATE);
         return false;
     }
     /* Of one request: when that is there. */

@@ -194,6 +194,12 @@ static void add_health(const struct kv_status *s, struct buf *to)
     if (s->not_joined) {
         add(to, "%s", KV_NOT_JOINED_TEXT);
     }
+    if (s->no_state) {
+        add(to, "this member has not received the cluster's data yet");
+    } else if (s->behind) {
+        add(to, "this member is far behind the leader: reads are slow or old "
+                "until it has caught up");
+    }
     if (to->size == 0) {
         add(to, "ok");
     }

@@ -183,6 +183,9 @@ struct kv_status {
                        puts are refused everywhere */
     bool corrupt;   /* this member's state differs from the others'
                        (its CORRUPT alarm): it serves nothing */
+    bool no_state;  /* this member is new and has none of the cluster's data
+                       yet: all reads wait */
+    bool behind;    /* it needs a snapshot, or lags the leader by seconds */
     bool writable;  /* a write begun now has a leader to go to */
     bool current;   /* header.revision is known to be the cluster's newest, now:
                        a read lease says so */

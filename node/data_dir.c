@@ -269,3 +269,29 @@ bool data_dir_is_in_use(const char *path)
     }
     return st == ST_BUSY;
 }
+
+/* --- the duration of read leases --- */
+
+#define READ_LEASE_NAME   "/read-lease"
+#define READ_LEASE_MAX_NS (UINT64_C(3600) * 1000000000) /* beyond any flags */
+
+enum status data_dir_read_lease(const struct data_dir *d, int64_t *ret_ns,
+                                struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof READ_LEASE_NAME];
+    uint64_t ns = 0, unused;
+    (void)snprintf(path, sizeof path, "%s" READ_LEASE_NAME, d->store);
+    const enum status st = read_mark(path, &ns, &unused, reterr);
+    *ret_ns = ns <= READ_LEASE_MAX_NS ? (int64_t)ns : 0;
+    /* It is torn only by a crash before the member ran with it. */
+    return st == ST_NOT_FOUND || st == ST_CORRUPT ? ST_OK : st;
+}
+
+enum status data_dir_set_read_lease(const struct data_dir *d, int64_t lease_ns,
+                                    struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof READ_LEASE_NAME];
+    (void)snprintf(path, sizeof path, "%s" READ_LEASE_NAME, d->store);
+    const enum status st = write_mark(path, (uint64_t)lease_ns, 0, reterr);
+    return st == ST_OK ? disk_sync_directory(d->store, reterr) : st;
+}

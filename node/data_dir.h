@@ -11,6 +11,8 @@
  *   DIR/taking/  while that is done
  *   DIR/promoting  while a voter of etcd's cluster is a learner here
  *                (node/takeover.h)
+ *   DIR/store/read-lease  the duration of the read leases that this member ran
+ *                with; in store/ because 0.2.0 refuses unknown names in DIR
  */
 #ifndef NODE_DATA_DIR_H
 #define NODE_DATA_DIR_H
@@ -65,5 +67,11 @@ enum status data_dir_set_promoting(const struct data_dir *d,
 enum status data_dir_end_promoting(const struct data_dir *d,
                                    struct fault *reterr) MUST_USE;
 bool data_dir_is_promoting(const struct data_dir *d);
+
+/* The duration of read leases in the last run; 0: it had none. */
+enum status data_dir_read_lease(const struct data_dir *d, int64_t *ret_ns,
+                                struct fault *reterr) MUST_USE;
+enum status data_dir_set_read_lease(const struct data_dir *d, int64_t lease_ns,
+                                    struct fault *reterr) MUST_USE;
 
 #endif

@@ -2,6 +2,7 @@
 
 #include <sys/random.h>
 
+#include "base/codec.h"
 #include "base/log.h"
 #include "base/must.h"
 #include "node/join.h"
@@ -17,11 +18,8 @@ uint64_t node_random_seed(void)
 static void send_state(struct node *n, struct raft_message *take)
 {
     const uint64_t to = take->to;
-    uint64_t index;
-    if (sender_begin(n->sender, n->store, take, &index)) {
-        replica_pin_log(n->replica, index);
-    } else {
-        n->state_refused = to; /* raft is told when it does not call us */
+    if (!sender_begin(n->sender, n->store, take)) {
+        write_u64(&n->refused, to); /* raft is told when it does not call us */
     }
 }
 
@@ -40,7 +38,6 @@ void node_send(void *arg, struct raft_message *take)
 static void state_sent(void *arg, uint64_t member, bool ok)
 {
     struct node *n = arg;
-    replica_pin_log(n->replica, 0);
     if (!n->broken) {
         replica_report_snapshot(n->replica, member, ok);
     }
@@ -116,6 +113,7 @@ static void bulk_ready(void *arg, uint64_t member)
 {
     struct node *n = arg;
     sender_on_ready(n->sender, member);
+    receiver_on_ready(n->receiver, member);
 }
 
 void node_links_turn(struct node *n)
@@ -123,10 +121,11 @@ void node_links_turn(struct node *n)
     if (n->peers == NULL) {
         return;
     }
-    if (n->state_refused != RAFT_NONE) {
-        replica_report_snapshot(n->replica, n->state_refused, false);
-        n->state_refused = RAFT_NONE;
+    for (size_t at = 0; at < n->refused.size; at += sizeof(uint64_t)) {
+        replica_report_snapshot(n->replica, get_u64(n->refused.data + at),
+                                false);
     }
+    buf_clear(&n->refused);
     if (receiver_has_told(n->receiver) && !replica_snapshot_waits(n->replica)) {
         log_info("the state that arrived is not needed: its entries came");
         node_forget_state(n);
@@ -334,6 +333,7 @@ void node_free_links(struct node *n)
     peers_free(n->peers);
     sender_free(n->sender);
     receiver_free(n->receiver);
+    buf_fini(&n->refused);
     n->peers = NULL;
     n->sender = NULL;
     n->receiver = NULL;

@@ -72,8 +72,8 @@ struct node {
     struct peers *peers; /* NULL in a cluster of one, as these: */
     struct sender *sender;
     struct receiver *receiver;
-    uint64_t state_refused; /* member to report; RAFT_NONE: none */
-    struct store *fresh;    /* the state that has arrived; NULL: none, or: */
+    struct buf refused;  /* ids of members whose snapshot could not begin */
+    struct store *fresh; /* the state that has arrived; NULL: none, or: */
     struct store_comparison *comparison; /* of ours with it */
     struct old_state old;                /* the store worker's */
     struct worker *wal_worker, *store_worker;

@@ -3,6 +3,7 @@
  * The data directory decides who the member is; the flags do when it is new, or
  * the members that it asks when it joins (join.h). */
 
+#include <errno.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -14,6 +15,7 @@
 #include "node/join.h"
 #include "node/mend.h"
 #include "node/node_internal.h"
+#include "node/read_lease.h"
 #include "node/takeover.h"
 #include "wal/wal.h"
 
@@ -161,6 +163,35 @@ static bool expects_others(const struct node_options *o,
            join_names_others(o->initial_cluster, o->name, self->peer_urls);
 }
 
+static int64_t read_lease_ns(const struct node_options *o)
+{
+    return o->read_leases ? 3 * o->heartbeat_ms * INT64_C(1000000) : 0;
+}
+
+/* Leases that were granted while this member ran with another duration must be
+ * over before it can lead: it would not wait for them. */
+static enum status outwait_read_leases(const struct node *n,
+                                       const struct node_options *o,
+                                       struct fault *reterr)
+{
+    int64_t earlier_ns;
+    const enum status st = data_dir_read_lease(&n->dir, &earlier_ns, reterr);
+    if (st != ST_OK || earlier_ns == read_lease_ns(o)) {
+        return st;
+    }
+    const int64_t ns = read_lease_change_delay_ns(earlier_ns, read_lease_ns(o));
+    struct timespec left = {.tv_sec = ns / 1000000000,
+                            .tv_nsec = ns % 1000000000};
+    if (ns > 0) {
+        log_info("the read lease settings have changed: waiting %lld ms for "
+                 "earlier leases to expire",
+                 (long long)(ns / 1000000));
+    }
+    while (nanosleep(&left, &left) != 0 && errno == EINTR) {
+    }
+    return data_dir_set_read_lease(&n->dir, read_lease_ns(o), reterr);
+}
+
 static enum status open_log(struct node *n, const struct node_options *o,
                             const struct join_result *who, bool is_new,
                             struct disk *disk, struct fault *reterr)
@@ -196,8 +227,7 @@ static enum status open_log(struct node *n, const struct node_options *o,
         .send = node_send,
         .now_ns = now_ns,
         .is_at = is_at,
-        .read_lease_ns =
-            o->read_leases ? 3 * o->heartbeat_ms * INT64_C(1000000) : 0,
+        .read_lease_ns = read_lease_ns(o),
         .boot_ns = boot_ns,
         .say = node_say,
         .connected_ms = node_connected_ms,
@@ -404,6 +434,9 @@ enum status node_open_data(struct node *n, const struct node_options *o,
     }
     if (st == ST_OK) {
         st = open_directory(n, &options, reterr);
+    }
+    if (st == ST_OK) {
+        st = outwait_read_leases(n, o, reterr);
     }
     n->promoting.wanted = data_dir_is_promoting(&n->dir);
     takeover_fini(&taken);

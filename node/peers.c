@@ -95,6 +95,8 @@ static void on_unreachable(void *arg, uint64_t to, enum peer_stream stream)
             lazy_on_loss(&lane->lazy);
         }
         p->options.lost_touch(p->options.arg, to);
+    } else { /* including frames that waited for a connect that failed */
+        p->options.bulk_lost(p->options.arg, to);
     }
 }
 
@@ -119,12 +121,10 @@ static void on_connected(void *arg, uint64_t to, enum peer_stream stream)
 static void on_lost(void *arg, uint64_t to, enum peer_stream stream,
                     const struct fault *why)
 {
-    struct peers *p = arg;
+    (void)arg; /* on_unreachable() follows */
     if (stream == PEER_MESSAGES) {
         log_warn("lost the connection to member %llx: %s",
                  (unsigned long long)to, why->text);
-    } else {
-        p->options.bulk_lost(p->options.arg, to);
     }
 }
 

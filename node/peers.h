@@ -28,7 +28,7 @@ struct peers_options {
     void (*lost_touch)(void *arg, uint64_t member);
     /* A frame with a topic (node/topic.h), borrowed. */
     void (*hear)(void *arg, uint64_t from, enum topic t, struct bytes frame);
-    /* The stream for what is not urgent was lost; it has room again. */
+    /* The bulk stream may have dropped frames; it takes frames again. */
     void (*bulk_lost)(void *arg, uint64_t member);
     void (*bulk_ready)(void *arg, uint64_t member);
     /* Whether somebody who says it is that member may be; ST_MEMBER_NOT_FOUND:

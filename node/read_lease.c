@@ -13,6 +13,11 @@ void read_leases_init(struct read_leases *l, int64_t lease_ns, uint64_t seed)
     read_lease_grantor_init(&l->grantor, lease_ns);
 }
 
+int64_t read_lease_change_delay_ns(int64_t earlier_ns, int64_t lease_ns)
+{
+    return earlier_ns == lease_ns ? 0 : 2 * READ_LEASE_HOLD_NS(earlier_ns);
+}
+
 static bool leads(const struct raft *r)
 {
     return raft_role(r) == RAFT_LEADER;

@@ -22,6 +22,11 @@
  */
 #define READ_LEASE_HOLD_NS(lease_ns) ((lease_ns) + (lease_ns) / 10)
 
+/* How long a member that ran with leases of earlier_ns (0: none) must stay away
+ * before it runs with another duration: the leader may grant for one lease
+ * after this member's last message, and the last grant lasts one more. */
+int64_t read_lease_change_delay_ns(int64_t earlier_ns, int64_t lease_ns);
+
 enum read_lease_word {
     /* A follower's, which takes part: when it leads it will wait, too. */
     READ_LEASE_IDLE = 0,   /* has no lease */

@@ -35,6 +35,7 @@ struct receiver {
     uint64_t waiting;      /* bytes in pieces */
     struct piece *working; /* NULL: the job opens the import */
     uint64_t received;     /* bytes of the stream */
+    uint64_t taken;        /* as last reported to the sender */
     bool ended;            /* END came */
     int64_t moved_ns;
     bool gave_up;
@@ -119,7 +120,8 @@ static void go_on(struct receiver *r);
 /* All but the last byte. */
 static void answer_nearly(struct receiver *r, uint64_t position)
 {
-    say(r, TOPIC_STATE_TAKEN, r->from, r->id, position > 0 ? position - 1 : 0);
+    r->taken = position > 0 ? position - 1 : 0;
+    say(r, TOPIC_STATE_TAKEN, r->from, r->id, r->taken);
 }
 
 static void complete(struct receiver *r)
@@ -257,7 +259,7 @@ static void begin(struct receiver *r, uint64_t from, uint64_t id,
     }
     raft_message_take(&r->message, &m);
     r->taking = true;
-    r->received = 0;
+    r->received = r->taken = 0;
     r->ended = false;
     r->from = from;
     r->id = id;
@@ -289,11 +291,23 @@ static void add_piece(struct receiver *r, struct bytes bytes, bool is_last)
     go_on(r);
 }
 
+static bool is_receiving_from(const struct receiver *r, uint64_t member)
+{
+    return (r->taking || (r->arrived != NULL && !r->told)) && !r->gave_up &&
+           member == r->from;
+}
+
+void receiver_on_ready(struct receiver *r, uint64_t member)
+{
+    if (is_receiving_from(r, member)) {
+        say(r, TOPIC_STATE_TAKEN, r->from, r->id, r->taken);
+    }
+}
+
 /* The sender's connection was lost, and with it what was on the way. */
 static void resume(struct receiver *r, uint64_t from, uint64_t id)
 {
-    const bool here = r->taking || (r->arrived != NULL && !r->told);
-    const bool ours = here && !r->gave_up && from == r->from && id == r->id;
+    const bool ours = is_receiving_from(r, from) && id == r->id;
     if (ours) {
         r->moved_ns = loop_now_ns();
     }

@@ -12,6 +12,8 @@
 #define COMMITTED_BYTES_MAX   (4 * 1024 * 1024)
 #define UNCOMMITTED_BYTES_MAX (64 * 1024 * 1024)
 #define INFLIGHT_MESSAGES     256
+/* Fits a link's queue (net/peer.h), which would drop the rest of a backlog. */
+#define INFLIGHT_BYTES_MAX (16 * 1024 * 1024)
 
 struct replica *replica_new(const struct replica_options *options,
                             struct store *store)
@@ -101,6 +103,7 @@ enum status replica_begin(struct replica *r,
         .max_size_per_message = r->options.message_bytes_max,
         .max_committed_size_per_ready = COMMITTED_BYTES_MAX,
         .max_uncommitted_entries_size = UNCOMMITTED_BYTES_MAX,
+        .max_inflight_bytes = INFLIGHT_BYTES_MAX,
         .max_inflight_messages = INFLIGHT_MESSAGES,
         .check_quorum = true,
         .pre_vote = true,
@@ -138,6 +141,7 @@ void replica_tick(struct replica *r)
     r->alarms_due = true;
     lease_tick(r);
     replica_tick_read_leases(r);
+    replica_tick_lag(r);
     r->again_due = true;
     r->move_ticks++;
     r->publish_due = true;
@@ -154,6 +158,9 @@ enum status replica_receive(struct replica *r, const struct raft_message *m,
                          "member %llx contradicts what is committed here: one "
                          "of the two has lost data it had promised to keep",
                          (unsigned long long)m->from);
+    }
+    if (st == ST_OK) {
+        replica_note_received(r, m);
     }
     return ST_OK; /* anything else is the sender's affair */
 }
@@ -342,6 +349,7 @@ static enum status carry_out(struct replica *r, struct fault *reterr)
             continue;
         }
         if (m->to != RAFT_APPLY_THREAD) {
+            replica_note_sending(r, m);
             r->options.send(r->options.host, m);
             continue;
         }

@@ -221,9 +221,6 @@ enum status replica_check_state(const struct replica *r,
                                 const struct store *state,
                                 struct fault *reterr) MUST_USE;
 void replica_adopt_store(struct replica *r, struct store *store);
-/* While a state is on its way to a follower, entries above its index are kept
- * in memory; 0: none is. */
-void replica_pin_log(struct replica *r, uint64_t index);
 /* What became of the state that a RAFT_MSG_SNAPSHOT asked to send. */
 void replica_report_snapshot(struct replica *r, uint64_t member, bool ok);
 

@@ -13,6 +13,22 @@ struct member_urls {
     struct bytes peer[ADMIN_URLS_MAX], client[ADMIN_URLS_MAX];
 };
 
+/* A follower that was sent a snapshot and has not caught up yet. */
+struct catch_up {
+    uint64_t member;
+    uint64_t index;     /* it needs the entries after this one */
+    uint64_t bytes_max; /* of the log in memory, for its sake */
+    int64_t moved_ns;
+};
+
+/* How far this member is behind its leader. */
+struct lag {
+    uint64_t committed, compacted; /* as the leader last reported */
+    uint64_t target;               /* what it had committed a while ago, */
+    int64_t target_age_ns;         /* and how long ago */
+    bool is_slow;
+};
+
 struct replica {
     struct kv kv; /* first: the vtable's self */
     struct replica_options options;
@@ -70,7 +86,9 @@ struct replica {
     uint64_t slow_applies;    /* for /metrics */
     uint64_t unflushed_bytes; /* in the log, of entries applied since the last
                                  flush began: an upper bound */
-    uint64_t log_pin;         /* 0: none */
+    struct catch_up catch_ups[MEMBERSHIP_MAX];
+    size_t catch_ups_count;
+    struct lag lag;
     struct store_watches *watches; /* while there is no store */
     uint64_t ready_index;          /* committed when a leader was first known */
     bool leader_was_known;
@@ -138,6 +156,18 @@ void replica_note_regained(struct replica *r);
 enum status replica_fill_log(struct replica *r,
                              const struct wal_recovery *recovery,
                              struct fault *reterr) MUST_USE;
+
+/* replica_catch_up.c */
+/* For each message that raft sends, and each that it accepted. */
+void replica_note_sending(struct replica *r, struct raft_message *m);
+void replica_note_received(struct replica *r, const struct raft_message *m);
+/* Followers that are catching up need the entries after this index;
+ * UINT64_MAX: there are none. */
+uint64_t replica_retained_index(struct replica *r);
+void replica_tick_lag(struct replica *r);
+/* kv_status.behind, and the opposite of kv_status.no_state. */
+bool replica_is_behind(const struct replica *r);
+bool replica_has_state(const struct replica *r);
 
 /* replica_kv.c */
 extern const struct kv_ops replica_kv_ops;

@@ -203,6 +203,8 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .disk_full = r->disk_full || log.is_full,
         .no_space = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE),
         .corrupt = replica_may_serve(r) != ST_OK,
+        .no_state = !replica_has_state(r),
+        .behind = replica_is_behind(r),
         .current = replica_is_current(r),
         .not_joined = replica_has_not_joined(r),
         .writable = s.soft.leader != RAFT_NONE && !r->stopped,

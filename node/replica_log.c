@@ -6,7 +6,6 @@
 
 #define LOG_SLACK_ENTRIES  64   /* compact in such steps at least */
 #define FORGET_ENTRIES_MAX 2048 /* in one turn: each has memory to be freed */
-#define PINNED_FACTOR      4    /* of log_keep_bytes, while a state is sent */
 
 /* How many applied entries are kept for slow followers. */
 uint64_t replica_entries_kept(const struct replica *r)
@@ -226,12 +225,8 @@ void replica_compact_log(struct replica *r)
         until = until < store_durable_index(r->store)
                     ? until
                     : store_durable_index(r->store);
-        /* But not without end, when it takes the state slowly, or sleeps: then
-         * the one it gets is followed by another. */
-        if (r->log_pin > 0 && r->log_pin < until &&
-            size <= PINNED_FACTOR * r->options.log_keep_bytes) {
-            until = r->log_pin;
-        }
+        const uint64_t retained = replica_retained_index(r);
+        until = retained < until ? retained : until;
     }
     const uint64_t first = raft_memory_storage_first_index(r->log);
     if (until < first + keep / 4 + LOG_SLACK_ENTRIES) {
@@ -242,11 +237,6 @@ void replica_compact_log(struct replica *r)
     }
     const enum status st = raft_memory_storage_compact(r->log, until);
     must(st == ST_OK); /* applied entries are in the log */
-}
-
-void replica_pin_log(struct replica *r, uint64_t index)
-{
-    r->log_pin = index;
 }
 
 /* --- as raft sees it --- */

@@ -11,7 +11,9 @@
 #define READ_RETRY_NS (500 * INT64_C(1000000)) /* as etcd */
 #define CONTEXT_SIZE  16
 
-static bool is_serializable(const struct pending *p)
+/* A member without state has nothing to read from: such a read then waits for
+ * a read index like any other. */
+static bool is_serializable(const struct replica *r, const struct pending *p)
 {
     if (p->kind == PENDING_ALARM || p->kind == PENDING_LEASE ||
         p->kind == PENDING_AUTH) {
@@ -19,6 +21,9 @@ static bool is_serializable(const struct pending *p)
     }
     if (p->kind == PENDING_MEMBERS) {
         return !container_of(p->call, struct admin_members, call)->linearizable;
+    }
+    if (!replica_has_state(r)) {
+        return false;
     }
     if (p->kind == PENDING_RANGE) {
         return container_of(p->call, struct kv_range, call)->spec.serializable;
@@ -177,11 +182,11 @@ void replica_begin_reads(struct replica *r)
     bool any = r->read_wanted && !r->read_in_flight;
     list_each_safe (link, &r->pending.queued_reads) {
         struct pending *p = container_of(link, struct pending, link);
-        if (r->read_leases != NULL && !is_serializable(p) &&
+        if (r->read_leases != NULL && !is_serializable(r, p) &&
             replica_has_read_lease(r)) {
             p->confirmed = true;
         }
-        if (p->confirmed || is_serializable(p) || may_presume(r, p)) {
+        if (p->confirmed || is_serializable(r, p) || may_presume(r, p)) {
             list_remove(link);
             list_push(&local, link);
         } else if (!r->read_in_flight) {
@@ -203,7 +208,7 @@ void replica_begin_reads(struct replica *r)
     (void)replica_is_at(r, REPLICA_READS);
     while (!list_is_empty(&local)) {
         struct pending *p = container_of(local.next, struct pending, link);
-        run(r, p, !p->confirmed && !is_serializable(p));
+        run(r, p, !p->confirmed && !is_serializable(r, p));
     }
     (void)replica_is_at(r, REPLICA_AGREES);
 }

@@ -4,8 +4,9 @@
  *     u8 word, u64 life, varint number; of a grant also varint term,
  *     varint index; varint nanoseconds that leases last for who says it
  *
- * Who counts on another length is not heard, and so takes no part: it would
- * read for longer, or as a leader wait for less, than the others believe.
+ * A member with another duration takes no part: it would read for longer, or
+ * as a leader wait for less, than the others assume.  Frames of 0.2.0 end
+ * before the duration, and it drops frames that have one.
  */
 
 #include "base/codec.h"
@@ -106,11 +107,17 @@ void replica_hear_about_reads(struct replica *r, uint64_t from,
         m.term = read_varint(in);
         m.index = read_varint(in);
     }
-    const bool agrees = read_varint(in) == (uint64_t)r->options.read_lease_ns;
-    if (r->read_leases != NULL && agrees && reader_done(in) &&
-        word <= READ_LEASE_ENDED) {
-        read_leases_hear(r->read_leases, r->raft, &m, now(r));
+    const uint64_t lease_ns = reader_done(in) ? 0 : read_varint(in);
+    if (r->read_leases == NULL || !reader_done(in) || word > READ_LEASE_ENDED) {
+        return;
     }
+    if (lease_ns != (uint64_t)r->options.read_lease_ns) {
+        if (word > READ_LEASE_LEFT) {
+            return;
+        }
+        m.word = READ_LEASE_LEFT; /* overrides what it sent before a restart */
+    }
+    read_leases_hear(r->read_leases, r->raft, &m, now(r));
 }
 
 bool replica_end_read_leases(struct replica *r)

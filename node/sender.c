@@ -25,7 +25,7 @@ struct sender {
     uint64_t member;             /* to whom */
     uint64_t id;                 /* of this transfer */
     uint64_t sent, taken;        /* bytes of the stream */
-    int64_t moved_ns;
+    int64_t moved_ns, probed_ns;
     bool gave_up; /* while the worker has the export */
     bool ended;   /* END was sent */
     bool
@@ -159,7 +159,7 @@ static bool send_begin(struct sender *s, struct raft_message *m,
 }
 
 bool sender_begin(struct sender *s, struct store *store,
-                  struct raft_message *take, uint64_t *ret_index)
+                  struct raft_message *take)
 {
     struct fault fault;
     if (s->export != NULL) {
@@ -190,7 +190,6 @@ bool sender_begin(struct sender *s, struct store *store,
     }
     log_info("sending the state of entry %llu to member %llx",
              (unsigned long long)info.index, (unsigned long long)s->member);
-    *ret_index = info.index;
     go_on(s);
     return true;
 }
@@ -282,17 +281,26 @@ void sender_on_lost(struct sender *s, uint64_t member)
 
 void sender_on_ready(struct sender *s, uint64_t member)
 {
-    if (s->export != NULL && s->member == member) {
-        go_on(s);
+    if (s->export == NULL || s->member != member || s->gave_up) {
+        return;
     }
+    if (s->broken) {
+        (void)send_small(s, TOPIC_STATE_RESUME); /* or with the next tick */
+    }
+    go_on(s);
 }
 
 void sender_on_tick(struct sender *s, int64_t now_ns)
 {
-    if (s->export != NULL &&
-        now_ns - s->moved_ns > TRANSFER_IDLE_MS * INT64_C(1000000)) {
+    const int64_t probe_ns = TRANSFER_PROBE_MS * INT64_C(1000000);
+    if (s->export == NULL || s->gave_up) {
+        return;
+    }
+    if (now_ns - s->moved_ns > TRANSFER_IDLE_MS * INT64_C(1000000)) {
         give_up(s, "nothing was taken for half a minute");
-    } else if (s->export != NULL && s->broken && !s->gave_up) {
+    } else if (s->broken || (now_ns - s->moved_ns > probe_ns &&
+                             now_ns - s->probed_ns > probe_ns)) {
+        s->probed_ns = now_ns;
         (void)send_small(s, TOPIC_STATE_RESUME); /* or with the next tick */
     }
 }
@@ -308,6 +316,7 @@ enum status sender_new(const struct sender_options *options,
 {
     struct sender *s = xcalloc(1, sizeof *s);
     s->options = *options;
+    s->id = (uint64_t)loop_now_ns(); /* differs from an earlier process's */
     const enum status st =
         worker_new(options->loop, "keelfs-send", &s->worker, reterr);
     if (st != ST_OK) {

@@ -6,6 +6,8 @@
  *   after a connection was lost:
  *   sender -> receiver   RESUME id
  *   receiver -> sender   AT id, bytes that have come, where the stream goes on
+ * A sender that hears nothing for TRANSFER_PROBE_MS sends RESUME too: it gets
+ * FAILED if the receiver no longer knows the transfer, and ignores an AT.
  *
  * The last byte is TAKEN when the follower is about to put the state in its own
  * one's place, for which it may need a while (install.c): until then the sender
@@ -26,8 +28,9 @@
 #include "node/worker.h"
 #include "store/transfer.h"
 
-#define TRANSFER_WINDOW  ((uint64_t)4 << 20)
-#define TRANSFER_IDLE_MS 30000
+#define TRANSFER_WINDOW   ((uint64_t)4 << 20)
+#define TRANSFER_IDLE_MS  30000
+#define TRANSFER_PROBE_MS 2000
 #define TRANSFER_SIGN_MS                                                       \
     1000 /* after so long the follower says that it is at it */
 
@@ -50,9 +53,9 @@ void sender_free(struct sender *s); /* NULL is fine; before the store closes */
 
 /* Takes a RAFT_MSG_SNAPSHOT and sends it with the durable state of the store,
  * whose index it is given.  False: busy, or the store cannot be read (logged).
- * *ret_index: entries from here on must be kept until it is over. */
+ */
 bool sender_begin(struct sender *s, struct store *store,
-                  struct raft_message *take, uint64_t *ret_index);
+                  struct raft_message *take);
 /* A frame without its topic; news of the stream. */
 void sender_on_frame(struct sender *s, uint64_t from, enum topic what,
                      struct bytes body);
@@ -83,6 +86,8 @@ void receiver_free(struct receiver *r); /* NULL is fine */
 
 void receiver_on_frame(struct receiver *r, uint64_t from, enum topic what,
                        struct bytes body);
+/* Answers can reach that member again; earlier ones may have been lost. */
+void receiver_on_ready(struct receiver *r, uint64_t member);
 void receiver_on_tick(struct receiver *r, int64_t now_ns);
 /* Where the state is that has arrived, complete and verified; NULL when there
  * is none.  Until it is taken or dropped nothing new is begun, and until raft

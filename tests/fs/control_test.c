@@ -124,6 +124,10 @@ TEST(control, each_reason_for_refusing_writes_is_told)
     EXPECT(strncmp(cat("health"), "alarm CORRUPT: ", 15) == 0);
     EXPECT(strstr(cat("status"), "\nwritable: no, alarm CORRUPT: ") != NULL);
     r.kv.status.corrupt = false;
+    r.kv.status.behind = true; /* which refuses none */
+    EXPECT(strstr(cat("health"), "this member is far behind") != NULL);
+    EXPECT(strstr(cat("status"), "\nwritable: yes\n") != NULL);
+    r.kv.status.behind = false;
     r.kv.status.writable = false;
     EXPECT_TEXT(cat("health"), "this member takes no writes: it is stopping\n");
     rig_end(&r);

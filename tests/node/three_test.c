@@ -263,6 +263,59 @@ TEST(three, a_follower_with_a_lease_asks_nobody)
     rig_end(&r);
 }
 
+/* A follower's frame that asks for a lease; 0.2.0 names no duration (0). */
+static void ask_for_lease(struct rig *r, uint64_t from, uint64_t number,
+                          int64_t lease_ns)
+{
+    struct buf frame = {0};
+    write_u8(&frame, TOPIC_READ_LEASES);
+    write_u8(&frame, READ_LEASE_WANTED);
+    write_u64(&frame, from); /* its life */
+    write_varint(&frame, number);
+    if (lease_ns > 0) {
+        write_varint(&frame, (uint64_t)lease_ns);
+    }
+    replica_hear(r->replica, from, buf_bytes(&frame));
+    buf_fini(&frame);
+    rig_turn(r);
+}
+
+/* Danger: it reads for longer than the leader waits, or leads and waits for
+ * less than another reads. */
+TEST(three, no_lease_is_granted_beside_a_member_with_another_duration)
+{
+    static const int64_t durations[] = {300000000, 3000000000, 30000000, 0};
+    for (size_t i = 0; i < count_of(durations); i++) {
+        struct rig r = {.of_three = true, .read_lease_ns = durations[0]};
+        rig_start(&r);
+        raft_campaign(r.replica->raft);
+        rig_settle(&r);
+        const enum raft_message_type answers[] = {RAFT_MSG_PRE_VOTE_RESPONSE,
+                                                  RAFT_MSG_VOTE_RESPONSE,
+                                                  RAFT_MSG_APPEND_RESPONSE};
+        for (size_t k = 0; k < 2 * count_of(answers); k++) {
+            rig_hear(&r, (struct raft_message){.type = answers[k / 2],
+                                               .from = 8 + k % 2,
+                                               .term = 1,
+                                               .index = 1});
+            rig_settle(&r);
+        }
+        ask_for_lease(&r, 9, 1, durations[0]);
+        ask_for_lease(&r, 9, 2, durations[i]); /* as after a restart */
+        ask_for_lease(&r, 8, 1, durations[0]);
+        for (uint64_t round = 1; round <= 2; round++) {
+            rig_hear(&r,
+                     (struct raft_message){.type = RAFT_MSG_HEARTBEAT_RESPONSE,
+                                           .from = 8,
+                                           .term = 1,
+                                           .index = round});
+            rig_turn(&r);
+        }
+        EXPECT_INT(strstr(rig_sent(&r), "topic 128, 3") != NULL, i == 0);
+        rig_end(&r);
+    }
+}
+
 /* A close() on a follower's mount hung for its whole timeout when the leader
  * died with its write.  It cannot have been committed once an entry of the next
  * term is applied, so it is made again, and only then. */

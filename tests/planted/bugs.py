@@ -139,8 +139,8 @@ BUGS = [
      "            pending_set_reading(&r->pending, p);\n"
      "        } else if (!r->read_in_flight) {"),
     ("local-reads", "linearizable reads are answered as serializable ones",
-     "node/replica_read.c", "        if (p->confirmed || is_serializable(p) || may_presume(r, p)) {",
-     "        if (BUG || p->confirmed || is_serializable(p) ||\n"
+     "node/replica_read.c", "        if (p->confirmed || is_serializable(r, p) || may_presume(r, p)) {",
+     "        if (BUG || p->confirmed || is_serializable(r, p) ||\n"
      "            may_presume(r, p)) {"),
 
     # --- read leases ---

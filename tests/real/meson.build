@@ -49,6 +49,7 @@ real_tests = {
   'large': [400, []],
   'lease': [400, []],
   'read_lease': [400, []],
+  'catch_up': [400, []],
   'links': [240, []],
   'lock': [500, []],
   'lock_cluster': [500, []],
