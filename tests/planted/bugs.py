@@ -346,6 +346,23 @@ BUGS = [
      "    const int64_t before = c->version.mod_revision - 1;",
      "    const int64_t before = c->version.mod_revision - (BUG ? 0 : 1);"),
 
+    # --- catching up, and timing flags ---
+    ("log-dropped-after-snapshot",
+     "the leader drops the log that follows a snapshot when the transfer ends",
+     "node/replica_catch_up.c", "    return !transfer_failed &&",
+     "    return (!BUG || p.state == RAFT_SENDING_SNAPSHOT) && !transfer_failed &&"),
+    ("read-without-state", "a new member answers a serializable read from nothing",
+     "node/replica_read.c", "    if (!replica_has_state(r)) {",
+     "    if (!BUG && !replica_has_state(r)) {"),
+    ("duration-ignored", "members with different read lease durations grant each other leases",
+     "node/replica_read_lease.c",
+     "    if (lease_ns != (uint64_t)r->options.read_lease_ns) {",
+     "    if (!BUG && lease_ns != (uint64_t)r->options.read_lease_ns) {"),
+    ("duration-changed-at-once",
+     "a member restarts with shorter read leases while longer ones last",
+     "node/read_lease.c", "    return earlier_ns == lease_ns ? 0",
+     "    return BUG || earlier_ns == lease_ns ? 0"),
+
     # --- the mount ---
     ("append-without-compare", "an appended line overwrites another node's",
      "fs/publish.c",
@@ -525,6 +542,9 @@ MEMBERS = {"state-with-newer-configuration": 3, "joint-by-new-half": 3,
 # (tests/sim/read_lease_walks.c).
 SQUALLS = {b[0] for b in BUGS if b[0].startswith("lease-") and
          b[2].startswith("node/read_lease")}
+
+# Found by squalls alone: the walks have no frames and no flags.
+TIMING = {"duration-ignored", "duration-changed-at-once"}
 
 # Each seed has changes of the members.
 CHANGES = {b[0] for b in BUGS[[b[0] for b in BUGS].index("learner-counts"):]}

@@ -19,7 +19,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from bugs import BUGS, CHANGES, MEMBERS, RARE, SQUALLS
+from bugs import BUGS, CHANGES, MEMBERS, RARE, SQUALLS, TIMING
 from client_bugs import CLIENT_BUGS
 
 BUGS = BUGS + CLIENT_BUGS
@@ -130,6 +130,10 @@ def hunt_leases(simulator, environment, first_seed, seeds):
         capture_output=True, text=True)
     if "walk number" not in walked.stdout + walked.stderr:
         return None, "walks do not find it"
+    return hunt_squalls(simulator, environment, first_seed, seeds)
+
+
+def hunt_squalls(simulator, environment, first_seed, seeds):
     done = subprocess.run(
         [simulator, "--squalls", "--seed", str(first_seed), "--seeds", str(20 * seeds)],
         env=environment, capture_output=True, text=True)
@@ -159,6 +163,8 @@ def hunt(simulator, name, first_seed, seeds):
         return hunt_client(simulator, environment, first_seed, seeds)
     if name in SQUALLS:
         return hunt_leases(simulator, environment, first_seed, seeds)
+    if name in TIMING:
+        return hunt_squalls(simulator, environment, first_seed, seeds)
     more = ["--changes", "1"] if name in CHANGES else []
     more += ["--members", str(MEMBERS[name])] if name in MEMBERS else []
     for i in range(seeds):

@@ -109,6 +109,10 @@ static void read_done(struct kv_call *call)
     if (r == NULL) {
         return;
     }
+    if (store_applied_index(c->member->store) == 0) {
+        sim_fail(c->sim, "member %u answered a read before it had any state",
+                 member_number(c->member));
+    }
     const struct kv_range_result *result = &c->range.result;
     for (size_t i = 0; i < result->items_count && !r->compacted; i++) {
         const struct kv_item *item = &result->items[i];

@@ -97,8 +97,34 @@ static void trouble(struct sim *s, struct event *e)
            trouble);
 }
 
+bool disk_is_stalled(const struct member *m)
+{
+    return m->sim->stalled == m && !m->sim->healed;
+}
+
+/* Begins a stall, or ends one.  The member itself keeps running. */
+static void stall(struct sim *s, struct event *e)
+{
+    if (s->healed) {
+        return;
+    }
+    s->stalled = s->stalled == NULL ? sim_pick(s, &s->extra_prng) : NULL;
+    if (s->stalled != NULL) {
+        sim_count(s, SIM_FAULT_DISK_STALL);
+        sim_note(s, "the disk of %u stalls", member_number(s->stalled));
+    } else {
+        sim_note(s, "the stall ends");
+    }
+    const uint64_t most_ns = (s->stalled != NULL ? 5000 : 3000) * MS;
+    sim_at(s, e, s->now_ns + (int64_t)prng_below(&s->extra_prng, most_ns),
+           stall);
+}
+
 void disk_init(struct sim *s)
 {
+    if (s->profile.stalls) {
+        sim_at(s, &s->stall, 1000 * MS, stall);
+    }
     prng_init(&s->disk_prng, s->options.seed ^ (UINT64_C(78) << 32));
     if (!s->profile.sound_disks && prng_chance(&s->disk_prng, 1, 3)) {
         s->profile.bad_disks = true;
@@ -118,6 +144,7 @@ void disk_count_losses(struct member *m)
 void disk_fini(struct sim *s)
 {
     heap_remove(&s->events, &s->disk_trouble.at);
+    heap_remove(&s->events, &s->stall.at);
     for (uint32_t i = 0; i < s->members_count; i++) {
         heap_remove(&s->events, &s->members[i].room.at);
         heap_remove(&s->events, &s->members[i].stop.at);

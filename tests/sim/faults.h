@@ -30,11 +30,14 @@
     ROW(CLOCK_WRONG, "start with a wrong clock")                               \
     ROW(CLOCK_DRIFT, "start with a drifting clock")                            \
     ROW(CLOCK_JUMP, "clock jump of up to 10 s")                                \
+    ROW(OTHER_TIMING, "first start with a drawn heartbeat interval")           \
+    ROW(TIMING_CHANGED, "restart with a newly drawn one")                      \
     ROW(SYNC_FAILS, "sync that fails: the member stops")                       \
     ROW(WRITE_FAILS, "write that fails, likewise")                             \
     ROW(READ_FAILS, "read that fails at a start")                              \
     ROW(DISK_FULL, "full disk, for up to 4 s")                                 \
     ROW(SLOW_DISK, "save that takes up to 1.5 s")                              \
+    ROW(DISK_STALL, "disk of one member that stalls for up to 5 s")            \
     ROW(SLOW_FLUSH, "flush of a store that takes up to 3 s")                   \
     ROW(PAGE_MISSING, "read that waits for pages of the store's file")         \
     ROW(WRITES_UNSYNCED, "unsynced write of which a crash leaves nothing")     \
@@ -46,6 +49,8 @@
     ROW(STATE_SENT, "whole state sent to a member")                            \
     ROW(DIFFERENCE, "of these, without the history that watches needed")       \
     ROW(WATCH_CUT_OFF, "watch that ended because of that, as compacted")       \
+    ROW(SLOW_SNAPSHOT,                                                         \
+        "snapshot that takes over 1 s, under continuous writes")               \
     ROW(COMPACTION, "compaction")                                              \
     ROW(MEMBER_ADDED, "voter added")                                           \
     ROW(LEARNER_ADDED, "learner added")                                        \

@@ -56,6 +56,8 @@ struct member {
     int64_t up_since_ns;
     int64_t clock_offset_ns;
     int64_t clock_drift_ppm;
+    int64_t tick_ns; /* its heartbeat interval; 0: never started */
+    int64_t next_tick_ns, next_tick_at_ns; /* a planned change; 0: none */
 
     struct store *store;
     struct wal *wal;
@@ -211,6 +213,13 @@ struct officer {
     int step; /* how many changes there were */
 };
 
+/* Keeps the log growing (catch_up.c). */
+struct writer {
+    struct event next;
+    struct kv_txn txn;
+    struct kv_op op;
+};
+
 struct profile {
     uint64_t calm_ns;  /* at most, between two troubles */
     bool slow_disk;    /* saves take up to a second */
@@ -228,9 +237,12 @@ struct profile {
     bool bad_disks;    /* that fail and are full */
     bool forgets;      /* compacts beyond what members that are behind have */
     uint64_t message_bytes_max;
-    uint64_t lasts_ns;  /* at most, a crash or a pause */
-    int64_t timeout_ms; /* of calls */
-    bool sound_disks;   /* nothing is wrong with any */
+    uint64_t lasts_ns;                 /* at most, a crash or a pause */
+    int64_t timeout_ms;                /* of calls */
+    bool sound_disks;                  /* nothing is wrong with any */
+    bool stalls;                       /* of one member's disk at a time */
+    bool mixed_timing, alike_at_first; /* timing.c */
+    bool slow_snapshots;               /* catch_up.c */
 };
 
 struct sim {
@@ -272,7 +284,11 @@ struct sim {
     uint64_t fates;       /* aim.c */
     struct prng aim_prng; /* its own */
     struct event disk_trouble;
-    struct prng disk_prng; /* its own */
+    struct prng disk_prng;  /* its own */
+    struct prng extra_prng; /* of what basic_faults leaves out */
+    struct event stall;
+    const struct member *stalled; /* NULL: no disk stalls */
+    struct writer writer;
     struct safety *safety;
 };
 
@@ -280,6 +296,7 @@ void sim_at(struct sim *s, struct event *e, int64_t at_ns,
             void (*run)(struct sim *s, struct event *e));
 void sim_note(struct sim *s, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+void sim_run_until(struct sim *s, int64_t end_ns);
 /* An event of its `restart`: back from a crash. */
 void sim_restart(struct sim *s, struct event *e);
 /* The first failure stays. */
@@ -353,6 +370,18 @@ int64_t sim_read_lease_ns(const struct sim *s);
 struct wal_options member_wal_options(const struct member *m);
 struct store_options member_store_options(const struct sim *s);
 
+/* timing.c */
+int64_t timing_read_lease_ns(const struct member *m);
+/* Gives it its timing flags.  False: it starts later, by its `restart`. */
+bool timing_may_start(struct member *m);
+
+/* catch_up.c */
+void catch_up_begin(struct sim *s);
+/* How much longer a snapshot is in flight. */
+int64_t catch_up_transfer_ns(struct sim *s);
+/* Runs the healed phase, in whose second half every member must converge. */
+void catch_up_run_until(struct sim *s, int64_t end_ns);
+
 /* users.c */
 void users_init(struct sim *s);
 /* Who makes the client's next call; NULL: a mount, which may do everything. */
@@ -387,6 +416,8 @@ void disk_count_losses(struct member *m);
 /* rot.c: a copy of its store, in which a bit turns over, shows nothing wrong.
  */
 void rot_check(struct member *m);
+/* No save or flush of this member completes now. */
+bool disk_is_stalled(const struct member *m);
 /* No fault is planned any more, and there is room. */
 void disk_calm(struct member *m);
 void disk_before_start(struct member *m);

@@ -167,7 +167,8 @@ static void tick(struct sim *s, struct event *e)
         return;
     }
     sim_at(s, &m->tick,
-           s->now_ns + TICK_NS - TICK_NS / 1000000 * m->clock_drift_ppm, tick);
+           s->now_ns + m->tick_ns - m->tick_ns / 1000000 * m->clock_drift_ppm,
+           tick);
     if (!m->paused && !m->broken) {
         if (m->saving_count == 0) {
             disk_tend(m);
@@ -226,7 +227,7 @@ static enum status open_member(struct member *m, struct fault *reterr)
         .connected_ms = network_connected_ms,
         .election_ticks = ELECTION_TICKS,
         .heartbeat_ticks = 1,
-        .tick_ns = TICK_NS,
+        .tick_ns = m->tick_ns,
         .seed = hash_u64(m->sim->options.seed ^ m->id ^ (++m->life << 32)),
         .calls_max = 1024,
         .timeout_ms = m->sim->profile.timeout_ms,
@@ -240,9 +241,10 @@ static enum status open_member(struct member *m, struct fault *reterr)
         .entry_bytes_max = 28,
         .piece_bytes_max = 7,
         .message_bytes_max = m->sim->profile.message_bytes_max,
-        .log_keep_entries = m->sim->profile.forgets         ? 3
-                            : m->sim->options.seed % 2 == 0 ? 1000000
-                                                            : 20,
+        .log_keep_entries =
+            m->sim->profile.forgets || m->sim->profile.slow_snapshots ? 3
+            : m->sim->options.seed % 2 == 0                           ? 1000000
+                                                                      : 20,
         .log_keep_bytes = 64 * 1024 * 1024,
         .log_unflushed_max = 128 * 1024 * 1024,
         .reserve = reserve,
@@ -251,7 +253,7 @@ static enum status open_member(struct member *m, struct fault *reterr)
         .memory = pages_memory,
         .fetch = pages_fetch,
         .now_ns = now_ns,
-        .read_lease_ns = sim_read_lease_ns(m->sim),
+        .read_lease_ns = timing_read_lease_ns(m),
         .boot_ns = boot_ns,
         .host = m,
     };
@@ -288,6 +290,9 @@ static void free_member(struct member *m)
 void member_start(struct member *m)
 {
     must(!m->up);
+    if (!timing_may_start(m)) {
+        return;
+    }
     struct fault fault = {{0}};
     const enum status st = open_member(m, &fault);
     if (st != ST_OK && disk_start_failed(m, st)) {
@@ -319,7 +324,7 @@ void member_start(struct member *m)
             mount_new(m, serializable ? FS_SERIALIZABLE : FS_LINEARIZABLE,
                       clock_of(m).now_ns);
     }
-    sim_at(m->sim, &m->tick, m->sim->now_ns + TICK_NS, tick);
+    sim_at(m->sim, &m->tick, m->sim->now_ns + m->tick_ns, tick);
     sim_note(m->sim, "%u starts applied %llu", member_number(m),
              (unsigned long long)store_applied_index(m->store));
     member_turn(m);
@@ -453,7 +458,7 @@ static void saved(struct sim *s, struct event *e)
     if (m->broken) {
         return;
     }
-    if (m->paused) {
+    if (m->paused || disk_is_stalled(m)) {
         sim_at(s, e, s->now_ns + 10 * MS, saved);
         return;
     }
@@ -532,7 +537,7 @@ static void begin_save(struct member *m)
 static void flushed(struct sim *s, struct event *e)
 {
     struct member *m = container_of(e, struct member, flushed);
-    if (m->paused) {
+    if (m->paused || disk_is_stalled(m)) {
         sim_at(s, e, s->now_ns + 10 * MS, flushed);
         return;
     }

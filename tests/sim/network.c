@@ -145,8 +145,11 @@ static void start_flight(struct sim *s, struct flight *f)
 {
     const struct member *to = network_member(s, f->to);
     f->sent_ns = s->now_ns;
-    sim_at(s, &f->event,
-           to != NULL ? arrival(s, f->from, to) : s->now_ns + 10 * MS, arrive);
+    int64_t at = to != NULL ? arrival(s, f->from, to) : s->now_ns + 10 * MS;
+    if (f->message.type == RAFT_MSG_SNAPSHOT) {
+        at += catch_up_transfer_ns(s);
+    }
+    sim_at(s, &f->event, at, arrive);
 }
 
 /* A copy that comes when it likes, whatever becomes of connections. */

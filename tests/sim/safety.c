@@ -1,6 +1,7 @@
 /* What must hold of leaders and logs at every moment, whatever happens:
  *
- *   election safety        at most one leader in a term, who votes in its own
+ *   election safety        at most one leader in a term, and one incarnation of
+ *                          it, who votes in its own
  *                          configuration and has the durable votes of a quorum
  *                          of it; no member votes twice in a term, nor leads
  *                          for long when it knows that it was removed
@@ -30,7 +31,7 @@ struct once {
 
 struct safety {
     struct hmap once;
-    uint64_t leader_of_term[TERMS_MAX];
+    uint64_t leader_of_term[TERMS_MAX], life_of_term[TERMS_MAX];
     uint64_t *term_at; /* of the entry applied at an index; 0: none yet */
     size_t capacity;
     uint64_t *known_in; /* in that term it had been committed, at the latest */
@@ -369,8 +370,12 @@ static void check_leader(struct member *m, const struct raft *r, uint64_t term)
         aim_at_leader(m);
     } else if (*leader != m->id) {
         sim_fail(m->sim, "two leaders in term %u", (unsigned)term);
+    } else if (x->life_of_term[term] != m->life) {
+        sim_fail(m->sim, "member %u leads term %u again after a restart",
+                 member_number(m), (unsigned)term);
     }
     *leader = m->id;
+    x->life_of_term[term] = m->life;
     const uint64_t commit = raft_commit(r);
     if (commit > p->committed || p->leads_term != term) {
         check_committed(m, before, &p->conf, commit, term);

@@ -198,7 +198,7 @@ static void heal(struct sim *s)
     }
 }
 
-static void run_until(struct sim *s, int64_t end_ns)
+void sim_run_until(struct sim *s, int64_t end_ns)
 {
     struct heap_node *n;
     while (!sim_failed(s) && (n = heap_first(&s->events)) != NULL &&
@@ -227,7 +227,7 @@ static void settle(struct sim *s)
         heap_remove(&s->events, &s->clients[i].next.at);
     }
     for (int i = 0; i < rounds; i++) {
-        run_until(s, s->now_ns + 200 * MS);
+        sim_run_until(s, s->now_ns + 200 * MS);
         for (uint32_t c = 0; c < s->options.clients; c++) {
             heap_remove(&s->events, &s->clients[c].next.at);
         }
@@ -253,6 +253,7 @@ static void tear_down(struct sim *s)
         heap_remove(&s->events, &s->lessees[i].next.at);
     }
     heap_remove(&s->events, &s->fault.at);
+    heap_remove(&s->events, &s->writer.next.at);
     heap_remove(&s->events, &s->officer.next.at);
     disk_fini(s);
     lockers_fini(s);
@@ -274,6 +275,22 @@ static void tear_down(struct sim *s)
     changes_fini(&s->all);
     history_fini(&s->history);
     files_remove(s->directory);
+}
+
+/* Two seeds of five have some of these.  They come from a stream of their own,
+ * so the other seeds run as they would without them. */
+static void draw_extra_faults(struct sim *s)
+{
+    struct profile *p = &s->profile;
+    struct prng *prng = &s->extra_prng;
+    prng_init(prng, s->options.seed ^ (UINT64_C(84) << 32));
+    if (s->options.basic_faults || p->old_leaders || !prng_chance(prng, 2, 5)) {
+        return;
+    }
+    p->stalls = prng_chance(prng, 1, 2);
+    p->mixed_timing = prng_chance(prng, 2, 3);
+    p->alike_at_first = prng_chance(prng, 1, 2);
+    p->slow_snapshots = prng_chance(prng, 1, 2) && !s->options.squalls;
 }
 
 /* Every seed has its own weather: rare kinds of trouble meet only where each
@@ -298,6 +315,7 @@ static void draw_profile(struct sim *s)
     if (s->options.squalls) {
         squalls_draw_profile(s);
     }
+    draw_extra_faults(s);
 }
 
 /* What asks of the members, and what strikes them. */
@@ -321,22 +339,24 @@ static void begin_load(struct sim *s)
         lessee_init(s, i);
     }
     users_init(s);
+    catch_up_begin(s);
     sim_at(s, &s->fault, 3000 * MS, cause_trouble);
 }
 
 void sim_name_replay(const struct sim_options *o, char ret[200])
 {
+    const char *basic = o->basic_faults ? " --basic-faults" : "";
     if (o->squalls) {
-        (void)snprintf(ret, 200, "./dev sim --squalls --seed %llu --trace",
-                       (unsigned long long)o->seed);
+        (void)snprintf(ret, 200, "./dev sim --squalls --seed %llu%s --trace",
+                       (unsigned long long)o->seed, basic);
         return;
     }
     (void)snprintf(ret, 200,
                    "./dev sim --seed %llu --members %u --lessees %u "
-                   "--stories %u --changes %d%s%s --trace",
+                   "--stories %u --changes %d%s%s%s --trace",
                    (unsigned long long)o->seed, o->members, o->lessees,
                    o->stories, o->changes, o->handovers ? " --handovers" : "",
-                   o->read_leases ? " --read-leases" : "");
+                   o->read_leases ? " --read-leases" : "", basic);
 }
 
 void sim_run(const struct sim_options *options, struct sim_report *ret)
@@ -372,15 +392,15 @@ void sim_run(const struct sim_options *options, struct sim_report *ret)
     }
     begin_load(s);
     membership_begin(s);
-    run_until(s, options->faults_ms * MS);
+    sim_run_until(s, options->faults_ms * MS);
     if (!sim_failed(s)) {
         heal(s);
         /* Who still hears a dead leader elects no other. */
         if (s->late_until_ns > s->now_ns) {
-            run_until(s, s->late_until_ns);
+            sim_run_until(s, s->late_until_ns);
         }
         const uint64_t before = ret->acknowledged;
-        run_until(s, s->now_ns + options->healed_ms * MS);
+        catch_up_run_until(s, s->now_ns + options->healed_ms * MS);
         settle(s);
         if (!sim_failed(s) && ret->acknowledged < before + 10) {
             membership_describe(s);

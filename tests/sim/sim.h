@@ -24,6 +24,8 @@ struct sim_options {
     bool handovers;    /* mounts go on as if in other processes */
     bool read_leases;  /* followers answer reads themselves */
     bool squalls;      /* nothing but what is about that (squalls.c) */
+    bool basic_faults; /* no stalls, mixed timing or slow snapshots: for seeds
+                          that were kept before there were any */
     int64_t faults_ms; /* length of the safety phase, virtual */
     int64_t healed_ms; /* and of the phase that must make progress */
     FILE *trace;       /* NULL: none; else one line an event */

@@ -1,6 +1,7 @@
 /* keelfs-sim [--seed N] [--seeds COUNT] [--minutes M] [--members N]
  *            [--lessees N] [--stories N] [--changes 0|1] [--handovers]
- *            [--read-leases] [--squalls] [--trace] [--keep FILE]
+ *            [--read-leases] [--squalls] [--basic-faults] [--trace] [--keep
+ * FILE]
  *
  * Runs one seed after another until the count or the time is used up; stops at
  * the first failure, prints the command that replays it, and adds the seed to
@@ -71,6 +72,7 @@ int main(int argc, char **argv)
         {"handovers", no_argument, NULL, 'h'},
         {"read-leases", no_argument, NULL, 'r'},
         {"squalls", no_argument, NULL, 'q'},
+        {"basic-faults", no_argument, NULL, 'b'},
         {"trace", no_argument, NULL, 't'},
         {"keep", required_argument, NULL, 'f'},
         {0}};
@@ -79,6 +81,7 @@ int main(int argc, char **argv)
     uint32_t members = 0, lessees = 3, stories = 3;
     int changes = -1; /* of the members: every third seed has them */
     bool trace = false, handovers = false, read_leases = false, squalls = false;
+    bool basic_faults = false;
     const char *kept = NULL;
     int flag;
     while ((flag = getopt_long(argc, argv, "", flags, NULL)) != -1) {
@@ -113,6 +116,9 @@ int main(int argc, char **argv)
             break;
         case 'q':
             squalls = true;
+            break;
+        case 'b':
+            basic_faults = true;
             break;
         case 't':
             trace = true;
@@ -150,6 +156,7 @@ int main(int argc, char **argv)
         if (squalls) {
             o = sim_squall(seed + runs);
         }
+        o.basic_faults = basic_faults;
         o.trace = trace ? stdout : NULL;
         sim_run(&o, &r);
         if (r.failure[0] != '\0') {

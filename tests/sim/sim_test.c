@@ -76,10 +76,12 @@ TEST(sim, seeds_that_failed_once_stay_mended)
     FILE *f = fopen(KEPT_SEEDS, "r");
     char line[512];
     int runs = 0;
+    bool basic_faults = true;
     EXPECT(f != NULL);
     while (fgets(line, sizeof line, f) != NULL) {
         unsigned long long seed;
         unsigned members, lessees, stories, changes;
+        basic_faults &= strncmp(line, "# All faults", 12) != 0;
         if (line[0] != '#') {
             EXPECT_INT(sscanf(line, "%llu %u %u %u %u", &seed, &members,
                               &lessees, &stories, &changes),
@@ -92,6 +94,7 @@ TEST(sim, seeds_that_failed_once_stay_mended)
             if (members == 0) {
                 o = sim_squall(seed);
             }
+            o.basic_faults = basic_faults;
             run_options(&o, &r);
             runs++;
         }
