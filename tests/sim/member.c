@@ -246,7 +246,9 @@ static enum status open_member(struct member *m, struct fault *reterr)
             : m->sim->options.seed % 2 == 0                           ? 1000000
                                                                       : 20,
         .log_keep_bytes = 64 * 1024 * 1024,
-        .log_unflushed_max = 128 * 1024 * 1024,
+        /* So that a slow snapshot is out of date when it arrives. */
+        .log_unflushed_max =
+            m->sim->profile.slow_snapshots ? 32 * 1024 : 128 * 1024 * 1024,
         .reserve = reserve,
         .unreserve = unreserve,
         .send = send,

@@ -19,8 +19,9 @@
 struct squalls {
     struct sim *sim;
     struct prng prng; /* its own */
-    struct event next, cut;
-    struct member *old; /* the leader that is cut off then */
+    struct event next, cut, elect;
+    struct member *restarted; /* is to lead at `elect` */
+    struct member *old;       /* the leader that is cut off then */
     struct admin_move_leader move;
     bool moves;
     int64_t lease_ns;
@@ -75,9 +76,9 @@ static void moved(struct kv_call *call)
     }
 }
 
-static void hand_over(struct squalls *q, struct member *leader)
+static void hand_over_to(struct squalls *q, struct member *leader,
+                         const struct member *to)
 {
-    const struct member *to = follower(q, leader);
     if (q->moves || !leader->up || leader->paused || to == leader) {
         return;
     }
@@ -87,6 +88,11 @@ static void hand_over(struct squalls *q, struct member *leader)
     sim_note(q->sim, "%u is to lead", member_number(to));
     replica_move_leader(leader->replica, &q->move);
     member_turn(leader);
+}
+
+static void hand_over(struct squalls *q, struct member *leader)
+{
+    hand_over_to(q, leader, follower(q, leader));
 }
 
 static void cut_old(struct sim *s, struct event *e)
@@ -164,6 +170,25 @@ static void strike(struct squalls *q, struct member *leader)
     }
 }
 
+static void elect_restarted(struct sim *s, struct event *e)
+{
+    struct squalls *q = container_of(e, struct squalls, elect);
+    if (!s->healed && sim_leader(s) != NULL) {
+        hand_over_to(q, sim_leader(s), q->restarted);
+    }
+}
+
+/* A member restarts, perhaps with shorter leases, and is made leader while the
+ * holder of a longer one is cut off. */
+static void strike_with_restart(struct squalls *q, struct member *leader)
+{
+    struct sim *s = q->sim;
+    network_isolate(s, follower(q, leader));
+    q->restarted = follower(q, leader);
+    sim_crash(q->restarted, MS);
+    sim_at(s, &q->elect, s->now_ns + 200 * MS, elect_restarted);
+}
+
 static void act(struct sim *s, struct event *e)
 {
     struct squalls *q = container_of(e, struct squalls, next);
@@ -175,6 +200,10 @@ static void act(struct sim *s, struct event *e)
     if (!network_is_whole(s)) {
         network_heal(s);
         calm_ns = 50 * MS + (int64_t)prng_below(&q->prng, 350 * MS);
+    } else if (leader != NULL && s->profile.mixed_timing &&
+               prng_chance(&s->extra_prng, 1, 3)) {
+        strike_with_restart(q, leader);
+        calm_ns = 200 * MS + q->lease_ns;
     } else if (leader != NULL) {
         strike(q, leader);
         calm_ns = some_time(q);
@@ -208,6 +237,7 @@ void squalls_fini(struct sim *s)
     if (s->squalls != NULL) {
         heap_remove(&s->events, &s->squalls->next.at);
         heap_remove(&s->events, &s->squalls->cut.at);
+        heap_remove(&s->events, &s->squalls->elect.at);
         free(s->squalls);
     }
 }
