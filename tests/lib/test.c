@@ -77,6 +77,12 @@ uint64_t test_seed(void)
     return seed;
 }
 
+bool test_is_soak(void)
+{
+    const char *soak = getenv("KEELFS_SOAK");
+    return soak != NULL && strcmp(soak, "1") == 0;
+}
+
 int main(int argc, char **argv)
 {
     const char *given = getenv("SEED");

@@ -9,6 +9,7 @@
 
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -47,5 +48,7 @@ void test_expect_bytes(struct bytes actual, struct bytes wanted,
 const char *test_directory(void);
 /* The seed of this run: $SEED, or 1. It is printed on failure. */
 uint64_t test_seed(void);
+/* True in ./dev soak, where tests do their full amount of work. */
+bool test_is_soak(void);
 
 #endif

@@ -282,7 +282,7 @@ TEST(restore, every_changed_byte_is_noticed)
     EXPECT_INT(fseek(f, 0, SEEK_END), 0);
     const long size = ftell(f);
     EXPECT(size > 1000 && size < 100000);
-    for (long at = 0; at < size; at++) {
+    for (long at = 0; at < size; at += test_is_soak() ? 1 : 23) {
         EXPECT_INT(fseek(f, at, SEEK_SET), 0);
         const int byte = fgetc(f);
         if (byte == 0 && at % 97 != 0) {

@@ -55,7 +55,7 @@ def untested_targets(build):
 def build_job(name, build, needed, after):
     files = [os.path.relpath(file, build) for target in introspect(build, "targets") if target["id"] in needed
              for file in target["filename"]]
-    return jobs.Job(name, ["ninja", "--quiet", "-j%d" % jobs.LANES["compute"], *files] if files else ["true"],
+    return jobs.Job(name, ["ninja", "--quiet", "-k0", "-j%d" % jobs.LANES["compute"], *files] if files else ["true"],
                     build, BUILD_SECONDS, after=after)
 
 

@@ -103,18 +103,24 @@ TEST(sim, seeds_that_failed_once_stay_mended)
     EXPECT(runs > 0);
 }
 
-/* The test command gives a SEED (meson.build); without one they are new. */
+/* ./dev test runs a quarter of the soak's seeds, from the SEED in meson.build.
+ */
+static uint64_t share_of(uint64_t count)
+{
+    return test_is_soak() ? count : count / 4;
+}
+
 static void some(uint32_t members)
 {
     uint64_t acknowledged = 0, stories = 0;
-    for (uint64_t i = 0; i < 12; i++) {
+    for (uint64_t i = 0; i < share_of(12); i++) {
         struct sim_report r;
         run(test_seed() * 100 + i, members, &r);
         acknowledged += r.acknowledged;
         stories += r.stories;
     }
-    EXPECT(acknowledged > 1000);
-    EXPECT(stories > 200);
+    EXPECT(acknowledged > share_of(1000));
+    EXPECT(stories > share_of(200));
 }
 
 TEST(sim, one_member_keeps_its_promises)
@@ -132,7 +138,7 @@ TEST(sim, three_members_keep_their_promises)
 TEST(sim, members_come_and_go_and_all_promises_hold)
 {
     uint64_t faults[SIM_FAULTS] = {0};
-    for (uint64_t i = 0; i < 12; i++) {
+    for (uint64_t i = 0; i < share_of(12); i++) {
         struct sim_report r;
         run_with(test_seed() * 100 + i, 1 + 2 * (i % 3), 2, true, &r);
         for (int k = 0; k < SIM_FAULTS; k++) {
@@ -140,15 +146,15 @@ TEST(sim, members_come_and_go_and_all_promises_hold)
         }
     }
     EXPECT(faults[SIM_FAULT_MEMBER_ADDED] + faults[SIM_FAULT_LEARNER_ADDED] >
-           5);
-    EXPECT(faults[SIM_FAULT_MEMBER_REMOVED] > 3);
+           share_of(5));
+    EXPECT(faults[SIM_FAULT_MEMBER_REMOVED] > share_of(3));
 }
 
 /* Danger: a lease ends while its holder renews it, or outlives it for ever. */
 TEST(sim, leases_never_end_early_and_all_end)
 {
     uint64_t renewals = 0, ended = 0;
-    for (uint64_t i = 0; i < 12; i++) {
+    for (uint64_t i = 0; i < share_of(12); i++) {
         struct sim_report r;
         run_leases(test_seed() * 100 + i,
                    i % 4 == 0   ? 5
@@ -158,15 +164,15 @@ TEST(sim, leases_never_end_early_and_all_end)
         renewals += r.renewals;
         ended += r.leases_ended;
     }
-    EXPECT(renewals > 100); /* enough to mean something */
-    EXPECT(ended > 20);
+    EXPECT(renewals > share_of(100)); /* enough to mean something */
+    EXPECT(ended > share_of(20));
 }
 
 /* Danger: a follower that answers reads itself shows what is over. */
 TEST(sim, followers_that_answer_reads_miss_nothing)
 {
     uint64_t reads = 0;
-    for (uint64_t i = 0; i < 8; i++) {
+    for (uint64_t i = 0; i < share_of(8); i++) {
         struct sim_options o = options_of(test_seed() * 100 + i, 3 + i % 2 * 2);
         struct sim_report r;
         o.read_leases = true;
@@ -175,20 +181,20 @@ TEST(sim, followers_that_answer_reads_miss_nothing)
         run_options(&o, &r);
         reads += r.leased_reads;
     }
-    EXPECT(reads > 200);
+    EXPECT(reads > share_of(200));
 }
 
 /* The same, where it is likeliest. */
 TEST(sim, reads_miss_nothing_in_squalls)
 {
     uint64_t reads = 0;
-    for (uint64_t i = 0; i < 200; i++) {
+    for (uint64_t i = 0; i < share_of(200); i++) {
         const struct sim_options o = sim_squall(test_seed() * 1000 + i);
         struct sim_report r;
         run_options(&o, &r);
         reads += r.leased_reads;
     }
-    EXPECT(reads > 20000);
+    EXPECT(reads > share_of(20000));
 }
 
 TEST(sim, five_members_keep_their_promises)
