@@ -5,7 +5,7 @@ that fail while it is sent."""
 import base64
 import contextlib
 import json
-import os
+import random
 import socket
 import threading
 import urllib.error
@@ -86,7 +86,7 @@ def cluster(base):
 def outgrow_log(members):
     """More entries than are kept, and more bytes than a transfer's window."""
     def put(size):
-        value = base64.b64encode(os.urandom(size)).decode()
+        value = base64.b64encode(random.Random(tap.SEED).randbytes(size)).decode()
         tap.wait_until(lambda: http(members[0], "/v3/kv/put", {"key": KEY, "value": value})[0] == 200, LIMIT, "a put")
 
     for size in [1000000] * 6 + [1] * 90:

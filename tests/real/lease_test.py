@@ -207,6 +207,7 @@ def release(c, holder, names, seconds):
     holder.join()
     root = c.leader().root
     expect_equal(holder.lost, [], "leases that ended early (%s, %d renewals)" % (holder.late[:3], holder.renewals))
+    tap.expect_timely(not holder.late, "renewals came late: " + ", ".join(holder.late[:3]))
     if holder.late:  # nothing can be said: a machine so busy, or a cluster without a leader
         raise tap.Skip("the holder did not come to renew in time: " + ", ".join(holder.late[:3]))
     there = set(cluster.retry(os.listdir, root))

@@ -283,7 +283,11 @@ def limited(body, arguments=(), limit=30, unhang=None):
         os.close(read_fd)
         _child(write_fd, body, arguments)
     os.close(write_fd)
-    result = _read_result(read_fd, limit * SLOW)
+    try:
+        result = _read_result(read_fd, limit * SLOW)
+    except KeyboardInterrupt:
+        end_session(pid, unhang)
+        raise
     os.close(read_fd)
     stuck = ""
     if result is None:

@@ -58,7 +58,7 @@ def reap(pid, seconds, stop):
             return None
 
 
-def execute(job, stop=None):
+def execute(job, stop):
     """Runs one job and returns its log entry. Output goes to files: a pipe would be held
     open by any process that the test leaves behind."""
     began = time.monotonic()
@@ -70,7 +70,7 @@ def execute(job, stop=None):
                                        start_new_session=True)
         except OSError as error:
             return {**entry, "stderr": str(error)}
-        ended = reap(process.pid, job.timeout, stop or threading.Event())
+        ended = reap(process.pid, job.timeout, stop)
         timed_out = ended is None
         for number in (signal.SIGINT, signal.SIGKILL):  # SIGINT lets a test unmount
             if ended is None:

@@ -98,23 +98,20 @@ def read_entry(entry):
 
 
 def read_both_runs(entry):
-    """A failure is flaky only if the second run shows that very test to pass."""
+    """A failure is flaky only if the second run has no failure and shows that very test to pass."""
     first = read_entry(entry)
     if "again" not in entry:
         return first
     second = read_entry({**entry["again"], "name": entry["name"]})
-    if any(f.test is None for f in first.failed):  # the whole program ran again
-        if second.failed or second.passed == 0:
-            return first
-        second.flaky = first.failed
-        return second
-    if any(f.test is None for f in second.failed):
-        return first
     passes = {m.group(3) for m in map(LINE.match, entry["again"]["stdout"].splitlines())
               if m and not m.group(1) and not m.group(4)}
-    first.flaky = [f for f in first.failed if f.test in passes]
-    first.failed = [f for f in first.failed if f.test not in passes]
-    first.passed += len(first.flaky)
+    if second.failed or second.passed == 0 or any(f.test not in passes for f in first.failed if f.test is not None):
+        return first
+    if any(f.test is None for f in first.failed):  # the whole program ran again
+        second.flaky = first.failed
+        return second
+    first.passed += len(first.failed)
+    first.flaky, first.failed = first.failed, []
     return first
 
 

@@ -109,22 +109,25 @@ class Log:
             sys.exit(report.summarize([entry]))  # what is in the directory may be an older build
 
 
-def run_again(log):
+def run_again(log, job, entry):
     """A test of real processes that failed gets one more run, alone."""
-    for job, entry in log.entries:
-        failed = report.read_entry(entry).failed
-        if job.real and failed:
-            only = [] if any(f.test is None for f in failed) else [f.test for f in failed]
-            entry["again"] = jobs.execute(dataclasses.replace(
-                job, name=job.name + ", second run", env={**job.env, "KEELFS_ONLY": "\n".join(only)}))
-            log.show(entry["again"], "FAILED" if report.read_entry(entry["again"]).failed else "ok")
+    def ended(_job, again):
+        entry["again"] = again
+        log.show(again, "FAILED" if report.read_entry(again).failed else "ok")
+
+    failed = report.read_entry(entry).failed
+    if job.real and failed:
+        only = [] if any(f.test is None for f in failed) else [f.test for f in failed]
+        env = {**job.env, "KEELFS_ONLY": "\n".join(only)}
+        jobs.run([dataclasses.replace(job, name=job.name + ", second run", env=env, after=None)], ended)
 
 
 def test(options, log):
     builds, tests = plan(options, soak=False)
     tests = [with_env(job, {**TEST_ENV, "SEED": str(options.seed or FIXED_SEED)}) for job in tests]
     jobs.run(builds + tests, lambda job, entry: (log.build_ended if job in builds else log.test_ended)(job, entry))
-    run_again(log)
+    for job, entry in log.entries:
+        run_again(log, job, entry)
 
 
 def soak(options, log):
@@ -156,11 +159,15 @@ def main():
     parser.add_argument("--seed", type=int)
     options = parser.parse_intermixed_args()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, lambda *_: sys.exit("interrupted"))
+        signal.signal(number, signal.default_int_handler)
     os.environ.pop("KEELFS_ONLY", None)
     log = Log(os.path.join(options.release, "soak-log.json" if options.soak else "test-log.json"))
-    (soak if options.soak else test)(options, log)
-    return report.summarize([entry for _, entry in log.entries])
+    interruption = []
+    try:
+        (soak if options.soak else test)(options, log)
+    except KeyboardInterrupt:
+        interruption = [{"name": "the run", "result": "FAIL", "returncode": 130, "stdout": "", "stderr": "interrupted"}]
+    return report.summarize([entry for _, entry in log.entries] + interruption)
 
 
 if __name__ == "__main__":

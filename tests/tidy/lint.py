@@ -73,9 +73,12 @@ def problems(root: str, *command: str) -> list[str]:
 
 def tool_calls(root: str, build: str, files: list[str]) -> dict[str, list[list[str]]]:
     python = [f for f in files if is_python(root, f)]
+    sources = [f for f in files if f.endswith(".c")]
+    included = {os.path.basename(name.decode()) for f in sources for name in re.findall(rb'#include "(.*)"', content(root, f))}
+    sources += [f for f in files if f.endswith(".h") and os.path.basename(f) not in included]
     headers = "(^|/)(%s)$" % "|".join(re.escape(f) for f in files if f.endswith(".h"))
     return {
-        "clang-tidy": [["-p", build, "--quiet", *DEPTH, "--header-filter=" + headers, f] for f in files if f.endswith(".c")],
+        "clang-tidy": [["-p", build, "--quiet", *DEPTH, "--header-filter=" + headers, f] for f in sources],
         "flake8": [[*python]] if python else [],
         # One by one, since scripts in different folders may have one name.
         "mypy": [["--cache-dir", build + "/mypy-cache", f] for f in python if not f.startswith("tests/")],

@@ -42,6 +42,7 @@ def make_repository(root):
     write(root, "b/released.c", BAD_C.replace("text", "digits").replace("stdlib.h>", "stdlib.h> /* atoi */"))
     write(root, "new.c", '#include "new.h"\n' + BAD_C)
     write(root, "new.h", "#define TWICE(x) x + x\n")
+    write(root, "unused.h", "#define THRICE(x) x + x + x\n")
     write(root, "script", "#!/usr/bin/env python3\n" + BAD_PYTHON)
     write(root, "tests/new.py", BAD_PYTHON)
     commit()
@@ -61,7 +62,7 @@ def main():
     tap = tidy.Tap()
     for name, output, right in (
             ("a conflict marker is found", full, "# page.md:2\n" in full),
-            ("new C files and headers are checked", full, "new.c:4:" in full and "new.h:1:" in full),
+            ("new C files and headers are checked", full, all(s in full for s in ("new.c:4:", "new.h:1:", "unused.h:1:"))),
             ("new Python tests and scripts are checked", full, "tests/new.py:1:1: F401" in full and "script:2:1: F401" in full),
             ("types are required outside the tests only", full, "script:5: error" in full and "new.py:4" not in full),
             ("released files stay exempt after they are moved and changed", full, "released" not in full),
