@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Users, roles and tokens: keelfs beside stock etcd, by random requests and as
 operators type them.
+Revoked tokens (D42) and hashedPassword (D43) are tested in ../real/users_test.py.
 
     KEELFS=build/cmd/keelfs SEED=7 tests/etcd/auth_test.py [NAME...]"""
 
@@ -158,7 +159,7 @@ def typed(address: str, line: str) -> str:
 
 
 # Danger: an operator's script reads something else than it knows.
-@tap.test(limit=120, needs=("etcdctl",))
+@tap.test(limit=120, needs=("etcdctl",), soak="takes seconds of CPU")
 def etcdctl_shows_what_it_shows_with_etcd(left: str, right: str) -> None:
     lines = SESSION.strip().splitlines()
     for number, line in enumerate(lines, 1):

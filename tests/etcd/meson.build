@@ -33,6 +33,6 @@ etcd_tests = {
 foreach name, how : etcd_tests
   test('etcd ' + name, etcd_python, args: [files(how[0]), how[2]],
     env: etcd_env, depends: keelfs_exe, protocol: 'tap',
-    suite: name == 'differential self' ? ['real', 'soak'] : 'real',
+    suite: name in ['differential self', 'differential follower', 'examples'] ? ['real', 'soak'] : 'real',
     timeout: how[1], priority: how[1])
 endforeach

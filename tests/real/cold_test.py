@@ -132,7 +132,7 @@ class Reader(threading.Thread):
                 self.wrong.append((name(n), got))
 
 
-@test(limit=120)
+@test(limit=120, soak="takes seconds of CPU")
 def the_file_may_be_replaced_and_the_node_stop_while_pages_come(base):
     with Cold(base) as c:
         readers = [Reader(c, tap.SEED + n) for n in range(8)]

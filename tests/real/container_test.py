@@ -60,7 +60,7 @@ def a_node_in_a_pid_namespace_serves_those_outside(base):
         node.close()
 
 
-@test(limit=300)
+@test(limit=300, soak="takes seconds of CPU")
 def programs_in_namespaces_of_their_own(base):
     node = rig.Node(base, mounts=("a", "b"))
     node.start()

@@ -77,7 +77,7 @@ def etc(local):
     return source
 
 
-@test(limit=300)
+@test(limit=300, soak="takes seconds of CPU")
 def etc_is_copied_in_and_out(tree, local):
     source = etc(local)
     a, b = tree.fresh("cp")

@@ -237,7 +237,7 @@ def a_stopped_etcd_member_is_taken_over_with_all_it_acknowledged(base):
         tap.note("etcd %s" % version)
 
 
-@test(limit=120)
+@test(limit=120, soak="takes seconds of CPU")
 def a_log_on_a_disk_of_its_own_is_taken_over_too(base):
     """With the same flags, --wal-dir among them: etcd's log stays where it is."""
     rig.need_program("etcd", "etcdctl")

@@ -80,7 +80,8 @@ endforeach
 # In the soak these compare how long things take, and run alone.
 alone = ['cluster', 'hostile', 'large']
 # Repetitions of other files' tests, which run in the soak only.
-soak = ['names on two nodes', 'names on etcd', 'saves on etcd', 'events on etcd']
+soak = ['names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
+  'events on etcd', 'writing on etcd']
 
 foreach name, how : real_tests
   test('real ' + name, python3, args: [files(name.split(' ')[0] + '_test.py'), how[1]],

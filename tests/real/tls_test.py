@@ -282,7 +282,7 @@ class Etcd:
         self.process.wait()
 
 
-@test(limit=200, needs=("curl", "etcd"))
+@test(limit=200, needs=("curl", "etcd"), soak="takes seconds of CPU")
 def who_is_let_in_is_whom_etcd_lets_in(base):
     """The same certificates, flags and clients at stock etcd."""
     ca = authority(base)
@@ -370,7 +370,7 @@ def members_know_each_other_by_certificate(base):
         trio.stop()
 
 
-@test(limit=90)
+@test(limit=90, soak="takes seconds of CPU")
 def members_compare_themselves_behind_tls(base):
     """As kubeadm's do, all of whose ports have TLS."""
     ca = authority(base)

@@ -124,7 +124,7 @@ def the_tree_obeys_the_keyboard(b: Browser, s: Server) -> None:
     b.sees("typed")
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def the_tree_misses_no_change_while_it_is_read(b: Browser, s: Server) -> None:
     s.put("/slow/first", "")
     b.open("about:blank")
@@ -223,7 +223,7 @@ def what_was_typed_stays_while_another_key_is_looked_at(b: Browser, s: Server) -
     b.sees("2 versions" if s.get("/typed/a") is None else "3 versions")
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def a_value_goes_back_and_a_deleted_one_returns(b: Browser, s: Server) -> None:
     first = s.put("/past/a", "a good value\nthe same")
     s.put("/past/a", "a bad value\nthe same")
@@ -367,7 +367,7 @@ def of_a_heavy_past_only_the_end_is_read(b: Browser, s: Server) -> None:
     tap.wait_until(lambda: streams in s.http("GET", "/metrics")[2].decode(), 5, "an end of the other watches", 0.1)
 
 
-@test(limit=120)
+@test(limit=120, soak=SLOW_BROWSER)
 def who_may_only_read_is_told_so(b: Browser, s: Server) -> None:
     own = Server(rig.directory())
     own.put("/app/a", "for all to read")

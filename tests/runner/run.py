@@ -22,7 +22,7 @@ import report
 FIXED_SEED = 1
 HANG_FACTOR = 10  # times a test's declared timeout
 BUILD_SECONDS = 3600
-COMMON_ENV = {"MALLOC_PERTURB_": "165", "PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1",
+COMMON_ENV = {"PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1",
               "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}
 TEST_ENV = {"KEELFS_SOAK": "0", "KEELFS_SLOW": "4"}
 SOAK_ENV = {"KEELFS_SOAK": "1", "KEELFS_SLOW": "1"}
@@ -60,8 +60,10 @@ def build_job(name, build, needed, after):
 
 
 def test_job(test, build, after, soak):
+    # Freed memory is overwritten, except where that would mostly slow down compilers, linters and browsers.
+    perturb = {"MALLOC_PERTURB_": "165"} if soak or test["cmd"][0].startswith(build + "/") else {}
     return jobs.Job(test["name"], test["cmd"], test["workdir"] or build, test["timeout"] * HANG_FACTOR,
-                    {**COMMON_ENV, **test["env"]}, "real" in suites(test), soak and not test["is_parallel"], after)
+                    {**COMMON_ENV, **perturb, **test["env"]}, "real" in suites(test), soak and not test["is_parallel"], after)
 
 
 def plan(options, soak):

@@ -10,7 +10,7 @@ test_store_slow = executable('store_slow', 'crash_slow.c', 'etcd_slow.c', 'flips
 test('store crash', test_store_slow, args: ['-f', 'crash.*'], protocol: 'tap',
   env: tap, suite: 'slow', timeout: 300)
 test('store etcd', test_store_slow, args: ['-f', 'etcd.*'], protocol: 'tap',
-  env: tap, suite: 'real', timeout: 300)
+  env: tap, suite: ['real', 'soak'], timeout: 300)
 foreach group : ['damage', 'model']
   test('store slow ' + group, test_store_slow, args: ['-f', group + '.*'],
     protocol: 'tap', env: tap, suite: ['slow', 'soak'], timeout: 900)
