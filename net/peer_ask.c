@@ -17,13 +17,19 @@ struct asking {
     struct buf in;           /* came, not read yet */
     int fd;
     int64_t end_ns;
+    bool has_spoken, speaks_tls; /* the other side */
 };
+
+/* The first byte of a TLS record (RFC 8446, 5.1). */
+#define RECORD_ALERT     0x15
+#define RECORD_HANDSHAKE 0x16
 
 static enum status met(const struct asking *a, int error, const char *doing,
                        struct fault *reterr)
 {
-    return fault_sys(reterr, error, "cannot %s %s:%s", doing, a->whom->host,
-                     a->whom->port);
+    const enum status st = fault_sys(reterr, error, "cannot %s %s:%s", doing,
+                                     a->whom->host, a->whom->port);
+    return st == ST_DENIED ? ST_IO : st; /* a local firewall is no refusal */
 }
 
 /* 0, or what went wrong. */
@@ -107,6 +113,11 @@ static enum status take_some(struct asking *a, struct fault *reterr)
     enum status st = receive(a, some, sizeof some, &size, reterr);
     if (st != ST_OK) {
         return st;
+    }
+    if (!a->has_spoken) {
+        a->has_spoken = true;
+        a->speaks_tls = a->tls != NULL && (some[0] == RECORD_ALERT ||
+                                           some[0] == RECORD_HANDSHAKE);
     }
     if (a->tls == NULL) {
         buf_append(&a->in, (struct bytes){some, size});
@@ -212,18 +223,96 @@ static enum status connect_to(struct asking *a, const struct addrinfo *info,
     return error == 0 ? ST_OK : met(a, error, "connect to", reterr);
 }
 
+/* One connection, with TLS if `tls` is given.  question NULL: the handshake
+ * only.  *ret_dropped: it was accepted, and closed without a byte. */
+static enum status attempt(const struct peer_address *whom,
+                           const struct addrinfo *info,
+                           const struct bytes *question, int64_t timeout_ms,
+                           struct tls *tls, struct buf *ret, bool *ret_dropped,
+                           struct fault *reterr)
+{
+    struct asking a = {
+        .whom = whom, .fd = -1, .end_ns = loop_now_ns() + timeout_ms * 1000000};
+    a.tls = tls != NULL ? tls_session_new(tls, whom->host) : NULL;
+    enum status st = connect_to(&a, info, reterr);
+    const bool connected = st == ST_OK;
+    if (st == ST_OK && a.tls != NULL) {
+        st = shake(&a, reterr);
+    }
+    if (st == ST_OK && question != NULL) {
+        st = exchange(&a, *question, ret, reterr);
+    }
+    const bool ended = connected && st != ST_OK && loop_now_ns() < a.end_ns;
+    *ret_dropped = ended && !a.has_spoken;
+    if (a.fd >= 0) {
+        (void)close(a.fd);
+    }
+    tls_session_free(a.tls);
+    buf_fini(&a.in);
+    return ended && a.speaks_tls ? ST_DENIED : st;
+}
+
+/* A handshake in which nothing is shown or verified.  An accepted connection
+ * proves less: the kernel accepts for a process that hangs, and a proxy for one
+ * that is down. */
+static bool serves_tls(const struct peer_address *whom,
+                       const struct addrinfo *info, int64_t timeout_ms)
+{
+    struct tls *tls = NULL;
+    struct fault unused;
+    bool dropped;
+    if (tls_new(&(struct tls_options){.verify = false}, &tls, &unused) !=
+        ST_OK) {
+        return false;
+    }
+    const enum status st =
+        attempt(whom, info, NULL, timeout_ms, tls, NULL, &dropped, &unused);
+    tls_free(tls);
+    return st == ST_OK || st == ST_DENIED;
+}
+
+static enum status ask_at(const struct peer_address *whom,
+                          const struct addrinfo *info, struct bytes question,
+                          int64_t timeout_ms, struct tls *tls, struct buf *ret,
+                          struct fault *reterr)
+{
+    if (whom->secure && tls == NULL) {
+        return fault_set(
+            reterr, serves_tls(whom, info, timeout_ms) ? ST_DENIED : ST_INVALID,
+            "%s:%s serves TLS, and this member has no certificates "
+            "(--peer-cert-file, --peer-trusted-ca-file)",
+            whom->host, whom->port);
+    }
+    bool dropped;
+    const enum status st =
+        attempt(whom, info, &question, timeout_ms, whom->secure ? tls : NULL,
+                ret, &dropped, reterr);
+    return dropped && !whom->secure && serves_tls(whom, info, timeout_ms)
+               ? fault_set(reterr, ST_DENIED,
+                           "%s:%s serves TLS, but its URL has http://",
+                           whom->host, whom->port)
+               : st;
+}
+
+/* A refusal says more than a later address that fails. */
+static enum status keep_refusal(enum status before, enum status st,
+                                const struct fault *why, struct fault *reterr)
+{
+    if (st == ST_OK) {
+        return st;
+    }
+    if (before == ST_DENIED) {
+        return before;
+    }
+    *reterr = *why;
+    return st;
+}
+
 static enum status ask_one(const struct peer_address *whom,
                            struct bytes question, int64_t timeout_ms,
                            struct tls *tls, struct buf *ret,
                            struct fault *reterr)
 {
-    if (whom->secure && tls == NULL) {
-        return fault_set(
-            reterr, ST_INVALID,
-            "%s:%s serves TLS, and this member has no certificates "
-            "(--peer-cert-file, --peer-trusted-ca-file)",
-            whom->host, whom->port);
-    }
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct addrinfo *list = NULL;
     const int unknown = getaddrinfo(whom->host, whom->port, &hints, &list);
@@ -234,22 +323,10 @@ static enum status ask_one(const struct peer_address *whom,
     enum status st = ST_NOT_FOUND;
     for (const struct addrinfo *i = list; i != NULL && st != ST_OK;
          i = i->ai_next) {
-        struct asking a = {.whom = whom,
-                           .fd = -1,
-                           .end_ns = loop_now_ns() + timeout_ms * 1000000};
-        a.tls = whom->secure ? tls_session_new(tls, whom->host) : NULL;
-        st = connect_to(&a, i, reterr);
-        if (st == ST_OK && a.tls != NULL) {
-            st = shake(&a, reterr);
-        }
-        if (st == ST_OK) {
-            st = exchange(&a, question, ret, reterr);
-        }
-        if (a.fd >= 0) {
-            (void)close(a.fd);
-        }
-        tls_session_free(a.tls);
-        buf_fini(&a.in);
+        struct fault why = {{0}};
+        st = keep_refusal(st,
+                          ask_at(whom, i, question, timeout_ms, tls, ret, &why),
+                          &why, reterr);
     }
     freeaddrinfo(list);
     return st;
@@ -265,7 +342,10 @@ enum status peer_ask(const char *addresses, struct bytes question,
         return st;
     }
     for (size_t i = 0; i < list.count; i++) {
-        st = ask_one(&list.list[i], question, timeout_ms, tls, ret, reterr);
+        struct fault why = {{0}};
+        st = keep_refusal(
+            st, ask_one(&list.list[i], question, timeout_ms, tls, ret, &why),
+            &why, reterr);
         if (st == ST_OK) {
             break;
         }

@@ -17,6 +17,7 @@
  * *ret.
  *
  *   ST_INVALID  not such addresses, or the answer is none
+ *   ST_DENIED   a TLS server runs there, but one side refuses the other
  *   others      nobody answered: what the last attempt met             */
 enum status peer_ask(const char *addresses, struct bytes question,
                      int64_t timeout_ms, struct tls *tls, struct buf *ret,

@@ -391,14 +391,32 @@ bool join_names_others(const char *initial_cluster, const char *name,
 
 /* --- before --force-new-cluster --- */
 
+/* Members that run, but cannot be asked because of TLS. */
+struct refusals {
+    uint64_t ids[2 * MEMBERSHIP_MAX]; /* of two rounds */
+    size_t count;
+    struct fault why; /* of the last one */
+};
+
+static bool has_refused(const struct refusals *r, uint64_t id)
+{
+    bool found = false;
+    for (size_t i = 0; i < r->count; i++) {
+        found |= r->ids[i] == id;
+    }
+    return found;
+}
+
 /* Asks the members of `m` but this one, except where `before` (may be NULL) has
  * the same member with the same URLs.  `m` may be sum->members. */
 static enum status ask_members(const struct membership *m,
                                const struct membership *before,
                                uint64_t cluster_id, uint64_t member_id,
                                const struct peer_tls *tls,
-                               struct join_result *sum, struct fault *reterr)
+                               struct join_result *sum,
+                               struct refusals *refusals, struct fault *reterr)
 {
+    uint64_t ids[MEMBERSHIP_MAX];
     char(*addresses)[MEMBERSHIP_URLS_MAX + 1] =
         xcalloc(MEMBERSHIP_MAX, sizeof *addresses);
     struct asked *list = xcalloc(MEMBERSHIP_MAX, sizeof *list);
@@ -412,24 +430,55 @@ static enum status ask_members(const struct membership *m,
             identity_strip_urls(one->peer_urls, addresses[count],
                                 sizeof addresses[count], reterr) == ST_OK) {
             list[count].addresses = addresses[count];
+            ids[count] = one->id;
             count++;
         }
     }
     const enum status st =
         collect_answers(list, count, cluster_id, tls, sum, reterr);
+    for (size_t i = 0; i < count; i++) {
+        if (list[i].status == ST_DENIED && !has_refused(refusals, ids[i])) {
+            refusals->ids[refusals->count++] = ids[i];
+            refusals->why = list[i].fault;
+        }
+    }
     free(list);
     free(addresses);
     return st;
 }
 
-static bool has_majority(const struct join_result *sum, uint64_t member_id,
+static bool has_majority(const struct join_result *sum,
+                         const struct refusals *refusals, uint64_t member_id,
                          const uint64_t *voters, size_t count)
 {
     size_t alive = 0;
     for (size_t i = 0; i < count; i++) {
-        alive += voters[i] == member_id || has_answered(sum, voters[i]);
+        alive += voters[i] == member_id || has_answered(sum, voters[i]) ||
+                 has_refused(refusals, voters[i]);
     }
     return count == 0 || alive > count / 2;
+}
+
+static enum status refuse_forced(const struct join_result *sum,
+                                 const struct refusals *refusals,
+                                 struct fault *reterr)
+{
+    if (refusals->count > 0) {
+        return fault_set(
+            reterr, ST_EXISTS,
+            "--force-new-cluster is refused: enough members for a quorum are "
+            "running, and the cluster would be split in two. "
+            "Fix the peer certificates and start without the flag, or stop the "
+            "others for good first. TLS fails with %zu of them: %s",
+            refusals->count, refusals->why.text);
+    }
+    return fault_set(
+        reterr, ST_EXISTS,
+        "--force-new-cluster is refused: %zu of the other members "
+        "respond, which is enough for a quorum, and the cluster would "
+        "be split in two. Start without the flag "
+        "(ETCD_FORCE_NEW_CLUSTER), or stop the others for good first",
+        sum->answered_count);
 }
 
 enum status join_check_forced(uint64_t cluster_id, uint64_t member_id,
@@ -437,23 +486,21 @@ enum status join_check_forced(uint64_t cluster_id, uint64_t member_id,
                               const struct peer_tls *tls, struct fault *reterr)
 {
     struct join_result sum = {.members = NULL};
-    enum status st =
-        ask_members(known, NULL, cluster_id, member_id, tls, &sum, reterr);
+    struct refusals refusals = {.count = 0};
+    enum status st = ask_members(known, NULL, cluster_id, member_id, tls, &sum,
+                                 &refusals, reterr);
     if (st == ST_OK && sum.answered_count > 0) { /* ours may be outdated */
         st = ask_members(sum.members, known, cluster_id, member_id, tls, &sum,
-                         reterr);
+                         &refusals, reterr);
     }
-    if (st == ST_OK && sum.answered_count > 0) {
-        const struct membership_conf *c = &sum.members->conf;
-        if (has_majority(&sum, member_id, c->voters, c->voters_count) &&
-            has_majority(&sum, member_id, c->outgoing, c->outgoing_count)) {
-            st = fault_set(
-                reterr, ST_EXISTS,
-                "--force-new-cluster is refused: %zu of the other members "
-                "respond, which is enough for a quorum, and the cluster would "
-                "be split in two. Start without the flag "
-                "(ETCD_FORCE_NEW_CLUSTER), or stop the others for good first",
-                sum.answered_count);
+    if (st == ST_OK && sum.answered_count + refusals.count > 0) {
+        const struct membership_conf *c =
+            sum.answered_count > 0 ? &sum.members->conf : &known->conf;
+        if (has_majority(&sum, &refusals, member_id, c->voters,
+                         c->voters_count) &&
+            has_majority(&sum, &refusals, member_id, c->outgoing,
+                         c->outgoing_count)) {
+            st = refuse_forced(&sum, &refusals, reterr);
         }
     }
     free(sum.members);

@@ -45,8 +45,9 @@ enum status join_existing(const char *name, const char *advertised,
 
 /* Before --force-new-cluster: asks the members in `known`, and those that they
  * name.
- *   ST_EXISTS  those that respond form a quorum, by themselves or with this
- *              member: forcing would split a working cluster in two */
+ *   ST_EXISTS  those that respond, if only to fail in TLS, form a quorum, by
+ *              themselves or with this member: forcing would split a working
+ *              cluster in two */
 enum status join_check_forced(uint64_t cluster_id, uint64_t member_id,
                               const struct membership *known,
                               const struct peer_tls *tls,

@@ -76,6 +76,38 @@ def new_key(path, algorithm):
     openssl("genpkey", "-out", path, "-algorithm", *algorithm)
 
 
+def sign(base, name, authority="ca", days=9):
+    """Writes NAME.crt for the one key of all members; negative days make an expired one."""
+    key = base + "/key"
+    if not os.path.exists(key):
+        new_key(key, EC)
+        openssl("req", "-new", "-key", key, "-subj", "/CN=m", "-addext", "subjectAltName=IP:127.0.0.1",
+                "-out", key + ".csr")
+    ca = os.path.join(base, authority)
+    if not os.path.exists(ca):
+        new_key(ca, EC)
+        openssl("req", "-x509", "-key", ca, "-subj", "/CN=" + authority, "-out", ca + ".crt")
+    openssl("x509", "-req", "-in", key + ".csr", "-copy_extensions", "copy", "-CA", ca + ".crt", "-CAkey", ca,
+            "-days", str(days), "-out", "%s/%s.crt" % (base, name))
+
+
+def with_peer_tls(g, *plan):
+    """Starts a member for each (authority that signs, authority that it trusts). The TLS flags come last."""
+    g.all = g.now = [Member(g.base, "n%d" % (i + 1)) for i in range(len(plan))]
+    for m, (signer, trusted) in zip(g.all, plan):
+        sign(g.base, m.name, signer)
+        plain, m.peer_url = m.peer_url, m.peer_url.replace("http:", "https:")
+        m.arguments = [word.replace(plain, m.peer_url) for word in m.arguments] + [
+            "--peer-cert-file=%s/%s.crt" % (g.base, m.name), "--peer-key-file=%s/key" % g.base,
+            "--peer-trusted-ca-file=%s/%s.crt" % (g.base, trusted)]
+    for m in g.all:
+        m.knows(",".join("%s=%s" % (other.name, other.peer_url) for other in g.all))
+        m.spawn()
+    for m in g.all:
+        m.wait_ready(30)
+    return g.all
+
+
 def http(member, path):
     try:
         with urllib.request.urlopen(member.client_url + path) as response:
@@ -207,6 +239,28 @@ def a_reload_checks_the_configuration_file_first(base):
     socket.create_connection(("127.0.0.1", ports[1])).close()
     expect("goes on alone" not in node.output(), node.output())
     finish(node)
+
+
+@test(limit=90, needs=("openssl",))
+def forcing_a_new_cluster_is_refused_while_the_others_fail_in_tls(base):
+    with Group(base) as g:
+        first, second = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"))
+        first.stop()
+        sign(base, "n1", days=-1)
+        secure = first.arguments
+        plain = [word.replace("https:", "http:") for word in secure[:-3]]
+        for arguments, cause in ((secure, "127.0.0.1:%d" % second.peer), (plain, "has no certificates")):
+            first.arguments = arguments + [FORCE]
+            first.spawn()
+            tap.wait_until(lambda: first.is_ready() or not first.alive(), 30, "the refusal")
+            expect("TLS fails with 1" in first.output() and cause in first.output(), first.output())
+            expect_equal(first.reap(), 2, "exit status")
+        os.kill(second.pid, signal.SIGSTOP)
+        try:
+            first.start(30)
+        finally:
+            os.kill(second.pid, signal.SIGCONT)
+        expect_equal(members_count(first), 1, "members after forcing beside one that hangs")
 
 
 @test(limit=60)
