@@ -20,6 +20,7 @@
 #include "base/must.h"
 
 #define VARIABLE     "HANDOVER_OF_KEELFS"
+#define OTHERS       "MEMBERS_OF_KEELFS"
 #define THEIR_FD     3
 #define MOUNTS_MAX   64 /* descriptors in one message */
 #define WAIT_MS      1000
@@ -140,15 +141,15 @@ static char **own_words(struct buf *text)
 }
 
 /* Ours, and where the socket is; not whom the service manager watches. */
-static char **their_environment(char *socket)
+static char **their_environment(char *socket, char *others)
 {
-    static const char *const left_out[] = {"WATCHDOG_PID=", VARIABLE "=",
-                                           "ETCD_FORCE_NEW_CLUSTER="};
+    static const char *const left_out[] = {
+        "WATCHDOG_PID=", VARIABLE "=", OTHERS "=", "ETCD_FORCE_NEW_CLUSTER="};
     size_t count = 0;
     while (environ[count] != NULL) {
         count++;
     }
-    char **all = (char **)xcalloc(count + 2, sizeof *all);
+    char **all = (char **)xcalloc(count + 3, sizeof *all);
     size_t at = 0;
     for (size_t i = 0; i < count; i++) {
         bool is_kept = true;
@@ -160,6 +161,7 @@ static char **their_environment(char *socket)
             all[at++] = environ[i];
         }
     }
+    all[at++] = others;
     all[at] = socket;
     return all;
 }
@@ -196,7 +198,8 @@ static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
     return result.error;
 }
 
-enum status handover_begin(struct successor *ret, struct fault *reterr)
+enum status handover_begin(const char *others, struct successor *ret,
+                           struct fault *reterr)
 {
     char socket[64];
     int pair[2];
@@ -212,7 +215,11 @@ enum status handover_begin(struct successor *ret, struct fault *reterr)
     }
     (void)snprintf(socket, sizeof socket, VARIABLE "=%d", THEIR_FD);
     char **words = own_words(&text);
-    char **environment = their_environment(socket);
+    struct buf variable = {.size = 0};
+    buf_append(&variable, bytes_of(OTHERS "="));
+    buf_append(&variable, bytes_of(others));
+    buf_append_byte(&variable, '\0');
+    char **environment = their_environment(socket, (char *)variable.data);
     must(posix_spawn_file_actions_init(&actions) == 0);
     must(posix_spawn_file_actions_adddup2(&actions, pair[1], THEIR_FD) == 0);
     must(posix_spawn_file_actions_addclosefrom_np(&actions, THEIR_FD + 1) == 0);
@@ -230,6 +237,7 @@ enum status handover_begin(struct successor *ret, struct fault *reterr)
                        words[0] == NULL ? "" : words[0]);
     }
     buf_fini(&text);
+    buf_fini(&variable);
     free((void *)words);
     free((void *)environment);
     return st;
@@ -336,6 +344,11 @@ bool handover_give(struct successor *s, const struct handover *h, int timeout_s,
 }
 
 /* --- the new process --- */
+
+const char *handover_others(void)
+{
+    return getenv(OTHERS);
+}
 
 bool handover_is_offered(void)
 {

@@ -8,6 +8,7 @@
 #include "cmd/flag_value.h"
 #include "net/peer_address.h"
 #include "node/data_dir.h"
+#include "node/join.h"
 
 /* The old process may hold the port, so a port in use is no error here. */
 static enum status check_address(struct loop *loop, const char *text,
@@ -72,4 +73,37 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
     }
     loop_free(loop);
     return st;
+}
+
+/* The others may trust another CA than this member does, so they are asked
+ * before a certificate is refused for its issuer. */
+enum status reload_check_certificates(const struct server_options *o,
+                                      const struct server_tls *tls,
+                                      const char *others, struct fault *reterr)
+{
+    const char *cluster = others != NULL ? others : o->initial_cluster;
+    const bool is_auto = o->tls.peers_auto && o->tls.peers.cert_file[0] == '\0';
+    if (tls->connected == NULL || is_auto ||
+        !join_names_others(cluster, o->name, "")) {
+        return ST_OK;
+    }
+    const bool connects = strstr(cluster, "=https://") != NULL;
+    enum status st = ST_OK;
+    if (tls->peers != NULL && strstr(o->listen_peer_urls, "https://") != NULL) {
+        st = tls_check_shown(tls->peers, connects ? tls->connected : NULL,
+                             reterr);
+    }
+    if (st == ST_INVALID || !connects) {
+        return st;
+    }
+    struct fault why;
+    if (tls_check_shown(tls->connected, tls->connected, &why) == ST_OK) {
+        return st;
+    }
+    const struct peer_tls asking = {.there = tls->connected};
+    return join_is_accepted(o->name, cluster, &asking)
+               ? ST_OK
+               : fault_set(reterr, ST_DENIED,
+                           "%s; the other members refuse it or do not respond",
+                           why.text);
 }

@@ -10,4 +10,11 @@
 enum status reload_check(const struct server_options *o,
                          struct fault *reterr) MUST_USE;
 
+/* Fails if the other members would refuse a peer certificate.  others: as
+ * handover_others(); NULL: those of --initial-cluster. */
+enum status reload_check_certificates(const struct server_options *o,
+                                      const struct server_tls *tls,
+                                      const char *others,
+                                      struct fault *reterr) MUST_USE;
+
 #endif

@@ -194,6 +194,16 @@ static void successor_speaks(void *arg, int fd)
     loop_timer_at(s->patience, loop_now_ns() + PATIENCE_NS);
 }
 
+static enum status start_successor(struct server *s, struct fault *reterr)
+{
+    struct buf others = {.size = 0};
+    node_write_others(s->node, &others);
+    const enum status st =
+        handover_begin((const char *)others.data, &s->successor, reterr);
+    buf_fini(&others);
+    return st;
+}
+
 static void begin_to_hand_over(struct server *s)
 {
     struct fault why;
@@ -202,7 +212,7 @@ static void begin_to_hand_over(struct server *s)
     } else if (mounts_trouble(s->mounts) != NULL) {
         log_error("no other process could go on with the mounts: %s",
                   mounts_trouble(s->mounts));
-    } else if (handover_begin(&s->successor, &why) != ST_OK) {
+    } else if (start_successor(s, &why) != ST_OK) {
         log_error("no other process can go on with the mounts: %s", why.text);
         s->successor.pid = 0;
     } else {
@@ -409,6 +419,9 @@ static enum status prepare(const struct server_options *o,
     }
     if (st == ST_OK) {
         st = server_tls_open(o, ret, &why);
+    }
+    if (st == ST_OK && handover_is_offered()) {
+        st = reload_check_certificates(o, ret, handover_others(), &why);
     }
     return st == ST_OK ? ST_OK : cannot_start(o, st, &why, reterr);
 }

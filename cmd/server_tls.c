@@ -332,8 +332,17 @@ static enum status open_jwt(const char *token, struct jwt **ret,
                            token);
 }
 
+static void warn_dates(const struct tls *t, const char *whose)
+{
+    struct fault why;
+    if (t != NULL && tls_check_shown(t, NULL, &why) != ST_OK) {
+        log_warn("%s may refuse this member: %s", whose, why.text);
+    }
+}
+
 static void say_shown(const struct tls *t, const char *whose)
 {
+    warn_dates(t, whose);
     if (t != NULL) {
         log_info("certificate for %s: %s", whose, tls_shown(t));
     }
@@ -360,6 +369,9 @@ enum status server_tls_open(const struct server_options *o,
     }
     say_shown(ret->clients, "clients");
     say_shown(ret->peers, "members");
+    if (strcmp(o->tls.connected.cert_file, o->tls.peers.cert_file) != 0) {
+        warn_dates(ret->connected, "members");
+    }
     return ST_OK;
 }
 

@@ -61,6 +61,14 @@ void tls_free(struct tls *t);
 /* What is shown, for the log: "CN=…, valid until …"; "" for nothing. */
 const char *tls_shown(const struct tls *t);
 
+/* Checks the dates of the certificate that `t` shows, if any, and that it leads
+ * to the ca_file of `judge`, if that is not NULL and verifies with one.
+ *
+ *   ST_INVALID  it has expired, or is not valid yet
+ *   ST_DENIED   no valid chain leads to that file                            */
+enum status tls_check_shown(const struct tls *t, const struct tls *judge,
+                            struct fault *reterr) MUST_USE;
+
 /* host: a client's: the name or address that the server's certificate has to
  * be for. */
 struct tls_session *tls_session_new(struct tls *t, const char *host);

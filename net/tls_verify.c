@@ -1,6 +1,7 @@
 /* Whether a certificate is taken, and the words for it when it is not. */
 
 #include <arpa/inet.h>
+#include <openssl/err.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -105,10 +106,9 @@ size_t tls_hosts_of(X509 *cert, bool with_addresses, const char *between,
     return count;
 }
 
-static void why_not(const struct tls_session *s, int error, X509 *cert,
-                    char *to, size_t size)
+static void why_not(const struct tls_context *c, const char *host, int error,
+                    X509 *cert, char *to, size_t size)
 {
-    const struct tls_context *c = s->context;
     char detail[200];
     switch (error) {
     case X509_V_ERR_CERT_HAS_EXPIRED:
@@ -128,7 +128,7 @@ static void why_not(const struct tls_session *s, int error, X509 *cert,
             (void)snprintf(detail, sizeof detail, "nobody");
         }
         (void)snprintf(to, size, "it is for %.120s, not for %.120s", detail,
-                       s->host);
+                       host);
         return;
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
@@ -224,9 +224,59 @@ int tls_verify(int ok, X509_STORE_CTX *store)
         return 0;
     }
     if (why[0] == '\0') {
-        why_not(s, error, cert, why, sizeof why);
+        why_not(c, s->host, error, cert, why, sizeof why);
     }
     tls_describe(cert, who, sizeof who);
     (void)snprintf(s->refused, sizeof s->refused, "%s: %s", who, why);
     return 0;
+}
+
+/* --- our own certificate --- */
+
+static int chain_error(const struct tls_context *c,
+                       const struct tls_context *judge)
+{
+    STACK_OF(X509) *chain = NULL;
+    (void)SSL_CTX_get0_chain_certs(c->ssl, &chain);
+    X509_STORE_CTX *store = X509_STORE_CTX_new();
+    must(store != NULL);
+    must(X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(judge->ssl),
+                             SSL_CTX_get0_certificate(c->ssl), chain) == 1);
+    X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
+    const int error = X509_verify_cert(store) == 1
+                          ? X509_V_OK
+                          : X509_STORE_CTX_get_error(store);
+    X509_STORE_CTX_free(store);
+    ERR_clear_error();
+    return error;
+}
+
+enum status tls_check_shown(const struct tls *t, const struct tls *judge,
+                            struct fault *reterr)
+{
+    const struct tls_context *c = t->context;
+    if (!c->has_shown) {
+        return ST_OK;
+    }
+    X509 *cert = SSL_CTX_get0_certificate(c->ssl);
+    char why[300];
+    if (X509_cmp_current_time(X509_get0_notAfter(cert)) < 0) {
+        why_not(c, "", X509_V_ERR_CERT_HAS_EXPIRED, cert, why, sizeof why);
+    } else if (X509_cmp_current_time(X509_get0_notBefore(cert)) > 0) {
+        why_not(c, "", X509_V_ERR_CERT_NOT_YET_VALID, cert, why, sizeof why);
+    } else {
+        const bool has_ca = judge != NULL && judge->options.verify &&
+                            judge->options.ca_file != NULL;
+        const int error = has_ca ? chain_error(c, judge->context) : X509_V_OK;
+        return error == X509_V_OK
+                   ? ST_OK
+                   : fault_set(reterr, ST_DENIED,
+                               "the certificate '%s' does not verify against "
+                               "'%s': %s",
+                               t->options.cert_file, judge->options.ca_file,
+                               X509_verify_cert_error_string(error));
+    }
+    return fault_set(reterr, ST_INVALID,
+                     "the certificate '%s' is not valid: %s",
+                     t->options.cert_file, why);
 }

@@ -319,9 +319,11 @@ static enum status collect_answers(struct asked *list, size_t count,
 
 #define ADDRESSES_MAX 256 /* more URLs than that are not asked */
 
+/* *ret_refused: at how many URLs TLS failed. */
 static enum status ask_others(const char *name, const char *initial_cluster,
                               const struct peer_tls *tls,
-                              struct join_result *ret, struct fault *reterr)
+                              struct join_result *ret, size_t *ret_refused,
+                              struct fault *reterr)
 {
     char(*addresses)[MEMBERSHIP_URLS_MAX + 1] =
         xcalloc(ADDRESSES_MAX, sizeof *addresses);
@@ -341,6 +343,10 @@ static enum status ask_others(const char *name, const char *initial_cluster,
         at += *at == ',';
     }
     const enum status st = collect_answers(list, count, 0, tls, ret, reterr);
+    *ret_refused = 0;
+    for (size_t i = 0; i < count; i++) {
+        *ret_refused += list[i].status == ST_DENIED;
+    }
     free(list);
     free(addresses);
     return st;
@@ -353,7 +359,9 @@ enum status join_existing(const char *name, const char *advertised,
 {
     struct fault last = {{0}};
     *ret = (struct join_result){0};
-    enum status st = ask_others(name, initial_cluster, tls, ret, &last);
+    size_t refused;
+    enum status st =
+        ask_others(name, initial_cluster, tls, ret, &refused, &last);
     if (st == ST_OK && ret->answered_count > 0) {
         st = join_take_place(ret, advertised, reterr);
     } else {
@@ -371,6 +379,19 @@ enum status join_existing(const char *name, const char *advertised,
                  (unsigned long long)ret->cluster_id);
     }
     return st;
+}
+
+bool join_is_accepted(const char *name, const char *cluster,
+                      const struct peer_tls *tls)
+{
+    struct join_result sum = {.members = NULL};
+    struct fault unused;
+    size_t refused;
+    const enum status st =
+        ask_others(name, cluster, tls, &sum, &refused, &unused);
+    free(sum.members);
+    return st == ST_OK && sum.answered_count > 0 &&
+           sum.answered_count >= refused;
 }
 
 bool join_names_others(const char *initial_cluster, const char *name,

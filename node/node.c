@@ -10,7 +10,9 @@
 
 #include "node/node.h"
 
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "base/log.h"
@@ -252,6 +254,26 @@ enum status node_start(struct loop *loop, const struct node_options *options,
     loop_hook_want(&n->hook); /* alone, it elects itself at once */
     *ret = n;
     return ST_OK;
+}
+
+void node_write_others(const struct node *n, struct buf *to)
+{
+    const struct membership *m = replica_membership(n->replica);
+    const char *comma = "";
+    for (size_t i = 0; i < m->count; i++) {
+        const struct membership_member *one = &m->members[i];
+        for (const char *at = one->peer_urls;
+             one->id != n->member_id && *at != '\0';) {
+            char entry[MEMBERSHIP_URLS_MAX + 32];
+            const size_t size = strcspn(at, ",");
+            (void)snprintf(entry, sizeof entry, "%s%llx=%.*s", comma,
+                           (unsigned long long)one->id, (int)size, at);
+            buf_append(to, bytes_of(entry));
+            comma = ",";
+            at += size + (at[size] == ',');
+        }
+    }
+    buf_append_byte(to, '\0');
 }
 
 struct kv *node_kv(struct node *n)

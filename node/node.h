@@ -69,6 +69,9 @@ enum status node_start(struct loop *loop, const struct node_options *options,
                        void *arg, struct node **ret,
                        struct fault *reterr) MUST_USE;
 
+/* Appends "id=url,…" for the peer URLs of the other members, and a NUL. */
+void node_write_others(const struct node *n, struct buf *to);
+
 /* The member's keystore; lives as long as the node. */
 struct kv *node_kv(struct node *n);
 /* Its and its cluster's upkeep; likewise. */

@@ -263,6 +263,37 @@ def forcing_a_new_cluster_is_refused_while_the_others_fail_in_tls(base):
         expect_equal(members_count(first), 1, "members after forcing beside one that hangs")
 
 
+@test(limit=90, needs=("openssl",))
+def a_reload_refuses_a_peer_certificate_that_the_others_would_refuse(base):
+    with Group(base) as g:
+        first, _ = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"))
+        sign(base, "n1", days=-1)
+        refused_reload(first, "it expired on")
+        sign(base, "n1", "other")
+        refused_reload(first, "does not verify against")
+        sign(base, "n1")
+        hand_over(first)
+
+
+@test(limit=90, needs=("openssl",))
+def a_reload_accepts_a_ca_that_only_the_others_trust(base):
+    with Group(base) as g:
+        first, _ = with_peer_tls(g, ("ca", "other"), ("other", "ca"))
+        hand_over(first)
+        calls.put(first.root + "/after", b"written")
+
+
+@test(limit=90, needs=("openssl",))
+def a_single_member_only_warns_about_an_expired_peer_certificate(base):
+    with Group(base) as g:
+        first, = with_peer_tls(g, ("ca", "ca"))
+        first.stop()
+        sign(base, "n1", days=-1)
+        first.start(30)
+        expect("it expired on" in first.output(), first.output())
+        hand_over(first)
+
+
 @test(limit=60)
 def reloads_leak_no_descriptor(base):
     def files():
