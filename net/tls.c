@@ -13,16 +13,21 @@ static bool is_given(const char *text)
 
 /* --- the files --- */
 
-static bool has_changed(struct tls *t)
+static const char *path_of(const struct tls *t, size_t file)
 {
     const char *const paths[TLS_FILES] = {
         t->options.cert_file, t->options.key_file, t->options.ca_file,
         t->options.crl_file};
+    return paths[file];
+}
+
+static bool has_changed(struct tls *t)
+{
     bool any = false;
     for (size_t i = 0; i < TLS_FILES; i++) {
         struct stat now = {0};
         const struct stat *before = &t->seen[i];
-        if (is_given(paths[i]) && stat(paths[i], &now) != 0) {
+        if (is_given(path_of(t, i)) && stat(path_of(t, i), &now) != 0) {
             now = (struct stat){0}; /* it is on its way */
         }
         any |= now.st_dev != before->st_dev || now.st_ino != before->st_ino ||
@@ -34,6 +39,21 @@ static bool has_changed(struct tls *t)
         t->seen[i] = now;
     }
     return any;
+}
+
+/* Opening or reading a FIFO or a device may block, which only a start can
+ * afford. */
+static enum status check_regular(const struct tls *t, struct fault *reterr)
+{
+    const size_t used = t->options.verify ? TLS_FILES : TLS_FILE_CA;
+    for (size_t i = 0; i < used; i++) {
+        const mode_t mode = t->seen[i].st_mode; /* 0: none, or missing */
+        if (mode != 0 && !S_ISREG(mode)) {
+            return fault_set(reterr, ST_INVALID, "'%s' is not a regular file",
+                             path_of(t, i));
+        }
+    }
+    return ST_OK;
 }
 
 static void say(const struct tls *t, bool are_good, const char *text)
@@ -49,7 +69,8 @@ struct tls_context *tls_context_now(struct tls *t)
     if (has_changed(t)) {
         struct tls_context *newer;
         struct fault fault;
-        if (tls_context_load(&t->options, &newer, &fault) == ST_OK) {
+        if (check_regular(t, &fault) == ST_OK &&
+            tls_context_load(&t->options, &newer, &fault) == ST_OK) {
             tls_context_release(t->context);
             t->context = newer;
             say(t, true, newer->shown);

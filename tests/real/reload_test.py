@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import socket
+import ssl
 import subprocess
 import urllib.error
 import urllib.request
@@ -292,6 +293,22 @@ def a_single_member_only_warns_about_an_expired_peer_certificate(base):
         first.start(30)
         expect("it expired on" in first.output(), first.output())
         hand_over(first)
+
+
+@test(limit=60, needs=("openssl",))
+def a_fifo_in_place_of_a_tls_file_is_refused(base):
+    with Group(base) as g:
+        first, _ = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"))
+        context = ssl.create_default_context(cafile=base + "/ca.crt")
+        context.load_cert_chain(base + "/n2.crt", base + "/key")
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        for name in ("ca.crt", "key", "n1.crt"):  # in the reverse order of the checks
+            path = os.path.join(base, name)
+            os.remove(path)
+            os.mkfifo(path)
+            with socket.create_connection(("127.0.0.1", first.peer), 10 * tap.SLOW) as plain:
+                context.wrap_socket(plain, server_hostname="127.0.0.1").close()
+            tap.wait_until(lambda: "'%s' is not a regular file" % path in first.output(), 10, "the warning")
 
 
 @test(limit=60)
