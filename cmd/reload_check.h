@@ -6,8 +6,9 @@
 #include "cmd/server_options.h"
 
 /* Fails if the data directory is not the running member's, or if an address to
- * listen at does not belong to this machine. */
-enum status reload_check(const struct server_options *o,
+ * listen at does not belong to this machine or clashes with another one.
+ * others: as handover_others(). */
+enum status reload_check(const struct server_options *o, const char *others,
                          struct fault *reterr) MUST_USE;
 
 /* Fails if the other members would refuse a peer certificate.  others: as

@@ -406,7 +406,9 @@ static enum status prepare(const struct server_options *o,
                            struct server_tls *ret, struct fault *reterr)
 {
     struct fault why;
-    enum status st = handover_is_offered() ? reload_check(o, &why) : ST_OK;
+    enum status st = handover_is_offered()
+                         ? reload_check(o, handover_others(), &why)
+                         : ST_OK;
     if (st == ST_OK) {
         st = mounts_check_map(fs_options->usermap, o->mounts, o->mounts_count,
                               &why);

@@ -230,6 +230,8 @@ def a_reload_checks_the_configuration_file_first(base):
     node.start()
     for change, reason in (({"data": "other"}, "cannot change the data directory"),
                            ({"host": "192.0.2.1"}, "cannot listen at"),  # reserved for documentation: never local
+                           ({"more": "listen-metrics-urls: http://127.0.0.1:%d\n" % ports[0]}, "at both"),
+                           ({"more": "listen-client-http-urls: http://0.0.0.0:%d\n" % ports[0]}, "at both"),
                            ({"more": "heartbeat-interval: 900\n"}, "at least 5 times"),
                            ({"more": "auth-token: jwt\n"}, "--auth-token")):
         configure(**change)
