@@ -123,7 +123,7 @@ TEST(frame, versions_without_overlap_are_told_apart_from_nonsense)
         enum status st;
     } cases[] = {{1, 1, ST_OK},          {0, 1, ST_OK},
                  {1, UINT16_MAX, ST_OK}, {2, 3, ST_OK},
-                 {3, 4, ST_UNSUPPORTED}, {0, 0, ST_UNSUPPORTED},
+                 {4, 5, ST_UNSUPPORTED}, {0, 0, ST_UNSUPPORTED},
                  {2, 1, ST_INVALID}};
     for (size_t i = 0; i < count_of(cases); i++) {
         const struct peer_hello hello = {.version_min = cases[i].min,
