@@ -195,7 +195,7 @@ def write_while_away(c, leader, late, turn, compact=False):
     compacted = 0
     if compact:
         compacted = calls.revision(leader.root) - 20
-        run(c.endpoints(leader), "compaction", str(compacted))
+        run(c.endpoints(leader), "compaction", "--physical", str(compacted))  # so that the snapshot has it
     tap.wait_until(lambda: leader.output().count("no sign of life") > turn, 20, "the end of the connection")
     late.thaw()
     calls.put(leader.root + "/after", b"%d" % turn)  # moves on what waits for it
@@ -220,7 +220,7 @@ def a_watch_on_a_member_that_was_behind_has_each_event_or_hears_that_it_is_compa
         expect_equal(len(events_in(there)), 1 + count, "events")
 
         _, compacted = write_while_away(c, leader, late, 1, compact=True)
-        there.process.wait()
+        expect(tap.ended(there.process, 30) is not None, "the watch did not end")
         there.thread.join()
         expect("required revision has been compacted" in "".join(there.lines[-3:]), "its last words: %s"
                % [line[:300] for line in there.lines[-3:]])
