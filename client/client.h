@@ -80,5 +80,10 @@ void client_on_gap(struct client *c, void (*on_gap)(void *arg), void *arg);
 /* Stops a write from being sent or retried: it ends with ST_NO_LEADER instead.
  * An attempt that is in flight still gets its response. */
 void client_withdraw(struct kv_call *call);
+/* No watch, old or new, gets events until client_release_watches(). */
+void client_suspend_watches(struct client *c);
+/* Suspended watches resume where they were.  Unless compact_revision is not 0:
+ * then they end with it and ST_COMPACTED, before this returns. */
+void client_release_watches(struct client *c, int64_t compact_revision);
 
 #endif

@@ -114,6 +114,7 @@ struct client {
     struct list watches_creating; /* asked for, in order */
     struct list watches_idle;     /* of ranges without keys */
     struct list watches_ended;    /* on_end comes at the end of the turn */
+    bool watches_suspended;       /* none is created */
     struct hmap watches;          /* by the server's id */
     struct list held;             /* events that wait for a write's answer */
     size_t held_size;

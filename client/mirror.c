@@ -419,6 +419,9 @@ void mirror_on_gap(void *mirror)
         }
     }
     mirror_feed_verify(m);
+    if (m->options.client != NULL) {
+        client_suspend_watches(m->options.client); /* until it is verified */
+    }
     look(m);
 }
 

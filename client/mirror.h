@@ -22,7 +22,8 @@
  * this mirror first saw the value.
  *
  * Only ranges inside the copy may be asked for, and watched `first`.  The past,
- * and other watches, are the cluster's own affair.
+ * and other watches, are the cluster's own affair.  After a gap those watches
+ * wait for the verification, and end with ST_COMPACTED if it fails.
  *
  * Threads: all of it belongs to the loop.
  */
@@ -46,6 +47,9 @@ struct mirror_options {
      * tried again (ST_OK: complete).  May be NULL. */
     void (*on_state)(void *arg, enum status st);
     void *arg;
+    /* The copy's revision was gone from the cluster or differed there, and the
+     * copy was loaded anew.  May be NULL. */
+    void (*on_history_lost)(int64_t old_revision, int64_t new_revision);
 };
 
 /* Begins to load. */

@@ -16,6 +16,8 @@
 
 #include "client/mirror_internal.h"
 
+#include "client/client.h"
+
 #define PAGE_KEYS_MIN 16
 #define PAGE_KEYS_MAX 4096
 #define PAGE_BYTES    (UINT64_C(2) << 20)
@@ -363,11 +365,19 @@ static void ask_page(struct mirror *m);
 
 static void loaded(struct mirror *m)
 {
+    const bool is_history_lost = m->was_loaded && !m->is_intact;
+    if (is_history_lost && m->options.on_history_lost != NULL) {
+        m->options.on_history_lost(m->revision, m->load_revision);
+    }
     mirror_end_lost_writes(m);
     m->is_loaded = m->was_loaded = m->is_intact = true;
     m->loaded_ns = loop_now_ns();
     m->keys.loads = false;
     m->revision = m->load_revision;
+    if (m->options.client != NULL) {
+        client_release_watches(m->options.client,
+                               is_history_lost ? m->revision + 1 : 0);
+    }
     begin_watch(m);
     if (m->options.on_state != NULL) {
         m->options.on_state(m->options.arg, ST_OK);

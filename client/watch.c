@@ -164,7 +164,8 @@ static void open_stream(struct client *c)
 void watches_resume(struct client *c)
 {
     struct list *link;
-    if (!channel_is_ready(c) || list_is_empty(&c->watches_new)) {
+    if (!channel_is_ready(c) || c->watches_suspended ||
+        list_is_empty(&c->watches_new)) {
         return;
     }
     if (c->watch_conn == NULL) {
@@ -419,6 +420,29 @@ void client_unwatch(struct kv *kv, struct kv_watch *watch)
         break;
     }
     free(e);
+}
+
+void client_suspend_watches(struct client *c)
+{
+    c->watches_suspended = true;
+    watches_leave(c);
+}
+
+void client_release_watches(struct client *c, int64_t compact_revision)
+{
+    if (!c->watches_suspended) {
+        return;
+    }
+    c->watches_suspended = false;
+    if (compact_revision != 0) {
+        struct list *link;
+        while ((link = list_pop(&c->watches_new)) != NULL) {
+            end(c, container_of(link, struct watch_entry, link), ST_COMPACTED,
+                compact_revision);
+        }
+        (void)watches_deliver(c);
+    }
+    watches_resume(c);
 }
 
 void watches_stop(struct client *c)

@@ -89,6 +89,13 @@ static void connection(void *arg, bool up, const char *endpoint,
     }
 }
 
+static void log_history_lost(int64_t old_revision, int64_t new_revision)
+{
+    log_warn("the cluster's history changed (a restore or a compaction): "
+             "revision %lld is gone or differs; reloaded all keys at %lld",
+             (long long)old_revision, (long long)new_revision);
+}
+
 static void copied(void *arg, enum status st)
 {
     struct mounting *m = arg;
@@ -234,6 +241,7 @@ static enum status begin(struct mounting *m, const struct args *a,
                                       .client = m->client,
                                       .request_ms = m->options.timeout_ms,
                                       .on_state = copied,
+                                      .on_history_lost = log_history_lost,
                                       .arg = m};
     m->mirror = mirror_new(m->loop, client_kv(m->client), &mo);
     m->hook = (struct loop_hook){.run = turn_over, .arg = m};

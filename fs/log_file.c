@@ -29,7 +29,9 @@
 #define LOOK_NS     10000000LL
 
 struct fs_log {
-    struct kv_watch watch; /* of `key` to `end` */
+    struct kv_watch watch;    /* of `key` to `end` */
+    struct kv_watch sentinel; /* see pause_watch() */
+    bool has_sentinel;
     struct buf key, end;
     struct fs *fs;
     fuse_ino_t id;
@@ -85,6 +87,56 @@ static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
                   buf_bytes(line));
 }
 
+static void set_ended(struct fs_log *l, enum status why)
+{
+    l->state = ENDED;
+    l->why = why;
+    fs_call_wake(&l->readers);
+}
+
+static void ignore_events(struct kv_watch *w, const struct kv_event *events,
+                          size_t count, struct kv_header header)
+{
+    (void)w;
+    (void)events;
+    (void)count;
+    (void)header;
+}
+
+static void on_sentinel_end(struct kv_watch *w, enum status why,
+                            int64_t compact)
+{
+    struct fs_log *l = container_of(w, struct fs_log, sentinel);
+    (void)compact;
+    l->has_sentinel = false;
+    set_ended(l, why);
+}
+
+static void remove_sentinel(struct fs_log *l)
+{
+    if (l->has_sentinel) {
+        l->has_sentinel = false;
+        kv_unwatch(l->fs->kv, &l->sentinel);
+    }
+}
+
+/* A remote cluster may be restored meanwhile, which only the end of a watch
+ * reports.  So one stays, on a key that is never written. */
+static void pause_watch(struct fs_log *l)
+{
+    struct kv_status status;
+    kv_unwatch(l->fs->kv, &l->watch);
+    l->state = RESTS;
+    kv_status(l->fs->kv, &status);
+    if (status.role == KV_ROLE_UNKNOWN) {
+        l->sentinel = (struct kv_watch){.keys = {.key = FS_RESERVED},
+                                        .on_events = ignore_events,
+                                        .on_end = on_sentinel_end};
+        l->has_sentinel = true;
+        kv_watch(l->fs->kv, &l->sentinel);
+    }
+}
+
 static void on_events(struct kv_watch *w, const struct kv_event *events,
                       size_t count, struct kv_header header)
 {
@@ -92,8 +144,7 @@ static void on_events(struct kv_watch *w, const struct kv_event *events,
     struct buf line = {.size = 0};
     (void)header;
     if (l->fs->logs_bytes > FS_LOGS_BYTES_MAX && list_is_empty(&l->readers)) {
-        kv_unwatch(l->fs->kv, w); /* they are told when somebody asks */
-        l->state = RESTS;
+        pause_watch(l); /* they are told when somebody asks */
         return;
     }
     for (size_t i = 0; i < count; i++) {
@@ -104,19 +155,15 @@ static void on_events(struct kv_watch *w, const struct kv_event *events,
     }
     buf_fini(&line);
     if (l->file->text.size + fs_filter_bytes(l->filter) > WAITING_MAX + KEPT) {
-        kv_unwatch(l->fs->kv, w);
-        l->state = RESTS;
+        pause_watch(l);
     }
     on_text(l);
 }
 
 static void on_end(struct kv_watch *w, enum status why, int64_t compact)
 {
-    struct fs_log *l = container_of(w, struct fs_log, watch);
     (void)compact;
-    l->state = ENDED;
-    l->why = why;
-    fs_call_wake(&l->readers);
+    set_ended(container_of(w, struct fs_log, watch), why);
 }
 
 static void on_look(struct fs *fs, struct fs_timer *timer)
@@ -128,6 +175,7 @@ static void on_look(struct fs *fs, struct fs_timer *timer)
 static void go_on(struct fs_log *l)
 {
     if (l->state == RESTS) {
+        remove_sentinel(l);
         l->watch = (struct kv_watch){
             .keys = {.key = buf_bytes(&l->key), .end = buf_bytes(&l->end)},
             .start_revision = l->next,
@@ -324,12 +372,11 @@ void fs_log_end(struct fs_log *l)
     if (l->state == WATCHES) {
         kv_unwatch(l->fs->kv, &l->watch);
     }
+    remove_sentinel(l);
     fs_timer_stop(l->fs, &l->look);
     fs_filter_free(l->filter);
     l->filter = NULL;
-    l->state = ENDED;
-    l->why = ST_STOPPED;
-    fs_call_wake(&l->readers);
+    set_ended(l, ST_STOPPED);
 }
 
 void fs_log_free(struct fs_log *l)

@@ -2,6 +2,7 @@
 """`keelfs mount`: the tree of a cluster on other machines.  What the tree itself
 does there is tested by the files of the tree, with --store."""
 
+import json
 import os
 import signal
 import subprocess
@@ -218,6 +219,25 @@ def a_cluster_that_begins_anew_is_followed(base):
     server.close()
 
 
+def open_log(root, path):
+    return os.open(root + "/.keelfs/" + path, os.O_RDONLY | os.O_NONBLOCK)
+
+
+def read_log(log, count=None):
+    """The next `count` lines, or those before an error; and that error."""
+    text, errors = bytearray(), []
+
+    def is_done():
+        error = "ok"
+        while error == "ok":
+            error = calls.errno_of(lambda: text.extend(os.read(log, 1 << 20)))
+        errors.append(error)
+        return error != "EAGAIN" or text.count(b"\n") == count
+
+    tap.wait_until(is_done, 20, "lines of the log, or its end")
+    return [json.loads(line) for line in text.splitlines()], errors[-1]
+
+
 def restore_behind_a_paused_mount(base, kind):
     server, mount = mounted(base, kind)
     backup, root = os.path.join(server.base, "backup.db"), mount.root
@@ -229,6 +249,10 @@ def restore_behind_a_paused_mount(base, kind):
     for directory in (root, past):
         expect_equal(calls.read(directory + "/same"), b"lost")
     expect_equal(sorted(os.listdir(past)), ["kept", "lost", "same"])
+    # In another process: our children would block closing a file of the paused mount.
+    reader = subprocess.Popen(["cat", root + "/.keelfs/log@1/same"], env=dict(os.environ, LC_ALL="C"),
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    expect_equal(json.loads(reader.stdout.readline())["value"], "lost")
     if kind == "etcd":
         os.chmod(root + "/same", 0o600)  # the mount alone knows this
     mount.process.send_signal(signal.SIGSTOP)
@@ -251,6 +275,8 @@ def restore_behind_a_paused_mount(base, kind):
     expect_equal(sorted(os.listdir(past)), ["kept", "new", "same"], kind)
     for directory in (root, past):
         expect_equal(calls.read(directory + "/same"), b"true", directory)
+    tap.wait_until(lambda: reader.poll() is not None, 20, "the end of the log's reader")
+    expect("Stale file handle" in reader.communicate()[0], "the log's reader got no ESTALE")
     expect(not os.path.exists(past + "/lost"), "a name of the lost history is still there")
     if kind == "etcd":
         expect_equal(os.stat(root + "/same").st_mode & 0o777, 0o600, "the mode")
@@ -264,6 +290,26 @@ def restore_behind_a_paused_mount(base, kind):
 def a_restored_cluster_that_has_passed_the_mount_is_followed(base):
     for kind in KINDS:
         restore_behind_a_paused_mount(base, kind)
+
+
+@test(limit=120)
+def log_readers_survive_a_restart_but_not_a_new_history(base):
+    server, mount = mounted(base, "keelfs")
+    current, slow = open_log(mount.root, "log/small"), open_log(mount.root, "log/large")
+    for _ in range(6):  # more than the mount buffers for a reader
+        calls.put(mount.root + "/large", b"x" * 1000000)
+    for value in "12":
+        etcdctl(server.endpoint, "put", "/small", value)
+        expect_equal([line["value"] for line in read_log(current, 1)[0]], [value])
+        server.stop()
+        if value == "2":
+            subprocess.run(["rm", "-r", server.data], check=True)
+        server.start()
+    for log in (current, slow):
+        expect_equal(read_log(log)[1], "ESTALE")
+        os.close(log)
+    expect_equal(remote.end(mount), 0, "exit status")
+    server.close()
 
 
 @test(limit=60)
