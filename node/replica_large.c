@@ -71,9 +71,20 @@ static size_t large_place(const struct replica *r,
     return i;
 }
 
+/* The transaction that a guard wraps as its only operation, in the failure
+ * branch (fs/guard.h); NULL: `txn` is no guard. */
+static const struct kv_txn_spec *guarded_by(const struct kv_txn_spec *txn)
+{
+    return txn->success_count == 0 && txn->failure_count == 1 &&
+                   txn->failure[0].type == KV_OP_TXN
+               ? txn->failure[0].txn
+               : NULL;
+}
+
 static const struct kv_put *large_put(const struct replica *r,
                                       const struct kv_txn_spec *txn)
 {
+    txn = guarded_by(txn) != NULL ? guarded_by(txn) : txn;
     const size_t i = large_place(r, txn);
     return i < txn->success_count ? &txn->success[i].put : NULL;
 }
@@ -311,14 +322,18 @@ enum status replica_encode_txn(struct replica *r,
     if (l == NULL || !l->known) {
         return encode(r, stamp, p, txn);
     }
-    struct kv_op *ops = xmalloc(txn->success_count * sizeof *ops);
-    memcpy(ops, txn->success, txn->success_count * sizeof *ops);
-    struct kv_put *spliced = &ops[large_place(r, txn)].put;
+    const struct kv_txn_spec *inner = guarded_by(txn);
+    struct kv_txn_spec own = inner != NULL ? *inner : *txn;
+    struct kv_op *ops = xmalloc(own.success_count * sizeof *ops);
+    memcpy(ops, own.success, own.success_count * sizeof *ops);
+    struct kv_put *spliced = &ops[large_place(r, &own)].put;
     spliced->value = l->splice.staged != 0 ? BYTES_NONE : fresh_of(l, put);
     spliced->splice = &l->splice;
-    struct kv_txn_spec own = *txn;
     own.success = ops;
-    const enum status st = encode(r, stamp, p, &own);
+    const struct kv_op nested = {.type = KV_OP_TXN, .txn = &own};
+    struct kv_txn_spec guard = *txn;
+    guard.failure = &nested;
+    const enum status st = encode(r, stamp, p, inner != NULL ? &guard : &own);
     free(ops);
     return st;
 }

@@ -100,6 +100,20 @@ def a_file_of_60_mb_is_the_same_everywhere(base):
 
 
 @test(limit=100)
+def a_new_large_file_fits_in_a_subdirectory(base):
+    data = some(3 * MB)
+    with Large(base, 3) as c:
+        os.mkdir(c.members[0].root + "/d")
+        calls.put(c.members[0].root + "/first", data)
+        for m in c.members:  # the leader, and followers
+            with open("%s/d/%s" % (m.root, m.name), "wb") as file:
+                file.write(data)
+        for m in c.members:
+            for writer in c.members:
+                expect(calls.read("%s/d/%s" % (m.root, writer.name)) == data, "%s has other bytes" % m.name)
+
+
+@test(limit=100)
 def lines_appended_to_a_log_cost_what_they_are(base):
     """Thirty lines appended to a log of 1 MB made the data directory grow by
     25 MB."""
