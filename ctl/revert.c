@@ -348,6 +348,29 @@ static void warn(void)
     }
 }
 
+static const Etcdserverpb__TxnResponse *commit(void)
+{
+    const char *why;
+    const Etcdserverpb__TxnResponse *r =
+        session_try("/etcdserverpb.KV/Txn", &plan.request.base,
+                    &etcdserverpb__txn_response__descriptor, &why);
+    if (r != NULL) {
+        return r;
+    }
+    if (strstr(why, "request is too large") != NULL ||
+        strstr(why, "message larger than max") != NULL) {
+        ctl_fail(CTL_ERROR,
+                 "%s\nNothing was changed: a revert is one request, and this "
+                 "one (%zu bytes) exceeds the server's --max-request-bytes "
+                 "(1.5 MiB by default). Revert fewer keys, or copy the files "
+                 "on a member's own mount:\n"
+                 "  cp -a MOUNT/.keelfs/at/%" PRId64 "/PATH MOUNT/DIRECTORY/",
+                 why, protobuf_c_message_get_packed_size(&plan.request.base),
+                 plan.to);
+    }
+    ctl_fail(CTL_ERROR, "%s", why);
+}
+
 int ctl_revert(const struct args *a)
 {
     plan.to = args_int(a, "to");
@@ -377,9 +400,7 @@ int ctl_revert(const struct args *a)
         (void)printf("nothing differs from revision %" PRId64 "\n", plan.to);
         return 0;
     }
-    const Etcdserverpb__TxnResponse *r =
-        session_ask("/etcdserverpb.KV/Txn", &plan.request.base,
-                    &etcdserverpb__txn_response__descriptor);
+    const Etcdserverpb__TxnResponse *r = commit();
     if (!r->succeeded) {
         ctl_fail(CTL_ERROR, "somebody has changed it meanwhile: look again");
     }

@@ -723,7 +723,9 @@ def page():
              " with the values, and the directories above them that are gone. It refuses to put a file that only its"
              " directory kept private into a directory that is open to more users now. A file that exists is changed"
              " in place, so a process that has it open can read the restored value. `revert` warns where it cannot "
-             "know modes: on stock etcd, and for directories that its user may not read.", "",
+             "know modes: on stock etcd, and for directories that its user may not read. The values must fit in "
+             "one request (`--max-request-bytes`, 1.5 MiB); copy larger files back on a member's own mount: "
+             "`cp -a MOUNT/.keelfs/at/REV/PATH MOUNT/DIRECTORY/`, which is not atomic.", "",
              "What differs from etcdctl on purpose:", "",
              "- a flag wins over its variable, where etcdctl refuses both;",
              "- `get --count-only` prints the number in every form;",
