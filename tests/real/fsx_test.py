@@ -173,10 +173,20 @@ class Fsx:
     def place(self, most):
         return self.chance.randrange(self.chance.choice((256, 4096, most)))
 
+    def despite_elections(self, call, *arguments):
+        """A read at the end of a file asks the cluster for more, and the mounts' timeouts are shorter than an election."""
+        def attempt():
+            try:
+                return [call(*arguments)]
+            except TimeoutError:
+                self.note("timeout")
+                return None
+        return tap.wait_until(attempt, 30, "a call that does not time out")[0]
+
     def do_read(self):
         at, size = self.place(SIZE_MAX), self.place(READ_MAX)
         self.note("read", at, size)
-        self.same(os.pread(self.fd, size, at), bytes(self.view[at:at + size]), "read at %d" % at)
+        self.same(self.despite_elections(os.pread, self.fd, size, at), bytes(self.view[at:at + size]), "read at %d" % at)
 
     def do_write(self):
         at, size = self.place(SIZE_MAX - WRITE_MAX), 1 + self.place(WRITE_MAX)
@@ -207,7 +217,7 @@ class Fsx:
 
     def do_stat(self):
         self.note("fstat")
-        size = os.fstat(self.fd).st_size
+        size = self.despite_elections(os.fstat, self.fd).st_size
         if size != len(self.view):
             self.fail("fstat says %d bytes where there are %d" % (size, len(self.view)))
 

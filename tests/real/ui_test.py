@@ -195,8 +195,9 @@ def an_edit_is_saved_and_no_other_is_lost(b: Browser, s: Server) -> None:
     expect_equal(s.get("/edit"), "theirs", "what somebody else has written")
     b.click("Keep mine")
     b.click("Save")
+    # The notice of the first save may still be shown.
+    tap.wait_until(lambda: s.get("/edit") == "mine", 30, "the replacement of the other change", pause=0.05)
     b.sees("Saved in revision")
-    expect_equal(s.get("/edit"), "mine", "what is to replace it")
 
 
 @test(limit=120, soak=SLOW_BROWSER)
