@@ -1,5 +1,5 @@
 /* The etcd v3 API: gRPC services and HTTP endpoints on the client port, for
- * whatever implements kv/kv.h and kv/admin.h.
+ * whatever implements lib/kv/kv.h and lib/kv/admin.h.
  *
  * A request becomes a call of kv or admin, its result is encoded straight into
  * the connection's buffer.  Nothing is stored here but what streams need.
@@ -9,10 +9,10 @@
 #ifndef API_API_H
 #define API_API_H
 
-#include "base/fault.h"
-#include "kv/admin.h"
-#include "kv/auth.h"
-#include "net/grpc.h"
+#include "lib/base/fault.h"
+#include "lib/kv/admin.h"
+#include "lib/kv/auth.h"
+#include "lib/net/grpc/grpc.h"
 
 struct api;
 
@@ -56,7 +56,7 @@ struct api *api_new(struct loop *loop, struct kv *kv, struct admin *admin,
 
 struct jwt;
 struct api_auth_options {
-    const struct jwt *jwt; /* api/auth.h; NULL: simple tokens */
+    const struct jwt *jwt; /* api/auth/auth.h; NULL: simple tokens */
     int64_t ttl_s; /* --auth-token-ttl: how long a simple one may rest */
 };
 /* Before the first api_listen(), once: there are users and roles.  Without it

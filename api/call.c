@@ -12,7 +12,7 @@
 
 #include <stdlib.h>
 
-#include "api/auth_internal.h"
+#include "api/auth/internal.h"
 
 #define POOL_MAX 1024
 

@@ -1,9 +1,9 @@
 /* What a client is told of a failure: gRPC code and text, etcd's to the letter.
- * base/status.h has those that other folders know. */
+ * lib/base/status.h has those that other folders know. */
 #ifndef API_ERRORS_H
 #define API_ERRORS_H
 
-#include "base/status.h"
+#include "lib/base/status.h"
 
 struct api_error {
     int code;

@@ -3,11 +3,11 @@
 #define API_INTERNAL_H
 
 #include "api/api.h"
-#include "api/auth.h"
+#include "api/auth/auth.h"
 #include "api/errors.h"
-#include "base/list.h"
-#include "proto/budget.h"
-#include "proto/kv_request.h"
+#include "lib/base/list.h"
+#include "lib/proto/budget.h"
+#include "lib/proto/kv_request.h"
 
 #define NS_PER_MS INT64_C(1000000)
 
@@ -67,7 +67,7 @@ struct api {
     struct loop *loop;
     struct kv *kv;
     struct admin *admin;   /* NULL: none */
-    struct api_auth *auth; /* NULL: there are no users (auth_internal.h) */
+    struct api_auth *auth; /* NULL: there are no users (internal.h) */
     struct api_options options;
     struct grpc_server *server; /* NULL once closed */
     struct grpc_server
@@ -245,12 +245,12 @@ struct api_page {
 /* gateway.c: false: the path is none of its own. */
 bool api_gateway(struct api *a, struct grpc_http_request *r,
                  struct bytes method, struct bytes path, struct bytes body);
-/* page.c: likewise. */
+/* web_page.c: likewise. */
 bool api_page(const struct api *a, struct grpc_http_request *r,
               struct bytes method, struct bytes path);
 /* http.c: the endpoints of HTTP/1.1. */
 void api_http_init(struct api *a, bool metrics_only, struct grpc_http *ret);
-/* http_access.c.  Those that return false have answered the request.
+/* access.c.  Those that return false have answered the request.
  *
  * Is that host name served, and scripts of which origin may read the answer? */
 bool api_http_admit(const struct api *a, struct grpc_http_request *r,

@@ -1,5 +1,5 @@
 /* Every rpc there is, and who may call it while authentication is on
- * (api/auth.h). */
+ * (api/auth/auth.h). */
 
 #include "api/internal.h"
 

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "api/watch.h"
-#include "base/json.h"
+#include "api/services/watch.h"
+#include "lib/base/json.h"
 
 #define REQUEST_OVERHEAD                                                       \
     ((size_t)512 << 10) /* etcd's, over --max-request-bytes                    \

@@ -24,8 +24,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/must.h"
 #include "bench/samples.h"
+#include "lib/base/must.h"
 
 static struct {
     unsigned long entries;

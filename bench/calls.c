@@ -23,8 +23,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/must.h"
 #include "bench/samples.h"
+#include "lib/base/must.h"
 
 enum { VALUE_SIZE = 256, THREADS_MAX = 1024, FILES_PER_DIRECTORY = 1000 };
 

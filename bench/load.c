@@ -27,7 +27,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 #define ENDING_NS INT64_C(10000000000) /* for what is still under way */
 

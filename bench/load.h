@@ -3,9 +3,9 @@
 #ifndef BENCH_LOAD_H
 #define BENCH_LOAD_H
 
-#include "base/prng.h"
 #include "bench/samples.h"
-#include "net/grpc_dial.h"
+#include "lib/base/prng.h"
+#include "lib/net/grpc/grpc_dial.h"
 
 enum work {
     WORK_PUT,

@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 
-#include "base/codec.h"
 #include "bench/load.h"
+#include "lib/base/codec.h"
 
 static void write_tag(struct buf *to, unsigned field, unsigned type)
 {

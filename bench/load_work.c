@@ -1,7 +1,7 @@
 /* The kinds of work: what is asked, and when an operation is over. */
 
-#include "base/must.h"
 #include "bench/load.h"
+#include "lib/base/must.h"
 
 #define FILL_PUTS   100
 #define LEASE_TTL_S 600

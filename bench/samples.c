@@ -7,8 +7,8 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/must.h"
 #include "bench/samples.h"
+#include "lib/base/must.h"
 
 int64_t clock_ns(void)
 {

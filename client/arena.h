@@ -6,8 +6,8 @@
 #include <stddef.h>
 #include <stdlib.h>
 
-#include "base/bytes.h"
-#include "base/must.h"
+#include "lib/base/bytes.h"
+#include "lib/base/must.h"
 
 struct arena_block {
     struct arena_block *next;

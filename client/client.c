@@ -1,4 +1,4 @@
-/* The keystore that kv/kv.h shows, and the end of a turn. */
+/* The keystore that lib/kv/kv.h shows, and the end of a turn. */
 
 #include <stdio.h>
 

@@ -1,5 +1,5 @@
-/* A keystore on somebody else's machines: kv/kv.h over the etcd v3 gRPC API,
- * against any cluster that speaks it.
+/* A keystore on somebody else's machines: lib/kv/kv.h over the etcd v3 gRPC
+ * API, against any cluster that speaks it.
  *
  * One connection is used at a time.  When it is lost, or its member has no
  * leader, the next endpoint is tried; what is waiting waits, up to its own
@@ -16,8 +16,8 @@
  *    long.
  *  - Keepalives of leases are repeated, revocations too.
  *
- * A keelfs server is spoken to with extension fields (proto/extension.h).  What
- * a foreign store lacks is emulated where it can be:
+ * A keelfs server is spoken to with extension fields (lib/proto/extension.h).
+ * What a foreign store lacks is emulated where it can be:
  *  - grouped ranges skip from one group to the next, all at one revision; in a
  *    transaction only when it reads and nothing else, else ST_UNSUPPORTED;
  *  - `value_size` of ranges with keys_only: the values are fetched for it;
@@ -30,9 +30,9 @@
 #ifndef CLIENT_CLIENT_H
 #define CLIENT_CLIENT_H
 
-#include "kv/kv.h"
-#include "net/loop.h"
-#include "net/tls.h"
+#include "lib/kv/kv.h"
+#include "lib/net/loop.h"
+#include "lib/net/tls/tls.h"
 
 #define CLIENT_ENDPOINTS_MAX 1024
 

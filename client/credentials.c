@@ -1,7 +1,7 @@
 /* Users: a token is asked for with each connection and sent with each call. */
 
 #include "client/internal.h"
-#include "proto/wire.h"
+#include "lib/proto/wire.h"
 
 #define GRPC_UNAUTHENTICATED 16
 

@@ -2,12 +2,12 @@
 #ifndef CLIENT_INTERNAL_H
 #define CLIENT_INTERNAL_H
 
-#include "base/heap.h"
-#include "base/hmap.h"
-#include "base/prng.h"
 #include "client/arena.h"
 #include "client/client.h"
-#include "net/grpc_dial.h"
+#include "lib/base/heap.h"
+#include "lib/base/hmap.h"
+#include "lib/base/prng.h"
+#include "lib/net/grpc/grpc_dial.h"
 
 #define NS_PER_MS INT64_C(1000000)
 

@@ -7,8 +7,8 @@
 #define CLIENT_MESSAGE_H
 
 #include "client/arena.h"
-#include "kv/kv.h"
-#include "proto/wire.h"
+#include "lib/kv/kv.h"
+#include "lib/proto/wire.h"
 
 /* --- requests: appended to a buffer --- */
 
@@ -16,11 +16,11 @@
 void message_write_range(struct buf *to, const struct kv_range_spec *spec,
                          bool with_values);
 /* Read-only: all its ranges are as serializable as its first.  Plain: for a
- * store that knows nothing of proto/extension.h. */
+ * store that knows nothing of lib/proto/extension.h. */
 void message_write_txn(struct buf *to, const struct kv_txn_spec *spec,
                        bool read_only, bool plain);
 /* A transaction that the store can run; a plain one knows nothing of
- * proto/extension.h.  ST_UNSUPPORTED: not so. */
+ * lib/proto/extension.h.  ST_UNSUPPORTED: not so. */
 enum status message_check_txn(const struct kv_txn_spec *spec, unsigned depth,
                               bool plain) MUST_USE;
 bool message_txn_is_read(const struct kv_txn_spec *spec);

@@ -2,8 +2,8 @@
 
 #include "client/message.h"
 
-#include "base/crc32c.h"
-#include "proto/extension.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/proto/extension.h"
 
 /* What one answer may make us allocate. */
 #define ARENA_SIZE_MAX ((size_t)2 << 30)

@@ -2,7 +2,7 @@
 
 #include "client/message.h"
 
-#include "proto/extension.h"
+#include "lib/proto/extension.h"
 
 static uint64_t bits(int64_t number)
 {

@@ -9,7 +9,7 @@
  * missed, though the server hears of the watch later, or on another member.
  *
  * Events of a revision that may be that of a write whose answer is still to
- * come wait for it (rule 4 of kv/kv.h).  A write's revision is above every
+ * come wait for it (rule 4 of lib/kv/kv.h).  A write's revision is above every
  * revision seen before it was sent; so events wait while there is a write under
  * way that was sent when only lower revisions were known.
  */

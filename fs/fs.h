@@ -1,5 +1,5 @@
 /* The filesystem: a keystore mounted as a directory tree, on libfuse3's
- * low-level API.  It knows the keystore only as kv/kv.h.
+ * low-level API.  It knows the keystore only as lib/kv/kv.h.
  *
  * The filesystem does not own a loop.  Its owner polls fs_fds() for reading and
  * calls fs_on_readable(); asks fs_deadline_ns() how long it may sleep and calls
@@ -7,8 +7,8 @@
  * A request that must wait is parked; no call here blocks.
  *
  * Threads: besides the loop's, each mounted filesystem has a few replay helpers
- * (fs/replay.h), which perform operations on its own mount so that inotify
- * reports changes made elsewhere.
+ * (fs/notify/replay.h), which perform operations on its own mount so that
+ * inotify reports changes made elsewhere.
  */
 #ifndef FS_FS_H
 #define FS_FS_H
@@ -17,10 +17,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/buf.h"
-#include "base/fault.h"
-#include "kv/auth.h"
-#include "kv/kv.h"
+#include "lib/base/buf.h"
+#include "lib/base/fault.h"
+#include "lib/kv/auth.h"
+#include "lib/kv/kv.h"
 
 struct fs;
 
@@ -69,7 +69,8 @@ struct fs_options {
     /* In whose name the store is asked, while authentication is on; both empty:
      * the process's own, which may do everything. */
     struct bytes user;    /* of the store: who is not in the map */
-    struct bytes usermap; /* a file: fs/usermap.h; read again as it changes */
+    struct bytes usermap; /* a file: fs/core/access/usermap.h; read again as it
+                             changes */
     struct auth *auth;    /* knows the users; NULL: there are none to choose */
 
     const char
@@ -101,7 +102,7 @@ enum status fs_mount(struct kv *kv, const char *path,
 
 /* Without a mount: FUSE bytes come and go through one end of a SOCK_SEQPACKET
  * socket pair (fuse_session_custom_io).  Takes the descriptor. No replay,
- * unless somebody begins it (fs/replay.h). */
+ * unless somebody begins it (fs/notify/replay.h). */
 enum status fs_attach(struct kv *kv, int fd, const struct fs_options *options,
                       struct fs **ret, struct fault *reterr) MUST_USE;
 

@@ -17,18 +17,18 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/crc32c.h"
-#include "fs/carry.h"
-#include "fs/feed.h"
-#include "fs/handle.h"
-#include "fs/linger.h"
-#include "fs/lock_state.h"
+#include "fs/core/access/users.h"
+#include "fs/core/serialize.h"
+#include "fs/file/handle.h"
+#include "fs/lock/state.h"
 #include "fs/mount.h"
-#include "fs/replay.h"
+#include "fs/notify/empty_dirs.h"
+#include "fs/notify/replay.h"
+#include "fs/notify/watch.h"
 #include "fs/session.h"
-#include "fs/users.h"
+#include "lib/base/hash/crc32c.h"
 
-/* magic, version (fs/carry.h), checksum of what follows */
+/* magic, version (fs/core/serialize.h), checksum of what follows */
 #define MAGIC     0x6f76686bU
 #define HEAD_SIZE 12
 

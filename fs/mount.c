@@ -12,10 +12,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "fs/feed.h"
+#include "fs/core/access/users.h"
+#include "fs/notify/watch.h"
 #include "fs/session.h"
-#include "fs/users.h"
+#include "lib/base/must.h"
 
 void fs_detach(const char *path)
 {

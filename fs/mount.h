@@ -2,7 +2,7 @@
 #ifndef FS_MOUNT_H
 #define FS_MOUNT_H
 
-#include "fs/internal.h"
+#include "fs/core/internal.h"
 
 /* Starts the replay helpers, and replays with them; unless events are off. */
 enum status fs_helpers_start(struct fs *fs, struct fault *reterr) MUST_USE;

@@ -5,8 +5,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "fs/internal.h"
+#include "fs/core/internal.h"
+#include "lib/base/must.h"
 
 static const char good[] =
     "prefix=, consistency=linearizable|serializable, "

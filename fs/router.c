@@ -3,11 +3,11 @@
 
 #include <errno.h>
 
-#include "fs/control.h"
-#include "fs/lease_dir.h"
-#include "fs/past.h"
-#include "fs/replay.h"
-#include "fs/rooms.h"
+#include "fs/control/control.h"
+#include "fs/control/history.h"
+#include "fs/control/lease_dir.h"
+#include "fs/notify/replay.h"
+#include "fs/router.h"
 
 typedef const struct fuse_lowlevel_ops *room;
 

@@ -9,22 +9,22 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "fs/behind.h"
-#include "fs/control.h"
-#include "fs/feed.h"
-#include "fs/handle.h"
-#include "fs/inode.h"
-#include "fs/lease_dir.h"
-#include "fs/linger.h"
-#include "fs/listing.h"
-#include "fs/lock.h"
+#include "fs/control/control.h"
+#include "fs/control/history.h"
+#include "fs/control/lease_dir.h"
+#include "fs/core/access/users.h"
+#include "fs/core/fh_table.h"
+#include "fs/core/inode.h"
+#include "fs/core/listing.h"
+#include "fs/file/handle.h"
+#include "fs/file/lease_inherit.h"
+#include "fs/lock/lock.h"
 #include "fs/mount.h"
-#include "fs/opened.h"
-#include "fs/past.h"
-#include "fs/replay.h"
-#include "fs/rooms.h"
-#include "fs/users.h"
+#include "fs/notify/empty_dirs.h"
+#include "fs/notify/replay.h"
+#include "fs/notify/watch.h"
+#include "fs/router.h"
+#include "lib/base/must.h"
 
 /* Sees that there is a leader again, also when nobody asks. */
 static void on_leaderless(struct fs *fs, struct fs_timer *timer)

@@ -2,7 +2,7 @@
 #ifndef FS_SESSION_H
 #define FS_SESSION_H
 
-#include "fs/internal.h"
+#include "fs/core/internal.h"
 
 /* A filesystem without a session. */
 struct fs *fs_new(struct kv *kv, const struct fs_options *options);

@@ -1,4 +1,4 @@
-/* kv/auth.h as the node keeps it: passwords, beside the replica.
+/* lib/kv/auth.h as the node keeps it: passwords, beside the replica.
  *
  * A password is hashed, or checked, on a thread; the loop goes on meanwhile.
  *
@@ -15,11 +15,11 @@
 
 #include <stdlib.h>
 
-#include "base/log.h"
-#include "base/must.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/admin/upkeep.h"
 #include "node/lane.h"
 #include "node/password.h"
-#include "node/upkeep.h"
 #include "store/auth.h"
 
 /* So many passwords are looked at side by side, and may wait. */

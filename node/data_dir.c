@@ -11,14 +11,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/codec.h"
-#include "base/crc32c.h"
-#include "base/disk.h"
-#include "base/log.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/disk.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
 
 /* A new file system's own directory is nobody's data; "fixtures" are
- * certificates of our own making (cmd/server_tls.c). */
+ * certificates of our own making (cmd/server/server_tls.c). */
 static const char *const ours[] = {
     ".",       "..",          "wal",      "store",  "installing", "lost+found",
     "mending", "mending.new", "fixtures", "member", "taking",     "promoting"};

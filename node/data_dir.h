@@ -10,7 +10,7 @@
  *   DIR/member/  etcd's own, of which this member was made: only read
  *   DIR/taking/  while that is done
  *   DIR/promoting  while a voter of etcd's cluster is a learner here
- *                (node/takeover.h)
+ *                (node/bootstrap/migrate_etcd.h)
  *   DIR/store/read-lease  the duration of the read leases that this member ran
  *                with; in store/ because 0.2.0 refuses unknown names in DIR
  */
@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/fault.h"
+#include "lib/base/fault.h"
 
 #define DATA_DIR_PATH_MAX 4096
 
@@ -61,7 +61,7 @@ enum status data_dir_end_mending(const struct data_dir *d,
 enum status data_dir_mending(const struct data_dir *d, uint64_t *ret_index,
                              uint64_t *ret_term, struct fault *reterr) MUST_USE;
 
-/* Whether this member is to ask for its vote (node/promote.c). */
+/* Whether this member is to ask for its vote (node/bootstrap/promote.c). */
 enum status data_dir_set_promoting(const struct data_dir *d,
                                    struct fault *reterr) MUST_USE;
 enum status data_dir_end_promoting(const struct data_dir *d,

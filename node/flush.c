@@ -1,8 +1,8 @@
 /* From a frozen memtable to LMDB, on the store thread. */
 
-#include "base/log.h"
-#include "base/must.h"
-#include "node/upkeep.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/admin/upkeep.h"
 
 #define OTHERS_NS (100 * INT64_C(1000000))  /* who asked since may ask again */
 #define RETRY_NS  (1000 * INT64_C(1000000)) /* when the disk was full */

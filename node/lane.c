@@ -2,7 +2,7 @@
 
 #include "node/lane.h"
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 void lane_init(struct lane *l, struct loop *loop, const char *name)
 {

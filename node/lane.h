@@ -4,7 +4,7 @@
 #ifndef NODE_LANE_H
 #define NODE_LANE_H
 
-#include "base/list.h"
+#include "lib/base/list.h"
 #include "node/worker.h"
 
 struct lane_job {

@@ -3,7 +3,7 @@
 
 #include "node/mend.h"
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 static enum status append_what_is_good(struct wal *w,
                                        const struct raft_entry *entries,

@@ -12,7 +12,7 @@
 #ifndef NODE_MEND_H
 #define NODE_MEND_H
 
-#include "node/replica.h"
+#include "node/replica/replica.h"
 
 /* After wal_open() said ST_CORRUPT and *recovery->end_is_known; r got what was
  * handed over.  Takes the disk over, also when it fails.  *recovery then is the

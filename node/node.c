@@ -15,13 +15,13 @@
 #include <string.h>
 #include <time.h>
 
-#include "base/log.h"
-#include "base/must.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/admin/upkeep.h"
 #include "node/auth.h"
-#include "node/fetch.h"
 #include "node/node_internal.h"
-#include "node/upkeep.h"
-#include "wal/wal.h"
+#include "node/prefetch.h"
+#include "raft/wal/wal.h"
 
 void node_options_default(struct node_options *ret)
 {

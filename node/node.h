@@ -1,4 +1,4 @@
-/* One member of a cluster: consensus, log and store behind kv/kv.h.
+/* One member of a cluster: consensus, log and store behind lib/kv/kv.h.
  *
  * node.h is the host: it owns the threads and the disk and carries out what the
  * replica (replica.h, a deterministic step function) asks for.
@@ -10,12 +10,12 @@
 #ifndef NODE_NODE_H
 #define NODE_NODE_H
 
-#include "base/fault.h"
-#include "kv/admin.h"
-#include "kv/auth.h"
-#include "net/loop.h"
-#include "net/peer.h"
-#include "node/compactor.h"
+#include "lib/base/fault.h"
+#include "lib/kv/admin.h"
+#include "lib/kv/auth.h"
+#include "lib/net/loop.h"
+#include "lib/net/peer/peer.h"
+#include "node/admin/compactor.h"
 
 struct node;
 

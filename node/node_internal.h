@@ -6,9 +6,9 @@
 
 #include "node/data_dir.h"
 #include "node/node.h"
-#include "node/peers.h"
-#include "node/replica.h"
-#include "node/transfer.h"
+#include "node/peer/peers.h"
+#include "node/replica/replica.h"
+#include "node/snapshot/transfer.h"
 #include "node/worker.h"
 
 /* Everything saved since the last sync, on its way to the disk together. */
@@ -79,7 +79,7 @@ struct node {
     struct worker *wal_worker, *store_worker;
     struct upkeep *upkeep; /* upkeep.h */
     struct node_auth *auth;
-    struct fetcher *fetcher; /* fetch.h */
+    struct fetcher *fetcher; /* prefetch.h */
     struct save_job save;
     uint64_t answered; /* calls, when something was saved, or gave way: */
     bool gave_way;     /* to answers that had not left */
@@ -126,7 +126,7 @@ enum status save_append(struct save_job *j,
  * one write. True: *more is empty now. False: it replaces entries. */
 bool save_join(struct raft_message *to, struct raft_message *more);
 
-/* save.c: a write of the log lacks room on the disk (wal/wal.h). */
+/* save.c: a write of the log lacks room on the disk (raft/wal/wal.h). */
 bool node_wait_for_room(void *arg, const struct fault *why);
 /* Sends the replica's saves to the log.  True when they were made
  * durable at once, by the loop itself, or will be in the next round. */

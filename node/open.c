@@ -8,16 +8,16 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include "base/disk.h"
-#include "base/log.h"
-#include "base/must.h"
-#include "node/fetch.h"
-#include "node/join.h"
+#include "lib/base/disk.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/bootstrap/join.h"
+#include "node/bootstrap/migrate_etcd.h"
 #include "node/mend.h"
 #include "node/node_internal.h"
-#include "node/read_lease.h"
-#include "node/takeover.h"
-#include "wal/wal.h"
+#include "node/prefetch.h"
+#include "node/replica/lease/read_lease.h"
+#include "raft/wal/wal.h"
 
 /* --- of struct replica_options --- */
 

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/must.h"
-#include "base/sha256.h"
+#include "lib/base/hash/sha256.h"
+#include "lib/base/must.h"
 
 #define SALT_AT   7 /* after "$2b$10$" */
 #define SALT_SIZE 22

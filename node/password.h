@@ -5,9 +5,9 @@
 
 #include <stdbool.h>
 
-#include "base/bytes.h"
-#include "base/must.h"
-#include "base/status.h"
+#include "lib/base/bytes.h"
+#include "lib/base/must.h"
+#include "lib/base/status.h"
 
 #define PASSWORD_COST_MIN  4
 #define PASSWORD_COST_MAX  31

@@ -11,10 +11,10 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "base/log.h"
-#include "base/must.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
 #include "node/node_internal.h"
-#include "wal/wal.h"
+#include "raft/wal/wal.h"
 
 #define TEND_BYTES (256 * 1024)              /* saves wait for that */
 #define IDLE_NS    (10 * INT64_C(1000000))   /* without a sync */

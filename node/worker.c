@@ -5,7 +5,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 struct worker {
     struct loop *loop;

@@ -7,7 +7,7 @@
 #ifndef NODE_WORKER_H
 #define NODE_WORKER_H
 
-#include "net/loop.h"
+#include "lib/net/loop.h"
 
 struct worker;
 

@@ -1,6 +1,6 @@
 /* The invariants of README.md by their numbers. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 static void check_log(const struct raft *r)

@@ -2,7 +2,7 @@
  * sections 3.4, 3.6.1 (who may win), 4.2.3 (disruptive servers), 9.6
  * (pre-vote), 3.10 (the heir). */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 /* Whether one that is not applied, up to there, changes the configuration. */

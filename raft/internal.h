@@ -3,9 +3,9 @@
 #ifndef RAFT_INTERNAL_H
 #define RAFT_INTERNAL_H
 
-#include "base/prng.h"
-#include "raft/log.h"
-#include "raft/members.h"
+#include "lib/base/prng.h"
+#include "raft/log/log.h"
+#include "raft/membership/members.h"
 #include "raft/raft.h"
 #include "raft/read_only.h"
 #include "raft/trace.h"

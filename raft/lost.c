@@ -11,7 +11,7 @@
  * one it holds everything committed before by Leader Completeness.  That stays
  * true whatever a later leader does to the log's end, so it is asked once. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 bool raft_has_what_was_lost(const struct raft *r, struct raft_entry_id last)

@@ -2,7 +2,7 @@
 
 #include "raft/message.h"
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 const char *raft_message_type_name(enum raft_message_type type)
 {

@@ -5,14 +5,14 @@
  * array, its responses, and one reference to each payload and snapshot in it.
  * raft_message_fini() gives all of that back; raft_message_take() moves it and
  * leaves an empty message behind.  Payloads and snapshots are shared by
- * counting (base/payload.h), never copied.  A message that a caller passes in
- * is borrowed for the call: raft holds what it keeps.
+ * counting (lib/base/payload.h), never copied.  A message that a caller passes
+ * in is borrowed for the call: raft holds what it keeps.
  *
  * Names and numbers are those of etcd's library. */
 #ifndef RAFT_MESSAGE_H
 #define RAFT_MESSAGE_H
 
-#include "base/status.h"
+#include "lib/base/status.h"
 #include "raft/types.h"
 
 /* Limits on what a configuration and one change of it can hold. */

@@ -5,7 +5,7 @@
  * crash; so these three kinds go to after_append and travel with the write
  * they depend on (O1).  All others promise nothing and go at once. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 void raft_outbox_push_take(struct raft_outbox *o, struct raft_message *m)

@@ -1,7 +1,7 @@
 /* New entries in a leader's log: proposals within the quota, changes of the
  * configuration only one at a time (dissertation section 4.1). */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 /* Entries without a payload are never refused: a new leader's first one, and

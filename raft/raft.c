@@ -2,7 +2,7 @@
 
 #include "raft/raft.h"
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 static MUST_USE enum status check_config(const struct raft_config *c)

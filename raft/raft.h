@@ -25,8 +25,8 @@
  *                          raft_apply_conf_change() for those that change the
  *                          configuration, then deliver its responses.
  * Messages to one of the two are done in order and never lost; between the two
- * any order is right.  Then the storage that raft reads (raft/storage.h) must
- * show the appended entries before the response is stepped; showing them
+ * any order is right.  Then the storage that raft reads (raft/log/storage.h)
+ * must show the appended entries before the response is stepped; showing them
  * earlier is fine.
  *
  * Carrying out, synchronously: save ready.snapshot, entries and hard_state, in
@@ -48,9 +48,9 @@
 #ifndef RAFT_RAFT_H
 #define RAFT_RAFT_H
 
-#include "raft/confchange.h"
+#include "raft/log/storage.h"
+#include "raft/membership/confchange.h"
 #include "raft/message.h"
-#include "raft/storage.h"
 
 struct raft;
 

@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 static void clear(struct raft_read_queue *q)
 {

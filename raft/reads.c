@@ -3,7 +3,7 @@
  * what is committed (a first commit in its term) and that it still leads (a
  * quorum's answers, or the lease of section 6.4.1). */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 bool raft_committed_in_term(const struct raft *r)

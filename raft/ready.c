@@ -4,7 +4,7 @@
  * for a write is inside its message.  Synchronous mode: the host writes before
  * it sends, and responses to this member are due at raft_advance(). */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 static bool soft_state_changed(const struct raft *r)

@@ -14,7 +14,7 @@
  * CANDIDATE.  Every move but the one to PRE_CANDIDATE forgets votes, waiting
  * reads and a hand-over. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 struct raft_hard_state raft_hard_state(const struct raft *r)

@@ -1,6 +1,6 @@
 /* What each role does with a message of the present term (or of none). */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 /* Another member's, for the leader of one term and nobody else. */

@@ -1,6 +1,6 @@
 /* Looking inside without changing anything. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 void raft_status(const struct raft *r, struct raft_status *ret_status)

@@ -2,7 +2,7 @@
  * Dissertation section 3.3: terms are a clock; who sees a later one follows,
  * who sees an earlier one refuses. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 static bool is_vote_request(const struct raft_message *m)

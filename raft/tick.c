@@ -5,7 +5,7 @@
  * leader; on candidates since the election began; on a leader since the last
  * check of the quorum or the start of a hand-over. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 static void tick_election(struct raft *r)

@@ -2,7 +2,7 @@
 
 #include "raft/trace.h"
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 const char *raft_trace_name(enum raft_trace_kind kind)

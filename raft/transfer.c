@@ -1,7 +1,7 @@
 /* Handing the leadership to a chosen voter.  Dissertation section 3.10: stop
  * proposals, bring the heir's log up to date, tell it to campaign at once. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 static void send_timeout_now(struct raft *r, uint64_t to)

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/payload.h"
+#include "lib/base/payload.h"
 
 #define RAFT_NONE 0 /* no member */
 

@@ -1,7 +1,7 @@
 /* Messages from outside, judged before they change anything.  A peer may be
  * broken or hostile: what it sends never reaches a must() below. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "raft/internal.h"
 
 /* Terms and indexes beyond this are nobody's: sums of them cannot overflow. */

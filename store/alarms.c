@@ -7,8 +7,8 @@
 
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 
 #define RECORD     "alarms"
 #define ALARM_SIZE 9 /* member (8), type and flag (1) */

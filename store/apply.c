@@ -2,13 +2,13 @@
 
 #include "store/apply.h"
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "store/alarms.h"
 #include "store/auth_state.h"
-#include "store/compacted.h"
+#include "store/hash/hash_compacted.h"
+#include "store/large/chunks.h"
 #include "store/lease.h"
-#include "store/pieces.h"
-#include "store/steps.h"
+#include "store/mvcc/steps.h"
 
 static enum status apply_txn(struct store *s, const struct command *c,
                              struct arena *scratch, struct store_outcome *ret,

@@ -3,7 +3,7 @@
 #ifndef STORE_APPLY_H
 #define STORE_APPLY_H
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "store/command.h"
 #include "store/internal.h"
 

@@ -1,5 +1,5 @@
-/* Users, roles and permissions in the replicated state (kv/auth.h has what they
- * mean), and the checks of what callers ask for.
+/* Users, roles and permissions in the replicated state (lib/kv/auth.h has what
+ * they mean), and the checks of what callers ask for.
  *
  * They change by commands in the log alone, are one of the small records that
  * travel with the applied index, and move no revision of keys.
@@ -13,7 +13,7 @@
 #ifndef STORE_AUTH_H
 #define STORE_AUTH_H
 
-#include "kv/auth.h"
+#include "lib/kv/auth.h"
 #include "store/store.h"
 
 bool store_auth_enabled(const struct store *s);

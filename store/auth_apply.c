@@ -4,7 +4,7 @@
  * new ones, in memory of its own.  The copy is written as the record, and the
  * record read again. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "store/auth_state.h"
 #include "store/command.h"
 #include "store/internal.h"

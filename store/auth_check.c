@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "store/command.h"
 #include "store/internal.h"
 

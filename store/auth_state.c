@@ -4,8 +4,8 @@
 
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 #include "store/internal.h"
 
 #define RECORD        "auth"

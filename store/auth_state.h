@@ -2,7 +2,7 @@
 #ifndef STORE_AUTH_STATE_H
 #define STORE_AUTH_STATE_H
 
-#include "store/arena.h"
+#include "lib/base/arena.h"
 #include "store/auth.h"
 
 #define AUTH_ROOT "root" /* the user, and the role that may do everything */

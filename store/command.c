@@ -7,8 +7,8 @@
 
 #include "store/command.h"
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 
 #define COMMAND_FORMAT 1 /* of all that needs no later one */
 #define FORMAT_PIECES  2 /* of what large values need */

@@ -2,7 +2,7 @@
 #ifndef STORE_COMMAND_H
 #define STORE_COMMAND_H
 
-#include "store/arena.h"
+#include "lib/base/arena.h"
 #include "store/auth.h"
 
 enum command_type {

@@ -4,12 +4,12 @@
 
 #include <stdatomic.h>
 
-#include "store/arena.h"
-#include "store/hub.h"
-#include "store/memtable.h"
-#include "store/state.h"
+#include "lib/base/arena.h"
+#include "store/backend/memtable.h"
+#include "store/backend/state.h"
+#include "store/backend/tree.h"
 #include "store/store.h"
-#include "store/tree.h"
+#include "store/watch/hub.h"
 
 /* No key may grow longer than this, whatever the request limit says: moves
  * could lengthen it further and further. */
@@ -23,7 +23,7 @@ struct view {
     int64_t revision; /* the newest in it */
 };
 
-/* The hash of what a compaction takes away, under way (compacted.h). */
+/* The hash of what a compaction takes away, under way (hash_compacted.h). */
 struct compacting {
     int64_t to, next; /* the revision that it goes on with */
     uint32_t crc;
@@ -59,7 +59,8 @@ struct store {
     struct arena outcome_arena; /* of the latest apply */
     struct kv_txn_result outcome_txn;
     struct hub hub;
-    struct ready *ready; /* for it, of the newest revision (ready.h); or NULL */
+    struct ready *
+        ready; /* for it, of the newest revision (prepared_events.h); or NULL */
 };
 
 struct store_results {

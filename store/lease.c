@@ -2,8 +2,8 @@
 
 #include "store/lease.h"
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 
 /* What a lease costs of the quota (etcd's figure). */
 #define ROOM_OF_LEASE 64u

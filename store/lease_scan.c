@@ -1,10 +1,10 @@
 /* Finding rows of the lease table in memtables and view. */
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
+#include "store/backend/record.h"
 #include "store/lease.h"
-#include "store/record.h"
-#include "store/steps.h"
+#include "store/mvcc/steps.h"
 
 void lease_name_write(uint8_t *to, int64_t id)
 {
@@ -56,7 +56,7 @@ enum status lease_scan_seek(struct lease_scan *scan, struct bytes from,
 {
     const struct store *s = scan->store;
     uint8_t first[LEASE_NAME_SIZE];
-    lease_name_write(first, 1); /* before it are pieces (pieces.h) */
+    lease_name_write(first, 1); /* before it are pieces (chunks.h) */
     if (bytes_compare(from, (struct bytes){first, sizeof first}) < 0) {
         from = (struct bytes){first, sizeof first};
     }

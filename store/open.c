@@ -8,13 +8,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "store/alarms.h"
 #include "store/auth_state.h"
-#include "store/flush.h"
-#include "store/meta_check.h"
-#include "store/ready.h"
-#include "store/steps.h"
+#include "store/backend/flush.h"
+#include "store/backend/meta_check.h"
+#include "store/mvcc/steps.h"
+#include "store/watch/prepared_events.h"
 
 void store_options_default(struct store_options *ret)
 {

@@ -22,9 +22,9 @@
 #ifndef STORE_STORE_H
 #define STORE_STORE_H
 
-#include "base/buf.h"
-#include "base/fault.h"
-#include "kv/admin.h"
+#include "lib/base/buf.h"
+#include "lib/base/fault.h"
+#include "lib/kv/admin.h"
 
 struct store;
 
@@ -86,7 +86,7 @@ void store_encode_txn(const struct store_stamp *stamp,
 void store_encode_compact(const struct store_stamp *stamp, int64_t revision,
                           struct buf *to);
 
-/* Large values are kept in pieces (pieces.h), and a put can be made of what is
+/* Large values are kept in pieces (chunks.h), and a put can be made of what is
  * there already: the first `head` bytes of the key's value, what was staged,
  * what the put says itself, and the last `tail` bytes of the key's value.
  * Applied to another state than it was made for it changes nothing (ST_BUSY):
@@ -400,7 +400,7 @@ void store_compare_free(struct store_comparison *c);
 /* Every watch goes on in the other store from the revision after the last it
  * was given, out of the history; or, where that does not reach back to it, ends
  * with ST_COMPACTED.  First ones are told the difference then
- * (store/difference.h says how), and end only if there was no comparison
+ * (store/watch/difference.h says how), and end only if there was no comparison
  * (NULL), or it was not done.  In between no store_unwatch(), and not from
  * inside a delivery. */
 struct store_watches;

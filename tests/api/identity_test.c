@@ -1,7 +1,7 @@
 /* Who calls, by token and certificate, where authentication is on. */
 
-#include "base/must.h"
-#include "proto/rpc.pb-c.h"
+#include "lib/base/must.h"
+#include "lib/proto/rpc.pb-c.h"
 #include "tests/api/rig.h"
 
 #define CALLS      80

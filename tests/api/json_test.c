@@ -2,10 +2,10 @@
 
 #include <stdlib.h>
 
-#include "api/json.h"
-#include "api/txn_json.h"
-#include "proto/rpc.pb-c.h"
-#include "tests/lib/test.h"
+#include "api/http/json.h"
+#include "api/http/txn_json.h"
+#include "lib/proto/rpc.pb-c.h"
+#include "tests/support/test.h"
 
 #define RANGE &etcdserverpb__range_request__descriptor
 #define TXN   &etcdserverpb__txn_request__descriptor

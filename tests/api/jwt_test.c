@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "api/auth.h"
-#include "base/must.h"
+#include "api/auth/auth.h"
+#include "lib/base/must.h"
 #include "rig.h"
 
 #define NOW INT64_C(1800000000)

@@ -1,8 +1,8 @@
 /* The KV service: what is refused before the keystore hears of it, in etcd's
  * order (etcd-surface 1.3, 1.4), and what becomes of a call. */
 
-#include "base/must.h"
-#include "proto/rpc.pb-c.h"
+#include "lib/base/must.h"
+#include "lib/proto/rpc.pb-c.h"
 #include "tests/api/rig.h"
 
 static ProtobufCBinaryData text(const char *t)

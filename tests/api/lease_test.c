@@ -1,9 +1,9 @@
 /* Lease, Lock and Election over a keystore that the test answers for. */
 
-#include "base/must.h"
-#include "proto/election.pb-c.h"
-#include "proto/lock.pb-c.h"
-#include "proto/rpc.pb-c.h"
+#include "lib/base/must.h"
+#include "lib/proto/election.pb-c.h"
+#include "lib/proto/lock.pb-c.h"
+#include "lib/proto/rpc.pb-c.h"
 #include "tests/api/rig.h"
 
 static ProtobufCBinaryData text(const char *t)

@@ -1,11 +1,12 @@
-/* The rig: net/grpc.h and net/loop.h as far as the API uses them. */
+/* The rig: lib/net/grpc/grpc.h and lib/net/loop.h as far as the API uses them.
+ */
 
 #include "tests/api/rig.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 /* --- loop --- */
 

@@ -9,8 +9,8 @@
 #include <protobuf-c/protobuf-c.h>
 
 #include "api/api.h"
-#include "base/list.h"
-#include "tests/lib/test.h"
+#include "lib/base/list.h"
+#include "tests/support/test.h"
 
 #define RIG_MESSAGES_MAX 64
 

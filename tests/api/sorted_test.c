@@ -1,15 +1,15 @@
 /* Items in the order asked for, whatever their number, the steps it takes and
  * where the limit cuts; held against qsort(). */
 
-#include "api/sorted.h"
+#include "api/services/sorted.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/must.h"
-#include "base/prng.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
+#include "lib/base/prng.h"
+#include "tests/support/test.h"
 
 struct made {
     struct kv_item item;
@@ -57,7 +57,8 @@ static void make(struct made *m, size_t at, struct prng *p)
                                .mod_revision = (int64_t)prng_below(p, 100000)};
 }
 
-/* Slices of random size, and steps between them as api/range.c has them. */
+/* Slices of random size, and steps between them as api/services/range.c has
+ * them. */
 static void run(const struct kv_range_spec *asked, size_t count, uint64_t seed)
 {
     struct prng p;

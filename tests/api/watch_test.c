@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "proto/rpc.pb-c.h"
+#include "lib/base/must.h"
+#include "lib/proto/rpc.pb-c.h"
 #include "tests/api/rig.h"
 
 static ProtobufCBinaryData text(const char *t)

@@ -5,9 +5,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/must.h"
 #include "fake.h"
-#include "proto/wire.h"
+#include "lib/base/must.h"
+#include "lib/proto/wire.h"
 #include "rig.h"
 
 struct world {

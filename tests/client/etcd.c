@@ -13,8 +13,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
+#include "tests/support/test.h"
 
 static bool is_ours(void)
 {

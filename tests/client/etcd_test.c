@@ -4,9 +4,9 @@
 #include <signal.h>
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "base/prng.h"
 #include "etcd.h"
+#include "lib/base/must.h"
+#include "lib/base/prng.h"
 #include "rig.h"
 
 struct world {
@@ -264,7 +264,7 @@ struct model {
     size_t count;
 };
 
-/* What kv/types.h says of grouped ranges, the slow way. */
+/* What lib/kv/types.h says of grouped ranges, the slow way. */
 static void model_say(const struct model *m, const struct kv_range_spec *spec,
                       char *text, size_t size)
 {

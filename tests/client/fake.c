@@ -4,9 +4,9 @@
 
 #include <stdio.h>
 
-#include "base/must.h"
-#include "proto/wire.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
+#include "lib/proto/wire.h"
+#include "tests/support/test.h"
 
 static void add_header(const struct fake *f, struct buf *to)
 {

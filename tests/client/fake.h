@@ -2,8 +2,8 @@
 #ifndef TESTS_CLIENT_FAKE_H
 #define TESTS_CLIENT_FAKE_H
 
-#include "base/buf.h"
-#include "net/grpc.h"
+#include "lib/base/buf.h"
+#include "lib/net/grpc/grpc.h"
 
 struct fake;
 /* Answers, holds (fake_hold) or finishes the call. */

@@ -2,9 +2,9 @@
 
 #include <stdlib.h>
 
-#include "base/prng.h"
 #include "client/message.h"
-#include "tests/lib/test.h"
+#include "lib/base/prng.h"
+#include "tests/support/test.h"
 
 #define ALL_KEYS                                                               \
     {                                                                          \

@@ -6,7 +6,7 @@
 #define TESTS_CLIENT_RIG_H
 
 #include "client/client.h"
-#include "tests/lib/test.h"
+#include "tests/support/test.h"
 
 struct rig {
     struct loop *loop;

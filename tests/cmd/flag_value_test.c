@@ -2,8 +2,8 @@
 
 #include <stdlib.h>
 
-#include "cmd/flag_value.h"
-#include "tests/lib/test.h"
+#include "cmd/flags/flag_value.h"
+#include "tests/support/test.h"
 
 #define BAD INT64_MIN /* the text is refused */
 

@@ -5,9 +5,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cmd/server_flags.h"
-#include "cmd/server_options.h"
-#include "tests/lib/test.h"
+#include "cmd/server/options/server_flags.h"
+#include "cmd/server/options/server_options.h"
+#include "tests/support/test.h"
 
 struct rig {
     struct flags flags;

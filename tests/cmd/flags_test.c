@@ -2,9 +2,9 @@
 
 #include <string.h>
 
-#include "cmd/flags.h"
-#include "cmd/nearest.h"
-#include "tests/lib/test.h"
+#include "cmd/flags/flags.h"
+#include "cmd/flags/nearest.h"
+#include "tests/support/test.h"
 
 static const struct flag table[] = {
     {"name", FLAG_TEXT, "default", "", FLAG_USED, "", "Member", ""},

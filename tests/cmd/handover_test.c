@@ -1,7 +1,7 @@
 /* Mounts on their way from one process to the next.  The new process is this
  * test's program once more, which then plays that part before anything else. */
 
-#include "cmd/handover.h"
+#include "cmd/server/handover.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -9,8 +9,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
+#include "tests/support/test.h"
 
 #define STATE_SIZE 3000000 /* more than a socket takes at once */
 

@@ -7,8 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cmd/paths.h"
-#include "tests/lib/test.h"
+#include "cmd/server/options/paths.h"
+#include "tests/support/test.h"
 
 /* base/
  *   data/        a/ a/inner/       b/

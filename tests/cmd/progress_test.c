@@ -1,6 +1,6 @@
-#include "cmd/progress.h"
+#include "cmd/common/progress.h"
 
-#include "tests/lib/test.h"
+#include "tests/support/test.h"
 
 static void expect_line(const char *wanted, const char *unit, uint64_t done,
                         uint64_t all, double seconds)

@@ -3,9 +3,9 @@
 
 #include <string.h>
 
-#include "cmd/server_flags.h"
-#include "cmd/server_options.h"
-#include "tests/lib/test.h"
+#include "cmd/server/options/server_flags.h"
+#include "cmd/server/options/server_options.h"
+#include "tests/support/test.h"
 
 /* Names and defaults that etcd's users rely on, from etcd's configuration
  * page. */

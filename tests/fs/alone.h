@@ -2,7 +2,7 @@
 #ifndef TESTS_FS_ALONE_H
 #define TESTS_FS_ALONE_H
 
-#include "fs/internal.h"
+#include "fs/core/internal.h"
 
 static inline uint32_t alone_parent(uint32_t group)
 {

@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/crc32c.h"
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 
 #define TIME_NS 1700000000000000000LL
 

@@ -4,9 +4,9 @@
 #ifndef TESTS_FS_FAKE_KV_H
 #define TESTS_FS_FAKE_KV_H
 
-#include "base/buf.h"
-#include "base/list.h"
-#include "kv/kv.h"
+#include "lib/base/buf.h"
+#include "lib/base/list.h"
+#include "lib/kv/kv.h"
 
 struct fake_version {
     struct bytes value, attrs; /* owned */

@@ -6,8 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "fs/lock_state.h"
+#include "fs/lock/state.h"
+#include "lib/base/must.h"
 #include "tests/fs/rig.h"
 
 static struct rig r;

@@ -15,7 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 #define TEST_SECONDS_MAX 60
 

@@ -7,7 +7,7 @@
 
 #include "fs/fs.h"
 #include "tests/fs/fake_kv.h"
-#include "tests/lib/test.h"
+#include "tests/support/test.h"
 
 #define LIVE_MOUNTS_MAX 2
 

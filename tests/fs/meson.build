@@ -1,11 +1,11 @@
 fs_test = executable('fs_test',
-  'before_test.c', 'control_test.c', 'draft_test.c', 'fake_kv.c', 'given_test.c', 'handover_test.c', 'kept_test.c', 'lag_test.c', 'lease_test.c', 'linger_test.c', 'lock_table_test.c', 'lock_test.c', 'lookup_test.c',
-  'names_test.c', 'overtake_test.c', 'pace_test.c', 'park_test.c', 'past_test.c', 'path_test.c', 'process_test.c', 'publish_test.c', 'rig.c', 'saves_test.c', 'txn_test.c', 'usermap_test.c', 'users_test.c', 'xattr_test.c',
+  'file/append_only_test.c', 'control/control_test.c', 'file/draft_test.c', 'fake_kv.c', 'ops/user_xattr_test.c', 'handover_test.c', 'core/attr_cache_test.c', 'ops/lag_test.c', 'control/lease_test.c', 'notify/empty_dirs_test.c', 'lock/lock_table_test.c', 'lock/lock_test.c', 'ops/lookup_test.c',
+  'ops/names_test.c', 'ops/overtake_test.c', 'notify/pace_test.c', 'core/park_test.c', 'control/history_test.c', 'core/path_test.c', 'proc/process_test.c', 'file/publish_test.c', 'rig.c', 'file/saves_test.c', 'control/txn_test.c', 'core/usermap_test.c', 'core/users_test.c', 'ops/xattr_test.c',
   include_directories: root, dependencies: [fs_dep, test_dep])
 test('fs', fs_test, protocol: 'tap', env: tap, suite: 'fast')
 
 fs_mount_test = executable('fs_mount_test',
-  'control_mount_test.c', 'fake_kv.c', 'inotify_test.c', 'live.c',
+  'control/control_mount_test.c', 'fake_kv.c', 'notify/inotify_test.c', 'live.c',
   'mount_test.c', 'watcher.c',
   include_directories: root, dependencies: [fs_dep, test_dep])
 test('fs_mount', fs_mount_test, protocol: 'tap', env: tap, suite: 'real',

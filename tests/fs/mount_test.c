@@ -14,7 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/fs/live.h"
 
 static struct live l;

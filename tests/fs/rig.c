@@ -10,8 +10,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/must.h"
 #include "fs/session.h"
+#include "lib/base/must.h"
 
 static uint32_t group_of(uint32_t thread)
 {

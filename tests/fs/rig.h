@@ -5,10 +5,10 @@
 
 #include <linux/fuse.h>
 
+#include "fs/core/internal.h"
 #include "fs/fs.h"
-#include "fs/internal.h"
 #include "tests/fs/fake_kv.h"
-#include "tests/lib/test.h"
+#include "tests/support/test.h"
 
 struct rig {
     struct fake_kv kv;

@@ -9,8 +9,8 @@
 #include <sys/inotify.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
+#include "tests/support/test.h"
 
 #define PATIENCE_MS 30000
 #define QUIET_MS    60

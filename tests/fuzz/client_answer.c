@@ -1,9 +1,9 @@
 /* Answers of somebody else's server to a client of ours; the first byte says to
  * what. What is read is there, all of it, and as much as was asked for. */
 
-#include "base/must.h"
 #include "client/message.h"
-#include "proto/kv_response.h"
+#include "lib/base/must.h"
+#include "lib/proto/kv_response.h"
 #include "tests/fuzz/fuzz.h"
 
 #define ALL_KEYS                                                               \

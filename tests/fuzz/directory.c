@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 static char path[64];
 

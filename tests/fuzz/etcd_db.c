@@ -1,13 +1,13 @@
 /* A db file as etcd keeps it, whole, with bytes changed: opened, counted, and
  * loaded into a store, which is read afterwards.  It may be refused. */
 
-#include "base/must.h"
-#include "base/sha256.h"
-#include "bolt/write.h"
-#include "etcdfile/db.h"
-#include "etcdfile/names.h"
-#include "etcdfile/save.h"
-#include "proto/wire.h"
+#include "lib/base/hash/sha256.h"
+#include "lib/base/must.h"
+#include "lib/proto/wire.h"
+#include "store/etcd/bolt/write.h"
+#include "store/etcd/db.h"
+#include "store/etcd/names.h"
+#include "store/etcd/save.h"
 #include "tests/fuzz/directory.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -3,14 +3,14 @@
  *
  * Input: records, each u8 type, u16 size, data. */
 
-#include "etcdfile/log.h"
+#include "store/etcd/log.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "base/codec.h"
-#include "base/crc32c.h"
-#include "proto/wire.h"
+#include "lib/base/codec.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/proto/wire.h"
 #include "tests/fuzz/directory.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -7,10 +7,10 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "cmd/server_flags.h"
-#include "cmd/server_options.h"
-#include "node/identity.h"
+#include "cmd/server/options/server_flags.h"
+#include "cmd/server/options/server_options.h"
+#include "lib/base/must.h"
+#include "node/bootstrap/identity.h"
 #include "tests/fuzz/fuzz.h"
 
 #define WORDS_MAX 64

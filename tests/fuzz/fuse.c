@@ -6,8 +6,8 @@
 #include <linux/falloc.h>
 #include <stdio.h>
 
-#include "base/must.h"
-#include "fs/control.h"
+#include "fs/control/control.h"
+#include "lib/base/must.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/kernel.h"
 

@@ -5,7 +5,7 @@
 #ifndef TESTS_FUZZ_FUZZ_H
 #define TESTS_FUZZ_FUZZ_H
 
-#include "base/buf.h"
+#include "lib/base/buf.h"
 
 /* Takes any bytes; a crash, a leak or a broken invariant is a finding. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

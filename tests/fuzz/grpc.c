@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/net/grpc_rig.h"
+#include "tests/lib/net/grpc_rig.h"
 
 #define CALLS_MAX 32
 

@@ -5,8 +5,8 @@
 #include <nghttp2/nghttp2.h>
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "net/grpc_client.h"
+#include "lib/base/must.h"
+#include "lib/net/grpc/grpc_client.h"
 #include "tests/fuzz/fuzz.h"
 
 #define CALLS       6

@@ -2,9 +2,9 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/net/grpc_rig.h"
+#include "tests/lib/net/grpc_rig.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

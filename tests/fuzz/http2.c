@@ -2,15 +2,15 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/net/frames.h"
-#include "tests/net/grpc_rig.h"
+#include "tests/lib/net/frames.h"
+#include "tests/lib/net/grpc_rig.h"
 
 static const struct {
     const char *section, *rule, *script, *expected;
 } rows[] = {
-#include "tests/net/http2_conformance_rows.inc"
+#include "tests/lib/net/http2_conformance_rows.inc"
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -1,9 +1,9 @@
 /* Requests as JSON; the first byte says of what kind.  What is read once is
  * written, and read as the same again. */
 
-#include "api/json.h"
-#include "base/must.h"
-#include "proto/rpc.pb-c.h"
+#include "api/http/json.h"
+#include "lib/base/must.h"
+#include "lib/proto/rpc.pb-c.h"
 #include "tests/fuzz/fuzz.h"
 
 static const ProtobufCMessageDescriptor *const types[] = {

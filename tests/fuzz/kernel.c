@@ -8,9 +8,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "fs/internal.h"
-#include "fs/lease_dir.h"
+#include "fs/control/lease_dir.h"
+#include "fs/core/internal.h"
+#include "lib/base/must.h"
 #include "tests/fs/alone.h"
 
 #define ROUNDS_MAX 20000 /* more is a loop without an end */

@@ -13,8 +13,8 @@
 
 #include <linux/fuse.h>
 
-#include "base/buf.h"
 #include "fs/fs.h"
+#include "lib/base/buf.h"
 #include "tests/fs/fake_kv.h"
 
 #define KERNEL_REQUESTS 32

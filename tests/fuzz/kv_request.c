@@ -2,9 +2,9 @@
  * is read is there; a transaction that we could send ourselves says the same
  * when it is written and read again. */
 
-#include "proto/kv_request.h"
-#include "base/must.h"
+#include "lib/proto/kv_request.h"
 #include "client/message.h"
+#include "lib/base/must.h"
 #include "tests/fuzz/fuzz.h"
 
 #define OPS_MAX 128

@@ -10,10 +10,10 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/log.h"
-#include "base/must.h"
-#include "node/replica_internal.h"
-#include "proto/raft_codec.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/peer/raft_codec.h"
+#include "node/replica/replica_internal.h"
 #include "raft/internal.h"
 #include "tests/fuzz/directory.h"
 #include "tests/fuzz/fuzz.h"

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "node/join.h"
+#include "lib/base/must.h"
+#include "node/bootstrap/join.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check(const struct membership *m)

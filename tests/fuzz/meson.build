@@ -10,7 +10,7 @@ fuzz_targets = {
   'http1': [[grpc_rig], [net_dep, test_dep, nghttp2]],
   'peer': [[], [net_dep]],
   'tls': [[], [net_dep]],
-  'raft_codec': [[], [proto_dep]],
+  'raft_codec': [[], [node_dep]],
   'request': [[], [proto_dep]],
   'json': [[], [api_dep]],
   'wal_record': [[], [wal_dep]],

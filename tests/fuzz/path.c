@@ -1,8 +1,8 @@
 /* Names of files and keys: what a name stands for has that name, and what is
  * shown can be found. */
 
-#include "fs/path.h"
-#include "base/must.h"
+#include "fs/core/path.h"
+#include "lib/base/must.h"
 #include "tests/fuzz/fuzz.h"
 
 static void name(struct bytes prefix, struct bytes directory, struct bytes text)

@@ -1,7 +1,7 @@
 /* Frames and greetings of members; the first byte says which. */
 
-#include "base/must.h"
-#include "net/peer_frame.h"
+#include "lib/base/must.h"
+#include "lib/net/peer/peer_frame.h"
 #include "tests/fuzz/fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

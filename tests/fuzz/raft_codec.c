@@ -1,8 +1,8 @@
 /* Messages between members: what is decoded can be encoded and decoded again,
  * and is the same bytes then. */
 
-#include "proto/raft_codec.h"
-#include "base/must.h"
+#include "node/peer/raft_codec.h"
+#include "lib/base/must.h"
 #include "tests/fuzz/fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/must.h"
-#include "base/prng.h"
+#include "lib/base/must.h"
+#include "lib/base/prng.h"
 #include "tests/fuzz/fuzz.h"
 
 #define INPUT_MAX ((size_t)64 << 10)

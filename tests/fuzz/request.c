@@ -1,14 +1,14 @@
 /* Each request message of the API; the first byte says which. What is unpacked
  * within the limits can be packed again. */
 
-#include "base/must.h"
-#include "proto/auth.pb-c.h"
-#include "proto/budget.h"
-#include "proto/election.pb-c.h"
-#include "proto/health.pb-c.h"
-#include "proto/lock.pb-c.h"
-#include "proto/rpc.pb-c.h"
-#include "proto/wire.h"
+#include "lib/base/must.h"
+#include "lib/proto/auth.pb-c.h"
+#include "lib/proto/budget.h"
+#include "lib/proto/election.pb-c.h"
+#include "lib/proto/health.pb-c.h"
+#include "lib/proto/lock.pb-c.h"
+#include "lib/proto/rpc.pb-c.h"
+#include "lib/proto/wire.h"
 #include "tests/fuzz/fuzz.h"
 
 static const ProtobufCMessageDescriptor *const types[] = {

@@ -6,11 +6,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/crc32c.h"
-#include "base/must.h"
-#include "store/hashes.h"
-#include "store/stream.h"
+#include "lib/base/codec.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
+#include "store/hash/hashes.h"
+#include "store/snapshot/stream.h"
 #include "tests/fuzz/directory.h"
 #include "tests/fuzz/fuzz.h"
 

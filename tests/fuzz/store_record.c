@@ -1,8 +1,8 @@
 /* Rows of the store, and commands of the log; the first byte says which. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
+#include "store/backend/record.h"
 #include "store/command.h"
-#include "store/record.h"
 #include "tests/fuzz/fuzz.h"
 
 static void history_key(struct bytes from)

@@ -1,11 +1,11 @@
 /* Blocks of a state stream, and both ends of a snapshot file; the first byte
  * says which part. */
 
-#include "store/stream.h"
-#include "base/codec.h"
-#include "base/crc32c.h"
-#include "base/must.h"
-#include "store/backup.h"
+#include "store/snapshot/stream.h"
+#include "lib/base/codec.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
+#include "store/snapshot/backup.h"
 #include "tests/fuzz/fuzz.h"
 
 /* With a checksum that is right, unless `as_it_is`. */

@@ -3,14 +3,14 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "cmd/flag_value.h"
-#include "fs/internal.h"
-#include "fs/lease.h"
-#include "kv/txn_text.h"
-#include "net/grpc_text.h"
-#include "net/peer_address.h"
-#include "node/identity.h"
+#include "cmd/flags/flag_value.h"
+#include "fs/core/internal.h"
+#include "fs/ops/lease.h"
+#include "lib/base/must.h"
+#include "lib/kv/txn_text.h"
+#include "lib/net/grpc/grpc_text.h"
+#include "lib/net/peer/peer_address.h"
+#include "node/bootstrap/identity.h"
 #include "tests/fuzz/fuzz.h"
 
 static void leases(struct bytes text)

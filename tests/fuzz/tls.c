@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "net/tls.h"
+#include "lib/base/must.h"
+#include "lib/net/tls/tls.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct tls *sides[2]; /* the client, the server */

@@ -8,10 +8,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
+#include "raft/wal/internal.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/lib/disk_sim.h"
-#include "wal/internal.h"
+#include "tests/support/disk_sim.h"
 
 #define SEGMENTS  6
 #define STEPS_MAX 60

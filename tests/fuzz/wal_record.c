@@ -1,8 +1,8 @@
 /* The head of a record of the log, and its identifiers. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
+#include "raft/wal/record.h"
 #include "tests/fuzz/fuzz.h"
-#include "wal/record.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "tests/lib/test.h"
+#include "tests/support/test.h"
 
 /* Writing into somebody else's directory is how data gets lost. */
 TEST(data_dir, what_is_not_ours_is_refused_and_named)

@@ -2,7 +2,7 @@
 
 #include "tests/node/host.h"
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 #define WAIT_NS (INT64_C(120) * 1000000000)
 

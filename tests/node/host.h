@@ -4,7 +4,7 @@
 #define TESTS_NODE_HOST_H
 
 #include "node/node.h"
-#include "tests/lib/test.h"
+#include "tests/support/test.h"
 
 struct host {
     const char *directory; /* kept over host_stop() */

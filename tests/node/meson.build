@@ -1,6 +1,9 @@
-node_test = executable('node_test', 'lazy_test.c', 'three_test.c',
-  'alarm_test.c', 'auth_test.c', 'catch_up_test.c', 'compact_test.c', 'compactor_test.c', 'data_dir_test.c', 'forward_test.c', 'identity_test.c', 'judge_test.c', 'large_test.c', 'lease_test.c', 'membership_test.c', 'memory_test.c', 'read_lease_test.c',
-  'replica_test.c', 'rig.c', 'steps_test.c', 'taken_test.c', 'verdict_test.c', dependencies: [node_dep, test_dep])
+node_test = executable('node_test', 'peer/lazy_test.c', 'replica/three_test.c',
+  'replica/alarm_test.c', 'replica/auth_test.c', 'replica/catch_up_test.c', 'replica/compact_test.c', 'admin/compactor_test.c', 'data_dir_test.c', 'replica/forward_test.c', 'bootstrap/identity_test.c', 'replica/judge_test.c', 'replica/large_test.c', 'replica/lease_test.c', 'replica/membership_test.c', 'replica/memory_test.c', 'replica/read_lease_test.c',
+  'replica/replica_test.c', 'rig.c', 'replica/steps_test.c', 'replica/dedup_test.c', 'admin/verdict_test.c', dependencies: [node_dep, test_dep])
 test('node', node_test, protocol: 'tap', env: tap, suite: 'fast')
-node_slow = executable('node_slow', 'host.c', 'hostile_peer_test.c', 'restore_test.c', 'snapshot_test.c', 'upkeep_test.c', dependencies: [node_dep, test_dep])
+node_slow = executable('node_slow', 'host.c', 'peer/hostile_peer_test.c', 'snapshot/restore_test.c', 'snapshot/snapshot_test.c', 'admin/upkeep_test.c', dependencies: [node_dep, test_dep])
 test('node slow', node_slow, protocol: 'tap', env: tap, suite: 'slow', timeout: 300)
+codec_test = executable('raft_codec_test', 'peer/codec_test.c', 'peer/fuzz_test.c', 'peer/scan_test.c',
+  dependencies: [node_dep, test_dep])
+test('raft codec', codec_test, protocol: 'tap', env: tap, suite: 'fast')

@@ -4,8 +4,8 @@
 
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 
 static const uint64_t members[] = {7, 8, 9};
 static const struct membership first = {

@@ -4,8 +4,8 @@
 #ifndef TESTS_NODE_RIG_H
 #define TESTS_NODE_RIG_H
 
-#include "node/replica.h"
-#include "tests/lib/test.h"
+#include "node/replica/replica.h"
+#include "tests/support/test.h"
 
 struct rig {
     const char *directory;

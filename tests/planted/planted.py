@@ -72,7 +72,7 @@ def plant(texts):
                      "mend tests/planted/bugs.py")
         texts[path] = texts[path].replace(
             right, re.sub(r"\bBUG\b", f'PLANTED("{name}")', wrong))
-    texts["base/must.c"] += SWITCH
+    texts["lib/base/must.c"] += SWITCH
     texts["planted.h"] = HEADER
 
 
@@ -106,7 +106,7 @@ def build(directory):
         if done.returncode != 0:
             sys.exit(done.stdout)
     done = subprocess.run(["ninja", "-C", out, "tests/sim/keelfs-sim",
-                           "tests/sim/read_lease_walks", "tests/mirror/client_sim"], **quiet)
+                           "tests/sim/read_lease_walks", "tests/client/mirror/client_sim"], **quiet)
     if done.returncode != 0:
         sys.exit(done.stdout)
     return os.path.join(out, "tests/sim/keelfs-sim")
@@ -145,7 +145,7 @@ def hunt_squalls(simulator, environment, first_seed, seeds):
 
 def hunt_client(simulator, environment, first_seed, seeds):
     """The simulation of client/. Five of its seeds are run for each one asked for."""
-    program = os.path.join(os.path.dirname(simulator), "../mirror/client_sim")
+    program = os.path.join(os.path.dirname(simulator), "../client/mirror/client_sim")
     done = subprocess.run(
         [program], env=dict(environment, SEED=str(first_seed), CLIENT_SEEDS=str(5 * seeds)),
         capture_output=True, text=True)

@@ -2,9 +2,9 @@
 
 #include "tests/raft/cluster.h"
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
 #include "tests/raft/cluster_internal.h"
+#include "tests/support/test.h"
 
 struct raft_config cluster_config(void)
 {

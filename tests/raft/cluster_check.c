@@ -2,10 +2,10 @@
  * runs: Election Safety, Log Matching, Leader Completeness, State Machine
  * Safety. */
 
-#include "base/hmap.h"
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 #include "tests/raft/cluster_internal.h"
+#include "tests/support/test.h"
 
 void cluster_add_record(struct cluster *c, const struct cluster_record *record)
 {

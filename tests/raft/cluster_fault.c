@@ -1,9 +1,9 @@
 /* What happens to members from outside: messages that arrive or not, crashes,
  * restarts, snapshots, and what clients and operators ask. */
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
 #include "tests/raft/cluster_internal.h"
+#include "tests/support/test.h"
 
 void cluster_deliver(struct cluster *c, size_t at, bool doubled)
 {

@@ -1,8 +1,8 @@
 /* Whole moves of a cluster, for tests that tell a story. */
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
 #include "tests/raft/cluster_internal.h"
+#include "tests/support/test.h"
 
 uint64_t cluster_leader(struct cluster *c)
 {

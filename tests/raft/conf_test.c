@@ -1,6 +1,6 @@
 /* Configurations as values, and the bytes of their changes. */
 
-#include "base/buf.h"
+#include "lib/base/buf.h"
 #include "tests/raft/paper.h"
 
 /* The bytes are protobuf's, as etcd's members write them: field numbers and

@@ -2,7 +2,7 @@
 
 #include "tests/raft/group.h"
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/raft/text.h"
 
 static void push(struct group_queue *q, struct raft_message *taken)

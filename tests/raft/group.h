@@ -4,7 +4,7 @@
 #ifndef TESTS_RAFT_GROUP_H
 #define TESTS_RAFT_GROUP_H
 
-#include "base/buf.h"
+#include "lib/base/buf.h"
 #include "raft/internal.h"
 
 #define GROUP_MEMBERS_MAX 16

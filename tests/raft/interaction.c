@@ -4,7 +4,7 @@
 
 #include <strings.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/raft/text.h"
 
 typedef bool command(struct interaction *in, const struct script_block *b);

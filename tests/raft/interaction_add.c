@@ -1,6 +1,6 @@
 /* The command that makes members, with its options. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/raft/interaction.h"
 #include "tests/raft/text.h"
 

@@ -2,9 +2,9 @@
 #ifndef TESTS_RAFT_PAPER_H
 #define TESTS_RAFT_PAPER_H
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
 #include "tests/raft/cluster.h"
+#include "tests/support/test.h"
 
 /* All voters, the first one leading; fixed seed. */
 static inline struct cluster *paper_cluster(const struct raft_config *config,

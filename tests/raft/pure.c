@@ -2,7 +2,7 @@
 
 #include "tests/raft/pure.h"
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/raft/text.h"
 
 /* ---- quorum ---- */

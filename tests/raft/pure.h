@@ -2,7 +2,7 @@
 #ifndef TESTS_RAFT_PURE_H
 #define TESTS_RAFT_PURE_H
 
-#include "raft/members.h"
+#include "raft/membership/members.h"
 #include "tests/raft/script.h"
 
 /* A script_run without context. */

@@ -6,9 +6,9 @@
 #include <signal.h>
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
 #include "tests/raft/cluster.h"
+#include "tests/support/test.h"
 
 struct weather {
     uint32_t lose_percent, double_percent, reorder_percent;

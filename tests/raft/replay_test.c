@@ -3,10 +3,10 @@
 #include <dirent.h>
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
 #include "tests/raft/interaction.h"
 #include "tests/raft/pure.h"
+#include "tests/support/test.h"
 
 static void run_one(const char *path, const char *folder,
                     struct script_score *score)

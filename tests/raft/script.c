@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
+#include "tests/support/test.h"
 
 struct lines {
     struct bytes left;

@@ -4,9 +4,9 @@
 #ifndef TESTS_RAFT_SCRIPT_H
 #define TESTS_RAFT_SCRIPT_H
 
-#include "base/buf.h"
-#include "base/must.h"
-#include "base/status.h"
+#include "lib/base/buf.h"
+#include "lib/base/must.h"
+#include "lib/base/status.h"
 
 #define SCRIPT_ARGS_MAX   32
 #define SCRIPT_VALUES_MAX 32

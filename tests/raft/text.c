@@ -7,7 +7,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 void text_add(struct buf *to, const char *format, ...)
 {

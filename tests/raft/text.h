@@ -2,10 +2,10 @@
 #ifndef TESTS_RAFT_TEXT_H
 #define TESTS_RAFT_TEXT_H
 
-#include "base/buf.h"
-#include "raft/conf.h"
-#include "raft/progress.h"
+#include "lib/base/buf.h"
+#include "raft/membership/conf.h"
 #include "raft/raft.h"
+#include "raft/replication/progress.h"
 
 void text_add(struct buf *to, const char *format, ...)
     __attribute__((format(printf, 2, 3)));

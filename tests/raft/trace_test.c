@@ -2,7 +2,7 @@
 
 #include "raft/trace.h"
 
-#include "base/buf.h"
+#include "lib/base/buf.h"
 #include "tests/raft/paper.h"
 #include "tests/raft/text.h"
 

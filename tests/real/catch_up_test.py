@@ -17,7 +17,7 @@ import tap
 from ports import free_ports
 from tap import expect, expect_equal, test
 
-STREAM_AT = 48  # in a connection's first frame (net/peer_frame.c); 1 is the bulk stream
+STREAM_AT = 48  # in a connection's first frame (lib/net/peer/peer_frame.c); 1 is the bulk stream
 KEY = base64.b64encode(b"key").decode()
 LIMIT = 60
 

@@ -14,8 +14,8 @@
  * The dead come back one at a time, when the next one dies, so that those who
  * are there are always a majority, and never the same one. */
 
-#include "base/must.h"
-#include "node/replica_internal.h"
+#include "lib/base/must.h"
+#include "node/replica/replica_internal.h"
 #include "tests/sim/internal.h"
 
 enum fate { FATE_LATE, FATE_UNHEARD, FATE_AT_COMMIT, FATES };

@@ -10,8 +10,8 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "store/hashes.h"
+#include "lib/base/must.h"
+#include "store/hash/hashes.h"
 #include "tests/sim/internal.h"
 #include "tests/sim/linear.h"
 

@@ -4,8 +4,8 @@
 
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 /* Whether the key was away at a revision from `since` to `until`. */

@@ -1,9 +1,9 @@
 /* Clients: one call at a time each, to a random member; what they asked and
  * what they heard goes into the history. */
 
-#include "base/codec.h"
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 void key_name(uint32_t key, uint8_t ret[8])

@@ -5,8 +5,8 @@
 #include <linux/fuse.h>
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "fs/replay.h"
+#include "fs/notify/replay.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 #define BYTES_OF(x) ((struct bytes){(const uint8_t *)&(x), sizeof(x)})
@@ -490,7 +490,7 @@ static void found_to_refresh(struct task *t, int error, uint64_t node)
     }
 }
 
-/* As fs/helper.c does: the kernel may have attributes that it trusts. */
+/* As fs/notify/helper.c does: the kernel may have attributes that it trusts. */
 static void refresh(struct hand *h)
 {
     const struct fs_order *o = h->order;

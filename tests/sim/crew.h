@@ -1,6 +1,6 @@
 /* The helpers of a simulated mount: what the kernel sends to the filesystem
- * when one of its threads performs an order (fs/helper.c has the system calls),
- * in virtual time. */
+ * when one of its threads performs an order (fs/notify/helper.c has the system
+ * calls), in virtual time. */
 #ifndef TESTS_SIM_CREW_H
 #define TESTS_SIM_CREW_H
 

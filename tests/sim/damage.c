@@ -4,7 +4,7 @@
  * what it promised, or there might be nobody left who has it; and the log's end
  * can be told, or no member would start with it. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "node/mend.h"
 #include "tests/sim/internal.h"
 

@@ -6,7 +6,7 @@
  * disk has; a power cut may come in between, or later. Nothing that was
  * acknowledged is lost by any of it, so it may strike all members at once. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 #define ROOMY (UINT64_C(1) << 40)

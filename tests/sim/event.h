@@ -2,7 +2,7 @@
 #ifndef TESTS_SIM_EVENT_H
 #define TESTS_SIM_EVENT_H
 
-#include "base/heap.h"
+#include "lib/base/heap.h"
 
 struct sim;
 

@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 static int remove_one(const char *path, const struct stat *st, int kind,

@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 void changes_add(struct changes *c, struct change one)
 {

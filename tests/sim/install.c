@@ -1,12 +1,13 @@
 /* A whole state that another member sent takes the place of a member's own, as
- * node/receiver.c and node/install.c do it: first what watches have to be told
- * is found, a few keys at a time, while everything else goes on; then raft
- * hears of it, and then it is put in its place.
+ * node/snapshot/receiver.c and node/snapshot/install.c do it: first what
+ * watches have to be told is found, a few keys at a time, while everything else
+ * goes on; then raft hears of it, and then it is put in its place.
  *
  * And what the member's own watch, a first one as a mount's, then must be told,
- * made from the history that all members' watches tell (store/difference.h). */
+ * made from the history that all members' watches tell
+ * (store/watch/difference.h). */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 static void go_on(struct sim *s, struct event *e);

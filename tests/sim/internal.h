@@ -2,18 +2,18 @@
 #ifndef TESTS_SIM_INTERNAL_H
 #define TESTS_SIM_INTERNAL_H
 
-#include "base/heap.h"
-#include "base/list.h"
-#include "base/prng.h"
-#include "kv/auth.h"
-#include "node/replica.h"
-#include "store/transfer.h"
-#include "tests/lib/disk_sim.h"
+#include "lib/base/heap.h"
+#include "lib/base/list.h"
+#include "lib/base/prng.h"
+#include "lib/kv/auth.h"
+#include "node/replica/replica.h"
+#include "store/snapshot/transfer.h"
 #include "tests/sim/event.h"
 #include "tests/sim/history.h"
 #include "tests/sim/kernel.h"
 #include "tests/sim/mount.h"
 #include "tests/sim/sim.h"
+#include "tests/support/disk_sim.h"
 
 #define MOUNTS         2  /* of a member */
 #define MEMBERS_MAX    12 /* that there ever are in a run */

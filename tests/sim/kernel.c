@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/sim/told.h"
 
 #define INODES_MAX   512

@@ -11,8 +11,8 @@
 #ifndef TESTS_SIM_KERNEL_H
 #define TESTS_SIM_KERNEL_H
 
-#include "base/buf.h"
-#include "base/list.h"
+#include "lib/base/buf.h"
+#include "lib/base/list.h"
 #include "tests/sim/event.h"
 #include "tests/sim/mount.h"
 

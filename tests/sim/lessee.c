@@ -7,7 +7,7 @@
  * in answers.  After the healing nobody renews, and all leases must be gone in
  * the end. */
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 static void act(struct sim *s, struct event *e);

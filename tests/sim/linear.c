@@ -5,8 +5,8 @@
 
 #include <stdlib.h>
 
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 
 struct entry {
     struct entry *before, *after;

@@ -1,8 +1,8 @@
 /* The general checker, on histories whose verdict is known: a checker that
  * says yes to everything would let every bug pass. */
 
-#include "tests/lib/test.h"
 #include "tests/sim/linear.h"
+#include "tests/support/test.h"
 
 #define READ(b, e, v)                                                          \
     {                                                                          \

@@ -1,6 +1,7 @@
-/* Lockers: who takes a lock as the lock service does (api/lock.c): a key under
- * a lease, put where there is none.  Its create revision is the fencing token:
- * what a holder writes, it writes only if the lock still has that token.
+/* Lockers: who takes a lock as the lock service does (api/services/lock.c): a
+ * key under a lease, put where there is none.  Its create revision is the
+ * fencing token: what a holder writes, it writes only if the lock still has
+ * that token.
  *
  * Some fall silent and believe that they hold the lock long after their leases
  * have ended; their writes must fail.  Checked:
@@ -12,9 +13,9 @@
 
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 #define KEY_SIZE 7

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 static struct replica_clock clock_of(const struct member *m)
@@ -472,7 +472,7 @@ static void saved(struct sim *s, struct event *e)
         return;
     }
     if (m->saving[0].snapshot != NULL) {
-        disk_calm(m); /* node/install.c is tested elsewhere */
+        disk_calm(m); /* node/snapshot/install.c is tested elsewhere */
         st = install_carry_out(m, &m->saving[0], &fault);
         if (st == ST_OK) {
             st = append(m, &m->saving[0], &fault);

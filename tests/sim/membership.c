@@ -15,11 +15,11 @@
 
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/hmap.h"
-#include "base/must.h"
-#include "node/join.h"
-#include "node/replica_internal.h"
+#include "lib/base/codec.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
+#include "node/bootstrap/join.h"
+#include "node/replica/replica_internal.h"
 #include "tests/sim/internal.h"
 
 #define VOTERS_MAX 5
@@ -119,7 +119,8 @@ static bool ask_around(struct member *m, struct join_result *ret)
     return ret->answered_count > 0;
 }
 
-/* As a first start with --initial-cluster-state=existing (node/join.c). */
+/* As a first start with --initial-cluster-state=existing
+ * (node/bootstrap/join.c). */
 static void join(struct sim *s, struct event *e)
 {
     struct member *m = container_of(e, struct member, join);
@@ -324,7 +325,7 @@ static void ask_to_remove(struct steward *o, uint64_t id)
     ask(o, ADMIN_MEMBER_REMOVE, id, NULL);
 }
 
-/* Both at once; kv/admin.h has no call for it, the log has. */
+/* Both at once; lib/kv/admin.h has no call for it, the log has. */
 static void order_jointly(struct steward *o, uint64_t id)
 {
     struct sim *s = o->sim;

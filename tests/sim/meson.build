@@ -10,8 +10,8 @@ sim_test = executable('sim_test', 'sim_test.c', dependencies: [sim_dep],
 sim_env = environment({'CMOCKA_MESSAGE_OUTPUT': 'TAP', 'SEED': '600'})
 test('sim', sim_test, protocol: 'tap', env: sim_env, suite: 'slow', timeout: 300,
   priority: 90)
-disk_sim_lib = static_library('disk_sim_alone', '../lib/disk_medium.c',
-  '../lib/disk_sim.c', include_directories: root, dependencies: [base_dep])
+disk_sim_lib = static_library('disk_sim_alone', '../support/disk_medium.c',
+  '../support/disk_sim.c', include_directories: root, dependencies: [base_dep])
 executable('keelfs-sim', 'sim_main.c', objects: sim_lib.extract_all_objects(recursive: false), link_with: disk_sim_lib, dependencies: [node_dep, fs_dep])
 # Consensus and read leases alone, many walks in little time.
 walks = executable('read_lease_walks', 'read_lease_walks.c',

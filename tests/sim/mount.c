@@ -6,8 +6,8 @@
 #include <linux/fuse.h>
 #include <stdlib.h>
 
-#include "base/must.h"
 #include "fs/session.h"
+#include "lib/base/must.h"
 #include "tests/sim/crew.h"
 #include "tests/sim/internal.h"
 #include "tests/sim/program.h"

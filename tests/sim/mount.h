@@ -3,8 +3,8 @@
 #ifndef TESTS_SIM_MOUNT_H
 #define TESTS_SIM_MOUNT_H
 
-#include "base/bytes.h"
 #include "fs/fs.h"
+#include "lib/base/bytes.h"
 
 /* Numbers of askers: processes have the first. */
 #define ASKER_WATCHER 16

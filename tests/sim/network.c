@@ -2,8 +2,8 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
-#include "node/topic.h"
+#include "lib/base/must.h"
+#include "node/peer/topic.h"
 #include "tests/sim/internal.h"
 
 struct flight {

@@ -1,8 +1,8 @@
 /* Stores larger than memory: some pages are on the disk alone, and the reads
  * that need them wait, while everything else goes on. */
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 void pages_draw_profile(struct sim *s)

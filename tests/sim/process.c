@@ -8,8 +8,8 @@
 #include <linux/fuse.h>
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 #define DIRECTORY  "dir"

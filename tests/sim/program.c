@@ -5,8 +5,8 @@
 #include <linux/fuse.h>
 #include <stdlib.h>
 
-#include "base/fiber.h"
-#include "base/must.h"
+#include "lib/base/fiber.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 #define DESCRIPTORS_MAX 8

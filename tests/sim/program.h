@@ -5,8 +5,8 @@
 #ifndef TESTS_SIM_PROGRAM_H
 #define TESTS_SIM_PROGRAM_H
 
-#include "base/bytes.h"
-#include "fs/internal.h"
+#include "fs/core/internal.h"
+#include "lib/base/bytes.h"
 
 #define PROGRAMS_MAX 24
 

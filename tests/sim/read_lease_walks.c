@@ -10,10 +10,10 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "node/read_lease.h"
-#include "tests/lib/test.h"
+#include "lib/base/must.h"
+#include "node/replica/lease/read_lease.h"
 #include "tests/raft/cluster.h"
+#include "tests/support/test.h"
 
 #define STEPS    3000
 #define MOMENT   10 /* of time, in a step, on average */

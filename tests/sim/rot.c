@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 #define TIMES 16 /* bytes changed, one after the other, each in a new copy */

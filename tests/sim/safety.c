@@ -16,9 +16,9 @@
 
 #include <stdlib.h>
 
-#include "base/hmap.h"
-#include "base/must.h"
-#include "node/replica_internal.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
+#include "node/replica/replica_internal.h"
 #include "tests/sim/internal.h"
 
 #define TERMS_MAX 4096

@@ -8,9 +8,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "base/hmap.h"
-#include "base/log.h"
-#include "base/must.h"
+#include "lib/base/hmap.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 void sim_at(struct sim *s, struct event *e, int64_t at_ns,

@@ -1,8 +1,8 @@
 /* A bounded part of the simulation, in the test command; ./dev sim runs more.
  * A seed that ever failed goes into `kept` and runs for ever. */
 
-#include "tests/lib/test.h"
 #include "tests/sim/sim.h"
+#include "tests/support/test.h"
 
 static struct sim_options options_of(uint64_t seed, uint32_t members)
 {

@@ -1,8 +1,9 @@
-/* Short runs of nothing but what read leases are about (node/read_lease.h):
- * clients that write and read at every member, and somewhere a lease that is
- * not over yet.  Leadership changes hands while a holder is cut off, and its
- * clients are not; processes sleep through the end of what they have, or end,
- * and come back at once; clocks are as different as is allowed.
+/* Short runs of nothing but what read leases are about
+ * (node/replica/lease/read_lease.h): clients that write and read at every
+ * member, and somewhere a lease that is not over yet.  Leadership changes hands
+ * while a holder is cut off, and its clients are not; processes sleep through
+ * the end of what they have, or end, and come back at once; clocks are as
+ * different as is allowed.
  *
  * Nothing happens to disks, there are no mounts, nobody compacts, and stores
  * are flushed only for changes of members: thousands of such runs take a
@@ -10,8 +11,8 @@
 
 #include <stdlib.h>
 
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 #define DRIFT_MAX 10000 /* ppm, as member_init() draws it */

@@ -9,9 +9,9 @@
 #include <fcntl.h>
 #include <stdlib.h>
 
-#include "base/fiber.h"
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/fiber.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 #include "tests/sim/program.h"
 

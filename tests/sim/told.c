@@ -3,8 +3,8 @@
 #include <linux/fuse.h>
 #include <stdlib.h>
 
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 #define DIRECTORY "dir"

@@ -4,8 +4,8 @@
  * clients' calls are root's: those may be refused when users have just changed,
  * and nothing else. */
 
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 #include "store/auth.h"
 #include "tests/sim/internal.h"
 

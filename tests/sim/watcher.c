@@ -9,8 +9,8 @@
  * so.
  */
 
-#include "base/hmap.h"
-#include "base/must.h"
+#include "lib/base/hmap.h"
+#include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
 #define MARK_NS (300 * MS)

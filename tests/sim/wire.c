@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <sys/uio.h>
 
-#include "base/buf.h"
-#include "base/must.h"
-#include "fs/internal.h"
+#include "fs/core/internal.h"
+#include "lib/base/buf.h"
+#include "lib/base/must.h"
 
 /* Packets one behind the other, each after its size. */
 struct queue {

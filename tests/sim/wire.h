@@ -7,7 +7,7 @@
 
 #include <sys/types.h>
 
-#include "base/bytes.h"
+#include "lib/base/bytes.h"
 
 struct fs;
 struct wire;

@@ -3,8 +3,8 @@
 #include "rig.h"
 #include "store/command.h"
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 
 static enum status change(struct rig *r, bool clear, uint64_t member,
                           enum admin_alarm_type type)

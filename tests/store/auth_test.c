@@ -6,8 +6,8 @@
 
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/must.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
 #include "store/auth_state.h"
 #include "store/internal.h"
 

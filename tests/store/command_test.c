@@ -4,9 +4,9 @@
 
 #include <stdlib.h>
 
-#include "base/codec.h"
-#include "base/must.h"
-#include "base/prng.h"
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
+#include "lib/base/prng.h"
 #include "rig.h"
 #include "store/internal.h"
 

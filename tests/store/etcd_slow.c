@@ -9,10 +9,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/must.h"
-#include "base/prng.h"
+#include "lib/base/must.h"
+#include "lib/base/prng.h"
 #include "rig.h"
-#include "store/hashes.h"
+#include "store/hash/hashes.h"
 
 #define STEPS 160
 

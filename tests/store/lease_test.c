@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "rig.h"
-#include "tests/lib/test.h"
+#include "tests/support/test.h"
 
 TEST(lease, grants_and_revokes_say_what_etcd_says)
 {

@@ -7,8 +7,8 @@
 #include <signal.h>
 #include <sys/mman.h>
 
-#include "base/must.h"
-#include "base/prng.h"
+#include "lib/base/must.h"
+#include "lib/base/prng.h"
 #include "rig.h"
 #include "store/internal.h"
 

@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 
 static struct bytes copy(struct bytes b)
 {

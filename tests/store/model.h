@@ -1,10 +1,10 @@
 /* A second, much simpler store: every version ever written in one list, every
- * question answered by walking it.  It follows etcd-surface 1.4 and kv/types.h,
- * and shares no code with the store. */
+ * question answered by walking it.  It follows etcd-surface 1.4 and
+ * lib/kv/types.h, and shares no code with the store. */
 #ifndef TESTS_STORE_MODEL_H
 #define TESTS_STORE_MODEL_H
 
-#include "kv/types.h"
+#include "lib/kv/types.h"
 
 struct model_version {
     struct bytes key, value, attrs, other;

@@ -10,12 +10,12 @@
 
 #include <stdlib.h>
 
-#include "base/crc32c.h"
-#include "base/must.h"
-#include "base/prng.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
+#include "lib/base/prng.h"
 #include "model.h"
 #include "rig.h"
-#include "store/transfer.h"
+#include "store/snapshot/transfer.h"
 
 #define WATCHES 4
 

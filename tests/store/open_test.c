@@ -10,9 +10,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "rig.h"
-#include "store/pace.h"
+#include "store/backend/write_pacing.h"
 
 /* Two processes on one file would each lose the other's writes. */
 TEST(open, a_second_user_is_refused_by_name)

@@ -20,7 +20,7 @@
 #define TESTS_STORE_RIG_H
 
 #include "store/store.h"
-#include "tests/lib/test.h"
+#include "tests/support/test.h"
 
 struct rig {
     char path[512];

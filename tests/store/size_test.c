@@ -2,9 +2,9 @@
 
 #include <stdlib.h>
 
-#include "base/must.h"
+#include "lib/base/must.h"
 #include "rig.h"
-#include "store/tree.h"
+#include "store/backend/tree.h"
 
 static enum status put(struct rig *r, struct bytes key, struct bytes value)
 {

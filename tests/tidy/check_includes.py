@@ -51,17 +51,22 @@ class Checker:
             found.append((line, kind, header))
         return found
 
+    def _folder_of(self, path):
+        """The folder whose rules apply to a source or to its test.  The tests of
+        the mirror combine several folders, as the simulator does."""
+        if path.startswith("tests/client/mirror/"):
+            return None
+        return self.table.folder_of(path.removeprefix("tests/"))
+
     def _allowed(self, path):
         """What a file may include, or None where all is allowed."""
-        parts = path.split("/")
-        if parts[0] in self.table.folders:
-            return [parts[0]] + self.table.folders[parts[0]]
-        if parts[0] == "tests" and parts[1] == "lib":
-            return ["tests/lib", "base"]
-        if parts[0] == "tests" and parts[1] in self.table.folders:
-            own = [parts[1]] + self.table.folders[parts[1]]
-            return own + ["tests/lib", "tests/" + parts[1]]
-        return None
+        if path.startswith("tests/support/"):
+            return ["tests/support", "lib/base"]
+        folder = self._folder_of(path)
+        if folder is None:
+            return None
+        own = [folder] + self.table.folders[folder]
+        return own + ["tests/support"] + ["tests/" + f for f in own] if path.startswith("tests/") else own
 
     def folders(self):
         problems = []
@@ -75,11 +80,12 @@ class Checker:
                     )
         return problems
 
-    @staticmethod
-    def _may(allowed, header):
-        return allowed is None or any(
-            header == a or header.startswith(a + "/") for a in allowed
-        )
+    def _may(self, allowed, header):
+        if allowed is None or header in allowed:
+            return True
+        if header.startswith("tests/"):
+            return any(header.startswith(a + "/") for a in allowed)
+        return self.table.folder_of(header) in allowed
 
     def walls(self):
         """Parts of one folder that the table keeps apart."""
@@ -115,7 +121,7 @@ class Checker:
         problems = []
         for path in self.files:
             for line, kind, header in self.includes[path]:
-                folder = header.split("/")[0]
+                folder = self.table.folder_of(header) or header.split("/")[0]
                 if kind == '"' and re.search(r"internal\.h$", header):
                     if not path.startswith((folder + "/", f"tests/{folder}/",
                                             "tests/sim/", "tests/fuzz/")):
@@ -146,12 +152,10 @@ class Checker:
     def _homes_of(self, path):
         """The homes whose libraries a file may include; None: all, for the
         rings of tests that drive the whole."""
-        parts = path.split("/")
-        if parts[0] in self.table.folders:
-            return {parts[0]}
-        if parts[1] in self.table.folders:
-            return {parts[1], "tests"}
-        return None
+        folder = self._folder_of(path)
+        if folder is None:
+            return None
+        return {folder, "tests"} if path.startswith("tests/") else {folder}
 
     def cycles(self):
         """Files that include each other in a ring."""
@@ -163,7 +167,7 @@ class Checker:
 
     def table_cycles(self):
         graph = {
-            f: [a.split("/")[0] for a in allowed]
+            f: [self.table.folder_of(a) if a.endswith(".h") else a for a in allowed]
             for f, allowed in self.table.folders.items()
         }
         problems = [" -> ".join(c) for c in find_cycles(graph)]

@@ -40,6 +40,11 @@ def symbols(nm, archive, option):
     return pairs
 
 
+def matches(source, patterns):
+    """Meson names an object after the path of its source, with _ for /."""
+    return any(fnmatch.fnmatchcase(source, p.replace("/", "_")) for p in patterns)
+
+
 class Purity:
     def __init__(self, table, nm, archives):
         self.table = table
@@ -59,7 +64,7 @@ class Purity:
     def is_pure(self, library, source):
         only = self.table.pure_only.get(library)
         excepted = self.table.pure_except.get(library, [])
-        return source not in excepted and (only is None or source in only)
+        return not matches(source, excepted) and (only is None or matches(source, only))
 
     def missing(self):
         """What the table calls pure and nobody can look at."""
@@ -72,7 +77,7 @@ class Purity:
             problems += [
                 f"{library}/{s}: is called pure and is not there"
                 for s in sources
-                if library in self.objects and s not in self.objects[library]
+                if library in self.objects and not any(matches(o, [s]) for o in self.objects[library])
             ]
         return problems
 

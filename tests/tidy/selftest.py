@@ -19,6 +19,7 @@ folder kv : base
 folder raft : base
 folder wal : base raft/types.h
 folder store : base kv
+folder store/etcd : base store
 apart raft/left* : raft/right*
 library store : lmdb.h
 library fs node : fuse.h fuse3/*
@@ -30,7 +31,7 @@ pure base : abort
 pure base except : disk.c
 banned strcpy : no bound
 banned time : a clock is an input
-exempt tests/lib/test.c time : the seed
+exempt tests/support/test.c time : the seed
 """
 
 
@@ -57,7 +58,7 @@ TREE = {
     "raft/macros.h": header("raft/macros.h", "#define RAFT_NONE 0"),
     "wal/wal.c": '#include "raft/types.h"\n',
     "store/store.c": '#include <lmdb.h>\n#include "base/must.h"\n',
-    "tests/lib/test.c": "#include <cmocka.h>\nlong seed = time(0);\n",
+    "tests/support/test.c": "#include <cmocka.h>\nlong seed = time(0);\n",
     "tests/raft/a_test.c": '#include "raft/internal.h"\n#include "rig.h"\n',
     "tests/raft/rig.h": header("tests/raft/rig.h", ""),
     "README.md": "# The tree\n\n[a page](docs/A.md#two-words-one), `docs/A.md`, [here](#the-tree)\n[far](https://a.b/c)\n",
@@ -75,6 +76,8 @@ PLANTED = [
      '#include "raft/internal.h"\n', "wal/a.c:1: may not include"),
     ("includes", "a folder below", "base/sub/a.c",
      '\n#include "kv/kv.h"\n', "base/sub/a.c:2: may not include"),
+    ("includes", "a subfolder that is a layer of its own", "store/a.c",
+     '#include "store/etcd/db.h"\n', "store/a.c:1: may not include store/etcd/db.h"),
     ("includes", "spaces around the #", "raft/a.c",
      '  #  include "store/s.h"\n', "may not include store/s.h"),
     ("includes", "a folder whose name begins the same", "raft/a.c",

@@ -55,6 +55,10 @@ class Table:
             return False
         return True
 
+    def folder_of(self, path):
+        """The innermost folder of the table that contains the path, or None."""
+        return max((f for f in self.folders if path.startswith(f + "/")), key=len, default=None)
+
     def home_of(self, header):
         """The folders that may include this third-party header, or None."""
         homes = [
@@ -79,7 +83,7 @@ def sources(root, folders, endings=CODE):
                 if os.path.splitext(name)[1] in endings:
                     path = os.path.join(where, name)
                     found.append(os.path.relpath(path, root))
-    return found
+    return list(dict.fromkeys(found))
 
 
 def text_of(root, path):

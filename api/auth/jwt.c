@@ -1,0 +1,533 @@
+/* JSON web tokens (RFC 7519, 7515, 7518, 8037) as etcd signs them: the claims
+ * username, revision and exp. */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <json-c/json.h>
+#include <openssl/bio.h>
+#include <openssl/evp.h>
+#include <openssl/pem.h>
+#include <openssl/rsa.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "api/auth/auth.h"
+#include "lib/base/must.h"
+
+#define KEY_FILE_MAX   65536
+#define TOKEN_SIZE_MAX 16384
+#define TTL_S          300
+
+enum kind { KIND_RSA, KIND_PSS, KIND_EC, KIND_ED, KIND_HMAC };
+
+static const struct method {
+    const char *name;
+    enum kind kind;
+    const char *digest; /* NULL: the signature has its own */
+    int size;           /* EC: bytes of a number in the signature */
+} methods[] = {
+    {"RS256", KIND_RSA, "SHA256", 0},  {"RS384", KIND_RSA, "SHA384", 0},
+    {"RS512", KIND_RSA, "SHA512", 0},  {"PS256", KIND_PSS, "SHA256", 0},
+    {"PS384", KIND_PSS, "SHA384", 0},  {"PS512", KIND_PSS, "SHA512", 0},
+    {"ES256", KIND_EC, "SHA256", 32},  {"ES384", KIND_EC, "SHA384", 48},
+    {"ES512", KIND_EC, "SHA512", 66},  {"EdDSA", KIND_ED, NULL, 0},
+    {"HS256", KIND_HMAC, "SHA256", 0}, {"HS384", KIND_HMAC, "SHA384", 0},
+    {"HS512", KIND_HMAC, "SHA512", 0},
+};
+
+struct jwt {
+    const struct method *method;
+    EVP_PKEY *key;
+    bool can_sign;
+    int64_t ttl_s;
+};
+
+/* --- base64url without padding --- */
+
+static void append_base64(struct buf *to, struct bytes from)
+{
+    const size_t size = (from.size + 2) / 3 * 4;
+    uint8_t *at = buf_extend(to, size + 1); /* and a NUL */
+    (void)EVP_EncodeBlock(at, from.data, (int)from.size);
+    to->size -= 1 + (3 - from.size % 3) % 3;
+    for (; at < to->data + to->size; at++) {
+        *at = *at == '+' ? '-' : *at == '/' ? '_' : *at;
+    }
+}
+
+static bool is_base64(uint8_t c)
+{
+    return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') ||
+           (c >= '0' && c <= '9') || c == '-' || c == '_';
+}
+
+/* False: it is something else. */
+static bool read_base64(struct bytes from, struct buf *to)
+{
+    struct buf text = {0};
+    if (from.size % 4 == 1 || from.size == 0) {
+        return false;
+    }
+    for (size_t i = 0; i < from.size; i++) {
+        const uint8_t c = from.data[i];
+        if (!is_base64(c)) {
+            buf_fini(&text);
+            return false;
+        }
+        buf_append_byte(&text, c == '-' ? '+' : c == '_' ? '/' : c);
+    }
+    const size_t padding = (4 - from.size % 4) % 4;
+    for (size_t i = 0; i < padding; i++) {
+        buf_append_byte(&text, '=');
+    }
+    const int size = EVP_DecodeBlock(buf_extend(to, text.size / 4 * 3),
+                                     text.data, (int)text.size);
+    to->size -= text.size / 4 * 3;
+    if (size >= 0) {
+        to->size += (size_t)size - padding;
+    }
+    buf_fini(&text);
+    return size >= 0;
+}
+
+/* --- options --- */
+
+static enum status read_file(const char *path, struct buf *to,
+                             struct fault *reterr)
+{
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return fault_sys(reterr, errno, "cannot open the key '%s'", path);
+    }
+    ssize_t got;
+    do {
+        got = read(fd, buf_reserve(to, 4096), 4096);
+        to->size += got > 0 ? (size_t)got : 0;
+    } while (got > 0 && to->size <= KEY_FILE_MAX);
+    const int error = errno;
+    (void)close(fd); /* nothing was written */
+    if (got < 0) {
+        return fault_sys(reterr, error, "cannot read the key '%s'", path);
+    }
+    return to->size > KEY_FILE_MAX
+               ? fault_set(reterr, ST_INVALID, "'%s' is too large for a key",
+                           path)
+               : ST_OK;
+}
+
+/* 10m, 90s, 1h30m. */
+static bool read_duration(const char *text, int64_t *ret_s)
+{
+    int64_t all = 0;
+    if (*text == '\0') {
+        return false;
+    }
+    while (*text != '\0') {
+        char *end;
+        errno = 0;
+        const long number = strtol(text, &end, 10);
+        const int64_t unit = *end == 's'   ? 1
+                             : *end == 'm' ? 60
+                             : *end == 'h' ? 3600
+                                           : 0;
+        if (end == text || errno != 0 || number < 0 || number > 1000000000 ||
+            unit == 0) {
+            return false;
+        }
+        all += number * unit;
+        text = end + 1;
+    }
+    *ret_s = all;
+    return all > 0;
+}
+
+struct options {
+    char *sign_method, *public_key, *private_key, *ttl;
+};
+
+static char **place_of(struct options *o, const char *name)
+{
+    return strcmp(name, "sign-method") == 0 ? &o->sign_method
+           : strcmp(name, "pub-key") == 0   ? &o->public_key
+           : strcmp(name, "priv-key") == 0  ? &o->private_key
+           : strcmp(name, "ttl") == 0       ? &o->ttl
+                                            : NULL;
+}
+
+/* Cuts `text`, which the options point into. */
+static enum status read_options(char *text, struct options *ret,
+                                struct fault *reterr)
+{
+    char *rest = text;
+    char *pair;
+    while ((pair = strsep(&rest, ",")) != NULL) {
+        char *value = strchr(pair, '=');
+        if (value != NULL) {
+            *value++ = '\0';
+        }
+        char **place = place_of(ret, pair);
+        if (value == NULL || place == NULL || *place != NULL) {
+            return fault_set(
+                reterr, ST_INVALID,
+                "--auth-token=jwt: '%s' is no option of it, has no "
+                "value, or is given twice: it takes sign-method, "
+                "priv-key, pub-key and ttl",
+                pair);
+        }
+        *place = value;
+    }
+    return ST_OK;
+}
+
+static EVP_PKEY *pem_key(const struct buf *file, bool is_private)
+{
+    BIO *bio = BIO_new_mem_buf(file->data, (int)file->size);
+    must(bio != NULL);
+    char password[] = ""; /* or OpenSSL prompts for one, and blocks */
+    EVP_PKEY *key = is_private
+                        ? PEM_read_bio_PrivateKey(bio, NULL, NULL, password)
+                        : PEM_read_bio_PUBKEY(bio, NULL, NULL, password);
+    BIO_free(bio);
+    return key;
+}
+
+static bool fits(const struct method *m, const EVP_PKEY *key)
+{
+    static const int types[] = {[KIND_RSA] = EVP_PKEY_RSA,
+                                [KIND_PSS] = EVP_PKEY_RSA,
+                                [KIND_EC] = EVP_PKEY_EC,
+                                [KIND_ED] = EVP_PKEY_ED25519};
+    return (m->kind == KIND_HMAC ||
+            EVP_PKEY_get_base_id(key) == types[m->kind]) &&
+           (m->kind != KIND_EC || (EVP_PKEY_get_bits(key) + 7) / 8 == m->size);
+}
+
+static enum status load_key(struct jwt *j, const struct options *o,
+                            struct fault *reterr)
+{
+    const bool is_private = o->private_key != NULL;
+    const char *path = is_private ? o->private_key : o->public_key;
+    struct buf file = {0};
+    if (path == NULL || (!is_private && j->method->kind == KIND_HMAC)) {
+        return fault_set(
+            reterr, ST_INVALID, "--auth-token=jwt: %s needs priv-key=FILE%s",
+            j->method->name,
+            j->method->kind == KIND_HMAC ? "" : " or pub-key=FILE");
+    }
+    const enum status st = read_file(path, &file, reterr);
+    if (st != ST_OK) {
+        buf_fini(&file);
+        return st;
+    }
+    j->key = j->method->kind != KIND_HMAC ? pem_key(&file, is_private)
+             : file.size > 0              ? EVP_PKEY_new_raw_private_key(
+                                                EVP_PKEY_HMAC, NULL, file.data, file.size)
+                             : NULL;
+    j->can_sign = is_private;
+    explicit_bzero(file.data, file.size);
+    buf_fini(&file);
+    if (j->key == NULL || !fits(j->method, j->key)) {
+        return fault_set(reterr, ST_INVALID,
+                         "--auth-token=jwt: '%s' has no %s key for %s", path,
+                         is_private ? "private" : "public", j->method->name);
+    }
+    return ST_OK;
+}
+
+/* Keys that are given both must be one another's. */
+static enum status check_pair(const struct jwt *j, const struct options *o,
+                              struct fault *reterr)
+{
+    struct buf file = {0};
+    if (o->private_key == NULL || o->public_key == NULL ||
+        j->method->kind == KIND_HMAC) {
+        return ST_OK;
+    }
+    const enum status st = read_file(o->public_key, &file, reterr);
+    EVP_PKEY *key = st == ST_OK ? pem_key(&file, false) : NULL;
+    const bool good = key != NULL && EVP_PKEY_eq(key, j->key) == 1;
+    EVP_PKEY_free(key);
+    buf_fini(&file);
+    return st != ST_OK || good
+               ? st
+               : fault_set(reterr, ST_INVALID,
+                           "--auth-token=jwt: the keys '%s' and '%s' do not "
+                           "belong together",
+                           o->public_key, o->private_key);
+}
+
+static const struct method *find_method(const char *name)
+{
+    for (size_t i = 0; name != NULL && i < count_of(methods); i++) {
+        if (strcmp(methods[i].name, name) == 0) {
+            return &methods[i];
+        }
+    }
+    return NULL;
+}
+
+enum status jwt_new(const char *options, struct jwt **ret, struct fault *reterr)
+{
+    char *text = xmalloc(strlen(options) + 1);
+    memcpy(text, options, strlen(options) + 1);
+    struct options o = {0};
+    struct jwt *j = xcalloc(1, sizeof *j);
+    j->ttl_s = TTL_S;
+    enum status st = read_options(text, &o, reterr);
+    if (st == ST_OK) {
+        j->method = find_method(o.sign_method);
+        if (j->method == NULL) {
+            st = fault_set(reterr, ST_INVALID,
+                           "--auth-token=jwt needs sign-method: RS256, RS384, "
+                           "RS512, PS…, ES…, HS… or EdDSA");
+        }
+    }
+    if (st == ST_OK && o.ttl != NULL && !read_duration(o.ttl, &j->ttl_s)) {
+        st = fault_set(reterr, ST_INVALID,
+                       "--auth-token=jwt: ttl is '%s': it must be a time as "
+                       "10m or 90s",
+                       o.ttl);
+    }
+    if (st == ST_OK) {
+        st = load_key(j, &o, reterr);
+    }
+    if (st == ST_OK) {
+        st = check_pair(j, &o, reterr);
+    }
+    free(text);
+    if (st != ST_OK) {
+        jwt_free(j);
+        return st;
+    }
+    *ret = j;
+    return ST_OK;
+}
+
+void jwt_free(struct jwt *j)
+{
+    if (j != NULL) {
+        EVP_PKEY_free(j->key);
+        free(j);
+    }
+}
+
+/* --- signatures --- */
+
+/* JWS has the two numbers of an EC signature side by side, OpenSSL as DER. */
+static bool ec_from_der(int size, struct bytes der, struct buf *to)
+{
+    const unsigned char *at = der.data;
+    ECDSA_SIG *sig = d2i_ECDSA_SIG(NULL, &at, (long)der.size);
+    if (sig == NULL) {
+        return false;
+    }
+    uint8_t *raw = buf_extend(to, 2 * (size_t)size);
+    const bool good =
+        BN_bn2binpad(ECDSA_SIG_get0_r(sig), raw, size) == size &&
+        BN_bn2binpad(ECDSA_SIG_get0_s(sig), raw + size, size) == size;
+    ECDSA_SIG_free(sig);
+    return good;
+}
+
+static bool ec_to_der(int size, struct bytes raw, struct buf *to)
+{
+    if (raw.size != 2 * (size_t)size) {
+        return false;
+    }
+    ECDSA_SIG *sig = ECDSA_SIG_new();
+    must(sig != NULL);
+    BIGNUM *r = BN_bin2bn(raw.data, size, NULL);
+    BIGNUM *s = BN_bin2bn(raw.data + size, size, NULL);
+    must(ECDSA_SIG_set0(sig, r, s) == 1);
+    unsigned char *der = NULL;
+    const int length = i2d_ECDSA_SIG(sig, &der);
+    must(length > 0);
+    buf_append(to, (struct bytes){der, (size_t)length});
+    OPENSSL_free(der);
+    ECDSA_SIG_free(sig);
+    return true;
+}
+
+static bool set_padding(const struct jwt *j, EVP_PKEY_CTX *ctx, bool signs)
+{
+    return j->method->kind != KIND_PSS ||
+           (EVP_PKEY_CTX_set_rsa_padding(ctx, RSA_PKCS1_PSS_PADDING) > 0 &&
+            EVP_PKEY_CTX_set_rsa_pss_saltlen(ctx,
+                                             signs ? RSA_PSS_SALTLEN_DIGEST
+                                                   : RSA_PSS_SALTLEN_AUTO) > 0);
+}
+
+static bool make_signature(const struct jwt *j, struct bytes text,
+                           struct buf *to)
+{
+    EVP_MD_CTX *ctx = EVP_MD_CTX_new();
+    EVP_PKEY_CTX *key = NULL;
+    size_t size = 0;
+    struct buf made = {0};
+    must(ctx != NULL);
+    bool good = EVP_DigestSignInit_ex(ctx, &key, j->method->digest, NULL, NULL,
+                                      j->key, NULL) == 1 &&
+                set_padding(j, key, true) &&
+                EVP_DigestSign(ctx, NULL, &size, text.data, text.size) == 1;
+    if (good) {
+        good = EVP_DigestSign(ctx, buf_extend(&made, size), &size, text.data,
+                              text.size) == 1;
+        made.size = good ? size : 0;
+    }
+    EVP_MD_CTX_free(ctx);
+    if (good && j->method->kind == KIND_EC) {
+        good = ec_from_der(j->method->size, buf_bytes(&made), to);
+    } else {
+        buf_append(to, buf_bytes(&made));
+    }
+    buf_fini(&made);
+    return good;
+}
+
+static bool check_signature(const struct jwt *j, struct bytes text,
+                            struct bytes signature)
+{
+    struct buf other = {0};
+    if (j->method->kind == KIND_HMAC) {
+        const bool same =
+            make_signature(j, text, &other) && other.size == signature.size &&
+            CRYPTO_memcmp(other.data, signature.data, other.size) == 0;
+        buf_fini(&other);
+        return same;
+    }
+    if (j->method->kind == KIND_EC) {
+        if (!ec_to_der(j->method->size, signature, &other)) {
+            return false;
+        }
+        signature = buf_bytes(&other);
+    }
+    EVP_MD_CTX *ctx = EVP_MD_CTX_new();
+    EVP_PKEY_CTX *key = NULL;
+    must(ctx != NULL);
+    const bool good = EVP_DigestVerifyInit_ex(ctx, &key, j->method->digest,
+                                              NULL, NULL, j->key, NULL) == 1 &&
+                      set_padding(j, key, false) &&
+                      EVP_DigestVerify(ctx, signature.data, signature.size,
+                                       text.data, text.size) == 1;
+    EVP_MD_CTX_free(ctx);
+    buf_fini(&other);
+    return good;
+}
+
+/* --- tokens --- */
+
+static void append_json(struct buf *to, struct json_object *take)
+{
+    const char *text = json_object_to_json_string_ext(
+        take, JSON_C_TO_STRING_PLAIN | JSON_C_TO_STRING_NOSLASHESCAPE);
+    append_base64(to, bytes_of(text));
+    json_object_put(take);
+}
+
+enum status jwt_sign(const struct jwt *j, struct bytes user, uint64_t revision,
+                     int64_t now_s, struct buf *to)
+{
+    if (!j->can_sign) {
+        return ST_UNSUPPORTED;
+    }
+    struct buf signature = {0};
+    struct json_object *head = json_object_new_object();
+    json_object_object_add(head, "alg",
+                           json_object_new_string(j->method->name));
+    json_object_object_add(head, "typ", json_object_new_string("JWT"));
+    struct json_object *claims = json_object_new_object();
+    json_object_object_add(claims, "exp",
+                           json_object_new_int64(now_s + j->ttl_s));
+    json_object_object_add(claims, "revision",
+                           json_object_new_uint64(revision));
+    json_object_object_add(
+        claims, "username",
+        json_object_new_string_len((const char *)user.data, (int)user.size));
+    append_json(to, head);
+    buf_append_byte(to, '.');
+    append_json(to, claims);
+    const bool good = make_signature(j, buf_bytes(to), &signature);
+    buf_append_byte(to, '.');
+    append_base64(to, buf_bytes(&signature));
+    buf_fini(&signature);
+    return good ? ST_OK : ST_IO;
+}
+
+/* The next part, up to a dot or the end. */
+static struct bytes next_part(struct bytes *rest)
+{
+    const uint8_t *dot =
+        rest->size > 0 ? memchr(rest->data, '.', rest->size) : NULL;
+    const size_t size = dot != NULL ? (size_t)(dot - rest->data) : rest->size;
+    const struct bytes part = {rest->data, size};
+    *rest = bytes_after(*rest, size + (dot != NULL));
+    return part;
+}
+
+/* An object; NULL: something else. */
+static struct json_object *read_json(struct bytes part)
+{
+    struct buf text = {0};
+    struct json_object *o = NULL;
+    if (read_base64(part, &text) && text.size > 0) {
+        struct json_tokener *t = json_tokener_new();
+        o = json_tokener_parse_ex(t, (const char *)text.data, (int)text.size);
+        json_tokener_free(t);
+    }
+    buf_fini(&text);
+    if (!json_object_is_type(o, json_type_object)) {
+        json_object_put(o);
+        return NULL;
+    }
+    return o;
+}
+
+static bool read_claims(struct json_object *claims, int64_t now_s,
+                        struct buf *name, struct jwt_claims *ret)
+{
+    struct json_object *user, *revision, *until, *from;
+    if (!json_object_object_get_ex(claims, "username", &user) ||
+        !json_object_is_type(user, json_type_string) ||
+        !json_object_object_get_ex(claims, "revision", &revision) ||
+        !json_object_object_get_ex(claims, "exp", &until)) {
+        return false;
+    }
+    buf_clear(name);
+    buf_append(name,
+               (struct bytes){(const uint8_t *)json_object_get_string(user),
+                              (size_t)json_object_get_string_len(user)});
+    ret->user = buf_bytes(name);
+    ret->revision = json_object_get_uint64(revision);
+    ret->until_s = json_object_get_int64(until);
+    const bool begun = !json_object_object_get_ex(claims, "nbf", &from) ||
+                       json_object_get_int64(from) <= now_s;
+    return begun && ret->until_s > now_s && name->size > 0 &&
+           ret->revision > 0 && ret->revision < KV_CALLER_UNKNOWN;
+}
+
+bool jwt_verify(const struct jwt *j, struct bytes token, int64_t now_s,
+                struct buf *name, struct jwt_claims *ret)
+{
+    struct bytes rest = token;
+    const struct bytes head = next_part(&rest);
+    const struct bytes claims = next_part(&rest);
+    const struct bytes signed_text = {token.data, head.size + 1 + claims.size};
+    struct buf signature = {0};
+    struct json_object *o = NULL, *method;
+    bool good = token.size <= TOKEN_SIZE_MAX && rest.size > 0 &&
+                memchr(rest.data, '.', rest.size) == NULL &&
+                read_base64(rest, &signature) && (o = read_json(head)) != NULL;
+    /* What the token says of its method must not choose how it is verified. */
+    good = good && json_object_object_get_ex(o, "alg", &method) &&
+           json_object_is_type(method, json_type_string) &&
+           strcmp(json_object_get_string(method), j->method->name) == 0 &&
+           check_signature(j, signed_text, buf_bytes(&signature));
+    json_object_put(o);
+    buf_fini(&signature);
+    o = good ? read_json(claims) : NULL;
+    good = o != NULL && read_claims(o, now_s, name, ret);
+    json_object_put(o);
+    return good;
+}

@@ -1,0 +1,434 @@
+/* JSON under /v3/: a request is read into the message of its method, the method
+ * is called as a client of gRPC would call it, and its answers are written as
+ * JSON.  Streams answer with one object a line.
+ *
+ *   request --read--> call --answers--> pieces --end--> released
+ *              |        |
+ *              +--error-+--client gone--> cancelled, released
+ */
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "api/http/json.h"
+#include "api/internal.h"
+#include "lib/net/http/http1.h"
+#include "lib/proto/election.pb-c.h"
+#include "lib/proto/lock.pb-c.h"
+#include "lib/proto/rpc.pb-c.h"
+
+#define JSON "application/json"
+#define TEXT "text/plain; charset=utf-8"
+
+/* Of a stream of requests, before others get their turn. */
+#define REQUESTS_A_TURN 64
+
+struct route {
+    const char *path; /* behind "/v3" */
+    const char *rpc;
+    const ProtobufCMessageDescriptor *request, *response;
+};
+
+#define ROUTE(path, package, rpc, type)                                        \
+    {                                                                          \
+        path, rpc, &package##__##type##_request__descriptor,                   \
+            &package##__##type##_response__descriptor                          \
+    }
+#define ETCD(path, rpc, type)                                                  \
+    ROUTE(path, etcdserverpb, "/etcdserverpb." rpc, type)
+
+static const struct route routes[] = {
+    ETCD("/kv/range", "KV/Range", range),
+    ETCD("/kv/put", "KV/Put", put),
+    ETCD("/kv/deleterange", "KV/DeleteRange", delete_range),
+    ETCD("/kv/txn", "KV/Txn", txn),
+    ETCD("/kv/compaction", "KV/Compact", compaction),
+    ETCD("/watch", "Watch/Watch", watch),
+    ETCD("/lease/grant", "Lease/LeaseGrant", lease_grant),
+    ETCD("/lease/revoke", "Lease/LeaseRevoke", lease_revoke),
+    ETCD("/kv/lease/revoke", "Lease/LeaseRevoke", lease_revoke),
+    ETCD("/lease/keepalive", "Lease/LeaseKeepAlive", lease_keep_alive),
+    ETCD("/lease/timetolive", "Lease/LeaseTimeToLive", lease_time_to_live),
+    ETCD("/kv/lease/timetolive", "Lease/LeaseTimeToLive", lease_time_to_live),
+    ETCD("/lease/leases", "Lease/LeaseLeases", lease_leases),
+    ETCD("/kv/lease/leases", "Lease/LeaseLeases", lease_leases),
+    ETCD("/cluster/member/add", "Cluster/MemberAdd", member_add),
+    ETCD("/cluster/member/remove", "Cluster/MemberRemove", member_remove),
+    ETCD("/cluster/member/update", "Cluster/MemberUpdate", member_update),
+    ETCD("/cluster/member/list", "Cluster/MemberList", member_list),
+    ETCD("/cluster/member/promote", "Cluster/MemberPromote", member_promote),
+    ETCD("/maintenance/alarm", "Maintenance/Alarm", alarm),
+    ETCD("/maintenance/status", "Maintenance/Status", status),
+    ETCD("/maintenance/defragment", "Maintenance/Defragment", defragment),
+    ETCD("/maintenance/hash", "Maintenance/Hash", hash),
+    {"/maintenance/hashkv", "/etcdserverpb.Maintenance/HashKV",
+     &etcdserverpb__hash_kvrequest__descriptor,
+     &etcdserverpb__hash_kvresponse__descriptor},
+    ETCD("/maintenance/snapshot", "Maintenance/Snapshot", snapshot),
+    ETCD("/maintenance/transfer-leadership", "Maintenance/MoveLeader",
+         move_leader),
+    ETCD("/maintenance/downgrade", "Maintenance/Downgrade", downgrade),
+    ETCD("/auth/enable", "Auth/AuthEnable", auth_enable),
+    ETCD("/auth/disable", "Auth/AuthDisable", auth_disable),
+    ETCD("/auth/status", "Auth/AuthStatus", auth_status),
+    ETCD("/auth/authenticate", "Auth/Authenticate", authenticate),
+    ETCD("/auth/user/add", "Auth/UserAdd", auth_user_add),
+    ETCD("/auth/user/get", "Auth/UserGet", auth_user_get),
+    ETCD("/auth/user/list", "Auth/UserList", auth_user_list),
+    ETCD("/auth/user/delete", "Auth/UserDelete", auth_user_delete),
+    ETCD("/auth/user/changepw", "Auth/UserChangePassword",
+         auth_user_change_password),
+    ETCD("/auth/user/grant", "Auth/UserGrantRole", auth_user_grant_role),
+    ETCD("/auth/user/revoke", "Auth/UserRevokeRole", auth_user_revoke_role),
+    ETCD("/auth/role/add", "Auth/RoleAdd", auth_role_add),
+    ETCD("/auth/role/get", "Auth/RoleGet", auth_role_get),
+    ETCD("/auth/role/list", "Auth/RoleList", auth_role_list),
+    ETCD("/auth/role/delete", "Auth/RoleDelete", auth_role_delete),
+    ETCD("/auth/role/grant", "Auth/RoleGrantPermission",
+         auth_role_grant_permission),
+    ETCD("/auth/role/revoke", "Auth/RoleRevokePermission",
+         auth_role_revoke_permission),
+    ROUTE("/lock/lock", v3lockpb, "/v3lockpb.Lock/Lock", lock),
+    ROUTE("/lock/unlock", v3lockpb, "/v3lockpb.Lock/Unlock", unlock),
+    ROUTE("/election/campaign", v3electionpb, "/v3electionpb.Election/Campaign",
+          campaign),
+    ROUTE("/election/proclaim", v3electionpb, "/v3electionpb.Election/Proclaim",
+          proclaim),
+    ROUTE("/election/leader", v3electionpb, "/v3electionpb.Election/Leader",
+          leader),
+    ROUTE("/election/observe", v3electionpb, "/v3electionpb.Election/Observe",
+          leader),
+    ROUTE("/election/resign", v3electionpb, "/v3electionpb.Election/Resign",
+          resign),
+};
+
+struct exchange {
+    struct api_page page;
+    struct api *api;
+    const struct route *route;
+    const struct api_rpc *rpc;
+    struct grpc_http_request *request; /* NULL: answered, or gone */
+    struct grpc_call *call;
+    struct api_work work; /* there are requests to be given */
+    struct buf first;     /* the first one, until it is */
+    bool has_first;
+    struct buf text; /* of a stream: the others */
+    size_t text_at;  /* what of them has been given */
+    bool all_given;
+    bool streaming; /* a part of the answer was sent */
+    struct buf answer;
+    unsigned inside; /* functions of ours that still look at it */
+};
+
+/* --- the end --- */
+
+static void enter(struct exchange *x)
+{
+    x->inside++;
+}
+
+/* It may be gone after this. */
+static void leave(struct exchange *x)
+{
+    x->inside--;
+    if (x->inside > 0 || x->request != NULL) {
+        return;
+    }
+    list_remove(&x->work.link);
+    grpc_local_free(x->call);
+    buf_fini(&x->first);
+    buf_fini(&x->text);
+    buf_fini(&x->answer);
+    free(x);
+}
+
+/* --- answers --- */
+
+static void add(struct buf *to, const char *text)
+{
+    buf_append(to, bytes_of(text));
+}
+
+static int http_status(int code)
+{
+    static const int statuses[GRPC_CODES_COUNT] = {200, 499, 500, 400, 504, 404,
+                                                   409, 403, 429, 400, 409, 400,
+                                                   501, 500, 503, 500, 401};
+    return statuses[code];
+}
+
+/* What parsers of 3.5 and of 3.6 look for. */
+static void answer_error(struct grpc_http_request *r, int code,
+                         const char *text)
+{
+    struct buf b = {0};
+    char number[32];
+    add(&b, "{\"error\":");
+    json_write_text(&b, bytes_of(text));
+    add(&b, ",\"message\":");
+    json_write_text(&b, bytes_of(text));
+    (void)snprintf(number, sizeof number, ",\"code\":%d}", code);
+    add(&b, number);
+    grpc_http_answer(r, http_status(code), JSON, buf_bytes(&b));
+    buf_fini(&b);
+}
+
+/* The last line of a stream that fails. */
+static void add_stream_error(struct buf *b, int code, const char *text)
+{
+    char line[128];
+    const int status = http_status(code);
+    (void)snprintf(line, sizeof line,
+                   "{\"error\":{\"grpc_code\":%d,\"http_code\":%d,\"message\":",
+                   code, status);
+    add(b, line);
+    json_write_text(b, bytes_of(text));
+    (void)snprintf(line, sizeof line, ",\"http_status\":\"%s\",\"code\":%d}}\n",
+                   http1_reason(status), code);
+    add(b, line);
+}
+
+static bool send_piece(struct exchange *x, int status)
+{
+    if (!x->streaming) {
+        x->streaming = true;
+        grpc_http_begin(x->request, status, JSON);
+    }
+    const bool more = grpc_http_add(x->request, buf_bytes(&x->answer));
+    buf_clear(&x->answer);
+    return more;
+}
+
+static bool on_answer(void *arg, struct bytes message)
+{
+    struct exchange *x = arg;
+    const bool streams = x->rpc->server_streams;
+    if (x->request == NULL) {
+        return true; /* it is being cancelled */
+    }
+    add(&x->answer, streams ? "{\"result\":" : "");
+    json_write(&x->answer, x->route->response, message);
+    add(&x->answer, streams ? "}\n" : "");
+    return !streams || send_piece(x, 200);
+}
+
+static void on_end(void *arg, int code, const char *text)
+{
+    struct exchange *x = arg;
+    struct grpc_http_request *r = x->request;
+    if (text == NULL) {
+        text = "";
+    }
+    enter(x);
+    if (r == NULL) {
+    } else if (x->rpc->server_streams) {
+        if (code != GRPC_OK) {
+            add_stream_error(&x->answer, code, text);
+        }
+        (void)send_piece(x, http_status(code));
+        grpc_http_end(r);
+    } else if (code != GRPC_OK) {
+        answer_error(r, code, text);
+    } else {
+        grpc_http_answer(r, 200, JSON, buf_bytes(&x->answer));
+    }
+    x->request = NULL;
+    leave(x);
+}
+
+/* --- requests --- */
+
+static void on_resume(void *arg)
+{
+    struct exchange *x = arg;
+    api_work_later(x->api, &x->work);
+}
+
+/* As in etcd the first value that is no request is the end. */
+static void give_next(struct exchange *x, struct buf *message)
+{
+    struct bytes left = bytes_after(buf_bytes(&x->text), x->text_at);
+    buf_clear(message);
+    const enum status st = json_read(&left, x->route->request, message, NULL);
+    x->text_at = x->text.size - left.size;
+    if (st == ST_OK) {
+        grpc_local_message(x->call, buf_bytes(message));
+    } else {
+        x->all_given = true;
+        grpc_local_half_close(x->call);
+    }
+}
+
+/* Gives the call what it takes, which may be nothing yet. */
+static void feed(struct exchange *x)
+{
+    struct buf message = {0};
+    for (int i = 0; !x->all_given && grpc_local_takes(x->call); i++) {
+        if (i == REQUESTS_A_TURN) {
+            api_work_later(x->api, &x->work);
+            break;
+        }
+        if (x->has_first) {
+            x->has_first = false;
+            x->all_given = !x->rpc->client_streams;
+            grpc_local_message(x->call, buf_bytes(&x->first));
+            buf_fini(&x->first);
+        } else {
+            give_next(x, &message);
+        }
+    }
+    buf_fini(&message);
+    if (x->all_given) {
+        buf_fini(&x->text); /* the answer may last */
+    }
+}
+
+static void feed_more(struct api_work *work)
+{
+    struct exchange *x = container_of(work, struct exchange, work);
+    enter(x);
+    feed(x);
+    leave(x);
+}
+
+static void gone(struct api_page *page)
+{
+    struct exchange *x = container_of(page, struct exchange, page);
+    enter(x);
+    x->request = NULL;
+    leave(x);
+}
+
+static void writable(struct api_page *page)
+{
+    struct exchange *x = container_of(page, struct exchange, page);
+    enter(x);
+    grpc_local_writable(x->call);
+    leave(x);
+}
+
+/* What clients of the gateway say in fields of HTTP. */
+static void add_metadata(struct grpc_call *c, const struct grpc_http_request *r)
+{
+    static const struct {
+        const char *field, *name;
+    } rows[] = {{"authorization", "authorization"},
+                {"grpc-metadata-authorization", "authorization"},
+                {"grpc-metadata-token", "token"},
+                {"grpc-metadata-hasleader", "hasleader"},
+                {"grpc-metadata-client-api-version", "client-api-version"}};
+    for (size_t i = 0; i < count_of(rows); i++) {
+        const struct bytes value = grpc_http_field(r, rows[i].field);
+        if (value.size > 0) {
+            grpc_local_add_metadata(c, bytes_of(rows[i].name), value);
+        }
+    }
+}
+
+/* take_first: NULL when there is none. */
+static void call(struct api *a, struct grpc_http_request *r,
+                 const struct route *route, size_t rpc, struct buf *take_first,
+                 struct bytes more)
+{
+    struct exchange *x = xcalloc(1, sizeof *x);
+    const struct grpc_local to = {on_answer, on_end, on_resume, x};
+    x->page = (struct api_page){gone, writable};
+    x->api = a;
+    x->route = route;
+    x->rpc = &api_rpcs[rpc];
+    x->request = r;
+    x->work.run = feed_more;
+    list_init(&x->work.link);
+    grpc_http_set_state(r, &x->page);
+    x->call = grpc_local_new(&a->grpc_methods[rpc], &to);
+    add_metadata(x->call, r);
+    if (take_first != NULL) {
+        x->has_first = true;
+        x->first = *take_first;
+        *take_first = (struct buf){0};
+    }
+    if (x->rpc->client_streams) {
+        buf_append(&x->text, more);
+    }
+    enter(x);
+    grpc_local_begin(x->call);
+    feed(x);
+    leave(x);
+}
+
+static size_t rpc_of(const struct route *route)
+{
+    size_t i = 0;
+    while (strcmp(api_rpcs[i].path, route->rpc) != 0) {
+        i++;
+        must(i < api_rpcs_count);
+    }
+    return i;
+}
+
+static void read_and_call(struct api *a, struct grpc_http_request *r,
+                          const struct route *route, struct bytes body)
+{
+    struct fault fault;
+    char text[96];
+    struct buf first = {0};
+    const size_t rpc = rpc_of(route);
+    const bool streams = api_rpcs[rpc].client_streams;
+    const size_t max = api_proto_limits(a).size_max;
+    const enum status st = json_read(&body, route->request, &first, &fault);
+    if (st != ST_OK && st != ST_NOT_FOUND) {
+        answer_error(r, streams ? GRPC_UNKNOWN : GRPC_INVALID_ARGUMENT,
+                     fault.text);
+    } else if (first.size > max) {
+        (void)snprintf(text, sizeof text,
+                       "grpc: received message larger than max (%zu vs. %zu)",
+                       first.size, max);
+        answer_error(r, GRPC_RESOURCE_EXHAUSTED, text);
+    } else {
+        call(a, r, route, rpc, st == ST_OK || !streams ? &first : NULL, body);
+    }
+    buf_fini(&first);
+}
+
+/* --- paths --- */
+
+static bool after(struct bytes path, const char *prefix, struct bytes *ret)
+{
+    const bool is_it = bytes_starts_with(path, bytes_of(prefix));
+    if (is_it) {
+        /* Its '/' stays. */
+        *ret = bytes_after(path, strlen(prefix) - 1);
+    }
+    return is_it;
+}
+
+bool api_gateway(struct api *a, struct grpc_http_request *r,
+                 struct bytes method, struct bytes path, struct bytes body)
+{
+    struct bytes rest;
+    if (!a->options.gateway ||
+        (!after(path, "/v3/", &rest) && !after(path, "/v3beta/", &rest))) {
+        return false;
+    }
+    const struct route *route = routes;
+    while (route < routes + count_of(routes) &&
+           !bytes_equal(rest, bytes_of(route->path))) {
+        route++;
+    }
+    if (route < routes + count_of(routes) &&
+        bytes_equal(method, bytes_of("POST"))) {
+        if (api_http_is_forged(a, r)) {
+            answer_error(r, GRPC_PERMISSION_DENIED,
+                         "a page of another site has to send the content type "
+                         "application/json, or to be named in --cors");
+        } else {
+            read_and_call(a, r, route, body);
+        }
+        return true;
+    }
+    const bool known = route < routes + count_of(routes);
+    grpc_http_add_field(r, "x-content-type-options", bytes_of("nosniff"));
+    grpc_http_answer(r, known ? 405 : 404, TEXT,
+                     bytes_of(known ? "Method Not Allowed\n" : "Not Found\n"));
+    return true;
+}

@@ -1,0 +1,450 @@
+/* The text of /metrics: Prometheus' exposition format 0.0.4, with etcd's names
+ * where they mean the same. */
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "api/auth/internal.h"
+#include "api/http/process.h"
+
+static void add(struct buf *b, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+static void add(struct buf *b, const char *format, ...)
+{
+    char line[512];
+    va_list args;
+    va_start(args, format);
+    const int size = vsnprintf(line, sizeof line, format, args);
+    va_end(args);
+    must(size >= 0);
+    must((size_t)size <
+         sizeof line); /* names and numbers are of this program */
+    buf_append(b, (struct bytes){(const uint8_t *)line, (size_t)size});
+}
+
+static void head(struct buf *b, const char *name, const char *type,
+                 const char *help)
+{
+    add(b, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
+}
+
+static void number(struct buf *b, const char *name, const char *type,
+                   const char *help, uint64_t value)
+{
+    head(b, name, type, help);
+    add(b, "%s %" PRIu64 "\n", name, value);
+}
+
+#define gauge(b, name, value, help)   number(b, name, "gauge", help, value)
+#define counter(b, name, value, help) number(b, name, "counter", help, value)
+
+/* --- the member --- */
+
+static void add_server(struct api *a, struct buf *b)
+{
+    const struct kv_status *s = api_fresh_status(a);
+    const char *version = a->options.server_version;
+    head(b, "etcd_cluster_version", "gauge", "Which version is running.");
+    add(b, "etcd_cluster_version{cluster_version=\"%.3s\"} 1\n",
+        a->options.cluster_version);
+    head(b, "etcd_server_version", "gauge", "Which version is running.");
+    add(b, "etcd_server_version{server_version=\"%s\"} 1\n", version);
+    head(b, "etcd_server_id", "gauge", "Identity of this member.");
+    add(b, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n",
+        s->header.member_id);
+    gauge(b, "etcd_server_has_leader", s->leader != 0,
+          "Whether a leader is known.");
+    gauge(b, "etcd_server_is_leader", s->role == KV_LEADER,
+          "Whether this member leads.");
+    gauge(b, "etcd_server_is_learner", a->is_learner,
+          "Whether this member is a learner.");
+    counter(b, "etcd_server_leader_changes_seen_total",
+            a->counts.leader_changes, "Changes of the leader seen.");
+    gauge(b, "etcd_server_proposals_applied_total", s->applied,
+          "Index of the last entry applied.");
+    counter(b, "etcd_server_proposals_failed_total", a->counts.writes_failed,
+            "Writes of clients that no leader took in time.");
+    gauge(b, "etcd_server_quota_backend_bytes", s->quota_bytes,
+          "Size at which the store refuses writes.");
+    counter(b, "etcd_server_health_success", a->counts.health_success,
+            "Health checks that passed.");
+    counter(b, "etcd_server_health_failures", a->counts.health_failures,
+            "Health checks that failed.");
+}
+
+/* label: NULL for none. */
+static void add_rows(struct buf *b, const char *name, const char *label,
+                     const char *value, const struct times *t)
+{
+    char inner[96] = "";
+    char whole[96] = "";
+    uint64_t below = 0;
+    if (label != NULL) {
+        (void)snprintf(inner, sizeof inner, "%s=\"%s\",", label, value);
+        (void)snprintf(whole, sizeof whole, "{%s=\"%s\"}", label, value);
+    }
+    for (unsigned row = 0; row < t->rows; row++) {
+        below += t->counts[row];
+        if (row < t->rows - 1) {
+            add(b, "%s_bucket{%sle=\"%g\"} %" PRIu64 "\n", name, inner,
+                (double)(t->first_ns << row) / 1e9, below);
+        } else {
+            add(b, "%s_bucket{%sle=\"+Inf\"} %" PRIu64 "\n", name, inner,
+                below);
+        }
+    }
+    add(b, "%s_sum%s %.9g\n", name, whole, (double)t->sum_ns / 1e9);
+    add(b, "%s_count%s %" PRIu64 "\n", name, whole, below);
+}
+
+static void add_durations(struct buf *b, const char *name, const char *help,
+                          const struct times *t)
+{
+    head(b, name, "histogram", help);
+    add_rows(b, name, NULL, NULL, t);
+}
+
+static void add_figures(struct buf *b, const struct admin_figures *f)
+{
+    counter(b, "etcd_mvcc_range_total", f->ranges, "Ranges read.");
+    counter(b, "etcd_mvcc_put_total", f->puts, "Puts.");
+    counter(b, "etcd_mvcc_delete_total", f->deletes, "Deletes.");
+    counter(b, "etcd_mvcc_txn_total", f->txns,
+            "Transactions of several operations.");
+    counter(b, "etcd_debugging_mvcc_db_compaction_keys_total", f->swept,
+            "Versions that went with compactions.");
+    gauge(b, "keelfs_defragmented_bytes", f->defragmented,
+          "Copied by the defragmentation under way.");
+    gauge(b, "keelfs_defragmented_bytes_of", f->to_defragment,
+          "What it has to copy, about.");
+    counter(b, "etcd_server_slow_apply_total", f->slow_applies,
+            "Entries that took over 100 ms to apply.");
+    counter(b, "etcd_server_slow_read_indexes_total", f->slow_reads,
+            "Reads that the leader did not confirm in time.");
+    if (f->lease_waits.rows > 0) { /* it takes part */
+        counter(b, "keelfs_read_lease_reads_total", f->leased_reads,
+                "Linearizable reads answered by a lease, nobody was asked.");
+        gauge(b, "keelfs_read_lease_held", f->has_read_lease,
+              "Whether this member has a lease to answer reads itself.");
+        add_durations(b, "keelfs_read_lease_wait_seconds",
+                      "How long writes waited for a member with a lease when a "
+                      "quorum had them.",
+                      &f->lease_waits);
+    }
+    gauge(b, "etcd_server_proposals_pending", f->proposed, "Writes under way.");
+    counter(b, "etcd_server_heartbeat_send_failures_total", f->late_heartbeats,
+            "Heartbeats that this leader sent too late.");
+    add_durations(b, "etcd_disk_wal_fsync_duration_seconds",
+                  "How long syncs of the log took.", &f->log_syncs);
+    add_durations(b, "etcd_disk_backend_commit_duration_seconds",
+                  "How long commits to the store took, and what they wrote.",
+                  &f->store_commits);
+}
+
+/* --- other members --- */
+
+enum link_figure {
+    LINK_ACTIVE,
+    LINK_LOSSES,
+    LINK_SENT,
+    LINK_RECEIVED,
+    LINK_FAILURES,
+    LINK_ROUND_TRIPS
+};
+
+static const struct {
+    const char *name, *type, *help;
+    const char *label; /* of the other member; beside it "Local" where it is
+                          "Remote" */
+} link_rows[] = {
+    [LINK_ACTIVE] = {"etcd_network_active_peers", "gauge",
+                     "Members that this one is connected to.", "Remote"},
+    [LINK_LOSSES] = {"etcd_network_disconnected_peers_total", "counter",
+                     "Connections to a member that were lost.", "Remote"},
+    [LINK_SENT] = {"etcd_network_peer_sent_bytes_total", "counter",
+                   "Bytes sent to a member.", "To"},
+    [LINK_RECEIVED] = {"etcd_network_peer_received_bytes_total", "counter",
+                       "Bytes received from a member.", "From"},
+    [LINK_FAILURES] = {"etcd_network_peer_sent_failures_total", "counter",
+                       "Messages that could not be sent to a member.", "To"},
+    [LINK_ROUND_TRIPS] = {"etcd_network_peer_round_trip_time_seconds",
+                          "histogram",
+                          "How long a member took to answer a heartbeat.",
+                          "To"},
+};
+
+static void add_link(struct buf *b, enum link_figure what, uint64_t self,
+                     uint64_t member, const struct admin_link *l)
+{
+    const char *name = link_rows[what].name;
+    const char *label = link_rows[what].label;
+    const uint64_t values[] = {[LINK_ACTIVE] = l->connected,
+                               [LINK_LOSSES] = l->losses,
+                               [LINK_SENT] = l->bytes_sent,
+                               [LINK_RECEIVED] = l->bytes_received,
+                               [LINK_FAILURES] = l->failures};
+    char other[24];
+    (void)snprintf(other, sizeof other, "%" PRIx64, member);
+    if (what == LINK_ROUND_TRIPS) {
+        add_rows(b, name, label, other, l->round_trips);
+        return;
+    }
+    add(b, "%s{", name);
+    if (label[0] == 'R') {
+        add(b, "Local=\"%" PRIx64 "\",", self);
+    }
+    add(b, "%s=\"%s\"} %" PRIu64 "\n", label, other, values[what]);
+}
+
+static void add_links(struct api *a, struct buf *b)
+{
+    const struct kv_status *s = api_status(a);
+    const uint64_t self = s->header.member_id;
+    for (enum link_figure what = 0; what < count_of(link_rows); what++) {
+        head(b, link_rows[what].name, link_rows[what].type,
+             link_rows[what].help);
+        for (size_t i = 0; i < s->members_count; i++) {
+            struct admin_link l;
+            if (admin_link(a->admin, s->members[i].id, &l)) {
+                add_link(b, what, self, s->members[i].id, &l);
+            }
+        }
+    }
+}
+
+static void add_upkeep(struct api *a, struct buf *b)
+{
+    if (a->admin == NULL) {
+        return;
+    }
+    struct admin_status s;
+    admin_status(a->admin, &s);
+    gauge(b, "etcd_server_proposals_committed_total", s.raft_index,
+          "Index of the last entry committed.");
+    head(b, "etcd_debugging_server_alarms", "gauge", "Alarms raised.");
+    for (size_t i = 0; i < s.alarms_count; i++) {
+        add(b,
+            "etcd_debugging_server_alarms{server_id=\"%" PRIx64
+            "\",alarm_type=\"%s\"} 1\n",
+            s.alarms[i].member,
+            s.alarms[i].type == ADMIN_ALARM_NOSPACE ? "NOSPACE" : "CORRUPT");
+    }
+    add_figures(b, &s.figures);
+    add_durations(b, "etcd_disk_backend_snapshot_duration_seconds",
+                  "How long snapshots took to be handed out.", &a->snapshots);
+    add_links(a, b);
+}
+
+static void add_store(struct api *a, struct buf *b)
+{
+    const struct kv_status *s = api_status(a);
+    gauge(b, "etcd_mvcc_db_total_size_in_bytes", s->size_bytes,
+          "Size of the store's file.");
+    gauge(b, "etcd_mvcc_db_total_size_in_use_in_bytes", s->used_bytes,
+          "Bytes of the store's file in use.");
+    gauge(b, "etcd_disk_wal_write_bytes_total", s->log_written_bytes,
+          "Bytes written to the log.");
+    gauge(b, "keelfs_log_size_in_bytes", s->log_bytes,
+          "Size of the log's files.");
+    gauge(b, "keelfs_log_entries", s->log_entries,
+          "Entries that the log keeps.");
+    gauge(b, "etcd_debugging_mvcc_keys_total", s->keys_count, "Live keys.");
+    if (a->auth != NULL) {
+        struct auth_facts facts;
+        auth_facts(a->auth->auth, BYTES_NONE, &facts);
+        gauge(b, "etcd_debugging_auth_revision", facts.revision,
+              "Changes of users and roles.");
+    }
+    gauge(b, "etcd_debugging_mvcc_current_revision",
+          (uint64_t)s->header.revision, "Revision of the store.");
+    gauge(b, "etcd_debugging_mvcc_compact_revision",
+          (uint64_t)s->compact_revision, "Revision of the last compaction.");
+    gauge(b, "etcd_debugging_mvcc_watch_stream_total", a->counts.watch_streams,
+          "Streams of watches.");
+    gauge(b, "etcd_debugging_mvcc_watcher_total", a->counts.watchers,
+          "Watchers.");
+    gauge(b, "etcd_debugging_mvcc_slow_watcher_total",
+          a->counts.watchers_parked, "Watchers whose clients do not keep up.");
+    counter(b, "etcd_debugging_mvcc_events_total", a->counts.events,
+            "Events sent to watchers.");
+}
+
+/* --- rpcs --- */
+
+static const char *type_of(const struct api_rpc *r)
+{
+    return r->client_streams && r->server_streams ? "bidi_stream"
+           : r->server_streams                    ? "server_stream"
+           : r->client_streams                    ? "client_stream"
+                                                  : "unary";
+}
+
+/* {grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary" */
+static void add_rpc(struct buf *b, const char *name, const struct api_rpc *r)
+{
+    const char *method = strrchr(r->path, '/');
+    must(method != NULL);
+    add(b, "%s{", name);
+    add(b, "grpc_method=\"%s\",grpc_service=\"%.*s\",grpc_type=\"%s\"",
+        method + 1, (int)(method - r->path - 1), r->path + 1, type_of(r));
+}
+
+static const char *const code_names[GRPC_CODES_COUNT] = {"OK",
+                                                         "Canceled",
+                                                         "Unknown",
+                                                         "InvalidArgument",
+                                                         "DeadlineExceeded",
+                                                         "NotFound",
+                                                         "AlreadyExists",
+                                                         "PermissionDenied",
+                                                         "ResourceExhausted",
+                                                         "FailedPrecondition",
+                                                         "Aborted",
+                                                         "OutOfRange",
+                                                         "Unimplemented",
+                                                         "Internal",
+                                                         "Unavailable",
+                                                         "DataLoss",
+                                                         "Unauthenticated"};
+
+static void add_handled(struct api *a, struct buf *b)
+{
+    static const char name[] = "grpc_server_handled_total";
+    head(b, name, "counter", "RPCs completed, whatever came of them.");
+    for (size_t i = 0; i < api_rpcs_count; i++) {
+        for (int code = 0; code < GRPC_CODES_COUNT; code++) {
+            add_rpc(b, name, a->methods[i].rpc);
+            add(b, ",grpc_code=\"%s\"} %" PRIu64 "\n", code_names[code],
+                a->methods[i].handled[code]);
+        }
+    }
+}
+
+const double api_times_s[API_TIMES_COUNT - 1] = {
+    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10};
+
+void api_times_note(struct api_times *t, int64_t took_ns)
+{
+    const double took_s = (double)took_ns / 1e9;
+    size_t row = 0;
+    while (row < API_TIMES_COUNT - 1 && took_s > api_times_s[row]) {
+        row++;
+    }
+    t->counts[row]++;
+    t->sum_s += took_s;
+}
+
+/* For calls that there were: there are fourteen lines for each. */
+static void add_times(struct api *a, struct buf *b)
+{
+    static const char name[] = "grpc_server_handling_seconds";
+    head(b, name, "histogram", "How long RPCs with one request took.");
+    for (size_t i = 0; i < api_rpcs_count; i++) {
+        const struct api_times *t = &a->methods[i].times;
+        uint64_t count = 0;
+        for (size_t row = 0; row < API_TIMES_COUNT; row++) {
+            count += t->counts[row];
+        }
+        if (count == 0) {
+            continue;
+        }
+        uint64_t below = 0;
+        for (size_t row = 0; row < API_TIMES_COUNT; row++) {
+            below += t->counts[row];
+            add_rpc(b, "grpc_server_handling_seconds_bucket",
+                    a->methods[i].rpc);
+            if (row < API_TIMES_COUNT - 1) {
+                add(b, ",le=\"%g\"} %" PRIu64 "\n", api_times_s[row], below);
+            } else {
+                add(b, ",le=\"+Inf\"} %" PRIu64 "\n", below);
+            }
+        }
+        add_rpc(b, "grpc_server_handling_seconds_sum", a->methods[i].rpc);
+        add(b, "} %g\n", t->sum_s);
+        add_rpc(b, "grpc_server_handling_seconds_count", a->methods[i].rpc);
+        add(b, "} %" PRIu64 "\n", count);
+    }
+}
+
+static void add_messages(struct api *a, struct buf *b, const char *name,
+                         const char *help, size_t offset)
+{
+    head(b, name, "counter", help);
+    for (size_t i = 0; i < api_rpcs_count; i++) {
+        uint64_t value;
+        memcpy(&value, (const uint8_t *)&a->methods[i] + offset, sizeof value);
+        add_rpc(b, name, a->methods[i].rpc);
+        add(b, "} %" PRIu64 "\n", value);
+    }
+}
+
+static void add_rpcs(struct api *a, struct buf *b)
+{
+    add_messages(a, b, "grpc_server_started_total", "RPCs started.",
+                 offsetof(struct api_method, started));
+    add_handled(a, b);
+    if (a->options.times) {
+        add_times(a, b);
+    }
+    add_messages(a, b, "grpc_server_msg_received_total", "Messages received.",
+                 offsetof(struct api_method, received));
+    add_messages(a, b, "grpc_server_msg_sent_total", "Messages sent.",
+                 offsetof(struct api_method, sent));
+    if (a->server != NULL) {
+        struct grpc_counts counts;
+        grpc_server_counts(a->server, &counts);
+        counter(b, "etcd_network_client_grpc_received_bytes_total",
+                counts.bytes_received, "Bytes received from clients.");
+        counter(b, "etcd_network_client_grpc_sent_bytes_total",
+                counts.bytes_sent, "Bytes sent to clients.");
+    }
+}
+
+/* --- the process --- */
+
+void api_metrics_process(struct buf *b)
+{
+    struct process_facts p;
+    process_facts(&p);
+    head(b, "process_cpu_seconds_total", "counter",
+         "User and system CPU time in seconds.");
+    add(b, "process_cpu_seconds_total %.2f\n", p.cpu_s);
+    head(b, "process_start_time_seconds", "gauge",
+         "When the process started, in seconds since 1970.");
+    add(b, "process_start_time_seconds %.2f\n", p.start_s);
+    gauge(b, "process_resident_memory_bytes", p.resident_bytes,
+          "Resident memory.");
+    gauge(b, "process_virtual_memory_bytes", p.virtual_bytes,
+          "Virtual memory.");
+    gauge(b, "process_open_fds", p.open_fds, "Open file descriptors.");
+    gauge(b, "process_max_fds", p.max_fds, "Most that may be open.");
+    gauge(b, "os_fd_used", p.open_fds, "Open file descriptors.");
+    gauge(b, "os_fd_limit", p.max_fds, "Most that may be open.");
+}
+
+/* What a turn does keeps all others waiting. */
+static void add_turns(struct api *a, struct buf *b)
+{
+    static const char name[] = "keelfs_loop_turn_duration_seconds";
+    const char *part;
+    const struct times *t;
+    head(b, name, "histogram",
+         "How long turns of the event loop took, by what took most of each.");
+    for (size_t i = 0; loop_turns(a->loop, i, &part, &t); i++) {
+        add_rows(b, name, "part", part, t);
+    }
+}
+
+void api_metrics(struct api *a, struct buf *to)
+{
+    add_server(a, to);
+    add_upkeep(a, to);
+    add_store(a, to);
+    add_rpcs(a, to);
+    add_turns(a, to);
+    api_metrics_process(to);
+    if (a->options.metrics != NULL) {
+        a->options.metrics(a->options.slow_arg, to);
+    }
+}

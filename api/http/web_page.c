@@ -1,0 +1,63 @@
+/* The web page for administrators, under /ui/.  It is nothing but files: what
+ * it shows, it asks as any client under /v3/. */
+
+#include "api/internal.h"
+#include "api/ui/files.h"
+
+#define TEXT "text/plain; charset=utf-8"
+
+/* Only these files run, they talk to this server alone, and nobody's page may
+ * show them inside his own. */
+#define POLICY                                                                 \
+    "default-src 'none'; script-src 'self'; style-src 'self'; "                \
+    "img-src 'self'; connect-src 'self'; base-uri 'none'; "                    \
+    "form-action 'none'; frame-ancestors 'none'; "                             \
+    "require-trusted-types-for 'script'"
+
+static void answer_file(struct grpc_http_request *r, const struct ui_file *f)
+{
+    const struct bytes etag = bytes_of(f->etag);
+    const struct bytes known = grpc_http_field(r, "if-none-match");
+    const bool is_known =
+        known.size > 0 && memmem(known.data, known.size, etag.data, etag.size);
+    grpc_http_add_field(r, "etag", etag);
+    grpc_http_add_field(r, "cache-control", bytes_of("no-cache"));
+    grpc_http_add_field(r, "content-security-policy", bytes_of(POLICY));
+    grpc_http_add_field(r, "referrer-policy", bytes_of("no-referrer"));
+    grpc_http_add_field(r, "x-content-type-options", bytes_of("nosniff"));
+    grpc_http_answer(r, is_known ? 304 : 200, f->type, f->data);
+}
+
+bool api_page(const struct api *a, struct grpc_http_request *r,
+              struct bytes method, struct bytes path)
+{
+    const struct bytes folder = bytes_of("/ui/");
+    if (!a->options.ui || !a->options.gateway) {
+        return false;
+    }
+    if (bytes_equal(path, bytes_of("/ui"))) {
+        grpc_http_add_field(r, "location", folder);
+        grpc_http_answer(r, 301, TEXT, bytes_of("Moved Permanently\n"));
+        return true;
+    }
+    if (!bytes_starts_with(path, folder)) {
+        return false;
+    }
+    const struct bytes name = bytes_after(path, folder.size);
+    size_t i = 0;
+    while (i < ui_files_count &&
+           !bytes_equal(name, bytes_of(ui_files[i].name))) {
+        i++;
+    }
+    if (i == ui_files_count) {
+        return false;
+    }
+    if (bytes_equal(method, bytes_of("GET")) ||
+        bytes_equal(method, bytes_of("HEAD"))) {
+        answer_file(r, &ui_files[i]);
+    } else {
+        grpc_http_add_field(r, "allow", bytes_of("GET, HEAD"));
+        grpc_http_answer(r, 405, TEXT, bytes_of("Method Not Allowed\n"));
+    }
+    return true;
+}

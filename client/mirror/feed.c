@@ -1,0 +1,573 @@
+/* What feeds the copy: a load in pages, then a watch from there on.
+ *
+ *   load --complete--> watch --missed something, or a gap--> load
+ *
+ * After a gap the cluster may have been restored, and may have reached the same
+ * revisions with other contents.  So the keys are loaded at the copy's own
+ * revision: whatever the history, the watch then resumes from a true state, and
+ * without a restore it misses no event.  If that revision is a put on a keelfs
+ * server, reading that one key is enough (struct mirror_witness).  If the
+ * cluster lacks the revision, the newest one is loaded.
+ *
+ * While it is loaded again the copy is brought up to date key by key, and each
+ * difference is told as a change; nobody is answered from it until that is
+ * complete.
+ */
+
+#include "client/mirror/internal.h"
+
+#include "client/client.h"
+
+#define PAGE_KEYS_MIN 16
+#define PAGE_KEYS_MAX 4096
+#define PAGE_BYTES    (UINT64_C(2) << 20)
+#define AGAIN_MS      300
+
+static const uint8_t zero[1];
+
+/* --- telling --- */
+
+static void tell(struct mirror *m, const struct kv_event *events, size_t count,
+                 const void *maker)
+{
+    struct kv_event *wanted = xcalloc(count, sizeof *wanted);
+    list_each_safe (at, &m->watches) {
+        struct kv_watch *w = container_of(at, struct kv_watch, link);
+        size_t wanted_count = 0;
+        for (size_t i = 0; i < count; i++) {
+            if (mirror_is_in(events[i].item.key, &w->keys)) {
+                wanted[wanted_count++] = events[i];
+            }
+        }
+        if (wanted_count > 0) {
+            w->maker = maker;
+            w->on_events(w, wanted, wanted_count, m->header);
+        }
+    }
+    free(wanted);
+}
+
+static bool is_kept(const struct mirror *m, struct bytes key)
+{
+    for (size_t i = 0; i < m->options.keys_count; i++) {
+        if (mirror_is_in(key, &m->options.keys[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- the witness --- */
+
+static void set_witness(struct mirror *m, const struct kv_item *item)
+{
+    struct mirror_witness *w = &m->witness;
+    if (item->ino != 0 && item->mtime_ns != 0) {
+        buf_clear(&w->key);
+        buf_append(&w->key, item->key);
+        w->revision = item->mod_revision;
+        w->mtime_ns = item->mtime_ns;
+        w->sum = item->value_sum;
+    }
+}
+
+static bool is_witness(const struct mirror_witness *w,
+                       const struct kv_range_result *r)
+{
+    return r->items_count == 1 && r->items[0].mod_revision == w->revision &&
+           r->items[0].mtime_ns == w->mtime_ns &&
+           r->items[0].value_sum == w->sum;
+}
+
+/* --- one change --- */
+
+/* `c`: what this mirror's own call did to the key; NULL: somebody else, who
+ * leaves the attributes alone. */
+static struct kv_event put(struct mirror *m, const struct kv_item *item,
+                           const struct mirror_change *c, int64_t now_ns)
+{
+    const struct mirror_entry *old = mirror_find(&m->keys, item->key);
+    now_ns = item->ino != 0 ? item->mtime_ns : now_ns;
+    const bool attached = old != NULL && old->lease != item->lease &&
+                          old->size == item->value_size &&
+                          old->sum == item->value_sum;
+    struct kv_event e = {.type = KV_EVENT_PUT,
+                         .attrs_only = c != NULL ? c->value_kept : attached};
+    struct mirror_entry *entry;
+    e.groups_changed =
+        mirror_set(&m->keys, item, now_ns, old != NULL && e.attrs_only, &entry);
+    if (item->value.size == item->value_size) {
+        mirror_keep_value(&m->keys, entry, item->value);
+    }
+    if (c != NULL && !c->attrs_kept) {
+        mirror_set_attrs(entry, c->attrs);
+    }
+    e.item = mirror_item(entry);
+    e.item.value = item->value;
+    return e;
+}
+
+static struct kv_event removal(struct mirror *m, struct mirror_entry *entry,
+                               int64_t revision, int64_t now_ns,
+                               struct buf *key)
+{
+    const struct kv_item was = mirror_item(entry);
+    /* After a restore too, a deletion is newer than the version it removes. */
+    revision = revision > was.mod_revision ? revision : was.mod_revision + 1;
+    buf_clear(key);
+    buf_append(key, was.key);
+    struct kv_event e = {.type = KV_EVENT_DELETE,
+                         .item = {.key = buf_bytes(key),
+                                  .mod_revision = revision,
+                                  .ino = was.ino,
+                                  .mtime_ns = now_ns}};
+    e.groups_changed = mirror_remove(&m->keys, entry, now_ns);
+    return e;
+}
+
+/* --- moves --- */
+
+#define MOVED_MAX 256
+
+static bool is_marker(struct bytes key)
+{
+    return key.size > 0 && key.data[key.size - 1] == '/';
+}
+
+/* The key that a put took its value from, in the same revision: the first that
+ * goes with that value and has not been taken.  Etcd has no moves; whoever puts
+ * what he deletes elsewhere means one. */
+static size_t source_of(const struct mirror *m, const struct kv_event *events,
+                        size_t count, size_t put, const bool *taken)
+{
+    const struct kv_item *to = &events[put].item;
+    for (size_t i = 0; i < count; i++) {
+        const struct mirror_entry *from =
+            events[i].type == KV_EVENT_DELETE && !taken[i]
+                ? mirror_find(&m->keys, events[i].item.key)
+                : NULL;
+        if (from != NULL && from->size == to->value_size &&
+            from->sum == to->value_sum && from->lease == to->lease &&
+            is_marker(from->node.key) == is_marker(to->key)) {
+            return i;
+        }
+    }
+    return count;
+}
+
+/* Of others' revisions: fills in moved_from and moved_to. */
+static void find_moves(const struct mirror *m, struct kv_event *events,
+                       size_t count)
+{
+    bool taken[MOVED_MAX] = {false};
+    for (size_t i = 0; count > 1 && count <= MOVED_MAX && i < count; i++) {
+        const size_t from = events[i].type == KV_EVENT_PUT
+                                ? source_of(m, events, count, i, taken)
+                                : count;
+        if (from < count) {
+            taken[from] = true;
+            events[i].moved_from = events[from].item.key;
+            events[from].moved_to = events[i].item.key;
+        }
+    }
+}
+
+/* What is known here of the key that it was; the own call's change has that. */
+static void take_along(const struct mirror *m, struct kv_event *e)
+{
+    const struct mirror_entry *from =
+        e->moved_from.size == 0 ? NULL : mirror_find(&m->keys, e->moved_from);
+    struct mirror_entry *to = mirror_find(&m->keys, e->item.key);
+    if (from != NULL && from != to) {
+        mirror_set_attrs(to, payload_bytes(from->attrs));
+        e->item.attrs = payload_bytes(to->attrs);
+    }
+}
+
+/* --- the watch --- */
+
+/* All events of one revision. */
+static void take(struct mirror *m, const struct kv_event *events, size_t count)
+{
+    const int64_t revision = events[0].item.mod_revision;
+    const int64_t now_ns = mirror_wall_ns();
+    struct mirror_ask *own = mirror_written(m, revision);
+    struct kv_event *told = xcalloc(count, sizeof *told);
+    struct buf unused = {0};
+    size_t told_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (events[i].type == KV_EVENT_PUT && m->witness.revision != revision) {
+            set_witness(m, &events[i].item);
+        }
+        if (is_kept(m, events[i].item.key)) {
+            told[told_count++] = events[i];
+        }
+    }
+    count = told_count;
+    told_count = 0;
+    if (own == NULL && m->plain) {
+        find_moves(m, told, count);
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct kv_event e = told[i];
+        const struct mirror_change *c =
+            own == NULL || !m->plain
+                ? NULL
+                : mirror_plan_change(&own->plan, e.item.key);
+        struct mirror_entry *there = mirror_find(&m->keys, e.item.key);
+        struct kv_event *to = &told[told_count];
+        if (e.type == KV_EVENT_PUT) {
+            *to = put(m, &e.item, c, now_ns);
+            to->moved_from = c != NULL ? c->moved_from : e.moved_from;
+            if (m->plain) {
+                take_along(m, to);
+            } else {
+                to->attrs_only = e.attrs_only;
+            }
+            told_count++;
+        } else if (there != NULL) {
+            *to = removal(m, there, revision,
+                          m->plain ? now_ns : e.item.mtime_ns, &unused);
+            to->item.key = e.item.key; /* lives as long as the events */
+            to->moved_to = c != NULL ? c->moved_to : e.moved_to;
+            told_count++;
+        }
+    }
+    m->revision = revision;
+    m->header.revision = revision;
+    if (told_count > 0) {
+        tell(m, told, told_count, own == NULL ? NULL : own->maker);
+    }
+    buf_fini(&unused);
+    free(told);
+    if (own != NULL) {
+        mirror_write_is_over(own);
+    }
+    mirror_moved_on(m);
+}
+
+static void on_events(struct kv_watch *watch, const struct kv_event *events,
+                      size_t count, struct kv_header header)
+{
+    struct mirror *m = container_of(watch, struct mirror, feed);
+    m->header.cluster_id = header.cluster_id;
+    m->header.member_id = header.member_id;
+    m->header.raft_term = header.raft_term;
+    for (size_t i = 0; i < count;) {
+        const size_t first = i;
+        const int64_t revision = events[i].item.mod_revision;
+        while (i < count && events[i].item.mod_revision == revision) {
+            i++;
+        }
+        take(m, events + first, i - first);
+    }
+}
+
+static void begin_watch(struct mirror *m);
+static void begin_load(struct mirror *m);
+
+static void retry_at(struct mirror *m, int64_t at_ns)
+{
+    m->again_ns = at_ns;
+    mirror_wake_at(m, at_ns);
+}
+
+static void on_end(struct kv_watch *watch, enum status why,
+                   int64_t compact_revision)
+{
+    struct mirror *m = container_of(watch, struct mirror, feed);
+    (void)compact_revision;
+    m->feeds = false;
+    if (m->stopping) {
+        return;
+    }
+    if (why == ST_COMPACTED) {
+        m->is_intact = false;
+        begin_load(m);
+        return;
+    }
+    if (m->options.on_state != NULL) {
+        m->options.on_state(m->options.arg, why);
+    }
+    retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
+}
+
+static void begin_watch(struct mirror *m)
+{
+    /* Of everything: so each revision has an event, and the copy's revision is
+     * the cluster's. */
+    m->feed = (struct kv_watch){.keys = {{zero, 1}, {zero, 1}},
+                                .start_revision = m->revision + 1,
+                                .on_events = on_events,
+                                .on_end = on_end};
+    m->feeds = true;
+    kv_watch(m->remote, &m->feed);
+}
+
+/* --- the load --- */
+
+/* A version that the copy does not have; what it has keeps its age. */
+static void take_item(struct mirror *m, const struct kv_item *item,
+                      int64_t now_ns)
+{
+    struct mirror_entry *old = mirror_find(&m->keys, item->key);
+    /* An intact copy must not get a witness before all of it is verified. */
+    if (item->mod_revision == m->load_revision && !m->is_intact) {
+        set_witness(m, item);
+    }
+    if (old != NULL && mirror_is_version(old, item)) {
+        old->load = m->load;
+        return;
+    }
+    m->is_intact = false;
+    /* Etcd has no attributes: a mode that was set here outlives a restore. */
+    const bool keeps_attrs = old != NULL && item->ino == 0 &&
+                             old->create_revision == item->create_revision;
+    struct buf attrs = {0};
+    buf_append(&attrs, keeps_attrs ? payload_bytes(old->attrs) : BYTES_NONE);
+    const struct mirror_change change = {.attrs = buf_bytes(&attrs)};
+    /* Watchers rely on a key's revisions to grow for as long as it exists. */
+    if (old != NULL && (old->create_revision != item->create_revision ||
+                        old->mod_revision >= item->mod_revision)) {
+        struct buf key = {0};
+        const struct kv_event gone =
+            removal(m, old, item->mod_revision - 1, now_ns, &key);
+        tell(m, &gone, 1, NULL);
+        buf_fini(&key);
+    }
+    const bool is_replaced = mirror_find(&m->keys, item->key) == NULL;
+    const struct kv_event e =
+        put(m, item, keeps_attrs && is_replaced ? &change : NULL, now_ns);
+    buf_fini(&attrs);
+    mirror_find(&m->keys, item->key)->load = m->load;
+    tell(m, &e, 1, NULL);
+}
+
+static void remove_unseen(struct mirror *m)
+{
+    struct buf key = {0};
+    struct omap_node *node = omap_first(&m->keys.entries);
+    while (node != NULL) {
+        struct mirror_entry *entry =
+            container_of(node, struct mirror_entry, node);
+        node = omap_next(node);
+        if (entry->load != m->load) {
+            m->is_intact = false;
+            const struct kv_event e =
+                removal(m, entry, m->load_revision, mirror_wall_ns(), &key);
+            tell(m, &e, 1, NULL);
+        }
+    }
+    buf_fini(&key);
+}
+
+static void ask_page(struct mirror *m);
+
+static void loaded(struct mirror *m)
+{
+    const bool is_history_lost = m->was_loaded && !m->is_intact;
+    if (is_history_lost && m->options.on_history_lost != NULL) {
+        m->options.on_history_lost(m->revision, m->load_revision);
+    }
+    mirror_end_lost_writes(m);
+    m->is_loaded = m->was_loaded = m->is_intact = true;
+    m->loaded_ns = loop_now_ns();
+    m->keys.loads = false;
+    m->revision = m->load_revision;
+    if (m->options.client != NULL) {
+        client_release_watches(m->options.client,
+                               is_history_lost ? m->revision + 1 : 0);
+    }
+    begin_watch(m);
+    if (m->options.on_state != NULL) {
+        m->options.on_state(m->options.arg, ST_OK);
+    }
+    mirror_moved_on(m);
+}
+
+/* Ends a request of the load.  False: the load starts over, now or later. */
+static bool accept_response(struct mirror *m)
+{
+    const struct kv_call *call = &m->page.call;
+    const bool is_missing =
+        call->status == ST_COMPACTED || call->status == ST_FUTURE_REVISION;
+    m->loads = false;
+    if (m->stopping) {
+        return false;
+    }
+    if (m->page_epoch != m->epoch) {
+        begin_load(m);
+        return false;
+    }
+    if (is_missing && m->is_intact) {
+        m->is_intact = false;
+        begin_load(m);
+        return false;
+    }
+    if (call->status != ST_OK) {
+        if (!is_missing && m->options.on_state != NULL) {
+            m->options.on_state(m->options.arg, call->status);
+        }
+        retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
+        return false;
+    }
+    struct kv_status status;
+    kv_status(m->remote, &status);
+    m->plain = status.plain;
+    if (m->load_revision == 0) {
+        m->load_revision = call->header.revision;
+    }
+    m->header = call->header;
+    m->header.revision = m->load_revision;
+    return true;
+}
+
+static void witness_came(struct kv_call *call)
+{
+    struct mirror *m = container_of(call, struct mirror, page.call);
+    if (!accept_response(m)) {
+        return;
+    }
+    if (is_witness(&m->witness, &m->page.result)) {
+        loaded(m);
+    } else {
+        m->is_intact = false; /* another history */
+        begin_load(m);
+    }
+}
+
+static void page_came(struct kv_call *call)
+{
+    struct mirror *m = container_of(call, struct mirror, page.call);
+    const struct kv_range_result *r = &m->page.result;
+    if (!accept_response(m)) {
+        return;
+    }
+    const int64_t now_ns = mirror_wall_ns();
+    uint64_t size = 0;
+    for (size_t i = 0; i < r->items_count; i++) {
+        take_item(m, &r->items[i], now_ns);
+        size += r->items[i].key.size + r->items[i].value_size + 64;
+    }
+    m->page_limit *= size < PAGE_BYTES / 4 ? 4 : 1;
+    m->page_limit = size > PAGE_BYTES ? m->page_limit / 4 : m->page_limit;
+    m->page_limit = m->page_limit < PAGE_KEYS_MIN   ? PAGE_KEYS_MIN
+                    : m->page_limit > PAGE_KEYS_MAX ? PAGE_KEYS_MAX
+                                                    : m->page_limit;
+    if (r->more && r->items_count > 0) {
+        buf_clear(&m->page_key);
+        buf_append(&m->page_key, r->items[r->items_count - 1].key);
+        buf_append_byte(&m->page_key, 0);
+    } else {
+        buf_clear(&m->page_key);
+        m->page_range++;
+    }
+    if (m->page_range < m->options.keys_count) {
+        ask_page(m);
+    } else {
+        remove_unseen(m);
+        loaded(m);
+    }
+}
+
+static void ask_keys(struct mirror *m, struct kv_keys keys,
+                     void (*done)(struct kv_call *call))
+{
+    m->page = (struct kv_range){.call = {.done = done},
+                                .spec = {.keys = keys,
+                                         .limit = m->page_limit,
+                                         .keys_only = !m->plain,
+                                         .revision = m->load_revision}};
+    m->page_epoch = m->epoch;
+    m->loads = true;
+    kv_range(m->remote, &m->page);
+}
+
+static void ask_page(struct mirror *m)
+{
+    struct kv_keys keys = m->options.keys[m->page_range];
+    if (m->page_key.size > 0) {
+        keys.key = buf_bytes(&m->page_key);
+    }
+    ask_keys(m, keys, page_came);
+}
+
+static void begin_load(struct mirror *m)
+{
+    m->is_loaded = false;
+    m->keys.loads = !m->was_loaded;
+    m->load++;
+    m->load_revision = m->is_intact ? m->revision : 0;
+    m->page_range = 0;
+    m->page_limit = PAGE_KEYS_MIN;
+    m->again_ns = 0;
+    buf_clear(&m->page_key);
+    if (m->load_revision > 0 && m->witness.revision == m->load_revision) {
+        ask_keys(m, (struct kv_keys){.key = buf_bytes(&m->witness.key)},
+                 witness_came);
+    } else {
+        m->witness.revision = 0;
+        ask_page(m);
+    }
+}
+
+/* --- what no revision stands for --- */
+
+void mirror_feed_attrs(struct mirror *m, struct mirror_ask *a)
+{
+    for (size_t i = 0; i < a->plan.changes_count; i++) {
+        const struct mirror_change *c = &a->plan.changes[i];
+        struct mirror_entry *entry = mirror_find(&m->keys, c->key);
+        if (entry != NULL && !c->attrs_kept) {
+            mirror_set_attrs(entry, c->attrs);
+            const struct kv_event e = {.type = KV_EVENT_PUT,
+                                       .item = mirror_item(entry),
+                                       .attrs_only = true};
+            tell(m, &e, 1, a->maker);
+        }
+    }
+}
+
+/* --- life --- */
+
+void mirror_feed_verify(struct mirror *m)
+{
+    mirror_feed_stop(m);
+    if (m->loads) {
+        kv_cancel(m->remote, &m->page.call); /* its end restarts the load */
+    } else if (m->is_loaded) { /* otherwise a retry is scheduled */
+        m->is_loaded = false;
+        /* A server that ends every watch must not be read in a tight loop. */
+        retry_at(m, m->loaded_ns + AGAIN_MS * NS_PER_MS);
+    }
+}
+
+void mirror_feed_on_time(struct mirror *m, int64_t now_ns)
+{
+    if (m->again_ns == 0) {
+        return;
+    }
+    if (now_ns < m->again_ns) {
+        mirror_wake_at(m, m->again_ns);
+        return;
+    }
+    m->again_ns = 0;
+    if (m->is_loaded) {
+        begin_watch(m);
+    } else {
+        begin_load(m);
+    }
+}
+
+void mirror_feed_begin(struct mirror *m)
+{
+    begin_load(m);
+}
+
+void mirror_feed_stop(struct mirror *m)
+{
+    if (m->feeds) {
+        kv_unwatch(m->remote, &m->feed);
+        m->feeds = false;
+    }
+}

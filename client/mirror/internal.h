@@ -1,0 +1,232 @@
+/* What the mirror's files share. */
+#ifndef CLIENT_MIRROR_INTERNAL_H
+#define CLIENT_MIRROR_INTERNAL_H
+
+#include "client/arena.h"
+#include "client/mirror/mirror.h"
+#include "lib/base/buf.h"
+#include "lib/base/hmap.h"
+#include "lib/base/list.h"
+#include "lib/base/omap.h"
+#include "lib/base/payload.h"
+
+#define NS_PER_MS INT64_C(1000000)
+
+/* --- keys.c: the copy --- */
+
+struct mirror_entry {
+    struct omap_node node;
+    struct list recent;    /* while its value is kept */
+    struct payload *value; /* NULL: not kept, unless it is empty */
+    struct payload *attrs;
+    int64_t create_revision, mod_revision, version, lease;
+    int64_t mtime_ns, written_ns;
+    uint64_t size, ino; /* ino: 0 where the store has none */
+    uint32_t sum;
+    uint32_t load; /* the last one that has seen it */
+    uint8_t key[];
+};
+
+/* When the entries of a directory last changed. */
+struct mirror_group {
+    struct hmap_node node;
+    int64_t mtime_ns;
+    size_t size;
+    uint8_t name[];
+};
+
+struct mirror_keys {
+    struct omap entries;
+    struct hmap groups;
+    struct list recent; /* the one used last at the end */
+    size_t recent_size;
+    bool loads; /* what comes was there before */
+};
+
+void mirror_keys_init(struct mirror_keys *k);
+void mirror_keys_fini(struct mirror_keys *k);
+struct mirror_entry *mirror_find(const struct mirror_keys *k, struct bytes key);
+/* Any key begins with it. */
+bool mirror_has_below(const struct mirror_keys *k, struct bytes beginning);
+/* Takes over a version; returns how many groups it made (kv_event). */
+uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
+                    int64_t now_ns, bool same_bytes, struct mirror_entry **ret);
+uint32_t mirror_remove(struct mirror_keys *k, struct mirror_entry *e,
+                       int64_t now_ns);
+void mirror_keep_value(struct mirror_keys *k, struct mirror_entry *e,
+                       struct bytes value);
+void mirror_set_attrs(struct mirror_entry *e, struct bytes attrs);
+/* The same version, and not one of another history with its revision. */
+bool mirror_is_version(const struct mirror_entry *e,
+                       const struct kv_item *item);
+bool mirror_has_value(const struct mirror_entry *e);
+/* Without value. */
+struct kv_item mirror_item(const struct mirror_entry *e);
+bool mirror_peek(const struct mirror_keys *k, struct bytes key,
+                 struct kv_item *ret);
+bool mirror_is_in(struct bytes key, const struct kv_keys *keys);
+/* False: a value is not there; all that spec asks for is to be fetched. */
+bool mirror_query(struct mirror_keys *k, struct arena *a,
+                  const struct kv_range_spec *spec,
+                  struct kv_range_result *ret);
+
+/* --- plan.c: a transaction, tried on the copy --- */
+
+/* What becomes of one key. */
+struct mirror_change {
+    struct bytes key;
+    bool there;
+    bool value_kept, lease_kept; /* those that the key has */
+    bool attrs_kept;
+    struct bytes value;
+    int64_t lease;
+    struct bytes attrs;
+    struct bytes moved_from, moved_to;
+};
+
+struct mirror_level {
+    const struct kv_txn_spec *spec;
+    bool holds;
+    bool beside; /* others: whichever way it takes is right */
+};
+
+struct mirror_plan {
+    struct mirror_change *changes;
+    size_t changes_count, changes_capacity;
+    struct mirror_level levels[KV_TXN_DEPTH_MAX];
+    size_t levels_count;
+    struct kv_compare *guards;
+    size_t guards_count, guards_capacity;
+    bool writes; /* there is something to send */
+    struct kv_keys missing;
+    int64_t *counts; /* of deletions and moves, in order */
+    size_t counts_count, counts_capacity;
+    struct kv_txn_spec sent; /* what to send */
+};
+
+/* ST_OK; ST_NOT_FOUND: the values of p->missing are to be fetched;
+ * ST_UNSUPPORTED, ST_TOO_MANY_OPS.  Everything is a's. */
+enum status mirror_plan(struct mirror_keys *k, struct arena *a,
+                        const struct kv_txn_spec *spec,
+                        struct mirror_plan *ret) MUST_USE;
+/* The answer took the way that was planned. */
+bool mirror_plan_was_taken(const struct mirror_plan *p,
+                           const struct kv_txn_result *answer);
+/* For a store that knows moves and attribute records: the same way, with the
+ * operations as they are. */
+enum status mirror_plan_whole(struct mirror_keys *k, struct arena *a,
+                              const struct kv_txn_spec *spec,
+                              struct mirror_plan *ret) MUST_USE;
+bool mirror_plan_was_done(struct mirror_plan *p, struct arena *a,
+                          const struct kv_txn_result *answer,
+                          bool *ret_changed);
+const struct mirror_change *mirror_plan_change(const struct mirror_plan *p,
+                                               struct bytes key);
+/* The results, from what there is now.  False: as mirror_query(); *missing. */
+bool mirror_plan_results(struct mirror_keys *k, struct arena *a,
+                         const struct mirror_plan *p, struct kv_txn_result *ret,
+                         struct kv_keys *missing);
+
+/* --- mirror.c: what is asked --- */
+
+enum mirror_stage {
+    ASK_NEW,
+    ASK_SYNCING, /* for the cluster's revision */
+    ASK_WAITING, /* for the copy to have a revision */
+    ASK_FETCHING,
+    ASK_SENT,   /* to the cluster */
+    ASK_WRITTEN /* its events are to come */
+};
+
+struct mirror_ask {
+    struct list link; /* in mirror.asks */
+    struct mirror *mirror;
+    struct kv_call *call; /* NULL: answered, but its events are awaited */
+    const void *maker;
+    enum mirror_stage stage;
+    bool is_txn;
+    bool plain; /* as the store was when the transaction was planned */
+    bool synced;
+    bool done;      /* it changed nothing: only its results are missing */
+    int64_t needs;  /* revision */
+    uint64_t epoch; /* of the mirror, when the cluster was last asked */
+    int64_t deadline_ns;
+    struct arena arena;
+    struct mirror_plan plan;
+    struct buf from, end; /* of what is fetched */
+    union {
+        struct kv_range range;
+        struct kv_txn txn;
+        struct kv_lease lease;
+        struct kv_compact compact;
+    } inner;
+};
+
+/* A put on a keelfs server. Its commit time identifies the history up to it. */
+struct mirror_witness {
+    struct buf key;
+    int64_t revision, mtime_ns; /* revision 0: there is none */
+    uint32_t sum;
+};
+
+struct mirror {
+    struct kv kv;
+    struct kv *remote;
+    struct mirror_options options;
+    struct loop *loop;
+    struct loop_hook hook;
+    struct loop_timer *timer;
+    int64_t timer_ns; /* 0: off */
+    bool stopping;
+    bool plain; /* the store knows nothing of lib/proto/extension.h */
+
+    struct mirror_keys keys;
+    int64_t revision; /* everything up to here is in the copy, and told */
+    struct kv_header header;
+    /* Counts gaps. Revisions from an earlier epoch may be of a lost history. */
+    uint64_t epoch;
+
+    struct list asks;    /* all that are under way */
+    struct list over;    /* kv_call.link: to be told so */
+    struct list watches; /* kv_watch.link */
+    bool looks;          /* some of asks can go on */
+
+    /* The feed; see feed.c. */
+    struct kv_watch feed;
+    struct kv_range page;
+    struct buf page_key;
+    bool feeds, loads, is_loaded, was_loaded;
+    bool is_intact; /* the copy is the state at `revision`, in some history */
+    struct mirror_witness witness;
+    uint64_t page_epoch;
+    int64_t loaded_ns; /* when the last load ended */
+    size_t page_range; /* of options.keys */
+    int64_t page_limit;
+    int64_t load_revision;
+    uint32_t load;
+    int64_t again_ns; /* 0: nothing is to be tried again */
+};
+
+/* The copy has moved on: who waits for that. */
+void mirror_moved_on(struct mirror *m);
+/* The write that made the revision; NULL: none of ours. */
+struct mirror_ask *mirror_written(struct mirror *m, int64_t revision);
+/* Its events have been told. */
+void mirror_write_is_over(struct mirror_ask *a);
+/* A load is complete. Ends the writes whose events will never come. */
+void mirror_end_lost_writes(struct mirror *m);
+/* The cluster may have another history now. */
+void mirror_on_gap(void *mirror);
+void mirror_wake_at(struct mirror *m, int64_t at_ns);
+int64_t mirror_wall_ns(void);
+
+/* --- feed.c --- */
+void mirror_feed_begin(struct mirror *m);
+void mirror_feed_stop(struct mirror *m);
+void mirror_feed_on_time(struct mirror *m, int64_t now_ns);
+/* Stops the watch until the copy has been compared with the cluster. */
+void mirror_feed_verify(struct mirror *m);
+/* Tells of changes that no revision stands for. */
+void mirror_feed_attrs(struct mirror *m, struct mirror_ask *a);
+
+#endif

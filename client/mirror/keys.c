@@ -1,0 +1,372 @@
+/* The copy: keys in order, when their directories changed, the last values. */
+
+#include "client/mirror/internal.h"
+#include "lib/base/hash/crc32c.h"
+
+#define RECENT_SIZE_MAX ((size_t)64 << 20)
+/* Directories of one key that are looked at: one made of slashes has many. */
+#define LEVELS_MAX     512u
+#define GROUP_SIZE_MAX 4096u
+
+void mirror_keys_init(struct mirror_keys *k)
+{
+    list_init(&k->recent);
+}
+
+static struct mirror_entry *entry_of(struct omap_node *node)
+{
+    return node == NULL ? NULL : container_of(node, struct mirror_entry, node);
+}
+
+struct mirror_entry *mirror_find(const struct mirror_keys *k, struct bytes key)
+{
+    return entry_of(omap_find(&k->entries, key));
+}
+
+bool mirror_has_below(const struct mirror_keys *k, struct bytes beginning)
+{
+    const struct omap_node *node = omap_from(&k->entries, beginning);
+    return node != NULL && bytes_starts_with(node->key, beginning);
+}
+
+/* The next modification time: it grows even if the clock does not. */
+static int64_t later(int64_t old_ns, int64_t now_ns)
+{
+    return now_ns > old_ns ? now_ns : old_ns + (old_ns < INT64_MAX);
+}
+
+/* --- directories --- */
+
+static struct mirror_group *group_find(const struct mirror_keys *k,
+                                       struct bytes name)
+{
+    struct hmap_node *node = hmap_first(&k->groups, hash_bytes(name, 1));
+    while (node != NULL) {
+        struct mirror_group *g = container_of(node, struct mirror_group, node);
+        if (bytes_equal((struct bytes){g->name, g->size}, name)) {
+            return g;
+        }
+        node = hmap_next(node);
+    }
+    return NULL;
+}
+
+static void group_touch(struct mirror_keys *k, struct bytes name,
+                        int64_t now_ns)
+{
+    struct mirror_group *g = group_find(k, name);
+    if (g == NULL) {
+        g = xcalloc(1, sizeof *g + name.size);
+        memcpy(g->name, name.data, name.size);
+        g->size = name.size;
+        hmap_insert(&k->groups, &g->node, hash_bytes(name, 1));
+    }
+    if (!k->loads || now_ns > g->mtime_ns) {
+        g->mtime_ns = later(g->mtime_ns, now_ns);
+    }
+}
+
+static void group_end(struct mirror_keys *k, struct bytes name)
+{
+    struct mirror_group *g = group_find(k, name);
+    if (g != NULL) {
+        hmap_remove(&k->groups, &g->node);
+        free(g);
+    }
+}
+
+/* An entry has come to, or gone from, the directories of a key that is not in
+ * the copy at the moment. */
+static uint32_t groups_changed(struct mirror_keys *k, struct bytes key,
+                               bool comes, int64_t now_ns)
+{
+    uint32_t count = 0;
+    bool marker = key.size > 0 && key.data[key.size - 1] == '/';
+    size_t size = key.size < GROUP_SIZE_MAX ? key.size : GROUP_SIZE_MAX;
+    for (; size > 0 && count < LEVELS_MAX; size--) {
+        const struct bytes name = {key.data, size};
+        if (key.data[size - 1] != '/') {
+            continue;
+        }
+        const bool others = mirror_has_below(k, name);
+        if (others || comes) {
+            if (!others || !marker) {
+                group_touch(k, name, now_ns);
+            }
+        } else {
+            group_end(k, name);
+        }
+        if (others) {
+            break;
+        }
+        marker = false;
+        count++;
+    }
+    return count;
+}
+
+/* --- values --- */
+
+bool mirror_has_value(const struct mirror_entry *e)
+{
+    return e->size == 0 || e->value != NULL;
+}
+
+static void drop_value(struct mirror_keys *k, struct mirror_entry *e)
+{
+    if (e->value != NULL) {
+        k->recent_size -= e->value->size;
+        list_remove(&e->recent);
+        payload_drop(e->value);
+        e->value = NULL;
+    }
+}
+
+void mirror_keep_value(struct mirror_keys *k, struct mirror_entry *e,
+                       struct bytes value)
+{
+    must(value.size == e->size);
+    drop_value(k, e);
+    if (value.size == 0) {
+        return;
+    }
+    e->value = payload_copy_of(value);
+    k->recent_size += value.size;
+    list_push(&k->recent, &e->recent);
+    while (k->recent_size > RECENT_SIZE_MAX && k->recent.next != &e->recent) {
+        drop_value(k,
+                   container_of(k->recent.next, struct mirror_entry, recent));
+    }
+}
+
+/* --- changes --- */
+
+void mirror_set_attrs(struct mirror_entry *e, struct bytes attrs)
+{
+    payload_drop(e->attrs);
+    e->attrs = attrs.size > 0 ? payload_copy_of(attrs) : NULL;
+}
+
+bool mirror_is_version(const struct mirror_entry *e, const struct kv_item *item)
+{
+    return e->mod_revision == item->mod_revision &&
+           e->create_revision == item->create_revision &&
+           e->version == item->version && e->lease == item->lease &&
+           e->size == item->value_size && e->sum == item->value_sum &&
+           (item->ino == 0 ||
+            bytes_equal(payload_bytes(e->attrs), item->attrs));
+}
+
+static struct mirror_entry *entry_new(struct mirror_keys *k, struct bytes key)
+{
+    struct mirror_entry *e = xcalloc(1, sizeof *e + key.size);
+    memcpy(e->key, key.data, key.size);
+    e->node.key = (struct bytes){e->key, key.size};
+    list_init(&e->recent);
+    must(omap_insert(&k->entries, &e->node) == NULL);
+    return e;
+}
+
+uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
+                    int64_t now_ns, bool same_bytes, struct mirror_entry **ret)
+{
+    struct mirror_entry *e = mirror_find(k, item->key);
+    uint32_t made = 0;
+    if (e == NULL) {
+        made = groups_changed(k, item->key, true, now_ns);
+        e = entry_new(k, item->key);
+    }
+    if (item->ino != 0) { /* the store knows better */
+        e->mtime_ns = item->mtime_ns;
+        e->written_ns = item->written_ns;
+        mirror_set_attrs(e, item->attrs);
+    } else if (!same_bytes) {
+        e->mtime_ns = later(e->mtime_ns, now_ns);
+    }
+    e->ino = item->ino;
+    drop_value(k, e);
+    e->create_revision = item->create_revision;
+    e->mod_revision = item->mod_revision;
+    e->version = item->version;
+    e->lease = item->lease;
+    e->size = item->value_size;
+    e->sum = item->value_sum;
+    *ret = e;
+    return made;
+}
+
+static void entry_free(struct mirror_keys *k, struct mirror_entry *e)
+{
+    drop_value(k, e);
+    payload_drop(e->attrs);
+    free(e);
+}
+
+uint32_t mirror_remove(struct mirror_keys *k, struct mirror_entry *e,
+                       int64_t now_ns)
+{
+    omap_remove(&k->entries, &e->node);
+    const uint32_t gone = groups_changed(k, e->node.key, false, now_ns);
+    entry_free(k, e);
+    return gone;
+}
+
+void mirror_keys_fini(struct mirror_keys *k)
+{
+    struct omap_node *node;
+    struct hmap_node *group;
+    while ((node = omap_first(&k->entries)) != NULL) {
+        omap_remove(&k->entries, node);
+        entry_free(k, entry_of(node));
+    }
+    while ((group = hmap_any(&k->groups)) != NULL) {
+        hmap_remove(&k->groups, group);
+        free(container_of(group, struct mirror_group, node));
+    }
+    hmap_fini(&k->groups);
+}
+
+/* --- what there is --- */
+
+struct kv_item mirror_item(const struct mirror_entry *e)
+{
+    const uint64_t hash = hash_bytes(e->node.key, (uint64_t)e->create_revision);
+    return (struct kv_item){.key = e->node.key,
+                            .value_size = e->size,
+                            .value_sum = e->sum,
+                            .create_revision = e->create_revision,
+                            .mod_revision = e->mod_revision,
+                            .version = e->version,
+                            .lease = e->lease,
+                            .ino = e->ino != 0 ? e->ino
+                                   : hash != 0 ? hash
+                                               : 1,
+                            .mtime_ns = e->mtime_ns,
+                            .written_ns = e->written_ns,
+                            .attrs = payload_bytes(e->attrs)};
+}
+
+static struct kv_item item_of_group(const struct mirror_keys *k,
+                                    struct bytes name)
+{
+    const struct mirror_group *g = group_find(k, name);
+    const struct mirror_entry *marker = mirror_find(k, name);
+    return (struct kv_item){
+        .key = name,
+        .group = true,
+        .ino = marker == NULL ? 0 : marker->ino, /* the directory's */
+        .mtime_ns = g == NULL ? 0 : g->mtime_ns,
+        .attrs = marker == NULL ? BYTES_NONE : payload_bytes(marker->attrs)};
+}
+
+bool mirror_peek(const struct mirror_keys *k, struct bytes key,
+                 struct kv_item *ret)
+{
+    if (key.size > 0 && key.data[key.size - 1] == '/') {
+        *ret = item_of_group(k, key);
+        ret->key = BYTES_NONE;
+        return mirror_has_below(k, key);
+    }
+    const struct mirror_entry *e = mirror_find(k, key);
+    if (e != NULL) {
+        *ret = mirror_item(e);
+        ret->key = BYTES_NONE;
+    }
+    return e != NULL;
+}
+
+bool mirror_is_in(struct bytes key, const struct kv_keys *keys)
+{
+    if (keys->end.size == 0) {
+        return bytes_equal(key, keys->key);
+    }
+    const bool open = keys->end.size == 1 && keys->end.data[0] == 0;
+    return bytes_compare(key, keys->key) >= 0 &&
+           (open || bytes_compare(key, keys->end) < 0);
+}
+
+/* The group that the key is shown in; empty: none. */
+static struct bytes group_of(const struct kv_range_spec *spec, struct bytes key)
+{
+    if (!spec->grouped || spec->group_from >= key.size) {
+        return BYTES_NONE;
+    }
+    const uint8_t *slash =
+        memchr(key.data + spec->group_from, '/', key.size - spec->group_from);
+    return slash == NULL
+               ? BYTES_NONE
+               : (struct bytes){key.data, (size_t)(slash - key.data) + 1};
+}
+
+/* The first key behind all that begin with it. */
+static struct omap_node *behind(const struct mirror_keys *k, struct bytes group)
+{
+    struct buf end = {0};
+    buf_append(&end, group);
+    end.data[end.size - 1]++; /* '/' and no more */
+    struct omap_node *node = omap_from(&k->entries, buf_bytes(&end));
+    buf_fini(&end);
+    return node;
+}
+
+struct items {
+    struct kv_item *all;
+    size_t count, capacity;
+};
+
+static void add_item(struct arena *a, struct items *to, struct kv_item item)
+{
+    if (to->count == to->capacity) {
+        const size_t capacity = to->capacity * 2 + 8;
+        struct kv_item *all = arena_new(a, capacity, sizeof all[0]);
+        if (to->count > 0) {
+            memcpy(all, to->all, to->count * sizeof all[0]);
+        }
+        to->all = all;
+        to->capacity = capacity;
+    }
+    to->all[to->count++] = item;
+}
+
+/* The entry is used: its value stays longer. */
+static struct bytes value_of(struct mirror_keys *k, struct mirror_entry *e)
+{
+    if (e->value != NULL) {
+        list_remove(&e->recent);
+        list_push(&k->recent, &e->recent);
+    }
+    return payload_bytes(e->value);
+}
+
+bool mirror_query(struct mirror_keys *k, struct arena *a,
+                  const struct kv_range_spec *spec, struct kv_range_result *ret)
+{
+    struct items items = {0};
+    struct omap_node *node = omap_from(&k->entries, spec->keys.key);
+    *ret = (struct kv_range_result){0};
+    while (node != NULL && mirror_is_in(node->key, &spec->keys)) {
+        const struct bytes group = group_of(spec, node->key);
+        const bool full = spec->limit > 0 && items.count == (size_t)spec->limit;
+        ret->more |= full;
+        if (full && spec->count_bounded) {
+            break;
+        }
+        ret->count++;
+        if (!full && !spec->count_only) {
+            struct mirror_entry *e = entry_of(node);
+            struct kv_item item =
+                group.size > 0 ? item_of_group(k, group) : mirror_item(e);
+            if (group.size == 0 && !spec->keys_only) {
+                if (!mirror_has_value(e)) {
+                    return false;
+                }
+                item.value = value_of(k, e);
+            }
+            add_item(a, &items, item);
+        }
+        node = group.size > 0 ? behind(k, group) : omap_next(node);
+    }
+    ret->items = items.all;
+    ret->items_count = items.count;
+    return true;
+}

@@ -1,0 +1,725 @@
+/* A transaction tried on the copy, and what etcd is to be asked for it.
+ *
+ * The way through compares and branches is found here, and all operations on it
+ * are carried out on an overlay: what is left is at most one change for each
+ * key.  What is sent has the same compares, nested as they were, in the branch
+ * that was taken the changes, and in the other nothing; and, as guards,
+ * compares of what the changes were made from.  So either the cluster goes the
+ * same way and does the same, or it does nothing.
+ */
+
+#include "client/mirror/internal.h"
+#include "lib/base/hash/crc32c.h"
+
+#define MOVES_MAX 60 /* two operations each, of etcd's 128 */
+
+struct planning {
+    struct mirror_keys *keys;
+    struct arena *arena;
+    struct mirror_plan *plan;
+};
+
+/* --- growing arrays in the arena --- */
+
+static void *grown(struct arena *a, void *old, size_t count, size_t *capacity,
+                   size_t size)
+{
+    if (count < *capacity) {
+        return old;
+    }
+    *capacity = *capacity * 2 + 8;
+    void *more = arena_new(a, *capacity, size);
+    if (count > 0) {
+        memcpy(more, old, count * size);
+    }
+    return more;
+}
+
+static void add_count(struct planning *p, int64_t count)
+{
+    struct mirror_plan *plan = p->plan;
+    plan->counts = grown(p->arena, plan->counts, plan->counts_count,
+                         &plan->counts_capacity, sizeof plan->counts[0]);
+    plan->counts[plan->counts_count++] = count;
+}
+
+static void guard(struct planning *p, struct kv_compare compare)
+{
+    struct mirror_plan *plan = p->plan;
+    plan->guards = grown(p->arena, plan->guards, plan->guards_count,
+                         &plan->guards_capacity, sizeof plan->guards[0]);
+    plan->guards[plan->guards_count++] = compare;
+}
+
+static void add_guard(struct planning *p, struct bytes key,
+                      enum kv_compare_target target, int64_t number)
+{
+    const struct mirror_plan *plan = p->plan;
+    for (size_t i = 0; i < plan->guards_count; i++) {
+        if (plan->guards[i].target == target &&
+            bytes_equal(plan->guards[i].keys.key, key)) {
+            return;
+        }
+    }
+    guard(p, (struct kv_compare){
+                 .keys = {.key = key}, .target = target, .number = number});
+}
+
+/* The key is as the copy has it: there in this life, or not there. */
+static void guard_life(struct planning *p, struct bytes key)
+{
+    const struct mirror_entry *e = mirror_find(p->keys, key);
+    add_guard(p, key, KV_COMPARE_CREATE, e == NULL ? 0 : e->create_revision);
+}
+
+/* --- compares --- */
+
+static bool decide(enum kv_compare_result result, int order)
+{
+    switch (result) {
+    case KV_COMPARE_EQUAL:
+        return order == 0;
+    case KV_COMPARE_GREATER:
+        return order > 0;
+    case KV_COMPARE_LESS:
+        return order < 0;
+    case KV_COMPARE_NOT_EQUAL:
+        return order != 0;
+    }
+    unreachable("compare result");
+}
+
+static int64_t number_of(const struct mirror_entry *e,
+                         enum kv_compare_target target)
+{
+    static const struct mirror_entry none;
+    e = e == NULL ? &none : e;
+    return target == KV_COMPARE_VERSION  ? e->version
+           : target == KV_COMPARE_CREATE ? e->create_revision
+           : target == KV_COMPARE_MOD    ? e->mod_revision
+                                         : e->lease;
+}
+
+/* Sizes and checksums decide what is another value; the order of two values
+ * takes the values. */
+static enum status compare_value(const struct mirror_entry *e,
+                                 const struct kv_compare *c, bool *ret)
+{
+    if (e == NULL) {
+        *ret = false;
+        return ST_OK;
+    }
+    const bool same = e->size == c->value.size && e->sum == crc32c(0, c->value);
+    if (c->result == KV_COMPARE_EQUAL || c->result == KV_COMPARE_NOT_EQUAL) {
+        *ret = same == (c->result == KV_COMPARE_EQUAL);
+        return ST_OK;
+    }
+    if (!mirror_has_value(e)) {
+        return ST_NOT_FOUND;
+    }
+    *ret = decide(c->result, bytes_compare(payload_bytes(e->value), c->value));
+    return ST_OK;
+}
+
+static enum status compare_one(const struct mirror_entry *e,
+                               const struct kv_compare *c, bool *ret)
+{
+    if (c->target == KV_COMPARE_VALUE) {
+        return compare_value(e, c, ret);
+    }
+    const int64_t number = number_of(e, c->target);
+    *ret = decide(c->result, (number > c->number) - (number < c->number));
+    return ST_OK;
+}
+
+static enum status compare(struct planning *p, const struct kv_compare *c,
+                           bool *ret)
+{
+    struct omap_node *node = omap_from(&p->keys->entries, c->keys.key);
+    bool any = false;
+    enum status st = ST_OK;
+    *ret = true;
+    while (st == ST_OK && *ret && node != NULL &&
+           mirror_is_in(node->key, &c->keys)) {
+        any = true;
+        st = compare_one(container_of(node, struct mirror_entry, node), c, ret);
+        node = omap_next(node);
+    }
+    if (!any) {
+        st = compare_one(NULL, c, ret);
+    }
+    if (st == ST_NOT_FOUND) {
+        p->plan->missing = c->keys;
+    }
+    return st;
+}
+
+/* --- changes --- */
+
+static struct mirror_change *changed(const struct mirror_plan *plan,
+                                     struct bytes key)
+{
+    for (size_t i = 0; i < plan->changes_count; i++) {
+        if (bytes_equal(plan->changes[i].key, key)) {
+            return &plan->changes[i];
+        }
+    }
+    return NULL;
+}
+
+const struct mirror_change *mirror_plan_change(const struct mirror_plan *p,
+                                               struct bytes key)
+{
+    return changed(p, key);
+}
+
+/* What the key is by now; good until the next call. */
+static struct mirror_change *change_of(struct planning *p, struct bytes key)
+{
+    struct mirror_plan *plan = p->plan;
+    struct mirror_change *c = changed(plan, key);
+    if (c != NULL) {
+        return c;
+    }
+    plan->changes = grown(p->arena, plan->changes, plan->changes_count,
+                          &plan->changes_capacity, sizeof plan->changes[0]);
+    c = &plan->changes[plan->changes_count++];
+    *c = (struct mirror_change){.key = arena_copy(p->arena, key),
+                                .there = mirror_find(p->keys, key) != NULL,
+                                .value_kept = true,
+                                .lease_kept = true,
+                                .attrs_kept = true};
+    return c;
+}
+
+static enum status put(struct planning *p, const struct kv_put *put)
+{
+    struct mirror_change *c = change_of(p, put->key);
+    const bool needed = put->ignore_value || put->ignore_lease;
+    if (put->prev_kv) {
+        return ST_UNSUPPORTED;
+    }
+    if (!c->there && needed) {
+        return ST_KEY_NOT_FOUND;
+    }
+    if (!c->there) {
+        *c = (struct mirror_change){.key = c->key};
+    }
+    if (!put->ignore_value) {
+        c->value_kept = false;
+        c->value = put->value;
+    }
+    if ((!put->keep_lease || !c->there) && !put->ignore_lease) {
+        c->lease_kept = false;
+        c->lease = put->lease;
+    }
+    if (put->keep_lease || needed) {
+        guard_life(p, c->key);
+    }
+    if (put->set_attrs) {
+        c->attrs_kept = false;
+        c->attrs = put->attrs;
+    }
+    c->there = true;
+    return ST_OK;
+}
+
+static void delete_one(struct planning *p, struct bytes key, int64_t *count)
+{
+    struct mirror_change *c = change_of(p, key);
+    if (c->there) {
+        guard_life(p, c->key);
+        *c = (struct mirror_change){.key = c->key};
+        (*count)++;
+    }
+}
+
+static enum status delete_range(struct planning *p,
+                                const struct kv_delete_range *delete)
+{
+    const struct omap_node *node =
+        omap_from(&p->keys->entries, delete->keys.key);
+    int64_t count = 0;
+    if (delete->prev_kv) {
+        return ST_UNSUPPORTED;
+    }
+    for (size_t i = 0; i < p->plan->changes_count; i++) {
+        if (mirror_is_in(p->plan->changes[i].key, &delete->keys)) {
+            delete_one(p, p->plan->changes[i].key, &count);
+        }
+    }
+    for (; node != NULL && mirror_is_in(node->key, &delete->keys);
+         node = omap_next(node)) {
+        delete_one(p, node->key, &count);
+    }
+    add_count(p, count);
+    return ST_OK;
+}
+
+/* --- moves --- */
+
+/* All that goes along with a key, in its own memory. */
+static enum status take(struct planning *p, struct bytes key,
+                        struct mirror_change *ret)
+{
+    const struct mirror_change *c = change_of(p, key);
+    const struct mirror_entry *e = mirror_find(p->keys, key);
+    *ret = *c;
+    if (c->there && c->value_kept) {
+        if (!mirror_has_value(e)) {
+            p->plan->missing.key = c->key;
+            return ST_NOT_FOUND;
+        }
+        ret->value = arena_copy(p->arena, payload_bytes(e->value));
+        add_guard(p, c->key, KV_COMPARE_MOD, e->mod_revision);
+    }
+    if (c->there && c->lease_kept) {
+        ret->lease = e->lease;
+        add_guard(p, c->key, KV_COMPARE_MOD, e->mod_revision);
+    }
+    if (c->there && c->attrs_kept) {
+        ret->attrs = arena_copy(p->arena, payload_bytes(e->attrs));
+    }
+    return ST_OK;
+}
+
+static void give(struct planning *p, struct bytes key,
+                 const struct mirror_change *what, bool keep_target)
+{
+    struct mirror_change *c = change_of(p, key);
+    guard_life(p, c->key);
+    if (!c->there || !keep_target || what->lease != 0) {
+        c->lease_kept = false;
+        c->lease = what->lease;
+    }
+    c->there = true;
+    c->value_kept = c->attrs_kept = false;
+    c->value = what->value;
+    c->attrs = what->attrs;
+    c->moved_from = what->key;
+}
+
+static enum status move_one(struct planning *p, struct bytes from,
+                            struct bytes to, bool keep_target, int64_t *moved)
+{
+    struct mirror_change what;
+    const enum status st = take(p, from, &what);
+    if (st != ST_OK || !what.there || bytes_equal(from, to)) {
+        return st;
+    }
+    to = arena_copy(p->arena, to);
+    give(p, to, &what, keep_target);
+    *change_of(p, from) =
+        (struct mirror_change){.key = what.key, .moved_to = to};
+    (*moved)++;
+    return ST_OK;
+}
+
+static enum status exchange(struct planning *p, const struct kv_move *m,
+                            int64_t *moved)
+{
+    struct mirror_change a, b;
+    enum status st = take(p, m->from, &a);
+    if (st == ST_OK) {
+        st = take(p, m->to, &b);
+    }
+    if (st == ST_OK && a.there && b.there) {
+        give(p, b.key, &a, false);
+        give(p, a.key, &b, false);
+        change_of(p, a.key)->moved_to = b.key;
+        change_of(p, b.key)->moved_to = a.key;
+        *moved = 2;
+    }
+    return st;
+}
+
+/* All keys that begin with something that ends in '/'. */
+static struct kv_keys below(struct arena *a, struct bytes beginning)
+{
+    uint8_t *end = arena_new(a, beginning.size, 1);
+    memcpy(end, beginning.data, beginning.size);
+    end[beginning.size - 1]++;
+    return (struct kv_keys){beginning, {end, beginning.size}};
+}
+
+static enum status move_prefix(struct planning *p, const struct kv_move *m,
+                               int64_t *moved)
+{
+    struct bytes from[MOVES_MAX];
+    size_t count = 0;
+    int64_t newest = 0;
+    if (bytes_starts_with(m->to, m->from) ||
+        bytes_starts_with(m->from, m->to)) {
+        return bytes_equal(m->from, m->to) ? ST_OK : ST_INVALID;
+    }
+    const struct omap_node *node = omap_from(&p->keys->entries, m->from);
+    for (; node != NULL && bytes_starts_with(node->key, m->from);
+         node = omap_next(node)) {
+        if (count == MOVES_MAX) {
+            return ST_TOO_MANY_OPS;
+        }
+        const int64_t revision = mirror_find(p->keys, node->key)->mod_revision;
+        newest = revision > newest ? revision : newest;
+        from[count++] = node->key;
+    }
+    if (count > 0) { /* nothing has come since */
+        guard(p, (struct kv_compare){.keys = below(p->arena, m->from),
+                                     .target = KV_COMPARE_MOD,
+                                     .result = KV_COMPARE_LESS,
+                                     .number = newest + 1});
+    }
+    enum status st = ST_OK;
+    for (size_t i = 0; st == ST_OK && i < count; i++) {
+        struct buf to = {0};
+        buf_append(&to, m->to);
+        buf_append(&to, bytes_after(from[i], m->from.size));
+        st = move_one(p, from[i], buf_bytes(&to), false, moved);
+        buf_fini(&to);
+    }
+    if (st == ST_NOT_FOUND) {
+        p->plan->missing = below(p->arena, m->from); /* all of them at once */
+    }
+    return st;
+}
+
+static enum status move(struct planning *p, const struct kv_move *m)
+{
+    int64_t moved = 0;
+    const enum status st =
+        m->exchange ? exchange(p, m, &moved)
+        : m->prefix ? move_prefix(p, m, &moved)
+                    : move_one(p, m->from, m->to, m->keep_target, &moved);
+    add_count(p, moved);
+    return st;
+}
+
+/* --- the way --- */
+
+static enum status walk(struct planning *p, const struct kv_txn_spec *spec);
+
+static enum status run(struct planning *p, const struct kv_op *op)
+{
+    switch (op->type) {
+    case KV_OP_RANGE:
+        return ST_OK; /* answered when all is over */
+    case KV_OP_PUT:
+        return put(p, &op->put);
+    case KV_OP_DELETE_RANGE:
+        return delete_range(p, &op->delete_range);
+    case KV_OP_TXN:
+        return walk(p, op->txn);
+    case KV_OP_MOVE:
+        return move(p, &op->move);
+    }
+    unreachable("no such operation");
+}
+
+/* Which branch it is, which becomes a level. */
+static enum status take_level(struct planning *p,
+                              const struct kv_txn_spec *spec, bool *ret_holds)
+{
+    struct mirror_plan *plan = p->plan;
+    if (plan->levels_count == KV_TXN_DEPTH_MAX) {
+        return ST_TOO_MANY_OPS;
+    }
+    bool holds = true;
+    enum status st = ST_OK;
+    for (size_t i = 0; st == ST_OK && holds && i < spec->compares_count; i++) {
+        st = compare(p, &spec->compares[i], &holds);
+    }
+    plan->levels[plan->levels_count++] =
+        (struct mirror_level){.spec = spec, .holds = holds};
+    *ret_holds = holds;
+    return st;
+}
+
+static enum status walk(struct planning *p, const struct kv_txn_spec *spec)
+{
+    bool holds = false;
+    enum status st = take_level(p, spec, &holds);
+    const struct kv_op *ops = holds ? spec->success : spec->failure;
+    const size_t count = holds ? spec->success_count : spec->failure_count;
+    for (size_t i = 0; st == ST_OK && i < count; i++) {
+        st = run(p, &ops[i]);
+    }
+    return st;
+}
+
+/* --- what is sent --- */
+
+/* False: nothing that the cluster would keep. */
+static bool write_change(const struct planning *p,
+                         const struct mirror_change *c, struct kv_op *ret)
+{
+    const bool was = mirror_find(p->keys, c->key) != NULL;
+    if (!c->there) {
+        *ret = (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                              .delete_range = {.keys = {.key = c->key}}};
+        return was;
+    }
+    *ret =
+        (struct kv_op){.type = KV_OP_PUT,
+                       .put = {.key = c->key,
+                               .value = c->value_kept ? BYTES_NONE : c->value,
+                               .lease = c->lease_kept ? 0 : c->lease,
+                               .ignore_value = c->value_kept,
+                               .ignore_lease = c->lease_kept && was}};
+    return !(c->value_kept && c->lease_kept);
+}
+
+static struct kv_op nested(struct arena *a, const struct kv_txn_spec *inside)
+{
+    struct kv_txn_spec *txn = arena_new(a, 1, sizeof *txn);
+    *txn = *inside;
+    return (struct kv_op){.type = KV_OP_TXN, .txn = txn};
+}
+
+/* Around `inside`, which is to run: the compares of one level. */
+static struct kv_txn_spec wrap(struct arena *a, const struct mirror_level *l,
+                               const struct kv_txn_spec *inside)
+{
+    struct kv_op *op = arena_new(a, 1, sizeof *op);
+    *op = nested(a, inside);
+    struct kv_txn_spec txn = {.compares = l->spec->compares,
+                              .compares_count = l->spec->compares_count};
+    if (l->holds) {
+        txn.success = op;
+        txn.success_count = 1;
+    } else {
+        txn.failure = op;
+        txn.failure_count = 1;
+    }
+    return txn;
+}
+
+/* First what comes, then what goes, in the order of keys: so it looks like the
+ * move that it is (feed.c). */
+static void write_plan(struct planning *p)
+{
+    struct mirror_plan *plan = p->plan;
+    struct kv_op *ops =
+        plan->changes_count == 0
+            ? NULL
+            : arena_new(p->arena, plan->changes_count, sizeof ops[0]);
+    size_t count = 0;
+    for (int there = 1; there >= 0; there--) {
+        for (size_t i = 0; i < plan->changes_count; i++) {
+            if (plan->changes[i].there == (there == 1)) {
+                count += write_change(p, &plan->changes[i], &ops[count]);
+            }
+        }
+    }
+    plan->writes = count > 0;
+    plan->sent = (struct kv_txn_spec){.compares = plan->guards,
+                                      .compares_count = plan->guards_count,
+                                      .success = ops,
+                                      .success_count = count};
+    for (size_t i = plan->levels_count; count > 0 && i > 0; i--) {
+        plan->sent = wrap(p->arena, &plan->levels[i - 1], &plan->sent);
+    }
+}
+
+enum status mirror_plan(struct mirror_keys *k, struct arena *a,
+                        const struct kv_txn_spec *spec, struct mirror_plan *ret)
+{
+    struct planning p = {.keys = k, .arena = a, .plan = ret};
+    *ret = (struct mirror_plan){0};
+    const enum status st = walk(&p, spec);
+    if (st == ST_OK) {
+        write_plan(&p);
+    }
+    return st;
+}
+
+bool mirror_plan_was_taken(const struct mirror_plan *p,
+                           const struct kv_txn_result *answer)
+{
+    for (size_t i = 0; i < p->levels_count; i++) {
+        if (answer->succeeded != p->levels[i].holds) {
+            return false;
+        }
+        must(answer->results_count == 1);
+        answer = answer->results[0].txn;
+    }
+    return answer->succeeded;
+}
+
+/* --- for a store that can do it all --- */
+
+/* It can go beside other operations, whichever way it takes. */
+static bool only_puts(const struct kv_txn_spec *t)
+{
+    for (size_t i = 0; i < t->success_count; i++) {
+        if (t->success[i].type != KV_OP_PUT) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < t->failure_count; i++) {
+        if (t->failure[i].type != KV_OP_PUT) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static size_t count_writes(const struct kv_op *ops, size_t count)
+{
+    size_t writes = 0;
+    for (size_t i = 0; i < count; i++) {
+        writes += ops[i].type != KV_OP_RANGE;
+    }
+    return writes;
+}
+
+/* The compares, and in the branch that is taken the operations, without what is
+ * only read. */
+static enum status copy(struct planning *p, const struct kv_txn_spec *spec,
+                        struct kv_txn_spec *ret)
+{
+    bool holds = false;
+    enum status st = take_level(p, spec, &holds);
+    if (st != ST_OK) {
+        return st;
+    }
+    const struct kv_op *from = holds ? spec->success : spec->failure;
+    const size_t count = holds ? spec->success_count : spec->failure_count;
+    struct kv_op *ops =
+        count == 0 ? NULL : arena_new(p->arena, count, sizeof ops[0]);
+    const bool alone = count_writes(from, count) == 1;
+    size_t kept = 0;
+    for (size_t i = 0; st == ST_OK && i < count; i++) {
+        if (from[i].type == KV_OP_TXN && !alone) {
+            if (!only_puts(from[i].txn)) {
+                return ST_UNSUPPORTED; /* part of it might be done, and the rest
+                                          not */
+            }
+            bool likely;
+            st = take_level(p, from[i].txn, &likely);
+            p->plan->levels[p->plan->levels_count - 1].beside = true;
+            ops[kept++] = from[i];
+        } else if (from[i].type == KV_OP_TXN) {
+            struct kv_txn_spec *inside = arena_new(p->arena, 1, sizeof *inside);
+            st = copy(p, from[i].txn, inside);
+            ops[kept++] = (struct kv_op){.type = KV_OP_TXN, .txn = inside};
+        } else if (from[i].type != KV_OP_RANGE) {
+            ops[kept++] = from[i];
+            p->plan->writes = true;
+        }
+    }
+    *ret = (struct kv_txn_spec){.compares = spec->compares,
+                                .compares_count = spec->compares_count,
+                                .success = holds ? ops : NULL,
+                                .success_count = holds ? kept : 0,
+                                .failure = holds ? NULL : ops,
+                                .failure_count = holds ? 0 : kept};
+    return st;
+}
+
+enum status mirror_plan_whole(struct mirror_keys *k, struct arena *a,
+                              const struct kv_txn_spec *spec,
+                              struct mirror_plan *ret)
+{
+    struct planning p = {.keys = k, .arena = a, .plan = ret};
+    *ret = (struct mirror_plan){0};
+    return copy(&p, spec, &ret->sent);
+}
+
+static bool was_done(struct planning *p, const struct kv_txn_result *answer,
+                     size_t *level, bool *ret_changed)
+{
+    struct mirror_level *l = &p->plan->levels[(*level)++];
+    if (l->beside) {
+        l->holds = answer->succeeded;
+    } else if (answer->succeeded != l->holds) {
+        return false;
+    }
+    for (size_t i = 0; i < answer->results_count; i++) {
+        const struct kv_op_result *r = &answer->results[i];
+        if (r->type == KV_OP_TXN) {
+            if (!was_done(p, r->txn, level, ret_changed)) {
+                return false;
+            }
+        } else if (r->type == KV_OP_PUT) {
+            *ret_changed = true;
+        } else {
+            const int64_t count =
+                r->type == KV_OP_MOVE ? r->move.moved : r->delete_range.deleted;
+            add_count(p, count);
+            *ret_changed |= count > 0;
+        }
+    }
+    return true;
+}
+
+bool mirror_plan_was_done(struct mirror_plan *p, struct arena *a,
+                          const struct kv_txn_result *answer, bool *ret_changed)
+{
+    struct planning planning = {.arena = a, .plan = p};
+    size_t level = 0;
+    *ret_changed = false;
+    return was_done(&planning, answer, &level, ret_changed);
+}
+
+/* --- results --- */
+
+struct answering {
+    struct mirror_keys *keys;
+    struct arena *arena;
+    const struct mirror_plan *plan;
+    size_t level, count; /* the next ones */
+    struct kv_keys *missing;
+};
+
+static bool answer_txn(struct answering *a, struct kv_txn_result *ret);
+
+static bool answer_op(struct answering *a, const struct kv_op *op,
+                      struct kv_op_result *ret)
+{
+    ret->type = op->type;
+    switch (op->type) {
+    case KV_OP_RANGE:
+        *a->missing = op->range.keys;
+        return mirror_query(a->keys, a->arena, &op->range, &ret->range);
+    case KV_OP_PUT:
+        return true;
+    case KV_OP_DELETE_RANGE:
+        ret->delete_range.deleted = a->plan->counts[a->count++];
+        return true;
+    case KV_OP_MOVE:
+        ret->move.moved = a->plan->counts[a->count++];
+        return true;
+    case KV_OP_TXN: {
+        struct kv_txn_result *txn = arena_new(a->arena, 1, sizeof *txn);
+        ret->txn = txn;
+        return answer_txn(a, txn);
+    }
+    }
+    unreachable("no such operation");
+}
+
+static bool answer_txn(struct answering *a, struct kv_txn_result *ret)
+{
+    const struct mirror_level *l = &a->plan->levels[a->level++];
+    const struct kv_op *ops = l->holds ? l->spec->success : l->spec->failure;
+    const size_t count =
+        l->holds ? l->spec->success_count : l->spec->failure_count;
+    struct kv_op_result *results =
+        count == 0 ? NULL : arena_new(a->arena, count, sizeof results[0]);
+    for (size_t i = 0; i < count; i++) {
+        if (!answer_op(a, &ops[i], &results[i])) {
+            return false;
+        }
+    }
+    *ret = (struct kv_txn_result){
+        .succeeded = l->holds, .results = results, .results_count = count};
+    return true;
+}
+
+bool mirror_plan_results(struct mirror_keys *k, struct arena *a,
+                         const struct mirror_plan *p, struct kv_txn_result *ret,
+                         struct kv_keys *missing)
+{
+    struct answering answering = {
+        .keys = k, .arena = a, .plan = p, .missing = missing};
+    return answer_txn(&answering, ret);
+}

@@ -1,0 +1,86 @@
+/* The handler of SIGBUS.  The signal is synchronous and comes from reading a
+ * mapping, which nothing does while it holds a lock that logging needs. */
+
+#include "cmd/common/bus_error.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+
+static void (*run_before_exit)(void);
+
+/* Without stdio, which allocates. A longer line is cut. */
+static bool read_line(int fd, char *to, size_t size)
+{
+    size_t used = 0;
+    char c = '\0';
+    while (read(fd, &c, 1) == 1 && c != '\n') {
+        if (used + 1 < size) {
+            to[used++] = c;
+        }
+    }
+    to[used] = '\0';
+    return c == '\n';
+}
+
+/* The path of the file that is mapped at the address; NULL: not known. */
+static const char *file_at(uintptr_t address)
+{
+    static char line[4096];
+    const char *path = NULL;
+    const int fd = open("/proc/self/maps", O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return NULL;
+    }
+    while (path == NULL && read_line(fd, line, sizeof line)) {
+        char *dash;
+        if (strtoull(line, &dash, 16) <= address && *dash == '-' &&
+            address < strtoull(dash + 1, NULL, 16)) {
+            path = strchr(line, '/');
+        }
+    }
+    (void)close(fd);
+    return path;
+}
+
+static void on_bus_error(int number, siginfo_t *info, void *context)
+{
+    static atomic_flag reported = ATOMIC_FLAG_INIT;
+    (void)context;
+    if (info->si_code != BUS_ADRERR) { /* sent by kill, or not about a file */
+        (void)signal(number, SIG_DFL);
+        (void)raise(number);
+        return;
+    }
+    while (atomic_flag_test_and_set(&reported)) {
+        (void)pause(); /* another thread is ending the process */
+    }
+    const char *path = file_at((uintptr_t)info->si_addr);
+    log_error("stopping after an I/O error on %s: the disk has failed or is "
+              "full, or the file was truncated; check the disk and the "
+              "kernel's log, and if the file is damaged restore this member "
+              "from a peer or a backup",
+              path != NULL ? path : "a memory-mapped file");
+    run_before_exit();
+    _exit(1);
+}
+
+void bus_error_catch(void (*before_exit)(void))
+{
+    const struct sigaction action = {.sa_sigaction = on_bus_error,
+                                     .sa_flags = SA_SIGINFO};
+    sigset_t only;
+    run_before_exit = before_exit;
+    must(sigaction(SIGBUS, &action, NULL) == 0);
+    /* Blocked, as a parent may have left it, it would bypass the handler. */
+    must(sigemptyset(&only) == 0 && sigaddset(&only, SIGBUS) == 0 &&
+         sigprocmask(SIG_UNBLOCK, &only, NULL) == 0);
+}

@@ -1,0 +1,116 @@
+/* The commands' functions and flags, for table.c. */
+#ifndef CMD_CTL_COMMANDS_H
+#define CMD_CTL_COMMANDS_H
+
+#include "cmd/flags/args.h"
+
+#define CTL_COMMAND(name) int ctl_##name(const struct args *a)
+#define CTL_FLAGS(name)   extern const struct ctl_flag ctl_##name##_flags[]
+
+/* mount.c */
+CTL_COMMAND(mount);
+CTL_FLAGS(mount);
+
+/* keys.c */
+CTL_COMMAND(get);
+CTL_FLAGS(get);
+CTL_COMMAND(put);
+CTL_FLAGS(put);
+CTL_COMMAND(del);
+CTL_FLAGS(del);
+CTL_COMMAND(compaction);
+CTL_FLAGS(compaction);
+/* txn.c */
+CTL_COMMAND(txn);
+CTL_FLAGS(txn);
+/* watch.c */
+CTL_COMMAND(watch);
+CTL_FLAGS(watch);
+/* history.c */
+CTL_COMMAND(log);
+CTL_FLAGS(log);
+CTL_COMMAND(diff);
+CTL_FLAGS(diff);
+CTL_COMMAND(revert);
+CTL_FLAGS(revert);
+/* make_mirror.c */
+CTL_COMMAND(make_mirror);
+CTL_FLAGS(make_mirror);
+
+/* lease.c */
+CTL_COMMAND(lease_grant);
+CTL_COMMAND(lease_revoke);
+CTL_COMMAND(lease_timetolive);
+CTL_FLAGS(lease_ttl);
+CTL_COMMAND(lease_list);
+CTL_COMMAND(lease_keep_alive);
+CTL_FLAGS(lease_keep);
+/* lock_elect.c */
+CTL_COMMAND(lock);
+CTL_FLAGS(lock);
+CTL_COMMAND(elect);
+CTL_FLAGS(elect);
+
+/* member.c */
+CTL_COMMAND(member_list);
+CTL_FLAGS(member_list);
+CTL_COMMAND(member_add);
+CTL_FLAGS(member_add);
+CTL_COMMAND(member_remove);
+CTL_COMMAND(member_update);
+CTL_FLAGS(member_update);
+CTL_COMMAND(member_promote);
+CTL_FLAGS(member_promote);
+CTL_COMMAND(member_change);
+CTL_FLAGS(member_change);
+/* endpoint.c */
+CTL_COMMAND(endpoint_health);
+CTL_COMMAND(endpoint_status);
+CTL_COMMAND(defrag);
+CTL_FLAGS(endpoint);
+CTL_COMMAND(endpoint_hashkv);
+CTL_FLAGS(hashkv);
+CTL_COMMAND(move_leader);
+CTL_COMMAND(alarm_list);
+CTL_COMMAND(alarm_disarm);
+/* top.c */
+CTL_COMMAND(top);
+CTL_FLAGS(top);
+/* downgrade.c */
+CTL_COMMAND(downgrade_validate);
+CTL_COMMAND(downgrade_enable);
+CTL_COMMAND(downgrade_cancel);
+/* snapshot.c */
+CTL_COMMAND(snapshot_save);
+/* check.c */
+CTL_COMMAND(check_perf);
+CTL_FLAGS(check_perf);
+CTL_COMMAND(check_datascale);
+CTL_FLAGS(check_datascale);
+
+/* users.c */
+CTL_COMMAND(user_add);
+CTL_FLAGS(user_add);
+CTL_COMMAND(user_get);
+CTL_FLAGS(user_get);
+CTL_COMMAND(user_list);
+CTL_COMMAND(user_delete);
+CTL_COMMAND(user_passwd);
+CTL_FLAGS(user_passwd);
+CTL_COMMAND(user_grant);
+CTL_COMMAND(user_revoke);
+CTL_COMMAND(role_add);
+CTL_COMMAND(role_get);
+CTL_COMMAND(role_list);
+CTL_COMMAND(role_delete);
+CTL_COMMAND(role_grant);
+CTL_COMMAND(role_revoke);
+CTL_FLAGS(permission);
+CTL_COMMAND(auth_enable);
+CTL_COMMAND(auth_disable);
+CTL_COMMAND(auth_status);
+
+/* completion.c */
+CTL_COMMAND(completion);
+
+#endif

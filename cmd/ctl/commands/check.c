@@ -1,0 +1,309 @@
+/* check perf: whether the cluster keeps up with a load; check datascale: what
+ * so many keys cost the member in memory. */
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/common/progress.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/session.h"
+#include "lib/base/list.h"
+#include "lib/net/loop.h"
+#include "lib/proto/rpc.pb-c.h"
+
+const struct ctl_flag ctl_check_perf_flags[] = {
+    {"load", 0, CTL_TEXT, "s",
+     "s: 150 writes a second, m: 1000, l: 8000, xl: "
+     "15000"},
+    {"prefix", 0, CTL_TEXT, "/etcdctl-check-perf/", "where it writes"},
+    {"auto-compact", 0, CTL_BOOL, "false", "compact afterwards"},
+    {"auto-defrag", 0, CTL_BOOL, "false", "defragment afterwards"},
+    {0},
+};
+const struct ctl_flag ctl_check_datascale_flags[] = {
+    {"load", 0, CTL_TEXT, "s",
+     "s: 10,000 keys of 1 KiB, m: 100,000, l: "
+     "1,000,000, xl: 3,000,000"},
+    {"prefix", 0, CTL_TEXT, "/etcdctl-check-datascale/", "where it writes"},
+    {"auto-compact", 0, CTL_BOOL, "false", "compact afterwards"},
+    {"auto-defrag", 0, CTL_BOOL, "false", "defragment afterwards"},
+    {0},
+};
+
+#define VALUE_SIZE 1024
+#define SECONDS    60
+#define SLOWEST_S  0.5
+#define STDDEV_S   0.1
+
+struct load {
+    const char *name;
+    unsigned rate, clients; /* writes a second; at once */
+    uint64_t keys;
+};
+
+static const struct load loads[] = {{"s", 150, 50, 10000},
+                                    {"m", 1000, 200, 100000},
+                                    {"l", 8000, 500, 1000000},
+                                    {"xl", 15000, 1000, 3000000}};
+
+static const struct load *load_of(const struct args *a)
+{
+    static const char *const more[][2] = {
+        {"small", "s"}, {"medium", "m"}, {"large", "l"}, {"xLarge", "xl"}};
+    const char *wanted = args_text(a, "load");
+    for (size_t i = 0; i < count_of(more); i++) {
+        wanted = strcmp(wanted, more[i][0]) == 0 ? more[i][1] : wanted;
+    }
+    for (size_t i = 0; i < count_of(loads); i++) {
+        if (strcmp(loads[i].name, wanted) == 0) {
+            return &loads[i];
+        }
+    }
+    ctl_fail(CTL_BAD_FEATURE, "unknown load option %s", args_text(a, "load"));
+}
+
+/* --- many writes at once --- */
+
+struct writer {
+    struct grpc_client_call call;
+    struct list link; /* idle */
+    int64_t began_ns;
+};
+
+static struct {
+    const char *prefix;
+    struct list idle;
+    uint64_t sent, done, failed;
+    double sum, squares, slowest;
+    char why[256]; /* of the last failure */
+    bool moved;
+} run;
+
+static void ignore(struct grpc_client_call *call, struct bytes message)
+{
+    (void)call;
+    (void)message;
+}
+
+static void written(struct grpc_client_call *call,
+                    const struct grpc_outcome *how)
+{
+    struct writer *w = container_of(call, struct writer, call);
+    const double took = (double)(loop_now_ns() - w->began_ns) / 1e9;
+    run.done++;
+    run.sum += took;
+    run.squares += took * took;
+    run.slowest = took > run.slowest ? took : run.slowest;
+    if (how->code != GRPC_OK) {
+        run.failed++;
+        (void)snprintf(run.why, sizeof run.why, "%.*s", (int)how->text.size,
+                       (const char *)how->text.data);
+    }
+    list_push(&run.idle, &w->link);
+    run.moved = true;
+}
+
+static void write_one(struct writer *w)
+{
+    static uint8_t value[VALUE_SIZE];
+    Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
+    char *key;
+    must(asprintf(&key, "%s%016" PRIx64, run.prefix, run.sent++) >= 0);
+    memset(value, 'x', sizeof value);
+    request.key = keys_bytes(key);
+    request.value = (ProtobufCBinaryData){sizeof value, value};
+    w->began_ns = loop_now_ns();
+    w->call =
+        (struct grpc_client_call){.on_message = ignore, .on_end = written};
+    session_start(&w->call, "/etcdserverpb.KV/Put", 10000);
+    struct buf *to = grpc_client_begin_message(&w->call);
+    (void)protobuf_c_message_pack(
+        &request.base,
+        buf_extend(to, protobuf_c_message_get_packed_size(&request.base)));
+    free(key);
+    grpc_client_end_message(&w->call);
+    grpc_client_half_close(&w->call);
+}
+
+/* Up to `count` writes, at most `rate` a second (0: as fast as they go);
+ * returns how long it took. */
+static double write_all(const struct load *l, uint64_t count, unsigned rate)
+{
+    struct writer *writers = xcalloc(l->clients, sizeof *writers);
+    const int64_t began_ns = loop_now_ns();
+    progress_begin("writing", "keys");
+    list_init(&run.idle);
+    for (unsigned i = 0; i < l->clients; i++) {
+        list_init(&writers[i].link);
+        list_push(&run.idle, &writers[i].link);
+    }
+    while (run.done < count && !session_interrupted) {
+        const double passed = (double)(loop_now_ns() - began_ns) / 1e9;
+        const uint64_t due =
+            rate == 0 ? count : (uint64_t)(passed * (double)rate) + 1;
+        while (run.sent < count && run.sent < due &&
+               !list_is_empty(&run.idle)) {
+            write_one(container_of(list_pop(&run.idle), struct writer, link));
+        }
+        if (rate != 0 && passed > SECONDS) {
+            break;
+        }
+        progress_moved(NULL, run.done, count);
+        run.moved = false;
+        session_wait(&run.moved, rate == 0 ? 0 : 5);
+    }
+    progress_end();
+    const double took = (double)(loop_now_ns() - began_ns) / 1e9;
+    /* After a signal, too: what comes behind clean() would stay. */
+    while (run.done < run.sent) {
+        session_interrupted = run.moved = false;
+        session_wait(&run.moved, 0);
+    }
+    free(writers);
+    return took;
+}
+
+/* Nothing may be there before, and nothing stays. */
+static void begin(const struct args *a)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    run.prefix = args_text(a, "prefix");
+    request.key = keys_bytes(run.prefix);
+    request.range_end = keys_prefix_end(request.key);
+    request.limit = 1;
+    session_begin(a);
+    session_heed_signals();
+    const Etcdserverpb__RangeResponse *r =
+        session_ask("/etcdserverpb.KV/Range", &request.base,
+                    &etcdserverpb__range_response__descriptor);
+    if (r->n_kvs > 0) {
+        ctl_fail(CTL_BAD_INPUT,
+                 "prefix \"%s\" has keys. Delete with `keelfs del --prefix %s` "
+                 "first.",
+                 run.prefix, run.prefix);
+    }
+}
+
+static void clean(const struct args *a)
+{
+    Etcdserverpb__DeleteRangeRequest request =
+        ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
+    Etcdserverpb__CompactionRequest compaction =
+        ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    const Etcdserverpb__DefragmentRequest defragment =
+        ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
+    const char *why;
+    session_interrupted = false;
+    request.key = keys_bytes(run.prefix);
+    request.range_end = keys_prefix_end(request.key);
+    const Etcdserverpb__DeleteRangeResponse *r =
+        session_ask("/etcdserverpb.KV/DeleteRange", &request.base,
+                    &etcdserverpb__delete_range_response__descriptor);
+    if (args_bool(a, "auto-compact")) {
+        compaction.revision = session_revision(r->header);
+        compaction.physical = true;
+        (void)session_ask("/etcdserverpb.KV/Compact", &compaction.base,
+                          &etcdserverpb__compaction_response__descriptor);
+        (void)printf("Compacted with revision %" PRId64 "\n",
+                     compaction.revision);
+    }
+    for (size_t i = 0; args_bool(a, "auto-defrag") && i < session_endpoints();
+         i++) {
+        session_use(i);
+        (void)printf("%s \"%s\"\n",
+                     session_try("/etcdserverpb.Maintenance/Defragment",
+                                 &defragment.base,
+                                 &etcdserverpb__defragment_response__descriptor,
+                                 &why) != NULL
+                         ? "Defragmented"
+                         : "Failed to defragment",
+                     session_endpoint(i));
+    }
+}
+
+int ctl_check_perf(const struct args *a)
+{
+    const struct load *l = load_of(a);
+    begin(a);
+    const double took = write_all(l, (uint64_t)l->rate * SECONDS, l->rate);
+    clean(a);
+    const double count = run.done > 0 ? (double)run.done : 1;
+    const double mean = run.sum / count;
+    const double deviation = sqrt(fmax(run.squares / count - mean * mean, 0));
+    const double rate = (double)run.done / took;
+    bool ok = run.failed == 0;
+    if (run.failed > 0) {
+        (void)printf("FAIL: too many errors\nFAIL: ERROR(%s) -> %" PRIu64 "\n",
+                     run.why, run.failed);
+    }
+    const bool fast = rate / l->rate > 0.9;
+    (void)printf(fast ? "PASS: Throughput is %d writes/s\n"
+                      : "FAIL: Throughput too low: %d writes/s\n",
+                 (int)rate + 1);
+    const bool quick = run.slowest <= SLOWEST_S;
+    (void)printf(quick ? "PASS: Slowest request took %fs\n"
+                       : "Slowest request took too long: %fs\n",
+                 run.slowest);
+    const bool even = deviation <= STDDEV_S;
+    (void)printf(even ? "PASS: Stddev is %fs\n" : "Stddev too high: %fs\n",
+                 deviation);
+    ok = ok && fast && quick && even;
+    (void)puts(ok ? "PASS" : "FAIL");
+    return ok ? 0 : CTL_ERROR;
+}
+
+/* --- datascale --- */
+
+static double memory; /* MB */
+
+static void metrics_came(void *arg, struct bytes page, const char *why)
+{
+    if (why != NULL) {
+        ctl_fail(CTL_ERROR, "cannot read the metrics of '%s': %s",
+                 session_endpoint(0), why);
+    }
+    memory = page_number(page, "process_resident_memory_bytes") / (1024 * 1024);
+    if (isnan(memory)) {
+        ctl_fail(CTL_ERROR, "'%s' does not tell its memory",
+                 session_endpoint(0));
+    }
+    *(bool *)arg = true;
+}
+
+/* Of the first endpoint. */
+static double memory_mb(void)
+{
+    bool came = false;
+    (void)session_page(session_endpoint(0), "/metrics", 5000, metrics_came,
+                       &came);
+    session_interrupted = false;
+    session_wait(&came, 0);
+    return memory;
+}
+
+int ctl_check_datascale(const struct args *a)
+{
+    const struct load *l = load_of(a);
+    begin(a);
+    const double before = memory_mb();
+    (void)printf("Start data scale check for work load [%" PRIu64
+                 " key-value pairs, %d bytes per key-value, %u concurrent "
+                 "clients].\n",
+                 l->keys, VALUE_SIZE, l->clients);
+    (void)fflush(stdout);
+    (void)write_all(l, l->keys, 0);
+    const double after = memory_mb();
+    clean(a);
+    if (run.failed > 0 || run.done < l->keys) {
+        (void)printf("FAIL: too many errors\nFAIL: ERROR(%s) -> %" PRIu64 "\n",
+                     run.why, run.failed);
+        return CTL_ERROR;
+    }
+    (void)printf("PASS: Approximate system memory used : %.2f MB.\n",
+                 after - before);
+    return 0;
+}

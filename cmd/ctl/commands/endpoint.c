@@ -1,0 +1,518 @@
+/* What is asked of each member by itself: endpoint health, status, hashkv;
+ * defrag.  And of the leader: move-leader.  And alarms. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/wait_progress.h"
+#include "lib/kv/kv.h"
+#include "lib/net/loop.h"
+
+const struct ctl_flag ctl_endpoint_flags[] = {
+    {"cluster", 0, CTL_BOOL, "false", "all members, as the cluster lists them"},
+    {0},
+};
+const struct ctl_flag ctl_hashkv_flags[] = {
+    {"cluster", 0, CTL_BOOL, "false", "all members, as the cluster lists them"},
+    {"rev", 0, CTL_INT, "0", "up to that revision; 0: the newest"},
+    {0},
+};
+
+static const char *yes(bool is)
+{
+    return is ? "true" : "false";
+}
+
+static void begin(const struct args *a)
+{
+    session_begin(a);
+    if (!args_bool(a, "cluster")) {
+        return;
+    }
+    Etcdserverpb__MemberListRequest request =
+        ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    request.linearizable = true;
+    const Etcdserverpb__MemberListResponse *r =
+        session_ask("/etcdserverpb.Cluster/MemberList", &request.base,
+                    &etcdserverpb__member_list_response__descriptor);
+    session_drop_endpoints();
+    for (size_t i = 0; i < r->n_members; i++) {
+        for (size_t u = 0; u < r->members[i]->n_clienturls; u++) {
+            session_add_endpoint(r->members[i]->clienturls[u]);
+        }
+    }
+}
+
+static bool is_leader(const Etcdserverpb__StatusResponse *r)
+{
+    return r->leader != 0 && r->leader == r->header->member_id;
+}
+
+static const char *alarm_name(Etcdserverpb__AlarmType type)
+{
+    return type == ETCDSERVERPB__ALARM_TYPE__NOSPACE   ? "NOSPACE"
+           : type == ETCDSERVERPB__ALARM_TYPE__CORRUPT ? "CORRUPT"
+                                                       : "NONE";
+}
+
+/* --- health --- */
+
+struct health {
+    const char *endpoint, *why;
+    char took[32];
+    bool healthy;
+};
+
+static bool has_not_joined(void)
+{
+    Etcdserverpb__StatusRequest status = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    const char *why;
+    const Etcdserverpb__StatusResponse *r =
+        session_try("/etcdserverpb.Maintenance/Status", &status.base,
+                    &etcdserverpb__status_response__descriptor, &why);
+    bool found = false;
+    for (size_t i = 0; r != NULL && i < r->n_errors; i++) {
+        found |= strcmp(r->errors[i], KV_NOT_JOINED_TEXT) == 0;
+    }
+    return found;
+}
+
+/* A read by quorum, and no alarm; a user who may not read the key has shown as
+ * much. */
+static const char *sickness(void)
+{
+    static const char denied[] = "etcdserver: permission denied";
+    Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__AlarmRequest alarms = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    const char *why;
+    get.key = keys_bytes("health");
+    if (session_try("/etcdserverpb.KV/Range", &get.base,
+                    &etcdserverpb__range_response__descriptor, &why) == NULL &&
+        strcmp(why, denied) != 0) {
+        return strdup(why);
+    }
+    if (has_not_joined()) {
+        return KV_NOT_JOINED_TEXT;
+    }
+    const Etcdserverpb__AlarmResponse *r =
+        session_try("/etcdserverpb.Maintenance/Alarm", &alarms.base,
+                    &etcdserverpb__alarm_response__descriptor, &why);
+    if (r == NULL) {
+        return strcmp(why, denied) == 0 ? NULL
+                                        : "Unable to fetch the alarm list";
+    }
+    if (r->n_alarms == 0) {
+        return NULL;
+    }
+    char text[256] = "Active Alarm(s): ";
+    for (size_t i = 0; i < r->n_alarms; i++) {
+        const size_t size = strlen(text);
+        (void)snprintf(text + size, sizeof text - size, "%s ",
+                       alarm_name(r->alarms[i]->alarm));
+    }
+    return strdup(text);
+}
+
+static void duration(int64_t ns, char ret[32])
+{
+    if (ns < 1000000) {
+        (void)snprintf(ret, 32, "%g\xc2\xb5s", (double)ns / 1e3);
+    } else if (ns < 1000000000) {
+        (void)snprintf(ret, 32, "%.9gms", (double)ns / 1e6);
+    } else {
+        (void)snprintf(ret, 32, "%.10gs", (double)ns / 1e9);
+    }
+}
+
+static void say_health(enum form form, const struct health *h, bool first,
+                       struct table *table)
+{
+    switch (form) {
+    case FORM_SIMPLE:
+        if (h->healthy) {
+            (void)printf("%s is healthy: successfully committed proposal: took "
+                         "= %s\n",
+                         h->endpoint, h->took);
+        } else {
+            (void)fprintf(stderr,
+                          "%s is unhealthy: failed to commit proposal: %s\n",
+                          h->endpoint, h->why);
+        }
+        break;
+    case FORM_FIELDS:
+        (void)printf("\"Endpoint\" : \"%s\"\n\"Health\" : %s\n\"Took\" : "
+                     "%s\n\"Error\" : %s\n\n",
+                     h->endpoint, yes(h->healthy), h->took,
+                     h->healthy ? "" : h->why);
+        break;
+    case FORM_JSON:
+        (void)fputs(first ? "[{\"endpoint\":" : ",{\"endpoint\":", stdout);
+        print_json_text(h->endpoint);
+        (void)printf(",\"health\":%s,\"took\":\"%s\"", yes(h->healthy),
+                     h->took);
+        if (!h->healthy) {
+            (void)fputs(",\"error\":", stdout);
+            print_json_text(h->why);
+        }
+        (void)putchar('}');
+        break;
+    case FORM_TABLE:
+        table_add(table, "%s", h->endpoint);
+        table_add(table, "%s", yes(h->healthy));
+        table_add(table, "%s", h->took);
+        table_add(table, "%s", h->healthy ? "" : h->why);
+        break;
+    case FORM_PROTOBUF:
+        break;
+    }
+}
+
+/* `any`: a member of json's list was printed. */
+static void end_list(enum form form, struct table *table, bool any)
+{
+    if (form == FORM_JSON) {
+        (void)puts(any ? "]" : "null");
+    } else if (form == FORM_TABLE) {
+        table_print(table);
+    } else if (form == FORM_SIMPLE) {
+        table_say(table);
+    }
+}
+
+int ctl_endpoint_health(const struct args *a)
+{
+    static const char *const titles[] = {"ENDPOINT", "HEALTH", "TOOK", "ERROR"};
+    struct table table = {.titles = titles, .columns = count_of(titles)};
+    const enum form form = print_form(a);
+    bool all = true;
+    if (form == FORM_PROTOBUF) {
+        print_unsupported(a);
+    }
+    begin(a);
+    for (size_t i = 0; i < session_endpoints(); i++) {
+        const int64_t began_ns = loop_now_ns();
+        struct health h = {.endpoint = session_endpoint(i)};
+        session_use(i);
+        h.why = sickness();
+        h.healthy = h.why == NULL;
+        duration(loop_now_ns() - began_ns, h.took);
+        say_health(form, &h, i == 0, &table);
+        all = all && h.healthy;
+    }
+    end_list(form, &table, session_endpoints() > 0);
+    if (!all) {
+        ctl_fail(CTL_ERROR, "unhealthy cluster");
+    }
+    return 0;
+}
+
+/* --- status --- */
+
+static void status_fields(const Etcdserverpb__StatusResponse *r,
+                          const char *endpoint)
+{
+    print_header(r->header);
+    (void)printf("\"Version\" : \"%s\"\n\"StorageVersion\" : \"%s\"\n"
+                 "\"DBSize\" : %" PRId64 "\n\"DBSizeInUse\" : %" PRId64 "\n"
+                 "\"DBSizeQuota\" : %" PRId64 "\n"
+                 "\"Leader\" : %" PRIu64 "\n\"IsLearner\" : %s\n"
+                 "\"RaftIndex\" : %" PRIu64 "\n\"RaftTerm\" : %" PRIu64 "\n"
+                 "\"RaftAppliedIndex\" : %" PRIu64 "\n\"Errors\" : [",
+                 r->version, r->storageversion, r->dbsize, r->dbsizeinuse,
+                 r->dbsizequota, r->leader, yes(r->islearner), r->raftindex,
+                 r->raftterm, r->raftappliedindex);
+    for (size_t i = 0; i < r->n_errors; i++) {
+        (void)printf("%s\"%s\"", i > 0 ? " " : "", r->errors[i]);
+    }
+    const bool has = r->downgradeinfo != NULL;
+    (void)printf("]\n\"Endpoint\" : \"%s\"\n"
+                 "\"DowngradeTargetVersion\" : \"%s\"\n"
+                 "\"DowngradeEnabled\" : %s\n\n",
+                 endpoint, has ? r->downgradeinfo->targetversion : "",
+                 yes(has && r->downgradeinfo->enabled));
+}
+
+static void status_row(struct table *t, const Etcdserverpb__StatusResponse *r,
+                       const char *endpoint)
+{
+    char size[32], used[32], quota[32];
+    char errors[1024] = "";
+    print_size((uint64_t)r->dbsize, size);
+    print_size((uint64_t)r->dbsizeinuse, used);
+    print_size((uint64_t)r->dbsizequota, quota);
+    for (size_t i = 0; i < r->n_errors; i++) {
+        const size_t length = strlen(errors);
+        (void)snprintf(errors + length, sizeof errors - length, "%s%s",
+                       i > 0 ? ", " : "", r->errors[i]);
+    }
+    table_add(t, "%s", endpoint);
+    table_add(t, "%" PRIx64, r->header->member_id);
+    table_add(t, "%s", r->version);
+    table_add(t, "%s", r->storageversion);
+    table_add(t, "%s", size);
+    table_add(t, "%s", used);
+    table_add(t, "%d%%",
+              r->dbsize > 0
+                  ? (int)(100 * (r->dbsize - r->dbsizeinuse) / r->dbsize)
+                  : 0);
+    table_add(t, "%s", quota);
+    table_add(t, "%s", yes(is_leader(r)));
+    table_add(t, "%s", yes(r->islearner));
+    table_add(t, "%" PRIu64, r->raftterm);
+    table_add(t, "%" PRIu64, r->raftindex);
+    table_add(t, "%" PRIu64, r->raftappliedindex);
+    table_add(t, "%s", errors);
+    table_add(t, "%s",
+              r->downgradeinfo != NULL ? r->downgradeinfo->targetversion : "");
+    table_add(t, "%s",
+              yes(r->downgradeinfo != NULL && r->downgradeinfo->enabled));
+}
+
+static void *ask_one(size_t i, const char *path,
+                     const ProtobufCMessage *request,
+                     const ProtobufCMessageDescriptor *answer, const char *what,
+                     const char **ret_why)
+{
+    session_use(i);
+    void *r = session_try(path, request, answer, ret_why);
+    if (r == NULL) {
+        (void)fflush(stdout);
+        (void)fprintf(stderr, "Failed to %s of endpoint %s (%s)\n", what,
+                      session_endpoint(i), *ret_why);
+    }
+    return r;
+}
+
+static void json_one(bool first, size_t i, const char *name,
+                     const ProtobufCMessage *message)
+{
+    (void)fputs(first ? "[{\"Endpoint\":" : ",{\"Endpoint\":", stdout);
+    print_json_text(session_endpoint(i));
+    (void)printf(",\"%s\":", name);
+    print_json(message);
+    (void)putchar('}');
+}
+
+int ctl_endpoint_status(const struct args *a)
+{
+    static const char *const titles[] = {"ENDPOINT",
+                                         "ID",
+                                         "VERSION",
+                                         "STORAGE VERSION",
+                                         "DB SIZE",
+                                         "IN USE",
+                                         "PERCENTAGE NOT IN USE",
+                                         "QUOTA",
+                                         "IS LEADER",
+                                         "IS LEARNER",
+                                         "RAFT TERM",
+                                         "RAFT INDEX",
+                                         "RAFT APPLIED INDEX",
+                                         "ERRORS",
+                                         "DOWNGRADE TARGET VERSION",
+                                         "DOWNGRADE ENABLED"};
+    const Etcdserverpb__StatusRequest request =
+        ETCDSERVERPB__STATUS_REQUEST__INIT;
+    struct table table = {.titles = titles, .columns = count_of(titles)};
+    const enum form form = print_form(a);
+    size_t count = 0;
+    int exit_status = 0;
+    const char *why;
+    if (form == FORM_PROTOBUF) {
+        print_unsupported(a);
+    }
+    begin(a);
+    for (size_t i = 0; i < session_endpoints(); i++) {
+        const Etcdserverpb__StatusResponse *r = ask_one(
+            i, "/etcdserverpb.Maintenance/Status", &request.base,
+            &etcdserverpb__status_response__descriptor, "get the status", &why);
+        if (r == NULL) {
+            exit_status = CTL_ERROR;
+        } else if (form == FORM_JSON) {
+            json_one(count++ == 0, i, "Status", &r->base);
+        } else if (form == FORM_FIELDS) {
+            status_fields(r, session_endpoint(i));
+        } else {
+            status_row(&table, r, session_endpoint(i));
+        }
+    }
+    end_list(form, &table, count > 0);
+    return exit_status;
+}
+
+/* --- hashkv --- */
+
+int ctl_endpoint_hashkv(const struct args *a)
+{
+    static const char *const titles[] = {"ENDPOINT", "HASH", "HASH REVISION"};
+    Etcdserverpb__HashKVRequest request = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+    struct table table = {.titles = titles, .columns = count_of(titles)};
+    const enum form form = print_form(a);
+    const char *why, *last = NULL;
+    size_t count = 0;
+    if (form == FORM_PROTOBUF) {
+        print_unsupported(a);
+    }
+    request.revision = args_int(a, "rev");
+    begin(a);
+    for (size_t i = 0; i < session_endpoints(); i++) {
+        const Etcdserverpb__HashKVResponse *r = ask_one(
+            i, "/etcdserverpb.Maintenance/HashKV", &request.base,
+            &etcdserverpb__hash_kvresponse__descriptor, "get the hash", &why);
+        if (r == NULL) {
+            last = strdup(why);
+        } else if (form == FORM_JSON) {
+            json_one(count++ == 0, i, "HashKV", &r->base);
+        } else if (form == FORM_FIELDS) {
+            print_header(r->header);
+            (void)printf("\"Endpoint\" : \"%s\"\n\"Hash\" : %" PRIu32
+                         "\n\"HashRevision\" : %" PRId64 "\n\n",
+                         session_endpoint(i), r->hash, r->hash_revision);
+        } else {
+            table_add(&table, "%s", session_endpoint(i));
+            table_add(&table, "%" PRIu32, r->hash);
+            table_add(&table, "%" PRId64, r->hash_revision);
+        }
+    }
+    end_list(form, &table, count > 0);
+    if (last != NULL) {
+        ctl_fail(CTL_ERROR, "%s", last);
+    }
+    return 0;
+}
+
+/* --- defrag --- */
+
+int ctl_defrag(const struct args *a)
+{
+    const Etcdserverpb__DefragmentRequest request =
+        ETCDSERVERPB__DEFRAGMENT_REQUEST__INIT;
+    int exit_status = 0;
+    const char *why;
+    begin(a);
+    for (size_t i = 0; i < session_endpoints(); i++) {
+        const int64_t began_ns = loop_now_ns();
+        char took[32], what[256];
+        session_use(i);
+        (void)snprintf(what, sizeof what, "defragmenting %s",
+                       session_endpoint(i));
+        waiting_begin(what, NULL, "keelfs_defragmented_bytes",
+                      "keelfs_defragmented_bytes_of");
+        const void *r =
+            session_try("/etcdserverpb.Maintenance/Defragment", &request.base,
+                        &etcdserverpb__defragment_response__descriptor, &why);
+        waiting_end();
+        duration(loop_now_ns() - began_ns, took);
+        if (r != NULL) {
+            (void)printf("Finished defragmenting etcd member[%s]. took %s\n",
+                         session_endpoint(i), took);
+        } else {
+            (void)fprintf(
+                stderr, "Failed to defragment etcd member[%s]. took %s. (%s)\n",
+                session_endpoint(i), took, why);
+            exit_status = CTL_ERROR;
+        }
+    }
+    return exit_status;
+}
+
+/* --- the leader --- */
+
+int ctl_move_leader(const struct args *a)
+{
+    const Etcdserverpb__StatusRequest status =
+        ETCDSERVERPB__STATUS_REQUEST__INIT;
+    Etcdserverpb__MoveLeaderRequest request =
+        ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
+    char text[256];
+    const char *why;
+    if (a->words_count != 1) {
+        ctl_fail(CTL_BAD_ARGS, "move-leader command needs 1 argument");
+    }
+    if (!keys_number(a->words[0], 16, UINT64_MAX, &request.targetid, text)) {
+        ctl_fail(CTL_BAD_ARGS, "%s", text);
+    }
+    session_begin(a);
+    for (size_t i = 0; i < session_endpoints(); i++) {
+        session_use(i);
+        const Etcdserverpb__StatusResponse *r =
+            session_try("/etcdserverpb.Maintenance/Status", &status.base,
+                        &etcdserverpb__status_response__descriptor, &why);
+        if (r != NULL && is_leader(r)) {
+            (void)session_ask("/etcdserverpb.Maintenance/MoveLeader",
+                              &request.base,
+                              &etcdserverpb__move_leader_response__descriptor);
+            (void)printf("Leadership transferred from %16" PRIx64
+                         " to %16" PRIx64 "\n",
+                         r->leader, request.targetid);
+            return 0;
+        }
+    }
+    ctl_fail(CTL_BAD_ARGS, "no leader endpoint given at [%s]",
+             args_text(a, "endpoints"));
+}
+
+/* --- alarms --- */
+
+static const Etcdserverpb__AlarmResponse *
+ask_alarms(Etcdserverpb__AlarmRequest__AlarmAction action,
+           const Etcdserverpb__AlarmMember *of)
+{
+    Etcdserverpb__AlarmRequest request = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    request.action = action;
+    request.memberid = of == NULL ? 0 : of->memberid;
+    request.alarm = of == NULL ? ETCDSERVERPB__ALARM_TYPE__NONE : of->alarm;
+    return session_ask("/etcdserverpb.Maintenance/Alarm", &request.base,
+                       &etcdserverpb__alarm_response__descriptor);
+}
+
+static void say_alarms(const struct args *a,
+                       const Etcdserverpb__AlarmResponse *r)
+{
+    if (print_whole(a, &r->base)) {
+        return;
+    }
+    const bool fields = print_form(a) == FORM_FIELDS;
+    if (fields) {
+        print_header(r->header);
+    }
+    for (size_t i = 0; i < r->n_alarms; i++) {
+        (void)printf(fields ? "\"MemberID\" : %" PRIu64
+                              "\n\"AlarmType\" : %s\n\n"
+                            : "memberID:%" PRIu64 " alarm:%s \n",
+                     r->alarms[i]->memberid, alarm_name(r->alarms[i]->alarm));
+    }
+}
+
+int ctl_alarm_list(const struct args *a)
+{
+    if (a->words_count != 0) {
+        ctl_fail(CTL_BAD_ARGS, "alarm list command accepts no arguments");
+    }
+    session_begin(a);
+    say_alarms(
+        a, ask_alarms(ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET, NULL));
+    return 0;
+}
+
+int ctl_alarm_disarm(const struct args *a)
+{
+    if (a->words_count != 0) {
+        ctl_fail(CTL_BAD_ARGS, "alarm disarm command accepts no arguments");
+    }
+    session_begin(a);
+    const Etcdserverpb__AlarmResponse *all =
+        ask_alarms(ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET, NULL);
+    for (size_t i = 0; i < all->n_alarms; i++) {
+        (void)ask_alarms(ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE,
+                         all->alarms[i]);
+    }
+    say_alarms(a, all);
+    return 0;
+}

@@ -1,0 +1,275 @@
+/* What revisions give for free: log and diff. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/session.h"
+
+const struct ctl_flag ctl_log_flags[] = {
+    {"prefix", 0, CTL_BOOL, "false", "of all keys that begin with KEY"},
+    {"values", 'p', CTL_BOOL, "false", "print the values, too"},
+    {"limit", 'n', CTL_COUNT, "0", "the newest so many"},
+    {0},
+};
+const struct ctl_flag ctl_diff_flags[] = {
+    {"name-only", 0, CTL_BOOL, "false", "only which keys: A, D or M each"},
+    {0},
+};
+
+static ProtobufCBinaryData end_of(const struct args *a,
+                                  ProtobufCBinaryData *key)
+{
+    if (!args_bool(a, "prefix")) {
+        return (ProtobufCBinaryData){0, NULL};
+    }
+    const ProtobufCBinaryData end = keys_prefix_end(*key);
+    *key = key->len == 0 ? keys_open_end() : *key;
+    return end;
+}
+
+static Etcdserverpb__RangeResponse *
+range(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t revision)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = key;
+    request.range_end = end;
+    request.revision = revision;
+    return session_ask("/etcdserverpb.KV/Range", &request.base,
+                       &etcdserverpb__range_response__descriptor);
+}
+
+/* --- log --- */
+
+struct history {
+    Mvccpb__Event **events;
+    size_t count;
+    int64_t from; /* older ones are compacted; 0: none are */
+};
+
+/* The stream has told everything up to `now`: it says so when asked, and has
+ * then been silent for a moment, since servers before etcd 3.4.25 may say so
+ * too early. */
+static void read_all(struct stream *s, struct history *h, int64_t now)
+{
+    Etcdserverpb__WatchRequest ask = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchProgressRequest progress =
+        ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
+    bool told = false;
+    ask.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
+    ask.progress_request = &progress;
+    while (!session_interrupted) {
+        session_wait(NULL, 50);
+        if (list_is_empty(&s->messages) && told) {
+            return;
+        }
+        if (list_is_empty(&s->messages)) {
+            stream_send(s, &ask.base);
+        }
+        do {
+            const Etcdserverpb__WatchResponse *r =
+                stream_next(s, &etcdserverpb__watch_response__descriptor, NULL);
+            if (r == NULL) {
+                ctl_fail(CTL_ERROR, "%s", s->why);
+            }
+            if (r->compact_revision != 0) {
+                h->from = r->compact_revision;
+                return;
+            }
+            told |=
+                r->n_events == 0 && !r->created && r->header->revision >= now;
+            h->events = xrealloc(h->events, (h->count + r->n_events) *
+                                                sizeof h->events[0]);
+            for (size_t i = 0; i < r->n_events; i++) {
+                h->events[h->count++] = r->events[i];
+            }
+        } while (!list_is_empty(&s->messages));
+    }
+}
+
+static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
+                         int64_t now, struct history *h)
+{
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchCreateRequest create =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    int64_t from = 1;
+    request.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    request.create_request = &create;
+    create.key = key;
+    create.range_end = end;
+    do { /* once more from where there is something */
+        struct stream s;
+        create.start_revision = from;
+        stream_open(&s, "/etcdserverpb.Watch/Watch");
+        stream_send(&s, &request.base);
+        h->from = 0;
+        read_all(&s, h, now);
+        stream_end(&s);
+        from = h->from;
+    } while (h->from != 0 && h->count == 0 && create.start_revision != from);
+    h->from = create.start_revision > 1 ? create.start_revision : 0;
+}
+
+static void say_event(const struct args *a, const Mvccpb__Event *e)
+{
+    const Mvccpb__KeyValue *kv = e->kv;
+    const bool put = e->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
+    const char *what = !put               ? "deleted"
+                       : kv->version == 1 ? "created"
+                                          : "changed";
+    if (print_form(a) == FORM_JSON) {
+        print_json(&e->base);
+        (void)putchar('\n');
+        return;
+    }
+    (void)printf("%" PRId64 " %s ", kv->mod_revision, what);
+    print_bytes(a, kv->key);
+    if (put) {
+        (void)printf(" version %" PRId64 ", %zu bytes", kv->version,
+                     kv->value.len);
+    }
+    if (kv->lease != 0) {
+        (void)printf(", lease %" PRIx64, kv->lease);
+    }
+    (void)putchar('\n');
+    if (put && args_bool(a, "values")) {
+        print_bytes(a, kv->value);
+        (void)putchar('\n');
+    }
+}
+
+int ctl_log(const struct args *a)
+{
+    struct history h = {0};
+    if (a->words_count != 1) {
+        ctl_fail(CTL_BAD_ARGS, "log takes one KEY");
+    }
+    ProtobufCBinaryData key = keys_bytes(a->words[0]);
+    const ProtobufCBinaryData end = end_of(a, &key);
+    session_begin(a);
+    const int64_t now = session_revision(
+        range(keys_bytes("x"), (ProtobufCBinaryData){0, NULL}, 0)->header);
+    read_history(key, end, now, &h);
+    const size_t limit = (size_t)args_int(a, "limit");
+    for (size_t i = 0; i < h.count && (limit == 0 || i < limit); i++) {
+        say_event(a, h.events[h.count - 1 - i]);
+    }
+    if (h.from != 0 && print_form(a) == FORM_SIMPLE) {
+        (void)fflush(stdout);
+        (void)fprintf(stderr,
+                      "what was before revision %" PRId64 " is compacted\n",
+                      h.from);
+    }
+    return 0;
+}
+
+/* --- diff --- */
+
+static int order(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
+{
+    return bytes_compare((struct bytes){a->key.data, a->key.len},
+                         (struct bytes){b->key.data, b->key.len});
+}
+
+/* Each line of what lies between two offsets. */
+static void say_lines(char sign, ProtobufCBinaryData value, size_t from,
+                      size_t to)
+{
+    while (from < to) {
+        const uint8_t *end = memchr(value.data + from, '\n', to - from);
+        const size_t next = end == NULL ? to : (size_t)(end - value.data) + 1;
+        (void)putchar(sign);
+        (void)fwrite(value.data + from, 1, next - from, stdout);
+        (void)fputs(end == NULL ? "\n\\ No newline at end of file\n" : "",
+                    stdout);
+        from = next;
+    }
+}
+
+/* Whole lines that both begin, or end, with are left out. */
+static void say_change(const struct args *a, const Mvccpb__KeyValue *old,
+                       const Mvccpb__KeyValue *new)
+{
+    static const Mvccpb__KeyValue none = MVCCPB__KEY_VALUE__INIT;
+    const Mvccpb__KeyValue *any = new != NULL ? new : old;
+    if (args_bool(a, "name-only")) {
+        (void)printf("%c ", old == NULL ? 'A' : new == NULL ? 'D' : 'M');
+        print_bytes(a, any->key);
+        (void)putchar('\n');
+        return;
+    }
+    (void)fputs(old == NULL ? "--- /dev/null" : "--- ", stdout);
+    if (old != NULL) {
+        print_bytes(a, old->key);
+        (void)printf("\trevision %" PRId64, old->mod_revision);
+    }
+    (void)fputs(new == NULL ? "\n+++ /dev/null" : "\n+++ ", stdout);
+    if (new != NULL) {
+        print_bytes(a, new->key);
+        (void)printf("\trevision %" PRId64, new->mod_revision);
+    }
+    (void)putchar('\n');
+    const ProtobufCBinaryData from = (old != NULL ? old : &none)->value;
+    const ProtobufCBinaryData to = (new != NULL ? new : &none)->value;
+    const size_t least = from.len < to.len ? from.len : to.len;
+    size_t same = 0, begin = 0, tail = 0, end = 0;
+    for (; same < least && from.data[same] == to.data[same]; same++) {
+        begin = from.data[same] == '\n' ? same + 1 : begin;
+    }
+    for (; tail < least - begin &&
+           from.data[from.len - 1 - tail] == to.data[to.len - 1 - tail];
+         tail++) {
+        end = from.data[from.len - 1 - tail] == '\n' ? tail : end;
+    }
+    say_lines('-', from, begin, from.len - end);
+    say_lines('+', to, begin, to.len - end);
+}
+
+static int64_t revision_of(const char *word)
+{
+    char why[256];
+    uint64_t revision;
+    if (!keys_number(word, 10, INT64_MAX, &revision, why)) {
+        ctl_fail(CTL_BAD_ARGS, "bad revision (%s)", why);
+    }
+    return (int64_t)revision;
+}
+
+int ctl_diff(const struct args *a)
+{
+    if (a->words_count != 2 && a->words_count != 3) {
+        ctl_fail(CTL_BAD_ARGS, "diff takes REV [REV] PREFIX");
+    }
+    const bool two = a->words_count == 3;
+    const int64_t from = revision_of(a->words[0]);
+    const int64_t to = two ? revision_of(a->words[1]) : 0;
+    ProtobufCBinaryData key = keys_bytes(a->words[a->words_count - 1]);
+    const ProtobufCBinaryData end = keys_prefix_end(key);
+    key = key.len == 0 ? keys_open_end() : key;
+    session_begin(a);
+    const Etcdserverpb__RangeResponse *old = range(key, end, from);
+    const Etcdserverpb__RangeResponse *new = range(key, end, to);
+    size_t i = 0, j = 0;
+    while (i < old->n_kvs || j < new->n_kvs) {
+        const int way = i == old->n_kvs   ? 1
+                        : j == new->n_kvs ? -1
+                                          : order(old->kvs[i], new->kvs[j]);
+        if (way < 0) {
+            say_change(a, old->kvs[i], NULL);
+        } else if (way > 0) {
+            say_change(a, NULL, new->kvs[j]);
+        } else if (old->kvs[i]->mod_revision != new->kvs[j]->mod_revision) {
+            say_change(a, old->kvs[i], new->kvs[j]);
+        }
+        i += way <= 0;
+        j += way >= 0;
+    }
+    return 0;
+}

@@ -1,0 +1,374 @@
+/* get, put, del, compaction. */
+
+#include "cmd/ctl/commands/keys.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/wait_progress.h"
+#include "lib/base/buf.h"
+
+/* --- words --- */
+
+ProtobufCBinaryData keys_bytes(const char *text)
+{
+    return (ProtobufCBinaryData){strlen(text), (uint8_t *)(uintptr_t)text};
+}
+
+ProtobufCBinaryData keys_open_end(void)
+{
+    static uint8_t zero[1];
+    return (ProtobufCBinaryData){1, zero};
+}
+
+ProtobufCBinaryData keys_prefix_end(ProtobufCBinaryData prefix)
+{
+    size_t size = prefix.len;
+    while (size > 0 && prefix.data[size - 1] == 0xff) {
+        size--;
+    }
+    if (size == 0) {
+        return keys_open_end();
+    }
+    uint8_t *end = xmalloc(size);
+    memcpy(end, prefix.data, size);
+    end[size - 1]++;
+    return (ProtobufCBinaryData){size, end};
+}
+
+bool keys_number(const char *text, int base, uint64_t max, uint64_t *ret,
+                 char why[256])
+{
+    char *end;
+    const char *function = max > INT64_MAX ? "ParseUint" : "ParseInt";
+    const bool negative = text[0] == '-' && max <= INT64_MAX;
+    errno = 0;
+    const uint64_t number = strtoull(text + negative, &end, base);
+    const bool begins = text[negative] != '\0' && text[negative] != '-' &&
+                        text[negative] != '+' && text[negative] != ' ';
+    const bool big = errno == ERANGE || number > max;
+    if (begins && *end == '\0' && !big) {
+        *ret = negative ? -number : number;
+        return true;
+    }
+    (void)snprintf(why, 256, "strconv.%s: parsing \"%s\": %s", function, text,
+                   begins && *end == '\0' ? "value out of range"
+                                          : "invalid syntax");
+    return false;
+}
+
+void keys_range(const struct args *a, size_t at, ProtobufCBinaryData *ret_key,
+                ProtobufCBinaryData *ret_end)
+{
+    *ret_key = keys_bytes(a->words[at]);
+    if (a->words_count > at + 1) {
+        *ret_end = keys_bytes(a->words[at + 1]);
+    } else if (args_bool(a, "prefix") || args_bool(a, "from-key")) {
+        *ret_end = args_bool(a, "prefix") ? keys_prefix_end(*ret_key)
+                                          : keys_open_end();
+        *ret_key = ret_key->len == 0 ? keys_open_end() : *ret_key;
+    }
+}
+
+static void set_range(const struct args *a, const char *usage,
+                      ProtobufCBinaryData *key, ProtobufCBinaryData *end)
+{
+    const bool prefix = args_bool(a, "prefix");
+    const bool from_key = args_bool(a, "from-key");
+    if (a->words_count == 0 || a->words_count > 2) {
+        ctl_fail(CTL_BAD_ARGS, "%s", usage);
+    }
+    if (prefix && from_key) {
+        ctl_fail(CTL_BAD_ARGS, "`--prefix` and `--from-key` cannot be set at "
+                               "the same time, choose one");
+    }
+    if (a->words_count > 1 && (prefix || from_key)) {
+        ctl_fail(CTL_BAD_ARGS, "too many arguments, only accept one argument "
+                               "when `--prefix` or `--from-key` is set");
+    }
+    keys_range(a, 0, key, end);
+}
+
+/* --- get --- */
+
+const struct ctl_flag ctl_get_flags[] = {
+    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
+    {"from-key", 0, CTL_BOOL, "false", "all keys from KEY on"},
+    {"limit", 0, CTL_INT, "0", "the most results"},
+    {"rev", 0, CTL_INT, "0", "as of that revision"},
+    {"keys-only", 0, CTL_BOOL, "false", "no values"},
+    {"count-only", 0, CTL_BOOL, "false", "only how many"},
+    {"print-value-only", 0, CTL_BOOL, "false", "no keys"},
+    {"order", 0, CTL_TEXT, "", "ASCEND or DESCEND"},
+    {"sort-by", 0, CTL_TEXT, "", "CREATE, KEY, MODIFY, VALUE or VERSION"},
+    {"consistency", 0, CTL_TEXT, "l",
+     "l: the newest; s: what the asked member knows"},
+    {"min-create-rev", 0, CTL_INT, "0", "created at or behind that revision"},
+    {"max-create-rev", 0, CTL_INT, "0", "created up to that revision"},
+    {"min-mod-rev", 0, CTL_INT, "0", "changed at or behind that revision"},
+    {"max-mod-rev", 0, CTL_INT, "0", "changed up to that revision"},
+    {0},
+};
+
+static unsigned choice_of(const struct args *a, const char *flag,
+                          const char *const *names, size_t count,
+                          const char *error)
+{
+    const char *wanted = args_text(a, flag);
+    for (size_t i = 0; i < count; i++) {
+        if (strcasecmp(names[i], wanted) == 0) {
+            return (unsigned)i;
+        }
+    }
+    ctl_fail(CTL_BAD_FEATURE, "%s %s", error, wanted);
+}
+
+void keys_get(const struct args *a, Etcdserverpb__RangeRequest *ret)
+{
+    static const char *const orders[] = {"", "ASCEND", "DESCEND"};
+    static const char *const targets[] = {"KEY", "VERSION", "CREATE", "MODIFY",
+                                          "VALUE"};
+    etcdserverpb__range_request__init(ret);
+    set_range(a,
+              "get command needs one argument as key and an optional argument "
+              "as range_end",
+              &ret->key, &ret->range_end);
+    const char *consistency = args_text(a, "consistency");
+    if (strcmp(consistency, "l") != 0 && strcmp(consistency, "s") != 0) {
+        ctl_fail(CTL_BAD_FEATURE, "unknown consistency flag \"%s\"",
+                 consistency);
+    }
+    ret->serializable = consistency[0] == 's';
+    ret->sort_order =
+        choice_of(a, "order", orders, count_of(orders), "bad sort order");
+    ret->sort_target = args_text(a, "sort-by")[0] == '\0'
+                           ? 0
+                           : choice_of(a, "sort-by", targets, count_of(targets),
+                                       "bad sort target");
+    ret->limit = args_int(a, "limit");
+    ret->revision = args_int(a, "rev");
+    ret->keys_only = args_bool(a, "keys-only");
+    ret->count_only = args_bool(a, "count-only");
+    ret->min_create_revision = args_int(a, "min-create-rev");
+    ret->max_create_revision = args_int(a, "max-create-rev");
+    ret->min_mod_revision = args_int(a, "min-mod-rev");
+    ret->max_mod_revision = args_int(a, "max-mod-rev");
+}
+
+void keys_print_range(const struct args *a,
+                      const Etcdserverpb__RangeResponse *r, bool value_only)
+{
+    const bool fields = print_form(a) == FORM_FIELDS;
+    if (fields) {
+        print_header(r->header);
+    }
+    for (size_t i = 0; i < r->n_kvs; i++) {
+        if (fields) {
+            print_kv_fields("", r->kvs[i]);
+        } else {
+            print_kv(a, r->kvs[i], value_only);
+        }
+    }
+    if (fields) {
+        (void)printf("\"More\" : %s\n\"Count\" : %" PRId64 "\n",
+                     r->more ? "true" : "false", r->count);
+    }
+}
+
+int ctl_get(const struct args *a)
+{
+    Etcdserverpb__RangeRequest request;
+    keys_get(a, &request);
+    const bool value_only = args_bool(a, "print-value-only");
+    if (value_only && print_form(a) != FORM_SIMPLE) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "print-value-only is only for `--write-out=simple`");
+    }
+    session_begin(a);
+    const Etcdserverpb__RangeResponse *r =
+        session_ask("/etcdserverpb.KV/Range", &request.base,
+                    &etcdserverpb__range_response__descriptor);
+    if (request.count_only && print_form(a) == FORM_SIMPLE) {
+        (void)printf("%" PRId64 "\n", r->count);
+    } else if (!print_whole(a, &r->base)) {
+        keys_print_range(a, r, value_only);
+    }
+    return 0;
+}
+
+/* --- put --- */
+
+const struct ctl_flag ctl_put_flags[] = {
+    {"lease", 0, CTL_TEXT, "0", "id of the lease to attach, in hex"},
+    {"prev-kv", 0, CTL_BOOL, "false", "print what was there"},
+    {"ignore-value", 0, CTL_BOOL, "false", "keep the value"},
+    {"ignore-lease", 0, CTL_BOOL, "false", "keep the lease"},
+    {0},
+};
+
+static ProtobufCBinaryData read_input(void)
+{
+    static struct buf all;
+    size_t got;
+    do {
+        got = fread(buf_reserve(&all, 65536), 1, 65536, stdin);
+        all.size += got;
+    } while (got > 0);
+    return (ProtobufCBinaryData){all.size, all.data};
+}
+
+void keys_put(const struct args *a, bool reads, Etcdserverpb__PutRequest *ret)
+{
+    static const char usage[] = "put command needs 1 argument and input from "
+                                "stdin or 2 arguments";
+    char why[256];
+    uint64_t lease;
+    etcdserverpb__put_request__init(ret);
+    if (a->words_count == 0) {
+        ctl_fail(CTL_BAD_ARGS, usage);
+    }
+    ret->ignore_value = args_bool(a, "ignore-value");
+    ret->ignore_lease = args_bool(a, "ignore-lease");
+    ret->prev_kv = args_bool(a, "prev-kv");
+    if (ret->ignore_value && a->words_count > 1) {
+        ctl_fail(CTL_BAD_ARGS, "put command needs only 1 argument when "
+                               "'ignore-value' is set");
+    }
+    ret->key = keys_bytes(a->words[0]);
+    if (a->words_count > 1) {
+        ret->value = keys_bytes(a->words[1]);
+    } else if (!ret->ignore_value) {
+        ret->value = reads ? read_input() : ret->value;
+        if (ret->value.len == 0) {
+            ctl_fail(CTL_BAD_ARGS, usage);
+        }
+    }
+    if (!keys_number(args_text(a, "lease"), 16, INT64_MAX, &lease, why)) {
+        ctl_fail(CTL_BAD_ARGS, "bad lease ID (%s), expecting ID in Hex", why);
+    }
+    ret->lease = (int64_t)lease;
+}
+
+void keys_print_put(const struct args *a, const Etcdserverpb__PutResponse *r)
+{
+    if (print_form(a) == FORM_FIELDS) {
+        print_header(r->header);
+        if (r->prev_kv != NULL) {
+            print_kv_fields("Prev", r->prev_kv);
+        }
+        return;
+    }
+    (void)puts("OK");
+    if (r->prev_kv != NULL) {
+        print_kv(a, r->prev_kv, false);
+    }
+}
+
+int ctl_put(const struct args *a)
+{
+    Etcdserverpb__PutRequest request;
+    keys_put(a, true, &request);
+    session_begin(a);
+    const Etcdserverpb__PutResponse *r =
+        session_ask("/etcdserverpb.KV/Put", &request.base,
+                    &etcdserverpb__put_response__descriptor);
+    if (!print_whole(a, &r->base)) {
+        keys_print_put(a, r);
+    }
+    return 0;
+}
+
+/* --- del --- */
+
+const struct ctl_flag ctl_del_flags[] = {
+    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
+    {"from-key", 0, CTL_BOOL, "false", "all keys from KEY on"},
+    {"prev-kv", 0, CTL_BOOL, "false", "print what was there"},
+    {"range", 0, CTL_BOOL, "false",
+     "two words are a range, as they always are"},
+    {0},
+};
+
+void keys_del(const struct args *a, Etcdserverpb__DeleteRangeRequest *ret)
+{
+    etcdserverpb__delete_range_request__init(ret);
+    set_range(a,
+              "del command needs one argument as key and an optional argument "
+              "as range_end",
+              &ret->key, &ret->range_end);
+    ret->prev_kv = args_bool(a, "prev-kv");
+}
+
+void keys_print_del(const struct args *a,
+                    const Etcdserverpb__DeleteRangeResponse *r)
+{
+    const bool fields = print_form(a) == FORM_FIELDS;
+    if (fields) {
+        print_header(r->header);
+        (void)printf("\"Deleted\" : %" PRId64 "\n", r->deleted);
+    } else {
+        (void)printf("%" PRId64 "\n", r->deleted);
+    }
+    for (size_t i = 0; i < r->n_prev_kvs; i++) {
+        if (fields) {
+            print_kv_fields("Prev", r->prev_kvs[i]);
+        } else {
+            print_kv(a, r->prev_kvs[i], false);
+        }
+    }
+}
+
+int ctl_del(const struct args *a)
+{
+    Etcdserverpb__DeleteRangeRequest request;
+    keys_del(a, &request);
+    session_begin(a);
+    const Etcdserverpb__DeleteRangeResponse *r =
+        session_ask("/etcdserverpb.KV/DeleteRange", &request.base,
+                    &etcdserverpb__delete_range_response__descriptor);
+    if (!print_whole(a, &r->base)) {
+        keys_print_del(a, r);
+    }
+    return 0;
+}
+
+/* --- compaction --- */
+
+const struct ctl_flag ctl_compaction_flags[] = {
+    {"physical", 0, CTL_BOOL, "false", "wait until the history is gone"},
+    {0},
+};
+
+int ctl_compaction(const struct args *a)
+{
+    Etcdserverpb__CompactionRequest request =
+        ETCDSERVERPB__COMPACTION_REQUEST__INIT;
+    char why[256];
+    uint64_t revision;
+    if (a->words_count != 1) {
+        ctl_fail(CTL_BAD_ARGS, "compaction command needs 1 argument");
+    }
+    if (!keys_number(a->words[0], 10, INT64_MAX, &revision, why)) {
+        ctl_fail(CTL_ERROR, "%s", why);
+    }
+    request.revision = (int64_t)revision;
+    request.physical = args_bool(a, "physical");
+    session_begin(a);
+    if (request.physical) {
+        waiting_begin("compacting", "versions",
+                      "etcd_debugging_mvcc_db_compaction_keys_total", NULL);
+    }
+    (void)session_ask("/etcdserverpb.KV/Compact", &request.base,
+                      &etcdserverpb__compaction_response__descriptor);
+    waiting_end();
+    (void)printf("compacted revision %" PRId64 "\n", request.revision);
+    return 0;
+}

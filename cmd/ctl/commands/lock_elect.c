@@ -1,0 +1,352 @@
+/* lock and elect: who has the oldest key below a name, with a lease that ends
+ * with this process. */
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/session.h"
+#include "lib/net/loop.h"
+#include "lib/proto/election.pb-c.h"
+
+const struct ctl_flag ctl_lock_flags[] = {
+    {"ttl", 0, CTL_INT, "10",
+     "seconds after which the lock of a process that is dead is free"},
+    {0},
+};
+const struct ctl_flag ctl_elect_flags[] = {
+    {"listen", 'l', CTL_BOOL, "false", "only say who leads"},
+    {0},
+};
+
+#define ELECT_TTL_S 60
+#define SECOND_NS   INT64_C(1000000000)
+
+static struct {
+    int64_t lease, ttl_s;
+    int64_t ends_ns; /* the lease, when it is not renewed any more */
+    struct stream keeping;
+    struct loop_timer *timer;
+    char *key;
+    int64_t created; /* the key's revision */
+} own;
+
+/* --- the lease --- */
+
+static void renew(void *arg)
+{
+    Etcdserverpb__LeaseKeepAliveRequest request =
+        ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
+    (void)arg;
+    request.id = own.lease;
+    stream_send(&own.keeping, &request.base);
+    loop_timer_at(own.timer, loop_now_ns() + own.ttl_s * SECOND_NS / 3);
+}
+
+/* Whether the lease is there still; it is renewed over another connection when
+ * its own was lost. */
+static bool is_kept(void)
+{
+    static const bool at_once = true;
+    Etcdserverpb__LeaseKeepAliveResponse *r;
+    while (
+        (r = stream_next(&own.keeping,
+                         &etcdserverpb__lease_keep_alive_response__descriptor,
+                         &at_once)) != NULL) {
+        own.ends_ns = r->ttl > 0 ? loop_now_ns() + r->ttl * SECOND_NS : 0;
+        protobuf_c_message_free_unpacked(&r->base, NULL);
+    }
+    if (stream_is_lost(&own.keeping) &&
+        stream_try(&own.keeping, SESSION_KEEP_ALIVE, true)) {
+        renew(NULL);
+    }
+    return loop_now_ns() < own.ends_ns;
+}
+
+/* Until *until (NULL: a signal); false: the lease has run out before. */
+static bool hold(const bool *until)
+{
+    while (!session_interrupted && !(until != NULL && *until)) {
+        session_wait(until, 1000);
+        if (!is_kept()) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void take_lease(int64_t ttl_s)
+{
+    Etcdserverpb__LeaseGrantRequest request =
+        ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    request.ttl = ttl_s;
+    const Etcdserverpb__LeaseGrantResponse *r =
+        session_ask("/etcdserverpb.Lease/LeaseGrant", &request.base,
+                    &etcdserverpb__lease_grant_response__descriptor);
+    own.lease = r->id;
+    own.ttl_s = r->ttl;
+    own.ends_ns = loop_now_ns() + r->ttl * SECOND_NS;
+    stream_open(&own.keeping, SESSION_KEEP_ALIVE);
+    own.timer = loop_timer_new(session_loop(), renew, NULL);
+    renew(NULL);
+}
+
+/* The key goes with it, and whoever waits is next. */
+static void end_lease(void)
+{
+    Etcdserverpb__LeaseRevokeRequest request =
+        ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    const char *why;
+    request.id = own.lease;
+    session_interrupted = false; /* the last question is asked all the same */
+    (void)session_try("/etcdserverpb.Lease/LeaseRevoke", &request.base,
+                      &etcdserverpb__lease_revoke_response__descriptor, &why);
+}
+
+static void stay(void)
+{
+    (void)fflush(stdout);
+    if (!hold(NULL)) {
+        ctl_fail(CTL_ERROR, "session expired");
+    }
+}
+
+/* --- the queue --- */
+
+static const Etcdserverpb__RangeResponse *
+range(ProtobufCBinaryData key, ProtobufCBinaryData end,
+      Etcdserverpb__RangeRequest__SortOrder order, int64_t max_create)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = key;
+    request.range_end = end;
+    request.limit = order == 0 ? 0 : 1;
+    request.sort_order = order;
+    request.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
+    request.max_create_revision = max_create;
+    return session_ask("/etcdserverpb.KV/Range", &request.base,
+                       &etcdserverpb__range_response__descriptor);
+}
+
+/* Puts the key, which is new: the lease is. */
+static void stand_in_line(const char *name, const char *value)
+{
+    Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
+    const size_t size = strlen(name) + 32;
+    own.key = xmalloc(size);
+    (void)snprintf(own.key, size, "%s/%" PRIx64, name, own.lease);
+    request.key = keys_bytes(own.key);
+    request.value = keys_bytes(value);
+    request.lease = own.lease;
+    const Etcdserverpb__PutResponse *r =
+        session_ask("/etcdserverpb.KV/Put", &request.base,
+                    &etcdserverpb__put_response__descriptor);
+    own.created = session_revision(r->header);
+}
+
+/* Until the key is gone; false: interrupted. */
+static bool wait_for_end_of(const Mvccpb__KeyValue *kv, int64_t from)
+{
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchCreateRequest create =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    struct stream s;
+    bool gone = false;
+    create.key = kv->key;
+    create.start_revision = from;
+    request.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    request.create_request = &create;
+    stream_open(&s, "/etcdserverpb.Watch/Watch");
+    stream_send(&s, &request.base);
+    while (!gone) {
+        const Etcdserverpb__WatchResponse *r =
+            stream_next(&s, &etcdserverpb__watch_response__descriptor, NULL);
+        for (size_t i = 0; r != NULL && i < r->n_events; i++) {
+            gone |= r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
+        }
+        if (r == NULL || r->canceled) {
+            break; /* look again */
+        }
+    }
+    stream_end(&s);
+    return !session_interrupted;
+}
+
+/* Until nobody is before us: our key; NULL: interrupted. */
+static const Etcdserverpb__RangeResponse *wait_in_line(const char *name)
+{
+    char *below = xmalloc(strlen(name) + 2);
+    (void)stpcpy(stpcpy(below, name), "/");
+    const ProtobufCBinaryData key = keys_bytes(below);
+    while (!session_interrupted) {
+        const Etcdserverpb__RangeResponse *r = range(
+            key, keys_prefix_end(key),
+            ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND, own.created - 1);
+        if (r->n_kvs == 0) {
+            break;
+        }
+        (void)wait_for_end_of(r->kvs[0], r->header->revision + 1);
+        (void)is_kept();
+    }
+    free(below);
+    if (session_interrupted) {
+        return NULL;
+    }
+    const Etcdserverpb__RangeResponse *ours =
+        range(keys_bytes(own.key), (ProtobufCBinaryData){0, NULL}, 0, 0);
+    if (ours->n_kvs == 0) {
+        ctl_fail(CTL_ERROR, "session expired");
+    }
+    return ours;
+}
+
+/* --- a command that runs meanwhile --- */
+
+static void died(void *arg, int fd)
+{
+    (void)fd;
+    *(bool *)arg = true;
+}
+
+static int run_command(const struct args *a)
+{
+    char **words = (char **)xcalloc(a->words_count, sizeof(char *));
+    char revision[32];
+    bool over = false, is_lost = false;
+    int status = 0;
+    for (size_t i = 1; i < a->words_count; i++) {
+        words[i - 1] = (char *)(uintptr_t)a->words[i];
+    }
+    (void)fflush(stdout);
+    const pid_t child = fork();
+    if (child == 0) {
+        (void)snprintf(revision, sizeof revision, "%" PRId64, own.created);
+        (void)setenv("ETCD_LOCK_KEY", own.key, 1);
+        (void)setenv("ETCD_LOCK_REV", revision, 1);
+        (void)execvp(words[0], words);
+        (void)fprintf(stderr, "Error: %s: %s\n", words[0], strerror(errno));
+        _exit(127);
+    }
+    const int fd = (int)syscall(SYS_pidfd_open, child, 0);
+    struct loop_poll *poll = loop_poll_start(session_loop(), fd, died, &over);
+    while (!over) { /* a signal is the child's affair, too */
+        session_interrupted = false;
+        if (is_lost) {
+            session_wait(&over, 0);
+        } else if (!hold(&over)) {
+            is_lost = true;
+            (void)fputs("Error: session expired: others may have the lock\n",
+                        stderr);
+        }
+    }
+    loop_poll_stop(poll);
+    (void)close(fd);
+    (void)waitpid(child, &status, 0);
+    free((void *)words);
+    return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+}
+
+int ctl_lock(const struct args *a)
+{
+    if (a->words_count == 0) {
+        ctl_fail(CTL_BAD_ARGS, "lock takes a lock name argument and an "
+                               "optional command to execute");
+    }
+    int exit_status = 0;
+    session_begin(a);
+    session_heed_signals();
+    take_lease(args_int(a, "ttl"));
+    stand_in_line(a->words[0], "");
+    const Etcdserverpb__RangeResponse *ours = wait_in_line(a->words[0]);
+    if (ours != NULL && a->words_count > 1) {
+        exit_status = run_command(a);
+    } else if (ours != NULL) {
+        if (print_form(a) == FORM_SIMPLE) {
+            print_kv(a, ours->kvs[0], false);
+        } else if (!print_whole(a, &ours->base)) {
+            keys_print_range(a, ours, false);
+        }
+        stay();
+    }
+    end_lease();
+    return exit_status;
+}
+
+/* --- elections --- */
+
+static void say_leader(const struct args *a, const Mvccpb__KeyValue *kv)
+{
+    Etcdserverpb__RangeResponse r = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+    Mvccpb__KeyValue *one = (Mvccpb__KeyValue *)(uintptr_t)kv;
+    r.n_kvs = 1;
+    r.kvs = &one;
+    r.count = 1;
+    if (!print_whole(a, &r.base)) {
+        keys_print_range(a, &r, false);
+    }
+    (void)fflush(stdout);
+}
+
+/* Each leader as it comes, and each of its proposals. */
+static void observe(const struct args *a, const char *name)
+{
+    V3electionpb__LeaderRequest request = V3ELECTIONPB__LEADER_REQUEST__INIT;
+    struct stream s;
+    request.name = keys_bytes(name);
+    while (!session_interrupted) {
+        stream_open(&s, "/v3electionpb.Election/Observe");
+        stream_send(&s, &request.base);
+        stream_half_close(&s);
+        V3electionpb__LeaderResponse *r;
+        while ((r = stream_next(&s, &v3electionpb__leader_response__descriptor,
+                                NULL)) != NULL) {
+            say_leader(a, r->kv);
+            protobuf_c_message_free_unpacked(&r->base, NULL);
+        }
+        if (!session_interrupted && !stream_is_lost(&s)) {
+            ctl_fail(CTL_BAD_CONNECTION, "elect: observer lost");
+        }
+        session_wait(NULL, 200);
+    }
+}
+
+int ctl_elect(const struct args *a)
+{
+    const bool listen = args_bool(a, "listen");
+    if (a->words_count != 1 && a->words_count != 2) {
+        ctl_fail(CTL_BAD_ARGS, "elect takes one election name argument and an "
+                               "optional proposal argument");
+    }
+    if (listen && a->words_count == 2) {
+        ctl_fail(CTL_BAD_ARGS, "proposal given but -l is set");
+    }
+    if (!listen && a->words_count == 1) {
+        ctl_fail(CTL_BAD_ARGS, "no proposal argument but -l not set");
+    }
+    session_begin(a);
+    session_heed_signals();
+    if (listen) {
+        observe(a, a->words[0]);
+        return 0;
+    }
+    take_lease(ELECT_TTL_S);
+    stand_in_line(a->words[0], a->words[1]);
+    const Etcdserverpb__RangeResponse *ours = wait_in_line(a->words[0]);
+    if (ours != NULL) {
+        if (!print_whole(a, &ours->base)) {
+            keys_print_range(a, ours, false);
+        }
+        stay();
+    }
+    end_lease();
+    return 0;
+}

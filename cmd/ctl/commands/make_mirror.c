@@ -1,0 +1,240 @@
+/* make-mirror: what is below a prefix here, and every change of it, in another
+ * cluster.  Each revision becomes one transaction there. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/common/progress.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/session.h"
+#include "lib/net/loop.h"
+#include "lib/proto/rpc.pb-c.h"
+
+const struct ctl_flag ctl_make_mirror_flags[] = {
+    {"prefix", 0, CTL_TEXT, "", "what is mirrored; all by default"},
+    {"rev", 0, CTL_INT, "0", "only changes, from that revision on"},
+    {"max-txn-ops", 0, CTL_COUNT, "128", "operations in one transaction"},
+    {"dest-prefix", 0, CTL_TEXT, "", "takes the place of --prefix there"},
+    {"no-dest-prefix", 0, CTL_BOOL, "false", "nothing takes its place"},
+    {"dest-user", 0, CTL_USER, "", "NAME[:PASSWORD] there"},
+    {"dest-password", 0, CTL_SECRET, "", "of --dest-user"},
+    {"dest-cacert", 0, CTL_TEXT, "", "as --cacert, there"},
+    {"dest-cert", 0, CTL_TEXT, "", "as --cert, there"},
+    {"dest-key", 0, CTL_TEXT, "", "as --key, there"},
+    {"dest-insecure-transport", 0, CTL_BOOL, "true",
+     "as --insecure-transport, there"},
+    {0},
+};
+
+#define PAGE      1000
+#define BYTES_MAX ((size_t)1 << 20) /* of values in one transaction */
+#define REPORT_S  30
+
+static struct {
+    const char *prefix, *there; /* prefixes */
+    uint64_t total;
+    struct loop_timer *timer;
+    Etcdserverpb__RequestOp **ops;
+    size_t ops_count, ops_max, bytes;
+} mirror;
+
+static void report(void *arg)
+{
+    (void)arg;
+    progress_hide();
+    (void)printf("%" PRIu64 "\n", mirror.total);
+    (void)fflush(stdout);
+    loop_timer_at(mirror.timer, loop_now_ns() + REPORT_S * INT64_C(1000000000));
+}
+
+static ProtobufCBinaryData key_there(ProtobufCBinaryData key)
+{
+    const size_t cut = strlen(mirror.prefix), more = strlen(mirror.there);
+    uint8_t *data = xmalloc(key.len - cut + more);
+    memcpy(data, mirror.there, more);
+    memcpy(data + more, key.data + cut, key.len - cut);
+    return (ProtobufCBinaryData){key.len - cut + more, data};
+}
+
+/* --- there --- */
+
+static void commit(void)
+{
+    Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
+    if (mirror.ops_count == 0) {
+        return;
+    }
+    request.n_success = mirror.ops_count;
+    request.success = mirror.ops;
+    session_speak_to(1);
+    void *answer = session_ask("/etcdserverpb.KV/Txn", &request.base,
+                               &etcdserverpb__txn_response__descriptor);
+    protobuf_c_message_free_unpacked(answer, NULL);
+    session_speak_to(0);
+    for (size_t i = 0; i < mirror.ops_count; i++) {
+        Etcdserverpb__RequestOp *op = mirror.ops[i];
+        const bool put =
+            op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        free(put ? op->request_put->key.data
+                 : op->request_delete_range->key.data);
+        free(put ? (void *)op->request_put : (void *)op->request_delete_range);
+        free(op);
+    }
+    mirror.total += mirror.ops_count;
+    mirror.ops_count = mirror.bytes = 0;
+}
+
+static void add(const Mvccpb__KeyValue *kv, bool put)
+{
+    Etcdserverpb__RequestOp *op = xcalloc(1, sizeof *op);
+    if (mirror.ops_count == mirror.ops_max) {
+        commit();
+    }
+    etcdserverpb__request_op__init(op);
+    if (put) {
+        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+        op->request_put = xcalloc(1, sizeof *op->request_put);
+        etcdserverpb__put_request__init(op->request_put);
+        op->request_put->key = key_there(kv->key);
+        op->request_put->value = kv->value; /* lives until commit() */
+    } else {
+        op->request_case =
+            ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
+        op->request_delete_range = xcalloc(1, sizeof *op->request_delete_range);
+        etcdserverpb__delete_range_request__init(op->request_delete_range);
+        op->request_delete_range->key = key_there(kv->key);
+    }
+    mirror.ops[mirror.ops_count++] = op;
+}
+
+/* --- here --- */
+
+/* Everything there is, at one revision, which is returned. */
+static int64_t copy_all(ProtobufCBinaryData key, ProtobufCBinaryData end)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    Etcdserverpb__RangeResponse *r;
+    uint8_t *next = NULL;
+    bool more;
+    uint64_t all = 0;
+    progress_begin("copying", "keys");
+    request.key = key;
+    request.range_end = end;
+    request.limit = PAGE;
+    do {
+        r = session_ask("/etcdserverpb.KV/Range", &request.base,
+                        &etcdserverpb__range_response__descriptor);
+        all = all == 0 ? (uint64_t)r->count : all;
+        if (request.revision == 0) {
+            request.revision = session_revision(r->header);
+        }
+        for (size_t i = 0; i < r->n_kvs; i++) {
+            mirror.bytes += r->kvs[i]->value.len;
+            if (mirror.bytes > BYTES_MAX) {
+                commit();
+            }
+            add(r->kvs[i], true);
+        }
+        commit();
+        progress_moved(NULL, mirror.total, all);
+        more = r->more && r->n_kvs > 0;
+        if (more) { /* behind the last one */
+            const ProtobufCBinaryData last = r->kvs[r->n_kvs - 1]->key;
+            free(next);
+            next = xcalloc(1, last.len + 1);
+            memcpy(next, last.data, last.len);
+            request.key = (ProtobufCBinaryData){last.len + 1, next};
+        }
+        protobuf_c_message_free_unpacked(&r->base, NULL);
+    } while (more && !session_interrupted);
+    free(next);
+    progress_end();
+    return request.revision;
+}
+
+/* All changes from a revision on; how far they were followed. */
+static int64_t follow(ProtobufCBinaryData key, ProtobufCBinaryData end,
+                      int64_t from)
+{
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchCreateRequest create =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    Etcdserverpb__WatchResponse *r;
+    struct stream s;
+    create.key = key;
+    create.range_end = end;
+    create.start_revision = from;
+    create.progress_notify = true;
+    request.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    request.create_request = &create;
+    stream_open(&s, "/etcdserverpb.Watch/Watch");
+    stream_send(&s, &request.base);
+    while ((r = stream_next(&s, &etcdserverpb__watch_response__descriptor,
+                            NULL)) != NULL) {
+        if (r->canceled) {
+            ctl_fail(CTL_ERROR, r->compact_revision != 0
+                                    ? "etcdserver: mvcc: required revision has "
+                                      "been compacted"
+                                    : "the watch was canceled");
+        }
+        for (size_t i = 0; i < r->n_events; i++) {
+            const Mvccpb__KeyValue *kv = r->events[i]->kv;
+            if (kv->mod_revision >= from) { /* one revision at a time */
+                commit();
+                from = kv->mod_revision + 1;
+            }
+            add(kv, r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__PUT);
+        }
+        commit();
+        if (r->n_events == 0 && !r->created && r->header->revision >= from) {
+            from = r->header->revision + 1; /* nothing happened up to there */
+        }
+        protobuf_c_message_free_unpacked(&r->base, NULL);
+    }
+    if (!stream_is_lost(&s) && !session_interrupted) {
+        ctl_fail(CTL_ERROR, "%s", s.why);
+    }
+    return from;
+}
+
+int ctl_make_mirror(const struct args *a)
+{
+    if (a->words_count != 1) {
+        ctl_fail(CTL_BAD_ARGS, "make-mirror takes one destination argument");
+    }
+    const bool none = args_bool(a, "no-dest-prefix");
+    if (none && args_given(a, "dest-prefix")) {
+        ctl_fail(CTL_BAD_ARGS, "`--dest-prefix` and `--no-dest-prefix` cannot "
+                               "be set at the same time, choose one");
+    }
+    mirror.prefix = args_text(a, "prefix");
+    mirror.there = none                           ? ""
+                   : args_given(a, "dest-prefix") ? args_text(a, "dest-prefix")
+                                                  : mirror.prefix;
+    mirror.ops_max = (size_t)args_int(a, "max-txn-ops");
+    mirror.ops_max = mirror.ops_max == 0 ? 1 : mirror.ops_max;
+    mirror.ops = (Etcdserverpb__RequestOp **)xcalloc(mirror.ops_max,
+                                                     sizeof mirror.ops[0]);
+    ProtobufCBinaryData key = keys_bytes(mirror.prefix);
+    const ProtobufCBinaryData end = keys_prefix_end(key);
+    key = key.len == 0 ? keys_open_end() : key;
+    session_begin(a);
+    session_begin_other(
+        a->words[0], args_text(a, "dest-user"),
+        args_given(a, "dest-password") ? args_text(a, "dest-password") : NULL);
+    session_speak_to(0);
+    session_heed_signals();
+    mirror.timer = loop_timer_new(session_loop(), report, NULL);
+    loop_timer_at(mirror.timer, loop_now_ns() + REPORT_S * INT64_C(1000000000));
+    int64_t next = args_int(a, "rev");
+    next = next > 0 ? next : copy_all(key, end) + 1;
+    while (!session_interrupted) {
+        next = follow(key, end, next);
+        session_wait(NULL, 200);
+    }
+    return 0;
+}

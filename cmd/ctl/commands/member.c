@@ -1,0 +1,395 @@
+/* member list, add, remove, update, promote; change: several at once. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/common/progress.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/top/rounds.h"
+#include "lib/base/buf.h"
+#include "lib/proto/wire.h"
+
+#define AGAIN_MS 500
+
+const struct ctl_flag ctl_member_list_flags[] = {
+    {"consistency", 0, CTL_TEXT, "l",
+     "l: the newest; s: what the asked member knows"},
+    {0},
+};
+const struct ctl_flag ctl_member_add_flags[] = {
+    {"peer-urls", 0, CTL_TEXT, "", "where the others reach it"},
+    {"learner", 0, CTL_BOOL, "false", "without a vote"},
+    {0},
+};
+const struct ctl_flag ctl_member_update_flags[] = {
+    {"peer-urls", 0, CTL_TEXT, "", "where the others reach it"},
+    {0},
+};
+
+const struct ctl_flag ctl_member_promote_flags[] = {
+    {"wait", 0, CTL_BOOL, "false", "until it has what the others have"},
+    {0},
+};
+
+static uint64_t id_of(const struct args *a, const char *usage)
+{
+    char why[256];
+    uint64_t id;
+    if (a->words_count != 1) {
+        ctl_fail(CTL_BAD_ARGS, "%s", usage);
+    }
+    if (!keys_number(a->words[0], 16, UINT64_MAX, &id, why)) {
+        ctl_fail(CTL_BAD_ARGS, "bad member ID arg (%s), expecting ID in Hex",
+                 why);
+    }
+    return id;
+}
+
+/* Of --peer-urls; the count. */
+static size_t read_urls(const struct args *a, char ***ret)
+{
+    char *rest = strdup(args_text(a, "peer-urls")), *one;
+    char **urls = NULL;
+    size_t count = 0;
+    if (rest[0] == '\0') {
+        ctl_fail(CTL_BAD_ARGS, "member peer urls not provided");
+    }
+    while ((one = strsep(&rest, ",")) != NULL) {
+        urls = (char **)xrealloc((void *)urls, (count + 1) * sizeof urls[0]);
+        urls[count++] = one;
+    }
+    *ret = urls;
+    return count;
+}
+
+static char *joined(char *const *list, size_t count)
+{
+    struct buf text = {0};
+    for (size_t i = 0; i < count; i++) {
+        buf_append(&text, bytes_of(i > 0 ? "," : ""));
+        buf_append(&text, bytes_of(list[i]));
+    }
+    buf_append_byte(&text, 0);
+    return (char *)text.data;
+}
+
+/* --- list --- */
+
+static void fields_of(const Etcdserverpb__Member *m)
+{
+    (void)printf("\"ID\" : %" PRIu64 "\n\"Name\" : ", m->id);
+    print_quoted(bytes_of(m->name));
+    (void)putchar('\n');
+    for (size_t i = 0; i < m->n_peerurls; i++) {
+        (void)printf("\"PeerURL\" : \"%s\"\n", m->peerurls[i]);
+    }
+    for (size_t i = 0; i < m->n_clienturls; i++) {
+        (void)printf("\"ClientURL\" : \"%s\"\n", m->clienturls[i]);
+    }
+    (void)printf("\"IsLearner\" : %s\n\n", m->islearner ? "true" : "false");
+}
+
+static const Etcdserverpb__MemberListResponse *ask_list(bool linearizable)
+{
+    Etcdserverpb__MemberListRequest request =
+        ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    request.linearizable = linearizable;
+    return session_ask("/etcdserverpb.Cluster/MemberList", &request.base,
+                       &etcdserverpb__member_list_response__descriptor);
+}
+
+int ctl_member_list(const struct args *a)
+{
+    static const char *const titles[] = {
+        "ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"};
+    struct table table = {.titles = titles, .columns = count_of(titles)};
+    const enum form form = print_form(a);
+    session_begin(a);
+    const Etcdserverpb__MemberListResponse *r =
+        ask_list(strcmp(args_text(a, "consistency"), "s") != 0);
+    if (form != FORM_TABLE && print_whole(a, &r->base)) {
+        return 0;
+    }
+    if (form == FORM_FIELDS) {
+        print_header(r->header);
+    }
+    for (size_t i = 0; i < r->n_members; i++) {
+        const Etcdserverpb__Member *m = r->members[i];
+        if (form == FORM_FIELDS) {
+            fields_of(m);
+            continue;
+        }
+        table_add(&table, "%" PRIx64, m->id);
+        table_add(&table, "%s", m->name[0] == '\0' ? "unstarted" : "started");
+        table_add(&table, "%s", m->name);
+        table_add(&table, "%s", joined(m->peerurls, m->n_peerurls));
+        table_add(&table, "%s", joined(m->clienturls, m->n_clienturls));
+        table_add(&table, "%s", m->islearner ? "true" : "false");
+    }
+    if (form == FORM_TABLE) {
+        table_print(&table);
+    } else {
+        table_say(&table);
+    }
+    return 0;
+}
+
+/* --- changes --- */
+
+static char *first_with(const char *name, const Etcdserverpb__Member *new,
+                        Etcdserverpb__Member *const *members, size_t count)
+{
+    struct buf text = {0};
+    for (size_t i = 0; i < count; i++) {
+        const Etcdserverpb__Member *m = members[i];
+        for (size_t u = 0; u < m->n_peerurls; u++) {
+            const char *of = m->id == new->id ? name : m->name;
+            buf_append(&text, bytes_of(text.size > 0 ? "," : ""));
+            buf_append(&text, bytes_of(of));
+            buf_append(&text, bytes_of("="));
+            buf_append(&text, bytes_of(m->peerurls[u]));
+        }
+    }
+    buf_append_byte(&text, 0);
+    return (char *)text.data;
+}
+
+int ctl_member_add(const struct args *a)
+{
+    Etcdserverpb__MemberAddRequest request =
+        ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
+    if (a->words_count < 1) {
+        ctl_fail(CTL_BAD_ARGS, "member name not provided");
+    }
+    if (a->words_count > 1) {
+        ctl_fail(CTL_BAD_ARGS, "too many arguments");
+    }
+    request.n_peerurls = read_urls(a, &request.peerurls);
+    request.islearner = args_bool(a, "learner");
+    session_begin(a);
+    const Etcdserverpb__MemberAddResponse *r =
+        session_ask("/etcdserverpb.Cluster/MemberAdd", &request.base,
+                    &etcdserverpb__member_add_response__descriptor);
+    const enum form form = print_form(a);
+    if (form != FORM_SIMPLE) {
+        if (!print_whole(a, &r->base)) {
+            print_header(r->header);
+            fields_of(r->member);
+        }
+        return 0;
+    }
+    (void)printf("Member %16" PRIx64 " added to cluster %16" PRIx64 "\n\n"
+                 "ETCD_NAME=\"%s\"\nETCD_INITIAL_CLUSTER=\"%s\"\n"
+                 "ETCD_INITIAL_ADVERTISE_PEER_URLS=\"%s\"\n"
+                 "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
+                 r->member->id, r->header->cluster_id, a->words[0],
+                 first_with(a->words[0], r->member, r->members, r->n_members),
+                 joined(r->member->peerurls, r->member->n_peerurls));
+    return 0;
+}
+
+int ctl_member_remove(const struct args *a)
+{
+    Etcdserverpb__MemberRemoveRequest request =
+        ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
+    request.id = id_of(a, "member ID is not provided");
+    session_begin(a);
+    const Etcdserverpb__MemberRemoveResponse *r =
+        session_ask("/etcdserverpb.Cluster/MemberRemove", &request.base,
+                    &etcdserverpb__member_remove_response__descriptor);
+    print_done(a, &r->base, r->header,
+               "Member %16" PRIx64 " removed from cluster %16" PRIx64,
+               request.id, r->header->cluster_id);
+    return 0;
+}
+
+int ctl_member_update(const struct args *a)
+{
+    Etcdserverpb__MemberUpdateRequest request =
+        ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
+    request.id = id_of(a, "member ID is not provided");
+    request.n_peerurls = read_urls(a, &request.peerurls);
+    session_begin(a);
+    const Etcdserverpb__MemberUpdateResponse *r =
+        session_ask("/etcdserverpb.Cluster/MemberUpdate", &request.base,
+                    &etcdserverpb__member_update_response__descriptor);
+    print_done(a, &r->base, r->header,
+               "Member %16" PRIx64 " updated in cluster %16" PRIx64, request.id,
+               r->header->cluster_id);
+    return 0;
+}
+
+/* Its place in the log, beside the furthest one. */
+static void show_catching_up(uint64_t id)
+{
+    uint64_t done = 0, most = 0;
+    bool over;
+    round_ask(&over);
+    session_wait(&over, AGAIN_MS);
+    round_end();
+    const Etcdserverpb__MemberListResponse *all = round_members();
+    for (size_t i = 0; i < all->n_members; i++) {
+        const struct round_place *p = round_place_of(all->members[i]);
+        if (p != NULL && p->status != NULL) {
+            most = p->status->raftindex > most ? p->status->raftindex : most;
+            done =
+                all->members[i]->id == id ? p->status->raftappliedindex : done;
+        }
+    }
+    /* Before it has an index it is given the state as a whole. */
+    progress_moved(NULL, done, done > 0 ? most : 0);
+}
+
+/* As long as it is not in sync; the answer. */
+static Etcdserverpb__MemberPromoteResponse *
+promote_in_time(const Etcdserverpb__MemberPromoteRequest *request)
+{
+    const char *why;
+    Etcdserverpb__MemberPromoteResponse *r;
+    bool shows = false;
+    while (
+        (r = session_try("/etcdserverpb.Cluster/MemberPromote", &request->base,
+                         &etcdserverpb__member_promote_response__descriptor,
+                         &why)) == NULL) {
+        if (strcmp(why, status_text(ST_LEARNER_NOT_READY)) != 0) {
+            ctl_fail(CTL_ERROR, "%s", why);
+        }
+        if (!shows && progress_is_seen()) {
+            rounds_begin(ask_list(false));
+            progress_begin("catching up", "entries");
+            shows = true;
+        }
+        if (shows) {
+            show_catching_up(request->id);
+        }
+        session_wait(NULL, AGAIN_MS);
+    }
+    progress_end();
+    return r;
+}
+
+int ctl_member_promote(const struct args *a)
+{
+    Etcdserverpb__MemberPromoteRequest request =
+        ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
+    request.id = id_of(a, "member ID is not provided");
+    session_begin(a);
+    const Etcdserverpb__MemberPromoteResponse *r =
+        args_bool(a, "wait")
+            ? promote_in_time(&request)
+            : session_ask("/etcdserverpb.Cluster/MemberPromote", &request.base,
+                          &etcdserverpb__member_promote_response__descriptor);
+    print_done(a, &r->base, r->header,
+               "Member %16" PRIx64 " promoted in cluster %16" PRIx64,
+               request.id, r->header->cluster_id);
+    return 0;
+}
+
+/* --- several at once: keelfspb.Cluster/MemberChange --- */
+
+const struct ctl_flag ctl_member_change_flags[] = {
+    {"add", 0, CTL_LIST, "", "NAME=URL[,URL] of a voter that is to join"},
+    {"add-learner", 0, CTL_LIST, "",
+     "NAME=URL[,URL] of a learner that is to join"},
+    {"promote", 0, CTL_LIST, "", "ID of a learner that is to vote"},
+    {"remove", 0, CTL_LIST, "", "ID of a member that is to go"},
+    {0},
+};
+
+/* The numbers of the request. */
+enum { ADD = 1, REMOVE = 2, PROMOTE = 3 };
+
+static void write_urls(struct buf *to, const char *word)
+{
+    const char *at = strchr(word, '=');
+    if (at == NULL || at == word || at[1] == '\0') {
+        ctl_fail(2, "'%s' is not NAME=URL", word);
+    }
+    for (at++; *at != '\0';) {
+        const size_t size = strcspn(at, ",");
+        wire_add_element(to, 3, (struct bytes){(const uint8_t *)at, size});
+        at += size + (at[size] == ',');
+    }
+}
+
+static void write_changes(const struct args *a, struct buf *to,
+                          const char *flag, uint64_t op)
+{
+    const char *word;
+    for (size_t i = 0; (word = args_item(a, flag, i)) != NULL; i++) {
+        const size_t mark = wire_begin(to, 1);
+        wire_add_number(to, 1, op);
+        if (op == ADD) {
+            write_urls(to, word);
+        } else {
+            char why[256];
+            uint64_t id;
+            if (!keys_number(word, 16, UINT64_MAX, &id, why)) {
+                ctl_fail(2, "'%s' is not a member's id, in hex", word);
+            }
+            wire_add_number(to, 2, id);
+        }
+        wire_add_number(to, 4, strcmp(flag, "add-learner") == 0);
+        wire_end(to, mark);
+    }
+}
+
+/* The name that a newcomer was given on the command line. */
+static const char *name_of(const struct args *a, const Etcdserverpb__Member *m)
+{
+    static const char *const flags[] = {"add", "add-learner"};
+    const char *word;
+    for (size_t f = 0; f < count_of(flags) && m->name[0] == '\0'; f++) {
+        for (size_t i = 0; (word = args_item(a, flags[f], i)) != NULL; i++) {
+            const size_t size = strcspn(word, "=");
+            if (m->n_peerurls > 0 && strncmp(word + size + 1, m->peerurls[0],
+                                             strlen(m->peerurls[0])) == 0) {
+                return strndup(word, size);
+            }
+        }
+    }
+    return m->name;
+}
+
+int ctl_member_change(const struct args *a)
+{
+    struct buf request = {0};
+    write_changes(a, &request, "add", ADD);
+    write_changes(a, &request, "add-learner", ADD);
+    write_changes(a, &request, "promote", PROMOTE);
+    write_changes(a, &request, "remove", REMOVE);
+    if (request.size == 0 || a->words_count > 0) {
+        ctl_fail(2, "say what is to change");
+    }
+    session_begin(a);
+    /* Its answer has the fields of a list. */
+    const Etcdserverpb__MemberListResponse *r =
+        session_ask_bytes("/keelfspb.Cluster/MemberChange", buf_bytes(&request),
+                          &etcdserverpb__member_list_response__descriptor);
+    struct buf all = {0};
+    for (size_t i = 0; i < r->n_members; i++) {
+        const Etcdserverpb__Member *m = r->members[i];
+        const char *name = name_of(a, m);
+        const char *url = m->n_peerurls > 0 ? m->peerurls[0] : "";
+        (void)printf("%" PRIx64 ", %s, %s, %s, %s\n", m->id,
+                     m->name[0] == '\0' ? "unstarted" : "started", name, url,
+                     m->islearner ? "learner" : "voter");
+        if (name[0] != '\0') {
+            buf_append(&all, bytes_of(all.size > 0 ? "," : ""));
+            buf_append(&all, bytes_of(name));
+            buf_append(&all, bytes_of("="));
+            buf_append(&all, bytes_of(url));
+        }
+    }
+    (void)printf("\nETCD_INITIAL_CLUSTER=\"%.*s\"\n"
+                 "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
+                 (int)all.size, (const char *)all.data);
+    buf_fini(&all);
+    buf_fini(&request);
+    return 0;
+}

@@ -1,0 +1,400 @@
+/* `keelfs mount ENDPOINTS DIR`: the tree of a cluster on somebody else's
+ * machines.
+ *
+ * As other mount programs do, it returns when the tree is there, and a process
+ * in the background serves it until it is unmounted. */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "client/client.h"
+#include "client/mirror/mirror.h"
+#include "cmd/common/signals.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/password.h"
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/tls.h"
+#include "cmd/server/host.h"
+#include "cmd/server/mounts.h"
+#include "lib/base/buf.h"
+#include "lib/base/log.h"
+
+const struct ctl_flag ctl_mount_flags[] = {
+    {"options", 'o', CTL_TEXT, "", "mount options, separated by commas"},
+    {"foreground", 'f', CTL_BOOL, "false", "stay, and log to standard error"},
+    {"password-file", 0, CTL_TEXT, "",
+     "a file whose first line is the password of --user"},
+    {"log-file", 0, CTL_TEXT, "/dev/null",
+     "where the process in the background logs"},
+    {"patience", 0, CTL_TIME, "30s", "for a cluster that does not answer yet"},
+    {0},
+};
+
+struct mounting {
+    struct loop *loop;
+    struct client *client;
+    struct mirror *mirror;
+    struct mounts *mounts;
+    struct loop_timer *patience;
+    struct loop_hook hook;
+    struct kv_keys kept[2]; /* locks and the tree; or everything */
+    struct buf prefix_end;
+    struct fs_options options;
+    struct fs_host host;
+    const char *path;
+    struct tls *tls;       /* NULL: none */
+    char *user, *password; /* NULL: nobody in particular */
+    int ready;             /* a pipe to the parent; -1: none, or told */
+    int log;               /* standard error from then on */
+    int terminal;          /* what it was; -1: it is */
+    bool loaded, stopping;
+    int exit_status;
+    char error[256]; /* of the last connection; "": it is there */
+};
+
+static void stop(struct mounting *m, int exit_status)
+{
+    if (!m->stopping) {
+        m->stopping = true;
+        m->exit_status = exit_status;
+        loop_stop(m->loop);
+    }
+}
+
+/* --- what happens in the loop --- */
+
+static void metrics(void *arg, struct buf *to)
+{
+    const struct mounting *m = arg;
+    host_metrics(m->mounts, to);
+}
+
+static void connection(void *arg, bool up, const char *endpoint,
+                       const char *why)
+{
+    struct mounting *m = arg;
+    if (up) {
+        log_info("connected to %s", endpoint);
+        m->error[0] = '\0';
+    } else {
+        (void)snprintf(m->error, sizeof m->error, "%s: %s", endpoint, why);
+        log_info("%s", m->error);
+    }
+}
+
+static void log_history_lost(int64_t old_revision, int64_t new_revision)
+{
+    log_warn("the cluster's history changed (a restore or a compaction): "
+             "revision %lld is gone or differs; reloaded all keys at %lld",
+             (long long)old_revision, (long long)new_revision);
+}
+
+static void copied(void *arg, enum status st)
+{
+    struct mounting *m = arg;
+    m->loaded |= st == ST_OK;
+    if (st != ST_OK) {
+        log_warn("cannot read the cluster's keys: %s",
+                 m->error[0] != '\0' ? m->error : status_text(st));
+    }
+}
+
+static void signalled(void *arg, int signal)
+{
+    log_info("SIG%s: unmounting", sigabbrev_np(signal));
+    stop(arg, 0);
+}
+
+static void waited(void *arg)
+{
+    struct mounting *m = arg;
+    if (m->mounts == NULL) {
+        log_error("the cluster does not answer%s%s",
+                  m->error[0] != '\0' ? ": " : "",
+                  m->error[0] != '\0' ? m->error : "");
+        stop(m, 1);
+    }
+}
+
+/* Before the mount's helpers get their copies of the standard descriptors. */
+static void leave_terminal(struct mounting *m)
+{
+    if (m->ready < 0) {
+        return;
+    }
+    const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
+    m->terminal = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    (void)dup2(null, STDIN_FILENO);
+    (void)dup2(null, STDOUT_FILENO);
+    (void)dup2(m->log, STDERR_FILENO);
+    (void)close(null);
+    (void)close(m->log);
+    log_set_level(LOG_INFO);
+}
+
+static void tell_parent(struct mounting *m)
+{
+    if (m->ready >= 0) {
+        must(write(m->ready, "", 1) <= 1); /* it may be gone */
+        (void)close(m->ready);
+        (void)close(m->terminal);
+        m->ready = m->terminal = -1;
+    }
+}
+
+static bool turn_over(void *arg)
+{
+    struct mounting *m = arg;
+    struct fault fault;
+    if (m->stopping) {
+        return false;
+    }
+    if (m->mounts != NULL) {
+        if (mounts_alive(m->mounts) == 0) {
+            stop(m, 0);
+        }
+        return false;
+    }
+    if (!m->loaded) {
+        return false;
+    }
+    leave_terminal(m);
+    m->options.original = client_kv(m->client);
+    if (mounts_open(m->loop, mirror_kv(m->mirror), &m->path, 1, &m->options,
+                    &m->mounts, &fault) != ST_OK) {
+        log_error("%s", fault.text);
+        if (m->terminal >= 0) {
+            (void)dprintf(m->terminal, "keelfs mount: %s\n", fault.text);
+        }
+        m->mounts = NULL;
+        stop(m, 1);
+        return false;
+    }
+    tell_parent(m);
+    log_info("mounted at %s", m->path);
+    return false;
+}
+
+/* --- beginning and end --- */
+
+/* Locks have keys beside those of the tree: fs/lock/record.h. */
+static size_t choose_keys(struct mounting *m)
+{
+    static const uint8_t zero[1];
+    static const uint8_t hidden[] = "\0keelfs/", hidden_end[] = "\0keelfs0";
+    const struct bytes prefix = m->options.prefix;
+    if (bytes_equal(prefix, bytes_of("/"))) {
+        m->kept[0] = (struct kv_keys){{zero, 1}, {zero, 1}};
+        return 1;
+    }
+    buf_append(&m->prefix_end, prefix);
+    m->prefix_end.data[prefix.size - 1]++; /* '/' */
+    m->kept[0] = (struct kv_keys){prefix, buf_bytes(&m->prefix_end)};
+    m->kept[1] = (struct kv_keys){{hidden, sizeof hidden - 1},
+                                  {hidden_end, sizeof hidden_end - 1}};
+    return 2;
+}
+
+static enum status begin(struct mounting *m, const struct args *a,
+                         struct fault *reterr)
+{
+    const struct loop_options lo = {0};
+    const char *endpoints[CLIENT_ENDPOINTS_MAX + 1]; /* one more is refused */
+    char *list = strdup(a->words[0]);
+    char *rest = list, *one;
+    size_t count = 0;
+    while ((one = strsep(&rest, ",")) != NULL) {
+        if (one[0] != '\0' && count < count_of(endpoints)) {
+            endpoints[count++] = one;
+        }
+    }
+    const struct client_options co = {.endpoints = endpoints,
+                                      .endpoints_count = count,
+                                      .tls = m->tls,
+                                      .user = m->user,
+                                      .password = m->password,
+                                      .dial_ms = args_ms(a, "dial-timeout"),
+                                      .request_ms = m->options.timeout_ms,
+                                      .seed = (uint64_t)loop_now_ns(),
+                                      .on_connection = connection,
+                                      .arg = m};
+    enum status st = loop_new(&lo, &m->loop, reterr);
+    if (st == ST_OK) {
+        st = signals_watch(m->loop, signalled, m, mounts_detach, reterr);
+    }
+    if (st == ST_OK) {
+        st = client_new(m->loop, &co, &m->client, reterr);
+    }
+    free(list);
+    if (st != ST_OK) {
+        return st;
+    }
+    const struct mirror_options mo = {.keys = m->kept,
+                                      .keys_count = choose_keys(m),
+                                      .client = m->client,
+                                      .request_ms = m->options.timeout_ms,
+                                      .on_state = copied,
+                                      .on_history_lost = log_history_lost,
+                                      .arg = m};
+    m->mirror = mirror_new(m->loop, client_kv(m->client), &mo);
+    m->hook = (struct loop_hook){.run = turn_over, .arg = m};
+    loop_hook_add(m->loop, &m->hook);
+    m->patience = loop_timer_new(m->loop, waited, m);
+    loop_timer_at(m->patience,
+                  loop_now_ns() + args_ms(a, "patience") * 1000000);
+    return ST_OK;
+}
+
+static void end(struct mounting *m)
+{
+    mounts_free(m->mounts);
+    if (m->mirror != NULL) {
+        mirror_stop(m->mirror);
+        loop_hook_remove(&m->hook);
+    }
+    client_free(m->client);
+    mirror_free(m->mirror);
+    loop_timer_free(m->patience);
+    signals_unwatch();
+    loop_free(m->loop);
+    buf_fini(&m->prefix_end);
+}
+
+static int serve(struct mounting *m, const struct args *a)
+{
+    struct fault fault;
+    if (begin(m, a, &fault) != ST_OK) {
+        log_error("%s", fault.text);
+        m->exit_status = 1;
+    } else {
+        loop_run(m->loop);
+    }
+    end(m);
+    return m->exit_status;
+}
+
+/* The parent waits until the tree is there, or the child has said why not. */
+static int wait_for_child(pid_t child, int ready)
+{
+    char byte;
+    int status = 0;
+    ssize_t got;
+    do {
+        got = read(ready, &byte, 1);
+    } while (got < 0 && errno == EINTR);
+    if (got == 1) {
+        return 0;
+    }
+    while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
+    }
+    return WIFEXITED(status) && WEXITSTATUS(status) != 0 ? WEXITSTATUS(status)
+                                                         : 1;
+}
+
+static int serve_behind(struct mounting *m, const struct args *a)
+{
+    int pipes[2];
+    const char *log_file = args_text(a, "log-file");
+    const int log =
+        open(log_file, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
+    if (log < 0 || pipe2(pipes, O_CLOEXEC) != 0) {
+        (void)fprintf(stderr, "keelfs mount: '%s': %s\n", log_file,
+                      strerror(errno));
+        return 1;
+    }
+    const pid_t child = fork();
+    if (child < 0) {
+        (void)fprintf(stderr, "keelfs mount: %s\n", strerror(errno));
+        return 1;
+    }
+    if (child > 0) {
+        (void)close(pipes[1]);
+        return wait_for_child(child, pipes[0]);
+    }
+    (void)close(pipes[0]);
+    (void)setsid();
+    (void)!chdir("/");
+    m->ready = pipes[1];
+    m->log = log;
+    log_set_level(LOG_WARN);
+    return serve(m, a);
+}
+
+static char *read_password(const char *path)
+{
+    FILE *f = fopen(path, "re");
+    char *line = f != NULL ? password_read_from(f) : NULL;
+    if (line == NULL) {
+        ctl_fail(CTL_BAD_ARGS, "no password can be read from %s", path);
+    }
+    (void)fclose(f);
+    return line;
+}
+
+/* Asked for while there is a terminal. */
+static void take_user(struct mounting *m, const struct args *a)
+{
+    const char *user = args_text(a, "user");
+    const char *colon = strchr(user, ':');
+    if (user[0] == '\0') {
+        return;
+    }
+    (void)prctl(PR_SET_DUMPABLE, 0); /* no core has it */
+    if (args_given(a, "password")) {
+        m->user = strdup(user);
+        m->password = strdup(args_text(a, "password"));
+    } else {
+        m->user = strndup(user, strcspn(user, ":"));
+        m->password = args_given(a, "password-file")
+                          ? read_password(args_text(a, "password-file"))
+                      : colon != NULL ? strdup(colon + 1)
+                                      : password_ask("Password: ");
+    }
+}
+
+int ctl_mount(const struct args *a)
+{
+    struct mounting m = {.ready = -1, .log = -1, .terminal = -1};
+    struct fault fault;
+    if (a->words_count != 2) {
+        (void)fputs("keelfs mount: give the cluster's ENDPOINTS and one DIR\n",
+                    stderr);
+        return 2;
+    }
+    if (args_given(a, "auth-jwt-token")) { /* it would end, the mount not */
+        (void)fputs(
+            "keelfs mount: --auth-jwt-token is not taken: give --user\n",
+            stderr);
+        return 2;
+    }
+    fs_options_default(&m.options);
+    m.options.source = a->words[0];
+    m.host = host_of(metrics, &m);
+    m.options.host = &m.host;
+    if (fs_options_parse(args_text(a, "options"), &m.options, &fault) !=
+        ST_OK) {
+        (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
+        return 2;
+    }
+    if (fs_mount_check(a->words[1], &fault) != ST_OK) {
+        (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
+        return 1;
+    }
+    m.path = realpath(a->words[1], NULL);
+    m.tls = secure_from(a, "", a->words[0]);
+    take_user(&m, a);
+    const int exit_status =
+        args_bool(a, "foreground") ? serve(&m, a) : serve_behind(&m, a);
+    tls_free(m.tls);
+    free(m.user);
+    free(m.password);
+    free((void *)(uintptr_t)m.path);
+    return exit_status;
+}

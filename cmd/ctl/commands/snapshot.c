@@ -1,0 +1,207 @@
+/* snapshot save: the state of one moment of a member, of keelfs or of etcd, as
+ * a file of etcd's format.  It has its name only when it is whole. */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/common/progress.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/session.h"
+#include "lib/base/disk.h"
+#include "lib/base/hash/sha256.h"
+#include "lib/base/must.h"
+#include "lib/proto/rpc.pb-c.h"
+
+#define SNAPSHOT_SIZE_MIN (512 + SHA256_SIZE)
+
+struct save {
+    int fd;
+    const char *path;
+    uint64_t size;
+    /* All but the last SHA256_SIZE bytes, which are kept back: the digest. */
+    struct sha256 sha;
+    uint8_t last[SHA256_SIZE];
+    size_t last_size;
+};
+
+static char part[4096]; /* the file's name until it is whole; "": it is */
+
+static void remove_part(void)
+{
+    progress_end();
+    if (part[0] != '\0') {
+        (void)unlink(part);
+    }
+}
+
+/* --- the file --- */
+
+static enum status write_all(struct save *s, struct bytes b,
+                             struct fault *reterr)
+{
+    while (b.size > 0) {
+        const ssize_t done = write(s->fd, b.data, b.size);
+        if (done < 0 && errno == EINTR) {
+            continue;
+        }
+        if (done < 0) {
+            return fault_sys(reterr, errno, "cannot write '%s'", part);
+        }
+        b = bytes_after(b, (size_t)done);
+        s->size += (uint64_t)done;
+    }
+    return ST_OK;
+}
+
+/* What may still turn out to be the digest is not hashed. */
+static void hash(struct save *s, struct bytes b)
+{
+    uint8_t both[2 * SHA256_SIZE];
+    if (b.size >= SHA256_SIZE) {
+        sha256_add(&s->sha, (struct bytes){s->last, s->last_size});
+        sha256_add(&s->sha, (struct bytes){b.data, b.size - SHA256_SIZE});
+        memcpy(s->last, b.data + b.size - SHA256_SIZE, SHA256_SIZE);
+        s->last_size = SHA256_SIZE;
+        return;
+    }
+    memcpy(both, s->last, s->last_size);
+    memcpy(both + s->last_size, b.data, b.size);
+    const size_t all = s->last_size + b.size;
+    const size_t out = all > SHA256_SIZE ? all - SHA256_SIZE : 0;
+    sha256_add(&s->sha, (struct bytes){both, out});
+    s->last_size = all - out;
+    memcpy(s->last, both + out, s->last_size);
+}
+
+static enum status check_name(const struct save *s, struct fault *reterr)
+{
+    struct stat file;
+    return lstat(s->path, &file) == 0
+               ? fault_set(reterr, ST_EXISTS,
+                           "'%s' exists, and nothing is ever overwritten: give "
+                           "another name",
+                           s->path)
+               : ST_OK;
+}
+
+static enum status begin_file(struct save *s, struct fault *reterr)
+{
+    const int size = snprintf(part, sizeof part, "%s.part", s->path);
+    if (size < 0 || (size_t)size >= sizeof part) {
+        part[0] = '\0';
+        return fault_set(reterr, ST_INVALID, "the file's name is too long");
+    }
+    s->fd = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    return s->fd >= 0 ? ST_OK
+                      : fault_sys(reterr, errno, "cannot make '%s'", part);
+}
+
+static enum status verify(struct save *s, struct fault *reterr)
+{
+    uint8_t digest[SHA256_SIZE];
+    if (s->size < SNAPSHOT_SIZE_MIN || s->size % 512 != SHA256_SIZE) {
+        return fault_set(reterr, ST_CORRUPT,
+                         "what came is no whole snapshot (%llu bytes)",
+                         (unsigned long long)s->size);
+    }
+    sha256_end(&s->sha, digest);
+    return memcmp(digest, s->last, sizeof digest) == 0
+               ? ST_OK
+               : fault_set(
+                     reterr, ST_CORRUPT,
+                     "what came is damaged: its SHA-256 is not the one at "
+                     "its end; try again");
+}
+
+static enum status give_name(struct save *s, struct fault *reterr)
+{
+    if (fsync(s->fd) != 0) {
+        return fault_sys(reterr, errno, "cannot sync '%s'", part);
+    }
+    if (renameat2(AT_FDCWD, part, AT_FDCWD, s->path, RENAME_NOREPLACE) != 0) {
+        /* Not every file system can: then what check_name() saw has to do. */
+        if (errno != EINVAL && errno != ENOSYS) {
+            return fault_sys(reterr, errno, "cannot name the file '%s'",
+                             s->path);
+        }
+        const enum status st = check_name(s, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+        if (rename(part, s->path) != 0) {
+            return fault_sys(reterr, errno, "cannot name the file '%s'",
+                             s->path);
+        }
+    }
+    return disk_sync_parent(s->path, reterr);
+}
+
+/* --- the stream --- */
+
+static enum status receive(struct save *s, struct fault *reterr)
+{
+    const Etcdserverpb__SnapshotRequest request =
+        ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
+    Etcdserverpb__SnapshotResponse *r;
+    struct stream stream;
+    enum status st = ST_OK;
+    /* Also of a member that is alone: then it is needed most. */
+    if (!stream_try(&stream, "/etcdserverpb.Maintenance/Snapshot", false)) {
+        return fault_set(reterr, ST_NO_LEADER, "%s", stream.why);
+    }
+    stream_send(&stream, &request.base);
+    stream_half_close(&stream);
+    progress_begin("saving", NULL);
+    while (
+        st == ST_OK &&
+        (r = stream_next(&stream, &etcdserverpb__snapshot_response__descriptor,
+                         NULL)) != NULL) {
+        const struct bytes blob = {r->blob.data, r->blob.len};
+        hash(s, blob);
+        st = write_all(s, blob, reterr);
+        progress_moved(NULL, s->size, s->size + r->remaining_bytes);
+        protobuf_c_message_free_unpacked(&r->base, NULL);
+    }
+    return st != ST_OK || stream.code == 0
+               ? st
+               : fault_set(reterr, ST_IO, "%s", stream.why);
+}
+
+int ctl_snapshot_save(const struct args *a)
+{
+    struct save s = {.fd = -1};
+    struct fault fault;
+    if (a->words_count != 1) {
+        ctl_fail(CTL_BAD_ARGS, "snapshot save expects one argument");
+    }
+    s.path = a->words[0];
+    sha256_init(&s.sha);
+    session_begin(a);
+    must(atexit(remove_part) == 0);
+    enum status st = check_name(&s, &fault);
+    if (st == ST_OK) {
+        st = begin_file(&s, &fault);
+    }
+    if (st == ST_OK) {
+        st = receive(&s, &fault);
+    }
+    if (st == ST_OK) {
+        st = verify(&s, &fault);
+    }
+    if (st == ST_OK) {
+        st = give_name(&s, &fault);
+    }
+    if (st != ST_OK) {
+        ctl_fail(CTL_ERROR, "%s", fault.text);
+    }
+    part[0] = '\0';
+    (void)close(s.fd); /* it was synced */
+    progress_end();
+    (void)printf("Snapshot saved at %s\n", s.path);
+    return 0;
+}

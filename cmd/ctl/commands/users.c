@@ -1,0 +1,466 @@
+/* user, role, auth. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/password.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/session.h"
+#include "lib/base/bytes.h"
+
+const struct ctl_flag ctl_user_add_flags[] = {
+    {"interactive", 0, CTL_BOOL, "true",
+     "ask for the password on the terminal; else read a line"},
+    {"new-user-password", 0, CTL_SECRET, "", "the password"},
+    {"no-password", 0, CTL_BOOL, "false", "known by a certificate only"},
+    {0},
+};
+const struct ctl_flag ctl_user_passwd_flags[] = {
+    {"interactive", 0, CTL_BOOL, "true",
+     "ask for the password on the terminal; else read a line"},
+    {0},
+};
+const struct ctl_flag ctl_user_get_flags[] = {
+    {"detail", 0, CTL_BOOL, "false", "what its roles may do"},
+    {0},
+};
+const struct ctl_flag ctl_permission_flags[] = {
+    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
+    {"from-key", 0, CTL_BOOL, "false", "all keys from KEY on"},
+    {0},
+};
+
+#define ASK(method, request, answer)                                           \
+    session_ask("/etcdserverpb.Auth/" method, &(request).base,                 \
+                &etcdserverpb__##answer##__descriptor)
+
+static void need(const struct args *a, size_t count, const char *usage)
+{
+    if (a->words_count != count) {
+        ctl_fail(CTL_BAD_ARGS, "%s", usage);
+    }
+}
+
+static char *word(const struct args *a, size_t i)
+{
+    return (char *)(uintptr_t)a->words[i];
+}
+
+/* --- roles --- */
+
+int ctl_role_add(const struct args *a)
+{
+    Etcdserverpb__AuthRoleAddRequest request =
+        ETCDSERVERPB__AUTH_ROLE_ADD_REQUEST__INIT;
+    need(a, 1, "role add command requires role name as its argument");
+    request.name = word(a, 0);
+    session_begin(a);
+    const Etcdserverpb__AuthRoleAddResponse *r =
+        ASK("RoleAdd", request, auth_role_add_response);
+    print_done(a, &r->base, r->header, "Role %s created", request.name);
+    return 0;
+}
+
+int ctl_role_delete(const struct args *a)
+{
+    Etcdserverpb__AuthRoleDeleteRequest request =
+        ETCDSERVERPB__AUTH_ROLE_DELETE_REQUEST__INIT;
+    need(a, 1, "role delete command requires role name as its argument");
+    request.role = word(a, 0);
+    session_begin(a);
+    const Etcdserverpb__AuthRoleDeleteResponse *r =
+        ASK("RoleDelete", request, auth_role_delete_response);
+    print_done(a, &r->base, r->header, "Role %s deleted", request.role);
+    return 0;
+}
+
+int ctl_role_list(const struct args *a)
+{
+    const Etcdserverpb__AuthRoleListRequest request =
+        ETCDSERVERPB__AUTH_ROLE_LIST_REQUEST__INIT;
+    need(a, 0, "role list command requires no arguments");
+    session_begin(a);
+    const Etcdserverpb__AuthRoleListResponse *r =
+        ASK("RoleList", request, auth_role_list_response);
+    if (print_whole(a, &r->base)) {
+        return 0;
+    }
+    const bool fields = print_form(a) == FORM_FIELDS;
+    if (fields) {
+        print_header(r->header);
+        (void)fputs("\"Roles\" :", stdout);
+    }
+    for (size_t i = 0; i < r->n_roles; i++) {
+        (void)printf(fields ? " \"%s\"" : "%s\n", r->roles[i]);
+    }
+    (void)fputs(fields ? "\n" : "", stdout);
+    return 0;
+}
+
+static void say_permission(const Authpb__Permission *p)
+{
+    const bool open = p->range_end.len == 1 && p->range_end.data[0] == 0;
+    const struct bytes key = {p->key.data, p->key.len};
+    const struct bytes end = {p->range_end.data, p->range_end.len};
+    (void)fputs(end.size > 0 ? "\t[" : "\t", stdout);
+    (void)fwrite(key.data, 1, key.size, stdout);
+    if (end.size > 0 && open) {
+        (void)fputs(", <open ended>", stdout);
+    } else if (end.size > 0) {
+        (void)fputs(", ", stdout);
+        (void)fwrite(end.data, 1, end.size, stdout);
+        (void)putchar(')');
+    }
+    const ProtobufCBinaryData all = keys_prefix_end(p->key);
+    if (key.size > 0 && end.size > 0 &&
+        bytes_equal(end, (struct bytes){all.data, all.len})) {
+        (void)fputs(" (prefix ", stdout);
+        (void)fwrite(key.data, 1, key.size, stdout);
+        (void)putchar(')');
+    }
+    (void)putchar('\n');
+}
+
+static void say_role(const struct args *a, const char *name,
+                     const Etcdserverpb__AuthRoleGetResponse *r)
+{
+    static const char *const types[] = {"READ", "WRITE", "READWRITE"};
+    if (print_whole(a, &r->base)) {
+        return;
+    }
+    if (print_form(a) == FORM_FIELDS) {
+        print_header(r->header);
+        for (size_t i = 0; i < r->n_perm; i++) {
+            const Authpb__Permission *p = r->perm[i];
+            (void)printf("\"PermType\" :  %s\n\"Key\" : ",
+                         (unsigned)p->permtype < count_of(types)
+                             ? types[p->permtype]
+                             : "?");
+            print_quoted((struct bytes){p->key.data, p->key.len});
+            (void)fputs("\n\"RangeEnd\" : ", stdout);
+            print_quoted((struct bytes){p->range_end.data, p->range_end.len});
+            (void)putchar('\n');
+        }
+        return;
+    }
+    (void)printf("Role %s\nKV Read:\n", name);
+    for (size_t i = 0; i < r->n_perm; i++) {
+        if (r->perm[i]->permtype != AUTHPB__PERMISSION__TYPE__WRITE) {
+            say_permission(r->perm[i]);
+        }
+    }
+    (void)puts("KV Write:");
+    for (size_t i = 0; i < r->n_perm; i++) {
+        if (r->perm[i]->permtype != AUTHPB__PERMISSION__TYPE__READ) {
+            say_permission(r->perm[i]);
+        }
+    }
+}
+
+static const Etcdserverpb__AuthRoleGetResponse *get_role(char *name)
+{
+    Etcdserverpb__AuthRoleGetRequest request =
+        ETCDSERVERPB__AUTH_ROLE_GET_REQUEST__INIT;
+    request.role = name;
+    return ASK("RoleGet", request, auth_role_get_response);
+}
+
+int ctl_role_get(const struct args *a)
+{
+    need(a, 1, "role get command requires role name as its argument");
+    session_begin(a);
+    say_role(a, a->words[0], get_role(word(a, 0)));
+    return 0;
+}
+
+/* The keys of words[at], words[at + 1]. */
+static void permission_keys(const struct args *a, size_t at,
+                            ProtobufCBinaryData *key, ProtobufCBinaryData *end)
+{
+    const bool prefix = args_bool(a, "prefix");
+    const bool from_key = args_bool(a, "from-key");
+    if (prefix && from_key) {
+        ctl_fail(CTL_BAD_ARGS, "--from-key and --prefix flags are mutually "
+                               "exclusive");
+    }
+    if (a->words_count > at + 1 && (prefix || from_key)) {
+        ctl_fail(CTL_BAD_ARGS, "unexpected endkey argument with --%s flag",
+                 prefix ? "prefix" : "from-key");
+    }
+    keys_range(a, at, key, end);
+}
+
+int ctl_role_grant(const struct args *a)
+{
+    static const char *const types[] = {"read", "write", "readwrite"};
+    Etcdserverpb__AuthRoleGrantPermissionRequest request =
+        ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
+    Authpb__Permission permission = AUTHPB__PERMISSION__INIT;
+    size_t type = 0;
+    if (a->words_count < 3) {
+        ctl_fail(CTL_BAD_ARGS, "role grant command requires role name, "
+                               "permission type, and key [endkey] as its "
+                               "argument");
+    }
+    while (type < count_of(types) && strcmp(types[type], a->words[1]) != 0) {
+        type++;
+    }
+    if (type == count_of(types)) {
+        ctl_fail(CTL_BAD_ARGS, "invalid permission type: %s", a->words[1]);
+    }
+    permission_keys(a, 2, &permission.key, &permission.range_end);
+    permission.permtype = (Authpb__Permission__Type)type;
+    request.name = word(a, 0);
+    request.perm = &permission;
+    session_begin(a);
+    const Etcdserverpb__AuthRoleGrantPermissionResponse *r = ASK(
+        "RoleGrantPermission", request, auth_role_grant_permission_response);
+    print_done(a, &r->base, r->header, "Role %s updated", request.name);
+    return 0;
+}
+
+int ctl_role_revoke(const struct args *a)
+{
+    Etcdserverpb__AuthRoleRevokePermissionRequest request =
+        ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
+    if (a->words_count < 2) {
+        ctl_fail(CTL_BAD_ARGS, "role revoke-permission command requires role "
+                               "name and key [endkey] as its argument");
+    }
+    permission_keys(a, 1, &request.key, &request.range_end);
+    request.role = word(a, 0);
+    session_begin(a);
+    const Etcdserverpb__AuthRoleRevokePermissionResponse *r = ASK(
+        "RoleRevokePermission", request, auth_role_revoke_permission_response);
+    const ProtobufCBinaryData end = request.range_end;
+    if (end.len == 0) {
+        print_done(a, &r->base, r->header,
+                   "Permission of key %s is revoked from role %s", a->words[1],
+                   request.role);
+    } else if (end.len == 1 && end.data[0] == 0) {
+        print_done(a, &r->base, r->header,
+                   "Permission of range [%s, <open ended> is revoked from role "
+                   "%s",
+                   a->words[1], request.role);
+    } else {
+        print_done(a, &r->base, r->header,
+                   "Permission of range [%s, %.*s) is revoked from role %s",
+                   a->words[1], (int)end.len, (const char *)end.data,
+                   request.role);
+    }
+    return 0;
+}
+
+/* --- users --- */
+
+int ctl_user_add(const struct args *a)
+{
+    Etcdserverpb__AuthUserAddRequest request =
+        ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
+    Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
+    need(a, 1, "user add command requires user name as its argument");
+    char *name = strdup(a->words[0]);
+    char *colon = strchr(name, ':');
+    options.no_password = args_bool(a, "no-password");
+    request.options = &options;
+    if (options.no_password || args_given(a, "new-user-password")) {
+        request.password = strdup(
+            options.no_password ? "" : args_text(a, "new-user-password"));
+    } else if (colon != NULL) {
+        request.password = args_hide(a->words[0] + (colon + 1 - name));
+        *colon = '\0';
+    }
+    if (name[0] == '\0') {
+        ctl_fail(CTL_BAD_ARGS, "empty user name is not allowed");
+    }
+    if (!options.no_password && colon == NULL &&
+        !args_given(a, "new-user-password")) {
+        request.password = args_bool(a, "interactive") ? password_ask_new(name)
+                                                       : password_read();
+    }
+    request.name = name;
+    session_begin(a);
+    const Etcdserverpb__AuthUserAddResponse *r =
+        ASK("UserAdd", request, auth_user_add_response);
+    print_done(a, &r->base, r->header, "User %s created", name);
+    return 0;
+}
+
+int ctl_user_delete(const struct args *a)
+{
+    Etcdserverpb__AuthUserDeleteRequest request =
+        ETCDSERVERPB__AUTH_USER_DELETE_REQUEST__INIT;
+    need(a, 1, "user delete command requires user name as its argument");
+    request.name = word(a, 0);
+    session_begin(a);
+    const Etcdserverpb__AuthUserDeleteResponse *r =
+        ASK("UserDelete", request, auth_user_delete_response);
+    print_done(a, &r->base, r->header, "User %s deleted", request.name);
+    return 0;
+}
+
+int ctl_user_passwd(const struct args *a)
+{
+    Etcdserverpb__AuthUserChangePasswordRequest request =
+        ETCDSERVERPB__AUTH_USER_CHANGE_PASSWORD_REQUEST__INIT;
+    need(a, 1, "user passwd command requires user name as its argument");
+    request.name = word(a, 0);
+    request.password = args_bool(a, "interactive")
+                           ? password_ask_new(request.name)
+                           : password_read();
+    session_begin(a);
+    const Etcdserverpb__AuthUserChangePasswordResponse *r =
+        ASK("UserChangePassword", request, auth_user_change_password_response);
+    print_done(a, &r->base, r->header, "Password updated");
+    return 0;
+}
+
+int ctl_user_grant(const struct args *a)
+{
+    Etcdserverpb__AuthUserGrantRoleRequest request =
+        ETCDSERVERPB__AUTH_USER_GRANT_ROLE_REQUEST__INIT;
+    need(a, 2,
+         "user grant command requires user name and role name as its argument");
+    request.user = word(a, 0);
+    request.role = word(a, 1);
+    session_begin(a);
+    const Etcdserverpb__AuthUserGrantRoleResponse *r =
+        ASK("UserGrantRole", request, auth_user_grant_role_response);
+    print_done(a, &r->base, r->header, "Role %s is granted to user %s",
+               request.role, request.user);
+    return 0;
+}
+
+int ctl_user_revoke(const struct args *a)
+{
+    Etcdserverpb__AuthUserRevokeRoleRequest request =
+        ETCDSERVERPB__AUTH_USER_REVOKE_ROLE_REQUEST__INIT;
+    need(a, 2,
+         "user revoke-role requires user name and role name as its "
+         "argument");
+    request.name = word(a, 0);
+    request.role = word(a, 1);
+    session_begin(a);
+    const Etcdserverpb__AuthUserRevokeRoleResponse *r =
+        ASK("UserRevokeRole", request, auth_user_revoke_role_response);
+    print_done(a, &r->base, r->header, "Role %s is revoked from user %s",
+               request.role, request.name);
+    return 0;
+}
+
+int ctl_user_list(const struct args *a)
+{
+    const Etcdserverpb__AuthUserListRequest request =
+        ETCDSERVERPB__AUTH_USER_LIST_REQUEST__INIT;
+    need(a, 0, "user list command requires no arguments");
+    session_begin(a);
+    const Etcdserverpb__AuthUserListResponse *r =
+        ASK("UserList", request, auth_user_list_response);
+    if (print_form(a) == FORM_FIELDS) {
+        print_unsupported(a);
+    }
+    if (!print_whole(a, &r->base)) {
+        for (size_t i = 0; i < r->n_users; i++) {
+            (void)puts(r->users[i]);
+        }
+    }
+    return 0;
+}
+
+int ctl_user_get(const struct args *a)
+{
+    Etcdserverpb__AuthUserGetRequest request =
+        ETCDSERVERPB__AUTH_USER_GET_REQUEST__INIT;
+    need(a, 1, "user get command requires user name as its argument");
+    request.name = word(a, 0);
+    session_begin(a);
+    const Etcdserverpb__AuthUserGetResponse *r =
+        ASK("UserGet", request, auth_user_get_response);
+    if (args_bool(a, "detail")) {
+        (void)printf("User: %s\n", request.name);
+        for (size_t i = 0; i < r->n_roles; i++) {
+            (void)putchar('\n');
+            say_role(a, r->roles[i], get_role(r->roles[i]));
+        }
+        return 0;
+    }
+    if (print_form(a) == FORM_FIELDS) {
+        print_unsupported(a);
+    }
+    if (!print_whole(a, &r->base)) {
+        (void)printf("User: %s\nRoles:", request.name);
+        for (size_t i = 0; i < r->n_roles; i++) {
+            (void)printf(" %s", r->roles[i]);
+        }
+        (void)putchar('\n');
+    }
+    return 0;
+}
+
+/* --- whether they count --- */
+
+/* Root needs its role: it is made and given. */
+static void make_root(void)
+{
+    Etcdserverpb__AuthRoleAddRequest add =
+        ETCDSERVERPB__AUTH_ROLE_ADD_REQUEST__INIT;
+    Etcdserverpb__AuthUserGrantRoleRequest grant =
+        ETCDSERVERPB__AUTH_USER_GRANT_ROLE_REQUEST__INIT;
+    char root[] = "root";
+    const char *why;
+    add.name = grant.user = grant.role = root;
+    (void)session_try("/etcdserverpb.Auth/RoleAdd", &add.base,
+                      &etcdserverpb__auth_role_add_response__descriptor, &why);
+    (void)ASK("UserGrantRole", grant, auth_user_grant_role_response);
+}
+
+int ctl_auth_enable(const struct args *a)
+{
+    static const char no_role[] = "etcdserver: root user does not have root "
+                                  "role";
+    const Etcdserverpb__AuthEnableRequest request =
+        ETCDSERVERPB__AUTH_ENABLE_REQUEST__INIT;
+    const char *why;
+    need(a, 0, "auth enable command does not accept any arguments");
+    session_begin(a);
+    if (session_try("/etcdserverpb.Auth/AuthEnable", &request.base,
+                    &etcdserverpb__auth_enable_response__descriptor,
+                    &why) == NULL) {
+        if (strcmp(why, no_role) != 0) {
+            ctl_fail(CTL_ERROR, "%s", why);
+        }
+        make_root();
+        (void)ASK("AuthEnable", request, auth_enable_response);
+    }
+    (void)puts("Authentication Enabled");
+    return 0;
+}
+
+int ctl_auth_disable(const struct args *a)
+{
+    const Etcdserverpb__AuthDisableRequest request =
+        ETCDSERVERPB__AUTH_DISABLE_REQUEST__INIT;
+    need(a, 0, "auth disable command does not accept any arguments");
+    session_begin(a);
+    (void)ASK("AuthDisable", request, auth_disable_response);
+    (void)puts("Authentication Disabled");
+    return 0;
+}
+
+int ctl_auth_status(const struct args *a)
+{
+    const Etcdserverpb__AuthStatusRequest request =
+        ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
+    need(a, 0, "auth status command does not accept any arguments");
+    session_begin(a);
+    const Etcdserverpb__AuthStatusResponse *r =
+        ASK("AuthStatus", request, auth_status_response);
+    print_done(a, &r->base, r->header,
+               "Authentication Status: %s\nAuthRevision: %" PRIu64,
+               r->enabled ? "true" : "false", r->authrevision);
+    return 0;
+}

@@ -1,0 +1,370 @@
+/* watch: events as they come, of one range or, with -i, of several; a command
+ * for each.  A lost connection is made anew, and nothing is missed. */
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/session.h"
+#include "lib/base/buf.h"
+#include "lib/kv/words.h"
+#include "lib/net/loop.h"
+
+const struct ctl_flag ctl_watch_flags[] = {
+    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
+    {"rev", 0, CTL_INT, "0", "from that revision on"},
+    {"prev-kv", 0, CTL_BOOL, "false", "print what was there, too"},
+    {"progress-notify", 0, CTL_BOOL, "false",
+     "say now and then up to where all is told"},
+    {"interactive", 'i', CTL_BOOL, "false",
+     "read lines: watch [flags] KEY [END] [-- COMMAND], progress"},
+    {0},
+};
+
+#define WATCHES_MAX 256
+
+struct watching {
+    Etcdserverpb__WatchCreateRequest request;
+    char **command; /* NULL: none */
+    int64_t id, next;
+    bool tells_progress, over;
+};
+
+static struct watching watches[WATCHES_MAX];
+static size_t watches_count;
+
+/* --- what is to be watched --- */
+
+static _Noreturn void bad(const char *text)
+{
+    ctl_fail(CTL_BAD_ARGS, "%s", text);
+}
+
+/* NULL: added; else what is wrong. */
+static const char *add(const struct args *a)
+{
+    const char *const variables[] = {getenv("ETCDCTL_WATCH_KEY"),
+                                     getenv("ETCDCTL_WATCH_RANGE_END")};
+    const char *words[2] = {0};
+    struct watching *w = &watches[watches_count];
+    const size_t count = a->words_before_dashes;
+    const bool by_variable =
+        count == 0 && variables[0] != NULL && variables[0][0] != '\0';
+    if (watches_count == WATCHES_MAX || count > 2 ||
+        (count == 0 && !by_variable)) {
+        return "bad number of arguments";
+    }
+    for (size_t i = 0; i < 2; i++) {
+        words[i] = by_variable ? variables[i] : i < count ? a->words[i] : NULL;
+    }
+    const bool prefix = args_bool(a, "prefix");
+    if (prefix && words[1] != NULL && words[1][0] != '\0') {
+        return "`range_end` and `--prefix` are mutually exclusive";
+    }
+    *w = (struct watching){.id = -1};
+    etcdserverpb__watch_create_request__init(&w->request);
+    w->request.key = keys_bytes(words[0]);
+    if (prefix) {
+        w->request.range_end = keys_prefix_end(w->request.key);
+    } else if (words[1] != NULL) {
+        w->request.range_end = keys_bytes(words[1]);
+    }
+    if (w->request.key.len == 0) {
+        w->request.key = keys_open_end();
+    }
+    w->next = args_int(a, "rev");
+    w->request.prev_kv = args_bool(a, "prev-kv");
+    w->request.progress_notify = true; /* keeps `next` from being compacted */
+    w->tells_progress = args_bool(a, "progress-notify");
+    if (a->words_count > count) {
+        w->command =
+            (char **)xcalloc(a->words_count - count + 1, sizeof(char *));
+        for (size_t i = count; i < a->words_count; i++) {
+            w->command[i - count] = strdup(a->words[i]);
+        }
+    }
+    watches_count++;
+    return NULL;
+}
+
+static void create(struct stream *s, struct watching *w)
+{
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    request.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    request.create_request = &w->request;
+    w->request.start_revision = w->next;
+    w->id = -1;
+    stream_send(s, &request.base);
+}
+
+/* --- what is told --- */
+
+static void set_quoted(const char *name, ProtobufCBinaryData data)
+{
+    char *text = NULL;
+    size_t size;
+    FILE *f = open_memstream(&text, &size);
+    print_quoted_to(f, (struct bytes){data.data, data.len});
+    (void)fclose(f);
+    (void)setenv(name, text, 1);
+}
+
+static void run_command(const struct watching *w, int64_t revision,
+                        const Mvccpb__Event *e)
+{
+    char number[32];
+    const bool put = e->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
+    (void)fflush(stdout);
+    const pid_t child = fork();
+    if (child == 0) {
+        (void)snprintf(number, sizeof number, "%" PRId64, revision);
+        (void)setenv("ETCD_WATCH_REVISION", number, 1);
+        (void)setenv("ETCD_WATCH_EVENT_TYPE", put ? "\"PUT\"" : "\"DELETE\"",
+                     1);
+        set_quoted("ETCD_WATCH_KEY", e->kv->key);
+        set_quoted("ETCD_WATCH_VALUE", e->kv->value);
+        (void)execvp(w->command[0], w->command);
+        (void)fprintf(stderr, "command \"%s\" error (%s)\n", w->command[0],
+                      strerror(errno));
+        _exit(127);
+    }
+    int status = 0;
+    (void)waitpid(child, &status, 0);
+    if (status != 0) {
+        (void)fprintf(stderr, "command \"%s\" error (exit status %d)\n",
+                      w->command[0],
+                      WIFEXITED(status) ? WEXITSTATUS(status) : -1);
+    }
+}
+
+static void say_event(const struct args *a, const Mvccpb__Event *e)
+{
+    const char *type =
+        e->type == MVCCPB__EVENT__EVENT_TYPE__PUT ? "PUT" : "DELETE";
+    if (print_form(a) == FORM_FIELDS) {
+        (void)printf("\"Type\" : %s\n", type);
+        if (e->prev_kv != NULL) {
+            print_kv_fields("Prev", e->prev_kv);
+        }
+        print_kv_fields("", e->kv);
+        return;
+    }
+    (void)puts(type);
+    if (e->prev_kv != NULL) {
+        print_kv(a, e->prev_kv, false);
+    }
+    print_kv(a, e->kv, false);
+}
+
+/* As Go prints the client's structure. */
+static void say_json(const Etcdserverpb__WatchResponse *r)
+{
+    (void)fputs("{\"Header\":", stdout);
+    print_json(&r->header->base);
+    (void)fputs(",\"Events\":[", stdout);
+    for (size_t i = 0; i < r->n_events; i++) {
+        (void)fputs(i > 0 ? "," : "", stdout);
+        print_json(&r->events[i]->base);
+    }
+    (void)printf("],\"CompactRevision\":%" PRId64
+                 ",\"Canceled\":%s,\"Created\":%s}\n",
+                 r->compact_revision, r->canceled ? "true" : "false",
+                 r->created ? "true" : "false");
+}
+
+static void say_events(const struct args *a, const struct watching *w,
+                       const Etcdserverpb__WatchResponse *r)
+{
+    const enum form form = print_form(a);
+    if (form == FORM_TABLE) {
+        print_unsupported(a);
+    }
+    if (form == FORM_JSON) {
+        say_json(r);
+    } else if (form == FORM_FIELDS) {
+        print_header(r->header);
+    }
+    for (size_t i = 0; i < r->n_events; i++) {
+        if (form == FORM_PROTOBUF) {
+            print_protobuf(&r->events[i]->base);
+        } else if (form != FORM_JSON) {
+            say_event(a, r->events[i]);
+        }
+        if (w->command != NULL) {
+            run_command(w, r->header->revision, r->events[i]);
+        }
+    }
+}
+
+static struct watching *find(int64_t id)
+{
+    for (size_t i = 0; i < watches_count; i++) {
+        if (!watches[i].over && watches[i].id == id) {
+            return &watches[i];
+        }
+    }
+    return NULL;
+}
+
+static void canceled(const struct args *a, struct watching *w,
+                     const Etcdserverpb__WatchResponse *r)
+{
+    const char *why = r->compact_revision != 0
+                          ? "etcdserver: mvcc: required revision has been "
+                            "compacted"
+                      : r->cancel_reason[0] != '\0'
+                          ? r->cancel_reason
+                          : "etcdserver: mvcc: required revision is a future "
+                            "revision";
+    w->over = true;
+    (void)fflush(stdout);
+    (void)fprintf(stderr, "watch was canceled (%s)\n", why);
+    if (!args_bool(a, "interactive")) {
+        ctl_fail(CTL_INTERRUPTED, "watch is canceled by the server");
+    }
+}
+
+static void take(const struct args *a, const Etcdserverpb__WatchResponse *r)
+{
+    /* Answers to creations come in the order of the requests. */
+    struct watching *w = find(r->created ? -1 : r->watch_id);
+    const int64_t revision = r->header->revision;
+    if (r->created && w != NULL) {
+        w->id = r->watch_id;
+        w->next = w->next == 0 && revision > 0 ? revision + 1 : w->next;
+    }
+    if (r->canceled && w != NULL) {
+        canceled(a, w, r);
+    } else if (r->n_events > 0 && w != NULL) {
+        w->next = r->events[r->n_events - 1]->kv->mod_revision + 1;
+        say_events(a, w, r);
+    } else if (!r->created && r->n_events == 0) {
+        /* Of what was typed, which is for all, older servers may say too much.
+         */
+        if (w != NULL && revision >= w->next) {
+            w->next = revision + 1;
+        }
+        if (w == NULL || w->tells_progress) {
+            (void)printf("progress notify: %" PRId64 "\n", revision);
+        }
+    }
+    (void)fflush(stdout);
+}
+
+/* --- lines --- */
+
+static bool typed; /* standard input has something */
+static struct loop_poll *input;
+
+static void readable(void *arg, int fd)
+{
+    (void)arg;
+    (void)fd;
+    typed = true;
+    loop_poll_want(input, false, false); /* until it is read */
+}
+
+static void command(struct stream *s, char *line)
+{
+    static const struct ctl_command watch = {.name = "watch",
+                                             .flags = ctl_watch_flags};
+    char **words; /* what is watched refers to them */
+    struct args a;
+    struct fault fault;
+    const int count = words_split(line, &words, NULL);
+    if (count > 0 && strcmp(words[0], "progress") == 0) {
+        Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+        Etcdserverpb__WatchProgressRequest progress =
+            ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
+        request.request_union_case =
+            ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
+        request.progress_request = &progress;
+        stream_send(s, &request.base);
+        return;
+    }
+    const char *why = "only support watch";
+    if (count > 0 && strcmp(words[0], "watch") == 0) {
+        why = args_read(&a, &watch, count - 1, words + 1, &fault) == ST_OK
+                  ? add(&a)
+                  : fault.text;
+    }
+    if (why == NULL) {
+        create(s, &watches[watches_count - 1]);
+    } else {
+        (void)fprintf(stderr, "Invalid command %s (%s)\n", line, why);
+    }
+}
+
+static void read_line(struct stream *s)
+{
+    static struct buf pending;
+    uint8_t more[4096];
+    const ssize_t got = read(STDIN_FILENO, more, sizeof more);
+    if (got <= 0) {
+        ctl_fail(CTL_BAD_INPUT, "Error reading watch request line: EOF");
+    }
+    buf_append(&pending, (struct bytes){more, (size_t)got});
+    uint8_t *end;
+    while ((end = memchr(pending.data, '\n', pending.size)) != NULL) {
+        const size_t size = (size_t)(end - pending.data);
+        char *line = strndup((const char *)pending.data, size);
+        memmove(pending.data, end + 1, pending.size - size - 1);
+        pending.size -= size + 1;
+        command(s, line);
+        free(line);
+    }
+    typed = false;
+    loop_poll_want(input, true, false);
+}
+
+/* --- the stream --- */
+
+/* The connection went: what was told before is not told again. */
+static void open_again(struct stream *s)
+{
+    stream_open(s, "/etcdserverpb.Watch/Watch");
+    for (size_t i = 0; i < watches_count; i++) {
+        if (!watches[i].over) {
+            create(s, &watches[i]);
+        }
+    }
+}
+
+int ctl_watch(const struct args *a)
+{
+    struct stream s;
+    const bool interactive = args_bool(a, "interactive");
+    const char *why = interactive && a->words_count == 0 ? NULL : add(a);
+    if (why != NULL) {
+        bad(why);
+    }
+    session_begin(a);
+    open_again(&s);
+    if (interactive) {
+        input = loop_poll_start(session_loop(), STDIN_FILENO, readable, NULL);
+    }
+    while (!session_interrupted) {
+        Etcdserverpb__WatchResponse *r =
+            stream_next(&s, &etcdserverpb__watch_response__descriptor, &typed);
+        if (r != NULL) {
+            take(a, r);
+            protobuf_c_message_free_unpacked(&r->base, NULL);
+        } else if (typed) {
+            read_line(&s);
+        } else if (!stream_is_lost(&s)) {
+            ctl_fail(CTL_ERROR, "%s", s.why);
+        } else {
+            session_wait(NULL, 200);
+            open_again(&s);
+        }
+    }
+    return 0;
+}

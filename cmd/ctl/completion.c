@@ -1,0 +1,68 @@
+/* completion bash, zsh: a script that knows the table of commands. */
+
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/table.h"
+
+static void say_flags(const struct ctl_flag *flags)
+{
+    for (size_t i = 0; i < ctl_flags_count(flags); i++) {
+        (void)printf(" --%s%s", flags[i].name,
+                     flags[i].kind == CTL_BOOL ? "" : "=");
+    }
+}
+
+int ctl_completion(const struct args *a)
+{
+    const bool zsh = a->words_count == 1 && strcmp(a->words[0], "zsh") == 0;
+    if (a->words_count != 1 || (!zsh && strcmp(a->words[0], "bash") != 0)) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "completion takes the name of a shell: bash or zsh");
+    }
+    if (zsh) { /* it knows how to use bash's */
+        (void)puts("autoload -U +X compinit && compinit\n"
+                   "autoload -U +X bashcompinit && bashcompinit");
+    }
+    (void)printf("# source <(keelfs completion %s)\n", a->words[0]);
+    (void)puts(
+        "_keelfs() {\n"
+        "    local cur=${COMP_WORDS[COMP_CWORD]} line word flags words=''\n"
+        "    local -a said=()\n"
+        "    COMPREPLY=()\n"
+        "    for word in \"${COMP_WORDS[@]:1:COMP_CWORD-1}\"; do\n"
+        "        [[ $word == -* || $word == = ]] || said+=(\"$word\")\n"
+        "    done\n"
+        "    while IFS=: read -r line flags; do\n"
+        "        if [[ ${#said[@]} == 0 || ( ${#said[@]} == 1 && "
+        "$line == \"${said[0]} \"* ) ]]; then\n"
+        "            word=($line)\n"
+        "            words+=\" ${word[${#said[@]}]}\"\n"
+        "        fi\n"
+        "        if [[ $cur == -* && \"${said[*]} \" == \"$line \"* ]]; "
+        "then\n"
+        "            words=$flags\n"
+        "            break\n"
+        "        fi\n"
+        "    done <<'COMMANDS'");
+    for (size_t g = 0; g < ctl_groups_count; g++) {
+        for (size_t i = 0; i < ctl_groups[g].count; i++) {
+            const struct ctl_command *c = &ctl_groups[g].commands[i];
+            (void)printf("%s:", c->name);
+            say_flags(c->flags);
+            if (c->main == NULL) {
+                say_flags(ctl_global_flags);
+            }
+            (void)putchar('\n');
+        }
+    }
+    (void)puts("COMMANDS\n"
+               "    COMPREPLY=($(compgen -W \"$words\" -- \"$cur\"))\n"
+               "    [[ ${COMPREPLY[0]} == *= ]] && compopt -o nospace "
+               "2>/dev/null\n"
+               "}\n"
+               "complete -o default -F _keelfs keelfs");
+    return 0;
+}

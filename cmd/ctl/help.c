@@ -1,0 +1,109 @@
+#include "cmd/ctl/help.h"
+
+#include <string.h>
+
+#include "cmd/ctl/table.h"
+#include "cmd/server/options/help.h"
+
+void ctl_help_program(FILE *to)
+{
+    (void)fputs("keelfs: a consistent keystore, mounted as a directory tree\n\n"
+                "Usage: keelfs COMMAND [flags]\n"
+                "  keelfs server --data-dir DIR --mount DIR\n",
+                to);
+    for (size_t g = 0; g < ctl_groups_count; g++) {
+        (void)fprintf(to, "\n%s:\n", ctl_groups[g].title);
+        for (size_t i = 0; i < ctl_groups[g].count; i++) {
+            const struct ctl_command *c = &ctl_groups[g].commands[i];
+            (void)fprintf(to, "  %-23s %s\n", c->name, c->help);
+        }
+    }
+    (void)fputs("\n'keelfs help COMMAND' lists a command's flags.\n", to);
+}
+
+bool ctl_help_group(FILE *to, const char *word)
+{
+    const size_t size = strlen(word);
+    bool any = false;
+    for (size_t g = 0; g < ctl_groups_count; g++) {
+        for (size_t i = 0; i < ctl_groups[g].count; i++) {
+            const struct ctl_command *c = &ctl_groups[g].commands[i];
+            if (strncmp(c->name, word, size) == 0 && c->name[size] == ' ') {
+                (void)fprintf(to, "%s  %-23s %s\n", any ? "" : "Commands:\n",
+                              c->name, c->help);
+                any = true;
+            }
+        }
+    }
+    return any;
+}
+
+static void print_flags(FILE *to, const struct ctl_flag *flags)
+{
+    static const char *const values[] = {
+        [CTL_TEXT] = " TEXT", [CTL_SECRET] = " TEXT", [CTL_USER] = " TEXT",
+        [CTL_BOOL] = "",      [CTL_INT] = " N",       [CTL_COUNT] = " N",
+        [CTL_LIST] = " TEXT", [CTL_TIME] = " TIME"};
+    for (size_t i = 0; i < ctl_flags_count(flags); i++) {
+        const struct ctl_flag *f = &flags[i];
+        const bool plain = f->normal[0] == '\0' ||
+                           strcmp(f->normal, "0") == 0 ||
+                           strcmp(f->normal, "false") == 0;
+        char name[48];
+        (void)snprintf(name, sizeof name, "--%s%s", f->name, values[f->kind]);
+        (void)fprintf(to, "  %c%c%s%-28s %s%s%s\n", f->letter != 0 ? '-' : ' ',
+                      f->letter != 0 ? f->letter : ' ',
+                      f->letter != 0 ? ", " : "  ", name, f->help,
+                      plain ? "" : "; default ", plain ? "" : f->normal);
+    }
+}
+
+void ctl_help_command(FILE *to, const struct ctl_command *c)
+{
+    (void)fprintf(to, "Usage: keelfs %s%s%s [flags]\n  %s\n", c->name,
+                  c->words[0] != '\0' ? " " : "", c->words, c->help);
+    if (c->flags != NULL) {
+        (void)fputs("\nFlags:\n", to);
+        print_flags(to, c->flags);
+    }
+    (void)fputs("\nFlags of all commands that speak to a cluster, or "
+                "variables: ETCDCTL_ENDPOINTS, ...\n",
+                to);
+    print_flags(to, ctl_global_flags);
+}
+
+int ctl_help(const struct args *a)
+{
+    char *words[3] = {0};
+    int count = 0;
+    for (; count < (int)a->words_count && count < 2; count++) {
+        words[count] = (char *)(uintptr_t)a->words[count];
+    }
+    const char *word;
+    const struct ctl_command *c = ctl_find(&count, words, &word);
+    if (c != NULL && c->main != NULL) {
+        char help[] = "--help";
+        char *const line[] = {help, NULL};
+        return c->main(1, line);
+    }
+    if (c != NULL) {
+        ctl_help_command(stdout, c);
+    } else if (word == NULL || !ctl_help_group(stdout, word)) {
+        ctl_help_program(stdout);
+    }
+    return 0;
+}
+
+int ctl_options(const struct args *a)
+{
+    (void)a;
+    print_flags(stdout, ctl_global_flags);
+    return 0;
+}
+
+int ctl_version(const struct args *a)
+{
+    (void)a;
+    help_version();
+    return 0;
+}

@@ -1,0 +1,16 @@
+/* Passwords, from the terminal without an echo, or a line of standard input. */
+#ifndef CMD_CTL_PASSWORD_H
+#define CMD_CTL_PASSWORD_H
+
+#include <stdio.h>
+
+/* The next line of the file, without its end; NULL: there is none. */
+char *password_read_from(FILE *f);
+/* malloc()ed. */
+char *password_ask(const char *prompt);
+/* A new one: asked twice on a terminal. */
+char *password_ask_new(const char *name);
+/* Without a prompt. */
+char *password_read(void);
+
+#endif

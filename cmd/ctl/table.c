@@ -1,0 +1,399 @@
+/* The one table of commands: dispatch, help, completion and the table in the
+ * docs come from it. */
+
+#include "cmd/ctl/table.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/help.h"
+#include "cmd/server/options/help.h"
+#include "cmd/server/server.h"
+#include "cmd/server/snapshot.h"
+
+static int run_server(int argc, char *const *argv)
+{
+    return server_main(argc, argv, environ);
+}
+
+static const struct ctl_command serving[] = {
+    {.name = "server",
+     .words = "--data-dir DIR --mount DIR",
+     .help = "run a node and mount its keystore; flags alone do, too",
+     .main = run_server},
+    {.name = "mount",
+     .words = "ENDPOINTS DIR",
+     .help = "mount a cluster on other machines, keelfs or etcd",
+     .run = ctl_mount,
+     .flags = ctl_mount_flags},
+};
+
+static const struct ctl_command keys[] = {
+    {.name = "put",
+     .words = "KEY VALUE",
+     .help = "set a key; without VALUE to what is read",
+     .run = ctl_put,
+     .flags = ctl_put_flags},
+    {.name = "get",
+     .words = "KEY [END]",
+     .help = "print a key, or a range",
+     .run = ctl_get,
+     .flags = ctl_get_flags},
+    {.name = "del",
+     .words = "KEY [END]",
+     .help = "remove a key, or a range",
+     .run = ctl_del,
+     .flags = ctl_del_flags},
+    {.name = "txn",
+     .words = "",
+     .help = "do one thing or another, all at once; read from standard input",
+     .run = ctl_txn,
+     .flags = ctl_txn_flags},
+    {.name = "watch",
+     .words = "[KEY [END]] [-- COMMAND]",
+     .help = "print changes as they come, or run COMMAND for each",
+     .run = ctl_watch,
+     .flags = ctl_watch_flags},
+    {.name = "log",
+     .words = "KEY",
+     .help = "what became of a key, the newest first",
+     .run = ctl_log,
+     .flags = ctl_log_flags},
+    {.name = "diff",
+     .words = "REV [REV] PREFIX",
+     .help = "what differs between two revisions, or one and now",
+     .run = ctl_diff,
+     .flags = ctl_diff_flags},
+    {.name = "revert",
+     .words = "KEY --to REV",
+     .help = "put back what was there at a revision",
+     .run = ctl_revert,
+     .flags = ctl_revert_flags},
+    {.name = "compaction",
+     .words = "REV",
+     .help = "forget what was superseded before a revision",
+     .run = ctl_compaction,
+     .flags = ctl_compaction_flags},
+    {.name = "make-mirror",
+     .words = "ENDPOINTS",
+     .help = "copy keys to another cluster, and all changes",
+     .run = ctl_make_mirror,
+     .flags = ctl_make_mirror_flags},
+};
+
+static const struct ctl_command leases[] = {
+    {.name = "lease grant",
+     .words = "SECONDS",
+     .help = "a new lease",
+     .run = ctl_lease_grant},
+    {.name = "lease revoke",
+     .words = "ID",
+     .help = "end a lease, with its keys",
+     .run = ctl_lease_revoke},
+    {.name = "lease timetolive",
+     .words = "ID",
+     .help = "print the seconds left",
+     .run = ctl_lease_timetolive,
+     .flags = ctl_lease_ttl_flags},
+    {.name = "lease list",
+     .words = "",
+     .help = "list leases",
+     .run = ctl_lease_list},
+    {.name = "lease keep-alive",
+     .words = "ID",
+     .help = "renew a lease as long as this runs",
+     .run = ctl_lease_keep_alive,
+     .flags = ctl_lease_keep_flags},
+    {.name = "lock",
+     .words = "NAME [COMMAND]",
+     .help = "wait for a lock, and hold it, or while COMMAND runs",
+     .run = ctl_lock,
+     .flags = ctl_lock_flags},
+    {.name = "elect",
+     .words = "NAME [PROPOSAL]",
+     .help = "wait to lead, or say who does",
+     .run = ctl_elect,
+     .flags = ctl_elect_flags},
+};
+
+static const struct ctl_command cluster[] = {
+    {.name = "member list",
+     .words = "",
+     .help = "list the members",
+     .run = ctl_member_list,
+     .flags = ctl_member_list_flags},
+    {.name = "member add",
+     .words = "NAME --peer-urls URLS",
+     .help = "a new member",
+     .run = ctl_member_add,
+     .flags = ctl_member_add_flags},
+    {.name = "member remove",
+     .words = "ID",
+     .help = "take a member out",
+     .run = ctl_member_remove},
+    {.name = "member update",
+     .words = "ID --peer-urls URLS",
+     .help = "give a member another address",
+     .run = ctl_member_update,
+     .flags = ctl_member_update_flags},
+    {.name = "member promote",
+     .words = "ID",
+     .help = "give a learner a vote",
+     .run = ctl_member_promote,
+     .flags = ctl_member_promote_flags},
+    {.name = "member change",
+     .words = "",
+     .help = "several changes at once, all of them or none",
+     .run = ctl_member_change,
+     .flags = ctl_member_change_flags},
+    {.name = "top",
+     .words = "",
+     .help = "what members do now: rates, latencies, sizes, busiest prefixes",
+     .run = ctl_top,
+     .flags = ctl_top_flags},
+    {.name = "endpoint health",
+     .words = "",
+     .help = "whether members answer",
+     .run = ctl_endpoint_health,
+     .flags = ctl_endpoint_flags},
+    {.name = "endpoint status",
+     .words = "",
+     .help = "what members say of themselves",
+     .run = ctl_endpoint_status,
+     .flags = ctl_endpoint_flags},
+    {.name = "endpoint hashkv",
+     .words = "",
+     .help = "whether members have the same",
+     .run = ctl_endpoint_hashkv,
+     .flags = ctl_hashkv_flags},
+    {.name = "move-leader",
+     .words = "ID",
+     .help = "make another member the leader",
+     .run = ctl_move_leader},
+    {.name = "alarm list",
+     .words = "",
+     .help = "list alarms, which stop writes",
+     .run = ctl_alarm_list},
+    {.name = "alarm disarm",
+     .words = "",
+     .help = "clear all alarms",
+     .run = ctl_alarm_disarm},
+    {.name = "defrag",
+     .words = "",
+     .help = "give unused space back to the disk",
+     .run = ctl_defrag,
+     .flags = ctl_endpoint_flags},
+    {.name = "snapshot save",
+     .words = "FILE",
+     .help = "the whole state as a file",
+     .run = ctl_snapshot_save},
+    {.name = "snapshot status",
+     .words = "FILE",
+     .help = "verify such a file, and tell what is in it",
+     .main = snapshot_status_main},
+    {.name = "snapshot restore",
+     .words = "FILE --data-dir DIR",
+     .help = "make the data directory of a new cluster's member of it",
+     .main = snapshot_restore_main},
+    {.name = "downgrade validate",
+     .words = "VERSION",
+     .help = "whether members can go back to an older version",
+     .run = ctl_downgrade_validate},
+    {.name = "downgrade enable",
+     .words = "VERSION",
+     .help = "let them",
+     .run = ctl_downgrade_enable},
+    {.name = "downgrade cancel",
+     .words = "",
+     .help = "stay with this version after all",
+     .run = ctl_downgrade_cancel},
+    {.name = "check perf",
+     .words = "",
+     .help = "whether it keeps up with a load",
+     .run = ctl_check_perf,
+     .flags = ctl_check_perf_flags},
+    {.name = "check datascale",
+     .words = "",
+     .help = "what many keys cost in memory",
+     .run = ctl_check_datascale,
+     .flags = ctl_check_datascale_flags},
+};
+
+static const struct ctl_command users[] = {
+    {.name = "user add",
+     .words = "NAME[:PASSWORD]",
+     .help = "a new user",
+     .run = ctl_user_add,
+     .flags = ctl_user_add_flags},
+    {.name = "user get",
+     .words = "NAME",
+     .help = "print a user's roles",
+     .run = ctl_user_get,
+     .flags = ctl_user_get_flags},
+    {.name = "user list",
+     .words = "",
+     .help = "all users",
+     .run = ctl_user_list},
+    {.name = "user delete",
+     .words = "NAME",
+     .help = "remove a user",
+     .run = ctl_user_delete},
+    {.name = "user passwd",
+     .words = "NAME",
+     .help = "change a password",
+     .run = ctl_user_passwd,
+     .flags = ctl_user_passwd_flags},
+    {.name = "user grant-role",
+     .words = "NAME ROLE",
+     .help = "give a user a role",
+     .run = ctl_user_grant},
+    {.name = "user revoke-role",
+     .words = "NAME ROLE",
+     .help = "take a role from a user",
+     .run = ctl_user_revoke},
+    {.name = "role add",
+     .words = "NAME",
+     .help = "a new role",
+     .run = ctl_role_add},
+    {.name = "role get",
+     .words = "NAME",
+     .help = "print what a role may do",
+     .run = ctl_role_get},
+    {.name = "role list",
+     .words = "",
+     .help = "all roles",
+     .run = ctl_role_list},
+    {.name = "role delete",
+     .words = "NAME",
+     .help = "remove a role",
+     .run = ctl_role_delete},
+    {.name = "role grant-permission",
+     .words = "NAME read|write|readwrite KEY [END]",
+     .help = "let a role read or write keys",
+     .run = ctl_role_grant,
+     .flags = ctl_permission_flags},
+    {.name = "role revoke-permission",
+     .words = "NAME KEY [END]",
+     .help = "take back what a role may do",
+     .run = ctl_role_revoke,
+     .flags = ctl_permission_flags},
+    {.name = "auth enable",
+     .words = "",
+     .help = "make users and roles count",
+     .run = ctl_auth_enable},
+    {.name = "auth disable",
+     .words = "",
+     .help = "everybody may do everything",
+     .run = ctl_auth_disable},
+    {.name = "auth status",
+     .words = "",
+     .help = "print whether users count",
+     .run = ctl_auth_status},
+};
+
+static const struct ctl_command others[] = {
+    {.name = "version",
+     .words = "",
+     .help = "print versions",
+     .run = ctl_version},
+    {.name = "completion",
+     .words = "bash|zsh",
+     .help = "a script that completes these commands",
+     .run = ctl_completion},
+    {.name = "options",
+     .words = "",
+     .help = "print the flags of all commands",
+     .run = ctl_options},
+    {.name = "help",
+     .words = "[COMMAND]",
+     .help = "print this, or a command's flags",
+     .run = ctl_help},
+};
+
+const struct ctl_group ctl_groups[] = {
+    {"Serving", serving, count_of(serving)},
+    {"Keys", keys, count_of(keys)},
+    {"Leases and locks", leases, count_of(leases)},
+    {"The cluster", cluster, count_of(cluster)},
+    {"Users", users, count_of(users)},
+    {"This program", others, count_of(others)},
+};
+const size_t ctl_groups_count = count_of(ctl_groups);
+
+/* --- looking one up --- */
+
+/* How well the words name the command: 0 not at all, 1 cut short, 2 in full. */
+static int rank(const struct ctl_command *c, const char *first,
+                const char *second)
+{
+    const size_t size = strcspn(c->name, " ");
+    const char *rest = c->name[size] == ' ' ? c->name + size + 1 : NULL;
+    if (strncmp(c->name, first, strlen(first)) != 0 || strlen(first) > size) {
+        return 0;
+    }
+    const int full = strlen(first) == size ? 2 : 1;
+    if (rest == NULL) {
+        return full;
+    }
+    if (second == NULL || strncmp(rest, second, strlen(second)) != 0) {
+        return 0;
+    }
+    return full == 2 && strlen(rest) == strlen(second) ? 2 : 1;
+}
+
+static const struct ctl_command *best(const char *first, const char *second)
+{
+    const struct ctl_command *found = NULL;
+    int found_rank = 0;
+    bool clear = true;
+    for (size_t g = 0; g < ctl_groups_count; g++) {
+        for (size_t i = 0; i < ctl_groups[g].count; i++) {
+            const struct ctl_command *c = &ctl_groups[g].commands[i];
+            const int r = rank(c, first, second);
+            if (r > found_rank) {
+                found = c;
+                found_rank = r;
+                clear = true;
+            } else if (r != 0 && r == found_rank) {
+                clear = false;
+            }
+        }
+    }
+    return clear ? found : NULL;
+}
+
+/* The place of the next word that is no flag, and no flag's value. */
+static int next_word(int argc, char **argv, int at)
+{
+    while (at < argc && argv[at][0] == '-' && argv[at][1] != '\0') {
+        at += args_takes_next(ctl_global_flags, argv[at]) ? 2 : 1;
+    }
+    return at;
+}
+
+static void take_out(int *argc, char **argv, int at)
+{
+    memmove(argv + at, argv + at + 1, (size_t)(*argc - at) * sizeof argv[0]);
+    (*argc)--;
+}
+
+const struct ctl_command *ctl_find(int *argc, char **argv,
+                                   const char **ret_word)
+{
+    const int first = next_word(*argc, argv, 0);
+    const int second = next_word(*argc, argv, first + 1);
+    *ret_word = first < *argc ? argv[first] : NULL;
+    if (first >= *argc) {
+        return NULL;
+    }
+    const struct ctl_command *c =
+        best(argv[first], second < *argc ? argv[second] : NULL);
+    if (c != NULL) {
+        if (strchr(c->name, ' ') != NULL) {
+            take_out(argc, argv, second);
+        }
+        take_out(argc, argv, first);
+    }
+    return c;
+}

@@ -1,0 +1,58 @@
+#include "cmd/ctl/tls.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/ctl/session.h"
+#include "cmd/flags/flag_value.h"
+#include "lib/base/must.h"
+
+static const char *text_of(const struct args *a, const char *prefix,
+                           const char *name)
+{
+    char full[64];
+    (void)snprintf(full, sizeof full, "%s%s", prefix, name);
+    return args_text(a, full);
+}
+
+static struct tls *make(const struct args *a, const char *prefix,
+                        const char *endpoints, bool for_calls)
+{
+    const struct tls_options o = {
+        .cert_file = text_of(a, prefix, "cert"),
+        .key_file = text_of(a, prefix, "key"),
+        .ca_file = text_of(a, prefix, "cacert"),
+        .http = for_calls,
+        .verify =
+            prefix[0] != '\0' || !args_bool(a, "insecure-skip-tls-verify")};
+    bool plain;
+    must(flag_value_bool(text_of(a, prefix, "insecure-transport"), &plain));
+    const bool wanted =
+        o.cert_file[0] != '\0' || o.ca_file[0] != '\0' || !o.verify || !plain;
+    struct tls *tls;
+    struct fault fault;
+    if ((o.cert_file[0] != '\0') != (o.key_file[0] != '\0')) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "--%scert and --%skey belong together: give both "
+                 "or neither",
+                 prefix, prefix);
+    }
+    if (!wanted && strstr(endpoints, "https://") == NULL) {
+        return NULL;
+    }
+    if (tls_new(&o, &tls, &fault) != ST_OK) {
+        ctl_fail(CTL_BAD_ARGS, "%s", fault.text);
+    }
+    return tls;
+}
+
+struct tls *secure_from(const struct args *a, const char *prefix,
+                        const char *endpoints)
+{
+    return make(a, prefix, endpoints, true);
+}
+
+struct tls *secure_for_pages(const struct args *a, const char *endpoints)
+{
+    return make(a, "", endpoints, false);
+}

@@ -1,0 +1,16 @@
+/* TLS as the command line asks for it. */
+#ifndef CMD_CTL_TLS_H
+#define CMD_CTL_TLS_H
+
+#include "cmd/flags/args.h"
+#include "lib/net/tls/tls.h"
+
+/* From --cacert, --cert, --key, --insecure-transport, with a prefix as in
+ * "dest-"; endpoints: those it is for.  NULL: nothing asks for it.  What is
+ * wrong ends the process. */
+struct tls *secure_from(const struct args *a, const char *prefix,
+                        const char *endpoints);
+/* The same without a prefix, for pages (http_get.h). */
+struct tls *secure_for_pages(const struct args *a, const char *endpoints);
+
+#endif

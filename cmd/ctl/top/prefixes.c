@@ -1,0 +1,186 @@
+#include "cmd/ctl/top/prefixes.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/ctl/commands/keys.h"
+#include "lib/base/hmap.h"
+#include "lib/proto/wire.h"
+
+#define COUNT_MAX 10000 /* of folders that are warm; more are not counted */
+#define COLD      0.5
+
+struct folder {
+    struct hmap_node node;
+    struct prefix seen;
+    double heat; /* changes, half as much at each look */
+    uint8_t name[];
+};
+
+static struct {
+    struct grpc_client_call call;
+    bool open, refused;
+    char why[320];
+    struct hmap folders;
+    struct folder **all;
+    size_t count;
+} watched;
+
+static void count(struct bytes key)
+{
+    const uint8_t *slash =
+        key.size > 0 ? memrchr(key.data, '/', key.size) : NULL;
+    struct bytes name = {key.data,
+                         slash == NULL ? 0 : (size_t)(slash - key.data) + 1};
+    const uint64_t hash = hash_bytes(name, 0);
+    struct hmap_node *node = hmap_first(&watched.folders, hash);
+    while (node != NULL &&
+           !bytes_equal(container_of(node, struct folder, node)->seen.name,
+                        name)) {
+        node = hmap_next(node);
+    }
+    if (node == NULL && watched.count == COUNT_MAX) {
+        return;
+    }
+    if (node == NULL) {
+        struct folder *f = xcalloc(1, sizeof *f + name.size);
+        if (name.size > 0) {
+            memcpy(f->name, name.data, name.size);
+        }
+        f->seen.name = (struct bytes){f->name, name.size};
+        watched.all = (struct folder **)xrealloc(
+            (void *)watched.all, (watched.count + 1) * sizeof watched.all[0]);
+        watched.all[watched.count++] = f;
+        hmap_insert(&watched.folders, &f->node, hash);
+        node = &f->node;
+    }
+    struct folder *f = container_of(node, struct folder, node);
+    f->seen.changes++;
+    f->heat++;
+}
+
+/* --- the watch --- */
+
+static struct bytes field(struct bytes message, uint32_t number)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    while (wire_next(&r, &f)) {
+        if (f.number == number && f.type == WIRE_BYTES) {
+            return f.bytes;
+        }
+    }
+    return BYTES_NONE;
+}
+
+/* "rpc error: code = … desc = …": what was asked for will not come. */
+static void refuse(struct bytes reason)
+{
+    static const char before[] = "desc = ";
+    const uint8_t *at = reason.size == 0 ? NULL
+                                         : memmem(reason.data, reason.size,
+                                                  before, sizeof before - 1);
+    if (at != NULL) {
+        reason =
+            bytes_after(reason, (size_t)(at - reason.data) + sizeof before - 1);
+    }
+    watched.refused = true;
+    (void)snprintf(watched.why, sizeof watched.why, "%.*s", (int)reason.size,
+                   (const char *)reason.data);
+}
+
+static void message_came(struct grpc_client_call *call, struct bytes message)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    (void)call;
+    watched.why[0] = '\0';
+    while (wire_next(&r, &f)) {
+        if (f.number == 11 && f.type == WIRE_BYTES) { /* events */
+            count(field(field(f.bytes, 2), 1));       /* kv, key */
+        } else if (f.number == 4 && f.value != 0) {
+            refuse(field(message, 6));
+        }
+    }
+}
+
+static void ended(struct grpc_client_call *call, const struct grpc_outcome *how)
+{
+    (void)call;
+    watched.open = false;
+    if (!watched.refused) {
+        (void)snprintf(watched.why, sizeof watched.why, "%.*s",
+                       (int)how->text.size, (const char *)how->text.data);
+    }
+}
+
+void prefixes_watch(struct grpc_conn *conn)
+{
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchCreateRequest create =
+        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
+    create.key = create.range_end = keys_open_end();
+    request.request_union_case =
+        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+    request.create_request = &create;
+    watched.call =
+        (struct grpc_client_call){.on_message = message_came, .on_end = ended};
+    watched.open = true;
+    session_call(conn, &watched.call, "/etcdserverpb.Watch/Watch", 0,
+                 &request.base);
+}
+
+bool prefixes_are_missed(void)
+{
+    return !watched.open && !watched.refused;
+}
+
+const char *prefixes_why(void)
+{
+    return watched.why[0] != '\0' ? watched.why : NULL;
+}
+
+/* --- a look --- */
+
+static int hotter(const void *a, const void *b)
+{
+    const struct folder *const *x = a, *const *y = b;
+    return (*x)->heat > (*y)->heat ? -1
+           : (*x)->heat < (*y)->heat
+               ? 1
+               : bytes_compare((*x)->seen.name, (*y)->seen.name);
+}
+
+static void forget_the_cold(void)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < watched.count; i++) {
+        struct folder *f = watched.all[i];
+        if (f->heat < COLD) {
+            hmap_remove(&watched.folders, &f->node);
+            free(f);
+        } else {
+            watched.all[kept++] = f;
+        }
+    }
+    watched.count = kept;
+}
+
+size_t prefixes_look(struct prefix *ret, size_t most)
+{
+    forget_the_cold();
+    if (watched.count > 0) {
+        qsort((void *)watched.all, watched.count, sizeof watched.all[0],
+              hotter);
+    }
+    for (size_t i = 0; i < watched.count; i++) {
+        struct folder *f = watched.all[i];
+        if (i < most) {
+            ret[i] = f->seen;
+        }
+        f->seen.changes = 0;
+        f->heat /= 2;
+    }
+    return watched.count < most ? watched.count : most;
+}

@@ -1,0 +1,451 @@
+/* A place is asked for its status, then for its page of metrics:
+ *
+ *   ASKING --status--> READING --page--> OVER
+ *      '---- refused, lost, too late -----^
+ */
+
+#include "cmd/ctl/top/rounds.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/buf.h"
+
+#define LIMIT_MS 5000 /* told to servers; a round is over sooner */
+
+/* What is read from the page. */
+enum counter {
+    PUTS,
+    GETS,
+    TXNS,
+    EVENTS,
+    CALLS_S,
+    CALLS,
+    FSYNCS_S,
+    FSYNCS,
+    QUOTA,
+    COUNTERS
+};
+
+static const struct {
+    const char *name;
+    const char *label; /* that has to be there; NULL: any */
+} rows[] = {
+    [PUTS] = {"etcd_mvcc_put_total", NULL},
+    [GETS] = {"etcd_mvcc_range_total", NULL},
+    [TXNS] = {"etcd_mvcc_txn_total", NULL},
+    [EVENTS] = {"etcd_debugging_mvcc_events_total", NULL},
+    [CALLS_S] = {"grpc_server_handling_seconds_sum", "\"etcdserverpb.KV\""},
+    [CALLS] = {"grpc_server_handling_seconds_count", "\"etcdserverpb.KV\""},
+    [FSYNCS_S] = {"etcd_disk_wal_fsync_duration_seconds_sum", NULL},
+    [FSYNCS] = {"etcd_disk_wal_fsync_duration_seconds_count", NULL},
+    [QUOTA] = {"etcd_server_quota_backend_bytes", NULL},
+};
+
+enum place_state { PLACE_ASKING, PLACE_READING, PLACE_OVER };
+
+struct place {
+    struct round_place seen;
+    enum place_state state;
+    char *endpoint;
+    bool given, listed;
+    struct grpc_conn *conn; /* NULL: none */
+    bool up, refused;
+    struct grpc_client_call call;
+    struct buf reply;
+    int64_t asked_ns;
+    struct page *page;
+    double counters[COUNTERS]; /* of the last page; NAN */
+    int64_t read_ns;
+    char why[512];
+};
+
+static struct {
+    struct place **places;
+    size_t count;
+    Etcdserverpb__MemberListResponse *members;
+    struct grpc_client_call call; /* for the next list of them */
+    struct buf reply;
+    bool asking;
+    bool *over;
+} rounds;
+
+static void look(void)
+{
+    bool all = true;
+    for (size_t i = 0; i < rounds.count; i++) {
+        all = all && rounds.places[i]->state == PLACE_OVER;
+    }
+    if (all && rounds.over != NULL) {
+        *rounds.over = true;
+    }
+}
+
+static void finish(struct place *p, const char *why)
+{
+    p->state = PLACE_OVER;
+    if (why != NULL) {
+        (void)snprintf(p->why, sizeof p->why, "%s", why);
+    }
+    look();
+}
+
+/* --- the page --- */
+
+static void read_line(const char *line, const char *end, double *ret)
+{
+    const char *last = memrchr(line, ' ', (size_t)(end - line));
+    const size_t size = strcspn(line, "{ ");
+    for (size_t i = 0; last != NULL && i < COUNTERS; i++) {
+        const char *label = rows[i].label;
+        if (strlen(rows[i].name) != size ||
+            memcmp(rows[i].name, line, size) != 0 ||
+            (label != NULL && memmem(line, (size_t)(end - line), label,
+                                     strlen(label)) == NULL)) {
+            continue;
+        }
+        const double value = strtod(last, NULL);
+        ret[i] = isnan(ret[i]) ? value : ret[i] + value;
+    }
+}
+
+static void read_page(struct bytes page, double *ret)
+{
+    for (size_t i = 0; i < COUNTERS; i++) {
+        ret[i] = NAN;
+    }
+    const char *at = (const char *)page.data;
+    while (page.size > 0 && *at != '\0') {
+        const char *end = strchrnul(at, '\n');
+        read_line(at, end, ret);
+        at = end + (*end == '\n');
+    }
+}
+
+/* NAN too when it began anew. */
+static double more(const double *now, const double *before, enum counter c)
+{
+    return now[c] >= before[c] ? now[c] - before[c] : NAN;
+}
+
+static void set_figures(struct place *p, const double *now)
+{
+    static const enum counter rates[] = {[ROUND_PUTS] = PUTS,
+                                         [ROUND_GETS] = GETS,
+                                         [ROUND_TXNS] = TXNS,
+                                         [ROUND_EVENTS] = EVENTS};
+    const int64_t now_ns = loop_now_ns();
+    const double passed_s = (double)(now_ns - p->read_ns) / 1e9;
+    double *ret = p->seen.figures;
+    for (size_t i = 0; i < count_of(rates); i++) {
+        ret[i] = more(now, p->counters, rates[i]) / passed_s;
+    }
+    /* Of none there is no mean: 0 / 0. */
+    ret[ROUND_CALL_S] =
+        more(now, p->counters, CALLS_S) / more(now, p->counters, CALLS);
+    ret[ROUND_FSYNC_S] =
+        more(now, p->counters, FSYNCS_S) / more(now, p->counters, FSYNCS);
+    p->seen.quota = now[QUOTA];
+    memcpy(p->counters, now, sizeof p->counters);
+    p->read_ns = now_ns;
+}
+
+static void page_came(void *arg, struct bytes page, const char *why)
+{
+    struct place *p = arg;
+    double now[COUNTERS];
+    p->page = NULL;
+    read_page(page, now);
+    set_figures(p, now);
+    (void)why; /* a member need not show it */
+    finish(p, NULL);
+}
+
+/* --- the status --- */
+
+static void keep(struct grpc_client_call *call, struct bytes message)
+{
+    struct buf *reply = &container_of(call, struct place, call)->reply;
+    buf_clear(reply);
+    buf_append(reply, message);
+}
+
+static void status_ended(struct grpc_client_call *call,
+                         const struct grpc_outcome *how)
+{
+    struct place *p = container_of(call, struct place, call);
+    char why[512];
+    if (how->code != GRPC_OK) {
+        (void)snprintf(why, sizeof why, "%.*s", (int)how->text.size,
+                       (const char *)how->text.data);
+        p->refused = how->code == GRPC_UNAUTHENTICATED;
+        finish(p, why);
+        return;
+    }
+    p->seen.status = session_unpack(&etcdserverpb__status_response__descriptor,
+                                    buf_bytes(&p->reply));
+    if (p->seen.status == NULL) {
+        finish(p, "the answer is no such message");
+        return;
+    }
+    if (p->seen.member != p->seen.status->header->member_id) {
+        read_page(BYTES_NONE, p->counters); /* were another one's */
+    }
+    p->seen.why = NULL;
+    p->seen.member = p->seen.status->header->member_id;
+    p->seen.took_s = (double)(loop_now_ns() - p->asked_ns) / 1e9;
+    p->state = PLACE_READING;
+    p->page = session_page(p->endpoint, "/metrics", LIMIT_MS, page_came, p);
+}
+
+static void ask_status(struct place *p)
+{
+    static const Etcdserverpb__StatusRequest request =
+        ETCDSERVERPB__STATUS_REQUEST__INIT;
+    p->call =
+        (struct grpc_client_call){.on_message = keep, .on_end = status_ended};
+    p->asked_ns = loop_now_ns();
+    session_call(p->conn, &p->call, "/etcdserverpb.Maintenance/Status",
+                 LIMIT_MS, &request.base);
+    grpc_client_half_close(&p->call);
+}
+
+/* --- the connection --- */
+
+static void came_up(void *arg)
+{
+    struct place *p = arg;
+    p->up = true;
+    if (p->state == PLACE_ASKING) {
+        ask_status(p);
+    }
+}
+
+static void went_down(void *arg, const char *why)
+{
+    struct place *p = arg;
+    grpc_conn_close(p->conn);
+    p->conn = NULL;
+    p->up = false;
+    (void)snprintf(p->why, sizeof p->why, "%s", why);
+    if (p->state == PLACE_ASKING) {
+        finish(p, NULL);
+    }
+}
+
+static void ask(struct place *p)
+{
+    struct fault fault;
+    page_drop(p->page);
+    p->page = NULL;
+    if (p->up) {
+        grpc_client_cancel(&p->call);
+    }
+    if (p->seen.status != NULL) {
+        protobuf_c_message_free_unpacked(
+            (ProtobufCMessage *)(uintptr_t)p->seen.status, NULL);
+    }
+    p->seen.status = NULL;
+    p->seen.why = p->why;
+    p->state = PLACE_ASKING;
+    p->refused = false;
+    if (p->up && grpc_client_is_open(grpc_conn_client(p->conn))) {
+        (void)snprintf(p->why, sizeof p->why, "no answer");
+        ask_status(p);
+    } else if (p->up) {
+        finish(p, "it is stopping");
+    } else if (p->conn == NULL && session_dial(p->endpoint, came_up, went_down,
+                                               p, &p->conn, &fault) != ST_OK) {
+        finish(p, fault.text);
+    }
+}
+
+/* --- who is there --- */
+
+static const char *without_scheme(const char *endpoint)
+{
+    static const char http[] = "http://";
+    return endpoint + (strncmp(endpoint, http, sizeof http - 1) == 0
+                           ? sizeof http - 1
+                           : 0);
+}
+
+static struct place *place_at(const char *endpoint)
+{
+    for (size_t i = 0; i < rounds.count; i++) {
+        if (strcmp(without_scheme(rounds.places[i]->endpoint),
+                   without_scheme(endpoint)) == 0) {
+            return rounds.places[i];
+        }
+    }
+    struct place *p = xcalloc(1, sizeof *p);
+    p->endpoint = strdup(endpoint);
+    p->seen.endpoint = p->endpoint;
+    p->seen.why = p->why;
+    p->state = PLACE_OVER;
+    (void)snprintf(p->why, sizeof p->why, "no answer");
+    read_page(BYTES_NONE, p->counters);
+    memcpy(p->seen.figures, p->counters, sizeof p->seen.figures);
+    rounds.places = (struct place **)xrealloc(
+        (void *)rounds.places, (rounds.count + 1) * sizeof rounds.places[0]);
+    rounds.places[rounds.count++] = p;
+    return p;
+}
+
+/* Nobody says any more that a member is there, and nobody is. */
+static void drop_unlisted(void)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < rounds.count; i++) {
+        struct place *p = rounds.places[i];
+        if (p->given || p->listed || p->conn != NULL ||
+            p->seen.status != NULL) {
+            rounds.places[kept++] = p;
+            continue;
+        }
+        page_drop(p->page);
+        buf_fini(&p->reply);
+        free(p->endpoint);
+        free(p);
+    }
+    rounds.count = kept;
+}
+
+static void take_members(const Etcdserverpb__MemberListResponse *r)
+{
+    for (size_t i = 0; i < rounds.count; i++) {
+        rounds.places[i]->listed = false;
+    }
+    for (size_t i = 0; i < r->n_members; i++) {
+        for (size_t u = 0; u < r->members[i]->n_clienturls; u++) {
+            place_at(r->members[i]->clienturls[u])->listed = true;
+        }
+    }
+}
+
+static void keep_members(struct grpc_client_call *call, struct bytes message)
+{
+    (void)call;
+    buf_clear(&rounds.reply);
+    buf_append(&rounds.reply, message);
+}
+
+static void members_ended(struct grpc_client_call *call,
+                          const struct grpc_outcome *how)
+{
+    (void)call;
+    rounds.asking = false;
+    Etcdserverpb__MemberListResponse *r =
+        how->code != GRPC_OK
+            ? NULL
+            : session_unpack(&etcdserverpb__member_list_response__descriptor,
+                             buf_bytes(&rounds.reply));
+    if (r != NULL && r->n_members > 0) {
+        protobuf_c_message_free_unpacked(&rounds.members->base, NULL);
+        rounds.members = r;
+        take_members(r);
+    }
+}
+
+static void ask_members(void)
+{
+    static const Etcdserverpb__MemberListRequest request =
+        ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    struct grpc_conn *conn = round_conn();
+    if (conn == NULL || rounds.asking) {
+        return;
+    }
+    rounds.asking = true;
+    rounds.call = (struct grpc_client_call){.on_message = keep_members,
+                                            .on_end = members_ended};
+    session_call(conn, &rounds.call, "/etcdserverpb.Cluster/MemberList",
+                 LIMIT_MS, &request.base);
+    grpc_client_half_close(&rounds.call);
+}
+
+/* --- for the owner --- */
+
+void rounds_begin(const Etcdserverpb__MemberListResponse *members)
+{
+    rounds.members = (Etcdserverpb__MemberListResponse *)(uintptr_t)members;
+    for (size_t i = 0; i < session_endpoints(); i++) {
+        place_at(session_endpoint(i))->given = true;
+    }
+    take_members(members);
+}
+
+static void ask_places(bool only_refused, bool *ret_over)
+{
+    rounds.over = NULL; /* until all have been asked */
+    for (size_t i = 0; i < rounds.count; i++) {
+        if (!only_refused || rounds.places[i]->refused) {
+            ask(rounds.places[i]);
+        }
+    }
+    rounds.over = ret_over;
+    *ret_over = false;
+    look();
+}
+
+void round_ask(bool *ret_over)
+{
+    ask_members();
+    drop_unlisted();
+    ask_places(false, ret_over);
+}
+
+bool round_is_refused(void)
+{
+    bool any = false;
+    for (size_t i = 0; i < rounds.count; i++) {
+        any = any || rounds.places[i]->refused;
+    }
+    return any;
+}
+
+void round_ask_again(bool *ret_over)
+{
+    ask_places(true, ret_over);
+}
+
+void round_end(void)
+{
+    rounds.over = NULL;
+}
+
+const Etcdserverpb__MemberListResponse *round_members(void)
+{
+    return rounds.members;
+}
+
+const struct round_place *round_place_of(const Etcdserverpb__Member *m)
+{
+    const struct round_place *found = NULL;
+    for (size_t i = 0; i < rounds.count; i++) {
+        const struct place *p = rounds.places[i];
+        bool is_its = p->seen.member == m->id;
+        if (is_its && p->seen.status != NULL) {
+            return &p->seen;
+        }
+        for (size_t u = 0; u < m->n_clienturls && p->seen.member == 0; u++) {
+            is_its = is_its || strcmp(without_scheme(m->clienturls[u]),
+                                      without_scheme(p->endpoint)) == 0;
+        }
+        found = found == NULL && is_its ? &p->seen : found;
+    }
+    return found;
+}
+
+struct grpc_conn *round_conn(void)
+{
+    for (size_t i = 0; i < rounds.count; i++) {
+        const struct place *p = rounds.places[i];
+        if (p->up && p->seen.status != NULL &&
+            grpc_client_is_open(grpc_conn_client(p->conn))) {
+            return p->conn;
+        }
+    }
+    return NULL;
+}

@@ -1,0 +1,552 @@
+/* top: what members do at the moment, round after round. */
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/top/prefixes.h"
+#include "cmd/ctl/top/rounds.h"
+#include "cmd/ctl/top/screen.h"
+
+const struct ctl_flag ctl_top_flags[] = {
+    {"interval", 'i', CTL_TIME, "2s", "between reports"},
+    {"count", 'n', CTL_COUNT, "0",
+     "so many reports; 0: until q or Ctrl-C on a terminal, else one"},
+    {"once", 0, CTL_BOOL, "false", "one report"},
+    {"prefixes", 0, CTL_COUNT, "10",
+     "busiest folders, counted by a watch of all keys, which this user must be "
+     "allowed to read; 0: no watch"},
+    {0},
+};
+
+#define ANSWER_MS_MAX 1000 /* for those who are late */
+#define PREFIXES_MAX  1000
+
+/* The busiest prefixes of one report. */
+struct busy {
+    struct prefix list[PREFIXES_MAX];
+    size_t count;
+    double passed_s;
+};
+
+/* --- what all say together --- */
+
+struct cluster_view {
+    const Etcdserverpb__StatusResponse *newest;
+    uint64_t leader, index; /* the leader's, or the highest */
+    double figures[ROUND_FIGURES];
+};
+
+/* Each member applies all writes, but answers its own clients. */
+static void add_figures(struct cluster_view *v, const double *more)
+{
+    v->figures[ROUND_PUTS] = fmax(v->figures[ROUND_PUTS], more[ROUND_PUTS]);
+    v->figures[ROUND_TXNS] = fmax(v->figures[ROUND_TXNS], more[ROUND_TXNS]);
+    static const enum round_figure sums[] = {ROUND_GETS, ROUND_EVENTS};
+    for (size_t i = 0; i < count_of(sums); i++) {
+        double *sum = &v->figures[sums[i]];
+        const double one = more[sums[i]];
+        *sum = isnan(*sum) ? one : isnan(one) ? *sum : *sum + one;
+    }
+}
+
+static struct cluster_view view(void)
+{
+    struct cluster_view v = {0};
+    const Etcdserverpb__MemberListResponse *all = round_members();
+    for (size_t i = 0; i < ROUND_FIGURES; i++) {
+        v.figures[i] = NAN;
+    }
+    for (size_t i = 0; i < all->n_members; i++) {
+        const struct round_place *p = round_place_of(all->members[i]);
+        const Etcdserverpb__StatusResponse *s = p != NULL ? p->status : NULL;
+        if (s == NULL) {
+            continue;
+        }
+        add_figures(&v, p->figures);
+        v.index = s->raftindex > v.index ? s->raftindex : v.index;
+        if (v.newest == NULL || s->raftterm > v.newest->raftterm ||
+            (s->raftterm == v.newest->raftterm &&
+             s->header->revision > v.newest->header->revision)) {
+            v.newest = s;
+        }
+    }
+    v.leader = v.newest != NULL ? v.newest->leader : 0;
+    return v;
+}
+
+static const char *name_of(uint64_t id, char ret[24])
+{
+    const Etcdserverpb__MemberListResponse *all = round_members();
+    for (size_t i = 0; i < all->n_members; i++) {
+        if (all->members[i]->id == id && all->members[i]->name[0] != '\0') {
+            return all->members[i]->name;
+        }
+    }
+    (void)snprintf(ret, 24, "%" PRIx64, id);
+    return ret;
+}
+
+/* --- one member --- */
+
+static const char *state_of(const struct cluster_view *v,
+                            const Etcdserverpb__Member *m,
+                            const struct round_place *p)
+{
+    return p == NULL                ? "unstarted"
+           : p->status == NULL      ? "down"
+           : m->id == v->leader     ? "leader"
+           : m->islearner           ? "learner"
+           : p->status->leader == 0 ? "no leader"
+                                    : "follower";
+}
+
+static uint64_t lag_of(const struct cluster_view *v,
+                       const Etcdserverpb__StatusResponse *s)
+{
+    const uint64_t at =
+        s->raftappliedindex > 0 ? s->raftappliedindex : s->raftindex;
+    return v->index > at ? v->index - at : 0;
+}
+
+static double quota_of(const struct round_place *p)
+{
+    return p->status->dbsizequota > 0 ? (double)p->status->dbsizequota
+                                      : p->quota;
+}
+
+/* --- as text --- */
+
+static const char *rate_text(double rate, char ret[32])
+{
+    (void)snprintf(ret, 32,
+                   isnan(rate)               ? "-"
+                   : rate > 0 && rate < 9.95 ? "%.1f"
+                                             : "%.0f",
+                   rate);
+    return ret;
+}
+
+static void add_time(struct table *t, double s)
+{
+    if (isnan(s)) {
+        table_add(t, "-");
+    } else if (s < 1) {
+        table_add(t, s < 0.00995 ? "%.2f ms" : "%.0f ms", s * 1000);
+    } else {
+        table_add(t, "%.1f s", s);
+    }
+}
+
+static void add_size(struct table *t, double bytes)
+{
+    char text[32] = "-";
+    if (bytes > 0) {
+        print_size((uint64_t)bytes, text);
+    }
+    table_add(t, "%s", text);
+}
+
+static void add_member(struct table *t, const struct cluster_view *v,
+                       const Etcdserverpb__Member *m)
+{
+    const struct round_place *p = round_place_of(m);
+    char id[24], text[32];
+    table_add(t, "%s", name_of(m->id, id));
+    table_add(t, "%s", state_of(v, m, p));
+    if (p == NULL || p->status == NULL) {
+        while (t->cells_count % t->columns != t->columns - 1) {
+            table_add(t, "-");
+        }
+    } else {
+        table_add(t, "%" PRIu64, lag_of(v, p->status));
+        table_add(t, "%s", rate_text(p->figures[ROUND_GETS], text));
+        table_add(t, "%s", rate_text(p->figures[ROUND_EVENTS], text));
+        add_time(t, p->took_s);
+        add_time(t, p->figures[ROUND_CALL_S]);
+        add_time(t, p->figures[ROUND_FSYNC_S]);
+        add_size(t, (double)p->status->dbsize);
+        add_size(t, (double)p->status->dbsizeinuse);
+        add_size(t, quota_of(p));
+    }
+    table_add(t, "%s", p != NULL ? p->endpoint : "-");
+}
+
+/* Names on the left, numbers on the right. */
+static void add_table(struct screen_text *to, const struct table *t)
+{
+    size_t widths[TABLE_COLUMNS_MAX] = {0};
+    struct buf line = {0};
+    const size_t cells = t->columns + t->cells_count;
+    for (size_t i = 0; i < cells; i++) {
+        const size_t size =
+            strlen(i < t->columns ? t->titles[i] : t->cells[i - t->columns]);
+        size_t *width = &widths[i % t->columns];
+        *width = size > *width ? size : *width;
+    }
+    for (size_t i = 0; i < cells; i++) {
+        const size_t column = i % t->columns;
+        const char *cell =
+            i < t->columns ? t->titles[i] : t->cells[i - t->columns];
+        const bool is_last = column == t->columns - 1;
+        const bool is_name = column < 2 || is_last;
+        const size_t pad = is_last ? 0 : widths[column] - strlen(cell);
+        buf_append(&line, bytes_of(column > 0 ? "  " : ""));
+        for (size_t j = 0; !is_name && j < pad; j++) {
+            buf_append_byte(&line, ' ');
+        }
+        buf_append(&line, bytes_of(cell));
+        for (size_t j = 0; is_name && j < pad; j++) {
+            buf_append_byte(&line, ' ');
+        }
+        if (is_last) {
+            screen_add(to, i < t->columns ? SCREEN_TITLE : SCREEN_PLAIN, "%.*s",
+                       (int)line.size, (const char *)line.data);
+            buf_clear(&line);
+        }
+    }
+    buf_fini(&line);
+}
+
+/* What members complain of, each thing once, and who is down. */
+static void add_alarms(struct screen_text *to)
+{
+    const Etcdserverpb__MemberListResponse *all = round_members();
+    const size_t first = to->count;
+    for (size_t i = 0; i < all->n_members; i++) {
+        const struct round_place *p = round_place_of(all->members[i]);
+        char id[24], text[512];
+        if (p != NULL && p->status == NULL) {
+            screen_add(to, SCREEN_ALARM, "%s is down: %s",
+                       name_of(all->members[i]->id, id), p->why);
+        }
+        for (size_t e = 0;
+             p != NULL && p->status != NULL && e < p->status->n_errors; e++) {
+            char member[21], alarm[32];
+            const char *error = p->status->errors[e];
+            if (sscanf(error, "memberID:%20[0-9] alarm:%31s", member, alarm) ==
+                2) {
+                (void)snprintf(text, sizeof text, "alarm %s of %s", alarm,
+                               name_of(strtoull(member, NULL, 10), id));
+            } else {
+                (void)snprintf(text, sizeof text, "%s says: %s",
+                               name_of(all->members[i]->id, id), error);
+            }
+            size_t same = first;
+            while (same < to->count &&
+                   strcmp(to->lines[same].text, text) != 0) {
+                same++;
+            }
+            if (same == to->count) {
+                screen_add(to, SCREEN_ALARM, "%s", text);
+            }
+        }
+    }
+}
+
+static void add_summary(struct screen_text *to, const struct cluster_view *v)
+{
+    static const struct {
+        enum round_figure figure;
+        const char *name;
+    } rates[] = {{ROUND_PUTS, "puts"},
+                 {ROUND_GETS, "gets"},
+                 {ROUND_TXNS, "transactions"},
+                 {ROUND_EVENTS, "watch events"}};
+    char id[24], text[32], line[256] = "a second:";
+    const Etcdserverpb__StatusResponse *s = v->newest;
+    if (s == NULL) {
+        screen_add(to, SCREEN_ALARM, "no member answers");
+        return;
+    }
+    screen_add(
+        to, SCREEN_TITLE,
+        "cluster %" PRIx64 "  leader %s  term %" PRIu64 "  revision %" PRId64,
+        s->header->cluster_id, v->leader != 0 ? name_of(v->leader, id) : "none",
+        s->raftterm, s->header->revision);
+    for (size_t i = 0; i < count_of(rates); i++) {
+        const size_t size = strlen(line);
+        (void)snprintf(
+            line + size, sizeof line - size, "%s %s %s", i > 0 ? "," : "",
+            rate_text(v->figures[rates[i].figure], text), rates[i].name);
+    }
+    screen_add(to, SCREEN_PLAIN, "%s", line);
+}
+
+static void add_prefixes(struct screen_text *to, const struct busy *b)
+{
+    char text[32];
+    screen_add(to, SCREEN_PLAIN, "%s", "");
+    screen_add(to, SCREEN_TITLE, "CHANGES/S  PREFIX");
+    if (prefixes_why() != NULL) {
+        screen_add(to, SCREEN_PLAIN, "not known: %s", prefixes_why());
+    }
+    for (size_t i = 0; i < b->count; i++) {
+        const struct prefix *p = &b->list[i];
+        const struct bytes name =
+            p->name.size > 0 ? p->name : bytes_of("(keys without a slash)");
+        screen_add(to, SCREEN_PLAIN, "%9s  %.*s",
+                   rate_text((double)p->changes / b->passed_s, text),
+                   (int)name.size, (const char *)name.data);
+    }
+}
+
+static const char *const titles[] = {"MEMBER",   "STATE",  "LAG",   "GETS/S",
+                                     "EVENTS/S", "ANSWER", "CALL",  "FSYNC",
+                                     "DB SIZE",  "IN USE", "QUOTA", "ENDPOINT"};
+
+static void write_report(struct screen_text *to, const struct busy *b)
+{
+    const struct cluster_view v = view();
+    struct table t = {.titles = titles, .columns = count_of(titles)};
+    const Etcdserverpb__MemberListResponse *all = round_members();
+    screen_clear(to);
+    add_summary(to, &v);
+    add_alarms(to);
+    screen_add(to, SCREEN_PLAIN, "%s", "");
+    for (size_t i = 0; i < all->n_members; i++) {
+        add_member(&t, &v, all->members[i]);
+    }
+    add_table(to, &t);
+    table_clear(&t);
+    if (b != NULL) {
+        add_prefixes(to, b);
+    }
+}
+
+/* --- as json --- */
+
+static void json_number(const char *name, double value)
+{
+    if (isnan(value)) {
+        (void)printf(",\"%s\":null", name);
+    } else {
+        (void)printf(",\"%s\":%.6g", name, value);
+    }
+}
+
+static void json_member(const struct cluster_view *v,
+                        const Etcdserverpb__Member *m)
+{
+    const struct round_place *p = round_place_of(m);
+    (void)printf("{\"id\":%" PRIu64 ",\"name\":", m->id);
+    print_json_text(m->name);
+    (void)printf(",\"state\":\"%s\"", state_of(v, m, p));
+    if (p != NULL) {
+        (void)fputs(",\"endpoint\":", stdout);
+        print_json_text(p->endpoint);
+    }
+    if (p != NULL && p->status == NULL) {
+        (void)fputs(",\"error\":", stdout);
+        print_json_text(p->why);
+    } else if (p != NULL) {
+        (void)printf(",\"lag\":%" PRIu64, lag_of(v, p->status));
+        json_number("gets", p->figures[ROUND_GETS]);
+        json_number("watch_events", p->figures[ROUND_EVENTS]);
+        json_number("answer_seconds", p->took_s);
+        json_number("call_seconds", p->figures[ROUND_CALL_S]);
+        json_number("fsync_seconds", p->figures[ROUND_FSYNC_S]);
+        (void)printf(",\"db_size\":%" PRId64 ",\"db_size_in_use\":%" PRId64,
+                     p->status->dbsize, p->status->dbsizeinuse);
+        const double quota = quota_of(p);
+        if (quota > 0) {
+            (void)printf(",\"db_size_quota\":%.0f", quota);
+        }
+        (void)fputs(",\"errors\":[", stdout);
+        for (size_t e = 0; e < p->status->n_errors; e++) {
+            (void)fputs(e > 0 ? "," : "", stdout);
+            print_json_text(p->status->errors[e]);
+        }
+        (void)putchar(']');
+    }
+    (void)putchar('}');
+}
+
+static void json_prefixes(const struct busy *b)
+{
+    (void)fputs(",\"prefixes\":[", stdout);
+    for (size_t i = 0; i < b->count; i++) {
+        const struct bytes name = b->list[i].name;
+        (void)fputs(i > 0 ? ",{\"prefix\":" : "{\"prefix\":", stdout);
+        print_json_bytes(
+            (ProtobufCBinaryData){name.size, (uint8_t *)(uintptr_t)name.data});
+        json_number("changes", (double)b->list[i].changes / b->passed_s);
+        (void)putchar('}');
+    }
+    (void)putchar(']');
+    if (prefixes_why() != NULL) {
+        (void)fputs(",\"prefixes_error\":", stdout);
+        print_json_text(prefixes_why());
+    }
+}
+
+static void say_json(const struct busy *b)
+{
+    const struct cluster_view v = view();
+    const Etcdserverpb__MemberListResponse *all = round_members();
+    const Etcdserverpb__StatusResponse *s = v.newest;
+    (void)printf("{\"leader\":%" PRIu64, v.leader);
+    if (s != NULL) {
+        (void)printf(",\"cluster_id\":%" PRIu64 ",\"raft_term\":%" PRIu64
+                     ",\"revision\":%" PRId64,
+                     s->header->cluster_id, s->raftterm, s->header->revision);
+    }
+    json_number("puts", v.figures[ROUND_PUTS]);
+    json_number("gets", v.figures[ROUND_GETS]);
+    json_number("txns", v.figures[ROUND_TXNS]);
+    json_number("watch_events", v.figures[ROUND_EVENTS]);
+    (void)fputs(",\"members\":[", stdout);
+    for (size_t i = 0; i < all->n_members; i++) {
+        (void)fputs(i > 0 ? "," : "", stdout);
+        json_member(&v, all->members[i]);
+    }
+    (void)putchar(']');
+    if (b != NULL) {
+        json_prefixes(b);
+    }
+    (void)puts("}");
+    (void)fflush(stdout);
+}
+
+/* --- round after round --- */
+
+static bool ends;     /* somebody said so */
+static bool answered; /* all, or it ends */
+
+static void typed(char key)
+{
+    enum { CTRL_C = 3 };
+    if (key == 'q' || key == 'Q' || key == CTRL_C) {
+        ends = answered = true;
+    }
+}
+
+/* NULL: nobody answers. */
+static Etcdserverpb__MemberListResponse *ask_members(const char **ret_why)
+{
+    /* Not by quorum: it may be what is looked into. */
+    const Etcdserverpb__MemberListRequest request =
+        ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    return session_try("/etcdserverpb.Cluster/MemberList", &request.base,
+                       &etcdserverpb__member_list_response__descriptor,
+                       ret_why);
+}
+
+/* The user's token goes with a member that is started anew. */
+static void renew_token(void)
+{
+    const char *why;
+    session_renew();
+    Etcdserverpb__MemberListResponse *r = ask_members(&why);
+    if (r != NULL) {
+        protobuf_c_message_free_unpacked(&r->base, NULL);
+    }
+}
+
+/* Whoever is late is down in this report. */
+static void ask_all(int64_t interval_ms, bool has_user)
+{
+    const int64_t limit_ms =
+        interval_ms < ANSWER_MS_MAX ? interval_ms : ANSWER_MS_MAX;
+    round_ask(&answered);
+    session_wait(&answered, limit_ms);
+    if (has_user && round_is_refused() && !ends) {
+        renew_token();
+        round_ask_again(&answered);
+        session_wait(&answered, limit_ms);
+    }
+    round_end();
+}
+
+static void look_at_prefixes(struct busy *b, size_t most, bool has_user)
+{
+    static int64_t last_ns;
+    static bool began;
+    const int64_t now_ns = loop_now_ns();
+    b->passed_s = (double)(now_ns - last_ns) / 1e9;
+    b->count = prefixes_look(b->list, most);
+    last_ns = now_ns;
+    if (!prefixes_are_missed() || view().leader == 0) {
+        return;
+    }
+    if (began && has_user) {
+        renew_token();
+    }
+    began = true;
+    struct grpc_conn *conn = round_conn();
+    if (conn != NULL) {
+        prefixes_watch(conn);
+    }
+}
+
+int ctl_top(const struct args *a)
+{
+    static struct busy busy;
+    static struct screen_text text;
+    const enum form form = print_form(a);
+    const int64_t interval_ms = args_ms(a, "interval");
+    const size_t most = (size_t)args_int(a, "prefixes");
+    const bool has_user = args_text(a, "user")[0] != '\0';
+    int64_t left = args_bool(a, "once") ? 1 : args_int(a, "count");
+    const bool draws = form == FORM_SIMPLE && left == 0 && screen_is_there();
+    if (a->words_count > 0) {
+        ctl_fail(CTL_BAD_ARGS, "top takes no arguments");
+    }
+    if (form != FORM_SIMPLE && form != FORM_JSON) {
+        print_unsupported(a);
+    }
+    if (interval_ms < 100 || most > PREFIXES_MAX) {
+        ctl_fail(CTL_BAD_ARGS, interval_ms < 100
+                                   ? "--interval is 100ms at least"
+                                   : "--prefixes is 1000 at most");
+    }
+    left = left == 0 && isatty(STDOUT_FILENO) == 0 ? 1 : left;
+    session_begin(a);
+    session_heed_signals();
+    const char *why;
+    const Etcdserverpb__MemberListResponse *members = ask_members(&why);
+    if (members == NULL) {
+        ctl_fail(CTL_ERROR, "%s", why);
+    }
+    rounds_begin(members);
+    if (draws) {
+        screen_begin(session_loop(), typed);
+    }
+    /* Until nobody reads it any more, either. */
+    for (bool first = true;
+         !ends && !session_interrupted && ferror(stdout) == 0; first = false) {
+        const int64_t next_ns = loop_now_ns() + interval_ms * 1000000;
+        ask_all(interval_ms, has_user);
+        struct busy *b = most > 0 ? &busy : NULL;
+        if (b != NULL) {
+            look_at_prefixes(b, most, has_user);
+        }
+        if (ends || session_interrupted) {
+            break;
+        }
+        if (draws) {
+            write_report(&text, b);
+            screen_draw(&text);
+        } else if (!first) { /* rates are between two rounds */
+            if (form == FORM_JSON) {
+                say_json(b);
+            } else {
+                (void)fputs(text.count > 0 ? "\n" : "", stdout);
+                write_report(&text, b);
+                screen_print(&text);
+            }
+            if (left > 0 && --left == 0) {
+                break;
+            }
+        }
+        const int64_t rest_ms = (next_ns - loop_now_ns()) / 1000000;
+        session_wait(&ends, rest_ms > 0 ? rest_ms : 1);
+    }
+    screen_end();
+    return 0;
+}

@@ -1,0 +1,42 @@
+/* Reading the values of flags, as etcd's own flag library reads them: the
+ * forms that Go's strconv and time packages accept. */
+#ifndef CMD_FLAGS_FLAG_VALUE_H
+#define CMD_FLAGS_FLAG_VALUE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "lib/base/must.h"
+
+/* 1 t T true True TRUE, 0 f F false False FALSE. */
+bool flag_value_bool(const char *text, bool *ret) MUST_USE;
+
+/* Decimal, 0x, 0o, 0b or a leading 0, with single underscores between digits; a
+ * sign.  The whole text. */
+bool flag_value_int(const char *text, int64_t *ret) MUST_USE;
+
+/* "300ms", "1h30m", "1.5s", "-2h", "0": numbers with units ns us µs ms s m h.
+ */
+bool flag_value_duration(const char *text, int64_t *ret_ns) MUST_USE;
+
+/* A list of URLs, comma separated, blanks around each: http, https with
+ * HOST:PORT, unix, unixs with a path; nothing behind the port.  On failure
+ * *reterr_why is a constant text
+ * that fits behind "'<url>' ", and *reterr_url, *reterr_size the part. */
+struct flag_url_error {
+    const char *url;
+    int size; /* bytes of url */
+    const char *why;
+};
+bool flag_value_urls(const char *text, struct flag_url_error *reterr) MUST_USE;
+
+/* The next part of a comma-separated list that is not empty, without the blanks
+ * around it; NULL at the end of the list. */
+const char *flag_value_part(const char **list, size_t *ret_size);
+bool flag_value_has_part(const char *list, const char *part, size_t size);
+/* The list without parts that came before, and without blanks around its parts
+ * and their '='; malloc()ed. */
+char *flag_value_list(const char *text) MUST_USE;
+
+#endif

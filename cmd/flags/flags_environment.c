@@ -1,0 +1,108 @@
+/* Flags from variables of the environment: ETCD_DATA_DIR is --data-dir. */
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/flags/flags_internal.h"
+
+#define VARIABLE_SIZE_MAX 96
+
+static const char *prefix_of(const struct flag *row)
+{
+    return strcmp(row->group, FLAG_GROUP_OWN) == 0 ? "KEELFS_" : "ETCD_";
+}
+
+size_t flag_variable(const struct flag *row, char *ret, size_t size)
+{
+    const int length = snprintf(ret, size, "%s%s", prefix_of(row), row->name);
+    for (char *p = ret; *p != '\0'; p++) {
+        *p = *p == '-' ? '_' : (char)toupper((unsigned char)*p);
+    }
+    return (size_t)length;
+}
+
+/* The row that "<variable>=…" sets; f->count when there is none. */
+static size_t row_of(const struct flags *f, const char *pair, size_t size)
+{
+    char name[VARIABLE_SIZE_MAX];
+    const size_t prefix = strcspn(pair, "_") + 1;
+    if (size >= sizeof name || prefix >= size) {
+        return f->count;
+    }
+    for (size_t i = prefix; i < size; i++) {
+        if (islower((unsigned char)pair[i]) || pair[i] == '-') {
+            return f->count;
+        }
+        name[i - prefix] =
+            pair[i] == '_' ? '-' : (char)tolower((unsigned char)pair[i]);
+    }
+    const size_t row = flags_row(f, name, size - prefix);
+    return row < f->count &&
+                   strncmp(pair, prefix_of(&f->table[row]), prefix) == 0
+               ? row
+               : f->count;
+}
+
+/* Each part of "a:b:c" is one value of the list. */
+static enum status set_list(struct flags *f, size_t row, const char *variable,
+                            const char *value, struct fault *reterr)
+{
+    char *rest = flags_keep(f, strdup(value));
+    char *part;
+    while ((part = strsep(&rest, ":")) != NULL) {
+        const enum status st =
+            flags_set(f, row, FLAG_FROM_ENVIRONMENT, variable, part, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+    }
+    return ST_OK;
+}
+
+enum status flags_read_environment(struct flags *f, char *const *environment,
+                                   struct fault *reterr)
+{
+    for (; *environment != NULL; environment++) {
+        const size_t size = strcspn(*environment, "=");
+        const size_t row = row_of(f, *environment, size);
+        const char *value = *environment + size + 1;
+        if (row == f->count || (*environment)[size] == '\0' ||
+            value[0] == '\0') {
+            continue;
+        }
+        char variable[VARIABLE_SIZE_MAX];
+        (void)snprintf(variable, sizeof variable, "%.*s", (int)size,
+                       *environment);
+        if (f->file != NULL &&
+            strcmp(f->table[row].group, FLAG_GROUP_OWN) != 0) {
+            flags_note(f, "%s: ignored, since '%s' is read", variable, f->file);
+            continue;
+        }
+        const enum status st = f->table[row].kind == FLAG_LIST
+                                   ? set_list(f, row, variable, value, reterr)
+                                   : flags_set(f, row, FLAG_FROM_ENVIRONMENT,
+                                               variable, value, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+    }
+    return ST_OK;
+}
+
+void flags_each_unknown_variable(const struct flags *f,
+                                 char *const *environment,
+                                 void (*unknown)(void *arg, const char *name),
+                                 void *arg)
+{
+    for (; *environment != NULL; environment++) {
+        char name[VARIABLE_SIZE_MAX];
+        const size_t size = strcspn(*environment, "=");
+        if (strncmp(*environment, "ETCD_", 5) == 0 &&
+            row_of(f, *environment, size) == f->count) {
+            (void)snprintf(name, sizeof name, "%.*s", (int)size, *environment);
+            unknown(arg, name);
+        }
+    }
+}

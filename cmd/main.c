@@ -1,0 +1,155 @@
+/* The one binary: picks the command. */
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cmd/common/bus_error.h"
+#include "cmd/ctl/commands/mount_helper.h"
+#include "cmd/ctl/help.h"
+#include "cmd/ctl/table.h"
+#include "cmd/flags/nearest.h"
+#include "cmd/server/mounts.h"
+#include "cmd/server/options/help.h"
+#include "cmd/server/server.h"
+
+/* A descriptor below 3 that is closed would be given to the first file that is
+ * opened, and messages would be written into the data. */
+static bool standard_descriptors_open(void)
+{
+    int fd;
+    do {
+        fd = open("/dev/null", O_RDWR);
+    } while (fd >= 0 && fd <= STDERR_FILENO);
+    return fd >= 0 && close(fd) == 0;
+}
+
+static bool is_called(const char *program, const char *name)
+{
+    const char *slash = strrchr(program, '/');
+    return strcmp(slash != NULL ? slash + 1 : program, name) == 0;
+}
+
+/* Command lines of etcd have no command: `keelfs --name=a …`, or a link of that
+ * name.  Those of etcdctl may begin with a flag, too. */
+static bool is_etcds(int argc, char **argv)
+{
+    return is_called(argv[0], "etcd") ||
+           (!is_called(argv[0], "etcdctl") && argc > 1 && argv[1][0] == '-' &&
+            !args_is_global(argv[1]));
+}
+
+static int unknown_command(const char *word)
+{
+    const char *nearest = NULL;
+    size_t least = nearest_distance_max(word) + 1;
+    for (size_t g = 0; g < ctl_groups_count; g++) {
+        for (size_t i = 0; i < ctl_groups[g].count; i++) {
+            const char *name = ctl_groups[g].commands[i].name;
+            const size_t distance = nearest_distance(word, name);
+            if (distance < least) {
+                least = distance;
+                nearest = name;
+            }
+        }
+    }
+    (void)fprintf(stderr, "keelfs: unknown command '%s'", word);
+    if (nearest != NULL) {
+        (void)fprintf(stderr, ": did you mean '%s'?", nearest);
+    }
+    (void)fputs("\nSee 'keelfs --help'.\n", stderr);
+    return 2;
+}
+
+/* Those of commands that speak to a cluster mean nothing to others, but for the
+ * form of the output.  One of them may be a password. */
+static int without_global_flags(int argc, char **argv)
+{
+    int kept = 0;
+    for (int i = 0; i < argc; i++) {
+        const bool is_form = strncmp(argv[i], "-w", 2) == 0 ||
+                             strncmp(argv[i], "--write-out", 11) == 0;
+        if (argv[i][0] == '-' && !is_form && args_is_global(argv[i])) {
+            i += args_takes_next(ctl_global_flags, argv[i]);
+            free(i < argc ? args_hide(argv[i]) : NULL);
+        } else {
+            argv[kept++] = argv[i];
+        }
+    }
+    return kept;
+}
+
+static int run(const struct ctl_command *c, int argc, char **argv)
+{
+    struct args a;
+    struct fault fault;
+    if (c->main != NULL) {
+        const bool is_server = strcmp(c->name, "server") == 0;
+        return c->main(is_server ? argc : without_global_flags(argc, argv),
+                       argv);
+    }
+    int exit_status;
+    if (args_read(&a, c, argc, argv, &fault) != ST_OK) {
+        (void)fprintf(stderr, "Error: %s\nSee 'keelfs help %s'.\n", fault.text,
+                      c->name);
+        exit_status = 1;
+    } else if (a.help) {
+        ctl_help_command(stdout, c);
+        exit_status = 0;
+    } else if (args_text(&a, "discovery-srv")[0] != '\0') {
+        (void)fputs("Error: --discovery-srv is not supported: give the "
+                    "members as --endpoints\n",
+                    stderr);
+        exit_status = 1;
+    } else {
+        exit_status = c->run(&a);
+    }
+    args_fini(&a);
+    return exit_status;
+}
+
+static int pick(int argc, char **argv)
+{
+    const char *word = argc > 1 ? argv[1] : "";
+    if (strcmp(word, "--version") == 0) {
+        help_version();
+        return 0;
+    }
+    if (strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0) {
+        ctl_help_program(stdout);
+        return 0;
+    }
+    if (is_etcds(argc, argv)) {
+        return server_main(argc - 1, argv + 1, environ);
+    }
+    int count = argc - 1;
+    const struct ctl_command *c = ctl_find(&count, argv + 1, &word);
+    if (c != NULL) {
+        return run(c, count, argv + 1);
+    }
+    if (word != NULL) {
+        const bool asks = count > 0 && strcmp(argv[argc - 1], "--help") == 0;
+        return ctl_help_group(asks ? stdout : stderr, word)
+                   ? asks ? 0 : 2
+                   : unknown_command(word);
+    }
+    (void)fputs("keelfs: a command is missing\nSee 'keelfs --help'.\n", stderr);
+    return 2;
+}
+
+int main(int argc, char **argv)
+{
+    if (!standard_descriptors_open()) {
+        return 1; /* and there is no way to say so */
+    }
+    bus_error_catch(mounts_detach);
+    int exit_status = 0;
+    if (mount_helper_is(argv[0])) {
+        argv = mount_helper_words(argc, argv, &argc, &exit_status);
+    }
+    exit_status = argv != NULL ? pick(argc, argv) : exit_status;
+    /* A full disk behind standard output must not pass for success. */
+    return fflush(stdout) == 0 ? exit_status : 1;
+}

@@ -1,0 +1,223 @@
+/* Client ports: from flags to the API's listeners. */
+
+#include "cmd/server/clients.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "api/api.h"
+#include "cmd/common/version.h"
+#include "lib/base/log.h"
+
+#define PLACES_MAX     32
+#define PLACE_SIZE_MAX 300
+
+/* Lines of one kind in the log. */
+struct told {
+    int64_t at_ns; /* the last one */
+    uint64_t untold;
+};
+
+struct clients {
+    struct api *api;
+    char places[PLACES_MAX][PLACE_SIZE_MAX];
+    size_t places_count;
+    struct told slow, refused;
+    const struct mounts *mounts; /* NULL: not yet */
+};
+
+static void note_place(struct clients *c, const char *url, uint16_t port)
+{
+    if (c->places_count == PLACES_MAX) {
+        return; /* it serves all the same */
+    }
+    if (port == 0) { /* a unix socket */
+        (void)snprintf(c->places[c->places_count++], PLACE_SIZE_MAX, "%s", url);
+        return;
+    }
+    /* Port 0 stands for one that the system chose. */
+    const char *colon = strrchr(url, ':');
+    const size_t host = colon != NULL ? (size_t)(colon - url) : strlen(url);
+    (void)snprintf(c->places[c->places_count++], PLACE_SIZE_MAX, "%.*s:%u",
+                   (int)host, url, (unsigned)port);
+}
+
+static enum status listen_at_each(struct clients *c, const char *urls,
+                                  enum api_port what, struct fault *reterr)
+{
+    enum status st = ST_OK;
+    while (*urls != '\0' && st == ST_OK) {
+        char url[PLACE_SIZE_MAX];
+        const size_t size = strcspn(urls, ",");
+        if (size >= sizeof url) {
+            return fault_set(reterr, ST_INVALID, "'%.*s' is too long for a URL",
+                             (int)size, urls);
+        }
+        memcpy(url, urls, size);
+        url[size] = '\0';
+        urls += size + (urls[size] == ',');
+        uint16_t port = 0;
+        st = api_listen(c->api, url, what, &port, reterr);
+        if (st == ST_OK) {
+            note_place(c, url, port);
+        }
+    }
+    return st;
+}
+
+/* One line in a second of each kind: when everything is slow, the log must not
+ * make it slower. */
+static bool may_tell(struct told *t, char untold[64])
+{
+    const int64_t now_ns = loop_now_ns();
+    if (now_ns - t->at_ns < INT64_C(1000000000)) {
+        t->untold++;
+        return false;
+    }
+    untold[0] = '\0';
+    if (t->untold > 0) {
+        (void)snprintf(untold, 64, " (and %llu others before)",
+                       (unsigned long long)t->untold);
+    }
+    *t = (struct told){.at_ns = now_ns};
+    return true;
+}
+
+static void slow(void *arg, const char *path, int64_t took_ms)
+{
+    struct clients *c = arg;
+    char untold[64];
+    if (may_tell(&c->slow, untold)) {
+        log_warn("a request took long: %s, %lld ms%s", path + 1,
+                 (long long)took_ms, untold);
+    }
+}
+
+static void refused(void *arg, const char *from, const char *why)
+{
+    struct clients *c = arg;
+    char untold[64];
+    if (may_tell(&c->refused, untold)) {
+        log_warn("client %s: %s%s", from, why, untold);
+    }
+}
+
+static void more_metrics(void *arg, struct buf *to)
+{
+    const struct clients *c = arg;
+    if (c->mounts != NULL) {
+        mounts_metrics(c->mounts, to);
+    }
+}
+
+void clients_metrics(void *c, struct buf *to)
+{
+    api_metrics(((struct clients *)c)->api, to);
+}
+
+void clients_show_mounts(struct clients *c, const struct mounts *m)
+{
+    c->mounts = m;
+}
+
+static struct api_options options_of(const struct server_options *o)
+{
+    struct api_options a;
+    api_options_default(&a);
+    a.server_version = ETCD_VERSION;
+    a.cluster_version = ETCD_CLUSTER_VERSION;
+    a.txn_ops_max = o->txn_ops_max;
+    a.request_bytes_max = o->request_bytes_max;
+    a.progress_interval_ms = o->progress_interval_ms;
+    a.election_ms = o->election_ms;
+    a.streams_max = o->streams_max;
+    a.http_apart = o->listen_http_urls[0] != '\0';
+    a.gateway = o->gateway;
+    a.ui = o->ui;
+    a.reuse_port = o->reuse_port;
+    a.times = o->extensive_metrics;
+    a.slow_ms = o->slow_ms;
+    a.cors = o->cors;
+    a.host_whitelist = o->host_whitelist;
+    a.ping_interval_min_ms = o->ping_interval_min_ms;
+    a.keepalive_ms = o->keepalive_ms;
+    a.keepalive_timeout_ms = o->keepalive_timeout_ms;
+    return a;
+}
+
+enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
+                         struct auth *auth,
+                         const struct server_options *options,
+                         const struct server_tls *tls, struct clients **ret,
+                         struct fault *reterr)
+{
+    struct api_options api_options = options_of(options);
+    struct clients *c = xcalloc(1, sizeof *c);
+    api_options.slow = slow;
+    api_options.slow_arg = c;
+    api_options.refused = refused;
+    api_options.metrics = more_metrics;
+    api_options.tls = tls->clients;
+    struct fault why;
+    c->api = api_new(loop, kv, admin, &api_options);
+    const struct api_auth_options auth_options = {
+        .jwt = tls->jwt, .ttl_s = options->auth_token_ttl_s};
+    api_use_auth(c->api, auth, &auth_options);
+    enum status st =
+        listen_at_each(c, options->listen_client_urls, API_PORT_CLIENTS, &why);
+    if (st != ST_OK && !options->client_urls_given &&
+        options->mounts_count > 0) {
+        log_warn("no port for clients: %s; the mounts are served all the same "
+                 "(--listen-client-urls names another port, or '' for none)",
+                 why.text);
+        st = ST_OK;
+    }
+    if (st == ST_OK) {
+        st = listen_at_each(c, options->listen_http_urls, API_PORT_HTTP, &why);
+    }
+    if (st == ST_OK) {
+        st = listen_at_each(c, options->listen_metrics_urls, API_PORT_METRICS,
+                            &why);
+    }
+    if (st != ST_OK) {
+        clients_free(c);
+        return fault_set(reterr, st, "cannot serve clients: %s", why.text);
+    }
+    *ret = c;
+    return ST_OK;
+}
+
+void clients_announce(const struct clients *c)
+{
+    for (size_t i = 0; i < c->places_count; i++) {
+        (void)printf("keelfs: listening at %s\n", c->places[i]);
+    }
+}
+
+void clients_drain(struct clients *c)
+{
+    if (c != NULL) {
+        api_drain(c->api);
+    }
+}
+
+bool clients_idle(const struct clients *c)
+{
+    return c == NULL || api_calls(c->api) == 0;
+}
+
+void clients_close(struct clients *c)
+{
+    if (c != NULL) {
+        api_close(c->api);
+    }
+}
+
+void clients_free(struct clients *c)
+{
+    if (c != NULL) {
+        api_free(c->api);
+        free(c);
+    }
+}

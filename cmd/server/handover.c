@@ -1,0 +1,416 @@
+/* The words between an old process and its successor. */
+
+#include "cmd/server/handover.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
+
+#define VARIABLE     "HANDOVER_OF_KEELFS"
+#define OTHERS       "MEMBERS_OF_KEELFS"
+#define THEIR_FD     3
+#define MOUNTS_MAX   64 /* descriptors in one message */
+#define WAIT_MS      1000
+#define EXIT_POLL_MS 10
+
+enum word { READY = 'r', TAKE = 't', SERVED = 's' };
+
+struct handover_mount *handover_add(struct handover *h, const char *path)
+{
+    h->mounts = xrealloc(h->mounts, (h->count + 1) * sizeof h->mounts[0]);
+    struct handover_mount *m = &h->mounts[h->count++];
+    *m = (struct handover_mount){.path = strdup(path), .fd = -1};
+    must(m->path != NULL);
+    return m;
+}
+
+struct handover_mount *handover_find(const struct handover *h, const char *path)
+{
+    for (size_t i = 0; i < h->count; i++) {
+        if (strcmp(h->mounts[i].path, path) == 0) {
+            return &h->mounts[i];
+        }
+    }
+    return NULL;
+}
+
+void handover_fini(struct handover *h)
+{
+    for (size_t i = 0; i < h->count; i++) {
+        free(h->mounts[i].path);
+        buf_fini(&h->mounts[i].state);
+        if (h->mounts[i].fd >= 0) {
+            (void)close(h->mounts[i].fd);
+        }
+    }
+    free(h->mounts);
+    *h = (struct handover){.count = 0};
+}
+
+/* --- a word, and the descriptors that come with it --- */
+
+static bool say(int fd, enum word word, const int *fds, size_t count)
+{
+    _Alignas(struct cmsghdr) char
+        space[CMSG_SPACE((MOUNTS_MAX + 1) * sizeof(int))] = {0};
+    uint8_t byte = (uint8_t)word;
+    struct iovec part = {&byte, 1};
+    struct msghdr m = {.msg_iov = &part, .msg_iovlen = 1};
+    if (count > 0) {
+        m.msg_control = space;
+        m.msg_controllen = CMSG_SPACE(count * sizeof(int));
+        struct cmsghdr *head = CMSG_FIRSTHDR(&m);
+        head->cmsg_level = SOL_SOCKET;
+        head->cmsg_type = SCM_RIGHTS;
+        head->cmsg_len = CMSG_LEN(count * sizeof(int));
+        memcpy(CMSG_DATA(head), fds, count * sizeof(int));
+    }
+    return sendmsg(fd, &m, MSG_NOSIGNAL) == 1;
+}
+
+/* 0: the other side has ended. */
+static int hear(int fd, int fds[MOUNTS_MAX + 1], size_t *ret_count)
+{
+    _Alignas(struct cmsghdr) char
+        space[CMSG_SPACE((MOUNTS_MAX + 1) * sizeof(int))] = {0};
+    uint8_t byte = 0;
+    struct iovec part = {&byte, 1};
+    struct msghdr m = {.msg_iov = &part,
+                       .msg_iovlen = 1,
+                       .msg_control = space,
+                       .msg_controllen = sizeof space};
+    ssize_t size;
+    do {
+        size = recvmsg(fd, &m, MSG_CMSG_CLOEXEC);
+    } while (size < 0 && errno == EINTR);
+    *ret_count = 0;
+    const struct cmsghdr *head = size == 1 ? CMSG_FIRSTHDR(&m) : NULL;
+    if (head != NULL && head->cmsg_type == SCM_RIGHTS) {
+        *ret_count = (head->cmsg_len - CMSG_LEN(0)) / sizeof(int);
+        memcpy(fds, CMSG_DATA(head), *ret_count * sizeof(int));
+    }
+    return size == 1 ? byte : 0;
+}
+
+/* --- the old process --- */
+
+/* A reload ignores this flag, but one that goes back to 0.2.0 would not. */
+static bool is_force_flag(const char *word)
+{
+    static const char name[] = "force-new-cluster";
+    const size_t dashes = strspn(word, "-");
+    return dashes > 0 && strcspn(word + dashes, "=") == sizeof name - 1 &&
+           strncmp(word + dashes, name, sizeof name - 1) == 0;
+}
+
+/* The words of /proc/self/cmdline, each ended by a NUL. */
+static char **own_words(struct buf *text)
+{
+    const int fd = open("/proc/self/cmdline", O_RDONLY | O_CLOEXEC);
+    ssize_t size = 0;
+    do {
+        text->size += (size_t)size;
+        (void)buf_reserve(text, 4096);
+        size = fd < 0 ? 0 : read(fd, text->data + text->size, 4096);
+    } while (size > 0);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    char **words = (char **)xcalloc(text->size + 1, sizeof *words);
+    size_t count = 0;
+    for (size_t at = 0; at < text->size;
+         at += strlen((char *)text->data + at) + 1) {
+        if (!is_force_flag((char *)text->data + at)) {
+            words[count++] = (char *)text->data + at;
+        }
+    }
+    return words;
+}
+
+/* Ours, and where the socket is; not whom the service manager watches. */
+static char **their_environment(char *socket, char *others)
+{
+    static const char *const left_out[] = {
+        "WATCHDOG_PID=", VARIABLE "=", OTHERS "=", "ETCD_FORCE_NEW_CLUSTER="};
+    size_t count = 0;
+    while (environ[count] != NULL) {
+        count++;
+    }
+    char **all = (char **)xcalloc(count + 3, sizeof *all);
+    size_t at = 0;
+    for (size_t i = 0; i < count; i++) {
+        bool is_kept = true;
+        for (size_t j = 0; j < count_of(left_out); j++) {
+            is_kept &=
+                strncmp(environ[i], left_out[j], strlen(left_out[j])) != 0;
+        }
+        if (is_kept) {
+            all[at++] = environ[i];
+        }
+    }
+    all[at++] = others;
+    all[at] = socket;
+    return all;
+}
+
+/* Spawns from an intermediate process that exits at once, so that the service
+ * manager or init adopts the new one. Returns 0 or an errno value. */
+static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
+                        char **words, char **environment)
+{
+    struct {
+        pid_t pid;
+        int error;
+    } result = {.error = ECHILD};
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) != 0) {
+        return errno;
+    }
+    const pid_t intermediate = fork();
+    if (intermediate == 0) {
+        result.error = posix_spawnp(&result.pid, words[0], actions, NULL, words,
+                                    environment);
+        _exit(write(ends[1], &result, sizeof result) < 0);
+    }
+    if (intermediate < 0) {
+        result.error = errno;
+    } else {
+        while (waitpid(intermediate, NULL, 0) < 0 && errno == EINTR) {
+        }
+        (void)!read(ends[0], &result, sizeof result); /* or ECHILD stays */
+    }
+    (void)close(ends[0]);
+    (void)close(ends[1]);
+    *ret = result.pid;
+    return result.error;
+}
+
+enum status handover_begin(const char *others, struct successor *ret,
+                           struct fault *reterr)
+{
+    char socket[64];
+    int pair[2];
+    struct buf text = {.size = 0};
+    posix_spawn_file_actions_t actions;
+    if (getpid() == 1) {
+        return fault_set(reterr, ST_UNSUPPORTED,
+                         "the container ends with its process 1, which this "
+                         "is");
+    }
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
+        return fault_sys(reterr, errno, "no socket pair");
+    }
+    (void)snprintf(socket, sizeof socket, VARIABLE "=%d", THEIR_FD);
+    char **words = own_words(&text);
+    struct buf variable = {.size = 0};
+    buf_append(&variable, bytes_of(OTHERS "="));
+    buf_append(&variable, bytes_of(others));
+    buf_append_byte(&variable, '\0');
+    char **environment = their_environment(socket, (char *)variable.data);
+    must(posix_spawn_file_actions_init(&actions) == 0);
+    must(posix_spawn_file_actions_adddup2(&actions, pair[1], THEIR_FD) == 0);
+    must(posix_spawn_file_actions_addclosefrom_np(&actions, THEIR_FD + 1) == 0);
+    const int error = words[0] == NULL ? ENOENT
+                                       : spawn_orphan(&ret->pid, &actions,
+                                                      words, environment);
+    ret->pidfd = error == 0 ? (int)syscall(SYS_pidfd_open, ret->pid, 0) : -1;
+    (void)posix_spawn_file_actions_destroy(&actions);
+    (void)close(pair[1]);
+    ret->fd = pair[0];
+    enum status st = ST_OK;
+    if (error != 0) {
+        (void)close(pair[0]);
+        st = fault_sys(reterr, error, "cannot start '%s'",
+                       words[0] == NULL ? "" : words[0]);
+    }
+    buf_fini(&text);
+    buf_fini(&variable);
+    free((void *)words);
+    free((void *)environment);
+    return st;
+}
+
+static bool has_exited(const struct successor *s)
+{
+    struct pollfd process = {.fd = s->pidfd, .events = POLLIN};
+    return s->pidfd >= 0 ? poll(&process, 1, 0) > 0 : kill(s->pid, 0) != 0;
+}
+
+static void kill_successor(const struct successor *s)
+{
+    if (!has_exited(s)) { /* or its pid may be another process's by now */
+        (void)kill(s->pid, SIGKILL);
+    }
+}
+
+void handover_wait(const struct successor *s)
+{
+    for (int ms = 0; ms < HANDOVER_TIMEOUT_S * 1000 && !has_exited(s);
+         ms += EXIT_POLL_MS) {
+        (void)poll(NULL, 0, EXIT_POLL_MS);
+    }
+}
+
+void handover_release(struct successor *s)
+{
+    (void)close(s->fd);
+    if (s->pidfd >= 0) {
+        (void)close(s->pidfd);
+    }
+    *s = (struct successor){.pid = 0};
+}
+
+void handover_cancel(struct successor *s)
+{
+    kill_successor(s);
+    handover_release(s);
+}
+
+bool handover_is_wanted(struct successor *s)
+{
+    int fds[MOUNTS_MAX + 1];
+    size_t count;
+    if (hear(s->fd, fds, &count) == READY) {
+        return true;
+    }
+    handover_cancel(s);
+    return false;
+}
+
+/* All but the descriptors, in a file that has no name. */
+static int write_down(const struct handover *h)
+{
+    struct buf text = {.size = 0};
+    const int fd = memfd_create("keelfs-handover", MFD_CLOEXEC);
+    write_varint(&text, h->count);
+    for (size_t i = 0; i < h->count; i++) {
+        write_sized(&text, bytes_of(h->mounts[i].path));
+        write_sized(&text, buf_bytes(&h->mounts[i].state));
+    }
+    for (size_t at = 0; fd >= 0 && at < text.size;) {
+        const ssize_t size = write(fd, text.data + at, text.size - at);
+        if (size <= 0 && errno != EINTR) {
+            (void)close(fd);
+            buf_fini(&text);
+            return -1;
+        }
+        at += size > 0 ? (size_t)size : 0;
+    }
+    buf_fini(&text);
+    return fd;
+}
+
+bool handover_give(struct successor *s, const struct handover *h, int timeout_s,
+                   void (*waits)(const struct successor *s))
+{
+    int fds[MOUNTS_MAX + 1];
+    size_t count;
+    must(h->count <= MOUNTS_MAX);
+    fds[0] = write_down(h);
+    for (size_t i = 0; i < h->count; i++) {
+        fds[i + 1] = h->mounts[i].fd;
+    }
+    bool served = fds[0] >= 0 && say(s->fd, TAKE, fds, h->count + 1);
+    if (fds[0] >= 0) {
+        (void)close(fds[0]);
+    }
+    struct pollfd answer = {.fd = s->fd, .events = POLLIN};
+    for (int i = 0; served && i < timeout_s && poll(&answer, 1, WAIT_MS) <= 0;
+         i++) {
+        waits(s);
+    }
+    /* From here on its answer fails to be sent, so both agree on who serves. */
+    (void)shutdown(s->fd, SHUT_RD);
+    served = served && hear(s->fd, fds, &count) == SERVED;
+    if (!served) {
+        kill_successor(s);
+        handover_wait(s); /* it may hold the data directory and the ports */
+        handover_release(s);
+    }
+    return served;
+}
+
+/* --- the new process --- */
+
+const char *handover_others(void)
+{
+    return getenv(OTHERS);
+}
+
+bool handover_is_offered(void)
+{
+    return getenv(VARIABLE) != NULL;
+}
+
+void handover_close_inherited(void)
+{
+    closefrom(THEIR_FD + 1);
+}
+
+static bool read_down(int fd, struct handover *ret, const int *fds,
+                      size_t count)
+{
+    struct buf text = {.size = 0};
+    ssize_t size = 0;
+    do {
+        text.size += (size_t)size;
+        (void)buf_reserve(&text, 1 << 20);
+        size = pread(fd, text.data + text.size, 1 << 20, (off_t)text.size);
+    } while (size > 0);
+    struct reader r = reader_of(buf_bytes(&text));
+    const uint64_t mounts = read_varint(&r);
+    for (uint64_t i = 0; i < mounts && i < count; i++) {
+        char *path = xcalloc(1, r.left.size + 1);
+        const struct bytes name = read_sized(&r);
+        memcpy(path, name.data, name.size);
+        struct handover_mount *m = handover_add(ret, path);
+        buf_append(&m->state, read_sized(&r));
+        m->fd = fds[i];
+        free(path);
+    }
+    buf_fini(&text);
+    return reader_done(&r) && mounts == count;
+}
+
+enum status handover_receive(struct handover *ret, struct fault *reterr)
+{
+    int fds[MOUNTS_MAX + 1];
+    size_t count;
+    (void)fcntl(THEIR_FD, F_SETFD, FD_CLOEXEC);
+    if (!say(THEIR_FD, READY, NULL, 0) || hear(THEIR_FD, fds, &count) != TAKE ||
+        count == 0) {
+        return fault_set(reterr, ST_CANCELED,
+                         "the process that runs has changed its mind");
+    }
+    const bool is_known = read_down(fds[0], ret, fds + 1, count - 1);
+    (void)close(fds[0]);
+    return is_known ? ST_OK
+                    : fault_set(reterr, ST_UNSUPPORTED,
+                                "what the process that runs says is not "
+                                "understood");
+}
+
+bool handover_done(void)
+{
+    /* A hang-up means that the old process is gone: nobody else will serve. */
+    struct pollfd old = {.fd = THEIR_FD};
+    if (!say(THEIR_FD, SERVED, NULL, 0) && poll(&old, 1, 0) <= 0) {
+        return false;
+    }
+    (void)close(THEIR_FD);
+    (void)unsetenv(VARIABLE);
+    return true;
+}

@@ -1,0 +1,276 @@
+/* Opening the log's places, and beginning its file anew when it is large. */
+
+#include "cmd/server/log_files.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "cmd/flags/flag_value.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+
+#define JOURNAL     "/run/systemd/journal/socket"
+#define LOOK_NS     INT64_C(1000000000)
+#define STAMP_SIZE  sizeof "-2026-01-31T23-59-59.123"
+#define DAY_S       86400
+#define BACKUPS_MAX 1000
+
+struct log_files {
+    const struct log_rotation *rotation; /* NULL: none */
+    char path[PATH_MAX];                 /* of the file that is rotated */
+    int fd;
+    struct loop_timer *timer;
+    pid_t compressing; /* 0: nobody */
+};
+
+/* --- places --- */
+
+static int journal_open(void)
+{
+    const struct sockaddr_un address = {.sun_family = AF_UNIX,
+                                        .sun_path = JOURNAL};
+    const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd >= 0 &&
+        connect(fd, (const struct sockaddr *)&address, sizeof address) != 0) {
+        const int error = errno;
+        (void)close(fd);
+        errno = error;
+        return -1;
+    }
+    return fd;
+}
+
+static int file_open(const char *path)
+{
+    return open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640);
+}
+
+static int place_open(const char *place, struct log_output *ret)
+{
+    if (strcmp(place, "default") == 0 || strcmp(place, "stderr") == 0) {
+        ret->fd = STDERR_FILENO;
+    } else if (strcmp(place, "stdout") == 0) {
+        ret->fd = STDOUT_FILENO;
+    } else if (strcmp(place, LOG_PLACE_JOURNAL) == 0) {
+        ret->format = LOG_JOURNAL;
+        ret->fd = journal_open();
+    } else {
+        ret->fd = file_open(place);
+    }
+    return ret->fd;
+}
+
+/* Standard error is where programs say their last words: they belong into the
+ * log, wherever that is. */
+static void keep_last_words(struct log_output *list, size_t count)
+{
+    must(count > 0);
+    for (size_t i = 0; i < count; i++) {
+        if (list[i].fd == STDERR_FILENO) {
+            return;
+        }
+    }
+    struct log_output *first = &list[0];
+    if (first->format != LOG_JOURNAL && dup2(first->fd, STDERR_FILENO) >= 0) {
+        if (first->fd != STDOUT_FILENO) {
+            (void)close(first->fd); /* nothing was written through it */
+        }
+        first->fd = STDERR_FILENO;
+    }
+}
+
+enum status log_files_open(const struct server_options *o,
+                           struct log_files **ret, struct fault *reterr)
+{
+    struct log_output list[LOG_OUTPUTS_MAX];
+    struct log_files *f = xcalloc(1, sizeof *f);
+    size_t file = SIZE_MAX;
+    for (size_t i = 0; i < o->log_outputs_count; i++) {
+        list[i].format = o->log_format;
+        if (place_open(o->log_outputs[i], &list[i]) < 0) {
+            free(f);
+            return fault_sys(reterr, errno, "cannot write the log to '%s'",
+                             o->log_outputs[i]);
+        }
+        if (server_options_is_log_file(o->log_outputs[i])) {
+            file = i;
+        }
+    }
+    keep_last_words(list, o->log_outputs_count);
+    log_set_outputs(list, o->log_outputs_count);
+    if (o->log_rotation.is_on) {
+        must(file != SIZE_MAX);
+        f->rotation = &o->log_rotation;
+        f->fd = list[file].fd;
+        (void)snprintf(f->path, sizeof f->path, "%s", o->log_outputs[file]);
+    }
+    *ret = f;
+    return ST_OK;
+}
+
+/* --- rotation: names are those of etcd's, NAME-TIME.EXT --- */
+
+/* Where the extension begins; the end when there is none. */
+static size_t stem_of(const char *name)
+{
+    const char *dot = strrchr(name, '.');
+    return dot != NULL && strchr(dot, '/') == NULL ? (size_t)(dot - name)
+                                                   : strlen(name);
+}
+
+static bool backup_name(const struct log_files *f, char *to, size_t size)
+{
+    struct timespec now;
+    struct tm parts;
+    char stamp[STAMP_SIZE];
+    (void)clock_gettime(CLOCK_REALTIME, &now); /* cannot fail for this clock */
+    if (f->rotation->local_time) {
+        (void)localtime_r(&now.tv_sec, &parts);
+    } else {
+        (void)gmtime_r(&now.tv_sec, &parts);
+    }
+    (void)strftime(stamp, sizeof stamp, "-%Y-%m-%dT%H-%M-%S", &parts);
+    const size_t stem = stem_of(f->path);
+    const int length = snprintf(to, size, "%.*s%s.%03ld%s", (int)stem, f->path,
+                                stamp, now.tv_nsec / 1000000, f->path + stem);
+    return length > 0 && (size_t)length < size;
+}
+
+/* Is it a backup of this log?  Its name begins and ends as the log's, with a
+ * time between. */
+static bool is_backup(const char *log_name, const char *name)
+{
+    const size_t stem = stem_of(log_name);
+    const char *extension = log_name + stem;
+    const size_t rest = stem + STAMP_SIZE - 1;
+    return strlen(name) >= rest && strncmp(name, log_name, stem) == 0 &&
+           name[stem] == '-' && name[stem + 11] == 'T' &&
+           strncmp(name + rest, extension, strlen(extension)) == 0;
+}
+
+static int newest_first(const void *a, const void *b)
+{
+    return strcmp(*(char *const *)b, *(char *const *)a);
+}
+
+static bool is_too_old(const struct log_files *f, int directory,
+                       const char *name)
+{
+    struct stat info;
+    struct timespec now;
+    (void)clock_gettime(CLOCK_REALTIME, &now); /* cannot fail for this clock */
+    return f->rotation->age_days > 0 &&
+           fstatat(directory, name, &info, 0) == 0 &&
+           now.tv_sec - info.st_mtime > f->rotation->age_days * DAY_S;
+}
+
+static void remove_old(const struct log_files *f)
+{
+    char directory[PATH_MAX];
+    char *names[BACKUPS_MAX];
+    size_t count = 0;
+    const char *slash = strrchr(f->path, '/');
+    (void)snprintf(directory, sizeof directory, "%.*s",
+                   slash != NULL ? (int)(slash - f->path) + 1 : 1,
+                   slash != NULL ? f->path : ".");
+    DIR *dir = opendir(directory);
+    const struct dirent *entry;
+    while (dir != NULL && count < BACKUPS_MAX &&
+           (entry = readdir(dir)) != NULL) {
+        if (is_backup(slash != NULL ? slash + 1 : f->path, entry->d_name)) {
+            names[count++] = strdup(entry->d_name);
+        }
+    }
+    qsort(names, count, sizeof names[0], newest_first);
+    for (size_t i = 0; i < count; i++) {
+        const int at = dirfd(dir);
+        if ((f->rotation->backups_max > 0 &&
+             i >= (size_t)f->rotation->backups_max) ||
+            is_too_old(f, at, names[i])) {
+            (void)unlinkat(at, names[i], 0); /* once more next time */
+        }
+        free(names[i]);
+    }
+    if (dir != NULL) {
+        (void)closedir(dir);
+    }
+}
+
+static void compress(struct log_files *f, char *backup)
+{
+    char program[] = "gzip";
+    char quiet[] = "-q";
+    char end[] = "--";
+    char *const words[] = {program, quiet, end, backup, NULL};
+    if (f->compressing == 0 && posix_spawnp(&f->compressing, program, NULL,
+                                            NULL, words, environ) != 0) {
+        f->compressing = 0;
+        log_warn("'%s' is not compressed: gzip cannot be run", backup);
+    }
+}
+
+static void begin_anew(struct log_files *f)
+{
+    char backup[PATH_MAX];
+    if (!backup_name(f, backup, sizeof backup) ||
+        rename(f->path, backup) != 0) {
+        return; /* it goes on growing, and is tried again */
+    }
+    const int fd = file_open(f->path);
+    if (fd < 0) {
+        (void)rename(backup, f->path);
+        return;
+    }
+    /* Whoever writes at this moment writes into one of the two. */
+    must(dup3(fd, f->fd, f->fd > STDERR_FILENO ? O_CLOEXEC : 0) >= 0);
+    (void)close(fd);
+    if (f->rotation->compress) {
+        compress(f, backup);
+    }
+    remove_old(f);
+}
+
+static void look(void *arg)
+{
+    struct log_files *f = arg;
+    struct stat info;
+    if (f->compressing != 0 &&
+        waitpid(f->compressing, NULL, WNOHANG) == f->compressing) {
+        f->compressing = 0;
+    }
+    if (fstat(f->fd, &info) == 0 && info.st_size >= f->rotation->bytes_max) {
+        begin_anew(f);
+    }
+    loop_timer_at(f->timer, loop_now_ns() + LOOK_NS);
+}
+
+void log_files_start(struct log_files *f, struct loop *l)
+{
+    if (f->rotation != NULL) {
+        f->timer = loop_timer_new(l, look, f);
+        look(f);
+    }
+}
+
+void log_files_stop(struct log_files *f)
+{
+    loop_timer_free(f->timer);
+    f->timer = NULL;
+}
+
+void log_files_free(struct log_files *f)
+{
+    free(f);
+}

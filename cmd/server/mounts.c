@@ -1,0 +1,462 @@
+/* Polling the mounts, waking them in time, noticing when one is unmounted. */
+
+#include "cmd/server/mounts.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cmd/flags/flags.h"
+#include "cmd/server/options/paths.h"
+#include "lib/base/log.h"
+
+#define REFUSED_NS 10000000000LL /* between two lines about refusals */
+
+struct mount {
+    struct mounts *all;
+    const char *path;
+    struct fs *fs;       /* NULL: not mounted (any more) */
+    bool borrowed;       /* another process may take it back */
+    const char *trouble; /* with its watch, as was said last */
+    size_t killed;       /* holders of locks, as was said last */
+    size_t refused;      /* to users of the store, likewise */
+    int64_t refused_ns;
+    const char *map_trouble;
+    struct loop_poll *polls[FS_FDS_MAX];
+};
+
+struct mounts {
+    struct loop *loop;
+    struct kv *kv;
+    const struct fs_options *options;
+    struct loop_timer *timer;
+    int64_t timer_ns; /* what it is set to; INT64_MAX: off */
+    struct loop_hook hook;
+    size_t count, alive;
+    struct mount mounts[];
+};
+
+/* --- at once --- */
+
+/* Paths that are mounted; a handler reads them at any time. */
+static const char *volatile mounted[FLAG_LIST_MAX];
+
+static void note_mounted(const char *path, bool there)
+{
+    for (size_t i = 0; i < FLAG_LIST_MAX; i++) {
+        if (there && mounted[i] == path) {
+            return; /* it was handed over, and is back */
+        }
+    }
+    for (size_t i = 0; i < FLAG_LIST_MAX; i++) {
+        if (mounted[i] == (there ? NULL : path)) {
+            mounted[i] = there ? path : NULL;
+            return;
+        }
+    }
+}
+
+void mounts_detach(void)
+{
+    for (size_t i = 0; i < FLAG_LIST_MAX; i++) {
+        const char *path = mounted[i];
+        if (path != NULL) {
+            fs_detach(path);
+        }
+    }
+}
+
+/* --- in the loop --- */
+
+static void readable(void *arg, int fd)
+{
+    struct mount *m = arg;
+    (void)fs_on_readable(m->fs, fd, loop_now_ns()); /* the rest next turn */
+}
+
+static void stop_polls(struct mount *m)
+{
+    for (size_t i = 0; i < FS_FDS_MAX; i++) {
+        loop_poll_stop(m->polls[i]);
+        m->polls[i] = NULL;
+    }
+}
+
+static void mount_close(struct mount *m)
+{
+    stop_polls(m);
+    if (m->fs != NULL) {
+        note_mounted(m->path, false);
+        m->borrowed ? fs_leave(m->fs) : fs_free(m->fs);
+        m->fs = NULL;
+        m->all->alive--;
+    }
+}
+
+static void time_passed(void *arg)
+{
+    struct mounts *all = arg;
+    all->timer_ns = INT64_MAX;
+    const int64_t now_ns = loop_now_ns();
+    for (size_t i = 0; i < all->count; i++) {
+        if (all->mounts[i].fs != NULL && !all->mounts[i].borrowed) {
+            fs_on_time(all->mounts[i].fs, now_ns);
+        }
+    }
+}
+
+static void set_timer(struct mounts *all, int64_t at_ns)
+{
+    if (at_ns == all->timer_ns) {
+        return;
+    }
+    all->timer_ns = at_ns;
+    if (at_ns == INT64_MAX) {
+        loop_timer_clear(all->timer);
+    } else {
+        loop_timer_at(all->timer, at_ns);
+    }
+}
+
+static void say_trouble(struct mount *m)
+{
+    const char *trouble = fs_watch_trouble(m->fs);
+    if (trouble != NULL && m->trouble == NULL) {
+        log_warn("'%s' hears of no changes: %s; it asks again and again",
+                 m->path, trouble);
+    } else if (trouble == NULL && m->trouble != NULL) {
+        log_info("'%s' hears of changes again", m->path);
+    }
+    m->trouble = trouble;
+    const size_t killed = fs_holders_killed(m->fs);
+    if (killed != m->killed) {
+        log_warn("%zu processes were killed: their locks on files of '%s' "
+                 "could not be kept",
+                 killed - m->killed, m->path);
+    }
+    m->killed = killed;
+}
+
+static void say_users(struct mount *m)
+{
+    size_t refused;
+    const char *last = fs_refused(m->fs, &refused);
+    const int64_t now_ns = refused != m->refused ? loop_now_ns() : 0;
+    if (refused != m->refused &&
+        (m->refused == 0 || now_ns - m->refused_ns >= REFUSED_NS)) {
+        log_warn("'%s' refused %zu times what the store does not permit, the "
+                 "last time because %s",
+                 m->path, refused - m->refused, last);
+        m->refused = refused;
+        m->refused_ns = now_ns;
+    }
+    const char *trouble = fs_usermap_trouble(m->fs);
+    if (trouble != NULL && m->map_trouble == NULL) {
+        log_warn("'%s' keeps to the users that it had: %s", m->path, trouble);
+    } else if (trouble == NULL && m->map_trouble != NULL) {
+        log_info("'%s' has read its users again", m->path);
+    }
+    m->map_trouble = trouble;
+}
+
+/* After everything else in a turn: what the turn changed decides when the
+ * filesystems must be called again. */
+static bool turn_over(void *arg)
+{
+    struct mounts *all = arg;
+    int64_t next_ns = INT64_MAX;
+    for (size_t i = 0; i < all->count; i++) {
+        struct mount *m = &all->mounts[i];
+        if (m->borrowed) {
+            continue; /* nothing happens there yet */
+        }
+        if (m->fs != NULL && fs_ended(m->fs)) {
+            mount_close(m);
+            log_warn("'%s' was unmounted by somebody else; %s", m->path,
+                     all->alive > 0 ? "the other mounts go on"
+                                    : "no mount is left");
+        }
+        if (m->fs != NULL) {
+            say_trouble(m);
+            say_users(m);
+            const int64_t deadline_ns = fs_deadline_ns(m->fs);
+            next_ns = deadline_ns < next_ns ? deadline_ns : next_ns;
+        }
+    }
+    set_timer(all, next_ns);
+    return false;
+}
+
+/* Why a mount may have failed that has nothing to do with its path. */
+static const char *advice(enum status st)
+{
+    if (access("/dev/fuse", F_OK) != 0) {
+        return "; /dev/fuse is missing: load the module (modprobe fuse), or "
+               "give the container the device (--device /dev/fuse)";
+    }
+    if (st == ST_BUSY) {
+        return "; unmount it first (fusermount3 -u), or mount elsewhere";
+    }
+    if (st == ST_DENIED) {
+        return geteuid() == 0
+                   ? "; the container needs the right to mount (SYS_ADMIN)"
+                   : "; install fuse3, and mount at a directory of your own";
+    }
+    return "";
+}
+
+static enum status take(struct mount *m, const struct handover_mount *from,
+                        struct fault *reterr)
+{
+    const int fd = fcntl(from->fd, F_DUPFD_CLOEXEC, 3);
+    if (fd < 0) {
+        return fault_sys(reterr, errno, "cannot take '%s'", m->path);
+    }
+    const enum status st =
+        fs_take_over(m->all->kv, fd, buf_bytes(&from->state), m->all->options,
+                     loop_now_ns(), &m->fs, reterr);
+    if (st != ST_OK) {
+        m->fs = NULL;
+        return st;
+    }
+    m->borrowed = true;
+    m->all->alive++;
+    return ST_OK;
+}
+
+static enum status mount_open(struct mount *m, struct fault *reterr)
+{
+    struct fault why = {{0}};
+    const enum status st =
+        fs_mount(m->all->kv, m->path, m->all->options, &m->fs, &why);
+    if (st != ST_OK) {
+        m->fs = NULL;
+        return fault_set(reterr, st, "%s%s", why.text, advice(st));
+    }
+    m->all->alive++;
+    return ST_OK;
+}
+
+static void begin_to_serve(struct mount *m)
+{
+    int fds[FS_FDS_MAX];
+    if (m->borrowed) {
+        m->borrowed = false;
+        fs_resume(m->fs, loop_now_ns());
+    }
+    note_mounted(m->path, true);
+    const size_t count = fs_fds(m->fs, fds);
+    must(count <= FS_FDS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        m->polls[i] = loop_poll_start(m->all->loop, fds[i], readable, m);
+        loop_poll_does(m->polls[i], LOOP_FILESYSTEM);
+    }
+}
+
+/* The kernel ends the whole mount when one request takes longer than that, and
+ * who waits for a lock may wait for ever. */
+static void warn_of_request_timeouts(void)
+{
+    static const char *const names[] = {"default_request_timeout",
+                                        "max_request_timeout"};
+    for (size_t i = 0; i < count_of(names); i++) {
+        char path[64];
+        char text[16] = "";
+        (void)snprintf(path, sizeof path, "/proc/sys/fs/fuse/%s", names[i]);
+        FILE *f = fopen(path, "re");
+        if (f != NULL && fgets(text, sizeof text, f) != NULL &&
+            strtoul(text, NULL, 10) != 0) {
+            log_warn("the kernel ends a mount when somebody waits longer for a "
+                     "lock than fs.fuse.%s=%lu seconds: sysctl -w fs.fuse.%s=0 "
+                     "before mounting",
+                     names[i], strtoul(text, NULL, 10), names[i]);
+        }
+        if (f != NULL) {
+            (void)fclose(f);
+        }
+    }
+}
+
+/* Opened below one of our own mounts it would wait for ourselves. */
+enum status mounts_check_map(struct bytes map, const char *const *mounts,
+                             size_t count, struct fault *reterr)
+{
+    char place[PATH_MAX], mount[PATH_MAX];
+    if (map.size == 0) {
+        return ST_OK;
+    }
+    char *path = strndup((const char *)map.data, map.size);
+    enum status st = paths_resolve(path, place, sizeof place, reterr);
+    for (size_t i = 0; st == ST_OK && i < count; i++) {
+        if (paths_resolve(mounts[i], mount, sizeof mount, NULL) == ST_OK &&
+            paths_is_below(place, mount)) {
+            st = fault_set(reterr, ST_INVALID,
+                           "usermap '%s' is inside the mount '%s': put it "
+                           "elsewhere",
+                           path, mounts[i]);
+        }
+    }
+    free(path);
+    return st;
+}
+
+static struct mounts *mounts_new(struct loop *loop, struct kv *kv,
+                                 const char *const *paths, size_t count,
+                                 const struct fs_options *options)
+{
+    struct mounts *all =
+        xcalloc(1, sizeof *all + count * sizeof all->mounts[0]);
+    all->loop = loop;
+    all->kv = kv;
+    all->options = options;
+    all->timer = loop_timer_new(loop, time_passed, all);
+    all->timer_ns = INT64_MAX;
+    all->count = count;
+    all->hook = (struct loop_hook){.run = turn_over, .arg = all};
+    loop_hook_add(loop, &all->hook);
+    for (size_t i = 0; i < count; i++) {
+        all->mounts[i] = (struct mount){.all = all, .path = paths[i]};
+    }
+    return all;
+}
+
+enum status mounts_open(struct loop *loop, struct kv *kv,
+                        const char *const *paths, size_t count,
+                        const struct fs_options *options, struct mounts **ret,
+                        struct fault *reterr)
+{
+    enum status st = mounts_check_map(options->usermap, paths, count, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    *ret = mounts_new(loop, kv, paths, count, options);
+    st = mounts_serve(*ret, reterr);
+    if (st != ST_OK) {
+        mounts_free(*ret);
+        *ret = NULL;
+    }
+    return st;
+}
+
+enum status mounts_take(struct loop *loop, struct kv *kv,
+                        const char *const *paths, size_t count,
+                        const struct fs_options *options,
+                        const struct handover *from, struct mounts **ret,
+                        struct fault *reterr)
+{
+    struct mounts *all = mounts_new(loop, kv, paths, count, options);
+    for (size_t i = 0; i < count; i++) {
+        const struct handover_mount *there = handover_find(from, paths[i]);
+        const enum status st =
+            there == NULL ? ST_OK : take(&all->mounts[i], there, reterr);
+        if (st != ST_OK) {
+            mounts_free(all);
+            return st;
+        }
+    }
+    *ret = all;
+    return ST_OK;
+}
+
+enum status mounts_serve(struct mounts *m, struct fault *reterr)
+{
+    for (size_t i = 0; i < m->count; i++) {
+        struct mount *one = &m->mounts[i];
+        const enum status st =
+            one->fs == NULL ? mount_open(one, reterr) : ST_OK;
+        if (st != ST_OK) {
+            return st;
+        }
+    }
+    for (size_t i = 0; i < m->count; i++) {
+        begin_to_serve(&m->mounts[i]);
+    }
+    if (m->count > 0) {
+        warn_of_request_timeouts();
+    }
+    return ST_OK;
+}
+
+const char *mounts_trouble(const struct mounts *m)
+{
+    const char *trouble = NULL;
+    for (size_t i = 0; i < m->count && trouble == NULL; i++) {
+        const struct mount *one = &m->mounts[i];
+        trouble = one->fs != NULL ? fs_usermap_trouble(one->fs) : NULL;
+    }
+    return trouble;
+}
+
+enum fs_pause mounts_pause(struct mounts *m)
+{
+    enum fs_pause all = FS_QUIET;
+    for (size_t i = 0; i < m->count; i++) {
+        struct mount *one = &m->mounts[i];
+        if (one->fs == NULL) {
+            continue;
+        }
+        const enum fs_pause now = fs_pause(one->fs);
+        if (now != FS_SERVES) {
+            loop_poll_stop(one->polls[0]);
+            one->polls[0] = NULL;
+        }
+        all = now < all ? now : all;
+    }
+    return all;
+}
+
+enum status mounts_hand_over(struct mounts *m, struct handover *to,
+                             struct fault *reterr)
+{
+    for (size_t i = 0; i < m->count; i++) {
+        struct mount *one = &m->mounts[i];
+        if (one->fs == NULL) {
+            continue;
+        }
+        struct buf state = {.size = 0};
+        int fd;
+        stop_polls(one);
+        const enum status st = fs_hand_over(one->fs, &state, &fd, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+        struct handover_mount *there = handover_add(to, one->path);
+        there->state = state;
+        there->fd = fd;
+        one->fs = NULL;
+        m->alive--;
+    }
+    return ST_OK;
+}
+
+size_t mounts_alive(const struct mounts *m)
+{
+    return m->alive;
+}
+
+const char *mounts_at(const struct mounts *m, size_t i, struct fs **ret_fs)
+{
+    if (i >= m->count) {
+        return NULL;
+    }
+    *ret_fs = m->mounts[i].fs;
+    return m->mounts[i].path;
+}
+
+void mounts_free(struct mounts *m)
+{
+    if (m == NULL) {
+        return;
+    }
+    for (size_t i = m->count; i > 0; i--) {
+        mount_close(&m->mounts[i - 1]);
+    }
+    must(m->alive == 0);
+    loop_hook_remove(&m->hook);
+    loop_timer_free(m->timer);
+    free(m);
+}

@@ -1,0 +1,83 @@
+/* What the mounts are busy with, in Prometheus' exposition format 0.0.4. */
+
+#include <inttypes.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include "cmd/server/mounts.h"
+
+static const struct {
+    const char *name, *help;
+    size_t offset; /* in struct fs_figures, of a uint64_t */
+} rows[] = {
+#define ROW(name, field, help)                                                 \
+    {                                                                          \
+        "keelfs_mount_" name, help, offsetof(struct fs_figures, field)         \
+    }
+    ROW("revision", revision, "Last revision that the mount knows."),
+    ROW("has_leader", has_leader, "Whether a leader is known."),
+    ROW("nodes", nodes, "Files and directories that the kernel knows."),
+    ROW("open_files", files, "Open files."),
+    ROW("open_files_bytes", values_bytes,
+        "Values that open files keep, whatever is written or compacted since."),
+    ROW("unsaved_bytes", unsaved_bytes, "Bytes written and not published."),
+    ROW("listings_bytes", listings_bytes, "Names that open directories keep."),
+    ROW("changes_bytes", changes_bytes,
+        "Changes that nobody has read from .keelfs/log."),
+    ROW("txns_bytes", txns_bytes, "Transactions that .keelfs/txn keeps."),
+    ROW("requests", requests, "Requests of the kernel under way."),
+    ROW("replays", replays, "Changes that inotify is still to report."),
+#undef ROW
+};
+
+static void add(struct buf *to, const char *text)
+{
+    buf_append(to, bytes_of(text));
+}
+
+/* A label's value: three bytes are escaped. */
+static void add_path(struct buf *to, const char *path)
+{
+    for (; *path != '\0'; path++) {
+        if (*path == '\n') {
+            add(to, "\\n");
+            continue;
+        }
+        if (*path == '"' || *path == '\\') {
+            buf_append_byte(to, '\\');
+        }
+        buf_append_byte(to, (uint8_t)*path);
+    }
+}
+
+void mounts_metrics(const struct mounts *m, struct buf *to)
+{
+    for (size_t row = 0; row < count_of(rows); row++) {
+        const char *name = rows[row].name;
+        const char *path;
+        struct fs *fs;
+        add(to, "# HELP ");
+        add(to, name);
+        add(to, " ");
+        add(to, rows[row].help);
+        add(to, "\n# TYPE ");
+        add(to, name);
+        add(to, " gauge\n");
+        for (size_t i = 0; (path = mounts_at(m, i, &fs)) != NULL; i++) {
+            struct fs_figures figures;
+            uint64_t value;
+            char text[32];
+            if (fs == NULL) {
+                continue;
+            }
+            fs_figures(fs, &figures);
+            memcpy(&value, (const uint8_t *)&figures + rows[row].offset,
+                   sizeof value);
+            add(to, name);
+            add(to, "{mount=\"");
+            add_path(to, path);
+            (void)snprintf(text, sizeof text, "\"} %" PRIu64 "\n", value);
+            add(to, text);
+        }
+    }
+}

@@ -1,0 +1,838 @@
+/* One server: flags, then the node, then its mounts, until a signal or a
+ * failure ends it.
+ *
+ *   starting --node is ready--> (checking) --> mounting --> serving
+ *      any of them --signal, failure--> stopping --> exit
+ *
+ * Everything happens on the loop's thread.  Callbacks only note what happened;
+ * the steps are taken in the hook at the end of the turn, outside of the node's
+ * and the filesystem's own calls.
+ */
+
+#include "cmd/server/server.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <malloc.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "cmd/common/progress.h"
+#include "cmd/common/signals.h"
+#include "cmd/server/capabilities.h"
+#include "cmd/server/clients.h"
+#include "cmd/server/handover.h"
+#include "cmd/server/host.h"
+#include "cmd/server/initial_check.h"
+#include "cmd/server/log_files.h"
+#include "cmd/server/mounts.h"
+#include "cmd/server/options/help.h"
+#include "cmd/server/options/paths.h"
+#include "cmd/server/options/server_flags.h"
+#include "cmd/server/options/server_options.h"
+#include "cmd/server/reload_check.h"
+#include "cmd/server/systemd.h"
+#include "cmd/server/wal_dir.h"
+
+#define SECOND_NS INT64_C(1000000000)
+
+/* Calls on the mounts block during a reload. Without a quorum no leader comes,
+ * and after this time they are served as they were before the reload. */
+#define LEADER_TIMEOUT_NS (5 * SECOND_NS)
+
+struct server {
+    const struct server_options *options;
+    struct fs_options fs_options;
+    struct fs_host host; /* theirs */
+    struct loop *loop;
+    const struct server_tls *tls;
+    struct node *node;
+    struct clients *clients;
+    struct mounts *mounts;
+    struct notify *notify; /* NULL: no service manager */
+    struct admin_defragment defragment;
+    struct initial_check *check;
+    bool is_checked;
+    struct loop_hook hook;
+    struct loop_timer *patience; /* with calls in progress when stopping */
+    struct handover *mounted;    /* mounts that are there already */
+    struct successor successor;  /* pid 0: none */
+    struct loop_poll *speaks;
+    struct loop_timer *successor_timeout;
+    struct loop_timer *leader_timeout; /* in a reload; else NULL */
+    bool leader_is_late;
+    bool hands_over; /* it is ready to take the mounts */
+    bool ready;      /* the node is; its mounts may be made */
+    bool serves;     /* they are */
+    bool stopping;   /* nothing new is begun */
+    int exit_status;
+};
+
+/* --- what to do about a failure --- */
+
+static const char *advice(enum status why)
+{
+    if (why == ST_NO_SPACE) {
+        return "; make room on that file system and start again: what was "
+               "acknowledged is kept";
+    }
+    if (why == ST_IO) {
+        return "; look at the disk (dmesg), then start again: what was "
+               "acknowledged is kept";
+    }
+    if (why == ST_CORRUPT) {
+        return "; do not delete anything: copy the data directory, then "
+               "restore it from a backup";
+    }
+    if (why == ST_DENIED) {
+        return "; run as the owner of the directory, or change its mode";
+    }
+    return "";
+}
+
+static void begin_stopping(struct server *s)
+{
+    s->stopping = true;
+    if (!handover_is_offered()) { /* or the service goes on in the old process
+                                   */
+        notify_stopping(s->notify);
+    }
+}
+
+static void stop(struct server *s, int exit_status)
+{
+    begin_stopping(s);
+    if (exit_status > s->exit_status) {
+        s->exit_status = exit_status;
+    }
+    loop_stop(s->loop);
+}
+
+static void patience_is_over(void *arg)
+{
+    struct server *s = arg;
+    loop_stop(s->loop);
+}
+
+/* Clients are told to go elsewhere, and those that wait for an answer get it,
+ * as long as that takes no longer than this. */
+#define PATIENCE_NS (INT64_C(1000) * 1000000)
+
+static void stop_gently(struct server *s)
+{
+    begin_stopping(s);
+    clients_drain(s->clients);
+    s->patience = loop_timer_new(s->loop, patience_is_over, s);
+    loop_timer_at(s->patience, loop_now_ns() + PATIENCE_NS);
+}
+
+/* --- callbacks: they note, and leave the rest to the hook --- */
+
+static void node_is_ready(void *arg)
+{
+    struct server *s = arg;
+    s->ready = true;
+}
+
+static void node_has_failed(void *arg, enum status why,
+                            const struct fault *fault)
+{
+    struct server *s = arg;
+    log_error("the node has stopped: %s%s", fault->text, advice(why));
+    /* Who was removed has done what it should: nobody shall start it again. */
+    stop(s, why == ST_MEMBER_NOT_FOUND ? 0 : 1);
+}
+
+/* --- another process goes on --- */
+
+static void begin_to_pause(void *arg)
+{
+    struct server *s = arg;
+    s->hands_over = true;
+}
+
+static void stop_waiting_for_successor(struct server *s)
+{
+    loop_poll_stop(s->speaks);
+    s->speaks = NULL;
+    loop_timer_free(s->successor_timeout);
+    s->successor_timeout = NULL;
+}
+
+static void successor_timed_out(void *arg)
+{
+    struct server *s = arg;
+    log_error("the new process was not ready within %d s and is killed; this "
+              "one goes on",
+              HANDOVER_TIMEOUT_S);
+    stop_waiting_for_successor(s);
+    handover_cancel(&s->successor);
+}
+
+static void successor_speaks(void *arg, int fd)
+{
+    struct server *s = arg;
+    (void)fd;
+    stop_waiting_for_successor(s);
+    if (s->stopping) {
+        handover_cancel(&s->successor);
+        return;
+    }
+    if (!handover_is_wanted(&s->successor)) {
+        log_error("the new process has ended before it was ready; this one "
+                  "goes on");
+        return;
+    }
+    log_info("process %ld goes on with the mounts", (long)s->successor.pid);
+    s->stopping = true;
+    clients_drain(s->clients);
+    s->patience = loop_timer_new(s->loop, begin_to_pause, s);
+    loop_timer_at(s->patience, loop_now_ns() + PATIENCE_NS);
+}
+
+static enum status start_successor(struct server *s, struct fault *reterr)
+{
+    struct buf others = {.size = 0};
+    node_write_others(s->node, &others);
+    const enum status st =
+        handover_begin((const char *)others.data, &s->successor, reterr);
+    buf_fini(&others);
+    return st;
+}
+
+static void begin_to_hand_over(struct server *s)
+{
+    struct fault why;
+    if (!s->serves || s->stopping || s->successor.pid != 0) {
+        log_warn("SIGUSR2: not now");
+    } else if (mounts_trouble(s->mounts) != NULL) {
+        log_error("no other process could go on with the mounts: %s",
+                  mounts_trouble(s->mounts));
+    } else if (start_successor(s, &why) != ST_OK) {
+        log_error("no other process can go on with the mounts: %s", why.text);
+        s->successor.pid = 0;
+    } else {
+        s->speaks =
+            loop_poll_start(s->loop, s->successor.fd, successor_speaks, s);
+        s->successor_timeout = loop_timer_new(s->loop, successor_timed_out, s);
+        loop_timer_at(s->successor_timeout,
+                      loop_now_ns() + HANDOVER_TIMEOUT_S * SECOND_NS);
+        log_info("SIGUSR2: reloading with the same command line and "
+                 "environment; changes to those, as in /etc/default/keelfs, "
+                 "need a restart");
+    }
+}
+
+/* Once clients have their answers; the mounts' programs do not notice. */
+static void go_on_handing_over(struct server *s)
+{
+    s->hands_over |= clients_idle(s->clients);
+    if (s->hands_over && mounts_pause(s->mounts) == FS_QUIET) {
+        loop_stop(s->loop);
+    }
+}
+
+static void signalled(void *arg, int signal)
+{
+    struct server *s = arg;
+    if (signal == SIGUSR2) {
+        begin_to_hand_over(s);
+        return;
+    }
+    log_info("SIG%s: unmounting and stopping (once more: at once)",
+             sigabbrev_np(signal));
+    if (s->successor.pid != 0) {
+        stop_waiting_for_successor(s);
+        handover_cancel(&s->successor);
+        if (s->stopping) { /* clients have been told already */
+            loop_stop(s->loop);
+        }
+    }
+    if (!s->stopping) {
+        stop_gently(s);
+    }
+}
+
+static void announce(const struct server *s)
+{
+    const struct server_options *o = s->options;
+    for (size_t i = 0; i < o->mounts_count; i++) {
+        (void)printf("keelfs: mounted at %s\n", o->mounts[i]);
+    }
+    clients_announce(s->clients);
+    (void)printf("keelfs: ready to serve client requests\n");
+    (void)fflush(stdout); /* nobody may be reading */
+    notify_ready(s->notify);
+}
+
+static void checked(void *arg, enum status st, const struct fault *fault)
+{
+    struct server *s = arg;
+    if (st != ST_OK) {
+        log_error("the initial check failed, and nobody is served: %s%s",
+                  fault->text, advice(st));
+        stop(s, 1);
+        return;
+    }
+    log_info("the initial check found nothing");
+    s->is_checked = s->ready = true;
+}
+
+static enum status open_clients(struct server *s, struct fault *reterr)
+{
+    return clients_open(s->loop, node_kv(s->node), node_admin(s->node),
+                        node_auth(s->node), s->options, s->tls, &s->clients,
+                        reterr);
+}
+
+static void defragmented(struct kv_call *call)
+{
+    log_info("the store was defragmented: %s", status_text(call->status));
+}
+
+static void defragment(struct server *s)
+{
+    struct kv_status now;
+    kv_status(node_kv(s->node), &now);
+    const uint64_t gain = now.size_bytes - now.used_bytes;
+    if (s->options->defragment_bytes > 0 &&
+        gain >= s->options->defragment_bytes) {
+        s->defragment = (struct admin_defragment){.call.done = defragmented};
+        admin_defragment(node_admin(s->node), &s->defragment);
+    }
+}
+
+/* Mounts that the previous process had and the new settings do not name. */
+static void detach_dropped(const struct server *s)
+{
+    for (size_t i = 0; i < s->mounted->count; i++) {
+        const char *path = s->mounted->mounts[i].path;
+        bool is_named = false;
+        for (size_t j = 0; j < s->options->mounts_count; j++) {
+            is_named |= strcmp(s->options->mounts[j], path) == 0;
+        }
+        if (!is_named) {
+            fs_detach(path);
+        }
+    }
+}
+
+static void open_all(struct server *s)
+{
+    struct fault fault;
+    enum status st = ST_OK;
+    if (s->clients == NULL) {
+        st = open_clients(s, &fault);
+    }
+    if (st == ST_OK) {
+        s->fs_options.auth = node_auth(s->node);
+        s->host = host_of(clients_metrics, s->clients);
+        s->fs_options.host = &s->host;
+        st = s->mounts != NULL
+                 ? mounts_serve(s->mounts, &fault)
+                 : mounts_open(s->loop, node_kv(s->node), s->options->mounts,
+                               s->options->mounts_count, &s->fs_options,
+                               &s->mounts, &fault);
+    }
+    if (st != ST_OK) {
+        log_error("%s", fault.text);
+        stop(s, 1);
+        return;
+    }
+    clients_show_mounts(s->clients, s->mounts);
+    s->serves = true;
+    if (handover_is_offered() && !handover_done()) {
+        _exit(1); /* a clean stop would unmount what the old process serves */
+    }
+    detach_dropped(s);
+    handover_fini(s->mounted);
+}
+
+static void leader_timed_out(void *arg)
+{
+    struct server *s = arg;
+    s->leader_is_late = true;
+}
+
+static bool turn_over(void *arg)
+{
+    struct server *s = arg;
+    if (s->stopping && s->successor.pid != 0) {
+        go_on_handing_over(s);
+    } else if (s->stopping && s->patience != NULL && clients_idle(s->clients)) {
+        loop_stop(s->loop);
+    }
+    if (s->leader_is_late && !s->serves && !s->stopping) {
+        log_warn("the member is not ready yet; serving the mounts meanwhile");
+        open_all(s);
+    }
+    if (!s->ready || s->stopping) {
+        return false;
+    }
+    s->ready = false;
+    if (s->options->initial_check && !s->is_checked) {
+        s->check = initial_check_start(s->loop, node_admin(s->node),
+                                       s->tls->asking, checked, s);
+        return false;
+    }
+    if (!s->serves) {
+        open_all(s);
+    }
+    if (s->serves) {
+        announce(s);
+        defragment(s);
+    }
+    return false;
+}
+
+/* --- start and end --- */
+
+static enum status cannot_start(const struct server_options *o, enum status st,
+                                const struct fault *why, struct fault *reterr)
+{
+    return fault_set(reterr, st,
+                     "cannot start a node with its data in '%s': %s%s",
+                     o->data_dir, why->text, advice(st));
+}
+
+/* Everything that can be checked without opening the data. In a reload the old
+ * process still serves. */
+static enum status prepare(const struct server_options *o,
+                           const struct fs_options *fs_options,
+                           struct server_tls *ret, struct fault *reterr)
+{
+    struct fault why;
+    enum status st = handover_is_offered()
+                         ? reload_check(o, handover_others(), &why)
+                         : ST_OK;
+    if (st == ST_OK) {
+        st = mounts_check_map(fs_options->usermap, o->mounts, o->mounts_count,
+                              &why);
+    }
+    if (st == ST_OK) {
+        st = paths_make_parents(o->data_dir, &why);
+    }
+    if (st == ST_OK && o->wal_dir[0] != '\0') {
+        st = wal_dir_place(o->data_dir, o->wal_dir, &why);
+    }
+    if (st == ST_OK) {
+        st = server_tls_open(o, ret, &why);
+    }
+    if (st == ST_OK && handover_is_offered()) {
+        st = reload_check_certificates(o, ret, handover_others(), &why);
+    }
+    return st == ST_OK ? ST_OK : cannot_start(o, st, &why, reterr);
+}
+
+static enum status start_node(struct server *s, struct fault *reterr)
+{
+    struct node_options options;
+    node_options_default(&options);
+    server_options_to_node(s->options, &options);
+    struct fault why;
+    options.peer_tls =
+        (struct peer_tls){.here = s->tls->peers,
+                          .there = s->tls->connected,
+                          .from_anywhere = s->options->tls.any_peer_address};
+    options.taking_over = progress_moved;
+    progress_begin("taking over from etcd", NULL);
+    enum status st = node_start(s->loop, &options, node_is_ready,
+                                node_has_failed, s, &s->node, &why);
+    progress_end();
+    if (st != ST_OK) {
+        s->node = NULL;
+        return cannot_start(s->options, st, &why, reterr);
+    }
+    if (s->mounted->count > 0) {
+        s->fs_options.auth = node_auth(s->node);
+        s->fs_options.host = &s->host; /* which knows its clients later */
+        st = mounts_take(s->loop, node_kv(s->node), s->options->mounts,
+                         s->options->mounts_count, &s->fs_options, s->mounted,
+                         &s->mounts, reterr);
+    }
+    if (st == ST_OK && !s->options->initial_check) {
+        st = open_clients(s, reterr);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    log_info("member '%s' runs with its data in '%s'; waiting for a leader",
+             options.name, options.data_dir);
+    return ST_OK;
+}
+
+static void finish(struct server *s)
+{
+    initial_check_free(s->check);
+    clients_close(s->clients);
+    mounts_free(s->mounts);
+    signals_unwatch();
+    notify_free(s->notify);
+    node_stop(s->node);
+    clients_free(s->clients);
+    stop_waiting_for_successor(s);
+    loop_timer_free(s->leader_timeout);
+    loop_timer_free(s->patience);
+    loop_hook_remove(&s->hook);
+    loop_free(s->loop);
+}
+
+/* Memtables and the pages of a flush come and go by the megabyte.  By itself
+ * glibc asks the kernel for them page by page, and gives them back at once. */
+static void keep_some_memory(void)
+{
+#ifdef M_TOP_PAD
+    (void)mallopt(M_TOP_PAD, 4 << 20);
+    (void)mallopt(M_MMAP_THRESHOLD, 4 << 20);
+    (void)mallopt(M_TRIM_THRESHOLD, 32 << 20);
+#endif
+}
+
+/* is_reload: the member ran until just now, in this process or the previous
+ * one. *ret_successor: who is to go on with *mounted; pid 0: nobody. */
+static int serve(const struct server_options *given,
+                 const struct fs_options *fs_options,
+                 const struct server_tls *tls, bool is_reload,
+                 struct log_files *log_files, struct handover *mounted,
+                 struct successor *ret_successor)
+{
+    struct server_options o = *given;
+    if (is_reload) { /* these apply to a start only */
+        o.force_new_cluster = false;
+        o.initial_check = false;
+    }
+    struct server s = {.options = &o,
+                       .fs_options = *fs_options,
+                       .tls = tls,
+                       .mounted = mounted};
+    struct fault fault;
+    const struct loop_options loop_options = {.spin_us = o.spin_us};
+    if (loop_new(&loop_options, &s.loop, &fault) != ST_OK) {
+        log_error("cannot start: %s", fault.text);
+        return 1;
+    }
+    log_files_start(log_files, s.loop);
+    s.notify = notify_new(s.loop);
+    enum status st = start_node(&s, &fault);
+    /* Behind the others': what they note is seen in the same round. */
+    s.hook = (struct loop_hook){.run = turn_over, .arg = &s};
+    loop_hook_add(s.loop, &s.hook);
+    if (st == ST_OK) {
+        /* Not before: until the loop runs, a signal simply ends the process,
+         * which harms nothing. */
+        st = signals_watch(s.loop, signalled, &s, mounts_detach, &fault);
+    }
+    if (st == ST_OK) {
+        signals_keep(SIGUSR2);
+    }
+    if (st == ST_OK && is_reload) {
+        s.leader_timeout = loop_timer_new(s.loop, leader_timed_out, &s);
+        loop_timer_at(s.leader_timeout, loop_now_ns() + LEADER_TIMEOUT_NS);
+    }
+    if (st != ST_OK) {
+        log_error("%s", fault.text);
+        /* systemd does not retry after 2. A retry would force the new cluster
+         * as soon as the others are unreachable for a moment. */
+        s.exit_status = o.force_new_cluster && st == ST_EXISTS ? 2 : 1;
+    } else {
+        loop_run(s.loop);
+    }
+    log_files_stop(log_files);
+    const bool hands_over = s.hands_over && s.successor.pid != 0 &&
+                            s.exit_status == 0 &&
+                            mounts_pause(s.mounts) == FS_QUIET;
+    if (hands_over && mounts_hand_over(s.mounts, mounted, &fault) != ST_OK) {
+        log_error("%s", fault.text);
+    }
+    finish(&s);
+    if (hands_over) {
+        *ret_successor = s.successor;
+    } else if (st == ST_OK) {
+        log_info("stopped");
+    }
+    if (!hands_over && s.successor.pid != 0) {
+        handover_cancel(&s.successor);
+    }
+    return s.exit_status;
+}
+
+/* --- one process after another --- */
+
+static void wait_for_successor(const struct successor *s)
+{
+    notify_alive();
+    if (signals_came()) {
+        (void)kill(s->pid, SIGTERM);
+    }
+}
+
+/* Mounts that neither this process nor another one serves. */
+static void take_away(struct handover *mounted)
+{
+    for (size_t i = 0; i < mounted->count; i++) {
+        fs_detach(mounted->mounts[i].path);
+    }
+}
+
+/* The new process serves the mounts. */
+static void leave_to(struct successor *next, struct handover *mounted)
+{
+    notify_successor(next->pid);
+    log_info("process %ld serves the mounts", (long)next->pid);
+    handover_fini(mounted);
+    if (signals_came()) {
+        /* A service manager that is stopping waits for this process only. */
+        (void)kill(next->pid, SIGTERM);
+        handover_wait(next);
+    }
+    handover_release(next);
+}
+
+/* The keys stay loaded throughout: when a reload fails, this process resumes
+ * with them, whatever their files hold by then. */
+static int serve_on(const struct server_options *o,
+                    const struct fs_options *fs_options,
+                    struct log_files *log_files)
+{
+    struct handover mounted = {.count = 0};
+    struct server_tls tls = {.clients = NULL};
+    struct fault why;
+    int exit_status = 0;
+    bool is_reload = handover_is_offered();
+    capabilities_reduce(); /* before there are threads */
+    keep_some_memory();
+    if (prepare(o, fs_options, &tls, &why) != ST_OK ||
+        (is_reload && handover_receive(&mounted, &why) != ST_OK)) {
+        log_error("%s", why.text);
+        server_tls_close(&tls);
+        return 1;
+    }
+    for (bool more = true; more; is_reload = true) {
+        struct successor next = {.pid = 0};
+        exit_status =
+            serve(o, fs_options, &tls, is_reload, log_files, &mounted, &next);
+        more = false;
+        if (next.pid == 0) {
+            break;
+        }
+        if (handover_give(&next, &mounted, HANDOVER_TIMEOUT_S,
+                          wait_for_successor)) {
+            leave_to(&next, &mounted);
+        } else if (signals_came()) {
+            log_info("stopped");
+        } else {
+            log_error("the new process has ended before it served the mounts, "
+                      "or was killed after %d s; this one goes on",
+                      HANDOVER_TIMEOUT_S);
+            more = true;
+        }
+    }
+    server_tls_close(&tls);
+    if (!handover_is_offered()) { /* or who offers them takes them back */
+        take_away(&mounted);
+    }
+    handover_fini(&mounted);
+    return exit_status;
+}
+
+/* --- before the start --- */
+
+static void warn_line(void *arg, const char *line)
+{
+    (void)arg;
+    log_warn("%s", line);
+}
+
+static void warn_unknown(void *arg, const char *name)
+{
+    (void)arg;
+    log_warn("%s: no flag has this variable; it is ignored", name);
+}
+
+static enum status check_places(const struct server_options *o,
+                                struct fault *reterr)
+{
+    struct path_needed needed[LOG_OUTPUTS_MAX + 1 + SERVER_TLS_FILES_MAX];
+    const char *files[SERVER_TLS_FILES_MAX];
+    const size_t files_count = server_tls_files(o, files);
+    size_t count = 0;
+    for (size_t i = 0; i < files_count; i++) {
+        needed[count++] =
+            (struct path_needed){.what = "a certificate, key or list",
+                                 .path = files[i],
+                                 .advice = "put it elsewhere"};
+    }
+    if (o->wal_dir[0] != '\0') {
+        needed[count++] =
+            (struct path_needed){.what = "the directory of the log",
+                                 .path = o->wal_dir,
+                                 .advice = "give another --wal-dir",
+                                 .is_data = true};
+    }
+    for (size_t i = 0; i < o->log_outputs_count; i++) {
+        if (server_options_is_log_file(o->log_outputs[i])) {
+            needed[count++] =
+                (struct path_needed){.what = "the log",
+                                     .path = o->log_outputs[i],
+                                     .advice = "give another --log-outputs"};
+        }
+    }
+    const struct paths paths = {.data_dir = o->data_dir,
+                                .needed = needed,
+                                .needed_count = count,
+                                .mounts = o->mounts,
+                                .mounts_count = o->mounts_count};
+    enum status st = paths_check(&paths, reterr);
+    for (size_t i = 0;
+         st == ST_OK && i < o->mounts_count && !handover_is_offered(); i++) {
+        st = fs_mount_check(o->mounts[i], reterr);
+    }
+    return st;
+}
+
+static void warn_about_places(const struct server_options *o)
+{
+    if (o->mounts_count == 0 && o->listen_client_urls[0] == '\0') {
+        log_warn("neither --mount nor --listen-client-urls names a place "
+                 "where the keystore is served");
+    }
+    for (size_t i = 0; i < o->mounts_count; i++) {
+        if (!handover_is_offered() && paths_hides_files(o->mounts[i])) {
+            log_warn("'%s' is not empty: its files are hidden while it is "
+                     "mounted",
+                     o->mounts[i]);
+        }
+    }
+    if (o->quota_bytes > (UINT64_C(8) << 30) && o->quota_bytes != UINT64_MAX) {
+        log_warn("--quota-backend-bytes is more than the 8 GiB that etcd "
+                 "recommends at most");
+    }
+}
+
+/* Pages stay once they are there: nobody waits for them to come back from a
+ * disk.  Not all of them at once: the store's map is larger than any memory. */
+static enum status stay_in_memory(struct fault *reterr)
+{
+    struct rlimit limit = {RLIM_INFINITY, RLIM_INFINITY};
+    if (setrlimit(RLIMIT_MEMLOCK, &limit) != 0 &&
+        (getrlimit(RLIMIT_MEMLOCK, &limit) != 0 ||
+         limit.rlim_cur != RLIM_INFINITY)) {
+        return fault_set(reterr, ST_DENIED,
+                         "--memory-mlock needs an unlimited RLIMIT_MEMLOCK "
+                         "(ulimit -l unlimited, LimitMEMLOCK=infinity)");
+    }
+    return mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) == 0
+               ? ST_OK
+               : fault_sys(reterr, errno, "--memory-mlock cannot be done");
+}
+
+/* 2 for flags that are wrong, 1 for places that are. */
+static int run(const struct flags *f, const struct server_options *o,
+               char *const *environment)
+{
+    struct fault fault;
+    struct fs_options fs_options;
+    fs_options_default(&fs_options);
+    enum status st = fs_options_parse(o->mount_options, &fs_options, &fault);
+    if (st != ST_OK) {
+        (void)fprintf(stderr, "keelfs server: --mount-options: %s\n",
+                      fault.text);
+        return 2;
+    }
+    struct log_files *log_files = NULL;
+    log_set_level(o->log_level);
+    st = check_places(o, &fault);
+    if (st == ST_OK) {
+        st = log_files_open(o, &log_files, &fault);
+    }
+    if (st != ST_OK) {
+        log_error("%s", fault.text);
+        return 1;
+    }
+    /* It passed before the log was open; now the warnings go there. */
+    must(flags_review(f, warn_line, NULL, NULL) == ST_OK);
+    flags_each_unknown_variable(f, environment, warn_unknown, NULL);
+    for (size_t i = 0; i < o->notes_count; i++) {
+        log_warn("%s", o->notes[i]);
+    }
+    if (o->in_memory && stay_in_memory(&fault) != ST_OK) {
+        log_warn("the process may be swapped out: %s", fault.text);
+    }
+    warn_about_places(o);
+    server_tls_warn(o);
+    const int exit_status = serve_on(o, &fs_options, log_files);
+    log_files_free(log_files);
+    return exit_status;
+}
+
+/* The file is named on the command line or in the environment. */
+static enum status read_file(struct flags *f, char *const *environment,
+                             struct fault *reterr)
+{
+    static const char variable[] = "ETCD_CONFIG_FILE=";
+    const char *path = flags_text(f, "config-file");
+    for (; path[0] == '\0' && *environment != NULL; environment++) {
+        if (strncmp(*environment, variable, sizeof variable - 1) == 0) {
+            path = *environment + sizeof variable - 1;
+        }
+    }
+    return path[0] != '\0' ? flags_read_file(f, path, reterr) : ST_OK;
+}
+
+static void no_line(void *arg, const char *line)
+{
+    (void)arg;
+    (void)line;
+}
+
+static int refuse(const struct fault *fault)
+{
+    (void)fprintf(stderr, "keelfs server: %s\nSee 'keelfs server --help'.\n",
+                  fault->text);
+    return 2;
+}
+
+int server_main(int argc, char *const *argv, char *const *environment)
+{
+    struct flags f;
+    struct fault fault;
+    struct server_options o = {0};
+    int exit_status = 0;
+    (void)signal(SIGUSR2,
+                 SIG_IGN); /* a reload must not kill a starting server */
+    if (handover_is_offered()) {
+        handover_close_inherited();
+    }
+    flags_init(&f, server_flags, server_flags_count);
+    enum status st = flags_read_line(&f, argc, argv, &fault);
+    if (st == ST_OK && f.help) {
+        help_server(server_flags, server_flags_count);
+        goto out;
+    }
+    if (st == ST_OK && f.version) {
+        help_version();
+        goto out;
+    }
+    if (st == ST_OK) {
+        st = read_file(&f, environment, &fault);
+    }
+    if (st == ST_OK) {
+        st = flags_read_environment(&f, environment, &fault);
+    }
+    if (st == ST_OK) {
+        st = flags_review(&f, no_line, NULL, &fault);
+    }
+    if (st == ST_OK) {
+        st = server_options_from(&f, &o, &fault);
+    }
+    (void)signal(SIGPIPE, SIG_IGN); /* the log's reader may go away */
+    exit_status = st == ST_OK ? run(&f, &o, environment) : refuse(&fault);
+out:
+    server_options_fini(&o);
+    flags_fini(&f);
+    return exit_status;
+}

@@ -1,0 +1,294 @@
+/* Snapshot files: looked at, and turned into the data directory of a new
+ * cluster.  Names of flags, defaults and output are
+ * those of etcdctl and etcdutl. */
+
+#include "cmd/server/snapshot.h"
+
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cmd/common/progress.h"
+#include "cmd/flags/flag_value.h"
+#include "cmd/flags/flags.h"
+#include "lib/base/must.h"
+#include "node/bootstrap/identity.h"
+#include "node/snapshot/restore.h"
+
+#define ROW(kind, name, normal, choices, group, help)                          \
+    {                                                                          \
+        name, FLAG_##kind, normal, choices, FLAG_USED, "", group, help         \
+    }
+
+/* --- command lines: one file, and flags --- */
+
+struct command {
+    const char *name, *usage;
+    const struct flag *table;
+    size_t count;
+    int (*run)(const struct flags *f, const char *file);
+};
+
+static bool takes_a_word(const struct command *c, const char *word)
+{
+    const char *name = word + strspn(word, "-");
+    for (size_t i = 0; i < c->count; i++) {
+        if (strcmp(c->table[i].name, name) == 0) {
+            return c->table[i].kind != FLAG_BOOL;
+        }
+    }
+    return false;
+}
+
+/* Takes the one word that is no flag out of the line; NULL: there is none, or
+ * more than one. */
+static const char *take_file(const struct command *c, int *argc, char **argv)
+{
+    const char *file = NULL;
+    int kept = 0;
+    for (int i = 0; i < *argc; i++) {
+        char *word = argv[i];
+        if (word[0] != '-' || word[1] == '\0') {
+            if (file != NULL) {
+                return NULL;
+            }
+            file = word;
+            continue;
+        }
+        argv[kept++] =
+            strcmp(word, "-w") == 0 ? (char *)(uintptr_t) "--write-out" : word;
+        if (takes_a_word(c, argv[kept - 1]) && i + 1 < *argc) {
+            argv[kept++] = argv[++i];
+        }
+    }
+    *argc = kept;
+    return file;
+}
+
+static int fail(const struct command *c, const char *text)
+{
+    (void)fprintf(stderr, "keelfs snapshot %s: %s\n", c->name, text);
+    return 1;
+}
+
+static int usage(const struct command *c, FILE *to, int exit_status)
+{
+    (void)fprintf(to, "Usage: keelfs snapshot %s\n", c->usage);
+    for (size_t i = 0; to == stdout && i < c->count; i++) {
+        const struct flag *row = &c->table[i];
+        (void)fprintf(to, "  --%s\n      %s%s%s%s%s\n", row->name, row->help,
+                      row->choices[0] != '\0' ? ": " : "", row->choices,
+                      row->normal[0] != '\0' ? "; default " : "", row->normal);
+    }
+    return exit_status;
+}
+
+static int run_command(const struct command *c, int argc, char *const *argv)
+{
+    struct flags f;
+    struct fault fault;
+    char **words = xcalloc((size_t)argc + 1, sizeof *words);
+    for (int i = 0; i < argc; i++) {
+        words[i] = argv[i];
+    }
+    const char *file = take_file(c, &argc, words);
+    int exit_status;
+    flags_init(&f, c->table, c->count);
+    const enum status st = flags_read_line(&f, argc, words, &fault);
+    if (st == ST_OK && f.help) {
+        exit_status = usage(c, stdout, 0);
+    } else if (st != ST_OK) {
+        (void)fail(c, fault.text);
+        exit_status = 2;
+    } else if (file == NULL) {
+        (void)fail(c, "give the name of one file");
+        exit_status = usage(c, stderr, 2);
+    } else {
+        exit_status = c->run(&f, file);
+    }
+    flags_fini(&f);
+    free(words);
+    return exit_status;
+}
+
+/* --- status --- */
+
+static const struct flag status_flags[] = {
+    ROW(CHOICE, "write-out", "simple", "simple table json fields", "",
+        "form of the output"),
+};
+
+static void print_status(const char *form, const struct snapshot_file_info *i)
+{
+    const unsigned hash = i->hash;
+    const long long revision = i->head.revision;
+    const unsigned long long keys = i->head.keys_count;
+    const double mb = (double)i->size / 1e6;
+    if (strcmp(form, "json") == 0) {
+        (void)printf("{\"hash\":%u,\"revision\":%lld,\"totalKey\":%llu,"
+                     "\"totalSize\":%llu}\n",
+                     hash, revision, keys, (unsigned long long)i->size);
+    } else if (strcmp(form, "fields") == 0) {
+        (void)printf("\"Hash\" : %u\n\"Revision\" : %lld\n\"Keys\" : %llu\n"
+                     "\"Size\" : %llu\n\"CompactRevision\" : %lld\n"
+                     "\"Index\" : %llu\n\"Term\" : %llu\n"
+                     "\"ClusterID\" : %llu\n\"MemberID\" : %llu\n",
+                     hash, revision, keys, (unsigned long long)i->size,
+                     (long long)i->head.compact_revision,
+                     (unsigned long long)i->head.index,
+                     (unsigned long long)i->head.term,
+                     (unsigned long long)i->head.identity.cluster_id,
+                     (unsigned long long)i->head.identity.member_id);
+    } else if (strcmp(form, "table") == 0) {
+        (void)printf("+----------+------------+------------+------------+\n"
+                     "|   HASH   |  REVISION  | TOTAL KEYS | TOTAL SIZE |\n"
+                     "+----------+------------+------------+------------+\n"
+                     "| %08x | %10lld | %10llu | %7.1f MB |\n"
+                     "+----------+------------+------------+------------+\n",
+                     hash, revision, keys, mb);
+    } else {
+        (void)printf("%08x, %lld, %llu, %.1f MB\n", hash, revision, keys, mb);
+    }
+}
+
+static int run_status(const struct flags *f, const char *file)
+{
+    struct fault fault;
+    struct snapshot_file_info info;
+    const struct restore_progress progress = {.moved = progress_moved};
+    progress_begin("verifying", NULL);
+    const enum status st = snapshot_file_check(file, &progress, &info, &fault);
+    progress_end();
+    if (st != ST_OK) {
+        (void)fprintf(stderr, "keelfs snapshot status: %s\n", fault.text);
+        return 1;
+    }
+    print_status(flags_text(f, "write-out"), &info);
+    return 0;
+}
+
+/* --- restore --- */
+
+static const struct flag restore_flags[] = {
+    ROW(TEXT, "data-dir", "", "", "",
+        "the new data directory; without it, the name with '.etcd' behind it"),
+    ROW(TEXT, "name", "default", "", "", "name of the member"),
+    ROW(WORDS, "initial-cluster", "default=http://localhost:2380", "", "",
+        "the new cluster's members: name=URL, separated by commas"),
+    ROW(TEXT, "initial-cluster-token", "etcd-cluster", "", "",
+        "what tells this cluster from others with the same members"),
+    ROW(URLS, "initial-advertise-peer-urls", "http://localhost:2380", "", "",
+        "this member's URLs for the others, as in initial-cluster"),
+    ROW(BOOL, "skip-hash-check", "false", "", "",
+        "accept a file whose SHA-256 is wrong; its contents are verified "
+        "still"),
+    ROW(COUNT, "bump-revision", "0", "", "",
+        "how much higher the revision is to be than the snapshot's"),
+    ROW(BOOL, "mark-compacted", "false", "", "",
+        "history up to there is compacted, so that watches and caches notice"),
+};
+
+static bool has_all(const char *list, const char *parts)
+{
+    const char *part;
+    size_t size;
+    while ((part = flag_value_part(&parts, &size)) != NULL) {
+        if (!flag_value_has_part(list, part, size)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static enum status check_own_urls(const struct restore_options *o,
+                                  const char *own, struct fault *reterr)
+{
+    char addresses[IDENTITY_ADDRESSES_MAX];
+    struct identity *id = xcalloc(1, sizeof *id);
+    enum status st = identity_derive(o->name, o->cluster_token,
+                                     o->initial_cluster, id, reterr);
+    if (st == ST_OK) {
+        st = identity_strip_urls(own, addresses, sizeof addresses, reterr);
+    }
+    for (size_t i = 0; st == ST_OK && i < id->voters_count; i++) {
+        if (id->voters[i] == id->member_id &&
+            !(has_all(id->addresses[i], addresses) &&
+              has_all(addresses, id->addresses[i]))) {
+            st = fault_set(reterr, ST_INVALID,
+                           "--initial-cluster '%s' and "
+                           "--initial-advertise-peer-urls '%s' do not agree on "
+                           "the addresses of '%s'",
+                           o->initial_cluster, own, o->name);
+        }
+    }
+    free(id);
+    return st;
+}
+
+static enum status restore(const struct flags *f,
+                           const struct restore_options *o,
+                           struct restore_result *ret, struct fault *reterr)
+{
+    if (o->mark_compacted != (o->bump_revision > 0)) {
+        return fault_set(
+            reterr, ST_INVALID,
+            "--bump-revision and --mark-compacted belong together: "
+            "give both or neither");
+    }
+    const enum status st =
+        check_own_urls(o, flags_text(f, "initial-advertise-peer-urls"), reterr);
+    return st == ST_OK ? restore_snapshot(o, ret, reterr) : st;
+}
+
+static int run_restore(const struct flags *f, const char *file)
+{
+    struct fault fault;
+    struct restore_result result;
+    const char *name = flags_text(f, "name");
+    char own[512];
+    (void)snprintf(own, sizeof own, "%s.etcd", name);
+    const char *data_dir = flags_text(f, "data-dir");
+    const struct restore_options o = {
+        .file = file,
+        .data_dir = data_dir[0] != '\0' ? data_dir : own,
+        .name = name,
+        .initial_cluster = flags_text(f, "initial-cluster"),
+        .cluster_token = flags_text(f, "initial-cluster-token"),
+        .skip_hash_check = flags_bool(f, "skip-hash-check"),
+        .bump_revision = (uint64_t)flags_int(f, "bump-revision"),
+        .mark_compacted = flags_bool(f, "mark-compacted"),
+        .progress = {.moved = progress_moved}};
+    progress_begin("restoring", NULL);
+    const enum status st = restore(f, &o, &result, &fault);
+    progress_end();
+    if (st != ST_OK) {
+        (void)fprintf(stderr, "keelfs snapshot restore: %s\n", fault.text);
+        return 1;
+    }
+    (void)printf(
+        "restored %llu keys at revision %lld into '%s', as member %llx "
+        "of cluster %llx\n",
+        (unsigned long long)result.keys_count, (long long)result.revision,
+        o.data_dir, (unsigned long long)result.member_id,
+        (unsigned long long)result.cluster_id);
+    return 0;
+}
+
+/* --- which one --- */
+
+int snapshot_status_main(int argc, char *const *argv)
+{
+    static const struct command status = {
+        "status", "status FILE [-w simple|table|json|fields]", status_flags,
+        count_of(status_flags), run_status};
+    return run_command(&status, argc, argv);
+}
+
+int snapshot_restore_main(int argc, char *const *argv)
+{
+    static const struct command restore_it = {
+        "restore", "restore FILE --data-dir DIR [flags]", restore_flags,
+        count_of(restore_flags), run_restore};
+    return run_command(&restore_it, argc, argv);
+}

@@ -1,0 +1,156 @@
+/* Datagrams to the service manager. */
+
+#include "cmd/server/systemd.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/time.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "cmd/flags/flag_value.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+
+struct notify {
+    struct loop *loop;
+    int fd;
+    struct sockaddr_un to;
+    socklen_t to_size;
+    struct loop_timer *watchdog; /* NULL: nobody watches */
+    int64_t every_ns;
+};
+
+static bool tell(const struct notify *n, const char *line)
+{
+    const ssize_t size = (ssize_t)strlen(line);
+    return n == NULL ||
+           sendto(n->fd, line, (size_t)size, MSG_NOSIGNAL,
+                  (const struct sockaddr *)&n->to, n->to_size) == size;
+}
+
+static void still_turning(void *arg)
+{
+    struct notify *n = arg;
+    (void)tell(n, "WATCHDOG=1"); /* it finds out itself what it missed */
+    loop_timer_at(n->watchdog, loop_now_ns() + n->every_ns);
+}
+
+/* In half of the time that may pass, as sd_watchdog_enabled(3) advises. */
+static void start_watchdog(struct notify *n)
+{
+    const char *time = getenv("WATCHDOG_USEC");
+    const char *pid = getenv("WATCHDOG_PID");
+    int64_t usec = 0;
+    int64_t whose = getpid();
+    if (time == NULL || !flag_value_int(time, &usec) || usec <= 0 ||
+        (pid != NULL && !flag_value_int(pid, &whose)) || whose != getpid()) {
+        return;
+    }
+    n->every_ns = usec < INT64_MAX / 1000 ? usec * 500 : INT64_MAX / 2;
+    n->watchdog = loop_timer_new(n->loop, still_turning, n);
+    still_turning(n);
+}
+
+/* "/path", or "@name" of a socket without a file. */
+static bool address_of(const char *text, struct sockaddr_un *ret,
+                       socklen_t *ret_size)
+{
+    const size_t size = strlen(text);
+    *ret = (struct sockaddr_un){.sun_family = AF_UNIX};
+    if ((text[0] != '/' && text[0] != '@') || size < 2 ||
+        size >= sizeof ret->sun_path) {
+        return false;
+    }
+    memcpy(ret->sun_path, text, size);
+    if (text[0] == '@') {
+        ret->sun_path[0] = '\0';
+    }
+    *ret_size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + size +
+                            (text[0] == '/'));
+    return true;
+}
+
+/* NULL: there is no manager. */
+static struct notify *connect_to_manager(void)
+{
+    const char *text = getenv("NOTIFY_SOCKET");
+    /* A manager that does not read must not stop the server for good. */
+    const struct timeval patience = {.tv_sec = 1};
+    if (text == NULL || text[0] == '\0') {
+        return NULL;
+    }
+    struct notify *n = xcalloc(1, sizeof *n);
+    n->fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (n->fd < 0 || !address_of(text, &n->to, &n->to_size)) {
+        log_warn("NOTIFY_SOCKET is '%s', which is no unix socket", text);
+        notify_free(n);
+        return NULL;
+    }
+    (void)setsockopt(n->fd, SOL_SOCKET, SO_SNDTIMEO, &patience,
+                     sizeof patience);
+    return n;
+}
+
+struct notify *notify_new(struct loop *l)
+{
+    struct notify *n = connect_to_manager();
+    if (n != NULL) {
+        n->loop = l;
+        start_watchdog(n);
+    }
+    return n;
+}
+
+static void tell_once(const char *line)
+{
+    struct notify *n = connect_to_manager();
+    (void)tell(n, line);
+    notify_free(n);
+}
+
+void notify_alive(void)
+{
+    if (getenv("WATCHDOG_USEC") != NULL) {
+        tell_once("WATCHDOG=1");
+    }
+}
+
+void notify_successor(pid_t pid)
+{
+    char line[64];
+    (void)snprintf(line, sizeof line, "MAINPID=%ld", (long)pid);
+    /* The new process's first WATCHDOG=1 was ignored, and its next one is half
+     * a period away. */
+    notify_alive();
+    tell_once(line);
+}
+
+void notify_ready(struct notify *n)
+{
+    if (!tell(n, "READY=1")) {
+        log_warn("the service manager is not told that the server is ready: %s",
+                 strerror(errno));
+    }
+}
+
+void notify_stopping(struct notify *n)
+{
+    (void)tell(n, "STOPPING=1"); /* it sees the end itself */
+}
+
+void notify_free(struct notify *n)
+{
+    if (n != NULL) {
+        loop_timer_free(n->watchdog);
+        if (n->fd >= 0) {
+            (void)close(n->fd);
+        }
+        free(n);
+    }
+}

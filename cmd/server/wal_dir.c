@@ -1,0 +1,164 @@
+/* The link from the data directory to the log. */
+
+#include "cmd/server/wal_dir.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/server/options/paths.h"
+#include "lib/base/disk.h"
+#include "lib/base/log.h"
+
+static enum status make(const char *path, struct fault *reterr)
+{
+    const enum status st = paths_make_parents(path, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    return mkdir(path, 0700) == 0 || errno == EEXIST
+               ? ST_OK
+               : fault_sys(reterr, errno, "cannot make the directory '%s'",
+                           path);
+}
+
+/* Where the log is now; "" when it is nowhere, or was moved away. */
+static enum status find(const char *link, const char *wanted, char *ret,
+                        size_t size, struct fault *reterr)
+{
+    struct stat info;
+    char target[PATH_MAX];
+    ret[0] = '\0';
+    if (stat(link, &info) == 0) {
+        return paths_resolve(link, ret, size, reterr);
+    }
+    const int error = errno;
+    const ssize_t length = readlink(link, target, sizeof target - 1);
+    if (error != ENOENT) {
+        return fault_sys(reterr, error, "cannot look at '%s'", link);
+    }
+    if (length < 0) {
+        return ST_OK; /* a new member */
+    }
+    target[length] = '\0';
+    if (strcmp(target, wanted) == 0) {
+        return fault_set(reterr, ST_NOT_FOUND,
+                         "the log of this member was in '%s', which is gone: "
+                         "is its disk mounted?",
+                         wanted);
+    }
+    return unlink(link) == 0
+               ? ST_OK
+               : fault_sys(reterr, errno, "cannot remove '%s'", link);
+}
+
+/* --- taking over from etcd --- */
+
+/* A file of etcd's log: "%016x-%016x.wal". */
+static bool has_etcds_log(const char *path)
+{
+    DIR *dir = opendir(path);
+    const struct dirent *entry;
+    bool found = false;
+    while (dir != NULL && !found && (entry = readdir(dir)) != NULL) {
+        const char *name = entry->d_name;
+        found = strlen(name) == 37 && name[16] == '-' &&
+                strcmp(name + 33, ".wal") == 0;
+    }
+    if (dir != NULL) {
+        (void)closedir(dir);
+    }
+    return found;
+}
+
+/* etcd has its log in --wal-dir, or in DATA/member/wal, where it is looked for.
+ * It stays where it is, and ours is in the data directory. */
+static enum status beside_etcds(const char *data, const char *wanted,
+                                bool *ret_done, struct fault *reterr)
+{
+    char store[PATH_MAX + 8], member[PATH_MAX + 8], link[PATH_MAX + 16];
+    char now[PATH_MAX];
+    (void)snprintf(store, sizeof store, "%s/store", data);
+    (void)snprintf(member, sizeof member, "%s/member", data);
+    (void)snprintf(link, sizeof link, "%s/wal", member);
+    const bool is_new = access(member, F_OK) == 0 && access(store, F_OK) != 0;
+    *ret_done = has_etcds_log(wanted);
+    if (!*ret_done && is_new) {
+        return fault_set(reterr, ST_INVALID,
+                         "'%s' has etcd's log, and --wal-dir '%s' has not: "
+                         "start without --wal-dir; to have the log there "
+                         "later, stop the member, and mv '%s/wal' '%s'",
+                         member, wanted, data, wanted);
+    }
+    if (!*ret_done) {
+        return ST_OK;
+    }
+    if (is_new && symlink(wanted, link) != 0) {
+        const enum status st =
+            errno != EEXIST ? fault_sys(reterr, errno,
+                                        "cannot make the link "
+                                        "'%s'",
+                                        link)
+                            : paths_resolve(link, now, sizeof now, reterr);
+        if (st != ST_OK || strcmp(now, wanted) != 0) {
+            return st != ST_OK
+                       ? st
+                       : fault_set(reterr, ST_INVALID,
+                                   "both '%s' and --wal-dir '%s' have a log of "
+                                   "etcd's: move the older one away",
+                                   link, wanted);
+        }
+    }
+    log_warn("--wal-dir '%s' has etcd's log, which stays as it is: the log of "
+             "this member is in '%s/wal'",
+             wanted, data);
+    return ST_OK;
+}
+
+enum status wal_dir_place(const char *data_dir, const char *wal_dir,
+                          struct fault *reterr)
+{
+    char link[PATH_MAX], now[PATH_MAX], wanted[PATH_MAX], data[PATH_MAX];
+    enum status st = make(data_dir, reterr);
+    if (st == ST_OK) {
+        st = paths_resolve(data_dir, data, sizeof data, reterr);
+    }
+    if (st == ST_OK) {
+        st = paths_resolve(wal_dir, wanted, sizeof wanted, reterr);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    if (paths_is_below(wanted, data)) {
+        log_warn("--wal-dir '%s' is in the data directory: the log is in "
+                 "'%s/wal' there",
+                 wal_dir, data_dir);
+        return ST_OK;
+    }
+    if (snprintf(link, sizeof link, "%s/wal", data) >= (int)sizeof link) {
+        return fault_set(reterr, ST_INVALID, "the path '%s' is too long", data);
+    }
+    bool done = false;
+    st = beside_etcds(data, wanted, &done, reterr);
+    if (st == ST_OK && !done) {
+        st = find(link, wanted, now, sizeof now, reterr);
+    }
+    if (st != ST_OK || done || strcmp(now, wanted) == 0) {
+        return st;
+    }
+    if (now[0] != '\0') {
+        return fault_set(reterr, ST_INVALID,
+                         "the log of this member is in '%s', and not in "
+                         "--wal-dir '%s': move it there first (mv '%s' '%s')",
+                         now, wal_dir, now, wal_dir);
+    }
+    st = make(wanted, reterr);
+    if (st == ST_OK && symlink(wanted, link) != 0) {
+        st = fault_sys(reterr, errno, "cannot make the link '%s'", link);
+    }
+    return st == ST_OK ? disk_sync_directory(data, reterr) : st;
+}

@@ -1,0 +1,452 @@
+/* The files of .keelfs/log: changes as lines, each once and in order.
+ *
+ * A handle has a watch, which rests while the reader does not keep up and goes
+ * on from where it was.  A read waits for the next change; who has asked for
+ * the end of the file, as tail(1) does, is told that there is no more yet.
+ *
+ * A change in a directory that was closed to the reader then has no line. */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "fs/control/changelog_text.h"
+#include "fs/control/history.h"
+#include "fs/control/line_filter.h"
+#include "fs/core/access/users.h"
+#include "fs/core/attr.h"
+#include "fs/core/fh_table.h"
+#include "fs/core/path.h"
+#include "fs/core/serialize.h"
+#include "fs/core/target.h"
+#include "lib/base/must.h"
+
+/* Bytes nobody has read, then it rests; read ones, for who seeks back. */
+#define WAITING_MAX ((size_t)4 << 20)
+#define KEPT        ((size_t)1 << 20)
+#define LOOK_NS     10000000LL
+
+struct fs_log {
+    struct kv_watch watch;    /* of `key` to `end` */
+    struct kv_watch sentinel; /* see pause_watch() */
+    bool has_sentinel;
+    struct buf key, end;
+    struct fs *fs;
+    fuse_ino_t id;
+    uint32_t opener;         /* its thread group */
+    struct fs_reader reader; /* whose that is */
+    struct fs_filter
+        *filter; /* lines on their way to the text; NULL: stopped */
+    struct fs_past_file *file; /* its text: the stream from `offset` on */
+    uint64_t offset;
+    uint64_t counted; /* bytes, in fs->logs_bytes */
+    int64_t next;     /* revision that is not told yet */
+    enum { RESTS, WATCHES, ENDED } state;
+    enum status why; /* it has ended */
+    bool grows;      /* reads end where there is no more yet */
+    int64_t until;   /* the end is not before this revision */
+    struct list readers;
+    struct fs_timer look;
+};
+
+/* What the file had with that value decides, as in at/. */
+static bool may_read(const struct fs_log *l, const struct kv_item *item)
+{
+    struct stat attr;
+    fs_attr_of_item(l->fs, item, &attr);
+    return fs_reader_may(&l->reader, &attr, R_OK);
+}
+
+static void count_bytes(struct fs_log *l, uint64_t now)
+{
+    l->fs->logs_bytes += now - l->counted;
+    l->counted = now;
+}
+
+static void on_text(void *arg)
+{
+    struct fs_log *l = arg;
+    count_bytes(l, l->file->text.capacity + fs_filter_bytes(l->filter));
+    fs_call_wake(&l->readers);
+}
+
+static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
+{
+    const int64_t revision = e.item.mod_revision;
+    if (!fs_sees_all(
+            l->reader.uid)) { /* it may have come from a closed place */
+        e.moved_from = e.moved_to = BYTES_NONE;
+    }
+    buf_clear(line);
+    fs_log_line(&e, may_read(l, &e.item), line);
+    /* A deletion may take the directories along. */
+    fs_filter_add(l->filter, e.item.key,
+                  e.type == KV_EVENT_DELETE ? revision - 1 : revision, revision,
+                  buf_bytes(line));
+}
+
+static void set_ended(struct fs_log *l, enum status why)
+{
+    l->state = ENDED;
+    l->why = why;
+    fs_call_wake(&l->readers);
+}
+
+static void ignore_events(struct kv_watch *w, const struct kv_event *events,
+                          size_t count, struct kv_header header)
+{
+    (void)w;
+    (void)events;
+    (void)count;
+    (void)header;
+}
+
+static void on_sentinel_end(struct kv_watch *w, enum status why,
+                            int64_t compact)
+{
+    struct fs_log *l = container_of(w, struct fs_log, sentinel);
+    (void)compact;
+    l->has_sentinel = false;
+    set_ended(l, why);
+}
+
+static void remove_sentinel(struct fs_log *l)
+{
+    if (l->has_sentinel) {
+        l->has_sentinel = false;
+        kv_unwatch(l->fs->kv, &l->sentinel);
+    }
+}
+
+/* A remote cluster may be restored meanwhile, which only the end of a watch
+ * reports.  So one stays, on a key that is never written. */
+static void pause_watch(struct fs_log *l)
+{
+    struct kv_status status;
+    kv_unwatch(l->fs->kv, &l->watch);
+    l->state = RESTS;
+    kv_status(l->fs->kv, &status);
+    if (status.role == KV_ROLE_UNKNOWN) {
+        l->sentinel = (struct kv_watch){.keys = {.key = FS_RESERVED},
+                                        .on_events = ignore_events,
+                                        .on_end = on_sentinel_end};
+        l->has_sentinel = true;
+        kv_watch(l->fs->kv, &l->sentinel);
+    }
+}
+
+static void on_events(struct kv_watch *w, const struct kv_event *events,
+                      size_t count, struct kv_header header)
+{
+    struct fs_log *l = container_of(w, struct fs_log, watch);
+    struct buf line = {.size = 0};
+    (void)header;
+    if (l->fs->logs_bytes > FS_LOGS_BYTES_MAX && list_is_empty(&l->readers)) {
+        pause_watch(l); /* they are told when somebody asks */
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        l->next = events[i].item.mod_revision + 1;
+        if (!bytes_starts_with(events[i].item.key, FS_RESERVED)) {
+            add_event(l, events[i], &line);
+        }
+    }
+    buf_fini(&line);
+    if (l->file->text.size + fs_filter_bytes(l->filter) > WAITING_MAX + KEPT) {
+        pause_watch(l);
+    }
+    on_text(l);
+}
+
+static void on_end(struct kv_watch *w, enum status why, int64_t compact)
+{
+    (void)compact;
+    set_ended(container_of(w, struct fs_log, watch), why);
+}
+
+static void on_look(struct fs *fs, struct fs_timer *timer)
+{
+    (void)fs;
+    fs_call_wake(&container_of(timer, struct fs_log, look)->readers);
+}
+
+static void go_on(struct fs_log *l)
+{
+    if (l->state == RESTS) {
+        remove_sentinel(l);
+        l->watch = (struct kv_watch){
+            .keys = {.key = buf_bytes(&l->key), .end = buf_bytes(&l->end)},
+            .start_revision = l->next,
+            .on_events = on_events,
+            .on_end = on_end};
+        l->state = WATCHES;
+        kv_watch(l->fs->kv, &l->watch);
+    }
+}
+
+/* --- opening --- */
+
+static struct fs_log *log_new(struct fs *fs, struct fs_past_file *f)
+{
+    struct fs_log *l = xcalloc(1, sizeof *l);
+    l->fs = fs;
+    l->file = f;
+    l->filter = fs_filter_new(fs, &l->reader, &f->text, on_text, l);
+    l->look.fire = on_look;
+    list_init(&l->readers);
+    return l;
+}
+
+static void opened(struct fs_call *c)
+{
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    struct fs_past_file *f = fs_past_file_new(c->fs);
+    struct fs_log *l = f->log = log_new(c->fs, f);
+    l->id = (fuse_ino_t)c->size;
+    const struct fs_asker who = fs_asker_of(c->req);
+    l->opener = c->fs->system.thread_group(who.thread);
+    fs_reader_of(c->req, &l->reader);
+    l->until = fs_call_revision(c);
+    l->next = c->offset != 0 ? c->offset : l->until + 1;
+    buf_append(&l->key, buf_bytes(&c->target.below));
+    buf_append(&l->end, buf_bytes(&c->target.end));
+    go_on(l);
+    c->file.fh = f->number;
+    c->file.direct_io = 1;
+    if (fuse_reply_open(c->req, &c->file) != 0) {
+        fs_past_file_free(f); /* nobody will release it */
+    }
+    fs_call_replied(c);
+}
+
+void fs_log_open(struct fs_call *c, fuse_ino_t id, const struct fs_past *what)
+{
+    c->size = (size_t)id;
+    buf_clear(&c->target.below);
+    buf_append(&c->target.below, what->key);
+    buf_clear(&c->target.end);
+    if (what->all && what->key.size > 0) {
+        fs_path_end(what->key, &c->target.end);
+    } else if (what->all) { /* %root */
+        buf_append_byte(&c->target.below, 0);
+        buf_append_byte(&c->target.end, 0);
+    }
+    const struct kv_keys keys = {buf_bytes(&c->target.below),
+                                 buf_bytes(&c->target.end)};
+    const struct fs_asker who = fs_asker_of(c->req);
+    if (!fs_users_may(&who, AUTH_READ, &keys)) {
+        fs_reply_errno(c, EACCES); /* a watch has no caller */
+        return;
+    }
+    c->offset = what->revision;
+    /* What now is: all that was acknowledged before is not told. */
+    struct kv_range_spec *range = fs_call_range(c);
+    *range =
+        fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.below)}).range;
+    range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
+    fs_call_ask(c, opened);
+}
+
+/* --- reading --- */
+
+/* Who waits for as long as it takes leaves room for others' calls. */
+static bool is_crowded(const struct fs *fs)
+{
+    return fs->calls_count > fs->calls_max - fs->calls_max / 4;
+}
+
+static void read_on(struct fs_call *c)
+{
+    struct fs_past_file *f = fs_opened(c->fs, c->file.fh);
+    struct fs_log *l = f->log;
+    const uint64_t offset = (uint64_t)c->offset;
+    const struct fs_asker who = fs_asker_of(c->req);
+    const struct kv_keys keys = {buf_bytes(&l->key), buf_bytes(&l->end)};
+    if (!fs_users_may(&who, AUTH_READ, &keys) ||
+        fs_past_is_closed(l->fs, l->reader.uid)) {
+        fs_reply_errno(c, EACCES); /* no longer */
+        return;
+    }
+    if (offset < l->offset) {
+        fs_reply_errno(c, ESPIPE); /* long gone */
+        return;
+    }
+    const struct bytes text = buf_bytes(&f->text);
+    const uint64_t at = offset - l->offset;
+    const struct bytes rest =
+        at < text.size ? bytes_after(text, (size_t)at) : BYTES_NONE;
+    if (rest.size > 0) {
+        fs_reply_bytes(c, (struct bytes){rest.data, rest.size < c->size
+                                                        ? rest.size
+                                                        : c->size});
+        return;
+    }
+    const enum status st =
+        l->filter != NULL ? fs_filter_status(l->filter) : l->why;
+    const bool judged = st != ST_OK || fs_filter_next(l->filter) == 0;
+    if (st == ST_OK && judged) {
+        go_on(l);
+    }
+    const bool all_told = judged && l->state == WATCHES &&
+                          kv_watched(l->fs->kv, &l->watch) >= l->until;
+    if (st != ST_OK || (l->state == ENDED && judged)) {
+        fs_reply_status(c, st != ST_OK ? st : l->why);
+    } else if (l->grows && all_told) {
+        fs_reply_bytes(c, BYTES_NONE);
+    } else if ((c->file.flags & O_NONBLOCK) != 0 || is_crowded(l->fs)) {
+        fs_reply_errno(c, EAGAIN);
+    } else {
+        if (l->grows) {
+            fs_timer_set(l->fs, &l->look, l->fs->now_ns + LOOK_NS);
+        }
+        fs_call_wait(c, &l->readers, read_on);
+    }
+}
+
+/* What was read long ago goes. */
+static void forget_read(struct fs_log *l, uint64_t offset)
+{
+    struct buf *text = &l->file->text;
+    if (offset < l->offset + 2 * KEPT || offset > l->offset + text->size) {
+        return;
+    }
+    const size_t gone = (size_t)(offset - l->offset) - KEPT;
+    memmove(text->data, text->data + gone, text->size - gone);
+    text->size -= gone;
+    l->offset += gone;
+}
+
+void fs_log_read(fuse_req_t req, struct fs_log *l, size_t size, off_t offset,
+                 const struct fuse_file_info *file)
+{
+    struct fs_call *c = fs_call_begin(l->fs, req, FS_CALL_WAITS);
+    if (c == NULL) {
+        return;
+    }
+    fs_timer_stop(l->fs, &c->deadline);
+    forget_read(l, (uint64_t)offset);
+    c->file = *file;
+    c->size = size;
+    c->offset = offset;
+    read_on(c);
+}
+
+static struct fs_log *meant(struct fs *fs, fuse_ino_t id, uint32_t thread)
+{
+    struct fs_log *found = NULL;
+    const uint32_t group = fs->system.thread_group(thread);
+    list_each (at, &fs->past_files) {
+        struct fs_log *l = container_of(at, struct fs_past_file, link)->log;
+        if (l != NULL && l->id == id && l->opener == group && l->grows) {
+            found = l;
+        }
+    }
+    return found;
+}
+
+uint64_t fs_log_size(struct fs *fs, fuse_ino_t id, uint32_t thread,
+                     const struct fuse_file_info *file)
+{
+    struct fs_log *l =
+        file != NULL ? ((struct fs_past_file *)fs_opened(fs, file->fh))->log
+                     : meant(fs, id, thread);
+    if (l == NULL) {
+        return 0;
+    }
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    l->grows = true;
+    l->until = status.header.revision;
+    return l->offset + l->file->text.size;
+}
+
+/* --- the end --- */
+
+void fs_log_end(struct fs_log *l)
+{
+    if (l->state == WATCHES) {
+        kv_unwatch(l->fs->kv, &l->watch);
+    }
+    remove_sentinel(l);
+    fs_timer_stop(l->fs, &l->look);
+    fs_filter_free(l->filter);
+    l->filter = NULL;
+    set_ended(l, ST_STOPPED);
+}
+
+void fs_log_free(struct fs_log *l)
+{
+    fs_log_end(l);
+    count_bytes(l, 0);
+    buf_fini(&l->key);
+    buf_fini(&l->end);
+    free(l);
+}
+
+/* --- to another process --- */
+
+static void carry_log(struct fs_carry *c, struct fs_log *l)
+{
+    CARRY(c, l->key);
+    CARRY(c, l->end);
+    CARRY(c, l->id);
+    CARRY(c, l->opener);
+    CARRY(c, l->reader.uid);
+    CARRY(c, l->reader.gid);
+    CARRY(c, l->reader.groups_count);
+    for (int i = 0; i < l->reader.groups_count && i < FS_READER_GROUPS_MAX;
+         i++) {
+        CARRY(c, l->reader.groups[i]);
+    }
+    CARRY(c, l->offset);
+    /* Lines that wait in the filter are made again.  Only files of one key have
+     * any, so there is one for a revision. */
+    int64_t unjudged = l->filter != NULL ? fs_filter_next(l->filter) : 0;
+    if (unjudged != 0) {
+        CARRY(c, unjudged);
+    } else {
+        CARRY(c, l->next);
+    }
+    CARRY(c, l->state);
+    CARRY(c, l->why);
+    CARRY(c, l->grows);
+    CARRY(c, l->until);
+}
+
+/* Their watches go on with the next revision. */
+void fs_logs_carry(struct fs_carry *c)
+{
+    struct fs *fs = c->fs;
+    const size_t count = fs_carry_list(c, &fs->past_files);
+    struct list *at = &fs->past_files;
+    for (size_t i = 0; i < count; i++) {
+        at = at->next;
+        struct fs_past_file *f =
+            c->loads ? xcalloc(1, sizeof *f)
+                     : container_of(at, struct fs_past_file, link);
+        bool is_log = f->log != NULL;
+        CARRY(c, f->number);
+        CARRY(c, f->text);
+        CARRY(c, is_log);
+        if (is_log) {
+            f->log = c->loads ? log_new(fs, f) : f->log;
+            carry_log(c, f->log);
+        }
+        if (c->loads) {
+            f->fs = fs;
+            fs_opened_put(fs, f->number, f);
+            list_push(&fs->past_files, &f->link);
+            at = &f->link;
+        }
+        if (c->loads && is_log) {
+            f->log->state = f->log->state == ENDED ? ENDED : RESTS;
+            go_on(f->log);
+            count_bytes(f->log, f->text.capacity);
+        }
+    }
+}

@@ -1,0 +1,314 @@
+/* See line_filter.h. */
+
+#include "fs/control/line_filter.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "fs/core/path.h"
+#include "fs/mount.h"
+#include "lib/base/must.h"
+
+#define RETRY_NS 20000000LL
+
+struct line {
+    struct list link;
+    int64_t revision, tag;
+    size_t key_size, text_size;
+    uint8_t bytes[]; /* the key, a '/', the text */
+};
+
+struct fs_filter {
+    struct fs *fs;
+    const struct fs_reader *reader;
+    struct buf *to;
+    void (*progress)(void *arg); /* NULL: freed, and waits for the store */
+    void *arg;
+    struct list lines;
+    size_t bytes;
+    enum status status;
+
+    /* The first line's key is walked from the mount's root down. */
+    struct buf step; /* a directory's marker, or at last the key itself */
+    bool at_key;
+    struct kv_range range;
+    bool asked;
+    struct fs_timer retry;
+
+    /* Of fs_filter_of_call(). */
+    struct fs_reader caller;
+    struct list waiting;
+};
+
+/* --- readers --- */
+
+void fs_reader_of(fuse_req_t req, struct fs_reader *ret)
+{
+    const struct fs_asker who = fs_asker_of(req);
+    ret->uid = who.uid;
+    ret->gid = who.gid;
+    ret->groups_count =
+        fs_sees_all(who.uid)
+            ? 0
+            : fuse_req_getgroups(req, FS_READER_GROUPS_MAX, ret->groups);
+}
+
+bool fs_sees_all(uint32_t uid)
+{
+    return uid == 0 || uid == geteuid();
+}
+
+bool fs_reader_may(const struct fs_reader *r, const struct stat *attr, int want)
+{
+    bool in_group = attr->st_gid == r->gid;
+    for (int i = 0; i < r->groups_count && i < FS_READER_GROUPS_MAX; i++) {
+        in_group |= attr->st_gid == r->groups[i];
+    }
+    const unsigned shift = attr->st_uid == r->uid ? 6 : in_group ? 3 : 0;
+    return fs_sees_all(r->uid) ||
+           (attr->st_mode >> shift & (unsigned)want) == (unsigned)want;
+}
+
+/* --- the walk --- */
+
+static struct line *first(const struct fs_filter *f)
+{
+    return container_of(f->lines.next, struct line, link);
+}
+
+static void answered(struct kv_call *call);
+
+static void ask(struct fs_filter *f)
+{
+    f->range = (struct kv_range){.call = {.done = answered},
+                                 .spec = {.keys = {.key = buf_bytes(&f->step)},
+                                          .revision = first(f)->revision,
+                                          .keys_only = true,
+                                          .serializable = true}};
+    f->asked = true;
+    f->fs->filters_asking++;
+    kv_range(f->fs->kv, &f->range);
+}
+
+static void on_retry(struct fs *fs, struct fs_timer *timer)
+{
+    (void)fs;
+    ask(container_of(timer, struct fs_filter, retry));
+}
+
+static void begin_line(struct fs_filter *f)
+{
+    buf_clear(&f->step);
+    buf_append(&f->step, buf_bytes(&f->fs->prefix));
+    f->at_key = false;
+    ask(f);
+}
+
+static void end_line(struct fs_filter *f, bool passes)
+{
+    struct line *l = first(f);
+    if (passes) {
+        buf_append(f->to,
+                   (struct bytes){l->bytes + l->key_size + 1, l->text_size});
+    }
+    f->bytes -= l->key_size + l->text_size;
+    list_remove(&l->link);
+    free(l);
+    if (!list_is_empty(&f->lines)) {
+        begin_line(f);
+    }
+    f->progress(f->arg);
+}
+
+/* The size of the directory below the present one; 0: there is none.  The last
+ * one is the key with a '/': if that exists, the key is its %value. */
+static size_t next_directory(const struct fs_filter *f)
+{
+    const struct line *l = first(f);
+    const struct bytes path = {l->bytes, l->key_size + 1};
+    /* A key in %root does not begin with the mount's root. */
+    const size_t from =
+        bytes_starts_with(path, buf_bytes(&f->step)) ? f->step.size : 0;
+    const uint8_t *slash = memchr(path.data + from, '/', path.size - from);
+    return slash == NULL ? 0 : (size_t)(slash - path.data) + 1;
+}
+
+/* marker: NULL if the directory has none. */
+static void judge_directory(struct fs_filter *f, const struct kv_item *marker)
+{
+    const struct line *l = first(f);
+    const size_t next = next_directory(f);
+    const bool holds_key = next == 0 || next == l->key_size + 1;
+    const struct kv_item directory = {.key = buf_bytes(&f->step),
+                                      .attrs = marker != NULL ? marker->attrs
+                                                              : BYTES_NONE,
+                                      .group = true};
+    struct stat attr;
+    fs_attr_of_item(f->fs, &directory, &attr);
+    if ((next != 0 || marker != NULL) &&
+        !fs_reader_may(f->reader, &attr,
+                       holds_key && l->revision == 0 ? R_OK | X_OK : X_OK)) {
+        end_line(f, false);
+    } else if (next == 0 && l->revision != 0) {
+        end_line(f, true);
+    } else {
+        f->at_key = next == 0;
+        buf_clear(&f->step);
+        buf_append(&f->step,
+                   (struct bytes){l->bytes, f->at_key ? l->key_size : next});
+        ask(f);
+    }
+}
+
+static void destroy(struct fs_filter *f)
+{
+    buf_fini(&f->step);
+    free(f);
+}
+
+static void answered(struct kv_call *call)
+{
+    struct fs_filter *f = container_of(call, struct fs_filter, range.call);
+    struct fs *fs = f->fs;
+    const struct kv_range_result *r = &f->range.result;
+    const enum status st = call->status;
+    f->asked = false;
+    fs->filters_asking--;
+    if (f->progress == NULL) {
+        destroy(f);
+        fs_maybe_destroy(fs);
+    } else if (st == ST_FUTURE_REVISION || st == ST_NO_LEADER ||
+               st == ST_TIMEOUT || st == ST_TOO_MANY) {
+        fs_timer_set(fs, &f->retry, fs->now_ns + RETRY_NS);
+    } else if (st != ST_OK) {
+        f->status = st;
+        f->progress(f->arg);
+    } else if (f->at_key) {
+        end_line(f, r->items_count > 0);
+    } else {
+        judge_directory(f, r->items_count > 0 ? &r->items[0] : NULL);
+    }
+}
+
+/* --- for the owner --- */
+
+struct fs_filter *fs_filter_new(struct fs *fs, const struct fs_reader *reader,
+                                struct buf *to, void (*progress)(void *arg),
+                                void *arg)
+{
+    struct fs_filter *f = xmalloc(sizeof *f);
+    *f = (struct fs_filter){.fs = fs,
+                            .reader = reader,
+                            .to = to,
+                            .progress = progress,
+                            .arg = arg,
+                            .retry = {.fire = on_retry}};
+    list_init(&f->lines);
+    list_init(&f->waiting);
+    return f;
+}
+
+void fs_filter_free(struct fs_filter *f)
+{
+    if (f == NULL) {
+        return;
+    }
+    struct list *at;
+    while ((at = list_pop(&f->lines)) != NULL) {
+        free(container_of(at, struct line, link));
+    }
+    fs_timer_stop(f->fs, &f->retry);
+    f->progress = NULL;
+    if (f->asked) {
+        kv_cancel(f->fs->kv, &f->range.call);
+    } else {
+        destroy(f);
+    }
+}
+
+void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
+                   int64_t tag, struct bytes line)
+{
+    const struct bytes prefix = buf_bytes(&f->fs->prefix);
+    if (fs_sees_all(f->reader->uid)) {
+        buf_append(f->to, line);
+        return;
+    }
+    if (key.size == 0 || line.size == 0 ||
+        bytes_starts_with(key, FS_RESERVED) ||
+        (!bytes_starts_with(key, prefix) &&
+         !bytes_equal(prefix, bytes_of("/")))) {
+        return; /* the mount does not show it */
+    }
+    struct line *l = xmalloc(sizeof *l + key.size + 1 + line.size);
+    *l = (struct line){.revision = revision,
+                       .tag = tag,
+                       .key_size = key.size,
+                       .text_size = line.size};
+    memcpy(l->bytes, key.data, key.size);
+    l->bytes[key.size] = '/';
+    memcpy(l->bytes + key.size + 1, line.data, line.size);
+    list_init(&l->link);
+    list_push(&f->lines, &l->link);
+    f->bytes += key.size + line.size;
+    if (first(f) == l) {
+        begin_line(f);
+    }
+}
+
+int64_t fs_filter_next(const struct fs_filter *f)
+{
+    return list_is_empty(&f->lines) ? 0 : first(f)->tag;
+}
+
+size_t fs_filter_bytes(const struct fs_filter *f)
+{
+    return f->bytes;
+}
+
+enum status fs_filter_status(const struct fs_filter *f)
+{
+    return f->status;
+}
+
+/* --- for a call --- */
+
+static void free_kept(void *f)
+{
+    fs_filter_free(f);
+}
+
+static void continue_call(struct fs_call *c)
+{
+    struct fs_filter *f = c->kept;
+    if (f->status != ST_OK) {
+        fs_reply_status(c, f->status);
+    } else if (!list_is_empty(&f->lines)) {
+        fs_call_wait(c, &f->waiting, continue_call);
+    } else {
+        c->after(c);
+    }
+}
+
+static void wake_call(void *arg)
+{
+    struct fs_filter *f = arg;
+    fs_call_wake(&f->waiting);
+}
+
+struct fs_filter *fs_filter_of_call(struct fs_call *c)
+{
+    struct fs_filter *f = fs_filter_new(c->fs, NULL, &c->data, wake_call, NULL);
+    f->arg = f;
+    f->reader = &f->caller;
+    fs_reader_of(c->req, &f->caller);
+    buf_clear(&c->data);
+    fs_call_keep(c, f, free_kept);
+    return f;
+}
+
+void fs_filter_finish(struct fs_call *c, void (*next)(struct fs_call *c))
+{
+    c->after = next;
+    continue_call(c);
+}

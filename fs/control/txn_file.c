@@ -1,0 +1,498 @@
+/* The life of .keelfs/txn for one open file:
+ *
+ *   GATHERS --text is whole--> WHOLE --read, fsync, close--> RUNS
+ *      ^  |                                                    |
+ *      |  '--a mistake--> ANSWERED <--the store's answer-------'
+ *      '-----the next text-----'
+ */
+
+#include "fs/control/txn.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/call.h"
+#include "fs/core/path.h"
+#include "fs/core/serialize.h"
+#include "lib/base/must.h"
+#include "lib/kv/txn_text.h"
+
+enum caller { READS, CLOSES, SYNCS };
+
+struct run {
+    struct fs_txn *txn; /* NULL: it is over */
+    struct fs_call *call;
+    bool answered; /* by the store */
+};
+
+struct fs_txn {
+    struct fs *fs;
+    enum { GATHERS, WHOLE, RUNS, ANSWERED } state;
+
+    /* The question: lines, or one JSON value. */
+    size_t size; /* bytes written */
+    bool json;
+    struct buf rest; /* of a line; or all of the value */
+    struct txn_text lines;
+    size_t depth; /* of brackets */
+    bool in_string, escaped;
+    struct kv_txn_spec spec;
+    void *memory; /* the host's, of the value */
+
+    /* The answer. */
+    struct buf answer;
+    int error; /* of the next read; 0: none */
+    bool begun;
+    uint64_t begin; /* offset of its first byte */
+    struct list waiters;
+    uint64_t counted; /* bytes, in fs->txns_bytes */
+    bool closed;      /* nobody has it any more */
+};
+
+/* --- life --- */
+
+static void count_bytes(struct fs_txn *t, uint64_t now)
+{
+    t->fs->txns_bytes += now - t->counted;
+    t->counted = now;
+}
+
+static void forget_question(struct fs_txn *t)
+{
+    txn_text_fini(&t->lines);
+    if (t->memory != NULL) {
+        t->fs->options.host->free_txn(t->memory);
+        t->memory = NULL;
+    }
+    buf_fini(&t->rest);
+    t->rest = (struct buf){.size = 0};
+    t->size = t->depth = 0;
+    t->json = t->in_string = t->escaped = false;
+}
+
+int fs_txn_may_open(struct fs *fs, fuse_req_t req, bool writes)
+{
+    const struct fs_asker who = fs_asker_of(req);
+    if (who.uid != 0 && who.uid != geteuid()) {
+        return EACCES;
+    }
+    return writes && !fs_is_writable(fs) ? EROFS : 0;
+}
+
+struct fs_txn *fs_txn_new(struct fs *fs)
+{
+    struct fs_txn *t = xcalloc(1, sizeof *t);
+    t->fs = fs;
+    list_init(&t->waiters);
+    return t;
+}
+
+void fs_txn_free(struct fs_txn *t)
+{
+    if (t->state == RUNS) {
+        t->closed = true;
+        return;
+    }
+    must(list_is_empty(&t->waiters));
+    forget_question(t);
+    buf_fini(&t->answer);
+    count_bytes(t, 0);
+    free(t);
+}
+
+/* --- the end of one --- */
+
+/* What is in t->answer is what there is to read. */
+static void answered(struct fs_txn *t, int error)
+{
+    forget_question(t);
+    t->state = ANSWERED;
+    t->error = error;
+    t->begun = false;
+    count_bytes(t, t->answer.capacity);
+}
+
+static void fail(struct fs_txn *t, int error, const char *why)
+{
+    buf_clear(&t->answer);
+    buf_append(&t->answer, bytes_of(why));
+    buf_append_byte(&t->answer, '\n');
+    answered(t, error);
+}
+
+static int errno_of(enum status st)
+{
+    return st == ST_TOO_MANY_OPS ? EINVAL : status_errno(st);
+}
+
+/* --- writing --- */
+
+static bool is_blank(struct bytes data)
+{
+    for (size_t i = 0; i < data.size; i++) {
+        if (data.data[i] != ' ' && data.data[i] != '\t' &&
+            data.data[i] != '\n' && data.data[i] != '\r') {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Takes what belongs to the value off *data, and sees whether it ends there. */
+static void take_json(struct fs_txn *t, struct bytes *data)
+{
+    size_t at = 0;
+    bool over = false;
+    while (at < data->size && !over) {
+        const uint8_t c = data->data[at++];
+        if (t->in_string) {
+            t->in_string = t->escaped || c != '"';
+            t->escaped = !t->escaped && c == '\\';
+        } else if (c == '"') {
+            t->in_string = true;
+        } else if (c == '{' || c == '[') {
+            t->depth++;
+        } else if (c == '}' || c == ']') {
+            over = --t->depth == 0;
+        }
+    }
+    buf_append(&t->rest, (struct bytes){data->data, at});
+    *data = bytes_after(*data, at);
+    t->state = over ? WHOLE : GATHERS;
+}
+
+static enum status read_json(struct fs_txn *t, struct bytes *data,
+                             struct fault *reterr)
+{
+    const struct fs_host *host = t->fs->options.host;
+    if (host == NULL) {
+        return fault_set(reterr, ST_UNSUPPORTED, "this mount reads no JSON");
+    }
+    take_json(t, data);
+    return t->state == WHOLE ? host->read_txn(buf_bytes(&t->rest), &t->spec,
+                                              &t->memory, reterr)
+                             : ST_OK;
+}
+
+static enum status read_lines(struct fs_txn *t, struct bytes *data,
+                              struct fault *reterr)
+{
+    enum status st = ST_OK;
+    while (st == ST_OK && data->size > 0 && t->lines.part != TXN_WHOLE) {
+        const uint8_t *end = memchr(data->data, '\n', data->size);
+        const size_t size =
+            end == NULL ? data->size : (size_t)(end - data->data);
+        buf_append(&t->rest, (struct bytes){data->data, size});
+        *data = bytes_after(*data, size + (end != NULL));
+        if (end != NULL) {
+            st = txn_text_line(&t->lines, buf_bytes(&t->rest), reterr);
+            buf_clear(&t->rest);
+        }
+    }
+    if (t->lines.part == TXN_WHOLE) {
+        t->state = WHOLE;
+        t->spec = txn_text_spec(&t->lines);
+    }
+    return st;
+}
+
+/* Base64 takes a third more, and a key is written twice by who compares it. */
+static size_t size_max(const struct fs *fs)
+{
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    return 2 * (size_t)status.request_bytes_max;
+}
+
+static void take(struct fs_txn *t, struct bytes data)
+{
+    struct fault fault;
+    enum status st = ST_OK;
+    if (t->state == ANSWERED) {
+        buf_fini(&t->answer);
+        t->answer = (struct buf){.size = 0};
+        t->state = GATHERS;
+    }
+    t->size += data.size;
+    if (t->size > size_max(t->fs)) {
+        fail(t, EFBIG, status_text(ST_TOO_LARGE));
+        return;
+    }
+    if (t->fs->txns_bytes > FS_TXNS_BYTES_MAX) {
+        fail(t, ENOMEM,
+             "answers that nobody has read, or whose files are "
+             "still open, take too much memory");
+        return;
+    }
+    if (t->state == GATHERS) {
+        t->json = t->json || (t->size == data.size && data.data[0] == '{');
+        st = t->json ? read_json(t, &data, &fault)
+                     : read_lines(t, &data, &fault);
+    }
+    if (st == ST_OK && t->state == WHOLE && !is_blank(data)) {
+        st = fault_set(&fault, ST_INVALID,
+                       "behind the transaction there is more: read its answer "
+                       "before you write the next one");
+    }
+    if (st != ST_OK) {
+        fail(t, errno_of(st), fault.text);
+    }
+    count_bytes(t, t->answer.capacity + 2 * t->size);
+}
+
+void fs_txn_write(fuse_req_t req, struct fs_txn *t, struct bytes data)
+{
+    const size_t size = data.size;
+    int error = t->error;
+    if (t->state == RUNS) {
+        error = EBUSY;
+    } else if (error == 0 && size > 0 &&
+               /* Empty lines behind a text belong to it. */
+               !(t->state == ANSWERED && !t->begun && is_blank(data))) {
+        take(t, data);
+        error = t->error;
+    }
+    if (error != 0) {
+        (void)fuse_reply_err(req, error); /* or aborted, here and below */
+    } else {
+        (void)fuse_reply_write(req, size);
+    }
+}
+
+/* --- carrying it out --- */
+
+static struct fs_txn *txn_of(const struct fs_call *c)
+{
+    return (struct fs_txn *)(uintptr_t)c->file.fh;
+}
+
+static void reply(struct fs_call *c)
+{
+    struct fs_txn *t = txn_of(c);
+    const int error = t->error;
+    if (error != 0 || c->flags != READS) {
+        t->error = c->flags == READS ? 0 : error;
+        fs_reply_errno(c, error);
+        return;
+    }
+    const uint64_t offset = (uint64_t)c->offset;
+    if (!t->begun || offset < t->begin) {
+        t->begin = offset;
+        t->begun = true;
+    }
+    const uint64_t at = offset - t->begin;
+    const struct bytes rest =
+        at < t->answer.size ? bytes_after(buf_bytes(&t->answer), (size_t)at)
+                            : BYTES_NONE;
+    fs_reply_bytes(c, (struct bytes){rest.data, rest.size < c->size ? rest.size
+                                                                    : c->size});
+}
+
+static void run_over(struct run *r)
+{
+    struct fs_txn *t = r->txn;
+    r->txn = NULL;
+    t->state = ANSWERED;
+    fs_call_wake(&t->waiters);
+    if (t->closed) {
+        fs_txn_free(t);
+    }
+}
+
+/* The call ends, with or without the store's word. */
+static void run_free(void *memory)
+{
+    struct run *r = memory;
+    if (r->txn != NULL && !r->answered) {
+        const bool told =
+            r->call->flags == READS && r->call->early == ST_TIMEOUT;
+        fail(r->txn, ETIMEDOUT,
+             "it was given up while it was under way: whether it was carried "
+             "out is not known");
+        r->txn->error = told ? 0 : r->txn->error;
+    }
+    if (r->txn != NULL) {
+        run_over(r);
+    }
+    free(r);
+}
+
+static void done(struct fs_call *c)
+{
+    struct run *r = c->kept;
+    struct fs_txn *t = r->txn;
+    const struct fs_host *host = t->fs->options.host;
+    const enum status st = fs_call_status(c);
+    r->answered = true;
+    if (st != ST_OK) {
+        fail(t, errno_of(st), status_text(st));
+        reply(c);
+        return;
+    }
+    buf_clear(&t->answer);
+    if (t->json) {
+        host->write_txn(&t->answer, &c->txn.call.header, &c->txn.result);
+    } else {
+        txn_text_result(&t->answer, &c->txn.result);
+    }
+    answered(t, 0);
+    if (t->fs->options.original == t->fs->kv) {
+        reply(c);
+        return;
+    }
+    /* Who has the answer finds it in the files, too. */
+    t->state = RUNS;
+    c->verbatim = false;
+    struct kv_range_spec *range = fs_call_range(c);
+    range->keys.key = buf_bytes(&t->fs->prefix);
+    range->keys_only = true;
+    fs_call_ask(c, reply);
+}
+
+static bool is_inside(const struct fs *fs, const struct kv_txn_spec *spec);
+
+/* What the mount does not show is not its users' affair. */
+static bool keys_inside(const struct fs *fs, const struct kv_keys *keys)
+{
+    struct buf end = {.size = 0};
+    const struct bytes prefix = buf_bytes(&fs->prefix);
+    if (bytes_equal(prefix, bytes_of("/"))) {
+        return true; /* it shows all keys */
+    }
+    fs_path_end(prefix, &end);
+    const bool inside =
+        bytes_starts_with(keys->key, prefix) &&
+        (keys_single(keys) || (!keys_unbounded(keys) &&
+                               bytes_compare(keys->end, buf_bytes(&end)) <= 0));
+    buf_fini(&end);
+    return inside;
+}
+
+static bool ops_inside(const struct fs *fs, const struct kv_op *ops,
+                       size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct kv_op *op = &ops[i];
+        const struct kv_keys keys =
+            op->type == KV_OP_RANGE ? op->range.keys
+            : op->type == KV_OP_DELETE_RANGE
+                ? op->delete_range.keys
+                : (struct kv_keys){op->put.key, BYTES_NONE};
+        if (op->type == KV_OP_TXN
+                ? !is_inside(fs, op->txn)
+                : op->type != KV_OP_MOVE && !keys_inside(fs, &keys)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool is_inside(const struct fs *fs, const struct kv_txn_spec *spec)
+{
+    for (size_t i = 0; i < spec->compares_count; i++) {
+        if (!keys_inside(fs, &spec->compares[i].keys)) {
+            return false;
+        }
+    }
+    return ops_inside(fs, spec->success, spec->success_count) &&
+           ops_inside(fs, spec->failure, spec->failure_count);
+}
+
+/* The first range's word counts for all: it is never the member's own. */
+static void linearize(const struct kv_txn_spec *spec)
+{
+    if (spec->success_count > 0 && spec->success[0].type == KV_OP_RANGE) {
+        /* The array is of this file's making. */
+        ((struct kv_op *)(uintptr_t)spec->success)->range.serializable = false;
+    }
+}
+
+static void run(struct fs_call *c, struct fs_txn *t)
+{
+    if (!is_inside(t->fs, &t->spec)) {
+        fail(t, EACCES, "a key is outside of what is mounted here");
+        reply(c);
+        return;
+    }
+    struct run *r = xcalloc(1, sizeof *r);
+    *r = (struct run){.txn = t, .call = c};
+    t->state = RUNS;
+    linearize(&t->spec);
+    fs_call_keep(c, r, run_free);
+    *fs_call_txn(c) = t->spec;
+    c->verbatim = true;
+    c->txn.call.maker = NULL; /* files change that no system call has named */
+    fs_call_ask(c, done);
+}
+
+static void go_on(struct fs_call *c)
+{
+    struct fs_txn *t = txn_of(c);
+    if (t->state == RUNS) {
+        fs_call_wait(c, &t->waiters, go_on);
+        return;
+    }
+    if (t->state == GATHERS && t->size > 0 && c->flags != CLOSES) {
+        fail(t, EINVAL,
+             t->json ? "the JSON value does not end"
+                     : "the text ends early: each of its three parts, also an "
+                       "empty one, ends with an empty line");
+    }
+    if (t->state == WHOLE) {
+        run(c, t);
+    } else {
+        reply(c);
+    }
+}
+
+static void begin(fuse_req_t req, struct fs_txn *t, enum caller caller,
+                  size_t size, off_t offset)
+{
+    struct fs_call *c = fs_call_begin(
+        t->fs, req, caller == CLOSES ? FS_CALL_CLOSES : FS_CALL_WRITES);
+    if (c != NULL) {
+        c->file.fh = (uint64_t)(uintptr_t)t;
+        c->flags = (int)caller;
+        c->size = size;
+        c->offset = offset;
+        go_on(c);
+    }
+}
+
+void fs_txn_read(fuse_req_t req, struct fs_txn *t, size_t size, off_t offset)
+{
+    begin(req, t, READS, size, offset);
+}
+
+void fs_txn_flush(fuse_req_t req, struct fs_txn *t)
+{
+    begin(req, t, CLOSES, 0, 0);
+}
+
+void fs_txn_fsync(fuse_req_t req, struct fs_txn *t)
+{
+    begin(req, t, SYNCS, 0, 0);
+}
+
+/* --- to another process --- */
+
+/* A question that is not whole goes: its writer is told. */
+void fs_txn_carry(struct fs_carry *c, struct fs_txn *t)
+{
+    bool asks = t->size > 0;
+    CARRY(c, asks);
+    CARRY(c, t->answer);
+    CARRY(c, t->error);
+    CARRY(c, t->begun);
+    CARRY(c, t->begin);
+    if (c->loads && asks) {
+        fail(t, EIO,
+             "the node goes on in another process, which has not got what was "
+             "written before: write the transaction again");
+    } else if (c->loads && t->answer.size > 0) {
+        t->state = ANSWERED;
+        count_bytes(t, t->answer.capacity);
+    }
+}

@@ -1,0 +1,492 @@
+#include "fs/core/access/users.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include "fs/core/access/permissions.h"
+#include "fs/core/access/usermap.h"
+#include "fs/core/call.h"
+#include "fs/core/path.h"
+#include "fs/notify/replay.h"
+#include "lib/base/must.h"
+
+#define LOOK_NS      1000000000LL /* how often the map is looked at */
+#define MAP_SIZE_MAX (1 << 20)
+#define FUSE_MAGIC   0x65735546
+#define KEY_SHOWN    200
+
+struct user {
+    struct list link;
+    struct buf name;
+    struct fs_permissions permissions;
+};
+
+struct fs_users {
+    struct auth *auth;
+    struct buf all; /* user=; empty: none */
+    struct list known;
+
+    int directory; /* of the map; -1: there is none */
+    char *path;
+    const char *file; /* the name at its end */
+    struct fs_usermap map;
+    struct stat seen;
+    int64_t looked_ns;
+    struct fault trouble; /* with the map that is there now; "": none */
+
+    size_t refusals;
+    char refusal[KEY_SHOWN * 4 + 400];
+};
+
+/* --- the map --- */
+
+static bool uid_of(const char *name, uint32_t *ret)
+{
+    char text[16384];
+    struct passwd entry, *found = NULL;
+    if (getpwnam_r(name, &entry, text, sizeof text, &found) != 0 ||
+        found == NULL) {
+        return false;
+    }
+    *ret = found->pw_uid;
+    return true;
+}
+
+static bool is_same(const struct stat *a, const struct stat *b)
+{
+    return a->st_ino == b->st_ino && a->st_size == b->st_size &&
+           a->st_mtim.tv_sec == b->st_mtim.tv_sec &&
+           a->st_mtim.tv_nsec == b->st_mtim.tv_nsec &&
+           a->st_ctim.tv_sec == b->st_ctim.tv_sec &&
+           a->st_ctim.tv_nsec == b->st_ctim.tv_nsec;
+}
+
+static enum status read_text(struct fs_users *us, int fd, struct buf *ret,
+                             struct fault *reterr)
+{
+    if (fstat(fd, &us->seen) != 0) {
+        return fault_sys(reterr, errno, "usermap '%s'", us->path);
+    }
+    if (!S_ISREG(us->seen.st_mode) || (us->seen.st_mode & S_IWOTH) != 0 ||
+        us->seen.st_size > MAP_SIZE_MAX) {
+        return fault_set(reterr, ST_INVALID,
+                         "usermap '%s' must be a file that not everybody may "
+                         "write, of 1 MiB at most",
+                         us->path);
+    }
+    ssize_t got;
+    do {
+        got = read(fd, buf_reserve(ret, 65536), 65536);
+        ret->size += got > 0 ? (size_t)got : 0;
+    } while (got > 0 && ret->size <= MAP_SIZE_MAX);
+    return got < 0 ? fault_sys(reterr, errno, "usermap '%s'", us->path) : ST_OK;
+}
+
+/* The old map stays where the new one is none. */
+static enum status read_map(struct fs_users *us, struct fault *reterr)
+{
+    struct fs_usermap map;
+    struct fault why;
+    struct buf text = {.size = 0};
+    const int fd = openat(us->directory, us->file,
+                          O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return fault_sys(reterr, errno, "usermap '%s'", us->path);
+    }
+    enum status st = read_text(us, fd, &text, reterr);
+    if (st == ST_OK) {
+        st = fs_usermap_parse(buf_bytes(&text), uid_of, &map, &why);
+        if (st != ST_OK) {
+            st = fault_set(reterr, st, "usermap '%s', %s", us->path, why.text);
+        } else {
+            fs_usermap_fini(&us->map);
+            us->map = map;
+        }
+    }
+    (void)close(fd);
+    buf_fini(&text);
+    return st;
+}
+
+static void look_at_map(struct fs *fs)
+{
+    struct fs_users *us = fs->users;
+    struct stat now;
+    if (us->directory < 0 || fs->now_ns - us->looked_ns < LOOK_NS) {
+        return;
+    }
+    us->looked_ns = fs->now_ns;
+    if (fstatat(us->directory, us->file, &now, AT_SYMLINK_NOFOLLOW) != 0) {
+        (void)!fault_sys(&us->trouble, errno, "usermap '%s'", us->path);
+        us->seen = (struct stat){.st_size = 0};
+    } else if (!is_same(&now, &us->seen)) {
+        us->trouble.text[0] = 0;
+        us->seen = now;
+        (void)!read_map(us, &us->trouble);
+    }
+}
+
+/* The directory is opened before anything is mounted: nothing that is asked of
+ * it can come back to this process, which could not answer. */
+static enum status open_map(struct fs_users *us, struct bytes path,
+                            struct fault *reterr)
+{
+    struct statfs place = {.f_type = 0};
+    us->path = strndup((const char *)path.data, path.size);
+    char *slash = strrchr(us->path, '/');
+    us->file = slash != NULL ? slash + 1 : us->path;
+    char *directory = strndup(us->path, (size_t)(us->file - us->path));
+    us->directory =
+        open(slash != NULL ? directory : ".", O_PATH | O_DIRECTORY | O_CLOEXEC);
+    const int error = errno;
+    free(directory);
+    if (us->directory < 0) {
+        return fault_sys(reterr, error, "usermap '%s'", us->path);
+    }
+    if (fstatfs(us->directory, &place) == 0 && place.f_type == FUSE_MAGIC) {
+        return fault_set(reterr, ST_INVALID,
+                         "usermap '%s' is on a FUSE filesystem: put it on a "
+                         "local disk",
+                         us->path);
+    }
+    return read_map(us, reterr);
+}
+
+/* --- who is who --- */
+
+static struct user *known(struct fs_users *us, struct bytes name)
+{
+    list_each (at, &us->known) {
+        struct user *u = container_of(at, struct user, link);
+        if (bytes_equal(buf_bytes(&u->name), name)) {
+            return u;
+        }
+    }
+    struct user *u = xcalloc(1, sizeof *u);
+    buf_append(&u->name, name);
+    fs_permissions_init(&u->permissions);
+    list_push(&us->known, &u->link);
+    return u;
+}
+
+/* NULL: nobody. */
+static struct user *user_of(struct fs *fs, uint32_t uid)
+{
+    struct fs_users *us = fs->users;
+    struct bytes name;
+    look_at_map(fs);
+    if (!fs_usermap_find(&us->map, uid, &name)) {
+        name = buf_bytes(&us->all);
+    }
+    return name.size > 0 ? known(us, name) : NULL;
+}
+
+/* Roles that change while it is on its way make the store refuse it as old. */
+static const struct kv_caller *
+caller_of(const struct user *u, uint64_t revision, struct kv_caller *ret)
+{
+    *ret =
+        (struct kv_caller){.user = u == NULL ? BYTES_NONE : buf_bytes(&u->name),
+                           .auth_revision = u == NULL ? 0 : revision};
+    return ret;
+}
+
+static struct auth_facts facts_of(const struct fs *fs, const struct user *u)
+{
+    struct auth_facts facts;
+    auth_facts(fs->users->auth, u == NULL ? BYTES_NONE : buf_bytes(&u->name),
+               &facts);
+    return facts;
+}
+
+const struct kv_caller *fs_users_caller(struct fs *fs, uint32_t uid,
+                                        struct kv_caller *ret)
+{
+    if (fs->users == NULL) {
+        return NULL;
+    }
+    const struct user *u = user_of(fs, uid);
+    return caller_of(u, facts_of(fs, u).revision, ret);
+}
+
+/* --- what is missing, for the log --- */
+
+static void note(struct fs_users *us, struct bytes user,
+                 enum auth_access access, const struct kv_keys *keys)
+{
+    char key[KEY_SHOWN * 4 + 1];
+    size_t used = 0;
+    for (size_t i = 0; i < keys->key.size && i < KEY_SHOWN; i++) {
+        const uint8_t byte = keys->key.data[i];
+        const bool plain = byte >= 32 && byte != 127 && byte != '\\';
+        used += (size_t)snprintf(key + used, sizeof key - used,
+                                 plain ? "%c" : "\\x%02x", byte);
+    }
+    key[used] = 0;
+    us->refusals++;
+    const struct bytes name = user.size > 0 ? user : bytes_of("-");
+    (void)snprintf(
+        us->refusal, sizeof us->refusal, "user '%.*s' lacks %s for %s'%s'",
+        name.size < 200 ? (int)name.size : 200, (const char *)name.data,
+        access == AUTH_READ ? "READ" : "WRITE",
+        keys_single(keys) ? "" : "the keys from ", key);
+}
+
+static bool lacks(struct fs_users *us, const struct kv_caller *caller,
+                  enum auth_access access, struct kv_keys keys)
+{
+    const enum status st = auth_allows(us->auth, caller, access, &keys);
+    if (st == ST_DENIED || st == ST_USER_EMPTY) {
+        note(us, caller->user, access, &keys);
+        return true;
+    }
+    return false;
+}
+
+static bool op_lacks(struct fs_users *us, const struct kv_caller *by,
+                     const struct kv_op *op);
+
+static bool txn_lacks(struct fs_users *us, const struct kv_caller *by,
+                      const struct kv_txn_spec *t)
+{
+    for (size_t i = 0; i < t->compares_count; i++) {
+        if (lacks(us, by, AUTH_READ, t->compares[i].keys)) {
+            return true;
+        }
+    }
+    for (size_t i = 0; i < t->success_count; i++) {
+        if (op_lacks(us, by, &t->success[i])) {
+            return true;
+        }
+    }
+    for (size_t i = 0; i < t->failure_count; i++) {
+        if (op_lacks(us, by, &t->failure[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool op_lacks(struct fs_users *us, const struct kv_caller *by,
+                     const struct kv_op *op)
+{
+    switch (op->type) {
+    case KV_OP_RANGE:
+        return lacks(us, by, AUTH_READ, op->range.keys);
+    case KV_OP_PUT:
+        return lacks(us, by, AUTH_WRITE, (struct kv_keys){.key = op->put.key});
+    case KV_OP_DELETE_RANGE:
+        return lacks(us, by, AUTH_WRITE, op->delete_range.keys);
+    case KV_OP_TXN:
+        return txn_lacks(us, by, op->txn);
+    case KV_OP_MOVE:
+        return lacks(us, by, AUTH_READ,
+                     (struct kv_keys){.key = op->move.from}) ||
+               lacks(us, by, AUTH_WRITE,
+                     (struct kv_keys){.key = op->move.from}) ||
+               lacks(us, by, AUTH_WRITE, (struct kv_keys){.key = op->move.to});
+    }
+    return false;
+}
+
+bool fs_users_lack(struct fs *fs, const struct kv_caller *caller,
+                   const struct kv_txn_spec *txn)
+{
+    return caller != NULL && txn_lacks(fs->users, caller, txn);
+}
+
+const char *fs_refused(const struct fs *fs, size_t *ret_count)
+{
+    *ret_count = fs->users != NULL ? fs->users->refusals : 0;
+    return fs->users != NULL ? fs->users->refusal : "";
+}
+
+const char *fs_usermap_trouble(const struct fs *fs)
+{
+    return fs->users != NULL && fs->users->trouble.text[0] != 0
+               ? fs->users->trouble.text
+               : NULL;
+}
+
+/* --- judging --- */
+
+bool fs_users_may(const struct fs_asker *who, enum auth_access access,
+                  const struct kv_keys *keys)
+{
+    struct fs *fs = fuse_req_userdata(who->req);
+    struct kv_caller caller;
+    if (fs->users == NULL || fs_helper_of(fs, who->req) != NULL) {
+        return true;
+    }
+    (void)fs_users_caller(fs, who->uid, &caller);
+    return !lacks(fs->users, &caller, access, *keys);
+}
+
+bool fs_users_may_list(const struct fs_asker *who, struct bytes directory)
+{
+    struct buf end = {.size = 0};
+    fs_path_end(directory, &end);
+    const struct kv_keys keys = {directory, buf_bytes(&end)};
+    const bool may = fs_users_may(who, AUTH_READ, &keys);
+    buf_fini(&end);
+    return may;
+}
+
+bool fs_users_may_use(const struct fs_node *n, const struct fs_asker *who,
+                      int want)
+{
+    const struct kv_keys key = {.key = fs_node_key(n)};
+    if (n->directory) {
+        return (want & R_OK) == 0 || fs_users_may_list(who, key.key);
+    }
+    return ((want & R_OK) == 0 || fs_users_may(who, AUTH_READ, &key)) &&
+           ((want & W_OK) == 0 || fs_users_may(who, AUTH_WRITE, &key));
+}
+
+/* The ranges of a question for names alone, which has nothing else; 0: it is
+ * another one. */
+static size_t ranges_of(const struct fs_call *c,
+                        const struct kv_range_spec *ret[count_of(c->success)])
+{
+    const struct kv_txn_spec *t = &c->txn.spec;
+    if (c->verbatim) {
+        return 0;
+    }
+    if (c->asks == FS_ASKS_RANGE) {
+        ret[0] = &c->range.spec;
+        return ret[0]->keys_only ? 1 : 0;
+    }
+    if (c->asks != FS_ASKS_TXN || t->compares_count + t->failure_count > 0 ||
+        t->success_count > count_of(c->success)) {
+        return 0;
+    }
+    for (size_t i = 0; i < t->success_count; i++) {
+        ret[i] = &t->success[i].range;
+        if (t->success[i].type != KV_OP_RANGE || !ret[i]->keys_only) {
+            return 0;
+        }
+    }
+    return t->success_count;
+}
+
+static void ask_again(struct fs_call *c)
+{
+    fs_call_ask(c, c->judged);
+}
+
+/* What brings many names needs the permission to read all of them. */
+static bool may_know(struct fs_call *c, struct user *u, uint64_t revision,
+                     const struct kv_range_spec *const *ranges, size_t count)
+{
+    struct fs *fs = c->fs;
+    struct kv_caller caller;
+    bool some = false;
+    (void)caller_of(u, revision, &caller);
+    for (size_t i = 0; i < count; i++) {
+        const struct kv_keys *keys = &ranges[i]->keys;
+        const bool many = !keys_single(keys) && ranges[i]->limit != 1;
+        if (many && lacks(fs->users, &caller, AUTH_READ, *keys)) {
+            fs_reply_errno(c, EACCES);
+            return false;
+        }
+        some = some || many ||
+               auth_allows(fs->users->auth, &caller, AUTH_READ, keys) == ST_OK;
+    }
+    if (some) {
+        return true;
+    }
+    if (u != NULL && u->permissions.revision != revision) {
+        c->judged = c->next;
+        fs_permissions_await(&u->permissions, fs->users->auth,
+                             buf_bytes(&u->name), revision, c, ask_again);
+        return false;
+    }
+    for (size_t i = 0; i < count && u != NULL; i++) {
+        if (fs_permissions_touch(&u->permissions, &ranges[i]->keys)) {
+            return true;
+        }
+    }
+    note(fs->users, caller.user, AUTH_READ, &ranges[0]->keys);
+    fs_reply_errno(c, EACCES);
+    return false;
+}
+
+bool fs_users_judge(struct fs_call *c, struct kv_call *question)
+{
+    struct fs *fs = c->fs;
+    const struct kv_range_spec *ranges[count_of(c->success)];
+    question->caller = NULL;
+    if (fs->users == NULL || c->inner || fs_helper_of(fs, c->req) != NULL) {
+        return true;
+    }
+    struct user *u = user_of(fs, fs_asker_of(c->req).uid);
+    const struct auth_facts facts = facts_of(fs, u);
+    const size_t count = ranges_of(c, ranges);
+    if (count == 0) {
+        question->caller = caller_of(u, facts.revision, &c->caller);
+        return true;
+    }
+    return !facts.enabled || may_know(c, u, facts.revision, ranges, count);
+}
+
+/* --- life --- */
+
+enum status fs_users_begin(struct fs *fs, struct fault *reterr)
+{
+    const struct fs_options *o = &fs->options;
+    if (o->user.size == 0 && o->usermap.size == 0) {
+        return ST_OK;
+    }
+    if (o->auth == NULL) {
+        return fault_set(reterr, ST_INVALID,
+                         "user= and usermap= are for the mounts of a member: "
+                         "elsewhere a mount is who has logged in");
+    }
+    struct fs_users *us = fs->users = xcalloc(1, sizeof *us);
+    us->auth = o->auth;
+    us->directory = -1;
+    us->looked_ns = fs->now_ns;
+    list_init(&us->known);
+    buf_append(&us->all, o->user);
+    return o->usermap.size > 0 ? open_map(us, o->usermap, reterr) : ST_OK;
+}
+
+void fs_users_end(struct fs *fs)
+{
+    if (fs->users == NULL) {
+        return;
+    }
+    list_each (at, &fs->users->known) {
+        fs_permissions_end(&container_of(at, struct user, link)->permissions);
+    }
+}
+
+void fs_users_free(struct fs *fs)
+{
+    struct fs_users *us = fs->users;
+    if (us == NULL) {
+        return;
+    }
+    struct list *at;
+    while ((at = list_pop(&us->known)) != NULL) {
+        struct user *u = container_of(at, struct user, link);
+        fs_permissions_fini(&u->permissions);
+        buf_fini(&u->name);
+        free(u);
+    }
+    if (us->directory >= 0) {
+        (void)close(us->directory);
+    }
+    free(us->path);
+    fs_usermap_fini(&us->map);
+    buf_fini(&us->all);
+    free(us);
+    fs->users = NULL;
+}

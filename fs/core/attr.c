@@ -1,0 +1,238 @@
+/* Attributes and permissions.  What a key's record does not say is as the mount
+ * has it by default. */
+
+#include "fs/core/attr.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "fs/core/access/users.h"
+#include "fs/file/handle.h"
+#include "fs/ops/getattr.h"
+#include "fs/ops/names.h"
+
+#define BLOCK_SIZE 512
+#define GROUPS_MAX 256
+#define NS_PER_S   INT64_C(1000000000)
+
+double fs_cache_s(const struct fs *fs)
+{
+    /* What is cached is brought up to date by replaying changes; how many links
+     * there are is no change, nor is who may know. */
+    return fs->options.consistency == FS_SERIALIZABLE && fs->replay != NULL &&
+                   !fs->options.copies_links && fs->users == NULL
+               ? FS_CACHE_S
+               : 0.0;
+}
+
+bool fs_names_may_stay(const struct fs *fs)
+{
+    return fs->users == NULL && (fs->kernel_checks || !fs->options.allow_other);
+}
+
+double fs_names_cache_s(const struct fs *fs)
+{
+    return fs_names_may_stay(fs) ? fs_cache_s(fs) : 0.0;
+}
+
+static struct timespec time_of(int64_t ns)
+{
+    const int64_t rest = ns % NS_PER_S;
+    return (struct timespec){.tv_sec = ns / NS_PER_S - (rest < 0 ? 1 : 0),
+                             .tv_nsec = rest < 0 ? rest + NS_PER_S : rest};
+}
+
+int64_t fs_ns_of(struct timespec t)
+{
+    const int64_t max_s = INT64_MAX / NS_PER_S - 1;
+    const int64_t s = t.tv_sec > max_s    ? max_s
+                      : t.tv_sec < -max_s ? -max_s
+                                          : t.tv_sec;
+    return s * NS_PER_S + t.tv_nsec;
+}
+
+void fs_attr_set_size(struct stat *attr, uint64_t size)
+{
+    attr->st_size = (off_t)size;
+    attr->st_blocks = (blkcnt_t)((size + BLOCK_SIZE - 1) / BLOCK_SIZE);
+}
+
+void fs_attr_give(struct stat *attr, const struct fs_record *r)
+{
+    if ((r->given & FS_GIVEN_MODE) != 0) {
+        attr->st_mode = (attr->st_mode & S_IFMT) | r->mode;
+    }
+    attr->st_uid = (r->given & FS_GIVEN_UID) != 0 ? r->uid : attr->st_uid;
+    attr->st_gid = (r->given & FS_GIVEN_GID) != 0 ? r->gid : attr->st_gid;
+    if ((r->given & FS_GIVEN_TIMES) != 0) {
+        attr->st_mtim = time_of(r->mtime_ns);
+        attr->st_atim = time_of(r->atime_ns);
+    }
+}
+
+/* When the bytes were committed, or a directory's entries. */
+static int64_t written_ns(const struct fs_node *n)
+{
+    return n->written_ns != 0 ? n->written_ns : n->mtime_ns;
+}
+
+void fs_attr_changes(const struct fs *fs, const struct fs_node *n,
+                     struct fs_record *r)
+{
+    const bool set = (n->record.given & FS_GIVEN_TIMES) != 0;
+    if (n->directory) {
+        r->changed_ns = fs_wall_ns(fs);
+        return;
+    }
+    r->given |= FS_GIVEN_TIMES;
+    r->mtime_ns = set ? n->record.mtime_ns : written_ns(n);
+    r->atime_ns = set ? n->record.atime_ns : written_ns(n);
+    r->sum = n->sum;
+}
+
+void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret)
+{
+    const struct timespec committed = time_of(n->mtime_ns);
+    *ret = (struct stat){
+        .st_ino = n->pair != NULL && n->copied ? n->pair->id : n->id,
+        .st_mode = n->directory ? S_IFDIR | fs->options.directory_mode
+                                : (n->special != 0 ? n->special : S_IFREG) |
+                                      fs->options.file_mode,
+        .st_rdev =
+            S_ISCHR(n->special) || S_ISBLK(n->special) ? n->record.device : 0,
+        .st_nlink = n->life == FS_GONE ? 0
+                    : n->pair != NULL
+                        ? 2
+                        : 1, /* 2 would promise no subdirectories */
+        .st_uid = fs->options.uid,
+        .st_gid = fs->options.gid,
+        .st_blksize = 4096,
+        .st_mtim = time_of(written_ns(n)),
+        .st_ctim = n->record.changed_ns > n->mtime_ns
+                       ? time_of(n->record.changed_ns)
+                       : committed,
+        .st_atim = time_of(written_ns(n)),
+    };
+    fs_attr_set_size(ret, n->size);
+    fs_attr_give(ret, &n->record);
+}
+
+bool fs_attr_is_due(const struct fs *fs, const struct fs_node *n)
+{
+    return n->directory && fs_cache_s(fs) > 0 &&
+           fs_has_pending_below(fs, fs_node_key(n));
+}
+
+void fs_entry_of(const struct fs *fs, const struct fs_node *n,
+                 struct fuse_entry_param *ret)
+{
+    const bool virtual = n->directory && fs_directory_is_virtual(fs, n);
+    *ret = (struct fuse_entry_param){
+        .ino = n->id,
+        .generation = FS_GENERATION,
+        /* GETATTR knows more. */
+        .attr_timeout = virtual || fs_attr_is_due(fs, n) ? 0 : fs_cache_s(fs),
+        .entry_timeout = fs_names_cache_s(fs),
+    };
+    fs_attr_of(fs, n, &ret->attr);
+}
+
+struct fs_asker fs_asker_of(fuse_req_t req)
+{
+    const struct fuse_ctx *ctx = fuse_req_ctx(req);
+    return (struct fs_asker){.req = req,
+                             .uid = ctx->uid,
+                             .gid = ctx->gid,
+                             .thread = (uint32_t)ctx->pid};
+}
+
+bool fs_is_in_group(const struct fs_asker *who, uint32_t gid)
+{
+    if (who->gid == gid) {
+        return true;
+    }
+    gid_t groups[GROUPS_MAX];
+    const int count = fuse_req_getgroups(who->req, GROUPS_MAX, groups);
+    for (int i = 0; i < count && i < GROUPS_MAX; i++) {
+        if (groups[i] == gid) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void fs_attr_take(struct stat *attr, const struct fs_writing *w)
+{
+    if (fs_writing_takes_bits(w)) {
+        attr->st_mode = fs_mode_unprivileged(attr->st_mode);
+    }
+    fs_attr_give(attr, &w->given);
+}
+
+void fs_attr_for(const struct fs *fs, const struct fs_node *n,
+                 const struct fs_asker *who, struct stat *ret)
+{
+    const struct fs_writing *w =
+        n->directory ? NULL : fs_writing_found(n, who->thread);
+    fs_attr_of(fs, n, ret);
+    if (w != NULL) {
+        fs_attr_take(ret, w);
+    }
+}
+
+bool fs_may(const struct fs *fs, const struct fs_node *n,
+            const struct fs_asker *who, int want)
+{
+    struct stat attr;
+    fs_attr_for(fs, n, who, &attr);
+    return fs_attr_allows(&attr, who, want) &&
+           (fs->users == NULL || fs_users_may_use(n, who, want));
+}
+
+void fs_attr_of_item(const struct fs *fs, const struct kv_item *item,
+                     struct stat *ret)
+{
+    struct fs_node n = {.id = 0,
+                        .directory = item->group,
+                        .special = fs_item_special(item),
+                        .size = item->value_size,
+                        .mtime_ns = item->mtime_ns,
+                        .written_ns = item->written_ns};
+    fs_record_of_item(item, &n.record);
+    fs_attr_of(fs, &n, ret);
+}
+
+bool fs_attr_allows(const struct stat *attr, const struct fs_asker *who,
+                    int want)
+{
+    const uint32_t mode = attr->st_mode;
+    if (who->uid == 0) {
+        return (want & X_OK) == 0 || S_ISDIR(mode) || (mode & 0111) != 0;
+    }
+    const uint32_t wanted = (uint32_t)want & 7;
+    if (who->uid == attr->st_uid) {
+        return ((mode >> 6) & wanted) == wanted;
+    }
+    /* The groups are read from /proc: only when they decide. */
+    const bool group = ((mode >> 3) & wanted) == wanted;
+    const bool other = (mode & wanted) == wanted;
+    if (group == other) {
+        return other;
+    }
+    return fs_is_in_group(who, attr->st_gid) ? group : other;
+}
+
+void fs_attr_begin(const struct fs *fs, const struct fs_node *in,
+                   const struct fs_asker *who, mode_t mode,
+                   struct fs_record *ret)
+{
+    struct stat parent;
+    fs_attr_of(fs, in, &parent);
+    const bool inherits = (parent.st_mode & S_ISGID) != 0;
+    *ret = (struct fs_record){
+        .given = FS_GIVEN_MODE | FS_GIVEN_UID | FS_GIVEN_GID,
+        .mode = (mode & 07777) | (inherits && S_ISDIR(mode) ? S_ISGID : 0),
+        .uid = who->uid,
+        .gid = inherits ? parent.st_gid : who->gid,
+    };
+}

@@ -1,0 +1,68 @@
+/* What stat shows, and who may do what. */
+#ifndef FS_CORE_ATTR_H
+#define FS_CORE_ATTR_H
+
+#include <sys/stat.h>
+
+#include "fs/core/inode.h"
+
+/* Of the nearest time that can be counted so: some 290 years around 1970. */
+int64_t fs_ns_of(struct timespec t);
+
+/* How long the kernel may keep attributes, and names, in seconds. */
+double fs_cache_s(const struct fs *fs);
+double fs_names_cache_s(const struct fs *fs);
+/* Who finds a name in the kernel's cache does not ask us whether they may
+ * search its directory. */
+bool fs_names_may_stay(const struct fs *fs);
+
+/* Whether a directory is about to change: it has files that are not published.
+ * The kernel, which knows them, is not told when they are. */
+bool fs_attr_is_due(const struct fs *fs, const struct fs_node *n);
+void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret);
+/* What is given there takes the place of what *attr says. */
+void fs_attr_give(struct stat *attr, const struct fs_record *r);
+/* Of a record that says something new of the node: the bytes, or entries, are
+ * as old as they were. */
+void fs_attr_changes(const struct fs *fs, const struct fs_node *n,
+                     struct fs_record *r);
+/* A program's bits that end when somebody changes it, or its owner does. */
+static inline uint32_t fs_mode_unprivileged(uint32_t mode)
+{
+    return mode & ~(uint32_t)(S_ISUID | ((mode & S_IXGRP) != 0 ? S_ISGID : 0));
+}
+void fs_attr_set_size(struct stat *attr, uint64_t size);
+void fs_entry_of(const struct fs *fs, const struct fs_node *n,
+                 struct fuse_entry_param *ret);
+
+/* Who asks. */
+struct fs_asker {
+    fuse_req_t req;
+    uint32_t uid, gid, thread;
+};
+struct fs_asker fs_asker_of(fuse_req_t req);
+
+bool fs_is_in_group(const struct fs_asker *who, uint32_t gid);
+
+struct fs_writing;
+/* What the file has once that is published. */
+void fs_attr_take(struct stat *attr, const struct fs_writing *w);
+/* As fs_attr_of(), with what they have given the file and not published. */
+void fs_attr_for(const struct fs *fs, const struct fs_node *n,
+                 const struct fs_asker *who, struct stat *ret);
+/* Whether all of R_OK, W_OK, X_OK in `want` are granted on the node. */
+bool fs_may(const struct fs *fs, const struct fs_node *n,
+            const struct fs_asker *who, int want);
+/* The same of attributes. */
+bool fs_attr_allows(const struct stat *attr, const struct fs_asker *who,
+                    int want);
+/* Those of what an answer has, the present one or an old one; of st_ino
+ * nothing is known. */
+void fs_attr_of_item(const struct fs *fs, const struct kv_item *item,
+                     struct stat *ret);
+/* What a file or directory has that they make in that directory. */
+void fs_attr_begin(const struct fs *fs, const struct fs_node *in,
+                   const struct fs_asker *who, mode_t mode,
+                   struct fs_record *ret);
+
+#endif

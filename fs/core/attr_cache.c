@@ -1,0 +1,41 @@
+/* Attributes that the kernel keeps; see fs/core/attr_cache.h. */
+
+#include "fs/core/attr_cache.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+
+#define TICK_S 1e-6 /* rounded up */
+
+/* How many links there are is no change, nor is who may know. */
+static bool may_keep(const struct fs *fs)
+{
+    struct kv_status status;
+    if (fs->mount_point == NULL || fs->users != NULL ||
+        fs->options.copies_links ||
+        fs->options.consistency != FS_LINEARIZABLE) {
+        return false;
+    }
+    kv_status(fs->kv, &status);
+    return status.role == KV_LEADER && status.members_count == 1;
+}
+
+double fs_kept_attr_s(struct fs *fs, struct fs_node *n)
+{
+    if (n->directory || n->life != FS_THERE ||
+        (n->special != 0 && !S_ISLNK(n->special)) ||
+        !list_is_empty(&n->handles) || n->closing > 0 || !may_keep(fs)) {
+        return 0;
+    }
+    n->kept = true;
+    return TICK_S;
+}
+
+void fs_kept_attr_end(struct fs *fs, struct fs_node *n)
+{
+    if (n->kept) {
+        n->kept_late = fuse_lowlevel_notify_inval_inode(fs->session, n->id, -1,
+                                                        0) == -ENOENT;
+        n->kept = n->kept_late;
+    }
+}

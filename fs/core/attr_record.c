@@ -1,0 +1,202 @@
+/* The attribute record as bytes. */
+
+#include "fs/core/attr_record.h"
+
+#include "lib/base/codec.h"
+
+#define FORMAT   1
+#define MODE_ALL 07777
+#define KIND_MAX 15
+
+/* In the order in which they are written; what is newer comes behind them. */
+enum tag {
+    TAG_NUMBER = 1,
+    TAG_MODE,
+    TAG_UID,
+    TAG_GID,
+    TAG_TIMES,
+    TAG_KIND,
+    TAG_DEVICE,
+    TAG_XATTRS,
+    TAG_CHANGED
+};
+
+/* A field that is one varint, up to that; false: it is not. */
+static bool read_number(struct bytes field, uint64_t max, uint64_t *ret)
+{
+    struct reader r = {.left = field};
+    *ret = read_varint(&r);
+    return reader_ok(&r) && r.left.size == 0 && *ret <= max;
+}
+
+static bool read_small(struct bytes field, uint32_t max, uint32_t *ret)
+{
+    uint64_t value;
+    const bool ok = read_number(field, max, &value);
+    *ret = ok ? (uint32_t)value : 0;
+    return ok;
+}
+
+static bool read_times(struct bytes field, struct fs_record *ret)
+{
+    struct reader r = {.left = field};
+    ret->mtime_ns = read_svarint(&r);
+    ret->atime_ns = read_svarint(&r);
+    ret->sum = read_u32(&r);
+    return reader_ok(&r) && r.left.size == 0;
+}
+
+static void read_kind(struct bytes field, struct fs_record *ret)
+{
+    struct reader r = {.left = field};
+    const uint64_t kind = read_varint(&r);
+    ret->kind_sum = read_u32(&r);
+    ret->kind = reader_ok(&r) && r.left.size == 0 && kind <= KIND_MAX
+                    ? (uint32_t)kind
+                    : 0;
+}
+
+static void read_changed(struct bytes field, struct fs_record *ret)
+{
+    struct reader r = {.left = field};
+    const int64_t ns = read_svarint(&r);
+    ret->changed_ns = reader_done(&r) ? ns : 0;
+}
+
+/* A field that says nothing that can be is as if it were not there.  False: it
+ * is an unknown one. */
+static bool read_field(uint64_t tag, struct bytes field, struct fs_record *ret)
+{
+    uint32_t given = 0;
+    switch (tag) {
+    case TAG_NUMBER:
+        if (!read_number(field, UINT64_MAX, &ret->number)) {
+            ret->number = 0;
+        }
+        return true;
+    case TAG_MODE:
+        given = read_small(field, MODE_ALL, &ret->mode) ? FS_GIVEN_MODE : 0;
+        break;
+    case TAG_UID:
+        given = read_small(field, UINT32_MAX - 1, &ret->uid) ? FS_GIVEN_UID : 0;
+        break;
+    case TAG_GID:
+        given = read_small(field, UINT32_MAX - 1, &ret->gid) ? FS_GIVEN_GID : 0;
+        break;
+    case TAG_TIMES:
+        given = read_times(field, ret) ? FS_GIVEN_TIMES : 0;
+        break;
+    case TAG_KIND:
+        read_kind(field, ret);
+        break;
+    case TAG_DEVICE:
+        (void)read_small(field, UINT32_MAX, &ret->device);
+        break;
+    case TAG_XATTRS:
+        ret->xattrs = field;
+        break;
+    case TAG_CHANGED:
+        read_changed(field, ret);
+        break;
+    default:
+        return false;
+    }
+    ret->given |= given;
+    return true;
+}
+
+bool fs_record_read(struct bytes from, struct fs_record *ret)
+{
+    struct reader r = {.left = from};
+    *ret = (struct fs_record){.number = 0};
+    if (from.size == 0) {
+        return true;
+    }
+    if (read_u8(&r) != FORMAT) {
+        return false;
+    }
+    struct fs_record found = {.number = 0};
+    while (reader_ok(&r) && r.left.size > 0) {
+        const struct bytes before = r.left;
+        const uint64_t tag = read_varint(&r);
+        const struct bytes field = read_sized(&r);
+        if (found.others.size > 0) {
+            found.others.size += before.size - r.left.size;
+        } else if (!read_field(tag, field, &found)) {
+            found.others =
+                (struct bytes){before.data, before.size - r.left.size};
+        }
+    }
+    if (!reader_ok(&r)) {
+        return false;
+    }
+    *ret = found;
+    return true;
+}
+
+void fs_record_give(struct fs_record *r, const struct fs_record *more)
+{
+    r->given |= more->given;
+    r->mode = (more->given & FS_GIVEN_MODE) != 0 ? more->mode : r->mode;
+    r->uid = (more->given & FS_GIVEN_UID) != 0 ? more->uid : r->uid;
+    r->gid = (more->given & FS_GIVEN_GID) != 0 ? more->gid : r->gid;
+    if ((more->given & FS_GIVEN_TIMES) != 0) {
+        r->mtime_ns = more->mtime_ns;
+        r->atime_ns = more->atime_ns;
+        r->sum = more->sum;
+    }
+}
+
+static void write_field(struct buf *to, enum tag tag, struct buf *field)
+{
+    write_varint(to, tag);
+    write_sized(to, buf_bytes(field));
+    buf_clear(field);
+}
+
+void fs_record_write(const struct fs_record *r, struct buf *to)
+{
+    static const enum tag tags[] = {TAG_MODE, TAG_UID, TAG_GID};
+    const uint32_t values[] = {r->mode, r->uid, r->gid};
+    struct buf field = {.size = 0};
+    if (r->number == 0 && r->given == 0 && r->kind == 0 && r->changed_ns == 0 &&
+        r->xattrs.size == 0 && r->others.size == 0) {
+        return;
+    }
+    write_u8(to, FORMAT);
+    if (r->number != 0) {
+        write_varint(&field, r->number);
+        write_field(to, TAG_NUMBER, &field);
+    }
+    for (size_t i = 0; i < sizeof tags / sizeof tags[0]; i++) {
+        if ((r->given & (1U << i)) != 0) {
+            write_varint(&field, values[i]);
+            write_field(to, tags[i], &field);
+        }
+    }
+    if ((r->given & FS_GIVEN_TIMES) != 0) {
+        write_svarint(&field, r->mtime_ns);
+        write_svarint(&field, r->atime_ns);
+        write_u32(&field, r->sum);
+        write_field(to, TAG_TIMES, &field);
+    }
+    if (r->kind != 0) {
+        write_varint(&field, r->kind);
+        write_u32(&field, r->kind_sum);
+        write_field(to, TAG_KIND, &field);
+    }
+    if (r->kind != 0 && r->device != 0) {
+        write_varint(&field, r->device);
+        write_field(to, TAG_DEVICE, &field);
+    }
+    if (r->xattrs.size > 0) {
+        write_varint(to, TAG_XATTRS);
+        write_sized(to, r->xattrs);
+    }
+    if (r->changed_ns != 0) {
+        write_svarint(&field, r->changed_ns);
+        write_field(to, TAG_CHANGED, &field);
+    }
+    buf_fini(&field);
+    buf_append(to, r->others);
+}

@@ -1,0 +1,717 @@
+/* The inode table.
+ *
+ * A node is in nodes_by_id for as long as it is; in nodes_by_ino once it has an
+ * identity in the store, if it is a file; in nodes_by_key while it has a name.
+ * It is freed when neither the kernel nor a call, a handle or a replay holds
+ * it.
+ */
+
+#include "fs/core/inode.h"
+
+#include <dirent.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "fs/control/control.h"
+#include "fs/core/attr_record.h"
+#include "fs/core/path.h"
+#include "fs/core/serialize.h"
+#include "fs/core/target.h"
+#include "fs/file/lease_inherit.h"
+#include "fs/notify/empty_dirs.h"
+#include "lib/base/codec.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
+
+/* Numbers that mounts choose are above those that a store gives, and below what
+ * programs that keep numbers as doubles can tell apart. */
+#define CHOSEN (1ULL << 52)
+
+static uint64_t id_hash(uint64_t id)
+{
+    return hash_u64(id);
+}
+
+struct fs_node *fs_node_numbered(const struct fs *fs, fuse_ino_t id)
+{
+    struct hmap_node *at = hmap_first(&fs->nodes_by_id, id_hash(id));
+    for (; at != NULL; at = hmap_next(at)) {
+        struct fs_node *n = container_of(at, struct fs_node, by_id);
+        if (n->id == id) {
+            return n;
+        }
+    }
+    return NULL;
+}
+
+struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t id)
+{
+    struct fs_node *n = fs_node_numbered(fs, id);
+    while (n != NULL && n->joined != NULL) {
+        n = n->joined;
+    }
+    return n;
+}
+
+struct fs_node *fs_node_find_ino(struct fs *fs, uint64_t ino)
+{
+    struct hmap_node *at = hmap_first(&fs->nodes_by_ino, id_hash(ino));
+    for (; at != NULL; at = hmap_next(at)) {
+        struct fs_node *n = container_of(at, struct fs_node, by_ino);
+        if (n->ino == ino) {
+            return n;
+        }
+    }
+    return NULL;
+}
+
+/* The first of that kind whose key begins with these bytes; NULL: none. */
+static struct fs_node *first_with(const struct fs *fs, bool directory,
+                                  struct bytes key)
+{
+    uint8_t room[256];
+    uint8_t *text = key.size < sizeof room ? room : xmalloc(key.size + 1);
+    const struct bytes name = {text, key.size + 1};
+    text[0] = directory ? 'd' : 'f';
+    if (key.size > 0) {
+        memcpy(text + 1, key.data, key.size);
+    }
+    struct omap_node *at = omap_from(&fs->nodes_by_key, name);
+    const bool found = at != NULL && bytes_starts_with(at->key, name);
+    if (text != room) {
+        free(text);
+    }
+    return found ? container_of(at, struct fs_node, by_key) : NULL;
+}
+
+struct fs_node *fs_node_find(struct fs *fs, bool directory, struct bytes key)
+{
+    struct fs_node *n = first_with(fs, directory, key);
+    return n != NULL && fs_node_key(n).size == key.size ? n : NULL;
+}
+
+bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning)
+{
+    return first_with(fs, true, beginning) != NULL ||
+           first_with(fs, false, beginning) != NULL;
+}
+
+static bool is_named(const struct fs_node *n)
+{
+    return n->by_key.key.size > 0;
+}
+
+static void unname(struct fs *fs, struct fs_node *n)
+{
+    if (is_named(n)) {
+        omap_remove(&fs->nodes_by_key, &n->by_key);
+        n->by_key.key = BYTES_NONE;
+    }
+}
+
+static void set_text(struct fs_node *n, struct bytes key)
+{
+    must(!is_named(n));
+    struct buf text = {.size = 0};
+    buf_append_byte(&text, n->directory ? 'd' : 'f');
+    buf_append(&text, key);
+    buf_fini(&n->name);
+    n->name = text;
+}
+
+/* Gives the node this key; nobody else may have it. */
+static void name(struct fs *fs, struct fs_node *n, struct bytes key)
+{
+    set_text(n, key);
+    n->by_key.key = buf_bytes(&n->name);
+    struct omap_node *other = omap_insert(&fs->nodes_by_key, &n->by_key);
+    must(other == NULL);
+}
+
+static void set_ino(struct fs *fs, struct fs_node *n, uint64_t ino)
+{
+    must(!n->directory);
+    if (n->ino == ino) {
+        return;
+    }
+    if (n->ino != 0) {
+        hmap_remove(&fs->nodes_by_ino, &n->by_ino);
+    }
+    n->ino = ino;
+    if (ino != 0) {
+        hmap_insert(&fs->nodes_by_ino, &n->by_ino, id_hash(ino));
+    }
+}
+
+/* From who this mount is and since when. */
+uint64_t fs_number_new(struct fs *fs)
+{
+    if (fs->numbers_seed == 0) {
+        struct kv_status status;
+        kv_status(fs->kv, &status);
+        fs->numbers_seed = hash_u64(status.header.member_id ^
+                                    hash_u64(status.header.cluster_id)) ^
+                           (uint64_t)fs_wall_ns(fs) ^
+                           (fs->mount_point == NULL
+                                ? 0
+                                : hash_bytes(bytes_of(fs->mount_point), 1));
+    }
+    return CHOSEN |
+           (hash_u64(fs->numbers_seed + ++fs->numbers_count) & (CHOSEN - 1));
+}
+
+/* The wanted number, or the next free one. */
+static uint64_t free_id(struct fs *fs, uint64_t wanted)
+{
+    uint64_t id = wanted;
+    while (id <= FUSE_ROOT_ID || fs_control_has(id) ||
+           fs_node_numbered(fs, id) != NULL) {
+        id = fs_control_has(id) ? FUSE_ROOT_ID + 1 : id + 1;
+    }
+    return id;
+}
+
+static struct fs_node *node_with(struct fs *fs, bool directory, uint64_t id)
+{
+    struct fs_node *n = xcalloc(1, sizeof *n);
+    n->directory = directory;
+    n->life = FS_THERE;
+    n->id = id;
+    hmap_insert(&fs->nodes_by_id, &n->by_id, id_hash(n->id));
+    list_init(&n->ops);
+    list_init(&n->busy);
+    list_init(&n->handles);
+    list_init(&n->waiters);
+    list_init(&n->state_link);
+    return n;
+}
+
+static struct fs_node *node_new(struct fs *fs, bool directory, uint64_t number)
+{
+    /* What has had the number may still be held: then this is another file to
+     * all programs that look. */
+    return node_with(fs, directory,
+                     fs->root == NULL ? FUSE_ROOT_ID : free_id(fs, number));
+}
+
+static void part(struct fs_node *n)
+{
+    if (n->pair != NULL) {
+        n->pair->pair = NULL;
+        n->pair = NULL;
+    }
+}
+
+void fs_node_pair(struct fs_node *n, struct fs_node *copy)
+{
+    must(n != copy);
+    part(n);
+    part(copy);
+    n->pair = copy;
+    copy->pair = n;
+    n->copied = false;
+    copy->copied = true;
+}
+
+static void node_free(struct fs *fs, struct fs_node *n)
+{
+    part(n);
+    must(n->holds == 0);
+    must(list_is_empty(&n->handles));
+    must(list_is_empty(&n->ops));
+    unname(fs, n);
+    hmap_remove(&fs->nodes_by_id, &n->by_id);
+    if (!n->directory) {
+        set_ino(fs, n, 0);
+    }
+    list_remove(&n->state_link);
+    buf_fini(&n->name);
+    buf_fini(&n->record_bytes);
+    fs_behind_free(n->behind);
+    struct fs_node *joined = n->joined;
+    free(n);
+    fs_node_drop(fs, joined);
+}
+
+static void free_when_unused(struct fs *fs, struct fs_node *n)
+{
+    if (n->holds == 0 && n->lookups == 0 && n != fs->root) {
+        node_free(fs, n);
+    }
+}
+
+void fs_node_drop(struct fs *fs, struct fs_node *n)
+{
+    if (n == NULL) {
+        return;
+    }
+    must(n->holds > 0);
+    n->holds--;
+    free_when_unused(fs, n);
+}
+
+void fs_node_forget(struct fs *fs, fuse_ino_t id, uint64_t lookups)
+{
+    struct fs_node *n = fs_node_numbered(fs, id);
+    if (n == NULL) {
+        return; /* the kernel's word; nothing to lose */
+    }
+    n->lookups -= lookups < n->lookups ? lookups : n->lookups;
+    n->seen = n->seen && n->lookups > 0;
+    if (n->empty && n->lookups == 0) {
+        (void)fs_node_hold(n);
+        fs_linger_end(fs, n, true); /* nobody holds it */
+        fs_node_drop(fs, n);
+        return;
+    }
+    free_when_unused(fs, n);
+}
+
+void fs_nodes_init(struct fs *fs)
+{
+    fs->root = node_new(fs, true, FUSE_ROOT_ID);
+    name(fs, fs->root, buf_bytes(&fs->prefix));
+}
+
+void fs_nodes_fini(struct fs *fs)
+{
+    list_each (joined, &fs->joined) {
+        struct fs_node *n = container_of(joined, struct fs_node, state_link);
+        n->joined->holds--;
+        n->joined = NULL;
+    }
+    struct hmap_node *at;
+    while ((at = hmap_any(&fs->nodes_by_id)) != NULL) {
+        node_free(fs, container_of(at, struct fs_node, by_id));
+    }
+    hmap_fini(&fs->nodes_by_id);
+    hmap_fini(&fs->nodes_by_ino);
+}
+
+uint64_t fs_ino_of(const struct kv_item *item)
+{
+    if (item->ino != 0) {
+        return item->ino;
+    }
+    const uint64_t hash =
+        hash_bytes(item->key, (uint64_t)item->create_revision);
+    return hash != 0 ? hash : 1;
+}
+
+/* 0: its record has none. */
+static uint64_t recorded_number(const struct kv_item *item)
+{
+    struct fs_record record;
+    return fs_record_read(item->attrs, &record) ? record.number : 0;
+}
+
+mode_t fs_item_special(const struct kv_item *item)
+{
+    struct fs_record record;
+    if (item->value_size > FS_LINK_MAX || fs_key_is_marker(item->key) ||
+        !fs_record_read(item->attrs, &record) ||
+        record.kind_sum != item->value_sum) {
+        return 0;
+    }
+    switch (record.kind) {
+    case DT_LNK:
+        return item->value_size > 0 ? S_IFLNK : 0;
+    case DT_FIFO:
+    case DT_SOCK:
+    case DT_CHR:
+    case DT_BLK:
+        return item->value_size == 0 ? DTTOIF(record.kind) : 0;
+    default:
+        return 0;
+    }
+}
+
+uint64_t fs_number_of(const struct kv_item *item)
+{
+    const uint64_t number = recorded_number(item);
+    return number != 0 ? number : fs_ino_of(item);
+}
+
+uint64_t fs_number_of_directory(struct bytes beginning,
+                                const struct kv_item *item)
+{
+    if (item != NULL && item->ino != 0) {
+        return item->ino;
+    }
+    const uint64_t hash = hash_bytes(beginning, UINT64_MAX) >> 12;
+    return hash > FUSE_ROOT_ID ? hash : FUSE_ROOT_ID + 1;
+}
+
+static uint32_t sum_of_time(int64_t ns)
+{
+    uint8_t bytes[8];
+    put_u64(bytes, (uint64_t)ns);
+    return crc32c(0, (struct bytes){bytes, sizeof bytes});
+}
+
+static uint32_t sum_of(const struct kv_item *item)
+{
+    return item->group ? sum_of_time(item->written_ns != 0 ? item->written_ns
+                                                           : item->mtime_ns)
+                       : item->value_sum;
+}
+
+/* Its record is the directory's: no publication may write it. */
+static bool is_markers_value(const struct kv_item *item)
+{
+    return !item->group && fs_key_is_marker(item->key);
+}
+
+/* Of what the record says, what still holds. */
+static void hold_against(const struct kv_item *item, struct fs_record *ret)
+{
+    if (is_markers_value(item)) {
+        *ret = (struct fs_record){.number = ret->number};
+    }
+    if (ret->kind != 0 && fs_item_special(item) == 0) {
+        /* Somebody has put another value there: it begins anew. */
+        ret->given = 0;
+        ret->kind = 0;
+    }
+    if (ret->sum != sum_of(item)) {
+        ret->given &= ~(uint32_t)FS_GIVEN_TIMES;
+    }
+}
+
+void fs_record_of_item(const struct kv_item *item, struct fs_record *ret)
+{
+    (void)fs_record_read(item->attrs, ret); /* else it is empty */
+    hold_against(item, ret);
+}
+
+static void keep_bytes(struct fs_node *n, struct bytes xattrs,
+                       struct bytes others)
+{
+    buf_clear(&n->record_bytes);
+    buf_append(&n->record_bytes, xattrs);
+    buf_append(&n->record_bytes, others);
+    const struct bytes all = buf_bytes(&n->record_bytes);
+    n->record.xattrs = (struct bytes){all.data, xattrs.size};
+    n->record.others = bytes_after(all, xattrs.size);
+}
+
+void fs_node_give_xattrs(struct fs_node *n, struct bytes set)
+{
+    must(n->life != FS_THERE);
+    struct buf others = {.size = 0};
+    buf_append(&others, n->record.others);
+    keep_bytes(n, set, buf_bytes(&others));
+    buf_fini(&others);
+}
+
+static void take_record(struct fs_node *n, const struct kv_item *item)
+{
+    struct fs_record written;
+    (void)fs_record_read(item->attrs, &written); /* else it is empty */
+    n->record = written;
+    hold_against(item, &n->record);
+    keep_bytes(n, n->record.xattrs, n->record.others);
+    n->numbered = n->record.number != 0;
+    n->timed =
+        !is_markers_value(item) && ((written.given & FS_GIVEN_TIMES) != 0 ||
+                                    written.kind != n->record.kind);
+    n->sum = sum_of(item);
+    n->written_ns = item->written_ns;
+}
+
+void fs_node_update(struct fs *fs, struct fs_node *n,
+                    const struct kv_item *item)
+{
+    must(n->life != FS_GONE);
+    if (n->life == FS_NEW) {
+        n->life = FS_THERE;
+        list_remove(&n->state_link);
+    }
+    if (n->mod_revision != item->mod_revision) {
+        part(n);
+    }
+    n->special = fs_item_special(item);
+    set_ino(fs, n, fs_ino_of(item));
+    n->number = n->number != 0 ? n->number : fs_number_of(item);
+    take_record(n, item);
+    n->lease = item->lease;
+    n->create_revision = item->create_revision;
+    n->size = item->value_size;
+    if (item->mtime_ns != 0) {
+        n->mtime_ns = item->mtime_ns;
+    } else if (n->mod_revision != item->mod_revision || n->mtime_ns == 0) {
+        const int64_t now_ns = fs_wall_ns(fs);
+        n->mtime_ns = now_ns > n->mtime_ns ? now_ns : n->mtime_ns + 1;
+    }
+    n->mod_revision = item->mod_revision;
+}
+
+void fs_node_end(struct fs *fs, struct fs_node *n)
+{
+    must(n != fs->root);
+    part(n);
+    unname(fs, n);
+    list_remove(&n->state_link);
+    n->life = FS_GONE;
+    n->empty = false;
+    if (!n->directory) {
+        set_ino(fs, n, 0); /* it may live on, as what replaced the file */
+    }
+}
+
+void fs_node_move(struct fs *fs, struct fs_node *n, const struct kv_item *item)
+{
+    must(n->life != FS_GONE);
+    unname(fs, n);
+    name(fs, n, item->key);
+    fs_node_update(fs, n, item);
+}
+
+void fs_node_unname(struct fs *fs, struct fs_node *n)
+{
+    unname(fs, n);
+}
+
+void fs_node_joins(struct fs *fs, struct fs_node *made, struct fs_node *to)
+{
+    must(made != to);
+    fs_node_end(fs, made);
+    made->joined = fs_node_hold(to);
+    list_push(&fs->joined, &made->state_link);
+}
+
+void fs_nodes_end_all(struct fs *fs)
+{
+    struct omap_node *at = omap_from(&fs->nodes_by_key, BYTES_NONE);
+    while (at != NULL) {
+        struct fs_node *n = container_of(at, struct fs_node, by_key);
+        at = omap_next(at);
+        if (n != fs->root && n->life == FS_THERE) {
+            fs_node_end(fs, n);
+            n->lost = true;
+        }
+    }
+}
+
+void fs_nodes_move_below(struct fs *fs, struct bytes from, struct bytes to)
+{
+    static const char kinds[] = {'d', 'f'};
+    struct buf beginning = {.size = 0};
+    struct buf key = {.size = 0};
+    for (size_t i = 0; i < count_of(kinds); i++) {
+        buf_clear(&beginning);
+        buf_append_byte(&beginning, (uint8_t)kinds[i]);
+        buf_append(&beginning, from);
+        struct omap_node *at =
+            omap_from(&fs->nodes_by_key, buf_bytes(&beginning));
+        while (at != NULL &&
+               bytes_starts_with(at->key, buf_bytes(&beginning))) {
+            struct fs_node *n = container_of(at, struct fs_node, by_key);
+            at = omap_next(at);
+            buf_clear(&key);
+            buf_append(&key, to);
+            buf_append(&key, bytes_after(fs_node_key(n), from.size));
+            unname(fs, n);
+            name(fs, n, buf_bytes(&key));
+        }
+    }
+    buf_fini(&beginning);
+    buf_fini(&key);
+}
+
+struct fs_node *fs_node_create(struct fs *fs, struct bytes key)
+{
+    struct fs_node *n = node_new(fs, false, fs_number_new(fs));
+    n->life = FS_NEW;
+    n->mtime_ns = fs_wall_ns(fs);
+    name(fs, n, key);
+    list_push(&fs->pending, &n->state_link);
+    return n;
+}
+
+struct fs_node *fs_node_ghost(struct fs *fs, bool directory)
+{
+    struct fs_node *n = node_new(fs, directory, fs_number_new(fs));
+    buf_append_byte(&n->name, directory ? 'd' : 'f');
+    n->life = FS_GONE;
+    return n;
+}
+
+struct bytes fs_node_parent_key(const struct fs *fs, const struct fs_node *n)
+{
+    const struct bytes key = fs_node_key(n);
+    struct fs_name name;
+    size_t size = 0;
+    return fs_path_split(buf_bytes(&fs->prefix), key, !n->directory, &size,
+                         &name)
+               ? (struct bytes){key.data, size}
+               : buf_bytes(&fs->prefix);
+}
+
+struct fs_node *fs_directory_below(struct fs *fs, const struct fs_node *parent,
+                                   const char *name)
+{
+    struct buf key = {.size = 0};
+    enum fs_name_kind kind;
+    struct fs_node *n = NULL;
+    if (fs_path_resolve(buf_bytes(&fs->prefix), fs_node_key(parent),
+                        bytes_of(name), &kind, &key) == ST_OK &&
+        kind != FS_NAME_VALUE) {
+        if (kind == FS_NAME_ORDINARY) {
+            buf_append_byte(&key, '/');
+        }
+        n = fs_node_find(fs, true, buf_bytes(&key));
+    }
+    buf_fini(&key);
+    return n;
+}
+
+struct fs_node *fs_node_of_item(struct fs *fs, const struct kv_item *item)
+{
+    struct fs_node *n = fs_node_find(fs, false, item->key);
+    if (n == NULL) {
+        n = node_new(fs, false, fs_number_of(item));
+        name(fs, n, item->key);
+    }
+    fs_node_update(fs, n, item);
+    return n;
+}
+
+void fs_node_update_directory(struct fs_node *n, const struct kv_item *item)
+{
+    n->mtime_ns = item->mtime_ns != 0 ? item->mtime_ns : n->mtime_ns;
+    take_record(n, item);
+}
+
+struct fs_node *fs_node_of_directory(struct fs *fs, struct bytes beginning,
+                                     const struct kv_item *item)
+{
+    struct fs_node *n = fs_node_find(fs, true, beginning);
+    if (n == NULL) {
+        n = node_new(fs, true, fs_number_of_directory(beginning, item));
+        name(fs, n, beginning);
+    }
+    n->mtime_ns = n->mtime_ns != 0 ? n->mtime_ns : fs->started_wall_ns;
+    if (item != NULL) {
+        fs_node_update_directory(n, item);
+    }
+    return n;
+}
+
+/* --- to another process --- */
+
+static void carry_node(struct fs_carry *c, struct fs_node *n)
+{
+    struct buf key = {.size = 0};
+    struct buf xattrs = {.size = 0};
+    struct buf others = {.size = 0};
+    bool named = is_named(n);
+    uint64_t ino = n->ino;
+    if (!c->loads) {
+        buf_append(&key, fs_node_key(n));
+        buf_append(&xattrs, n->record.xattrs);
+        buf_append(&others, n->record.others);
+    }
+    CARRY(c, key);
+    CARRY(c, named);
+    CARRY(c, ino);
+    CARRY(c, n->lookups);
+    CARRY(c, n->life);
+    CARRY(c, n->special);
+    CARRY(c, n->number);
+    CARRY(c, n->numbered);
+    CARRY(c, n->create_revision);
+    CARRY(c, n->mod_revision);
+    CARRY(c, n->mtime_ns);
+    if (c->version >= FS_CARRY_WRITTEN_TIMES) {
+        CARRY(c, n->written_ns);
+    }
+    CARRY(c, n->size);
+    CARRY(c, n->sum);
+    CARRY(c, n->lease);
+    CARRY(c, n->record);
+    CARRY(c, xattrs);
+    CARRY(c, others);
+    CARRY(c, n->timed);
+    CARRY(c, n->seen);
+    CARRY(c, n->moved_ns);
+    CARRY(c, n->empty);
+    CARRY(c, n->shown_ns);
+    CARRY(c, n->shown_until_ns);
+    CARRY(c, n->copied);
+    CARRY(c, n->lost);
+    CARRY(c, n->locked_as);
+    if (c->loads) {
+        n->kept = !n->directory && c->fs->mount_point != NULL;
+        if (n != c->fs->root) {
+            named ? name(c->fs, n, buf_bytes(&key))
+                  : set_text(n, buf_bytes(&key));
+        }
+        if (!n->directory) {
+            set_ino(c->fs, n, ino);
+        }
+        keep_bytes(n, buf_bytes(&xattrs), buf_bytes(&others));
+    }
+    buf_fini(&key);
+    buf_fini(&xattrs);
+    buf_fini(&others);
+}
+
+/* What refers to others, once all are there. */
+static void carry_references(struct fs_carry *c, struct fs_node *n)
+{
+    struct fs *fs = c->fs;
+    fs_carry_held(c, &n->joined);
+    fs_carry_node(c, &n->pair);
+    if (c->loads && n->joined != NULL) {
+        list_push(&fs->joined, &n->state_link);
+    } else if (c->loads && n->life == FS_NEW) {
+        list_push(&fs->pending, &n->state_link);
+    } else if (c->loads && n->empty) {
+        fs_linger_go_on(fs, n);
+    }
+}
+
+bool fs_nodes_any_written_earlier(const struct fs *fs)
+{
+    const struct hmap *all = &fs->nodes_by_id;
+    for (size_t i = 0; i < all->buckets_count; i++) {
+        for (struct hmap_node *at = all->buckets[i]; at != NULL;
+             at = at->next) {
+            if (container_of(at, struct fs_node, by_id)->written_ns != 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+void fs_nodes_carry(struct fs_carry *c)
+{
+    struct fs *fs = c->fs;
+    const struct hmap *there = &fs->nodes_by_id;
+    const size_t count = fs_carry_count(c, there->count);
+    struct fs_node **all = (struct fs_node **)xcalloc(count + 1, sizeof *all);
+    size_t found = 0;
+    for (size_t i = 0; !c->loads && i < there->buckets_count; i++) {
+        struct hmap_node *at = there->buckets[i];
+        for (; at != NULL; at = at->next) {
+            all[found++] = container_of(at, struct fs_node, by_id);
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        uint64_t id = c->loads ? 0 : all[i]->id;
+        bool directory = !c->loads && all[i]->directory;
+        CARRY(c, id);
+        CARRY(c, directory);
+        if (c->loads) {
+            all[i] =
+                id == FUSE_ROOT_ID ? fs->root : node_with(fs, directory, id);
+        }
+        carry_node(c, all[i]);
+    }
+    for (size_t i = 0; i < count; i++) {
+        carry_references(c, all[i]);
+    }
+    free((void *)all);
+}

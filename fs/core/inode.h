@@ -1,0 +1,187 @@
+/* The inode table: what the kernel's node numbers stand for.
+ *
+ * The store tells a mount of each revision before any answer shows it
+ * (fs/notify/watch.c), so what the table says of a file or directory that it
+ * knows is what there is: no answer is ever ahead of it.
+ *
+ * A file is known by the identity of its key's life (kv_item.ino) and follows
+ * it through renames; a directory by the beginning of its keys.
+ *
+ *            made here                 looked up, or told
+ *                |                             |
+ *                v        published            v
+ *             FS_NEW  ------------------->  FS_THERE
+ *                |                             |
+ *                |  never published, or its    |  removed, or another
+ *                |  name was taken by a rename |  was renamed over it
+ *                +---------> FS_GONE <---------+
+ *
+ * Only a node that is not gone has a name, and no other of its kind has it.  A
+ * gone one stays for those who hold it: the kernel, handles, calls, replays.
+ * A new file to whose name another is renamed elsewhere is that one from then
+ * on: its number stands for the other's node.
+ */
+#ifndef FS_CORE_INODE_H
+#define FS_CORE_INODE_H
+
+#include "fs/core/attr_record.h"
+#include "fs/core/internal.h"
+
+#define FS_LINK_MAX 4095 /* bytes of a target: PATH_MAX, less the NUL */
+
+struct fs_behind;
+struct fs_op;
+
+enum fs_life { FS_NEW, FS_THERE, FS_GONE };
+
+struct fs_node {
+    /* private to inode.c */
+    struct hmap_node by_id, by_ino;
+    struct omap_node by_key;
+    struct buf name;  /* 'd' or 'f', and the key */
+    uint64_t lookups; /* what the kernel will forget */
+    uint32_t holds;   /* ours: calls, handles */
+
+    /* read-only elsewhere */
+    enum fs_life life;
+    bool directory;
+    mode_t special;  /* S_IFLNK (the value is its target), S_IFIFO, S_IFSOCK,
+                        S_IFCHR, S_IFBLK; 0: none of them */
+    uint64_t id;     /* the kernel's number, and st_ino: final from the first
+                        moment */
+    uint64_t ino;    /* a file's identity in the store; 0: none */
+    uint64_t number; /* a file's st_ino for all other mounts; 0: not known */
+    bool numbered;   /* the key's record says so: it goes wherever that goes */
+
+    /* What is known of the key. */
+    int64_t create_revision, mod_revision;
+    int64_t mtime_ns, written_ns; /* as in kv_item */
+    uint64_t size;
+    uint32_t sum;  /* of the value; of a directory's own time */
+    int64_t lease; /* 0: none */
+    /* Beside its key, with times only while they hold.  A directory's is that
+     * of its marker, so that a file which is the marker's value has none.  Of
+     * what is not published, or gone: what it was given here. */
+    struct fs_record record;
+    struct buf record_bytes; /* what it borrows */
+    bool timed; /* the key's has times or a kind, perhaps of another value */
+
+    bool seen;        /* somebody other than a replay has looked it up */
+    int64_t moved_ns; /* when it was last renamed elsewhere; 0: never */
+    bool kept;        /* the kernel may have attributes that it kept, ... */
+    bool kept_late;   /* ... which were old before it knew the file */
+    uint32_t mutations_parked; /* that hold its lock in the kernel */
+    uint32_t closing;          /* publications after the last close */
+    bool refresh_queued;       /* a stat by a helper is under way */
+    struct fs_op *resting; /* a modification to be replayed later, or NULL */
+    struct list ops;       /* replays in this directory, in order */
+    struct list busy;      /* in fs->replay->busy while there are any */
+    struct list handles;   /* open ones, oldest first */
+    struct fs_handle
+        *latest;            /* that was given a value last; NULL: none known */
+    struct list waiters;    /* calls, until `closing` is 0 */
+    struct list state_link; /* in fs->pending, fs->joined, or among the empty */
+    bool empty;             /* a directory without keys, shown to who holds it:
+                             * fs/notify/empty_dirs.h
+                             */
+    int64_t shown_ns, shown_until_ns; /* then it is looked who does */
+    struct fs_behind *behind; /* what a new file gets with its name; or NULL */
+    struct fs_node *joined;   /* held: which it is by now; NULL: itself */
+    struct fs_node *pair; /* the other of a file and its copy that look like one
+                             with two links; NULL: none */
+    bool copied;          /* it is that copy */
+    bool lost; /* it ended since nothing is known any more: perhaps it is there
+                */
+    uint64_t locked_as; /* on a plain store, once somebody has asked for a lock:
+                           the number of its locks, from the name it had */
+};
+
+void fs_nodes_init(struct fs *fs);
+void fs_nodes_fini(struct fs *fs);
+
+/* NULL when there is none: an answer of ESTALE. */
+struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t id);
+/* The one that has the number itself, whichever it is by now. */
+struct fs_node *fs_node_numbered(const struct fs *fs, fuse_ino_t id);
+/* The key's file, or the directory with that beginning; NULL when unknown. */
+struct fs_node *fs_node_find(struct fs *fs, bool directory, struct bytes key);
+/* Whether anything is known whose key begins like that. */
+bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning);
+/* Whether any inode has a written_ns. */
+bool fs_nodes_any_written_earlier(const struct fs *fs);
+struct fs_node *fs_node_find_ino(struct fs *fs, uint64_t ino);
+
+static inline struct bytes fs_node_key(const struct fs_node *n)
+{
+    return bytes_after(buf_bytes(&n->name), 1);
+}
+
+/* The file that an answer shows under item->key, made when it was unknown. */
+struct fs_node *fs_node_of_item(struct fs *fs, const struct kv_item *item);
+/* The directory, which is there; item is its group, or NULL where the store
+ * knows none. */
+struct fs_node *fs_node_of_directory(struct fs *fs, struct bytes beginning,
+                                     const struct kv_item *item);
+/* A new file, whose name nothing has. */
+struct fs_node *fs_node_create(struct fs *fs, struct bytes key);
+/* Something that is not there any more: for replays. */
+struct fs_node *fs_node_ghost(struct fs *fs, bool directory);
+/* The beginning of the directory in which the file or directory is shown. */
+struct bytes fs_node_parent_key(const struct fs *fs, const struct fs_node *n);
+/* The directory known by this name in another; NULL: unknown. */
+struct fs_node *fs_directory_below(struct fs *fs, const struct fs_node *parent,
+                                   const char *name);
+
+/* What the feed does when it is told. */
+
+/* What is said of the file's key; of a new one: it is that key's from now on,
+ * for whoever made it meant the same file. */
+void fs_node_update(struct fs *fs, struct fs_node *n,
+                    const struct kv_item *item);
+/* The same of a directory; the item is its group. */
+void fs_node_update_directory(struct fs_node *n, const struct kv_item *item);
+/* They are a file and its copy by LINK, until one of them changes or ends. */
+void fs_node_pair(struct fs_node *n, struct fs_node *copy);
+/* Of what is not published, or gone. */
+void fs_node_give_xattrs(struct fs_node *n, struct bytes set);
+/* Its life has ended: the name is free for another. */
+void fs_node_end(struct fs *fs, struct fs_node *n);
+/* The file has another name, which nothing has; and perhaps the identity of
+ * what it replaced there. */
+void fs_node_move(struct fs *fs, struct fs_node *n, const struct kv_item *item);
+/* The new file is the other by now; its handles are the other's. */
+void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to);
+/* Of that, the table's part: fs_node_join() calls it. */
+void fs_node_joins(struct fs *fs, struct fs_node *made, struct fs_node *to);
+/* The file loses its name, and is to get another at once. */
+void fs_node_unname(struct fs *fs, struct fs_node *n);
+/* Nothing is known any more. */
+void fs_nodes_end_all(struct fs *fs);
+/* All that is known below a directory, and the directory itself, has moved to
+ * where nothing is known. */
+void fs_nodes_move_below(struct fs *fs, struct bytes from, struct bytes to);
+
+static inline struct fs_node *fs_node_hold(struct fs_node *n)
+{
+    n->holds++;
+    return n;
+}
+void fs_node_drop(struct fs *fs, struct fs_node *n); /* NULL is fine */
+void fs_node_forget(struct fs *fs, fuse_ino_t id, uint64_t lookups);
+
+/* The identity of an item, also where the store has none. */
+uint64_t fs_ino_of(const struct kv_item *item);
+/* A number that nobody has. */
+uint64_t fs_number_new(struct fs *fs);
+/* What fs_node.special says of the key's file: as long as the value of a link
+ * can be a target, and others have none. */
+mode_t fs_item_special(const struct kv_item *item);
+/* What the record beside it says and still holds: its times are those of one
+ * value.  Borrows from the item. */
+void fs_record_of_item(const struct kv_item *item, struct fs_record *ret);
+/* The numbers that stat shows. */
+uint64_t fs_number_of(const struct kv_item *item);
+uint64_t fs_number_of_directory(struct bytes beginning,
+                                const struct kv_item *item);
+
+#endif

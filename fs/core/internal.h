@@ -1,0 +1,244 @@
+/* What the files of this folder share: the mounted filesystem itself.
+ *
+ * Everything here belongs to the loop's thread; the replay helpers see only
+ * the messages of fs/notify/replay.h.
+ */
+#ifndef FS_CORE_INTERNAL_H
+#define FS_CORE_INTERNAL_H
+
+#define FUSE_USE_VERSION 35
+
+#include <fuse_lowlevel.h>
+
+#include "fs/fs.h"
+#include "lib/base/buf.h"
+#include "lib/base/heap.h"
+#include "lib/base/hmap.h"
+#include "lib/base/list.h"
+#include "lib/base/must.h"
+#include "lib/base/omap.h"
+
+#define FS_CALLS_MAX        4096       /* parked requests */
+#define FS_CACHE_S          3600.0     /* what is invalidated when it changes */
+#define FS_SYNC_GATHER_NS   10000000LL /* a synced write of the largest size */
+#define FS_WALKS_MAX        64         /* threads that walk a path again */
+#define FS_LOOKS_MAX        4096       /* threads whose last look-up is known */
+#define FS_LARGE            (1U << 20) /* what takes longer to publish: */
+#define FS_BYTE_NS          250        /* for each byte, that is 4 MB/s */
+#define FS_LARGE_AFTER_NS   1000000000LL /* until who waits for it gives up */
+#define FS_ELECTION_LOOK_NS 20000000LL   /* how often a leader is looked for */
+#define FS_READ_BATCH       64           /* requests in one fs_on_readable() */
+#define FS_REQUEST_OVERHEAD 256          /* of a request beside key and value */
+#define FS_LISTING_PAGE     1024         /* items asked for at once */
+#define FS_GENERATION       1 /* a number stands for one life of one key */
+
+/* Bytes in one WRITE, in whole pages.  Others' requests wait for as long as it
+ * takes to copy them.  What programs write at once is no multiple of it: its
+ * last part is smaller, by which a synced write is known to be complete. */
+#define FS_WRITE_MAX (33U * 4096)
+
+/* Something to do at a time; embedded in what it is for. */
+struct fs_timer {
+    struct heap_node node;
+    void (*fire)(struct fs *fs, struct fs_timer *timer);
+};
+
+/* A file as /proc shows it. */
+struct fs_file {
+    uint64_t number; /* its inode number */
+    uint64_t device; /* 0: any */
+    mode_t rights;   /* S_IRUSR, S_IWUSR: how it is open; 0: in any way */
+    bool waits;      /* who is asked for it waits for an answer of ours */
+    /* What those who wait were seen to have on this device, for questions that
+     * had all come before the first look; empty at first.  NULL: not kept. */
+    struct buf *seen;
+};
+struct fs_descriptor {
+    int flags; /* of the open */
+    int64_t offset;
+};
+#define FS_UNSEEN       SIZE_MAX
+#define FS_OPENS_UNSEEN (-1)
+
+/* What a system call does with names, by which the kernel judges itself what a
+ * look-up finds. */
+enum fs_makes {
+    FS_MAKES_NONE,
+    FS_MAKES_NAME,  /* fails where one is */
+    FS_MAKES_MOVE,  /* fails where one of another type is */
+    FS_MAKES_PATH,  /* none, and nothing more is asked for the descriptor */
+    FS_MAKES_UNSEEN /* perhaps not yet */
+};
+
+/* What the kernel's numbers stand for outside of it; replaced by tests. */
+struct fs_system {
+    uint32_t (*thread_group)(uint32_t thread);
+    /* Whether the thread is about to die of a signal. */
+    bool (*is_dying)(uint32_t thread);
+    /* What follows is asked of living processes, which may wait for the answer
+     * to a request: nothing there may wait for one of them. */
+    /* The thread group that made this one; 0: none, or unknown. */
+    uint32_t (*parent)(uint32_t group);
+    /* Those that it has made within that time and that live; how many. */
+    size_t (*children)(uint32_t group, int64_t age_ns, uint32_t *ret,
+                       size_t max);
+    /* The number of the thread that was made last; 0, or NULL: unknown. */
+    uint32_t (*newest)(void);
+    /* Its descriptors of the file; FS_UNSEEN: it may not be asked. */
+    size_t (*descriptors)(uint32_t group, const struct fs_file *file,
+                          struct fs_descriptor *ret, size_t max);
+    /* Whether the thread ends because of a signal. */
+    bool (*was_killed)(uint32_t thread);
+    /* Whether the thread is in a system call that changes what it names; false
+     * also when that cannot be seen.  Its request must be unanswered. */
+    bool (*is_writing)(uint32_t thread);
+    /* How it opens what it names, as access(2) has it: 0: it does not;
+     * FS_OPENS_UNSEEN: that cannot be seen, perhaps not yet.  NULL: never. */
+    int (*opens)(uint32_t thread);
+    /* NULL: always FS_MAKES_NONE. */
+    enum fs_makes (*makes)(uint32_t thread);
+    /* Whether it is in a stat(2) of a path, which the kernel repeats after
+     * ESTALE; `unseen` where that cannot be seen. */
+    bool (*stats_path)(uint32_t thread, bool unseen);
+    /* A clock that goes on while the machine sleeps; NULL: the owner's does. */
+    int64_t (*awake_ns)(void);
+    /* The device's packets, in the place of the attached descriptor's; NULL:
+     * the descriptor is read and written. */
+    ssize_t (*read)(void *device, void *to, size_t size);
+    ssize_t (*write)(void *device, const struct iovec *parts, int count);
+    void *device;
+};
+
+/* fs/core/fh_table.h */
+struct fs_opened {
+    void **things;  /* NULL: the number is free */
+    uint64_t *free; /* those numbers; as much room as for `things` */
+    size_t count, free_count, capacity;
+};
+
+struct fs_node;
+struct fs_replay;
+struct fs_helpers;
+struct fs_feed;
+struct fs_linger;
+
+struct fs {
+    struct kv *kv;
+    struct fs_options options; /* prefix points to the buffer below */
+    struct buf prefix;
+    struct fs_system system;
+
+    struct fuse_session *session;
+    struct fuse_buf input;
+    struct buf init;   /* the kernel's first request, as it came */
+    uint32_t wants;    /* what libfuse answered to it */
+    char *mount_point; /* NULL when attached */
+    int64_t now_ns;    /* the owner's clock, as it said last */
+    int64_t wall_offset_ns;
+    int64_t started_wall_ns;
+    uint32_t write_max;
+    bool mounted;
+    bool taken;      /* by another process */
+    bool plain;      /* of kv_status */
+    bool lost_modes; /* plain, and a private mode was set: history lacks it */
+    bool kernel_checks; /* modes, too, by the attributes that it keeps */
+    bool stopping;
+    bool pauses;  /* fs/handover.c: no replay begins, ... */
+    bool paused;  /* ... and no request is read any more */
+    bool goes_on; /* in another process, what is left here is nobody's */
+
+    struct hmap nodes_by_id, nodes_by_ino;
+    struct omap nodes_by_key;
+    struct fs_node *root;
+    uint64_t numbers_seed, numbers_count; /* of the numbers given here */
+    struct list pending;                  /* nodes that no revision has yet */
+    struct list joined;                   /* those that are another by now */
+    struct list behind; /* fs/file/lease_inherit.h, oldest first */
+    size_t behind_count;
+
+    struct list calls;      /* parked */
+    struct list calls_idle; /* for reuse */
+    struct {
+        uint32_t thread;
+        int64_t until_ns;
+    } walks_again[FS_WALKS_MAX]; /* fs/core/rewalk.c; by thread */
+    size_t calls_count, calls_max;
+    struct heap timers;
+    struct fs_opened opened;         /* all that is, by number */
+    struct list handles, listings;   /* open ones */
+    uint64_t listings_bytes;         /* that the latter keep */
+    uint64_t views_bytes, views_max; /* that the former keep, at the most */
+    uint64_t uses;                   /* of handles, so far */
+    uint64_t device;                 /* of the mount, as stat shows it */
+    int64_t leaderless_ns;      /* since when no leader is known; 0: one is */
+    struct fs_timer leaderless; /* looks for one */
+    int64_t large_until_ns;     /* the latest end of large publications */
+    struct list
+        *closes;      /* while requests are read: judged together at the end */
+    struct buf *seen; /* while they are: as in fs_file */
+    struct list grants; /* fs/lock/coherence.c */
+    size_t grants_count;
+    struct {
+        uint32_t thread;
+        bool whole; /* it was told the attributes, too */
+        bool known; /* what for */
+        uint64_t node;
+        uint64_t key_hash; /* of the node, then */
+        int64_t at_ns;
+    } looked[FS_LOOKS_MAX];   /* fs/ops/getattr.c; by thread */
+    struct list controls;     /* open files of the control directory */
+    struct fs_leases *leases; /* what it shows of leases */
+    struct fs_pasts *pasts;   /* and of what was (fs/control/history.h) */
+    struct list past_files;   /* open ones */
+    uint64_t logs_bytes;      /* changes that those of log/ keep */
+    uint64_t txns_bytes;      /* questions and answers that those of txn keep */
+    size_t filters_asking;    /* reads of fs/control/line_filter.h in flight */
+    struct fs_locks *locks;
+    struct fs_users
+        *users; /* fs/core/access/users.h; NULL: the store is asked as us */
+
+    struct fs_feed *feed;
+    struct fs_linger *linger;
+    struct fs_replay *replay;   /* NULL when there is none */
+    struct fs_helpers *helpers; /* threads that do it; NULL: none */
+    uint32_t renames_parked;    /* across directories */
+};
+
+/* Unix time; close enough for what no store has stamped. */
+static inline int64_t fs_wall_ns(const struct fs *fs)
+{
+    return fs->now_ns + fs->wall_offset_ns;
+}
+
+void fs_timer_set(struct fs *fs, struct fs_timer *timer, int64_t at_ns);
+void fs_timer_stop(struct fs *fs, struct fs_timer *timer);
+
+/* True when a write begun now may succeed: there is a leader, or there will be
+ * one soon, for which calls wait (fs/core/call.c); else it is EROFS at once. */
+bool fs_is_writable(struct fs *fs);
+/* The largest value that one request can carry for this key. */
+uint64_t fs_value_size_max(struct fs *fs, struct bytes key);
+
+/* fs/proc/system.c: /proc and kill(2) */
+extern const struct fs_system fs_system_real;
+/* fs/proc/process.c */
+uint32_t fs_process_parent(uint32_t group);
+uint32_t fs_process_newest(void);
+size_t fs_process_children(uint32_t group, int64_t age_ns, uint32_t *ret,
+                           size_t max);
+size_t fs_process_descriptors(uint32_t group, const struct fs_file *file,
+                              struct fs_descriptor *ret, size_t max);
+bool fs_process_was_killed(uint32_t thread);
+/* fs_file.rights of what was opened with these flags. */
+mode_t fs_rights_of(int flags);
+uint64_t fs_process_device_of(const char *path);
+/* Of what /proc/PROCESS/status says: whether it may be in an execve() that
+ * closes files, where its memory has no program yet. */
+bool fs_status_may_begin(const char *text);
+/* fs/proc/syscall.c: of what /proc/THREAD/syscall says. */
+bool fs_syscall_writes(const char *text);
+int fs_syscall_opens(const char *text);
+enum fs_makes fs_syscall_makes(const char *text);
+bool fs_syscall_stats_path(const char *text, bool unseen);
+
+#endif

@@ -1,0 +1,87 @@
+/* The state of a mount on its way to another process (fs/handover.h).
+ *
+ * A function that takes a struct fs_carry writes what is there, or reads it
+ * into what has just been made: one function for both, so that the two cannot
+ * differ.  What is read was written by keelfs and has its checksum
+ * (fs/handover.c); a reference that leads nowhere still ends the reading, and
+ * nothing else.
+ */
+#ifndef FS_CORE_SERIALIZE_H
+#define FS_CORE_SERIALIZE_H
+
+#include "fs/core/attr_record.h"
+#include "fs/core/internal.h"
+#include "fs/lock/table.h"
+#include "lib/base/codec.h"
+#include "lib/base/payload.h"
+
+/* Each change of what is carried needs a version: the new field is carried only
+ * from that version on, and version_needed() in handover.c asks for it. */
+#define FS_CARRY_VERSION_MIN   2 /* 0.2.0 */
+#define FS_CARRY_WRITTEN_TIMES 3 /* fs_node.written_ns */
+#define FS_CARRY_VERSION_MAX   3
+
+struct fs_carry {
+    struct fs *fs;
+    uint32_t version;
+    bool loads;
+    struct buf *to;     /* writing */
+    struct reader from; /* reading */
+
+    /* Values that several things hold are there once. */
+    struct hmap payloads_seen;
+    struct payload **payloads;
+    size_t payloads_count, payloads_capacity;
+};
+void fs_carry_fini(struct fs_carry *c);
+
+void fs_carry_u64(struct fs_carry *c, uint64_t *v);
+void fs_carry_u32(struct fs_carry *c, uint32_t *v);
+void fs_carry_i64(struct fs_carry *c, int64_t *v);
+void fs_carry_int(struct fs_carry *c, int *v);
+void fs_carry_bool(struct fs_carry *c, bool *v);
+void fs_carry_buf(struct fs_carry *c, struct buf *b);
+void fs_carry_payload(struct fs_carry *c, struct payload **p);
+void fs_carry_timer(struct fs_carry *c, struct fs_timer *timer);
+void fs_carry_record(struct fs_carry *c, struct fs_record *r); /* its numbers */
+void fs_carry_locks(struct fs_carry *c, struct fs_lock_table *t);
+
+/* Any of them, by the type of what it is; enums are numbers. */
+#define CARRY(c, what)                                                         \
+    _Generic(&(what),                                                          \
+        uint64_t *: fs_carry_u64,                                              \
+        uint32_t *: fs_carry_u32,                                              \
+        int64_t *: fs_carry_i64,                                               \
+        int *: fs_carry_int,                                                   \
+        bool *: fs_carry_bool,                                                 \
+        struct buf *: fs_carry_buf,                                            \
+        struct payload **: fs_carry_payload,                                   \
+        struct fs_timer *: fs_carry_timer,                                     \
+        struct fs_record *: fs_carry_record,                                   \
+        struct fs_lock_table *: fs_carry_locks)((c), &(what))
+
+/* How many follow; 0 when what is left cannot be so many. */
+size_t fs_carry_count(struct fs_carry *c, size_t count);
+size_t fs_carry_list(struct fs_carry *c, const struct list *l);
+
+/* A node, which may be NULL.  Reading, it is one of those that are there
+ * already, and not held yet. */
+void fs_carry_node(struct fs_carry *c, struct fs_node **n);
+/* The same, held when it is read. */
+void fs_carry_held(struct fs_carry *c, struct fs_node **n);
+
+/* --- whose state it is --- */
+
+void fs_nodes_carry(struct fs_carry *c);    /* inode.c; first */
+void fs_handles_carry(struct fs_carry *c);  /* handover_files.c */
+void fs_listings_carry(struct fs_carry *c); /* listing.c */
+void fs_behind_carry(struct fs_carry *c);   /* lease_inherit.c */
+void fs_views_carry(struct fs_carry *c);    /* coherence.c */
+void fs_locks_carry(struct fs_carry *c);    /* session.c */
+void fs_ops_carry(struct fs_carry *c);      /* replay.c */
+void fs_controls_carry(struct fs_carry *c); /* control.c */
+void fs_leases_carry(struct fs_carry *c);   /* lease_nodes.c */
+void fs_pasts_carry(struct fs_carry *c);    /* history_nodes.c */
+void fs_logs_carry(struct fs_carry *c);     /* changelog.c */
+
+#endif

@@ -1,0 +1,117 @@
+/* Large values of which only the end matters.
+ *
+ * Who opens a file to append to it, and not to read, sees nothing of what is
+ * there.  So a large value is not fetched for that: the view, and the writing
+ * that begins with it, know the size and the checksum of what stands before
+ * them, and what is published is what was appended (kv_put.behind).  Whoever
+ * needs more of it, as a process that reads its own log, or cuts it, fetches
+ * the bytes then.
+ */
+
+#include <errno.h>
+#include <fcntl.h>
+
+#include "fs/file/handle.h"
+#include "lib/base/hash/crc32c.h"
+
+bool fs_goes_without_value(struct fs *fs, const struct fs_node *n, int flags)
+{
+    struct kv_status status;
+    if ((flags & (O_ACCMODE | O_APPEND)) != (O_WRONLY | O_APPEND)) {
+        return false;
+    }
+    kv_status(fs->kv, &status);
+    return status.behind_min > 0 && n->size >= status.behind_min;
+}
+
+bool fs_starts_with(struct bytes value, const struct fs_before *before,
+                    struct bytes then)
+{
+    if (value.size < before->size) {
+        return false;
+    }
+    const struct bytes first = {value.data, (size_t)before->size};
+    return (first.size == 0 || crc32c(0, first) == before->sum) &&
+           bytes_starts_with(bytes_after(value, first.size), then);
+}
+
+void fs_writing_fill(struct fs_writing *w, const struct kv_item *item)
+{
+    payload_drop(w->base);
+    w->base = item->value.size > 0 ? payload_copy_of(item->value) : NULL;
+    w->base_revision = item->mod_revision;
+    w->before = (struct fs_before){0};
+    fs_draft_put_before(&w->draft, item->value);
+}
+
+static void take(struct fs_handle *h, const struct kv_item *item)
+{
+    if (h->writing == NULL) {
+        fs_handle_pin(h, item);
+    } else if (!h->writing->publication.running) {
+        fs_writing_fill(h->writing, item);
+    }
+}
+
+static int64_t revision_of(const struct fs_handle *h)
+{
+    return h->writing != NULL ? h->writing->base_revision : h->pinned_revision;
+}
+
+/* The very bytes, with which a later revision may begin, when they are
+ * compacted or had another name then; or all of that one, when the view has
+ * shown nothing. */
+static void fetched(struct fs_call *c)
+{
+    struct fs_handle *h = c->handle;
+    struct kv_range_spec *range = &c->range.spec;
+    const struct kv_range_result *r = &c->range.result;
+    const enum status st = fs_call_status(c);
+    if (!fs_node_shows(c->node, h) || fs_handle_before(h)->size == 0 ||
+        (range->revision != 0 && range->revision != revision_of(h))) {
+        c->after(c); /* which asks for another, if it has to */
+        return;
+    }
+    struct kv_item item = {0};
+    if (st == ST_OK && r->items_count > 0) {
+        item = r->items[0];
+    }
+    const struct fs_before *before = fs_handle_before(h);
+    const bool has = fs_starts_with(item.value, before, BYTES_NONE);
+    if (has && item.value.size > before->size) {
+        item.value.size = item.value_size = (size_t)before->size;
+        item.mod_revision = revision_of(h);
+    }
+    if (has || (range->revision == 0 && item.mod_revision != 0 && h->appends &&
+                fs_ino_of(&item) == c->node->ino)) {
+        take(h, &item);
+        c->after(c);
+    } else if (range->revision != 0 && (st == ST_OK || st == ST_COMPACTED)) {
+        range->revision = 0;
+        fs_call_ask(c, fetched);
+    } else {
+        fs_reply_status(c, st != ST_OK ? st : ST_IO);
+    }
+}
+
+void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
+                     void (*again)(struct fs_call *c))
+{
+    struct fs_writing *w = h->writing;
+    if (c->node == NULL) {
+        fs_call_hold_node(c, h->node);
+    }
+    c->handle = h;
+    c->after = again;
+    if (w != NULL && w->publication.running) {
+        fs_call_wait(c, &w->waiters, again);
+        return;
+    }
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(h->node));
+    struct kv_range_spec *range = fs_call_range(c);
+    range->keys.key = buf_bytes(&c->target.key);
+    range->revision = w != NULL ? w->base_revision : h->pinned_revision;
+    range->serializable = true; /* what is known here already */
+    fs_call_ask(c, fetched);
+}

@@ -1,0 +1,367 @@
+/* Views: their lives, and who uses them. */
+
+#include "fs/file/handle.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+
+#include "fs/control/history.h"
+#include "fs/core/attr.h"
+#include "fs/core/attr_cache.h"
+#include "fs/core/serialize.h"
+#include "fs/notify/replay.h"
+#include "fs/notify/watch.h"
+#include "lib/base/must.h"
+
+struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n)
+{
+    struct fs_handle *h = xcalloc(1, sizeof *h);
+    h->fs = fs;
+    h->node = fs_node_hold(n);
+    h->opened_ns = fs->now_ns;
+    list_init(&h->shown);
+    list_init(&h->node_link);
+    list_push(&fs->handles, &h->link);
+    return h;
+}
+
+struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
+{
+    struct fs_handle *h = fs_handle_inner(c->fs, n);
+    h->number = fs_opened_add(c->fs, h);
+    h->flags = c->flags;
+    if ((h->flags & O_ACCMODE) != O_RDONLY && c->fs->system.newest != NULL) {
+        h->newest = c->fs->system.newest();
+    }
+    h->writes = (c->flags & O_ACCMODE) != O_RDONLY;
+    h->appends =
+        (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) == (O_WRONLY | O_APPEND);
+    h->privileged = fs_asker_of(c->req).uid == 0;
+    list_push(&n->handles, &h->node_link);
+    if (h->writes) { /* no sooner: a mount that nobody uses is never busy */
+        fs_replay_first_poll(c->fs);
+    }
+    if (n->kept_late) {
+        fs_kept_attr_end(c->fs, n);
+    }
+    fs_handle_use(h, fs_asker_of(c->req).thread, true);
+    return h;
+}
+
+void fs_handle_free(struct fs_handle *h)
+{
+    if (h == NULL) {
+        return;
+    }
+    struct fs *fs = h->fs;
+    fs_writing_leave(h);
+    fs_opened_remove(fs, h->number);
+    list_remove(&h->link);
+    list_remove(&h->node_link);
+    struct fs_node *n = h->node;
+    n->latest =
+        n->latest != h ? n->latest
+        : list_is_empty(&n->handles)
+            ? NULL
+            : container_of(n->handles.prev, struct fs_handle, node_link);
+    if (n->life == FS_NEW && list_is_empty(&n->handles)) {
+        fs_feed_unmade(fs, n);
+        fs_node_end(fs, n); /* nobody is left to create it */
+    }
+    fs_node_drop(fs, n);
+    payload_drop(h->pinned);
+    free(h);
+}
+
+/* --- what views keep --- */
+
+void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
+{
+    struct fs_node *n = h->node;
+    const struct fs_handle *latest = n->latest;
+    struct payload *value = NULL;
+    if (item->value.size > 0 && latest != NULL &&
+        bytes_equal(payload_bytes(latest->pinned), item->value)) {
+        value = payload_hold(latest->pinned);
+    } else if (item->value.size > 0) {
+        value = payload_copy_of(item->value);
+    }
+    payload_drop(h->pinned);
+    h->pinned = value;
+    h->before = h->appends && value == NULL
+                    ? (struct fs_before){item->value_size, item->value_sum}
+                    : (struct fs_before){0};
+    h->pinned_revision = item->mod_revision;
+    n->latest = h;
+}
+
+/* One holder's part. */
+static double share(const struct payload *p)
+{
+    return p != NULL ? (double)p->size / p->holders : 0;
+}
+
+bool fs_writing_is_first(const struct fs_handle *h)
+{
+    return h->writing != NULL && h->writing->views.next == &h->shown;
+}
+
+uint64_t fs_views_bytes(const struct fs *fs)
+{
+    double bytes = 0;
+    list_each (at, &fs->handles) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, link);
+        bytes += share(h->pinned);
+        bytes += fs_writing_is_first(h) ? share(h->writing->base) : 0;
+    }
+    list_each (at, &fs->past_files) {
+        const struct fs_past_file *f =
+            container_of(at, struct fs_past_file, link);
+        bytes += f->log == NULL ? (double)f->text.size : 0;
+    }
+    return (uint64_t)(bytes + 0.5);
+}
+
+/* What goes is not taken off: all is counted anew when that much has come. */
+bool fs_views_have_room(struct fs *fs, uint64_t more)
+{
+    if (fs->views_bytes + more > fs->views_max) {
+        fs->views_bytes = fs_views_bytes(fs);
+    }
+    if (fs->views_bytes + more > fs->views_max) {
+        return false;
+    }
+    fs->views_bytes += more;
+    return true;
+}
+
+void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
+{
+    must(made->life == FS_NEW);
+    must(!to->directory && to != made);
+    (void)fs_node_hold(made);
+    made->latest = NULL;
+    list_each (at, &fs->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, link);
+        if (h->node != made) {
+            continue;
+        }
+        if (!list_is_empty(&h->node_link)) {
+            list_remove(&h->node_link);
+            list_push(&to->handles, &h->node_link);
+        }
+        if (h->released) {
+            made->closing--;
+            to->closing++;
+        }
+        if (h->writing != NULL && h->writing->node == made) {
+            h->writing->node = fs_node_hold(to);
+            fs_node_drop(fs, made);
+        }
+        h->node = fs_node_hold(to);
+        fs_node_drop(fs, made);
+    }
+    must(made->closing == 0);
+    list_splice(&to->waiters, &made->waiters);
+    fs_node_joins(fs, made, to);
+    fs_node_drop(fs, made);
+}
+
+bool fs_handle_has_user(const struct fs_handle *h, uint32_t group)
+{
+    for (size_t i = 0; i < h->users_count; i++) {
+        if (h->users[i] == group) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool fs_handle_is_used_by(const struct fs_handle *h, uint32_t thread)
+{
+    return thread == 0 || thread == h->thread ||
+           fs_handle_has_user(h, thread) ||
+           fs_handle_has_user(h, h->fs->system.thread_group(thread));
+}
+
+void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write)
+{
+    h->used = ++h->fs->uses;
+    if (thread == h->thread && h->users_count > 0) {
+        return;
+    }
+    h->thread = thread;
+    if (!to_write) {
+        return;
+    }
+    const uint32_t group = thread != 0 ? h->fs->system.thread_group(thread) : 0;
+    if (fs_handle_has_user(h, group)) {
+        return;
+    }
+    /* Who opened it stays; of the others the last ones do. */
+    const size_t at = h->users_count < FS_USERS_MAX
+                          ? h->users_count++
+                          : 1 + h->used % (FS_USERS_MAX - 1);
+    h->users[at] = group;
+}
+
+/* How well the view fits the thread's group: it is one of its users, or made by
+ * one. */
+static int fits(const struct fs_handle *h, uint32_t thread, uint32_t group)
+{
+    return h->thread == thread ? 3 : fs_handle_has_user(h, group) ? 2 : 1;
+}
+
+struct fs_handle *fs_handle_meant(struct fs *fs, const struct fs_node *n,
+                                  uint32_t thread)
+{
+    struct fs_handle *best = NULL;
+    size_t count = 0;
+    list_each (at, &n->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
+        if (!h->released) {
+            best = h;
+            count++;
+        }
+    }
+    if (count < 2) {
+        return best; /* there is no doubt */
+    }
+    const uint32_t group = thread != 0 ? fs->system.thread_group(thread) : 0;
+    int score = 0;
+    list_each (at, &n->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
+        const int fit = h->released ? 0 : fits(h, thread, group);
+        if (fit > score || (fit == score && fit > 0 && h->used > best->used)) {
+            best = h;
+            score = fit;
+        }
+    }
+    if (score > 1 || group == 0) {
+        return best;
+    }
+    /* It inherited the descriptor: from the nearest ancestor that has one. */
+    for (uint32_t up = fs->system.parent(group); up > 1;
+         up = fs->system.parent(up)) {
+        struct fs_handle *theirs = NULL;
+        list_each (at, &n->handles) {
+            struct fs_handle *h = container_of(at, struct fs_handle, node_link);
+            if (!h->released && fs_handle_has_user(h, up) &&
+                (theirs == NULL || h->used > theirs->used)) {
+                theirs = h;
+            }
+        }
+        if (theirs != NULL) {
+            return theirs;
+        }
+    }
+    return best;
+}
+
+void fs_handle_drop(struct fs_handle *h)
+{
+    must(!h->released);
+    fs_handle_free(h);
+}
+
+void fs_handle_release(struct fs_handle *h)
+{
+    must(!h->released);
+    h->released = true;
+    struct fs_writing *w = h->writing;
+    if (w == NULL) {
+        fs_handle_free(h);
+        return;
+    }
+    if (!w->publication.running) {
+        list_each (at, &w->views) {
+            const struct fs_handle *other =
+                container_of(at, struct fs_handle, shown);
+            if (!other->released && (other->wrote || !h->wrote)) {
+                fs_handle_free(h); /* the other publishes it */
+                return;
+            }
+        }
+        if (!fs_writing_is_dirty(w) || w->failed ||
+            fs_writing_spoils(w) != ST_OK) {
+            fs_handle_free(h);
+            return;
+        }
+    }
+    h->node->closing++;
+    if (!w->publication.running) {
+        fs_publish(w, FS_PUBLISH_LATE);
+    }
+}
+
+/* --- to another process --- */
+
+static void carry_handle(struct fs_carry *c, struct fs_handle *h)
+{
+    CARRY(c, h->flags);
+    CARRY(c, h->writes);
+    CARRY(c, h->appends);
+    CARRY(c, h->privileged);
+    CARRY(c, h->opened_ns);
+    for (size_t i = 0; i < FS_USERS_MAX; i++) {
+        CARRY(c, h->users[i]);
+    }
+    CARRY(c, h->users_count);
+    CARRY(c, h->thread);
+    CARRY(c, h->used);
+    CARRY(c, h->pinned);
+    CARRY(c, h->before.size);
+    CARRY(c, h->before.sum);
+    CARRY(c, h->pinned_revision);
+    CARRY(c, h->presumed_term);
+    CARRY(c, h->untold);
+    CARRY(c, h->goes_on);
+    CARRY(c, h->in_order);
+    CARRY(c, h->at_end);
+    CARRY(c, h->told);
+    CARRY(c, h->renews);
+    CARRY(c, h->read_to);
+    CARRY(c, h->read_ns);
+    CARRY(c, h->waited_ns);
+    CARRY(c, h->mapped);
+}
+
+void fs_handles_carry(struct fs_carry *c)
+{
+    struct fs *fs = c->fs;
+    const size_t count = fs_carry_list(c, &fs->handles);
+    struct list *at = &fs->handles;
+    size_t writings = 0;
+    for (size_t i = 0; i < count; i++) {
+        at = at->next;
+        struct fs_handle *h =
+            c->loads ? NULL : container_of(at, struct fs_handle, link);
+        struct fs_node *n = h != NULL ? h->node : NULL;
+        uint64_t number = h != NULL ? h->number : 0;
+        fs_carry_node(c, &n);
+        CARRY(c, number);
+        if (!reader_ok(&c->from)) {
+            return;
+        }
+        if (c->loads) {
+            h = fs_handle_inner(fs, n);
+            h->number = number;
+            fs_opened_put(fs, number, h);
+            list_push(&n->handles, &h->node_link);
+            at = &h->link;
+        }
+        carry_handle(c, h);
+        writings += fs_writing_is_first(h) ? 1 : 0;
+    }
+    writings = fs_carry_count(c, writings);
+    for (size_t i = 0; c->loads && i < writings; i++) {
+        fs_writing_carry(c, NULL);
+    }
+    for (at = fs->handles.next; !c->loads && at != &fs->handles;
+         at = at->next) {
+        struct fs_handle *h = container_of(at, struct fs_handle, link);
+        if (fs_writing_is_first(h)) {
+            fs_writing_carry(c, h->writing);
+        }
+    }
+}

@@ -1,0 +1,307 @@
+/* Open files.
+ *
+ * A view is what one open file description shows (filesystem.md, section 3):
+ * the file handle of OPEN, whoever uses it.  It pins one committed revision and
+ * moves to a later one only between passes (fs/file/follow.c).
+ *
+ * What is written and not published yet is a writing.  The views of one family
+ * share it: those of the process that writes, and those that it and its
+ * descendants open meanwhile.  Everybody else sees what is committed.  It ends
+ * with its publication (fs/file/publish.c), and then all of them show that.
+ * While a publication is under way, calls that would change the writing wait
+ * for it.
+ */
+#ifndef FS_FILE_HANDLE_H
+#define FS_FILE_HANDLE_H
+
+#include "fs/core/attr.h"
+#include "fs/core/call.h"
+#include "fs/core/fh_table.h"
+#include "fs/file/draft.h"
+#include "fs/lock/lock.h"
+#include "lib/base/payload.h"
+
+#define FS_USERS_MAX 8
+
+enum fs_publish_cause {
+    FS_PUBLISH_CLOSE, /* a close waits for it */
+    FS_PUBLISH_SYNC,  /* an fsync, a synced write or a lock does */
+    FS_PUBLISH_LATE   /* nobody does: its time has come, or the last close */
+};
+
+/* What stands before the bytes that are here, and was not fetched: who appends
+ * to a large value needs none of it (fs/file/append_only.c). */
+struct fs_before {
+    uint64_t size; /* 0: nothing */
+    uint32_t sum;  /* CRC-32C */
+};
+
+struct fs_publication {
+    bool running;
+    bool cancelled; /* its deadline has passed */
+    bool is_void;   /* a lock was lost that it was written under */
+    struct kv_caller caller;
+    enum fs_publish_cause cause;
+    struct kv_txn txn;
+    struct kv_compare compares[2 + FS_FENCES_MAX];
+    struct kv_op success[3], failure[1];
+    struct buf key, merged, attrs, fences;
+    struct fs_guard guard; /* of a new file's directory */
+    bool guarded;
+    struct fs_timer deadline;
+    int64_t deadline_ns;
+    struct fs_timer again; /* there was no leader */
+    bool rests;            /* until then */
+    /* What an attempt of unknown outcome would have made of the file. */
+    struct payload *doubt;
+    struct fs_before doubt_before;
+};
+
+struct fs_writing {
+    struct fs *fs;
+    struct fs_node *node; /* held */
+    struct list views;    /* that show it */
+    struct fs_draft draft;
+    struct fs_record given;  /* attributes that go out with it */
+    struct buf xattrs;       /* changes of fs/core/xattr_codec.h that do */
+    struct payload *base;    /* what the draft was laid over */
+    struct fs_before before; /* its content, to which it has only appended */
+    int64_t base_revision;
+    bool rebased;           /* that is another one than it began with */
+    uint64_t had;           /* bytes, when it was begun */
+    uint64_t presumed_term; /* of the view that began it */
+    struct fs_publication publication;
+    struct list waiters;       /* calls, until no publication is under way */
+    struct fs_timer due;       /* when it goes out by itself */
+    int64_t first_ns, last_ns; /* of the writes that wait; 0: none do */
+    uint64_t sequence;         /* of the last edit, among all of the mount's */
+    uint32_t uid;              /* of who wrote last: in whose name it goes */
+    bool makes;                /* the file, if it is not there yet */
+    bool empties;              /* it cut off a whole value that was there */
+    bool grows;                /* nothing but more at the end */
+    bool lines, pieces;        /* writes that ended a line, and others */
+    bool failed;               /* the last publication; nothing written since */
+    bool killed;               /* the last process that could write */
+    enum status refused;       /* a write: what is here is a part ... */
+    uint64_t refused_at;       /* ... as long as nobody writes there */
+    enum status untold;        /* nobody waited for what failed */
+};
+
+struct fs_handle {
+    struct fs *fs;
+    struct fs_node *node; /* held */
+    uint64_t number;      /* of fs/core/fh_table.h; 0: no process opened it */
+    struct list link;     /* in fs->handles */
+    struct list node_link;
+    int flags; /* of the open */
+    bool writes;
+    bool appends;    /* and does not read */
+    bool privileged; /* root opened it: what is written takes no bits off */
+    bool released;   /* the kernel has closed it */
+    int64_t opened_ns;
+    uint32_t newest; /* fs_system.newest() by then; 0: unknown */
+
+    /* Thread groups known to have the description: who opened it, and who wrote
+     * or had it last.  0: of another pid namespace. */
+    uint32_t users[FS_USERS_MAX];
+    size_t users_count;
+    uint32_t thread; /* that used it last */
+    uint64_t used;   /* when, among all uses */
+
+    struct payload *pinned;  /* NULL: empty */
+    struct fs_before before; /* of a value that was not fetched: all of it */
+    int64_t pinned_revision;
+    /* The open was answered by a leader in this term that nobody had confirmed
+     * (kv_range_spec.may_presume); 0: it was confirmed, or is by now. */
+    uint64_t presumed_term;
+
+    struct fs_writing *writing; /* NULL: it shows what it pins */
+    struct list shown;          /* in writing->views */
+    bool wrote;                 /* some of it */
+    enum status untold;         /* what it wrote under a lock is lost: why */
+    bool goes_on;               /* written at the end only, since something was
+                                   published */
+
+    /* fs/file/follow.c: how it was read. */
+    bool in_order;     /* from the beginning */
+    bool at_end;       /* the last read came to the end ... */
+    bool told;         /* ... and was told so */
+    bool renews;       /* at the next use: a lock was granted */
+    uint64_t read_to;  /* by the last read */
+    int64_t read_ns;   /* when that was */
+    int64_t waited_ns; /* since when reads at the end find nothing; 0: not */
+    bool mapped;       /* pages of it were read for a mapping */
+};
+
+struct fs_carry;
+
+struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n);
+/* For use inside: a handle that no process opened. */
+struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n);
+/* The kernel closed it: what is unpublished goes out, then it is freed. */
+void fs_handle_release(struct fs_handle *h);
+/* Nobody has got it: what its opening would have changed does not happen. */
+void fs_handle_drop(struct fs_handle *h);
+/* At the end: nothing goes out. */
+void fs_handle_free(struct fs_handle *h);
+
+/* Values that open files keep, whatever is written or compacted since, those of
+ * .keelfs/at too; and whether there is room for another one. */
+#define FS_VIEWS_BYTES_MIN                                                     \
+    (UINT64_C(1) << 30) /* or a quarter of the memory                          \
+                         */
+uint64_t fs_views_bytes(const struct fs *fs);
+bool fs_views_have_room(struct fs *fs, uint64_t more);
+/* Whether the view is the first of its writing's: for who counts those. */
+bool fs_writing_is_first(const struct fs_handle *h);
+
+/* Told once: by its next write, fsync or close. */
+static inline enum status fs_handle_tells(struct fs_handle *h)
+{
+    const enum status st = h->untold;
+    h->untold = ST_OK;
+    return st;
+}
+
+static inline struct fs_handle *fs_handle_of(const struct fs *fs,
+                                             const struct fuse_file_info *file)
+{
+    return fs_opened(fs, file->fh);
+}
+
+/* What it shows now: all of it, unless something stands before it. */
+static inline struct bytes fs_handle_content(const struct fs_handle *h)
+{
+    return h->writing != NULL ? buf_bytes(&h->writing->draft.content)
+                              : payload_bytes(h->pinned);
+}
+static inline const struct fs_before *
+fs_handle_before(const struct fs_handle *h)
+{
+    return h->writing != NULL ? &h->writing->before : &h->before;
+}
+static inline uint64_t fs_handle_size(const struct fs_handle *h)
+{
+    return fs_handle_before(h)->size + fs_handle_content(h).size;
+}
+
+/* It shows that version of the file from now on, unless it has a writing.
+ * Views of one version share its value. */
+void fs_handle_pin(struct fs_handle *h, const struct kv_item *item);
+
+/* A thread uses it: to read, or also to write. */
+void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write);
+bool fs_handle_has_user(const struct fs_handle *h, uint32_t group);
+/* Whether that thread's process is one of them; 0: it may be. */
+bool fs_handle_is_used_by(const struct fs_handle *h, uint32_t thread);
+/* Whether anybody but the closing thread is known to have the description
+ * still (fs/file/last_close.c). */
+bool fs_handle_is_held(struct fs_handle *h, uint32_t thread);
+/* The view that a thread means by fstat; NULL: none. */
+struct fs_handle *fs_handle_meant(struct fs *fs, const struct fs_node *n,
+                                  uint32_t thread);
+
+/* --- reading on (fs/file/follow.c) --- */
+
+enum fs_use { FS_USE_READ, FS_USE_STAT, FS_USE_SEEK };
+/* Whether the view may move to a later revision before this use. */
+bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset);
+/* It does, if there is one: `next` is called then, with the view in c->handle;
+ * NULL when it was closed meanwhile. */
+void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
+                    void (*next)(struct fs_call *c));
+/* Whether the file still has that view. */
+bool fs_node_shows(const struct fs_node *n, const struct fs_handle *h);
+/* It was read from c or, by way of the page cache, without it. */
+void fs_handle_was_read(struct fs_handle *h, uint64_t offset, size_t asked,
+                        size_t got);
+
+/* --- writings (fs/file/write_buffer.c) --- */
+
+/* The one that the view, or a thread that opens the file by name, would show or
+ * go on with; NULL: none. */
+struct fs_writing *fs_writing_of(const struct fs_handle *h, uint32_t thread);
+struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread);
+/* One that is being published; NULL: none. */
+struct fs_writing *fs_writing_published(const struct fs_node *n);
+/* One that makes the pending file, or is being published; NULL: none. */
+struct fs_writing *fs_writing_making(const struct fs_node *n);
+/* One that has something to publish, and can; none is being published.  NULL:
+ * none. */
+struct fs_writing *fs_writing_waiting(const struct fs_node *n);
+/* The view shows it from now on. */
+void fs_writing_join(struct fs_writing *w, struct fs_handle *h);
+/* What the view's edits go to; begun when there is none.  It must not be in
+ * publication. */
+struct fs_writing *fs_writing_begin(struct fs_handle *h,
+                                    const struct fs_asker *who);
+/* Edits by one of its views; `append` ignores the offset. */
+void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
+                      uint64_t offset, struct bytes more, bool append);
+void fs_writing_truncate(struct fs_writing *w, uint64_t size);
+/* After any other edit. */
+void fs_writing_edited(struct fs_writing *w);
+/* A write there could not be taken: what is here is a part, until somebody
+ * writes there or cuts it off. */
+void fs_writing_refuse(struct fs_writing *w, uint64_t offset, enum status why);
+/* Whether there is something to publish. */
+bool fs_writing_is_dirty(const struct fs_writing *w);
+static inline uint64_t fs_writing_size(const struct fs_writing *w)
+{
+    return w->before.size + w->draft.content.size;
+}
+/* Whether it takes setuid and setgid off the file: somebody who is not root has
+ * written to it. */
+bool fs_writing_takes_bits(const struct fs_writing *w);
+/* The view leaves it, and it is freed when it was the last. */
+void fs_writing_leave(struct fs_handle *h);
+/* It, and who its views are; NULL is made when it is read. */
+void fs_writing_carry(struct fs_carry *c, struct fs_writing *w);
+/* It will never go out, and its views show what is committed again; those who
+ * wrote are told why.  No publication is under way. */
+void fs_writing_drop(struct fs_writing *w, enum status why);
+/* Why it may not replace the value that is there (V4); ST_OK: it may. */
+enum status fs_writing_spoils(const struct fs_writing *w);
+
+/* --- what was not fetched (fs/file/append_only.c) --- */
+
+/* Whether an open may go without the value. */
+bool fs_goes_without_value(struct fs *fs, const struct fs_node *n, int flags);
+/* Whether a value begins with all that. */
+bool fs_starts_with(struct bytes value, const struct fs_before *before,
+                    struct bytes then);
+/* Whoever needs the bytes before what the view has calls this first, and is
+ * called again with c->handle: perhaps they are there. */
+void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
+                     void (*again)(struct fs_call *c));
+/* This is what stands before what was appended.  Nothing is on its way. */
+void fs_writing_fill(struct fs_writing *w, const struct kv_item *item);
+
+/* --- locks (fs/lock/coherence.c) --- */
+
+/* A lock on `locked` was granted to that process (a thread of it, as a request
+ * names it; 0: of another pid namespace).  Its views, and those of who shares
+ * the descriptor, show what is newest from their next use on, also of other
+ * files; a file that is being read from its beginning is read on as it is. */
+void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process);
+void fs_views_fini(struct fs *fs);
+/* Whether somebody who writes it holds a lock on the file. */
+bool fs_views_lock(const struct fs_writing *w);
+/* Before a lock is given up: publishes what its holders have written since it
+ * was granted; what cannot be published goes, as others may have the lock next.
+ * True: the call waits, and `next` is called when that is over; a failure is in
+ * c->settled, unless the call has ended early meanwhile.  False: there is
+ * nothing to wait for. */
+bool fs_views_settle(struct fs_call *c, uint32_t process,
+                     void (*next)(struct fs_call *c));
+
+/* --- publishing (fs/file/publish.c) --- */
+
+/* Begins to publish; no publication is under way.  The waiters are woken when
+ * it is over, and their `outcome` says how; views that have been released are
+ * freed then, and the writing itself when it succeeded. */
+void fs_publish(struct fs_writing *w, enum fs_publish_cause cause);
+/* At the end: whatever the store answers, nobody is told. */
+void fs_publish_abandon(struct fs_writing *w);
+
+#endif

@@ -1,0 +1,161 @@
+/* Who has an open file description still.
+ *
+ * The kernel tells each close of a copy and the last one alike, and nobody
+ * waits for what comes after.  So the descriptors of those who may have a copy
+ * are looked at: who opened it, wrote it or closes it now, and what they have
+ * forked since it was opened.  The one that is being closed is out of its
+ * table.
+ *
+ * Descriptions of one file are told apart by their access mode and position,
+ * which copies share.  (kcmp(2) would tell them apart for certain, but waits
+ * for a process that is in execve(), which may be closing this very file.)
+ */
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include "fs/file/handle.h"
+#include "lib/base/must.h"
+
+#define PROCESSES_MAX   64
+#define DESCRIPTORS_MAX 32
+#define NEWER_MAX       16 /* threads that are asked whose they are */
+
+struct search {
+    const struct fs *fs;
+    const struct fs_handle *of;
+    uint32_t groups[PROCESSES_MAX];
+    size_t groups_count;
+    struct fs_descriptor found[DESCRIPTORS_MAX];
+    size_t found_count;
+    uint32_t
+        newest; /* no thread up to this one is left to be found; 0: unknown */
+    bool blind; /* somebody's descriptors cannot be seen */
+};
+
+static bool has(const struct search *s, uint32_t group)
+{
+    for (size_t i = 0; i < s->groups_count; i++) {
+        if (s->groups[i] == group) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_group(struct search *s, uint32_t group)
+{
+    if (group != 0 && s->groups_count < PROCESSES_MAX && !has(s, group)) {
+        s->groups[s->groups_count++] = group;
+    }
+}
+
+static void add_descriptor(struct search *s, const struct fs_descriptor *d)
+{
+    if ((d->flags & O_ACCMODE) != (s->of->flags & O_ACCMODE)) {
+        return;
+    }
+    for (size_t i = 0; i < s->found_count; i++) {
+        if (s->found[i].offset == d->offset && s->found[i].flags == d->flags) {
+            return;
+        }
+    }
+    if (s->found_count < DESCRIPTORS_MAX) {
+        s->found[s->found_count++] = *d;
+    }
+}
+
+static void look_at(struct search *s, uint32_t group, bool waits)
+{
+    const struct fs_system *system = &s->fs->system;
+    const struct fs_file file = {.number = s->of->node->id,
+                                 .device = s->fs->device,
+                                 .rights = fs_rights_of(s->of->flags),
+                                 .waits = waits,
+                                 .seen = s->fs->seen};
+    struct fs_descriptor some[DESCRIPTORS_MAX];
+    const size_t count =
+        system->descriptors(group, &file, some, count_of(some));
+    if (count == FS_UNSEEN) {
+        s->blind = true;
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        add_descriptor(s, &some[i]);
+    }
+}
+
+/* How many views of the file these processes have opened the same way. */
+static size_t count_views(const struct search *s)
+{
+    size_t count = 0;
+    list_each (at, &s->of->node->handles) {
+        const struct fs_handle *h =
+            container_of(at, struct fs_handle, node_link);
+        if (h == s->of) {
+            count++;
+        } else if (!h->released &&
+                   (h->flags & O_ACCMODE) == (s->of->flags & O_ACCMODE)) {
+            bool theirs = false;
+            for (size_t i = 0; i < h->users_count; i++) {
+                theirs = theirs || has(s, h->users[i]);
+            }
+            count += theirs ? 1 : 0;
+        }
+    }
+    return count;
+}
+
+/* Each thread has a list of children.  Mostly it is less to ask all that began
+ * since the open for their parents.  False: those are more than `max`. */
+static bool add_newer(struct search *s, uint32_t max)
+{
+    const struct fs_system *system = &s->fs->system;
+    const uint32_t newest = s->newest != 0 ? system->newest() : 0;
+    if (newest == 0 || newest < s->newest || newest - s->newest > max) {
+        return false;
+    }
+    while (s->newest < newest) {
+        if (has(s, system->parent(++s->newest))) {
+            add_group(s, system->thread_group(s->newest));
+        }
+    }
+    return true;
+}
+
+static void add_children(struct search *s, uint32_t group)
+{
+    uint32_t children[PROCESSES_MAX];
+    const size_t count = s->fs->system.children(
+        group, s->fs->now_ns - s->of->opened_ns, children, PROCESSES_MAX);
+    for (size_t i = 0; i < count; i++) {
+        add_group(s, children[i]);
+    }
+}
+
+bool fs_handle_is_held(struct fs_handle *h, uint32_t thread)
+{
+    const struct fs *fs = h->fs;
+    struct search s = {.fs = fs, .of = h, .newest = h->newest};
+    if (thread == 0) {
+        /* It cannot be seen.  A shell closes a copy before anything is written:
+         * what is only emptied or made waits for the last close. */
+        return !h->writing->draft.written;
+    }
+    const uint32_t closer = fs->system.thread_group(thread);
+    add_group(&s, closer);
+    for (size_t i = 0; i < h->users_count; i++) {
+        add_group(&s, h->users[i]);
+    }
+    for (size_t i = 0; i < s.groups_count; i++) {
+        look_at(&s, s.groups[i], s.groups[i] == closer);
+        if (s.found_count > 0 && s.found_count >= count_views(&s)) {
+            return true;
+        }
+        if (!add_newer(&s, thread != closer ? NEWER_MAX : 0)) {
+            add_children(&s, s.groups[i]);
+        }
+    }
+    /* Where nothing can be seen the opener decides, once something is there. */
+    return s.blind && (closer != h->users[0] || !h->writing->draft.written);
+}

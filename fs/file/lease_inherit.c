@@ -1,0 +1,187 @@
+/* What a file leaves behind with its name. */
+
+#include "fs/file/lease_inherit.h"
+
+#include <stdlib.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/serialize.h"
+
+#define KEPT_NS  2000000000LL
+#define KEPT_MAX 256
+
+struct fs_behind {
+    struct list link; /* in fs->behind, oldest first */
+    struct buf key;
+    struct buf backup; /* empty: none */
+    int64_t lease;     /* 0: it has ended */
+    uint32_t process;
+    int64_t until_ns;
+
+    /* What takes the lease from the backup, if that has it still. */
+    struct kv_compare has_it;
+    struct kv_op detach;
+    struct kv_txn_spec take;
+};
+
+void fs_behind_free(void *behind)
+{
+    struct fs_behind *b = behind;
+    if (b != NULL) {
+        buf_fini(&b->key);
+        buf_fini(&b->backup);
+        free(b);
+    }
+}
+
+static void drop(struct fs *fs, struct fs_behind *b)
+{
+    list_remove(&b->link);
+    fs->behind_count--;
+    fs_behind_free(b);
+}
+
+void fs_behind_fini(struct fs *fs)
+{
+    list_each_safe (at, &fs->behind) {
+        drop(fs, container_of(at, struct fs_behind, link));
+    }
+}
+
+/* After it has forgotten what is too old. */
+static struct fs_behind *find(struct fs *fs, struct bytes key)
+{
+    struct fs_behind *found = NULL;
+    list_each_safe (at, &fs->behind) {
+        struct fs_behind *b = container_of(at, struct fs_behind, link);
+        if (b->until_ns < fs->now_ns) {
+            drop(fs, b);
+        } else if (bytes_equal(buf_bytes(&b->key), key)) {
+            found = b;
+        }
+    }
+    return found;
+}
+
+static uint32_t process_of(const struct fs *fs, uint32_t thread)
+{
+    return thread == 0 ? 0 : fs->system.thread_group(thread);
+}
+
+void fs_behind_leave(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    const struct bytes key = buf_bytes(&c->target.key);
+    const struct fs_node *n = fs_node_find(fs, false, key);
+    struct fs_behind *b = find(fs, key);
+    if (b != NULL) {
+        drop(fs, b);
+    }
+    const bool moves = c->other.parent != NULL;
+    if (n == NULL || n->life != FS_THERE || n->lease == 0 ||
+        (moves && strstr((const char *)c->other.name.data,
+                         (const char *)c->target.name.data) == NULL)) {
+        return;
+    }
+    if (fs->behind_count == KEPT_MAX) {
+        drop(fs, container_of(fs->behind.next, struct fs_behind, link));
+    }
+    b = xcalloc(1, sizeof *b);
+    buf_append(&b->key, key);
+    if (moves) {
+        buf_append(&b->backup, buf_bytes(&c->other.key));
+    }
+    b->lease = n->lease;
+    b->process = process_of(fs, fs_asker_of(c->req).thread);
+    b->until_ns = fs->now_ns + KEPT_NS;
+    list_push(&fs->behind, &b->link);
+    fs->behind_count++;
+}
+
+struct fs_behind *fs_behind_take(struct fs *fs, struct bytes key,
+                                 uint32_t thread)
+{
+    struct fs_behind *b = find(fs, key);
+    if (b == NULL || b->process != process_of(fs, thread)) {
+        return NULL;
+    }
+    list_remove(&b->link);
+    fs->behind_count--;
+    return b;
+}
+
+size_t fs_behind_give(struct fs_behind *b, struct kv_put *put,
+                      struct kv_op *ret)
+{
+    if (b == NULL || b->lease == 0) {
+        return 0;
+    }
+    const struct bytes backup = buf_bytes(&b->backup);
+    put->keep_lease = false;
+    put->lease = b->lease;
+    if (backup.size == 0 || bytes_equal(backup, put->key)) {
+        return 0;
+    }
+    b->has_it = (struct kv_compare){.keys = {.key = backup},
+                                    .target = KV_COMPARE_LEASE,
+                                    .number = b->lease};
+    b->detach = (struct kv_op){.type = KV_OP_PUT,
+                               .put = {.key = backup, .ignore_value = true}};
+    b->take = (struct kv_txn_spec){.compares = &b->has_it,
+                                   .compares_count = 1,
+                                   .success = &b->detach,
+                                   .success_count = 1};
+    *ret = (struct kv_op){.type = KV_OP_TXN, .txn = &b->take};
+    return 1;
+}
+
+void fs_behind_end(struct fs_behind *b)
+{
+    if (b != NULL) {
+        b->lease = 0;
+    }
+}
+
+static void carry_one(struct fs_carry *c, struct fs_behind *b)
+{
+    CARRY(c, b->key);
+    CARRY(c, b->backup);
+    CARRY(c, b->lease);
+    CARRY(c, b->process);
+    CARRY(c, b->until_ns);
+}
+
+void fs_behind_carry(struct fs_carry *c)
+{
+    struct fs *fs = c->fs;
+    const size_t count = fs_carry_list(c, &fs->behind);
+    struct list *at = &fs->behind;
+    for (size_t i = 0; i < count; i++) {
+        at = at->next;
+        struct fs_behind *b = c->loads
+                                  ? xcalloc(1, sizeof *b)
+                                  : container_of(at, struct fs_behind, link);
+        carry_one(c, b);
+        if (c->loads) {
+            list_push(&fs->behind, &b->link);
+            fs->behind_count++;
+            at = &b->link;
+        }
+    }
+    /* New files that have taken theirs already. */
+    const size_t taken = fs_carry_list(c, &fs->pending);
+    at = &fs->pending;
+    for (size_t i = 0; i < taken; i++) {
+        at = at->next;
+        struct fs_node *n =
+            c->loads ? NULL : container_of(at, struct fs_node, state_link);
+        fs_carry_node(c, &n);
+        bool has = n != NULL && n->behind != NULL;
+        CARRY(c, has);
+        if (has && n != NULL) {
+            n->behind = c->loads ? xcalloc(1, sizeof *n->behind) : n->behind;
+            carry_one(c, n->behind);
+        }
+        at = c->loads ? &fs->pending : at;
+    }
+}

@@ -1,0 +1,526 @@
+/* Publishing a draft: one transaction, one revision.
+ *
+ *   attempt -> committed                             -> over
+ *        ^      |
+ *        |      +-> the value is another by now: lay the draft over that one
+ *        +------+-> the file has another name
+ *               +-> it is gone                       -> over
+ *
+ * Each attempt compares that the key still lives the life that was opened, so
+ * that what was deleted does not come back; unless the draft replaces the whole
+ * value, also that the value is the one it was laid over.  A file that nobody
+ * can reach any more takes its draft with it, as an unlinked file does.
+ *
+ * Whether it was there when it was opened may have been presumed.  A
+ * publication that succeeds proves it, since a life has no gaps.  One that
+ * finds the file gone knows only if the same leader led all the while; if not,
+ * the close fails.
+ */
+
+#include "fs/core/access/users.h"
+#include "fs/core/attr.h"
+#include "fs/core/path.h"
+#include "fs/core/target.h"
+#include "fs/core/xattr_codec.h"
+#include "fs/file/handle.h"
+#include "fs/file/lease_inherit.h"
+#include "fs/mount.h"
+#include "fs/notify/watch.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
+
+static void attempt(struct fs_writing *w);
+
+/* What the file becomes, behind w->before.  Nothing is copied as long as the
+ * draft lies over the value that it began with. */
+static struct bytes value_of(const struct fs_writing *w)
+{
+    return w->rebased ? buf_bytes(&w->publication.merged)
+                      : buf_bytes(&w->draft.content);
+}
+
+/* Views that were closed meanwhile end with it. */
+static void end_released(struct fs *fs, struct list *released)
+{
+    struct list *at;
+    while ((at = list_pop(released)) != NULL) {
+        struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        struct fs_node *n = fs_node_hold(h->node);
+        must(n->closing > 0);
+        n->closing--;
+        fs_handle_free(h);
+        if (n->closing == 0) {
+            fs_call_wake(&n->waiters);
+        }
+        fs_node_drop(fs, n);
+    }
+}
+
+/* Its file is gone, and what stands before the rest was never fetched: no view
+ * can pin what it became. */
+static bool has_only_copy(const struct fs_writing *w)
+{
+    return w->node->life == FS_GONE && w->before.size > 0;
+}
+
+/* Success ends the writing: settle() has told its views what it became, unless
+ * they need it to show that.  So does the loss of a lock: they show what is
+ * committed again. */
+static void over(struct fs_writing *w, enum status st)
+{
+    struct fs *fs = w->fs;
+    struct fs_publication *p = &w->publication;
+    struct list waiters, released;
+    const bool stays = st == ST_OK && has_only_copy(w);
+    const bool ends = (st == ST_OK && !stays) || p->is_void;
+    must(p->running);
+    w->draft.written = w->draft.written && !stays; /* it is done with */
+    p->running = false;
+    p->rests = false;
+    fs_timer_stop(fs, &p->deadline);
+    fs_timer_stop(fs, &p->again);
+    w->failed = st != ST_OK && p->cause != FS_PUBLISH_LATE;
+    w->untold = p->cause == FS_PUBLISH_LATE ? st : ST_OK;
+    list_init(&waiters);
+    list_init(&released);
+    list_splice(&waiters, &w->waiters);
+    list_each (at, &waiters) {
+        container_of(at, struct fs_call, waiting)->outcome = st;
+    }
+    if (w->untold != ST_OK && fs->options.publish_idle_ms > 0) {
+        w->first_ns = w->last_ns = fs->now_ns; /* tried again */
+        fs_timer_set(fs, &w->due,
+                     fs->now_ns + fs->options.publish_idle_ms * 1000000);
+    }
+    /* The last view that leaves takes the writing with it. */
+    struct fs_handle *keeps =
+        container_of(w->views.next, struct fs_handle, shown);
+    list_each_safe (at, &w->views) {
+        struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        h->goes_on = h->wrote && st == ST_OK;
+        h->renews = h->renews || p->is_void;
+        if (h != keeps && (ends || h->released)) {
+            fs_writing_leave(h);
+            if (h->released) {
+                list_push(&released, &h->shown);
+            }
+        }
+    }
+    if (ends || keeps->released) {
+        fs_writing_leave(keeps); /* which frees it, when it is the last */
+        if (keeps->released) {
+            list_push(&released, &keeps->shown);
+        }
+    }
+    fs_call_wake(&waiters);
+    end_released(fs, &released);
+}
+
+/* The checksum of what the file becomes, and its size. */
+static struct fs_before whole_of(const struct fs_writing *w)
+{
+    const struct bytes value = value_of(w);
+    return (struct fs_before){
+        .size = w->before.size + value.size,
+        .sum = crc32c_join(w->before.sum, crc32c(0, value), value.size)};
+}
+
+/* It has become `value`, which its views pin from now on, but for those that
+ * only append to a large one; the writing is of no use any more. */
+static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
+                   struct fs_before whole, bool is_large)
+{
+    const bool lacks = w->before.size > 0;
+    struct payload *all =
+        value->size > 0 && !lacks ? payload_take(value) : NULL;
+    list_each (at, &w->views) {
+        struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        const bool goes_without = lacks || (is_large && h->appends);
+        payload_drop(h->pinned);
+        h->pinned = goes_without ? NULL : payload_hold(all);
+        h->before = goes_without ? whole : (struct fs_before){0};
+        h->pinned_revision = revision;
+        h->presumed_term = 0;
+    }
+    payload_drop(all);
+}
+
+/* Nobody can reach the file: only these views see what was written.  Unless it
+ * may have been gone, and perhaps made again, before it was opened. */
+static void lose(struct fs_writing *w)
+{
+    struct kv_status status;
+    kv_status(w->fs->kv, &status);
+    if (w->presumed_term != 0 && w->presumed_term != status.header.raft_term) {
+        over(w, ST_TIMEOUT);
+        return;
+    }
+    if (!has_only_copy(w)) {
+        settle(w, &w->draft.content, w->base_revision, whole_of(w), false);
+    }
+    over(w, ST_OK);
+}
+
+static void committed(struct fs_writing *w, const struct kv_item *item)
+{
+    struct fs *fs = w->fs;
+    struct fs_publication *p = &w->publication;
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    settle(w, w->rebased ? &p->merged : &w->draft.content, item->mod_revision,
+           (struct fs_before){item->value_size, item->value_sum},
+           status.behind_min > 0 && item->value_size >= status.behind_min);
+    fs_feed_published(fs, w->node, p->cause);
+    over(w, ST_OK);
+}
+
+/* How much of what stands behind w->before in our own value an attempt of
+ * unknown outcome has brought into the file's, whatever others have appended
+ * there since; 0: it did not take place. */
+static size_t took_place(const struct fs_writing *w, struct bytes value)
+{
+    const struct fs_publication *p = &w->publication;
+    const struct bytes own = value_of(w);
+    if (p->doubt == NULL ||
+        !fs_starts_with(value, &p->doubt_before, payload_bytes(p->doubt)) ||
+        !fs_starts_with(value, &w->before, BYTES_NONE)) {
+        return 0;
+    }
+    struct bytes theirs = bytes_after(value, (size_t)w->before.size);
+    if (!bytes_starts_with(own, theirs)) {
+        theirs.size = (size_t)(p->doubt_before.size - w->before.size) +
+                      payload_bytes(p->doubt).size;
+    }
+    return bytes_starts_with(own, theirs) ? theirs.size : 0;
+}
+
+/* The file has so many bytes of what it is to become: the rest is appended. */
+static void go_on_behind(struct fs_writing *w, const struct kv_item *item,
+                         size_t size)
+{
+    struct buf rest = {0};
+    buf_append(&rest, bytes_after(value_of(w), size));
+    fs_draft_reset(&w->draft);
+    fs_draft_begin(&w->draft, BYTES_NONE);
+    fs_draft_append(&w->draft, buf_bytes(&rest));
+    buf_fini(&rest);
+    fs_writing_fill(w, item);
+    w->rebased = false;
+    payload_drop(w->publication.doubt);
+    w->publication.doubt = NULL;
+}
+
+/* The compares did not hold: the file has another name by now, none, or another
+ * value. */
+static void refused(struct fs_writing *w, const struct kv_item *item)
+{
+    const struct fs_node *n = w->node;
+    struct fs_publication *p = &w->publication;
+    if (item == NULL || n->life == FS_GONE ||
+        !bytes_equal(fs_node_key(n), buf_bytes(&p->key))) {
+        attempt(w);
+        return;
+    }
+    if (n->life == FS_NEW) {
+        fs_node_update(w->fs, w->node, item); /* a marker gets a value */
+    }
+    const size_t has = took_place(w, item->value);
+    if (has > 0) {
+        const bool is_all = has == value_of(w).size;
+        go_on_behind(w, item, has);
+        if (is_all) {
+            committed(w, item);
+        } else {
+            attempt(w);
+        }
+        return;
+    }
+    if (item->mod_revision != w->base_revision) {
+        payload_drop(p->doubt); /* it never will */
+        p->doubt = NULL;
+    }
+    if (w->before.size > 0) {
+        if (item->value.size == item->value_size) {
+            fs_writing_fill(w, item);
+        } else {
+            w->before = (struct fs_before){item->value_size, item->value_sum};
+            w->base_revision = item->mod_revision;
+        }
+        attempt(w);
+        return;
+    }
+    payload_drop(w->base);
+    w->base = item->value.size > 0 ? payload_copy_of(item->value) : NULL;
+    w->base_revision = item->mod_revision;
+    w->rebased = true;
+    attempt(w);
+}
+
+static void on_again(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_writing *w =
+        container_of(timer, struct fs_writing, publication.again);
+    must(w->fs == fs);
+    w->publication.rests = false;
+    attempt(w);
+}
+
+static void failed(struct fs_writing *w, enum status st)
+{
+    struct fs_publication *p = &w->publication;
+    if (!p->cancelled && ((st == ST_NO_LEADER && fs_is_writable(w->fs)) ||
+                          st == ST_AUTH_OLD_REVISION)) {
+        p->rests = true; /* an election is no error */
+        p->again.fire = on_again;
+        fs_timer_set(w->fs, &p->again, w->fs->now_ns + FS_ELECTION_LOOK_NS);
+        return;
+    }
+    if (st == ST_OLD_MEMBER && w->before.size > 0 && !p->cancelled) {
+        attempt(w);
+        return;
+    }
+    if (st == ST_LEASE_NOT_FOUND && !p->cancelled) {
+        fs_behind_end(w->node->behind);
+        attempt(w);
+        return;
+    }
+    if (st == ST_DENIED) {
+        (void)fs_users_lack(w->fs, p->txn.call.caller, &p->txn.spec);
+    }
+    if ((st == ST_TIMEOUT || st == ST_CANCELED) && w->draft.appended &&
+        p->doubt == NULL) {
+        p->doubt = payload_copy_of(value_of(w));
+        p->doubt_before = w->before;
+    }
+    over(w, p->cancelled ? ST_TIMEOUT : st);
+}
+
+/* The new file's directory was not there. */
+static void outside(struct fs_writing *w)
+{
+    struct fs *fs = w->fs;
+    struct fs_node *n = w->node;
+    const struct fs_node *in =
+        fs_node_find(fs, true, fs_node_parent_key(fs, n));
+    if (n->life == FS_NEW && (in == NULL || !in->empty) &&
+        bytes_equal(fs_node_key(n), buf_bytes(&w->publication.key))) {
+        fs_node_end(fs, n); /* it was removed, neither emptied nor renamed */
+        over(w, ST_NOT_FOUND);
+    } else {
+        attempt(w);
+    }
+}
+
+static void attempt_done(struct kv_call *call)
+{
+    struct fs_writing *w =
+        container_of(call, struct fs_writing, publication.txn.call);
+    struct fs_publication *p = &w->publication;
+    const struct kv_txn_result *r = &p->txn.result;
+    if (w->fs->stopping) {
+        w->publication.running = false;
+        fs_maybe_destroy(w->fs);
+        return;
+    }
+    if (call->status != ST_OK) {
+        failed(w, call->status);
+        return;
+    }
+    const bool within = !p->guarded || fs_guard_take(&p->txn.result);
+    if (p->cancelled && (!within || !r->succeeded)) {
+        over(w, ST_TIMEOUT); /* no further attempt */
+        return;
+    }
+    if (!within) {
+        outside(w);
+        return;
+    }
+    const struct kv_range_result *range =
+        &r->results[r->succeeded ? 1 : 0].range;
+    const struct kv_item *item =
+        range->items_count > 0 ? &range->items[0] : NULL;
+    if (!r->succeeded) {
+        refused(w, item);
+    } else {
+        must(item != NULL); /* it was put by this very transaction */
+        committed(w, item);
+    }
+}
+
+/* The record that goes out with the value; false: the key's stays as it is. */
+static bool take_record(struct fs_writing *w)
+{
+    const struct fs_node *n = w->node;
+    struct fs_publication *p = &w->publication;
+    struct fs_record r = n->record;
+    if (n->life == FS_NEW) {
+        r.number = n->id; /* which has been shown already */
+    } else {
+        r.given &= ~(uint32_t)FS_GIVEN_TIMES;
+    }
+    fs_record_give(&r, &w->given);
+    const uint32_t mode = r.mode;
+    r.kind = 0; /* a value that was no target may become one */
+    if (fs_writing_takes_bits(w)) {
+        r.mode = fs_mode_unprivileged(mode);
+    }
+    if ((r.given & FS_GIVEN_TIMES) != 0) {
+        r.sum = whole_of(w).sum;
+    }
+    struct buf xattrs = {.size = 0};
+    fs_xattrs_change(r.xattrs, buf_bytes(&w->xattrs), &xattrs);
+    r.xattrs = buf_bytes(&xattrs);
+    buf_clear(&p->attrs);
+    fs_record_write(&r, &p->attrs);
+    buf_fini(&xattrs);
+    return n->life == FS_NEW || n->timed || w->given.given != 0 ||
+           w->xattrs.size > 0 || r.mode != mode || n->record.kind != 0;
+}
+
+static void attempt(struct fs_writing *w)
+{
+    struct fs *fs = w->fs;
+    struct fs_node *n = w->node;
+    struct fs_publication *p = &w->publication;
+    must(p->running);
+    if (n->life == FS_GONE) {
+        if (n->lost) {
+            over(w, ST_IO); /* perhaps it is there: nobody can say */
+        } else {
+            lose(w);
+        }
+        return;
+    }
+    if (fs_writing_spoils(w) != ST_OK) {
+        over(w, fs_writing_spoils(w)); /* the old value stays */
+        return;
+    }
+    buf_clear(&p->key);
+    buf_append(&p->key, fs_node_key(n));
+    if (w->rebased) {
+        fs_draft_merge(&w->draft, payload_bytes(w->base), &p->merged);
+    }
+    const struct bytes value = value_of(w);
+    if (w->before.size + value.size >
+        fs_value_size_max(fs, buf_bytes(&p->key))) {
+        over(w, ST_TOO_LARGE);
+        return;
+    }
+    const bool set_attrs = take_record(w);
+    const bool replaces = fs_draft_replaces(&w->draft);
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    /* Else the value is asked for, since nothing is equal to -1. */
+    const bool knows = w->before.size == 0 || status.behind_min > 0;
+    const struct kv_keys key = {.key = buf_bytes(&p->key)};
+    p->compares[0] =
+        (struct kv_compare){.keys = key,
+                            .target = KV_COMPARE_CREATE,
+                            .number = !knows              ? -1
+                                      : n->life == FS_NEW ? 0
+                                                          : n->create_revision};
+    p->compares[1] = (struct kv_compare){.keys = key,
+                                         .target = KV_COMPARE_MOD,
+                                         .number = replaces ? n->mod_revision
+                                                            : w->base_revision};
+    p->success[0] = (struct kv_op){.type = KV_OP_PUT,
+                                   .put = {.key = key.key,
+                                           .value = value,
+                                           .keep_lease = true,
+                                           .set_attrs = set_attrs,
+                                           .attrs = buf_bytes(&p->attrs)}};
+    if (w->before.size > 0) {
+        p->success[0].put.behind = w->base_revision;
+        p->success[0].put.behind_size = w->before.size;
+    }
+    p->success[1] = fs_op_key(key);
+    const size_t changes =
+        n->life != FS_NEW
+            ? 2
+            : 2 + fs_behind_give(n->behind, &p->success[0].put, &p->success[2]);
+    p->failure[0] =
+        (struct kv_op){.type = KV_OP_RANGE,
+                       .range = {.keys = key,
+                                 .keys_only = w->before.size > 0 && knows &&
+                                              p->doubt == NULL}};
+    size_t compares = n->life == FS_NEW || (replaces && !set_attrs) ? 1 : 2;
+    const size_t own = compares;
+    if (!fs_lock_fence(w, &p->fences, p->compares, &compares)) {
+        /* Others may have the lock that it was written under. */
+        p->is_void = true;
+        over(w, ST_IO);
+        return;
+    }
+    const int64_t left_ns = p->deadline_ns - fs->now_ns;
+    p->txn = (struct kv_txn){
+        .call = {.done = attempt_done,
+                 .maker = fs,
+                 .caller = fs_users_caller(fs, w->uid, &p->caller),
+                 .timeout_ms = left_ns > 1000000 ? left_ns / 1000000 : 1},
+        .spec = {.compares = p->compares,
+                 .compares_count = own,
+                 .success = p->success,
+                 .success_count = knows ? changes : 0,
+                 .failure = p->failure,
+                 .failure_count = 1},
+        .large = true};
+    if (compares > own) {
+        /* The records of locks are nobody's to read: judged here. */
+        if (fs_users_lack(fs, p->txn.call.caller, &p->txn.spec)) {
+            over(w, ST_DENIED);
+            return;
+        }
+        p->txn.call.caller = NULL;
+        p->txn.spec.compares_count = compares;
+    }
+    p->guarded =
+        n->life == FS_NEW &&
+        fs_guard_put(fs, &p->guard, fs_node_parent_key(fs, n), &p->txn.spec);
+    kv_txn(fs->kv, &p->txn);
+}
+
+static void on_deadline(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_writing *w =
+        container_of(timer, struct fs_writing, publication.deadline);
+    w->publication.cancelled = true;
+    if (w->publication.rests) {
+        over(w, ST_NO_LEADER);
+    } else {
+        kv_cancel(fs->kv, &w->publication.txn.call);
+    }
+}
+
+void fs_publish(struct fs_writing *w, enum fs_publish_cause cause)
+{
+    struct fs *fs = w->fs;
+    struct fs_publication *p = &w->publication;
+    must(!p->running);
+    fs_draft_begin(&w->draft, payload_bytes(w->base)); /* a bare creation */
+    p->running = true;
+    p->cancelled = p->is_void = false;
+    p->cause = cause;
+    p->deadline_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
+    if (w->draft.content.size > FS_LARGE) {
+        p->deadline_ns += (int64_t)w->draft.content.size * FS_BYTE_NS;
+        fs->large_until_ns = p->deadline_ns > fs->large_until_ns
+                                 ? p->deadline_ns
+                                 : fs->large_until_ns;
+    }
+    p->deadline.fire = on_deadline;
+    fs_timer_set(fs, &p->deadline, p->deadline_ns);
+    fs_timer_stop(fs, &w->due);
+    attempt(w);
+}
+
+void fs_publish_abandon(struct fs_writing *w)
+{
+    struct fs_publication *p = &w->publication;
+    fs_timer_stop(w->fs, &p->deadline);
+    fs_timer_stop(w->fs, &p->again);
+    if (p->running && p->rests) {
+        p->running = false;
+    } else if (p->running) {
+        kv_cancel(w->fs->kv, &p->txn.call);
+    }
+}

@@ -1,0 +1,416 @@
+/* Writings: what a family has written and not published, and who shares it. */
+
+#include <fcntl.h>
+#include <stdlib.h>
+
+#include "fs/core/serialize.h"
+#include "fs/file/handle.h"
+#include "fs/notify/watch.h"
+#include "lib/base/must.h"
+
+#define GENERATIONS_MAX 64
+
+/* --- whose it is --- */
+
+static bool has_user(const struct fs_writing *w, uint32_t group)
+{
+    list_each (at, &w->views) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        if (h->wrote && fs_handle_has_user(h, group)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The next writing of the file after `last`; NULL: no more. */
+static struct fs_writing *next_of(const struct fs_node *n,
+                                  const struct fs_writing *last)
+{
+    bool passed = last == NULL;
+    list_each (at, &n->handles) {
+        struct fs_writing *w =
+            container_of(at, struct fs_handle, node_link)->writing;
+        if (w != NULL && w != last && passed) {
+            return w;
+        }
+        passed = passed || w == last;
+    }
+    return NULL;
+}
+
+struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread)
+{
+    struct fs_writing *first = next_of(n, NULL);
+    if (first == NULL) {
+        return NULL;
+    }
+    const struct fs_system *system = &first->fs->system;
+    if (thread == 0) {
+        /* It may be anybody: good values are not risked for a guess. */
+        return first->had == 0 && has_user(first, 0) ? first : NULL;
+    }
+    uint32_t group = system->thread_group(thread);
+    for (int i = 0; i < GENERATIONS_MAX && group > 1; i++) {
+        for (struct fs_writing *w = first; w != NULL; w = next_of(n, w)) {
+            if (has_user(w, group)) {
+                return w;
+            }
+        }
+        group = system->parent(group);
+    }
+    return NULL;
+}
+
+struct fs_writing *fs_writing_of(const struct fs_handle *h, uint32_t thread)
+{
+    return h->writing != NULL ? h->writing : fs_writing_found(h->node, thread);
+}
+
+struct fs_writing *fs_writing_published(const struct fs_node *n)
+{
+    struct fs_writing *w = next_of(n, NULL);
+    while (w != NULL && !w->publication.running) {
+        w = next_of(n, w);
+    }
+    return w;
+}
+
+struct fs_writing *fs_writing_making(const struct fs_node *n)
+{
+    struct fs_writing *w = next_of(n, NULL);
+    while (w != NULL && !w->publication.running && (!w->makes || w->failed)) {
+        w = next_of(n, w);
+    }
+    return w;
+}
+
+struct fs_writing *fs_writing_waiting(const struct fs_node *n)
+{
+    struct fs_writing *w = next_of(n, NULL);
+    while (w != NULL && (!fs_writing_is_dirty(w) || w->failed ||
+                         fs_writing_spoils(w) != ST_OK)) {
+        w = next_of(n, w);
+    }
+    return w;
+}
+
+bool fs_writing_takes_bits(const struct fs_writing *w)
+{
+    if (!fs_draft_is_dirty(&w->draft) || w->node->life == FS_NEW ||
+        (w->given.given & FS_GIVEN_MODE) != 0) {
+        return false;
+    }
+    list_each (at, &w->views) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        if (h->wrote && !h->privileged) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- its life --- */
+
+static void on_due(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_writing *w = container_of(timer, struct fs_writing, due);
+    must(w->fs == fs);
+    if (!w->publication.running && fs_writing_is_dirty(w) && !w->failed &&
+        fs_writing_spoils(w) == ST_OK) {
+        fs_publish(w, FS_PUBLISH_LATE);
+    }
+}
+
+static struct fs_writing *writing_new(struct fs *fs)
+{
+    struct fs_writing *w = xcalloc(1, sizeof *w);
+    w->fs = fs;
+    w->due.fire = on_due;
+    list_init(&w->views);
+    list_init(&w->waiters);
+    return w;
+}
+
+static void writing_free(struct fs_writing *w)
+{
+    must(!w->publication.running);
+    must(list_is_empty(&w->waiters));
+    fs_timer_stop(w->fs, &w->due);
+    fs_draft_fini(&w->draft);
+    buf_fini(&w->xattrs);
+    payload_drop(w->base);
+    payload_drop(w->publication.doubt);
+    buf_fini(&w->publication.key);
+    buf_fini(&w->publication.merged);
+    buf_fini(&w->publication.attrs);
+    buf_fini(&w->publication.fences);
+    fs_guard_fini(&w->publication.guard);
+    fs_node_drop(w->fs, w->node);
+    free(w);
+}
+
+void fs_writing_join(struct fs_writing *w, struct fs_handle *h)
+{
+    must(h->writing == NULL);
+    h->writing = w;
+    h->wrote = false;
+    list_push(&w->views, &h->shown);
+}
+
+void fs_writing_leave(struct fs_handle *h)
+{
+    struct fs_writing *w = h->writing;
+    if (w == NULL) {
+        return;
+    }
+    h->writing = NULL;
+    h->wrote = false;
+    list_remove(&h->shown);
+    if (list_is_empty(&w->views)) {
+        writing_free(w);
+    }
+}
+
+void fs_writing_drop(struct fs_writing *w, enum status why)
+{
+    must(!w->publication.running);
+    for (bool last = false; !last;) { /* `w` goes with it */
+        struct fs_handle *h =
+            container_of(w->views.next, struct fs_handle, shown);
+        last = h->shown.next == &w->views;
+        h->untold = h->wrote ? why : h->untold;
+        h->renews = true;
+        fs_writing_leave(h);
+    }
+}
+
+/* All that this process has open shows what it writes, as anywhere; laid over
+ * the newest value that one of them shows. */
+struct fs_writing *fs_writing_begin(struct fs_handle *h,
+                                    const struct fs_asker *who)
+{
+    struct fs *fs = h->fs;
+    const uint32_t thread = who->thread;
+    fs_handle_use(h, thread, true);
+    if (h->writing == NULL) {
+        struct fs_writing *w = fs_writing_found(h->node, thread);
+        if (w != NULL) {
+            fs_writing_join(w, h);
+        }
+    }
+    if (h->writing != NULL) {
+        must(!h->writing->publication.running);
+        h->wrote = true;
+        h->writing->uid = who->uid;
+        return h->writing;
+    }
+    struct fs_writing *w = writing_new(fs);
+    w->node = fs_node_hold(h->node);
+    w->uid = who->uid;
+    w->presumed_term = h->presumed_term;
+    w->grows = true;
+    fs_writing_join(w, h);
+    h->wrote = true;
+    const struct fs_handle *newest = h;
+    list_each (at, &h->node->handles) {
+        struct fs_handle *other = container_of(at, struct fs_handle, node_link);
+        if (other->writing == NULL && !other->released && thread != 0 &&
+            fs_handle_has_user(other, fs->system.thread_group(thread))) {
+            fs_writing_join(w, other);
+            if (other->pinned_revision > newest->pinned_revision &&
+                (other->before.size == 0 || h->before.size > 0)) {
+                newest = other;
+            }
+        }
+    }
+    w->base = payload_hold(newest->pinned);
+    w->before = newest->before;
+    w->base_revision = newest->pinned_revision;
+    fs_draft_begin(&w->draft, payload_bytes(w->base));
+    w->had = fs_writing_size(w);
+    return w;
+}
+
+bool fs_writing_is_dirty(const struct fs_writing *w)
+{
+    return fs_draft_is_dirty(&w->draft) ||
+           (w->makes && w->node->life == FS_NEW);
+}
+
+/* --- when it goes out by itself (V3, rules 3 and 4) --- */
+
+static int64_t due_ns(const struct fs_writing *w)
+{
+    const struct fs_options *o = &w->fs->options;
+    const int64_t idle = o->publish_idle_ms * 1000000;
+    const int64_t last = w->first_ns + o->publish_max_ms * 1000000;
+    if (w->grows) {
+        return w->first_ns + idle;
+    }
+    if (w->empties && !fs_views_lock(w)) {
+        return last;
+    }
+    return w->last_ns + idle < last ? w->last_ns + idle : last;
+}
+
+/* Some of it waits by now. */
+void fs_writing_edited(struct fs_writing *w)
+{
+    struct fs *fs = w->fs;
+    w->failed = false;
+    w->given.given &= ~(uint32_t)FS_GIVEN_TIMES; /* of other bytes */
+    if (w->node->life == FS_NEW) {
+        w->node->record.given &= ~(uint32_t)FS_GIVEN_TIMES;
+    }
+    w->sequence = ++fs->uses;
+    w->last_ns = fs->now_ns;
+    w->first_ns = w->first_ns != 0 ? w->first_ns : fs->now_ns;
+    if (fs->options.publish_idle_ms > 0 && fs_writing_is_dirty(w)) {
+        fs_timer_set(fs, &w->due, due_ns(w));
+    }
+    fs_feed_refresh(fs, w->node);
+}
+
+/* --- edits --- */
+
+void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
+                      uint64_t offset, struct bytes more, bool append)
+{
+    const uint64_t size = fs_writing_size(w);
+    must(append || w->before.size == 0);
+    if (append) {
+        offset = size;
+        fs_draft_append(&w->draft, more);
+    } else {
+        fs_draft_write(&w->draft, offset, more);
+    }
+    h->goes_on = h->goes_on && offset == size;
+    w->grows = w->grows && (append || h->goes_on);
+    if (more.size > 0) {
+        const bool line = more.data[more.size - 1] == '\n';
+        w->lines = w->lines || line;
+        w->pieces = w->pieces || !line;
+    }
+    if (offset + more.size > w->refused_at) {
+        w->refused = ST_OK;
+    }
+    fs_writing_edited(w);
+}
+
+void fs_writing_refuse(struct fs_writing *w, uint64_t offset, enum status why)
+{
+    if (w->refused == ST_OK || offset < w->refused_at) {
+        w->refused_at = offset;
+    }
+    w->refused = why;
+}
+
+void fs_writing_truncate(struct fs_writing *w, uint64_t size)
+{
+    if (size == fs_writing_size(w) && (size > 0 || w->had == 0 || w->empties)) {
+        if (size == 0 && !fs_draft_is_dirty(&w->draft)) {
+            w->draft.fresh = true; /* what is written will be all of it */
+        }
+        return;
+    }
+    must(size == 0 || w->before.size == 0);
+    w->before = (struct fs_before){0};
+    w->empties = w->empties || (size == 0 && w->had > 0);
+    w->grows = false;
+    if (size <= w->refused_at) {
+        w->refused = ST_OK;
+    }
+    fs_draft_truncate(&w->draft, size);
+    fs_writing_edited(w);
+}
+
+enum status fs_writing_spoils(const struct fs_writing *w)
+{
+    if (!w->empties || (w->lines && !w->pieces)) {
+        return ST_OK;
+    }
+    return w->refused != ST_OK ? w->refused : w->killed ? ST_CANCELED : ST_OK;
+}
+
+/* --- to another process --- */
+
+static void carry_draft(struct fs_carry *c, struct fs_draft *d)
+{
+    CARRY(c, d->content);
+    CARRY(c, d->begun);
+    CARRY(c, d->fresh);
+    CARRY(c, d->written);
+    CARRY(c, d->cut);
+    CARRY(c, d->kept);
+    CARRY(c, d->size_min);
+    CARRY(c, d->appended);
+    CARRY(c, d->tail_from);
+    const size_t count = fs_carry_count(c, d->spans_count);
+    if (c->loads && count > 0) {
+        d->spans = xcalloc(count, sizeof *d->spans);
+        d->spans_count = d->spans_capacity = count;
+    }
+    for (size_t i = 0; i < count; i++) {
+        CARRY(c, d->spans[i].from);
+        CARRY(c, d->spans[i].to);
+    }
+}
+
+static void carry_views(struct fs_carry *c, struct fs_writing *w)
+{
+    const size_t count = fs_carry_list(c, &w->views);
+    struct list *at = &w->views;
+    for (size_t i = 0; i < count; i++) {
+        at = at->next;
+        struct fs_handle *h =
+            c->loads ? NULL : container_of(at, struct fs_handle, shown);
+        uint64_t number = h != NULL ? h->number : 0;
+        bool wrote = h != NULL && h->wrote;
+        CARRY(c, number);
+        CARRY(c, wrote);
+        if (c->loads) {
+            h = fs_opened(c->fs, number);
+            fs_writing_join(w, h);
+            h->wrote = wrote;
+            at = &h->shown;
+        }
+    }
+}
+
+void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
+{
+    if (c->loads) {
+        w = writing_new(c->fs);
+    }
+    carry_views(c, w);
+    fs_carry_held(c, &w->node);
+    carry_draft(c, &w->draft);
+    CARRY(c, w->given);
+    CARRY(c, w->xattrs);
+    CARRY(c, w->base);
+    CARRY(c, w->before.size);
+    CARRY(c, w->before.sum);
+    CARRY(c, w->publication.doubt);
+    CARRY(c, w->publication.doubt_before.size);
+    CARRY(c, w->publication.doubt_before.sum);
+    CARRY(c, w->base_revision);
+    CARRY(c, w->rebased);
+    CARRY(c, w->had);
+    CARRY(c, w->presumed_term);
+    CARRY(c, w->first_ns);
+    CARRY(c, w->last_ns);
+    CARRY(c, w->sequence);
+    CARRY(c, w->uid);
+    CARRY(c, w->makes);
+    CARRY(c, w->empties);
+    CARRY(c, w->grows);
+    CARRY(c, w->lines);
+    CARRY(c, w->pieces);
+    CARRY(c, w->failed);
+    CARRY(c, w->killed);
+    CARRY(c, w->refused);
+    CARRY(c, w->refused_at);
+    CARRY(c, w->untold);
+    CARRY(c, w->due);
+}

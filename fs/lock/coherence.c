@@ -1,0 +1,250 @@
+/* What locks do to open files (filesystem.md V2, V3, G2): who gets one finds
+ * what its last holder wrote, and has published all when the next one gets it.
+ *
+ * A lock is often asked for by a child that is gone at once (`flock 9` in a
+ * script), and kept by whoever has the descriptor.  So its holders are noted
+ * when it is granted: the process, and those of its ancestors that use the
+ * locked file.  Their descendants count as well.
+ */
+
+#include <stdlib.h>
+
+#include "fs/core/serialize.h"
+#include "fs/file/handle.h"
+#include "lib/base/must.h"
+
+#define GRANTS_MAX      1024 /* processes; then the oldest is forgotten */
+#define GENERATIONS_MAX 64
+
+struct fs_grant {
+    struct list link;
+    uint32_t process;               /* thread group */
+    uint32_t holders[FS_USERS_MAX]; /* the process is the first */
+    size_t holders_count;
+    uint64_t locked;   /* the file's node number; 0: no more */
+    uint64_t sequence; /* what was written later is under it */
+};
+
+static uint32_t group_of(const struct fs *fs, uint32_t thread)
+{
+    return thread != 0 ? fs->system.thread_group(thread) : 0;
+}
+
+static struct fs_grant *find(const struct fs *fs, uint32_t process)
+{
+    list_each (at, &fs->grants) {
+        struct fs_grant *g = container_of(at, struct fs_grant, link);
+        if (g->process == process) {
+            return g;
+        }
+    }
+    return NULL;
+}
+
+static void forget(struct fs *fs, struct fs_grant *g)
+{
+    list_remove(&g->link);
+    fs->grants_count--;
+    free(g);
+}
+
+void fs_views_fini(struct fs *fs)
+{
+    while (!list_is_empty(&fs->grants)) {
+        forget(fs, container_of(fs->grants.next, struct fs_grant, link));
+    }
+}
+
+static bool uses(const struct fs_node *n, uint32_t group)
+{
+    list_each (at, &n->handles) {
+        if (fs_handle_has_user(container_of(at, struct fs_handle, node_link),
+                               group)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static struct fs_grant *note(struct fs *fs, const struct fs_node *locked,
+                             uint32_t process)
+{
+    struct fs_grant *g = find(fs, process);
+    if (g == NULL) {
+        if (fs->grants_count == GRANTS_MAX) {
+            forget(fs, container_of(fs->grants.next, struct fs_grant, link));
+        }
+        g = xcalloc(1, sizeof *g);
+        g->process = process;
+        g->sequence = fs->uses;
+        list_push(&fs->grants, &g->link);
+        fs->grants_count++;
+    }
+    g->locked = locked->id;
+    g->holders[0] = process;
+    g->holders_count = 1;
+    uint32_t up = process;
+    for (int i = 0; i < GENERATIONS_MAX && up > 1; i++) {
+        up = fs->system.parent(up);
+        if (up > 1 && g->holders_count < FS_USERS_MAX && uses(locked, up)) {
+            g->holders[g->holders_count++] = up;
+        }
+    }
+    return g;
+}
+
+static bool holds(const struct fs_grant *g, uint32_t group)
+{
+    for (size_t i = 0; i < g->holders_count; i++) {
+        if (g->holders[i] == group) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether a holder uses the view, or an ancestor of who uses it is one. */
+static bool is_theirs(const struct fs_grant *g, const struct fs_handle *h)
+{
+    for (size_t i = 0; i < h->users_count; i++) {
+        if (holds(g, h->users[i])) {
+            return true;
+        }
+    }
+    for (size_t i = 0; i < h->users_count; i++) {
+        uint32_t up = h->users[i];
+        for (int k = 0; k < GENERATIONS_MAX && up > 1; k++) {
+            up = h->fs->system.parent(up);
+            if (up > 1 && holds(g, up)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
+{
+    const struct fs_grant *g = note(fs, locked, group_of(fs, process));
+    list_each (at, &fs->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, link);
+        const bool in_a_pass = h->in_order && h->read_to > 0 && !h->at_end;
+        if (!h->renews && (h->node == locked || !in_a_pass) &&
+            is_theirs(g, h)) {
+            h->renews = true;
+        }
+    }
+}
+
+bool fs_views_lock(const struct fs_writing *w)
+{
+    list_each (at, &w->fs->grants) {
+        const struct fs_grant *g = container_of(at, struct fs_grant, link);
+        if (g->locked != w->node->id) {
+            continue;
+        }
+        list_each (v, &w->views) {
+            const struct fs_handle *h =
+                container_of(v, struct fs_handle, shown);
+            if (h->wrote && is_theirs(g, h)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* What the holders have written since, and nobody has published; or could not
+ * be published.  NULL: none. */
+static struct fs_writing *next_of(const struct fs *fs, const struct fs_grant *g,
+                                  bool failed)
+{
+    list_each (at, &fs->handles) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, link);
+        struct fs_writing *w = h->writing;
+        if (w != NULL && h->wrote && w->failed == failed &&
+            w->sequence > g->sequence &&
+            (w->publication.running || fs_writing_is_dirty(w)) &&
+            is_theirs(g, h)) {
+            return w;
+        }
+    }
+    return NULL;
+}
+
+/* Its holders' time is over. */
+static void end_grant(struct fs *fs, struct fs_grant *g, enum status why)
+{
+    struct fs_writing *w;
+    while ((w = next_of(fs, g, true)) != NULL) {
+        fs_writing_drop(w, why != ST_OK ? why : ST_IO);
+    }
+    g->sequence = fs->uses;
+    g->locked = 0;
+}
+
+static void settle(struct fs_call *c);
+
+static void settled(struct fs_call *c)
+{
+    c->settled = c->settled != ST_OK ? c->settled : c->outcome;
+    settle(c);
+}
+
+static void settle(struct fs_call *c)
+{
+    struct fs_grant *g = find(c->fs, c->settles);
+    struct fs_writing *w = g == NULL ? NULL : next_of(c->fs, g, false);
+    if (w == NULL) {
+        if (g != NULL) {
+            end_grant(c->fs, g, c->settled);
+        }
+        c->after(c);
+        return;
+    }
+    fs_call_wait(c, &w->waiters, settled);
+    if (!w->publication.running) {
+        fs_publish(w, FS_PUBLISH_SYNC);
+    }
+}
+
+bool fs_views_settle(struct fs_call *c, uint32_t process,
+                     void (*next)(struct fs_call *c))
+{
+    struct fs *fs = c->fs;
+    c->settles = group_of(fs, process);
+    struct fs_grant *g = find(fs, c->settles);
+    if (g == NULL || next_of(fs, g, false) == NULL) {
+        if (g != NULL) {
+            end_grant(fs, g, ST_OK);
+        }
+        return false;
+    }
+    c->after = next;
+    settle(c);
+    return true;
+}
+
+void fs_views_carry(struct fs_carry *c)
+{
+    struct fs *fs = c->fs;
+    const size_t count = fs_carry_list(c, &fs->grants);
+    struct list *at = &fs->grants;
+    for (size_t i = 0; i < count; i++) {
+        at = at->next;
+        struct fs_grant *g = c->loads ? xcalloc(1, sizeof *g)
+                                      : container_of(at, struct fs_grant, link);
+        CARRY(c, g->process);
+        for (size_t k = 0; k < FS_USERS_MAX; k++) {
+            CARRY(c, g->holders[k]);
+        }
+        CARRY(c, g->holders_count);
+        CARRY(c, g->locked);
+        CARRY(c, g->sequence);
+        if (c->loads) {
+            list_push(&fs->grants, &g->link);
+            fs->grants_count++;
+            at = &g->link;
+        }
+    }
+}

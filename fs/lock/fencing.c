@@ -1,0 +1,87 @@
+/* user.keelfs.lock_revision: a number that grows with every holder of a file's
+ * locks, for storage outside of the tree to tell a late write by.
+ *
+ * It is a revision committed while the lock was held, made when a holder first
+ * asks.  Holders are who asked for the lock, who opened the file, and their
+ * descendants: a script's getfattr.
+ */
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "fs/core/attr.h"
+#include "fs/lock/lock.h"
+#include "fs/lock/state.h"
+#include "fs/ops/getattr.h"
+
+#define ANCESTORS_MAX 64
+
+/* The asker's own lock, or that of an ancestor; NULL: it has none. */
+static struct fs_lock *lock_of(const struct fs *fs, struct fs_lock_table *t,
+                               uint32_t thread)
+{
+    const struct fs_system *s = &fs->system;
+    uint32_t group = thread != 0 && t->count > 0 ? s->thread_group(thread) : 0;
+    for (size_t i = 0; group > 1 && i < ANCESTORS_MAX; i++) {
+        for (size_t j = 0; j < t->count; j++) {
+            struct fs_lock *l = &t->locks[j];
+            if ((l->pid != 0 && s->thread_group(l->pid) == group) ||
+                (l->opener != 0 && s->thread_group(l->opener) == group)) {
+                return l;
+            }
+        }
+        group = s->parent != NULL ? s->parent(group) : 0;
+    }
+    return NULL;
+}
+
+static void reply(struct fs_call *c, uint64_t revision)
+{
+    char text[24];
+    (void)snprintf(text, sizeof text, "%" PRIu64, revision);
+    buf_clear(&c->data);
+    buf_append(&c->data, bytes_of(text));
+    fs_xattr_reply(c);
+}
+
+void fs_lock_token_made(struct fs_call *c, int64_t revision)
+{
+    struct fs_locked *l = fs_locked_find(c->fs, fs_lock_number(c->node));
+    struct fs_lock *lock =
+        l == NULL ? NULL : lock_of(c->fs, &l->own, fs_asker_of(c->req).thread);
+    if (lock == NULL) {
+        fs_reply_errno(c, EIO); /* lost meanwhile */
+        return;
+    }
+    lock->token = (uint64_t)revision;
+    reply(c, lock->token);
+}
+
+void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    struct fs_node *n = fs_node_of(fs, id);
+    if (c == NULL) {
+        return;
+    }
+    const uint32_t thread = fs_asker_of(req).thread;
+    struct fs_locked *l =
+        n == NULL ? NULL : fs_locked_find(fs, fs_lock_number(n));
+    if (l == NULL || (lock_of(fs, &l->own, thread) == NULL &&
+                      lock_of(fs, &l->lost, thread) == NULL)) {
+        fs_reply_errno(c, ENODATA);
+        return;
+    }
+    const struct fs_lock *lock = lock_of(fs, &l->own, thread);
+    c->size = size;
+    fs_call_hold_node(c, n);
+    if (lock == NULL) {
+        fs_reply_errno(c, EIO);
+    } else if (lock->token != 0 && fs_lock_session_is_sure(fs)) {
+        reply(c, lock->token);
+    } else {
+        fs_lock_enqueue_token(c);
+    }
+}

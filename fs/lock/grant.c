@@ -1,0 +1,582 @@
+/* Who gets a file's locks: decided for all that ask at once, in the order in
+ * which they came.
+ *
+ *   a mount that has the file to itself     decides, and asks nobody
+ *   others                                  decide, and write it down: if no
+ *                                           other record has changed since they
+ *                                           looked, that is how it is
+ *
+ * What cannot be had waits.  Others are told so only where there are others:
+ * that makes a mount that has the file to itself write down who holds what.
+ */
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "fs/core/path.h"
+#include "fs/lock/state.h"
+#include "fs/mount.h"
+#include "lib/base/must.h"
+
+/* --- the table of files --- */
+
+struct fs_locked *fs_locked_find(const struct fs *fs, uint64_t number)
+{
+    struct hmap_node *at = hmap_first(&fs->locks->files, hash_u64(number));
+    while (at != NULL &&
+           container_of(at, struct fs_locked, by_number)->number != number) {
+        at = hmap_next(at);
+    }
+    return at == NULL ? NULL : container_of(at, struct fs_locked, by_number);
+}
+
+static void on_again(struct fs *fs, struct fs_timer *timer)
+{
+    (void)fs;
+    fs_lock_turn(container_of(timer, struct fs_locked, again));
+}
+
+struct fs_locked *fs_locked_of(struct fs *fs, uint64_t number)
+{
+    struct fs_locked *l = fs_locked_find(fs, number);
+    if (l == NULL) {
+        l = xcalloc(1, sizeof *l);
+        l->fs = fs;
+        l->number = number;
+        l->again.fire = on_again;
+        list_init(&l->changed_link);
+        list_init(&l->others);
+        list_init(&l->asks);
+        hmap_insert(&fs->locks->files, &l->by_number, hash_u64(number));
+        list_push(&fs->locks->all, &l->link);
+    }
+    return l;
+}
+
+void fs_lock_other_free(struct fs_lock_other *o)
+{
+    list_remove(&o->link);
+    fs_lock_table_fini(&o->record.held);
+    fs_lock_table_fini(&o->record.waits);
+    buf_fini(&o->name);
+    free(o);
+}
+
+void fs_locked_free(struct fs_locked *l)
+{
+    must(!l->running && list_is_empty(&l->asks));
+    while (!list_is_empty(&l->others)) {
+        fs_lock_other_free(
+            container_of(l->others.next, struct fs_lock_other, link));
+    }
+    fs_timer_stop(l->fs, &l->again);
+    hmap_remove(&l->fs->locks->files, &l->by_number);
+    list_remove(&l->link);
+    list_remove(&l->changed_link);
+    fs_lock_table_fini(&l->own);
+    fs_lock_table_fini(&l->lost);
+    buf_fini(&l->name);
+    buf_fini(&l->key);
+    buf_fini(&l->range);
+    buf_fini(&l->range_end);
+    buf_fini(&l->value);
+    free(l);
+}
+
+static void again(struct fs_locked *l, int64_t in_ns)
+{
+    fs_timer_set(l->fs, &l->again, l->fs->now_ns + in_ns);
+}
+
+/* --- who is in the way --- */
+
+enum way {
+    WAY_FREE,
+    WAY_HERE,      /* a lock of this mount */
+    WAY_ELSEWHERE, /* one of another */
+    WAY_UNKNOWN,   /* another mount has the file to itself */
+    WAY_LATER      /* somebody came earlier, elsewhere */
+};
+
+static const struct fs_lock *held_elsewhere(const struct fs_locked *l,
+                                            const struct fs_lock *wanted)
+{
+    list_each (at, &l->others) {
+        const struct fs_lock *there = fs_lock_table_conflict(
+            &fs_lock_other_at(at)->record.held, wanted, 0);
+        if (there != NULL) {
+            return there;
+        }
+    }
+    return NULL;
+}
+
+/* Whether somebody elsewhere waits longer for what could be had. */
+static bool others_come_first(struct fs_locked *l, struct fs_lock_ask *a,
+                              const struct fs_lock_table *own)
+{
+    const int64_t now_ns = l->fs->now_ns;
+    if (a->revision == 0 ||
+        (a->defers_until_ns != 0 && now_ns >= a->defers_until_ns)) {
+        return false;
+    }
+    list_each (at, &l->others) {
+        const struct fs_lock_table *waits = &fs_lock_other_at(at)->record.waits;
+        for (size_t i = 0; i < waits->count; i++) {
+            const struct fs_lock *w = &waits->locks[i];
+            if ((int64_t)w->arrival < a->revision &&
+                fs_lock_conflicts(w, &a->lock) &&
+                fs_lock_table_conflict(own, w, 0) == NULL &&
+                held_elsewhere(l, w) == NULL) {
+                if (a->defers_until_ns == 0) {
+                    a->defers_until_ns = now_ns + FS_LOCK_DEFER_NS;
+                    again(l, FS_LOCK_DEFER_NS);
+                }
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static enum way way_of(struct fs_locked *l, struct fs_lock_ask *a,
+                       const struct fs_lock_table *own)
+{
+    list_each (at, &l->others) {
+        if (fs_lock_other_at(at)->record.all) {
+            return WAY_UNKNOWN;
+        }
+    }
+    return fs_lock_table_conflict(own, &a->lock, 0) != NULL ? WAY_HERE
+           : held_elsewhere(l, &a->lock) != NULL            ? WAY_ELSEWHERE
+           : others_come_first(l, a, own)                   ? WAY_LATER
+                                                            : WAY_FREE;
+}
+
+/* --- what there is to show --- */
+
+struct bytes fs_locked_name(const struct fs_locked *l)
+{
+    return l->name.size > 0 || list_is_empty(&l->others)
+               ? buf_bytes(&l->name)
+               : fs_lock_other_at(l->others.next)->record.name;
+}
+
+void fs_locked_waiters(const struct fs_locked *l, struct fs_lock_table *to)
+{
+    list_each (at, &l->asks) {
+        if (fs_lock_ask_at(at)->sleeps) {
+            fs_lock_table_add(to, &fs_lock_ask_at(at)->lock);
+        }
+    }
+}
+
+/* --- decisions --- */
+
+static void leave(struct fs_lock_ask *a)
+{
+    a->file = NULL;
+    a->in_txn = false;
+    a->fs->locks->waiters_count--;
+    list_remove(&a->call->waiting);
+}
+
+static void conclude(struct fs_lock_ask *a, int error, struct list *over)
+{
+    leave(a);
+    a->recorded = false; /* or will not be: the caller sees to that */
+    a->error = error;
+    list_push(over, &a->call->waiting);
+}
+
+bool fs_lock_look_for_circles(struct fs *fs)
+{
+    list_each (f, &fs->locks->all) {
+        struct fs_locked *l = container_of(f, struct fs_locked, link);
+        list_each (at, &l->asks) {
+            struct fs_lock_ask *a = fs_lock_ask_at(at);
+            if (a->sleeps && a->revision != 0 && !a->in_txn &&
+                fs_lock_closes_circle(l, a)) {
+                struct list over;
+                list_init(&over);
+                l->dirty = true;
+                conclude(a, EDEADLK, &over);
+                fs_call_wake(&over);
+                fs_lock_turn(l);
+                return true; /* much may have changed */
+            }
+        }
+    }
+    return false;
+}
+
+static void on_patience(struct fs *fs, struct fs_timer *timer)
+{
+    const struct fs_lock_ask *a =
+        container_of(timer, struct fs_lock_ask, patience);
+    must(a->fs == fs);
+    if (a->file != NULL) {
+        fs_lock_turn(a->file);
+    }
+}
+
+/* The answer of the store is no older than this question: nor is what the
+ * watch has told. */
+static void confirmed(struct fs_call *c)
+{
+    struct fs_lock_ask *a = c->kept;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    a->confirmed = true;
+    fs_lock_enqueue(c);
+}
+
+static void confirm(const struct fs_locked *l, struct fs_lock_ask *a)
+{
+    leave(a);
+    struct kv_range_spec *range = fs_call_range(a->call);
+    fs_lock_key(l->number, 0, &a->call->target.key);
+    range->keys.key = buf_bytes(&a->call->target.key);
+    range->keys_only = true;
+    a->call->inner = true;
+    fs_call_ask(a->call, confirmed);
+}
+
+/* It cannot be had now: waits, or is over. */
+static void decline(struct fs_locked *l, struct fs_lock_ask *a, enum way way,
+                    struct list *over)
+{
+    if (a->sleeps) {
+        if (!a->checked && fs_lock_closes_circle(l, a)) {
+            conclude(a, EDEADLK, over);
+        }
+        a->checked = true;
+    } else if (way == WAY_UNKNOWN) {
+        /* Whoever has the file to itself will say; or its lease ends. */
+        if (!a->confirmed) {
+            fs_timer_set(l->fs, &a->call->deadline,
+                         l->fs->now_ns + 2 * FS_LOCK_TTL_S * 1000000000LL);
+        }
+        a->confirmed = false;
+    } else if (way == WAY_ELSEWHERE && !a->confirmed) {
+        confirm(l, a);
+    } else if (a->lock.kind == FS_LOCK_RANGE ||
+               (a->patience.fire != NULL && l->fs->now_ns >= a->patient_ns)) {
+        l->dirty |= a->recorded;
+        conclude(a, EAGAIN, over);
+    } else if (a->patience.fire == NULL) {
+        a->patience.fire = on_patience;
+        a->patient_ns = l->fs->now_ns + FS_LOCK_PATIENCE_NS;
+        fs_timer_set(l->fs, &a->patience, a->patient_ns);
+    }
+}
+
+/* What the file has now that this one tests for is in its `lock`. */
+static void test(struct fs_locked *l, struct fs_lock_ask *a, struct list *over)
+{
+    const struct fs_lock *there = fs_lock_table_conflict(&l->own, &a->lock, 0);
+    there = there != NULL ? there : held_elsewhere(l, &a->lock);
+    a->found = there != NULL;
+    if (a->found) {
+        a->lock = *there;
+    }
+    l->dirty |= a->recorded;
+    conclude(a, 0, over);
+}
+
+/* This mount has the file to itself. */
+static void decide(struct fs_locked *l, struct list *over)
+{
+    for (bool more = true; more;) {
+        more = false;
+        list_each_safe (at, &l->asks) {
+            struct fs_lock_ask *a = fs_lock_ask_at(at);
+            if (a->wish == FS_LOCK_GIVES) {
+                conclude(a, 0, over);
+            } else if (a->wish == FS_LOCK_TESTS) {
+                test(l, a, over);
+            } else if (fs_lock_table_conflict(&l->own, &a->lock, 0) == NULL) {
+                l->unwritten = true;
+                /* Who gets less than it had lets others in. */
+                more |= fs_lock_table_gives_up(&l->own, &a->lock, false);
+                fs_lock_table_set(&l->own, &a->lock);
+                conclude(a, 0, over);
+            } else {
+                decline(l, a, WAY_HERE, over);
+            }
+        }
+    }
+}
+
+/* --- with others --- */
+
+static void note_waiter(struct fs_lock_record *r, const struct fs_lock_ask *a)
+{
+    struct fs_lock w = a->lock;
+    w.arrival = (uint64_t)a->revision;
+    if (r->waits.count < FS_LOCK_WAITS_MAX) {
+        fs_lock_table_add(&r->waits, &w);
+    }
+}
+
+/* Fills in what is to be written; false: nothing is. */
+static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
+                 struct list *over)
+{
+    const bool alone = list_is_empty(&l->others);
+    bool writes = false;
+    *ret_takes = false;
+    for (size_t i = 0; i < l->own.count; i++) {
+        fs_lock_table_add(&r->held, &l->own.locks[i]);
+    }
+    list_each_safe (at, &l->asks) {
+        struct fs_lock_ask *a = fs_lock_ask_at(at);
+        enum way way;
+        if (a->wish == FS_LOCK_GIVES) {
+            a->in_txn = true;
+        } else if (a->wish == FS_LOCK_MARKS) {
+            a->in_txn = writes = true;
+        } else if ((way = way_of(l, a, &r->held)) == WAY_FREE &&
+                   a->wish == FS_LOCK_TAKES) {
+            fs_lock_table_set(&r->held, &a->lock);
+            a->in_txn = *ret_takes = true;
+        } else if (a->wish == FS_LOCK_TESTS && way != WAY_UNKNOWN) {
+            a->confirmed ? test(l, a, over) : confirm(l, a);
+        } else {
+            decline(l, a, way, over);
+        }
+    }
+    list_each (at, &l->asks) {
+        struct fs_lock_ask *a = fs_lock_ask_at(at);
+        if (!a->in_txn && !alone && a->wish != FS_LOCK_GIVES) {
+            writes |= !a->recorded;
+            a->recorded = true;
+            note_waiter(r, a);
+        }
+    }
+    r->all = alone && !(l->rests && r->held.count == 0) &&
+             l->fs->now_ns >= l->shared_until_ns;
+    /* Also when somebody who is in the record has left. */
+    return writes || l->dirty || *ret_takes || l->rests || (l->all && !r->all);
+}
+
+static void written(struct kv_call *call);
+
+static void propose(struct fs_locked *l, const struct fs_lock_record *r,
+                    bool takes)
+{
+    struct fs *fs = l->fs;
+    struct kv_txn_spec spec = {.compares = l->compares,
+                               .compares_count = 1,
+                               .success = &l->change,
+                               .success_count = 1};
+    fs_lock_key(l->number, fs->locks->session, &l->key);
+    fs_lock_key(l->number, 0, &l->range);
+    fs_path_end(buf_bytes(&l->range), &l->range_end);
+    const struct kv_keys key = {.key = buf_bytes(&l->key)};
+    l->compares[0] = (struct kv_compare){
+        .keys = key, .target = KV_COMPARE_MOD, .number = l->mod_revision};
+    if (takes || (r->all && !l->all)) {
+        l->compares[spec.compares_count++] = (struct kv_compare){
+            .keys = {buf_bytes(&l->range), buf_bytes(&l->range_end)},
+            .target = KV_COMPARE_MOD,
+            .result = KV_COMPARE_LESS,
+            .number = kv_watched(fs->kv, &fs->locks->watch) + 1};
+    }
+    buf_clear(&l->value);
+    if (r->held.count == 0 && r->waits.count == 0) {
+        l->writes_all = false;
+        l->change = (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                                   .delete_range = {.keys = key}};
+    } else {
+        l->writes_all = r->all;
+        fs_lock_record_write(r, &l->value);
+        l->change =
+            (struct kv_op){.type = KV_OP_PUT,
+                           .put = {.key = key.key,
+                                   .value = buf_bytes(&l->value),
+                                   .lease = (int64_t)fs->locks->session}};
+    }
+    l->txn = (struct kv_txn){.call = {.done = written,
+                                      .essential = true,
+                                      .maker = l,
+                                      .timeout_ms = fs->options.timeout_ms},
+                             .spec = spec};
+    l->dirty = l->unwritten = false;
+    l->running = true;
+    fs->locks->running_count++;
+    kv_txn(fs->kv, &l->txn);
+}
+
+static void share(struct fs_locked *l, struct list *over)
+{
+    struct kv_status status;
+    kv_status(l->fs->kv, &status);
+    struct fs_lock_record r = {.member = status.header.member_id,
+                               .name = buf_bytes(&l->name)};
+    bool takes;
+    const bool writes = plan(l, &r, &takes, over);
+    if (writes && (l->mod_revision != 0 || r.held.count + r.waits.count > 0)) {
+        propose(l, &r, takes);
+    } else {
+        l->dirty = l->rests = false;
+        list_each_safe (at, &l->asks) {
+            if (fs_lock_ask_at(at)->in_txn) {
+                conclude(fs_lock_ask_at(at), 0,
+                         over); /* there is nothing to write */
+            }
+        }
+    }
+    fs_lock_table_fini(&r.held);
+    fs_lock_table_fini(&r.waits);
+}
+
+/* What was decided is how it is. */
+static void take_effect(struct fs_locked *l, int64_t revision,
+                        struct list *over)
+{
+    const bool there = l->value.size > 0;
+    l->all = l->writes_all;
+    l->dirty |= l->unwritten && !l->all; /* given up meanwhile */
+    l->rests = false;
+    l->mod_revision = there ? revision : 0;
+    list_each_safe (at, &l->asks) {
+        struct fs_lock_ask *a = fs_lock_ask_at(at);
+        if (!a->in_txn) {
+            /* Who has come since is in no record yet. */
+            if (a->recorded && a->revision == 0) {
+                a->revision = revision;
+            }
+            continue;
+        }
+        a->in_txn = false;
+        if (a->wish == FS_LOCK_TAKES) {
+            fs_lock_table_set(&l->own, &a->lock);
+        }
+        a->revision = revision;
+        conclude(a, 0, over);
+    }
+}
+
+/* The outcome is unknown, or there is no quorum. */
+static void put_off(struct fs_locked *l, enum status st, struct list *over)
+{
+    l->dirty = true;
+    list_each_safe (at, &l->asks) {
+        struct fs_lock_ask *a = fs_lock_ask_at(at);
+        const bool was = a->in_txn;
+        a->in_txn = false;
+        if (was && a->wish == FS_LOCK_GIVES) {
+            conclude(a, 0, over); /* it will be written, or the lease ends */
+        } else if (was && !a->sleeps) {
+            conclude(a, status_errno(st == ST_NO_LEADER ? ST_TIMEOUT : st),
+                     over);
+        }
+    }
+    again(l, FS_LOCK_AGAIN_NS);
+}
+
+static void written(struct kv_call *call)
+{
+    struct fs_locked *l = container_of(call, struct fs_locked, txn.call);
+    struct fs *fs = l->fs;
+    struct list over;
+    bool is_put_off = false;
+    list_init(&over);
+    l->running = false;
+    fs->locks->running_count--;
+    if (fs->stopping) {
+        fs_maybe_destroy(fs);
+        return;
+    }
+    if (l->voided) {
+        l->voided = false; /* with the lease that it was for */
+    } else if (call->status == ST_LEASE_NOT_FOUND) {
+        fs_lock_session_is_lost(fs);
+    } else if (call->status != ST_OK) {
+        put_off(l, call->status, &over);
+        is_put_off = true;
+    } else if (l->txn.result.succeeded) {
+        take_effect(l, call->header.revision, &over);
+    } else {
+        l->dirty = true; /* others were faster: the watch has told how */
+        list_each (at, &l->asks) {
+            fs_lock_ask_at(at)->in_txn = false;
+        }
+    }
+    l->turns++;
+    fs_call_wake(&over);
+    l->turns--;
+    if (!is_put_off) { /* the same at once would be refused as fast */
+        fs_lock_turn(l);
+    }
+}
+
+/* Whether it takes the store to decide what is asked. */
+static bool needs_store(const struct fs_locked *l)
+{
+    list_each (at, &l->asks) {
+        if (fs_lock_ask_at(at)->wish != FS_LOCK_GIVES) {
+            return true;
+        }
+    }
+    return l->mod_revision != 0 &&
+           (l->dirty || l->rests || (l->all && !list_is_empty(&l->others)));
+}
+
+/* Whether somebody wants a revision, not a decision. */
+static bool is_to_be_marked(const struct fs_locked *l)
+{
+    list_each (at, &l->asks) {
+        if (fs_lock_ask_at(at)->wish == FS_LOCK_MARKS) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void let_go(struct fs_locked *l, struct list *over)
+{
+    list_each_safe (at, &l->asks) {
+        if (fs_lock_ask_at(at)->wish == FS_LOCK_GIVES) {
+            conclude(fs_lock_ask_at(at), 0, over);
+        }
+    }
+}
+
+static bool is_of_use(const struct fs_locked *l)
+{
+    return l->turns > 0 || l->running || l->own.count > 0 ||
+           l->lost.count > 0 || l->mod_revision != 0 || l->dirty ||
+           !list_is_empty(&l->others) || !list_is_empty(&l->asks);
+}
+
+void fs_lock_turn(struct fs_locked *l)
+{
+    struct fs *fs = l->fs;
+    struct list over;
+    list_init(&over);
+    l->asked_again = l->turns > 0;
+    if (l->running || l->turns > 0) {
+        return; /* it comes again */
+    }
+    l->turns++;
+    if (l->all && !l->rests && !is_to_be_marked(l) &&
+        list_is_empty(&l->others) && fs_lock_session_is_sure(fs)) {
+        decide(l, &over);
+    } else if (needs_store(l) && fs_lock_session_is_ready(fs)) {
+        share(l, &over);
+    } else {
+        let_go(l, &over);
+        l->dirty = l->dirty && l->mod_revision != 0;
+    }
+    fs_call_wake(&over);
+    l->turns--;
+    if (l->asked_again) {
+        fs_lock_turn(l);
+    } else if (!is_of_use(l)) {
+        fs_locked_free(l);
+    }
+}

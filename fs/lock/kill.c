@@ -1,0 +1,150 @@
+/* lost_locks=kill: the holders of locks are ended before others can have them.
+ *
+ * Holders are found as they are in /proc: who has the file open, and asked for
+ * the lock, opened the file, or descends from who did; and all that descend
+ * from them.  When nobody is left who opened it, it was handed on: then whoever
+ * has the file open, and did not open it himself, is one. */
+
+#include <ctype.h>
+#include <dirent.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "fs/file/handle.h"
+#include "fs/lock/state.h"
+#include "lib/base/must.h"
+
+#define ANCESTORS_MAX 64
+
+struct groups {
+    uint32_t *ids;
+    size_t count;
+};
+
+static void add(struct groups *g, uint32_t id)
+{
+    g->ids = xrealloc(g->ids, (g->count + 1) * sizeof *g->ids);
+    g->ids[g->count++] = id;
+}
+
+static bool has(const struct groups *g, uint32_t id)
+{
+    for (size_t i = 0; i < g->count; i++) {
+        if (g->ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the process is one of them, or descends from one. */
+static bool descends(const struct fs *fs, uint32_t id, const struct groups *g)
+{
+    for (size_t i = 0; id > 1 && i < ANCESTORS_MAX; i++) {
+        if (has(g, id)) {
+            return true;
+        }
+        id = fs->system.parent(id);
+    }
+    return false;
+}
+
+static bool has_open(const struct fs *fs, uint32_t id, uint64_t number)
+{
+    const struct fs_file file = {.number = number, .device = fs->device};
+    struct fs_descriptor any;
+    return fs->system.descriptors(id, &file, &any, 1) == 1;
+}
+
+static void all_processes(struct groups *ret)
+{
+    DIR *proc = opendir("/proc");
+    const struct dirent *e;
+    while (proc != NULL && (e = readdir(proc)) != NULL) {
+        if (isdigit((unsigned char)e->d_name[0])) {
+            const uint32_t id = (uint32_t)strtoul(e->d_name, NULL, 10);
+            if (id > 1 && id != (uint32_t)getpid()) {
+                add(ret, id);
+            }
+        }
+    }
+    if (proc != NULL) {
+        (void)closedir(proc);
+    }
+}
+
+/* Who asked for locks on the file and who opened it for them; and who opened it
+ * for himself.  The number of the file, 0 when it is not open. */
+static uint64_t sort_out(const struct fs_locked *l, struct groups *holders,
+                         struct groups *others)
+{
+    const struct fs *fs = l->fs;
+    uint64_t number = 0;
+    for (size_t i = 0; i < l->own.count; i++) {
+        const struct fs_lock *lock = &l->own.locks[i];
+        add(holders, fs->system.thread_group(lock->pid));
+        add(holders, fs->system.thread_group(lock->opener));
+    }
+    list_each (at, &fs->handles) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, link);
+        if (fs_lock_number(h->node) != l->number) {
+            continue;
+        }
+        number = h->node->id;
+        for (size_t i = 0; i < h->users_count; i++) {
+            if (!has(holders, h->users[i])) {
+                add(others, h->users[i]);
+            }
+        }
+    }
+    return number;
+}
+
+static void kill_holders(const struct fs_locked *l)
+{
+    const struct fs *fs = l->fs;
+    struct groups all = {.count = 0};
+    struct groups holders = {.count = 0};
+    struct groups others = {.count = 0};
+    struct groups found = {.count = 0};
+    all_processes(&all);
+    const uint64_t number = sort_out(l, &holders, &others);
+    for (int handed_on = 0; number != 0 && handed_on < 2 && found.count == 0;
+         handed_on++) {
+        for (size_t i = 0; i < all.count; i++) {
+            const uint32_t id = all.ids[i];
+            if ((handed_on != 0 ? !descends(fs, id, &others)
+                                : descends(fs, id, &holders)) &&
+                has_open(fs, id, number)) {
+                add(&found, id);
+            }
+        }
+    }
+    for (size_t i = 0; i < all.count; i++) {
+        if (descends(fs, all.ids[i], &found)) {
+            fs->locks->killed_count += kill((pid_t)all.ids[i], SIGKILL) == 0;
+        }
+    }
+    free(all.ids);
+    free(holders.ids);
+    free(others.ids);
+    free(found.ids);
+}
+
+size_t fs_holders_killed(const struct fs *fs)
+{
+    return fs->locks->killed_count;
+}
+
+void fs_lock_kill_holders(struct fs *fs)
+{
+    list_each (at, &fs->locks->all) {
+        const struct fs_locked *l = container_of(at, struct fs_locked, link);
+        if (l->own.count != 0 && fs->mount_point != NULL) {
+            kill_holders(l);
+        }
+    }
+}

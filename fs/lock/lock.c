@@ -1,0 +1,461 @@
+/* Requests for locks.
+ *
+ *   asked -> (a new file is made) -> (what is given up is published first)
+ *         -> among those who ask for the file (fs/lock/grant.c)
+ *         -> had: its holders' views move on; or not: why
+ *
+ * Who waits stands in the way of nobody.
+ */
+
+#include "fs/lock/lock.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/file.h>
+
+#include "fs/core/attr.h"
+#include "fs/file/handle.h"
+#include "fs/lock/state.h"
+#include "fs/ops/handlers.h"
+#include "lib/base/must.h"
+
+static struct fs_lock_ask *ask_of(const struct fs_call *c)
+{
+    return c->kept;
+}
+
+static struct fs_locked *file_of(const struct fs *fs, const struct fs_node *n)
+{
+    return fs_locked_find(fs, fs_lock_number(n));
+}
+
+/* --- places --- */
+
+/* After its handler has run, an interrupted system call asks anew. */
+static void keep_place(const struct fs_lock_ask *a)
+{
+    struct fs_locks *locks = a->fs->locks;
+    const size_t at = a->thread % FS_LOCK_PLACES;
+    locks->places[at].lock = a->lock;
+    locks->places[at].thread = a->thread;
+    locks->places[at].order = a->order;
+    locks->places[at].until_ns = a->fs->now_ns + FS_LOCK_PLACE_NS;
+}
+
+static uint64_t place_of(const struct fs_lock_ask *a)
+{
+    struct fs_locks *locks = a->fs->locks;
+    const size_t at = a->thread % FS_LOCK_PLACES;
+    const struct fs_lock *l = &locks->places[at].lock;
+    if (a->thread != 0 && locks->places[at].thread == a->thread &&
+        a->fs->now_ns < locks->places[at].until_ns &&
+        fs_lock_same_owner(l, &a->lock) && l->handle == a->lock.handle &&
+        l->exclusive == a->lock.exclusive && l->start == a->lock.start &&
+        l->end == a->lock.end) {
+        return locks->places[at].order;
+    }
+    return ++locks->arrivals;
+}
+
+/* The end of the call; perhaps before its time. */
+static void ask_free(void *memory)
+{
+    struct fs_lock_ask *a = memory;
+    struct fs_locked *l = a->file;
+    fs_timer_stop(a->fs, &a->patience);
+    if (l != NULL) {
+        a->fs->locks->waiters_count--;
+        if (a->sleeps) {
+            keep_place(a);
+        }
+    } else if (a->recorded) {
+        l = fs_locked_find(a->fs, a->number);
+    }
+    if (l != NULL) {
+        /* What is recorded of it, or was decided with it, is taken back. */
+        l->dirty |= a->recorded || a->in_txn;
+        if (!a->fs->stopping) {
+            fs_timer_set(a->fs, &l->again, a->fs->now_ns);
+        }
+    }
+    free(a);
+}
+
+/* --- the outcome --- */
+
+static void reply_test(struct fs_call *c)
+{
+    const struct fs_lock_ask *a = ask_of(c);
+    struct flock reply = {.l_type = F_UNLCK, .l_whence = SEEK_SET};
+    if (a->found) {
+        reply.l_type = a->lock.exclusive ? F_WRLCK : F_RDLCK;
+        reply.l_start = (off_t)a->lock.start;
+        reply.l_len = a->lock.end == FS_LOCK_END
+                          ? 0
+                          : (off_t)(a->lock.end - a->lock.start + 1);
+        reply.l_pid = a->lock.mount == 0 ? (pid_t)a->lock.pid : 0;
+    }
+    (void)fuse_reply_lock(c->req, &reply); /* or aborted */
+    fs_call_replied(c);
+}
+
+static void concluded(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    const struct fs_lock_ask a = *ask_of(c);
+    if (a.close == fs_flush && c->settled != ST_OK) {
+        fs_reply_status(c, c->settled);
+    } else if (a.close != NULL) {
+        const fuse_req_t req = c->req;
+        struct fuse_file_info file = a.info;
+        fs_call_replied(c); /* by the handler */
+        a.close(req, a.id, &file);
+    } else if (a.error == 0 && a.wish == FS_LOCK_GIVES) {
+        fs_reply_status(c, c->settled);
+    } else if (a.error != 0) {
+        fs_reply_errno(c, a.error);
+    } else if (a.wish == FS_LOCK_TESTS) {
+        reply_test(c);
+    } else if (a.wish == FS_LOCK_MARKS) {
+        fs_lock_token_made(c, a.revision);
+    } else {
+        fs_views_renew(fs, c->node, a.thread);
+        fs_views_renew(fs, c->node, a.opener);
+        fs_reply_errno(c, 0);
+    }
+}
+
+void fs_lock_enqueue(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_locks *locks = fs->locks;
+    struct fs_lock_ask *a = ask_of(c);
+    if (a->sleeps && locks->waiters_count >= FS_LOCK_WAITERS_MAX) {
+        fs_reply_errno(c, ENOLCK);
+        return;
+    }
+    struct fs_node *n = c->node;
+    if (fs->plain && n->locked_as == 0) {
+        n->locked_as = hash_bytes(fs_node_key(n), 0) | 1;
+    }
+    struct fs_locked *l = fs_locked_of(fs, fs_lock_number(n));
+    buf_clear(&l->name);
+    buf_append(&l->name, fs_node_key(c->node));
+    l->used_ns = fs->now_ns;
+    a->file = l;
+    a->number = l->number;
+    a->order = a->order != 0 ? a->order : place_of(a);
+    locks->waiters_count++;
+    struct list *at = l->asks.prev;
+    while (at != &l->asks &&
+           ask_of(container_of(at, struct fs_call, waiting))->order >
+               a->order) {
+        at = at->prev;
+    }
+    fs_call_wait(c, at->next, concluded);
+    fs_lock_turn(l);
+}
+
+void fs_lock_enqueue_token(struct fs_call *c)
+{
+    struct fs_lock_ask *a = xcalloc(1, sizeof *a);
+    a->fs = c->fs;
+    a->call = c;
+    a->wish = FS_LOCK_MARKS;
+    a->thread = fs_asker_of(c->req).thread;
+    a->lock.end = FS_LOCK_END;
+    fs_call_keep(c, a, ask_free);
+    fs_lock_enqueue(c);
+}
+
+/* --- giving up --- */
+
+static void given_up(struct fs_call *c)
+{
+    const struct fs_lock_ask *a = ask_of(c);
+    struct fs_locked *l = file_of(c->fs, c->node);
+    if (l != NULL && a->close == fs_release) {
+        fs_lock_table_drop_handle(&l->own, a->lock.handle);
+        fs_lock_table_drop_handle(&l->lost, a->lock.handle);
+    } else if (l != NULL &&
+               (a->wish == FS_LOCK_GIVES || a->lock.kind == FS_LOCK_WHOLE)) {
+        fs_lock_table_clear(&l->own, &a->lock);
+        fs_lock_table_clear(&l->lost, &a->lock);
+    }
+    if (l != NULL) {
+        l->dirty |= !l->all;
+        l->unwritten = true;
+        /* What may still be on its way to the store comes before the next
+         * holder there, if he is written down behind it. */
+        l->rests |= c->settled != ST_OK;
+    }
+    fs_lock_enqueue(c);
+}
+
+/* The process that asked has published; the one that opened the file is another
+ * where a lock is taken for its parent: flock(1). */
+static void settled(struct fs_call *c)
+{
+    const struct fs_lock_ask *a = ask_of(c);
+    if (a->opener == a->thread || !fs_views_settle(c, a->opener, given_up)) {
+        given_up(c);
+    }
+}
+
+static void settle(struct fs_call *c)
+{
+    c->settled = ST_OK;
+    if (!fs_views_settle(c, ask_of(c)->thread, settled)) {
+        settled(c);
+    }
+}
+
+/* --- requests --- */
+
+/* A file that is being made has no name that others could lock it by. */
+static void made(struct fs_call *c)
+{
+    const struct fs_lock_ask *a = ask_of(c);
+    fs_node_drop(c->fs, c->node);
+    c->node =
+        fs_node_hold(a->handle->node); /* somebody else may have made it */
+    struct fs_locked *l = file_of(c->fs, c->node);
+    const bool gives = a->wish == FS_LOCK_GIVES;
+    if (a->handle->node->life == FS_NEW && c->outcome != ST_OK) {
+        fs_reply_status(c, c->outcome);
+    } else if (l == NULL) {
+        gives ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
+    } else if (!gives && fs_lock_is_lost(c->req, &a->info)) {
+        fs_reply_errno(c, EIO);
+    } else if (!gives && fs_lock_table_has(&l->own, &a->lock)) {
+        fs_reply_errno(c, 0);
+    } else if (fs_lock_table_gives_up(&l->own, &a->lock,
+                                      gives || a->lock.kind == FS_LOCK_WHOLE)) {
+        settle(c);
+    } else if (gives && fs_lock_table_gives_up(&l->lost, &a->lock, true)) {
+        settle(c); /* what was written under it is void */
+    } else if (gives) {
+        fs_reply_errno(c, 0);
+    } else {
+        fs_lock_enqueue(c);
+    }
+}
+
+static void make(struct fs_call *c)
+{
+    const struct fs_node *n = ask_of(c)->handle->node;
+    struct fs_writing *w = ask_of(c)->wish == FS_LOCK_GIVES || n->life != FS_NEW
+                               ? NULL
+                               : fs_writing_making(n);
+    if (w == NULL && ask_of(c)->wish != FS_LOCK_GIVES && n->life == FS_NEW) {
+        w = ask_of(c)->handle->writing; /* that failed: once more */
+    }
+    c->outcome = ST_OK;
+    if (w == NULL) {
+        made(c);
+    } else if (w->publication.running) {
+        fs_call_wait(c, &w->waiters, make);
+    } else {
+        fs_call_wait(c, &w->waiters, made);
+        fs_publish(w, FS_PUBLISH_SYNC);
+    }
+}
+
+/* NULL: answered, there are too many calls. */
+static struct fs_call *begin(fuse_req_t req, const struct fuse_file_info *file,
+                             struct fs_lock lock, enum fs_lock_wish wish,
+                             bool sleeps)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_call *c =
+        fs_call_begin(fs, req, sleeps ? FS_CALL_WAITS : FS_CALL_CLOSES);
+    if (c == NULL) {
+        return NULL;
+    }
+    if (sleeps || wish == FS_LOCK_GIVES) {
+        /* A lock may take for ever; and what gives one up ends by itself. */
+        fs_timer_stop(fs, &c->deadline);
+    }
+    struct fs_lock_ask *a = xcalloc(1, sizeof *a);
+    a->fs = fs;
+    a->call = c;
+    a->handle = fs_handle_of(fs, file);
+    a->lock = lock;
+    a->lock.owner = file->lock_owner;
+    a->lock.handle = file->fh;
+    a->info = *file;
+    a->wish = wish;
+    a->sleeps = sleeps;
+    a->thread = fs_asker_of(req).thread;
+    a->opener = a->handle->users[0];
+    a->lock.opener = a->opener;
+    fs_call_keep(c, a, ask_free);
+    fs_call_hold_node(c, a->handle->node);
+    return c;
+}
+
+static struct fs_lock lock_of(const struct flock *f)
+{
+    return (struct fs_lock){.kind = FS_LOCK_RANGE,
+                            .exclusive = f->l_type == F_WRLCK,
+                            .pid = (uint32_t)f->l_pid,
+                            .start = (uint64_t)f->l_start,
+                            .end = f->l_len == 0
+                                       ? FS_LOCK_END
+                                       : (uint64_t)(f->l_start + f->l_len - 1)};
+}
+
+static void ask(fuse_req_t req, const struct fuse_file_info *file,
+                struct fs_lock lock, enum fs_lock_wish wish, bool sleeps)
+{
+    struct fs_call *c =
+        begin(req, file, lock, wish, sleeps && wish == FS_LOCK_TAKES);
+    if (c != NULL) {
+        make(c);
+    }
+}
+
+void fs_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
+              struct flock *lock, int sleep)
+{
+    (void)id;
+    ask(req, file, lock_of(lock),
+        lock->l_type == F_UNLCK ? FS_LOCK_GIVES : FS_LOCK_TAKES, sleep != 0);
+}
+
+void fs_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
+              int operation)
+{
+    (void)id;
+    const struct fs_lock lock = {.kind = FS_LOCK_WHOLE,
+                                 .exclusive = (operation & LOCK_EX) != 0,
+                                 .pid = fs_asker_of(req).thread,
+                                 .end = FS_LOCK_END};
+    ask(req, file, lock,
+        (operation & LOCK_UN) != 0 ? FS_LOCK_GIVES : FS_LOCK_TAKES,
+        (operation & LOCK_NB) == 0);
+}
+
+void fs_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
+              struct flock *lock)
+{
+    (void)id;
+    struct fs_call *c = begin(req, file, lock_of(lock), FS_LOCK_TESTS, false);
+    if (c != NULL) {
+        fs_lock_enqueue(c);
+    }
+}
+
+/* --- closes --- */
+
+static bool close_after(fuse_req_t req, fuse_ino_t id,
+                        const struct fuse_file_info *file, struct fs_lock lock,
+                        void (*handler)(fuse_req_t, fuse_ino_t,
+                                        struct fuse_file_info *))
+{
+    struct fs_call *c = begin(req, file, lock, FS_LOCK_GIVES, false);
+    if (c != NULL) {
+        struct fs_lock_ask *a = ask_of(c);
+        a->thread = handler == fs_release ? a->opener : a->thread;
+        a->close = handler;
+        a->id = id;
+        settle(c);
+    }
+    return true;
+}
+
+bool fs_lock_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+{
+    const struct fs *fs = fuse_req_userdata(req);
+    const struct fs_locked *l = file_of(fs, fs_handle_of(fs, file)->node);
+    const struct fs_lock all = {
+        .kind = FS_LOCK_RANGE, .owner = file->lock_owner, .end = FS_LOCK_END};
+    return l != NULL &&
+           (fs_lock_table_gives_up(&l->own, &all, true) ||
+            fs_lock_table_gives_up(&l->lost, &all, true)) &&
+           close_after(req, id, file, all, fs_flush);
+}
+
+bool fs_lock_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+{
+    const struct fs *fs = fuse_req_userdata(req);
+    const struct fs_locked *l = file_of(fs, fs_handle_of(fs, file)->node);
+    const struct fs_lock all = {.end = FS_LOCK_END};
+    return l != NULL &&
+           (fs_lock_table_has_handle(&l->own, file->fh) ||
+            fs_lock_table_has_handle(&l->lost, file->fh)) &&
+           close_after(req, id, file, all, fs_release);
+}
+
+bool fs_lock_is_lost(fuse_req_t req, const struct fuse_file_info *file)
+{
+    const struct fs *fs = fuse_req_userdata(req);
+    const struct fs_handle *h = fs_handle_of(fs, file);
+    const struct fs_locked *l = file_of(fs, h->node);
+    for (size_t i = 0; l != NULL && i < l->lost.count; i++) {
+        const struct fs_lock *lost = &l->lost.locks[i];
+        if (lost->handle == file->fh || (lost->kind == FS_LOCK_RANGE &&
+                                         fs_handle_is_used_by(h, lost->pid))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- fences --- */
+
+static bool is_holder(const struct fs_handle *h, const struct fs_lock_table *t)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct fs_lock *l = &t->locks[i];
+        if ((l->pid != 0 && fs_handle_is_used_by(h, l->pid)) ||
+            (l->opener != 0 && fs_handle_is_used_by(h, l->opener))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_holders(const struct fs_writing *w,
+                       const struct fs_lock_table *t)
+{
+    if (t->count == 0) {
+        return false;
+    }
+    list_each (at, &w->views) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        if (h->wrote && is_holder(h, t)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool fs_lock_fence(const struct fs_writing *w, struct buf *keys,
+                   struct kv_compare *to, size_t *count)
+{
+    const struct fs_locks *locks = w->fs->locks;
+    struct buf key = {.size = 0};
+    size_t fences = 0;
+    bool lost = false;
+    buf_clear(keys);
+    list_each (at, &locks->all) {
+        const struct fs_locked *l = container_of(at, struct fs_locked, link);
+        lost = lost || is_holders(w, &l->lost);
+        /* All of them have one lease: a few say whether it has ended. */
+        if (fences < FS_FENCES_MAX && is_holders(w, &l->own)) {
+            fs_lock_key(l->number, locks->session, &key);
+            buf_append(keys, buf_bytes(&key));
+            to[*count + fences++] = (struct kv_compare){
+                .target = KV_COMPARE_CREATE, .number = l->create_revision};
+        }
+    }
+    for (size_t i = 0; i < fences; i++) {
+        to[*count + i].keys.key =
+            (struct bytes){keys->data + i * key.size, key.size};
+    }
+    *count += fences;
+    buf_fini(&key);
+    return !lost;
+}

@@ -1,0 +1,53 @@
+/* Locks that programs take: flock(2) and fcntl(2) on open files.
+ *
+ * The kernel keeps none of its own for this mount; it asks, and a request that
+ * must wait is a parked call: it holds no thread, has no deadline, and ends
+ * with EINTR when a signal comes.
+ */
+#ifndef FS_LOCK_LOCK_H
+#define FS_LOCK_LOCK_H
+
+#include "fs/core/internal.h"
+
+struct fs_handle;
+struct fs_writing;
+struct fs_locks;
+
+struct fs_locks *fs_locks_new(struct fs *fs);
+/* From now on it is known who has which locks. */
+void fs_locks_begin(struct fs *fs);
+/* Gives everything up; fs_maybe_destroy() is called until that is over. */
+void fs_locks_end(struct fs *fs);
+bool fs_locks_have_ended(const struct fs *fs);
+void fs_locks_free(struct fs *fs);
+
+void fs_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
+              struct flock *lock);
+void fs_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
+              struct flock *lock, int sleep);
+void fs_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
+              int operation);
+
+/* Locks that end with this close: what their holders wrote is published, they
+ * are given up, and then the request is handled.  False: there are none, and
+ * nothing was done. */
+bool fs_lock_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file);
+bool fs_lock_release(fuse_req_t req, fuse_ino_t id,
+                     struct fuse_file_info *file);
+
+/* What a publication has to compare so that it changes nothing when its writer
+ * has lost a lock: at most FS_FENCES_MAX, whose keys are put into `keys`.
+ * False: it has lost one. */
+#define FS_FENCES_MAX 4
+bool fs_lock_fence(const struct fs_writing *w, struct buf *keys,
+                   struct kv_compare *to, size_t *count);
+
+/* The attribute user.keelfs.lock_revision. */
+#define FS_LOCK_TOKEN_NAME "user.keelfs.lock_revision"
+void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size);
+
+/* Whether the file is open here by who had a lock on it and lost it with the
+ * lease: until that lock is let go, reads and writes are EIO. */
+bool fs_lock_is_lost(fuse_req_t req, const struct fuse_file_info *file);
+
+#endif

@@ -1,0 +1,522 @@
+/* What the locks of a mount live on: a lease, and a watch of all records.
+ *
+ * Both begin with the first lock that somebody asks for.  The lease is renewed
+ * as long as the mount has a record.  When it has ended its locks are others';
+ * only the store can say so: as long as it is silent, nobody else gets them. */
+
+#include <stdlib.h>
+
+#include "fs/core/serialize.h"
+#include "fs/lock/lock.h"
+#include "fs/lock/state.h"
+#include "fs/mount.h"
+#include "lib/base/must.h"
+
+#define CIRCLES_NS 20000000LL /* after others have changed something */
+
+static void turn_all(struct fs *fs)
+{
+    struct fs_locks *s = fs->locks;
+    /* What a turn does may free any file, and make new ones at the end. */
+    list_each (at, &s->all) {
+        struct fs_locked *l = container_of(at, struct fs_locked, link);
+        if (list_is_empty(&l->changed_link)) {
+            list_push(&s->changed, &l->changed_link);
+        }
+    }
+    fs_timer_set(fs, &s->tells, fs->now_ns);
+}
+
+/* --- the watch --- */
+
+static void on_tells(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_locks *s = fs->locks;
+    struct list *at;
+    (void)timer;
+    while ((at = list_pop(&s->changed)) != NULL) {
+        fs_lock_turn(container_of(at, struct fs_locked, changed_link));
+    }
+}
+
+static void on_circles(struct fs *fs, struct fs_timer *timer)
+{
+    if (fs_lock_look_for_circles(fs)) {
+        fs_timer_set(fs, timer, fs->now_ns + CIRCLES_NS);
+    }
+}
+
+static void changed(struct fs_locked *l)
+{
+    struct fs *fs = l->fs;
+    if (list_is_empty(&l->changed_link)) {
+        list_push(&fs->locks->changed, &l->changed_link);
+    }
+    fs_timer_set(fs, &fs->locks->tells, fs->now_ns);
+    if (fs->locks->waiters_count > 0) {
+        fs_timer_set(fs, &fs->locks->circles, fs->now_ns + CIRCLES_NS);
+    }
+}
+
+static struct fs_lock_other *other_of(const struct fs_locked *l,
+                                      uint64_t session)
+{
+    list_each (at, &l->others) {
+        struct fs_lock_other *o = container_of(at, struct fs_lock_other, link);
+        if (o->session == session) {
+            return o;
+        }
+    }
+    return NULL;
+}
+
+static bool is_waiting_there(const struct fs_lock_table *t,
+                             const struct fs_lock *w, uint64_t *ret_arrival)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct fs_lock *l = &t->locks[i];
+        if (fs_lock_same_owner(l, w) && l->start == w->start &&
+            l->end == w->end && l->exclusive == w->exclusive) {
+            *ret_arrival = l->arrival;
+            return true;
+        }
+    }
+    return false;
+}
+
+static void learn_other(struct fs_locked *l, uint64_t session,
+                        const struct kv_item *item)
+{
+    struct fs_lock_other *o = other_of(l, session);
+    if (o == NULL) {
+        o = xcalloc(1, sizeof *o);
+        o->session = session;
+        list_push(&l->others, &o->link);
+    }
+    o->mod_revision = item->mod_revision;
+    struct fs_lock_record was = o->record;
+    o->record = (struct fs_lock_record){.all = false};
+    fs_lock_record_read(item->value, &o->record);
+    buf_clear(&o->name);
+    buf_append(&o->name, o->record.name);
+    o->record.name = buf_bytes(&o->name);
+    for (size_t i = 0; i < o->record.held.count; i++) {
+        o->record.held.locks[i].mount = session;
+    }
+    for (size_t i = 0; i < o->record.waits.count; i++) {
+        struct fs_lock *w = &o->record.waits.locks[i];
+        w->mount = session;
+        if (w->arrival == 0 && !is_waiting_there(&was.waits, w, &w->arrival)) {
+            w->arrival = (uint64_t)item->mod_revision; /* it is new */
+        }
+    }
+    fs_lock_table_fini(&was.held);
+    fs_lock_table_fini(&was.waits);
+    l->shared_until_ns = l->fs->now_ns + FS_LOCK_SHARED_NS;
+}
+
+static void learn(struct fs *fs, const struct kv_item *item, bool there)
+{
+    uint64_t number;
+    uint64_t session;
+    if (!fs_lock_key_parse(item->key, &number, &session)) {
+        return; /* somebody's idea of a lock */
+    }
+    struct fs_locked *l =
+        there ? fs_locked_of(fs, number) : fs_locked_find(fs, number);
+    if (l == NULL) {
+        return;
+    }
+    if (session != fs->locks->session) {
+        struct fs_lock_other *o = other_of(l, session);
+        if (o != NULL && o->mod_revision >= item->mod_revision) {
+            return; /* it was loaded */
+        }
+        if (there) {
+            learn_other(l, session, item);
+        } else if (o != NULL) {
+            fs_lock_other_free(o);
+        }
+    } else if (l->mod_revision > item->mod_revision) {
+        return;
+    } else if (there) {
+        l->mod_revision = item->mod_revision;
+        l->create_revision = item->create_revision;
+        /* An attempt that was given up took place after all. */
+        l->dirty |=
+            !l->running || !bytes_equal(item->value, buf_bytes(&l->value));
+    } else {
+        l->mod_revision = l->create_revision = 0;
+        l->all = false;
+        if (l->own.count > 0) {
+            fs_locked_lose(l);
+        }
+    }
+    changed(l);
+}
+
+static void on_events(struct kv_watch *watch, const struct kv_event *events,
+                      size_t events_count, struct kv_header header)
+{
+    struct fs_locks *s = container_of(watch, struct fs_locks, watch);
+    (void)header;
+    for (size_t i = 0; i < events_count; i++) {
+        learn(s->fs, &events[i].item, events[i].type == KV_EVENT_PUT);
+    }
+}
+
+/* What others had is unknown until it is loaded again. */
+static void on_end(struct kv_watch *watch, enum status why,
+                   int64_t compact_revision)
+{
+    struct fs_locks *s = container_of(watch, struct fs_locks, watch);
+    (void)why;
+    (void)compact_revision;
+    s->watches = s->loaded = false;
+    fs_timer_set(s->fs, &s->renew, s->fs->now_ns);
+}
+
+static void loaded(struct kv_call *call)
+{
+    struct fs_locks *s = container_of(call, struct fs_locks, load.call);
+    struct fs *fs = s->fs;
+    s->loads = false;
+    s->running_count--;
+    if (fs->stopping) {
+        fs_maybe_destroy(fs);
+        return;
+    }
+    if (call->status != ST_OK || !s->watches) {
+        fs_timer_set(fs, &s->renew, fs->now_ns + FS_LOCK_AGAIN_NS);
+        return;
+    }
+    list_each (at, &s->all) {
+        struct fs_locked *l = container_of(at, struct fs_locked, link);
+        while (!list_is_empty(&l->others)) {
+            fs_lock_other_free(
+                container_of(l->others.next, struct fs_lock_other, link));
+        }
+    }
+    for (size_t i = 0; i < s->load.result.items_count; i++) {
+        learn(fs, &s->load.result.items[i], true);
+    }
+    s->loaded = true;
+    turn_all(fs);
+}
+
+static void load(struct fs *fs)
+{
+    struct fs_locks *s = fs->locks;
+    const struct kv_keys keys = {.key = FS_LOCKS_PREFIX,
+                                 .end = FS_LOCKS_PREFIX_END};
+    if (s->loads) {
+        return;
+    }
+    if (!s->watches) {
+        s->watch = (struct kv_watch){.keys = keys,
+                                     .first = true,
+                                     .on_events = on_events,
+                                     .on_end = on_end};
+        s->watches = true;
+        kv_watch(fs->kv, &s->watch);
+    }
+    /* What is applied here is enough: whoever takes a lock compares. */
+    s->load = (struct kv_range){
+        .call = {.done = loaded, .timeout_ms = fs->options.timeout_ms},
+        .spec = {.keys = keys, .serializable = true}};
+    s->loads = true;
+    s->running_count++;
+    kv_range(fs->kv, &s->load);
+}
+
+/* --- the lease --- */
+
+/* The lease goes on while this machine sleeps. */
+static int64_t fs_lock_clock_ns(const struct fs *fs)
+{
+    return fs->system.awake_ns != NULL ? fs->system.awake_ns() : fs->now_ns;
+}
+
+void fs_locked_lose(struct fs_locked *l)
+{
+    for (size_t i = 0; i < l->own.count; i++) {
+        fs_lock_table_add(&l->lost, &l->own.locks[i]);
+    }
+    fs_lock_table_fini(&l->own);
+    l->mod_revision = l->create_revision = 0;
+    l->all = l->dirty = l->unwritten = l->rests = false;
+    l->voided = l->running;
+    list_each (at, &l->asks) {
+        struct fs_lock_ask *a = container_of(at, struct fs_call, waiting)->kept;
+        a->recorded = a->in_txn = false;
+        a->revision = 0;
+    }
+}
+
+void fs_lock_session_is_lost(struct fs *fs)
+{
+    struct fs_locks *s = fs->locks;
+    s->session = 0;
+    list_each (at, &s->all) {
+        fs_locked_lose(container_of(at, struct fs_locked, link));
+    }
+    turn_all(fs);
+}
+
+static void ask_for_lease(struct fs *fs, enum kv_lease_op op);
+
+static bool has_records(const struct fs *fs)
+{
+    list_each (at, &fs->locks->all) {
+        const struct fs_locked *l = container_of(at, struct fs_locked, link);
+        /* Who asked may have left a record that is on its way. */
+        if (l->mod_revision != 0 || l->running || !list_is_empty(&l->asks)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What a mount decides by itself is written down when it has come to rest: who
+ * has the lock, for others to see, or that nobody has. */
+static void write_down(struct fs *fs)
+{
+    list_each (at, &fs->locks->all) {
+        struct fs_locked *l = container_of(at, struct fs_locked, link);
+        if (l->all && (l->unwritten || l->own.count == 0) &&
+            list_is_empty(&l->asks) &&
+            fs->now_ns - l->used_ns > FS_LOCK_IDLE_NS) {
+            l->rests = true;
+            changed(l);
+        }
+    }
+}
+
+static void on_renew(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_locks *s = fs->locks;
+    (void)timer;
+    if (!s->loaded) {
+        load(fs);
+    }
+    write_down(fs);
+    if (s->leases) {
+        return; /* its answer goes on */
+    }
+    if (s->session == 0) {
+        if (has_records(fs)) {
+            ask_for_lease(fs, KV_LEASE_GRANT);
+        }
+    } else {
+        ask_for_lease(fs,
+                      has_records(fs) ? KV_LEASE_KEEPALIVE : KV_LEASE_REVOKE);
+    }
+}
+
+/* Others may have the locks when the lease, as of the last renewal that was
+ * sent, has ended. */
+static void on_dooms(struct fs *fs, struct fs_timer *timer)
+{
+    const struct fs_locks *s = fs->locks;
+    const int64_t left_ns =
+        s->renewed_ns + s->lasts_ns - FS_LOCK_DOOM_NS - fs_lock_clock_ns(fs);
+    if (s->session == 0) {
+        return;
+    }
+    if (left_ns <= 0) {
+        fs_lock_kill_holders(fs);
+    }
+    fs_timer_set(fs, timer, fs->now_ns + (left_ns > 0 ? left_ns : 500000000));
+}
+
+static void leased(struct kv_call *call)
+{
+    struct fs_locks *s = container_of(call, struct fs_locks, lease.call);
+    struct fs *fs = s->fs;
+    const struct kv_lease_result *r = &s->lease.result;
+    s->leases = false;
+    s->running_count--;
+    if (fs->stopping) {
+        fs_maybe_destroy(fs);
+        return;
+    }
+    int64_t next_ns = FS_LOCK_RENEW_NS;
+    if (call->status != ST_OK && call->status != ST_LEASE_NOT_FOUND) {
+        next_ns = FS_LOCK_AGAIN_NS;
+    } else if (s->lease.op == KV_LEASE_GRANT) {
+        s->session = (uint64_t)r->id;
+        s->renewed_ns = s->leases_ns;
+        s->lasts_ns = r->ttl_s * 1000000000;
+        if (fs->options.kills_holders) {
+            fs_timer_set(fs, &s->dooms, fs->now_ns);
+        }
+        turn_all(fs);
+    } else if (s->lease.op == KV_LEASE_REVOKE) {
+        fs_lock_session_is_lost(fs); /* and there was nothing to lose */
+        return;
+    } else if (r->ttl_s > 0) {
+        s->renewed_ns = s->leases_ns;
+    } else {
+        fs_lock_session_is_lost(fs);
+        next_ns = 0;
+    }
+    fs_timer_set(fs, &s->renew, fs->now_ns + next_ns);
+}
+
+static void ask_for_lease(struct fs *fs, enum kv_lease_op op)
+{
+    struct fs_locks *s = fs->locks;
+    must(!s->leases);
+    s->lease = (struct kv_lease){
+        .call = {.done = leased,
+                 .essential = true,
+                 .timeout_ms = op == KV_LEASE_KEEPALIVE
+                                   ? FS_LOCK_RENEW_NS / 1000000
+                                   : fs->options.timeout_ms},
+        .op = op,
+        .id = (int64_t)s->session,
+        .ttl_s = FS_LOCK_TTL_S};
+    s->leases = true;
+    s->leases_ns = fs_lock_clock_ns(fs);
+    s->running_count++;
+    kv_lease(fs->kv, &s->lease);
+}
+
+void fs_locks_begin(struct fs *fs)
+{
+    load(fs);
+}
+
+bool fs_lock_session_is_ready(struct fs *fs)
+{
+    struct fs_locks *s = fs->locks;
+    if (s->loaded && s->session != 0 &&
+        !(s->leases && s->lease.op == KV_LEASE_REVOKE)) {
+        return true;
+    }
+    if (!s->loaded) {
+        load(fs);
+    }
+    if (!s->leases && s->session == 0) {
+        ask_for_lease(fs, KV_LEASE_GRANT);
+    }
+    return false;
+}
+
+bool fs_lock_session_is_sure(const struct fs *fs)
+{
+    const struct fs_locks *s = fs->locks;
+    /* Once holders are being killed, a new one might be killed too late. */
+    const int64_t margin_ns = fs->options.kills_holders ? FS_LOCK_DOOM_NS : 0;
+    return s->session != 0 && s->loaded &&
+           fs_lock_clock_ns(fs) < s->renewed_ns + s->lasts_ns - margin_ns;
+}
+
+/* --- life --- */
+
+struct fs_locks *fs_locks_new(struct fs *fs)
+{
+    struct fs_locks *s = xcalloc(1, sizeof *s);
+    s->fs = fs;
+    list_init(&s->all);
+    list_init(&s->changed);
+    s->renew.fire = on_renew;
+    s->tells.fire = on_tells;
+    s->circles.fire = on_circles;
+    s->dooms.fire = on_dooms;
+    return s;
+}
+
+/* The end of the mount: its locks end with it, not with the lease. */
+void fs_locks_end(struct fs *fs)
+{
+    struct fs_locks *s = fs->locks;
+    if (s->watches) {
+        kv_unwatch(fs->kv, &s->watch);
+        s->watches = false;
+    }
+    fs_timer_stop(fs, &s->renew);
+    fs_timer_stop(fs, &s->tells);
+    fs_timer_stop(fs, &s->circles);
+    fs_timer_stop(fs, &s->dooms);
+    if (s->session != 0 && !s->leases && !fs->goes_on) {
+        ask_for_lease(fs, KV_LEASE_REVOKE);
+    }
+}
+
+bool fs_locks_have_ended(const struct fs *fs)
+{
+    return fs->locks->running_count == 0;
+}
+
+void fs_locks_free(struct fs *fs)
+{
+    struct fs_locks *s = fs->locks;
+    while (!list_is_empty(&s->all)) {
+        fs_locked_free(container_of(s->all.next, struct fs_locked, link));
+    }
+    hmap_fini(&s->files);
+    free(s);
+}
+
+/* --- to another process --- */
+
+static void carry_place(struct fs_carry *c, size_t i)
+{
+    struct fs_locks *s = c->fs->locks;
+    struct fs_lock_table one = {.count = 0};
+    if (!c->loads) {
+        fs_lock_table_add(&one, &s->places[i].lock);
+    }
+    CARRY(c, one);
+    CARRY(c, s->places[i].thread);
+    CARRY(c, s->places[i].order);
+    CARRY(c, s->places[i].until_ns);
+    if (one.count == 1) {
+        s->places[i].lock = one.locks[0];
+    }
+    fs_lock_table_fini(&one);
+}
+
+/* What others have is loaded again; so is this mount's record, which is written
+ * anew unless it says the same. */
+void fs_locks_carry(struct fs_carry *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_locks *s = fs->locks;
+    const size_t count = fs_carry_list(c, &s->all);
+    struct list *at = &s->all;
+    for (size_t i = 0; i < count; i++) {
+        at = at->next;
+        uint64_t number =
+            c->loads ? 0 : container_of(at, struct fs_locked, link)->number;
+        CARRY(c, number);
+        struct fs_locked *l = fs_locked_of(fs, number);
+        CARRY(c, l->name);
+        CARRY(c, l->own);
+        CARRY(c, l->lost);
+        CARRY(c, l->mod_revision);
+        CARRY(c, l->create_revision);
+        CARRY(c, l->all);
+        CARRY(c, l->dirty);
+        CARRY(c, l->unwritten);
+        CARRY(c, l->rests);
+        CARRY(c, l->used_ns);
+        CARRY(c, l->shared_until_ns);
+        at = &l->link;
+    }
+    for (size_t i = 0; i < FS_LOCK_PLACES; i++) {
+        carry_place(c, i);
+    }
+    CARRY(c, s->arrivals);
+    CARRY(c, s->killed_count);
+    CARRY(c, s->session);
+    CARRY(c, s->renewed_ns);
+    CARRY(c, s->lasts_ns);
+    if (c->loads && s->session != 0) {
+        fs_timer_set(fs, &s->renew, fs->now_ns);
+        if (fs->options.kills_holders) {
+            fs_timer_set(fs, &s->dooms, fs->now_ns);
+        }
+    }
+}

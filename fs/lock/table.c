@@ -1,0 +1,155 @@
+/* Ranges that are split, merged and replaced. */
+
+#include "fs/lock/table.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/must.h"
+
+void fs_lock_table_fini(struct fs_lock_table *t)
+{
+    free(t->locks);
+    *t = (struct fs_lock_table){.count = 0};
+}
+
+void fs_lock_table_add(struct fs_lock_table *t, const struct fs_lock *lock)
+{
+    must(lock->start <= lock->end);
+    if (t->count == t->capacity) {
+        t->capacity = t->capacity == 0 ? 4 : t->capacity * 2;
+        t->locks = xrealloc(t->locks, t->capacity * sizeof *t->locks);
+    }
+    t->locks[t->count++] = *lock;
+}
+
+static bool overlap(const struct fs_lock *a, const struct fs_lock *b)
+{
+    return a->start <= b->end && b->start <= a->end;
+}
+
+bool fs_lock_conflicts(const struct fs_lock *a, const struct fs_lock *b)
+{
+    return a->kind == b->kind && !fs_lock_same_owner(a, b) &&
+           (a->exclusive || b->exclusive) && overlap(a, b);
+}
+
+const struct fs_lock *fs_lock_table_conflict(const struct fs_lock_table *t,
+                                             const struct fs_lock *wanted,
+                                             size_t from)
+{
+    for (size_t i = from; i < t->count; i++) {
+        if (fs_lock_conflicts(&t->locks[i], wanted)) {
+            return &t->locks[i];
+        }
+    }
+    return NULL;
+}
+
+/* Of what the owner has, `lock` takes its range out; where `holds`, it stands
+ * there itself. */
+static void replace(struct fs_lock_table *t, struct fs_lock lock, bool holds)
+{
+    struct fs_lock_table old = *t;
+    *t = (struct fs_lock_table){.count = 0};
+    /* What touches it and is of its kind becomes one with it. */
+    for (size_t i = 0; i < old.count; i++) {
+        const struct fs_lock *l = &old.locks[i];
+        if (holds && fs_lock_same_owner(l, &lock) &&
+            l->exclusive == lock.exclusive && l->start <= lock.end + 1 &&
+            lock.start <= l->end + 1) {
+            lock.start = l->start < lock.start ? l->start : lock.start;
+            lock.end = l->end > lock.end ? l->end : lock.end;
+        }
+    }
+    bool among = false; /* its owner's others */
+    for (size_t i = 0; i < old.count; i++) {
+        struct fs_lock l = old.locks[i];
+        const bool mine = fs_lock_same_owner(&l, &lock);
+        if (holds && ((among && !mine) || (mine && l.start > lock.end))) {
+            fs_lock_table_add(t, &lock);
+            holds = false;
+        }
+        among = mine;
+        if (!mine || !overlap(&l, &lock)) {
+            fs_lock_table_add(t, &l);
+            continue;
+        }
+        if (l.start < lock.start) {
+            struct fs_lock before = l;
+            before.end = lock.start - 1;
+            fs_lock_table_add(t, &before);
+        }
+        if (l.end > lock.end) {
+            if (holds) {
+                fs_lock_table_add(t, &lock);
+                holds = false;
+            }
+            l.start = lock.end + 1;
+            fs_lock_table_add(t, &l);
+        }
+    }
+    if (holds) {
+        fs_lock_table_add(t, &lock);
+    }
+    free(old.locks);
+}
+
+void fs_lock_table_set(struct fs_lock_table *t, const struct fs_lock *lock)
+{
+    must(fs_lock_table_conflict(t, lock, 0) == NULL);
+    replace(t, *lock, true);
+}
+
+void fs_lock_table_clear(struct fs_lock_table *t, const struct fs_lock *range)
+{
+    replace(t, *range, false);
+}
+
+bool fs_lock_table_gives_up(const struct fs_lock_table *t,
+                            const struct fs_lock *range, bool unlocks)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct fs_lock *l = &t->locks[i];
+        if (fs_lock_same_owner(l, range) && overlap(l, range) &&
+            (unlocks || (l->exclusive && !range->exclusive))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void fs_lock_table_drop_handle(struct fs_lock_table *t, uint64_t handle)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->locks[i].handle != handle) {
+            t->locks[kept++] = t->locks[i];
+        }
+    }
+    t->count = kept;
+}
+
+bool fs_lock_table_has(const struct fs_lock_table *t,
+                       const struct fs_lock *wanted)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct fs_lock *l = &t->locks[i];
+        if (fs_lock_same_owner(l, wanted) &&
+            l->exclusive == wanted->exclusive && l->start <= wanted->start &&
+            l->end >= wanted->end) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool fs_lock_table_has_handle(const struct fs_lock_table *t, uint64_t handle)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->locks[i].handle == handle) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,44 @@
+/* Figures for who watches over a mount.  Asked now and then: some are added up
+ * only here. */
+
+#include "fs/file/handle.h"
+#include "fs/notify/replay.h"
+
+static uint64_t unsaved_bytes(const struct fs *fs)
+{
+    uint64_t bytes = 0;
+    list_each (at, &fs->handles) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, link);
+        if (fs_writing_is_first(h)) {
+            bytes += h->writing->draft.content.capacity;
+        }
+    }
+    return bytes;
+}
+
+static uint64_t length(const struct list *l)
+{
+    uint64_t count = 0;
+    list_each (at, l) {
+        count++;
+    }
+    return count;
+}
+
+void fs_figures(const struct fs *fs, struct fs_figures *ret)
+{
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    *ret = (struct fs_figures){.revision = (uint64_t)status.header.revision,
+                               .has_leader = status.leader != 0,
+                               .nodes = fs->nodes_by_id.count,
+                               .files = length(&fs->handles),
+                               .values_bytes = fs_views_bytes(fs),
+                               .unsaved_bytes = unsaved_bytes(fs),
+                               .listings_bytes = fs->listings_bytes,
+                               .changes_bytes = fs->logs_bytes,
+                               .txns_bytes = fs->txns_bytes,
+                               .requests = fs->calls_count,
+                               .replays =
+                                   fs->replay != NULL ? fs->replay->queued : 0};
+}

@@ -1,0 +1,242 @@
+/* Answers to the helpers. */
+
+#include "fs/router.h"
+
+#include <errno.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/target.h"
+#include "fs/notify/replay.h"
+#include "lib/base/must.h"
+
+static struct fs_op *op_of(fuse_req_t req)
+{
+    return fs_helper_of(fuse_req_userdata(req), req)->op;
+}
+
+static void reply_entry(struct fs *fs, fuse_req_t req, struct fs_node *n)
+{
+    struct fuse_entry_param entry;
+    fs_entry_of(fs, n, &entry);
+    entry.entry_timeout = 0; /* who looks next is to be seen */
+    /* When a directory has changed last, only the store knows. */
+    entry.attr_timeout = n->directory ? 0 : entry.attr_timeout;
+    n->lookups++;
+    if (fuse_reply_entry(req, &entry) != 0) {
+        n->lookups--;
+    }
+}
+
+static void reply_errno(fuse_req_t req, int error)
+{
+    (void)fuse_reply_err(req, error); /* or aborted */
+}
+
+/* The operation's own name. NULL: not there. */
+static struct fs_node *find_name(struct fs *fs, struct fs_op *op)
+{
+    if (op->type == FS_OP_CREATE || op->type == FS_OP_MKDIR) {
+        return NULL;
+    }
+    if (op->node == NULL) {
+        op->node = fs_node_hold(fs_node_ghost(fs, op->type == FS_OP_RMDIR));
+    }
+    return op->node;
+}
+
+static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_op *op = op_of(req);
+    const struct fs_node *d = fs_node_of(fs, parent);
+    struct fs_node *n = NULL;
+    if (d == NULL || !d->directory) {
+        reply_errno(req, ESTALE);
+        return;
+    }
+    if (fs_op_is_overtaken(op)) {
+        reply_errno(req, EIO); /* whatever it is doing, it fails */
+        return;
+    }
+    if (fs_place_is(&op->place, d, name)) {
+        n = find_name(fs, op);
+    } else if (op->other.in != NULL && fs_place_is(&op->other, d, name)) {
+        n = op->other_node;
+    } else if (op->type == FS_OP_REPLACE && strcmp(name, FS_SOURCE_NAME) == 0) {
+        if (op->other_node == NULL) {
+            op->other_node = fs_node_hold(fs_node_ghost(fs, false));
+        }
+        n = op->other_node;
+    } else {
+        n = fs_directory_below(fs, d, name);
+    }
+    if (n == NULL) {
+        reply_errno(req, ENOENT);
+    } else {
+        reply_entry(fs, req, n);
+    }
+}
+
+static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    const struct fs_node *n = fs_node_of(fs, id);
+    struct stat attr;
+    (void)file;
+    if (n == NULL) {
+        reply_errno(req, ESTALE);
+        return;
+    }
+    fs_attr_of(fs, n, &attr);
+    /* or aborted */
+    (void)fuse_reply_attr(req, &attr, n->directory ? 0 : fs_cache_s(fs));
+}
+
+static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,
+                    int to_set, struct fuse_file_info *file)
+{
+    (void)attr;
+    (void)to_set;
+    getattr(req, id, file);
+}
+
+/* A handle of a helper: no file behind it. */
+static void fill(struct fuse_file_info *file)
+{
+    file->fh = 0;
+    file->direct_io = 1;
+    file->noflush = 1;
+}
+
+static void open_file(fuse_req_t req, fuse_ino_t id,
+                      struct fuse_file_info *file)
+{
+    (void)id;
+    fill(file);
+    (void)fuse_reply_open(req, file); /* or aborted: nothing was opened */
+}
+
+static bool is_of(fuse_req_t req, enum fs_op_type type, fuse_ino_t parent,
+                  const char *name)
+{
+    const struct fs_op *op = op_of(req);
+    const struct fs_node *d = fs_node_of(fuse_req_userdata(req), parent);
+    return d != NULL && op->type == type && fs_place_is(&op->place, d, name);
+}
+
+static void create(fuse_req_t req, fuse_ino_t parent, const char *name,
+                   mode_t mode, struct fuse_file_info *file)
+{
+    struct fs_op *op = op_of(req);
+    struct fuse_entry_param entry;
+    (void)mode;
+    if (!is_of(req, FS_OP_CREATE, parent, name)) {
+        reply_errno(req, EIO);
+        return;
+    }
+    op->told = true;
+    fs_entry_of(fuse_req_userdata(req), op->node, &entry);
+    entry.entry_timeout = 0;
+    fill(file);
+    op->node->lookups++;
+    if (fuse_reply_create(req, &entry, file) != 0) {
+        op->node->lookups--;
+    }
+}
+
+static void make(fuse_req_t req, enum fs_op_type type, fuse_ino_t parent,
+                 const char *name)
+{
+    struct fs_op *op = op_of(req);
+    if (!is_of(req, type, parent, name)) {
+        reply_errno(req, EIO);
+        return;
+    }
+    op->told = true;
+    reply_entry(fuse_req_userdata(req), req, op->node);
+}
+
+static void make_directory(fuse_req_t req, fuse_ino_t parent, const char *name,
+                           mode_t mode)
+{
+    (void)mode;
+    make(req, FS_OP_MKDIR, parent, name);
+}
+
+static void make_special(fuse_req_t req, fuse_ino_t parent, const char *name,
+                         mode_t mode, dev_t device)
+{
+    (void)mode;
+    (void)device;
+    make(req, FS_OP_CREATE, parent, name);
+}
+
+static void make_link(fuse_req_t req, const char *to, fuse_ino_t parent,
+                      const char *name)
+{
+    (void)to;
+    make(req, FS_OP_CREATE, parent, name);
+}
+
+static void remove_name(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+    (void)parent;
+    (void)name;
+    op_of(req)->told = true;
+    reply_errno(req, 0);
+}
+
+static void move(fuse_req_t req, fuse_ino_t parent, const char *name,
+                 fuse_ino_t other_parent, const char *other_name,
+                 unsigned int flags)
+{
+    (void)other_parent;
+    (void)other_name;
+    (void)flags;
+    remove_name(req, parent, name);
+}
+
+static void allocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
+                     off_t size, struct fuse_file_info *file)
+{
+    (void)id;
+    (void)mode;
+    (void)offset;
+    (void)size;
+    (void)file;
+    reply_errno(req, 0);
+}
+
+static void may_access(fuse_req_t req, fuse_ino_t id, int mask)
+{
+    (void)id;
+    (void)mask;
+    reply_errno(req, 0);
+}
+
+/* Of a handle that a helper opened, perhaps by another thread. */
+static void close_file(fuse_req_t req, fuse_ino_t id,
+                       struct fuse_file_info *file)
+{
+    (void)id;
+    (void)file;
+    reply_errno(req, 0);
+}
+
+const struct fuse_lowlevel_ops fs_replay_operations = {
+    .lookup = lookup,
+    .getattr = getattr,
+    .setattr = setattr,
+    .access = may_access,
+    .open = open_file,
+    .create = create,
+    .mkdir = make_directory,
+    .symlink = make_link,
+    .mknod = make_special,
+    .unlink = remove_name,
+    .rmdir = remove_name,
+    .rename = move,
+    .fallocate = allocate,
+    .flush = close_file,
+    .release = close_file,
+};

@@ -1,0 +1,198 @@
+#include "fs/notify/empty_dirs.h"
+
+#include <stdlib.h>
+
+#include "fs/notify/replay.h"
+#include "fs/ops/names.h"
+#include "lib/base/must.h"
+
+#define OWN_NS   2500000000LL  /* from the last file to the rmdir of rm -r */
+#define LEAST_NS 1000000000LL  /* from one look to the next, */
+#define MOST_NS  30000000000LL /* which comes later each time */
+
+static void on_alarm(struct fs *fs, struct fs_timer *timer);
+
+void fs_linger_init(struct fs *fs)
+{
+    fs->linger = xcalloc(1, sizeof *fs->linger);
+    list_init(&fs->linger->nodes);
+    fs->linger->alarm.fire = on_alarm;
+}
+
+void fs_linger_fini(struct fs *fs)
+{
+    struct fs_look *look = &fs->linger->look;
+    for (size_t i = 0; i < look->count; i++) {
+        fs_node_drop(fs, look->at[i].node);
+    }
+    while (list_pop(&fs->linger->nodes) != NULL) {
+    }
+    fs_timer_stop(fs, &fs->linger->alarm);
+    free(fs->linger);
+    fs->linger = NULL;
+}
+
+static bool can_look(const struct fs *fs)
+{
+    return fs->replay != NULL && fs->replay->crew->look != NULL;
+}
+
+bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n)
+{
+    return n->shown_until_ns > fs->now_ns;
+}
+
+void fs_linger_end(struct fs *fs, struct fs_node *n, bool tells)
+{
+    struct kv_status status;
+    struct fs_op *op =
+        tells ? fs_op_new(fs, FS_OP_RMDIR, fs_node_key(n), false, n) : NULL;
+    (void)fs_node_hold(n);
+    fs_node_end(fs, n);
+    if (op != NULL) {
+        kv_status(fs->kv, &status);
+        op->revision = status.header.revision;
+        fs_replay_add(fs, op);
+    }
+    fs_call_wake(&n->waiters);
+    fs_node_drop(fs, n);
+}
+
+void fs_linger_back(struct fs *fs, struct fs_node *n)
+{
+    struct fs_look *look = &fs->linger->look;
+    for (size_t i = 0; i < look->count; i++) {
+        look->at[i].outdated |= look->at[i].node == n;
+    }
+    (void)fs_node_hold(n);
+    n->empty = false;
+    list_remove(&n->state_link);
+    fs_call_wake(&n->waiters);
+    fs_node_drop(fs, n);
+}
+
+/* Whoever holds a directory holds those above it. */
+static bool has_empty_below(const struct fs *fs, const struct fs_node *n)
+{
+    list_each (at, &fs->linger->nodes) {
+        const struct fs_node *other =
+            container_of(at, struct fs_node, state_link);
+        if (other != n &&
+            bytes_starts_with(fs_node_key(other), fs_node_key(n))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void show(struct fs *fs, struct fs_node *n)
+{
+    const int64_t next_ns = 2 * n->shown_ns;
+    n->shown_ns = next_ns < LEAST_NS  ? LEAST_NS
+                  : next_ns > MOST_NS ? MOST_NS
+                                      : next_ns;
+    n->shown_until_ns = fs->now_ns + n->shown_ns;
+}
+
+static void take_answers(struct fs *fs, struct fs_look *look)
+{
+    bool any = true;
+    while (any) { /* those below first */
+        any = false;
+        for (size_t i = 0; i < look->count; i++) {
+            struct fs_looked_at *at = &look->at[i];
+            if (at->node->empty && !at->held && !at->outdated &&
+                !has_empty_below(fs, at->node) &&
+                !fs_has_pending_below(fs, fs_node_key(at->node))) {
+                fs_linger_end(fs, at->node, true);
+                any = true;
+            }
+        }
+    }
+    for (size_t i = 0; i < look->count; i++) {
+        struct fs_node *n = look->at[i].node;
+        if (n->empty && !look->at[i].outdated) {
+            show(fs, n);
+            fs_call_wake(&n->waiters);
+        }
+        fs_node_drop(fs, n);
+    }
+    look->count = 0;
+}
+
+static void add(struct fs *fs, struct fs_look *look, struct fs_node *n)
+{
+    struct fs_looked_at *at = &look->at[look->count];
+    struct fs_name name;
+    size_t size;
+    *at = (struct fs_looked_at){.id = n->id};
+    if (fs_path_split(buf_bytes(&fs->prefix), fs_node_key(n), false, &size,
+                      &name)) {
+        memcpy(at->name, name.text, name.size);
+        at->node = fs_node_hold(n);
+        look->count++;
+    }
+}
+
+/* Looks at those whose time has come. */
+static void look(struct fs *fs)
+{
+    struct fs_linger *l = fs->linger;
+    int64_t next_ns = INT64_MAX;
+    if (l->looks || fs->stopping) {
+        return; /* again when that is over */
+    }
+    list_each (at, &l->nodes) {
+        struct fs_node *n = container_of(at, struct fs_node, state_link);
+        if (fs_linger_is_sure(fs, n)) {
+            next_ns = n->shown_until_ns < next_ns ? n->shown_until_ns : next_ns;
+        } else if (l->look.count < FS_LOOK_MAX) {
+            add(fs, &l->look, n);
+        }
+    }
+    if (l->look.count == 0) {
+        if (next_ns != INT64_MAX) {
+            fs_timer_set(fs, &l->alarm, next_ns);
+        }
+    } else if (can_look(fs)) {
+        l->looks = true;
+        l->look.mount_point = fs->mount_point;
+        fs->replay->crew->look(fs->replay->crew, &l->look);
+    } else {
+        take_answers(fs, &l->look); /* nobody that anybody knows of */
+        fs_timer_set(fs, &l->alarm, fs->now_ns);
+    }
+}
+
+void fs_linger_looked(struct fs *fs)
+{
+    fs->linger->looks = false;
+    take_answers(fs, &fs->linger->look);
+    look(fs);
+}
+
+static void on_alarm(struct fs *fs, struct fs_timer *timer)
+{
+    (void)timer;
+    look(fs);
+}
+
+bool fs_linger_begin(struct fs *fs, struct fs_node *n, bool own)
+{
+    if (n->lookups == 0 || (!own && !can_look(fs))) {
+        return false;
+    }
+    n->empty = true;
+    n->shown_ns = 0;
+    n->shown_until_ns = own ? fs->now_ns + OWN_NS : 0;
+    list_push(&fs->linger->nodes, &n->state_link);
+    /* Not from here: all of the revision is told first. */
+    fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
+    return true;
+}
+
+void fs_linger_go_on(struct fs *fs, struct fs_node *n)
+{
+    list_push(&fs->linger->nodes, &n->state_link);
+    fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
+}

@@ -1,0 +1,65 @@
+/* Directories that exist by their keys alone, after the last key has gone.
+ *
+ * A program may be at home there: it watches the directory, works in it, or has
+ * it open.  As long as one is, the mount shows the directory, empty; keys that
+ * come back find it there, and its watchers hear them.
+ *
+ *   last key gone -> empty -> nobody holds it: removed, which is replayed
+ *                      |  ^       |
+ *                      |  +-------+ somebody does: looked at again later
+ *                      +-> a key is back, or somebody removes it
+ *
+ * What this mount's own call has emptied stays for a while, held or not: who
+ * removes a tree is about to remove it, too.
+ */
+#ifndef FS_NOTIFY_EMPTY_DIRS_H
+#define FS_NOTIFY_EMPTY_DIRS_H
+
+#include "fs/core/inode.h"
+#include "fs/core/path.h"
+
+#define FS_LOOK_MAX 128 /* directories */
+
+/* A question to a thread that sees who holds what (fs/proc/dir_holders.c). */
+struct fs_look {
+    const char *mount_point;
+    long hung; /* the thread's: who hung in execve() at the last look, or 0 */
+    size_t count;
+    struct fs_looked_at {
+        struct fs_node *node; /* held; the thread does not touch it */
+        uint64_t id;
+        char name[FS_NAME_MAX + 1];
+        bool held;     /* the answer */
+        bool outdated; /* the loop's: the directory has had a key since */
+    } at[FS_LOOK_MAX];
+};
+
+struct fs_linger {
+    struct list nodes; /* the empty ones */
+    struct fs_timer alarm;
+    bool looks;
+    struct fs_look look;
+};
+
+void fs_linger_init(struct fs *fs);
+void fs_linger_fini(struct fs *fs);
+
+/* The directory's last key has gone; `own`: by this mount's own call.  False:
+ * nobody can hold it. */
+bool fs_linger_begin(struct fs *fs, struct fs_node *n, bool own) MUST_USE;
+/* It is one of them by what another process knows; it is looked at anew. */
+void fs_linger_go_on(struct fs *fs, struct fs_node *n);
+/* A key is back. */
+void fs_linger_back(struct fs *fs, struct fs_node *n);
+/* The empty directory goes. `tells`: watchers are to hear it. */
+void fs_linger_end(struct fs *fs, struct fs_node *n, bool tells);
+/* False: whether somebody holds it is being looked at; its waiters are woken
+ * when that is known. */
+bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n);
+/* The thread has answered. */
+void fs_linger_looked(struct fs *fs);
+
+/* fs/proc/dir_holders.c: what the thread does. */
+void fs_holders_look(struct fs_look *look);
+
+#endif

@@ -1,0 +1,270 @@
+/* What a helper thread does: operations on our own mount.
+ *
+ * A helper first gets a table of descriptors of its own and closes all in it
+ * but its two pipes, and a working directory of its own.  Otherwise it would,
+ * when the process is killed in the middle of an operation, keep the FUSE
+ * device open while it waits, for good, for an answer from that very device.
+ */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/falloc.h>
+#include <poll.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#include "fs/notify/empty_dirs.h"
+#include "fs/notify/helper.h"
+#include "fs/proc/watchers.h"
+#include "lib/base/must.h"
+
+#define STEP_MAX 3000 /* bytes of a path that are walked in one call */
+
+/* --- own descriptors --- */
+
+static bool close_all_but(int a, int b)
+{
+    const unsigned low = (unsigned)(a < b ? a : b);
+    const unsigned high = (unsigned)(a < b ? b : a);
+    return (low <= 3 || close_range(3, low - 1, 0) == 0) &&
+           (high - low <= 1 || close_range(low + 1, high - 1, 0) == 0) &&
+           close_range(high + 1, ~0U, 0) == 0;
+}
+
+static bool isolate(const struct fs_worker *w)
+{
+    return unshare(CLONE_FILES | CLONE_FS) == 0 &&
+           close_all_but(w->orders[0], w->results);
+}
+
+/* --- directories --- */
+
+/* As the kernel names inodes of FUSE to open_by_handle_at(2): the two halves of
+ * the number, the high one first, and the generation. */
+#define HANDLE_TYPE 0x81
+#define HANDLE_SIZE 12
+
+/* Opens the directory by its number: also when its name has changed since, and
+ * without looking it up.  -1: it cannot be done here, or not any more. */
+static int open_number(const struct fs_order *order, uint64_t number)
+{
+    const uint32_t words[] = {(uint32_t)(number >> 32), (uint32_t)number,
+                              FS_GENERATION};
+    _Alignas(struct file_handle)
+        uint8_t room[sizeof(struct file_handle) + HANDLE_SIZE] = {0};
+    struct file_handle *handle = (void *)room;
+    handle->handle_bytes = HANDLE_SIZE;
+    handle->handle_type = HANDLE_TYPE;
+    memcpy(handle->f_handle, words, HANDLE_SIZE);
+    if (chdir(order->mount_point) != 0) {
+        return -1;
+    }
+    const int at =
+        open_by_handle_at(AT_FDCWD, handle, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    must(chdir("/") == 0);
+    return at;
+}
+
+/* Walks there, a few names at a time since the whole may be longer than any
+ * call takes; -1: errno. */
+static int open_path(const char *mount_point, const char *path)
+{
+    char step[STEP_MAX + FS_NAME_MAX + 2];
+    int at = open(mount_point, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    while (at >= 0 && *path != '\0') {
+        size_t size = strlen(path);
+        if (size > STEP_MAX + FS_NAME_MAX) {
+            size = STEP_MAX + FS_NAME_MAX;
+            while (path[size] != '/') {
+                must(size > 0); /* no name is that long */
+                size--;
+            }
+        }
+        memcpy(step, path, size);
+        step[size] = 0;
+        const int next =
+            openat(at, step, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        const int error = errno;
+        (void)close(at);
+        errno = error;
+        at = next;
+        path += size + (path[size] == '/');
+    }
+    return at;
+}
+
+static int open_directory(const struct fs_order *order,
+                          const struct fs_order_name *name)
+{
+    const int at = open_number(order, name->directory);
+    return at >= 0 ? at : open_path(order->mount_point, name->path);
+}
+
+/* --- operations; failures mean that there was nobody to tell --- */
+
+static void attrib(int at, const char *name)
+{
+    (void)utimensat(at, name, NULL, AT_SYMLINK_NOFOLLOW);
+}
+
+static void write_into(int at, const char *name, int flags)
+{
+    const int fd = openat(
+        at, name, O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC | flags, 0644);
+    if (fd < 0) {
+        if (errno == ETXTBSY || errno == ELOOP) {
+            attrib(at, name); /* it runs, or is a link: nobody can write */
+        } else if (errno == EEXIST) {
+            write_into(at, name, 0); /* somebody has looked it up already */
+        }
+        return;
+    }
+    (void)fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1);
+    (void)close(fd);
+}
+
+static void truncate_to(int at, const char *name, uint64_t size)
+{
+    char path[64 + FS_NAME_MAX];
+    (void)snprintf(path, sizeof path, "/proc/thread-self/fd/%d/%s", at, name);
+    (void)!truncate(path, (off_t)size);
+}
+
+static void refresh(int at, const char *name)
+{
+    struct statx stx;
+    (void)statx(at, name, AT_SYMLINK_NOFOLLOW | AT_STATX_FORCE_SYNC,
+                STATX_BASIC_STATS, &stx);
+}
+
+static void poll_once(int root)
+{
+    struct pollfd p = {
+        .fd = openat(root, ".keelfs/revision", O_RDONLY | O_CLOEXEC)};
+    if (p.fd >= 0) {
+        (void)poll(&p, 1, 0);
+        (void)close(p.fd);
+    }
+}
+
+static void rename_to(int at, const char *name, const struct fs_order *order)
+{
+    const int other = open_directory(order, &order->other);
+    if (other >= 0) {
+        (void)renameat2(at, name, other, order->other.name,
+                        order->type == FS_OP_EXCHANGE ? RENAME_EXCHANGE : 0);
+        (void)close(other);
+    }
+}
+
+static void carry_out(const struct fs_order *order)
+{
+    const char *name = order->at.name;
+    const int at = open_directory(order, &order->at);
+    if (at < 0) {
+        return;
+    }
+    if (order->refresh && order->type != FS_OP_CREATE &&
+        order->type != FS_OP_MKDIR && order->type != FS_OP_STAT &&
+        order->type != FS_OP_POLL) {
+        refresh(at, name);
+    }
+    switch (order->type) {
+    case FS_OP_CREATE:
+        if (S_ISLNK(order->special)) {
+            (void)!symlinkat("to", at, name); /* anywhere: nobody keeps it */
+        } else if (order->special != 0) {
+            (void)mknodat(at, name, order->special | 0644, 0);
+        } else {
+            write_into(at, name, O_CREAT | O_EXCL);
+        }
+        break;
+    case FS_OP_MODIFY:
+        write_into(at, name, 0);
+        break;
+    case FS_OP_REPLACE:
+        (void)renameat(at, FS_SOURCE_NAME, at, name);
+        break;
+    case FS_OP_UNLINK:
+        (void)unlinkat(at, name, 0);
+        break;
+    case FS_OP_MKDIR:
+        (void)mkdirat(at, name, 0755);
+        break;
+    case FS_OP_RMDIR:
+        (void)unlinkat(at, name, AT_REMOVEDIR);
+        break;
+    case FS_OP_RENAME:
+    case FS_OP_EXCHANGE:
+        rename_to(at, name, order);
+        break;
+    case FS_OP_ATTRIB:
+        attrib(at, name);
+        break;
+    case FS_OP_TRUNCATE:
+        truncate_to(at, name, order->size);
+        break;
+    case FS_OP_STAT:
+        refresh(at, name);
+        break;
+    case FS_OP_POLL:
+        poll_once(at);
+        break;
+    }
+    (void)close(at); /* none stays open: it would make umount busy */
+}
+
+/* Without a request: the device is the mount's for good. */
+static bool is_watched(const struct fs_order *order)
+{
+    struct statx stx;
+    return statx(AT_FDCWD, order->mount_point,
+                 AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT, STATX_TYPE, &stx) != 0 ||
+           fs_watchers_exist(makedev(stx.stx_dev_major, stx.stx_dev_minor));
+}
+
+/* The loop reads these for as long as any helper runs. */
+static void report(struct fs_worker *w)
+{
+    ssize_t written;
+    do {
+        written = write(w->results, &w, sizeof w);
+    } while (written < 0 && errno == EINTR);
+}
+
+void *fs_worker_main(void *worker)
+{
+    struct fs_worker *w = worker;
+    sigset_t all;
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, NULL);
+    (void)prctl(PR_SET_NAME, "keelfs-replay");
+    w->isolated = isolate(w);
+    if (w->isolated && w->helper != NULL) {
+        w->helper->thread_id = (uint32_t)syscall(SYS_gettid);
+    }
+    report(w);
+    struct fs_look *look;
+    while (w->isolated && w->helper == NULL &&
+           read(w->orders[0], &look, sizeof look) == sizeof look) {
+        fs_holders_look(look);
+        report(w);
+    }
+    const struct fs_order *order;
+    while (w->isolated && w->helper != NULL &&
+           read(w->orders[0], &order, sizeof order) == sizeof order) {
+        carry_out(order);
+        if (order->looks) {
+            w->helper->watched = is_watched(order);
+        }
+        report(w);
+    }
+    return NULL;
+}

@@ -1,0 +1,204 @@
+/* Modifications that rest: at most one for each file. */
+
+#include "fs/notify/pace.h"
+
+#include "lib/base/must.h"
+
+#define LOOK_AFTER    64           /* modifications, ... */
+#define LOOK_AFTER_NS 250000000LL  /* ... and so much later, or, where that */
+#define LOOK_SHARE    20           /* would be more than a part of the time, */
+#define LOOK_MOST_NS  1000000000LL /* up to then */
+
+static bool is_modification(const struct fs_op *op)
+{
+    return op->type == FS_OP_MODIFY || op->type == FS_OP_TRUNCATE;
+}
+
+static int64_t interval_ns(const struct fs_pace *p)
+{
+    return 1000000000LL / (p->unwatched ? FS_PACE_UNWATCHED : FS_PACE_WATCHED);
+}
+
+/* A leaky bucket: each modification uses up an interval, and they may be ahead
+ * of the clock by as many as the burst has. */
+static int64_t free_ns(const struct fs_pace *p)
+{
+    return p->used_ns - FS_PACE_BURST * interval_ns(p);
+}
+
+/* A look goes through all that every process has open. */
+static int64_t look_after_ns(const struct fs_pace *p)
+{
+    const int64_t ns = LOOK_SHARE * p->look_took_ns;
+    return ns < LOOK_AFTER_NS  ? LOOK_AFTER_NS
+           : ns > LOOK_MOST_NS ? LOOK_MOST_NS
+                               : ns;
+}
+
+/* Our own calls have told of the file already, and nobody was seen to listen:
+ * then it has to wait for a look. */
+static bool waits_for_look(const struct fs_pace *p, const struct fs_op *op)
+{
+    return p->unwatched && op->type == FS_OP_TRUNCATE;
+}
+
+static int64_t due_ns(const struct fs_pace *p, const struct fs_op *op)
+{
+    const int64_t look_ns = p->looked_ns + look_after_ns(p);
+    return waits_for_look(p, op) && look_ns > free_ns(p) ? look_ns : free_ns(p);
+}
+
+static bool may_go(const struct fs *fs, const struct fs_op *op)
+{
+    return due_ns(&fs->replay->pace, op) <= fs->now_ns;
+}
+
+static void use_up(struct fs *fs)
+{
+    struct fs_pace *p = &fs->replay->pace;
+    p->used_ns =
+        (p->used_ns > fs->now_ns ? p->used_ns : fs->now_ns) + interval_ns(p);
+}
+
+void fs_pace_forget(struct fs_op *op)
+{
+    if (!list_is_empty(&op->rests)) {
+        must(op->node->resting == op);
+        op->node->resting = NULL;
+        list_remove(&op->rests);
+    }
+}
+
+/* Its turn has come; whoever performs it may have to look for watchers, too. */
+static void let_go(struct fs *fs, struct fs_op *op)
+{
+    struct fs_pace *p = &fs->replay->pace;
+    use_up(fs);
+    op->looks = (p->told >= LOOK_AFTER || p->unwatched) &&
+                fs->now_ns - p->looked_ns >= look_after_ns(p);
+    if (op->looks) {
+        p->told = 0;
+        p->looked_ns = fs->now_ns;
+        p->looked_at = p->rested;
+    }
+}
+
+static void awake(struct fs *fs, struct fs_op *op)
+{
+    fs_pace_forget(op);
+    let_go(fs, op);
+    fs_op_enter(fs, op);
+}
+
+static struct fs_op *first_resting(const struct fs_replay *r)
+{
+    return list_is_empty(&r->resting)
+               ? NULL
+               : container_of(r->resting.next, struct fs_op, rests);
+}
+
+static void set_alarm(struct fs *fs)
+{
+    struct fs_replay *r = fs->replay;
+    const struct fs_op *first = first_resting(r);
+    if (first != NULL) {
+        fs_timer_set(fs, &r->pace.alarm, due_ns(&r->pace, first));
+    }
+}
+
+static void on_alarm(struct fs *fs, struct fs_timer *timer)
+{
+    (void)timer;
+    struct fs_replay *r = fs->replay;
+    struct fs_op *first;
+    while ((first = first_resting(r)) != NULL && may_go(fs, first)) {
+        awake(fs, first);
+    }
+    set_alarm(fs);
+    fs_replay_dispatch(fs);
+}
+
+void fs_pace_init(struct fs_replay *r)
+{
+    list_init(&r->resting);
+    r->pace.alarm.fire = on_alarm;
+}
+
+/* Whoever saw the earlier one will see this one's value. */
+static bool join(struct fs *fs, struct fs_op *earlier, struct fs_op *op)
+{
+    if (!fs_place_is(&earlier->place, op->place.in,
+                     (const char *)op->place.name.data)) {
+        return false;
+    }
+    if (op->type == FS_OP_MODIFY) {
+        earlier->type = FS_OP_MODIFY; /* which tells more than TRUNCATE */
+    }
+    if (op->revision > earlier->revision) {
+        earlier->revision = op->revision;
+    }
+    earlier->rested = ++fs->replay->pace.rested;
+    fs_op_free(fs, op);
+    return true;
+}
+
+/* Nothing overtakes a modification of the file that it is about. */
+static void awake_of(struct fs *fs, struct fs_node *n)
+{
+    if (n != NULL && n->resting != NULL) {
+        awake(fs, n->resting);
+    }
+}
+
+bool fs_pace_take(struct fs *fs, struct fs_op *op)
+{
+    struct fs_replay *r = fs->replay;
+    if (!is_modification(op)) {
+        awake_of(fs, op->node);
+        awake_of(fs, op->other_node);
+        return false;
+    }
+    r->pace.told++;
+    struct fs_op *earlier = op->node != NULL ? op->node->resting : NULL;
+    if (earlier != NULL && join(fs, earlier, op)) {
+        return true;
+    }
+    if (op->node == NULL || earlier != NULL ||
+        (may_go(fs, op) && list_is_empty(&r->resting))) {
+        awake_of(fs, op->node); /* renamed in between: in order */
+        let_go(fs, op);
+        return false;
+    }
+    op->node->resting = op;
+    op->rested = ++r->pace.rested;
+    list_push(&r->resting, &op->rests);
+    r->queued++;
+    set_alarm(fs);
+    return true;
+}
+
+/* Whoever listened when they were due would have been seen. */
+static void forget_unheard(struct fs *fs)
+{
+    const struct fs_replay *r = fs->replay;
+    list_each_safe (at, &r->resting) {
+        struct fs_op *op = container_of(at, struct fs_op, rests);
+        if (op->type == FS_OP_TRUNCATE && op->rested <= r->pace.looked_at) {
+            fs_op_finish(fs, op);
+        }
+    }
+}
+
+void fs_pace_saw(struct fs *fs, bool watched)
+{
+    struct fs_pace *p = &fs->replay->pace;
+    p->look_took_ns = fs->now_ns - p->looked_ns;
+    if (!watched) {
+        forget_unheard(fs);
+    }
+    if (p->unwatched == watched) {
+        p->unwatched = !watched;
+        p->used_ns = fs->now_ns; /* in other units from now on */
+        set_alarm(fs);
+    }
+}

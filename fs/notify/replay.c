@@ -1,0 +1,540 @@
+/* The queues of replays, and who does them.
+ *
+ * Each directory has a queue of its own, in the order of the changes; one of
+ * its operations runs at a time.  A rename between directories has its turn in
+ * both, and a directory is removed when its own queue is empty.  Operations
+ * wait only for older ones, so somebody can always go on.  A directory (or
+ * file) that is locked in the kernel by a parked local call is passed over: a
+ * helper that ran into such a lock would be stuck with it.
+ */
+
+#include "fs/notify/replay.h"
+
+#include <stdlib.h>
+
+#include "fs/core/serialize.h"
+#include "fs/core/target.h"
+#include "fs/notify/pace.h"
+#include "lib/base/must.h"
+
+/* --- operations --- */
+
+static bool place_set(struct fs *fs, struct fs_op *op, struct fs_place *p,
+                      struct bytes key, bool value)
+{
+    struct buf directory = {.size = 0};
+    struct fs_name name;
+    size_t size = 0;
+    bool shown = true;
+    buf_append(&directory, key);
+    if (value) {
+        buf_append_byte(&directory, '/');
+        buf_append(&p->name, bytes_of(FS_VALUE_NAME));
+    } else if (fs_path_split(buf_bytes(&fs->prefix), key,
+                             !fs_key_is_marker(key), &size, &name)) {
+        directory.size = size;
+        buf_append(&p->name,
+                   (struct bytes){(const uint8_t *)name.text, name.size});
+    } else {
+        shown = false;
+    }
+    struct fs_node *in =
+        shown ? fs_node_find(fs, true, buf_bytes(&directory)) : NULL;
+    buf_fini(&directory);
+    if (in == NULL || (!in->seen && in != fs->root)) {
+        return false;
+    }
+    buf_append_byte(&p->name, 0);
+    p->in = fs_node_hold(in);
+    p->op = op;
+    return true;
+}
+
+static void place_fini(struct fs *fs, struct fs_place *p)
+{
+    must(list_is_empty(&p->turn));
+    fs_node_drop(fs, p->in);
+    buf_fini(&p->name);
+    *p = (struct fs_place){.in = NULL};
+    list_init(&p->turn);
+}
+
+static struct fs_op *op_alloc(void)
+{
+    struct fs_op *op = xcalloc(1, sizeof *op);
+    list_init(&op->rests);
+    list_init(&op->place.turn);
+    list_init(&op->other.turn);
+    return op;
+}
+
+struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
+                        bool value, struct fs_node *node)
+{
+    if (fs->replay == NULL) {
+        return NULL;
+    }
+    struct fs_op *op = op_alloc();
+    op->type = type;
+    op->node = node == NULL ? NULL : fs_node_hold(node);
+    if (!place_set(fs, op, &op->place, key, value)) {
+        fs_op_free(fs, op);
+        return NULL;
+    }
+    return op;
+}
+
+bool fs_op_set_other(struct fs *fs, struct fs_op *op, struct bytes key,
+                     bool value, struct fs_node *node)
+{
+    op->other_node = node == NULL ? NULL : fs_node_hold(node);
+    return place_set(fs, op, &op->other, key, value);
+}
+
+void fs_op_free(struct fs *fs, struct fs_op *op)
+{
+    if (op == NULL) {
+        return;
+    }
+    must(!op->running);
+    must(list_is_empty(&op->rests));
+    place_fini(fs, &op->place);
+    place_fini(fs, &op->other);
+    fs_node_drop(fs, op->node);
+    fs_node_drop(fs, op->other_node);
+    buf_fini(&op->path);
+    buf_fini(&op->other_path);
+    free(op);
+}
+
+bool fs_place_is(const struct fs_place *p, const struct fs_node *in,
+                 const char *name)
+{
+    return p->in == in && strcmp((const char *)p->name.data, name) == 0;
+}
+
+/* --- turns --- */
+
+static void enter(struct fs *fs, struct fs_place *p)
+{
+    list_push(&p->in->ops, &p->turn);
+    if (list_is_empty(&p->in->busy)) {
+        list_push(&fs->replay->busy, &p->in->busy);
+    }
+}
+
+static void leave(struct fs_place *p)
+{
+    list_remove(&p->turn);
+    if (p->in != NULL && list_is_empty(&p->in->ops)) {
+        list_remove(&p->in->busy);
+    }
+}
+
+void fs_op_enter(struct fs *fs, struct fs_op *op)
+{
+    enter(fs, &op->place);
+    if (op->other.in != NULL && op->other.in != op->place.in) {
+        enter(fs, &op->other);
+    }
+}
+
+void fs_op_finish(struct fs *fs, struct fs_op *op)
+{
+    struct fs_replay *r = fs->replay;
+    fs_pace_forget(op);
+    leave(&op->place);
+    leave(&op->other);
+    must(r->queued > 0);
+    r->queued--;
+    if (op->type == FS_OP_STAT) {
+        op->node->refresh_queued = false;
+    }
+    fs_op_free(fs, op);
+}
+
+static bool is_first(const struct fs_place *p)
+{
+    return list_is_empty(&p->turn) || p->in->ops.next == &p->turn;
+}
+
+static bool is_locked(const struct fs_node *n)
+{
+    return n != NULL && n->mutations_parked > 0;
+}
+
+static bool can_run(const struct fs *fs, const struct fs_op *op)
+{
+    return !op->running && is_first(&op->place) && is_first(&op->other) &&
+           !is_locked(op->place.in) && !is_locked(op->other.in) &&
+           !is_locked(op->node) &&
+           (op->type != FS_OP_RMDIR || op->node == NULL ||
+            list_is_empty(&op->node->ops)) &&
+           (list_is_empty(&op->other.turn) || fs->renames_parked == 0);
+}
+
+/* Whether the kernel still holds what the operation is about. */
+static bool is_wanted(const struct fs_op *op)
+{
+    return op->type != FS_OP_STAT && op->type != FS_OP_TRUNCATE
+               ? true
+               : op->node->lookups > 0 && op->node->life != FS_GONE;
+}
+
+/* --- running --- */
+
+static void name_place(const struct fs *fs, const struct fs_place *p,
+                       struct buf *path, struct fs_order_name *ret)
+{
+    buf_clear(path);
+    (void)fs_path_of(buf_bytes(&fs->prefix), fs_node_key(p->in), false, path);
+    buf_append_byte(path, 0);
+    *ret = (struct fs_order_name){.directory = p->in->id,
+                                  .path = (const char *)path->data,
+                                  .name = (const char *)p->name.data};
+}
+
+static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
+{
+    op->order = (struct fs_order){
+        .type = op->type,
+        .mount_point = fs->mount_point,
+        .size = op->node != NULL ? op->node->size : 0,
+        .special = op->node != NULL ? op->node->special : 0,
+        .refresh = fs->options.consistency == FS_SERIALIZABLE,
+        .looks = op->looks,
+    };
+    name_place(fs, &op->place, &op->path, &op->order.at);
+    if (op->other.in != NULL) {
+        name_place(fs, &op->other, &op->other_path, &op->order.other);
+    }
+    op->running = true;
+    h->op = op;
+    fs->replay->crew->perform(fs->replay->crew, h);
+}
+
+static struct fs_helper *idle_helper(struct fs_replay *r)
+{
+    for (size_t i = 0; i < FS_HELPERS; i++) {
+        if (r->helpers[i].op == NULL) {
+            return &r->helpers[i];
+        }
+    }
+    return NULL;
+}
+
+/* The first operation of the directory that somebody wants; NULL: none. */
+static struct fs_op *first_of(struct fs *fs, struct fs_node *d)
+{
+    while (!list_is_empty(&d->ops)) {
+        struct fs_op *op = container_of(d->ops.next, struct fs_place, turn)->op;
+        if (op->running || is_wanted(op)) {
+            return op;
+        }
+        fs_op_finish(fs, op);
+    }
+    return NULL;
+}
+
+/* The first operation of any directory that can run. */
+static struct fs_op *next_op(struct fs *fs)
+{
+    struct fs_replay *r = fs->replay;
+    list_each_safe (at, &r->busy) {
+        struct fs_node *d =
+            fs_node_hold(container_of(at, struct fs_node, busy));
+        struct fs_op *op = first_of(fs, d);
+        const bool found = op != NULL && can_run(fs, op);
+        if (found) {
+            list_remove(at); /* the others have their turn first */
+            list_push(&r->busy, at);
+        }
+        fs_node_drop(fs, d);
+        if (found) {
+            return op;
+        }
+    }
+    return NULL;
+}
+
+void fs_replay_dispatch(struct fs *fs)
+{
+    struct fs_replay *r = fs->replay;
+    struct fs_helper *h;
+    while (r != NULL && !fs->stopping && !fs->pauses &&
+           !list_is_empty(&r->busy) && (h = idle_helper(r)) != NULL) {
+        struct fs_op *op = next_op(fs);
+        if (op == NULL) {
+            break;
+        }
+        start(fs, h, op);
+    }
+}
+
+void fs_replay_add(struct fs *fs, struct fs_op *op)
+{
+    struct fs_replay *r = fs->replay;
+    if (op == NULL) {
+        return;
+    }
+    if (r->queued >= FS_OPS_MAX) {
+        r->overflowed = true;
+        fs_op_free(fs, op);
+        return;
+    }
+    op->added = ++r->added;
+    if (fs_pace_take(fs, op)) {
+        return;
+    }
+    fs_op_enter(fs, op);
+    r->queued++;
+    r->overflowed = r->overflowed && r->queued > FS_OPS_MAX / 2;
+    fs_replay_dispatch(fs);
+}
+
+void fs_replay_first_poll(struct fs *fs)
+{
+    if (fs->helpers != NULL && !fs->replay->has_polled) {
+        struct fs_op *op = op_alloc();
+        fs->replay->has_polled = true;
+        op->type = FS_OP_POLL;
+        op->place.in = fs_node_hold(fs->root);
+        op->place.op = op;
+        buf_append_byte(&op->place.name, 0);
+        fs_replay_add(fs, op);
+    }
+}
+
+/* --- what this mount's own calls have told already --- */
+
+/* The new name is what is left: it takes the old one's part, with its own turn.
+ */
+static void keep_other_place(struct fs_op *op)
+{
+    const struct buf name = op->place.name;
+    struct fs_node *in = op->place.in;
+    if (in != op->other.in) {
+        leave(&op->place);
+        list_insert_before(&op->other.turn, &op->place.turn);
+        leave(&op->other);
+    }
+    op->place.name = op->other.name;
+    op->place.in = op->other.in;
+    op->other.name = name;
+    op->other.in = in;
+}
+
+/* Takes one name out of the operation, or both; false: that was all. */
+static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
+{
+    if (op->other.in == NULL || (first && second)) {
+        return false;
+    }
+    const bool exchange = op->type == FS_OP_EXCHANGE;
+    const bool directory = op->node->directory;
+    if (first) {
+        keep_other_place(op);
+        op->type = directory ? FS_OP_MKDIR : FS_OP_CREATE;
+    } else {
+        /* What has had the name lives elsewhere. */
+        struct fs_node *had = op->node;
+        op->node = exchange ? op->other_node
+                            : fs_node_hold(fs_node_ghost(fs, directory));
+        op->other_node = exchange ? NULL : op->other_node;
+        fs_node_drop(fs, had);
+        leave(&op->other);
+        op->type = directory ? FS_OP_RMDIR : FS_OP_UNLINK;
+    }
+    op->type = exchange ? FS_OP_MODIFY : op->type;
+    fs_node_drop(fs, op->other_node);
+    op->other_node = NULL;
+    place_fini(fs, &op->other);
+    return true;
+}
+
+void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
+                        int64_t revision)
+{
+    if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {
+        return;
+    }
+    const char *name = (const char *)t->name.data;
+    list_each_safe (at, &t->parent->ops) {
+        struct fs_op *op = container_of(at, struct fs_place, turn)->op;
+        const bool first = fs_place_is(&op->place, t->parent, name);
+        const bool second =
+            op->other.in != NULL && fs_place_is(&op->other, t->parent, name);
+        if ((!first && !second) || op->told || op->revision >= revision ||
+            op->type == FS_OP_STAT) {
+            continue;
+        }
+        if (op->running) {
+            op->overtaken[0] |= first;
+            op->overtaken[1] |= second;
+        } else if (!reduce(fs, op, first, second)) {
+            fs_op_finish(fs, op);
+        }
+    }
+}
+
+void fs_replay_done(struct fs *fs, struct fs_helper *h)
+{
+    struct fs_op *op = h->op;
+    must(op != NULL && op->running);
+    h->op = NULL;
+    op->running = false;
+    if (op->order.looks) {
+        fs_pace_saw(fs, h->watched);
+    }
+    if (!fs_op_is_overtaken(op) || op->told ||
+        !reduce(fs, op, op->overtaken[0], op->overtaken[1])) {
+        fs_op_finish(fs, op);
+    } else {
+        op->overtaken[0] = op->overtaken[1] = false;
+    }
+    fs_replay_dispatch(fs);
+}
+
+struct fs_helper *fs_helper_of(struct fs *fs, fuse_req_t req)
+{
+    struct fs_replay *r = fs->replay;
+    if (r == NULL) {
+        return NULL;
+    }
+    const uint32_t thread = (uint32_t)fuse_req_ctx(req)->pid;
+    for (size_t i = 0; i < FS_HELPERS; i++) {
+        if (r->helpers[i].thread_id == thread && r->helpers[i].op != NULL) {
+            return &r->helpers[i];
+        }
+    }
+    return NULL;
+}
+
+/* --- life --- */
+
+void fs_replay_begin(struct fs *fs, struct fs_crew *crew)
+{
+    must(fs->replay == NULL);
+    struct fs_replay *r = xcalloc(1, sizeof *r);
+    r->fs = fs;
+    r->crew = crew;
+    list_init(&r->busy);
+    fs_pace_init(r);
+    for (size_t i = 0; i < FS_HELPERS; i++) {
+        r->helpers[i].replay = r;
+    }
+    fs->replay = r;
+}
+
+void fs_replay_end(struct fs *fs)
+{
+    struct fs_replay *r = fs->replay;
+    if (r == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < FS_HELPERS; i++) {
+        if (r->helpers[i].op != NULL) {
+            r->helpers[i].op->running = false;
+        }
+    }
+    fs_timer_stop(fs, &r->pace.alarm);
+    while (!list_is_empty(&r->resting)) {
+        fs_op_finish(fs, container_of(r->resting.next, struct fs_op, rests));
+    }
+    while (!list_is_empty(&r->busy)) {
+        struct fs_node *d = container_of(r->busy.next, struct fs_node, busy);
+        fs_op_finish(fs, container_of(d->ops.next, struct fs_place, turn)->op);
+    }
+    fs->replay = NULL;
+    free(r);
+}
+
+bool fs_replay_works(const struct fs *fs)
+{
+    for (size_t i = 0; fs->replay != NULL && i < FS_HELPERS; i++) {
+        if (fs->replay->helpers[i].op != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- to another process --- */
+
+static int by_order(const void *a, const void *b)
+{
+    const struct fs_op *x = *(struct fs_op *const *)a;
+    const struct fs_op *y = *(struct fs_op *const *)b;
+    return x->added < y->added ? -1 : x->added > y->added;
+}
+
+/* All that wait for their turn, in the order in which they came. */
+static struct fs_op **all_of(const struct fs_replay *r, size_t *ret_count)
+{
+    struct fs_op **all = (struct fs_op **)xcalloc(r->queued + 1, sizeof *all);
+    size_t count = 0;
+    list_each (at, &r->resting) {
+        all[count++] = container_of(at, struct fs_op, rests);
+    }
+    list_each (d, &r->busy) {
+        list_each (at, &container_of(d, struct fs_node, busy)->ops) {
+            struct fs_place *p = container_of(at, struct fs_place, turn);
+            if (p == &p->op->place) {
+                all[count++] = p->op;
+            }
+        }
+    }
+    must(count == r->queued);
+    qsort((void *)all, count, sizeof *all, by_order);
+    *ret_count = count;
+    return all;
+}
+
+static void carry_place(struct fs_carry *c, struct fs_op *op,
+                        struct fs_place *p)
+{
+    p->op = op;
+    fs_carry_held(c, &p->in);
+    CARRY(c, p->name);
+}
+
+/* They have their turn anew, once all are there: what one lets go another may
+ * hold. */
+void fs_ops_carry(struct fs_carry *c)
+{
+    struct fs *fs = c->fs;
+    size_t count = 0;
+    struct fs_op **all =
+        c->loads || fs->replay == NULL ? NULL : all_of(fs->replay, &count);
+    /* A poll is not carried: the next process makes its own. */
+    size_t carried = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (all[i]->type != FS_OP_POLL) {
+            all[carried++] = all[i];
+        }
+    }
+    count = fs_carry_count(c, carried);
+    if (c->loads) {
+        all = (struct fs_op **)xcalloc(count + 1, sizeof *all);
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct fs_op *op = all[i] = c->loads ? op_alloc() : all[i];
+        CARRY(c, op->type);
+        carry_place(c, op, &op->place);
+        carry_place(c, op, &op->other);
+        fs_carry_held(c, &op->node);
+        fs_carry_held(c, &op->other_node);
+        CARRY(c, op->revision);
+    }
+    for (size_t i = 0; c->loads && i < count; i++) {
+        if (fs->replay == NULL || !reader_ok(&c->from)) {
+            fs_op_free(fs, all[i]);
+            continue;
+        }
+        if (all[i]->type == FS_OP_STAT) {
+            all[i]->node->refresh_queued = true;
+        }
+        fs_replay_add(fs, all[i]);
+    }
+    free((void *)all);
+}

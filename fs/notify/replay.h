@@ -1,0 +1,174 @@
+/* Replay: making inotify report what happened elsewhere.
+ *
+ * No notification of FUSE produces inotify events; operations on the mounted
+ * tree do.  So helpers perform, on our own mount, the operation that matches a
+ * change, and the handlers recognise them by their thread and answer without
+ * changing anything (fs/notify/answers.c).
+ *
+ * The loop's thread owns everything here; a helper sees its order (the strings
+ * and numbers of struct fs_order) from when it is told to perform it until that
+ * is done.
+ */
+#ifndef FS_NOTIFY_REPLAY_H
+#define FS_NOTIFY_REPLAY_H
+
+#include "fs/core/call.h"
+#include "fs/core/path.h"
+
+#define FS_HELPERS 8          /* they mostly wait for the loop */
+#define FS_OPS_MAX (1U << 20) /* beyond, changes are not told */
+#define FS_SOURCE_NAME                                                         \
+    "%new" /* no key's name: where renamed values come from */
+
+enum fs_op_type {
+    FS_OP_CREATE,
+    FS_OP_MODIFY,
+    FS_OP_REPLACE, /* a modification, as a rename over the file */
+    FS_OP_UNLINK,
+    FS_OP_MKDIR,
+    FS_OP_RMDIR,
+    FS_OP_RENAME,
+    FS_OP_EXCHANGE,
+    FS_OP_ATTRIB,
+    FS_OP_TRUNCATE, /* to the same size: a MODIFY and nothing else */
+    FS_OP_STAT,     /* so that the kernel learns the committed size */
+    FS_OP_POLL      /* so that it learns not to send polls here */
+};
+
+/* A name in a directory, and its turn in that directory's queue. */
+struct fs_place {
+    struct list turn;   /* in in->ops */
+    struct fs_op *op;   /* whose place this is */
+    struct fs_node *in; /* held; NULL: there is no such place */
+    struct buf name;    /* ended by a NUL */
+};
+
+/* Where a helper finds a name. */
+struct fs_order_name {
+    uint64_t directory; /* the kernel's number of it */
+    const char *path;   /* the directory's, where numbers do not open it */
+    const char *name;
+};
+
+/* What a helper is told. */
+struct fs_order {
+    enum fs_op_type type;
+    const char *mount_point;
+    struct fs_order_name at, other; /* other: of renames, the new name */
+    uint64_t size;
+    uint32_t special; /* what is made: fs_node.special */
+    bool refresh;     /* the kernel may have attributes that it trusts */
+    bool looks; /* then says in `watched` whether anybody watches the mount */
+};
+
+struct fs_op {
+    struct list rests; /* in replay->resting */
+    uint64_t rested;   /* its number among those */
+    bool looks;        /* whoever performs it looks for watchers, too */
+    enum fs_op_type type;
+    struct fs_place place, other; /* other: the new name of renames */
+    bool running;
+    bool told;                  /* the request that tells it was answered */
+    bool overtaken[2];          /* while it runs: its name, the other one */
+    struct fs_node *node;       /* held: what has, or had, the name */
+    struct fs_node *other_node; /* what a rename replaces or exchanges */
+    int64_t revision;
+    uint64_t added; /* its number among those of replay->added */
+    struct buf path, other_path;
+    struct fs_order order;
+};
+
+struct fs_helper {
+    struct fs_replay *replay;
+    uint32_t thread_id; /* its requests come with this */
+    struct fs_op *op;   /* what it is doing; NULL: nothing */
+    bool watched;       /* the answer to order.looks */
+};
+
+struct fs_look;
+
+/* Who the helpers are: threads with system calls (fs/notify/helpers.c), or
+ * somebody who plays the kernel for them. */
+struct fs_crew {
+    /* Begins with h->op->order; fs_replay_done() comes later, not from here. */
+    void (*perform)(struct fs_crew *crew, struct fs_helper *h);
+    /* Begins to look who holds directories; fs_linger_looked() comes later, not
+     * from here.  NULL: that cannot be seen. */
+    void (*look)(struct fs_crew *crew, struct fs_look *look);
+};
+
+/* Private to fs/notify/pace.c. */
+struct fs_pace {
+    int64_t used_ns;       /* the rate is used up to then */
+    struct fs_timer alarm; /* the first that rests may go */
+    uint32_t told;         /* modifications since the last look, ... */
+    int64_t looked_ns;     /* ... which was then */
+    int64_t look_took_ns;  /* how long it was */
+    bool unwatched;        /* what it saw */
+    uint64_t rested;       /* counts those that had to, ... */
+    uint64_t looked_at;    /* ... so many before the last look */
+};
+
+struct fs_replay {
+    bool has_polled;
+    struct fs *fs;
+    struct list busy;    /* directories with operations, in turn */
+    struct list resting; /* not in any queue yet (fs/notify/pace.h) */
+    size_t queued;       /* all of them */
+    uint64_t added;      /* so far */
+    bool overflowed;
+    struct fs_pace pace;
+    struct fs_crew *crew;
+    struct fs_helper helpers[FS_HELPERS];
+};
+
+/* From now on changes are replayed, by a crew that outlives this; it gives each
+ * helper its thread_id. */
+void fs_replay_begin(struct fs *fs, struct fs_crew *crew);
+/* The crew works no more; what it has not done is not done. */
+void fs_replay_end(struct fs *fs);
+/* Whether a helper is at work. */
+bool fs_replay_works(const struct fs *fs);
+/* A helper has performed its order. */
+void fs_replay_done(struct fs *fs, struct fs_helper *h);
+
+/* A new operation on the name of this key, which is a file's or ends in '/';
+ * `value`: the key is a directory too, and this is its %value.  `node` is what
+ * has the name; NULL: nothing that is known.  NULL when there is nobody to tell
+ * it: no replay, or nobody has looked at the directory. */
+struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
+                        bool value, struct fs_node *node);
+/* The new name; false: nobody can see it there. */
+bool fs_op_set_other(struct fs *fs, struct fs_op *op, struct bytes key,
+                     bool value, struct fs_node *node) MUST_USE;
+void fs_op_free(struct fs *fs, struct fs_op *op); /* NULL is fine */
+/* It was performed, or need not be. */
+void fs_op_finish(struct fs *fs, struct fs_op *op);
+/* Takes the operation; runs it when its turn has come. NULL is fine. */
+void fs_replay_add(struct fs *fs, struct fs_op *op);
+/* The kernel asks a mount once whether its files can be polled.  A program
+ * whose epoll is the first holds that meanwhile, and the loop may be waiting
+ * for it (process.c): so a helper is the first.  Real mounts alone, once. */
+void fs_replay_first_poll(struct fs *fs);
+/* Its turn begins: for fs/notify/pace.c. */
+void fs_op_enter(struct fs *fs, struct fs_op *op);
+/* Runs what can be run: after an operation was added, or a lock given back. */
+void fs_replay_dispatch(struct fs *fs);
+
+/* This mount's own call has changed whether there is this name, just now: what
+ * is still to be told of it from before `revision` would tell a wrong end.  Of
+ * a rename with another name, what is left is told. */
+void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
+                        int64_t revision);
+/* It runs, and is not to be told any more. */
+static inline bool fs_op_is_overtaken(const struct fs_op *op)
+{
+    return op->overtaken[0] || op->overtaken[1];
+}
+bool fs_place_is(const struct fs_place *p, const struct fs_node *in,
+                 const char *name);
+
+/* The helper that a request comes from; NULL: somebody else. */
+struct fs_helper *fs_helper_of(struct fs *fs, fuse_req_t req);
+
+#endif

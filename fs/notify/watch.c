@@ -1,0 +1,771 @@
+/* From the store's events to the inode table, and to replays.
+ *
+ *   a key appears       [unlink DIR] mkdir DIR [create DIR/%value] ... create
+ *   a value changes     modify
+ *   a key disappears    unlink ... [unlink DIR/%value] rmdir DIR [create DIR]
+ *   a key moves         rename; a directory's keys together as one rename
+ *
+ * (in brackets: when the directory's name is a key's too).  What this mount's
+ * own calls do produces its events by itself; of their revisions only the
+ * directories are replayed that came and went by themselves.
+ */
+
+#include "fs/notify/watch.h"
+
+#include <stdlib.h>
+
+#include "fs/core/attr_cache.h"
+#include "fs/core/target.h"
+#include "fs/notify/empty_dirs.h"
+#include "fs/notify/replay.h"
+#include "lib/base/must.h"
+
+#define REWATCH_NS 20000000LL
+
+struct fs_feed {
+    struct fs *fs;
+    struct kv_watch watch;
+    struct buf end;
+    bool watching;
+    const char *trouble; /* why the watch ended; NULL: it did not */
+    struct fs_timer again;
+};
+
+/* The events of one revision. */
+struct told {
+    struct fs *fs;
+    const struct kv_event *events;
+    size_t count;
+    int64_t revision;
+    bool own;               /* a call of this mount made it */
+    struct bytes from, to;  /* a directory moved in one piece; empty: none */
+    bool swaps;             /* and the one that was there to its old place */
+    struct fs_node **moved; /* by event: the file that a move brought; held */
+    struct bytes in;        /* the directory that was asked about last, ... */
+    bool
+        is_known; /* ... and whether the table may have it, or anything below */
+};
+
+/* --- operations --- */
+
+static void replay(struct told *t, struct fs_op *op)
+{
+    if (op != NULL) {
+        op->revision = t->revision;
+        fs_replay_add(t->fs, op);
+    }
+}
+
+/* Whether the key is shown as its %value, since it is a directory too. */
+static bool is_value(struct told *t, struct bytes key)
+{
+    struct buf below = {.size = 0};
+    if (t->fs->replay == NULL || fs_key_is_marker(key)) {
+        return false;
+    }
+    buf_append(&below, key);
+    buf_append_byte(&below, '/');
+    struct kv_item item;
+    const bool directory = kv_peek(t->fs->kv, buf_bytes(&below), &item);
+    buf_fini(&below);
+    return directory;
+}
+
+/* The operation is about what has this key now, known or not. */
+static void set_node(struct told *t, struct fs_op *op,
+                     const struct kv_item *item)
+{
+    if (op != NULL) {
+        struct fs_node *n = fs_node_hold(fs_node_of_item(t->fs, item));
+        fs_node_drop(t->fs, op->node);
+        op->node = n;
+    }
+}
+
+/* --- directories that come and go --- */
+
+/* The i-th longest beginning of the key that ends in '/'. */
+static struct bytes group_of(struct bytes key, size_t i)
+{
+    for (size_t size = key.size; size > 0; size--) {
+        if (key.data[size - 1] == '/' && i-- == 0) {
+            return (struct bytes){key.data, size};
+        }
+    }
+    return BYTES_NONE;
+}
+
+/* MKDIR and RMDIR have told of the one that they were about; a rename of those
+ * below it. */
+static bool is_told(const struct told *t, const struct kv_event *e,
+                    struct bytes group)
+{
+    return (t->own && bytes_equal(group, e->item.key)) ||
+           (t->to.size > 0 && (bytes_starts_with(group, t->to) ||
+                               bytes_starts_with(group, t->from)));
+}
+
+/* When a key has the directory's name, the directory takes that from its file,
+ * or gives it back; within the directory the file is %value. */
+static void replay_own_value(struct told *t, enum fs_op_type type,
+                             struct bytes group, bool value)
+{
+    const struct bytes name = {group.data, group.size - 1};
+    struct kv_item item;
+    if (t->fs->replay == NULL || name.size == 0 ||
+        !kv_peek(t->fs->kv, name, &item)) {
+        return;
+    }
+    item.key = name;
+    struct fs_op *op = fs_op_new(t->fs, type, name, value, NULL);
+    set_node(t, op, &item);
+    replay(t, op);
+}
+
+static void replay_mkdir(struct told *t, struct bytes group)
+{
+    struct kv_item item;
+    struct fs_op *op = fs_op_new(t->fs, FS_OP_MKDIR, group, false, NULL);
+    if (op != NULL) {
+        const bool known = kv_peek(t->fs->kv, group, &item);
+        op->node = fs_node_hold(
+            fs_node_of_directory(t->fs, group, known ? &item : NULL));
+    }
+    replay(t, op);
+}
+
+static void directories_made(struct told *t, const struct kv_event *e)
+{
+    for (size_t i = e->groups_changed; i > 0; i--) {
+        const struct bytes group = group_of(e->item.key, i - 1);
+        struct fs_node *n = fs_node_find(t->fs, true, group);
+        if (n != NULL && n->empty) {
+            fs_linger_back(t->fs, n);
+        } else if (group.size > 0 && !is_told(t, e, group)) {
+            replay_own_value(t, FS_OP_UNLINK, group, false);
+            replay_mkdir(t, group);
+            replay_own_value(t, FS_OP_CREATE, group, true);
+        }
+    }
+}
+
+/* Whether the directory was removed, not just emptied: its marker went, too.
+ * The events of a range are in the order of its keys. */
+static bool is_marker_removed(const struct told *t, const struct kv_event *e,
+                              struct bytes group)
+{
+    for (; e >= t->events && e->type == KV_EVENT_DELETE &&
+           bytes_starts_with(e->item.key, group);
+         e--) {
+        if (bytes_equal(e->item.key, group)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the directory stays for those who hold it.  Not where a file has the
+ * name now. */
+static bool lingers(const struct told *t, const struct kv_event *e,
+                    struct bytes group, struct fs_node *n)
+{
+    struct kv_item item;
+    return n != NULL && !is_told(t, e, group) &&
+           !is_marker_removed(t, e, group) &&
+           !kv_peek(t->fs->kv, (struct bytes){group.data, group.size - 1},
+                    &item) &&
+           fs_linger_begin(t->fs, n, t->own);
+}
+
+/* A file takes the name of an empty directory. */
+static void end_empty(const struct told *t, struct bytes key)
+{
+    struct buf below = {.size = 0};
+    if (list_is_empty(&t->fs->linger->nodes)) {
+        return;
+    }
+    buf_append(&below, key);
+    buf_append_byte(&below, '/');
+    struct fs_node *n = fs_node_find(t->fs, true, buf_bytes(&below));
+    if (n != NULL && n->empty) {
+        fs_linger_end(t->fs, n, true);
+    }
+    buf_fini(&below);
+}
+
+static void directories_removed(struct told *t, const struct kv_event *e)
+{
+    for (size_t i = 0; i < e->groups_changed; i++) {
+        const struct bytes group = group_of(e->item.key, i);
+        struct fs_node *n = fs_node_find(t->fs, true, group);
+        if (group.size == 0 || n == t->fs->root || lingers(t, e, group, n)) {
+            continue;
+        }
+        if (!is_told(t, e, group)) {
+            replay_own_value(t, FS_OP_UNLINK, group, true);
+            replay(t, fs_op_new(t->fs, FS_OP_RMDIR, group, false, n));
+            replay_own_value(t, FS_OP_CREATE, group, false);
+        }
+        if (n != NULL) {
+            fs_node_end(t->fs, n);
+        }
+    }
+}
+
+/* --- directories that move --- */
+
+/* Whether this revision made (removed) the directory. */
+static bool group_changed(const struct told *t, enum kv_event_type type,
+                          struct bytes group)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        for (size_t j = 0; e->type == type && j < e->groups_changed; j++) {
+            if (bytes_equal(group_of(e->item.key, j), group)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Whether anything moved from below the one to below the other. */
+static bool any_moved(const struct told *t, struct bytes from, struct bytes to)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        if (e->type == KV_EVENT_PUT && e->moved_from.size > 0 &&
+            bytes_starts_with(e->moved_from, from) &&
+            bytes_starts_with(e->item.key, to)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the directory's marker moved from the one to the other. */
+static bool marker_moved(const struct told *t, struct bytes from,
+                         struct bytes to)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        if (e->type == KV_EVENT_PUT && bytes_equal(e->item.key, to) &&
+            bytes_equal(e->moved_from, from)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The directory that this moved key came along with: the topmost one whose
+ * marker moved, or that appeared under the new name while the old one
+ * disappeared.  Two without markers that change places look like all their
+ * files doing so, and are told like that. */
+static bool guess_moved_directory(struct told *t, const struct kv_event *e)
+{
+    const struct bytes from = e->moved_from;
+    const struct bytes to = e->item.key;
+    size_t same = 0; /* bytes at the end */
+    while (same < from.size && same < to.size &&
+           from.data[from.size - 1 - same] == to.data[to.size - 1 - same]) {
+        same++;
+    }
+    for (; same > 0; same--) {
+        const struct bytes old = {from.data, from.size - same + 1};
+        const struct bytes new = {to.data, to.size - same + 1};
+        if (!fs_key_is_marker(new) || bytes_equal(old, new)) {
+            continue;
+        }
+        const bool back = any_moved(t, new, old);
+        if (marker_moved(t, old, new) || (back && marker_moved(t, new, old)) ||
+            (!back && group_changed(t, KV_EVENT_PUT, new) &&
+             group_changed(t, KV_EVENT_DELETE, old))) {
+            t->from = old;
+            t->to = new;
+            t->swaps = back;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Of this mount's own rename the call knows. */
+static bool find_moved_directory(struct told *t, const struct kv_event *e)
+{
+    if (!t->own) {
+        return guess_moved_directory(t, e);
+    }
+    list_each (at, &t->fs->calls) {
+        const struct fs_call *c = container_of(at, struct fs_call, link);
+        const struct bytes from = buf_bytes(&c->target.below);
+        const struct bytes to = buf_bytes(&c->other.below);
+        if (!c->moves_directory) {
+            continue;
+        }
+        const bool there = bytes_starts_with(e->moved_from, from) &&
+                           bytes_starts_with(e->item.key, to);
+        const bool back = bytes_starts_with(e->moved_from, to) &&
+                          bytes_starts_with(e->item.key, from);
+        if (there || back) {
+            t->from = there ? from : to;
+            t->to = there ? to : from;
+            t->swaps = any_moved(t, t->to, t->from);
+            return true;
+        }
+    }
+    return false;
+}
+
+static void directory_moves(struct told *t)
+{
+    struct fs *fs = t->fs;
+    struct fs_node *there = fs_node_find(fs, true, t->to);
+    struct fs_op *op =
+        t->own ? NULL
+               : fs_op_new(fs, t->swaps ? FS_OP_EXCHANGE : FS_OP_RENAME,
+                           t->from, false, fs_node_find(fs, true, t->from));
+    if (op != NULL && !fs_op_set_other(fs, op, t->to, false, there)) {
+        op->type = FS_OP_RMDIR; /* to where nobody looks */
+    }
+    if (op != NULL && op->node == NULL) {
+        op->node = fs_node_hold(fs_node_ghost(fs, true));
+    }
+    if (op != NULL && t->swaps && op->other_node == NULL) {
+        op->other_node = fs_node_hold(fs_node_ghost(fs, true));
+    }
+    if (t->swaps) {
+        static const uint8_t aside[] = {0, '/'};
+        const struct bytes between = {aside, sizeof aside};
+        fs_nodes_move_below(fs, t->to, between);
+        fs_nodes_move_below(fs, t->from, t->to);
+        fs_nodes_move_below(fs, between, t->from);
+    } else {
+        if (there != NULL) {
+            fs_node_end(fs, there); /* it was empty */
+        }
+        fs_nodes_move_below(fs, t->from, t->to);
+    }
+    if (op == NULL && !t->own) {
+        replay_mkdir(t, t->to); /* from where nobody looks */
+    }
+    replay(t, op);
+}
+
+static bool came_along(const struct told *t, const struct kv_event *e)
+{
+    const bool is_put = e->type == KV_EVENT_PUT;
+    const struct bytes from = is_put ? e->moved_from : e->item.key;
+    const struct bytes to = is_put ? e->item.key : e->moved_to;
+    return t->to.size > 0 && from.size > 0 && to.size > 0 &&
+           ((bytes_starts_with(from, t->from) &&
+             bytes_starts_with(to, t->to)) ||
+            (t->swaps && bytes_starts_with(from, t->to) &&
+             bytes_starts_with(to, t->from)));
+}
+
+/* What it has been given is in its marker's record. */
+static void marker_changed(struct told *t, const struct kv_event *e)
+{
+    struct fs *fs = t->fs;
+    struct fs_node *n = fs_node_find(fs, true, e->item.key);
+    struct kv_item item;
+    if (n != NULL && n->life == FS_THERE &&
+        kv_peek(fs->kv, e->item.key, &item)) {
+        fs_node_update_directory(n, &item);
+        if (!t->own && e->type == KV_EVENT_PUT && e->groups_changed == 0 &&
+            e->moved_from.size == 0 && n != fs->root) {
+            replay(t, fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n));
+        }
+    }
+}
+
+/* --- files --- */
+
+static bool is_exchange(const struct told *t, const struct kv_event *e)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *o = &t->events[i];
+        if (o->type == KV_EVENT_PUT &&
+            bytes_equal(o->item.key, e->moved_from) &&
+            bytes_equal(o->moved_from, e->item.key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* How a new value is told.  Nobody can write into a link: it is replaced. */
+static enum fs_op_type modification(const struct told *t,
+                                    const struct kv_item *item)
+{
+    const enum fs_events events = t->fs->options.events;
+    const bool file = fs_item_special(item) == 0;
+    return events == FS_EVENTS_RENAME || (!file && events != FS_EVENTS_WRITE)
+               ? FS_OP_REPLACE
+           : file ? FS_OP_MODIFY
+                  : FS_OP_ATTRIB;
+}
+
+/* `n` came from e->moved_from, or NULL; `old` had the name. */
+static void replay_move(struct told *t, const struct kv_event *e,
+                        struct fs_node *n, struct fs_node *old)
+{
+    struct fs *fs = t->fs;
+    const bool exchange = is_exchange(t, e);
+    if (exchange && bytes_compare(e->item.key, e->moved_from) > 0) {
+        return; /* once, not twice */
+    }
+    const bool value = is_value(t, e->item.key);
+    struct fs_op *op = fs_op_new(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME,
+                                 e->moved_from, false, n);
+    if (op == NULL) { /* from where nobody looks */
+        op = fs_op_new(fs,
+                       old == NULL ? FS_OP_CREATE : modification(t, &e->item),
+                       e->item.key, value, n);
+    } else if (!fs_op_set_other(fs, op, e->item.key, value, old)) {
+        op->type = FS_OP_UNLINK;
+    }
+    set_node(t, op, &e->item);
+    if (op != NULL && exchange && op->other_node == NULL) {
+        op->other_node = fs_node_hold(fs_node_ghost(fs, false));
+    }
+    replay(t, op);
+}
+
+static void replay_put(struct told *t, const struct kv_event *e,
+                       struct fs_node *n)
+{
+    struct fs *fs = t->fs;
+    const enum fs_op_type type = e->attrs_only ? FS_OP_ATTRIB
+                                 : e->item.version == 1
+                                     ? FS_OP_CREATE
+                                     : modification(t, &e->item);
+    struct fs_op *op =
+        fs_op_new(fs, type, e->item.key, is_value(t, e->item.key), n);
+    set_node(t, op, &e->item);
+    replay(t, op);
+}
+
+/* Whether the file has another name by now, or will have before this revision
+ * is over. */
+static bool is_moving(const struct told *t, const struct fs_node *n)
+{
+    for (size_t i = 0; t->moved != NULL && i < t->count; i++) {
+        if (t->moved[i] == n) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What our own calls change the kernel knows. */
+static void attributes_end(const struct told *t, struct fs_node *n)
+{
+    if (!t->own && n != NULL) {
+        fs_kept_attr_end(t->fs, n);
+    }
+}
+
+static void put(struct told *t, size_t at)
+{
+    struct fs *fs = t->fs;
+    const struct kv_event *e = &t->events[at];
+    struct fs_node *n = fs_node_find(fs, false, e->item.key);
+    struct fs_node *moved = t->moved == NULL ? NULL : t->moved[at];
+    struct fs_node *old = NULL;
+    attributes_end(t, n);
+    attributes_end(t, moved);
+    if (!fs_item_is_file(&e->item)) {
+        if (n != NULL && n->life == FS_THERE) {
+            fs_node_end(fs, n); /* only the marker is left */
+        }
+        directories_made(t, e);
+        marker_changed(t, e);
+        return;
+    }
+    if (came_along(t, e)) {
+        if (n != NULL) {
+            fs_node_update(fs, n, &e->item);
+        }
+        return;
+    }
+    end_empty(t, e->item.key);
+    directories_made(t, e);
+    const bool is_move = e->moved_from.size > 0;
+    const bool alike = n == NULL || n->special == fs_item_special(&e->item);
+    if (n != NULL && n != moved &&
+        (!alike ||
+         (n->life == FS_NEW ? moved != NULL
+                            : is_move || n->ino != fs_ino_of(&e->item)))) {
+        old = fs_node_hold(n);
+        if ((n->life == FS_NEW && alike) || is_moving(t, n)) {
+            fs_node_unname(fs, n);
+        } else {
+            n->lost = n->life == FS_NEW; /* what is written there has no key */
+            fs_node_end(fs, n);
+        }
+        n = NULL;
+    }
+    if (moved != NULL && moved->life != FS_GONE) {
+        fs_node_move(fs, moved, &e->item);
+        moved->moved_ns = t->own ? moved->moved_ns : fs->now_ns;
+        n = moved;
+        if (old != NULL && old->life == FS_NEW) {
+            fs_node_join(fs, old, n);
+        }
+    } else if (n != NULL) {
+        fs_node_update(fs, n, &e->item);
+    }
+    if (!t->own && is_move && fs->options.events != FS_EVENTS_WRITE) {
+        replay_move(t, e, n, old);
+    } else if (!t->own) {
+        replay_put(t, e, n);
+    }
+    fs_node_drop(fs, old);
+}
+
+static void deleted(struct told *t, const struct kv_event *e)
+{
+    struct fs *fs = t->fs;
+    struct fs_node *n = fs_node_find(fs, false, e->item.key);
+    const bool moved = e->moved_to.size > 0;
+    attributes_end(t, n);
+    const bool told = t->own ||
+                      (moved && fs->options.events != FS_EVENTS_WRITE) ||
+                      came_along(t, e);
+    if (!told && (n != NULL || !fs_key_is_marker(e->item.key))) {
+        replay(t, fs_op_new(fs, FS_OP_UNLINK, e->item.key,
+                            is_value(t, e->item.key), n));
+    }
+    if (n != NULL && n->life == FS_THERE) {
+        fs_node_end(fs, n);
+    }
+    directories_removed(t, e);
+    if (fs_key_is_marker(e->item.key)) {
+        marker_changed(t, e);
+    }
+}
+
+/* Files that moves bring are found before any of them gets its new name: two
+ * may change places. */
+static void find_moved_files(struct told *t)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        if (e->type != KV_EVENT_PUT || e->moved_from.size == 0 ||
+            came_along(t, e)) {
+            continue;
+        }
+        struct fs_node *n = fs_node_find(t->fs, false, e->moved_from);
+        if (n == NULL) {
+            continue;
+        }
+        if (t->moved == NULL) {
+            t->moved = (struct fs_node **)xcalloc(t->count, sizeof *t->moved);
+        }
+        t->moved[i] = fs_node_hold(n);
+    }
+}
+
+/* A file comes, changes or goes in a directory that stays, and of which nothing
+ * is known here.  So it is with most of a large revision. */
+static bool concerns_nobody(struct told *t, const struct kv_event *e)
+{
+    const struct bytes in = group_of(e->item.key, 0);
+    if (e->groups_changed > 0 || in.size == e->item.key.size ||
+        (e->moved_from.size > 0 && !came_along(t, e))) {
+        t->in = BYTES_NONE; /* this may make it known */
+        return false;
+    }
+    /* The directory of keys without a slash, %root, has an empty name. */
+    const struct bytes beginning = {e->item.key.data,
+                                    in.size > 0 ? in.size : 1};
+    if (!bytes_equal(beginning, t->in)) {
+        t->in = beginning;
+        t->is_known = fs_nodes_any_below(t->fs, beginning) ||
+                      (in.size == 0 && fs_node_find(t->fs, true, in) != NULL);
+    }
+    return !t->is_known;
+}
+
+static void take_revision(struct told *t)
+{
+    struct fs *fs = t->fs;
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        if (e->type == KV_EVENT_PUT && e->moved_from.size > 0 &&
+            find_moved_directory(t, e)) {
+            directory_moves(t);
+            break;
+        }
+    }
+    find_moved_files(t);
+    for (size_t i = 0; i < t->count; i++) {
+        if (concerns_nobody(t, &t->events[i])) {
+            continue;
+        }
+        if (t->events[i].type == KV_EVENT_PUT) {
+            put(t, i);
+        } else {
+            deleted(t, &t->events[i]);
+        }
+    }
+    for (size_t i = 0; t->moved != NULL && i < t->count; i++) {
+        fs_node_drop(fs, t->moved[i]);
+    }
+    free((void *)t->moved);
+}
+
+/* Stock etcd has no modes in its history: see fs_past_is_closed(). */
+static void note_mode(struct fs *fs, const struct kv_item *item)
+{
+    struct fs_record r;
+    if (fs->plain && fs_record_read(item->attrs, &r) && r.given != 0) {
+        const bool directory = fs_key_is_marker(item->key);
+        const uint32_t open = directory ? 0555 : 0444;
+        const uint32_t mode = (r.given & FS_GIVEN_MODE) != 0 ? r.mode
+                              : directory ? fs->options.directory_mode
+                                          : fs->options.file_mode;
+        fs->lost_modes |= (mode & open) != open;
+    }
+}
+
+static void on_events(struct kv_watch *watch, const struct kv_event *events,
+                      size_t count, struct kv_header header)
+{
+    struct fs_feed *feed = container_of(watch, struct fs_feed, watch);
+    (void)header;
+    for (size_t i = 0; i < count;) {
+        struct told t = {.fs = feed->fs,
+                         .events = events + i,
+                         .revision = events[i].item.mod_revision,
+                         .own = watch->maker == feed->fs};
+        while (i < count && events[i].item.mod_revision == t.revision) {
+            note_mode(feed->fs, &events[i].item);
+            i++;
+            t.count++;
+        }
+        take_revision(&t);
+    }
+}
+
+/* --- the watch --- */
+
+static void begin(struct fs_feed *feed, int64_t start_revision)
+{
+    static const uint8_t zero[1];
+    const struct bytes prefix = buf_bytes(&feed->fs->prefix);
+    const bool all = bytes_equal(prefix, bytes_of("/"));
+    feed->watch = (struct kv_watch){
+        .keys = {.key = all ? (struct bytes){zero, 1} : prefix,
+                 .end = all ? (struct bytes){zero, 1} : buf_bytes(&feed->end)},
+        .first = true,
+        .start_revision = start_revision,
+        .on_events = on_events,
+        .on_end = feed->watch.on_end};
+    feed->watching = true;
+    kv_watch(feed->fs->kv, &feed->watch);
+}
+
+static void on_again(struct fs *fs, struct fs_timer *timer)
+{
+    (void)timer;
+    begin(fs->feed, 0);
+}
+
+/* Nothing that was known is known any more: whoever has a file open keeps what
+ * it has, all others look again. */
+static void on_end(struct kv_watch *watch, enum status why,
+                   int64_t compact_revision)
+{
+    struct fs_feed *feed = container_of(watch, struct fs_feed, watch);
+    (void)compact_revision;
+    feed->watching = false;
+    if (why == ST_STOPPED) {
+        return;
+    }
+    feed->trouble = status_text(why);
+    fs_nodes_end_all(feed->fs);
+    fs_timer_set(feed->fs, &feed->again, feed->fs->now_ns + REWATCH_NS);
+}
+
+const char *fs_watch_trouble(const struct fs *fs)
+{
+    if (fs->replay != NULL && fs->replay->overflowed) {
+        return "more changes than inotify can be told of: some are not told";
+    }
+    return fs->feed == NULL || fs->feed->watching ? NULL : fs->feed->trouble;
+}
+
+void fs_feed_begin(struct fs *fs, int64_t after)
+{
+    struct fs_feed *feed = xcalloc(1, sizeof *feed);
+    feed->fs = fs;
+    feed->again.fire = on_again;
+    feed->watch.on_end = on_end;
+    fs_path_end(buf_bytes(&fs->prefix), &feed->end);
+    fs->feed = feed;
+    begin(feed, after != 0 ? after + 1 : 0);
+}
+
+int64_t fs_feed_revision(const struct fs *fs)
+{
+    return fs->feed->watching ? kv_watched(fs->kv, &fs->feed->watch) : 0;
+}
+
+void fs_feed_end(struct fs *fs)
+{
+    struct fs_feed *feed = fs->feed;
+    if (feed == NULL) {
+        return;
+    }
+    if (feed->watching) {
+        kv_unwatch(fs->kv, &feed->watch);
+    }
+    fs_timer_stop(fs, &feed->again);
+    buf_fini(&feed->end);
+    free(feed);
+    fs->feed = NULL;
+}
+
+/* --- what this mount did --- */
+
+static struct fs_op *op_on(struct fs *fs, enum fs_op_type type,
+                           struct fs_node *n)
+{
+    struct buf below = {.size = 0};
+    if (fs->replay == NULL || n->life == FS_GONE) {
+        return NULL;
+    }
+    buf_append(&below, fs_node_key(n));
+    buf_append_byte(&below, '/');
+    const bool value = fs_node_find(fs, true, buf_bytes(&below)) != NULL;
+    buf_fini(&below);
+    return fs_op_new(fs, type, fs_node_key(n), value, n);
+}
+
+void fs_feed_published(struct fs *fs, struct fs_node *n,
+                       enum fs_publish_cause cause)
+{
+    const enum fs_op_type type = cause != FS_PUBLISH_LATE ? FS_OP_TRUNCATE
+                                 : fs->options.events == FS_EVENTS_RENAME
+                                     ? FS_OP_REPLACE
+                                     : FS_OP_MODIFY;
+    fs_replay_add(fs, op_on(fs, type, n));
+}
+
+void fs_feed_unmade(struct fs *fs, struct fs_node *n)
+{
+    fs_replay_add(fs, op_on(fs, FS_OP_UNLINK, n));
+}
+
+void fs_feed_refresh(struct fs *fs, struct fs_node *n)
+{
+    const bool shared = n->handles.next != n->handles.prev;
+    struct fs_op *op =
+        n->refresh_queued || !shared ? NULL : op_on(fs, FS_OP_STAT, n);
+    if (op != NULL) {
+        n->refresh_queued = true;
+        fs_replay_add(fs, op);
+    }
+}

@@ -1,0 +1,288 @@
+/* GETATTR.
+ *
+ * fstat comes without its file handle, and looks like a stat by path; but that
+ * follows a look-up by the same thread.  lseek(SEEK_END) comes with the handle.
+ * What a process has written and not published it finds by path as well;
+ * everybody else finds what is committed.
+ */
+
+#include <errno.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/path.h"
+#include "fs/core/target.h"
+#include "fs/file/handle.h"
+#include "fs/ops/getattr.h"
+#include "fs/ops/handlers.h"
+#include "lib/base/must.h"
+
+bool fs_directory_is_virtual(const struct fs *fs, const struct fs_node *n)
+{
+    const struct bytes beginning = fs_node_key(n);
+    return n != fs->root &&
+           (beginning.size == 0 || fs_path_is_continued(beginning));
+}
+
+static void reply(struct fs_call *c)
+{
+    struct stat attr;
+    fs_attr_of(c->fs, c->node, &attr);
+    if (fs_attr_is_due(c->fs, c->node)) {
+        fs_reply_own_attr(c, &attr);
+    } else {
+        fs_reply_attr(c, &attr);
+    }
+}
+
+static void got_file(struct fs_call *c)
+{
+    struct fs_node *n = c->node;
+    const struct kv_range_result *r = &c->range.result;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    if (!fs_call_was_there(c) && fs_call_moved(c, fs_getattr_ask)) {
+        return;
+    }
+    if (r->items_count > 0 && n->life == FS_THERE) {
+        fs_node_update(c->fs, n, &r->items[0]);
+    }
+    reply(c);
+}
+
+static void got_directory(struct fs_call *c)
+{
+    const struct kv_range_result *r = &c->range.result;
+    struct fs_node *n = c->node;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    if (c->by_path && fs_call_moved(c, fs_getattr_ask)) {
+        return;
+    }
+    if (r->items_count > 0) {
+        fs_node_update_directory(n, &r->items[0]);
+    }
+    reply(c); /* one that was removed, to who has it open */
+}
+
+/* A directory for which no key stands has the time of the one it is in, which
+ * moves with its entries; %root that of the newest thing at the top. */
+static void ask_around(struct fs_call *c, struct kv_range_spec *range)
+{
+    static const uint8_t zero[1];
+    struct bytes in = buf_bytes(&c->target.key);
+    while (in.size > 0 && in.data[in.size - 1] != '/') {
+        in.size--;
+    }
+    if (in.size > 0) {
+        fs_path_end(in, &c->target.end);
+        *range = fs_op_group(in, buf_bytes(&c->target.end)).range;
+    } else {
+        *range =
+            (struct kv_range_spec){.keys = {.key = {zero, 1}, .end = {zero, 1}},
+                                   .limit = FS_LISTING_PAGE,
+                                   .count_bounded = true,
+                                   .keys_only = true,
+                                   .grouped = true};
+    }
+}
+
+static void got_virtual(struct fs_call *c)
+{
+    const struct kv_range_result *r = &c->range.result;
+    struct fs_node *n = c->node;
+    int64_t newest_ns = 0;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    for (size_t i = 0; i < r->items_count; i++) {
+        const int64_t at_ns = r->items[i].mtime_ns;
+        newest_ns = at_ns > newest_ns ? at_ns : newest_ns;
+    }
+    n->mtime_ns = newest_ns != 0 ? newest_ns : n->mtime_ns;
+    reply(c);
+}
+
+void fs_getattr_ask(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_node *n = c->node;
+    const bool serializable = fs->options.consistency == FS_SERIALIZABLE;
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(n));
+    const struct bytes key = buf_bytes(&c->target.key);
+    if (!n->directory) {
+        struct kv_range_spec *range = fs_call_range(c);
+        *range = fs_op_key((struct kv_keys){.key = key}).range;
+        range->serializable = serializable;
+        fs_call_ask(c, got_file);
+        return;
+    }
+    struct kv_range_spec *range = fs_call_range(c);
+    if (fs_directory_is_virtual(fs, n)) {
+        ask_around(c, range);
+        range->serializable = serializable;
+        fs_call_ask(c, got_virtual);
+        return;
+    }
+    fs_path_end(key, &c->target.end);
+    *range = fs_op_group(key, buf_bytes(&c->target.end)).range;
+    range->serializable = serializable;
+    fs_call_ask(c, got_directory);
+}
+
+/* --- by path, or by an open file --- */
+
+void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
+                  bool whole, bool known)
+{
+    const size_t at = thread % FS_LOOKS_MAX;
+    fs->looked[at].thread = thread;
+    fs->looked[at].node = n != NULL ? n->id : 0;
+    fs->looked[at].key_hash = n != NULL ? hash_bytes(fs_node_key(n), 0) : 0;
+    fs->looked[at].at_ns = fs->now_ns;
+    fs->looked[at].whole = whole;
+    fs->looked[at].known = known;
+}
+
+bool fs_asks_by_descriptor(const struct fs *fs, uint32_t thread)
+{
+    const size_t at = thread % FS_LOOKS_MAX;
+    return thread != 0 && fs->looked[at].thread == thread &&
+           fs->looked[at].node == 0 &&
+           fs->options.consistency == FS_LINEARIZABLE;
+}
+
+const struct fs_node *fs_last_looked_up(struct fs *fs, uint32_t thread,
+                                        bool *ret_known)
+{
+    const size_t at = thread % FS_LOOKS_MAX;
+    *ret_known = fs->looked[at].known;
+    return fs->looked[at].thread == thread && fs->looked[at].node != 0
+               ? fs_node_of(fs, fs->looked[at].node)
+               : NULL;
+}
+
+bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n)
+{
+    const size_t at = thread % FS_LOOKS_MAX;
+    const bool is =
+        fs->looked[at].thread == thread && fs->looked[at].node == n->id;
+    fs->looked[at].node = 0;
+    return is;
+}
+
+void fs_attr_of_writing(const struct fs_writing *w, struct stat *ret)
+{
+    fs_attr_of(w->fs, w->node, ret);
+    fs_attr_take(ret, w);
+    fs_attr_set_size(ret, fs_writing_size(w));
+}
+
+void fs_attr_of_handle(const struct fs_handle *h, struct stat *ret)
+{
+    fs_attr_of(h->fs, h->node, ret);
+    if (h->writing != NULL) {
+        fs_attr_take(ret, h->writing);
+    }
+    fs_attr_set_size(ret, fs_handle_size(h));
+}
+
+/* What a path leads to. */
+static void ask_by_path(struct fs_call *c)
+{
+    struct fs_node *n = c->node;
+    const struct fs_writing *w =
+        n->directory ? NULL : fs_writing_found(n, fs_asker_of(c->req).thread);
+    struct stat attr;
+    if (n->closing > 0) {
+        fs_call_wait(c, &n->waiters, ask_by_path);
+    } else if (w != NULL) {
+        fs_attr_of_writing(w, &attr);
+        fs_reply_own_attr(c, &attr);
+    } else if (fs_call_was_there(c)) {
+        reply(c);
+    } else if (n->life != FS_GONE || !fs_call_moved(c, ask_by_path)) {
+        fs_getattr_ask(c);
+    }
+}
+
+void fs_getattr_again(struct fs_call *c)
+{
+    ask_by_path(c);
+}
+
+static void moved(struct fs_call *c)
+{
+    struct stat attr;
+    if (c->handle == NULL) {
+        ask_by_path(c);
+        return;
+    }
+    fs_attr_of_handle(c->handle, &attr);
+    fs_reply_own_attr(c, &attr);
+}
+
+/* Within one system call GETATTR follows LOOKUP sooner than that. */
+#define SAME_CALL_NS 20000000LL
+
+/* Whether the thread asks by a name that the node has left since its look-up.
+ * Who has opened it with O_PATH sends the same requests, and follows it. */
+static bool has_left_path(const struct fs *fs, uint32_t thread,
+                          const struct fs_node *n)
+{
+    const size_t at = thread % FS_LOOKS_MAX;
+    return n->life == FS_THERE && fs->looked[at].thread == thread &&
+           fs->looked[at].key_hash != hash_bytes(fs_node_key(n), 0) &&
+           fs->system.stats_path != NULL &&
+           fs->system.stats_path(thread, fs->now_ns - fs->looked[at].at_ns <
+                                             SAME_CALL_NS);
+}
+
+void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_node *n = fs_node_of(fs, id);
+    if (n == NULL) {
+        (void)fuse_reply_err(req, ESTALE); /* the kernel's affair */
+        return;
+    }
+    const uint32_t thread = fs_asker_of(req).thread;
+    /* Who got the attributes with the name asks about something else now. */
+    const bool whole = fs->looked[thread % FS_LOOKS_MAX].whole;
+    const bool by_path = fs_is_by_path(fs, thread, n) && !whole;
+    struct fs_handle *h = NULL;
+    if (file != NULL) {
+        h = fs_handle_of(fs, file);
+    } else if (!n->directory && !by_path) {
+        h = fs_handle_meant(fs, n, thread);
+    }
+    const enum fs_use use = file != NULL ? FS_USE_SEEK : FS_USE_STAT;
+    if (h != NULL && !fs_handle_moves(h, use, 0)) {
+        struct stat attr;
+        fs_attr_of_handle(h, &attr);
+        (void)fuse_reply_attr(req, &attr, 0); /* not for others to see */
+        return;
+    }
+    const bool has_left = by_path && has_left_path(fs, thread, n);
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    if (c == NULL) {
+        return;
+    }
+    fs_call_hold_node(c, n);
+    c->by_path = by_path;
+    if (has_left && h == NULL && fs_call_doubts_look_up(c)) {
+        return;
+    }
+    if (h != NULL) {
+        fs_handle_move(c, h, use, moved);
+    } else if (n->directory && n->life == FS_GONE && !n->lost && !by_path) {
+        reply(c);
+    } else {
+        ask_by_path(c);
+    }
+}

@@ -1,0 +1,329 @@
+/* Reading and writing through handles: nothing here asks the store, except a
+ * write that must be durable when it returns. */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/falloc.h>
+#include <stdlib.h>
+
+#include "fs/core/attr.h"
+#include "fs/file/handle.h"
+#include "fs/ops/handlers.h"
+#include "lib/base/must.h"
+
+static struct bytes slice(struct bytes b, off_t offset, size_t size)
+{
+    if (offset < 0 || (uint64_t)offset >= b.size) {
+        return BYTES_NONE;
+    }
+    const struct bytes rest = bytes_after(b, (size_t)offset);
+    return (struct bytes){rest.data, rest.size < size ? rest.size : size};
+}
+
+static void read_on(struct fs_call *c)
+{
+    struct fs_handle *h = c->handle;
+    must(h != NULL); /* its release comes after this */
+    if (fs_handle_before(h)->size > 0) {
+        fs_handle_fetch(c, h, read_on);
+        return;
+    }
+    const struct bytes b = slice(fs_handle_content(h), c->offset, c->size);
+    if (c->file.lock_owner != 0) {
+        fs_handle_was_read(h, (uint64_t)c->offset, c->size, b.size);
+    }
+    fs_reply_bytes(c, b);
+}
+
+void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
+             struct fuse_file_info *file)
+{
+    (void)id;
+    struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
+    /* Only a program's own read says whose table it was asked through; pages
+     * for a mapping come in any order, and are no pass. */
+    const bool by_program = file->lock_owner != 0 && size > 0 && offset >= 0;
+    h->mapped |= file->lock_owner == 0;
+    const bool moves =
+        by_program && fs_handle_moves(h, FS_USE_READ, (uint64_t)offset);
+    if (!moves && fs_handle_before(h)->size == 0) {
+        const struct bytes b = slice(fs_handle_content(h), offset, size);
+        if (by_program) {
+            fs_handle_use(h, fs_asker_of(req).thread, false);
+            fs_handle_was_read(h, (uint64_t)offset, size, b.size);
+        }
+        /* or aborted: nothing more to do */
+        (void)fuse_reply_buf(req, (const char *)b.data, b.size);
+        return;
+    }
+    struct fs_call *c = fs_call_begin(h->fs, req, FS_CALL_READS);
+    if (c == NULL) {
+        return;
+    }
+    c->file = *file;
+    c->offset = offset;
+    c->size = size;
+    if (moves) {
+        fs_handle_move(c, h, FS_USE_READ, read_on);
+    } else {
+        fs_handle_fetch(c, h, read_on);
+    }
+}
+
+/* What of the file an append leaves as it is in the store: a large value is not
+ * written again. */
+static uint64_t stays_there(const struct fs_handle *h)
+{
+    struct kv_status status;
+    const struct fs_writing *w = h->writing;
+    const uint64_t size = fs_handle_size(h);
+    const uint64_t had = w != NULL ? w->had : size;
+    kv_status(h->fs->kv, &status);
+    return status.behind_min > 0 && had >= status.behind_min && had <= size &&
+                   (w == NULL || !w->draft.cut)
+               ? had
+               : 0;
+}
+
+/* Whether the file may hold `size` bytes from there on, of which the store has
+ * the first `there`, as far as can be told now. */
+static enum status may_grow(const struct fs_handle *h, off_t offset,
+                            uint64_t size, uint64_t there)
+{
+    struct kv_status status;
+    kv_status(h->fs->kv, &status);
+    if (!status.writable && !fs_is_writable(h->fs)) {
+        return ST_NO_LEADER; /* for longer than an election takes */
+    }
+    const uint64_t max = fs_value_size_max(h->fs, fs_node_key(h->node));
+    if (offset < 0 || size > max || (uint64_t)offset > max - size) {
+        return ST_TOO_LARGE;
+    }
+    return status.no_space ? ST_NO_SPACE
+           : status.quota_bytes != 0 &&
+                   status.used_bytes + (uint64_t)offset + size - there >
+                       status.quota_bytes
+               ? ST_TOO_MANY /* as it seems */
+               : ST_OK;
+}
+
+/* --- WRITE --- */
+
+static void write_synced(struct fs_call *c)
+{
+    if (c->outcome != ST_OK) {
+        fs_reply_status(c, c->outcome);
+    } else {
+        fs_reply_write(c, c->size);
+    }
+}
+
+/* True: a publication is under way, behind which `next` is called. */
+static bool waits(struct fs_call *c, void (*next)(struct fs_call *c))
+{
+    struct fs_writing *w = fs_writing_of(c->handle, fs_asker_of(c->req).thread);
+    if (w == NULL || !w->publication.running) {
+        return false;
+    }
+    fs_call_locks_once(c, c->handle->node);
+    fs_call_wait(c, &w->waiters, next);
+    return true;
+}
+
+static void write_step(struct fs_call *c);
+
+static void asked_for_room(struct fs_call *c)
+{
+    struct fs_handle *h = c->handle;
+    c->has_room = fs_call_status(c) == ST_OK;
+    if (c->has_room) {
+        write_step(c);
+        return;
+    }
+    if (h->writing != NULL) {
+        fs_writing_refuse(h->writing, (uint64_t)c->offset, fs_call_status(c));
+    }
+    fs_reply_status(c, fs_call_status(c));
+}
+
+/* What a question for room can carry. */
+static size_t asked_max(const struct fs *fs)
+{
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    return status.request_bytes_max / 2;
+}
+
+/* What goes beyond the quota is refused at once, and not by the close.  The
+ * store is asked, since a refusal raises its alarm; the compare never holds, so
+ * that nothing is changed. */
+static void ask_for_room(struct fs_call *c, size_t size)
+{
+    struct kv_txn_spec *txn = fs_call_txn(c);
+    size = size < asked_max(c->fs) ? size : asked_max(c->fs);
+    void *zeros = xcalloc(1, size);
+    fs_call_keep(c, zeros, free);
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(c->handle->node));
+    const struct kv_keys key = {.key = buf_bytes(&c->target.key)};
+    c->compares[0] = (struct kv_compare){
+        .keys = key, .target = KV_COMPARE_CREATE, .number = -1};
+    c->success[0] = (struct kv_op){
+        .type = KV_OP_PUT, .put = {.key = key.key, .value = {zeros, size}}};
+    txn->compares_count = txn->success_count = 1;
+    fs_call_ask(c, asked_for_room);
+}
+
+static void write_step(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_handle *h = c->handle;
+    const struct fs_asker who = fs_asker_of(c->req);
+    if (!h->writes || h->untold != ST_OK) {
+        !h->writes ? fs_reply_errno(c, EBADF)
+                   : fs_reply_status(c, fs_handle_tells(h));
+        return;
+    }
+    if (waits(c, write_step)) {
+        return;
+    }
+    struct fs_writing *w = h->writing;
+    const bool append = (c->flags & O_APPEND) != 0;
+    const off_t offset = append ? (off_t)fs_handle_size(h) : c->offset;
+    const uint64_t there = append ? stays_there(h) : 0;
+    const size_t needs = (size_t)((uint64_t)offset + c->size - there);
+    enum status st = may_grow(h, offset, c->size, there);
+    if (st == ST_TOO_MANY && !c->has_room) {
+        ask_for_room(c, needs);
+        return;
+    }
+    if (st == ST_TOO_MANY) { /* a large one was asked for in part alone */
+        st = needs > asked_max(fs) ? ST_NO_SPACE : ST_OK;
+    }
+    if (st != ST_OK && w != NULL) {
+        fs_writing_refuse(w, (uint64_t)offset, st);
+    } else if (st == ST_OK && w != NULL) {
+        st = w->untold;
+        w->untold = ST_OK;
+    }
+    if (st != ST_OK) {
+        fs_reply_status(c, st);
+        return;
+    }
+    w = fs_writing_begin(h, &who);
+    if (w->before.size > 0 && !append) {
+        fs_handle_fetch(c, h, write_step);
+        return;
+    }
+    fs_writing_write(w, h, (uint64_t)c->offset, buf_bytes(&c->data), append);
+    if ((c->flags & O_DSYNC) == 0 || !w->draft.written) {
+        fs_reply_write(c, c->size);
+    } else if (c->size == fs->write_max) {
+        /* The kernel cuts what is longer: more may follow at once. */
+        fs_timer_set(fs, &w->due, fs->now_ns + FS_SYNC_GATHER_NS);
+        fs_reply_write(c, c->size);
+    } else {
+        fs_call_locks_once(c, h->node);
+        fs_call_wait(c, &w->waiters, write_synced);
+        fs_publish(w, FS_PUBLISH_SYNC);
+    }
+}
+
+void fs_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size,
+              off_t offset, struct fuse_file_info *file)
+{
+    (void)id;
+    struct fs_call *c =
+        fs_call_begin(fuse_req_userdata(req), req, FS_CALL_WRITES);
+    if (c == NULL) {
+        return;
+    }
+    c->handle = fs_handle_of(c->fs, file);
+    c->flags = file->flags;
+    c->offset = offset;
+    c->size = size;
+    buf_clear(&c->data);
+    buf_append(&c->data, (struct bytes){(const uint8_t *)data, size});
+    write_step(c);
+}
+
+/* --- FALLOCATE --- */
+
+static void fallocate_step(struct fs_call *c)
+{
+    if (waits(c, fallocate_step)) {
+        return;
+    }
+    const uint64_t offset = (uint64_t)c->offset;
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct fs_writing *w = fs_writing_begin(c->handle, &who);
+    if (w->before.size > 0) {
+        fs_handle_fetch(c, c->handle, fallocate_step);
+        return;
+    }
+    w->grows = false;
+    if ((c->mode & FALLOC_FL_KEEP_SIZE) == 0) {
+        fs_draft_extend(&w->draft, offset + c->size);
+    }
+    if ((c->mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) {
+        fs_draft_zero(&w->draft, offset, c->size);
+    }
+    fs_writing_edited(w);
+    fs_reply_errno(c, 0);
+}
+
+void fs_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
+                  off_t size, struct fuse_file_info *file)
+{
+    (void)id;
+    struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
+    const int known =
+        FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE;
+    if ((mode & ~known) != 0) {
+        (void)fuse_reply_err(req, EOPNOTSUPP); /* or aborted */
+        return;
+    }
+    const enum status st = may_grow(h, offset, (uint64_t)size, 0);
+    if (!h->writes || (st != ST_OK && st != ST_TOO_MANY &&
+                       (mode & FALLOC_FL_KEEP_SIZE) == 0)) {
+        (void)fuse_reply_err(req, h->writes ? status_errno(st) : EBADF);
+        return; /* or aborted */
+    }
+    struct fs_call *c =
+        fs_call_begin(fuse_req_userdata(req), req, FS_CALL_WRITES);
+    if (c == NULL) {
+        return;
+    }
+    c->handle = h;
+    c->mode = (mode_t)mode;
+    c->offset = offset;
+    c->size = (size_t)size;
+    fallocate_step(c);
+}
+
+/* --- COPY_FILE_RANGE --- */
+
+void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
+                        struct fuse_file_info *in, fuse_ino_t id_out,
+                        off_t offset_out, struct fuse_file_info *out,
+                        size_t size, int flags)
+{
+    (void)id_in;
+    if (flags != 0) {
+        (void)fuse_reply_err(req, EINVAL); /* or aborted */
+        return;
+    }
+    /* The bytes that the source's view shows, not the page cache's. */
+    struct fs_handle *from = fs_handle_of(fuse_req_userdata(req), in);
+    if (fs_handle_before(from)->size > 0) {
+        (void)fuse_reply_err(req, EXDEV); /* it is read and written instead */
+        return;                           /* or aborted */
+    }
+    const struct bytes b = slice(fs_handle_content(from), offset_in, size);
+    if (offset_in >= 0) {
+        fs_handle_was_read(from, (uint64_t)offset_in, size, b.size);
+    }
+    struct fuse_file_info file = *out;
+    file.flags &= ~O_APPEND;
+    fs_write(req, id_out, (const char *)b.data, b.size, offset_out, &file);
+}

@@ -1,0 +1,136 @@
+/* LOOKUP, MKDIR and RMDIR of directories that continue a long name.
+ *
+ * No key stands for such a directory: it is there when a key is in it, or while
+ * the kernel knows it, so that one that was just made can be written to.  Not
+ * all keys that begin as it does are in it: shorter names are beside it.
+ */
+
+#include <errno.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/path.h"
+#include "fs/core/target.h"
+#include "fs/ops/handlers.h"
+#include "fs/ops/names.h"
+#include "lib/base/must.h"
+
+static void ask(struct fs_call *c, bool serializable);
+
+/* Whether the answer has a key that is in there. */
+static bool is_found(const struct fs_call *c)
+{
+    const struct kv_range_result *r = &c->range.result;
+    for (size_t i = 0; i < r->items_count; i++) {
+        struct fs_name name;
+        if (fs_path_name(buf_bytes(&c->fs->prefix), buf_bytes(&c->target.below),
+                         r->items[i].key, &name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void answered(struct fs_call *c)
+{
+    const struct kv_range_result *r = &c->range.result;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    if (!r->more || is_found(c)) {
+        c->after(c);
+        return;
+    }
+    const struct kv_item *last = &r->items[r->items_count - 1];
+    if (last->group) {
+        fs_path_end(last->key, &c->data);
+    } else {
+        buf_clear(&c->data);
+        buf_append(&c->data, last->key);
+        buf_append_byte(&c->data, 0);
+    }
+    ask(c, c->range.spec.serializable);
+}
+
+/* Asks from the key in c->data on. */
+static void ask(struct fs_call *c, bool serializable)
+{
+    struct kv_range_spec *range = fs_call_range(c);
+    *range = fs_op_group(buf_bytes(&c->target.below), buf_bytes(&c->target.end))
+                 .range;
+    range->keys.key = buf_bytes(&c->data);
+    range->limit = FS_LISTING_PAGE;
+    range->serializable = serializable;
+    fs_call_ask(c, answered);
+}
+
+static void look(struct fs_call *c, bool serializable,
+                 void (*next)(struct fs_call *c))
+{
+    c->after = next;
+    buf_clear(&c->data);
+    buf_append(&c->data, buf_bytes(&c->target.below));
+    ask(c, serializable);
+}
+
+static struct fs_node *known(const struct fs_call *c)
+{
+    return fs_node_find(c->fs, true, buf_bytes(&c->target.below));
+}
+
+static void reply_entry(struct fs_call *c)
+{
+    fs_reply_entry(
+        c, fs_node_of_directory(c->fs, buf_bytes(&c->target.below), NULL));
+}
+
+static void looked(struct fs_call *c)
+{
+    if (is_found(c) || known(c) != NULL) {
+        reply_entry(c);
+    } else if (c->range.spec.serializable &&
+               c->fs->options.consistency == FS_LINEARIZABLE) {
+        fs_call_locks(c, c->target.parent); /* shared, in the kernel */
+        fs_intent_begin(c);
+        look(c, false, looked);
+    } else {
+        fs_reply_errno(c, ENOENT);
+    }
+}
+
+void fs_continued_lookup(struct fs_call *c)
+{
+    look(c, true, looked);
+}
+
+static void made(struct fs_call *c)
+{
+    if (is_found(c) || known(c) != NULL) {
+        fs_reply_errno(c, EEXIST);
+    } else {
+        reply_entry(c);
+    }
+}
+
+void fs_continued_mkdir(struct fs_call *c)
+{
+    look(c, false, made);
+}
+
+static void removed(struct fs_call *c)
+{
+    struct fs_node *n = known(c);
+    if (is_found(c)) {
+        fs_reply_errno(c, ENOTEMPTY);
+        return;
+    }
+    if (n != NULL) {
+        fs_node_end(c->fs, n);
+    }
+    fs_reply_errno(c, n == NULL ? ENOENT : 0);
+}
+
+void fs_continued_rmdir(struct fs_call *c)
+{
+    look(c, false, removed);
+}

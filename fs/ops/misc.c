@@ -1,0 +1,137 @@
+/* STATFS, ACCESS, READLINK, and what this filesystem does not have. */
+
+#include <errno.h>
+#include <sys/stat.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/path.h"
+#include "fs/core/target.h"
+#include "fs/ops/getattr.h"
+#include "fs/ops/handlers.h"
+
+#define BLOCK_SIZE 4096
+/* Nothing limits how many there are. */
+#define FILES_FREE (UINT64_C(1) << 32)
+
+void fs_statfs(fuse_req_t req, fuse_ino_t id)
+{
+    (void)id;
+    const struct fs *fs = fuse_req_userdata(req);
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    const uint64_t size =
+        status.quota_bytes != 0 ? status.quota_bytes : status.size_bytes;
+    const uint64_t used = status.used_bytes < size ? status.used_bytes : size;
+    const struct statvfs reply = {
+        .f_bsize = BLOCK_SIZE,
+        .f_frsize = BLOCK_SIZE,
+        .f_blocks = size / BLOCK_SIZE,
+        .f_bfree = (size - used) / BLOCK_SIZE,
+        .f_bavail = (size - used) / BLOCK_SIZE,
+        .f_files = status.keys_count + FILES_FREE,
+        .f_ffree = FILES_FREE,
+        .f_favail = FILES_FREE,
+        .f_namemax = FS_NAME_MAX,
+    };
+    (void)fuse_reply_statfs(req, &reply); /* or aborted */
+}
+
+static void access_answered(struct fs_call *c)
+{
+    const struct fs_asker who = fs_asker_of(c->req);
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+    } else {
+        fs_reply_errno(c, fs_may(c->fs, c->node, &who, c->flags) ? 0 : EACCES);
+    }
+}
+
+void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_node *n = fs_node_of(fs, id);
+    const struct fs_asker who = fs_asker_of(req);
+    fs_looked_up(fs, who.thread, NULL, false, false);
+    if (n == NULL || n->life != FS_THERE || n->directory ||
+        fs->options.consistency == FS_SERIALIZABLE) {
+        const int error = n == NULL                        ? ESTALE
+                          : !fs_may(fs, n, &who, mask & 7) ? EACCES
+                                                           : 0;
+        (void)fuse_reply_err(req, error); /* or aborted */
+        return;
+    }
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    if (c == NULL) {
+        return;
+    }
+    /* What the table says once this is answered is what holds. */
+    fs_call_hold_node(c, n);
+    c->flags = mask & 7;
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(n));
+    *fs_call_range(c) =
+        fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.key)}).range;
+    fs_call_ask(c, access_answered);
+}
+
+static void ask_target(struct fs_call *c);
+
+/* The link may have left its name before the call began: the kernel walks
+ * again.  True: it was told so. */
+static bool walks_again(struct fs_call *c)
+{
+    return c->by_path && c->fs->options.consistency == FS_LINEARIZABLE &&
+           !fs_call_walks_again(c) && fs_call_moved(c, ask_target);
+}
+
+static void got_target(struct fs_call *c)
+{
+    const struct fs_node *n = c->node;
+    const struct kv_range_result *r = &c->range.result;
+    const bool gone = n->life == FS_GONE;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+    } else if (c->range.spec.revision == 0 &&
+               (gone || !bytes_equal(fs_node_key(n), c->range.spec.keys.key))) {
+        if (!walks_again(c)) {
+            ask_target(c); /* it has gone, or was renamed, meanwhile */
+        }
+    } else if (r->items_count == 0) {
+        fs_reply_errno(c, ESTALE);
+    } else {
+        fs_reply_bytes(c, r->items[0].value);
+    }
+}
+
+/* Of one that has gone: what it was at its end. */
+static void ask_target(struct fs_call *c)
+{
+    const struct fs_node *n = c->node;
+    const bool gone = n->life == FS_GONE;
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(n));
+    struct kv_range_spec *range = fs_call_range(c);
+    range->keys.key = buf_bytes(&c->target.key);
+    range->revision = gone ? n->mod_revision : 0;
+    range->serializable = gone || c->fs->options.consistency == FS_SERIALIZABLE;
+    fs_call_ask(c, got_target);
+}
+
+void fs_readlink(fuse_req_t req, fuse_ino_t id)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_node *n = fs_node_of(fs, id);
+    if (n == NULL || !S_ISLNK(n->special)) {
+        (void)fuse_reply_err(req, n == NULL ? ESTALE : EINVAL); /* or aborted */
+        return;
+    }
+    const bool by_path = fs_is_by_path(fs, fs_asker_of(req).thread, n);
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    if (c != NULL) {
+        c->by_path = by_path;
+        fs_call_hold_node(c, n);
+        if (n->life != FS_GONE || !walks_again(c)) {
+            ask_target(c);
+        }
+    }
+}

@@ -1,0 +1,588 @@
+/* OPEN, CREATE, MKNOD and SYMLINK.
+ *
+ * Opening pins one committed revision.  Creating makes the name visible on this
+ * mount at once; the key is committed with the first publication, except with
+ * O_EXCL, where the one who commits it is the winner.
+ */
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "fs/core/access/users.h"
+#include "fs/core/attr.h"
+#include "fs/core/attr_record.h"
+#include "fs/core/path.h"
+#include "fs/core/target.h"
+#include "fs/file/handle.h"
+#include "fs/file/lease_inherit.h"
+#include "fs/notify/replay.h"
+#include "fs/notify/watch.h"
+#include "fs/ops/getattr.h"
+#include "fs/ops/handlers.h"
+#include "fs/ops/names.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
+
+/* The kernel's FMODE_EXEC: it opens a program to run it. */
+#define TO_EXECUTE 0x20
+
+static bool is_for_writing(int flags)
+{
+    return (flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC) != 0;
+}
+
+/* A view of the file, which has this value (NULL: none yet); or of what its own
+ * process has written to it. */
+static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
+                                     const struct kv_item *item)
+{
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct fs_writing *w = fs_writing_found(n, who.thread);
+    struct fs_handle *h = fs_handle_new(c, n);
+    if (item != NULL) {
+        fs_handle_pin(h, item);
+    }
+    if (w != NULL) {
+        fs_writing_join(w, h);
+    }
+    if ((c->flags & O_TRUNC) != 0 && h->writes) {
+        w = fs_writing_begin(h, &who);
+        if (item != NULL && item->value_size > w->had) {
+            w->had = item->value_size;
+        }
+        fs_writing_truncate(w, 0);
+    }
+    return h;
+}
+
+/* A process reads its own writes: publications on their way come first. True:
+ * the call waits. */
+static bool waits(struct fs_call *c, struct fs_node *n,
+                  void (*next)(struct fs_call *c))
+{
+    if (n->closing > 0) {
+        fs_call_wait(c, &n->waiters, next);
+        return true;
+    }
+    struct fs_writing *w = fs_writing_found(n, fs_asker_of(c->req).thread);
+    if (w == NULL || !w->publication.running) {
+        return false;
+    }
+    fs_call_wait(c, &w->waiters, next);
+    return true;
+}
+
+/* Whether the open itself needs room: to cut a value off is a change. */
+static bool has_room(const struct fs_call *c, const struct kv_item *item)
+{
+    struct kv_status status;
+    if (item != NULL &&
+        ((c->flags & O_TRUNC) == 0 || (c->flags & O_ACCMODE) == O_RDONLY ||
+         item->value_size == 0)) {
+        return true;
+    }
+    kv_status(c->fs->kv, &status);
+    return !status.no_space;
+}
+
+static int may_open(const struct fs *fs, const struct fs_node *n,
+                    const struct fs_asker *who, int flags)
+{
+    const int want = (flags & TO_EXECUTE) != 0
+                         ? X_OK
+                         : ((flags & O_ACCMODE) != O_WRONLY ? R_OK : 0) |
+                               (is_for_writing(flags) ? W_OK : 0);
+    return fs_may(fs, n, who, want) ? 0 : EACCES;
+}
+
+/* Judged by the attributes that hold now.  True: EACCES has been replied. */
+static bool is_refused(struct fs_call *c)
+{
+    const struct fs_asker who = fs_asker_of(c->req);
+    const int error = may_open(c->fs, c->node, &who, c->flags);
+    if (error != 0) {
+        fs_reply_errno(c, error);
+    }
+    return error != 0;
+}
+
+static void open_ask(struct fs_call *c);
+static void ask_for_value(struct fs_call *c, bool may_presume);
+
+/* What it was at its end; or, when that is compacted, what has the name now. */
+static void opened_gone(struct fs_call *c)
+{
+    struct kv_range_spec *range = &c->range.spec;
+    const struct kv_range_result *r = &c->range.result;
+    if (fs_call_status(c) == ST_COMPACTED && range->revision != 0) {
+        range->revision = 0;
+        range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
+        fs_call_ask(c, opened_gone);
+    } else if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+    } else if (r->items_count == 0) {
+        fs_reply_errno(c, ENOENT);
+    } else {
+        fs_reply_open(c, open_handle(c, c->node, &r->items[0]));
+    }
+}
+
+static void open_gone(struct fs_call *c)
+{
+    if (is_for_writing(c->flags) || !fs_call_was_there(c)) {
+        (void)fs_call_moved(c, open_ask);
+        return;
+    }
+    struct kv_range_spec *range = fs_call_range(c);
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(c->node));
+    range->keys.key = buf_bytes(&c->target.key);
+    range->revision = c->node->mod_revision;
+    range->serializable = true;
+    fs_call_ask(c, opened_gone);
+}
+
+static void opened(struct fs_call *c)
+{
+    struct fs_node *n = c->node;
+    const struct kv_range_result *r = &c->range.result;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    if (waits(c, n, open_ask) || is_refused(c)) {
+        return;
+    }
+    if (n->life == FS_NEW) {
+        fs_reply_open(c, open_handle(c, n, NULL));
+        return;
+    }
+    if (n->life == FS_GONE) {
+        open_gone(c);
+        return;
+    }
+    if (fs_call_moved(c, open_ask)) {
+        return;
+    }
+    if (r->items_count == 0) {
+        fs_reply_errno(c, ESTALE); /* the kernel walks again */
+        return;
+    }
+    if (r->presumed && r->items[0].value_size == 0) {
+        ask_for_value(c, false); /* nothing to cut off: no publication */
+        return;
+    }
+    if (!has_room(c, &r->items[0])) {
+        fs_reply_errno(c, ENOSPC);
+        return;
+    }
+    if (!fs_views_have_room(c->fs, r->items[0].value.size)) {
+        fs_reply_errno(c, ENOMEM);
+        return;
+    }
+    struct fs_handle *h = open_handle(c, n, &r->items[0]);
+    if (r->presumed) {
+        h->presumed_term = c->range.call.header.raft_term;
+        if (h->writing != NULL) {
+            h->writing->presumed_term = h->presumed_term;
+        }
+    }
+    fs_reply_open(c, h);
+}
+
+/* An open that cuts the value off is followed by its publication, which tells
+ * whether the file was there. */
+static void ask_for_value(struct fs_call *c, bool may_presume)
+{
+    struct kv_range_spec *range = fs_call_range(c);
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(c->node));
+    range->keys.key = buf_bytes(&c->target.key);
+    range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
+    /* A value that is cut off at once need not be fetched. */
+    range->keys_only = (c->flags & O_TRUNC) != 0 ||
+                       fs_goes_without_value(c->fs, c->node, c->flags);
+    range->may_presume = may_presume && !range->serializable;
+    fs_call_ask(c, opened);
+}
+
+static void open_ask(struct fs_call *c)
+{
+    struct fs_node *n = c->node;
+    if (waits(c, n, open_ask)) {
+        return;
+    }
+    if (n->life == FS_GONE) {
+        open_gone(c);
+        return;
+    }
+    /* A file that is being made here may have been published, and replaced, by
+     * a leader of whom this member knows nothing: a publication that finds it
+     * gone would not know whether that was before this open. */
+    ask_for_value(c, (c->flags & O_TRUNC) != 0 &&
+                         (c->flags & O_ACCMODE) != O_RDONLY &&
+                         n->life != FS_NEW);
+}
+
+/* /proc/self/fd/N, /dev/stdin: a new description that begins with what that one
+ * shows, also when the file has no name any more. */
+static void open_again(struct fs_call *c, const struct fs_handle *from)
+{
+    struct fs_handle *h = open_handle(c, c->node, NULL);
+    h->pinned = payload_hold(from->pinned);
+    h->before = from->before;
+    h->pinned_revision = from->pinned_revision;
+    fs_reply_open(c, h);
+}
+
+void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    const bool writes = is_for_writing(file->flags);
+    const struct fs_asker who = fs_asker_of(req);
+    const bool by_descriptor = fs_asks_by_descriptor(fs, who.thread);
+    struct fs_node *n = fs_node_of(fs, id);
+    const bool by_path = n != NULL && fs_is_by_path(fs, who.thread, n);
+    struct fs_call *c =
+        fs_call_begin(fs, req, writes ? FS_CALL_WRITES : FS_CALL_READS);
+    if (c == NULL) {
+        return;
+    }
+    if (n == NULL || n->directory || n->special != 0) {
+        fs_reply_errno(c, n == NULL             ? ESTALE
+                          : n->directory        ? EISDIR
+                          : S_ISLNK(n->special) ? ELOOP
+                                                : ENXIO);
+        return;
+    }
+    if (writes && !fs_is_writable(fs)) {
+        fs_reply_errno(c, EROFS);
+        return;
+    }
+    c->file = *file;
+    c->flags = file->flags;
+    c->by_path = by_path;
+    fs_call_hold_node(c, n);
+    const struct fs_handle *from = (file->flags & O_TRUNC) == 0 && !by_path &&
+                                           (n->life == FS_GONE || by_descriptor)
+                                       ? fs_handle_meant(fs, n, who.thread)
+                                       : NULL;
+    if (from != NULL) {
+        if (!is_refused(c)) {
+            open_again(c, from);
+        }
+    } else if (!fs_call_doubts_path(c)) {
+        open_ask(c);
+    }
+}
+
+/* --- creation --- */
+
+/* What the new file has from the beginning. */
+static struct fs_record record_of_new(const struct fs_call *c)
+{
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct fs_record record;
+    fs_attr_begin(c->fs, c->target.parent, &who, c->mode, &record);
+    if (fs_key_is_marker(buf_bytes(&c->target.key))) {
+        record.given = 0; /* it is the directory's */
+    }
+    if (!S_ISREG(c->mode)) {
+        record.kind = IFTODT(c->mode);
+        record.kind_sum =
+            S_ISLNK(c->mode) ? crc32c(0, buf_bytes(&c->other.key)) : 0;
+        record.device = (uint32_t)c->attr.st_rdev;
+    }
+    return record;
+}
+
+static struct fs_behind *left_here(const struct fs_call *c)
+{
+    return fs_behind_take(c->fs, buf_bytes(&c->target.key),
+                          fs_asker_of(c->req).thread);
+}
+
+static void create_exclusively(struct fs_call *c);
+
+static void created_exclusively(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    if (fs_call_status(c) == ST_LEASE_NOT_FOUND) {
+        fs_behind_end(c->kept);
+        create_exclusively(c);
+        return;
+    }
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    if (!c->txn.result.succeeded) {
+        fs_reply_errno(c, EEXIST);
+        return;
+    }
+    const struct kv_op_result *result = &c->txn.result.results[1];
+    must(result->range.items_count == 1); /* put by this very transaction */
+    const struct kv_item *item = &result->range.items[0];
+    fs_replay_overtake(fs, &c->target, item->mod_revision);
+    struct fs_node *n = fs_node_of_item(fs, item);
+    if (!c->opens) {
+        fs_reply_entry(c, n); /* MKNOD, SYMLINK */
+        return;
+    }
+    fs_reply_create(c, n, open_handle(c, n, item));
+}
+
+/* The key, provided that there is neither a file nor a directory.  A link's
+ * target is in c->other.key. */
+static void create_exclusively(struct fs_call *c)
+{
+    struct kv_txn_spec *txn = fs_call_txn(c);
+    const struct kv_keys key = fs_target_key(&c->target);
+    c->compares[txn->compares_count++] = (struct kv_compare){
+        .keys = key, .target = KV_COMPARE_CREATE, .number = 0};
+    if (c->target.kind == FS_TARGET_KEY) {
+        c->compares[txn->compares_count++] =
+            (struct kv_compare){.keys = fs_target_below(&c->target),
+                                .target = KV_COMPARE_CREATE,
+                                .number = 0};
+    }
+    const struct bytes target =
+        S_ISLNK(c->mode) ? buf_bytes(&c->other.key) : BYTES_NONE;
+    struct fs_record record = record_of_new(c);
+    record.number = fs_number_new(c->fs);
+    buf_clear(&c->data);
+    fs_record_write(&record, &c->data);
+    c->success[0] = (struct kv_op){.type = KV_OP_PUT,
+                                   .put = {.key = key.key,
+                                           .value = target,
+                                           .set_attrs = true,
+                                           .attrs = buf_bytes(&c->data)}};
+    c->success[1] = fs_op_key(key);
+    txn->success_count =
+        2 + fs_behind_give(c->kept, &c->success[0].put, &c->success[2]);
+    fs_call_ask_within(c, c->target.parent, created_exclusively);
+}
+
+/* A file in a directory that was removed meanwhile would bring it back: asks
+ * for it too. The answer's place; 0: it cannot go. */
+static size_t look_at_parent(struct fs_call *c, struct kv_txn_spec *txn)
+{
+    const struct fs_node *parent = c->target.parent;
+    if (parent == c->fs->root || fs_directory_is_virtual(c->fs, parent)) {
+        return 0;
+    }
+    buf_clear(&c->other.below);
+    buf_append(&c->other.below, fs_node_key(parent));
+    fs_path_end(fs_node_key(parent), &c->other.end);
+    c->success[txn->success_count] =
+        fs_op_group(buf_bytes(&c->other.below), buf_bytes(&c->other.end));
+    return txn->success_count++;
+}
+
+static bool parent_is_gone(const struct fs_call *c)
+{
+    return c->size > 0 && !c->target.parent->empty &&
+           c->txn.result.results[c->size].range.items_count == 0 &&
+           !fs_has_pending_below(c->fs, buf_bytes(&c->other.below));
+}
+
+/* What is there was looked at: open it, or create it. */
+static void create_looked(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    const struct fs_found found =
+        fs_target_found(&c->target, c->txn.result.results);
+    if (found.directory != NULL) {
+        fs_reply_errno(c, EISDIR);
+        return;
+    }
+    if (!has_room(c, found.file)) {
+        fs_reply_errno(c, ENOSPC);
+        return;
+    }
+    if (found.file != NULL && !fs_views_have_room(fs, found.file->value.size)) {
+        fs_reply_errno(c, ENOMEM);
+        return;
+    }
+    struct fs_node *n;
+    if (found.file != NULL && (c->flags & O_EXCL) != 0) {
+        fs_reply_errno(c, EEXIST);
+        return;
+    }
+    n = found.file != NULL ? fs_node_of_item(fs, found.file)
+                           : fs_node_find(fs, false, buf_bytes(&c->target.key));
+    if (n != NULL) {
+        const struct fs_asker who = fs_asker_of(c->req);
+        const int error =
+            n->special != 0 /* since the look-up: the kernel's affair */
+                ? ESTALE
+                : may_open(fs, n, &who, c->flags);
+        if (error != 0) {
+            (void)fs_node_hold(n);
+            fs_node_drop(fs, n); /* nobody may want it */
+            fs_reply_errno(c, error);
+            return;
+        }
+    } else {
+        if (parent_is_gone(c) || !fs_target_is_current(fs, &c->target)) {
+            fs_reply_errno(c, ESTALE); /* the kernel walks again */
+            return;
+        }
+        n = fs_node_create(fs, buf_bytes(&c->target.key));
+        n->record = record_of_new(c);
+        n->behind = left_here(c);
+        fs_replay_overtake(fs, &c->target, fs_call_revision(c) + 1);
+    }
+    struct fs_handle *h = open_handle(c, n, found.file);
+    if (n->life == FS_NEW) {
+        const struct fs_asker who = fs_asker_of(c->req);
+        fs_writing_begin(h, &who)->makes = true;
+    }
+    fs_reply_create(c, n, h);
+}
+
+static void create_look(struct fs_call *c)
+{
+    struct fs_node *n = fs_node_find(c->fs, false, buf_bytes(&c->target.key));
+    if (n != NULL && waits(c, n, create_look)) {
+        return;
+    }
+    struct kv_txn_spec *txn = fs_call_txn(c);
+    txn->success_count = fs_target_look(&c->target, c->success);
+    c->size = look_at_parent(c, txn);
+    c->success[0].range.keys_only = (c->flags & O_TRUNC) != 0;
+    /* Within the same system call the kernel has looked the name up, and was
+     * told that it is not there, which was confirmed (fs/ops/lookup.c): what is
+     * applied here is at least as new. */
+    c->success[0].range.serializable = true;
+    fs_call_ask(c, create_looked);
+}
+
+/* What CREATE, MKNOD and SYMLINK begin with; NULL: answered. */
+static struct fs_call *create_begin(fuse_req_t req, fuse_ino_t parent,
+                                    const char *name)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_WRITES);
+    if (c == NULL) {
+        return NULL;
+    }
+    int error = fs_target_resolve(c, &c->target, parent, name);
+    const struct fs_asker who = fs_asker_of(req);
+    if (error == 0 && c->target.kind == FS_TARGET_DIRECTORY) {
+        error = EISDIR;
+    } else if (error == 0 && c->target.parent->life == FS_GONE) {
+        error = ESTALE;
+    } else if (error == 0 &&
+               (!fs_may(fs, c->target.parent, &who, W_OK | X_OK) ||
+                !fs_users_may(
+                    &who, AUTH_WRITE,
+                    &(struct kv_keys){.key = buf_bytes(&c->target.key)}))) {
+        error = EACCES;
+    } else if (error == 0 && !fs_is_writable(fs)) {
+        error = EROFS;
+    }
+    if (error != 0) {
+        fs_reply_errno(c, error);
+        return NULL;
+    }
+    fs_call_locks(c, c->target.parent);
+    return c;
+}
+
+static bool is_pending_here(struct fs_call *c)
+{
+    const struct fs_node *n =
+        fs_node_find(c->fs, false, buf_bytes(&c->target.key));
+    return n != NULL && n->life == FS_NEW;
+}
+
+void fs_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
+               struct fuse_file_info *file)
+{
+    struct fs_call *c = create_begin(req, parent, name);
+    if (c == NULL) {
+        return;
+    }
+    c->mode = mode;
+    c->opens = true;
+    c->file = *file;
+    c->flags = file->flags;
+    if ((c->flags & O_EXCL) == 0) {
+        create_look(c);
+        return;
+    }
+    if (is_pending_here(c)) {
+        fs_reply_errno(c, EEXIST);
+        return;
+    }
+    if (fs_key_is_marker(buf_bytes(&c->target.key))) {
+        /* Without a value this key is a directory's marker, not a file. */
+        create_look(c);
+        return;
+    }
+    fs_call_keep(c, left_here(c), fs_behind_free);
+    create_exclusively(c);
+}
+
+/* A name that is not opened: committed when this returns. */
+static void make_node(struct fs_call *c, mode_t mode)
+{
+    if (is_pending_here(c)) {
+        fs_reply_errno(c, EEXIST);
+        return;
+    }
+    if (fs_key_is_marker(buf_bytes(&c->target.key))) {
+        fs_reply_errno(c, EINVAL);
+        return;
+    }
+    if (c->fs->plain && !S_ISREG(mode)) {
+        fs_reply_errno(c, EPERM); /* others would see an ordinary file */
+        return;
+    }
+    c->mode = mode;
+    fs_call_keep(c, left_here(c), fs_behind_free);
+    create_exclusively(c);
+}
+
+void fs_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
+              dev_t device)
+{
+    const mode_t type = mode & S_IFMT;
+    struct fs_call *c = create_begin(req, parent, name);
+    if (c == NULL) {
+        return;
+    }
+    if (type != 0 && type != S_IFREG && type != S_IFIFO && type != S_IFSOCK &&
+        type != S_IFCHR && type != S_IFBLK) {
+        fs_reply_errno(c, EINVAL);
+        return;
+    }
+    c->attr.st_rdev = type == S_IFCHR || type == S_IFBLK ? device : 0;
+    make_node(c, mode);
+}
+
+void fs_symlink(fuse_req_t req, const char *to, fuse_ino_t parent,
+                const char *name)
+{
+    const struct bytes target = bytes_of(to);
+    struct fs_call *c = create_begin(req, parent, name);
+    if (c == NULL) {
+        return;
+    }
+    if (target.size == 0 || target.size > FS_LINK_MAX) {
+        fs_reply_errno(c, target.size == 0 ? ENOENT : ENAMETOOLONG);
+        return;
+    }
+    buf_clear(&c->other.key);
+    buf_append(&c->other.key, target);
+    c->attr.st_rdev = 0;
+    make_node(c, S_IFLNK | 0777);
+}

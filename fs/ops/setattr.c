@@ -1,0 +1,528 @@
+/* SETATTR.
+ *
+ * The size is the file's contents: through a handle it edits the draft, by path
+ * it is a publication of its own.  Mode, owner and times go out with what the
+ * same process has written and not published, else as a revision of their own.
+ * A directory's are kept with its marker.
+ */
+
+#include <errno.h>
+#include <unistd.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/target.h"
+#include "fs/file/handle.h"
+#include "fs/ops/getattr.h"
+#include "fs/ops/handlers.h"
+#include "fs/ops/lease.h"
+#include "lib/base/must.h"
+
+#define TIMES_NOW (FUSE_SET_ATTR_ATIME_NOW | FUSE_SET_ATTR_MTIME_NOW)
+#define TIMES                                                                  \
+    (FUSE_SET_ATTR_ATIME | FUSE_SET_ATTR_MTIME | FUSE_SET_ATTR_CTIME |         \
+     TIMES_NOW)
+#define OWNERSHIP (FUSE_SET_ATTR_MODE | FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)
+
+static void finish(struct fs_call *c)
+{
+    struct stat attr;
+    if (c->handle != NULL) {
+        fs_attr_of_handle(c->handle, &attr);
+        fs_reply_own_attr(c, &attr);
+        return;
+    }
+    fs_getattr_again(c);
+}
+
+/* --- through a handle --- */
+
+static void truncate_handle(struct fs_call *c)
+{
+    struct fs_handle *h = c->handle;
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct fs_writing *w = fs_writing_of(h, who.thread);
+    if (w != NULL && w->publication.running) {
+        fs_call_wait(c, &w->waiters, truncate_handle);
+        return;
+    }
+    w = fs_writing_begin(h, &who);
+    if (w->before.size > 0 && c->size > 0) {
+        fs_handle_fetch(c, h, truncate_handle);
+        return;
+    }
+    fs_writing_truncate(w, c->size);
+    finish(c);
+}
+
+/* --- by path --- */
+
+static void truncated(struct fs_call *c)
+{
+    if (c->outcome != ST_OK) {
+        fs_reply_status(c, c->outcome);
+        return;
+    }
+    struct stat attr;
+    fs_attr_of(c->fs, c->node, &attr);
+    fs_reply_attr(c, &attr);
+}
+
+static void truncate_path(struct fs_call *c);
+
+/* True: EACCES has been replied. */
+static bool may_not_write(struct fs_call *c)
+{
+    const struct fs_asker who = fs_asker_of(c->req);
+    const bool may = fs_may(c->fs, c->node, &who, W_OK);
+    if (!may) {
+        fs_reply_errno(c, EACCES);
+    }
+    return !may;
+}
+
+static void truncate_got(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    const struct kv_range_result *r = &c->range.result;
+    struct fs_node *n = c->node;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    const struct kv_item *item = r->items_count > 0 ? &r->items[0] : NULL;
+    if (fs_call_moved(c, truncate_path)) {
+        return;
+    }
+    if (fs_writing_found(n, fs_asker_of(c->req).thread) != NULL) {
+        truncate_path(c); /* begun meanwhile */
+        return;
+    }
+    if (may_not_write(c)) {
+        return;
+    }
+    if (item != NULL && item->value_size == c->size) {
+        finish(c);
+        return;
+    }
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct fs_handle *h = fs_handle_inner(fs, n);
+    h->writes = true;
+    h->privileged = who.uid == 0;
+    if (item != NULL) {
+        fs_handle_pin(h, item);
+    }
+    struct fs_writing *w = fs_writing_begin(h, &who);
+    fs_writing_truncate(w, c->size);
+    fs_call_wait(c, &w->waiters, truncated);
+    fs_handle_release(h); /* publishes, and then frees it */
+}
+
+static void truncate_fetched(struct fs_call *c)
+{
+    c->handle = NULL; /* it was asked by path */
+    truncate_path(c);
+}
+
+static void truncate_path(struct fs_call *c)
+{
+    struct fs_node *n = c->node;
+    if (n->closing > 0) {
+        fs_call_wait(c, &n->waiters, truncate_path);
+        return;
+    }
+    struct fs_writing *w = fs_writing_found(n, fs_asker_of(c->req).thread);
+    if (w != NULL && w->publication.running) {
+        fs_call_wait(c, &w->waiters, truncate_path);
+        return;
+    }
+    if (w != NULL) {
+        if (may_not_write(c)) {
+            return;
+        }
+        if (w->before.size > 0 && c->size > 0) {
+            fs_handle_fetch(
+                c, container_of(w->views.next, struct fs_handle, shown),
+                truncate_fetched);
+            return;
+        }
+        fs_writing_truncate(w, c->size); /* goes out with the rest */
+        finish(c);
+        return;
+    }
+    if (n->life == FS_GONE) {
+        fs_reply_errno(c, ESTALE);
+        return;
+    }
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(n));
+    struct kv_range_spec *range = fs_call_range(c);
+    range->keys.key = buf_bytes(&c->target.key);
+    fs_call_ask(c, truncate_got);
+}
+
+/* --- what a change of the attributes asks for --- */
+
+/* `touch`: the time of the commit, by which all files are compared. */
+static bool sets_both_to_now(const struct fs_call *c)
+{
+    return (c->flags & TIMES_NOW) == TIMES_NOW;
+}
+
+/* A directory's own time is when its entries changed last. */
+static bool ends_times(const struct fs_call *c)
+{
+    return sets_both_to_now(c) && !c->node->directory;
+}
+
+/* What the call gives the file or directory, which is `now`. */
+static struct fs_record given_by(const struct fs_call *c,
+                                 const struct stat *now)
+{
+    const int to_set = c->flags;
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct fs_record r = {
+        .mode = now->st_mode & 07777,
+        .uid = c->attr.st_uid,
+        .gid = c->attr.st_gid,
+        .mtime_ns = fs_ns_of(now->st_mtim),
+        .atime_ns = fs_ns_of(now->st_atim),
+        .sum = c->node->sum,
+    };
+    r.given = ((to_set & FUSE_SET_ATTR_MODE) != 0 ? FS_GIVEN_MODE : 0) |
+              ((to_set & FUSE_SET_ATTR_UID) != 0 ? FS_GIVEN_UID : 0) |
+              ((to_set & FUSE_SET_ATTR_GID) != 0 ? FS_GIVEN_GID : 0);
+    if ((to_set & FUSE_SET_ATTR_MODE) != 0) {
+        const bool inherits = who.uid == 0 || fs_is_in_group(&who, now->st_gid);
+        r.mode = c->attr.st_mode & (inherits ? 07777 : 05777);
+    } else if ((to_set & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)) != 0 &&
+               !S_ISDIR(now->st_mode) &&
+               fs_mode_unprivileged(r.mode) != r.mode) {
+        r.mode = fs_mode_unprivileged(r.mode);
+        r.given |= FS_GIVEN_MODE;
+    }
+    if ((to_set & TIMES) != 0 && !ends_times(c)) {
+        const int64_t now_ns = fs_wall_ns(c->fs);
+        r.given |= FS_GIVEN_TIMES;
+        r.mtime_ns = (to_set & FUSE_SET_ATTR_MTIME_NOW) != 0 ? now_ns
+                     : (to_set & FUSE_SET_ATTR_MTIME) != 0
+                         ? fs_ns_of(c->attr.st_mtim)
+                         : r.mtime_ns;
+        r.atime_ns = (to_set & FUSE_SET_ATTR_ATIME_NOW) != 0 ? now_ns
+                     : (to_set & FUSE_SET_ATTR_ATIME) != 0
+                         ? fs_ns_of(c->attr.st_atim)
+                         : r.atime_ns;
+    }
+    return r;
+}
+
+/* 0, or the errno: the rules of any local disk. */
+static int may_set(const struct fs_call *c, const struct stat *now)
+{
+    const int to_set = c->flags;
+    const struct fs_asker who = fs_asker_of(c->req);
+    const bool owner = who.uid == 0 || who.uid == now->st_uid;
+    const bool gives_away =
+        (to_set & FUSE_SET_ATTR_UID) != 0 && c->attr.st_uid != now->st_uid;
+    const bool regroups =
+        (to_set & FUSE_SET_ATTR_GID) != 0 && c->attr.st_gid != now->st_gid;
+    if (((to_set & OWNERSHIP) != 0 && !owner) || (gives_away && who.uid != 0) ||
+        (regroups && who.uid != 0 && !fs_is_in_group(&who, c->attr.st_gid))) {
+        return EPERM;
+    }
+    if ((to_set & TIMES) != 0 && !owner) {
+        return !sets_both_to_now(c)                  ? EPERM
+               : !fs_may(c->fs, c->node, &who, W_OK) ? EACCES
+                                                     : 0;
+    }
+    return 0;
+}
+
+/* --- a change of its own: one revision, without a value --- */
+
+static void change(struct fs_call *c);
+static void change_directory(struct fs_call *c);
+
+static void changed(struct fs_call *c)
+{
+    struct stat attr;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+    } else if (c->txn.result.succeeded) {
+        fs_attr_of(c->fs, c->node, &attr);
+        fs_reply_attr(c, &attr);
+    } else if (c->node->directory) {
+        change_directory(c); /* somebody was faster */
+    } else {
+        change(c);
+    }
+}
+
+/* What is given takes its place; `touch` ends what times there were. */
+static void give(const struct fs_call *c, struct fs_record *to,
+                 const struct fs_record *given)
+{
+    fs_record_give(to, given);
+    if (ends_times(c)) {
+        to->given &= ~(uint32_t)FS_GIVEN_TIMES;
+    }
+}
+
+/* Whether it says so already. */
+static bool says(const struct fs_record *r, const struct fs_record *given)
+{
+    struct fs_record more = *r;
+    fs_record_give(&more, given);
+    return more.given == r->given && more.mode == r->mode &&
+           more.uid == r->uid && more.gid == r->gid &&
+           more.mtime_ns == r->mtime_ns && more.atime_ns == r->atime_ns;
+}
+
+static void commit(struct fs_call *c, const struct fs_record *given)
+{
+    const struct fs_node *n = c->node;
+    struct fs_record r = n->record;
+    const bool changes = !says(&r, given) || sets_both_to_now(c);
+    /* The bytes are as old as they were. */
+    r.mtime_ns = given->mtime_ns;
+    r.atime_ns = given->atime_ns;
+    r.sum = n->sum;
+    r.given |= FS_GIVEN_TIMES;
+    give(c, &r, given);
+    buf_clear(&c->data);
+    fs_record_write(&r, &c->data);
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(n));
+    const struct kv_keys key = {.key = buf_bytes(&c->target.key)};
+    struct kv_txn_spec *txn = fs_call_txn(c);
+    c->compares[0] = (struct kv_compare){
+        .keys = key, .target = KV_COMPARE_MOD, .number = n->mod_revision};
+    txn->compares_count = 1;
+    c->success[0] =
+        !changes ? fs_op_key(key) /* it is as it was asked for: confirmed */
+                 : fs_op_attrs(key.key, true, buf_bytes(&c->data));
+    txn->success_count = 1;
+    c->failure[0] = fs_op_key(key);
+    txn->failure_count = 1;
+    fs_call_ask(c, changed);
+}
+
+static void touched(struct fs_call *c)
+{
+    if (c->node->lease != 0) {
+        finish(c); /* it is renewed */
+    } else {
+        change(c);
+    }
+}
+
+/* What has no name any more is its holders' alone.  By path the kernel is to
+ * walk again. */
+static void change_gone(struct fs_call *c)
+{
+    struct fs_node *n = c->node;
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct stat attr;
+    fs_attr_for(c->fs, n, &who, &attr);
+    const int error = c->by_path || n->lost ? ESTALE : may_set(c, &attr);
+    if (error != 0) {
+        fs_reply_errno(c, error);
+        return;
+    }
+    const struct fs_record given = given_by(c, &attr);
+    give(c, &n->record, &given);
+    const struct fs_handle *h = fs_handle_meant(c->fs, n, who.thread);
+    if (h != NULL) {
+        fs_attr_of_handle(h, &attr);
+    } else {
+        fs_attr_of(c->fs, n, &attr);
+    }
+    fs_reply_own_attr(c, &attr);
+}
+
+/* Those of an open file go out with what was written to it. */
+static void change(struct fs_call *c)
+{
+    struct fs_node *n = c->node;
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct fs_writing *w = fs_writing_found(n, who.thread);
+    struct stat now;
+    if (n->closing > 0) {
+        fs_call_wait(c, &n->waiters, change);
+        return;
+    }
+    w = w == NULL && n->life == FS_NEW ? fs_writing_making(n) : w;
+    if (w != NULL && w->publication.running) {
+        fs_call_wait(c, &w->waiters, change);
+        return;
+    }
+    if (n->life == FS_GONE) {
+        change_gone(c);
+        return;
+    }
+    fs_attr_for(c->fs, n, &who, &now);
+    const int error = may_set(c, &now);
+    if (error != 0) {
+        fs_reply_errno(c, error);
+        return;
+    }
+    const struct fs_record given = given_by(c, &now);
+    if (fs_key_is_marker(fs_node_key(n))) {
+        finish(c); /* the record is the directory's */
+    } else if (n->life != FS_THERE) {
+        give(c, &n->record, &given);
+        finish(c);
+    } else if (w != NULL && fs_writing_is_dirty(w)) {
+        give(c, &w->given, &given);
+        finish(c);
+    } else if (sets_both_to_now(c) && n->lease != 0) {
+        fs_lease_touch(c, touched);
+    } else {
+        commit(c, &given);
+    }
+}
+
+/* --- directories: the record of the marker, which is made for it --- */
+
+static void directory_asked(struct fs_call *c)
+{
+    struct fs_node *n = c->node;
+    const struct kv_op_result *results = c->txn.result.results;
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct stat now;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    if (n->life == FS_GONE) {
+        change_gone(c);
+        return;
+    }
+    if (!bytes_equal(fs_node_key(n), buf_bytes(&c->target.key))) {
+        change_directory(c); /* it was renamed meanwhile */
+        return;
+    }
+    fs_attr_for(c->fs, n, &who, &now);
+    const int error = may_set(c, &now);
+    const struct fs_record given = given_by(c, &now);
+    struct fs_record r = n->record;
+    if (error != 0 || says(&r, &given)) {
+        if (error != 0) {
+            fs_reply_errno(c, error);
+        } else {
+            fs_reply_attr(c, &now);
+        }
+        return;
+    }
+    const bool marked = results[0].range.items_count > 0;
+    const int64_t revision =
+        marked ? results[0].range.items[0].mod_revision : 0;
+    give(c, &r, &given);
+    fs_attr_changes(c->fs, n, &r);
+    buf_clear(&c->data);
+    fs_record_write(&r, &c->data);
+    const struct kv_keys key = {.key = buf_bytes(&c->target.key)};
+    struct kv_txn_spec *txn = fs_call_txn(c);
+    c->compares[0] = (struct kv_compare){
+        .keys = key, .target = KV_COMPARE_MOD, .number = revision};
+    txn->compares_count = 1;
+    c->success[0] = fs_op_attrs(key.key, marked, buf_bytes(&c->data));
+    txn->success_count = 1;
+    c->failure[0] = fs_op_key(key);
+    txn->failure_count = 1;
+    fs_call_ask_within(c, n, changed);
+}
+
+static void change_directory(struct fs_call *c)
+{
+    struct fs_node *n = c->node;
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(n));
+    struct kv_txn_spec *txn = fs_call_txn(c);
+    c->success[0] =
+        fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.key)});
+    txn->success_count = 1;
+    fs_call_ask(c, directory_asked);
+}
+
+/* --- touching what is new --- */
+
+static void published(struct fs_call *c)
+{
+    if (c->outcome != ST_OK) {
+        fs_reply_status(c, c->outcome);
+        return;
+    }
+    finish(c);
+}
+
+/* `touch` on a new file: created and nothing else, so now is the time. */
+static bool publishes_creation(struct fs_call *c)
+{
+    if ((c->flags & TIMES_NOW) == 0 || c->node->life != FS_NEW) {
+        return false;
+    }
+    struct fs_writing *w = fs_writing_making(c->node);
+    if (w == NULL || fs_draft_is_dirty(&w->draft)) {
+        return false;
+    }
+    fs_call_wait(c, &w->waiters, published);
+    if (!w->publication.running) {
+        fs_publish(w, FS_PUBLISH_SYNC);
+    }
+    return true;
+}
+
+void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
+                struct fuse_file_info *file)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_node *n = fs_node_of(fs, id);
+    const bool by_path =
+        n != NULL && fs_is_by_path(fs, fs_asker_of(req).thread, n);
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_WRITES);
+    if (c == NULL) {
+        return;
+    }
+    if (n == NULL) {
+        fs_reply_errno(c, ESTALE);
+        return;
+    }
+    fs_call_hold_node(c, n);
+    c->by_path = by_path;
+    c->attr = *attr;
+    c->flags = to_set;
+    const bool sizes = (to_set & FUSE_SET_ATTR_SIZE) != 0;
+    int error = 0;
+    if (sizes && n->directory) {
+        error = EISDIR;
+    } else if (sizes && (n->special != 0 || attr->st_size < 0)) {
+        error = EINVAL;
+    } else if (sizes && (uint64_t)attr->st_size >
+                            fs_value_size_max(fs, fs_node_key(n))) {
+        error = EFBIG;
+    } else if (!fs_is_writable(fs)) {
+        error = EROFS;
+    }
+    if (error != 0) {
+        fs_reply_errno(c, error);
+    } else if (n->directory && fs_directory_is_virtual(fs, n)) {
+        finish(c); /* no key stands for it */
+    } else if (n->directory) {
+        fs_call_locks(c, n);
+        change_directory(c);
+    } else if (sizes) {
+        c->size = (size_t)attr->st_size;
+        fs_call_locks(c, n); /* the kernel keeps the inode's lock */
+        if (file != NULL) {
+            c->handle = fs_handle_of(fs, file);
+            truncate_handle(c);
+        } else if (!fs_call_doubts_path(c)) {
+            truncate_path(c);
+        }
+    } else if (!publishes_creation(c)) {
+        fs_call_locks(c, n);
+        if (!by_path || !fs_call_doubts_path(c)) {
+            change(c);
+        }
+    }
+}

@@ -1,0 +1,17 @@
+/* `user.*` attributes that programs give files. */
+#ifndef FS_OPS_USER_XATTR_H
+#define FS_OPS_USER_XATTR_H
+
+#include "fs/core/attr.h"
+#include "fs/core/xattr_codec.h"
+
+/* Whether what stands for it can have any. */
+bool fs_has_xattrs(const struct fs *fs, const struct fs_node *n);
+/* Appends those that the file has for who asks. */
+void fs_xattrs_shown(const struct fs_node *n, const struct fs_asker *who,
+                     struct buf *to);
+/* Answers SETXATTR and REMOVEXATTR. */
+void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
+                     int flags);
+
+#endif

@@ -1,0 +1,338 @@
+/* Extended attributes: what is known of a key beside its value, read-only, and
+ * what programs have given files (user_xattr.c changes those); those that
+ * change a file's lease are in lease.c.
+ *
+ * Tools that copy files try to set what they have read: that is accepted and
+ * ignored.  Security and ACL attributes are "not supported" rather than absent,
+ * which is what makes cp go on.
+ */
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "fs/core/path.h"
+#include "fs/core/target.h"
+#include "fs/lock/lock.h"
+#include "fs/ops/getattr.h"
+#include "fs/ops/handlers.h"
+#include "fs/ops/lease.h"
+#include "fs/ops/user_xattr.h"
+#include "lib/base/must.h"
+
+#define OURS "user.keelfs."
+
+enum attribute {
+    KEY,
+    CREATE_REVISION,
+    MOD_REVISION,
+    VERSION,
+    LEASE,
+    REVISION,
+    COMPACT_REVISION,
+    CLUSTER_ID,
+    MEMBER_ID,
+    LEADER,
+    RAFT_TERM,
+    ATTRIBUTES_COUNT
+};
+#define ALL (-1) /* their names */
+/* One that somebody has given the file; c->kept: its name. */
+#define GIVEN     (-2)
+#define NAMES_MAX 65536 /* bytes of names that the kernel passes on */
+
+static const char *const names[ATTRIBUTES_COUNT] = {
+    [KEY] = OURS "key",
+    [CREATE_REVISION] = OURS "create_revision",
+    [MOD_REVISION] = OURS "mod_revision",
+    [VERSION] = OURS "version",
+    [LEASE] = OURS "lease",
+    [REVISION] = OURS "revision",
+    [COMPACT_REVISION] = OURS "compact_revision",
+    [CLUSTER_ID] = OURS "cluster_id",
+    [MEMBER_ID] = OURS "member_id",
+    [LEADER] = OURS "leader",
+    [RAFT_TERM] = OURS "raft_term",
+};
+
+static int attribute_of(const char *name)
+{
+    for (int i = 0; i < ATTRIBUTES_COUNT; i++) {
+        if (strcmp(name, names[i]) == 0) {
+            return i;
+        }
+    }
+    return -1;
+}
+
+/* Whether a node of this kind has it at all. */
+static bool has(const struct fs *fs, const struct fs_node *n, int attribute)
+{
+    if (attribute == KEY) {
+        return !n->directory || !fs_directory_is_virtual(fs, n);
+    }
+    return attribute <= LEASE ? !n->directory : n == fs->root;
+}
+
+/* Whether programs may give it to files. */
+static bool is_theirs(const char *name)
+{
+    return strncmp(name, "user.", 5) == 0 && name[5] != 0 &&
+           strncmp(name, OURS, sizeof OURS - 1) != 0;
+}
+
+/* The errno for one that no file has. */
+static int absence_of(const char *name)
+{
+    return strncmp(name, "user.", 5) != 0 ? EOPNOTSUPP
+           : name[5] == 0                 ? EINVAL
+                                          : ENODATA;
+}
+
+/* --- reading --- */
+
+/* Appends the value; false when this file has none. */
+static bool add_value(const struct fs_call *c, int attribute,
+                      const struct kv_item *item, struct buf *to)
+{
+    struct kv_status status;
+    char text[32];
+    kv_status(c->fs->kv, &status);
+    const struct {
+        int64_t number;
+        bool hex;
+    } values[ATTRIBUTES_COUNT] = {
+        [CREATE_REVISION] = {item != NULL ? item->create_revision : 0, false},
+        [MOD_REVISION] = {item != NULL ? item->mod_revision : 0, false},
+        [VERSION] = {item != NULL ? item->version : 0, false},
+        [LEASE] = {item != NULL ? item->lease : 0, true},
+        [REVISION] = {status.header.revision, false},
+        [COMPACT_REVISION] = {status.compact_revision, false},
+        [CLUSTER_ID] = {(int64_t)status.header.cluster_id, true},
+        [MEMBER_ID] = {(int64_t)status.header.member_id, true},
+        [LEADER] = {(int64_t)status.leader, true},
+        [RAFT_TERM] = {(int64_t)status.header.raft_term, false},
+    };
+    if (attribute == KEY) {
+        buf_append(to, fs_node_key(c->node));
+        return true;
+    }
+    if (attribute == LEASE && (item == NULL || item->lease == 0)) {
+        return false;
+    }
+    (void)snprintf(text, sizeof text,
+                   values[attribute].hex ? "%" PRIx64 : "%" PRId64,
+                   values[attribute].number);
+    buf_append(to, bytes_of(text));
+    return true;
+}
+
+void fs_xattr_reply(struct fs_call *c)
+{
+    if (c->size == 0) {
+        fs_reply_xattr(c, c->data.size);
+    } else if (c->data.size > c->size) {
+        fs_reply_errno(c, ERANGE);
+    } else {
+        fs_reply_bytes(c, buf_bytes(&c->data));
+    }
+}
+
+static void ask(struct fs_call *c);
+
+static void answer_given(struct fs_call *c)
+{
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct buf set = {.size = 0};
+    struct fs_xattr x;
+    fs_xattrs_shown(c->node, &who, &set);
+    const int error = !fs_may(c->fs, c->node, &who, R_OK) ? EACCES
+                      : !fs_xattrs_find(buf_bytes(&set), bytes_of(c->kept), &x)
+                          ? ENODATA
+                          : 0;
+    if (error == 0) {
+        buf_append(&c->data, x.value);
+    }
+    buf_fini(&set);
+    if (error != 0) {
+        fs_reply_errno(c, error);
+    } else {
+        fs_xattr_reply(c);
+    }
+}
+
+static void answer_names(struct fs_call *c, const struct kv_item *item)
+{
+    const struct fs_asker who = fs_asker_of(c->req);
+    struct buf set = {.size = 0};
+    if (fs_has_xattrs(c->fs, c->node)) {
+        fs_xattrs_shown(c->node, &who, &set);
+    }
+    fs_xattrs_names(buf_bytes(&set), &c->data);
+    buf_fini(&set);
+    for (int i = 0; i < ATTRIBUTES_COUNT; i++) {
+        struct buf value = {.size = 0};
+        const struct bytes name = bytes_of(names[i]);
+        if (!c->fs->options.xattrs_hidden && has(c->fs, c->node, i) &&
+            c->data.size + name.size < NAMES_MAX &&
+            add_value(c, i, item, &value)) {
+            buf_append(&c->data, name);
+            buf_append_byte(&c->data, 0);
+        }
+        buf_fini(&value);
+    }
+    fs_xattr_reply(c);
+}
+
+static void answer(struct fs_call *c, const struct kv_item *item)
+{
+    buf_clear(&c->data);
+    if (c->flags == ALL) {
+        answer_names(c, item);
+    } else if (c->flags == GIVEN) {
+        answer_given(c);
+    } else if (add_value(c, c->flags, item, &c->data)) {
+        fs_xattr_reply(c);
+    } else {
+        fs_reply_errno(c, ENODATA);
+    }
+}
+
+static void got(struct fs_call *c)
+{
+    const struct kv_range_result *r = &c->range.result;
+    const struct fs_node *n = c->node;
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+        return;
+    }
+    const struct kv_item *item = r->items_count > 0 ? &r->items[0] : NULL;
+    if (n != c->fs->root && fs_call_moved(c, ask)) {
+        return;
+    }
+    answer(c, n->directory ? NULL : item);
+}
+
+/* flags: the attribute, ALL or GIVEN. */
+static void ask(struct fs_call *c)
+{
+    const struct fs_node *n = c->node;
+    const bool serializable = c->fs->options.consistency == FS_SERIALIZABLE;
+    if (n->directory && fs_directory_is_virtual(c->fs, n)) {
+        answer(c, NULL);
+        return;
+    }
+    struct kv_range_spec *range = fs_call_range(c);
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(n));
+    const struct bytes key = buf_bytes(&c->target.key);
+    if (n->directory) {
+        fs_path_end(key, &c->target.end);
+        *range = fs_op_group(key, buf_bytes(&c->target.end)).range;
+    } else {
+        *range = fs_op_key((struct kv_keys){.key = key}).range;
+    }
+    range->serializable = serializable;
+    fs_call_ask(c, got);
+}
+
+static void begin(fuse_req_t req, fuse_ino_t id, int attribute,
+                  const char *name, size_t size)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_node *n = fs_node_of(fs, id);
+    const bool by_path =
+        n != NULL && fs_is_by_path(fs, fs_asker_of(req).thread, n);
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    if (c == NULL) {
+        return;
+    }
+    const bool gone = n != NULL && n->life == FS_GONE;
+    if (n == NULL || (gone && (attribute >= 0 || by_path || n->lost))) {
+        fs_reply_errno(c, ESTALE);
+        return;
+    }
+    if (attribute == GIVEN ? !fs_has_xattrs(fs, n)
+                           : attribute >= 0 && !has(fs, n, attribute)) {
+        fs_reply_errno(c, ENODATA);
+        return;
+    }
+    c->flags = attribute;
+    c->size = size;
+    if (name != NULL) {
+        char *copy = xmalloc(strlen(name) + 1);
+        (void)stpcpy(copy, name);
+        fs_call_keep(c, copy, free);
+    }
+    fs_call_hold_node(c, n);
+    if (gone) {
+        answer(c, NULL); /* what it had at its end */
+    } else {
+        ask(c);
+    }
+}
+
+void fs_getxattr(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
+{
+    const int attribute = attribute_of(name);
+    if (fs_lease_attribute_of(name) != FS_LEASE_NO_ATTRIBUTE) {
+        fs_lease_get(req, id, name, size);
+    } else if (strcmp(name, FS_LOCK_TOKEN_NAME) == 0) {
+        fs_lock_token(req, id, size);
+    } else if (attribute >= 0) {
+        begin(req, id, attribute, NULL, size);
+    } else if (is_theirs(name)) {
+        begin(req, id, GIVEN, name, size);
+    } else {
+        (void)fuse_reply_err(req, absence_of(name)); /* or aborted */
+    }
+}
+
+void fs_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
+{
+    const struct fs_node *n = fs_node_of(fuse_req_userdata(req), id);
+    /* The kernel lets nobody read those of links and the like. */
+    if (n == NULL || n->special == 0) {
+        begin(req, id, ALL, NULL, size);
+    } else if (size == 0) {
+        (void)fuse_reply_xattr(req, 0); /* or aborted */
+    } else {
+        (void)fuse_reply_buf(req, NULL, 0); /* or aborted */
+    }
+}
+
+/* --- writing --- */
+
+void fs_setxattr(fuse_req_t req, fuse_ino_t id, const char *name,
+                 const char *value, size_t size, int flags)
+{
+    const struct bytes given = {(const uint8_t *)value, size};
+    if (fs_lease_attribute_of(name) != FS_LEASE_NO_ATTRIBUTE) {
+        fs_lease_set(req, id, name, given);
+    } else if (is_theirs(name)) {
+        const struct fs_xattr x = {.name = bytes_of(name), .value = given};
+        fs_xattr_change(req, id, &x, flags);
+    } else {
+        const int error = absence_of(name);
+        (void)fuse_reply_err(req, attribute_of(name) >= 0 ? 0
+                                  : error == ENODATA      ? EOPNOTSUPP
+                                                          : error);
+    }
+}
+
+void fs_removexattr(fuse_req_t req, fuse_ino_t id, const char *name)
+{
+    if (fs_lease_attribute_of(name) != FS_LEASE_NO_ATTRIBUTE) {
+        fs_lease_set(req, id, name, bytes_of("0"));
+    } else if (is_theirs(name)) {
+        const struct fs_xattr x = {.name = bytes_of(name), .removed = true};
+        fs_xattr_change(req, id, &x, 0);
+    } else {
+        /* or aborted */
+        (void)fuse_reply_err(req,
+                             attribute_of(name) >= 0 ? 0 : absence_of(name));
+    }
+}

@@ -1,0 +1,205 @@
+/* Which system calls write, and which open what they name: what
+ * proc_pid_syscall(5) shows, judged. */
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "fs/core/internal.h"
+
+#define ARGUMENTS_MAX 6
+
+struct call {
+    long number;
+    unsigned long arguments[ARGUMENTS_MAX];
+    unsigned long stack;
+};
+
+/* False: it cannot be seen; the thread runs, or is in none. */
+static bool read_call(const char *text, struct call *ret)
+{
+    char *end;
+    ret->number = strtol(text, &end, 10);
+    for (size_t i = 0; i <= ARGUMENTS_MAX; i++) {
+        const char *at = end;
+        const unsigned long value = strtoul(at, &end, 16);
+        if (end == at) {
+            return false;
+        }
+        if (i < ARGUMENTS_MAX) {
+            ret->arguments[i] = value;
+        } else {
+            ret->stack = value;
+        }
+    }
+    return true;
+}
+
+static bool is_in(long number, const long *list, size_t count)
+{
+    size_t i = 0;
+    while (i < count && list[i] != number) {
+        i++;
+    }
+    return i < count;
+}
+
+static bool opens_for_writing(unsigned long flags)
+{
+    return (flags & O_ACCMODE) != O_RDONLY ||
+           (flags & (O_CREAT | O_TRUNC)) != 0;
+}
+
+static const long writing[] = {
+#ifdef SYS_creat
+    SYS_creat,
+#endif
+#ifdef SYS_mkdir
+    SYS_mkdir,       SYS_mknod,       SYS_symlink,   SYS_link,
+    SYS_rename,      SYS_unlink,      SYS_rmdir,     SYS_chmod,
+    SYS_chown,       SYS_lchown,      SYS_utime,     SYS_utimes,
+    SYS_futimesat,
+#endif
+#ifdef SYS_renameat
+    SYS_renameat,
+#endif
+    SYS_mkdirat,     SYS_mknodat,     SYS_symlinkat, SYS_linkat,
+    SYS_renameat2,   SYS_unlinkat,    SYS_truncate,  SYS_fchmodat,
+    SYS_fchownat,    SYS_utimensat,   SYS_setxattr,  SYS_lsetxattr,
+    SYS_removexattr, SYS_lremovexattr};
+
+bool fs_syscall_writes(const char *text)
+{
+    struct call c;
+    if (!read_call(text, &c)) {
+        return false;
+    }
+#ifdef SYS_open
+    if (c.number == SYS_open) {
+        return opens_for_writing(c.arguments[1]);
+    }
+#endif
+    if (c.number == SYS_openat) {
+        return opens_for_writing(c.arguments[2]);
+    }
+    return is_in(c.number, writing, count_of(writing));
+}
+
+static const long making[] = {
+#ifdef SYS_mkdir
+    SYS_mkdir,   SYS_mknod,   SYS_symlink,   SYS_link,
+#endif
+    SYS_mkdirat, SYS_mknodat, SYS_symlinkat, SYS_linkat, SYS_bind};
+
+static const long moving[] = {
+#ifdef SYS_rename
+    SYS_rename,
+#endif
+#ifdef SYS_renameat
+    SYS_renameat,
+#endif
+    SYS_renameat2};
+
+static enum fs_makes made_by(unsigned long flags)
+{
+    return (flags & O_PATH) != 0                                ? FS_MAKES_PATH
+           : (flags & (O_CREAT | O_EXCL)) == (O_CREAT | O_EXCL) ? FS_MAKES_NAME
+                                                                : FS_MAKES_NONE;
+}
+
+enum fs_makes fs_syscall_makes(const char *text)
+{
+    struct call c;
+    if (!read_call(text, &c)) {
+        return FS_MAKES_UNSEEN;
+    }
+#ifdef SYS_open
+    if (c.number == SYS_open) {
+        return made_by(c.arguments[1]);
+    }
+#endif
+    if (c.number == SYS_openat) {
+        return made_by(c.arguments[2]);
+    }
+    return is_in(c.number, making, count_of(making))   ? FS_MAKES_NAME
+           : is_in(c.number, moving, count_of(moving)) ? FS_MAKES_MOVE
+                                                       : FS_MAKES_NONE;
+}
+
+bool fs_syscall_stats_path(const char *text, bool unseen)
+{
+    struct call c;
+    if (!read_call(text, &c)) {
+        return unseen;
+    }
+#ifdef SYS_stat
+    if (c.number == SYS_stat || c.number == SYS_lstat) {
+        return true;
+    }
+#endif
+#ifdef SYS_newfstatat
+    if (c.number == SYS_newfstatat) {
+        return (c.arguments[3] & AT_EMPTY_PATH) == 0;
+    }
+#endif
+    return c.number == SYS_statx && (c.arguments[2] & AT_EMPTY_PATH) == 0;
+}
+
+/* Nobody keeps anything of what these name. */
+static const long naming[] = {
+#ifdef SYS_stat
+    SYS_stat,       SYS_lstat,     SYS_access,     SYS_readlink,
+#endif
+#ifdef SYS_newfstatat
+    SYS_newfstatat,
+#endif
+#ifdef SYS_faccessat2
+    SYS_faccessat2,
+#endif
+    SYS_statx,      SYS_faccessat, SYS_readlinkat, SYS_getxattr,
+    SYS_lgetxattr,  SYS_listxattr, SYS_llistxattr, SYS_bind};
+
+static int opened_by(unsigned long flags)
+{
+    const unsigned long mode = flags & O_ACCMODE;
+    if ((flags & (O_CREAT | O_EXCL)) == (O_CREAT | O_EXCL)) {
+        return 0; /* it is there */
+    }
+    /* What is only pointed at can be opened without asking again. */
+    return (flags & O_PATH) != 0 ? FS_OPENS_UNSEEN
+           : mode == O_RDONLY    ? R_OK
+           : mode == O_WRONLY    ? W_OK
+                                 : R_OK | W_OK;
+}
+
+int fs_syscall_opens(const char *text)
+{
+    struct call c = {0};
+    /* Threads that work for io_uring have no stack, and show some call of who
+     * began them. */
+    if (!read_call(text, &c) || c.stack == 0) {
+        return FS_OPENS_UNSEEN;
+    }
+#ifdef SYS_open
+    if (c.number == SYS_open) {
+        return opened_by(c.arguments[1]);
+    }
+#endif
+    if (c.number == SYS_openat) {
+        return opened_by(c.arguments[2]);
+    }
+#ifdef SYS_creat
+    if (c.number == SYS_creat) {
+        return W_OK;
+    }
+#endif
+    if (c.number == SYS_connect) {
+        return W_OK;
+    }
+    return is_in(c.number, naming, count_of(naming)) ||
+                   is_in(c.number, writing, count_of(writing))
+               ? 0
+               : FS_OPENS_UNSEEN;
+}

@@ -1,0 +1,80 @@
+#include "lib/base/fiber.h"
+
+#include <stdbool.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <ucontext.h>
+
+#include "lib/base/must.h"
+
+#define STACK_SIZE ((size_t)256 << 10)
+#define GUARD_SIZE ((size_t)64 << 10) /* a page, on any machine */
+
+struct fiber {
+    ucontext_t own, back;
+    struct fiber *from; /* that let it go on; NULL: the thread's own stack */
+    bool runs;
+    void (*run)(void *arg);
+    void *arg;
+    char *stack; /* the guard first: stacks grow down */
+};
+
+static _Thread_local struct fiber *now;
+
+static void begin(void)
+{
+    now->run(now->arg);
+    must(false);
+}
+
+struct fiber *fiber_new(void (*run)(void *arg), void *arg)
+{
+    struct fiber *f = xcalloc(1, sizeof *f);
+    void *stack;
+    f->run = run;
+    f->arg = arg;
+    must(posix_memalign(&stack, GUARD_SIZE, GUARD_SIZE + STACK_SIZE) == 0);
+    must(mprotect(stack, GUARD_SIZE, PROT_NONE) == 0);
+    f->stack = stack;
+    must(getcontext(&f->own) == 0);
+    f->own.uc_stack.ss_sp = f->stack + GUARD_SIZE;
+    f->own.uc_stack.ss_size = STACK_SIZE;
+    makecontext(&f->own, begin, 0);
+    return f;
+}
+
+void fiber_free(struct fiber *f)
+{
+    if (f == NULL) {
+        return;
+    }
+    must(!f->runs);
+    must(mprotect(f->stack, GUARD_SIZE, PROT_READ | PROT_WRITE) == 0);
+    free(f->stack);
+    free(f);
+}
+
+struct fiber *fiber_now(void)
+{
+    must(now != NULL);
+    return now;
+}
+
+void fiber_wait(void)
+{
+    struct fiber *f = fiber_now();
+    f->runs = false;
+    now = f->from;
+    must(swapcontext(&f->own, &f->back) == 0);
+}
+
+void fiber_go(struct fiber *f)
+{
+    if (f->runs) {
+        return;
+    }
+    f->runs = true;
+    f->from = now;
+    now = f;
+    must(swapcontext(&f->back, &f->own) == 0);
+}

@@ -1,0 +1,17 @@
+/* Writing JSON: strings, and bytes that may not be text. */
+#ifndef LIB_BASE_JSON_H
+#define LIB_BASE_JSON_H
+
+#include <stdbool.h>
+
+#include "lib/base/buf.h"
+
+/* Whether the bytes are well-formed UTF-8 (RFC 3629). */
+bool utf8_is_valid(struct bytes b);
+
+/* Appends the bytes as a string in quotes.  They are valid UTF-8. */
+void json_put_text(struct buf *to, struct bytes text);
+/* Appends them in base64 (RFC 4648, with its padding), without quotes. */
+void base64_put(struct buf *to, struct bytes b);
+
+#endif

@@ -1,0 +1,154 @@
+/* Log lines: each is one write, so that lines of different threads do not mix.
+ */
+
+#include "lib/base/log.h"
+
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "lib/base/must.h"
+
+#define TEXT_SIZE_MAX 2048
+#define LINE_SIZE_MAX (6 * TEXT_SIZE_MAX + 128) /* "\u00ff" for each byte */
+
+static _Atomic int level_min = LOG_INFO;
+static struct log_output outputs[LOG_OUTPUTS_MAX] = {{STDERR_FILENO, LOG_TEXT}};
+static size_t outputs_count = 1;
+
+void log_set_level(enum log_level level)
+{
+    atomic_store(&level_min, (int)level);
+}
+
+void log_set_outputs(const struct log_output *list, size_t count)
+{
+    must(count <= LOG_OUTPUTS_MAX);
+    (void)memcpy(outputs, list, count * sizeof list[0]);
+    outputs_count = count;
+}
+
+struct event {
+    enum log_level level;
+    struct timespec now;
+    char text[TEXT_SIZE_MAX];
+};
+
+/* "2026-01-31T23:59:59.123Z", with as many digits of a second; its length. */
+static size_t write_time(const struct timespec *now, int digits, char *to,
+                         size_t size)
+{
+    struct tm parts;
+    long fraction = now->tv_nsec;
+    (void)gmtime_r(&now->tv_sec, &parts);
+    for (int i = digits; i < 9; i++) {
+        fraction /= 10;
+    }
+    const size_t used = strftime(to, size, "%Y-%m-%dT%H:%M:%S", &parts);
+    return used + (size_t)snprintf(to + used, size - used, ".%0*ldZ", digits,
+                                   fraction);
+}
+
+static size_t write_text(const struct event *e, char *to, size_t size)
+{
+    static const char *const names[] = {"debug", "info", "warn", "error"};
+    const size_t used = write_time(&e->now, 3, to, size);
+    return used + (size_t)snprintf(to + used, size - used, " %-5s %s\n",
+                                   names[e->level], e->text);
+}
+
+/* Bytes of one character of UTF-8; 0: that is none. */
+static size_t character(const char *text)
+{
+    const unsigned char first = (unsigned char)text[0];
+    const size_t size = first < 0x80                    ? 1
+                        : first >= 0xc2 && first < 0xe0 ? 2
+                        : first >= 0xe0 && first < 0xf0 ? 3
+                        : first >= 0xf0 && first < 0xf5 ? 4
+                                                        : 0;
+    for (size_t i = 1; i < size; i++) {
+        if (((unsigned char)text[i] & 0xc0) != 0x80) {
+            return 0;
+        }
+    }
+    return size;
+}
+
+static size_t write_json(const struct event *e, char *to, size_t size)
+{
+    static const char *const names[] = {"debug", "info", "warn", "error"};
+    size_t used = (size_t)snprintf(to, size, "{\"level\":\"%s\",\"ts\":\"",
+                                   names[e->level]);
+    used += write_time(&e->now, 6, to + used, size - used);
+    used += (size_t)snprintf(to + used, size - used, "\",\"msg\":\"");
+    for (const char *p = e->text; *p != '\0';) {
+        const size_t whole = character(p);
+        if (*p == '"' || *p == '\\') {
+            to[used++] = '\\';
+        }
+        if (whole == 0) {
+            used += (size_t)snprintf(to + used, size - used, "\\u00%02x",
+                                     (unsigned char)*p);
+        }
+        (void)memcpy(to + used, p, whole);
+        used += whole;
+        p += whole > 0 ? whole : 1;
+    }
+    return used + (size_t)snprintf(to + used, size - used, "\"}\n");
+}
+
+/* https://systemd.io/JOURNAL_NATIVE_PROTOCOL */
+static size_t write_journal(const struct event *e, char *to, size_t size)
+{
+    static const int priorities[] = {7, 6, 4, 3};
+    return (size_t)snprintf(
+        to, size, "PRIORITY=%d\nSYSLOG_IDENTIFIER=keelfs\nMESSAGE=%s\n",
+        priorities[e->level], e->text);
+}
+
+static size_t write_as(enum log_format format, const struct event *e, char *to,
+                       size_t size)
+{
+    switch (format) {
+    case LOG_TEXT:
+        return write_text(e, to, size);
+    case LOG_JSON:
+        return write_json(e, to, size);
+    case LOG_JOURNAL:
+        return write_journal(e, to, size);
+    }
+    unreachable("format of the log");
+}
+
+void log_line(enum log_level level, const char *format, ...)
+{
+    if ((int)level < atomic_load(&level_min)) {
+        return;
+    }
+    struct event e;
+    e.level = level;
+    (void)clock_gettime(CLOCK_REALTIME,
+                        &e.now); /* cannot fail for this clock */
+    va_list args;
+    va_start(args, format);
+    if (vsnprintf(e.text, sizeof e.text, format, args) < 0) {
+        e.text[0] = '\0';
+    }
+    va_end(args);
+    /* What is logged may hold a user's bytes: one event stays one line. */
+    for (char *p = e.text; *p != '\0'; p++) {
+        if ((unsigned char)*p < 0x20 || *p == 0x7F) {
+            *p = '?';
+        }
+    }
+    for (size_t i = 0; i < outputs_count; i++) {
+        char line[LINE_SIZE_MAX];
+        const size_t size = write_as(outputs[i].format, &e, line, sizeof line);
+        if (write(outputs[i].fd, line, size) < 0) {
+            continue; /* nowhere is left to report it */
+        }
+    }
+}

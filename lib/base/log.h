@@ -1,0 +1,37 @@
+/* One line an event on standard error, or where log_set_outputs() says.  Only
+ * node/ and cmd/ log; library folders return a fault instead.  Safe from every
+ * thread. */
+#ifndef LIB_BASE_LOG_H
+#define LIB_BASE_LOG_H
+
+#include <stddef.h>
+
+enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
+
+/* Lines below this level are not written; LOG_INFO at first. */
+void log_set_level(enum log_level level);
+void log_line(enum log_level level, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+enum log_format {
+    LOG_TEXT,   /* 2026-01-31T23:59:59.123Z info  text */
+    LOG_JSON,   /* {"level":"info","ts":"2026-…","msg":"text"}, as etcd's */
+    LOG_JOURNAL /* a datagram for systemd's journal */
+};
+
+struct log_output {
+    int fd;
+    enum log_format format;
+};
+
+#define LOG_OUTPUTS_MAX 8
+
+/* Copied.  Before there are other threads. */
+void log_set_outputs(const struct log_output *list, size_t count);
+
+#define log_debug(...) log_line(LOG_DEBUG, __VA_ARGS__)
+#define log_info(...)  log_line(LOG_INFO, __VA_ARGS__)
+#define log_warn(...)  log_line(LOG_WARN, __VA_ARGS__)
+#define log_error(...) log_line(LOG_ERROR, __VA_ARGS__)
+
+#endif

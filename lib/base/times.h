@@ -1,0 +1,33 @@
+/* How long something took, each time it was done: a histogram whose rows
+ * double.  Row 0 counts those up to first_ns, the next one those up to twice as
+ * much, and so on; the last one those that took longer. */
+#ifndef LIB_BASE_TIMES_H
+#define LIB_BASE_TIMES_H
+
+#include <stdint.h>
+
+#define TIMES_ROWS_MAX 20
+
+struct times {
+    int64_t first_ns;
+    unsigned rows;
+    uint64_t counts[TIMES_ROWS_MAX];
+    int64_t sum_ns;
+};
+
+static inline struct times times_of(int64_t first_ns, unsigned rows)
+{
+    return (struct times){.first_ns = first_ns, .rows = rows};
+}
+
+static inline void times_note(struct times *t, int64_t took_ns)
+{
+    unsigned row = 0;
+    while (row < t->rows - 1 && took_ns > t->first_ns << row) {
+        row++;
+    }
+    t->counts[row]++;
+    t->sum_ns += took_ns;
+}
+
+#endif

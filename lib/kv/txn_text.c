@@ -1,0 +1,543 @@
+#include "lib/kv/txn_text.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "lib/kv/words.h"
+
+static void *keep(struct txn_text *t, void *memory)
+{
+    /* Doubles at powers of two. */
+    if ((t->kept_count & (t->kept_count - 1)) == 0) {
+        t->kept = (void **)xrealloc((void *)t->kept, (t->kept_count * 2 + 1) *
+                                                         sizeof t->kept[0]);
+    }
+    t->kept[t->kept_count++] = memory;
+    return memory;
+}
+
+static struct bytes keep_bytes(struct txn_text *t, struct bytes b)
+{
+    void *memory = keep(t, xmalloc(b.size + 1));
+    if (b.size > 0) {
+        memcpy(memory, b.data, b.size);
+    }
+    return (struct bytes){memory, b.size};
+}
+
+static void *grown(void *array, size_t count, size_t size)
+{
+    return (count & (count - 1)) == 0 ? xrealloc(array, (count * 2 + 1) * size)
+                                      : array;
+}
+
+static enum status wrong(struct txn_text *t, enum txn_text_mistake mistake,
+                         struct fault *reterr, const char *what,
+                         const char *which)
+{
+    t->mistake = mistake;
+    return fault_set(reterr, ST_INVALID, "%s%s", what, which);
+}
+
+/* --- numbers --- */
+
+/* Go's ParseInt, of the whole text; false: *ret_why says why it is none.  Base
+ * 0: the text says which. */
+static bool read_number(const char *text, int base, int64_t *ret,
+                        const char **ret_why)
+{
+    char *end;
+    const char *digits = text + (text[0] == '-' || text[0] == '+');
+    errno = 0;
+    *ret = strtoll(text, &end, base);
+    const bool whole = isxdigit((unsigned char)*digits) != 0 && *end == '\0' &&
+                       (base == 0 || (digits[1] != 'x' && digits[1] != 'X'));
+    *ret_why = whole ? "value out of range" : "invalid syntax";
+    return whole && errno == 0;
+}
+
+/* --- compares: TARGET("KEY") OP "OPERAND" --- */
+
+static const struct {
+    const char *name;
+    enum kv_compare_target target;
+} targets[] = {
+    {"ver", KV_COMPARE_VERSION}, {"version", KV_COMPARE_VERSION},
+    {"c", KV_COMPARE_CREATE},    {"create", KV_COMPARE_CREATE},
+    {"m", KV_COMPARE_MOD},       {"mod", KV_COMPARE_MOD},
+    {"val", KV_COMPARE_VALUE},   {"value", KV_COMPARE_VALUE},
+    {"lease", KV_COMPARE_LEASE},
+};
+
+static size_t target_of(const char *name, size_t size)
+{
+    size_t i = 0;
+    while (i < count_of(targets) &&
+           (strlen(targets[i].name) != size ||
+            memcmp(targets[i].name, name, size) != 0)) {
+        i++;
+    }
+    return i;
+}
+
+static enum status read_compare(struct txn_text *t, const char *line,
+                                struct fault *reterr)
+{
+    static const char results[] =
+        "=><!"; /* in the order of kv_compare_result */
+    struct buf key = {0}, operand = {0};
+    const char *why;
+    const char *at = line + strspn(line, " \t");
+    const char *name = at;
+    const size_t name_size = strcspn(at, "(");
+    const size_t target = target_of(name, name_size);
+    at += name_size + (at[name_size] == '(');
+    const bool closed = words_unquote(&at, &key) && *at == ')';
+    at += closed ? 1 + strspn(at + 1, " \t") : 0;
+    const char *result = *at != '\0' ? strchr(results, *at) : NULL;
+    at += result != NULL ? 1 + (*at == '!' && at[1] == '=') : 0;
+    at += strspn(at, " \t");
+    enum status st = ST_OK;
+    if (!closed || result == NULL || !words_unquote(&at, &operand)) {
+        st = wrong(t, TXN_BAD_LINE, reterr, "malformed comparison: ", line);
+    } else if (target == count_of(targets)) {
+        t->mistake = TXN_BAD_LINE;
+        st = fault_set(reterr, ST_INVALID,
+                       "malformed comparison: %s (unknown target %.*s)", line,
+                       (int)name_size, name);
+    } else {
+        struct kv_compare c = {.keys = {.key = keep_bytes(t, buf_bytes(&key))},
+                               .target = targets[target].target,
+                               .result =
+                                   (enum kv_compare_result)(result - results)};
+        buf_append_byte(&operand, 0);
+        if (c.target == KV_COMPARE_VALUE) {
+            c.value =
+                keep_bytes(t, (struct bytes){operand.data, operand.size - 1});
+        } else if (!read_number((const char *)operand.data,
+                                c.target == KV_COMPARE_LEASE ? 16 : 10,
+                                &c.number, &why)) {
+            st = wrong(t, TXN_BAD_LINE, reterr,
+                       "invalid txn compare request: ", line);
+        }
+        t->compares = grown(t->compares, t->compares_count, sizeof c);
+        t->compares[t->compares_count++] = c;
+    }
+    buf_fini(&key);
+    buf_fini(&operand);
+    return st;
+}
+
+/* --- operations: lines of get, put and del --- */
+
+enum { GET = 1, PUT = 2, DEL = 4 };
+
+enum flag {
+    PREFIX,
+    FROM_KEY,
+    LIMIT,
+    REV,
+    KEYS_ONLY,
+    COUNT_ONLY,
+    PRINT_VALUE_ONLY,
+    ORDER,
+    SORT_BY,
+    CONSISTENCY,
+    MIN_CREATE,
+    MAX_CREATE,
+    MIN_MOD,
+    MAX_MOD,
+    LEASE,
+    PREV_KV,
+    IGNORE_VALUE,
+    IGNORE_LEASE,
+    RANGE,
+    FLAGS_COUNT
+};
+
+static const struct {
+    const char *name;
+    enum { YES_OR_NO, NUMBER, TEXT } kind;
+    unsigned commands;
+} flags[FLAGS_COUNT] = {
+    [PREFIX] = {"prefix", YES_OR_NO, GET | DEL},
+    [FROM_KEY] = {"from-key", YES_OR_NO, GET | DEL},
+    [LIMIT] = {"limit", NUMBER, GET},
+    [REV] = {"rev", NUMBER, GET},
+    [KEYS_ONLY] = {"keys-only", YES_OR_NO, GET},
+    [COUNT_ONLY] = {"count-only", YES_OR_NO, GET},
+    [PRINT_VALUE_ONLY] = {"print-value-only", YES_OR_NO, GET},
+    [ORDER] = {"order", TEXT, GET},
+    [SORT_BY] = {"sort-by", TEXT, GET},
+    [CONSISTENCY] = {"consistency", TEXT, GET},
+    [MIN_CREATE] = {"min-create-rev", NUMBER, GET},
+    [MAX_CREATE] = {"max-create-rev", NUMBER, GET},
+    [MIN_MOD] = {"min-mod-rev", NUMBER, GET},
+    [MAX_MOD] = {"max-mod-rev", NUMBER, GET},
+    [LEASE] = {"lease", TEXT, PUT},
+    [PREV_KV] = {"prev-kv", YES_OR_NO, PUT | DEL},
+    [IGNORE_VALUE] = {"ignore-value", YES_OR_NO, PUT},
+    [IGNORE_LEASE] = {"ignore-lease", YES_OR_NO, PUT},
+    [RANGE] = {"range", YES_OR_NO, DEL},
+};
+
+struct op_line {
+    struct bytes words[2]; /* behind the command, without flags: the first */
+    size_t words_count;    /* of all */
+    int64_t numbers[FLAGS_COUNT];   /* YES_OR_NO too */
+    const char *texts[FLAGS_COUNT]; /* NULL: not given */
+};
+
+static bool read_yes(const char *text, int64_t *ret)
+{
+    static const char *const words[] = {"0",     "1",    "f",     "t",
+                                        "F",     "T",    "false", "true",
+                                        "False", "True", "FALSE", "TRUE"};
+    for (size_t i = 0; i < count_of(words); i++) {
+        if (strcmp(text, words[i]) == 0) {
+            *ret = i % 2 == 0 ? 0 : 1;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Takes --name, --name=value, or --name and the next word. */
+static bool read_flag(struct op_line *l, unsigned command, char *const *words,
+                      int count, int *at)
+{
+    const char *word = words[*at] + 2;
+    const size_t size = strcspn(word, "=");
+    const char *why;
+    for (size_t i = 0; i < FLAGS_COUNT; i++) {
+        if ((flags[i].commands & command) == 0 ||
+            strlen(flags[i].name) != size ||
+            memcmp(flags[i].name, word, size) != 0) {
+            continue;
+        }
+        const char *value = word[size] == '='            ? word + size + 1
+                            : flags[i].kind == YES_OR_NO ? "true"
+                            : *at + 1 < count            ? words[++*at]
+                                                         : NULL;
+        l->texts[i] = value;
+        return value != NULL &&
+               (flags[i].kind == TEXT ||
+                (flags[i].kind == NUMBER
+                     ? read_number(value, 0, &l->numbers[i], &why)
+                     : read_yes(value, &l->numbers[i])));
+    }
+    return false;
+}
+
+static bool read_words(struct op_line *l, unsigned command, char *const *words,
+                       const size_t *sizes, int count)
+{
+    bool over = false; /* the flags are */
+    for (int i = 1; i < count; i++) {
+        if (over || words[i][0] != '-' || words[i][1] == '\0') {
+            if (l->words_count < count_of(l->words)) {
+                l->words[l->words_count] =
+                    (struct bytes){(const uint8_t *)words[i], sizes[i]};
+            }
+            l->words_count++;
+        } else if (strcmp(words[i], "--") == 0) {
+            over = true;
+        } else if (words[i][1] != '-' ||
+                   !read_flag(l, command, words, count, &i)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static const uint8_t zero[1];
+static const struct bytes open_end = {zero, 1};
+
+static struct bytes prefix_end(struct txn_text *t, struct bytes prefix)
+{
+    size_t size = prefix.size;
+    while (size > 0 && prefix.data[size - 1] == 0xff) {
+        size--;
+    }
+    if (size == 0) {
+        return open_end;
+    }
+    const struct bytes end = keep_bytes(t, (struct bytes){prefix.data, size});
+    ((uint8_t *)(uintptr_t)end.data)[size - 1]++; /* ours */
+    return end;
+}
+
+static enum status read_keys(struct txn_text *t, const struct op_line *l,
+                             const char *usage, struct kv_keys *ret,
+                             struct fault *reterr)
+{
+    const bool prefix = l->numbers[PREFIX] != 0;
+    const bool from_key = l->numbers[FROM_KEY] != 0;
+    if (l->words_count == 0 || l->words_count > 2) {
+        return wrong(t, TXN_BAD_WORDS, reterr, usage,
+                     " command needs one argument as key and an optional "
+                     "argument as range_end");
+    }
+    if (prefix && from_key) {
+        return wrong(t, TXN_BAD_WORDS, reterr,
+                     "`--prefix` and `--from-key` cannot be set at the same "
+                     "time, choose one",
+                     "");
+    }
+    if (l->words_count > 1 && (prefix || from_key)) {
+        return wrong(t, TXN_BAD_WORDS, reterr,
+                     "too many arguments, only accept one argument when "
+                     "`--prefix` or `--from-key` is set",
+                     "");
+    }
+    *ret = (struct kv_keys){.key = l->words[0]};
+    if (l->words_count > 1) {
+        ret->end = l->words[1];
+    } else if (prefix || from_key) {
+        ret->end = prefix ? prefix_end(t, ret->key) : open_end;
+        ret->key = ret->key.size == 0 ? open_end : ret->key;
+    }
+    return ST_OK;
+}
+
+/* The name's place among them; `none` when it is not given. */
+static enum status read_choice(struct txn_text *t, const char *given,
+                               const char *const *names, size_t count,
+                               const char *mistake, unsigned *ret,
+                               struct fault *reterr)
+{
+    *ret = 0;
+    if (given == NULL || given[0] == '\0') {
+        return ST_OK;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (strcasecmp(names[i], given) == 0) {
+            *ret = (unsigned)i;
+            return ST_OK;
+        }
+    }
+    return wrong(t, TXN_BAD_CHOICE, reterr, mistake, given);
+}
+
+static enum status read_get(struct txn_text *t, const struct op_line *l,
+                            struct kv_op *ret, struct fault *reterr)
+{
+    static const char *const orders[] = {"", "ASCEND", "DESCEND"};
+    static const char *const by[] = {"KEY", "VERSION", "CREATE", "MODIFY",
+                                     "VALUE"};
+    unsigned order = 0, target = 0;
+    const char *consistency =
+        l->texts[CONSISTENCY] != NULL ? l->texts[CONSISTENCY] : "l";
+    struct kv_range_spec *r = &ret->range;
+    enum status st = read_keys(t, l, "get", &r->keys, reterr);
+    if (st == ST_OK && strcmp(consistency, "l") != 0 &&
+        strcmp(consistency, "s") != 0) {
+        t->mistake = TXN_BAD_CHOICE;
+        st = fault_set(reterr, ST_INVALID, "unknown consistency flag \"%s\"",
+                       consistency);
+    }
+    if (st == ST_OK) {
+        st = read_choice(t, l->texts[ORDER], orders, count_of(orders),
+                         "bad sort order ", &order, reterr);
+    }
+    if (st == ST_OK) {
+        st = read_choice(t, l->texts[SORT_BY], by, count_of(by),
+                         "bad sort target ", &target, reterr);
+    }
+    r->sort_order = (enum kv_sort_order)order;
+    r->sort_target = (enum kv_sort_target)target;
+    r->serializable = consistency[0] == 's';
+    r->limit = l->numbers[LIMIT];
+    r->revision = l->numbers[REV];
+    r->keys_only = l->numbers[KEYS_ONLY] != 0;
+    r->count_only = l->numbers[COUNT_ONLY] != 0;
+    r->min_create_revision = l->numbers[MIN_CREATE];
+    r->max_create_revision = l->numbers[MAX_CREATE];
+    r->min_mod_revision = l->numbers[MIN_MOD];
+    r->max_mod_revision = l->numbers[MAX_MOD];
+    return st;
+}
+
+static enum status read_put(struct txn_text *t, const struct op_line *l,
+                            struct kv_op *ret, struct fault *reterr)
+{
+    const char *lease = l->texts[LEASE] != NULL ? l->texts[LEASE] : "0";
+    const char *why;
+    struct kv_put *p = &ret->put;
+    ret->type = KV_OP_PUT;
+    p->ignore_value = l->numbers[IGNORE_VALUE] != 0;
+    p->ignore_lease = l->numbers[IGNORE_LEASE] != 0;
+    p->prev_kv = l->numbers[PREV_KV] != 0;
+    if (l->words_count > 1 && p->ignore_value) {
+        return wrong(t, TXN_BAD_WORDS, reterr,
+                     "put command needs only 1 argument when 'ignore-value' is "
+                     "set",
+                     "");
+    }
+    if (l->words_count == 0 || (l->words_count == 1 && !p->ignore_value)) {
+        return wrong(t, TXN_BAD_WORDS, reterr,
+                     "put command needs 1 argument and input from stdin or 2 "
+                     "arguments",
+                     "");
+    }
+    p->key = l->words[0];
+    p->value = l->words_count > 1 ? l->words[1] : BYTES_NONE;
+    if (!read_number(lease, 16, &p->lease, &why)) {
+        t->mistake = TXN_BAD_WORDS;
+        return fault_set(reterr, ST_INVALID,
+                         "bad lease ID (strconv.ParseInt: parsing \"%s\": %s), "
+                         "expecting ID in Hex",
+                         lease, why);
+    }
+    return ST_OK;
+}
+
+static enum status read_del(struct txn_text *t, const struct op_line *l,
+                            struct kv_op *ret, struct fault *reterr)
+{
+    ret->type = KV_OP_DELETE_RANGE;
+    ret->delete_range.prev_kv = l->numbers[PREV_KV] != 0;
+    return read_keys(t, l, "del", &ret->delete_range.keys, reterr);
+}
+
+static enum status read_op(struct txn_text *t, const char *line,
+                           struct kv_op *ret, struct fault *reterr)
+{
+    static const struct {
+        const char *name;
+        unsigned command;
+        enum status (*read)(struct txn_text *t, const struct op_line *l,
+                            struct kv_op *ret, struct fault *reterr);
+    } commands[] = {
+        {"get", GET, read_get}, {"put", PUT, read_put}, {"del", DEL, read_del}};
+    struct op_line l = {.words_count = 0};
+    char **words;
+    size_t *sizes;
+    size_t i = 0;
+    const int count = words_split(line, &words, &sizes);
+    for (int word = 0; word < count; word++) {
+        (void)keep(t, words[word]);
+    }
+    while (count > 0 && i < count_of(commands) &&
+           strcmp(commands[i].name, words[0]) != 0) {
+        i++;
+    }
+    if (count == 0 || i == count_of(commands) ||
+        !read_words(&l, commands[i].command, words, sizes, count)) {
+        i = count_of(commands);
+    }
+    free((void *)words);
+    free(sizes);
+    return i == count_of(commands)
+               ? wrong(t, TXN_BAD_LINE, reterr, "invalid txn request: ", line)
+               : commands[i].read(t, &l, ret, reterr);
+}
+
+/* --- lines --- */
+
+enum status txn_text_line(struct txn_text *t, struct bytes line,
+                          struct fault *reterr)
+{
+    struct kv_op op = {.type = KV_OP_RANGE};
+    if (line.size > 0 && memchr(line.data, 0, line.size) != NULL) {
+        return wrong(t, TXN_BAD_LINE, reterr, "a line has a zero byte", "");
+    }
+    const char *text = (const char *)keep_bytes(t, line).data;
+    ((char *)(uintptr_t)text)[line.size] = '\0'; /* there is room */
+    const bool blank = text[strspn(text, " \t")] == '\0';
+    if (t->part == TXN_WHOLE) {
+        return blank ? ST_OK
+                     : wrong(t, TXN_BAD_LINE, reterr,
+                             "behind the transaction there is more: ", text);
+    }
+    if (blank) {
+        t->part++;
+        return ST_OK;
+    }
+    if (t->part == TXN_COMPARES) {
+        return read_compare(t, text, reterr);
+    }
+    const enum status st = read_op(t, text, &op, reterr);
+    struct kv_op **ops = t->part == TXN_SUCCESS ? &t->success : &t->failure;
+    size_t *count =
+        t->part == TXN_SUCCESS ? &t->success_count : &t->failure_count;
+    *ops = grown(*ops, *count, sizeof op);
+    (*ops)[(*count)++] = op;
+    return st;
+}
+
+struct kv_txn_spec txn_text_spec(const struct txn_text *t)
+{
+    return (struct kv_txn_spec){.compares = t->compares,
+                                .compares_count = t->compares_count,
+                                .success = t->success,
+                                .success_count = t->success_count,
+                                .failure = t->failure,
+                                .failure_count = t->failure_count};
+}
+
+void txn_text_fini(struct txn_text *t)
+{
+    for (size_t i = 0; i < t->kept_count; i++) {
+        free(t->kept[i]);
+    }
+    free((void *)t->kept);
+    free(t->compares);
+    free(t->success);
+    free(t->failure);
+    *t = (struct txn_text){.part = TXN_COMPARES};
+}
+
+/* --- what became of it --- */
+
+static void add_line(struct buf *to, struct bytes text)
+{
+    buf_append(to, text);
+    buf_append_byte(to, '\n');
+}
+
+static void add_items(struct buf *to, const struct kv_item *items, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        add_line(to, items[i].key);
+        add_line(to, items[i].value);
+    }
+}
+
+void txn_text_result(struct buf *to, const struct kv_txn_result *result)
+{
+    char number[24];
+    add_line(to, bytes_of(result->succeeded ? "SUCCESS" : "FAILURE"));
+    for (size_t i = 0; i < result->results_count; i++) {
+        const struct kv_op_result *r = &result->results[i];
+        buf_append_byte(to, '\n');
+        switch (r->type) {
+        case KV_OP_RANGE:
+            add_items(to, r->range.items, r->range.items_count);
+            break;
+        case KV_OP_PUT:
+            add_line(to, bytes_of("OK"));
+            add_items(to, r->put.prev, r->put.prev != NULL);
+            break;
+        case KV_OP_DELETE_RANGE:
+            (void)snprintf(number, sizeof number, "%" PRId64,
+                           r->delete_range.deleted);
+            add_line(to, bytes_of(number));
+            add_items(to, r->delete_range.prevs,
+                      r->delete_range.prevs == NULL
+                          ? 0
+                          : (size_t)r->delete_range.deleted);
+            break;
+        case KV_OP_TXN:
+            txn_text_result(to, r->txn);
+            break;
+        case KV_OP_MOVE: /* no text has one */
+            break;
+        }
+    }
+}

@@ -1,0 +1,205 @@
+/* A gRPC server on a listening port: HTTP/2 (h2c, prior knowledge) below, calls
+ * of whole messages above; HTTP/1.1 on the same port, told by its first bytes.
+ * Protocol and limits live here; what the messages mean is the services'.
+ *
+ * The sessions underneath (lib/net/http/http2.h, lib/net/tls/tls.h) are
+ * sans-I/O: bytes in, bytes out, so that they can be tested and fuzzed without
+ * a socket.
+ *
+ * Cost of one unary call: no allocation that is not pooled, one pass over its
+ * bytes, and of the turn's system calls its share: everything a turn answers on
+ * one connection leaves in one write at the turn's end.
+ *
+ * Threads: all of it belongs to the loop.
+ */
+#ifndef LIB_NET_GRPC_GRPC_H
+#define LIB_NET_GRPC_GRPC_H
+
+#include "lib/base/buf.h"
+#include "lib/base/bytes.h"
+#include "lib/net/loop.h"
+#include "lib/net/tls/tls.h"
+
+struct grpc_server;
+struct grpc_call;
+
+struct grpc_limits {
+    size_t message_max;         /* of one request message, decompressed */
+    size_t call_send_max;       /* bytes waiting on one call before it is told
+                                   to pause */
+    size_t connection_send_max; /* bytes waiting on one connection before all
+                                   calls are, and its requests wait */
+    size_t receiving_max; /* bytes of half received messages, altogether */
+    size_t sending_max;   /* unsent bytes of all connections: beyond it the
+                             connection that has most is closed */
+    uint32_t streams_max; /* at once on one connection */
+    uint32_t connections_max;
+    int64_t ping_interval_min_ms; /* faster pings get too_many_pings */
+    int64_t keepalive_ms, keepalive_timeout_ms; /* our own pings */
+    int64_t handshake_ms; /* for the first bytes, and an HTTP/1 request */
+    int64_t http_idle_ms; /* between requests of HTTP/1 */
+    size_t http_head_max, http_body_max;
+    bool reuse_port; /* others may listen at the same port (SO_REUSEPORT) */
+    /* For the log: somebody could not be let in, from where and why. May be
+     * NULL. */
+    void (*on_refused)(void *arg, const char *from, const char *why);
+    void *arg;
+};
+void grpc_limits_default(struct grpc_limits *ret);
+
+/* What a service makes of a call.  Bytes are borrowed until the function
+ * returns.  None is called after grpc_finish(), nor after on_cancel. */
+struct grpc_handler {
+    /* A whole request message. */
+    void (*on_message)(struct grpc_call *c, struct bytes message);
+    /* The client has sent its last message (END_STREAM). A unary method that
+     * got none, or a second one before it finished, is refused by the server
+     * itself (on_cancel). */
+    void (*on_half_close)(struct grpc_call *c); /* NULL: nothing to do */
+    /* After grpc_send() had said to pause: go on. Not from inside grpc_send().
+     */
+    void (*on_writable)(struct grpc_call *c); /* NULL: never paused */
+    /* The call is over without us: reset, connection lost, deadline passed,
+     * server stopping (reported to the client by the server itself). The last
+     * callback; c is gone when it returns. */
+    void (*on_cancel)(struct grpc_call *c);
+};
+
+struct grpc_method {
+    const char *path; /* "/etcdserverpb.KV/Range" */
+    bool client_streams, server_streams;
+    /* Headers have arrived. Sets the handler's state with grpc_call_set_state,
+     * or finishes the call at once. */
+    const struct grpc_handler *(*begin)(void *arg, struct grpc_call *c);
+    void *arg;
+};
+
+/* HTTP/1.1 on the same port, and what comes over HTTP/2 and is no gRPC by its
+ * content type. Answers at once, or keeps the request and answers later, with
+ * grpc_http_answer(), or piece by piece. */
+struct grpc_http_request;
+struct grpc_http {
+    void (*on_request)(void *arg, struct grpc_http_request *r,
+                       struct bytes method, struct bytes target,
+                       struct bytes body);
+    /* The connection went before the answer's end: r is gone when it returns.
+     * Who is answered piece by piece has also gone when he says his last byte.
+     */
+    void (*on_gone)(void *arg, struct grpc_http_request *r);
+    /* After grpc_http_add() had said to pause: go on. */
+    void (*on_writable)(void *arg, struct grpc_http_request *r);
+    void *arg;
+};
+void grpc_http_set_state(struct grpc_http_request *r, void *state);
+void *grpc_http_state(const struct grpc_http_request *r);
+/* A field of the request by lower-case name, empty when absent; from inside
+ * on_request only. */
+struct bytes grpc_http_field(const struct grpc_http_request *r,
+                             const char *name);
+/* It came over TLS. */
+bool grpc_http_is_secure(const struct grpc_http_request *r);
+/* One more field for the answer, at most GRPC_HTTP_FIELDS_MAX.  The name is a
+ * constant, in lower case. */
+#define GRPC_HTTP_FIELDS_MAX 8
+void grpc_http_add_field(struct grpc_http_request *r, const char *name,
+                         struct bytes value);
+/* content_type: NULL for none. */
+void grpc_http_answer(struct grpc_http_request *r, int status,
+                      const char *content_type, struct bytes body);
+/* An answer whose length is not known yet, each piece sent as it comes. */
+void grpc_http_begin(struct grpc_http_request *r, int status,
+                     const char *content_type);
+/* False: enough waits to be sent, go on after on_writable. What was given is
+ * kept all the same. */
+bool grpc_http_add(struct grpc_http_request *r, struct bytes piece);
+void grpc_http_end(struct grpc_http_request *r);
+
+/* methods: borrowed, as long as the server lives; found by a hash of path. */
+struct grpc_server *grpc_server_new(struct loop *l,
+                                    const struct grpc_limits *limits,
+                                    const struct grpc_method *methods,
+                                    size_t methods_count,
+                                    const struct grpc_http *http);
+/* address: "host:port"; port 0 picks one, *ret_port says which.  "unix:PATH" is
+ * a socket in the filesystem, whose port is 0; one that nobody listens at any
+ * more is replaced.  May be called for several addresses.  tls: what clients of
+ * that address meet, borrowed as long as the server lives; NULL: no TLS. */
+enum status grpc_server_listen(struct grpc_server *s, const char *address,
+                               struct tls *tls, uint16_t *ret_port,
+                               struct fault *reterr) MUST_USE;
+/* Says GOAWAY, takes no new calls; existing calls may end until free. */
+void grpc_server_drain(struct grpc_server *s);
+size_t grpc_server_calls(const struct grpc_server *s); /* in progress */
+/* on_cancel for all that is left; closes everything. NULL is fine. */
+void grpc_server_free(struct grpc_server *s);
+
+/* --- a call --- */
+
+void grpc_call_set_state(struct grpc_call *c, void *state);
+void *grpc_call_state(const struct grpc_call *c);
+const struct grpc_method *grpc_call_method(const struct grpc_call *c);
+/* A metadata value by lower-case name; empty when absent. */
+struct bytes grpc_call_metadata(const struct grpc_call *c, const char *name);
+/* The common name of the client's certificate, when its port takes names
+ * (lib/net/tls/tls.h); "" without one. */
+const char *grpc_call_peer_name(const struct grpc_call *c);
+/* Monotonic deadline from grpc-timeout; INT64_MAX: none. The server itself ends
+ * a call whose deadline passed (DEADLINE_EXCEEDED, on_cancel). */
+int64_t grpc_call_deadline_ns(const struct grpc_call *c);
+
+/* One response message.  To encode in place, without a copy:
+ *     struct buf *b = grpc_begin_message(c);  append the message  grpc_end…
+ * Returns false when the connection has enough to send: wait for on_writable.
+ * What was given is kept all the same. */
+struct buf *grpc_begin_message(struct grpc_call *c);
+size_t grpc_message_size(struct grpc_call *c); /* so far */
+void grpc_drop_message(struct grpc_call *c);   /* as if it was not begun */
+bool grpc_end_message(struct grpc_call *c);
+bool grpc_send(struct grpc_call *c, struct bytes message);
+/* A message of that size in pieces, so that it never is in memory as a whole:
+ * each piece is begun and ended as a message is, and the call does not finish
+ * before the last one. */
+void grpc_begin_pieces(struct grpc_call *c, size_t size);
+/* Ends the call with a gRPC code; c is the server's from then on.  text: the
+ * grpc-message, NULL for none. Without a message before, trailers only. */
+void grpc_finish(struct grpc_call *c, int code, const char *text);
+/* Holds the client's flow-control window back (reading stops), and lets go. */
+void grpc_pause_reading(struct grpc_call *c);
+void grpc_resume_reading(struct grpc_call *c);
+
+/* --- calls that this process makes itself ---
+ *
+ * The service sees a call like any other; its answers go to the caller instead
+ * of a connection.  No handler is called from inside grpc_begin_message() and
+ * the like, here neither: the functions below are for their caller's own turn,
+ * not for on_answer, on_end and on_resume. */
+
+struct grpc_local {
+    /* A whole message, borrowed. False: no more until grpc_local_writable(). */
+    bool (*on_answer)(void *arg, struct bytes message);
+    void (*on_end)(void *arg, int code, const char *text);
+    /* After a pause the service takes messages again. */
+    void (*on_resume)(void *arg);
+    void *arg;
+};
+struct grpc_call *grpc_local_new(const struct grpc_method *m,
+                                 const struct grpc_local *to);
+/* Before it begins; the name in lower case. */
+void grpc_local_add_metadata(struct grpc_call *c, struct bytes name,
+                             struct bytes value);
+void grpc_local_begin(struct grpc_call *c);
+/* It has neither ended nor paused: another message may be given. */
+bool grpc_local_takes(const struct grpc_call *c);
+void grpc_local_message(struct grpc_call *c, struct bytes message);
+void grpc_local_half_close(struct grpc_call *c);
+void grpc_local_writable(struct grpc_call *c);
+/* on_cancel when it has not ended; nothing is called after that. */
+void grpc_local_free(struct grpc_call *c);
+
+/* --- counts, for /metrics --- */
+struct grpc_counts {
+    uint64_t bytes_received, bytes_sent, connections, calls_now;
+};
+void grpc_server_counts(const struct grpc_server *s, struct grpc_counts *ret);
+
+#endif

@@ -1,0 +1,65 @@
+/* The server's sockets; private to net/. */
+#ifndef LIB_NET_GRPC_GRPC_SERVER_H
+#define LIB_NET_GRPC_GRPC_SERVER_H
+
+#include "lib/net/grpc/grpc_session.h"
+
+/* What a connection's socket is asked for at once. */
+#define GRPC_READ_SIZE ((size_t)128 << 10)
+/* What leaves on one connection before the next one has its turn. */
+#define GRPC_WRITE_SIZE ((size_t)256 << 10)
+/* Unsent bytes with which nothing more is read. */
+#define GRPC_UNSENT_MAX ((size_t)64 << 10)
+/* How long what a client still sends is read and dropped after our last byte:
+ * closing earlier could take that byte from it. */
+#define GRPC_LINGER_NS ((int64_t)2000000000)
+/* Handshakes take a good part of a millisecond each: after so much of them in
+ * one turn the others wait for the next, and everybody else has his turn. */
+#define GRPC_SHAKING_NS_MAX ((int64_t)1000000)
+
+struct grpc_server {
+    struct loop *loop;
+    struct grpc_host host;
+    struct list conns;     /* of grpc_socket.link */
+    struct list listeners; /* of grpc_listener.link */
+    struct buf in;         /* of every read; GRPC_READ_SIZE */
+    struct buf out;        /* of every write */
+    struct buf plain;      /* what TLS makes of one of them, or seals */
+    int64_t shaking_ns;    /* spent on handshakes in this turn */
+    struct loop_hook hook;
+    struct loop_timer *tick; /* once a second, while there are connections */
+    struct loop_timer *deadline;
+    int64_t deadline_ns; /* what it is set to; INT64_MAX: off */
+    bool draining;
+};
+
+struct grpc_socket {
+    struct grpc_server *server;
+    struct list link, dirty;
+    int fd;
+    struct loop_poll *poll;
+    struct tls_session *tls; /* NULL: none */
+    struct grpc_session *session;
+    struct buf unsent; /* what the socket did not take */
+    size_t unsent_at;
+    int64_t linger_ns; /* when our last byte was sent; 0: not yet */
+    bool closing;      /* nothing more is read */
+};
+
+/* --- grpc_socket.c --- */
+/* Takes the descriptor. */
+void grpc_socket_new(struct grpc_server *s, int fd, struct tls *tls);
+void grpc_socket_close(struct grpc_socket *c);
+void grpc_socket_mark(struct grpc_socket *c);
+/* Sends what there is and there is room for. It may be gone afterwards. */
+void grpc_socket_flush(struct grpc_socket *c);
+void grpc_socket_tick(struct grpc_socket *c, int64_t now_ns);
+
+/* --- grpc_listener.c --- */
+enum status grpc_listener_open(struct grpc_server *s, const char *address,
+                               struct tls *tls, uint16_t *ret_port,
+                               struct fault *reterr) MUST_USE;
+void grpc_listeners_tick(struct grpc_server *s);
+void grpc_listeners_close(struct grpc_server *s);
+
+#endif

@@ -1,0 +1,316 @@
+/* One client's socket: a read for each time it is readable, a write for each
+ * turn; the session does the rest. */
+
+#include <errno.h>
+#include <limits.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "lib/base/must.h"
+#include "lib/net/grpc/grpc_server.h"
+#include "lib/net/peer/peer_address.h"
+
+static size_t unsent_size(const struct grpc_socket *c)
+{
+    return c->unsent.size - c->unsent_at;
+}
+
+/* Who does not take our answers is not read on. */
+static bool wants_input(const struct grpc_socket *c)
+{
+    return c->linger_ns != 0 ||
+           (!c->closing && unsent_size(c) < GRPC_UNSENT_MAX &&
+            !grpc_session_is_busy(c->session));
+}
+
+static void want(struct grpc_socket *c)
+{
+    loop_poll_want(c->poll, wants_input(c), unsent_size(c) > 0);
+}
+
+void grpc_socket_mark(struct grpc_socket *c)
+{
+    loop_hook_mark(&c->server->hook, &c->dirty);
+}
+
+void grpc_socket_close(struct grpc_socket *c)
+{
+    struct grpc_counts *counts = &c->server->host.counts;
+    must(counts->connections > 0);
+    counts->connections--;
+    list_remove(&c->link);
+    grpc_session_free(c->session); /* may call handlers, which mark nobody */
+    tls_session_free(c->tls);
+    list_remove(&c->dirty);
+    loop_poll_stop(c->poll);
+    (void)close(c->fd); /* what was sent is the kernel's */
+    buf_fini(&c->unsent);
+    free(c);
+}
+
+/* --- writing --- */
+
+/* How many bytes the socket took; -1: the connection is lost. */
+static ssize_t put(struct grpc_socket *c, struct bytes bytes)
+{
+    size_t done = 0;
+    while (done < bytes.size) {
+        const ssize_t size = send(c->fd, bytes.data + done, bytes.size - done,
+                                  MSG_NOSIGNAL | MSG_DONTWAIT);
+        if (size >= 0) {
+            done += (size_t)size;
+        } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
+            break;
+        } else if (errno != EINTR) {
+            return -1;
+        }
+    }
+    c->server->host.counts.bytes_sent += done;
+    return (ssize_t)done;
+}
+
+/* False: the connection is lost. */
+static bool put_unsent(struct grpc_socket *c)
+{
+    const ssize_t size =
+        put(c, bytes_after(buf_bytes(&c->unsent), c->unsent_at));
+    if (size < 0) {
+        return false;
+    }
+    c->unsent_at += (size_t)size;
+    if (c->unsent_at == c->unsent.size) {
+        buf_fini(&c->unsent);
+        c->unsent = (struct buf){0};
+        c->unsent_at = 0;
+    }
+    return true;
+}
+
+/* Adds what there is to send, sealed where there is TLS. */
+static void collect(struct grpc_socket *c, struct buf *to)
+{
+    struct buf *plain = &c->server->plain;
+    if (c->tls == NULL) {
+        grpc_session_pull(c->session, to, GRPC_WRITE_SIZE);
+        return;
+    }
+    buf_clear(plain);
+    if (tls_session_is_open(c->tls)) {
+        grpc_session_pull(c->session, plain, GRPC_WRITE_SIZE);
+    }
+    tls_session_send(c->tls, buf_bytes(plain), to);
+}
+
+static bool has_more(const struct grpc_socket *c)
+{
+    return c->tls == NULL || tls_session_is_open(c->tls)
+               ? grpc_session_has_output(c->session)
+               : tls_session_has_output(c->tls);
+}
+
+static bool put_new(struct grpc_socket *c)
+{
+    struct buf *out = &c->server->out;
+    buf_clear(out);
+    collect(c, out);
+    if (out->size == 0) {
+        return true;
+    }
+    const ssize_t size = put(c, buf_bytes(out));
+    if (size < 0) {
+        return false;
+    }
+    buf_append(&c->unsent, bytes_after(buf_bytes(out), (size_t)size));
+    return true;
+}
+
+/* Everything has been said. */
+static void linger(struct grpc_socket *c)
+{
+    if (c->linger_ns == 0) {
+        if (c->tls != NULL) {
+            tls_session_end(c->tls);
+            (void)put_new(c); /* what is lost here is noticed in linger's end */
+        }
+        c->linger_ns = loop_now_ns();
+        c->closing = true;
+        grpc_session_receive_end(c->session); /* its memory goes now */
+        (void)shutdown(c->fd, SHUT_WR); /* it fails when there is nobody */
+    }
+}
+
+void grpc_socket_flush(struct grpc_socket *c)
+{
+    bool ok = true;
+    if (c->unsent.size > 0) {
+        ok = put_unsent(c);
+    }
+    if (ok && c->unsent.size == 0) {
+        ok = put_new(c);
+    }
+    if (!ok) {
+        grpc_socket_close(c);
+        return;
+    }
+    const bool blocked = c->unsent.size > 0;
+    const bool more = has_more(c);
+    if (!blocked && !more && (c->closing || grpc_session_is_over(c->session))) {
+        linger(c);
+    }
+    want(c);
+    if (!blocked && more) {
+        grpc_socket_mark(c);
+    }
+}
+
+/* --- reading --- */
+
+static void tell_refused(const struct grpc_socket *c, const char *why)
+{
+    const struct grpc_limits *l = &c->server->host.limits;
+    union peer_socket_address from = {.any.sa_family = AF_UNSPEC};
+    socklen_t size = sizeof from;
+    char text[PEER_ADDRESS_TEXT_SIZE];
+    if (l->on_refused != NULL) {
+        (void)getpeername(c->fd, &from.any, &size); /* it may have gone */
+        peer_address_text(&from.any, text);
+        l->on_refused(l->arg, text, why);
+    }
+}
+
+/* What arrived, without its seal; false: it is over. */
+static bool unseal(struct grpc_socket *c, struct bytes sealed,
+                   struct bytes *ret)
+{
+    struct grpc_server *s = c->server;
+    const bool is_new = !tls_session_is_open(c->tls);
+    const int64_t began_ns = is_new ? loop_now_ns() : 0;
+    struct fault fault;
+    buf_clear(&s->plain);
+    const enum status st =
+        tls_session_receive(c->tls, sealed, &s->plain, &fault);
+    if (is_new) {
+        s->shaking_ns += loop_now_ns() - began_ns;
+    }
+    if (is_new && st != ST_OK) {
+        tell_refused(c, fault.text);
+    } else if (is_new && tls_session_is_open(c->tls)) {
+        grpc_session_secure(c->session, tls_session_name(c->tls));
+    }
+    *ret = buf_bytes(&s->plain);
+    return st == ST_OK;
+}
+
+static void input_over(struct grpc_socket *c)
+{
+    if (c->linger_ns != 0) {
+        grpc_socket_close(c);
+        return;
+    }
+    c->closing = true;
+    grpc_session_receive_end(c->session);
+    if (grpc_session_is_over(c->session) && c->unsent.size == 0) {
+        grpc_socket_close(c);
+        return;
+    }
+    grpc_socket_mark(c);
+}
+
+static void received(struct grpc_socket *c, struct bytes bytes)
+{
+    c->server->host.counts.bytes_received += bytes.size;
+    if (c->linger_ns != 0) {
+        return;
+    }
+    if ((c->tls != NULL && !unseal(c, bytes, &bytes)) ||
+        !grpc_session_receive(c->session, bytes, loop_now_ns())) {
+        c->closing = true;
+    }
+    grpc_socket_mark(c);
+    if (c->tls != NULL && tls_session_has_ended(c->tls)) {
+        input_over(c);
+    }
+}
+
+/* Its handshake is left to the next turn. */
+static bool has_to_wait(const struct grpc_socket *c)
+{
+    return c->tls != NULL && !tls_session_is_open(c->tls) &&
+           c->linger_ns == 0 && c->server->shaking_ns >= GRPC_SHAKING_NS_MAX;
+}
+
+static void ready(void *arg, int fd)
+{
+    struct grpc_socket *c = arg;
+    if (c->unsent.size > 0) {
+        grpc_socket_mark(c);
+    }
+    if (!wants_input(c) || has_to_wait(c)) {
+        return;
+    }
+    const ssize_t size =
+        recv(fd, c->server->in.data, GRPC_READ_SIZE, MSG_DONTWAIT);
+    if (size > 0) {
+        received(c, (struct bytes){c->server->in.data, (size_t)size});
+    } else if (size == 0) {
+        input_over(c);
+    } else if (errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
+        grpc_socket_close(c);
+    }
+}
+
+/* Whose machine has vanished without a word is noticed, as by etcd: asked after
+ * half a minute of silence, and given up when it takes nothing of what was sent
+ * for as long as an answer to a ping may take.  None of this matters to a unix
+ * socket, which refuses it. */
+static void watch_over(int fd, const struct grpc_limits *l)
+{
+    const int64_t patience_ms = l->keepalive_timeout_ms;
+    const struct {
+        int level, name, value;
+    } options[] = {
+        {IPPROTO_TCP, TCP_NODELAY, 1},
+        {SOL_SOCKET, SO_KEEPALIVE, 1},
+        {IPPROTO_TCP, TCP_KEEPIDLE, 30},
+        {IPPROTO_TCP, TCP_KEEPINTVL, 10},
+        {IPPROTO_TCP, TCP_USER_TIMEOUT,
+         patience_ms < INT_MAX ? (int)patience_ms : INT_MAX},
+    };
+    for (size_t i = 0; i < count_of(options); i++) {
+        (void)setsockopt(fd, options[i].level, options[i].name,
+                         &options[i].value, sizeof options[i].value);
+    }
+}
+
+void grpc_socket_new(struct grpc_server *s, int fd, struct tls *tls)
+{
+    watch_over(fd, &s->host.limits);
+    struct grpc_socket *c = xcalloc(1, sizeof *c);
+    c->server = s;
+    c->fd = fd;
+    list_init(&c->dirty);
+    list_push(&s->conns, &c->link);
+    s->host.counts.connections++;
+    c->tls = tls != NULL ? tls_session_new(tls, "") : NULL;
+    c->session = grpc_session_new(&s->host, c, loop_now_ns());
+    c->poll = loop_poll_start(s->loop, fd, ready, c);
+    loop_poll_does(c->poll, LOOP_API);
+}
+
+void grpc_socket_tick(struct grpc_socket *c, int64_t now_ns)
+{
+    if (c->linger_ns != 0) {
+        if (now_ns - c->linger_ns >= GRPC_LINGER_NS) {
+            grpc_socket_close(c);
+        }
+        return;
+    }
+    if (!grpc_session_tick(c->session, now_ns)) {
+        grpc_socket_close(c);
+        return;
+    }
+    grpc_socket_mark(c);
+}

@@ -1,0 +1,136 @@
+/* What one side shows and demands, and the files that it is in. */
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/must.h"
+#include "lib/net/tls/tls_internal.h"
+
+static bool is_given(const char *text)
+{
+    return text != NULL && text[0] != '\0';
+}
+
+/* --- the files --- */
+
+static const char *path_of(const struct tls *t, size_t file)
+{
+    const char *const paths[TLS_FILES] = {
+        t->options.cert_file, t->options.key_file, t->options.ca_file,
+        t->options.crl_file};
+    return paths[file];
+}
+
+static bool has_changed(struct tls *t)
+{
+    bool any = false;
+    for (size_t i = 0; i < TLS_FILES; i++) {
+        struct stat now = {0};
+        const struct stat *before = &t->seen[i];
+        if (is_given(path_of(t, i)) && stat(path_of(t, i), &now) != 0) {
+            now = (struct stat){0}; /* it is on its way */
+        }
+        any |= now.st_dev != before->st_dev || now.st_ino != before->st_ino ||
+               now.st_size != before->st_size ||
+               now.st_mtim.tv_sec != before->st_mtim.tv_sec ||
+               now.st_mtim.tv_nsec != before->st_mtim.tv_nsec ||
+               now.st_ctim.tv_sec != before->st_ctim.tv_sec ||
+               now.st_ctim.tv_nsec != before->st_ctim.tv_nsec;
+        t->seen[i] = now;
+    }
+    return any;
+}
+
+/* Opening or reading a FIFO or a device may block, which only a start can
+ * afford. */
+static enum status check_regular(const struct tls *t, struct fault *reterr)
+{
+    const size_t used = t->options.verify ? TLS_FILES : TLS_FILE_CA;
+    for (size_t i = 0; i < used; i++) {
+        const mode_t mode = t->seen[i].st_mode; /* 0: none, or missing */
+        if (mode != 0 && !S_ISREG(mode)) {
+            return fault_set(reterr, ST_INVALID, "'%s' is not a regular file",
+                             path_of(t, i));
+        }
+    }
+    return ST_OK;
+}
+
+static void say(const struct tls *t, bool are_good, const char *text)
+{
+    if (t->options.on_files != NULL) {
+        t->options.on_files(t->options.arg, are_good, text);
+    }
+}
+
+struct tls_context *tls_context_now(struct tls *t)
+{
+    must(pthread_mutex_lock(&t->lock) == 0);
+    if (has_changed(t)) {
+        struct tls_context *newer;
+        struct fault fault;
+        if (check_regular(t, &fault) == ST_OK &&
+            tls_context_load(&t->options, &newer, &fault) == ST_OK) {
+            tls_context_release(t->context);
+            t->context = newer;
+            say(t, true, newer->shown);
+        } else {
+            say(t, false, fault.text);
+        }
+    }
+    struct tls_context *c = t->context;
+    (void)atomic_fetch_add(&c->users, 1);
+    must(pthread_mutex_unlock(&t->lock) == 0);
+    return c;
+}
+
+/* --- life --- */
+
+static const char *keep(struct tls *t, const char *text)
+{
+    must(t->texts_count < count_of(t->texts));
+    return is_given(text) ? t->texts[t->texts_count++] = strdup(text) : NULL;
+}
+
+enum status tls_new(const struct tls_options *options, struct tls **ret,
+                    struct fault *reterr)
+{
+    must(!options->is_server || is_given(options->cert_file));
+    must(is_given(options->cert_file) == is_given(options->key_file));
+    struct tls *t = xcalloc(1, sizeof *t);
+    t->options = *options;
+    t->options.cert_file = keep(t, options->cert_file);
+    t->options.key_file = keep(t, options->key_file);
+    t->options.ca_file = keep(t, options->ca_file);
+    t->options.crl_file = keep(t, options->crl_file);
+    t->options.allowed_names = keep(t, options->allowed_names);
+    t->options.allowed_hosts = keep(t, options->allowed_hosts);
+    t->options.ciphers = keep(t, options->ciphers);
+    must(pthread_mutex_init(&t->lock, NULL) == 0);
+    (void)has_changed(t);
+    const enum status st = tls_context_load(&t->options, &t->context, reterr);
+    if (st != ST_OK) {
+        tls_free(t);
+        return st;
+    }
+    *ret = t;
+    return ST_OK;
+}
+
+void tls_free(struct tls *t)
+{
+    if (t == NULL) {
+        return;
+    }
+    tls_context_release(t->context);
+    must(pthread_mutex_destroy(&t->lock) == 0);
+    for (size_t i = 0; i < t->texts_count; i++) {
+        free(t->texts[i]);
+    }
+    free(t);
+}
+
+const char *tls_shown(const struct tls *t)
+{
+    return t->context->shown;
+}

@@ -1,0 +1,339 @@
+/* From files to what sessions begin with. */
+
+#include <errno.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/must.h"
+#include "lib/net/tls/tls_internal.h"
+
+/* With forward secrecy, and authenticated: what Go offers first, too. */
+#define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
+/* The shorter key first: half the work for the same purpose. */
+#define CIPHERS_1_3                                                            \
+    "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"                           \
+    "TLS_CHACHA20_POLY1305_SHA256"
+/* How long a session may be taken up again, without certificates. */
+#define RESUMED_S 3600
+
+static bool is_given(const char *text)
+{
+    return text != NULL && text[0] != '\0';
+}
+
+static enum status unusable(const char *file, const char *what,
+                            struct fault *reterr)
+{
+    const unsigned long error = ERR_peek_last_error();
+    const char *why = ERR_reason_error_string(error);
+    const enum status st =
+        ERR_GET_LIB(error) == ERR_LIB_SYS
+            ? fault_sys(reterr, ERR_GET_REASON(error),
+                        "cannot read the %s '%s'", what, file)
+            : fault_set(reterr, ST_INVALID, "'%s' is no %s: %s", file, what,
+                        why != NULL ? why : "it holds none");
+    ERR_clear_error();
+    return st;
+}
+
+/* Read errors come first: OpenSSL tells of them as of bad contents. */
+static enum status check_readable(const char *file, const char *what,
+                                  struct fault *reterr)
+{
+    FILE *f = fopen(file, "re");
+    if (f == NULL || fgetc(f) == EOF) {
+        const int error = errno;
+        const bool is_empty = f != NULL && ferror(f) == 0;
+        if (f != NULL) {
+            (void)fclose(f);
+        }
+        return is_empty ? fault_set(reterr, ST_INVALID, "the %s '%s' is empty",
+                                    what, file)
+                        : fault_sys(reterr, error, "cannot read the %s '%s'",
+                                    what, file);
+    }
+    (void)fclose(f);
+    return ST_OK;
+}
+
+/* --- what is shown --- */
+
+/* Nobody is there to type one. */
+static int no_password(char *to, int size, int writing, void *arg)
+{
+    (void)to;
+    (void)size;
+    (void)writing;
+    (void)arg;
+    return -1;
+}
+
+static void note_shown(struct tls_context *c)
+{
+    X509 *cert = SSL_CTX_get0_certificate(c->ssl);
+    char until[64], who[160];
+    tls_time_text(X509_get0_notAfter(cert), until, sizeof until);
+    tls_describe(cert, who, sizeof who);
+    c->has_shown = true;
+    (void)snprintf(c->shown, sizeof c->shown, "%s, valid until %s", who, until);
+}
+
+static enum status load_shown(struct tls_context *c,
+                              const struct tls_options *o, struct fault *reterr)
+{
+    SSL_CTX_set_default_passwd_cb(c->ssl, no_password);
+    if (!is_given(o->cert_file)) {
+        return ST_OK;
+    }
+    enum status st = check_readable(o->cert_file, "certificate", reterr);
+    if (st == ST_OK) {
+        st = check_readable(o->key_file, "key", reterr);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    if (SSL_CTX_use_certificate_chain_file(c->ssl, o->cert_file) != 1) {
+        return unusable(o->cert_file, "certificate", reterr);
+    }
+    /* OpenSSL has a slot for each key type. It loads a key of another type than
+     * the certificate's without an error, into a slot without a certificate. */
+    const int done =
+        SSL_CTX_use_PrivateKey_file(c->ssl, o->key_file, SSL_FILETYPE_PEM);
+    if (done == 1 ? SSL_CTX_check_private_key(c->ssl) != 1
+                  : ERR_GET_REASON(ERR_peek_last_error()) ==
+                        X509_R_KEY_VALUES_MISMATCH) {
+        ERR_clear_error();
+        return fault_set(reterr, ST_INVALID,
+                         "the key '%s' is not that of the certificate '%s'",
+                         o->key_file, o->cert_file);
+    }
+    if (done != 1) {
+        return unusable(o->key_file, "key without a password", reterr);
+    }
+    note_shown(c);
+    return ST_OK;
+}
+
+/* --- who is believed --- */
+
+static enum status load_authorities(struct tls_context *c,
+                                    const struct tls_options *o,
+                                    struct fault *reterr)
+{
+    X509_VERIFY_PARAM *param = SSL_CTX_get0_param(c->ssl);
+    /* As in Go: whatever the file holds is believed, be it no root. */
+    (void)X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
+    if (!o->verify) {
+        return ST_OK;
+    }
+    SSL_CTX_set_verify(
+        c->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, tls_verify);
+    if (!is_given(o->ca_file)) {
+        (void)SSL_CTX_set_default_verify_paths(c->ssl); /* there may be none */
+        return ST_OK;
+    }
+    const enum status st =
+        check_readable(o->ca_file, "list of authorities", reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (SSL_CTX_load_verify_file(c->ssl, o->ca_file) != 1) {
+        return unusable(o->ca_file, "list of authorities", reterr);
+    }
+    if (o->is_server) {
+        SSL_CTX_set_client_CA_list(c->ssl, SSL_load_client_CA_file(o->ca_file));
+    }
+    return ST_OK;
+}
+
+/* One or more in PEM, or one in DER. */
+static enum status load_revoked(struct tls_context *c,
+                                const struct tls_options *o,
+                                struct fault *reterr)
+{
+    if (!is_given(o->crl_file) || !o->verify) {
+        return ST_OK;
+    }
+    const enum status st =
+        check_readable(o->crl_file, "revocation list", reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    BIO *file = BIO_new_file(o->crl_file, "r");
+    X509_CRL *one;
+    must((c->revoked = sk_X509_CRL_new_null()) != NULL);
+    while (file != NULL &&
+           (one = PEM_read_bio_X509_CRL(file, NULL, NULL, NULL)) != NULL) {
+        must(sk_X509_CRL_push(c->revoked, one) > 0);
+    }
+    if (file != NULL && sk_X509_CRL_num(c->revoked) == 0 &&
+        BIO_reset(file) == 0 && (one = d2i_X509_CRL_bio(file, NULL)) != NULL) {
+        must(sk_X509_CRL_push(c->revoked, one) > 0);
+    }
+    (void)BIO_free(file);
+    if (sk_X509_CRL_num(c->revoked) == 0) {
+        return unusable(o->crl_file, "revocation list", reterr);
+    }
+    ERR_clear_error(); /* the end of the file is one */
+    return ST_OK;
+}
+
+/* --- how it is spoken --- */
+
+/* From the names that Go, and etcd, has to OpenSSL's.  Those of TLS 1.3 are
+ * always there, as in Go. */
+static enum status set_ciphers(struct tls_context *c, const char *names,
+                               struct fault *reterr)
+{
+    struct buf list = {0};
+    for (const char *at = names; *at != '\0';) {
+        char name[80];
+        const size_t size = strcspn(at, ",");
+        (void)snprintf(name, sizeof name, "%.*s", (int)size, at);
+        const char *chacha = strstr(name, "_CHACHA20_POLY1305");
+        if (chacha != NULL && strstr(chacha, "_SHA256") == NULL) {
+            (void)snprintf(name, sizeof name, "%.*s_SHA256", (int)size, at);
+        }
+        const char *known = OPENSSL_cipher_name(name);
+        if (strcmp(known, "(NONE)") == 0) {
+            buf_fini(&list);
+            return fault_set(reterr, ST_UNSUPPORTED,
+                             "there is no cipher suite '%.*s'", (int)size, at);
+        }
+        if (strncmp(known, "TLS_", 4) != 0) {
+            buf_append(&list, bytes_of(known));
+            buf_append_byte(&list, ':');
+        }
+        at += size + (at[size] == ',');
+    }
+    buf_append_byte(&list, '\0');
+    const int done = SSL_CTX_set_cipher_list(
+        c->ssl, list.size > 1 ? (const char *)list.data : CIPHERS);
+    buf_fini(&list);
+    if (done != 1) {
+        ERR_clear_error();
+        return fault_set(reterr, ST_UNSUPPORTED,
+                         "no cipher suite of '%s' can be used", names);
+    }
+    return ST_OK;
+}
+
+static const uint8_t protocols[] = "\x02h2\x08http/1.1";
+
+static int choose_protocol(SSL *ssl, const unsigned char **ret,
+                           unsigned char *ret_size,
+                           const unsigned char *offered, unsigned offered_size,
+                           void *arg)
+{
+    (void)ssl;
+    (void)arg;
+    unsigned char *chosen;
+    if (SSL_select_next_proto(&chosen, ret_size, protocols,
+                              sizeof protocols - 1, offered,
+                              offered_size) != OPENSSL_NPN_NEGOTIATED) {
+        return SSL_TLSEXT_ERR_ALERT_FATAL;
+    }
+    *ret = chosen;
+    return SSL_TLSEXT_ERR_OK;
+}
+
+static int number_of(enum tls_version v, int otherwise)
+{
+    return v == TLS_1_2   ? TLS1_2_VERSION
+           : v == TLS_1_3 ? TLS1_3_VERSION
+                          : otherwise;
+}
+
+static enum status set_protocol(struct tls_context *c,
+                                const struct tls_options *o,
+                                struct fault *reterr)
+{
+    static const unsigned char id[] = "keelfs";
+    must(SSL_CTX_set_min_proto_version(
+        c->ssl, number_of(o->version_min, TLS1_2_VERSION)));
+    must(SSL_CTX_set_max_proto_version(c->ssl, number_of(o->version_max, 0)));
+    (void)SSL_CTX_set_options(c->ssl, SSL_OP_NO_RENEGOTIATION |
+                                          SSL_OP_NO_COMPRESSION |
+                                          SSL_OP_CIPHER_SERVER_PREFERENCE |
+                                          SSL_OP_IGNORE_UNEXPECTED_EOF);
+    /* What is shown is what the file holds, not what could be added to it. */
+    (void)SSL_CTX_set_mode(c->ssl,
+                           SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
+    /* What a session was let in by is good for its successor: each context has
+     * keys of its own, so that changed files end that. */
+    (void)SSL_CTX_set_timeout(c->ssl, RESUMED_S);
+    (void)SSL_CTX_set_num_tickets(c->ssl, 1);
+    must(SSL_CTX_set_session_id_context(c->ssl, id, sizeof id - 1));
+    if (!o->is_server) {
+        (void)SSL_CTX_set_session_cache_mode(
+            c->ssl, SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL);
+        SSL_CTX_sess_set_new_cb(c->ssl, tls_keep_resumed);
+    }
+    must(SSL_CTX_set_ciphersuites(c->ssl, CIPHERS_1_3));
+    if (o->http && o->is_server) {
+        SSL_CTX_set_alpn_select_cb(c->ssl, choose_protocol, NULL);
+    } else if (o->http) {
+        must(SSL_CTX_set_alpn_protos(c->ssl, protocols, 3) == 0); /* h2 */
+    }
+    return set_ciphers(c, is_given(o->ciphers) ? o->ciphers : "", reterr);
+}
+
+/* --- a context --- */
+
+void tls_context_release(struct tls_context *c)
+{
+    if (c == NULL || atomic_fetch_sub(&c->users, 1) > 1) {
+        return;
+    }
+    for (size_t i = 0; i < TLS_RESUMED_MAX; i++) {
+        SSL_SESSION_free(c->resumed[i].session);
+    }
+    must(pthread_mutex_destroy(&c->lock) == 0);
+    SSL_CTX_free(c->ssl);
+    sk_X509_CRL_pop_free(c->revoked, X509_CRL_free);
+    for (size_t i = 0; i < count_of(c->texts); i++) {
+        free(c->texts[i]);
+    }
+    free(c);
+}
+
+static const char *copy(struct tls_context *c, size_t i, const char *text)
+{
+    return is_given(text) ? c->texts[i] = strdup(text) : NULL;
+}
+
+enum status tls_context_load(const struct tls_options *o,
+                             struct tls_context **ret, struct fault *reterr)
+{
+    struct tls_context *c = xcalloc(1, sizeof *c);
+    c->users = 1;
+    must(pthread_mutex_init(&c->lock, NULL) == 0);
+    c->is_server = o->is_server;
+    c->takes_names = o->takes_names;
+    c->ca_file = copy(c, 0, o->ca_file);
+    c->crl_file = copy(c, 1, o->crl_file);
+    c->allowed_names = copy(c, 2, o->allowed_names);
+    c->allowed_hosts = copy(c, 3, o->allowed_hosts);
+    c->ssl =
+        SSL_CTX_new(o->is_server ? TLS_server_method() : TLS_client_method());
+    must(c->ssl != NULL);
+    enum status st = set_protocol(c, o, reterr);
+    if (st == ST_OK) {
+        st = load_shown(c, o, reterr);
+    }
+    if (st == ST_OK) {
+        st = load_authorities(c, o, reterr);
+    }
+    if (st == ST_OK) {
+        st = load_revoked(c, o, reterr);
+    }
+    if (st != ST_OK) {
+        tls_context_release(c);
+        return st;
+    }
+    *ret = c;
+    return ST_OK;
+}

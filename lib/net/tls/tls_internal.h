@@ -1,0 +1,90 @@
+/* What the files of TLS share; nobody outside net/ includes it. */
+#ifndef LIB_NET_TLS_TLS_INTERNAL_H
+#define LIB_NET_TLS_TLS_INTERNAL_H
+
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <sys/stat.h>
+
+#include "lib/net/tls/tls.h"
+
+enum { TLS_FILE_CERT, TLS_FILE_KEY, TLS_FILE_CA, TLS_FILE_CRL, TLS_FILES };
+
+/* A session that a client can take up again: the next handshake is shorter. */
+#define TLS_RESUMED_MAX 16
+struct tls_resumed {
+    char host[256];
+    SSL_SESSION *session; /* NULL: none */
+};
+
+/* What sessions begin with: replaced as a whole when the files change. */
+struct tls_context {
+    atomic_uint users; /* the struct tls, and sessions */
+    SSL_CTX *ssl;
+    STACK_OF(X509_CRL) * revoked;           /* NULL: no list */
+    const char *ca_file;                    /* NULL: the system's */
+    const char *crl_file;                   /* NULL: none */
+    const char *allowed_names;              /* NULL: all */
+    const char *allowed_hosts;              /* likewise */
+    char *texts[4];                         /* those */
+    bool is_server, takes_names, has_shown; /* a certificate */
+    char shown[256];
+    pthread_mutex_t lock; /* of what follows */
+    struct tls_resumed resumed[TLS_RESUMED_MAX];
+    size_t resumed_next;
+};
+
+struct tls {
+    struct tls_options options;
+    char *texts[8]; /* what its options point to */
+    size_t texts_count;
+    pthread_mutex_t lock;        /* of what follows */
+    struct stat seen[TLS_FILES]; /* the files, before they were last read */
+    struct tls_context *context;
+};
+
+struct tls_session {
+    struct tls_context *context;
+    SSL *ssl;
+    struct bytes in; /* of the call under way */
+    struct buf *to;  /* likewise; NULL: `out` */
+    struct buf out;
+    bool begun, open, ended, failed;
+    char host[256];    /* that a client wants */
+    char refused[520]; /* which certificate, and why */
+    char name[256];
+};
+
+/* --- tls.c --- */
+/* What a session begins with now; one user more. */
+struct tls_context *tls_context_now(struct tls *t);
+
+/* --- tls_context.c --- */
+/* With one user. */
+enum status tls_context_load(const struct tls_options *o,
+                             struct tls_context **ret,
+                             struct fault *reterr) MUST_USE;
+/* One user less. */
+void tls_context_release(struct tls_context *c);
+
+/* --- tls_session.c --- */
+/* SSL_CTX_sess_set_new_cb()'s: takes it when 1 is returned. */
+int tls_keep_resumed(SSL *ssl, SSL_SESSION *session);
+
+/* --- tls_verify.c --- */
+/* SSL_CTX_set_verify()'s. */
+int tls_verify(int ok, X509_STORE_CTX *store);
+/* The common name; "" when there is none, or it is too long. */
+void tls_name_of(X509 *cert, char *to, size_t size);
+/* Its host names, and addresses; those that fit. How many it has. */
+size_t tls_hosts_of(X509 *cert, bool with_addresses, const char *between,
+                    char *to, size_t size);
+/* It is for this host, or address. */
+bool tls_has_host(X509 *cert, const char *host);
+/* "'CN=a,O=b' (serial 4F)" */
+void tls_describe(X509 *cert, char *to, size_t size);
+void tls_time_text(const ASN1_TIME *time, char *to, size_t size);
+
+#endif

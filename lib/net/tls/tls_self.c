@@ -1,0 +1,125 @@
+/* Certificates that nobody else has signed (--auto-tls). */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <openssl/evp.h>
+#include <openssl/pem.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "lib/base/must.h"
+#include "lib/net/tls/tls_internal.h"
+
+#define DAY_S 86400
+
+static void add_extension(X509 *cert, int what, const char *value)
+{
+    X509V3_CTX context;
+    X509V3_set_ctx(&context, cert, cert, NULL, NULL, 0);
+    X509_EXTENSION *e = X509V3_EXT_conf_nid(NULL, &context, what, value);
+    must(e != NULL);
+    must(X509_add_ext(cert, e, -1) == 1);
+    X509_EXTENSION_free(e);
+}
+
+/* "IP:127.0.0.1,DNS:localhost" */
+static void add_hosts(X509 *cert, const char *hosts)
+{
+    GENERAL_NAMES *names = GENERAL_NAMES_new();
+    must(names != NULL);
+    while (*hosts != '\0') {
+        char one[256];
+        const size_t size = strcspn(hosts, ",");
+        (void)snprintf(one, sizeof one, "%.*s", (int)size, hosts);
+        ASN1_OCTET_STRING *address = a2i_IPADDRESS(one);
+        GENERAL_NAME *name = GENERAL_NAME_new();
+        must(name != NULL);
+        if (address != NULL) {
+            GENERAL_NAME_set0_value(name, GEN_IPADD, address);
+        } else {
+            ASN1_IA5STRING *text = ASN1_IA5STRING_new();
+            must(text != NULL);
+            must(ASN1_STRING_set(text, one, -1) == 1);
+            GENERAL_NAME_set0_value(name, GEN_DNS, text);
+        }
+        must(sk_GENERAL_NAME_push(names, name) > 0);
+        hosts += size + (hosts[size] == ',');
+    }
+    if (sk_GENERAL_NAME_num(names) > 0) {
+        must(X509_add1_ext_i2d(cert, NID_subject_alt_name, names, 0, 0) == 1);
+    }
+    GENERAL_NAMES_free(names);
+}
+
+static X509 *make(EVP_PKEY *key, const char *hosts, int64_t days)
+{
+    static const unsigned char owner[] = "keelfs";
+    X509 *cert = X509_new();
+    BIGNUM *serial = BN_new();
+    must(cert != NULL);
+    must(serial != NULL);
+    must(X509_set_version(cert, X509_VERSION_3) == 1);
+    must(BN_rand(serial, 127, BN_RAND_TOP_ANY, BN_RAND_BOTTOM_ANY) == 1);
+    must(BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(cert)) != NULL);
+    BN_free(serial);
+    must(X509_gmtime_adj(X509_getm_notBefore(cert), 0) != NULL);
+    must(X509_time_adj_ex(X509_getm_notAfter(cert), (int)days, 0, NULL) !=
+         NULL);
+    X509_NAME *name = X509_get_subject_name(cert);
+    must(X509_NAME_add_entry_by_NID(name, NID_organizationName, MBSTRING_UTF8,
+                                    owner, -1, -1, 0) == 1);
+    must(X509_set_issuer_name(cert, name) == 1);
+    must(X509_set_pubkey(cert, key) == 1);
+    add_extension(cert, NID_basic_constraints, "critical,CA:TRUE");
+    add_extension(cert, NID_key_usage,
+                  "critical,digitalSignature,keyEncipherment,keyCertSign");
+    add_extension(cert, NID_ext_key_usage, "serverAuth,clientAuth");
+    add_hosts(cert, hosts);
+    must(X509_sign(cert, key, EVP_sha256()) > 0);
+    return cert;
+}
+
+/* It has its name once it is whole, and on the disk. */
+static enum status write_file(const char *path, mode_t mode, EVP_PKEY *key,
+                              X509 *cert, struct fault *reterr)
+{
+    char part[PATH_MAX];
+    const int length = snprintf(part, sizeof part, "%s.part", path);
+    if (length < 0 || (size_t)length >= sizeof part) {
+        return fault_sys(reterr, ENAMETOOLONG, "cannot write '%s'", path);
+    }
+    (void)unlink(part); /* of an earlier time; else open() tells */
+    const int fd = open(part, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
+    FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
+    bool ok = f != NULL;
+    if (ok && key != NULL) {
+        ok = PEM_write_PrivateKey(f, key, NULL, NULL, 0, NULL, NULL) == 1;
+    } else if (ok) {
+        ok = PEM_write_X509(f, cert) == 1;
+    }
+    ok = ok && fflush(f) == 0 && fsync(fd) == 0;
+    ok = f != NULL && fclose(f) == 0 && ok && rename(part, path) == 0;
+    return ok ? ST_OK : fault_sys(reterr, errno, "cannot write '%s'", path);
+}
+
+enum status tls_make_self_signed(const char *cert_file, const char *key_file,
+                                 const char *hosts, int64_t days,
+                                 struct fault *reterr)
+{
+    if (access(cert_file, F_OK) == 0 && access(key_file, F_OK) == 0) {
+        return ST_OK;
+    }
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    must(key != NULL);
+    X509 *cert = make(key, hosts, days);
+    enum status st = write_file(key_file, 0600, key, NULL, reterr);
+    if (st == ST_OK) {
+        st = write_file(cert_file, 0644, NULL, cert, reterr);
+    }
+    X509_free(cert);
+    EVP_PKEY_free(key);
+    return st;
+}

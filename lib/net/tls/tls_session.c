@@ -1,0 +1,399 @@
+/* One session: OpenSSL between two buffers.
+ *
+ * What arrived is borrowed for the length of a call, since OpenSSL takes all of
+ * it; what is to be sent is written where the caller wants it, or kept until
+ * somebody asks. */
+
+#include <openssl/err.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "lib/base/must.h"
+#include "lib/net/tls/tls_internal.h"
+
+#define RECORD_SIZE_MAX 16384 /* of what was said, in one */
+
+/* The first byte of what a side says (RFC 8446, 5.1). */
+#define ALERT     0x15
+#define HANDSHAKE 0x16
+
+/* --- bytes for OpenSSL --- */
+
+static int bytes_read(BIO *bio, char *to, size_t size, size_t *ret)
+{
+    struct tls_session *s = BIO_get_data(bio);
+    BIO_clear_retry_flags(bio);
+    if (s->in.size == 0) {
+        BIO_set_retry_read(bio);
+        return 0;
+    }
+    *ret = size < s->in.size ? size : s->in.size;
+    memcpy(to, s->in.data, *ret);
+    s->in = bytes_after(s->in, *ret);
+    return 1;
+}
+
+static int bytes_write(BIO *bio, const char *from, size_t size, size_t *ret)
+{
+    struct tls_session *s = BIO_get_data(bio);
+    buf_append(s->to != NULL ? s->to : &s->out,
+               (struct bytes){(const uint8_t *)from, size});
+    *ret = size;
+    return 1;
+}
+
+static long bytes_control(BIO *bio, int what, long number, void *pointer)
+{
+    (void)bio;
+    (void)number;
+    (void)pointer;
+    return what == BIO_CTRL_FLUSH;
+}
+
+static BIO_METHOD *method;
+
+static void make_method(void)
+{
+    method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "keelfs");
+    must(method != NULL);
+    must(BIO_meth_set_read_ex(method, bytes_read) == 1);
+    must(BIO_meth_set_write_ex(method, bytes_write) == 1);
+    must(BIO_meth_set_ctrl(method, bytes_control) == 1);
+}
+
+/* --- taking up again --- */
+
+int tls_keep_resumed(SSL *ssl, SSL_SESSION *session)
+{
+    const struct tls_session *s = SSL_get_app_data(ssl);
+    struct tls_context *c = s->context;
+    must(pthread_mutex_lock(&c->lock) == 0);
+    struct tls_resumed *place = NULL;
+    for (size_t i = 0; i < TLS_RESUMED_MAX && place == NULL; i++) {
+        place =
+            strcmp(c->resumed[i].host, s->host) == 0 ? &c->resumed[i] : NULL;
+    }
+    if (place == NULL) {
+        place = &c->resumed[c->resumed_next++ % TLS_RESUMED_MAX];
+        memcpy(place->host, s->host, sizeof place->host);
+    }
+    SSL_SESSION_free(place->session);
+    place->session = session;
+    must(pthread_mutex_unlock(&c->lock) == 0);
+    return 1;
+}
+
+static void resume(struct tls_session *s)
+{
+    struct tls_context *c = s->context;
+    must(pthread_mutex_lock(&c->lock) == 0);
+    for (size_t i = 0; i < TLS_RESUMED_MAX; i++) {
+        struct tls_resumed *r = &c->resumed[i];
+        if (r->session != NULL && strcmp(r->host, s->host) == 0) {
+            (void)SSL_set_session(s->ssl, r->session); /* else a whole one */
+        }
+    }
+    must(pthread_mutex_unlock(&c->lock) == 0);
+}
+
+/* --- life --- */
+
+static void expect_host(struct tls_session *s, const char *host)
+{
+    (void)snprintf(s->host, sizeof s->host, "%s", host);
+    X509_VERIFY_PARAM *param = SSL_get0_param(s->ssl);
+    X509_VERIFY_PARAM_set_hostflags(param,
+                                    X509_CHECK_FLAG_NEVER_CHECK_SUBJECT |
+                                        X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+    if (X509_VERIFY_PARAM_set1_ip_asc(param, host) != 1) {
+        ERR_clear_error(); /* it is a name */
+        must(X509_VERIFY_PARAM_set1_host(param, host, 0) == 1);
+        /* It may be too long; the macro casts what is const away. */
+        (void)SSL_set_tlsext_host_name(s->ssl, (char *)(uintptr_t)host);
+    }
+}
+
+struct tls_session *tls_session_new(struct tls *t, const char *host)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    must(pthread_once(&once, make_method) == 0);
+    struct tls_session *s = xcalloc(1, sizeof *s);
+    s->context = tls_context_now(t);
+    s->ssl = SSL_new(s->context->ssl);
+    BIO *bio = BIO_new(method);
+    must(s->ssl != NULL);
+    must(bio != NULL);
+    BIO_set_data(bio, s);
+    BIO_set_init(bio, 1);
+    SSL_set_bio(s->ssl, bio, bio);
+    must(SSL_set_app_data(s->ssl, s) == 1);
+    if (s->context->is_server) {
+        SSL_set_accept_state(s->ssl);
+        return s;
+    }
+    SSL_set_connect_state(s->ssl);
+    expect_host(s, host);
+    resume(s);
+    (void)SSL_do_handshake(s->ssl); /* says hello, and wants an answer */
+    return s;
+}
+
+void tls_session_free(struct tls_session *s)
+{
+    if (s == NULL) {
+        return;
+    }
+    if (s->open && !s->failed) {
+        /* Connections are lost without a word, too: what was agreed on stays.
+         */
+        SSL_set_shutdown(s->ssl, SSL_SENT_SHUTDOWN | SSL_RECEIVED_SHUTDOWN);
+    }
+    SSL_free(s->ssl);
+    tls_context_release(s->context);
+    buf_fini(&s->out);
+    free(s);
+}
+
+/* --- what goes wrong --- */
+
+/* What the other side said of our certificate; NULL: it said something else. */
+static const char *alert_about_ours(int reason)
+{
+    switch (reason) {
+    case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
+        return "it has expired, or is not valid yet";
+    case SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED:
+        return "it was revoked";
+    case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
+        return "it is signed by no authority that is believed there";
+    case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE:
+        return "it is not made for this (extended key usage)";
+    case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
+    case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
+    case SSL_R_TLSV1_ALERT_ACCESS_DENIED:
+        return "it is not for this host, or not one of those allowed there";
+    default:
+        return NULL;
+    }
+}
+
+static enum status explain(const struct tls_session *s, struct fault *reterr)
+{
+    const unsigned long error = ERR_peek_error();
+    const int reason =
+        ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) : 0;
+    const struct tls_context *c = s->context;
+    const char *ours = alert_about_ours(reason);
+    if (s->refused[0] != '\0') {
+        return fault_set(reterr, ST_DENIED, "refused the %s's certificate %s",
+                         c->is_server ? "client" : "server", s->refused);
+    }
+    if (ours != NULL && c->has_shown) {
+        return fault_set(reterr, ST_DENIED,
+                         "the other side refuses the certificate %s: %s",
+                         c->shown, ours);
+    }
+    if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) {
+        return fault_set(reterr, ST_DENIED,
+                         "refused a client that shows no certificate");
+    }
+    if (reason == SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED ||
+        (reason == SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE && !c->has_shown)) {
+        return fault_set(reterr, ST_DENIED,
+                         "the other side demands a certificate, and there is "
+                         "none to show");
+    }
+    const char *text = ERR_reason_error_string(error);
+    return fault_set(reterr, ST_INVALID, "no TLS session: %s",
+                     text != NULL ? text : "the other side ended it");
+}
+
+static enum status fail(struct tls_session *s, struct fault *reterr)
+{
+    s->failed = true;
+    const enum status st = explain(s, reterr);
+    ERR_clear_error();
+    return st;
+}
+
+/* --- in --- */
+
+static enum status check_first(struct tls_session *s, struct fault *reterr)
+{
+    const uint8_t first = s->in.data[0];
+    s->begun = true;
+    if (first == HANDSHAKE || (first == ALERT && !s->context->is_server)) {
+        return ST_OK;
+    }
+    s->failed = true;
+    return fault_set(reterr, ST_INVALID,
+                     s->context->is_server
+                         ? "what comes is no TLS: is it http:// that is used "
+                           "where https:// is served?"
+                         : "what answers speaks no TLS: is it http:// that is "
+                           "served there?");
+}
+
+static void opened(struct tls_session *s)
+{
+    s->open = true;
+    X509 *cert = SSL_get0_peer_certificate(s->ssl);
+    if (s->context->takes_names && cert != NULL) {
+        tls_name_of(cert, s->name, sizeof s->name);
+    }
+}
+
+/* A session that is taken up again shows its certificate no more. */
+static bool has_outlived(const struct tls_session *s)
+{
+    const X509 *cert = SSL_get0_peer_certificate(s->ssl);
+    return SSL_session_reused(s->ssl) == 1 && cert != NULL &&
+           X509_cmp_current_time(X509_get0_notAfter(cert)) < 0;
+}
+
+static enum status shake(struct tls_session *s, struct fault *reterr)
+{
+    const int done = SSL_do_handshake(s->ssl);
+    if (done == 1) {
+        if (has_outlived(s)) {
+            s->failed = true;
+            return fault_set(reterr, ST_DENIED,
+                             "refused to go on with a session whose "
+                             "certificate has expired");
+        }
+        opened(s);
+        return ST_OK;
+    }
+    return SSL_get_error(s->ssl, done) == SSL_ERROR_WANT_READ ? ST_OK
+                                                              : fail(s, reterr);
+}
+
+static enum status read_all(struct tls_session *s, struct buf *plain,
+                            struct fault *reterr)
+{
+    int done;
+    /* SSL_get_error() takes for its own what anybody left on this thread: a
+     * signature that was not good, say. */
+    ERR_clear_error();
+    do {
+        size_t size = 0;
+        uint8_t *at = buf_reserve(plain, RECORD_SIZE_MAX);
+        done = SSL_read_ex(s->ssl, at, RECORD_SIZE_MAX, &size);
+        plain->size += size;
+    } while (done == 1);
+    switch (SSL_get_error(s->ssl, done)) {
+    case SSL_ERROR_WANT_READ:
+        return ST_OK;
+    case SSL_ERROR_ZERO_RETURN:
+        s->ended = true;
+        return ST_OK;
+    default:
+        return fail(s, reterr);
+    }
+}
+
+enum status tls_session_receive(struct tls_session *s, struct bytes sealed,
+                                struct buf *plain, struct fault *reterr)
+{
+    if (sealed.size == 0 || s->ended) {
+        return ST_OK;
+    }
+    if (s->failed) {
+        return fault_set(reterr, ST_INVALID,
+                         "no TLS session: what was to be said could not be "
+                         "sealed");
+    }
+    s->in = sealed;
+    enum status st = s->begun ? ST_OK : check_first(s, reterr);
+    if (st == ST_OK && !s->open) {
+        st = shake(s, reterr);
+    }
+    if (st == ST_OK && s->open) {
+        st = read_all(s, plain, reterr);
+    }
+    s->in = BYTES_NONE;
+    return st;
+}
+
+bool tls_session_is_open(const struct tls_session *s)
+{
+    return s->open && !s->failed;
+}
+
+bool tls_session_was_resumed(const struct tls_session *s)
+{
+    return s->open && SSL_session_reused(s->ssl) == 1;
+}
+
+bool tls_session_has_ended(const struct tls_session *s)
+{
+    return s->ended;
+}
+
+const char *tls_session_name(const struct tls_session *s)
+{
+    return s->name;
+}
+
+bool tls_session_is_for(const struct tls_session *s, const char *address)
+{
+    X509 *cert = SSL_get0_peer_certificate(s->ssl);
+    char unused[8];
+    return cert == NULL || tls_has_host(cert, address) ||
+           tls_hosts_of(cert, true, "", unused, sizeof unused) == 0;
+}
+
+void tls_session_hosts(const struct tls_session *s, char *to, size_t size)
+{
+    X509 *cert = SSL_get0_peer_certificate(s->ssl);
+    to[0] = '\0';
+    if (cert != NULL) {
+        (void)tls_hosts_of(cert, false, ",", to, size);
+    }
+}
+
+void tls_session_certificate(const struct tls_session *s, char *to, size_t size)
+{
+    X509 *cert = SSL_get0_peer_certificate(s->ssl);
+    to[0] = '\0';
+    if (cert != NULL) {
+        tls_describe(cert, to, size);
+    }
+}
+
+/* --- out --- */
+
+bool tls_session_has_output(const struct tls_session *s)
+{
+    return s->out.size > 0;
+}
+
+void tls_session_send(struct tls_session *s, struct bytes plain, struct buf *to)
+{
+    if (s->out.size > 0) {
+        buf_append(to, buf_bytes(&s->out));
+        buf_fini(&s->out);
+        s->out = (struct buf){0};
+    }
+    if (plain.size == 0 || s->failed) {
+        return;
+    }
+    must(s->open);
+    size_t size;
+    s->to = to;
+    /* Memory takes everything, but while half a message of the handshake has
+     * come nothing can be sealed.  Who sends such halves loses the session, at
+     * the next that arrives. */
+    s->failed = SSL_write_ex(s->ssl, plain.data, plain.size, &size) != 1;
+    ERR_clear_error();
+    s->to = NULL;
+}
+
+void tls_session_end(struct tls_session *s)
+{
+    if (s->open && !s->failed) {
+        (void)SSL_shutdown(s->ssl); /* the answer is not waited for */
+        ERR_clear_error();
+    }
+}

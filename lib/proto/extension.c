@@ -1,0 +1,115 @@
+#include "lib/proto/extension.h"
+
+#include "lib/proto/wire.h"
+
+static void add_item(struct buf *b, const struct kv_item *i)
+{
+    wire_add_number(b, 1, i->ino);
+    wire_add_number(b, 2, (uint64_t)i->mtime_ns);
+    wire_add_bytes(b, 3, i->attrs);
+    wire_add_number(b, 4, i->value_size);
+    wire_add_number(b, 5, i->value_sum);
+    wire_add_number(b, 9, (uint64_t)i->written_ns);
+}
+
+void extension_add_items(struct buf *b, const struct kv_item *items,
+                         size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const size_t mark = wire_begin(b, EXTENSION);
+        add_item(b, &items[i]);
+        wire_end(b, mark);
+    }
+}
+
+void extension_add_events(struct buf *b, const struct kv_event *events,
+                          size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const size_t mark = wire_begin(b, EXTENSION);
+        add_item(b, &events[i].item);
+        wire_add_bytes(b, 6, events[i].moved_from);
+        wire_add_bytes(b, 7, events[i].moved_to);
+        wire_add_number(b, 8, events[i].attrs_only);
+        wire_end(b, mark);
+    }
+}
+
+void extension_add_move(struct buf *b, const struct kv_move *move)
+{
+    const size_t mark = wire_begin(b, EXTENSION);
+    wire_add_bytes(b, 1, move->from);
+    wire_add_bytes(b, 2, move->to);
+    wire_add_number(b, 3, move->prefix);
+    wire_add_number(b, 4, move->keep_target);
+    wire_add_number(b, 5, move->exchange);
+    wire_add_number(b, 6, move->whole);
+    wire_end(b, mark);
+}
+
+bool extension_is_wanted(struct bytes message)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    bool wanted = false;
+    while (wire_next(&r, &f)) {
+        wanted |=
+            f.number == EXTENSION && f.type == WIRE_VARINT && f.value != 0;
+    }
+    return wanted;
+}
+
+bool extension_read(struct bytes message, struct kv_event *ret)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    struct kv_item *i = &ret->item;
+    i->value_size = i->value_sum = 0;
+    while (wire_next(&r, &f)) {
+        if (f.type == WIRE_BYTES) {
+            struct bytes *const to = f.number == 3   ? &i->attrs
+                                     : f.number == 6 ? &ret->moved_from
+                                     : f.number == 7 ? &ret->moved_to
+                                                     : NULL;
+            if (to != NULL) {
+                *to = f.bytes;
+            }
+        } else if (f.number == 1) {
+            i->ino = f.value;
+        } else if (f.number == 2) {
+            i->mtime_ns = (int64_t)f.value;
+        } else if (f.number == 4) {
+            i->value_size = f.value;
+        } else if (f.number == 5) {
+            i->value_sum = (uint32_t)f.value;
+        } else if (f.number == 8) {
+            ret->attrs_only = f.value != 0;
+        } else if (f.number == 9) {
+            i->written_ns = (int64_t)f.value;
+        }
+    }
+    return !r.failed;
+}
+
+bool extension_read_move(struct bytes message, struct kv_move *ret)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    *ret = (struct kv_move){.prefix = false};
+    while (wire_next(&r, &f)) {
+        if (f.number == 1 && f.type == WIRE_BYTES) {
+            ret->from = f.bytes;
+        } else if (f.number == 2 && f.type == WIRE_BYTES) {
+            ret->to = f.bytes;
+        } else if (f.number == 3) {
+            ret->prefix = f.value != 0;
+        } else if (f.number == 4) {
+            ret->keep_target = f.value != 0;
+        } else if (f.number == 5) {
+            ret->exchange = f.value != 0;
+        } else if (f.number == 6) {
+            ret->whole = f.value != 0;
+        }
+    }
+    return !r.failed;
+}

@@ -1,0 +1,565 @@
+/* From etcd's files to a member. */
+
+#include "node/bootstrap/migrate_etcd.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/codec.h"
+#include "lib/base/disk.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/bootstrap/identity.h"
+#include "node/bootstrap/join.h"
+#include "node/bootstrap/probe_peers.h"
+#include "node/snapshot/temp_data_dir.h"
+#include "store/etcd/db.h"
+#include "store/etcd/log.h"
+#include "store/snapshot/load.h"
+
+#define ANSWERING_MS 1000 /* each round of questions takes, at least */
+#define TELL_ROUNDS  10
+
+struct taking {
+    const struct node_options *options;
+    const struct data_dir *dir;
+    char member[DATA_DIR_PATH_MAX]; /* etcd's directory */
+    int db_fd;
+    char db_path[DATA_DIR_PATH_MAX + 16];
+    int64_t db_time_ns;
+    struct etcd_db db;
+    struct etcd_log *log;
+    struct etcd_log_info info;
+    struct etcd_member *members; /* with names and URLs */
+    size_t count;
+    const struct etcd_member *self;
+    struct building building;
+};
+
+void takeover_fini(struct takeover *t)
+{
+    buf_fini(&t->others);
+    buf_fini(&t->own);
+}
+
+/* --- what is there --- */
+
+static enum status read_db(void *arg, uint64_t at, uint8_t *to, size_t size,
+                           struct fault *reterr)
+{
+    const struct taking *t = arg;
+    while (size > 0) {
+        const ssize_t got = pread(t->db_fd, to, size, (off_t)at);
+        if (got < 0 && errno == EINTR) {
+            continue;
+        }
+        if (got <= 0) {
+            return got < 0 ? fault_sys(reterr, errno, "cannot read '%s'",
+                                       t->db_path)
+                           : fault_set(reterr, ST_CORRUPT, "'%s' is cut",
+                                       t->db_path);
+        }
+        to += got;
+        at += (uint64_t)got;
+        size -= (size_t)got;
+    }
+    return ST_OK;
+}
+
+static enum status open_db(struct taking *t, struct fault *reterr)
+{
+    struct stat info;
+    struct fault why;
+    (void)snprintf(t->db_path, sizeof t->db_path, "%s/snap/db", t->member);
+    t->db_fd = open(t->db_path, O_RDONLY | O_CLOEXEC);
+    if (t->db_fd < 0 && errno == ENOENT) {
+        return fault_set(reterr, ST_NOT_FOUND,
+                         "'%s' is etcd's, and has no '%s': bring it back, or "
+                         "give another --data-dir",
+                         t->member, t->db_path);
+    }
+    if (t->db_fd < 0 || fstat(t->db_fd, &info) != 0) {
+        return fault_sys(reterr, errno,
+                         "cannot open '%s' of an etcd member (give another "
+                         "--data-dir, if this is none)",
+                         t->db_path);
+    }
+    /* etcd holds this lock for as long as it runs; so do we, as readers. */
+    if (flock(t->db_fd, LOCK_SH | LOCK_NB) != 0) {
+        return fault_set(reterr, ST_BUSY,
+                         "etcd is running with its data in '%s': stop it first",
+                         t->dir->path);
+    }
+    t->db_time_ns =
+        info.st_mtim.tv_sec * INT64_C(1000000000) + info.st_mtim.tv_nsec;
+    const struct bolt_source source = {
+        .read = read_db, .arg = t, .size = (uint64_t)info.st_size};
+    enum status st = etcd_db_open(&t->db, &source, &why);
+    if (st != ST_OK) {
+        return fault_set(reterr, st, "etcd's '%s' cannot be used: %s",
+                         t->db_path, why.text);
+    }
+    return ST_OK;
+}
+
+/* etcd logs a `member add` before it refuses it for a peer URL that is in use.
+ * Such a member never starts, and so has no name. */
+static bool was_refused(const struct taking *t, const struct etcd_member *m)
+{
+    bool taken = false;
+    for (size_t i = 0; i < t->count; i++) {
+        const struct etcd_member *other = &t->members[i];
+        taken |= other->name.size > 0 &&
+                 membership_share_a_url(buf_bytes(&other->peer_urls),
+                                        buf_bytes(&m->peer_urls));
+    }
+    return taken && m->name.size == 0 && m->id != t->info.member_id;
+}
+
+static enum status open_log(struct taking *t, struct fault *reterr)
+{
+    size_t count;
+    enum status st =
+        etcd_log_open(t->member, t->db.info.index, &t->log, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    etcd_log_info(t->log, &t->info);
+    const struct etcd_member *from = etcd_log_members(t->log, &count);
+    t->members = xcalloc(count + 1, sizeof *t->members);
+    for (; t->count < count && st == ST_OK; t->count++) {
+        struct etcd_member *m = &t->members[t->count];
+        m->id = from[t->count].id;
+        m->is_learner = from[t->count].is_learner;
+        buf_append(&m->name, buf_bytes(&from[t->count].name));
+        buf_append(&m->peer_urls, buf_bytes(&from[t->count].peer_urls));
+        st = etcd_db_member(&t->db, m, reterr);
+    }
+    for (size_t i = 0; i < t->count;) {
+        struct etcd_member *m = &t->members[i];
+        if (was_refused(t, m)) {
+            etcd_member_fini(m);
+            *m = t->members[--t->count];
+        } else {
+            t->self = m->id == t->info.member_id ? m : t->self;
+            i++;
+        }
+    }
+    return st != ST_OK || t->self != NULL
+               ? st
+               : fault_set(reterr, ST_INVALID,
+                           "etcd's member %llx in '%s' was removed from its "
+                           "cluster",
+                           (unsigned long long)t->info.member_id, t->dir->path);
+}
+
+static bool is_other_voter(const struct taking *t, const struct etcd_member *m)
+{
+    return m->id != t->info.member_id && !m->is_learner;
+}
+
+static size_t count_others(const struct taking *t)
+{
+    size_t others = 0;
+    for (size_t i = 0; i < t->count; i++) {
+        others += is_other_voter(t, &t->members[i]);
+    }
+    return others;
+}
+
+/* --- making the state --- */
+
+static void text_of(const struct buf *from, char *to, size_t size)
+{
+    (void)snprintf(to, size, "%.*s", (int)from->size,
+                   from->size > 0 ? (const char *)from->data : "");
+}
+
+/* This one alone votes; the others have to come for the state first. */
+static struct membership *first_members(const struct taking *t, bool alone)
+{
+    struct membership *m = xcalloc(1, sizeof *m);
+    for (size_t i = 0; i < t->count; i++) {
+        const struct etcd_member *from = &t->members[i];
+        const bool is_self = from == t->self;
+        struct membership_member one = {.id = from->id, .started = is_self};
+        if (!is_self && alone) {
+            continue;
+        }
+        if (is_self) {
+            text_of(&from->name, one.name, sizeof one.name);
+            text_of(&from->client_urls, one.client_urls,
+                    sizeof one.client_urls);
+        }
+        text_of(&from->peer_urls, one.peer_urls, sizeof one.peer_urls);
+        /* Those beyond the most that there can be are added again. */
+        (void)!membership_add_first(m, &one);
+    }
+    /* In order of ids, as raft needs them; etcd's log has any order. */
+    for (size_t i = 0; i < m->count; i++) {
+        const uint64_t id = m->members[i].id;
+        if (id == t->self->id) {
+            m->conf.voters[m->conf.voters_count++] = id;
+        } else {
+            m->conf.learners[m->conf.learners_count++] = id;
+        }
+    }
+    return m;
+}
+
+static enum status fill_store(struct taking *t, struct fault *reterr)
+{
+    struct store_options so;
+    struct store *store;
+    const struct store_identity identity = {.cluster_id = t->info.cluster_id,
+                                            .member_id = t->info.member_id};
+    const struct etcd_db_how how = {
+        .index = t->db.info.index,
+        .term = t->info.from_term,
+        .with_alarms = true,
+        .time_ns = t->db_time_ns,
+        .progress = {.moved = t->options->taking_over}};
+    store_options_default(&so);
+    enum status st = store_open(t->building.dir.store, &so, &store, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    st = etcd_db_load(&t->db, store, &how, reterr);
+    if (st == ST_OK && t->options->taking_over != NULL) {
+        t->options->taking_over(NULL, t->db.file.source.size,
+                                t->db.file.source.size);
+    }
+    if (st == ST_OK) {
+        st = etcd_log_apply(t->log, store, t->db.info.auth_enabled, reterr);
+    }
+    if (st == ST_OK) {
+        st = store_flush_all(store, reterr);
+    }
+    if (st == ST_OK) {
+        st = store_set_identity(store, &identity, reterr);
+    }
+    if (st == ST_OK) {
+        struct store_stats stats;
+        store_stats(store, &stats);
+        log_info("taken over from etcd: %llu keys at revision %lld, as member "
+                 "%llx of cluster %llx; etcd's files in '%s' stay as they are",
+                 (unsigned long long)stats.keys_count,
+                 (long long)store_revision(store),
+                 (unsigned long long)identity.member_id,
+                 (unsigned long long)identity.cluster_id, t->member);
+    }
+    store_close(store);
+    return st;
+}
+
+/* The store comes last: without it all is done again. */
+static enum status give_names(const struct taking *t, struct fault *reterr)
+{
+    const char *const from[] = {t->building.dir.wal, t->building.dir.store};
+    const char *const to[] = {t->dir->wal, t->dir->store};
+    enum status st = disk_sync_directory(t->building.path, reterr);
+    for (size_t i = 0; i < count_of(to) && st == ST_OK; i++) {
+        if (rename(from[i], to[i]) != 0) {
+            return fault_sys(reterr, errno, "cannot give '%s' its name", to[i]);
+        }
+        st = disk_sync_directory(t->dir->path, reterr);
+    }
+    return st;
+}
+
+static enum status take(struct taking *t, struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + 16];
+    (void)snprintf(path, sizeof path, "%s/taking", t->dir->path);
+    enum status st = building_begin(&t->building, path, reterr);
+    if (st == ST_OK) {
+        st = fill_store(t, reterr);
+    }
+    if (st == ST_OK) {
+        struct membership *m = first_members(t, t->options->force_new_cluster);
+        st = building_set_members(&t->building, m, reterr);
+        free(m);
+    }
+    const struct building_log log = {
+        .identity = {.cluster_id = t->info.cluster_id,
+                     .member_id = t->info.member_id},
+        .index = t->info.last_index,
+        .index_term = t->info.last_term,
+        .term = t->info.term > t->info.last_term ? t->info.term
+                                                 : t->info.last_term};
+    if (st == ST_OK) {
+        st = building_make_log(&t->building, &log, reterr);
+    }
+    if (st == ST_OK) {
+        st = give_names(t, reterr);
+    }
+    building_end(&t->building, true);
+    return st;
+}
+
+/* --- who makes it --- */
+
+struct position {
+    uint64_t cluster, member, term, index;
+};
+
+static bool is_further(const struct position *a, const struct position *b)
+{
+    if (a->term != b->term) {
+        return a->term > b->term;
+    }
+    return a->index != b->index ? a->index > b->index : a->member < b->member;
+}
+
+static struct position own_position(const struct taking *t)
+{
+    return (struct position){.cluster = t->info.cluster_id,
+                             .member = t->info.member_id,
+                             .term = t->info.last_term,
+                             .index = t->info.last_index};
+}
+
+static void answer(void *arg, struct bytes question, struct buf *to)
+{
+    const struct position p = own_position(arg);
+    if (question.size > 0 && question.data[0] == TAKEOVER_QUESTION) {
+        write_u8(to, TAKEOVER_QUESTION);
+        write_u64(to, p.cluster);
+        write_u64(to, p.member);
+        write_u64(to, p.term);
+        write_u64(to, p.index);
+    }
+}
+
+/* What a round of questions has brought. */
+struct round {
+    size_t heard;  /* positions */
+    bool is_first; /* of all those this one's log goes furthest */
+    bool runs;     /* one has begun */
+};
+
+/* Whether the one who answers has the state, and its vote. */
+static bool has_begun(struct bytes record, uint64_t member)
+{
+    struct membership *m = xcalloc(1, sizeof *m);
+    const bool votes =
+        membership_read(record, m) == ST_OK && membership_is_voter(m, member);
+    free(m);
+    return votes;
+}
+
+static void take_answer(const struct taking *t, const struct buf *b,
+                        struct round *r)
+{
+    const struct position own = own_position(t);
+    struct reader in = reader_of(buf_bytes(b));
+    const uint8_t kind = read_u8(&in);
+    struct position p = {0};
+    p.cluster = read_u64(&in);
+    p.member = read_u64(&in);
+    if (!reader_ok(&in) || p.cluster != own.cluster) {
+        return;
+    }
+    if (kind != TAKEOVER_QUESTION) {
+        r->runs = r->runs || has_begun(in.left, p.member);
+        return;
+    }
+    p.term = read_u64(&in);
+    p.index = read_u64(&in);
+    if (reader_ok(&in)) {
+        r->heard++;
+        r->is_first = r->is_first && is_further(&own, &p);
+    }
+}
+
+static enum status ask_round(const struct taking *t, const char *listen,
+                             struct round *ret, struct fault *reterr)
+{
+    static const uint8_t question[] = {TAKEOVER_QUESTION};
+    struct asked *list = xcalloc(t->count, sizeof *list);
+    char(*addresses)[MEMBERSHIP_URLS_MAX + 1] =
+        xcalloc(t->count, sizeof *addresses);
+    char urls[MEMBERSHIP_URLS_MAX + 1];
+    size_t count = 0;
+    enum status st = ST_OK;
+    for (size_t i = 0; i < t->count && st == ST_OK; i++) {
+        if (is_other_voter(t, &t->members[i])) {
+            text_of(&t->members[i].peer_urls, urls, sizeof urls);
+            st = identity_strip_urls(urls, addresses[count],
+                                     sizeof addresses[count], reterr);
+            list[count].addresses = addresses[count];
+            count++;
+        }
+    }
+    const struct ask_self self = {.cluster_id = t->info.cluster_id,
+                                  .member_id = t->info.member_id,
+                                  .listen = listen,
+                                  .answer = answer,
+                                  .arg = (void *)(uintptr_t)t,
+                                  .least_ms = ANSWERING_MS};
+    if (st == ST_OK) {
+        st = ask_all((struct bytes){question, sizeof question}, list, count,
+                     &self, &t->options->peer_tls, reterr);
+    }
+    *ret = (struct round){.is_first = !t->self->is_learner};
+    for (size_t i = 0; i < count; i++) {
+        if (list[i].status == ST_OK) {
+            take_answer(t, &list[i].answer, ret);
+        }
+        buf_fini(&list[i].answer);
+    }
+    free(list);
+    free(addresses);
+    return st;
+}
+
+/* Until all have said how far they are, or one of them runs.  What they say
+ * does not change: their etcd has stopped. */
+static enum status choose(const struct taking *t, bool *ret_joins,
+                          struct fault *reterr)
+{
+    char listen[MEMBERSHIP_URLS_MAX + 1];
+    const size_t others = count_others(t);
+    enum status st = identity_strip_urls(t->options->listen_peer_urls, listen,
+                                         sizeof listen, reterr);
+    *ret_joins = false;
+    if (others == 0 && !t->self->is_learner) {
+        return st;
+    }
+    for (unsigned rounds = 0; st == ST_OK; rounds++) {
+        struct round r;
+        st = ask_round(t, listen, &r, reterr);
+        *ret_joins = r.runs;
+        if (st != ST_OK || r.runs || (r.heard == others && r.is_first)) {
+            return st;
+        }
+        if (r.heard < others && rounds % TELL_ROUNDS == 1) {
+            log_info("taking over from etcd: %zu of the %zu other voting "
+                     "members have been started with keelfs, which all have "
+                     "to be (or give --force-new-cluster to one, to go on "
+                     "without the others)",
+                     r.heard, others);
+        }
+    }
+    return st;
+}
+
+static void add_text(struct buf *to, const char *text)
+{
+    buf_append(to, bytes_of(text));
+}
+
+/* What a member that joins is told by its flags otherwise. */
+static enum status prepare_to_join(const struct taking *t, struct takeover *ret,
+                                   struct fault *reterr)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        struct bytes left = buf_bytes(&t->members[i].peer_urls);
+        while (t->members[i].id != t->info.member_id && left.size > 0) {
+            const uint8_t *comma = memchr(left.data, ',', left.size);
+            const size_t size =
+                comma == NULL ? left.size : (size_t)(comma - left.data);
+            char id[32];
+            (void)snprintf(id, sizeof id,
+                           "%s%llx=", ret->others.size > 0 ? "," : "",
+                           (unsigned long long)t->members[i].id);
+            add_text(&ret->others, id);
+            buf_append(&ret->others, (struct bytes){left.data, size});
+            left = bytes_after(left, size + (comma != NULL));
+        }
+    }
+    buf_append_byte(&ret->others, 0);
+    buf_append(&ret->own, buf_bytes(&t->self->peer_urls));
+    buf_append_byte(&ret->own, 0);
+    ret->joins = true;
+    return t->self->is_learner ? ST_OK : data_dir_set_promoting(t->dir, reterr);
+}
+
+/* --- all of it --- */
+
+/* Whether the directory has a member of ours already.  What has no identity yet
+ * was never one. */
+static enum status was_taken(const struct data_dir *dir, bool *ret,
+                             struct fault *reterr)
+{
+    struct store_options so;
+    struct store_identity identity;
+    struct store *store;
+    struct stat there;
+    *ret = false;
+    if (stat(dir->store, &there) != 0) {
+        return ST_OK;
+    }
+    store_options_default(&so);
+    const enum status st = store_open(dir->store, &so, &store, reterr);
+    if (st == ST_OK) {
+        store_identity(store, &identity);
+        *ret = identity.member_id != 0;
+        store_close(store);
+    }
+    return st;
+}
+
+static enum status run(struct taking *t, struct takeover *ret,
+                       struct fault *reterr)
+{
+    bool joins = false;
+    building_remove_tree(t->dir->store);
+    building_remove_tree(t->dir->wal);
+    enum status st = open_db(t, reterr);
+    if (st == ST_OK) {
+        st = open_log(t, reterr);
+    }
+    if (st == ST_OK && !t->options->force_new_cluster) {
+        st = choose(t, &joins, reterr);
+    } else if (st == ST_OK) {
+        struct membership *all = first_members(t, false);
+        st = join_check_forced(t->info.cluster_id, t->info.member_id, all,
+                               &t->options->peer_tls, reterr);
+        free(all);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    return joins ? prepare_to_join(t, ret, reterr) : take(t, reterr);
+}
+
+enum status takeover_run(const struct node_options *o,
+                         const struct data_dir *dir, struct takeover *ret,
+                         struct fault *reterr)
+{
+    struct stat there;
+    bool done;
+    *ret = (struct takeover){.joins = false};
+    struct taking *t = xcalloc(1, sizeof *t);
+    t->options = o;
+    t->dir = dir;
+    t->db_fd = -1;
+    t->building.lock_fd = -1;
+    const int size =
+        snprintf(t->member, sizeof t->member, "%s/member", dir->path);
+    if (size < 0 || (size_t)size >= sizeof t->member ||
+        stat(t->member, &there) != 0) {
+        free(t);
+        return ST_OK;
+    }
+    enum status st = was_taken(dir, &done, reterr);
+    if (st == ST_OK && !done) {
+        st = run(t, ret, reterr);
+    }
+    etcd_log_free(t->log);
+    for (size_t i = 0; i < t->count; i++) {
+        etcd_member_fini(&t->members[i]);
+    }
+    free(t->members);
+    if (t->db_fd >= 0) {
+        (void)close(t->db_fd); /* it was only read */
+    }
+    free(t);
+    return st;
+}

@@ -1,0 +1,340 @@
+/* What the host does with the other members: messages, and whole states. */
+
+#include <sys/random.h>
+
+#include "lib/base/codec.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/admin/upkeep.h"
+#include "node/bootstrap/join.h"
+
+uint64_t node_random_seed(void)
+{
+    uint64_t seed = 0;
+    must(getrandom(&seed, sizeof seed, 0) == sizeof seed);
+    return seed;
+}
+
+static void send_state(struct node *n, struct raft_message *take)
+{
+    const uint64_t to = take->to;
+    if (!sender_begin(n->sender, n->store, take)) {
+        write_u64(&n->refused, to); /* raft is told when it does not call us */
+    }
+}
+
+void node_send(void *arg, struct raft_message *take)
+{
+    struct node *n = arg;
+    if (n->peers == NULL) {
+        raft_message_fini(take); /* stopping */
+    } else if (take->type == RAFT_MSG_SNAPSHOT) {
+        send_state(n, take);
+    } else {
+        peers_send(n->peers, take);
+    }
+}
+
+static void state_sent(void *arg, uint64_t member, bool ok)
+{
+    struct node *n = arg;
+    if (!n->broken) {
+        replica_report_snapshot(n->replica, member, ok);
+    }
+}
+
+static void receive(void *arg, const struct raft_message *m)
+{
+    struct node *n = arg;
+    struct fault fault;
+    if (n->broken) {
+        return;
+    }
+    const enum status st = replica_receive(n->replica, m, &fault);
+    if (st != ST_OK) {
+        node_fail(n, st, &fault);
+    } else if (m->type == RAFT_MSG_PROPOSE) {
+        struct raft_status s;
+        raft_status(replica_raft(n->replica), &s);
+        peers_owe(n->peers, m->from, s.last_index);
+    }
+}
+
+static void lost_touch(void *arg, uint64_t member)
+{
+    struct node *n = arg;
+    if (!n->broken) {
+        replica_unreachable(n->replica, member);
+    }
+}
+
+static void hear(void *arg, uint64_t from, enum topic t, struct bytes frame)
+{
+    struct node *n = arg;
+    const struct bytes body = bytes_after(frame, 1);
+    if (n->broken) {
+        return;
+    }
+    switch (t) {
+    case TOPIC_LEASES:
+    case TOPIC_ORDERS:
+    case TOPIC_READ_LEASES:
+        replica_hear(n->replica, from, frame);
+        break;
+    case TOPIC_STATE_BEGIN:
+    case TOPIC_STATE_DATA:
+    case TOPIC_STATE_END:
+    case TOPIC_STATE_RESUME:
+        receiver_on_frame(n->receiver, from, t, body);
+        break;
+    case TOPIC_STATE_TAKEN:
+    case TOPIC_STATE_FAILED:
+    case TOPIC_STATE_AT:
+        sender_on_frame(n->sender, from, t, body);
+        break;
+    case TOPIC_HASH_ASK:
+        check_on_ask(n->upkeep, from, body);
+        break;
+    case TOPIC_HASH_ANSWER:
+        check_on_answer(n->upkeep, from, body);
+        break;
+    default: /* a later version's */
+        break;
+    }
+}
+
+static void bulk_lost(void *arg, uint64_t member)
+{
+    struct node *n = arg;
+    sender_on_lost(n->sender, member);
+}
+
+static void bulk_ready(void *arg, uint64_t member)
+{
+    struct node *n = arg;
+    sender_on_ready(n->sender, member);
+    receiver_on_ready(n->receiver, member);
+}
+
+void node_links_turn(struct node *n)
+{
+    if (n->peers == NULL) {
+        return;
+    }
+    for (size_t at = 0; at < n->refused.size; at += sizeof(uint64_t)) {
+        replica_report_snapshot(n->replica, get_u64(n->refused.data + at),
+                                false);
+    }
+    buf_clear(&n->refused);
+    if (receiver_has_told(n->receiver) && !replica_snapshot_waits(n->replica)) {
+        log_info("the state that arrived is not needed: its entries came");
+        node_forget_state(n);
+        receiver_drop(n->receiver);
+    }
+}
+
+void node_links_tick(struct node *n)
+{
+    if (n->peers != NULL) {
+        sender_on_tick(n->sender, loop_now_ns());
+        receiver_on_tick(n->receiver, loop_now_ns());
+    }
+}
+
+static void state_arrived(void *arg, const struct raft_message *snapshot)
+{
+    receive(arg, snapshot);
+}
+
+static bool conf_at(void *arg, uint64_t index, struct raft_conf_state *ret)
+{
+    const struct node *n = arg;
+    return replica_conf_at(n->replica, index, ret);
+}
+
+static enum status start_transfers(struct node *n, struct fault *reterr)
+{
+    const struct sender_options so = {.loop = n->loop,
+                                      .peers = n->peers,
+                                      .over = state_sent,
+                                      .conf_at = conf_at,
+                                      .arg = n};
+    const struct receiver_options ro = {
+        .loop = n->loop,
+        .peers = n->peers,
+        .store_path = n->dir.store,
+        .store = n->store_options,
+        .identity = {.cluster_id = n->cluster_id, .member_id = n->member_id},
+        .arrived = state_arrived,
+        .arg = n};
+    const enum status st = sender_new(&so, &n->sender, reterr);
+    return st == ST_OK ? receiver_new(&ro, &n->receiver, reterr) : st;
+}
+
+/* --- who may be here --- */
+
+static enum status may_join(void *arg, uint64_t member, struct fault *reterr)
+{
+    const struct node *n = arg;
+    return replica_has_left(n->replica, member)
+               ? fault_set(reterr, ST_MEMBER_NOT_FOUND,
+                           "member %llx was removed from the cluster",
+                           (unsigned long long)member)
+               : ST_OK;
+}
+
+static void query(void *arg, struct bytes question, struct buf *to)
+{
+    const struct node *n = arg;
+    struct membership *m = xmalloc(sizeof *m);
+    replica_tell_members(n->replica, m);
+    join_answer(question, n->cluster_id, n->member_id, m, to);
+    free(m);
+}
+
+static void removed(void *arg)
+{
+    struct node *n = arg;
+    if (!n->broken) {
+        node_was_removed(n);
+    }
+}
+
+void node_say(void *arg, uint64_t to, struct buf *take)
+{
+    const struct node *n = arg;
+    if (n->peers == NULL || !peers_say(n->peers, to, take)) {
+        buf_fini(take);
+    }
+}
+
+int64_t node_connected_ms(void *arg, uint64_t member)
+{
+    const struct node *n = arg;
+    return n->peers == NULL ? -1 : peers_connected_ms(n->peers, member);
+}
+
+unsigned node_peer_version(void *arg, uint64_t member)
+{
+    const struct node *n = arg;
+    return n->peers == NULL ? 0 : peers_version(n->peers, member);
+}
+
+/* --- links --- */
+
+static enum status start(struct node *n, struct fault *reterr)
+{
+    const struct peers_options po = {.cluster_id = n->cluster_id,
+                                     .member_id = n->member_id,
+                                     .listen = n->listen,
+                                     .advertise = n->advertise,
+                                     .tls = n->peer_tls,
+                                     .seed = node_random_seed(),
+                                     .election_ms = n->election_ms,
+                                     .receive = receive,
+                                     .lost_touch = lost_touch,
+                                     .hear = hear,
+                                     .bulk_lost = bulk_lost,
+                                     .bulk_ready = bulk_ready,
+                                     .may_join = may_join,
+                                     .query = query,
+                                     .removed = removed,
+                                     .arg = n};
+    enum status st = peers_new(n->loop, &po, &n->peers, reterr);
+    if (st == ST_OK) {
+        st = start_transfers(n, reterr);
+    }
+    if (st != ST_OK) {
+        node_free_links(n);
+    }
+    return st;
+}
+
+static bool has_others(const struct node *n)
+{
+    const struct membership *m = replica_membership(n->replica);
+    return m->count > 1 || membership_find(m, n->member_id) == NULL;
+}
+
+bool node_can_grow(void *arg)
+{
+    struct node *n = arg;
+    struct fault fault;
+    if (n->peers == NULL && start(n, &fault) != ST_OK) {
+        log_error("no member can be added: %s", fault.text);
+        return false;
+    }
+    return true;
+}
+
+static void link_to(struct node *n, const struct membership_member *m)
+{
+    char addresses[MEMBERSHIP_URLS_MAX + 1];
+    struct fault fault;
+    enum status st =
+        identity_strip_urls(m->peer_urls, addresses, sizeof addresses, &fault);
+    if (st == ST_OK) {
+        st = peers_set(n->peers, m->id, addresses, &fault);
+    }
+    if (st != ST_OK) {
+        log_error("cannot connect to member %llx: %s",
+                  (unsigned long long)m->id, fault.text);
+    }
+}
+
+void node_link_members(struct node *n)
+{
+    const struct membership *m = replica_membership(n->replica);
+    if (n->peers == NULL && (!has_others(n) || !node_can_grow(n))) {
+        return;
+    }
+    for (size_t i = 0; i < m->count; i++) {
+        if (m->members[i].id != n->member_id) {
+            link_to(n, &m->members[i]);
+        }
+    }
+    for (size_t i = 0; i < m->removed_count; i++) {
+        if (replica_has_left(n->replica, m->removed[i])) {
+            peers_remove(n->peers, m->removed[i]);
+        }
+    }
+}
+
+/* A cluster of one has nobody to listen to. */
+enum status node_start_links(struct node *n, const struct node_options *o,
+                             struct fault *reterr)
+{
+    n->peer_tls = o->peer_tls;
+    enum status st = identity_strip_urls(o->listen_peer_urls, n->listen,
+                                         sizeof n->listen, reterr);
+    /* Where others find it is said by the first start alone, then by them. */
+    const struct membership_member *self =
+        membership_find(replica_membership(n->replica), n->member_id);
+    if (st == ST_OK) {
+        st = identity_strip_urls(self != NULL ? self->peer_urls
+                                              : o->advertise_peer_urls,
+                                 n->advertise, sizeof n->advertise, reterr);
+    }
+    if (!has_others(n)) {
+        return ST_OK; /* and does not need to know where */
+    }
+    if (st == ST_OK) {
+        st = start(n, reterr);
+    }
+    if (st == ST_OK) {
+        node_link_members(n);
+    }
+    return st;
+}
+
+void node_free_links(struct node *n)
+{
+    node_forget_state(n);
+    peers_free(n->peers);
+    sender_free(n->sender);
+    receiver_free(n->receiver);
+    buf_fini(&n->refused);
+    n->peers = NULL;
+    n->sender = NULL;
+    n->receiver = NULL;
+}

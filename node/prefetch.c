@@ -1,0 +1,266 @@
+/* Pages of the store's file, from the disk into memory. */
+
+#include "node/prefetch.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "lib/base/codec.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/worker.h"
+
+#define THREADS    4
+#define CHUNK      ((size_t)64 << 10)
+#define BYTES_MAX  ((size_t)1 << 20)         /* of struct part */
+#define PAGES_MAX  256u                      /* of one question to the kernel */
+#define LOOK_NS    (10 * INT64_C(1000000))   /* whether the loop was held */
+#define ASK_NS     (1000 * INT64_C(1000000)) /* since it was */
+#define TRY_NS     (10 * INT64_C(1000000))   /* since it may have been */
+#define SEEN_NS    (1000 * INT64_C(1000000))
+#define SEEN_COUNT ((size_t)1 << 14)
+
+/* Of the file. */
+struct part {
+    uint64_t offset, size;
+};
+
+struct reading {
+    struct worker_job job;
+    struct fetcher *fetcher;
+    struct worker *worker;
+    int fd;
+    struct buf parts, numbers; /* struct part, uint64_t */
+};
+
+struct fetcher {
+    struct store_memory memory;
+    struct loop *loop;
+    void (*fetched)(void *arg, uint64_t number);
+    void *arg;
+    size_t page; /* its size */
+
+    struct reading readings[THREADS];
+    bool has_threads;
+    int fd; /* of the file that is asked for next; < 0: nothing is */
+    struct buf parts, numbers;
+
+    int64_t now_ns, looked_ns, ask_until_ns;
+    long faults, blocks; /* that held the loop, and what it read, so far */
+    struct {
+        uint64_t page;
+        int64_t until_ns;
+    } seen[SEEN_COUNT]; /* in memory a moment ago */
+};
+
+/* --- asking --- */
+
+static void want(struct fetcher *f, uint64_t offset)
+{
+    struct part *last = NULL;
+    if (f->parts.size > 0) {
+        last = (void *)(f->parts.data + f->parts.size - sizeof *last);
+    }
+    f->ask_until_ns = f->now_ns + ASK_NS;
+    if (last != NULL && offset - last->offset < last->size) {
+        return;
+    }
+    if (last != NULL && offset == last->offset + last->size) {
+        last->size += f->page;
+    } else if (f->parts.size < BYTES_MAX) { /* else it is asked for again */
+        const struct part part = {offset, f->page};
+        buf_append(&f->parts,
+                   (struct bytes){(const uint8_t *)&part, sizeof part});
+    }
+}
+
+static bool has(struct store_memory *m, const void *at, uint64_t offset,
+                size_t size)
+{
+    struct fetcher *f = container_of(m, struct fetcher, memory);
+    const uint64_t end = (offset + size + f->page - 1) / f->page;
+    uint64_t page = offset / f->page;
+    bool all = true;
+    if (end - page == 1 && f->seen[page % SEEN_COUNT].page == page &&
+        f->seen[page % SEEN_COUNT].until_ns > f->now_ns) {
+        return true;
+    }
+    const uint8_t *from = (const uint8_t *)at - offset % f->page;
+    while (page < end) {
+        unsigned char there[PAGES_MAX];
+        const size_t count = end - page < PAGES_MAX ? end - page : PAGES_MAX;
+        if (mincore((void *)(uintptr_t)from, count * f->page, there) != 0) {
+            return true; /* whoever reads will see */
+        }
+        for (size_t i = 0; i < count; i++, page++) {
+            if ((there[i] & 1) == 0) {
+                want(f, page * f->page);
+                all = false;
+                continue;
+            }
+            f->seen[page % SEEN_COUNT].page = page;
+            f->seen[page % SEEN_COUNT].until_ns = f->now_ns + SEEN_NS;
+        }
+        from += count * f->page;
+    }
+    return all;
+}
+
+/* --- reading --- */
+
+/* What fails is for those to find who need it. */
+static void read_parts(struct worker_job *job)
+{
+    struct reading *r = container_of(job, struct reading, job);
+    const struct part *parts = (const struct part *)(void *)r->parts.data;
+    const size_t count = r->parts.size / sizeof *parts;
+    uint8_t chunk[CHUNK];
+    for (size_t i = 0; i < count && count > 1; i++) { /* the disk sees all */
+        (void)posix_fadvise(r->fd, (off_t)parts[i].offset, (off_t)parts[i].size,
+                            POSIX_FADV_WILLNEED);
+    }
+    for (size_t i = 0; i < count; i++) {
+        for (uint64_t at = 0; at < parts[i].size; at += CHUNK) {
+            const uint64_t left = parts[i].size - at;
+            if (pread(r->fd, chunk, left < CHUNK ? left : CHUNK,
+                      (off_t)(parts[i].offset + at)) <= 0) {
+                break;
+            }
+        }
+    }
+    /* Here, for it may be the last hold on a large file, which takes time. */
+    (void)close(r->fd); /* only read */
+}
+
+static void have_read(struct worker_job *job);
+
+/* What gathered while all threads were reading is read by the next that is
+ * free. */
+static void start(struct fetcher *f)
+{
+    for (size_t i = 0; i < THREADS && f->numbers.size > 0; i++) {
+        struct reading *r = &f->readings[i];
+        if (worker_is_busy(r->worker)) {
+            continue;
+        }
+        const struct buf parts = r->parts, numbers = r->numbers;
+        r->parts = f->parts;
+        r->numbers = f->numbers;
+        r->fd = f->fd;
+        f->parts = parts;
+        f->numbers = numbers;
+        f->fd = -1;
+        r->job = (struct worker_job){.run = read_parts, .done = have_read};
+        worker_run(r->worker, &r->job);
+    }
+}
+
+static void have_read(struct worker_job *job)
+{
+    struct reading *r = container_of(job, struct reading, job);
+    struct fetcher *f = r->fetcher;
+    for (size_t at = 0; at < r->numbers.size; at += sizeof(uint64_t)) {
+        f->fetched(f->arg, get_u64(r->numbers.data + at));
+    }
+    buf_clear(&r->parts);
+    buf_clear(&r->numbers);
+    start(f);
+}
+
+void fetcher_fetch(struct fetcher *f, const struct store *s, uint64_t number)
+{
+    uint8_t bytes[sizeof number];
+    put_u64(bytes, number);
+    buf_append(&f->numbers, (struct bytes){bytes, sizeof bytes});
+    if (f->fd < 0) {
+        f->fd = store_dup_file(s);
+    }
+    start(f);
+}
+
+/* --- whether there is a need --- */
+
+static bool start_threads(struct fetcher *f)
+{
+    struct fault fault;
+    for (size_t i = 0; i < THREADS && !f->has_threads; i++) {
+        struct reading *r = &f->readings[i];
+        if (r->worker == NULL &&
+            worker_new(f->loop, "keelfs-fetch", &r->worker, &fault) != ST_OK) {
+            log_warn("reads wait for the disk: %s", fault.text);
+            return false;
+        }
+    }
+    f->has_threads = true;
+    return true;
+}
+
+/* The kernel counts a fault as one of the disk's also when the page was there,
+ * and locked for a moment: a flush that writes beside it does that many times a
+ * second.  So where nothing was read, the next look-ups find out. */
+void fetcher_turn(struct fetcher *f, int64_t now_ns)
+{
+    struct rusage used;
+    f->now_ns = now_ns;
+    if (now_ns - f->looked_ns < LOOK_NS) {
+        return;
+    }
+    f->looked_ns = now_ns;
+    must(getrusage(RUSAGE_THREAD, &used) == 0);
+    if (used.ru_majflt > f->faults) {
+        const int64_t until_ns =
+            now_ns + (used.ru_inblock > f->blocks ? ASK_NS : TRY_NS);
+        f->faults = used.ru_majflt;
+        f->blocks = used.ru_inblock;
+        if (start_threads(f)) {
+            f->ask_until_ns =
+                until_ns > f->ask_until_ns ? until_ns : f->ask_until_ns;
+        } else {
+            f->looked_ns = now_ns + ASK_NS;
+        }
+    }
+}
+
+struct store_memory *fetcher_memory(struct fetcher *f)
+{
+    return f->now_ns < f->ask_until_ns ? &f->memory : NULL;
+}
+
+struct fetcher *fetcher_new(struct loop *loop,
+                            void (*fetched)(void *arg, uint64_t number),
+                            void *arg)
+{
+    struct fetcher *f = xcalloc(1, sizeof *f);
+    f->memory.has = has;
+    f->loop = loop;
+    f->fetched = fetched;
+    f->arg = arg;
+    f->fd = -1;
+    f->page = (size_t)sysconf(_SC_PAGESIZE);
+    for (size_t i = 0; i < THREADS; i++) {
+        f->readings[i].fetcher = f;
+    }
+    return f;
+}
+
+void fetcher_free(struct fetcher *f)
+{
+    if (f == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < THREADS; i++) {
+        struct reading *r = &f->readings[i];
+        worker_free(r->worker);
+        buf_fini(&r->parts);
+        buf_fini(&r->numbers);
+    }
+    if (f->fd >= 0) {
+        (void)close(f->fd); /* only read */
+    }
+    buf_fini(&f->parts);
+    buf_fini(&f->numbers);
+    free(f);
+}

@@ -1,0 +1,176 @@
+/* Users and roles in the replica, and whether a call may do what it asks for.
+ *
+ * A write is checked when it is applied, by the store, and before by a leader
+ * that is up to date, so that what he refuses never reaches the log; a read
+ * when it is answered. What was proposed without a name, before this member
+ * knew that authentication had begun, did nothing, and is proposed again. */
+
+#include "store/auth.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/replica/replica_internal.h"
+
+static struct auth_call *call_of(const struct pending *p)
+{
+    must(p->kind == PENDING_AUTH);
+    return container_of(p->call, struct auth_call, call);
+}
+
+/* --- what may be done --- */
+
+enum status replica_allows_lease(const struct replica *r,
+                                 const struct kv_lease *lease)
+{
+    const struct kv_caller *caller = lease->call.caller;
+    switch (lease->op) {
+    case KV_LEASE_REVOKE:
+    case KV_LEASE_KEEPALIVE:
+        return store_allows_lease(r->store, caller, AUTH_WRITE, lease->id);
+    case KV_LEASE_TTL:
+        if (lease->with_keys) {
+            return store_allows_lease(r->store, caller, AUTH_READ, lease->id);
+        }
+        break;
+    case KV_LEASE_GRANT:
+    case KV_LEASE_LIST: /* its leases one by one, in lease_list() */
+        break;
+    }
+    return store_allows_user(r->store, caller);
+}
+
+enum status replica_allows(const struct replica *r, const struct pending *p)
+{
+    const struct kv_caller *caller = p->call->caller;
+    switch (p->kind) {
+    case PENDING_RANGE:
+        return store_allows(
+            r->store, caller, AUTH_READ,
+            &container_of(p->call, struct kv_range, call)->spec.keys);
+    case PENDING_TXN:
+        return store_allows_txn(
+            r->store, caller,
+            &container_of(p->call, struct kv_txn, call)->spec);
+    case PENDING_LEASE:
+        return replica_allows_lease(
+            r, container_of(p->call, struct kv_lease, call));
+    case PENDING_AUTH:
+        return store_allows_auth(r->store, caller, &call_of(p)->spec);
+    case PENDING_ALARM:
+        if (container_of(p->call, struct admin_alarm, call)->op ==
+            ADMIN_ALARM_GET) {
+            return store_allows_user(r->store, caller);
+        }
+        break;
+    case PENDING_COMPACT:
+    case PENDING_MOVE:
+    case PENDING_STAGE: /* what it is for was allowed: large_values.c */
+    case PENDING_UNSTAGE:
+        break;
+    case PENDING_MEMBERS:
+        if (container_of(p->call, struct admin_members, call)->op ==
+            ADMIN_MEMBER_LIST) {
+            return ST_OK;
+        }
+        break;
+    }
+    return store_allows_root(r->store, caller);
+}
+
+bool replica_may_be_behind(const struct replica *r)
+{
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    return s.soft.role != RAFT_LEADER || !s.committed_in_term ||
+           store_applied_index(r->store) != s.hard.commit;
+}
+
+enum status replica_name_caller(struct replica *r, const struct pending *p)
+{
+    struct fault fault;
+    if (!store_auth_enabled(r->store)) {
+        /* The member's own say so as soon as authentication can begin: what was
+         * on its way then need not be made again, behind what came later. */
+        if (p->call->caller == NULL && p->kind != PENDING_MEMBERS &&
+            store_has_users(r->store) &&
+            replica_may_use(r, 2, &fault) == ST_OK) {
+            store_encode_caller(NULL, &r->command);
+        }
+        return ST_OK;
+    }
+    /* The log refuses a revoked token for keys and leases; the rest it judges
+     * by the role root alone. */
+    if (p->kind != PENDING_TXN && p->kind != PENDING_LEASE &&
+        p->kind != PENDING_STAGE && p->kind != PENDING_UNSTAGE &&
+        store_auth_is_revoked(r->store, p->call->caller)) {
+        return ST_AUTH_TOKEN;
+    }
+    const enum status st = replica_allows(r, p);
+    if (st != ST_OK &&
+        (!replica_may_be_behind(r) || p->kind == PENDING_MEMBERS)) {
+        return st;
+    }
+    /* What is refused here may be allowed by what others have applied already:
+     * the log decides. */
+    if (p->kind != PENDING_MEMBERS) {
+        store_encode_caller(p->call->caller, &r->command);
+    }
+    return ST_OK;
+}
+
+bool replica_name_later(struct replica *r, struct pending *p, enum status st)
+{
+    const struct kv_caller *caller = p->call->caller;
+    if (st != ST_AUTH_OLD_REVISION ||
+        (caller != NULL && caller->auth_revision != 0)) {
+        return false;
+    }
+    pending_requeue(&r->pending, p);
+    r->submitted = true;
+    return true;
+}
+
+/* --- calls --- */
+
+void replica_auth(struct replica *r, struct auth_call *call)
+{
+    const bool is_write = call->spec.op <= AUTH_LOGIN;
+    (void)replica_submit(r, &call->call, PENDING_AUTH, is_write,
+                         is_write ? replica_has_leader(r) : ST_OK);
+}
+
+enum status replica_encode_auth(struct replica *r,
+                                const struct store_stamp *stamp,
+                                const struct pending *p)
+{
+    const struct auth_call *call = call_of(p);
+    struct fault fault;
+    const enum status st = replica_may_use(r, 2, &fault);
+    if (st != ST_OK) {
+        log_warn("users and roles cannot be changed: %s", fault.text);
+        return st;
+    }
+    store_encode_auth(stamp, &call->spec, call->result.revision, &r->command);
+    return ST_OK;
+}
+
+enum status replica_answer_auth(struct replica *r, const struct pending *p)
+{
+    struct auth_call *call = call_of(p);
+    return store_auth_ask(r->store, &call->spec, call->call.caller, r->results,
+                          &call->result);
+}
+
+void replica_auth_applied(struct replica *r,
+                          const struct store_outcome *outcome)
+{
+    list_each_safe (link, &r->auth_listeners) {
+        struct auth_listener *l =
+            container_of(link, struct auth_listener, link);
+        l->on_login(l, outcome->login_user, outcome->login_token);
+    }
+}
+
+void replica_listen(struct replica *r, struct auth_listener *l)
+{
+    list_push(&r->auth_listeners, &l->link);
+}

@@ -1,0 +1,145 @@
+/* Followers that are far behind: the log that a leader retains for those that
+ * it sent a snapshot, and how a follower knows that it is behind. */
+
+#include "node/replica/replica_internal.h"
+
+/* A follower that acknowledges nothing for so long is not catching up. */
+#define IDLE_NS (30 * INT64_C(1000000000))
+/* The retained log may grow to the size of the store, since up to there it is
+ * cheaper than another snapshot; within these multiples of log_keep_bytes. */
+#define RETAINED_MIN 4
+#define RETAINED_MAX 16
+
+#define BEHIND_NS (3 * INT64_C(1000000000))
+
+/* --- the leader --- */
+
+static uint64_t retained_bytes_max(const struct replica *r)
+{
+    const uint64_t least = RETAINED_MIN * r->options.log_keep_bytes;
+    const uint64_t most = RETAINED_MAX * r->options.log_keep_bytes;
+    struct store_stats stats;
+    store_stats(r->store, &stats);
+    return stats.used_bytes < least  ? least
+           : stats.used_bytes > most ? most
+                                     : stats.used_bytes;
+}
+
+static void begin_catch_up(struct replica *r, const struct raft_message *m)
+{
+    size_t i = 0;
+    while (i < r->catch_ups_count && r->catch_ups[i].member != m->to) {
+        i++;
+    }
+    if (i == count_of(r->catch_ups)) {
+        return;
+    }
+    r->catch_ups_count += i == r->catch_ups_count;
+    r->catch_ups[i] = (struct catch_up){.member = m->to,
+                                        .index = m->snapshot->index,
+                                        .bytes_max = retained_bytes_max(r),
+                                        .moved_ns = r->clock.now_ns};
+}
+
+void replica_note_sending(struct replica *r, struct raft_message *m)
+{
+    if (m->type == RAFT_MSG_SNAPSHOT) {
+        begin_catch_up(r, m);
+    } else if (m->type == RAFT_MSG_HEARTBEAT) {
+        /* Its own commit field stops at what the follower has.  Raft ignores
+         * these two fields in a heartbeat, in older releases too. */
+        m->reject_hint = raft_commit(r->raft);
+        m->log_term = raft_memory_storage_first_index(r->log) - 1;
+    }
+}
+
+static bool find_follower(const struct replica *r, uint64_t id,
+                          struct raft_peer_status *ret)
+{
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    for (size_t i = 0; s.soft.role == RAFT_LEADER && i < s.peers_count; i++) {
+        raft_peer(r->raft, i, ret);
+        if (ret->id == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* False once the follower has caught up, or will not from this log. */
+static bool update_catch_up(const struct replica *r, struct catch_up *c)
+{
+    struct raft_peer_status p;
+    if (!find_follower(r, c->member, &p)) {
+        return false;
+    }
+    if (p.match > c->index || p.state == RAFT_SENDING_SNAPSHOT) {
+        c->index = p.match > c->index ? p.match : c->index;
+        c->moved_ns = r->clock.now_ns; /* a transfer has its own timeout */
+    }
+    const bool transfer_failed = p.next <= c->index;
+    return !transfer_failed && p.match < raft_commit(r->raft) &&
+           r->clock.now_ns - c->moved_ns < IDLE_NS &&
+           raft_memory_storage_size(r->log) <= c->bytes_max;
+}
+
+uint64_t replica_retained_index(struct replica *r)
+{
+    uint64_t index = UINT64_MAX;
+    for (size_t i = r->catch_ups_count; i-- > 0;) {
+        struct catch_up *c = &r->catch_ups[i];
+        if (!update_catch_up(r, c)) {
+            *c = r->catch_ups[--r->catch_ups_count];
+        } else if (c->index < index) {
+            index = c->index;
+        }
+    }
+    return index;
+}
+
+/* --- a follower --- */
+
+void replica_note_received(struct replica *r, const struct raft_message *m)
+{
+    if (m->from != raft_leader(r->raft) || m->term != raft_term(r->raft)) {
+        return;
+    }
+    if (m->type == RAFT_MSG_HEARTBEAT) {
+        r->lag.compacted = m->log_term;
+        r->lag.committed = m->reject_hint > 0 ? m->reject_hint : m->commit;
+    } else if (m->type == RAFT_MSG_APPEND) {
+        r->lag.committed = m->commit;
+    }
+}
+
+/* Counts ticks, so that a pause of the process is not taken for lag. */
+void replica_tick_lag(struct replica *r)
+{
+    struct lag *l = &r->lag;
+    if (replica_leads(r)) {
+        *l = (struct lag){0};
+        return;
+    }
+    const uint64_t applied = store_applied_index(r->store);
+    if (applied < l->target && applied < l->committed) {
+        l->target_age_ns += r->options.tick_ns;
+        l->is_slow |= l->target_age_ns > BEHIND_NS;
+        return;
+    }
+    /* After a slow round it takes a quick one to count as caught up. */
+    l->is_slow = l->target_age_ns > BEHIND_NS && applied < l->committed;
+    l->target = l->committed;
+    l->target_age_ns = 0;
+}
+
+bool replica_is_behind(const struct replica *r)
+{
+    return r->lag.is_slow || raft_last_index(r->raft) < r->lag.compacted;
+}
+
+bool replica_has_state(const struct replica *r)
+{
+    return store_applied_index(r->store) > 0 &&
+           !membership_waits(r->membership);
+}

@@ -1,0 +1,164 @@
+/* Writes on their way from a follower to the leader.
+ *
+ * A connection takes with it what is on it, a leader that hands on refuses, and
+ * neither says so.  So a follower sends again what it does not find in its own
+ * log soon, in the same term, to the same leader; that one takes each once
+ * (dedup.h), whoever doubled it.  What a term leaves undone is begun anew in a
+ * later one (replica_write.c).
+ *
+ * Leaders of version 1 of the peers' protocol take everything they get: those
+ * are sent nothing twice. */
+
+#include "lib/base/must.h"
+#include "node/replica/members/membership.h"
+#include "node/replica/replica_internal.h"
+
+#define AGAIN_NS        (500 * INT64_C(1000000)) /* as reads */
+#define AGAIN_BYTES_MAX (4 * 1024 * 1024)        /* in one turn */
+
+/* For how long there has been a way; < 0: there is none. */
+static int64_t connected_ms(const struct replica *r, uint64_t leader)
+{
+    return r->options.connected_ms == NULL
+               ? INT64_MAX / 2000000
+               : r->options.connected_ms(r->options.host, leader);
+}
+
+bool replica_has_way(const struct replica *r)
+{
+    const uint64_t leader = raft_leader(r->raft);
+    return leader == r->options.member_id
+               ? raft_heir(r->raft) == RAFT_NONE
+               : leader != RAFT_NONE && connected_ms(r, leader) >= 0;
+}
+
+/* --- the follower --- */
+
+static bool is_due(const struct replica *r, const struct pending *p,
+                   int64_t linked_ns)
+{
+    return p->term == raft_term(r->raft) &&
+           (p->sent_ns < linked_ns || p->sent_ns + AGAIN_NS <= r->clock.now_ns);
+}
+
+void replica_send_again(struct replica *r)
+{
+    const uint64_t leader = raft_leader(r->raft);
+    const bool due = r->again_due;
+    r->again_due = false;
+    if (!due || list_is_empty(&r->pending.proposed) || replica_leads(r) ||
+        !replica_has_way(r) || !replica_speaks_2(r, leader)) {
+        return;
+    }
+    const int64_t linked_ns =
+        r->clock.now_ns - connected_ms(r, leader) * 1000000;
+    size_t count = 0;
+    uint64_t bytes = 0;
+    list_each_safe (link, &r->pending.proposed) {
+        struct pending *p = container_of(link, struct pending, link);
+        if (bytes >= AGAIN_BYTES_MAX || p->sent_ns >= r->clock.now_ns) {
+            break;
+        }
+        if (is_due(r, p, linked_ns)) {
+            replica_add_proposal(r, count++, payload_hold(p->command));
+            bytes += p->command->size;
+            pending_set_sent(&r->pending, p, r->clock.now_ns);
+        }
+    }
+    r->again_due = bytes >= AGAIN_BYTES_MAX;
+    if (count > 0) {
+        /* Refused: the next tick asks again. */
+        (void)!raft_propose(r->raft, r->proposals, count);
+    }
+    for (size_t i = 0; i < count; i++) {
+        payload_drop(r->proposals[i]);
+    }
+}
+
+/* Who proposed it, under which ticket; false: nobody can say. */
+static bool read_ticket(const struct raft_entry *e,
+                        struct membership_stamp *ret)
+{
+    const struct bytes command = payload_bytes(e->payload);
+    struct store_stamp stamp;
+    struct membership_change changes[RAFT_CHANGES_MAX];
+    size_t count;
+    if (e->type != RAFT_ENTRY_NORMAL || command.size == 0) {
+        return false;
+    }
+    if (membership_is_command(command)) {
+        return membership_decode(command, ret, changes, &count) == ST_OK;
+    }
+    const bool ok = store_read_stamp(command, &stamp);
+    *ret = (struct membership_stamp){stamp.ticket, stamp.member};
+    return ok;
+}
+
+void replica_note_logged(struct replica *r, const struct raft_entries *entries)
+{
+    for (size_t i = 0; i < entries->count; i++) {
+        struct membership_stamp stamp;
+        if (list_is_empty(&r->pending.proposed)) {
+            return;
+        }
+        if (!read_ticket(&entries->list[i], &stamp) ||
+            stamp.member != r->options.member_id) {
+            continue;
+        }
+        struct pending *p = pending_find(&r->pending, stamp.ticket);
+        if (p != NULL && p->place == PENDING_PROPOSED) {
+            pending_set_logged(&r->pending, p);
+        }
+    }
+}
+
+/* --- the leader --- */
+
+bool replica_takes(struct replica *r, const struct membership_stamp *stamp)
+{
+    if (r->taken_term != raft_term(r->raft)) {
+        taken_clear(&r->taken);
+        r->taken_term = raft_term(r->raft);
+    }
+    return taken_add(&r->taken, stamp->member, stamp->ticket);
+}
+
+/* What came of these before is left out of *ret, which holds nothing. */
+static void leave_out_copies(struct replica *r, const struct raft_entries *from,
+                             struct raft_entries *ret)
+{
+    for (size_t i = 0; i < from->count; i++) {
+        struct membership_stamp stamp;
+        if (!read_ticket(&from->list[i], &stamp) || replica_takes(r, &stamp)) {
+            raft_entries_add(ret, &from->list[i], 1);
+        }
+    }
+}
+
+static void give_back(struct replica *r, const struct raft_entries *refused)
+{
+    for (size_t i = 0; i < refused->count; i++) {
+        struct membership_stamp stamp;
+        if (read_ticket(&refused->list[i], &stamp)) {
+            taken_remove(&r->taken, stamp.member, stamp.ticket);
+        }
+    }
+}
+
+enum status replica_take_proposals(struct replica *r,
+                                   const struct raft_message *m)
+{
+    must(m->type == RAFT_MSG_PROPOSE && replica_leads(r));
+    struct raft_message fresh = *m;
+    fresh.entries = (struct raft_entries){NULL, 0, 0};
+    leave_out_copies(r, &m->entries, &fresh.entries);
+    enum status st = ST_OK;
+    if (fresh.entries.count > 0) {
+        st = raft_step(r->raft, &fresh);
+    }
+    if (st != ST_OK) {
+        give_back(r, &fresh.entries);
+    }
+    raft_entries_fini(&fresh.entries);
+    return st;
+}

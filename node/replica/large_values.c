@@ -1,0 +1,432 @@
+/* Large values on their way into the log.
+ *
+ * A put of a large value says only what is new beside the one that is there
+ * (store_splice).  What is more than one entry should carry goes before it, in
+ * pieces: the transaction waits while each of them becomes an entry, which is
+ * proposed among everybody else's, and takes all of them at the end, at one
+ * revision.  Nothing is remembered here of how far that is: the store knows.
+ *
+ * Where the key's value is another by then, or what was staged is gone, the
+ * transaction does nothing when it is applied, and is made anew.
+ *
+ * A staging that nobody goes on with (its member stopped, the call was given
+ * up) is ended by the leader. */
+
+#include <stdlib.h>
+
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/replica/replica_internal.h"
+
+/* A staging to which nothing came for so long is ended, or for up to twice that
+ * when there are several. */
+#define IDLE_NS (20 * INT64_C(1000000000))
+/* Who has asked for something since then is likely to ask again. */
+#define OTHERS_NS (100 * INT64_C(1000000))
+/* A piece that took less was mostly its bytes, not the wait for a disk. */
+#define QUICK_NS (2 * INT64_C(1000000))
+
+/* What is known of one transaction with a large value. */
+struct large {
+    struct list link; /* in r->larges */
+    struct replica *r;
+    struct pending *of;
+    uint64_t ticket;     /* of the transaction, while it waits for an answer */
+    struct kv_call call; /* of the next piece, while it is out */
+    bool out;
+    int64_t out_ns;    /* since then, ... */
+    uint64_t served;   /* ... when others had been served so much */
+    int64_t others_ns; /* when another was, the last time */
+    int64_t due_ns;    /* of the next piece, along with another's write; ... */
+    int64_t latest_ns; /* ... or alone */
+    bool halves;       /* of pieces are what goes */
+    bool known;        /* the splice is */
+    struct store_splice splice;
+};
+
+static bool is_wanted(const struct large *l)
+{
+    return l->of->ticket == l->ticket && l->of->place != PENDING_FINISHED;
+}
+
+/* What of a value goes into a request beside the rest of it. */
+static uint64_t fitting(const struct replica *r)
+{
+    return r->options.request_bytes_max - r->options.request_bytes_max / 16;
+}
+
+/* The place of the first put with a large value; the end: there is none. */
+static size_t large_place(const struct replica *r,
+                          const struct kv_txn_spec *txn)
+{
+    const uint64_t fits = fitting(r);
+    const uint64_t least = r->options.large_bytes_min;
+    const uint64_t min = fits < least ? fits : least;
+    size_t i = 0;
+    while (i < txn->success_count && (txn->success[i].type != KV_OP_PUT ||
+                                      (txn->success[i].put.value.size < min &&
+                                       txn->success[i].put.behind == 0))) {
+        i++;
+    }
+    return i;
+}
+
+/* The transaction that a guard wraps as its only operation, in the failure
+ * branch (fs/core/guard.h); NULL: `txn` is no guard. */
+static const struct kv_txn_spec *guarded_by(const struct kv_txn_spec *txn)
+{
+    return txn->success_count == 0 && txn->failure_count == 1 &&
+                   txn->failure[0].type == KV_OP_TXN
+               ? txn->failure[0].txn
+               : NULL;
+}
+
+static const struct kv_put *large_put(const struct replica *r,
+                                      const struct kv_txn_spec *txn)
+{
+    txn = guarded_by(txn) != NULL ? guarded_by(txn) : txn;
+    const size_t i = large_place(r, txn);
+    return i < txn->success_count ? &txn->success[i].put : NULL;
+}
+
+static const struct kv_txn *txn_of(const struct pending *p)
+{
+    return container_of(p->call, struct kv_txn, call);
+}
+
+static struct large *large_of(const struct replica *r, const struct pending *p)
+{
+    list_each (at, &r->larges) {
+        struct large *l = container_of(at, struct large, link);
+        if (l->of == p && is_wanted(l)) {
+            return l;
+        }
+    }
+    return NULL;
+}
+
+/* What of the value is new. */
+static struct bytes fresh_of(const struct large *l, const struct kv_put *put)
+{
+    if (put->behind != 0) {
+        return put->value;
+    }
+    return (struct bytes){put->value.data + l->splice.head,
+                          put->value.size - (size_t)l->splice.head -
+                              (size_t)l->splice.tail};
+}
+
+static struct large *begin(struct replica *r, struct pending *p)
+{
+    struct large *l = xcalloc(1, sizeof *l);
+    l->r = r;
+    l->of = p;
+    l->ticket = p->ticket;
+    list_push(&r->larges, &l->link);
+    return l;
+}
+
+/* Compares the value with the one that is there, unless the caller has. */
+static enum status know(struct replica *r, struct large *l,
+                        const struct kv_put *put)
+{
+    struct fault fault;
+    if (l->known) {
+        return ST_OK;
+    }
+    enum status st = ST_OK;
+    if (put->behind != 0) {
+        l->splice = (struct store_splice){.base = put->behind,
+                                          .head = put->behind_size};
+    } else {
+        st = store_find_splice(r->store, put, &l->splice, &fault);
+    }
+    l->splice.member = r->options.member_id;
+    l->known = st == ST_OK;
+    return st;
+}
+
+static bool is_staged(const struct replica *r, struct bytes fresh)
+{
+    return fresh.size > fitting(r) || fresh.size > r->options.entry_bytes_max;
+}
+
+/* Others who are there have the loop and the log for as long as a piece had
+ * them, or what they do in several steps would wait for a piece at each of
+ * them.  But a disk that hung makes no long rest.  On a quick one a piece takes
+ * several times as long as their writes: there it is smaller, comes less often,
+ * and shares a sync with one of them. */
+static void rest(struct large *l)
+{
+    const struct replica *r = l->r;
+    const int64_t now_ns = r->clock.now_ns;
+    const int64_t took_ns = now_ns - l->out_ns;
+    if (replica_served(r) != l->served) {
+        l->others_ns = now_ns;
+    }
+    const bool shares = l->others_ns != 0 && now_ns - l->others_ns < OTHERS_NS;
+    l->halves = shares && took_ns < QUICK_NS;
+    if (l->halves) {
+        l->due_ns = now_ns + (6 * took_ns < QUICK_NS ? 6 * took_ns : QUICK_NS);
+        l->latest_ns = l->due_ns + took_ns;
+    } else if (shares) {
+        l->due_ns = l->latest_ns =
+            now_ns + (took_ns < OTHERS_NS ? took_ns : OTHERS_NS);
+    }
+}
+
+static void piece_done(struct kv_call *call)
+{
+    struct large *l = container_of(call, struct large, call);
+    struct replica *r = l->r;
+    r->pieces_answered++;
+    l->out = false;
+    if (!is_wanted(l)) {
+        return;
+    }
+    if (call->status == ST_OK) {
+        /* replica_watch_staged() goes on with it */
+        pending_set_deadline(&r->pending, l->of,
+                             replica_deadline_of(r, l->of->call));
+        rest(l);
+        r->submitted = true;
+    } else if (call->status == ST_BUSY || call->status == ST_TIMEOUT) {
+        /* How far it is now, the store says. */
+        pending_requeue(&r->pending, l->of);
+        r->submitted = true;
+    } else {
+        pending_finish(&r->pending, l->of, call->status);
+    }
+}
+
+/* The log decides whether the caller may, before a piece goes there: it is
+ * asked for what was never staged.  Who may is answered ST_BUSY, and the
+ * transaction is made anew (replica_begin_again()), here with what allowed it.
+ */
+static void ask_first(struct replica *r, struct large *l,
+                      const struct kv_put *put)
+{
+    l->known = true;
+    l->splice = (struct store_splice){.member = r->options.member_id,
+                                      .staged = ++r->pending.ticket_last,
+                                      .staged_size = put->value.size};
+}
+
+bool replica_stages(struct replica *r, struct pending *p)
+{
+    struct fault fault;
+    const struct kv_put *put =
+        p->kind == PENDING_TXN ? large_put(r, &txn_of(p)->spec) : NULL;
+    if (put == NULL) {
+        return false;
+    }
+    if (replica_may_use(r, 2, &fault) != ST_OK) {
+        if (put->behind != 0) {
+            pending_finish(&r->pending, p, ST_OLD_MEMBER);
+        }
+        return put->behind != 0;
+    }
+    struct large *l = large_of(r, p);
+    l = l != NULL ? l : begin(r, p);
+    const bool begins = !l->known;
+    enum status st = replica_allows(r, p);
+    if (st != ST_OK && replica_may_be_behind(r)) {
+        ask_first(r, l, put);
+        return false;
+    }
+    st = st == ST_OK ? know(r, l, put) : st;
+    const struct bytes fresh = st == ST_OK ? fresh_of(l, put) : BYTES_NONE;
+    if (st == ST_OK && begins) {
+        struct kv_op op = {.type = KV_OP_PUT, .put = *put};
+        op.put.value = fresh;
+        st = replica_check_room(
+            r, &(struct kv_txn_spec){.success = &op, .success_count = 1});
+    }
+    if (st != ST_OK) {
+        pending_finish(&r->pending, p, st);
+        return true;
+    }
+    if (!is_staged(r, fresh)) {
+        return false;
+    }
+    l->splice.staged_size = fresh.size;
+    if (l->splice.staged == 0) {
+        l->splice.staged = ++r->pending.ticket_last;
+    }
+    if (store_staged(r->store, l->splice.member, l->splice.staged) ==
+        fresh.size) {
+        return false;
+    }
+    if (store_is_filling(r->store) && r->disk_full) {
+        pending_finish(&r->pending, p, ST_NO_SPACE);
+        return true;
+    }
+    pending_set_staging(&r->pending, p);
+    if (store_is_filling(r->store)) {
+        return true; /* replica_watch_staged() goes on with it */
+    }
+    l->out = true;
+    l->out_ns = r->clock.now_ns;
+    l->served = replica_served(r);
+    l->call = (struct kv_call){.done = piece_done};
+    (void)replica_submit(r, &l->call, PENDING_STAGE, true, ST_OK);
+    return true;
+}
+
+enum status replica_encode_piece(struct replica *r,
+                                 const struct store_stamp *stamp,
+                                 const struct pending *p)
+{
+    const struct large *l = container_of(p->call, struct large, call);
+    if (!is_wanted(l)) {
+        return ST_CANCELED;
+    }
+    const struct store_splice *s = &l->splice;
+    const struct bytes fresh = fresh_of(l, large_put(r, &txn_of(l->of)->spec));
+    const uint64_t at = store_staged(r->store, s->member, s->staged);
+    if (at >= fresh.size) {
+        return ST_BUSY; /* one that was given up has come through */
+    }
+    struct bytes more = bytes_after(fresh, (size_t)at);
+    const uint64_t most = l->halves ? (r->options.piece_bytes_max + 1) / 2
+                                    : r->options.piece_bytes_max;
+    if (more.size > most) {
+        more.size = (size_t)most;
+    }
+    store_encode_stage(stamp, s->staged, at, more, &r->command);
+    return ST_OK;
+}
+
+static enum status encode(struct replica *r, const struct store_stamp *stamp,
+                          const struct pending *p,
+                          const struct kv_txn_spec *txn)
+{
+    struct fault fault;
+    enum status st = p->call->essential ? ST_OK : replica_check_room(r, txn);
+    if (st == ST_OK) {
+        st = replica_may_use(r, store_txn_format(txn), &fault);
+    }
+    if (st == ST_OK) {
+        store_encode_txn(stamp, txn, &r->command);
+    }
+    return st;
+}
+
+enum status replica_encode_txn(struct replica *r,
+                               const struct store_stamp *stamp,
+                               const struct pending *p)
+{
+    const struct kv_txn_spec *txn = &txn_of(p)->spec;
+    const struct kv_put *put = large_put(r, txn);
+    struct large *l = put != NULL ? large_of(r, p) : NULL;
+    if (l == NULL || !l->known) {
+        return encode(r, stamp, p, txn);
+    }
+    const struct kv_txn_spec *inner = guarded_by(txn);
+    struct kv_txn_spec own = inner != NULL ? *inner : *txn;
+    struct kv_op *ops = xmalloc(own.success_count * sizeof *ops);
+    memcpy(ops, own.success, own.success_count * sizeof *ops);
+    struct kv_put *spliced = &ops[large_place(r, &own)].put;
+    spliced->value = l->splice.staged != 0 ? BYTES_NONE : fresh_of(l, put);
+    spliced->splice = &l->splice;
+    own.success = ops;
+    const struct kv_op nested = {.type = KV_OP_TXN, .txn = &own};
+    struct kv_txn_spec guard = *txn;
+    guard.failure = &nested;
+    const enum status st = encode(r, stamp, p, inner != NULL ? &guard : &own);
+    free(ops);
+    return st;
+}
+
+void replica_begin_again(struct replica *r, struct pending *p)
+{
+    struct large *l = large_of(r, p);
+    const bool took_time = pending_is_being_applied(p);
+    pending_requeue(&r->pending, p);
+    if (took_time) {
+        pending_set_deadline(&r->pending, p, replica_deadline_of(r, p->call));
+    }
+    if (l != NULL) {
+        l->known = false;
+        l->ticket = p->ticket;
+    }
+    r->submitted = true;
+}
+
+/* --- what nobody goes on with --- */
+
+static void ended(struct kv_call *call)
+{
+    struct replica *r = container_of(call, struct replica, unstage);
+    r->unstage_out = false;
+    if (call->status != ST_OK) {
+        r->idle_ns = r->clock.now_ns; /* it is tried again, later */
+    }
+}
+
+void replica_encode_unstage(struct replica *r, const struct store_stamp *stamp)
+{
+    store_encode_unstage(stamp, r->idlest.member, r->idlest.id, &r->command);
+}
+
+static bool waits_for_its_turn(const struct large *l)
+{
+    return !l->out && is_wanted(l) && l->of->place == PENDING_STAGING &&
+           (!store_is_filling(l->r->store) || l->r->disk_full);
+}
+
+int64_t replica_next_piece_ns(const struct replica *r)
+{
+    int64_t next_ns = INT64_MAX;
+    list_each (at, &r->larges) {
+        const struct large *l = container_of(at, struct large, link);
+        if (waits_for_its_turn(l) && l->latest_ns < next_ns) {
+            next_ns = l->latest_ns;
+        }
+    }
+    return next_ns;
+}
+
+void replica_watch_staged(struct replica *r)
+{
+    const bool others_write = !list_is_empty(&r->pending.queued_writes);
+    list_each_safe (at, &r->larges) {
+        struct large *l = container_of(at, struct large, link);
+        if (l->out) {
+            continue;
+        }
+        if (!is_wanted(l)) {
+            list_remove(&l->link);
+            free(l);
+        } else if (waits_for_its_turn(l) &&
+                   (others_write ? l->due_ns : l->latest_ns) <=
+                       r->clock.now_ns) {
+            pending_requeue(&r->pending, l->of);
+            r->submitted = true;
+        }
+    }
+    struct store_staging now;
+    if (r->unstage_out || r->stopped || !replica_leads(r) ||
+        !store_idlest_staging(r->store, &now)) {
+        return;
+    }
+    if (now.index > r->idle_index) {
+        r->idle_index = store_applied_index(r->store);
+        r->idle_ns = r->clock.now_ns;
+    } else if (r->clock.now_ns - r->idle_ns > IDLE_NS) {
+        log_info("member %llx: what was on its way of a large value is dropped",
+                 (unsigned long long)now.member);
+        r->idlest = now;
+        r->unstage_out = true;
+        r->unstage = (struct kv_call){.done = ended};
+        (void)replica_submit(r, &r->unstage, PENDING_UNSTAGE, true, ST_OK);
+    }
+}
+
+void replica_forget_larges(struct replica *r)
+{
+    struct list *at;
+    while ((at = list_pop(&r->larges)) != NULL) {
+        free(container_of(at, struct large, link));
+    }
+}

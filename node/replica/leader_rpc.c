@@ -1,0 +1,483 @@
+/* Questions to the leader, and the frames that carry them.
+ *
+ *   TOPIC_LEASES
+ *     u8 1, then for each question: varint number, u8 op, svarint id
+ *     u8 2, varint applied index, then for each answer: varint number,
+ *           svarint ttl, svarint granted ttl
+ *   TOPIC_ORDERS
+ *     u8 1, command (node/replica/members/membership.h) of who sends it
+ *     u8 2, u64 number, sized name of a status: refused
+ *     u8 3, command of anybody: of the first release, from one that led before
+ *
+ * All questions of a turn about leases share a frame, and so do the answers.
+ */
+
+#include "node/replica/leader_rpc.h"
+
+#include <stdlib.h>
+
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
+#include "node/replica/replica_internal.h"
+
+#define FRAME_QUESTIONS_MAX 4096
+#define OTHERS_MAX          65536 /* that wait here, of all members */
+#define ORDERS_MAX          64    /* likewise */
+#define AGAIN_NS            (500 * INT64_C(1000000))
+
+enum { QUESTIONS = 1, ANSWERS = 2 };
+
+/* To one member, while a turn lasts. */
+struct replies {
+    struct list link;
+    uint64_t to;
+    struct buf body;
+};
+
+static struct question *question_of(struct list *link)
+{
+    return container_of(link, struct question, link);
+}
+
+void questions_init(struct questions *t)
+{
+    list_init(&t->queued);
+    list_init(&t->forwarded);
+    list_init(&t->ordered);
+    list_init(&t->answered);
+    list_init(&t->replies);
+}
+
+/* Of another member. */
+static void forget(struct replica *r, struct question *q)
+{
+    must(q->from != 0 && r->questions.others_count > 0);
+    r->questions.others_count--;
+    list_remove(&q->link);
+    payload_drop(q->order);
+    free(q);
+}
+
+static void return_list(struct replica *r, struct list *from)
+{
+    struct list *link;
+    while ((link = list_pop(from)) != NULL) {
+        struct question *q = question_of(link);
+        if (q->from == 0) {
+            q->renewed = false;
+            list_push(&r->questions.queued, link);
+        } else if (q->order != NULL) {
+            question_refuse(r, q, ST_NO_LEADER);
+        } else {
+            forget(r, q);
+        }
+    }
+}
+
+/* Leadership is over: ours are asked of the next leader, as others do theirs.
+ */
+static void return_all(struct replica *r)
+{
+    return_list(r, &r->leases.waiting);
+    return_list(r, &r->leases.confirming);
+    return_list(r, &r->leases.asked);
+    return_list(r, &r->orders);
+}
+
+void questions_fini(struct replica *r)
+{
+    struct list *link;
+    return_all(r); /* others'; ours are gone with their calls */
+    while ((link = list_pop(&r->questions.replies)) != NULL) {
+        struct replies *replies = container_of(link, struct replies, link);
+        buf_fini(&replies->body);
+        free(replies);
+    }
+    must(r->questions.others_count == 0);
+}
+
+/* --- ours --- */
+
+struct pending *question_call(struct question *q)
+{
+    must(q->from == 0);
+    return container_of(q, struct pending, question);
+}
+
+void question_ask(struct replica *r, struct pending *p)
+{
+    p->question.number = p->ticket;
+    list_push(&r->questions.queued, &p->question.link);
+    pending_set_asking(&r->pending, p);
+}
+
+static void send_order(const struct replica *r, uint64_t to,
+                       const struct payload *order)
+{
+    struct buf frame = {0};
+    write_u8(&frame, TOPIC_ORDERS);
+    write_u8(&frame, ORDER_ASKED);
+    buf_append(&frame, payload_bytes(order));
+    r->options.say(r->options.host, to, &frame);
+}
+
+static void ask(struct replica *r, uint64_t leader)
+{
+    struct questions *t = &r->questions;
+    struct buf frame = {0};
+    struct list *link;
+    size_t count = 0;
+    if (list_is_empty(&t->forwarded)) {
+        t->again_ns = r->clock.now_ns + AGAIN_NS;
+    }
+    while ((link = list_pop(&t->queued)) != NULL) {
+        const struct question *q = question_of(link);
+        if (q->order != NULL) {
+            list_push(&t->ordered, link);
+            t->order_again_ns = r->clock.now_ns + AGAIN_NS;
+            send_order(r, leader, q->order);
+            continue;
+        }
+        list_push(&t->forwarded, link);
+        if (count++ == 0) {
+            write_u8(&frame, TOPIC_LEASES);
+            write_u8(&frame, QUESTIONS);
+        }
+        write_varint(&frame, q->number);
+        write_u8(&frame, (uint8_t)q->op);
+        write_svarint(&frame, q->id);
+        if (count == FRAME_QUESTIONS_MAX) {
+            r->options.say(r->options.host, leader, &frame);
+            count = 0;
+        }
+    }
+    if (count > 0) {
+        r->options.say(r->options.host, leader, &frame);
+    }
+}
+
+void questions_route(struct replica *r)
+{
+    struct questions *t = &r->questions;
+    const uint64_t leader = raft_leader(r->raft);
+    const uint64_t term = raft_term(r->raft);
+    if (term != t->term || !replica_leads(r)) {
+        return_all(r);
+    }
+    if (term != t->term) {
+        t->term = term;
+        t->again_ns = 0;
+        list_splice(&t->queued, &t->ordered);
+    }
+    if (r->clock.now_ns >= t->again_ns) {
+        list_splice(&t->forwarded, &t->queued); /* these are older */
+        list_splice(&t->queued, &t->forwarded);
+    }
+    if (r->clock.now_ns >= t->order_again_ns && leader != RAFT_NONE &&
+        !replica_leads(r) && replica_speaks_2(r, leader)) {
+        list_splice(&t->queued, &t->ordered); /* it takes each once */
+    }
+    if (list_is_empty(&t->queued) || leader == RAFT_NONE) {
+        return;
+    }
+    if (!replica_leads(r)) {
+        ask(r, leader);
+        return;
+    }
+    struct list *link;
+    while ((link = list_pop(&t->queued)) != NULL) {
+        list_push(question_of(link)->order != NULL ? &r->orders
+                                                   : &r->leases.asked,
+                  link);
+    }
+}
+
+/* A call of ours that waits for an answer of that kind; NULL: it gave up, or
+ * was answered before. */
+static struct question *find(struct replica *r, uint64_t number,
+                             enum pending_kind kind)
+{
+    struct pending *p = pending_find(&r->pending, number);
+    return p != NULL && p->place == PENDING_ASKING && p->kind == kind
+               ? &p->question
+               : NULL;
+}
+
+static void set_answered(struct replica *r, struct question *q)
+{
+    list_remove(&q->link);
+    list_push(&r->questions.answered, &q->link);
+}
+
+static void take_answers(struct replica *r, struct reader *in)
+{
+    const uint64_t index = read_varint(in);
+    while (in->left.size > 0) {
+        const uint64_t number = read_varint(in);
+        const int64_t ttl_s = read_svarint(in);
+        const int64_t granted_ttl_s = read_svarint(in);
+        if (!reader_ok(in)) {
+            return;
+        }
+        struct question *q = find(r, number, PENDING_LEASE);
+        if (q != NULL) {
+            q->ttl_s = ttl_s;
+            q->granted_ttl_s = granted_ttl_s;
+            q->counts_at = index;
+            set_answered(r, q);
+        }
+    }
+}
+
+static void take_refusal(struct replica *r, uint64_t number, enum status st)
+{
+    struct question *q = find(r, number, PENDING_MEMBERS);
+    if (q != NULL && st != ST_NO_LEADER) { /* else another is asked */
+        q->refused = st;
+        q->counts_at = replica_confirm(r);
+        set_answered(r, q);
+    }
+}
+
+bool questions_finish(struct replica *r)
+{
+    struct questions *t = &r->questions;
+    bool any = false;
+    struct list now; /* done() may cancel any of them */
+    list_init(&now);
+    list_splice(&now, &t->answered);
+    while (!list_is_empty(&now)) {
+        struct question *q = question_of(list_pop(&now));
+        if (q->order != NULL ? !replica_is_confirmed(r, q->counts_at)
+                             : q->counts_at > store_applied_index(r->store)) {
+            list_push(&t->answered, &q->link);
+        } else if (q->order != NULL) {
+            question_refuse(r, q, q->refused);
+            any = true;
+        } else {
+            lease_complete(r, q);
+            any = true;
+        }
+    }
+    return any;
+}
+
+/* --- others' --- */
+
+static void take(struct replica *r, struct list *to, struct question question)
+{
+    struct question *q = xmalloc(sizeof *q);
+    *q = question;
+    list_init(&q->link);
+    list_push(to, &q->link);
+    r->questions.others_count++;
+}
+
+static void take_questions(struct replica *r, uint64_t from, struct reader *in)
+{
+    while (in->left.size > 0 && r->questions.others_count < OTHERS_MAX) {
+        const uint64_t number = read_varint(in);
+        const uint8_t op = read_u8(in);
+        const int64_t id = read_svarint(in);
+        if (!reader_ok(in) ||
+            (op != KV_LEASE_KEEPALIVE && op != KV_LEASE_TTL)) {
+            return;
+        }
+        take(r, &r->leases.asked,
+             (struct question){.from = from,
+                               .number = number,
+                               .op = (enum kv_lease_op)op,
+                               .id = id});
+    }
+}
+
+static void send_refusal(struct replica *r, uint64_t to, uint64_t number,
+                         enum status st)
+{
+    if (to == r->options.member_id) { /* another passed it on to us */
+        take_refusal(r, number, st);
+        return;
+    }
+    struct buf frame = {0};
+    write_u8(&frame, TOPIC_ORDERS);
+    write_u8(&frame, ORDER_REFUSED);
+    write_u64(&frame, number);
+    write_sized(&frame, bytes_of(status_name(st)));
+    r->options.say(r->options.host, to, &frame);
+}
+
+/* What was taken is refused, and that is remembered. */
+static void refuse_taken(struct replica *r, uint64_t from, uint64_t number,
+                         enum status st)
+{
+    struct questions *t = &r->questions;
+    const size_t at = t->refusals_count++ % QUESTIONS_REFUSALS_MAX;
+    t->refusals[at] = (struct refusal){raft_term(r->raft), from, number, st};
+    send_refusal(r, from, number, st);
+}
+
+/* What was said in this term, if anything was. */
+static void refuse_again(struct replica *r,
+                         const struct membership_stamp *stamp)
+{
+    for (size_t i = 0; i < QUESTIONS_REFUSALS_MAX; i++) {
+        const struct refusal *f = &r->questions.refusals[i];
+        if (f->term == raft_term(r->raft) && f->from == stamp->member &&
+            f->number == stamp->ticket) {
+            send_refusal(r, f->from, f->number, f->why);
+            return;
+        }
+    }
+}
+
+static void take_order(struct replica *r, uint64_t from, struct bytes command)
+{
+    struct membership_stamp stamp;
+    struct membership_change changes[RAFT_CHANGES_MAX];
+    size_t count;
+    if (membership_decode(command, &stamp, changes, &count) != ST_OK ||
+        (from != 0 && from != stamp.member)) {
+        return;
+    }
+    count = 0;
+    list_each (link, &r->orders) {
+        count++;
+    }
+    if (!replica_leads(r)) {
+        send_refusal(r, stamp.member, stamp.ticket, ST_NO_LEADER);
+    } else if (!replica_takes(r, &stamp)) {
+        refuse_again(r, &stamp);
+    } else if (count >= ORDERS_MAX) {
+        refuse_taken(r, stamp.member, stamp.ticket, ST_TOO_MANY);
+    } else {
+        take(r, &r->orders,
+             (struct question){.from = stamp.member,
+                               .number = stamp.ticket,
+                               .order = payload_copy_of(command)});
+    }
+}
+
+/* --- the leader's answers --- */
+
+void question_refuse(struct replica *r, struct question *q, enum status st)
+{
+    if (q->from == 0) {
+        pending_finish(&r->pending, question_call(q), st);
+    } else {
+        refuse_taken(r, q->from, q->number, st);
+        forget(r, q);
+    }
+}
+
+void question_granted(struct replica *r, struct question *q)
+{
+    if (q->from == 0) {
+        list_remove(&q->link);
+        list_push(&r->questions.ordered, &q->link);
+    } else {
+        forget(r, q);
+    }
+}
+
+static struct buf *replies_to(struct replica *r, uint64_t member)
+{
+    struct list *all = &r->questions.replies;
+    list_each (link, all) {
+        struct replies *at = container_of(link, struct replies, link);
+        if (at->to == member) {
+            return &at->body;
+        }
+    }
+    struct replies *new = xcalloc(1, sizeof *new);
+    new->to = member;
+    list_init(&new->link);
+    list_push(all, &new->link);
+    return &new->body;
+}
+
+void question_answer(struct replica *r, struct question *q)
+{
+    if (q->from == 0) {
+        lease_complete(r, q);
+        return;
+    }
+    struct buf *body = replies_to(r, q->from);
+    write_varint(body, q->number);
+    write_svarint(body, q->ttl_s);
+    write_svarint(body, q->granted_ttl_s);
+    forget(r, q);
+}
+
+void questions_send_replies(struct replica *r)
+{
+    struct list *link;
+    while ((link = list_pop(&r->questions.replies)) != NULL) {
+        struct replies *replies = container_of(link, struct replies, link);
+        struct buf frame = {0};
+        write_u8(&frame, TOPIC_LEASES);
+        write_u8(&frame, ANSWERS);
+        write_varint(&frame, store_applied_index(r->store));
+        buf_append(&frame, buf_bytes(&replies->body));
+        r->options.say(r->options.host, replies->to, &frame);
+        buf_fini(&replies->body);
+        free(replies);
+    }
+}
+
+/* --- frames --- */
+
+static enum status status_named(struct bytes name)
+{
+#define ONE(name, text, error, grpc) ST_##name,
+    static const enum status all[] = {STATUS_TABLE(ONE)};
+#undef ONE
+    for (size_t i = 0; i < count_of(all); i++) {
+        if (all[i] != ST_OK &&
+            bytes_equal(bytes_of(status_name(all[i])), name)) {
+            return all[i];
+        }
+    }
+    return ST_UNHEALTHY; /* of a later version */
+}
+
+static void hear_about_leases(struct replica *r, uint64_t from,
+                              struct reader *in)
+{
+    const uint8_t what = read_u8(in);
+    if (what == QUESTIONS && replica_leads(r)) {
+        take_questions(r, from, in);
+    } else if (what == ANSWERS) {
+        take_answers(r, in);
+    }
+}
+
+static void hear_about_members(struct replica *r, uint64_t from,
+                               struct reader *in)
+{
+    const uint8_t what = read_u8(in);
+    if (what == ORDER_ASKED || what == ORDER_PASSED) {
+        take_order(r, what == ORDER_ASKED ? from : 0, in->left);
+    } else if (what == ORDER_REFUSED) {
+        const uint64_t number = read_u64(in);
+        const struct bytes name = read_sized(in);
+        if (reader_done(in) && from == raft_leader(r->raft)) {
+            take_refusal(r, number, status_named(name));
+        }
+    }
+}
+
+void replica_hear(struct replica *r, uint64_t from, struct bytes frame)
+{
+    struct reader in = reader_of(frame);
+    const uint8_t topic = read_u8(&in);
+    if (!reader_ok(&in) || from == 0) {
+        return;
+    }
+    if (topic == TOPIC_LEASES && from != r->options.member_id) {
+        hear_about_leases(r, from, &in);
+    } else if (topic == TOPIC_ORDERS) {
+        hear_about_members(r, from, &in);
+    } else if (topic == TOPIC_READ_LEASES && from != r->options.member_id) {
+        replica_hear_about_reads(r, from, &in);
+    }
+}

@@ -1,0 +1,129 @@
+/* A replica's read leases (read_lease.h), and the frames that they travel in:
+ *
+ *   TOPIC_READ_LEASES
+ *     u8 word, u64 life, varint number; of a grant also varint term,
+ *     varint index; varint nanoseconds that leases last for who says it
+ *
+ * A member with another duration takes no part: it would read for longer, or
+ * as a leader wait for less, than the others assume.  Frames of 0.2.0 end
+ * before the duration, and it drops frames that have one.
+ */
+
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
+#include "node/replica/lease/read_lease.h"
+#include "node/replica/replica_internal.h"
+
+static void say(void *arg, const struct read_lease_message *m)
+{
+    struct replica *r = arg;
+    struct buf frame = {0};
+    if (!replica_speaks_2(r, m->member)) {
+        return; /* the first release */
+    }
+    write_u8(&frame, TOPIC_READ_LEASES);
+    write_u8(&frame, m->word);
+    write_u64(&frame, m->life);
+    write_varint(&frame, m->number);
+    if (m->word == READ_LEASE_GRANTED) {
+        write_varint(&frame, m->term);
+        write_varint(&frame, m->index);
+    }
+    write_varint(&frame, (uint64_t)r->options.read_lease_ns);
+    r->options.say(r->options.host, m->member, &frame);
+}
+
+void replica_init_read_leases(struct replica *r)
+{
+    if (r->options.read_lease_ns > 0) {
+        r->read_leases = xcalloc(1, sizeof *r->read_leases);
+        read_leases_init(r->read_leases, r->options.read_lease_ns,
+                         r->options.seed);
+        r->read_leases->say = say;
+        r->read_leases->arg = r;
+    }
+}
+
+static int64_t now(const struct replica *r)
+{
+    return r->options.boot_ns(r->options.host);
+}
+
+bool replica_has_read_lease(struct replica *r)
+{
+    const bool has =
+        r->read_leases != NULL &&
+        read_leases_may_read(r->read_leases, r->raft,
+                             store_applied_index(r->store), now(r));
+    r->leased_reads += has;
+    return has;
+}
+
+bool replica_is_current(const struct replica *r)
+{
+    return r->read_leases != NULL &&
+           read_leases_cover(r->read_leases, r->raft,
+                             store_applied_index(r->store), now(r));
+}
+
+uint64_t replica_leased_reads(const struct replica *r)
+{
+    return r->leased_reads;
+}
+
+void replica_tell_read_leases(const struct replica *r, struct admin_figures *to)
+{
+    to->leased_reads = r->leased_reads;
+    if (r->read_leases != NULL) {
+        to->has_read_lease = read_leases_hold(r->read_leases, r->raft, now(r));
+        to->lease_waits = r->read_leases->grantor.waits;
+    }
+}
+
+void replica_turn_read_leases(struct replica *r)
+{
+    if (r->read_leases != NULL) {
+        read_leases_turn(r->read_leases, r->raft, store_applied_index(r->store),
+                         now(r));
+    }
+}
+
+void replica_tick_read_leases(struct replica *r)
+{
+    if (r->read_leases != NULL) {
+        read_leases_tick(r->read_leases, r->raft, now(r));
+    }
+}
+
+void replica_hear_about_reads(struct replica *r, uint64_t from,
+                              struct reader *in)
+{
+    const uint8_t word = read_u8(in);
+    struct read_lease_message m = {.word = (enum read_lease_word)word,
+                                   .member = from};
+    m.life = read_u64(in);
+    m.number = read_varint(in);
+    if (word == READ_LEASE_GRANTED) {
+        m.term = read_varint(in);
+        m.index = read_varint(in);
+    }
+    const uint64_t lease_ns = reader_done(in) ? 0 : read_varint(in);
+    if (r->read_leases == NULL || !reader_done(in) || word > READ_LEASE_ENDED) {
+        return;
+    }
+    if (lease_ns != (uint64_t)r->options.read_lease_ns) {
+        if (word > READ_LEASE_LEFT) {
+            return;
+        }
+        m.word = READ_LEASE_LEFT; /* overrides what it sent before a restart */
+    }
+    read_leases_hear(r->read_leases, r->raft, &m, now(r));
+}
+
+bool replica_end_read_leases(struct replica *r)
+{
+    if (r->read_leases != NULL) {
+        read_leases_end(r->read_leases, r->raft);
+    }
+    return r->read_leases != NULL;
+}

@@ -1,0 +1,58 @@
+/* A leader that is to be removed hands the leadership on first, and whoever
+ * wants it removed asks the heir: that one has the whole log, and leads within
+ * a round trip, where an election would have waited for its timeout.  What has
+ * not worked within the time that raft gives a hand-over is done without it,
+ * and so is what a member of the first release wants, which does not ask again.
+ */
+
+#include "node/replica/replica_internal.h"
+
+static bool removes(const struct membership_change *changes, size_t count,
+                    uint64_t id)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (changes[i].op == MEMBERSHIP_REMOVE && changes[i].id == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The voter that is furthest of those that stay and can be reached. */
+static uint64_t heir_of(const struct replica *r, const struct raft_status *s,
+                        const struct membership_change *changes, size_t count)
+{
+    struct raft_peer_status best = {.id = RAFT_NONE};
+    for (size_t i = 0; i < s->peers_count; i++) {
+        struct raft_peer_status peer;
+        raft_peer(r->raft, i, &peer);
+        if (peer.id != r->options.member_id && !peer.is_learner &&
+            !removes(changes, count, peer.id) && peer.match >= best.match &&
+            r->options.connected_ms != NULL &&
+            r->options.connected_ms(r->options.host, peer.id) >= 0) {
+            best = peer;
+        }
+    }
+    return best.id;
+}
+
+bool replica_hands_on(struct replica *r, uint64_t asker,
+                      const struct membership_change *changes, size_t count)
+{
+    if (!removes(changes, count, r->options.member_id) ||
+        (asker != 0 && !replica_speaks_2(r, asker))) {
+        return false;
+    }
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    if (s.transfer_to != RAFT_NONE) {
+        return true;
+    }
+    const uint64_t heir = heir_of(r, &s, changes, count);
+    if (r->hands_on || heir == RAFT_NONE) {
+        return false;
+    }
+    r->hands_on = true;
+    raft_transfer_leader(r->raft, heir);
+    return true;
+}

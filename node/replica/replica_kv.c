@@ -1,0 +1,273 @@
+/* lib/kv/kv.h as the replica keeps it: submission, cancellation, watches,
+ * status. Nothing is answered from in here: done() comes from replica_turn().
+ */
+
+#include "lib/base/must.h"
+#include "node/replica/replica_internal.h"
+
+static struct replica *replica_of(struct kv *kv)
+{
+    return container_of(kv, struct replica, kv);
+}
+
+struct kv_header replica_header(const struct replica *r)
+{
+    return (struct kv_header){.cluster_id = r->options.cluster_id,
+                              .member_id = r->options.member_id,
+                              .revision = store_revision(r->store),
+                              .raft_term =
+                                  r->raft != NULL ? raft_term(r->raft) : 0};
+}
+
+static void want_turn(struct replica *r)
+{
+    r->submitted = true;
+    if (r->options.want_turn != NULL) {
+        r->options.want_turn(r->options.host);
+    }
+}
+
+int64_t replica_deadline_of(const struct replica *r, const struct kv_call *call)
+{
+    const int64_t timeout_ms =
+        call->timeout_ms > 0 ? call->timeout_ms : r->options.timeout_ms;
+    return r->options.now_ns(r->options.host) + timeout_ms * INT64_C(1000000);
+}
+
+struct pending *replica_submit(struct replica *r, struct kv_call *call,
+                               enum pending_kind kind, bool is_write,
+                               enum status refused)
+{
+    call->header = (struct kv_header){0};
+    want_turn(r);
+    struct pending *p = pending_add(&r->pending, call, kind, is_write,
+                                    replica_deadline_of(r, call));
+    const enum status st = r->stopped ? ST_STOPPED : refused;
+    if (p->place != PENDING_FINISHED && st != ST_OK) {
+        pending_finish(&r->pending, p, st);
+    }
+    return p;
+}
+
+/* A write without a leader to go to is refused at once: nobody shall believe
+ * it was taken. */
+enum status replica_has_leader(const struct replica *r)
+{
+    return raft_leader(r->raft) == RAFT_NONE ? ST_NO_LEADER : ST_OK;
+}
+
+enum status replica_may_serve(const struct replica *r)
+{
+    return store_has_alarm(r->store, r->options.member_id, ADMIN_ALARM_CORRUPT)
+               ? ST_CORRUPT
+               : ST_OK;
+}
+
+static void replica_range(struct kv *kv, struct kv_range *range)
+{
+    struct replica *r = replica_of(kv);
+    (void)replica_submit(r, &range->call, PENDING_RANGE, false,
+                         replica_may_serve(r));
+}
+
+/* Of a transaction's values together, when they may be large. */
+static uint64_t replica_value_max(const struct replica *r)
+{
+    const uint64_t max = r->options.value_bytes_max;
+    struct fault fault;
+    return max > r->options.request_bytes_max &&
+                   replica_may_use(r, 2, &fault) == ST_OK
+               ? max
+               : r->options.request_bytes_max;
+}
+
+static uint64_t behind_min(const struct replica *r)
+{
+    struct fault fault;
+    return replica_may_use(r, 2, &fault) == ST_OK ? r->options.large_bytes_min
+                                                  : 0;
+}
+
+static void replica_txn(struct kv *kv, struct kv_txn *txn)
+{
+    struct replica *r = replica_of(kv);
+    enum status st = store_check_txn(
+        r->store, &txn->spec,
+        r->options.request_bytes_max + (txn->large ? replica_value_max(r) : 0));
+    if (st == ST_OK) {
+        st = replica_may_serve(r);
+    }
+    const bool is_write = st != ST_OK || !store_txn_is_read(&txn->spec);
+    if (st == ST_OK && is_write) {
+        st = replica_has_leader(r);
+    }
+    (void)replica_submit(r, &txn->call, PENDING_TXN, is_write, st);
+}
+
+static void replica_compact(struct kv *kv, struct kv_compact *compact)
+{
+    struct replica *r = replica_of(kv);
+    const enum status st = replica_may_serve(r);
+    (void)replica_submit(r, &compact->call, PENDING_COMPACT, true,
+                         st == ST_OK ? replica_has_leader(r) : st);
+}
+
+/* What is being applied is done in a moment, and then its answer is there. */
+static void replica_cancel(struct kv *kv, struct kv_call *call)
+{
+    struct replica *r = replica_of(kv);
+    struct pending *p = call->state;
+    if (p != NULL && p->call == call && p->place != PENDING_FINISHED &&
+        !pending_is_being_applied(p)) {
+        pending_finish(&r->pending, p, ST_CANCELED);
+    }
+}
+
+static void replica_watch(struct kv *kv, struct kv_watch *watch)
+{
+    struct replica *r = replica_of(kv);
+    want_turn(r);
+    store_watch(r->store, watch);
+    r->telling |= watch->first && watch->start_revision != 0;
+}
+
+static void replica_unwatch(struct kv *kv, struct kv_watch *watch)
+{
+    store_unwatch(replica_of(kv)->store, watch);
+}
+
+static int64_t replica_watched(struct kv *kv, const struct kv_watch *watch)
+{
+    return store_watched(replica_of(kv)->store, watch);
+}
+
+static bool replica_peek(struct kv *kv, struct bytes key, struct kv_item *ret)
+{
+    return store_peek(replica_of(kv)->store, key, ret);
+}
+
+static enum status replica_revision_at(struct kv *kv, int64_t time_ns,
+                                       int64_t *ret)
+{
+    struct fault fault; /* what is damaged is told by those who read it */
+    return store_revision_at(replica_of(kv)->store, time_ns, ret, &fault);
+}
+
+/* The members in force; returns how many. */
+static size_t list_members(struct replica *r)
+{
+    const struct membership *m = r->membership;
+    for (size_t i = 0; i < m->count; i++) {
+        const struct membership_member *of = &m->members[i];
+        r->members[i] =
+            (struct kv_member){.id = of->id,
+                               .name = of->name,
+                               .is_self = of->id == r->options.member_id,
+                               .is_learner = membership_is_learner(m, of->id)};
+    }
+    return m->count;
+}
+
+static enum kv_role role_of(enum raft_role role)
+{
+    switch (role) {
+    case RAFT_FOLLOWER:
+        return KV_FOLLOWER;
+    case RAFT_CANDIDATE:
+    case RAFT_PRE_CANDIDATE:
+        return KV_CANDIDATE;
+    case RAFT_LEADER:
+        return KV_LEADER;
+    }
+    return KV_ROLE_UNKNOWN;
+}
+
+static void replica_status(struct kv *kv, struct kv_status *ret)
+{
+    struct replica *r = replica_of(kv);
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    struct store_stats stats;
+    store_stats(r->store, &stats);
+    struct wal_stats log = {0};
+    if (r->options.log_stats != NULL) {
+        r->options.log_stats(r->options.host, &log);
+    }
+    *ret = (struct kv_status){
+        .header = replica_header(r),
+        .compact_revision = store_compact_revision(r->store),
+        .leader = s.soft.leader,
+        .role = role_of(s.soft.role),
+        .applied = s.applied,
+        .members = r->members,
+        .members_count = list_members(r),
+        .disk_full = r->disk_full || log.is_full,
+        .no_space = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE),
+        .corrupt = replica_may_serve(r) != ST_OK,
+        .no_state = !replica_has_state(r),
+        .behind = replica_is_behind(r),
+        .current = replica_is_current(r),
+        .not_joined = replica_has_not_joined(r),
+        .writable = s.soft.leader != RAFT_NONE && !r->stopped,
+        /* What is in memory yet has its place in the file to come. */
+        .size_bytes = stats.size_bytes > stats.used_bytes ? stats.size_bytes
+                                                          : stats.used_bytes,
+        .used_bytes = stats.used_bytes,
+        .quota_bytes = stats.quota_bytes,
+        .keys_count = stats.keys_count,
+        .log_bytes = log.bytes_on_disk,
+        .log_entries = s.last_index - r->trimmed_index,
+        .log_written_bytes = log.bytes_written,
+        .request_bytes_max = r->options.request_bytes_max,
+        .value_bytes_max = replica_value_max(r),
+        .behind_min = behind_min(r),
+    };
+}
+
+void replica_header_of(const struct replica *r, struct kv_header *ret)
+{
+    *ret = replica_header(r);
+}
+
+void replica_admin_status(struct replica *r, struct admin_status *ret)
+{
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    *ret = (struct admin_status){.raft_index = s.hard.commit,
+                                 .raft_applied = s.applied,
+                                 .alarms = r->alarms,
+                                 .alarms_count =
+                                     store_alarms(r->store, r->alarms)};
+    struct store_stats stats;
+    store_stats(r->store, &stats);
+    ret->figures =
+        (struct admin_figures){.ranges = stats.counts.ranges,
+                               .puts = stats.counts.puts,
+                               .deletes = stats.counts.deletes,
+                               .txns = stats.counts.txns,
+                               .swept = stats.counts.swept,
+                               .slow_applies = r->slow_applies,
+                               .slow_reads = r->pending.reads_expired,
+                               .proposed = r->pending.tickets.count};
+    replica_tell_read_leases(r, &ret->figures);
+    replica_status(&r->kv, &ret->kv);
+    for (size_t i = 0; i < ret->kv.members_count; i++) {
+        if (r->members[i].is_self) {
+            ret->is_learner = r->members[i].is_learner;
+        }
+    }
+}
+
+const struct kv_ops replica_kv_ops = {
+    .range = replica_range,
+    .txn = replica_txn,
+    .compact = replica_compact,
+    .lease = lease_submit,
+    .cancel = replica_cancel,
+    .watch = replica_watch,
+    .unwatch = replica_unwatch,
+    .watched = replica_watched,
+    .peek = replica_peek,
+    .revision_at = replica_revision_at,
+    .status = replica_status,
+};

@@ -1,0 +1,272 @@
+/* Reads: linearizable ones wait for a read index (dissertation section 6.4),
+ * one confirmation for all that were submitted before it began; or they are
+ * answered at once, by a follower with a lease (read_lease.h). */
+
+#include "lib/base/codec.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/replica/lease/read_lease.h"
+#include "node/replica/replica_internal.h"
+
+#define READ_RETRY_NS (500 * INT64_C(1000000)) /* as etcd */
+#define CONTEXT_SIZE  16
+
+/* A member without state has nothing to read from: such a read then waits for
+ * a read index like any other. */
+static bool is_serializable(const struct replica *r, const struct pending *p)
+{
+    if (p->kind == PENDING_ALARM || p->kind == PENDING_LEASE ||
+        p->kind == PENDING_AUTH) {
+        return false;
+    }
+    if (p->kind == PENDING_MEMBERS) {
+        return !container_of(p->call, struct admin_members, call)->linearizable;
+    }
+    if (!replica_has_state(r)) {
+        return false;
+    }
+    if (p->kind == PENDING_RANGE) {
+        return container_of(p->call, struct kv_range, call)->spec.serializable;
+    }
+    const struct kv_txn *txn = container_of(p->call, struct kv_txn, call);
+    return txn->spec.success_count > 0 &&
+           txn->spec.success[0].type == KV_OP_RANGE &&
+           txn->spec.success[0].range.serializable;
+}
+
+/* What a leader has applied is all that was ever acknowledged, if it leads. */
+static bool may_presume(const struct replica *r, const struct pending *p)
+{
+    if (p->kind != PENDING_RANGE ||
+        !container_of(p->call, struct kv_range, call)->spec.may_presume) {
+        return false;
+    }
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    return s.soft.role == RAFT_LEADER && s.committed_in_term &&
+           store_applied_index(r->store) == s.hard.commit;
+}
+
+/* Reads that memory has not all pages for are tried again when it has; each
+ * time more is asked for of what follows.  What has come to nothing so often
+ * is more than memory can hold, or so large that the loop would do nothing but
+ * begin anew: it waits for the disk. */
+#define FETCHES_MAX 12u
+#define AHEAD_MAX   4096u
+
+/* For who has waited that often.  NULL: it waits now. */
+static struct store_memory *ask_memory(struct replica *r, unsigned fetches)
+{
+    struct store_memory *m = r->options.memory != NULL && fetches < FETCHES_MAX
+                                 ? r->options.memory(r->options.host)
+                                 : NULL;
+    if (m != NULL) {
+        const unsigned ahead = fetches < 2 ? 0 : 1u << 2 * (fetches - 1);
+        store_ask_memory(r->store, m, ahead < AHEAD_MAX ? ahead : AHEAD_MAX);
+    }
+    return m;
+}
+
+/* What is applied is applied in order, and cannot be put aside.  But what it
+ * needs can come while the logs are written. */
+void replica_expect(struct replica *r, const struct raft_entries *entries)
+{
+    const struct store_memory *m = entries->count > 0 ? ask_memory(r, 0) : NULL;
+    if (m == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < entries->count; i++) {
+        const struct raft_entry *e = &entries->list[i];
+        if (e->type == RAFT_ENTRY_NORMAL && e->payload != NULL) {
+            store_expect(r->store, payload_bytes(e->payload));
+        }
+    }
+    const bool lacked = m->lacked;
+    store_ask_memory(r->store, NULL, 0);
+    if (lacked) {
+        r->options.fetch(r->options.host, 0);
+    }
+}
+
+void replica_fetched(struct replica *r, uint64_t number)
+{
+    struct pending *p = pending_find(&r->pending, number);
+    if (p != NULL) { /* else it gave up */
+        pending_set_fetched(&r->pending, p);
+    }
+}
+
+/* Answers the call, or has it wait for the disk. */
+static void run(struct replica *r, struct pending *p, bool presumed)
+{
+    struct fault fault;
+    enum status st;
+    const struct store_memory *asks = NULL;
+    fault.text[0] = '\0'; /* who may not be judged says nothing */
+    store_results_clear(r->results);
+    if ((st = replica_allows(r, p)) != ST_OK) {
+        /* nothing is told */
+    } else if (p->kind == PENDING_AUTH) {
+        st = replica_answer_auth(r, p);
+    } else if (p->kind == PENDING_ALARM) {
+        replica_answer_alarms(r,
+                              container_of(p->call, struct admin_alarm, call));
+        st = ST_OK;
+    } else if (p->kind == PENDING_MEMBERS) {
+        replica_answer_members(
+            r, container_of(p->call, struct admin_members, call));
+        st = ST_OK;
+    } else if ((st = replica_may_serve(r)) != ST_OK) {
+        /* nothing of this state is to be believed */
+    } else if (p->kind == PENDING_LEASE) {
+        st = lease_list(r, p, &fault);
+    } else if (p->kind == PENDING_RANGE) {
+        struct kv_range *range = container_of(p->call, struct kv_range, call);
+        asks = ask_memory(r, p->fetches);
+        st = store_range(r->store, &range->spec, r->results, &range->result,
+                         &fault);
+        range->result.presumed = presumed;
+    } else {
+        struct kv_txn *txn = container_of(p->call, struct kv_txn, call);
+        asks = ask_memory(r, p->fetches);
+        st = store_read_txn(r->store, &txn->spec, r->results, &txn->result,
+                            &fault);
+    }
+    if (asks != NULL) {
+        store_ask_memory(r->store, NULL, 0);
+    }
+    if (asks != NULL && st == ST_BUSY) {
+        p->confirmed = !presumed;
+        pending_set_fetching(&r->pending, p);
+        r->options.fetch(r->options.host, p->ticket);
+        return;
+    }
+    if (st == ST_CORRUPT || st == ST_IO) {
+        log_error("a read failed: %s", fault.text);
+    }
+    p->call->header = replica_header(r);
+    pending_done(&r->pending, p, st);
+}
+
+/* The context names the batch and this life of the member. */
+static struct payload *batch_context(const struct replica *r)
+{
+    struct payload *context = payload_new(CONTEXT_SIZE);
+    put_u64(context->data, r->options.seed);
+    put_u64(context->data + 8, r->read_batch);
+    return context;
+}
+
+static void ask(struct replica *r)
+{
+    r->read_leader = raft_leader(r->raft);
+    struct payload *context = batch_context(r);
+    /* ST_NO_LEADER: the same as no answer, asked again until the deadline. */
+    (void)!raft_read_index(r->raft, context);
+    payload_drop(context);
+    r->read_retry_ns = r->clock.now_ns + READ_RETRY_NS;
+}
+
+void replica_begin_reads(struct replica *r)
+{
+    if (r->read_in_flight && !r->read_confirmed) {
+        if (list_is_empty(&r->pending.reading) && !r->read_shared) {
+            r->read_in_flight = false; /* all of them gave up */
+        } else if (r->clock.now_ns >= r->read_retry_ns ||
+                   raft_leader(r->raft) != r->read_leader) {
+            ask(r); /* a new leader has not heard of it */
+        }
+    }
+    struct list local; /* done() may change any list but this one's order */
+    list_init(&local);
+    bool any = r->read_wanted && !r->read_in_flight;
+    list_each_safe (link, &r->pending.queued_reads) {
+        struct pending *p = container_of(link, struct pending, link);
+        if (r->read_leases != NULL && !is_serializable(r, p) &&
+            replica_has_read_lease(r)) {
+            p->confirmed = true;
+        }
+        if (p->confirmed || is_serializable(r, p) || may_presume(r, p)) {
+            list_remove(link);
+            list_push(&local, link);
+        } else if (!r->read_in_flight) {
+            pending_set_reading(&r->pending, p);
+            any = true;
+        }
+    }
+    if (any) {
+        r->read_shared = r->read_wanted;
+        r->read_wanted = false;
+        r->read_in_flight = true;
+        r->read_confirmed = false;
+        r->read_batch++;
+        ask(r);
+    }
+    if (list_is_empty(&local)) {
+        return;
+    }
+    (void)replica_is_at(r, REPLICA_READS);
+    while (!list_is_empty(&local)) {
+        struct pending *p = container_of(local.next, struct pending, link);
+        run(r, p, !p->confirmed && !is_serializable(r, p));
+    }
+    (void)replica_is_at(r, REPLICA_AGREES);
+}
+
+void replica_on_read_state(struct replica *r,
+                           const struct raft_read_state *state)
+{
+    const struct bytes context = payload_bytes(state->context);
+    if (r->read_leases != NULL &&
+        read_leases_on_read_state(r->read_leases, state)) {
+        return;
+    }
+    if (!r->read_in_flight || context.size != CONTEXT_SIZE ||
+        get_u64(context.data) != r->options.seed ||
+        get_u64(context.data + 8) != r->read_batch) {
+        return; /* an answer that came too late */
+    }
+    r->read_confirmed = true;
+    r->read_index = state->index;
+}
+
+uint64_t replica_confirm(struct replica *r)
+{
+    r->read_wanted = true;
+    return r->read_batch + 1;
+}
+
+bool replica_is_confirmed(const struct replica *r, uint64_t number)
+{
+    return number <= r->read_done;
+}
+
+void replica_end_confirmation(struct replica *r)
+{
+    if (r->read_in_flight && r->read_confirmed &&
+        store_applied_index(r->store) >= r->read_index) {
+        r->read_in_flight = false;
+        r->read_done = r->read_batch;
+    }
+}
+
+bool replica_answer_reads(struct replica *r)
+{
+    if (r->read_in_flight) {
+        return false;
+    }
+    struct list now; /* done() may submit: those are the next batch's */
+    list_init(&now);
+    list_splice(&now, &r->pending.reading);
+    const bool any = !list_is_empty(&now);
+    if (any) {
+        (void)replica_is_at(r, REPLICA_READS);
+    }
+    while (!list_is_empty(&now)) {
+        run(r, container_of(now.next, struct pending, link), false);
+    }
+    if (any) {
+        (void)replica_is_at(r, REPLICA_AGREES);
+    }
+    return any || r->read_wanted || !list_is_empty(&r->pending.queued_reads);
+}

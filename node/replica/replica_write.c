@@ -1,0 +1,336 @@
+/* Writes: from submitted transactions to log entries, and from committed
+ * entries to answers. */
+
+#include "lib/base/must.h"
+#include "node/replica/replica_internal.h"
+
+#define PROPOSALS_BYTES_MAX (16 * 1024 * 1024) /* in one turn */
+
+/* What an entry needs in the log beside its command. */
+#define ENTRY_OVERHEAD 128
+
+/* A full disk refuses everything that the memtables have no room for. */
+enum status replica_check_room(struct replica *r, const struct kv_txn_spec *txn)
+{
+    if (r->disk_full && store_is_full(r->store)) {
+        return ST_NO_SPACE;
+    }
+    const enum status st = store_check_room(r->store, txn);
+    if (st == ST_NO_SPACE) {
+        replica_note_full(r);
+    }
+    return st;
+}
+
+static void encode_alarm(struct replica *r, const struct store_stamp *stamp,
+                         const struct pending *p)
+{
+    const struct admin_alarm *alarm =
+        container_of(p->call, struct admin_alarm, call);
+    const struct store_alarm_change change = {
+        .clear = alarm->op == ADMIN_ALARM_CLEAR,
+        .automatic = alarm == &r->own_alarm,
+        .alarm = {.member = alarm->member, .type = alarm->type}};
+    store_encode_alarm(stamp, &change, &r->command);
+}
+
+static enum status encode(struct replica *r, struct pending *p)
+{
+    const struct store_stamp stamp = {.time_ns = r->clock.wall_ns,
+                                      .ticket = p->ticket,
+                                      .member = r->options.member_id,
+                                      .format = replica_format(r)};
+    buf_clear(&r->command);
+    const enum status may = replica_name_caller(r, p);
+    if (may != ST_OK) {
+        return may;
+    }
+    if (p->kind == PENDING_AUTH) {
+        return replica_encode_auth(r, &stamp, p);
+    }
+    if (p->kind == PENDING_COMPACT) {
+        const struct kv_compact *compact =
+            container_of(p->call, struct kv_compact, call);
+        store_encode_compact(&stamp, compact->revision, &r->command);
+        return ST_OK;
+    }
+    if (p->kind == PENDING_ALARM) {
+        encode_alarm(r, &stamp, p);
+        return ST_OK;
+    }
+    if (p->kind == PENDING_LEASE) {
+        return lease_encode(r, &stamp, p);
+    }
+    if (p->kind == PENDING_MEMBERS) {
+        replica_encode_members(r, p);
+        return ST_OK;
+    }
+    if (p->kind == PENDING_STAGE) {
+        return replica_encode_piece(r, &stamp, p);
+    }
+    if (p->kind == PENDING_UNSTAGE) {
+        replica_encode_unstage(r, &stamp);
+        return ST_OK;
+    }
+    must(p->kind == PENDING_TXN);
+    const enum status st = replica_encode_txn(r, &stamp, p);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (r->command.size > r->options.request_bytes_max + ENTRY_OVERHEAD) {
+        return ST_TOO_LARGE;
+    }
+    return ST_OK;
+}
+
+/* The leader's log decides about space: followers send it what they have. */
+bool replica_leads(const struct replica *r)
+{
+    return raft_role(r->raft) == RAFT_LEADER;
+}
+
+void replica_add_proposal(struct replica *r, size_t at, struct payload *take)
+{
+    if (at == r->proposals_capacity) {
+        r->proposals_capacity = at > 0 ? 2 * at : 64;
+        r->proposals = xrealloc(r->proposals, r->proposals_capacity *
+                                                  sizeof(struct payload *));
+    }
+    r->proposals[at] = take;
+}
+
+/* What was refused as a batch was refused whole. */
+static void refuse(struct replica *r, struct list *batch, enum status st)
+{
+    struct list *link;
+    while ((link = batch->next) != batch) {
+        pending_finish(&r->pending, container_of(link, struct pending, link),
+                       st);
+    }
+}
+
+/* Everything queued becomes one run of entries, hence one write and one sync
+ * of the log.  What has nowhere to go waits for that. */
+void replica_propose_queued(struct replica *r)
+{
+    if (list_is_empty(&r->pending.queued_writes) || !replica_has_way(r)) {
+        return;
+    }
+    size_t count = 0;
+    uint64_t bytes = 0;
+    const bool reserves = replica_leads(r);
+    struct list batch;
+    list_init(&batch);
+    while (!list_is_empty(&r->pending.queued_writes) &&
+           bytes < PROPOSALS_BYTES_MAX &&
+           (!store_is_full(r->store) || r->disk_full)) {
+        struct list *link = r->pending.queued_writes.next;
+        struct pending *p = container_of(link, struct pending, link);
+        if (replica_is_order(r, p)) {
+            replica_order(r, p);
+            continue;
+        }
+        if (replica_stages(r, p)) {
+            continue;
+        }
+        enum status st = encode(r, p);
+        if (st == ST_OK && reserves &&
+            !r->options.reserve(r->options.host, r->command.size)) {
+            if (r->options.makes_space != NULL &&
+                r->options.makes_space(r->options.host)) {
+                break;
+            }
+            st = ST_NO_SPACE;
+        }
+        if (st != ST_OK) {
+            pending_finish(&r->pending, p, st);
+            continue;
+        }
+        replica_add_proposal(r, count++,
+                             payload_copy_of(buf_bytes(&r->command)));
+        bytes += r->command.size;
+        list_remove(link);
+        list_push(&batch, link);
+    }
+    if (count == 0) {
+        return;
+    }
+    enum status st = raft_propose(r->raft, r->proposals, count);
+    st = st == ST_NOT_LEADER ? ST_NO_LEADER : st; /* removed, yet it leads */
+    for (size_t i = 0; i < count; i++) {
+        if (st == ST_OK) {
+            struct pending *p = container_of(batch.next, struct pending, link);
+            pending_set_proposed(&r->pending, p, raft_term(r->raft),
+                                 r->proposals[i], r->clock.now_ns);
+            if (reserves) {
+                pending_set_logged(&r->pending, p);
+            }
+        } else if (reserves) {
+            r->options.unreserve(r->options.host, r->proposals[i]->size);
+        }
+        payload_drop(r->proposals[i]);
+    }
+    refuse(r, &batch, st); /* what was not taken; else there is none */
+}
+
+/* An entry of this term is applied.  Terms never fall along the log, and a
+ * proposal becomes an entry in its own term or never
+ * (raft_config.proposals_bear_term): what was proposed earlier, to a leader
+ * that is gone, and is not applied by now, will not be.  So it may be proposed
+ * again, and cannot become two entries. */
+static void propose_lost_again(struct replica *r, uint64_t term)
+{
+    if (term > r->applied_term) {
+        r->applied_term = term;
+        r->submitted |= pending_requeue_before(&r->pending, term);
+    }
+}
+
+/* The call here that the entry was made of; NULL: it gave up, belongs to an
+ * earlier life, or to another member. */
+static struct pending *asked_for(const struct replica *r,
+                                 const struct raft_entry *e,
+                                 const struct store_outcome *outcome)
+{
+    if (outcome->stamp.member != r->options.member_id || e->payload == NULL) {
+        return NULL;
+    }
+    struct pending *p = pending_find(
+        (struct pending_table *)(uintptr_t)&r->pending, outcome->stamp.ticket);
+    /* Whoever made it, it may not be what was asked for here. */
+    return p != NULL && pending_is_made_of(p, e->payload) ? p : NULL;
+}
+
+static void answer(struct replica *r, const struct raft_entry *e,
+                   const struct store_outcome *outcome)
+{
+    struct pending *p = asked_for(r, e, outcome);
+    if (p == NULL || replica_name_later(r, p, outcome->status)) {
+        return;
+    }
+    if (p->kind == PENDING_TXN && outcome->status == ST_BUSY) {
+        replica_begin_again(r, p);
+        return;
+    }
+    p->call->header = replica_header(r);
+    p->call->header.revision = outcome->header.revision;
+    if (p->kind == PENDING_TXN && outcome->status == ST_OK) {
+        must(outcome->txn != NULL);
+        container_of(p->call, struct kv_txn, call)->result = *outcome->txn;
+    }
+    if (p->kind == PENDING_LEASE && outcome->status == ST_OK) {
+        lease_written(p, outcome);
+    }
+    if (p->kind == PENDING_AUTH) {
+        container_of(p->call, struct auth_call, call)->result.index = e->index;
+    }
+    if (p->kind == PENDING_ALARM) {
+        struct admin_alarm *alarm =
+            container_of(p->call, struct admin_alarm, call);
+        alarm->alarms = &outcome->alarm;
+        alarm->alarms_count = outcome->alarm.type != ADMIN_ALARM_NONE;
+    }
+    if (p->kind == PENDING_COMPACT && outcome->status == ST_OK &&
+        container_of(p->call, struct kv_compact, call)->physical) {
+        pending_set_sweeping(&r->pending, p);
+        return;
+    }
+    pending_done(&r->pending, p, outcome->status);
+}
+
+bool replica_answer_swept(struct replica *r)
+{
+    const int64_t swept = store_swept_revision(r->store);
+    bool any = false;
+    list_each_safe (link, &r->pending.sweeping) {
+        struct pending *p = container_of(link, struct pending, link);
+        if (container_of(p->call, struct kv_compact, call)->revision <= swept) {
+            pending_finish(&r->pending, p, ST_OK);
+            any = true;
+        }
+    }
+    return any;
+}
+
+/* Members first: the store is told that there was an entry, and what the record
+ * says now is of its index. */
+static enum status apply(struct replica *r, const struct raft_entry *e,
+                         bool *ret_done, struct store_outcome *ret,
+                         struct fault *reterr)
+{
+    struct bytes command = payload_bytes(e->payload);
+    enum status st = ST_OK;
+    if (e->type != RAFT_ENTRY_NORMAL) {
+        st = replica_apply_conf(r, e, reterr);
+        command = BYTES_NONE;
+    } else if (membership_is_command(command)) {
+        st = replica_apply_members(r, e, reterr);
+        command = BYTES_NONE;
+    }
+    return st == ST_OK ? store_apply_step(r->store, e->index, e->term, command,
+                                          ret_done, ret, reterr)
+                       : st;
+}
+
+/* It is being done: who asked is told how it ends, however long it takes. */
+static void wait_for_outcome(struct replica *r, const struct raft_entry *e,
+                             const struct store_outcome *outcome)
+{
+    struct pending *p = asked_for(r, e, outcome);
+    if (p != NULL) {
+        pending_set_being_applied(&r->pending, p);
+    }
+}
+
+static void warm(const struct replica *r, const struct raft_entry *next,
+                 size_t left)
+{
+    struct bytes commands[STORE_WARM_MAX];
+    const size_t count = left < STORE_WARM_MAX ? left : STORE_WARM_MAX;
+    for (size_t i = 0; i < count; i++) {
+        commands[i] = payload_bytes(next[i].payload);
+    }
+    store_warm(r->store, commands, count);
+}
+
+enum status replica_apply_message(struct replica *r, struct raft_message *m,
+                                  bool *ret_done, struct fault *reterr)
+{
+    for (; r->applied_entries < m->entries.count; r->applied_entries++) {
+        const struct raft_entry *e = &m->entries.list[r->applied_entries];
+        must(e->index == store_applied_index(r->store) + 1); /* N1 */
+        const size_t left = m->entries.count - r->applied_entries;
+        if (r->applied_entries % STORE_WARM_MAX == 0 && left > 1) {
+            warm(r, e, left);
+        }
+        struct store_outcome outcome = {.stamp = {.ticket = 0}};
+        const enum status st = apply(r, e, ret_done, &outcome, reterr);
+        if (st == ST_OK && !*ret_done) {
+            wait_for_outcome(r, e, &outcome);
+        }
+        if (st != ST_OK || !*ret_done) {
+            return st;
+        }
+        const struct pending *p = asked_for(r, e, &outcome);
+        while (store_tell(r->store, replica_header(r),
+                          p != NULL ? p->call->maker : NULL)) {
+        }
+        r->unflushed_bytes += replica_log_bytes_of(e);
+        lease_applied(r, &outcome);
+        if (outcome.alarm.type != ADMIN_ALARM_NONE) {
+            replica_alarm_applied(r, &outcome);
+        }
+        if (outcome.login_token.size > 0) {
+            replica_auth_applied(r, &outcome);
+        }
+        if (e->type == RAFT_ENTRY_NORMAL && e->payload != NULL &&
+            e->payload->size > 0 &&
+            !membership_is_command(payload_bytes(e->payload))) {
+            answer(r, e, &outcome);
+        }
+        propose_lost_again(r, e->term);
+    }
+    r->applied_entries = 0;
+    *ret_done = true;
+    return ST_OK;
+}

@@ -1,0 +1,236 @@
+/* From a snapshot file to a data directory. */
+
+#include "node/snapshot/restore.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lib/base/disk.h"
+#include "lib/base/must.h"
+#include "node/bootstrap/identity.h"
+#include "node/bootstrap/join.h"
+#include "node/snapshot/snapshot_file.h"
+#include "node/snapshot/temp_data_dir.h"
+
+#define SUFFIX ".restoring"
+
+struct restore {
+    const struct restore_options *options;
+    struct snapshot_file file;
+    struct identity identity;
+    struct building building;
+    struct store_import *import;
+    uint64_t done; /* bytes of the stream */
+};
+
+/* --- names --- */
+
+/* The directory to build in: nobody else gives anything that name. */
+static enum status begin_building(struct restore *r, struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX];
+    const char *to = r->options->data_dir;
+    size_t size = strlen(to);
+    while (size > 1 && to[size - 1] == '/') {
+        size--;
+    }
+    if (size == 0 || size + sizeof SUFFIX > sizeof path) {
+        return fault_set(reterr, ST_INVALID,
+                         "cannot use the data directory '%s': its path is %s",
+                         to, size == 0 ? "empty" : "too long");
+    }
+    (void)snprintf(path, sizeof path, "%.*s" SUFFIX, (int)size, to);
+    return building_begin(&r->building, path, reterr);
+}
+
+/* rename(2) takes the place of an empty directory, and of nothing else. */
+static enum status give_name(struct restore *r, struct fault *reterr)
+{
+    char to[DATA_DIR_PATH_MAX];
+    (void)snprintf(to, sizeof to, "%.*s",
+                   (int)(strlen(r->building.path) - (sizeof SUFFIX - 1)),
+                   r->building.path);
+    const enum status st = disk_sync_directory(r->building.path, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (rename(r->building.path, to) != 0) {
+        return errno == ENOTEMPTY || errno == EEXIST || errno == ENOTDIR
+                   ? fault_set(reterr, ST_EXISTS,
+                               "'%s' came to be while its state was restored; "
+                               "nothing was changed",
+                               to)
+                   : fault_sys(reterr, errno, "cannot give '%s' its name", to);
+    }
+    return disk_sync_parent(to, reterr);
+}
+
+/* --- the state --- */
+
+static enum status take(void *arg, struct bytes piece, struct fault *reterr)
+{
+    struct restore *r = arg;
+    const struct restore_progress *p = &r->options->progress;
+    const enum status st = store_import_write(r->import, piece, reterr);
+    r->done += piece.size;
+    if (p->moved != NULL) {
+        p->moved(p->arg, r->done, r->file.stream_size);
+    }
+    return st;
+}
+
+/* What the log of the new cluster begins behind. */
+struct origin {
+    uint64_t index, term;
+};
+
+static enum status import_stream(struct restore *r, struct restore_result *ret,
+                                 struct origin *at, struct fault *reterr)
+{
+    struct store_options so;
+    const struct restore_options *o = r->options;
+    store_options_default(&so);
+    enum status st =
+        store_import_begin(r->building.dir.store, &so, 0, &r->import, reterr);
+    if (st == ST_OK) {
+        st = snapshot_file_each(&r->file, BACKUP_HEAD_SIZE, r->file.stream_size,
+                                take, r, reterr);
+    }
+    const struct store_restart restart = {.bump_revision = o->bump_revision,
+                                          .mark_compacted = o->mark_compacted};
+    struct store_transfer_info info;
+    if (st == ST_OK) {
+        st = store_import_restart(r->import, &restart, reterr);
+    }
+    const struct store_identity identity = {.cluster_id =
+                                                r->identity.cluster_id,
+                                            .member_id = r->identity.member_id};
+    if (st == ST_OK) {
+        st = store_import_finish(r->import, &identity, reterr);
+    }
+    if (st == ST_OK) {
+        const bool known = store_import_info(r->import, &info);
+        must(known);
+        ret->revision = info.revision;
+        ret->keys_count = info.keys_count;
+        *at = (struct origin){info.index, info.term};
+        st = store_import_install(r->import, reterr);
+    }
+    store_import_free(r->import);
+    r->import = NULL;
+    return st;
+}
+
+/* Of a file as etcd has them.  Each member of the new cluster makes its state
+ * of the same file, so the file alone says what it is. */
+static enum status import_db(struct restore *r, struct restore_result *ret,
+                             struct origin *at, struct fault *reterr)
+{
+    const struct restore_options *o = r->options;
+    struct store_options so;
+    struct store *store;
+    struct fault why;
+    *at = (struct origin){1, 1};
+    const struct etcd_db_how how = {
+        .index = at->index,
+        .term = at->term,
+        .bump_revision = o->bump_revision,
+        .mark_compacted = o->mark_compacted,
+        .progress = {.moved = o->progress.moved, .arg = o->progress.arg}};
+    const struct store_identity identity = {.cluster_id =
+                                                r->identity.cluster_id,
+                                            .member_id = r->identity.member_id};
+    store_options_default(&so);
+    enum status st = store_open(r->building.dir.store, &so, &store, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    st = etcd_db_load(&r->file.db, store, &how, &why);
+    if (st != ST_OK) {
+        st = fault_set(reterr, st, "'%s' cannot be restored: %s", o->file,
+                       why.text);
+    } else {
+        st = store_set_identity(store, &identity, reterr);
+    }
+    struct store_stats stats;
+    store_stats(store, &stats);
+    ret->revision = store_revision(store);
+    ret->keys_count = stats.keys_count;
+    store_close(store);
+    return st;
+}
+
+/* --- all of it --- */
+
+/* The state's own members were another cluster's. */
+static enum status set_members(struct restore *r, struct fault *reterr)
+{
+    struct membership *members =
+        join_first_members(&r->identity, r->options->initial_cluster);
+    const enum status st = building_set_members(&r->building, members, reterr);
+    free(members);
+    return st;
+}
+
+static enum status build(struct restore *r, struct restore_result *ret,
+                         struct fault *reterr)
+{
+    struct origin at = {0, 0};
+    enum status st = begin_building(r, reterr);
+    if (st == ST_OK) {
+        st = r->file.info.is_db ? import_db(r, ret, &at, reterr)
+                                : import_stream(r, ret, &at, reterr);
+    }
+    if (st == ST_OK) {
+        st = set_members(r, reterr);
+    }
+    const struct building_log log = {
+        .identity = {.cluster_id = r->identity.cluster_id,
+                     .member_id = r->identity.member_id},
+        .index = at.index,
+        .index_term = at.term,
+        .term = at.term};
+    if (st == ST_OK) {
+        st = building_make_log(&r->building, &log, reterr);
+    }
+    return st == ST_OK ? give_name(r, reterr) : st;
+}
+
+static enum status restore(struct restore *r, struct restore_result *ret,
+                           struct fault *reterr)
+{
+    const struct restore_options *o = r->options;
+    enum status st = identity_derive(o->name, o->cluster_token,
+                                     o->initial_cluster, &r->identity, reterr);
+    if (st == ST_OK) {
+        st = building_check_free(o->data_dir, reterr);
+    }
+    if (st == ST_OK) {
+        st = snapshot_file_open(&r->file, o->file, reterr);
+    }
+    if (st == ST_OK && !o->skip_hash_check) {
+        st = snapshot_file_verify(&r->file, NULL, reterr);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    ret->cluster_id = r->identity.cluster_id;
+    ret->member_id = r->identity.member_id;
+    st = build(r, ret, reterr);
+    building_end(&r->building, st != ST_OK);
+    return st;
+}
+
+enum status restore_snapshot(const struct restore_options *o,
+                             struct restore_result *ret, struct fault *reterr)
+{
+    struct restore *r = xcalloc(1, sizeof *r);
+    r->options = o;
+    r->building.lock_fd = -1;
+    r->file.fd = -1;
+    const enum status st = restore(r, ret, reterr);
+    snapshot_file_close(&r->file);
+    free(r);
+    return st;
+}

@@ -1,0 +1,160 @@
+/* Building a data directory beside its place. */
+
+#include "node/snapshot/temp_data_dir.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <ftw.h>
+#include <stdio.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/disk.h"
+#include "lib/base/must.h"
+#include "raft/wal/wal.h"
+
+/* ST_OK when nothing is there, or an empty directory. */
+enum status building_check_free(const char *path, struct fault *reterr)
+{
+    DIR *dir = opendir(path);
+    if (dir == NULL) {
+        if (errno == ENOENT) {
+            return ST_OK;
+        }
+        const int error = errno;
+        return error == ENOTDIR
+                   ? fault_set(reterr, ST_EXISTS,
+                               "'%s' exists and is not a directory: give "
+                               "another one with --data-dir",
+                               path)
+                   : fault_sys(reterr, error, "cannot look into '%s'", path);
+    }
+    size_t count = 0;
+    while (readdir(dir) != NULL) {
+        count++;
+    }
+    (void)closedir(dir);
+    return count <= 2 ? ST_OK /* "." and ".." */
+                      : fault_set(reterr, ST_EXISTS,
+                                  "the data directory '%s' is not empty, and "
+                                  "nothing is ever overwritten: give a new one "
+                                  "with --data-dir",
+                                  path);
+}
+
+static int remove_one(const char *path, const struct stat *stat, int type,
+                      struct FTW *walk)
+{
+    (void)stat;
+    (void)type;
+    (void)walk;
+    return remove(path);
+}
+
+void building_remove_tree(const char *path)
+{
+    (void)nftw(path, remove_one, 8, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+}
+
+enum status building_begin(struct building *b, const char *path,
+                           struct fault *reterr)
+{
+    const int size = snprintf(b->path, sizeof b->path, "%s", path);
+    b->lock_fd = -1;
+    if (size <= 0 || (size_t)size >= sizeof b->path) {
+        return fault_set(reterr, ST_INVALID, "the path '%s' is too long", path);
+    }
+    for (int tries = 0; tries < 2; tries++) {
+        if (mkdir(b->path, 0700) != 0 && errno != EEXIST) {
+            return fault_sys(reterr, errno, "cannot make '%s'", b->path);
+        }
+        b->lock_fd = open(b->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+        if (b->lock_fd < 0) {
+            return fault_sys(reterr, errno, "cannot open '%s'", b->path);
+        }
+        if (flock(b->lock_fd, LOCK_EX | LOCK_NB) != 0) {
+            (void)close(b->lock_fd);
+            b->lock_fd = -1;
+            return fault_set(reterr, ST_BUSY,
+                             "another process is at work in '%s'", b->path);
+        }
+        if (building_check_free(b->path, reterr) == ST_OK) {
+            return data_dir_open(b->path, &b->dir, reterr);
+        }
+        building_remove_tree(b->path);
+        (void)close(b->lock_fd);
+        b->lock_fd = -1;
+    }
+    return fault_set(reterr, ST_IO, "cannot remove what is in '%s'", b->path);
+}
+
+void building_end(struct building *b, bool remove)
+{
+    if (b->lock_fd >= 0) {
+        if (remove) {
+            building_remove_tree(b->path);
+        }
+        (void)close(b->lock_fd); /* the lock goes with it */
+    }
+    b->lock_fd = -1;
+}
+
+static void no_entry(void *arg, const struct raft_entry *e)
+{
+    (void)arg;
+    (void)e;
+    must_fail(__FILE__, __LINE__, "a new log has no entries");
+}
+
+enum status building_set_members(const struct building *b,
+                                 const struct membership *m,
+                                 struct fault *reterr)
+{
+    struct store_options so;
+    struct store *store;
+    struct buf record = {0};
+    store_options_default(&so);
+    membership_write(m, &record);
+    enum status st = store_open(b->dir.store, &so, &store, reterr);
+    if (st == ST_OK) {
+        st = store_keep_record(store, MEMBERSHIP_RECORD, buf_bytes(&record),
+                               reterr);
+        store_close(store);
+    }
+    buf_fini(&record);
+    return st;
+}
+
+enum status building_make_log(const struct building *b,
+                              const struct building_log *log,
+                              struct fault *reterr)
+{
+    struct disk *disk;
+    struct wal *wal = NULL;
+    struct wal_options wo;
+    struct wal_recovery recovery;
+    enum status st = disk_open(b->dir.wal, &disk, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    wal_options_default(&wo);
+    wo.cluster_id = log->identity.cluster_id;
+    wo.member_id = log->identity.member_id;
+    st = wal_open(disk, &wo, no_entry, NULL, &recovery, &wal, reterr);
+    if (st == ST_OK) {
+        st = wal_restart_at(wal, log->index, log->index_term, reterr);
+    }
+    const struct raft_hard_state hard = {.term = log->term,
+                                         .commit = log->index};
+    const struct wal_batch batch = {.hard_state = &hard};
+    if (st == ST_OK) {
+        st = wal_append(wal, &batch, reterr);
+    }
+    if (st == ST_OK) {
+        st = wal_sync(wal, reterr);
+    }
+    wal_close(wal);
+    return st;
+}

@@ -1,0 +1,36 @@
+/* One flush: what it takes along from the loop, and its parts. */
+#ifndef STORE_BACKEND_FLUSH_H
+#define STORE_BACKEND_FLUSH_H
+
+#include "store/internal.h"
+
+/* Everything that the store thread touches. */
+struct store_flush {
+    const struct lmdb_env *env;
+    const struct memtable *frozen;
+    struct state_numbers numbers;
+    struct state_local local; /* brought up to date by the run */
+    struct state_records records;
+    /* Versions superseded at or before this revision are garbage: now, and once
+     * what the latest compaction takes away has been hashed (hash_compacted.h).
+     */
+    int64_t garbage_revision, garbage_wanted;
+    bool compacts; /* it hashes, too */
+    struct compacting compacting;
+    uint32_t sweep_rows_max; /* of store_options */
+    atomic_bool may_rest;    /* the loop says so */
+    bool done;
+    uint64_t swept; /* versions: deleted, or garbage before they were written */
+
+    /* During the run. */
+    struct counted *counted; /* how often pieces are named */
+    MDB_txn *txn;
+    struct tree trees[TREES_COUNT];
+};
+
+/* sweep.c: one bounded slice of garbage, within the flush's transaction. */
+enum status sweep_run(struct store_flush *f, struct fault *reterr) MUST_USE;
+/* That bound; half as many changes are looked at. */
+size_t sweep_rows(const struct store_flush *f);
+
+#endif

@@ -1,0 +1,34 @@
+/* The layout of bbolt's pages (docs/FORMATS.md, "etcd's files"), as bbolt has
+ * it on machines that are little-endian. */
+#ifndef STORE_ETCD_BOLT_FORMAT_H
+#define STORE_ETCD_BOLT_FORMAT_H
+
+#include "lib/base/codec.h"
+
+#define BOLT_MAGIC        0xED0CDAEDu
+#define BOLT_VERSION      2u
+#define BOLT_HEAD_SIZE    16u
+#define BOLT_ELEMENT_SIZE 16u
+#define BOLT_META_SIZE    64u /* behind the page's head */
+#define BOLT_BUCKET_SIZE  16u /* a bucket's value: root, sequence */
+#define BOLT_ELEMENTS_MAX 0xfffeu
+#define BOLT_NO_FREELIST  UINT64_MAX
+#define BOLT_IS_BUCKET    1u
+
+enum bolt_page_type {
+    BOLT_BRANCH = 1,
+    BOLT_LEAF = 2,
+    BOLT_META = 4,
+};
+
+/* FNV-1a, 64 bits. */
+static inline uint64_t bolt_meta_sum(const uint8_t *meta)
+{
+    uint64_t sum = UINT64_C(14695981039346656037);
+    for (unsigned i = 0; i < BOLT_META_SIZE - 8; i++) {
+        sum = (sum ^ meta[i]) * UINT64_C(1099511628211);
+    }
+    return sum;
+}
+
+#endif

@@ -1,0 +1,444 @@
+/* Trees of pages, from their leaves up.
+ *
+ *   0, 1      meta pages
+ *   2         the list of buckets, with the smallest ones in it
+ *   then      small buckets, a page each
+ *   then      pages of the large ones, as they become full
+ *   then      nothing, as much as was planned and did not come
+ *   the end   the roots of the large ones, each in its place
+ */
+
+#include "store/etcd/bolt/write.h"
+
+#include <stdlib.h>
+
+#include "store/etcd/bolt/format.h"
+#include "store/etcd/bolt/read.h"
+
+#define PAGE_SIZE  4096u
+#define INLINE_MAX 1000u /* bytes of a bucket's page within another */
+#define LEVELS_MAX 16u
+#define FILL_MAX   (48u << 10)
+#define END_BYTES  ((uint64_t)1 << 20) /* that one bolt_writer_end() appends */
+
+/* A page that fills up: elements, and what they point to. */
+struct filling {
+    struct buf elements, bytes;
+    size_t count;
+    struct buf first; /* its least key */
+    bool written;     /* others of its level were */
+};
+
+struct tree {
+    bool is_large;
+    uint64_t root;
+    uint64_t rows_left, bytes_left; /* of the plan */
+    size_t key_max;
+    size_t levels_count;
+    struct filling levels[LEVELS_MAX]; /* leaves first */
+};
+
+struct bolt_writer {
+    struct tree trees[BOLT_BUCKETS_MAX];
+    size_t count;
+    size_t fill; /* a page is closed when it has so many bytes */
+    size_t root_pages;
+    uint64_t next;        /* page */
+    uint64_t roots_begin; /* page */
+    uint64_t pages_count;
+    bool ending;
+};
+
+static uint64_t pages_of(uint64_t bytes)
+{
+    return (bytes + PAGE_SIZE - 1) / PAGE_SIZE;
+}
+
+/* --- pages --- */
+
+static void put_u16(uint8_t *at, uint16_t value)
+{
+    at[0] = (uint8_t)value;
+    at[1] = (uint8_t)(value >> 8);
+}
+
+static void write_head(uint8_t *at, uint64_t number, enum bolt_page_type type,
+                       size_t count, uint64_t pages)
+{
+    put_u64(at, number);
+    put_u16(at + 8, (uint16_t)type);
+    put_u16(at + 10, (uint16_t)count);
+    put_u32(at + 12, (uint32_t)(pages - 1));
+}
+
+static size_t filling_size(const struct filling *f)
+{
+    return f->elements.size + f->bytes.size;
+}
+
+static void add_leaf(struct filling *f, uint32_t flags, struct bytes key,
+                     struct bytes value)
+{
+    write_u32(&f->elements, flags);
+    write_u32(&f->elements, (uint32_t)f->bytes.size); /* the rest: see close */
+    write_u32(&f->elements, (uint32_t)key.size);
+    write_u32(&f->elements, (uint32_t)value.size);
+    buf_append(&f->bytes, key);
+    buf_append(&f->bytes, value);
+    f->count++;
+}
+
+static void add_branch(struct filling *f, struct bytes key, uint64_t page)
+{
+    write_u32(&f->elements, (uint32_t)f->bytes.size);
+    write_u32(&f->elements, (uint32_t)key.size);
+    write_u64(&f->elements, page);
+    buf_append(&f->bytes, key);
+    f->count++;
+}
+
+/* Places count from the element itself: known when their number is. */
+static void place(struct filling *f, size_t pos_at)
+{
+    for (size_t i = 0; i < f->count; i++) {
+        uint8_t *pos = f->elements.data + i * BOLT_ELEMENT_SIZE + pos_at;
+        const size_t before = (f->count - i) * BOLT_ELEMENT_SIZE;
+        put_u32(pos, get_u32(pos) + (uint32_t)before);
+    }
+}
+
+/* Appends it as a page, without anything behind it. */
+static void write_filling(struct filling *f, uint64_t number, bool is_leaf,
+                          uint64_t pages, struct buf *to)
+{
+    place(f, is_leaf ? 4 : 0);
+    write_head(buf_extend(to, BOLT_HEAD_SIZE), number,
+               is_leaf ? BOLT_LEAF : BOLT_BRANCH, f->count, pages);
+    buf_append(to, buf_bytes(&f->elements));
+    buf_append(to, buf_bytes(&f->bytes));
+    buf_clear(&f->elements);
+    buf_clear(&f->bytes);
+    buf_clear(&f->first);
+    f->count = 0;
+}
+
+static void write_whole_pages(struct filling *f, uint64_t number, bool is_leaf,
+                              uint64_t pages, struct buf *to)
+{
+    const size_t begin = to->size;
+    write_filling(f, number, is_leaf, pages, to);
+    buf_resize(to, begin + (size_t)pages * PAGE_SIZE);
+}
+
+static void filling_fini(struct filling *f)
+{
+    buf_fini(&f->elements);
+    buf_fini(&f->bytes);
+    buf_fini(&f->first);
+}
+
+/* --- the plan --- */
+
+/* Pages that so many bytes of elements take at most, when one is closed as soon
+ * as it has `fill` of them; *ret_count: how many such pages there are. */
+static uint64_t pages_for(uint64_t bytes, size_t fill, uint64_t *ret_count)
+{
+    *ret_count = bytes / fill + 1;
+    return (bytes + *ret_count * BOLT_HEAD_SIZE) / PAGE_SIZE + *ret_count;
+}
+
+/* All but the root. */
+static uint64_t plan_tree(const struct bolt_plan *p, size_t fill)
+{
+    uint64_t children;
+    uint64_t pages = pages_for(p->bytes_max + p->rows_max * BOLT_ELEMENT_SIZE,
+                               fill, &children);
+    for (;;) {
+        const uint64_t bytes = children * (BOLT_ELEMENT_SIZE + p->key_max);
+        if (bytes < fill) {
+            return pages;
+        }
+        pages += pages_for(bytes, fill, &children);
+    }
+}
+
+/* Larger pages waste less, and small files are to stay small. */
+static size_t choose_fill(const struct bolt_plan *plans, size_t count)
+{
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        bytes += plans[i].bytes_max;
+    }
+    size_t fill = PAGE_SIZE / 4 * 3;
+    while (fill < FILL_MAX && fill < bytes / 64) {
+        fill *= 2;
+    }
+    return fill;
+}
+
+/* --- the beginning --- */
+
+static void write_meta(const struct bolt_writer *w, uint64_t number,
+                       struct buf *to)
+{
+    const size_t begin = to->size;
+    buf_resize(to, begin + PAGE_SIZE);
+    uint8_t *page = to->data + begin;
+    uint8_t *meta = page + BOLT_HEAD_SIZE;
+    write_head(page, number, BOLT_META, 0, 1);
+    put_u32(meta, BOLT_MAGIC);
+    put_u32(meta + 4, BOLT_VERSION);
+    put_u32(meta + 8, PAGE_SIZE);
+    put_u64(meta + 16, 2); /* the list of buckets */
+    put_u64(meta + 32, BOLT_NO_FREELIST);
+    put_u64(meta + 40, w->pages_count);
+    put_u64(meta + 48, 2 - number); /* transactions alternate between them */
+    put_u64(meta + 56, bolt_meta_sum(meta));
+}
+
+static void small_page(const struct bolt_plan *p, struct filling *ret)
+{
+    *ret = (struct filling){0};
+    for (size_t i = 0; i < p->rows_count; i++) {
+        add_leaf(ret, 0, p->rows[i].key, p->rows[i].value);
+    }
+    must(ret->count <= BOLT_ELEMENTS_MAX);
+}
+
+/* One bucket in the list; pages of its own go to `pages`. */
+static void add_bucket(struct bolt_writer *w, size_t i,
+                       const struct bolt_plan *p, struct filling *list,
+                       struct buf *pages)
+{
+    struct buf value = {0};
+    struct tree *t = &w->trees[i];
+    if (t->is_large) {
+        write_u64(&value, t->root);
+        write_u64(&value, 0);
+    } else {
+        struct filling page;
+        small_page(p, &page);
+        const size_t size = BOLT_HEAD_SIZE + filling_size(&page);
+        const bool is_inline = size <= INLINE_MAX;
+        write_u64(&value, is_inline ? 0 : w->next);
+        write_u64(&value, 0);
+        if (is_inline) {
+            write_filling(&page, 0, true, 1, &value);
+        } else {
+            write_whole_pages(&page, w->next, true, pages_of(size), pages);
+            w->next += pages_of(size);
+        }
+        filling_fini(&page);
+    }
+    add_leaf(list, BOLT_IS_BUCKET, bytes_of(p->name), buf_bytes(&value));
+    buf_fini(&value);
+}
+
+/* What the list takes: small buckets are in it or not, all the same to its
+ * pages' number, which is that of its largest possible size. */
+static uint64_t list_pages(const struct bolt_plan *plans, size_t count)
+{
+    uint64_t bytes = BOLT_HEAD_SIZE;
+    for (size_t i = 0; i < count; i++) {
+        bytes +=
+            BOLT_ELEMENT_SIZE + strlen(plans[i].name) + BOLT_BUCKET_SIZE +
+            (plans[i].rows != NULL || plans[i].rows_max == 0 ? INLINE_MAX : 0);
+    }
+    return pages_of(bytes);
+}
+
+/* The places of the large ones' roots, and so the size of the file. */
+static void lay_out(struct bolt_writer *w, const struct bolt_plan *plans,
+                    uint64_t begin)
+{
+    uint64_t pages = begin;
+    size_t large = 0;
+    size_t key_max = 0;
+    for (size_t i = 0; i < w->count; i++) {
+        if (w->trees[i].is_large) {
+            pages += plan_tree(&plans[i], w->fill);
+            key_max = plans[i].key_max > key_max ? plans[i].key_max : key_max;
+            large++;
+        }
+    }
+    w->root_pages = (size_t)pages_of(BOLT_HEAD_SIZE + w->fill +
+                                     BOLT_ELEMENT_SIZE + key_max);
+    w->roots_begin = pages;
+    w->pages_count = pages + large * w->root_pages;
+    for (size_t i = 0; i < w->count; i++) {
+        if (w->trees[i].is_large) {
+            w->trees[i].root = pages;
+            pages += w->root_pages;
+        }
+    }
+}
+
+struct bolt_writer *bolt_writer_new(const struct bolt_plan *plans, size_t count,
+                                    struct buf *to)
+{
+    struct bolt_writer *w = xcalloc(1, sizeof *w);
+    struct filling list = {0};
+    struct buf pages = {0};
+    const uint64_t list_size = list_pages(plans, count);
+    uint64_t small = 0;
+    must(count <= BOLT_BUCKETS_MAX);
+    w->count = count;
+    w->fill = choose_fill(plans, count);
+    for (size_t i = 0; i < count; i++) {
+        const struct bolt_plan *p = &plans[i];
+        struct tree *t = &w->trees[i];
+        t->is_large = p->rows == NULL && p->rows_max > 0;
+        t->rows_left = p->rows_max;
+        t->bytes_left = p->bytes_max;
+        t->key_max = p->key_max;
+        if (!t->is_large) {
+            struct filling page;
+            small_page(p, &page);
+            const size_t size = BOLT_HEAD_SIZE + filling_size(&page);
+            small += size <= INLINE_MAX ? 0 : pages_of(size);
+            filling_fini(&page);
+        }
+    }
+    w->next = 2 + list_size;
+    lay_out(w, plans, w->next + small);
+    for (size_t i = 0; i < count; i++) {
+        add_bucket(w, i, &plans[i], &list, &pages);
+    }
+    write_meta(w, 0, to);
+    write_meta(w, 1, to);
+    write_whole_pages(&list, 2, true, list_size, to);
+    buf_append(to, buf_bytes(&pages));
+    filling_fini(&list);
+    buf_fini(&pages);
+    return w;
+}
+
+void bolt_writer_free(struct bolt_writer *w)
+{
+    if (w == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < w->count; i++) {
+        for (size_t level = 0; level < LEVELS_MAX; level++) {
+            filling_fini(&w->trees[i].levels[level]);
+        }
+    }
+    free(w);
+}
+
+uint64_t bolt_writer_size(const struct bolt_writer *w)
+{
+    return w->pages_count * PAGE_SIZE;
+}
+
+/* --- the rows --- */
+
+static bool close_page(struct bolt_writer *w, struct tree *t, size_t level,
+                       struct buf *to);
+
+/* A page's first key and number for the level above. */
+static bool add_child(struct bolt_writer *w, struct tree *t, size_t level,
+                      struct bytes key, uint64_t page, struct buf *to)
+{
+    must(level < LEVELS_MAX);
+    struct filling *f = &t->levels[level];
+    if (f->count == 0) {
+        buf_append(&f->first, key);
+    }
+    add_branch(f, key, page);
+    return filling_size(f) < w->fill || close_page(w, t, level, to);
+}
+
+static bool close_page(struct bolt_writer *w, struct tree *t, size_t level,
+                       struct buf *to)
+{
+    struct filling *f = &t->levels[level];
+    const uint64_t pages = pages_of(BOLT_HEAD_SIZE + filling_size(f));
+    const uint64_t number = w->next;
+    if (pages > w->roots_begin - w->next) {
+        return false;
+    }
+    struct buf first = f->first;
+    f->first = (struct buf){0};
+    write_whole_pages(f, number, level == 0, pages, to);
+    f->written = true;
+    w->next += pages;
+    const bool good = add_child(w, t, level + 1, buf_bytes(&first), number, to);
+    buf_fini(&first);
+    return good;
+}
+
+bool bolt_writer_put(struct bolt_writer *w, size_t plan, struct bytes key,
+                     struct bytes value, struct buf *to)
+{
+    must(plan < w->count);
+    struct tree *t = &w->trees[plan];
+    const uint64_t size = (uint64_t)key.size + value.size;
+    must(t->is_large);
+    must(!w->ending);
+    if (t->rows_left == 0 || size > t->bytes_left || key.size > t->key_max ||
+        size > BOLT_ROW_MAX) {
+        return false;
+    }
+    t->rows_left--;
+    t->bytes_left -= size;
+    struct filling *f = &t->levels[0];
+    if (f->count == 0) {
+        buf_append(&f->first, key);
+    }
+    add_leaf(f, 0, key, value);
+    return filling_size(f) < w->fill || close_page(w, t, 0, to);
+}
+
+/* --- the end --- */
+
+/* What is not full yet goes up to the root: the highest level, of which no page
+ * was written. */
+static bool close_tree(struct bolt_writer *w, struct tree *t, struct buf *to)
+{
+    size_t level = 0;
+    if (t->levels[0].count == 0 && !t->levels[0].written) {
+        return true; /* it is empty, and so is its root */
+    }
+    while (level == 0 || t->levels[level].written) {
+        if (t->levels[level].count > 0 && !close_page(w, t, level, to)) {
+            return false;
+        }
+        level++;
+    }
+    t->levels_count = level;
+    return true;
+}
+
+static void write_roots(struct bolt_writer *w, struct buf *to)
+{
+    for (size_t i = 0; i < w->count; i++) {
+        struct tree *t = &w->trees[i];
+        if (t->is_large) {
+            write_whole_pages(&t->levels[t->levels_count], t->root,
+                              t->levels_count == 0, w->root_pages, to);
+        }
+    }
+}
+
+bool bolt_writer_end(struct bolt_writer *w, struct buf *to, bool *ret_done)
+{
+    *ret_done = false;
+    for (size_t i = 0; i < w->count && !w->ending; i++) {
+        if (w->trees[i].is_large && !close_tree(w, &w->trees[i], to)) {
+            return false;
+        }
+    }
+    w->ending = true;
+    uint64_t empty = w->roots_begin - w->next;
+    if (empty > END_BYTES / PAGE_SIZE) {
+        empty = END_BYTES / PAGE_SIZE;
+    }
+    buf_resize(to, to->size + (size_t)empty * PAGE_SIZE);
+    w->next += empty;
+    if (w->next == w->roots_begin) {
+        write_roots(w, to);
+        *ret_done = true;
+    }
+    return true;
+}

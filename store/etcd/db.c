@@ -1,0 +1,586 @@
+/* etcd's buckets. */
+
+#include "store/etcd/db.h"
+
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
+#include "lib/proto/wire.h"
+#include "store/etcd/names.h"
+#include "store/etcd/users.h"
+#include "store/snapshot/load.h"
+
+static enum status damaged(const char *what, struct fault *reterr)
+{
+    return fault_set(reterr, ST_CORRUPT, "%s in it cannot be read", what);
+}
+
+/* --- walking --- */
+
+/* Every row of a bucket to take(); none when there is no such bucket. */
+typedef enum status take_row(void *arg, const struct bolt_item *row,
+                             struct fault *reterr);
+
+static enum status begin(struct bolt_cursor *c, const struct bolt_file *f,
+                         const char *name, struct fault *reterr)
+{
+    struct bolt_bucket bucket;
+    bool found;
+    *c = (struct bolt_cursor){0};
+    enum status st = bolt_find(f, bytes_of(name), &found, &bucket, reterr);
+    if (st == ST_OK) {
+        st = bolt_cursor_begin(c, f, &bucket, reterr);
+    }
+    bolt_bucket_fini(&bucket);
+    return st;
+}
+
+static enum status each(const struct bolt_file *f, const char *name,
+                        take_row *take, void *arg, struct fault *reterr)
+{
+    struct bolt_cursor c;
+    struct bolt_item row;
+    bool found = true;
+    enum status st = begin(&c, f, name, reterr);
+    while (st == ST_OK && found) {
+        st = bolt_cursor_next(&c, &found, &row, reterr);
+        if (st == ST_OK && found) {
+            st = take(arg, &row, reterr);
+        }
+    }
+    bolt_cursor_end(&c);
+    return st;
+}
+
+/* --- small buckets --- */
+
+static enum status take_meta(void *arg, const struct bolt_item *row,
+                             struct fault *reterr)
+{
+    struct etcd_db_info *info = arg;
+    struct etcd_revision r;
+    if (bytes_equal(row->key, bytes_of("finishedCompactRev")) ||
+        bytes_equal(row->key, bytes_of("scheduledCompactRev"))) {
+        if (!etcd_revision_read(row->value, &r)) {
+            return damaged("the compact revision", reterr);
+        }
+        /* A compaction that was scheduled counts: what is left of it is
+         * garbage. */
+        if (r.main > info->compact_revision) {
+            info->compact_revision = r.main;
+        }
+    } else if (row->value.size == 8 &&
+               bytes_equal(row->key, bytes_of("consistent_index"))) {
+        info->index = get_u64_be(row->value.data);
+    } else if (row->value.size == 8 &&
+               bytes_equal(row->key, bytes_of("term"))) {
+        info->term = get_u64_be(row->value.data);
+    }
+    return ST_OK;
+}
+
+static enum status take_auth(void *arg, const struct bolt_item *row,
+                             struct fault *reterr)
+{
+    struct etcd_db_info *info = arg;
+    (void)reterr;
+    if (bytes_equal(row->key, bytes_of("authEnabled"))) {
+        info->auth_enabled = row->value.size != 1 || row->value.data[0] != 0;
+    } else if (row->value.size == 8 &&
+               bytes_equal(row->key, bytes_of("authRevision"))) {
+        info->auth_revision = get_u64_be(row->value.data);
+    }
+    return ST_OK;
+}
+
+static enum status count_one(void *arg, const struct bolt_item *row,
+                             struct fault *reterr)
+{
+    uint64_t *count = arg;
+    (void)row;
+    (void)reterr;
+    (*count)++;
+    return ST_OK;
+}
+
+/* The first row of what is ours. */
+static enum status read_kept_head(const struct bolt_file *f, bool *ret_found,
+                                  struct kept_head *ret, struct fault *reterr)
+{
+    struct bolt_cursor c;
+    struct bolt_item row;
+    enum status st = begin(&c, f, KEPT_BUCKET, reterr);
+    *ret = (struct kept_head){0};
+    *ret_found = false;
+    if (st == ST_OK) {
+        st = bolt_cursor_next(&c, ret_found, &row, reterr);
+    }
+    if (st == ST_OK && *ret_found &&
+        (row.key.size != 1 || row.key.data[0] != KEPT_HEAD ||
+         !kept_head_read(row.value, ret))) {
+        st = fault_set(reterr, ST_INVALID,
+                       "what keelfs keeps in it is of another format");
+    }
+    bolt_cursor_end(&c);
+    return st;
+}
+
+/* The last revision is that of the last row, which is found when all are read;
+ * until then it is at least the compact one. */
+enum status etcd_db_open(struct etcd_db *ret, const struct bolt_source *source,
+                         struct fault *reterr)
+{
+    struct etcd_db_info *info = &ret->info;
+    struct kept_head head = {0};
+    *ret = (struct etcd_db){0};
+    enum status st = bolt_open(&ret->file, source, reterr);
+    if (st == ST_OK) {
+        st = each(&ret->file, "meta", take_meta, info, reterr);
+    }
+    if (st == ST_OK) {
+        st = each(&ret->file, "auth", take_auth, info, reterr);
+    }
+    if (st == ST_OK) {
+        st = each(&ret->file, "authUsers", count_one, &info->users, reterr);
+    }
+    if (st == ST_OK) {
+        st = each(&ret->file, "authRoles", count_one, &info->roles, reterr);
+    }
+    if (st == ST_OK) {
+        st = each(&ret->file, "alarm", count_one, &info->alarms, reterr);
+    }
+    if (st == ST_OK) {
+        st = read_kept_head(&ret->file, &info->is_ours, &head, reterr);
+    }
+    info->cluster_id = head.cluster_id;
+    info->member_id = head.member_id;
+    info->made_ns = head.made_ns;
+    info->revision = info->compact_revision > 1 ? info->compact_revision : 1;
+    return st;
+}
+
+/* --- loading --- */
+
+struct loading {
+    const struct etcd_db *db;
+    const struct etcd_db_progress *progress;
+    struct store_load *load;
+    struct kept_head head;
+
+    struct bolt_cursor kept; /* rows of ours */
+    struct bolt_item next;
+    bool has_next, is_used; /* it has been matched */
+    int64_t revision;       /* the newest seen */
+    uint64_t bytes;
+};
+
+static void move(struct loading *l, const struct bolt_item *row)
+{
+    const struct etcd_db_progress *p = l->progress;
+    l->bytes += row->key.size + row->value.size;
+    if (p != NULL && p->moved != NULL) {
+        p->moved(p->arg, l->bytes, l->db->file.source.size);
+    }
+}
+
+/* lease: F1 id, F2 TTL, F3 what was left of it when it was last written. */
+static enum status take_lease(void *arg, const struct bolt_item *row,
+                              struct fault *reterr)
+{
+    const struct loading *l = arg;
+    struct store_lease lease = {0};
+    struct wire_reader r = wire_reader_of(row->value);
+    struct wire_field f;
+    int64_t left_s = 0;
+    while (wire_next(&r, &f)) {
+        if (f.number == 1) {
+            lease.id = (int64_t)f.value;
+        } else if (f.number == 2) {
+            lease.ttl_s = (int64_t)f.value;
+        } else if (f.number == 3) {
+            left_s = (int64_t)f.value;
+        }
+    }
+    if (r.failed) {
+        return damaged("a lease", reterr);
+    }
+    if (left_s > 0 && left_s < KV_LEASE_TTL_MAX) {
+        lease.deadline_ms = l->head.lease_clock_ms + left_s * 1000;
+    }
+    return store_load_lease(l->load, &lease, reterr);
+}
+
+static bool read_key_value(struct bytes from, struct store_load_version *to)
+{
+    struct wire_reader r = wire_reader_of(from);
+    struct wire_field f;
+    while (wire_next(&r, &f)) {
+        switch (f.number) {
+        case 1:
+            to->key = f.bytes;
+            break;
+        case 2:
+            to->create_revision = (int64_t)f.value;
+            break;
+        case 4:
+            to->version = (int64_t)f.value;
+            break;
+        case 5:
+            to->value = f.bytes;
+            break;
+        case 6:
+            to->lease = (int64_t)f.value;
+            break;
+        default:
+            break; /* 3 is the revision, which the row's key says too */
+        }
+    }
+    return !r.failed;
+}
+
+static enum status next_kept(struct loading *l, struct fault *reterr)
+{
+    l->is_used = false;
+    const enum status st =
+        bolt_cursor_next(&l->kept, &l->has_next, &l->next, reterr);
+    return st == ST_OK && l->has_next && l->next.key.size == 0
+               ? damaged("a row of keelfs's own", reterr)
+               : st;
+}
+
+/* Whether a row that is not in "key" may be missing there: a compaction takes
+ * rows away, and nothing else does. */
+static bool may_be_gone(const struct loading *l, struct bytes revision)
+{
+    struct etcd_revision r;
+    return etcd_revision_read(revision, &r) &&
+           r.main <= l->db->info.compact_revision;
+}
+
+/* What was kept of this very version; etcd has made others since. */
+static enum status find_kept(struct loading *l, const struct bolt_item *row,
+                             struct bytes *ret, struct fault *reterr)
+{
+    enum status st = l->is_used ? next_kept(l, reterr) : ST_OK;
+    *ret = BYTES_NONE;
+    while (st == ST_OK && l->has_next && l->next.key.data[0] == KEPT_VERSION) {
+        const struct bytes revision = bytes_after(l->next.key, 1);
+        const int order = bytes_compare(revision, row->key);
+        if (order > 0) {
+            return ST_OK;
+        }
+        if (order == 0) {
+            struct reader r = reader_of(l->next.value);
+            const uint32_t sum = read_u32(&r);
+            *ret = r.left;
+            l->is_used = true;
+            return sum == kept_sum(revision, row->value, r.left)
+                       ? ST_OK
+                       : damaged("a key with its checksum", reterr);
+        }
+        if (!may_be_gone(l, revision)) {
+            return damaged("the list of keys", reterr);
+        }
+        st = next_kept(l, reterr);
+    }
+    return st;
+}
+
+static enum status take_version(void *arg, const struct bolt_item *row,
+                                struct fault *reterr)
+{
+    struct loading *l = arg;
+    struct etcd_revision r;
+    if (!etcd_revision_read(row->key, &r)) {
+        return damaged("a revision", reterr);
+    }
+    move(l, row);
+    l->revision = r.main;
+    if (row->value.size == 0) {
+        return ST_OK; /* 'restore --bump-revision' says no more than that */
+    }
+    struct store_load_version v = {
+        .mod_revision = r.main, .sub = r.sub, .tombstone = r.tombstone};
+    if (!read_key_value(row->value, &v)) {
+        return damaged("a key", reterr);
+    }
+    if (r.tombstone) {
+        v.create_revision = v.version = v.lease = 0;
+        v.value = BYTES_NONE;
+    }
+    const enum status st = find_kept(l, row, &v.kept, reterr);
+    return st == ST_OK ? store_load_version(l->load, &v, reterr) : st;
+}
+
+static enum status take_group(const struct loading *l, struct fault *reterr)
+{
+    struct reader r = reader_of(l->next.value);
+    const struct bytes name = read_sized(&r);
+    return reader_ok(&r) ? store_load_group(l->load, name, r.left, reterr)
+                         : damaged("a directory", reterr);
+}
+
+/* Behind the last key. */
+static enum status take_rest(struct loading *l, struct fault *reterr)
+{
+    enum status st = ST_OK;
+    while (st == ST_OK && l->has_next) {
+        const struct bytes key = l->next.key;
+        if (key.data[0] == KEPT_GROUP) {
+            st = take_group(l, reterr);
+        } else if (key.data[0] == KEPT_VERSION && !l->is_used &&
+                   !may_be_gone(l, bytes_after(key, 1))) {
+            st = damaged("the list of keys", reterr);
+        }
+        if (st == ST_OK) {
+            st = next_kept(l, reterr);
+        }
+    }
+    return st;
+}
+
+/* AlarmMember: 1 member, 2 type. */
+static enum status take_alarm(void *arg, const struct bolt_item *row,
+                              struct fault *reterr)
+{
+    const struct loading *l = arg;
+    struct admin_alarm_member alarm = {0};
+    struct wire_reader r = wire_reader_of(row->key);
+    struct wire_field f;
+    while (wire_next(&r, &f)) {
+        if (f.number == 1) {
+            alarm.member = f.value;
+        } else if (f.number == 2) {
+            alarm.type = (enum admin_alarm_type)f.value;
+        }
+    }
+    return !r.failed && store_load_alarm(l->load, &alarm)
+               ? ST_OK
+               : damaged("an alarm", reterr);
+}
+
+static enum status take_user(void *arg, const struct bolt_item *row,
+                             struct fault *reterr)
+{
+    return etcd_users_add_user(arg, row->value, reterr);
+}
+
+static enum status take_role(void *arg, const struct bolt_item *row,
+                             struct fault *reterr)
+{
+    return etcd_users_add_role(arg, row->value, reterr);
+}
+
+static enum status load_users(const struct loading *l, struct fault *reterr)
+{
+    const struct etcd_db_info *info = &l->db->info;
+    struct etcd_users u = {.enabled = info->auth_enabled,
+                           .revision = info->auth_revision};
+    struct buf record = {0};
+    if (info->users + info->roles == 0 && !info->auth_enabled) {
+        return ST_OK;
+    }
+    enum status st = each(&l->db->file, "authRoles", take_role, &u, reterr);
+    if (st == ST_OK) {
+        st = each(&l->db->file, "authUsers", take_user, &u, reterr);
+    }
+    etcd_users_record(&u, &record);
+    if (st == ST_OK && !store_load_auth(l->load, buf_bytes(&record))) {
+        st = damaged("the list of users and roles", reterr);
+    }
+    buf_fini(&record);
+    etcd_users_fini(&u);
+    return st;
+}
+
+static enum status load_rows(struct loading *l, struct fault *reterr)
+{
+    const struct bolt_file *f = &l->db->file;
+    enum status st = each(f, "lease", take_lease, l, reterr);
+    if (st == ST_OK) {
+        st = begin(&l->kept, f, KEPT_BUCKET, reterr);
+    }
+    if (st == ST_OK) {
+        st = bolt_cursor_next(&l->kept, &l->has_next, &l->next, reterr);
+    }
+    if (st == ST_OK && l->has_next) { /* that was the head */
+        st = next_kept(l, reterr);
+    }
+    if (st == ST_OK) {
+        st = each(f, "key", take_version, l, reterr);
+    }
+    return st == ST_OK ? take_rest(l, reterr) : st;
+}
+
+/* Where the revisions end. */
+static enum status find_end(const struct loading *l,
+                            const struct etcd_db_how *how,
+                            struct store_load_end *ret, struct fault *reterr)
+{
+    const int64_t compacted = l->db->info.compact_revision;
+    const int64_t last = l->revision > compacted ? l->revision : compacted;
+    if (how->bump_revision > (uint64_t)(INT64_MAX / 2) ||
+        last > INT64_MAX / 2) {
+        return fault_set(reterr, ST_INVALID,
+                         "the revision cannot be raised by %llu: it is %lld",
+                         (unsigned long long)how->bump_revision,
+                         (long long)last);
+    }
+    *ret =
+        (struct store_load_end){.index = how->index,
+                                .term = how->term,
+                                .revision = last + (int64_t)how->bump_revision,
+                                .compact_revision = compacted};
+    if (how->mark_compacted) {
+        ret->compact_revision = ret->revision;
+    }
+    return ST_OK;
+}
+
+enum status etcd_db_load(const struct etcd_db *db, struct store *s,
+                         const struct etcd_db_how *how, struct fault *reterr)
+{
+    struct loading l = {.db = db, .progress = &how->progress, .revision = 1};
+    struct store_load_end end;
+    bool ours;
+    enum status st = read_kept_head(&db->file, &ours, &l.head, reterr);
+    const struct store_load_start start = {.ino_next = l.head.ino_next,
+                                           .lease_clock_ms =
+                                               l.head.lease_clock_ms,
+                                           .time_ns = how->time_ns};
+    if (st == ST_OK) {
+        st = store_load_begin(s, &start, &l.load, reterr);
+    }
+    if (st == ST_OK && how->with_alarms) {
+        st = each(&db->file, "alarm", take_alarm, &l, reterr);
+    }
+    if (st == ST_OK) {
+        st = load_users(&l, reterr);
+    }
+    if (st == ST_OK) {
+        st = load_rows(&l, reterr);
+    }
+    if (st == ST_OK) {
+        st = find_end(&l, how, &end, reterr);
+    }
+    if (st == ST_OK) {
+        st = store_load_end(l.load, &end, reterr);
+    }
+    bolt_cursor_end(&l.kept);
+    store_load_free(l.load);
+    return st;
+}
+
+/* --- members --- */
+
+static enum status take_member(void *arg, const struct bolt_item *row,
+                               struct fault *reterr)
+{
+    struct etcd_member *m = arg;
+    struct etcd_member one = {0};
+    if (!etcd_member_read(row->value, &one)) {
+        etcd_member_fini(&one);
+        return damaged("a member", reterr);
+    }
+    if (one.id == m->id) {
+        struct buf *const to[] = {&m->name, &m->peer_urls, &m->client_urls};
+        const struct buf *const from[] = {&one.name, &one.peer_urls,
+                                          &one.client_urls};
+        for (size_t i = 0; i < count_of(to); i++) {
+            if (to[i]->size == 0) {
+                buf_append(to[i], buf_bytes(from[i]));
+            }
+        }
+    }
+    etcd_member_fini(&one);
+    return ST_OK;
+}
+
+enum status etcd_db_member(const struct etcd_db *db, struct etcd_member *m,
+                           struct fault *reterr)
+{
+    return each(&db->file, "members", take_member, m, reterr);
+}
+
+/* --- counting --- */
+
+struct counting {
+    const struct etcd_db *db;
+    const struct etcd_db_progress *progress;
+    struct etcd_db_count *to;
+    uint64_t bytes;
+};
+
+/* After a compaction each row up to its revision is a live key of then, but for
+ * tombstones of that very revision. */
+static void count_version(struct counting *c, const struct bolt_item *row)
+{
+    struct etcd_revision r;
+    struct store_load_version v = {0};
+    if (!etcd_revision_read(row->key, &r)) {
+        return;
+    }
+    c->to->revision = r.main;
+    const bool is_old = r.main <= c->db->info.compact_revision;
+    if (r.tombstone) {
+        c->to->keys_count -= !is_old && c->to->keys_count > 0;
+    } else if (row->value.size > 0 && read_key_value(row->value, &v)) {
+        c->to->keys_count += is_old || v.version == 1;
+    }
+}
+
+static enum status count_bucket(struct counting *c, struct bytes name,
+                                struct fault *reterr)
+{
+    struct bolt_bucket bucket;
+    struct bolt_cursor rows = {0};
+    struct bolt_item row;
+    const struct etcd_db_progress *p = c->progress;
+    const bool is_key = bytes_equal(name, bytes_of("key"));
+    bool found;
+    enum status st = bolt_find(&c->db->file, name, &found, &bucket, reterr);
+    if (st == ST_OK) {
+        st = bolt_cursor_begin(&rows, &c->db->file, &bucket, reterr);
+    }
+    c->to->hash = crc32c(c->to->hash, name);
+    while (st == ST_OK && found) {
+        st = bolt_cursor_next(&rows, &found, &row, reterr);
+        if (st != ST_OK || !found) {
+            break;
+        }
+        c->to->hash = crc32c(crc32c(c->to->hash, row.key), row.value);
+        c->to->rows++;
+        c->bytes += row.key.size + row.value.size;
+        if (is_key) {
+            count_version(c, &row);
+        }
+        if (p != NULL && p->moved != NULL) {
+            p->moved(p->arg, c->bytes, c->db->file.source.size);
+        }
+    }
+    bolt_cursor_end(&rows);
+    bolt_bucket_fini(&bucket);
+    return st;
+}
+
+enum status etcd_db_count(const struct etcd_db *db,
+                          const struct etcd_db_progress *progress,
+                          struct etcd_db_count *ret, struct fault *reterr)
+{
+    struct counting c = {.db = db, .progress = progress, .to = ret};
+    struct bolt_cursor names;
+    struct bolt_item row;
+    bool found = true;
+    *ret = (struct etcd_db_count){.revision = db->info.revision};
+    enum status st = bolt_cursor_begin(&names, &db->file, NULL, reterr);
+    while (st == ST_OK && found) {
+        st = bolt_cursor_next(&names, &found, &row, reterr);
+        if (st == ST_OK && found) {
+            st = count_bucket(&c, row.key, reterr);
+        }
+    }
+    bolt_cursor_end(&names);
+    if (ret->revision < db->info.revision) {
+        ret->revision = db->info.revision;
+    }
+    return st;
+}

@@ -1,0 +1,259 @@
+/* InternalRaftRequest becomes a command of the store. */
+
+#include "store/etcd/entry.h"
+
+#include "lib/proto/kv_request.h"
+#include "lib/proto/wire.h"
+
+/* Fields of InternalRaftRequest. */
+enum request {
+    PUT = 4,
+    DELETE_RANGE = 5,
+    TXN = 6,
+    COMPACTION = 7,
+    LEASE_GRANT = 8,
+    LEASE_REVOKE = 9,
+    ALARM = 10,
+    /* From here on users and roles; these only ask: */
+    AUTH_FIRST = 1000,
+    AUTHENTICATE = 1012,
+    AUTH_STATUS = 1013,
+    USER_GET = 1102,
+    USER_LIST = 1106,
+    ROLE_LIST = 1107,
+    ROLE_GET = 1202,
+    AUTH_LAST = 1299,
+};
+
+#define ALARM_RAISE 1u
+
+bool etcd_entry_read(struct bytes from, struct etcd_entry *ret)
+{
+    struct wire_reader r = wire_reader_of(from);
+    struct wire_field f;
+    *ret = (struct etcd_entry){0};
+    while (wire_next(&r, &f)) {
+        if (f.number == 1) {
+            ret->is_conf = f.value == 1;
+        } else if (f.number == 2) {
+            ret->term = f.value;
+        } else if (f.number == 3) {
+            ret->index = f.value;
+        } else if (f.number == 4) {
+            ret->data = f.bytes;
+        }
+    }
+    return !r.failed;
+}
+
+bool etcd_conf_change_read(struct bytes from, struct etcd_conf_change *ret)
+{
+    struct wire_reader r = wire_reader_of(from);
+    struct wire_field f;
+    bool good = true;
+    *ret = (struct etcd_conf_change){0};
+    while (wire_next(&r, &f)) {
+        if (f.number == 2) {
+            good = good && f.value <= ETCD_CONF_ADD_LEARNER;
+            ret->op = (enum etcd_conf_op)f.value;
+        } else if (f.number == 3) {
+            ret->id = f.value;
+        } else if (f.number == 4 && f.bytes.size > 0) {
+            good = good && etcd_member_read(f.bytes, &ret->member);
+        }
+    }
+    return good && !r.failed && ret->id != 0;
+}
+
+/* --- commands --- */
+
+static bool may_put(const struct kv_txn_spec *txn)
+{
+    const struct kv_op *const branches[] = {txn->success, txn->failure};
+    const size_t counts[] = {txn->success_count, txn->failure_count};
+    for (size_t b = 0; b < count_of(branches); b++) {
+        for (size_t i = 0; i < counts[b]; i++) {
+            const struct kv_op *op = &branches[b][i];
+            if (op->type == KV_OP_PUT ||
+                (op->type == KV_OP_TXN && may_put(op->txn))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* With the alarm up etcd refuses what takes room when it is applied; here that
+ * is done before it is proposed. */
+static void encode_txn(const struct store *s, const struct store_stamp *stamp,
+                       const struct kv_txn_spec *txn, struct buf *to)
+{
+    if (!store_has_alarm(s, 0, ADMIN_ALARM_NOSPACE) || !may_put(txn)) {
+        store_encode_txn(stamp, txn, to);
+    }
+}
+
+static void encode_op(const struct store *s, const struct store_stamp *stamp,
+                      const struct kv_op *op, struct buf *to)
+{
+    const struct kv_txn_spec txn = {.success = op, .success_count = 1};
+    encode_txn(s, stamp, &txn, to);
+}
+
+/* Up to three numbers: fields 1 to 3. */
+static enum status read_numbers(struct bytes from, uint64_t *ret)
+{
+    struct wire_reader r = wire_reader_of(from);
+    struct wire_field f;
+    ret[0] = ret[1] = ret[2] = 0;
+    while (wire_next(&r, &f)) {
+        if (f.number >= 1 && f.number <= 3) {
+            ret[f.number - 1] = f.value;
+        }
+    }
+    return r.failed ? ST_INVALID : ST_OK;
+}
+
+static enum status encode_small(const struct store *s, uint32_t request,
+                                const struct store_stamp *stamp,
+                                struct bytes body, struct buf *to)
+{
+    uint64_t n[3];
+    const enum status st = read_numbers(body, n);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (request == LEASE_GRANT) { /* TTL, id */
+        if (!store_has_alarm(s, 0, ADMIN_ALARM_NOSPACE)) {
+            store_encode_lease_grant(stamp, (int64_t)n[1],
+                                     (int64_t)n[0] < 1 ? 1 : (int64_t)n[0], to);
+        }
+    } else if (request == LEASE_REVOKE) {
+        store_encode_lease_revoke(stamp, (int64_t)n[0], 0, to);
+    } else if (n[0] != 0) { /* action, member, type */
+        const struct store_alarm_change change = {
+            .clear = n[0] != ALARM_RAISE,
+            .alarm = {.member = n[1], .type = (enum admin_alarm_type)n[2]}};
+        store_encode_alarm(stamp, &change, to);
+    }
+    return ST_OK;
+}
+
+static enum status encode(const struct store *s, uint32_t request,
+                          struct bytes body, struct buf *to,
+                          struct fault *reterr)
+{
+    const struct store_stamp stamp = {0};
+    struct kv_op op = {.type = KV_OP_PUT};
+    struct kv_txn_spec txn;
+    struct kv_request_memory memory;
+    int64_t revision;
+    bool physical;
+    enum status st = ST_OK;
+    switch (request) {
+    case PUT:
+        st = kv_request_put(body, &op.put, reterr);
+        if (st == ST_OK) {
+            encode_op(s, &stamp, &op, to);
+        }
+        return st;
+    case DELETE_RANGE:
+        op.type = KV_OP_DELETE_RANGE;
+        st = kv_request_delete(body, &op.delete_range, reterr);
+        if (st == ST_OK) {
+            encode_op(s, &stamp, &op, to);
+        }
+        return st;
+    case TXN:
+        st = kv_request_txn(body, UINT32_MAX, &txn, &memory, reterr);
+        if (st == ST_OK) {
+            encode_txn(s, &stamp, &txn, to);
+        }
+        kv_request_memory_fini(&memory);
+        return st;
+    case COMPACTION:
+        st = kv_request_compact(body, &revision, &physical, reterr);
+        if (st == ST_OK) {
+            store_encode_compact(&stamp, revision, to);
+        }
+        return st;
+    case LEASE_GRANT:
+    case LEASE_REVOKE:
+    case ALARM:
+        return encode_small(s, request, &stamp, body, to);
+    default:
+        return ST_OK; /* it changes no keys, leases or alarms */
+    }
+}
+
+/* What depends on users and roles, or changes them, is not repeated here. */
+static bool needs_auth(uint32_t request, bool auth)
+{
+    static const uint32_t asks[] = {AUTHENTICATE, AUTH_STATUS, USER_GET,
+                                    USER_LIST,    ROLE_LIST,   ROLE_GET};
+    for (size_t i = 0; i < count_of(asks); i++) {
+        if (request == asks[i]) {
+            return false;
+        }
+    }
+    return (request >= AUTH_FIRST && request <= AUTH_LAST) ||
+           (auth && request >= PUT && request <= ALARM);
+}
+
+/* Up to 3.5 there are requests of the old API too, whose method is in field 2,
+ * where the others have a message that is not used any more. */
+static bool is_old(struct bytes data)
+{
+    struct wire_reader r = wire_reader_of(data);
+    struct wire_field f;
+    bool old = false;
+    while (wire_next(&r, &f)) {
+        old = old || (f.number == 2 && f.type == WIRE_BYTES);
+    }
+    return old;
+}
+
+enum status etcd_entry_apply(const struct etcd_entry *e, struct store *s,
+                             bool auth, struct fault *reterr)
+{
+    const bool changes_nothing = e->is_conf || is_old(e->data);
+    struct wire_reader r =
+        wire_reader_of(changes_nothing ? BYTES_NONE : e->data);
+    struct wire_field f;
+    struct buf command = {0};
+    struct store_outcome outcome = {.status = ST_OK};
+    struct fault why = {{0}};
+    enum status st = e->term >= store_applied_term(s)
+                         ? ST_OK
+                         : fault_set(&why, ST_CORRUPT, "its term is too low");
+    while (st == ST_OK && wire_next(&r, &f)) {
+        if (needs_auth(f.number, auth)) {
+            st = fault_set(&why, ST_INVALID,
+                           "users and roles have a say in it. Start etcd "
+                           "again, write any key, and stop it by SIGTERM: "
+                           "then nothing is left to be carried out");
+        } else if (f.type == WIRE_BYTES && command.size == 0) {
+            st = encode(s, f.number, f.bytes, &command, &why);
+        }
+    }
+    if (st == ST_OK && r.failed) {
+        st = fault_set(&why, ST_CORRUPT, "it cannot be read");
+    }
+    if (st == ST_OK) {
+        st = store_apply(s, e->index, e->term, buf_bytes(&command), &outcome,
+                         reterr);
+    } else {
+        st = fault_set(reterr, st,
+                       "entry %llu of etcd's log cannot be carried out: %s",
+                       (unsigned long long)e->index, why.text);
+    }
+    if (st == ST_OK && outcome.status == ST_DUPLICATE_KEY) {
+        /* etcd overlooks some of these. */
+        st = fault_set(reterr, ST_INVALID,
+                       "entry %llu of etcd's log changes a key twice at once; "
+                       "start etcd again, and stop it by SIGTERM",
+                       (unsigned long long)e->index);
+    }
+    buf_fini(&command);
+    return st;
+}

@@ -1,0 +1,637 @@
+/* Reading etcd's log: frames, records, and which entries count. */
+
+#include "store/etcd/log.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/codec.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/proto/wire.h"
+#include "store/etcd/entry.h"
+#include "store/snapshot/load.h"
+
+#define PATH_SIZE  4096
+#define NAME_SIZE  38u /* "%016x-%016x.wal" and its end */
+#define RECORD_MAX ((uint64_t)1 << 30)
+#define SECTOR     512u
+
+enum record_type { METADATA = 1, ENTRY, STATE, CRC, SNAPSHOT };
+
+struct file {
+    char name[NAME_SIZE];
+    int fd;
+    uint64_t size;
+};
+
+/* An entry that is to be applied, or changes the members. */
+struct place {
+    uint64_t index;
+    size_t file;
+    uint64_t at; /* in it */
+    size_t size;
+};
+
+struct etcd_log {
+    char path[PATH_SIZE];
+    struct file *files;
+    size_t files_count;
+    struct etcd_log_info info;
+    uint64_t from;        /* entries up to here are in the db */
+    struct buf snapshots; /* pairs of u64: index, term */
+    struct place *places;
+    size_t places_count, places_capacity;
+    struct etcd_member *members;
+    size_t members_count;
+};
+
+static enum status damaged(const struct etcd_log *l, const char *file,
+                           const char *why, struct fault *reterr)
+{
+    return fault_set(reterr, ST_CORRUPT, "etcd's log '%s/%s' is damaged: %s",
+                     l->path, file, why);
+}
+
+/* --- files --- */
+
+static int by_name(const void *a, const void *b)
+{
+    const struct file *x = a;
+    const struct file *y = b;
+    return strcmp(x->name, y->name);
+}
+
+static bool ends_with(const char *name, const char *end)
+{
+    const size_t size = strlen(name);
+    return size > strlen(end) && strcmp(name + size - strlen(end), end) == 0;
+}
+
+static enum status open_file(struct etcd_log *l, struct file *f,
+                             struct fault *reterr)
+{
+    char path[PATH_SIZE + NAME_SIZE + 1];
+    struct stat info;
+    (void)snprintf(path, sizeof path, "%s/%s", l->path, f->name);
+    f->fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (f->fd < 0 || fstat(f->fd, &info) != 0) {
+        return fault_sys(reterr, errno, "cannot open '%s'", path);
+    }
+    f->size = (uint64_t)info.st_size;
+    return ST_OK;
+}
+
+static enum status list_files(struct etcd_log *l, struct fault *reterr)
+{
+    DIR *dir = opendir(l->path);
+    const struct dirent *entry;
+    if (dir == NULL) {
+        return fault_sys(reterr, errno,
+                         "cannot read etcd's log '%s' (if etcd had a "
+                         "--wal-dir, make a link to that there)",
+                         l->path);
+    }
+    while ((entry = readdir(dir)) != NULL) {
+        if (strlen(entry->d_name) + 1 == NAME_SIZE &&
+            ends_with(entry->d_name, ".wal")) {
+            l->files =
+                xrealloc(l->files, (l->files_count + 1) * sizeof *l->files);
+            struct file *f = &l->files[l->files_count++];
+            *f = (struct file){.fd = -1};
+            memcpy(f->name, entry->d_name, NAME_SIZE);
+        }
+    }
+    (void)closedir(dir);
+    if (l->files_count == 0) {
+        return fault_set(reterr, ST_NOT_FOUND, "etcd's log '%s' is empty",
+                         l->path);
+    }
+    qsort(l->files, l->files_count, sizeof *l->files, by_name);
+    enum status st = ST_OK;
+    for (size_t i = 0; i < l->files_count && st == ST_OK; i++) {
+        st = open_file(l, &l->files[i], reterr);
+    }
+    return st;
+}
+
+static enum status read_at(const struct etcd_log *l, const struct file *f,
+                           uint64_t at, uint8_t *to, size_t size,
+                           struct fault *reterr)
+{
+    while (size > 0) {
+        const ssize_t got = pread(f->fd, to, size, (off_t)at);
+        if (got < 0 && errno == EINTR) {
+            continue;
+        }
+        if (got <= 0) {
+            return got < 0 ? fault_sys(reterr, errno, "cannot read '%s/%s'",
+                                       l->path, f->name)
+                           : damaged(l, f->name, "it is cut", reterr);
+        }
+        to += got;
+        at += (uint64_t)got;
+        size -= (size_t)got;
+    }
+    return ST_OK;
+}
+
+/* --- records --- */
+
+struct reading {
+    struct etcd_log *l;
+    size_t file;
+    uint64_t next; /* where the next frame is in it */
+    uint32_t crc;  /* of the record before */
+    bool any;
+    struct buf bytes; /* the record, ... */
+    uint64_t at;      /* ... which is there in the file */
+    struct fault *reterr;
+};
+
+static enum status bad_record(const struct reading *r, const char *why)
+{
+    return damaged(r->l, r->l->files[r->file].name, why, r->reterr);
+}
+
+/* A record with a whole sector of zeros in it was being written when the power
+ * failed. */
+static bool is_torn(const struct reading *r)
+{
+    const struct bytes b = buf_bytes(&r->bytes);
+    size_t size;
+    for (size_t at = 0; at < b.size; at += size) {
+        const size_t left = SECTOR - (size_t)((r->at + at) % SECTOR);
+        size = left < b.size - at ? left : b.size - at;
+        size_t zeros = 0;
+        while (zeros < size && b.data[at + zeros] == 0) {
+            zeros++;
+        }
+        if (zeros == size) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The next frame of the file; *ret_found false: there is none. */
+static enum status next_frame(struct reading *r, bool *ret_found)
+{
+    const struct file *f = &r->l->files[r->file];
+    uint8_t head[8];
+    *ret_found = false;
+    if (r->next + sizeof head > f->size) {
+        return ST_OK;
+    }
+    enum status st = read_at(r->l, f, r->next, head, sizeof head, r->reterr);
+    const uint64_t word = get_u64(head);
+    if (st != ST_OK || word == 0) {
+        return st;
+    }
+    const uint64_t size = word & ((UINT64_C(1) << 56) - 1);
+    const uint64_t padding = word >> 63 != 0 ? word >> 56 & 7 : 0;
+    r->at = r->next + sizeof head;
+    if (size > RECORD_MAX || size + padding > f->size - r->at) {
+        return r->file + 1 == r->l->files_count && size <= RECORD_MAX
+                   ? ST_OK /* it was being written */
+                   : bad_record(r, "a record has no room");
+    }
+    buf_clear(&r->bytes);
+    st = read_at(r->l, f, r->at, buf_extend(&r->bytes, (size_t)size),
+                 (size_t)size, r->reterr);
+    r->next = r->at + size + padding;
+    *ret_found = st == ST_OK;
+    return st;
+}
+
+static void drop_from(struct etcd_log *l, uint64_t index)
+{
+    while (l->places_count > 0 &&
+           l->places[l->places_count - 1].index >= index) {
+        l->places_count--;
+    }
+}
+
+static void note_last(struct etcd_log *l, uint64_t index, uint64_t term)
+{
+    l->info.last_index = index;
+    l->info.last_term = term;
+    if (index <= l->from) {
+        l->info.from_term = term;
+    }
+}
+
+static enum status take_entry(const struct reading *r, struct bytes data)
+{
+    struct etcd_log *l = r->l;
+    struct etcd_entry e;
+    if (!etcd_entry_read(data, &e) || e.index == 0) {
+        return bad_record(r, "an entry cannot be read");
+    }
+    if (l->info.last_index != 0 && e.index > l->info.last_index + 1) {
+        return bad_record(r, "entries are missing");
+    }
+    drop_from(l, e.index); /* it takes their place */
+    note_last(l, e.index, e.term);
+    if (e.index <= l->from && !e.is_conf) {
+        return ST_OK;
+    }
+    if (l->places_count == l->places_capacity) {
+        l->places_capacity =
+            l->places_capacity == 0 ? 64 : 2 * l->places_capacity;
+        l->places = xrealloc(l->places, l->places_capacity * sizeof *l->places);
+    }
+    l->places[l->places_count++] =
+        (struct place){.index = e.index,
+                       .file = r->file,
+                       .at = r->at + (uint64_t)(data.data - r->bytes.data),
+                       .size = data.size};
+    return ST_OK;
+}
+
+/* The first two fields of metadata, states and snapshots. */
+static void take_numbers(struct bytes data, uint64_t *ret_first,
+                         uint64_t *ret_second)
+{
+    struct wire_reader w = wire_reader_of(data);
+    struct wire_field f;
+    while (wire_next(&w, &f)) {
+        if (f.number == 1) {
+            *ret_first = f.value;
+        } else if (f.number == 2) {
+            *ret_second = f.value;
+        }
+    }
+}
+
+static void take_snapshot(struct etcd_log *l, uint64_t index, uint64_t term)
+{
+    write_u64(&l->snapshots, index);
+    write_u64(&l->snapshots, term);
+    if (index > l->info.last_index) { /* it took the place of the log */
+        drop_from(l, 0);
+        note_last(l, index, term);
+    }
+}
+
+static enum status take_data(const struct reading *r, uint64_t type,
+                             struct bytes data)
+{
+    struct etcd_log_info *info = &r->l->info;
+    uint64_t first = 0, second = 0;
+    if (type == ENTRY) {
+        return take_entry(r, data);
+    }
+    take_numbers(data, &first, &second);
+    if (type == METADATA) {
+        info->member_id = first;
+        info->cluster_id = second;
+    } else if (type == STATE) {
+        info->term = first;
+    } else if (type == SNAPSHOT) {
+        take_snapshot(r->l, first, second);
+    }
+    return ST_OK;
+}
+
+/* Checksums go on from one record to the next, and over files; the first one
+ * says where they begin. */
+static enum status take_record(struct reading *r, bool *ret_torn)
+{
+    struct wire_reader w = wire_reader_of(buf_bytes(&r->bytes));
+    struct wire_field f;
+    uint64_t type = 0, crc = 0;
+    struct bytes data = BYTES_NONE;
+    while (wire_next(&w, &f)) {
+        if (f.number == 1) {
+            type = f.value;
+        } else if (f.number == 2) {
+            crc = f.value;
+        } else if (f.number == 3) {
+            data = f.bytes;
+        }
+    }
+    const uint32_t wanted = crc32c(r->crc, type == CRC ? BYTES_NONE : data);
+    const bool begins = !r->any && type == CRC;
+    if (w.failed || (!begins && wanted != crc)) {
+        *ret_torn = r->file + 1 == r->l->files_count && is_torn(r);
+        return *ret_torn ? ST_OK : bad_record(r, "a checksum is wrong");
+    }
+    r->any = true;
+    r->crc = (uint32_t)crc;
+    return take_data(r, type, data);
+}
+
+static enum status read_files(struct etcd_log *l, struct fault *reterr)
+{
+    struct reading r = {.l = l, .reterr = reterr};
+    enum status st = ST_OK;
+    for (; r.file < l->files_count && st == ST_OK; r.file++) {
+        bool found = true, torn = false;
+        r.next = 0;
+        while (st == ST_OK && found && !torn) {
+            st = next_frame(&r, &found);
+            if (st == ST_OK && found) {
+                st = take_record(&r, &torn);
+            }
+        }
+    }
+    buf_fini(&r.bytes);
+    return st;
+}
+
+/* --- members --- */
+
+static struct etcd_member *find_member(struct etcd_log *l, uint64_t id,
+                                       bool make)
+{
+    for (size_t i = 0; i < l->members_count; i++) {
+        if (l->members[i].id == id) {
+            return &l->members[i];
+        }
+    }
+    if (!make) {
+        return NULL;
+    }
+    l->members =
+        xrealloc(l->members, (l->members_count + 1) * sizeof *l->members);
+    l->members[l->members_count] = (struct etcd_member){.id = id};
+    return &l->members[l->members_count++];
+}
+
+/* ConfState: 1 voters, 2 learners. */
+static void take_conf_state(struct etcd_log *l, struct bytes conf)
+{
+    struct wire_reader w = wire_reader_of(conf);
+    struct wire_field f;
+    while (wire_next(&w, &f)) {
+        if ((f.number == 1 || f.number == 2) && f.type == WIRE_VARINT) {
+            find_member(l, f.value, true)->is_learner = f.number == 2;
+        }
+    }
+}
+
+static bool was_noted(const struct etcd_log *l, uint64_t index, uint64_t term)
+{
+    for (struct reader r = reader_of(buf_bytes(&l->snapshots));
+         r.left.size > 0;) {
+        const uint64_t i = read_u64(&r);
+        if (read_u64(&r) == term && i == index) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A snapshot: 1 CRC-32C of 2; that: 2 {1 ConfState, 2 index, 3 term}.
+ * *ret_index 0: it does not count. */
+static void take_snap_file(struct etcd_log *l, struct bytes all,
+                           uint64_t *ret_index)
+{
+    struct wire_reader w = wire_reader_of(all);
+    struct wire_field f;
+    uint64_t crc = 0, index = 0, term = 0;
+    struct bytes body = BYTES_NONE, meta = BYTES_NONE, conf = BYTES_NONE;
+    while (wire_next(&w, &f)) {
+        crc = f.number == 1 ? f.value : crc;
+        body = f.number == 2 ? f.bytes : body;
+    }
+    *ret_index = 0;
+    if (w.failed || crc32c(0, body) != crc) {
+        return;
+    }
+    for (w = wire_reader_of(body); wire_next(&w, &f);) {
+        meta = f.number == 2 ? f.bytes : meta;
+    }
+    for (w = wire_reader_of(meta); wire_next(&w, &f);) {
+        conf = f.number == 1 ? f.bytes : conf;
+        index = f.number == 2 ? f.value : index;
+        term = f.number == 3 ? f.value : term;
+    }
+    if (was_noted(l, index, term)) {
+        take_conf_state(l, conf);
+        *ret_index = index;
+    }
+}
+
+static enum status read_file(const char *path, struct buf *to,
+                             struct fault *reterr)
+{
+    struct stat info;
+    ssize_t got = 1;
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0 || fstat(fd, &info) != 0) {
+        return fault_sys(reterr, errno, "cannot read '%s'", path);
+    }
+    if ((uint64_t)info.st_size > RECORD_MAX) {
+        (void)close(fd);
+        return fault_set(reterr, ST_CORRUPT, "'%s' is no snapshot: too large",
+                         path);
+    }
+    buf_clear(to);
+    while (got > 0 && to->size < (size_t)info.st_size) {
+        const size_t left = (size_t)info.st_size - to->size;
+        got = read(fd, buf_reserve(to, left), left);
+        to->size += got > 0 ? (size_t)got : 0;
+    }
+    const int error = got < 0 ? errno : 0;
+    (void)close(fd);
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot read '%s'", path);
+}
+
+/* The newest snapshot that the log speaks of. Names are in order of terms and
+ * indexes. */
+static enum status read_snaps(struct etcd_log *l, const char *member,
+                              uint64_t *ret_index, struct fault *reterr)
+{
+    char path[PATH_SIZE + 256];
+    struct dirent **names;
+    struct buf all = {0};
+    enum status st = ST_OK;
+    (void)snprintf(path, sizeof path, "%s/snap", member);
+    int count = scandir(path, &names, NULL, alphasort);
+    *ret_index = 0;
+    if (count < 0) {
+        return fault_sys(reterr, errno, "cannot read '%s'", path);
+    }
+    while (count-- > 0) {
+        if (st == ST_OK && *ret_index == 0 &&
+            ends_with(names[count]->d_name, ".snap")) {
+            (void)snprintf(path, sizeof path, "%s/snap/%s", member,
+                           names[count]->d_name);
+            st = read_file(path, &all, reterr);
+            if (st == ST_OK) {
+                take_snap_file(l, buf_bytes(&all), ret_index);
+            }
+        }
+        free(names[count]);
+    }
+    free(names);
+    buf_fini(&all);
+    return st;
+}
+
+static enum status read_place(const struct etcd_log *l, const struct place *p,
+                              struct buf *to, struct etcd_entry *ret,
+                              struct fault *reterr)
+{
+    buf_clear(to);
+    const enum status st = read_at(l, &l->files[p->file], p->at,
+                                   buf_extend(to, p->size), p->size, reterr);
+    return st != ST_OK || etcd_entry_read(buf_bytes(to), ret)
+               ? st
+               : damaged(l, l->files[p->file].name, "an entry cannot be read",
+                         reterr);
+}
+
+static enum status change_members(struct etcd_log *l, struct bytes data)
+{
+    struct etcd_conf_change c = {0};
+    if (!etcd_conf_change_read(data, &c)) {
+        etcd_member_fini(&c.member);
+        return ST_CORRUPT;
+    }
+    if (c.op == ETCD_CONF_REMOVE) {
+        struct etcd_member *m = find_member(l, c.id, false);
+        if (m != NULL) {
+            etcd_member_fini(m);
+            *m = l->members[--l->members_count];
+        }
+        etcd_member_fini(&c.member);
+        return ST_OK;
+    }
+    struct etcd_member *m = find_member(l, c.id, c.op != ETCD_CONF_UPDATE);
+    if (m == NULL) { /* etcd logs an update before it finds no such member */
+        etcd_member_fini(&c.member);
+        return ST_OK;
+    }
+    if (c.op != ETCD_CONF_UPDATE) {
+        m->is_learner = c.op == ETCD_CONF_ADD_LEARNER;
+    }
+    if (c.member.peer_urls.size > 0) {
+        const bool is_learner = m->is_learner;
+        etcd_member_fini(m);
+        *m = c.member;
+        m->id = c.id;
+        m->is_learner = is_learner;
+    } else {
+        etcd_member_fini(&c.member);
+    }
+    return ST_OK;
+}
+
+static enum status find_members(struct etcd_log *l, const char *member,
+                                struct fault *reterr)
+{
+    uint64_t index;
+    struct buf bytes = {0};
+    enum status st = read_snaps(l, member, &index, reterr);
+    for (size_t i = 0; i < l->places_count && st == ST_OK; i++) {
+        struct etcd_entry e;
+        st = read_place(l, &l->places[i], &bytes, &e, reterr);
+        if (st == ST_OK && e.is_conf && e.index > index &&
+            change_members(l, e.data) != ST_OK) {
+            st = damaged(l, l->files[l->places[i].file].name,
+                         "a change of the members cannot be read", reterr);
+        }
+    }
+    buf_fini(&bytes);
+    return st;
+}
+
+/* --- all of it --- */
+
+enum status etcd_log_open(const char *member, uint64_t index,
+                          struct etcd_log **ret, struct fault *reterr)
+{
+    struct etcd_log *l = xcalloc(1, sizeof *l);
+    l->from = index;
+    const int size = snprintf(l->path, sizeof l->path, "%s/wal", member);
+    enum status st =
+        size > 0 && (size_t)size < sizeof l->path
+            ? list_files(l, reterr)
+            : fault_set(reterr, ST_INVALID, "the path is too long");
+    if (st == ST_OK) {
+        st = read_files(l, reterr);
+    }
+    if (st == ST_OK && l->info.last_index < index) {
+        st = damaged(l, l->files[l->files_count - 1].name,
+                     "it ends before what the db has", reterr);
+    }
+    if (st == ST_OK) {
+        st = find_members(l, member, reterr);
+    }
+    if (st != ST_OK) {
+        etcd_log_free(l);
+        return st;
+    }
+    *ret = l;
+    return ST_OK;
+}
+
+void etcd_log_free(struct etcd_log *l)
+{
+    if (l == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < l->files_count; i++) {
+        if (l->files[i].fd >= 0) {
+            (void)close(l->files[i].fd); /* it was only read */
+        }
+    }
+    for (size_t i = 0; i < l->members_count; i++) {
+        etcd_member_fini(&l->members[i]);
+    }
+    free(l->members);
+    free(l->files);
+    free(l->places);
+    buf_fini(&l->snapshots);
+    free(l);
+}
+
+void etcd_log_info(const struct etcd_log *l, struct etcd_log_info *ret)
+{
+    *ret = l->info;
+}
+
+const struct etcd_member *etcd_log_members(const struct etcd_log *l,
+                                           size_t *ret_count)
+{
+    *ret_count = l->members_count;
+    return l->members;
+}
+
+enum status etcd_log_apply(const struct etcd_log *l, struct store *s, bool auth,
+                           struct fault *reterr)
+{
+    struct buf bytes = {0};
+    uint64_t next = l->from + 1;
+    enum status st = ST_OK;
+    for (size_t i = 0; i < l->places_count && st == ST_OK; i++) {
+        struct etcd_entry e;
+        if (l->places[i].index <= l->from) {
+            continue;
+        }
+        st = read_place(l, &l->places[i], &bytes, &e, reterr);
+        if (st == ST_OK && e.index != next++) {
+            st = damaged(l, l->files[l->places[i].file].name,
+                         "entries are missing", reterr);
+        }
+        if (st == ST_OK) {
+            st = etcd_entry_apply(&e, s, auth, reterr);
+        }
+        if (st == ST_OK && store_wants_flush(s)) {
+            st = store_flush_all(s, reterr);
+        }
+    }
+    buf_fini(&bytes);
+    return st != ST_OK || next == l->info.last_index + 1
+               ? st
+               : damaged(l, l->files[l->files_count - 1].name,
+                         "entries are missing", reterr);
+}

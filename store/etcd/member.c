@@ -1,0 +1,214 @@
+/* Members as JSON, as much of it as etcd uses for them. */
+
+#include "store/etcd/member.h"
+
+#include <stdio.h>
+
+void etcd_member_fini(struct etcd_member *m)
+{
+    buf_fini(&m->name);
+    buf_fini(&m->peer_urls);
+    buf_fini(&m->client_urls);
+    *m = (struct etcd_member){0};
+}
+
+static void add_text(struct buf *to, const char *text)
+{
+    buf_append(to, bytes_of(text));
+}
+
+static void add_string(struct buf *to, struct bytes from)
+{
+    add_text(to, "\"");
+    for (size_t i = 0; i < from.size; i++) {
+        const uint8_t c = from.data[i];
+        char escaped[8];
+        if (c == '"' || c == '\\' || c < 0x20) {
+            (void)snprintf(escaped, sizeof escaped, "\\u%04x", c);
+            add_text(to, escaped);
+        } else {
+            buf_append_byte(to, c);
+        }
+    }
+    add_text(to, "\"");
+}
+
+static void add_list(struct buf *to, const char *name, const struct buf *urls)
+{
+    struct bytes left = buf_bytes(urls);
+    if (left.size == 0) {
+        return;
+    }
+    add_text(to, name);
+    for (bool first = true; left.size > 0; first = false) {
+        const uint8_t *comma = memchr(left.data, ',', left.size);
+        const size_t size =
+            comma == NULL ? left.size : (size_t)(comma - left.data);
+        add_text(to, first ? "[" : ",");
+        add_string(to, (struct bytes){left.data, size});
+        left = bytes_after(left, size + (comma != NULL));
+    }
+    add_text(to, "]");
+}
+
+void etcd_member_write(struct buf *to, const struct etcd_member *m)
+{
+    char id[64];
+    (void)snprintf(id, sizeof id, "{\"id\":%llu", (unsigned long long)m->id);
+    add_text(to, id);
+    add_list(to, ",\"peerURLs\":", &m->peer_urls);
+    if (m->is_learner) {
+        add_text(to, ",\"isLearner\":true");
+    }
+    if (m->name.size > 0) {
+        add_text(to, ",\"name\":");
+        add_string(to, buf_bytes(&m->name));
+    }
+    add_list(to, ",\"clientURLs\":", &m->client_urls);
+    add_text(to, "}");
+}
+
+/* --- reading --- */
+
+struct json {
+    struct bytes left;
+    bool failed;
+};
+
+/* The next byte that is no space, without taking it; 0 at the end. */
+static uint8_t peek(struct json *j)
+{
+    static const char spaces[] = {' ', '\t', '\r', '\n'};
+    while (j->left.size > 0 &&
+           memchr(spaces, j->left.data[0], sizeof spaces) != NULL) {
+        j->left = bytes_after(j->left, 1);
+    }
+    return j->left.size == 0 ? 0 : j->left.data[0];
+}
+
+static bool take(struct json *j, uint8_t wanted)
+{
+    const bool is_it = peek(j) == wanted && wanted != 0;
+    if (is_it) {
+        j->left = bytes_after(j->left, 1);
+    }
+    return is_it;
+}
+
+static void expect(struct json *j, uint8_t wanted)
+{
+    j->failed = !take(j, wanted) || j->failed;
+}
+
+static uint8_t next_byte(struct json *j)
+{
+    const uint8_t byte = j->left.size == 0 ? 0 : j->left.data[0];
+    j->failed = j->failed || j->left.size == 0;
+    j->left = bytes_after(j->left, j->left.size > 0);
+    return byte;
+}
+
+/* Four hexadecimal digits; names and URLs have no others than ASCII there. */
+static uint8_t read_code(struct json *j)
+{
+    unsigned code = 0;
+    for (int i = 0; i < 4; i++) {
+        const uint8_t c = next_byte(j);
+        const char *digits = "0123456789abcdef0123456789ABCDEF";
+        const char *at = c == 0 ? NULL : strchr(digits, c);
+        j->failed = j->failed || at == NULL;
+        code = code * 16 + (at == NULL ? 0 : (unsigned)(at - digits) % 16);
+    }
+    j->failed = j->failed || code > 0x7f;
+    return (uint8_t)code;
+}
+
+static void read_string(struct json *j, struct buf *to)
+{
+    expect(j, '"');
+    while (!j->failed) {
+        uint8_t c = next_byte(j);
+        if (c == '"') {
+            return;
+        }
+        if (c == '\\') {
+            c = next_byte(j);
+            c = c == 'u' ? read_code(j) : c;
+        }
+        buf_append_byte(to, c);
+    }
+}
+
+/* Joined by ','. */
+static void read_list(struct json *j, struct buf *to)
+{
+    buf_clear(to);
+    if (take(j, 'n')) {
+        j->left = bytes_after(j->left, j->left.size < 3 ? j->left.size : 3);
+        return; /* null */
+    }
+    expect(j, '[');
+    while (!j->failed && !take(j, ']')) {
+        if (to->size > 0) {
+            buf_append_byte(to, ',');
+        }
+        read_string(j, to);
+        j->failed = j->failed || (!take(j, ',') && peek(j) != ']');
+    }
+}
+
+static uint64_t read_number(struct json *j)
+{
+    uint64_t number = 0;
+    while (peek(j) >= '0' && peek(j) <= '9') {
+        number = number * 10 + (uint64_t)(next_byte(j) - '0');
+    }
+    return number;
+}
+
+/* Any value but what is within objects. */
+static bool skip_value(struct json *j)
+{
+    struct buf text = {0};
+    const bool is_true = peek(j) == 't';
+    if (peek(j) == '"') {
+        read_string(j, &text);
+    } else if (peek(j) == '[') {
+        read_list(j, &text);
+    } else {
+        while (peek(j) != 0 && peek(j) != ',' && peek(j) != '}') {
+            (void)next_byte(j);
+        }
+    }
+    buf_fini(&text);
+    return is_true;
+}
+
+bool etcd_member_read(struct bytes from, struct etcd_member *ret)
+{
+    struct json j = {.left = from};
+    struct buf name = {0};
+    expect(&j, '{');
+    while (!j.failed && !take(&j, '}')) {
+        buf_clear(&name);
+        read_string(&j, &name);
+        expect(&j, ':');
+        if (bytes_equal(buf_bytes(&name), bytes_of("id"))) {
+            ret->id = read_number(&j);
+        } else if (bytes_equal(buf_bytes(&name), bytes_of("name"))) {
+            buf_clear(&ret->name);
+            read_string(&j, &ret->name);
+        } else if (bytes_equal(buf_bytes(&name), bytes_of("peerURLs"))) {
+            read_list(&j, &ret->peer_urls);
+        } else if (bytes_equal(buf_bytes(&name), bytes_of("clientURLs"))) {
+            read_list(&j, &ret->client_urls);
+        } else if (bytes_equal(buf_bytes(&name), bytes_of("isLearner"))) {
+            ret->is_learner = skip_value(&j);
+        } else {
+            (void)skip_value(&j);
+        }
+        j.failed = j.failed || (!take(&j, ',') && peek(&j) != '}');
+    }
+    buf_fini(&name);
+    return !j.failed;
+}

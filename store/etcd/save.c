@@ -1,0 +1,551 @@
+/* etcd's buckets out of a store. */
+
+#include "store/etcd/save.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lib/base/hash/sha256.h"
+#include "lib/proto/wire.h"
+#include "store/auth_state.h"
+#include "store/etcd/bolt/write.h"
+#include "store/etcd/names.h"
+#include "store/etcd/users.h"
+#include "store/snapshot/scan.h"
+
+#define PIECE_BYTES  ((size_t)256 << 10)
+#define LEASES_SLICE 1024u
+
+/* In order, as bbolt wants them: the place is the number of the plan. */
+enum bucket {
+    ALARM,
+    AUTH,
+    AUTH_ROLES,
+    AUTH_USERS,
+    CLUSTER,
+    KEPT,
+    KEY,
+    LEASE,
+    MEMBERS,
+    MEMBERS_REMOVED,
+    META,
+    BUCKETS_COUNT
+};
+static const char *const names[] = {[ALARM] = "alarm",
+                                    [AUTH] = "auth",
+                                    [AUTH_ROLES] = "authRoles",
+                                    [AUTH_USERS] = "authUsers",
+                                    [CLUSTER] = "cluster",
+                                    [KEPT] = KEPT_BUCKET,
+                                    [KEY] = "key",
+                                    [LEASE] = "lease",
+                                    [MEMBERS] = "members",
+                                    [MEMBERS_REMOVED] = "members_removed",
+                                    [META] = "meta"};
+
+enum step { BEGIN, LEASES, VERSIONS, GROUPS, END, DONE };
+
+struct etcd_save {
+    struct store_scan *scan;
+    struct store_scan_info info;
+    int64_t made_ns;
+    struct etcd_member *members;
+    size_t members_count;
+
+    struct bolt_writer *writer;
+    struct sha256 sha;
+    enum step step;
+    int64_t lease; /* the next id */
+    uint64_t groups_count, given;
+    struct buf row;
+};
+
+enum status etcd_save_begin(struct store *s, bool unflushed, int64_t made_ns,
+                            const struct etcd_member *members, size_t count,
+                            struct etcd_save **ret, struct fault *reterr)
+{
+    struct store_scan *scan;
+    const enum status st = store_scan_begin(s, unflushed, &scan, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    struct etcd_save *save = xcalloc(1, sizeof *save);
+    save->scan = scan;
+    save->made_ns = made_ns;
+    store_scan_info(scan, &save->info);
+    save->members = xcalloc(count + 1, sizeof *save->members);
+    save->members_count = count;
+    for (size_t i = 0; i < count; i++) {
+        struct etcd_member *to = &save->members[i];
+        to->id = members[i].id;
+        to->is_learner = members[i].is_learner;
+        buf_append(&to->name, buf_bytes(&members[i].name));
+        buf_append(&to->peer_urls, buf_bytes(&members[i].peer_urls));
+        buf_append(&to->client_urls, buf_bytes(&members[i].client_urls));
+    }
+    sha256_init(&save->sha);
+    *ret = save;
+    return ST_OK;
+}
+
+void etcd_save_free(struct etcd_save *s)
+{
+    if (s == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < s->members_count; i++) {
+        etcd_member_fini(&s->members[i]);
+    }
+    free(s->members);
+    bolt_writer_free(s->writer);
+    store_scan_free(s->scan);
+    buf_fini(&s->row);
+    free(s);
+}
+
+uint64_t etcd_save_remaining(const struct etcd_save *s)
+{
+    if (s->step == DONE) {
+        return 0;
+    }
+    return s->writer == NULL
+               ? 1
+               : bolt_writer_size(s->writer) + SHA256_SIZE - s->given;
+}
+
+/* --- rows --- */
+
+static size_t key_value_size(const struct store_load_version *v)
+{
+    const size_t key = wire_size_bytes(1, v->key);
+    return v->tombstone
+               ? key
+               : key + wire_size_number(2, (uint64_t)v->create_revision) +
+                     wire_size_number(3, (uint64_t)v->mod_revision) +
+                     wire_size_number(4, (uint64_t)v->version) +
+                     wire_size_bytes(5, v->value) +
+                     wire_size_number(6, (uint64_t)v->lease);
+}
+
+static void write_key_value(struct buf *to, const struct store_load_version *v)
+{
+    const size_t size = key_value_size(v);
+    uint8_t *at = buf_extend(to, size);
+    at = wire_put_bytes(at, 1, v->key);
+    if (!v->tombstone) {
+        at = wire_put_number(at, 2, (uint64_t)v->create_revision);
+        at = wire_put_number(at, 3, (uint64_t)v->mod_revision);
+        at = wire_put_number(at, 4, (uint64_t)v->version);
+        at = wire_put_bytes(at, 5, v->value);
+        at = wire_put_number(at, 6, (uint64_t)v->lease);
+    }
+    must(at == to->data + to->size);
+}
+
+static enum status put(struct etcd_save *s, enum bucket b, struct bytes key,
+                       struct bytes value, struct buf *to, struct fault *reterr)
+{
+    return bolt_writer_put(s->writer, b, key, value, to)
+               ? ST_OK
+               : fault_set(reterr, ST_CORRUPT,
+                           "the store is damaged: it has more in '%s' than it "
+                           "had when it was looked at first",
+                           names[b]);
+}
+
+/* --- the beginning --- */
+
+static void add_size(struct bolt_plan *p, uint64_t key, uint64_t value)
+{
+    p->rows_max++;
+    p->bytes_max += key + value;
+    p->key_max = key > p->key_max ? (size_t)key : p->key_max;
+}
+
+static void measure(void *arg, const struct store_load_version *v)
+{
+    struct bolt_plan *plans = arg;
+    add_size(&plans[KEY], ETCD_REVISION_SIZE_MAX, key_value_size(v));
+    add_size(&plans[KEPT], 1 + ETCD_REVISION_SIZE_MAX, 4 + v->kept.size);
+}
+
+static enum status measure_groups(struct etcd_save *s, struct bolt_plan *plans,
+                                  struct fault *reterr)
+{
+    bool found = true;
+    enum status st = ST_OK;
+    while (st == ST_OK && found) {
+        struct bytes name, kept;
+        st = store_scan_group(s->scan, &found, &name, &kept, reterr);
+        if (st == ST_OK && found) {
+            add_size(&plans[KEPT], 1 + 8, 10 + name.size + kept.size);
+        }
+    }
+    return st;
+}
+
+/* Small buckets: their rows, and the bytes that these borrow, which do not move
+ * until all are there. */
+struct rows {
+    struct bolt_row *list;
+    size_t (*begins)[2]; /* of key and value */
+    size_t count, capacity;
+    struct buf bytes;
+};
+
+static void end_row(struct rows *r, size_t begin, size_t value)
+{
+    if (r->count == r->capacity) {
+        r->capacity = r->capacity == 0 ? 16 : 2 * r->capacity;
+        r->begins = xrealloc(r->begins, r->capacity * sizeof *r->begins);
+    }
+    r->begins[r->count][0] = begin;
+    r->begins[r->count++][1] = value;
+}
+
+static void add_bytes(struct rows *r, struct bytes key, struct bytes value)
+{
+    const size_t begin = r->bytes.size;
+    buf_append(&r->bytes, key);
+    buf_append(&r->bytes, value);
+    end_row(r, begin, begin + key.size);
+}
+
+static void add_row(struct rows *r, const char *key, struct bytes value)
+{
+    add_bytes(r, bytes_of(key), value);
+}
+
+static int by_key(const void *a, const void *b)
+{
+    const struct bolt_row *x = a;
+    const struct bolt_row *y = b;
+    return bytes_compare(x->key, y->key);
+}
+
+static void settle(struct rows *r, struct bolt_plan *p)
+{
+    if (r->count == 0) {
+        return;
+    }
+    r->list = xcalloc(r->count, sizeof *r->list);
+    for (size_t i = 0; i < r->count; i++) {
+        const size_t end =
+            i + 1 < r->count ? r->begins[i + 1][0] : r->bytes.size;
+        const size_t key = r->begins[i][0];
+        const size_t value = r->begins[i][1];
+        r->list[i].key = (struct bytes){r->bytes.data + key, value - key};
+        r->list[i].value = (struct bytes){r->bytes.data + value, end - value};
+    }
+    qsort(r->list, r->count, sizeof *r->list, by_key);
+    p->rows = r->list;
+    p->rows_count = r->count;
+}
+
+static void add_number(struct rows *r, const char *key, uint64_t value)
+{
+    uint8_t bytes[8];
+    put_u64_be(bytes, value);
+    add_row(r, key, (struct bytes){bytes, sizeof bytes});
+}
+
+static void list_ids(const struct etcd_save *s, bool learners, struct buf *to)
+{
+    bool first = true;
+    for (size_t i = 0; i < s->members_count; i++) {
+        char id[32];
+        if (s->members[i].is_learner == learners) {
+            (void)snprintf(id, sizeof id, "%s%llu", first ? "" : ",",
+                           (unsigned long long)s->members[i].id);
+            buf_append(to, bytes_of(id));
+            first = false;
+        }
+    }
+}
+
+static void fill_meta(const struct etcd_save *s, struct rows *r)
+{
+    const int64_t compacted = store_compact_revision(store_scan_view(s->scan));
+    struct buf conf = {0};
+    buf_append(&conf, bytes_of("{\"voters\":["));
+    list_ids(s, false, &conf);
+    buf_append(&conf, bytes_of("],\"learners\":["));
+    list_ids(s, true, &conf);
+    buf_append(&conf, bytes_of("],\"auto_leave\":false}"));
+    add_row(r, "confState", buf_bytes(&conf));
+    buf_fini(&conf);
+    add_number(r, "consistent_index", s->info.index);
+    add_number(r, "term", s->info.term);
+    if (compacted > 0) {
+        uint8_t bytes[ETCD_REVISION_SIZE_MAX];
+        const struct etcd_revision rev = {.main = compacted};
+        const struct bytes value = {bytes, etcd_revision_write(bytes, &rev)};
+        add_row(r, "finishedCompactRev", value);
+        add_row(r, "scheduledCompactRev", value);
+    }
+}
+
+static void fill_members(const struct etcd_save *s, struct rows *r)
+{
+    for (size_t i = 0; i < s->members_count; i++) {
+        char id[32];
+        struct buf json = {0};
+        (void)snprintf(id, sizeof id, "%llx",
+                       (unsigned long long)s->members[i].id);
+        etcd_member_write(&json, &s->members[i]);
+        add_row(r, id, buf_bytes(&json));
+        buf_fini(&json);
+    }
+}
+
+static void fill_alarms(const struct etcd_save *s, struct rows *r)
+{
+    struct admin_alarm_member list[STORE_ALARMS_MAX];
+    const size_t count = store_alarms(store_scan_view(s->scan), list);
+    for (size_t i = 0; i < count; i++) {
+        const size_t begin = r->bytes.size;
+        wire_add_number(&r->bytes, 1, list[i].member);
+        wire_add_number(&r->bytes, 2, (uint64_t)list[i].type);
+        end_row(r, begin, r->bytes.size);
+    }
+}
+
+static void fill_users(const struct etcd_save *s, struct rows *auth,
+                       struct rows *roles, struct rows *users)
+{
+    struct auth_state *a = xcalloc(1, sizeof *a);
+    struct buf row = {0};
+    /* The store was opened with it: it can be read. */
+    const bool good =
+        auth_state_read(store_record(store_scan_view(s->scan), "auth"), a);
+    for (size_t i = 0; i < a->roles_count && good; i++) {
+        buf_clear(&row);
+        etcd_role_write(&row, &a->roles[i]);
+        add_bytes(roles, a->roles[i].name, buf_bytes(&row));
+    }
+    for (size_t i = 0; i < a->users_count && good; i++) {
+        buf_clear(&row);
+        etcd_user_write(&row, &a->users[i]);
+        add_bytes(users, a->users[i].name, buf_bytes(&row));
+    }
+    const uint8_t enabled = a->enabled;
+    add_row(auth, "authEnabled", (struct bytes){&enabled, 1});
+    add_number(auth, "authRevision", a->revision);
+    buf_fini(&row);
+    auth_state_free(a);
+}
+
+/* What is ours begins with who made it. */
+static enum status put_kept_head(struct etcd_save *s, struct buf *to,
+                                 struct fault *reterr)
+{
+    static const uint8_t key[] = {KEPT_HEAD};
+    const struct kept_head head = {.cluster_id = s->info.identity.cluster_id,
+                                   .member_id = s->info.identity.member_id,
+                                   .index = s->info.index,
+                                   .term = s->info.term,
+                                   .made_ns = s->made_ns,
+                                   .ino_next = s->info.start.ino_next,
+                                   .lease_clock_ms =
+                                       s->info.start.lease_clock_ms,
+                                   .keys_count = s->info.keys_count};
+    buf_clear(&s->row);
+    kept_head_write(&s->row, &head);
+    return put(s, KEPT, (struct bytes){key, sizeof key}, buf_bytes(&s->row), to,
+               reterr);
+}
+
+static enum status begin_file(struct etcd_save *s, struct buf *to,
+                              struct fault *reterr)
+{
+    struct bolt_plan plans[BUCKETS_COUNT] = {{0}};
+    struct rows *small = xcalloc(count_of(plans), sizeof *small);
+    for (size_t i = 0; i < count_of(plans); i++) {
+        plans[i].name = names[i];
+    }
+    enum status st = store_scan_measure(s->scan, measure, plans, reterr);
+    if (st == ST_OK) {
+        st = measure_groups(s, plans, reterr);
+    }
+    add_size(&plans[KEPT], 1, KEPT_HEAD_SIZE);
+    plans[LEASE].rows_max = store_leases_count(store_scan_view(s->scan));
+    plans[LEASE].key_max = 8;
+    plans[LEASE].bytes_max = plans[LEASE].rows_max * (8 + 3 * 11);
+    fill_alarms(s, &small[ALARM]);
+    fill_users(s, &small[AUTH], &small[AUTH_ROLES], &small[AUTH_USERS]);
+    fill_members(s, &small[MEMBERS]);
+    fill_meta(s, &small[META]);
+    for (size_t i = 0; i < count_of(plans); i++) {
+        if (small[i].count > BOLT_ROWS_MAX && st == ST_OK) {
+            st = fault_set(reterr, ST_TOO_MANY,
+                           "'%s' would have %zu rows, more than a snapshot "
+                           "takes",
+                           names[i], small[i].count);
+        }
+        settle(&small[i], &plans[i]);
+    }
+    if (st == ST_OK) {
+        s->writer = bolt_writer_new(plans, count_of(plans), to);
+        st = put_kept_head(s, to, reterr);
+    }
+    for (size_t i = 0; i < count_of(plans); i++) {
+        buf_fini(&small[i].bytes);
+        free(small[i].list);
+        free(small[i].begins);
+    }
+    free(small);
+    s->step = LEASES;
+    return st;
+}
+
+/* --- the large buckets --- */
+
+static enum status put_lease(struct etcd_save *s, const struct store_lease *l,
+                             struct buf *to, struct fault *reterr)
+{
+    uint8_t key[8];
+    const int64_t left_ms = l->deadline_ms - s->info.start.lease_clock_ms;
+    put_u64_be(key, (uint64_t)l->id);
+    buf_clear(&s->row);
+    wire_add_number(&s->row, 1, (uint64_t)l->id);
+    wire_add_number(&s->row, 2, (uint64_t)l->ttl_s);
+    if (l->deadline_ms != 0) {
+        wire_add_number(&s->row, 3,
+                        left_ms > 1000 ? (uint64_t)(left_ms + 999) / 1000 : 1);
+    }
+    return put(s, LEASE, (struct bytes){key, sizeof key}, buf_bytes(&s->row),
+               to, reterr);
+}
+
+static enum status put_leases(struct etcd_save *s, struct buf *to,
+                              struct fault *reterr)
+{
+    struct store_lease list[LEASES_SLICE];
+    size_t count;
+    enum status st = store_leases(store_scan_view(s->scan), s->lease, list,
+                                  LEASES_SLICE, &count, reterr);
+    for (size_t i = 0; i < count && st == ST_OK; i++) {
+        st = put_lease(s, &list[i], to, reterr);
+        s->lease = (int64_t)((uint64_t)list[i].id + 1);
+    }
+    if (count < LEASES_SLICE || s->lease == 0) {
+        s->step = VERSIONS;
+    }
+    return st;
+}
+
+static enum status put_version(struct etcd_save *s,
+                               const struct store_load_version *v,
+                               struct buf *to, struct fault *reterr)
+{
+    uint8_t key[1 + ETCD_REVISION_SIZE_MAX] = {KEPT_VERSION};
+    const struct etcd_revision r = {
+        .main = v->mod_revision, .sub = v->sub, .tombstone = v->tombstone};
+    const size_t size = etcd_revision_write(key + 1, &r);
+    const struct bytes revision = {key + 1, size};
+    buf_clear(&s->row);
+    write_key_value(&s->row, v);
+    const uint32_t sum = kept_sum(revision, buf_bytes(&s->row), v->kept);
+    const enum status st =
+        put(s, KEY, revision, buf_bytes(&s->row), to, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    buf_clear(&s->row);
+    write_u32(&s->row, sum);
+    buf_append(&s->row, v->kept);
+    return put(s, KEPT, (struct bytes){key, 1 + size}, buf_bytes(&s->row), to,
+               reterr);
+}
+
+static enum status put_versions(struct etcd_save *s, struct buf *to,
+                                struct fault *reterr)
+{
+    const size_t begin = to->size;
+    bool found = true;
+    enum status st = ST_OK;
+    while (st == ST_OK && found && to->size - begin < PIECE_BYTES) {
+        struct store_load_version v;
+        st = store_scan_version(s->scan, &found, &v, reterr);
+        if (st == ST_OK && found) {
+            st = put_version(s, &v, to, reterr);
+        }
+    }
+    s->step = found ? VERSIONS : GROUPS;
+    return st;
+}
+
+static enum status put_groups(struct etcd_save *s, struct buf *to,
+                              struct fault *reterr)
+{
+    const size_t begin = to->size;
+    bool found = true;
+    enum status st = ST_OK;
+    while (st == ST_OK && found && to->size - begin < PIECE_BYTES) {
+        uint8_t key[1 + 8] = {KEPT_GROUP};
+        struct bytes name, kept;
+        st = store_scan_group(s->scan, &found, &name, &kept, reterr);
+        if (st == ST_OK && found) {
+            put_u64_be(key + 1, s->groups_count++);
+            buf_clear(&s->row);
+            write_sized(&s->row, name);
+            buf_append(&s->row, kept);
+            st = put(s, KEPT, (struct bytes){key, sizeof key},
+                     buf_bytes(&s->row), to, reterr);
+        }
+    }
+    s->step = found ? GROUPS : END;
+    return st;
+}
+
+static enum status end_file(struct etcd_save *s, struct buf *to,
+                            struct fault *reterr)
+{
+    bool done;
+    if (!bolt_writer_end(s->writer, to, &done)) {
+        return fault_set(reterr, ST_CORRUPT,
+                         "the store is damaged: it has more than it had when "
+                         "it was looked at first");
+    }
+    s->step = done ? DONE : END;
+    return ST_OK;
+}
+
+static enum status go_on(struct etcd_save *s, struct buf *to,
+                         struct fault *reterr)
+{
+    switch (s->step) {
+    case BEGIN:
+        return begin_file(s, to, reterr);
+    case LEASES:
+        return put_leases(s, to, reterr);
+    case VERSIONS:
+        return put_versions(s, to, reterr);
+    case GROUPS:
+        return put_groups(s, to, reterr);
+    case END:
+        return end_file(s, to, reterr);
+    case DONE:
+        break;
+    }
+    unreachable("nothing comes after the last piece");
+}
+
+enum status etcd_save_next(struct etcd_save *s, struct buf *to, bool *ret_done,
+                           struct fault *reterr)
+{
+    const size_t begin = to->size;
+    enum status st;
+    do {
+        st = go_on(s, to, reterr);
+    } while (st == ST_OK && s->step != DONE && to->size - begin < PIECE_BYTES);
+    *ret_done = st == ST_OK && s->step == DONE;
+    sha256_add(&s->sha, bytes_after(buf_bytes(to), begin));
+    if (*ret_done) {
+        uint8_t digest[SHA256_SIZE];
+        sha256_end(&s->sha, digest);
+        buf_append(to, (struct bytes){digest, sizeof digest});
+    }
+    s->given += to->size - begin;
+    return st;
+}

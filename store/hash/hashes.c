@@ -1,0 +1,159 @@
+/* The hasher: its view, its kinds, and the hash of the live state. */
+
+#include "store/hash/hashes.h"
+
+#include <stdlib.h>
+
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
+#include "store/backend/record.h"
+#include "store/hash/hash_internal.h"
+#include "store/large/chunks.h"
+
+int64_t store_durable_revision(const struct store *s)
+{
+    return s->durable.revision;
+}
+
+static enum status begin(struct store *s, bool unflushed,
+                         enum store_hash_kind kind, int64_t revision,
+                         struct store_hasher **ret, struct fault *reterr)
+{
+    struct store_hasher *h = xcalloc(1, sizeof *h);
+    h->kind = kind;
+    enum status st = shadow_open(s, unflushed, &h->shadow, reterr);
+    if (st == ST_OK) {
+        const struct state_numbers *n = &h->shadow->state.numbers;
+        h->revision = revision > 0 ? revision : n->revision;
+        h->compact_revision = n->compact_revision;
+        if (h->revision > n->revision) {
+            st = fault_set(reterr, ST_FUTURE_REVISION,
+                           "revision %lld is not in the store's file",
+                           (long long)h->revision);
+        } else if (h->revision < n->compact_revision) {
+            st = fault_set(reterr, ST_COMPACTED, "revision %lld is compacted",
+                           (long long)h->revision);
+        }
+    }
+    if (st != ST_OK) {
+        store_hasher_free(h);
+        return st;
+    }
+    if (kind == STORE_HASH_KV_AT && h->revision == h->compact_revision) {
+        const struct state *state = &h->shadow->state;
+        h->compacted =
+            compacted_read(&state->numbers, &state->local, &state->records);
+        h->compact_revision =
+            h->compacted.to > 0 ? h->compacted.from : h->compact_revision;
+    }
+    *ret = h;
+    return ST_OK;
+}
+
+enum status store_hasher_begin(struct store *s, enum store_hash_kind kind,
+                               int64_t revision, struct store_hasher **ret,
+                               struct fault *reterr)
+{
+    return begin(s, false, kind, revision, ret, reterr);
+}
+
+enum status store_hasher_begin_unflushed(struct store *s,
+                                         enum store_hash_kind kind,
+                                         int64_t revision,
+                                         struct store_hasher **ret,
+                                         struct fault *reterr)
+{
+    return begin(s, true, kind, revision, ret, reterr);
+}
+
+void store_hasher_stop(struct store_hasher *h)
+{
+    atomic_store(&h->stop, true);
+}
+
+void store_hasher_free(struct store_hasher *h)
+{
+    if (h == NULL) {
+        return;
+    }
+    shadow_close(h->shadow);
+    buf_fini(&h->row);
+    free(h);
+}
+
+enum status hasher_go_on(struct store_hasher *h, struct fault *reterr)
+{
+    return atomic_load(&h->stop)
+               ? fault_set(reterr, ST_CANCELED, "the hash is not wanted")
+               : ST_OK;
+}
+
+/* --- the live state --- */
+
+static enum status add_live(struct store_hasher *h, struct bytes key,
+                            struct version *v, struct fault *reterr)
+{
+    const enum status st = version_check(key, v, reterr);
+    if (st == ST_OK) {
+        buf_clear(&h->row);
+        write_sized(&h->row, key);
+        record_write_version(&h->row, v);
+        write_varint(&h->row, v->value.size);
+        h->crc = crc32c(h->crc, buf_bytes(&h->row));
+        h->crc = crc32c(h->crc, v->value);
+    }
+    return st;
+}
+
+static enum status hash_state(struct store_hasher *h, struct fault *reterr)
+{
+    struct arena arena = {0};
+    struct merge m = {0};
+    bool found = true;
+    enum status st = merge_open(&m, h->shadow, h->revision, &arena, reterr);
+    if (st == ST_OK) {
+        st = merge_seek(&m, BYTES_NONE, reterr);
+    }
+    while (st == ST_OK && found) {
+        struct bytes key;
+        struct version v;
+        arena_clear(&arena);
+        st = merge_next(&m, &found, &key, &v, reterr);
+        if (st == ST_OK && found) {
+            st = add_live(h, key, &v, reterr);
+        }
+        if (st == ST_OK) {
+            st = hasher_go_on(h, reterr);
+        }
+    }
+    merge_close(&m);
+    arena_fini(&arena);
+    return st;
+}
+
+enum status store_hasher_run(struct store_hasher *h, struct store_hash *ret,
+                             struct fault *reterr)
+{
+    enum status st = ST_OK;
+    switch (h->kind) {
+    case STORE_HASH_KV:
+    case STORE_HASH_KV_AT:
+        st = hasher_kv(h, reterr);
+        break;
+    case STORE_HASH_STATE:
+        st = hash_state(h, reterr);
+        break;
+    case STORE_HASH_ALL:
+        st = store_hash(h->shadow, &h->crc, reterr);
+        break;
+    }
+    if (st == ST_OK) {
+        st = pieces_check(h->shadow, &h->stop, reterr);
+    }
+    if (st == ST_OK) {
+        *ret = (struct store_hash){.hash = h->crc,
+                                   .compact_revision = h->compact_revision,
+                                   .revision = h->revision};
+    }
+    return st;
+}

@@ -1,0 +1,86 @@
+/* What a command is going to read, asked for before it is applied. */
+
+#include "lib/base/must.h"
+#include "store/command.h"
+#include "store/internal.h"
+
+/* Its newest version, and the group that it is in. */
+static void expect_key(const struct store *s, struct bytes key)
+{
+    struct version v;
+    struct group g;
+    bool found;
+    if (key.size == 0) {
+        return; /* refused when it is applied */
+    }
+    (void)!find_live(s, key, s->state.numbers.revision, &found, &v, NULL);
+    const size_t group = group_of(key);
+    if (group > 0) {
+        (void)!find_group(s, (struct bytes){key.data, group},
+                          s->state.numbers.revision, &g, NULL);
+    }
+}
+
+static void expect_txn(const struct store *s, const struct kv_txn_spec *txn);
+
+static void expect_ops(const struct store *s, const struct kv_op *ops,
+                       size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        switch (ops[i].type) {
+        case KV_OP_PUT:
+            expect_key(s, ops[i].put.key);
+            break;
+        case KV_OP_RANGE:
+            expect_key(s, ops[i].range.keys.key);
+            break;
+        case KV_OP_DELETE_RANGE:
+            expect_key(s, ops[i].delete_range.keys.key);
+            break;
+        case KV_OP_MOVE:
+            expect_key(s, ops[i].move.from);
+            expect_key(s, ops[i].move.to);
+            break;
+        case KV_OP_TXN:
+            expect_txn(s, ops[i].txn);
+            break;
+        }
+    }
+}
+
+/* Which branch it takes is not known before its turn. */
+static void expect_txn(const struct store *s, const struct kv_txn_spec *txn)
+{
+    for (size_t i = 0; i < txn->compares_count; i++) {
+        expect_key(s, txn->compares[i].keys.key);
+    }
+    expect_ops(s, txn->success, txn->success_count);
+    expect_ops(s, txn->failure, txn->failure_count);
+}
+
+void store_expect(const struct store *s, struct bytes command)
+{
+    struct arena arena = {0};
+    struct command c;
+    if (command.size > 0 && command_decode(command, &arena, &c) == ST_OK &&
+        c.type == COMMAND_TXN) {
+        expect_txn(s, &c.txn);
+    }
+    arena_fini(&arena);
+}
+
+_Static_assert(STORE_WARM_MAX <= MEMTABLE_WARM_MAX, "one batch");
+
+void store_warm(const struct store *s, const struct bytes *commands,
+                size_t count)
+{
+    struct bytes keys[STORE_WARM_MAX];
+    must(count <= STORE_WARM_MAX);
+    for (size_t i = 0; i < count; i++) {
+        keys[i] = command_first_key(commands[i]);
+    }
+    memtable_warm_keys(s->active, keys, count);
+    if (s->frozen != NULL) {
+        memtable_warm_keys(s->frozen, keys, count);
+    }
+}

@@ -1,0 +1,337 @@
+/* Versions of other programs' files become a state.
+ *
+ * They go the way of the log's: into the memtable, whence flushes take them to
+ * LMDB; only their revisions are given, not made. */
+
+#include "store/snapshot/load.h"
+
+#include <stdlib.h>
+
+#include "lib/base/codec.h"
+#include "lib/base/must.h"
+#include "store/alarms.h"
+#include "store/auth.h"
+#include "store/backend/record.h"
+#include "store/lease.h"
+
+struct store_load {
+    struct store *s;
+    int64_t revision; /* of the latest version, ... */
+    uint64_t sub;     /* ... and its place */
+    bool any;
+    struct store_load_start start;
+};
+
+enum status store_load_begin(struct store *s,
+                             const struct store_load_start *start,
+                             struct store_load **ret, struct fault *reterr)
+{
+    struct state_numbers *n = &s->state.numbers;
+    if (n->index != 0 || n->keys_count != 0 || n->revision > 1) {
+        return fault_set(reterr, ST_EXISTS, "the store has a state already");
+    }
+    const enum status st = lmdb_env_defer_sync(&s->env, true, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    struct store_load *l = xcalloc(1, sizeof *l);
+    l->s = s;
+    l->start = *start;
+    if (start->ino_next > n->ino_next) {
+        n->ino_next = start->ino_next;
+    }
+    n->lease_clock_ms = start->lease_clock_ms;
+    *ret = l;
+    return ST_OK;
+}
+
+void store_load_free(struct store_load *l)
+{
+    free(l);
+}
+
+enum status store_flush_all(struct store *s, struct fault *reterr)
+{
+    s->dirty = true;
+    struct store_flush *f = store_flush_begin(s);
+    must(f != NULL); /* it is dirty, and nobody else flushes */
+    const enum status st = store_flush_run(f, reterr);
+    return st == ST_OK ? store_flush_end(s, f, reterr) : st;
+}
+
+static enum status flush_when_full(struct store *s, struct fault *reterr)
+{
+    return store_wants_flush(s) ? store_flush_all(s, reterr) : ST_OK;
+}
+
+/* --- leases --- */
+
+enum status store_load_lease(struct store_load *l,
+                             const struct store_lease *lease,
+                             struct fault *reterr)
+{
+    struct store *s = l->s;
+    uint8_t name[LEASE_NAME_SIZE];
+    struct lease_row row;
+    if (lease->id == 0 || lease->deadline_ms < 0) {
+        return fault_set(reterr, ST_CORRUPT, "lease %llx cannot be",
+                         (unsigned long long)lease->id);
+    }
+    enum status st = lease_find(s, lease->id, &row, reterr);
+    if (st != ST_OK || row.live) {
+        return st != ST_OK
+                   ? st
+                   : fault_set(reterr, ST_CORRUPT, "lease %llx is there twice",
+                               (unsigned long long)lease->id);
+    }
+    row = (struct lease_row){.live = true,
+                             .ttl_s = lease->ttl_s < 1 ? 1 : lease->ttl_s,
+                             .deadline_ms = lease->deadline_ms};
+    if (row.ttl_s > KV_LEASE_TTL_MAX) {
+        row.ttl_s = KV_LEASE_TTL_MAX;
+    }
+    lease_name_write(name, lease->id);
+    memtable_set_lease(s->active, (struct bytes){name, sizeof name}, &row,
+                       s->state.numbers.revision);
+    s->state.numbers.leases_count++;
+    return flush_when_full(s, reterr);
+}
+
+/* Keys with a lease that is none stay, as etcd has it, and are attached to
+ * nothing. */
+static enum status detach_strays(struct store *s, struct fault *reterr)
+{
+    struct lease_scan scan = {0};
+    struct lease_row row;
+    struct bytes name;
+    struct buf strays = {0}; /* sized names */
+    uint8_t lease[LEASE_NAME_SIZE] = {0};
+    bool found = true;
+    enum status st = lease_scan_open(&scan, s, BYTES_NONE, reterr);
+    while (st == ST_OK && found) {
+        st = lease_scan_next(&scan, &found, &name, &row, reterr);
+        if (st != ST_OK || !found) {
+            break;
+        }
+        if (!row.is_key) {
+            memcpy(lease, name.data, sizeof lease);
+        } else if (memcmp(lease, name.data, sizeof lease) != 0) {
+            write_sized(&strays, name);
+        }
+    }
+    lease_scan_close(&scan);
+    const struct lease_row gone = {.is_key = true};
+    for (struct reader r = reader_of(buf_bytes(&strays));
+         st == ST_OK && r.left.size > 0;) {
+        memtable_set_lease(s->active, read_sized(&r), &gone,
+                           s->state.numbers.revision);
+    }
+    buf_fini(&strays);
+    return st;
+}
+
+bool store_load_alarm(struct store_load *l,
+                      const struct admin_alarm_member *alarm)
+{
+    const struct store_alarm_change change = {.alarm = *alarm};
+    bool any = false;
+    return (alarm->type == ADMIN_ALARM_NOSPACE ||
+            alarm->type == ADMIN_ALARM_CORRUPT) &&
+           alarms_apply(l->s, &change, &any, NULL) == ST_OK;
+}
+
+bool store_load_auth(struct store_load *l, struct bytes record)
+{
+    return store_auth_is_valid(record) &&
+           store_set_record(l->s, "auth", record, NULL) == ST_OK;
+}
+
+/* --- versions --- */
+
+static enum status refuse(const struct store_load_version *v, const char *why,
+                          struct fault *reterr)
+{
+    return fault_set(reterr, ST_CORRUPT, "revision %lld: %s",
+                     (long long)v->mod_revision, why);
+}
+
+static enum status check(const struct store_load *l,
+                         const struct store_load_version *v,
+                         struct fault *reterr)
+{
+    const struct mem_key *k;
+    if (v->key.size == 0 || v->key.size > KEY_SIZE_MAX) {
+        return refuse(v, "a key is empty or too long", reterr);
+    }
+    if (v->mod_revision < 1 || v->mod_revision == INT64_MAX ||
+        v->sub >= UINT32_MAX ||
+        (l->any && (v->mod_revision < l->revision ||
+                    (v->mod_revision == l->revision && v->sub <= l->sub)))) {
+        return refuse(v, "changes are out of order", reterr);
+    }
+    if (!v->tombstone &&
+        (v->create_revision < 1 || v->create_revision > v->mod_revision ||
+         v->version < 1)) {
+        return refuse(v, "a key's numbers contradict each other", reterr);
+    }
+    /* No flush comes between the changes of one revision. */
+    k = memtable_find(l->s->active, v->key);
+    return k != NULL && k->newest->v.mod_revision == v->mod_revision
+               ? refuse(v, "a key changes twice", reterr)
+               : ST_OK;
+}
+
+/* What the store said of the same version, if it did. */
+static bool take_kept(const struct store_load *l,
+                      const struct store_load_version *from,
+                      struct version *ret)
+{
+    struct version v;
+    if (from->kept.size == 0 || !record_read_version(from->kept, &v) ||
+        v.mod_revision != from->mod_revision || v.sub != from->sub ||
+        v.tombstone != from->tombstone ||
+        v.create_revision != from->create_revision ||
+        v.version != from->version || v.pieced || v.ino >= l->start.ino_next) {
+        return false;
+    }
+    v.lease = from->lease;
+    *ret = v;
+    return true;
+}
+
+static enum status put(struct apply *a, const struct store_load_version *from,
+                       const struct version *prev, bool is_kept,
+                       struct version *v)
+{
+    uint32_t changed = 0;
+    enum status st = ST_OK;
+    if (prev == NULL) {
+        st = groups_add(a, from->key, v->ino, &v->ino, &changed);
+        a->s->state.numbers.keys_count++;
+    } else {
+        v->ino = prev->ino;
+    }
+    v->groups_changed = is_kept ? v->groups_changed : changed;
+    lease_change(a, from->key, prev == NULL ? 0 : prev->lease, v->lease);
+    return st;
+}
+
+static enum status take_away(struct apply *a,
+                             const struct store_load_version *from,
+                             const struct version *prev, bool is_kept,
+                             struct version *v)
+{
+    uint32_t changed = 0;
+    if (prev == NULL) {
+        return ST_OK; /* what it ended was compacted */
+    }
+    const enum status st = groups_remove(a, from->key, &changed);
+    if (!is_kept) {
+        v->ino = prev->ino;
+        v->groups_changed = changed;
+    }
+    a->s->state.numbers.keys_count--;
+    lease_change(a, from->key, prev->lease, 0);
+    return st;
+}
+
+enum status store_load_version(struct store_load *l,
+                               const struct store_load_version *from,
+                               struct fault *reterr)
+{
+    struct store *s = l->s;
+    struct version prev;
+    bool found = false;
+    enum status st =
+        from->mod_revision != l->revision ? flush_when_full(s, reterr) : ST_OK;
+    if (st == ST_OK) {
+        st = check(l, from, reterr);
+    }
+    if (st == ST_OK) {
+        st = find_live(s, from->key, from->mod_revision, &found, &prev, reterr);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    struct apply a = {.s = s,
+                      .revision = from->mod_revision,
+                      .time_ns = l->start.time_ns,
+                      .reterr = reterr};
+    struct version v = {.tombstone = from->tombstone,
+                        .create_revision = from->create_revision,
+                        .version = from->version,
+                        .lease = from->lease,
+                        .mtime_ns = found ? apply_time_after(&a, prev.mtime_ns)
+                                          : a.time_ns};
+    const bool is_kept = take_kept(l, from, &v);
+    v.value = from->value;
+    const struct version *before = found ? &prev : NULL;
+    st = from->tombstone ? take_away(&a, from, before, is_kept, &v)
+                         : put(&a, from, before, is_kept, &v);
+    if (st == ST_OK && v.written_ns != 0) {
+        st = format_seen(s, FORMAT_TIMES, reterr);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    v.mod_revision = from->mod_revision;
+    v.sub = (uint32_t)from->sub;
+    memtable_add(s->active, from->key, &v);
+    s->state.numbers.revision = from->mod_revision;
+    l->revision = from->mod_revision;
+    l->sub = from->sub;
+    l->any = true;
+    return ST_OK;
+}
+
+enum status store_load_group(struct store_load *l, struct bytes name,
+                             struct bytes kept, struct fault *reterr)
+{
+    struct store *s = l->s;
+    struct group now, then;
+    if (name.size == 0 || !record_read_group(kept, &then) ||
+        then.ino >= l->start.ino_next) {
+        return fault_set(reterr, ST_CORRUPT,
+                         "what is said of a directory cannot be read");
+    }
+    enum status st =
+        find_group(s, name, s->state.numbers.revision, &now, reterr);
+    if (st == ST_OK && then.written_ns != 0) {
+        st = format_seen(s, FORMAT_TIMES, reterr);
+    }
+    if (st != ST_OK || !now.live) {
+        return st;
+    }
+    now.mtime_ns = then.mtime_ns > now.mtime_ns ? then.mtime_ns : now.mtime_ns;
+    now.written_ns = now.entries == then.entries ? then.written_ns : 0;
+    if (!now.marker && then.ino != 0) {
+        now.ino = then.ino; /* of a marker it is the key's */
+    }
+    memtable_set_group(s->active, name, &now, s->state.numbers.revision);
+    return flush_when_full(s, reterr);
+}
+
+/* --- the end --- */
+
+enum status store_load_end(struct store_load *l,
+                           const struct store_load_end *end,
+                           struct fault *reterr)
+{
+    struct state_numbers *n = &l->s->state.numbers;
+    const int64_t revision = end->compact_revision > end->revision
+                                 ? end->compact_revision
+                                 : end->revision;
+    if (end->compact_revision < 0 || revision == INT64_MAX) {
+        return fault_set(reterr, ST_CORRUPT, "its revisions cannot be");
+    }
+    enum status st = detach_strays(l->s, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    n->revision = revision > n->revision ? revision : n->revision;
+    n->compact_revision = end->compact_revision;
+    n->index = end->index;
+    n->term = end->term;
+    st = store_flush_all(l->s, reterr);
+    return st == ST_OK ? lmdb_env_defer_sync(&l->s->env, false, reterr) : st;
+}

@@ -1,0 +1,259 @@
+/* A mirror over a store that has none of the extensions. */
+
+#include <stdlib.h>
+
+#include "client/mirror/mirror.h"
+#include "lib/base/must.h"
+#include "tests/client/rig.h"
+#include "tests/fs/fake_kv.h"
+
+struct world {
+    struct rig rig;
+    struct fake_kv fake;
+    struct mirror *mirror;
+    struct loop_hook pump;
+    struct loop_timer *ticks; /* the store's answers come by themselves */
+    struct kv_watch watch;
+    bool loaded;
+    char told[4096]; /* "put a<b delete b>a " and "!" behind what was ours */
+    char text[4096];
+};
+
+static const struct kv_keys everything = {{(const uint8_t *)"", 1},
+                                          {(const uint8_t *)"", 1}};
+
+static bool pump(void *arg)
+{
+    return fake_kv_pump(&((struct world *)arg)->fake);
+}
+
+static void tick(void *arg)
+{
+    struct world *w = arg;
+    loop_timer_at(w->ticks, loop_now_ns() + 1000000);
+}
+
+static void loaded(void *arg, enum status st)
+{
+    ((struct world *)arg)->loaded = st == ST_OK;
+}
+
+static void say_key(char *text, const char *before, struct bytes key)
+{
+    const size_t used = strlen(text);
+    if (key.size > 0) {
+        (void)snprintf(text + used, 4096 - used, "%s%.*s", before,
+                       (int)key.size, (const char *)key.data);
+    }
+}
+
+static void on_events(struct kv_watch *watch, const struct kv_event *events,
+                      size_t count, struct kv_header header)
+{
+    struct world *w = container_of(watch, struct world, watch);
+    (void)header;
+    for (size_t i = 0; i < count; i++) {
+        const struct kv_event *e = &events[i];
+        const bool put = e->type == KV_EVENT_PUT;
+        say_key(w->told, put ? "put " : "delete ", e->item.key);
+        say_key(w->told, "<", e->moved_from);
+        say_key(w->told, ">", e->moved_to);
+        say_key(w->told, "", bytes_of(watch->maker == w ? "! " : " "));
+    }
+}
+
+static struct world *begin_on(bool plain)
+{
+    struct world *w = xcalloc(1, sizeof *w);
+    rig_begin(&w->rig);
+    fake_kv_init(&w->fake);
+    w->fake.without_extensions = plain;
+    (void)fake_put(&w->fake, "/d/a", "one");
+    (void)fake_put(&w->fake, "/d/sub/x", "two");
+    w->pump = (struct loop_hook){.run = pump, .arg = w};
+    loop_hook_add(w->rig.loop, &w->pump);
+    w->ticks = loop_timer_new(w->rig.loop, tick, w);
+    tick(w);
+    const struct mirror_options options = {
+        .keys = &everything, .keys_count = 1, .on_state = loaded, .arg = w};
+    w->mirror = mirror_new(w->rig.loop, &w->fake.kv, &options);
+    rig_until(&w->rig, &w->loaded);
+    w->rig.kv = mirror_kv(w->mirror);
+    w->watch = (struct kv_watch){
+        .keys = everything, .first = true, .on_events = on_events};
+    kv_watch(w->rig.kv, &w->watch);
+    return w;
+}
+
+static struct world *begin(void)
+{
+    return begin_on(true);
+}
+
+static void end(struct world *w)
+{
+    mirror_stop(w->mirror);
+    loop_hook_remove(&w->pump);
+    loop_timer_free(w->ticks);
+    mirror_free(w->mirror);
+    fake_kv_fini(&w->fake);
+    w->rig.kv = NULL;
+    rig_end(&w->rig);
+    free(w);
+}
+
+static const char *listing(struct world *w, const char *below)
+{
+    const struct kv_range_spec spec = {.keys = keys_of(below, "/~"),
+                                       .keys_only = true,
+                                       .grouped = true,
+                                       .group_from = (uint32_t)strlen(below)};
+    EXPECT_INT(rig_range(&w->rig, &spec, w->text, sizeof w->text), ST_OK);
+    return w->text;
+}
+
+struct asked {
+    struct kv_txn txn;
+    int64_t moved;
+    bool done;
+};
+
+static void txn_done(struct kv_call *call)
+{
+    struct asked *a = container_of(call, struct asked, txn.call);
+    a->moved = call->status == ST_OK ? a->txn.result.results[0].move.moved : -1;
+    a->done = true;
+}
+
+/* Moved keys; -1: refused. */
+static int64_t move(struct world *w, const char *from, const char *to)
+{
+    const bool prefix = from[strlen(from) - 1] == '/';
+    const struct kv_op op = {
+        .type = KV_OP_MOVE,
+        .move = {.from = bytes_of(from), .to = bytes_of(to), .prefix = prefix}};
+    struct asked a = {.txn = {.call = {.done = txn_done, .maker = w},
+                              .spec = {.success = &op, .success_count = 1}}};
+    kv_txn(w->rig.kv, &a.txn);
+    rig_until(&w->rig, &a.done);
+    return a.moved;
+}
+
+/* `ls` behind somebody's acknowledged write that misses it shows a file that is
+ * gone, or none where there is one. */
+TEST(mirror, a_read_sees_what_was_done_before_it_by_anybody)
+{
+    struct world *w = begin();
+    EXPECT_TEXT(listing(w, "/d/"), "/d/a=@2,2,1(3) /d/sub/ 2");
+    (void)fake_put(&w->fake, "/d/b", "three");
+    (void)fake_delete(&w->fake, "/d/sub/x");
+    EXPECT_TEXT(listing(w, "/d/"), "/d/a=@2,2,1(3) /d/b=@4,4,1(5) 2");
+    EXPECT_TEXT(w->told, "put /d/b delete /d/sub/x ");
+    end(w);
+}
+
+/* An answer that comes before the events of its revision shows programs a state
+ * that the mount's table does not know. */
+TEST(mirror, a_move_is_told_as_one_and_as_ours_before_it_is_answered)
+{
+    struct world *w = begin();
+    EXPECT_INT(move(w, "/d/a", "/d/sub/y"), 1);
+    EXPECT_TEXT(w->told, "put /d/sub/y</d/a! delete /d/a>/d/sub/y! ");
+    EXPECT(fake_get(&w->fake, "/d/a") == NULL);
+    EXPECT_INT(move(w, "/d/sub/", "/e/"), 2);
+    EXPECT_TEXT(listing(w, "/e/"), "/e/x=@5,5,1(3) /e/y=@5,5,1(3) 2");
+    EXPECT_INT(move(w, "/d/none", "/x"), 0);
+    EXPECT_INT(move(w, "/e/", "/e/below/"), -1);
+    end(w);
+}
+
+static void somebody_is_faster(struct fake_kv *f)
+{
+    (void)fake_put(f, "/d/a", "newer");
+    (void)fake_put(f, "/d/sub/z", "new");
+}
+
+/* A move made from an old copy would bring back an old value, or leave behind
+ * what has come since. */
+TEST(mirror, a_move_takes_what_is_there_when_it_happens)
+{
+    struct world *w = begin();
+    w->fake.before_txn = somebody_is_faster;
+    EXPECT_INT(move(w, "/d/", "/e/"), 3);
+    EXPECT(bytes_equal(fake_get(&w->fake, "/e/a")->value, bytes_of("newer")));
+    EXPECT(fake_get(&w->fake, "/e/sub/z") != NULL);
+    EXPECT(fake_get(&w->fake, "/d/sub/z") == NULL);
+    end(w);
+}
+
+/* A watcher that was away would never hear of what came and went meanwhile. */
+TEST(mirror, what_was_compacted_is_told_as_the_difference)
+{
+    struct world *w = begin();
+    fake_miss(&w->fake);
+    (void)fake_delete(&w->fake, "/d/a");
+    (void)fake_put(&w->fake, "/d/c", "new");
+    EXPECT_TEXT(listing(w, "/d/"), "/d/c=@5,5,1(3) /d/sub/ 2");
+    EXPECT_TEXT(w->told, "put /d/c delete /d/a ");
+    end(w);
+}
+
+/* As a cluster that went back to a backup, and is at the same revisions again:
+ * two keys have each other's value. */
+static void another_history(struct world *w)
+{
+    (void)fake_put(&w->fake, "/long", "other");
+    struct fake_version *a = (void *)(uintptr_t)fake_get(&w->fake, "/d/a");
+    struct fake_version *b = (void *)(uintptr_t)fake_get(&w->fake, "/long");
+    const struct bytes value = a->value;
+    a->value = b->value;
+    b->value = value;
+}
+
+/* What the copy says of a key must not be said of another value. */
+TEST(mirror, another_history_is_read_anew)
+{
+    struct world *w = begin();
+    const struct kv_range_spec spec = {.keys = keys_of("/d/a", NULL)};
+    another_history(w);
+    EXPECT_INT(rig_range(&w->rig, &spec, w->text, sizeof w->text), ST_OK);
+    EXPECT_TEXT(w->text, "/d/a=other@2,2,1 1");
+    EXPECT_TEXT(w->told,
+                "put /long delete /d/a put /d/a delete /long put /long ");
+    end(w);
+}
+
+/* The watch has just ended: the copy is the old cluster's. */
+TEST(mirror, another_cluster_is_not_answered_for_from_the_copy)
+{
+    struct world *w = begin();
+    EXPECT_TEXT(listing(w, "/d/"), "/d/a=@2,2,1(3) /d/sub/ 2");
+    struct kv_watch *feed =
+        container_of(w->fake.watches.next, struct kv_watch, link);
+    another_history(w);
+    list_remove(&feed->link);
+    feed->on_end(feed, ST_IO, 0);
+    w->fake.status.header.cluster_id = 77;
+    EXPECT_TEXT(listing(w, "/d/"), "/d/a=@2,2,1(5) /d/sub/ /long=@4,4,1(3) 3");
+    end(w);
+}
+
+/* A directory that a member moves in one step must not be copied by mounts of
+ * other machines, nor lose what files were given. */
+TEST(mirror, a_store_that_knows_moves_is_left_to_do_them)
+{
+    struct world *w = begin_on(false);
+    char key[32];
+    for (int i = 0; i < 100; i++) {
+        (void)snprintf(key, sizeof key, "/d/%d", i);
+        (void)fake_put(&w->fake, key, "v");
+    }
+    (void)fake_put_attrs(&w->fake, "/d/7", bytes_of("given"));
+    EXPECT_INT(move(w, "/d/", "/e/"), 102);
+    const struct kv_range_spec spec = {.keys = keys_of("/e/7", NULL)};
+    EXPECT_INT(rig_range(&w->rig, &spec, w->text, sizeof w->text), ST_OK);
+    EXPECT(fake_get(&w->fake, "/d/7") == NULL);
+    EXPECT(bytes_equal(fake_get(&w->fake, "/e/7")->attrs, bytes_of("given")));
+    EXPECT_INT(move(w, "/none", "/x"), 0);
+    end(w);
+}

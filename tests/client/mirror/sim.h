@@ -1,0 +1,190 @@
+/* A deterministic simulation of client/ and lib/net/grpc/grpc_client.c on
+ * virtual time.
+ *
+ *   sim_loop.c     replaces lib/net/loop.c
+ *   sim_network.c  replaces lib/net/grpc/grpc_dial.c: connections to HTTP/2
+ * servers sim_server.c   the part of etcd's API that a mount uses sim_store.c
+ * a model of the cluster's keys, with every state it ever had sim_faults.c
+ * hangs, closed connections, restores and the like sim_test.c     the workload
+ * and the checks
+ */
+#ifndef TESTS_CLIENT_MIRROR_SIM_H
+#define TESTS_CLIENT_MIRROR_SIM_H
+
+#include <nghttp2/nghttp2.h>
+
+#include "client/arena.h"
+#include "lib/base/prng.h"
+#include "lib/kv/kv.h"
+#include "lib/net/grpc/grpc_dial.h"
+
+#define MS INT64_C(1000000) /* in nanoseconds */
+
+#define SIM_KEYS          24 /* more than the first page of a load */
+#define SIM_ENDPOINTS_MAX 3
+#define SIM_STATES_MAX    16384
+#define SIM_WRITES_MAX    4096
+#define SIM_WATCHERS_MAX  8
+
+struct sim_version {
+    int64_t create_revision, mod_revision; /* 0: the key does not exist */
+    int64_t version, mtime_ns;
+    uint64_t ino;
+    uint32_t value; /* the number of a write; 0 and 1: another client's */
+};
+
+struct sim_state {
+    struct sim_version keys[SIM_KEYS];
+    int64_t revision;
+    unsigned lost_in; /* the number of the restore that lost it; 0: none */
+};
+
+/* Each fault lasts until the given time. */
+struct sim_endpoint {
+    int64_t hangs_ns;      /* no byte moves */
+    int64_t stalls_ns;     /* it answers pings, but no request */
+    int64_t refuses_ns;    /* new connections */
+    int64_t leaderless_ns; /* it answers "no leader" */
+};
+
+struct grpc_conn {
+    struct list link, dirty;
+    struct grpc_conn_options options;
+    struct grpc_client *client;
+    struct sim_endpoint *endpoint;
+    nghttp2_session *session; /* the server's; NULL: not accepted */
+    struct list streams;
+    unsigned restores; /* sim.restores when it was accepted */
+    struct buf to_server, to_client;
+    struct loop_timer *timer, *server_timer, *client_timer;
+    bool is_down; /* on the client's side */
+    bool is_dead; /* on the server's side */
+    bool has_eof; /* after to_client */
+    bool was_heard, was_pinged;
+};
+
+enum sim_method {
+    SIM_RANGE,
+    SIM_TXN,
+    SIM_WATCH,
+    SIM_KEEPALIVE,
+    SIM_STATUS,
+    SIM_MEMBERS,
+    SIM_AUTHENTICATE
+};
+
+struct sim_stream {
+    struct list link; /* in its connection, until both sides are done */
+    struct list all_link;
+    struct grpc_conn *conn;
+    int32_t id;
+    enum sim_method method;
+    uint32_t token;
+    struct loop_timer *timer;
+    struct buf in, delayed, out;
+    int code; /* gRPC's; -1: the call has not ended */
+    const char *text;
+    bool is_late, has_headers, has_end, is_closed;
+    struct {
+        int64_t id, next; /* next 0: an unused slot */
+    } watchers[SIM_WATCHERS_MAX];
+    int64_t watcher_ids;
+};
+
+struct sim {
+    uint64_t seed, digest;
+    struct prng random;
+    int64_t now_ns;
+
+    /* What this seed has. */
+    bool is_etcd, has_user, has_restores, has_compactions, has_garbage;
+    bool has_faults; /* at the moment */
+    size_t endpoints_count;
+
+    struct sim_endpoint endpoints[SIM_ENDPOINTS_MAX];
+    struct list conns, streams;
+    struct grpc_conn *newest; /* the last that was opened */
+    uint32_t token;           /* the valid one */
+
+    uint64_t cluster_id;
+    int64_t revision, compact_revision;
+    unsigned restores;
+    struct sim_state *history[SIM_STATES_MAX]; /* by revision */
+    /* The states that the cluster had, in the order of time. */
+    struct sim_state *timeline[SIM_STATES_MAX];
+    size_t timeline_count;
+    unsigned applied[SIM_WRITES_MAX]; /* how often, by value */
+    struct arena memory;              /* freed at the end of the run */
+};
+
+extern struct sim sim;
+
+static inline int64_t sim_below(int64_t bound)
+{
+    return (int64_t)prng_below(&sim.random, (uint64_t)bound);
+}
+
+static inline bool sim_one_in(int64_t count)
+{
+    return sim_below(count) == 0;
+}
+
+/* --- sim_test.c --- */
+__attribute__((format(printf, 2, 3))) void sim_check(bool holds,
+                                                     const char *format, ...);
+
+/* --- sim_loop.c --- */
+struct loop *sim_loop(void);
+void sim_loop_begin(void);
+void sim_loop_end(void);
+void sim_run_for(int64_t ns);
+/* Sets the timer, unless it is set. */
+void sim_wake(struct loop_timer *t, int64_t delay_ns);
+
+/* --- sim_store.c --- */
+struct bytes sim_key(size_t index);
+/* SIM_KEYS: no key of the model. */
+size_t sim_key_index(struct bytes key);
+/* Both borrow from their argument. */
+struct bytes sim_value(const uint32_t *value);
+struct kv_item sim_item(const struct sim_state *s, size_t index);
+void sim_store_begin(void);
+enum status sim_store_range(const struct kv_range_spec *spec,
+                            struct kv_item items[SIM_KEYS],
+                            struct kv_range_result *ret);
+/* is_checked: the client had the chance to notice every restore. */
+void sim_store_txn(const struct kv_txn_spec *spec, bool is_checked,
+                   struct kv_txn_result *ret);
+size_t sim_store_events(int64_t revision, struct kv_event events[SIM_KEYS]);
+/* A put or a deletion by another client. */
+void sim_store_change(void);
+/* bump: as --bump-revision with --mark-compacted; 0: without. */
+void sim_store_restore(int64_t revision, int64_t bump);
+
+/* --- sim_network.c --- */
+int64_t sim_latency(void);
+/* Sends what the server's session has. */
+void sim_conn_send(struct grpc_conn *c);
+/* The server's side ends. is_silent: its machine is gone, and sends no EOF. */
+void sim_conn_kill(struct grpc_conn *c, bool is_silent);
+void sim_network_end(void);
+
+/* --- sim_server.c --- */
+void sim_server_accept(struct grpc_conn *c);
+/* Lets the watch streams look for news. */
+void sim_server_notify(void);
+/* As a proxy that has lost its backend. False, and nothing is done, when there
+ * is no watch stream by which the client could tell. */
+bool sim_server_fail_streams(struct grpc_conn *c);
+void sim_server_end(void);
+
+/* --- sim_faults.c --- */
+/* Any fault, at this connection or its endpoint. */
+void sim_fault(struct grpc_conn *c);
+/* Now and then, between any two steps of a connection. */
+void sim_maybe_fault(struct grpc_conn *c);
+void sim_maybe_garble(struct buf *b, int64_t one_in);
+/* Ends all faults, except that one of several endpoints may stay broken. */
+void sim_heal(void);
+
+#endif

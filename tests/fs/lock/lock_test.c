@@ -1,0 +1,398 @@
+/* Requests for locks: who gets them, who waits, and how waiting ends. */
+
+#include <errno.h>
+#include <fcntl.h>
+
+#include "fs/lock/state.h"
+#include "lib/base/must.h"
+#include "tests/fs/rig.h"
+
+static struct rig r;
+static uint64_t node;
+static uint64_t handles[4];
+
+static void begin(void)
+{
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/k", "1");
+    node = rig_walk(&r, "k");
+    for (size_t i = 0; i < count_of(handles); i++) {
+        r.pid = (uint32_t)(PID_A + 10 * i);
+        EXPECT_INT(rig_open(&r, node, O_RDWR, &handles[i]), 0);
+    }
+}
+
+static void end(void)
+{
+    for (size_t i = 0; i < count_of(handles); i++) {
+        EXPECT_INT(rig_release(&r, node, handles[i]), 0);
+    }
+    rig_end(&r);
+}
+
+enum { FLOCK = 1, WAITS = 2 };
+
+/* Asks through the handle of that number, as a process that has only that one
+ * (its thread, where one process has several). */
+static uint64_t ask(size_t who, uint32_t type, uint64_t start, uint64_t last,
+                    int how)
+{
+    r.pid = (uint32_t)(PID_A + 10 * who);
+    const struct fuse_lk_in in = {
+        .fh = handles[who],
+        .owner = 100 + who,
+        .lk = {.start = start, .end = last, .type = type, .pid = r.pid},
+        .lk_flags = (how & FLOCK) != 0 ? FUSE_LK_FLOCK : 0};
+    const uint64_t unique =
+        rig_ask(&r, (how & WAITS) != 0 ? FUSE_SETLKW : FUSE_SETLK, node, &in,
+                sizeof in, NULL, 0);
+    rig_run(&r);
+    return unique;
+}
+
+static void answer(uint64_t unique, int error)
+{
+    const struct rig_reply *reply = rig_reply(&r);
+    EXPECT(reply->there);
+    EXPECT_INT(reply->unique, unique);
+    EXPECT_INT(reply->error, error);
+}
+
+static void nothing(void)
+{
+    EXPECT(!rig_reply(&r)->there);
+}
+
+static void interrupt(uint64_t unique)
+{
+    const struct fuse_interrupt_in in = {.unique = unique};
+    (void)rig_ask(&r, FUSE_INTERRUPT, 0, &in, sizeof in, NULL, 0);
+    rig_run(&r);
+}
+
+TEST(lock, waits_without_a_deadline_and_is_granted_in_order)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 9, 0), 0);
+    answer(ask(1, F_WRLCK, 5, 5, 0), EAGAIN);
+    const uint64_t first = ask(1, F_RDLCK, 0, 0, WAITS);
+    const uint64_t second = ask(2, F_WRLCK, 0, 0, WAITS);
+    const uint64_t third = ask(3, F_RDLCK, 0, 3, WAITS);
+    rig_pass(&r, 3600000);
+    nothing();
+    const uint64_t done = ask(0, F_UNLCK, 0, 4, 0);
+    answer(first, 0);
+    answer(third, 0); /* not behind the second, who waits for the first */
+    answer(done, 0);
+    answer(ask(1, F_UNLCK, 0, 9, 0), 0);
+    nothing();
+    const uint64_t last = ask(3, F_UNLCK, 0, 9, 0);
+    answer(second, 0);
+    answer(last, 0);
+    end();
+}
+
+TEST(lock, a_signal_ends_waiting_and_the_place_is_kept)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, INT64_MAX, FLOCK), 0);
+    uint64_t first = ask(1, F_WRLCK, 0, INT64_MAX, FLOCK | WAITS);
+    const uint64_t second = ask(2, F_WRLCK, 0, INT64_MAX, FLOCK | WAITS);
+    interrupt(first);
+    answer(first, EINTR);
+    rig_pass(&r, 100);
+    first = ask(1, F_WRLCK, 0, INT64_MAX, FLOCK | WAITS);
+    nothing();
+    const uint64_t done = ask(0, F_UNLCK, 0, INT64_MAX, FLOCK);
+    answer(first, 0);
+    answer(done, 0);
+    interrupt(second);
+    answer(second, EINTR);
+    end();
+}
+
+/* RELEASE comes after close(2) has returned. */
+TEST(lock, who_may_not_wait_waits_a_moment_for_a_release)
+{
+    begin();
+    answer(ask(0, F_RDLCK, 0, INT64_MAX, FLOCK), 0);
+    const uint64_t early = ask(1, F_WRLCK, 0, INT64_MAX, FLOCK);
+    rig_pass(&r, 49);
+    nothing();
+    rig_pass(&r, 1);
+    answer(early, EAGAIN);
+    const uint64_t late = ask(1, F_WRLCK, 0, INT64_MAX, FLOCK);
+    rig_pass(&r, 40);
+    const struct fuse_release_in in = {.fh = handles[0]};
+    const uint64_t released =
+        rig_ask(&r, FUSE_RELEASE, node, &in, sizeof in, NULL, 0);
+    rig_run(&r);
+    answer(late, 0);
+    answer(released, 0);
+    EXPECT_INT(rig_open(&r, node, O_RDWR, &handles[0]), 0);
+    end();
+}
+
+TEST(lock, who_closes_a_circle_is_told)
+{
+    begin();
+    for (size_t i = 0; i < 3; i++) {
+        answer(ask(i, F_WRLCK, i, i, 0), 0);
+    }
+    const uint64_t first = ask(0, F_WRLCK, 1, 1, WAITS);
+    const uint64_t second = ask(1, F_WRLCK, 2, 2, WAITS);
+    nothing();
+    answer(ask(2, F_WRLCK, 0, 0, WAITS), EDEADLK);
+    const uint64_t done = ask(2, F_UNLCK, 2, 2, 0);
+    answer(second, 0);
+    answer(done, 0);
+    interrupt(first);
+    answer(first, EINTR);
+    end();
+}
+
+/* Who gets the lock finds what its last holder wrote, to that file and to
+ * others. */
+TEST(lock, what_was_written_is_published_before_it_is_given_up)
+{
+    begin();
+    uint64_t other;
+    (void)fake_put(&r.kv, "/o", "old");
+    const uint64_t o = rig_walk(&r, "o");
+    r.pid = PID_A;
+    EXPECT_INT(rig_open(&r, o, O_WRONLY, &other), 0);
+    answer(ask(0, F_WRLCK, 0, INT64_MAX, 0), 0);
+    EXPECT_TEXT(rig_read_text(&r, node, handles[1]), "1");
+    const uint64_t waits = ask(1, F_WRLCK, 0, INT64_MAX, WAITS);
+    r.pid = PID_A;
+    EXPECT_INT(rig_write(&r, o, other, 0, "new", 0), 0);
+    EXPECT_INT(rig_write(&r, node, handles[0], 0, "22", 0), 0);
+    r.kv.hold = true;
+    const uint64_t done = ask(0, F_UNLCK, 0, INT64_MAX, 0);
+    nothing();
+    r.kv.hold = false;
+    rig_run(&r);
+    answer(waits, 0);
+    answer(done, 0);
+    EXPECT_TEXT(rig_value(&r, "/o"), "new");
+    EXPECT_TEXT(rig_value(&r, "/k"), "22");
+    EXPECT_TEXT(rig_read_text(&r, node, handles[1]), "22");
+    EXPECT_INT(rig_release(&r, o, other), 0);
+    end();
+}
+
+TEST(lock, closes_end_what_is_theirs)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 5, 0), 0);
+    answer(ask(0, F_WRLCK, 0, INT64_MAX, FLOCK), 0);
+    struct fuse_flush_in in = {.fh = handles[0], .lock_owner = 101};
+    EXPECT_INT(rig_call(&r, FUSE_FLUSH, node, &in, sizeof in, NULL, 0)->error,
+               0); /* another process's copy */
+    answer(ask(1, F_RDLCK, 0, 0, 0), EAGAIN);
+    in.lock_owner = 100;
+    in.fh = handles[3]; /* any descriptor of this file */
+    EXPECT_INT(rig_call(&r, FUSE_FLUSH, node, &in, sizeof in, NULL, 0)->error,
+               0);
+    answer(ask(1, F_RDLCK, 0, 0, 0), 0);
+    const uint64_t waits = ask(1, F_WRLCK, 0, INT64_MAX, FLOCK | WAITS);
+    nothing();
+    const struct fuse_release_in last = {.fh = handles[0]};
+    const uint64_t released =
+        rig_ask(&r, FUSE_RELEASE, node, &last, sizeof last, NULL, 0);
+    rig_run(&r);
+    answer(waits, 0);
+    answer(released, 0);
+    EXPECT_INT(rig_open(&r, node, O_RDWR, &handles[0]), 0);
+    end();
+}
+
+/* A close is never sent away, however many requests there are. */
+TEST(lock, is_given_up_by_a_close_among_too_many_calls)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 5, 0), 0);
+    const uint64_t waits = ask(1, F_WRLCK, 0, 5, WAITS);
+    r.fs->calls_max = 1;
+    const struct fuse_flush_in in = {.fh = handles[0], .lock_owner = 100};
+    const uint64_t closed =
+        rig_ask(&r, FUSE_FLUSH, node, &in, sizeof in, NULL, 0);
+    rig_run(&r);
+    answer(waits, 0);
+    answer(closed, 0);
+    end();
+}
+
+/* Danger: its making failed once, and it is locked by a number that no other
+ * mount knows. */
+TEST(lock, a_new_file_is_made_before_it_is_locked)
+{
+    rig_begin(&r, "");
+    EXPECT_INT(rig_create(&r, FUSE_ROOT_ID, "n", O_RDWR, &node, &handles[0]),
+               0);
+    r.kv.fail = ST_TIMEOUT;
+    EXPECT_INT(rig_fsync(&r, node, handles[0]), ETIMEDOUT);
+    r.kv.fail = ST_OK;
+    EXPECT(fake_get(&r.kv, "/n") == NULL);
+    answer(ask(0, F_WRLCK, 0, 5, 0), 0);
+    EXPECT(fake_get(&r.kv, "/n") != NULL);
+    EXPECT_INT(rig_release(&r, node, handles[0]), 0);
+    rig_end(&r);
+}
+
+/* Danger: its lease has ended, others have the lock, and it writes on. */
+TEST(lock, who_lost_it_changes_nothing)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 5, FLOCK), 0);
+    EXPECT_INT(rig_write(&r, node, handles[0], 0, "2", 0), 0);
+    EXPECT_INT(fake_revoke(&r.kv, (int64_t)r.fs->locks->session), ST_OK);
+    rig_run(&r);
+    EXPECT_INT(rig_write(&r, node, handles[0], 0, "3", 0), EIO);
+    EXPECT_INT(rig_flush(&r, node, handles[0]), EIO);
+    EXPECT_TEXT(rig_value(&r, "/k"), "1");
+    end();
+}
+
+/* Danger: what failed while it had the lock comes later, over what the next
+ * holder has written. */
+TEST(lock, what_cannot_be_published_goes_with_it)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 5, FLOCK), 0);
+    EXPECT_INT(rig_write(&r, node, handles[0], 0, "2", 0), 0);
+    r.kv.fail = ST_NO_SPACE;
+    answer(ask(0, F_UNLCK, 0, 5, FLOCK), ENOSPC);
+    r.kv.fail = ST_OK;
+    (void)fake_put(&r.kv, "/k", "3");
+    EXPECT_TEXT(rig_read_text(&r, node, handles[0]), "3");
+    const struct fuse_flush_in in = {.fh = handles[0]};
+    const uint64_t closed =
+        rig_ask(&r, FUSE_FLUSH, node, &in, sizeof in, NULL, 0);
+    rig_run(&r);
+    answer(closed, ENOSPC); /* not every program looks at what unlocks */
+    EXPECT_TEXT(rig_value(&r, "/k"), "3");
+    end();
+}
+
+/* Another mount takes part in the file's locks: it says this. */
+static uint64_t others_say(const struct fs_lock_record *record)
+{
+    const uint64_t number = fs_lock_number(fs_node_of(r.fs, node));
+    struct buf key = {.size = 0}, value = {.size = 0};
+    fs_lock_key(number, 77, &key);
+    fs_lock_record_write(record, &value);
+    (void)fake_put_bytes(&r.kv, buf_bytes(&key), buf_bytes(&value));
+    buf_fini(&key);
+    buf_fini(&value);
+    rig_run(&r);
+    return number;
+}
+
+/* What this mount says. */
+static bool has_record(uint64_t number)
+{
+    struct buf key = {.size = 0};
+    fs_lock_key(number, r.fs->locks->session, &key);
+    const bool has = fake_get_bytes(&r.kv, buf_bytes(&key)) != NULL;
+    buf_fini(&key);
+    return has;
+}
+
+/* Danger: others wait for who waits no more. */
+static void ask_in_vain(enum status answers)
+{
+    begin();
+    (void)others_say(&(struct fs_lock_record){.member = 2, .all = true});
+    const uint64_t asks = ask(0, F_WRLCK, 0, 5, 0);
+    nothing();
+    struct fs_lock_record has = {.member = 2};
+    fs_lock_table_add(&has.held, &(struct fs_lock){.kind = FS_LOCK_RANGE,
+                                                   .exclusive = true,
+                                                   .owner = 1,
+                                                   .end = 5});
+    r.kv.hold = true;
+    const uint64_t number = others_say(&has);
+    r.kv.fail = answers;
+    EXPECT(fake_kv_answer_one(&r.kv)); /* whether that is so still */
+    r.kv.hold = false;
+    r.kv.fail = ST_OK;
+    rig_run(&r);
+    answer(asks, answers == ST_OK ? EAGAIN : ETIMEDOUT);
+    EXPECT(!has_record(number));
+    fs_lock_table_fini(&has.held);
+    end();
+}
+
+TEST(lock, who_did_not_get_it_is_no_waiter)
+{
+    ask_in_vain(ST_OK);
+    ask_in_vain(ST_TIMEOUT);
+}
+
+/* Danger: it is given up while it is written down for others, who never hear of
+ * that. */
+TEST(lock, what_is_given_up_meanwhile_is_not_recorded)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 5, 0), 0);
+    r.kv.hold = true;
+    const uint64_t number = others_say(&(struct fs_lock_record){.member = 2});
+    const uint64_t done = ask(0, F_UNLCK, 0, 5, 0);
+    r.kv.hold = false;
+    rig_run(&r);
+    answer(done, 0);
+    EXPECT(!has_record(number));
+    end();
+}
+
+/* Danger: an attempt that was given up takes place after all, and the lock is
+ * nobody's and never free. */
+TEST(lock, what_is_recorded_late_is_taken_back)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 5, 0), 0);
+    answer(ask(0, F_UNLCK, 0, 5, 0), 0);
+    rig_pass(&r, 3100); /* the mount has no record of the file any more */
+    const uint64_t number = others_say(&(struct fs_lock_record){.member = 2});
+    struct buf key = {.size = 0}, value = {.size = 0};
+    r.kv.hold = true;
+    const uint64_t late = ask(1, F_WRLCK, 0, 5, 0);
+    const struct fs_locked *l = fs_locked_find(r.fs, number);
+    buf_append(&key, buf_bytes(&l->key));
+    buf_append(&value, buf_bytes(&l->value));
+    r.kv.fail = ST_TIMEOUT;
+    EXPECT(fake_kv_answer_one(&r.kv));
+    answer(late, ETIMEDOUT);
+    r.kv.hold = false;
+    r.kv.fail = ST_OK;
+    rig_pass(&r, 300);
+    (void)fake_put_bytes(&r.kv, buf_bytes(&key), buf_bytes(&value));
+    rig_run(&r);
+    EXPECT(fake_get_bytes(&r.kv, buf_bytes(&key)) == NULL);
+    buf_fini(&key);
+    buf_fini(&value);
+    end();
+}
+
+/* Danger: a mount that is asked for a lock during an election asks the store
+ * again and again, and its node does nothing else. */
+TEST(lock, an_election_is_waited_for_at_rest)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 5, 0), 0);
+    answer(ask(0, F_UNLCK, 0, 5, 0), 0);
+    rig_pass(&r, 3100); /* the mount has no record of the file any more */
+    r.kv.hold = true;
+    r.kv.fail = ST_NO_LEADER;
+    const uint64_t waits = ask(1, F_WRLCK, 0, 5, WAITS);
+    EXPECT_INT(fake_kv_waiting(&r.kv), 1);
+    EXPECT(fake_kv_answer_one(&r.kv));
+    EXPECT_INT(fake_kv_waiting(&r.kv), 0);
+    r.kv.hold = false;
+    r.kv.fail = ST_OK;
+    nothing();
+    rig_pass(&r, 300);
+    answer(waits, 0);
+    end();
+}

@@ -1,0 +1,182 @@
+/* What /proc says of processes. */
+
+#include <fcntl.h>
+#include <linux/userfaultfd.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/epoll.h>
+#include <sys/ioctl.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "fs/core/internal.h"
+#include "lib/base/must.h"
+#include "tests/support/test.h"
+
+static pid_t sleeper(void)
+{
+    const pid_t pid = fork();
+    if (pid == 0) {
+        (void)pause();
+        _exit(0);
+    }
+    return pid;
+}
+
+/* Only they can have inherited what was opened just now. */
+TEST(process, of_many_children_the_newest_are_told)
+{
+    pid_t all[40];
+    uint32_t found[8];
+    for (size_t i = 0; i < count_of(all); i++) {
+        all[i] = sleeper();
+    }
+    const size_t count = fs_process_children((uint32_t)getpid(), 3600000000000,
+                                             found, count_of(found));
+    for (size_t i = 0; i < count_of(all); i++) {
+        (void)kill(all[i], SIGKILL);
+        (void)waitpid(all[i], NULL, 0);
+    }
+    if (count == 0) {
+        SKIP("/proc does not show children");
+    }
+    EXPECT_INT(count, count_of(found));
+    for (size_t i = 0; i < count; i++) {
+        bool is_new = false;
+        for (size_t k = count_of(all) - count; k < count_of(all); k++) {
+            is_new = is_new || found[i] == (uint32_t)all[k];
+        }
+        EXPECT(is_new);
+    }
+}
+
+TEST(process, descriptors_are_found_by_how_they_are_open)
+{
+    char path[300];
+    struct stat st;
+    struct fs_descriptor found[4];
+    (void)snprintf(path, sizeof path, "%s/file", test_directory());
+    const int out = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
+    const int both = open(path, O_RDWR | O_CLOEXEC);
+    EXPECT_INT(write(out, "four", 4), 4);
+    EXPECT_INT(fstat(out, &st), 0);
+    for (int waits = 0; waits < 2; waits++) {
+        struct fs_file file = {.number = st.st_ino, .waits = waits != 0};
+        EXPECT_INT(fs_process_descriptors((uint32_t)getpid(), &file, found, 4),
+                   2);
+        file.rights = S_IWUSR;
+        EXPECT_INT(fs_process_descriptors((uint32_t)getpid(), &file, found, 4),
+                   1);
+        EXPECT_INT(found[0].flags & O_ACCMODE, O_WRONLY);
+        EXPECT_INT(found[0].offset, 4);
+        file.rights = S_IRUSR;
+        EXPECT_INT(fs_process_descriptors((uint32_t)getpid(), &file, found, 4),
+                   0);
+    }
+    (void)close(both);
+    (void)close(out);
+}
+
+/* Much of /proc waits for who is in execve(), and that may wait for us. */
+TEST(process, who_may_be_in_execve_is_told_by_its_memory)
+{
+    EXPECT(fs_status_may_begin("Name:\ta\nVmSize:\t       4 kB\n"
+                               "VmExe:\t       0 kB\nThreads:\t1\n"));
+    EXPECT(!fs_status_may_begin("Name:\ta\nVmSize:\t    2428 kB\n"
+                                "VmExe:\t      16 kB\nThreads:\t1\n"));
+    EXPECT(!fs_status_may_begin("Name:\ta\nThreads:\t1\n")); /* it ends */
+    EXPECT(fs_status_may_begin("Name:\ta\nGroups:\t1 2 3 4 5 6"));
+}
+
+/* Who waits in epoll_wait() for the memory that its answer is written to: the
+ * kernel holds the epoll's lock meanwhile, as it does while it polls a file. */
+struct stuck {
+    int epoll, memory;
+    struct epoll_event *at;
+    size_t size;
+    pthread_t thread;
+};
+
+static void *wait_for_event(void *stuck)
+{
+    const struct stuck *s = stuck;
+    (void)epoll_wait(s->epoll, s->at, 1, -1);
+    return NULL;
+}
+
+static bool stuck_begin(struct stuck *s, int readable)
+{
+    struct uffdio_api api = {.api = UFFD_API};
+    struct epoll_event event = {.events = EPOLLIN};
+    s->size = (size_t)sysconf(_SC_PAGESIZE);
+    s->memory = (int)syscall(SYS_userfaultfd, O_CLOEXEC | O_NONBLOCK);
+    if (s->memory < 0) {
+        return false;
+    }
+    s->at = mmap(NULL, s->size, PROT_READ | PROT_WRITE,
+                 MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    struct uffdio_register range = {
+        .range = {.start = (uintptr_t)s->at, .len = s->size},
+        .mode = UFFDIO_REGISTER_MODE_MISSING};
+    s->epoll = epoll_create1(EPOLL_CLOEXEC);
+    EXPECT_INT(ioctl(s->memory, UFFDIO_API, &api), 0);
+    EXPECT_INT(ioctl(s->memory, UFFDIO_REGISTER, &range), 0);
+    EXPECT_INT(epoll_ctl(s->epoll, EPOLL_CTL_ADD, readable, &event), 0);
+    EXPECT_INT(pthread_create(&s->thread, NULL, wait_for_event, s), 0);
+    struct pollfd fault = {.fd = s->memory, .events = POLLIN};
+    EXPECT_INT(poll(&fault, 1, 60000), 1);
+    return true;
+}
+
+static void stuck_end(struct stuck *s)
+{
+    struct uffdio_zeropage page = {
+        .range = {.start = (uintptr_t)s->at, .len = s->size}};
+    EXPECT_INT(ioctl(s->memory, UFFDIO_ZEROPAGE, &page), 0);
+    EXPECT_INT(pthread_join(s->thread, NULL), 0);
+    (void)close(s->epoll);
+    (void)close(s->memory);
+    (void)munmap(s->at, s->size);
+}
+
+static void *look(void *unused)
+{
+    static const struct fs_file files[] = {
+        {.number = 1, .rights = S_IRUSR | S_IWUSR, .waits = true},
+        {.number = 1, .rights = S_IWUSR}};
+    struct fs_descriptor found;
+    for (size_t i = 0; i < count_of(files); i++) {
+        (void)fs_process_descriptors((uint32_t)getpid(), &files[i], &found, 1);
+    }
+    return unused;
+}
+
+TEST(process, looking_for_a_file_waits_for_no_epoll)
+{
+    int ends[2];
+    struct stuck s = {.epoll = -1};
+    pthread_t looks;
+    struct timespec end;
+    EXPECT_INT(pipe2(ends, O_CLOEXEC), 0);
+    EXPECT_INT(write(ends[1], "x", 1), 1);
+    if (!stuck_begin(&s, ends[0])) {
+        SKIP("userfaultfd(2) is not allowed");
+    }
+    EXPECT_INT(pthread_create(&looks, NULL, look, NULL), 0);
+    (void)clock_gettime(CLOCK_REALTIME, &end);
+    end.tv_sec += 20;
+    const int outcome = pthread_timedjoin_np(looks, NULL, &end);
+    stuck_end(&s);
+    if (outcome != 0) {
+        (void)pthread_join(looks, NULL);
+    }
+    EXPECT_INT(outcome, 0);
+    (void)close(ends[0]);
+    (void)close(ends[1]);
+}

@@ -1,0 +1,220 @@
+/* Callers in a replica: what was on its way when authentication began, and who
+ * is refused where. */
+
+#include "tests/node/rig.h"
+
+#include "lib/base/must.h"
+#include "node/replica/pending.h"
+#include "store/auth.h"
+
+struct asked {
+    struct auth_call auth;
+    struct rig *rig;
+};
+
+static void asked_done(struct kv_call *call)
+{
+    struct asked *a = container_of(call, struct asked, auth.call);
+    rig_say(a->rig, "auth %s", status_name(call->status));
+}
+
+static void ask(struct rig *r, struct asked *a, enum auth_op op,
+                const char *user, const char *role)
+{
+    *a = (struct asked){.rig = r,
+                        .auth = {.call = {.done = asked_done},
+                                 .spec = {.op = op,
+                                          .user = bytes_of(user),
+                                          .role = bytes_of(role),
+                                          .secret = bytes_of("$2b$")}}};
+    replica_auth(r->replica, &a->auth);
+}
+
+static void change(struct rig *r, enum auth_op op, const char *user,
+                   const char *role)
+{
+    struct asked a;
+    ask(r, &a, op, user, role);
+    rig_settle(r);
+    EXPECT_TEXT(rig_trace(r), "auth OK\n");
+}
+
+/* Authentication can begin; alice may do nothing. */
+static void begin(struct rig *r)
+{
+    rig_start(r);
+    rig_settle(r);
+    (void)rig_trace(r);
+    change(r, AUTH_USER_ADD, "root", "");
+    change(r, AUTH_USER_GRANT, "root", "root");
+    change(r, AUTH_USER_ADD, "alice", "");
+}
+
+static uint64_t revision(const struct rig *r)
+{
+    struct auth_facts facts;
+    store_auth_facts(r->store, BYTES_NONE, &facts);
+    return facts.revision;
+}
+
+/* Danger: a write of the mount that was proposed before authentication began,
+ * and applied after it, is refused or made twice. */
+TEST(auth, what_was_on_its_way_is_made_again_in_its_own_name)
+{
+    struct rig r = {0};
+    struct asked enable;
+    struct rig_put put, after;
+    begin(&r);
+    ask(&r, &enable, AUTH_ENABLE, "", "");
+    rig_put(&r, &put, "a", "1");
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "auth OK\nput a OK @2\n");
+    EXPECT_INT(put.calls, 1);
+    rig_put(&r, &after, "a", "2");
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "put a OK @3\n");
+    rig_end(&r);
+}
+
+/* Danger: it is made again behind what came later, and takes the place of that.
+ */
+TEST(auth, what_was_on_its_way_keeps_its_place)
+{
+    struct rig r = {0};
+    struct asked enable;
+    struct rig_put first, second;
+    struct rig_get get;
+    begin(&r);
+    ask(&r, &enable, AUTH_ENABLE, "", "");
+    rig_turn(&r);
+    rig_put(&r, &first, "a", "1");
+    rig_turn(&r);
+    rig_save_one(&r);
+    EXPECT(store_auth_enabled(r.store));
+    rig_put(&r, &second, "a", "2");
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "auth OK\nput a OK @2\nput a OK @3\n");
+    rig_get(&r, &get, "a", false);
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "get a OK '2'\n");
+    rig_end(&r);
+}
+
+/* Danger: the same of a client without a name lets it in. */
+TEST(auth, a_client_that_was_on_its_way_is_checked_then)
+{
+    struct rig r = {0};
+    struct asked enable;
+    struct rig_put put;
+    struct rig_get get;
+    const struct kv_caller nobody = {.auth_revision = 0};
+    begin(&r);
+    const struct kv_caller alice = {bytes_of("alice"), revision(&r)};
+    ask(&r, &enable, AUTH_ENABLE, "", "");
+    rig_put(&r, &put, "a", "1");
+    put.txn.call.caller = &nobody; /* looked at in the turn */
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "auth OK\nput a USER_EMPTY @0\n");
+    rig_get(&r, &get, "a", false);
+    get.range.call.caller = &alice;
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "get a DENIED ''\n");
+    rig_get(&r, &get, "a", true);
+    get.range.call.caller = &nobody;
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "get a USER_EMPTY ''\n");
+    EXPECT_INT(store_revision(r.store), 1);
+    rig_end(&r);
+}
+
+/* Danger: the first user stops all members of the first release. */
+TEST(auth, there_are_no_users_beside_members_that_know_none)
+{
+    struct rig r = {.of_three = true};
+    struct asked a;
+    rig_start(&r);
+    rig_elect(&r);
+    (void)rig_trace(&r);
+    r.old_leader = true;
+    ask(&r, &a, AUTH_USER_ADD, "root", "");
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "auth OLD_MEMBER\n");
+    rig_end(&r);
+}
+
+/* An entry of the leader that changes users, by itself. */
+static void add_change(struct raft_entries *to, const struct auth_spec *spec,
+                       bool named)
+{
+    const struct store_stamp stamp = {.time_ns = 1, .ticket = 1, .member = 8};
+    struct buf command = {0};
+    if (named) {
+        store_encode_caller(NULL, &command);
+    }
+    store_encode_auth(&stamp, spec, 0, &command);
+    const struct raft_entry e = {.term = 1,
+                                 .index = to->count + 1,
+                                 .payload =
+                                     payload_copy_of(buf_bytes(&command))};
+    raft_entries_add(to, &e, 1);
+    payload_drop(e.payload);
+    buf_fini(&command);
+}
+
+/* Danger: who was allowed on the leader a moment ago is refused here, when what
+ * he writes is large. */
+TEST(auth, the_log_decides_about_large_values_too)
+{
+    struct rig r = {.of_three = true, .large_bytes_min = 1000};
+    struct rig_put put;
+    const struct bytes root = bytes_of("root"), alice = bytes_of("alice");
+    static char value[50000];
+    memset(value, 'x', sizeof value - 1);
+    rig_start(&r);
+    rig_settle(&r);
+    struct raft_message m = {.type = RAFT_MSG_APPEND, .from = 8, .term = 1};
+    add_change(&m.entries,
+               &(struct auth_spec){.op = AUTH_USER_ADD, .user = root}, false);
+    add_change(
+        &m.entries,
+        &(struct auth_spec){.op = AUTH_USER_GRANT, .user = root, .role = root},
+        false);
+    add_change(&m.entries,
+               &(struct auth_spec){.op = AUTH_USER_ADD, .user = alice}, false);
+    add_change(&m.entries, &(struct auth_spec){.op = AUTH_ENABLE}, false);
+    m.commit = m.entries.count;
+    rig_hear(&r, m);
+    rig_settle(&r);
+    EXPECT(store_auth_enabled(r.store));
+    (void)rig_sent(&r);
+    const struct kv_caller caller = {alice, revision(&r) + 1};
+    rig_put(&r, &put, "a", value);
+    put.txn.call.caller = &caller;
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "");
+    EXPECT_TEXT(rig_sent(&r), "to 8: MsgProp index 0 commit 0 +1\n");
+    /* She was made root before; then comes what was asked. */
+    const struct pending *p = put.txn.call.state;
+    EXPECT(p->command->size < 1000);
+    struct raft_message more = {.type = RAFT_MSG_APPEND,
+                                .from = 8,
+                                .term = 1,
+                                .index = 4,
+                                .log_term = 1,
+                                .commit = 6};
+    struct raft_entries list = {.count = 0};
+    add_change(
+        &list,
+        &(struct auth_spec){.op = AUTH_USER_GRANT, .user = alice, .role = root},
+        true);
+    const struct raft_entry entries[] = {
+        {.term = 1, .index = 5, .payload = list.list[0].payload},
+        {.term = 1, .index = 6, .payload = p->command}};
+    raft_entries_add(&more.entries, entries, 2);
+    raft_entries_fini(&list);
+    rig_hear(&r, more);
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "");
+    EXPECT_INT(p->place, PENDING_STAGING);
+    rig_end(&r);
+}

@@ -1,0 +1,87 @@
+/* Which tickets a leader has seen. */
+
+#include "node/replica/dedup.h"
+
+#include "lib/base/must.h"
+#include "lib/base/prng.h"
+#include "tests/support/test.h"
+
+TEST(taken, a_ticket_is_new_once)
+{
+    struct taken t = {.count = 0};
+    EXPECT(taken_add(&t, 8, 100));
+    EXPECT(!taken_add(&t, 8, 100));
+    EXPECT(taken_add(&t, 9, 100)); /* another member's */
+    EXPECT(taken_add(&t, 8, 98));  /* one that came late */
+    EXPECT(!taken_add(&t, 8, 98));
+    taken_remove(&t, 8, 98);
+    EXPECT(taken_add(&t, 8, 98));
+    taken_clear(&t);
+    EXPECT(taken_add(&t, 8, 100));
+    taken_clear(&t);
+}
+
+/* Danger: what is behind the window is taken again.  At its edge, and where
+ * numbers begin anew. */
+TEST(taken, what_is_too_old_was_taken)
+{
+    static const uint64_t firsts[] = {5, TAKEN_WINDOW - 1, UINT64_MAX - 2};
+    for (size_t i = 0; i < count_of(firsts); i++) {
+        const uint64_t first = firsts[i];
+        struct taken t = {.count = 0};
+        EXPECT(taken_add(&t, 8, first));
+        EXPECT(taken_add(&t, 8, first + TAKEN_WINDOW - 1));
+        EXPECT(!taken_add(&t, 8, first));
+        EXPECT(taken_add(&t, 8, first + 1));
+        EXPECT(taken_add(&t, 8, first + TAKEN_WINDOW));
+        EXPECT(!taken_add(&t, 8, first));
+        EXPECT(taken_add(&t, 8, first + 5 * TAKEN_WINDOW));
+        EXPECT(!taken_add(&t, 8, first + TAKEN_WINDOW));
+        EXPECT(!taken_add(&t, 8, first + 2));
+        EXPECT(taken_add(&t, 8, first + 5 * TAKEN_WINDOW - 1));
+        EXPECT_INT(t.count, 1);
+        taken_clear(&t);
+    }
+}
+
+/* A restart begins anywhere, behind the old numbers, too. */
+TEST(taken, lives_of_a_member_are_apart)
+{
+    const uint64_t far = (uint64_t)1 << 40;
+    struct taken t = {.count = 0};
+    EXPECT(taken_add(&t, 8, 3 * far));
+    EXPECT(taken_add(&t, 8, far));
+    EXPECT(taken_add(&t, 8, 2 * far));
+    EXPECT(!taken_add(&t, 8, 3 * far));
+    EXPECT(!taken_add(&t, 8, far));
+    EXPECT(taken_add(&t, 8, far + 1));
+    /* Only so many are kept; those that speak stay. */
+    for (uint64_t i = 0; i < 3 * TAKEN_LIVES_MAX; i++) {
+        EXPECT(taken_add(&t, 9, i * far));
+        EXPECT(!taken_add(&t, 8, far));
+    }
+    EXPECT_INT(t.count, TAKEN_LIVES_MAX);
+    taken_clear(&t);
+}
+
+/* Beside a plain list of what was added. */
+TEST(taken, is_a_set_of_what_is_near)
+{
+    static bool has[4 * TAKEN_WINDOW];
+    struct taken t = {.count = 0};
+    struct prng p;
+    uint64_t highest = 0;
+    prng_init(&p, test_seed());
+    for (int i = 0; i < 300000; i++) {
+        const uint64_t reach = prng_chance(&p, 1, 1000) ? 50000 : 300;
+        uint64_t ticket = highest + prng_below(&p, reach);
+        ticket -= prng_below(&p, ticket < 5000 ? ticket + 1 : 5000);
+        if (ticket >= count_of(has)) {
+            break;
+        }
+        EXPECT_INT(taken_add(&t, 8, ticket), !has[ticket]);
+        has[ticket] = true;
+        highest = ticket > highest ? ticket : highest;
+    }
+    taken_clear(&t);
+}

@@ -1,0 +1,263 @@
+/* A write's way from a follower to the leader: lost on it, refused at its end,
+ * doubled; it becomes one entry.  The test plays the others. */
+
+#include "node/replica/replica_internal.h"
+#include "tests/node/rig.h"
+
+#define MS INT64_C(1000000)
+
+static void begin(struct rig *r)
+{
+    *r = (struct rig){.of_three = true};
+    rig_start(r);
+    rig_settle(r);
+}
+
+/* Member 8 leads term 1. */
+static void follow(struct rig *r)
+{
+    begin(r);
+    rig_hear(r, (struct raft_message){
+                    .type = RAFT_MSG_HEARTBEAT, .from = 8, .term = 1});
+    rig_settle(r);
+    (void)rig_sent(r);
+}
+
+/* That many ticks pass, and the leader is heard. */
+static void pass(struct rig *r, int ticks)
+{
+    for (int i = 0; i < ticks; i++) {
+        (void)rig_sent(r);
+        rig_pass(r, 1);
+        rig_hear(r, (struct raft_message){
+                        .type = RAFT_MSG_HEARTBEAT, .from = 8, .term = 1});
+    }
+}
+
+#define HEARD "to 8: MsgHeartbeatResp index 0 commit 0\n"
+#define SENT  "to 8: MsgProp index 0 commit 0 +1\n"
+
+/* Danger: what is written while the connection to the leader is made is lost,
+ * and given up after seconds. */
+TEST(forward, a_write_waits_for_the_way_to_the_leader)
+{
+    struct rig r;
+    struct rig_put p;
+    follow(&r);
+    r.linked_ns = -1;
+    rig_put(&r, &p, "/a", "1");
+    pass(&r, 3);
+    EXPECT_TEXT(rig_sent(&r), HEARD);
+    r.linked_ns = r.clock.now_ns;
+    rig_turn(&r);
+    EXPECT_TEXT(rig_sent(&r), SENT);
+    rig_end(&r);
+}
+
+/* A connection that ended took it along: it goes out on the next one. */
+TEST(forward, a_write_that_a_connection_took_along_is_sent_on_the_next)
+{
+    struct rig r;
+    struct rig_put p;
+    follow(&r);
+    rig_put(&r, &p, "/a", "1");
+    rig_turn(&r);
+    EXPECT_TEXT(rig_sent(&r), SENT);
+    r.linked_ns = -1;
+    pass(&r, 1);
+    EXPECT_TEXT(rig_sent(&r), HEARD);
+    r.linked_ns = r.clock.now_ns + 50 * MS;
+    pass(&r, 1);
+    EXPECT_TEXT(rig_sent(&r), SENT HEARD);
+    pass(&r, 1);
+    EXPECT_TEXT(rig_sent(&r), HEARD);
+    rig_end(&r);
+}
+
+/* A leader that hands on refuses, and says nothing. */
+TEST(forward, a_write_that_nobody_took_is_sent_again)
+{
+    struct rig r;
+    struct rig_put p;
+    follow(&r);
+    rig_put(&r, &p, "/a", "1");
+    rig_turn(&r);
+    pass(&r, 4);
+    EXPECT_TEXT(rig_sent(&r), HEARD);
+    pass(&r, 1);
+    EXPECT_TEXT(rig_sent(&r), SENT HEARD);
+    pass(&r, 4);
+    EXPECT_TEXT(rig_sent(&r), HEARD);
+    pass(&r, 1);
+    EXPECT_TEXT(rig_sent(&r), SENT HEARD);
+    rig_end(&r);
+}
+
+/* One of the first version would make two entries of it. */
+TEST(forward, an_old_leader_is_sent_nothing_twice)
+{
+    struct rig r;
+    struct rig_put p;
+    follow(&r);
+    r.old_leader = true;
+    rig_put(&r, &p, "/a", "1");
+    pass(&r, 20);
+    EXPECT_TEXT(rig_sent(&r), HEARD);
+    rig_end(&r);
+}
+
+static struct payload *command_of(struct rig *r, uint64_t member,
+                                  uint64_t ticket, const char *key)
+{
+    const struct kv_op op = {
+        .type = KV_OP_PUT,
+        .put = {.key = bytes_of(key), .value = bytes_of("1")}};
+    const struct kv_txn_spec txn = {.success = &op, .success_count = 1};
+    const struct store_stamp stamp = {
+        .time_ns = r->clock.wall_ns, .ticket = ticket, .member = member};
+    struct buf command = {0};
+    store_encode_txn(&stamp, &txn, &command);
+    struct payload *p = payload_copy_of(buf_bytes(&command));
+    buf_fini(&command);
+    return p;
+}
+
+/* What the leader has in its log and cannot commit is not lost: sending it
+ * again would only add to its load. */
+TEST(forward, a_write_that_is_in_the_log_is_not_sent_again)
+{
+    struct rig r;
+    struct rig_put p;
+    follow(&r);
+    rig_put(&r, &p, "/a", "1");
+    rig_turn(&r);
+    const struct raft_entry e = {
+        .term = 1,
+        .index = 1,
+        .payload = command_of(&r, 7, r.replica->pending.ticket_last, "/a")};
+    struct raft_message m = {.type = RAFT_MSG_APPEND, .from = 8, .term = 1};
+    raft_entries_add(&m.entries, &e, 1);
+    payload_drop(e.payload);
+    rig_hear(&r, m);
+    pass(&r, 20);
+    EXPECT_TEXT(rig_sent(&r), HEARD);
+    EXPECT_TEXT(rig_trace(&r), "");
+    EXPECT_INT(p.calls, 0);
+    rig_end(&r);
+}
+
+/* --- the leader --- */
+
+static struct raft_message proposal(struct rig *r, uint64_t ticket,
+                                    size_t count)
+{
+    struct raft_message m = {
+        .type = RAFT_MSG_PROPOSE, .from = 8, .log_term = 1};
+    for (size_t i = 0; i < count; i++) {
+        const struct raft_entry e = {.payload =
+                                         command_of(r, 8, ticket + i, "/a")};
+        raft_entries_add(&m.entries, &e, 1);
+        payload_drop(e.payload);
+    }
+    return m;
+}
+
+static uint64_t last_index(const struct rig *r)
+{
+    struct raft_status s;
+    raft_status(replica_raft(r->replica), &s);
+    return s.last_index;
+}
+
+/* Danger: a network that doubles a forwarded proposal, or a follower that sends
+ * it again, has it applied twice. */
+TEST(forward, a_leader_takes_a_proposal_once)
+{
+    struct rig r;
+    begin(&r);
+    rig_elect(&r);
+    rig_hear(&r, proposal(&r, 5, 2));
+    EXPECT_INT(last_index(&r), 3);
+    rig_hear(&r, proposal(&r, 5, 2));
+    EXPECT_INT(last_index(&r), 3);
+    rig_hear(&r, proposal(&r, 4, 4)); /* of which two are new */
+    EXPECT_INT(last_index(&r), 5);
+    rig_settle(&r);
+    rig_hear(&r, proposal(&r, 7, 1)); /* also when it is long done */
+    EXPECT_INT(last_index(&r), 5);
+    rig_end(&r);
+}
+
+/* What was refused was not taken: the next copy is. */
+TEST(forward, a_leader_that_kept_its_place_takes_what_it_refused)
+{
+    struct rig r;
+    struct rig_put own;
+    begin(&r);
+    rig_elect(&r);
+    raft_transfer_leader(r.replica->raft, 9);
+    const struct raft_message m = proposal(&r, 5, 1);
+    struct raft_message copy = m;
+    copy.to = 7;
+    EXPECT_INT(replica_take_proposals(r.replica, &copy), ST_NO_LEADER);
+    rig_put(&r, &own, "/own", "1"); /* nor its own: it waits */
+    rig_turn(&r);
+    EXPECT_INT(last_index(&r), 1);
+    while (raft_heir(r.replica->raft) != RAFT_NONE) {
+        rig_hear(&r, (struct raft_message){.type = RAFT_MSG_HEARTBEAT_RESPONSE,
+                                           .from = 8,
+                                           .term = 1});
+        rig_pass(&r, 1);
+    }
+    EXPECT_INT(last_index(&r), 2);
+    EXPECT_TEXT(rig_trace(&r), "");
+    rig_hear(&r, m);
+    EXPECT_INT(last_index(&r), 3);
+    rig_end(&r);
+}
+
+/* The format that the store has after a write, beside such members. */
+static unsigned format_after_write(struct rig *r, const char *key)
+{
+    struct rig_put p;
+    const uint64_t index = last_index(r);
+    rig_put(r, &p, key, "1");
+    rig_settle(r);
+    rig_hear(r, (struct raft_message){.type = RAFT_MSG_APPEND_RESPONSE,
+                                      .from = 8,
+                                      .term = raft_term(r->replica->raft),
+                                      .index = index + 1});
+    rig_settle(r);
+    EXPECT_INT(store_applied_index(r->replica->store), index + 1);
+    return store_format(r->replica->store);
+}
+
+TEST(forward, a_format_starts_once_every_member_supports_it)
+{
+    struct rig r;
+    begin(&r);
+    rig_elect(&r);
+    r.versions_behind = STORE_FORMAT_MAX; /* not connected */
+    EXPECT_INT(format_after_write(&r, "/a"), 1);
+    for (unsigned version = 1; version <= STORE_FORMAT_MAX; version++) {
+        r.versions_behind = STORE_FORMAT_MAX - version;
+        EXPECT_INT(format_after_write(&r, "/a"), version);
+    }
+    r.versions_behind = STORE_FORMAT_MAX;
+    EXPECT_INT(replica_format(r.replica), STORE_FORMAT_MAX);
+    rig_end(&r);
+}
+
+/* Danger: a command that an old member does not know stops it. */
+TEST(forward, what_an_old_member_does_not_know_is_not_used)
+{
+    struct rig r;
+    struct fault fault = {{0}};
+    begin(&r);
+    EXPECT_INT(replica_may_use(r.replica, 2, &fault), ST_OK);
+    r.old_leader = true;
+    EXPECT_INT(replica_may_use(r.replica, 1, &fault), ST_OK);
+    EXPECT_INT(replica_may_use(r.replica, 2, &fault), ST_OLD_MEMBER);
+    EXPECT(strstr(fault.text, "member 8 ") != NULL);
+    rig_end(&r);
+}

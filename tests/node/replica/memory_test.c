@@ -1,0 +1,190 @@
+/* Reads that wait for pages of the store's file, and everybody else. */
+
+#include "lib/base/must.h"
+#include "tests/node/rig.h"
+
+static bool lacks;
+static unsigned questions;
+
+static bool has(struct store_memory *m, const void *at, uint64_t offset,
+                size_t size)
+{
+    (void)m;
+    (void)at;
+    (void)offset;
+    (void)size;
+    questions++;
+    return !lacks;
+}
+
+static struct store_memory memory = {.has = has};
+
+/* /a is in the file. */
+static void begin(struct rig *r)
+{
+    struct rig_put a;
+    *r = (struct rig){.memory = &memory};
+    lacks = false;
+    questions = 0;
+    rig_start(r);
+    rig_settle(r);
+    rig_put(r, &a, "/a", "1");
+    rig_settle(r);
+    rig_flush(r);
+    (void)rig_trace(r);
+}
+
+static size_t waiting(const struct rig *r)
+{
+    return r->fetches.size / sizeof(uint64_t);
+}
+
+/* Danger: with a store larger than memory all clients wait for each other's
+ * reads from the disk. */
+TEST(memory, a_read_that_waits_for_the_disk_holds_nobody)
+{
+    struct rig r;
+    struct rig_get cold, hot;
+    struct rig_put b, c;
+    begin(&r);
+    lacks = true;
+    rig_get(&r, &cold, "/a", false);
+    rig_turn(&r);
+    EXPECT_INT(waiting(&r), 1);
+    EXPECT_TEXT(rig_trace(&r), "");
+    lacks = false;
+    rig_get(&r, &hot, "/a", false);
+    rig_put(&r, &b, "/b", "2");
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "get /a OK '1'\nput /b OK @3\n");
+    rig_put(&r, &c, "/a", "3");
+    rig_settle(&r);
+    rig_flush(&r); /* and the view is another one */
+    (void)rig_trace(&r);
+    (void)rig_fetched(&r);
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "get /a OK '3'\n"); /* as of when it is read */
+    EXPECT_INT(cold.range.call.header.revision, 4);
+    EXPECT_INT(waiting(&r), 0);
+    rig_end(&r);
+}
+
+TEST(memory, who_gives_up_or_waits_too_long_is_answered_once)
+{
+    struct rig r;
+    struct rig_get cancelled, late, last;
+    begin(&r);
+    lacks = true;
+    rig_get(&r, &cancelled, "/a", false);
+    rig_get(&r, &late, "/a", true);
+    rig_turn(&r);
+    EXPECT_INT(waiting(&r), 2);
+    kv_cancel(r.kv, &cancelled.range.call);
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "get /a CANCELED ''\n");
+    r.clock.now_ns += 5001 * INT64_C(1000000);
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "get /a TIMEOUT ''\n");
+    rig_get(&r, &last, "/a", false);
+    rig_turn(&r);
+    (void)rig_fetched(&r);
+    (void)rig_fetched(&r);
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "");
+    replica_stop(r.replica);
+    EXPECT_TEXT(rig_trace(&r), "get /a STOPPED ''\n");
+    (void)rig_fetched(&r);
+    EXPECT_INT(cancelled.calls + late.calls + last.calls, 3);
+    rig_end(&r);
+}
+
+/* Danger: pages that go as fast as they come keep a read for ever. */
+TEST(memory, what_memory_cannot_hold_is_read_all_the_same)
+{
+    struct rig r;
+    struct rig_get g;
+    unsigned rounds = 0;
+    begin(&r);
+    lacks = true;
+    rig_get(&r, &g, "/a", false);
+    rig_turn(&r);
+    while (g.calls == 0) {
+        EXPECT(++rounds < 100);
+        (void)rig_fetched(&r);
+        rig_turn(&r);
+    }
+    EXPECT_TEXT(rig_trace(&r), "get /a OK '1'\n");
+    EXPECT(rounds > 3);
+    rig_end(&r);
+}
+
+/* Danger: whoever writes to what is on the disk alone holds all others when it
+ * is applied, one after the other. */
+TEST(memory, what_a_write_will_need_is_fetched_while_the_log_is_written)
+{
+    struct rig r;
+    struct rig_put a, b;
+    begin(&r);
+    lacks = true;
+    rig_put(&r, &a, "/a", "2");
+    rig_put(&r, &b, "/b", "3");
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), ""); /* it is not in the log yet */
+    EXPECT_INT(waiting(&r), 1);     /* for both */
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "put /a OK @3\nput /b OK @4\n");
+    EXPECT_INT(rig_fetched(&r), 0);
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "");
+    rig_end(&r);
+}
+
+/* Danger: each get costs system calls where nothing is ever missing. */
+TEST(memory, nobody_asks_where_there_is_no_need)
+{
+    struct rig r;
+    struct rig_get g;
+    begin(&r);
+    r.memory = NULL;
+    rig_get(&r, &g, "/a", false);
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "get /a OK '1'\n");
+    EXPECT_INT(questions, 0);
+    rig_end(&r);
+}
+
+/* Danger: what a leader presumed is answered by who leads no more. */
+TEST(memory, what_was_presumed_is_judged_anew_when_the_pages_are_there)
+{
+    struct rig r = {.of_three = true, .memory = &memory};
+    struct rig_put a;
+    struct rig_get g;
+    lacks = false;
+    rig_start(&r);
+    rig_settle(&r);
+    rig_elect(&r);
+    rig_put(&r, &a, "/a", "1");
+    rig_settle(&r);
+    rig_hear(&r, (struct raft_message){.type = RAFT_MSG_APPEND_RESPONSE,
+                                       .from = 8,
+                                       .term = 1,
+                                       .index = 2});
+    rig_settle(&r);
+    rig_flush(&r);
+    EXPECT_TEXT(rig_trace(&r), "put /a OK @2\n");
+    lacks = true;
+    rig_get(&r, &g, "/a", false);
+    g.range.spec.may_presume = true;
+    rig_turn(&r);
+    EXPECT_INT(waiting(&r), 1);
+    lacks = false;
+    rig_hear(&r, (struct raft_message){
+                     .type = RAFT_MSG_HEARTBEAT, .from = 9, .term = 2});
+    rig_settle(&r);
+    (void)rig_sent(&r);
+    (void)rig_fetched(&r);
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "");
+    EXPECT_TEXT(rig_sent(&r), "to 9: MsgReadIndex index 0 commit 0\n");
+    rig_end(&r);
+}

@@ -1,0 +1,379 @@
+/* Who may answer reads, and who has to wait for them: the rules alone. */
+
+#include "node/replica/lease/read_lease.h"
+
+#include "lib/base/must.h"
+#include "tests/support/test.h"
+
+#define MS    INT64_C(1000000)
+#define LEASE (300 * MS)
+#define HOLD  READ_LEASE_HOLD_NS(LEASE)
+
+/* --- the reader --- */
+
+static struct read_lease_message granted(const struct read_lease_message *to,
+                                         uint64_t term, uint64_t index)
+{
+    return (struct read_lease_message){.word = READ_LEASE_GRANTED,
+                                       .life = to->life,
+                                       .number = to->number,
+                                       .term = term,
+                                       .index = index};
+}
+
+/* Has wanted to read, asked at `at`, and got it. */
+static struct read_lease_reader reader_with_lease(int64_t at)
+{
+    struct read_lease_reader r;
+    const struct read_lease_log log = {.term = 2, .applied = 9, .last = 9};
+    read_lease_reader_init(&r, LEASE, 77);
+    EXPECT(!read_lease_may_read(&r, &log, at));
+    const struct read_lease_message q = read_lease_say(&r, at);
+    EXPECT_INT(q.word, READ_LEASE_WANTED);
+    const struct read_lease_message a = granted(&q, 2, 7);
+    read_lease_granted(&r, &a);
+    return r;
+}
+
+TEST(read_lease, counts_from_the_question)
+{
+    const struct read_lease_log log = {.term = 2, .applied = 9, .last = 9};
+    struct read_lease_reader r = reader_with_lease(100);
+    EXPECT(read_lease_may_read(&r, &log, 100 + LEASE - 1));
+    EXPECT(!read_lease_may_read(&r, &log, 100 + LEASE));
+}
+
+/* Danger: what this member has acknowledged is committed and its writer
+ * answered, and a read here shows the state before it. */
+TEST(read_lease, does_not_show_what_may_be_over)
+{
+    struct read_lease_reader r = reader_with_lease(0);
+    static const struct read_lease_log good = {
+        .term = 2, .conf_index = 7, .applied = 9, .last = 9};
+    struct read_lease_log log = good;
+    EXPECT(read_lease_may_read(&r, &log, 1));
+    log.last = 10; /* acknowledged, or about to be */
+    EXPECT(!read_lease_may_read(&r, &log, 1));
+    log = good;
+    log.term = 3; /* another leader may commit without it */
+    EXPECT(!read_lease_may_read(&r, &log, 1));
+    log = good;
+    log.conf_index = 8; /* its leader did not know the members of now */
+    EXPECT(!read_lease_may_read(&r, &log, 1));
+    log = (struct read_lease_log){.term = 2, .applied = 6, .last = 6};
+    EXPECT(!read_lease_may_read(&r, &log, 1)); /* committed before the lease */
+}
+
+TEST(read_lease, is_asked_for_while_there_are_reads)
+{
+    const struct read_lease_log log = {.term = 2, .applied = 9, .last = 9};
+    struct read_lease_reader r;
+    read_lease_reader_init(&r, LEASE, 77);
+    EXPECT_INT(read_lease_say(&r, 0).word, READ_LEASE_IDLE);
+    r = reader_with_lease(0);
+    EXPECT_INT(read_lease_say(&r, 1).word, READ_LEASE_WANTED);
+    EXPECT_INT(read_lease_say(&r, 2).word, READ_LEASE_WANTED);
+    EXPECT_INT(read_lease_say(&r, 3).word, READ_LEASE_IDLE);
+    EXPECT(!read_lease_may_read(&r, &log, 4)); /* the leader counts on that */
+}
+
+/* Danger: what was given back is used again, for an answer comes late. */
+TEST(read_lease, is_not_taken_for_an_old_question)
+{
+    const struct read_lease_log log = {.term = 2, .applied = 9, .last = 9};
+    struct read_lease_reader r = reader_with_lease(0);
+    const struct read_lease_message q = read_lease_say(&r, 1);
+    struct read_lease_message a = granted(&q, 2, 7);
+    EXPECT_INT(read_lease_give_back(&r, false).number, q.number + 1);
+    read_lease_granted(&r, &a);
+    EXPECT(!read_lease_may_read(&r, &log, 2));
+    a = granted(&q, 2, 7);
+    a.number++; /* the last word was no question */
+    read_lease_granted(&r, &a);
+    EXPECT(!read_lease_may_read(&r, &log, 2));
+    const struct read_lease_message again = read_lease_say(&r, 3);
+    a = granted(&again, 2, 7);
+    a.life--; /* before a restart */
+    read_lease_granted(&r, &a);
+    EXPECT(!read_lease_may_read(&r, &log, 4));
+}
+
+/* --- the grantor: member 1, with 2 and 3 --- */
+
+struct lead {
+    struct read_lease_grantor g;
+    struct read_lease_voter voters[3];
+    struct read_lease_view v;
+};
+
+static void begin(struct lead *l, uint64_t term)
+{
+    *l = (struct lead){.voters = {{.id = 2}, {.id = 3}, {.id = 4}}};
+    l->v = (struct read_lease_view){.term = term,
+                                    .applied = 9,
+                                    .last = 9,
+                                    .voters = l->voters,
+                                    .voters_count = 2,
+                                    .settled = true};
+    read_lease_grantor_init(&l->g, LEASE);
+}
+
+static void forget(struct lead *l)
+{
+    l->g.say_count = 0;
+    l->g.wants_round = l->g.required_changed = false;
+}
+
+/* Leads, and both others have acknowledged its first entry. */
+static void settle(struct lead *l)
+{
+    begin(l, 5);
+    l->voters[0].match = l->voters[1].match = 9;
+    read_lease_lead(&l->g, &l->v, 0);
+    EXPECT(l->g.required_changed);
+    EXPECT_INT(l->g.required_count, 0);
+    forget(l);
+}
+
+static void hear(struct lead *l, uint64_t member, enum read_lease_word word,
+                 uint64_t number, int64_t at)
+{
+    const struct read_lease_message m = {
+        .word = word, .member = member, .life = 70 + member, .number = number};
+    read_lease_heard(&l->g, &m, at);
+    read_lease_lead(&l->g, &l->v, at);
+}
+
+static void confirm(struct lead *l, int64_t at)
+{
+    EXPECT(l->g.wants_round);
+    l->g.wants_round = false;
+    read_lease_confirmed(&l->g, l->g.round, l->v.applied);
+    read_lease_lead(&l->g, &l->v, at);
+}
+
+static void expect_required(const struct lead *l, size_t count, uint64_t first)
+{
+    EXPECT_INT(l->g.required_count, count);
+    EXPECT(count == 0 || l->g.required[0] == first);
+}
+
+TEST(read_lease, commits_wait_for_who_asked_before_it_is_granted)
+{
+    struct lead l;
+    settle(&l);
+    hear(&l, 3, READ_LEASE_IDLE, 1, 10);
+    EXPECT(!l.g.wants_round && !l.g.required_changed);
+    hear(&l, 2, READ_LEASE_WANTED, 4, 20);
+    EXPECT(l.g.required_changed);
+    expect_required(&l, 1, 2);
+    EXPECT_INT(l.g.say_count, 0);
+    confirm(&l, 30);
+    EXPECT_INT(l.g.say_count, 1);
+    EXPECT_INT(l.g.say[0].word, READ_LEASE_GRANTED);
+    EXPECT_INT(l.g.say[0].member, 2);
+    EXPECT_INT(l.g.say[0].number, 4);
+    EXPECT_INT(l.g.say[0].term, 5);
+    EXPECT_INT(l.g.say[0].index, 9);
+    read_lease_lead(&l.g, &l.v, 20 + HOLD - 1);
+    expect_required(&l, 1, 2);
+    read_lease_lead(&l.g, &l.v, 20 + HOLD);
+    expect_required(&l, 0, 0);
+}
+
+/* What came during a round waits for the next, which began after it. */
+TEST(read_lease, a_confirmation_is_for_what_was_asked_before_it)
+{
+    struct lead l;
+    settle(&l);
+    hear(&l, 2, READ_LEASE_WANTED, 1, 10);
+    EXPECT(l.g.wants_round);
+    const uint64_t first = l.g.round;
+    forget(&l);
+    hear(&l, 3, READ_LEASE_WANTED, 1, 20);
+    EXPECT(!l.g.wants_round);
+    l.v.applied = 8; /* its members may not be the last ones yet */
+    read_lease_confirmed(&l.g, first, 9);
+    read_lease_lead(&l.g, &l.v, 30);
+    EXPECT_INT(l.g.say_count, 0);
+    l.v.applied = 9;
+    read_lease_lead(&l.g, &l.v, 40);
+    EXPECT_INT(l.g.say_count, 1);
+    EXPECT_INT(l.g.say[0].member, 2);
+    EXPECT(l.g.wants_round);
+    forget(&l);
+    read_lease_confirmed(&l.g, first, 9); /* once more */
+    read_lease_lead(&l.g, &l.v, 50);
+    EXPECT_INT(l.g.say_count, 0);
+}
+
+/* Danger: a member that knows nothing of leases, or was started without them,
+ * leads next, and does not wait. */
+TEST(read_lease, none_unless_all_voters_take_part)
+{
+    struct lead l;
+    settle(&l);
+    hear(&l, 2, READ_LEASE_WANTED, 1, 10);
+    confirm(&l, 20); /* nothing was heard of 3 */
+    EXPECT_INT(l.g.say_count, 0);
+    hear(&l, 3, READ_LEASE_IDLE, 1, 30);
+    hear(&l, 2, READ_LEASE_WANTED, 2, 30 + LEASE);
+    confirm(&l, 30 + LEASE); /* too long ago */
+    EXPECT_INT(l.g.say_count, 0);
+    hear(&l, 3, READ_LEASE_IDLE, 2, 40 + LEASE);
+    hear(&l, 2, READ_LEASE_WANTED, 3, 40 + LEASE);
+    confirm(&l, 50 + LEASE);
+    EXPECT_INT(l.g.say_count, 1);
+    forget(&l);
+    hear(&l, 3, READ_LEASE_LEFT, 3, 60 + LEASE);
+    hear(&l, 2, READ_LEASE_WANTED, 4, 60 + LEASE);
+    confirm(&l, 70 + LEASE);
+    EXPECT_INT(l.g.say_count, 0);
+    l.v.voters_count = 3; /* 4 is new */
+    hear(&l, 3, READ_LEASE_IDLE, 4, 80 + LEASE);
+    hear(&l, 2, READ_LEASE_WANTED, 5, 80 + LEASE);
+    confirm(&l, 90 + LEASE);
+    EXPECT_INT(l.g.say_count, 0);
+}
+
+TEST(read_lease, who_gives_it_back_is_waited_for_no_longer)
+{
+    struct lead l;
+    settle(&l);
+    hear(&l, 2, READ_LEASE_WANTED, 5, 10);
+    hear(&l, 2, READ_LEASE_IDLE, 4, 20); /* late: said before the question */
+    expect_required(&l, 1, 2);
+    const struct read_lease_message other = {
+        .word = READ_LEASE_LEFT, .member = 2, .life = 1, .number = 99};
+    read_lease_heard(&l.g, &other, 25); /* in another life */
+    read_lease_lead(&l.g, &l.v, 25);
+    expect_required(&l, 1, 2);
+    hear(&l, 2, READ_LEASE_IDLE, 6, 30);
+    expect_required(&l, 0, 0);
+    hear(&l, 2, READ_LEASE_WANTED, 7, 40);
+    expect_required(&l, 1, 2);
+    l.v.voters = &l.voters[1]; /* removed: it has acknowledged that */
+    l.v.voters_count = 1;
+    read_lease_lead(&l.g, &l.v, 50);
+    expect_required(&l, 0, 0);
+}
+
+/* Danger: a lease outlives its leader, and the next one commits without its
+ * reader. */
+TEST(read_lease, a_new_leader_waits_for_those_of_earlier_ones)
+{
+    struct lead l;
+    begin(&l, 5);
+    read_lease_lead(&l.g, &l.v, 10);
+    EXPECT(l.g.required_changed);
+    expect_required(&l, 2, 2);
+    const struct read_lease_message nobody = {
+        .word = READ_LEASE_IDLE, .member = 2, .number = 9};
+    read_lease_heard(&l.g, &nobody, 15);
+    read_lease_lead(&l.g, &l.v, 15);
+    expect_required(&l, 2, 2);
+    l.voters[0].match = 1; /* has left all earlier terms */
+    read_lease_lead(&l.g, &l.v, 20);
+    expect_required(&l, 1, 3);
+    read_lease_lead(&l.g, &l.v, 10 + HOLD - 1);
+    expect_required(&l, 1, 3);
+    read_lease_lead(&l.g, &l.v, 10 + HOLD);
+    expect_required(&l, 0, 0);
+}
+
+/* Danger: one that leads no more, and has not heard of it, shows what is over.
+ */
+TEST(read_lease, a_leader_reads_by_one_of_its_own)
+{
+    struct lead l;
+    struct read_lease_log log = {.term = 5, .applied = 9, .last = 9};
+    settle(&l);
+    hear(&l, 2, READ_LEASE_IDLE, 1, 1);
+    hear(&l, 3, READ_LEASE_IDLE, 1, 1);
+    read_lease_lead_tick(&l.g, &l.v, 2);
+    read_lease_lead(&l.g, &l.v, 2);
+    EXPECT(!l.g.wants_round); /* nobody reads */
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 3));
+    read_lease_lead_tick(&l.g, &l.v, 10);
+    read_lease_lead(&l.g, &l.v, 10);
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 20));
+    confirm(&l, 30);
+    EXPECT(read_lease_may_read_leading(&l.g, &log, 10 + LEASE - 1));
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 10 + LEASE));
+    log.last = 10; /* committed, and not applied */
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 40));
+    log.applied = log.conf_index = 10; /* a change of the members */
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 40));
+    log.conf_index = 9;
+    EXPECT(read_lease_may_read_leading(&l.g, &log, 40));
+    log.term = 6;
+    EXPECT(!read_lease_may_read_leading(&l.g, &log, 40));
+}
+
+/* A member that was added may have a lease, and be none of those that this
+ * leader knows. */
+TEST(read_lease, a_new_leader_that_may_not_know_all_waits_for_time)
+{
+    struct lead l;
+    begin(&l, 5);
+    l.v.settled = false;
+    l.voters[0].match = l.voters[1].match = 9;
+    read_lease_lead(&l.g, &l.v, 10);
+    expect_required(&l, 1, RAFT_NONE);
+    l.v.settled = true;
+    read_lease_lead(&l.g, &l.v, 10 + HOLD - 1);
+    expect_required(&l, 1, RAFT_NONE);
+    read_lease_lead(&l.g, &l.v, 10 + HOLD);
+    expect_required(&l, 0, 0);
+}
+
+/* A slow disk of one shall not make all writes slow. */
+TEST(read_lease, who_keeps_commits_waiting_has_to_give_it_back)
+{
+    struct lead l;
+    settle(&l);
+    hear(&l, 2, READ_LEASE_WANTED, 1, 10);
+    l.v.committed = 9;
+    l.v.last = l.v.quorum = 12;
+    l.voters[1].match = 12;
+    read_lease_lead(&l.g, &l.v, 20);
+    l.v.last = l.v.quorum = 15; /* more comes, and it has some of that */
+    l.v.committed = l.voters[0].match = 11;
+    read_lease_lead(&l.g, &l.v, 20 + LEASE / 12);
+    EXPECT_INT(l.g.say_count, 0); /* it has had no time */
+    read_lease_lead_tick(&l.g, &l.v, 21 + LEASE / 12);
+    EXPECT_INT(l.g.say_count, 1);
+    EXPECT_INT(l.g.say[0].word, READ_LEASE_ENDED);
+    EXPECT_INT(l.g.say[0].life, 72);
+    hear(&l, 2, READ_LEASE_IDLE, 2, 40 + LEASE / 12);
+    expect_required(&l, 0, 0);
+    l.v.committed = l.voters[0].match = 15;
+    hear(&l, 2, READ_LEASE_WANTED, 3, 50 + LEASE / 12); /* not so soon */
+    EXPECT_INT(l.g.waits.sum_ns, 30 + LEASE / 12);
+    expect_required(&l, 0, 0);
+    hear(&l, 2, READ_LEASE_WANTED, 4, 50 + 20 * LEASE);
+    expect_required(&l, 1, 2);
+}
+
+TEST(read_lease, a_leader_that_stops_ends_them)
+{
+    struct lead l;
+    begin(&l, 5);
+    read_lease_lead(&l.g, &l.v, 10);
+    read_lease_end_all(&l.g);
+    EXPECT_INT(l.g.say_count, 0); /* it has granted none */
+    settle(&l);
+    hear(&l, 2, READ_LEASE_WANTED, 1, 10);
+    read_lease_end_all(&l.g);
+    EXPECT_INT(l.g.say_count, 1);
+    EXPECT_INT(l.g.say[0].word, READ_LEASE_ENDED);
+}
+
+/* In true time a reader ends before its grantor, and before a leader that was
+ * elected after its question, stop waiting. */
+TEST(read_lease, ends_for_its_reader_first_on_any_clocks_of_the_bound)
+{
+    for (int percent = 100; percent < 110; percent++) { /* as fast as its */
+        EXPECT(HOLD * 100 / percent > LEASE);
+    }
+}

@@ -1,0 +1,260 @@
+/* What is written is read back, in bounded memory; what is damaged is told.
+ * (That bbolt itself reads it: tests/real/etcd_files_test.py.) */
+
+#include <stdlib.h>
+
+#include "lib/base/must.h"
+#include "lib/base/prng.h"
+#include "store/etcd/bolt/format.h"
+#include "store/etcd/bolt/read.h"
+#include "store/etcd/bolt/write.h"
+#include "tests/support/test.h"
+
+static enum status read_buf(void *arg, uint64_t at, uint8_t *to, size_t size,
+                            struct fault *reterr)
+{
+    const struct buf *file = arg;
+    (void)reterr;
+    EXPECT(at + size <= file->size);
+    memcpy(to, file->data + at, size);
+    return ST_OK;
+}
+
+static struct bolt_source source_of(struct buf *file)
+{
+    return (struct bolt_source){
+        .read = read_buf, .arg = file, .size = file->size};
+}
+
+static size_t key_of(uint64_t i, uint8_t *to)
+{
+    put_u64_be(to, i);
+    memset(to + 8, 'k', 16);
+    return 8 + (size_t)i % 10;
+}
+
+static size_t value_size(uint64_t i, size_t large)
+{
+    return i % 1000 == 7 ? large : (size_t)(i * 7 % 300);
+}
+
+/* A small bucket, one whose page is its own, and two large ones that grow in
+ * turn; planned for a few rows more than come. */
+static void make(uint64_t rows, size_t large, struct buf *to)
+{
+    static uint8_t value[100000];
+    uint8_t key[32];
+    const struct bolt_row small[] = {{bytes_of("a"), bytes_of("1")},
+                                     {bytes_of("b"), bytes_of("")}};
+    const struct bolt_row page[] = {{bytes_of("p"), {value, 5000}}};
+    struct bolt_plan plans[] = {
+        {.name = "even", .rows_max = 3, .bytes_max = 100, .key_max = 24},
+        {.name = "nothing"},
+        {.name = "odd", .rows_max = 3, .bytes_max = 100, .key_max = 24},
+        {.name = "page", .rows = page, .rows_count = 1},
+        {.name = "small", .rows = small, .rows_count = 2}};
+    for (uint64_t i = 0; i < rows; i++) {
+        struct bolt_plan *p = &plans[i % 2 * 2];
+        p->rows_max++;
+        p->bytes_max += key_of(i, key) + value_size(i, large);
+    }
+    struct bolt_writer *w = bolt_writer_new(plans, count_of(plans), to);
+    for (uint64_t i = 0; i < rows; i++) {
+        const struct bytes k = {key, key_of(i, key)};
+        EXPECT(bolt_writer_put(
+            w, i % 2 * 2, k, (struct bytes){value, value_size(i, large)}, to));
+    }
+    for (bool done = false; !done;) {
+        EXPECT(bolt_writer_end(w, to, &done));
+    }
+    EXPECT_INT(to->size, bolt_writer_size(w));
+    bolt_writer_free(w);
+}
+
+/* Reads a bucket to its end; how many rows it has. */
+static enum status count(const struct bolt_file *f, const char *name,
+                         uint64_t *ret, struct fault *reterr)
+{
+    struct bolt_bucket bucket;
+    struct bolt_cursor c = {0};
+    struct bolt_item row;
+    bool found;
+    *ret = 0;
+    enum status st = bolt_find(f, bytes_of(name), &found, &bucket, reterr);
+    if (st == ST_OK) {
+        st = bolt_cursor_begin(&c, f, &bucket, reterr);
+    }
+    while (st == ST_OK && found) {
+        st = bolt_cursor_next(&c, &found, &row, reterr);
+        *ret += st == ST_OK && found;
+    }
+    bolt_cursor_end(&c);
+    bolt_bucket_fini(&bucket);
+    return st;
+}
+
+static uint64_t rows_of(struct buf *file, const char *name)
+{
+    struct bolt_file f;
+    struct fault fault;
+    uint64_t rows;
+    const struct bolt_source source = source_of(file);
+    EXPECT_INT(bolt_open(&f, &source, &fault), ST_OK);
+    EXPECT_INT(count(&f, name, &rows, &fault), ST_OK);
+    return rows;
+}
+
+static void check(uint64_t rows, size_t large)
+{
+    struct buf file = {0};
+    struct bolt_file f;
+    struct bolt_bucket bucket;
+    struct bolt_cursor c;
+    struct bolt_item row;
+    struct fault fault;
+    bool found;
+    make(rows, large, &file);
+    const struct bolt_source source = source_of(&file);
+    EXPECT_INT(bolt_open(&f, &source, &fault), ST_OK);
+    EXPECT_INT(rows_of(&file, "small"), 2);
+    EXPECT_INT(rows_of(&file, "page"), 1);
+    EXPECT_INT(rows_of(&file, "nothing"), 0);
+    EXPECT_INT(rows_of(&file, "unheard of"), 0);
+    for (uint64_t first = 0; first < 2; first++) {
+        EXPECT_INT(bolt_find(&f, bytes_of(first == 0 ? "even" : "odd"), &found,
+                             &bucket, &fault),
+                   ST_OK);
+        EXPECT(found);
+        EXPECT_INT(bolt_cursor_begin(&c, &f, &bucket, &fault), ST_OK);
+        for (uint64_t i = first; i < rows; i += 2) {
+            uint8_t key[32];
+            EXPECT_INT(bolt_cursor_next(&c, &found, &row, &fault), ST_OK);
+            EXPECT(found && !row.is_bucket);
+            EXPECT_BYTES(row.key, ((struct bytes){key, key_of(i, key)}));
+            EXPECT_INT(row.value.size, value_size(i, large));
+        }
+        EXPECT_INT(bolt_cursor_next(&c, &found, &row, &fault), ST_OK);
+        EXPECT(!found);
+        bolt_cursor_end(&c);
+        bolt_bucket_fini(&bucket);
+    }
+    buf_fini(&file);
+}
+
+/* From no row to several levels of pages, with values larger than any page. */
+TEST(bolt, what_is_written_is_read)
+{
+    static const uint64_t sizes[] = {0, 1, 2, 3, 40, 1000, 30000, 100000};
+    for (size_t i = 0; i < count_of(sizes); i++) {
+        check(sizes[i], 10);
+        check(sizes[i], 90000);
+    }
+}
+
+/* More than was planned would lie where the roots are to be. */
+TEST(bolt, more_than_was_planned_is_refused)
+{
+    struct buf file = {0};
+    const struct bolt_plan plan = {
+        .name = "b", .rows_max = 2, .bytes_max = 6, .key_max = 2};
+    struct bolt_writer *w = bolt_writer_new(&plan, 1, &file);
+    EXPECT(!bolt_writer_put(w, 0, bytes_of("key"), bytes_of(""), &file));
+    EXPECT(!bolt_writer_put(w, 0, bytes_of("k"), bytes_of("123456"), &file));
+    EXPECT(bolt_writer_put(w, 0, bytes_of("a"), bytes_of("1"), &file));
+    EXPECT(bolt_writer_put(w, 0, bytes_of("b"), bytes_of("1"), &file));
+    EXPECT(!bolt_writer_put(w, 0, bytes_of("c"), bytes_of("1"), &file));
+    bolt_writer_free(w);
+    buf_fini(&file);
+}
+
+/* Either of the two meta pages leads to everything; without both there is
+ * nothing. */
+TEST(bolt, one_good_meta_page_is_enough)
+{
+    struct buf file = {0};
+    struct bolt_file f;
+    struct fault fault;
+    make(100, 10, &file);
+    const struct bolt_source source = source_of(&file);
+    for (size_t i = 0; i < 2; i++) {
+        uint8_t *byte = file.data + i * 4096 + 40;
+        *byte ^= 1;
+        EXPECT_INT(rows_of(&file, "even"), 50);
+        *byte ^= 1;
+    }
+    file.data[40] ^= 1;
+    file.data[4096 + 40] ^= 1;
+    EXPECT_INT(bolt_open(&f, &source, &fault), ST_CORRUPT);
+    buf_fini(&file);
+}
+
+struct counted {
+    struct buf file;
+    uint64_t bytes; /* that were read */
+};
+
+static enum status read_and_count(void *arg, uint64_t at, uint8_t *to,
+                                  size_t size, struct fault *reterr)
+{
+    struct counted *c = arg;
+    c->bytes += size;
+    return read_buf(&c->file, at, to, size, reterr);
+}
+
+/* A page that is as large as the file, and has no keys that could be out of
+ * order, in a hundred places. */
+TEST(bolt, no_more_is_read_than_there_is)
+{
+    struct counted c = {0};
+    struct bolt_file f;
+    struct fault fault;
+    uint64_t rows;
+    make(2000, 5000, &c.file);
+    const struct bolt_source source = {
+        .read = read_and_count, .arg = &c, .size = c.file.size};
+    uint8_t *branch = c.file.data + (size_t)2 * 4096;
+    uint8_t *leaf = branch + 4096;
+    memset(branch + 8, 0, 2 * 4096 - 8);
+    branch[8] = BOLT_BRANCH;
+    branch[10] = 100;
+    for (size_t i = 0; i < 100; i++) {
+        put_u64(branch + BOLT_HEAD_SIZE + i * BOLT_ELEMENT_SIZE + 8, 3);
+    }
+    put_u64(leaf, 3);
+    leaf[8] = BOLT_LEAF;
+    put_u32(leaf + 12, (uint32_t)(c.file.size / 4096 - 4));
+    EXPECT_INT(bolt_open(&f, &source, &fault), ST_OK);
+    EXPECT_INT(count(&f, "even", &rows, &fault), ST_CORRUPT);
+    EXPECT(c.bytes < 2 * c.file.size);
+    buf_fini(&c.file);
+}
+
+/* Whatever a byte becomes: rows, or word that it is damaged. */
+TEST(bolt, damage_is_told_and_never_followed)
+{
+    struct buf file = {0};
+    struct prng p;
+    size_t told = 0;
+    prng_init(&p, test_seed());
+    make(2000, 5000, &file);
+    const struct bolt_source source = source_of(&file);
+    for (int i = 0; i < 3000; i++) {
+        struct bolt_file f;
+        struct fault fault;
+        uint64_t rows;
+        /* Heads of pages and elements, mostly. */
+        const size_t page = prng_below(&p, file.size / 4096) * 4096;
+        uint8_t *byte = file.data + page + prng_below(&p, i % 2 ? 64 : 4096);
+        const uint8_t before = *byte;
+        *byte = (uint8_t)prng_below(&p, 256);
+        enum status st = bolt_open(&f, &source, &fault);
+        if (st == ST_OK) {
+            st = count(&f, "even", &rows, &fault);
+        }
+        EXPECT(st == ST_OK || st == ST_CORRUPT);
+        told += st != ST_OK;
+        *byte = before;
+    }
+    EXPECT(told > 100);
+    buf_fini(&file);
+}
