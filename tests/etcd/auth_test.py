@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Users, roles and tokens: keelfs beside stock etcd, by random requests and as
 operators type them.
-Revoked tokens (D42) and hashedPassword (D43) are tested in ../real/users_test.py.
+Revoked tokens (D42) and hashedPassword (D43) are tested in ../real/ops/users_test.py.
 
     KEELFS=build/cmd/keelfs SEED=7 tests/etcd/auth_test.py [NAME...]"""
 

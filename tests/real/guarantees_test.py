@@ -2,6 +2,7 @@
 """Every promise of docs/GUARANTEES.md has a test that `./dev test` runs, and tests/guarantees.txt,
 which names them, has no other promises."""
 
+import glob
 import importlib
 import json
 import os
@@ -20,11 +21,10 @@ TABLE = os.path.join(ROOT, "tests", "guarantees.txt")
 def tests_here():
     """name of the file -> name of the test -> the test"""
     found = {}
-    for file in sorted(os.listdir(HERE)):
-        if not file.endswith("_test.py") or file == os.path.basename(__file__):
-            continue
+    for path in sorted(glob.glob(os.path.join(HERE, "*", "*_test.py"))):
+        folder, file = os.path.split(path)
         tap.TESTS.clear()
-        sys.path.insert(0, HERE)  # before what others have put there: they have an etcdctl_test too
+        sys.path.insert(0, folder)  # before what others have put there: they have an etcdctl_test too
         sys.modules.pop(file[:-3], None)  # another test file may have imported it
         importlib.import_module(file[:-3])
         found[file[:-len("_test.py")]] = {t.name: t for t in tap.TESTS}
@@ -59,7 +59,8 @@ def scripts_of_the_test_command(build):
 def runs_by_default(test, found, scripts):
     file, colon, name = test.partition(": ")
     if colon:
-        return not found[file][name].soak and os.path.realpath(os.path.join(HERE, file + "_test.py")) in scripts
+        path, = glob.glob(os.path.join(HERE, "*", file + "_test.py"))
+        return not found[file][name].soak and os.path.realpath(path) in scripts
     return file.endswith(".c") or os.path.realpath(os.path.join(ROOT, file)) in scripts
 
 

@@ -1,6 +1,6 @@
 # Real processes, real mounts, real disks.  Each file skips with a printed
 # reason where /dev/fuse, a tool or the rights are missing, and runs by itself
-# too: KEELFS=build/cmd/keelfs tests/real/session_test.py [--list] [NAME...]
+# too: KEELFS=build/cmd/keelfs tests/real/fs/session_test.py [--list] [NAME...]
 python3 = find_program('python3', version: '>=3.9')
 
 real_env = environment({
@@ -9,71 +9,71 @@ real_env = environment({
 })
 real_needs = is_variable('keelfs_exe') ? [keelfs_exe] : []
 
-# name: [seconds it may take, arguments]
+# folder/name: [seconds it may take, arguments]
 real_tests = {
-  'session': [120, []],
-  'mapping': [180, []],
-  'reading': [240, []],
-  'writing': [240, []],
-  'views': [240, []],
-  'views on two nodes': [400, ['--nodes']],
-  'fresh on two nodes': [240, ['--nodes']],
-  'names': [240, []],
-  'names on two nodes': [400, ['--nodes']],
-  'attributes': [180, []],
-  'given': [180, []],
-  'handover': [240, []],
-  'reload': [400, []],
-  'copies': [400, []],
-  'tools': [300, []],
-  'saves': [300, []],
-  'start': [180, []],
-  'events': [300, []],
-  'replay': [180, []],
-  'remote': [500, []],
-  'ctl': [900, []],
-  'hops': [120, []],
-  'loops': [60, []],
-  'crash': [240, []],
-  'past': [300, []],
-  'private': [200, []],
-  'power': [400, []],
-  'damage': [240, []],
-  'fsx': [450, []],
-  'hostile': [180, []],
-  'maint': [600, []],
-  'etcd_files': [400, []],
-  'cluster': [300, []],
-  'cluster_restart': [300, []],
-  'etcdctl': [300, []],
-  'large': [400, []],
-  'lease': [400, []],
-  'read_lease': [400, []],
-  'catch_up': [400, []],
-  'links': [240, []],
-  'lock': [500, []],
-  'lock_cluster': [500, []],
-  'members': [700, []],
-  'operations': [1250, []],
-  'space': [500, []],
-  'cold': [240, []],
-  'stuck': [180, []],
-  'ui': [600, []],
-  'txn': [240, []],
-  'control': [120, []],
-  'mounting': [400, []],
-  'users': [300, []],
-  'mount_users': [120, []],
-  'install': [1100, []], # builds the packages first
-  'compat': [300, []],
-  'container': [400, []],
-  'mixed': [1200, []], # builds the released commit first
+  'fs/session': [120, []],
+  'fs/mapping': [180, []],
+  'fs/reading': [240, []],
+  'fs/writing': [240, []],
+  'fs/views': [240, []],
+  'fs/views on two nodes': [400, ['--nodes']],
+  'fs/fresh on two nodes': [240, ['--nodes']],
+  'fs/names': [240, []],
+  'fs/names on two nodes': [400, ['--nodes']],
+  'fs/attributes': [180, []],
+  'fs/given': [180, []],
+  'fs/handover': [240, []],
+  'ops/reload': [400, []],
+  'fs/copies': [400, []],
+  'fs/tools': [300, []],
+  'fs/saves': [300, []],
+  'ops/start': [180, []],
+  'fs/events': [300, []],
+  'fs/replay': [180, []],
+  'fs/remote': [500, []],
+  'ops/ctl': [900, []],
+  'fs/hops': [120, []],
+  'fs/loops': [60, []],
+  'crash/crash': [240, []],
+  'fs/past': [300, []],
+  'fs/private': [200, []],
+  'crash/power': [400, []],
+  'crash/damage': [240, []],
+  'cluster/fsx': [450, []],
+  'ops/hostile': [180, []],
+  'ops/maint': [600, []],
+  'ops/etcd_files': [400, []],
+  'cluster/cluster': [300, []],
+  'cluster/cluster_restart': [300, []],
+  'ops/etcdctl': [300, []],
+  'fs/large': [400, []],
+  'fs/lease': [400, []],
+  'cluster/read_lease': [400, []],
+  'cluster/catch_up': [400, []],
+  'cluster/links': [240, []],
+  'fs/lock': [500, []],
+  'cluster/lock_cluster': [500, []],
+  'cluster/members': [700, []],
+  'ops/operations': [1250, []],
+  'ops/space': [500, []],
+  'ops/cold': [240, []],
+  'cluster/stuck': [180, []],
+  'ops/ui': [600, []],
+  'fs/txn': [240, []],
+  'fs/control': [120, []],
+  'fs/mounting': [400, []],
+  'ops/users': [300, []],
+  'fs/mount_users': [120, []],
+  'ops/install': [1100, []], # builds the packages first
+  'ops/compat': [300, []],
+  'fs/container': [400, []],
+  'cluster/mixed': [1200, []], # builds the released commit first
 }
 
 # The tree of another server, through `keelfs mount`; reading_test.py takes long there, and is run by hand.
 foreach name, seconds : {'writing': 300, 'names': 300, 'events': 400, 'saves': 400, 'txn': 240}
   foreach store : ['keelfs', 'etcd']
-    real_tests += {name + ' on ' + store: [seconds, ['--store', store]]}
+    real_tests += {'fs/' + name + ' on ' + store: [seconds, ['--store', store]]}
   endforeach
 endforeach
 
@@ -83,8 +83,9 @@ alone = ['cluster', 'hostile', 'large']
 soak = ['names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
   'events on etcd', 'writing on etcd']
 
-foreach name, how : real_tests
-  test('real ' + name, python3, args: [files(name.split(' ')[0] + '_test.py'), how[1]],
+foreach path, how : real_tests
+  name = path.split('/')[1]
+  test('real ' + name, python3, args: [files(path.split(' ')[0] + '_test.py'), how[1]],
     env: real_env, depends: real_needs, protocol: 'tap',
     suite: name in soak ? ['real', 'soak'] : 'real',
     timeout: how[0], is_parallel: name not in alone,
@@ -93,12 +94,12 @@ endforeach
 
 # Calls through the API: with Debian's own python, which has its gRPC.
 test('real crashpoint', find_program('/usr/bin/python3', 'python3'),
-  args: [files('crashpoint_test.py'), '--points', '1'], env: real_env,
+  args: [files('crash/crashpoint_test.py'), '--points', '1'], env: real_env,
   depends: real_needs, protocol: 'tap', suite: 'real', timeout: 600, priority: 600)
 
 # With certificates of Debian's own python.
 test('real tls', find_program('/usr/bin/python3', 'python3'),
-  args: [files('tls_test.py')], env: real_env, depends: real_needs,
+  args: [files('ops/tls_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 600, priority: 600)
 
 test('guarantees', python3, args: [files('guarantees_test.py'), meson.project_build_root()], env: real_env,

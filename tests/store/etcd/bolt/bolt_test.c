@@ -1,5 +1,5 @@
 /* What is written is read back, in bounded memory; what is damaged is told.
- * (That bbolt itself reads it: tests/real/etcd_files_test.py.) */
+ * (That bbolt itself reads it: tests/real/ops/etcd_files_test.py.) */
 
 #include <stdlib.h>
 

@@ -1,0 +1,160 @@
+#!/usr/bin/env python3
+"""Connections between members that are slow, late, or lose what is on them: each
+member is reached through a proxy of the test's."""
+
+import os
+import socket
+import threading
+import time
+
+import harness  # noqa: F401
+import calls
+import cluster
+import rig
+import tap
+from ports import free_ports
+from tap import expect, test
+
+ELECTION = cluster.ELECTION
+
+
+class Proxy:
+    """Accepts at once, and delivers when there is somebody: as container runtimes
+    and tunnels do.  What `spoil` says becomes of what goes to the member."""
+
+    def __init__(self, port: int, to: int) -> None:
+        self.to = to
+        self.passes = 1 << 30  # so many more connections; others wait for more
+        self.spoil = None
+        self.listener = socket.create_server(("127.0.0.1", port), backlog=64)
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self) -> None:
+        while True:
+            here, _ = self.listener.accept()
+            threading.Thread(target=self.carry, args=(here,), daemon=True).start()
+
+    def carry(self, here: socket.socket) -> None:
+        self.passes -= 1
+        while self.passes < 0:
+            time.sleep(0.01)
+        while True:
+            try:
+                there = socket.create_connection(("127.0.0.1", self.to))
+                break
+            except OSError:
+                time.sleep(0.02)
+        threading.Thread(target=self.pump, args=(there, here, False), daemon=True).start()
+        self.pump(here, there, True)
+
+    def pump(self, source: socket.socket, target: socket.socket, is_to_member: bool) -> None:
+        try:
+            while data := source.recv(1 << 16):
+                spoil = self.spoil
+                if is_to_member and spoil is not None:
+                    data = spoil(data)
+                target.sendall(data)
+        except OSError:
+            pass
+        for end in (source, target):
+            try:
+                end.shutdown(socket.SHUT_RDWR)
+            except OSError:
+                pass
+
+
+class Member(rig.Node):
+    """One that others find at its proxy."""
+
+    def __init__(self, base: str, number: int, ports: "list[int]", proxies: "list[int]") -> None:
+        self.name = "n%d" % number
+        everybody = ",".join("n%d=http://127.0.0.1:%d" % (n, port) for n, port in enumerate(proxies, 1))
+        super().__init__(base=os.path.join(base, self.name), mounts=("m",), mount_options=cluster.patient()[number], arguments=[
+            "--name", self.name, "--listen-client-urls", "", "--initial-cluster", everybody, "--initial-cluster-token", "test",
+            "--listen-peer-urls", "http://127.0.0.1:%d" % ports[number - 1],
+            "--initial-advertise-peer-urls", "http://127.0.0.1:%d" % proxies[number - 1]])
+        self.root = self.mounts[0]
+        self.is_stopped = False
+
+    def runs(self) -> bool:
+        return self.alive()
+
+
+class Group(cluster.Cluster):
+    def __init__(self, base: str) -> None:
+        ports = free_ports(6)
+        self.proxies = [Proxy(port, to) for port, to in zip(ports[3:], ports[:3])]
+        self.members = [Member(base, n, ports[:3], ports[3:]) for n in (1, 2, 3)]
+
+    def __enter__(self) -> "Group":
+        return self
+
+    def proxy_of(self, member: Member) -> Proxy:
+        return self.proxies[self.members.index(member)]
+
+
+def took(call, *arguments) -> float:
+    began = tap.clock()
+    call(*arguments)
+    return tap.clock() - began
+
+
+@test(limit=90)
+def members_that_start_together_do_not_wait_for_each_other(base):
+    """Each asks the others who it was; behind such a proxy none had an answer
+    before it listened itself."""
+    with Group(base) as g:
+        for what in "first", "later":
+            seconds = g.start()
+            tap.note("%s start: all ready after %.2f s" % (what, seconds))
+            tap.expect_timely(seconds < 4 * ELECTION * tap.SLOW, "the %s start took %.2f s" % (what, seconds))
+            for m in g.members:
+                m.kill()
+
+
+@test(limit=90)
+def a_write_waits_for_the_way_to_the_leader(base):
+    """A member that hears the leader, and whose own connections take their time."""
+    with Group(base) as g:
+        late = g.members[2]
+        g.start(g.members[:2])
+        for p in g.proxies[:2]:
+            p.passes = 1  # it asks whether it was here before
+        late.spawn()
+        time.sleep(2.5)
+        expect(not late.is_ready(), "it was ready before the others could hear its name")
+        for p in g.proxies[:2]:
+            p.passes = 1 << 30
+        late.wait_ready(10)
+        seconds = took(calls.put, late.root + "/first", b"1")
+        tap.expect_timely(seconds < 2 * ELECTION * tap.SLOW, "its first write took %.2f s" % seconds)
+
+
+@test(limit=120)
+def a_connection_that_lost_bytes_heals_with_what_was_on_it(base):
+    """The rest of a frame never comes; heartbeats do."""
+    with Group(base) as g:
+        g.start()
+        for to_leader, value in ((True, b"a" * 50000), (False, b"b" * 50000)):
+            leader, (follower, _) = g.followers()
+            victim = leader if to_leader else follower
+            lost = []
+
+            def spoil(data, lost=lost):
+                if len(data) > 8000 and not lost:
+                    lost.append(len(data) - 4000)
+                    return data[:4000]
+                return data
+            g.proxy_of(victim).spoil = spoil
+            seconds = took(calls.put, follower.root + "/large", value)
+            expect(lost, "nothing was lost")
+            tap.note("%d bytes to the %s were lost: %.2f s" % (
+                lost[0], "leader" if victim is leader else "follower", seconds))
+            tap.expect_timely(seconds < 3 * ELECTION * tap.SLOW, "the write took %.2f s" % seconds)
+            expect(calls.read(follower.root + "/large") == value, "the value is another")
+            g.agree()
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)

@@ -1,0 +1,356 @@
+#!/usr/bin/env python3
+"""Members of the previous release and of this one form one cluster, so that it
+can be upgraded member by member while it serves.
+
+release.py builds the releases from the history, once, into the build folder."""
+
+import contextlib
+import json
+import mmap
+import os
+import random
+import re
+import struct
+import subprocess
+import time
+
+import harness  # noqa: F401
+import calls
+import cluster
+import h2
+import release
+import rig
+import tap
+from handover import hand_over
+from ports import free_ports
+from tap import expect, expect_equal, test
+
+NEEDS = ("etcdctl", "flock")
+IN_PLACE = re.compile(r"the state of entry \d+ is in place")
+NEW = None  # as a member's binary: rig.keelfs()
+WRITES = 10  # of each writer, before and after an event
+FIRST_RELEASE = "needs a build of 0.1.0"
+
+
+def old_binary(version: str = release.PREVIOUS) -> str:
+    try:
+        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())), version)
+    except release.Unavailable as reason:
+        raise tap.Skip(str(reason))
+
+
+class Writer:
+    """A process that writes numbered files until it is told to stop."""
+
+    def __init__(self, root: str, folder: str) -> None:
+        self.folder = folder
+        self.shared = mmap.mmap(-1, 9)  # acknowledged writes; whether to stop
+        os.mkdir(os.path.join(root, folder))
+        self.pid = calls.in_child(self.run, root)
+
+    def count(self) -> int:
+        return struct.unpack_from("Q", self.shared)[0]
+
+    def run(self, root: str) -> None:
+        while not self.shared[8]:
+            number = self.count()
+            try:
+                calls.put("%s/%s/%d" % (root, self.folder, number), cluster.value_of(self.folder, number))
+                struct.pack_into("Q", self.shared, 0, number + 1)
+            except OSError as error:
+                if error.errno not in cluster.PASSING - cluster.GONE:  # 0.1.0 refuses writes during an election
+                    raise
+            time.sleep(0.02)  # every file is read again on each member
+
+    def wait_for_more(self) -> None:
+        goal = self.count() + WRITES
+
+        def reached() -> bool:
+            expect(os.waitpid(self.pid, os.WNOHANG)[0] == 0, "a write to %s failed (see stderr)" % self.folder)
+            return self.count() >= goal
+        tap.wait_until(reached, 120, "%d more writes to %s" % (WRITES, self.folder), pause=0.02)
+
+    def stop(self) -> cluster.Log:
+        self.shared[8] = 1
+        expect_equal(os.waitpid(self.pid, 0)[1], 0, "status of the writer of " + self.folder)
+        log = cluster.Log(self.folder)
+        log.acknowledged, log.tried = list(range(self.count())), self.count() + 1
+        return log
+
+
+class Mixed(cluster.Cluster):
+    def __init__(self, base: str, *binaries: str, arguments: tuple = ()) -> None:
+        super().__init__(base, options=cluster.PATIENT, arguments=arguments)
+        for m, binary, port in zip(self.members, binaries, free_ports(3)):
+            m.binary, m.port = binary, port
+            url = "http://127.0.0.1:%d" % port
+            m.arguments += ["--listen-client-urls", url, "--advertise-client-urls", url]
+        self.logs = []  # of all writers
+
+    def etcdctl(self, *words: str, at: list = ()) -> str:
+        ends = ",".join("127.0.0.1:%d" % m.port for m in at or self.members if m.runs())
+        done = subprocess.run(["etcdctl", "--endpoints", ends, "--dial-timeout=60s", "--command-timeout=60s", *words],
+                              capture_output=True, text=True, env={**os.environ, "ETCDCTL_API": "3"})
+        expect_equal(done.returncode, 0, "exit status of etcdctl %s (%s)" % (" ".join(words), done.stderr))
+        return done.stdout
+
+    def led_by(self, m: cluster.Member) -> None:
+        if self.leader(60) is not m:
+            self.etcdctl("move-leader", calls.attribute(m.root, "member_id"))
+            tap.wait_until(lambda: self.leader_now() is m, 60, "%s to lead" % m.name)
+
+    def state_hashes(self) -> list:
+        """Maintenance.Hash, which unlike HashKV covers times, inodes, attributes and directories."""
+        hashes = []
+        for m in filter(cluster.Member.runs, self.members):
+            link = h2.Connection(m.port).greet()
+            with contextlib.closing(link.socket):
+                answer = link.unary("/etcdserverpb.Maintenance/Hash", b"")[5:]
+            expect(answer[:1] == b"\x0a" and len(answer) > 2 + answer[1], "%s gave no hash: %r" % (m.name, answer))
+            hashes.append(answer[2 + answer[1]:])  # the field after the header
+        return hashes
+
+    def expect_same(self) -> None:
+        """Every member has the same keys, values, history and metadata."""
+        self.agree(60)
+        revision = calls.attribute(self.members[0].root, "revision")  # locks' leases may end meanwhile
+        hashes = {end["Endpoint"]: end["HashKV"]["hash"]
+                  for end in json.loads(self.etcdctl("endpoint", "hashkv", "--rev", revision, "-w", "json"))}
+        expect(len(hashes) == len(self.members) and len(set(hashes.values())) == 1,
+               "the members' states differ: %r" % hashes)
+        tap.wait_until(lambda: len(set(self.state_hashes())) == 1, 30, "one state hash on all members", pause=0.1)
+
+    def write(self, members: list, meanwhile=lambda: None) -> None:
+        """Through the mounts of these members, before, during and after an event."""
+        writers = [Writer(m.root, "step%d-%s" % (len(self.logs), m.name)) for m in members]
+        for event in (meanwhile, lambda: None):
+            for writer in writers:
+                writer.wait_for_more()
+            event()
+        self.logs.extend(writer.stop() for writer in writers)
+
+    def expect_kept(self) -> None:
+        """Every acknowledged write is on every member."""
+        for m in self.members:
+            cluster.expect_kept(m.root, self.logs)
+
+    def restart(self, m: cluster.Member, binary: str) -> None:
+        expect_equal(m.stop(60), 0, "exit status of " + m.name)
+        m.binary = binary
+        m.start(60)
+
+
+def touch_everything(root: str, folder: str) -> None:
+    """What a mount of today may ask of the others, whether they know it or not."""
+    top = os.path.join(root, folder)
+    os.mkdir(top)
+    for number, call in enumerate((
+            lambda path: os.chmod(path, 0o600), lambda path: os.chown(path, 1, 2), lambda path: os.utime(path, (1, 2)),
+            lambda path: os.setxattr(path, "user.note", b"x"), lambda path: os.symlink("there", path + "-link"),
+            lambda path: os.rename(path, path + "-moved"), os.unlink,
+            lambda path: os.setxattr(path, "user.keelfs.ttl", b"300"))):
+        path = os.path.join(top, str(number))
+        calls.put(path, b"1\n")
+        outcome = calls.errno_of(call, path)
+        expect(outcome in ("ok", "EPERM", "EOPNOTSUPP"), "call %d ended with %s" % (number, outcome))
+    subprocess.run(["flock", "-n", top + "/0", "true"], check=True)
+    os.rename(top, top + "-moved")
+
+
+def rename_keeps_time(root: str) -> bool:
+    """True in format 3, false in earlier formats."""
+    folder = "%s/dir%s" % (root, calls.attribute(root, "revision"))
+    os.mkdir(folder)
+    calls.put(folder + "/file", b"1\n")
+    before = os.stat(folder).st_mtime_ns
+    os.rename(folder, folder + "-moved")
+    return os.stat(folder + "-moved").st_mtime_ns == before
+
+
+def upgrade(base: str, old: str, has_format_2: bool) -> None:
+    with Mixed(base, old, old, old) as c:
+        leader, (first, second) = c.followers()
+        if has_format_2:
+            calls.put(leader.root + "/large", bytes(70000))  # format 2 is in use
+        c.write([leader, second], lambda: c.restart(first, NEW))
+        c.led_by(leader)
+        c.write(c.members)                     # the old release leads a new member
+        touch_everything(first.root, "one")
+        c.expect_same()
+        link = second.root + "/one-moved/4-link"
+        if has_format_2:
+            expect_equal(os.readlink(link), "there", "a link, on an old member")
+            os.unlink(link)
+        else:
+            expect_equal(calls.read(link), b"there", "a link, which 0.1.0 shows as a file")
+        calls.put(link, b"elsewhere")
+        c.led_by(first)
+        c.write(c.members)                     # and is led by it
+        touch_everything(first.root, "two")
+        c.expect_same()
+        c.write([leader, first], lambda: c.restart(second, NEW))
+        c.led_by(leader)
+        c.write(c.members)                     # the last old member leads the others
+        touch_everything(second.root, "three")
+        expect(not rename_keeps_time(second.root), "format 3 is used beside an old member")
+        c.expect_same()
+        c.write([first, second], lambda: c.restart(leader, NEW))
+        touch_everything(leader.root, "four")
+        tap.wait_until(lambda: rename_keeps_time(leader.root), 60, "format 3 after the last upgrade", pause=0.1)
+        c.expect_same()
+        expect(not os.path.islink(leader.root + "/one-moved/4-link"), "written to, it is a file")
+        expect_equal(calls.read(leader.root + "/one-moved/4-link"), b"elsewhere", "after the upgrade")
+        c.expect_kept()
+        c.stop()
+
+
+def go_back(base: str, old: str) -> None:
+    """With data that the new binary made and compacted, while one member was never upgraded."""
+    with Mixed(base, NEW, NEW, old) as c:
+        first, second, never = c.members
+        c.led_by(first)
+        touch_everything(first.root, "before")
+        expect_equal(never.stop(60), 0, "exit status")
+        expect(not rename_keeps_time(second.root), "a stopped member was taken to support format 3")
+        never.start(60)
+        for m in (first, second):
+            c.write(c.members)
+            c.etcdctl("compaction", calls.attribute(m.root, "revision"))
+            c.write(c.others(m), lambda m=m: c.restart(m, old))
+            c.expect_same()
+        c.expect_kept()
+        c.stop()
+
+
+def exchange_snapshots(base: str, old_release: str) -> None:
+    values = random.Random(tap.SEED)
+    with Mixed(base, old_release, old_release, NEW, arguments=("--snapshot-catchup-entries", "5")) as c:
+        old, _, new = c.members
+        for leader, late in ((old, new), (new, old)):
+            c.led_by(leader)
+            late.kill()
+            touch_everything(leader.root, "missed-by-" + late.name)
+            for number in range(20):
+                calls.put("%s/big%d" % (leader.root, number), values.randbytes(120000 + number))
+            link = h2.Connection(leader.port).greet()
+            for number in range(100):  # more entries than a leader keeps for a lagging member
+                expect(link.unary(h2.PUT, h2.bytes_field(1, b"/small%d" % number) + h2.bytes_field(2, b"1")), "a put")
+            link.socket.close()
+            c.state_hashes()  # flushes the stores, so that the logs are trimmed
+            calls.put(leader.root + "/last", b"1\n")
+            late.start(120)
+            tap.wait_until(lambda: IN_PLACE.search(late.output()), 60, "the snapshot's installation")
+            calls.put(late.root + "/after", b"1\n")
+            c.expect_same()
+        c.stop()
+
+
+@test(limit=600, needs=NEEDS)
+def a_cluster_is_upgraded_member_by_member_under_writes(base):
+    upgrade(base, old_binary(), has_format_2=True)
+
+
+@test(limit=600, needs=NEEDS)
+def a_cluster_goes_back_to_the_release_member_by_member(base):
+    go_back(base, old_binary())
+
+
+@test(limit=600, needs=NEEDS)
+def a_whole_state_is_taken_from_a_leader_of_the_other_release(base):
+    exchange_snapshots(base, old_binary())
+
+
+@test(limit=300, needs=NEEDS)
+def the_new_format_stays_and_the_previous_release_refuses_it(base):
+    old = old_binary()
+    with Mixed(base, NEW, NEW, NEW) as c:
+        leader, (first, second) = c.followers()
+        tap.wait_until(lambda: rename_keeps_time(leader.root), 60, "format 3", pause=0.1)
+        c.agree(60)
+        expect_equal(second.stop(60), 0, "exit status")
+        expect(rename_keeps_time(first.root), "format 3 ended when a member stopped")
+        moved = os.open(os.path.join(first.root, max(os.listdir(first.root)), "file"), os.O_RDONLY)
+        before = os.fstat(moved)
+        hand_over(first)
+        expect_equal(os.fstat(moved).st_mtime_ns, before.st_mtime_ns, "a moved file's time after a handover")
+        os.close(moved)
+        second.binary = old
+        second.spawn()
+        expect_equal(second.reap(60), 1, "exit status of the previous release")
+        expect("the store has format 3" in second.output(), "it said: " + second.output())
+        second.binary = NEW
+        second.start(60)
+        c.expect_same()
+        c.stop()
+
+
+@test(limit=300, needs=NEEDS)
+def mounts_are_handed_over_from_the_previous_release_and_back(base):
+    old, program = old_binary(), os.path.join(base, "keelfs")
+    os.symlink(old, program)
+    with Mixed(base, old, old, program) as c:
+        m = c.members[2]
+        touch_everything(m.root, "before")
+        with open(m.root + "/log", "ab", buffering=0) as log:
+            for binary in (rig.keelfs(), old):
+                log.write(b"line\n")
+                os.unlink(program)
+                os.symlink(binary, program)
+                hand_over(m)
+                expect(os.path.samefile("/proc/%d/exe" % m.pid, binary), "the mount is not served by " + binary)
+                expect(not rename_keeps_time(m.root), "format 3 is used beside old members")
+            log.write(b"end\n")
+        expect_equal(calls.read(c.members[0].root + "/log"), b"line\nline\nend\n", "the file that stayed open")
+        c.expect_same()
+        c.stop()
+
+
+@test(limit=300, needs=NEEDS)
+def the_previous_release_restores_a_snapshot_file_of_a_mixed_cluster(base):
+    old, file = old_binary(), os.path.join(base, "snapshot.db")
+    with Mixed(base, old, old, NEW) as c:
+        new = c.members[2]
+        touch_everything(new.root, "saved")
+        names = sorted(os.listdir(new.root + "/saved-moved"))
+        c.etcdctl("snapshot", "save", file, at=[new])
+        c.stop()
+    node = cluster.Member(os.path.join(base, "restored"), 1, free_ports(1),
+                          ["--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", "http://127.0.0.1:1"])
+    node.binary = old
+    url = node.arguments[node.arguments.index("--listen-peer-urls") + 1]
+    done = subprocess.run([old, "snapshot", "restore", file, "--data-dir", node.data, "--name", "n1",
+                           "--initial-cluster", "n1=" + url, "--initial-advertise-peer-urls", url],
+                          capture_output=True, text=True)
+    expect_equal(done.returncode, 0, "exit status of snapshot restore (%s)" % done.stderr)
+    with contextlib.closing(node):
+        node.start(60)
+        expect_equal(sorted(os.listdir(node.root + "/saved-moved")), names, "restored names")
+        expect_equal(node.stop(60), 0, "exit status")
+
+
+@test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
+def a_cluster_of_the_first_release_is_upgraded_under_writes(base):
+    upgrade(base, old_binary("0.1.0"), has_format_2=False)
+
+
+@test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
+def a_partly_upgraded_cluster_goes_back_to_the_first_release(base):
+    go_back(base, old_binary("0.1.0"))
+
+
+@test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
+def snapshots_are_exchanged_with_the_first_release(base):
+    exchange_snapshots(base, old_binary("0.1.0"))
+
+
+def surroundings(_: object) -> rig.NoNode:
+    nothing = rig.NoNode()
+    try:
+        old_binary()  # outside every test's time limit
+    except tap.Skip as reason:
+        tap.skip_all(reason)
+    return nothing
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, surroundings)

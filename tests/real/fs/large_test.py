@@ -1,0 +1,257 @@
+#!/usr/bin/env python3
+"""Large files: whole or not at all, on every member, at the price of what
+changed."""
+
+import os
+import random
+import subprocess
+import threading
+import time
+import urllib.request
+
+import harness  # noqa: F401
+import calls
+import cluster
+import rig
+import tap
+from ports import free_ports
+from tap import expect, expect_equal, test
+
+MB = 1 << 20
+MOST = 64 * MB  # --max-value-bytes when nobody sets it
+
+
+def some(size, seed=1):
+    """Bytes that do not repeat."""
+    tap.note("seed %d" % tap.SEED)
+    block = random.Random(tap.SEED).randbytes(min(size, MB))
+    return b"".join(b"%08d" % (seed * 1000 + n) + block[8:] for n in range(-(-size // MB)))[:size]
+
+
+class Large(cluster.Cluster):
+    """Members that also answer at client URLs."""
+
+    def __init__(self, base, size):
+        self.clients = ["http://127.0.0.1:%d" % port for port in free_ports(size)]
+        super().__init__(base, size, cluster.patient())
+        for m, url in zip(self.members, self.clients):
+            m.url = url
+            m.arguments += ["--listen-client-urls", url, "--advertise-client-urls", url]
+
+    def etcdctl(self, *words):
+        return subprocess.run(["etcdctl", "--endpoints", self.clients[0], "--command-timeout=%ds" % (60 * tap.SLOW), *words],
+                              check=True, capture_output=True, env={**os.environ, "ETCDCTL_API": "3"}).stdout
+
+
+def measured(m, name):
+    """One number of /metrics."""
+    with urllib.request.urlopen(m.url + "/metrics") as answer:
+        lines = answer.read().decode().splitlines()
+    return [int(float(line.split()[1])) for line in lines if line.startswith(name + " ")][0]
+
+
+def written(m):
+    """Bytes that its log has taken."""
+    return measured(m, "etcd_disk_wal_write_bytes_total")
+
+
+def settled(m):
+    """The same, once it has made the segments that it keeps ready."""
+    last = -1
+    while last != written(m):
+        last = written(m)
+        time.sleep(1)
+    return last
+
+
+def begin(c, writer, data):
+    """Writes a file through one member; returns when some of it has come to all,
+    with the thread and the list that gets the outcome."""
+    calls.put(writer.root + "/first", data[:MB])
+    c.agree()
+    name = "etcd_mvcc_db_total_size_in_use_in_bytes"
+    before = [measured(m, name) for m in c.members]
+    outcome = []
+    thread = threading.Thread(target=lambda: outcome.append(calls.errno_of(calls.put, writer.root + "/big", data)),
+                              daemon=True)
+    thread.start()
+    tap.wait_until(lambda: all(measured(m, name) > b + 3 * MB for m, b in zip(c.members, before)), 30,
+                   "some of it on all members")
+    expect_equal(outcome, [])
+    return thread, outcome
+
+
+@test(limit=200, needs=("etcdctl",), soak="60 MB on three members")
+def a_file_of_60_mb_is_the_same_everywhere(base):
+    """Also through the API, after a restart, under another name; and a watcher
+    is told of it whole."""
+    data = some(60 * MB)
+    with Large(base, 3) as c:
+        one, two, three = c.members
+        calls.put(one.root + "/big", data)
+        c.agree()
+        for m in (two, three):
+            expect(calls.read(m.root + "/big") == data, "%s has other bytes" % m.name)
+        os.rename(two.root + "/big", two.root + "/renamed")
+        expect(c.etcdctl("get", "/renamed", "--print-value-only") == data + b"\n", "the API gives other bytes")
+        three.kill()
+        three.start(30)
+        expect(calls.read(three.root + "/renamed") == data, "other bytes after a restart")
+        expect_equal(calls.errno_of(calls.put, one.root + "/more", data + data[:5 * MB]), "EFBIG")
+
+
+@test(limit=100)
+def a_new_large_file_fits_in_a_subdirectory(base):
+    data = some(3 * MB)
+    with Large(base, 3) as c:
+        os.mkdir(c.members[0].root + "/d")
+        calls.put(c.members[0].root + "/first", data)
+        for m in c.members:  # the leader, and followers
+            with open("%s/d/%s" % (m.root, m.name), "wb") as file:
+                file.write(data)
+        for m in c.members:
+            for writer in c.members:
+                expect(calls.read("%s/d/%s" % (m.root, writer.name)) == data, "%s has other bytes" % m.name)
+
+
+@test(limit=100)
+def lines_appended_to_a_log_cost_what_they_are(base):
+    """Thirty lines appended to a log of 1 MB made the data directory grow by
+    25 MB."""
+    line = b"Dec 22 02:50:01 host daemon[123]: a line of the log, of about a hundred bytes, as programs write\n"
+    with Large(base, 1) as c:
+        m = c.members[0]
+        log = m.root + "/log"
+        data = some(MB)
+        calls.put(log, data)
+        # The metric includes the preparation of segments, which load can pause for longer than settled() waits.
+        for rounds in range(1, 2 if tap.SOAK else 6):
+            before = settled(m)
+            for _ in range(30):
+                with open(log, "ab") as f:
+                    f.write(line)
+            grown = written(m) - before
+            if grown <= 30 * 2048:
+                break
+        expect(calls.read(log) == data + rounds * 30 * line, "other bytes")
+        tap.note("30 lines of %d bytes: %d bytes in the log" % (len(line), grown))
+        expect(grown <= 30 * 2048, "%d bytes were written for %d" % (grown, 30 * len(line)))
+
+
+@test(limit=200, soak="waits until the pieces are dropped, and races with the writer")
+def an_interrupted_large_file_leaves_nothing(base):
+    """The member through which it is written dies in the middle; later nothing
+    is left of what was on its way."""
+    data = some(40 * MB)
+    with Large(base, 3) as c:
+        leader, others = c.followers()
+        writer = others[0]
+        calls.put(leader.root + "/big", b"old\n")
+        thread, _ = begin(c, writer, data)
+        writer.kill()
+        thread.join()
+        expect_equal(calls.read(leader.root + "/big"), b"old\n")
+        writer.start(30)
+        expect_equal(calls.read(writer.root + "/big"), b"old\n")
+        tap.wait_until(lambda: "what was on its way of a large value is dropped" in leader.output(), 60,
+                       "the end of what nobody goes on with", 0.2)
+
+
+@test(limit=200, soak="40 MB on three members, and races with the writer")
+def a_large_file_survives_a_new_leader(base):
+    """Its pieces went to the old one."""
+    data = some(40 * MB)
+    with Large(base, 3) as c:
+        leader, others = c.followers()
+        writer = others[0]
+        thread, outcome = begin(c, writer, data)
+        leader.kill()
+        thread.join()
+        expect_equal(outcome, ["ok"])
+        expect(calls.read(writer.root + "/big") == data, "other bytes")
+        leader.start(30)
+        c.agree()
+        expect(calls.read(leader.root + "/big") == data, "other bytes on the old leader")
+
+
+@test(limit=100)
+def others_go_on_while_a_large_file_is_written(base):
+    """A writer of small files beside it."""
+    data = some(MOST if tap.SOAK else 16 * MB)
+    with Large(base, 1) as c:
+        root = c.members[0].root
+        times, over = [], threading.Event()
+
+        def write():
+            while not times or not over.is_set():
+                began = time.monotonic()
+                calls.put(root + "/small", b"%f\n" % began)
+                times.append(time.monotonic() - began)
+
+        def p99(work):
+            del times[:]
+            over.clear()
+            thread = threading.Thread(target=write)
+            thread.start()
+            work()
+            over.set()
+            thread.join()
+            return 1000 * sorted(times)[len(times) * 99 // 100]
+
+        alone = p99(lambda: time.sleep(3 if tap.SOAK else 0))
+        calls.put(base + "/data", data)  # from a pipe this process would feed it, and have its own threads wait
+        for name in ("first", "second"):  # beside the first a new member makes a segment of its log, too
+            command = ["dd", "if=" + base + "/data", "of=%s/%s" % (root, name), "bs=1M", "status=none"]
+            beside = p99(lambda: subprocess.run(command, check=True))
+            tap.note("p99 of another writer: %.2f ms alone, %.2f ms beside the %s %d MiB" % (
+                alone, beside, name, len(data) // MB))
+            tap.expect_timely(max(times) < 3 * tap.SLOW, "a small file took %.1f s" % max(times))
+        expect(calls.read(root + "/first") == data == calls.read(root + "/second"), "other bytes")
+
+
+def txn(root, text):
+    fd = os.open(root + "/.keelfs/txn", os.O_RDWR)
+    try:
+        os.write(fd, text.encode())
+        return os.read(fd, 65536).decode()
+    finally:
+        os.close(fd)
+
+
+@test(limit=200, soak="20,000 files, listed in three loops")
+def a_large_directory_moves_and_goes_whole_for_all_who_look(base):
+    """Members apply that in steps, and serve others between them."""
+    count = 20000
+    options = {1: "timeout=60s", 2: "timeout=60s,consistency=serializable", 3: "timeout=60s"}
+    with cluster.Cluster(base, 3, options, ["--max-txn-ops", str(count)]) as c:
+        root = c.members[0].root
+        for first in range(0, count, 5000):
+            puts = "".join("put /many/%d x\n" % n for n in range(first, first + 5000))
+            expect(txn(root, "\n" + puts + "\n\n").startswith("SUCCESS"), "the files are not made")
+        c.agree()
+        seen, over = [], threading.Event()
+
+        def look(member):
+            while not over.is_set():
+                for name in ("many", "moved"):
+                    try:
+                        seen.append(len(os.listdir("%s/%s" % (member.root, name))))
+                    except FileNotFoundError:
+                        seen.append(0)
+
+        threads = [threading.Thread(target=look, args=(m,)) for m in c.members]
+        for t in threads:
+            t.start()
+        os.rename(root + "/many", root + "/moved")
+        expect(len(os.listdir(root + "/moved")) == count, "not all files have moved")
+        expect(txn(root, "\ndel /moved/ --prefix\n\n\n").startswith("SUCCESS\n\n%d" % count), "not all files are gone")
+        c.agree()
+        over.set()
+        for t in threads:
+            t.join()
+        expect(set(seen) <= {0, count}, "somebody saw a part: %s" % sorted(set(seen)))
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)

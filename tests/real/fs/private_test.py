@@ -1,0 +1,226 @@
+#!/usr/bin/env python3
+"""Private files stay private: in .keelfs, and after `keelfs revert`.
+
+What another user may read is compared with what the tree itself gave that user at the time."""
+
+import contextlib
+import fcntl
+import json
+import os
+import subprocess
+
+import harness  # noqa: F401
+import calls
+import handover_test
+import remote
+import rig
+import tap
+from tap import expect, expect_equal, test
+
+tap.TESTS.clear()  # handover_test's own
+OTHER = {"user": 65534, "group": 65534, "extra_groups": [1500]}
+
+
+def shell(script, where, **who):
+    done = subprocess.run(["bash", "-ec", script], cwd=where, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                          env={"PATH": "/usr/bin:/bin", "LC_ALL": "C"}, umask=0o022, **who)
+    return done.stdout + done.stderr
+
+
+@contextlib.contextmanager
+def served(base, kind="keelfs"):
+    """The server, and the roots of its own mount (if it is keelfs) and of a remote one."""
+    rig.need_root("becoming another user")
+    os.chmod(base, 0o755)
+    own = [base + "/own"] if kind == "keelfs" else []
+    server = remote.Server(base=base, kind=kind)
+    server.mounts = own
+    mount = remote.Remote(base, server.endpoint, mount_options="allow_other")
+    for path in own:
+        os.mkdir(path)
+    try:
+        server.start()
+        mount.start()
+        yield server, [*own, mount.root]
+    finally:
+        mount.close()
+        server.close()
+
+
+def log_of(root, path):
+    """(type, value) of the lines that the other user gets, up to the value "end"."""
+    text = shell("""sed '/"value":"end"/q' '.keelfs/log@1/%s'""" % path, root, **OTHER)
+    expect(text.startswith("{"), "%s: %s" % (path, text))
+    return [(line["type"], line.get("value")) for line in map(json.loads, text.splitlines())
+            if line.get("value") != "" and not line.get("attributes")]
+
+
+# Danger: a user makes a directory of the name that a private one had, and reads its history.
+@test(limit=60)
+def the_log_goes_by_the_directories_of_each_revision(base):
+    with served(base) as (_, roots):
+        expect_equal(shell("""
+            mkdir -m 1777 t; cd t
+            mkdir -m 700 removed renamed opened above; mkdir above/sub closed group; chown :1500 group; chmod 710 group
+            for d in removed renamed opened above/sub closed group; do printf one >$d/f; done
+            chmod 700 closed; printf two >closed/f; rm closed/f; chmod 755 closed opened; rm group/f
+            rm -r removed above; mv renamed elsewhere
+            mkdir -p removed renamed above/sub
+            for d in removed renamed opened above/sub closed group; do printf end >$d/f; done
+            """, roots[0]), "")
+        end = ("PUT", "end")
+        for root in roots:
+            for name in ("removed", "renamed", "opened", "above/sub"):
+                expect_equal(log_of(root, "t/%s/f" % name), [end], name + " on " + root)
+            expect_equal(log_of(root, "t/closed/f"), [("PUT", "one"), end], "a directory that was closed for a time")
+            expect_equal(log_of(root, "t/group/f"), [("PUT", "one"), ("DELETE", None), end], "the user's group")
+            expect('"one"' in shell("sed /end/q .keelfs/log@1/t/removed/f", root), "root's lines")
+
+
+# Danger: lines that wait for their directories are lost or doubled, or keep the member from stopping.
+@test(limit=60)
+def another_user_follows_every_change_across_a_reload(base):
+    with served(base) as (server, roots):
+        shell("mkdir -p a/b/c; printf 0 >a/b/c/f", roots[0])
+        path = "/.keelfs/log@%d/a/b/c/f" % calls.revision(roots[0])
+        readers = [subprocess.Popen(["cat", root + path], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, **OTHER)
+                   for root in roots]
+        try:
+            for reader in readers:
+                expect_equal(json.loads(reader.stdout.readline())["value"], "0")
+            for number in range(1, 101):
+                calls.put(roots[0] + "/a/b/c/f", b"%d" % number)
+                if number == 50:
+                    handover_test.hand_over(server)
+            for reader in readers:
+                expect_equal([json.loads(reader.stdout.readline())["value"] for _ in range(100)],
+                             [str(number) for number in range(1, 101)])
+            server.stop()
+        finally:
+            for reader in readers:
+                reader.kill()
+                reader.communicate()
+
+
+TREE = """
+mkdir -m 700 private; mkdir -m 711 unlisted; mkdir -p open/sub; chmod 750 open/sub; chown 1007:1500 open/sub
+for d in private unlisted open open/sub; do echo $d >$d/f; done
+(umask 077; echo secret >open/key); echo : >open/run; chmod 755 open/run; chown 1007:1007 open/run; ln -s run open/link
+mkfifo -m 640 open/fifo
+"""
+READ = "for f in {private,unlisted,open,open/sub}/f open/{key,link}; do cat $f || true; done; ls unlisted private || true"
+LIST = "find . -mindepth 1 -printf '%P %M %U:%G %l\\n' | sort; grep -r '' . | sort"
+
+
+@test(limit=60)
+def a_revision_has_its_modes_on_every_mount(base):
+    with served(base) as (_, roots):
+        # So many keys before the others that a remote mount lists the directory in several requests.
+        shell("mkdir -p t/many; cd t; mkdir many/{1..140}\n" + TREE, roots[0])
+        seen, listed = shell(READ, roots[0] + "/t", **OTHER), shell(LIST, roots[0] + "/t")
+        revision = calls.revision(roots[0])
+        shell("chmod -R a+rX t; mv t/private t/renamed; rm -r t/open", roots[0])
+        for root in roots:
+            then = "%s/.keelfs/at/%d/t" % (root, revision)
+            expect_equal(shell(READ, then, **OTHER), seen, "what the other user reads on " + root)
+            expect_equal(shell(LIST, then), listed, "modes on " + root)
+            expect_equal(shell(READ, then, **OTHER), seen, "the same after a listing, on " + root)
+
+
+@test(limit=60, needs=("etcd",))
+def the_history_of_stock_etcd_closes_once_a_file_is_private(base):
+    with served(base, "etcd") as (server, (root,)):
+        shell("echo open >f; echo later >f; echo last >g", root)
+        revision = calls.revision(root)
+        expect_equal(shell("cat .keelfs/at/%d/f" % (revision - 1), root, **OTHER), "later\n")
+        shell("umask 077; echo secret >key", root)
+        revision = calls.revision(root)
+        shell("rm key", root)
+        for path in ("at/%d/key" % revision, "log@1/key"):
+            expect("Permission denied" in shell("head -n 1 .keelfs/" + path, root, **OTHER), path)
+        expect_equal(shell("cat .keelfs/at/%d/key" % revision, root), "secret\n", "root's")
+        done = remote.run("--endpoints", server.endpoint, "revert", "/key", "--to", str(revision))
+        expect(done.returncode == 0 and "stores no modes" in done.stderr, "revert: " + done.stderr)
+        expect_equal(calls.read(root + "/key"), b"secret\n")
+
+
+@test(limit=60)
+def leases_and_locks_name_only_what_the_user_can_list(base):
+    names = ["open/f", "open/sub/f", "private/f", "unlisted/f"]
+    with served(base) as (_, roots), contextlib.ExitStack() as held:
+        shell(TREE, roots[0])
+        lease = shell("exec 3<>.keelfs/leases/grant; echo 600 >&3; cat <&3", roots[0]).strip()
+        for name in names:
+            os.setxattr("%s/%s" % (roots[0], name), "user.keelfs.attach", lease.encode())
+        for root in roots:
+            for name in names:
+                fcntl.flock(held.enter_context(open("%s/%s" % (root, name))), fcntl.LOCK_SH)
+            for who, wanted in (({}, names), (OTHER, names[:2])):
+                expect_equal(shell("cat .keelfs/leases/%s/keys" % lease, root, **who).split(),
+                             ["/" + name for name in wanted], "keys on " + root)
+                locks = shell("cat .keelfs/locks", root, **who)
+                expect_equal(sorted({line.split()[-1] for line in locks.splitlines()}), wanted, "locks on " + root)
+
+
+def revert(server, revision, *words):
+    return remote.run("--endpoints", server.endpoint, "revert", *words, "--to", str(revision))
+
+
+@test(limit=60)
+def revert_restores_modes_owners_and_kinds_in_one_revision(base):
+    with served(base) as (server, roots):
+        top = roots[0] + "/t"
+        shell("mkdir t; cd t\n" + TREE, roots[0])
+        listed, revision = shell(LIST, top), calls.revision(roots[0])
+        for change in ("rm -r ./*", "chmod -R a+rwX .; chown -hR 5:5 ./*", "mv open/key moved; mv private other",
+                       "cd open; rm link key fifo; printf run >link; ln -s run key; mkdir fifo",
+                       "mv open/key ../outside"):
+            expect_equal(shell(change, top), "")
+            shell(LIST, roots[1] + "/t")  # that mount knows the files, too
+            before = calls.revision(roots[0])
+            expect_equal(revert(server, revision, "/t/", "--prefix").stderr, "", change)
+            expect_equal(calls.revision(roots[0]), before + 1, "revisions")
+            for root in roots:
+                expect_equal(shell(LIST, root + "/t"), listed, "after %s, on %s" % (change, root))
+            expect("nothing differs" in revert(server, revision, "/t/", "--prefix").stdout, "a second time")
+        expect(os.stat(top + "/open/key").st_ino != os.stat(roots[0] + "/outside").st_ino, "one inode for two files")
+
+
+@test(limit=60)
+def a_revert_that_is_too_large_says_how_to_copy_instead(base):
+    with served(base) as (server, (root, _)):
+        for size in (1700000, 3000000):  # over the request limit; over gRPC's, too
+            data = b"x" * size
+            shell("mkdir -p t; touch t/f; chmod 640 t/f; chown 5:5 t/f", root)
+            calls.put(root + "/t/f", data)
+            listed, revision = shell(LIST, root), calls.revision(root)
+            shell("rm t/f", root)
+            done = revert(server, revision, "/t/f")
+            expect(done.returncode == 1 and "1.5 MiB" in done.stderr and
+                   "cp -a MOUNT/.keelfs/at/%d/" % revision in done.stderr, done.stderr)
+            expect_equal(shell("cp -a .keelfs/at/%d/t/f t/" % revision, root), "")
+            expect(calls.read(root + "/t/f") == data and shell(LIST, root) == listed, "the copy differs")
+
+
+# Danger: a file of mode 644 comes back without the directory that protected it.
+@test(limit=60)
+def revert_of_one_file_keeps_it_behind_its_directories(base):
+    with served(base) as (server, (root, _)):
+        shell("mkdir -m 1777 t; mkdir -m 700 t/job; mkdir t/job/sub; echo secret >t/job/sub/f", root)
+        listed, revision = shell(LIST, root), calls.revision(root)
+        shell("rm -r t/job", root)
+        expect_equal(revert(server, revision, "/t/job/sub/f").stderr, "")
+        expect_equal(shell(LIST, root), listed, "the directories")
+        for mode, who in (("700", OTHER), ("755", {})):
+            shell("rm -r t/job", root)
+            shell("mkdir -m %s t/job" % mode, root, **who)
+            before = calls.revision(root)
+            done = revert(server, revision, "/t/job/sub/f")
+            expect(done.returncode == 1 and "/t/job/ is open to more users" in done.stderr, done.stderr)
+            expect_equal(calls.revision(root), before, "a refused revert changed something")
+        expect_equal(revert(server, revision, "/t/job/", "--prefix").stderr, "")
+        expect_equal(shell(LIST, root), listed, "with the directory")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())

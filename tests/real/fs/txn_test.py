@@ -1,0 +1,161 @@
+#!/usr/bin/env python3
+""".keelfs/txn: transactions by shell, python and plain programs, on a node's own
+mount and (--store) on those of other machines."""
+
+import base64
+import json
+import os
+import subprocess
+import threading
+
+import harness  # noqa: F401
+import calls
+import cluster
+import rig
+import tap
+from inotify import Watcher
+from tap import expect, expect_equal, test
+
+# Of etcdctl's own manual.
+EXAMPLE = '''mod("/shell/key1") > "0"
+
+put /shell/key1 "overwrote-key1"
+
+put /shell/key1 "created-key1"
+put /shell/key2 "some extra key"
+
+'''
+
+
+def shell(tree, script, name="sh"):
+    done = subprocess.run([name, "-c", script], cwd=tree.a, capture_output=True, text=True)
+    return done.returncode, done.stdout, done.stderr
+
+
+def ask(root, text):
+    """One transaction, as a plain program asks it."""
+    fd = os.open(root + "/.keelfs/txn", os.O_RDWR)
+    try:
+        os.write(fd, text.encode())
+        answer = b""
+        while more := os.read(fd, 65536):
+            answer += more
+        return answer.decode()
+    finally:
+        os.close(fd)
+
+
+@test()
+def a_shell_writes_a_transaction_and_reads_its_answer(tree):
+    tree.fresh("shell")
+    for name in ("sh", "bash"):
+        ask(tree.a, "\ndel /shell/key1\ndel /shell/key2\n\n\n")
+        status, out, err = shell(tree, "exec 3<>.keelfs/txn; printf '%s' '" + EXAMPLE + "' >&3; cat <&3;"
+                                 "cat >&3 <<'E'\n" + EXAMPLE + "E\ncat <&3", name)
+        expect_equal((status, out, err), (0, "FAILURE\n\nOK\n\nOK\nSUCCESS\n\nOK\n", ""), name)
+        expect_equal(calls.read(tree.b + "/shell/key1"), b"overwrote-key1")
+        expect_equal(calls.read(tree.b + "/shell/key2"), b"some extra key")
+
+
+@test()
+def a_mistake_in_a_transaction_is_explained_and_changes_nothing(tree):
+    tree.fresh("mistake")
+    status, out, err = shell(tree, r"exec 3<>.keelfs/txn; printf 'mod(/mistake/a) > 0\n\nput /mistake/a 1\n\n\n' >&3;"
+                             "cat <&3 || cat <&3")
+    expect_equal((status, out), (0, "malformed comparison: mod(/mistake/a) > 0\n"), err)
+    expect("Invalid argument" in err or "I/O error" in err, err)
+    status, out, err = shell(tree, r"/usr/bin/printf '\nput /mistake/a\n\n\n' >.keelfs/txn")
+    expect(status != 0 and "Invalid argument" in err, "printf said %r, %r" % (status, err))
+    status, out, err = shell(tree, r"printf '\nput /mistake/a 1\n' >.keelfs/txn")
+    expect_equal(status, 0, err)
+    expect_equal(os.listdir(tree.a + "/mistake"), [], "what half a transaction left")
+
+
+@test()
+def python_seeks_and_reads(tree):
+    tree.fresh("seek")
+    with open(tree.a + "/.keelfs/txn", "r+", encoding="utf-8") as f:
+        f.write("\nput /seek/a 1\nget /seek/a\n\n\n")
+        f.seek(0)
+        expect_equal(f.read(), "SUCCESS\n\nOK\n\n/seek/a\n1\n")
+        f.seek(0)
+        expect_equal(f.read(), "SUCCESS\n\nOK\n\n/seek/a\n1\n", "read again")
+
+
+@test()
+def json_is_taken_as_etcds_gateway_takes_it(tree):
+    tree.fresh("json")
+
+    def b64(text):
+        return base64.b64encode(text.encode()).decode()
+    said = json.loads(ask(tree.a, json.dumps({
+        "compare": [{"target": "VERSION", "key": b64("/json/j"), "version": "0"}],
+        "success": [{"request_put": {"key": b64("/json/j"), "value": b64("a\nb")}},
+                    {"request_range": {"key": b64("/json/j")}}]}, indent=1)))
+    expect_equal(said["succeeded"], True)
+    expect_equal(said["responses"][1]["response_range"]["kvs"][0]["value"], b64("a\nb"))
+    expect_equal(calls.read(tree.b + "/json/j"), b"a\nb")
+    expect_equal(calls.errno_of(ask, tree.a, '{"compare": 7}'), "EINVAL")
+
+
+@test()
+def a_transaction_does_what_etcd_does(tree):
+    """Also on an image of another store, which answers other questions itself."""
+    tree.fresh("etcd")
+    expect_equal(ask(tree.a, "\nput /etcd/a 1\nput /etcd/b 2\n\n\n"), "SUCCESS\n\nOK\n\nOK\n")
+    expect_equal(ask(tree.a, "\nget /etcd/a\nput /etcd/a 3 --prev-kv\nget /etcd/a /etcd/c --order DESCEND\n\n\n"),
+                 "SUCCESS\n\n/etcd/a\n1\n\nOK\n/etcd/a\n1\n\n/etcd/b\n2\n/etcd/a\n3\n")
+    expect_equal(ask(tree.a, "\ndel /etcd/a /etcd/c --prev-kv\n\n\n"), "SUCCESS\n\n2\n/etcd/a\n3\n/etcd/b\n2\n")
+    expect_equal(calls.errno_of(ask, tree.a, "\nput /etcd/a 1\nput /etcd/a 2\n\n\n"), "EINVAL")
+    expect_equal(calls.read_or_none(tree.a + "/etcd/a"), None)
+
+
+@test()
+def who_watches_hears_of_a_transaction(tree):
+    a, b = tree.fresh("watch")
+    watchers = [Watcher(), Watcher()]
+    for watcher, path in zip(watchers, (a, b)):
+        watcher.add(path)
+    for text, kind in (("put /watch/new 1", "CREATE"), ("del /watch/new", "DELETE")):
+        ask(tree.a, "\n%s\n\n\n" % text)
+        for watcher in watchers:
+            expect(watcher.until(lambda e, kind=kind: (e.kind, e.name) == (kind, "new"), 5),
+                   "no %s among %r" % (kind, watcher.seen))
+    for watcher in watchers:
+        watcher.close()
+
+
+@test(limit=60)
+def transactions_count_right_whoever_runs_them(tree):
+    tree.fresh("count")
+    ask(tree.a, "\nput /count/n 0\n\n\n")
+
+    def count(root):
+        done = 0
+        while done < 50:
+            was = int(calls.read(root + "/count/n"))
+            said = ask(root, 'value("/count/n") = "%d"\n\nput /count/n %d\n\n\n' % (was, was + 1))
+            done += said.startswith("SUCCESS")
+    threads = [threading.Thread(target=count, args=(root,)) for root in (tree.a, tree.b, tree.a)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    expect_equal(calls.read(tree.b + "/count/n"), b"150")
+
+
+@test()
+def others_may_not_ask_past_the_modes_of_files(tree):
+    rig.need_root("another user")
+    os.stat(tree.a + "/.keelfs/txn")
+
+    def as_nobody():
+        os.setgid(65534)
+        os.setuid(65534)
+        error = calls.errno_of(os.open, tree.a + "/.keelfs/txn", os.O_RDWR)
+        expect_equal(error, "EACCES")
+    expect_equal(calls.join(calls.in_child(as_nobody)), 0, "failures")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, cluster.two_mounts, cluster.on_two_nodes)

@@ -1,0 +1,154 @@
+#!/usr/bin/env python3
+"""Values that are on the disk alone: the loop does not wait for them."""
+
+import base64
+import http.client
+import json
+import os
+import random
+import threading
+import urllib.request
+
+import harness  # noqa: F401
+import calls
+import rig
+import tap
+from ports import free_ports
+from tap import expect, test
+
+KEYS = 12000
+VALUE = random.Random(tap.SEED).randbytes(500).hex()  # three in a page
+
+
+def text(key):
+    return base64.b64encode(key.encode()).decode()
+
+
+def value(number):
+    return "%d %s" % (number, VALUE)
+
+
+def name(number):
+    return "/d%d/f%05d" % (number % 7, number)
+
+
+class Cold:
+    """A node with its keys in a file of which memory has nothing."""
+
+    def __init__(self, base):
+        rig.need_fuse()
+        self.url = "http://127.0.0.1:%d" % free_ports(1)[0]
+        self.node = rig.Node(base=base, mounts=("a",), arguments=[
+            "--listen-client-urls", self.url, "--advertise-client-urls", self.url])
+        self.root = self.node.mounts[0]
+
+    def __enter__(self):
+        tap.note("seed %d" % tap.SEED)
+        self.node.start()
+        for first in range(0, KEYS, 100):
+            self.ask("kv/txn", {"success": [{"requestPut": {"key": text(name(n)), "value": text(value(n))}}
+                                         for n in range(first, first + 100)]})
+        self.node.stop()
+        with open(os.path.join(self.node.data, "store", "data.mdb"), "rb") as f:
+            os.fsync(f.fileno())
+            os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        self.node.start()
+        self.faults = self.faults_now()
+        return self
+
+    def __exit__(self, *why):
+        self.node.close()
+
+    def ask(self, method, message):
+        request = urllib.request.Request("%s/v3/%s" % (self.url, method), json.dumps(message).encode())
+        with urllib.request.urlopen(request, timeout=60 * tap.SLOW) as answer:
+            return json.loads(answer.read())
+
+    def faults_now(self):
+        """How often the loop has waited for the disk."""
+        with open("/proc/%d/task/%d/stat" % (self.node.pid, self.node.pid)) as f:
+            return int(f.read().rsplit(")", 1)[1].split()[9])
+
+    def fetched(self):
+        """Bytes that the threads for it have read from the disk."""
+        total = 0
+        for thread in os.listdir("/proc/%d/task" % self.node.pid):
+            where = "/proc/%d/task/%s/" % (self.node.pid, thread)
+            with open(where + "comm") as comm, open(where + "io") as io:
+                if comm.read().strip() == "keelfs-fetch":
+                    total += int(dict(line.split(": ") for line in io.read().splitlines())["read_bytes"])
+        return total
+
+    def expect_free(self, what, pages):
+        waited, fetched = self.faults_now() - self.faults, self.fetched()
+        tap.note("%s: %d KiB fetched; the loop waited for the disk %d times" % (what, fetched >> 10, waited))
+        if fetched == 0 and waited == 0:
+            raise tap.Skip("this filesystem keeps its files in memory")
+        expect(fetched >= pages * 4096, "%s: %d bytes were fetched" % (what, fetched))
+        # Its own program may have to come from the disk, too.
+        expect(waited < pages / 4, "%s: the loop waited for the disk %d times" % (what, waited))
+
+
+@test(limit=120)
+def gets_and_ranges_of_what_is_not_in_memory_leave_the_loop_free(base):
+    """With a store larger than memory all clients waited for each other's reads."""
+    with Cold(base) as c:
+        for n in random.Random(tap.SEED).sample(range(KEYS), 400):
+            got = c.ask("kv/range", {"key": text(name(n))})
+            expect(got["kvs"][0]["value"] == text(value(n)), "the value of %s" % name(n))
+        c.expect_free("400 gets", 200)
+        got = c.ask("kv/range", {"key": text("/d3/"), "range_end": text("/d30")})
+        wanted = [value(n) for n in range(KEYS) if n % 7 == 3]
+        expect([kv["value"] for kv in got["kvs"]] == [text(v) for v in wanted], "all values of a directory")
+        c.expect_free("and a range", 600)
+
+
+@test(limit=120)
+def files_that_are_not_in_memory_leave_the_loop_free(base):
+    with Cold(base) as c:
+        for n in random.Random(tap.SEED + 1).sample(range(KEYS), 300):
+            expect(calls.read(c.root + name(n)) == value(n).encode(), "the content of %s" % name(n))
+        expect(len(os.listdir(c.root + "/d5")) == len(range(5, KEYS, 7)), "the names in a directory")
+        c.expect_free("300 files", 150)
+
+
+class Reader(threading.Thread):
+    """Gets of random keys until the node has stopped."""
+
+    def __init__(self, cold, seed):
+        super().__init__()
+        self.cold, self.chance, self.right, self.wrong = cold, random.Random(seed), 0, []
+        self.start()
+
+    def run(self):
+        while not self.wrong:
+            n = self.chance.randrange(KEYS)
+            try:
+                got = self.cold.ask("kv/range", {"key": text(name(n))})
+            except (OSError, ValueError, http.client.HTTPException):
+                return
+            if [kv["value"] for kv in got.get("kvs", [])] == [text(value(n))]:
+                self.right += 1
+            else:
+                self.wrong.append((name(n), got))
+
+
+@test(limit=120, soak="takes seconds of CPU")
+def the_file_may_be_replaced_and_the_node_stop_while_pages_come(base):
+    with Cold(base) as c:
+        readers = [Reader(c, tap.SEED + n) for n in range(8)]
+        tap.wait_until(lambda: sum(r.right for r in readers) > 20, 60, "gets from the old file")
+        c.ask("maintenance/defragment", {})
+        before = sum(r.right for r in readers)
+        tap.wait_until(lambda: sum(r.right for r in readers) > before + 100, 60, "gets from the new file")
+        status = c.node.stop()
+        for r in readers:
+            r.join(60 * tap.SLOW)
+        expect(status == 0, "a clean stop: %r" % status)
+        expect(not any(r.wrong for r in readers), "wrong answers: %r" % [r.wrong for r in readers])
+        tap.note("%d gets" % sum(r.right for r in readers))
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)

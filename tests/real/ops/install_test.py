@@ -1,0 +1,91 @@
+#!/usr/bin/env python3
+"""The Debian packages are built, installed with dpkg and started as docs/INSTALL.md says.
+
+The machines are those of operations_test.py, with a script in place of systemd.
+package_test.py does more, under a real systemd."""
+
+import glob
+import os
+import re
+import shutil
+import subprocess
+
+import harness  # noqa: F401
+import operations_test
+import ports
+import rig
+import tap
+from tap import expect, expect_equal, test
+
+tap.TESTS.clear()  # operations_test's own
+
+TOP = os.path.realpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", ".."))
+
+# Saves minutes outside the soak: an object that the tests' own build has is copied, not compiled.
+COMPILER = """#!/bin/sh
+for word; do
+    [ "$previous" = -o ] && [ "${word%.o}" != "$word" ] && cp "$BUILT/$word" "$word" 2>/dev/null && exit
+    previous=$word
+done
+exec cc "$@"
+"""
+
+
+def build_packages(base):
+    env = {**os.environ, "DEB_BUILD_OPTIONS": "noautodbgsym"}
+    if not tap.SOAK:
+        env.update(CC=os.path.join(base, "compiler"), BUILT=os.path.dirname(os.path.dirname(rig.keelfs())))
+        with open(env["CC"], "w") as f:
+            f.write(COMPILER)
+        os.chmod(env["CC"], 0o755)
+    done = subprocess.run([os.path.join(TOP, "dev"), "package", base], env=env,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    expect_equal(done.returncode, 0, "status of ./dev package (%s)" % done.stdout)
+    return glob.glob(os.path.join(base, "build-package", "*.deb"))
+
+
+def run(machine, command):
+    lines = machine.run("{ %s; } 2>&1 </dev/null; echo $?" % command)
+    expect(lines[-1] == "0", "%s: '%s' failed:\n%s" % (machine.name, command, "\n".join(lines)))
+    return lines[:-1]
+
+
+def install(base, machine, packages):
+    for package in packages:
+        shutil.copy(package, os.path.join(base, machine.name, "files", "root"))
+    run(machine, "rm /usr/local/bin/keelfs && dpkg --force-unsafe-io --no-triggers -i /root/keelfs*.deb")
+    unit = "\n".join(run(machine, "cat /lib/systemd/system/keelfs.service || cat /usr/lib/systemd/system/keelfs.service"))
+    expect_equal(re.findall(r"^ExecStart=(\S+) server$", unit, re.M), run(machine, "type -p keelfs"), "the unit's program")
+    run(machine, "id keelfs")
+
+
+@test(limit=900, needs=("ip", "unshare", "dpkg-buildpackage", "dh"))
+def installed_packages_make_a_member_and_a_cluster(base):
+    rig.need_root("making machines")
+    packages = build_packages(base)
+    ports.own_network()
+    operations_test.ip("link", "add", "hub", "up", "type", "bridge")
+    machines = [operations_test.Machine(base, number) for number in (1, 2, 3, 4)]
+    try:
+        for machine in machines:
+            install(base, machine, packages)
+        *members, alone = machines
+        expect_equal(run(alone, "systemctl start keelfs && echo 30s >/cluster/timeout && keelfs get /timeout")[:2],
+                     ["/timeout", "30s"], "the key on a single member")
+        for number, member in enumerate(members, 1):
+            # The example in the installed settings, with this machine's name and address and without TLS.
+            run(member, r"sed -i -E '/^#ETCD_(NAME|INITIAL_CLUSTER|\w+_URLS)=/ { s/^#//; s/https:/http:/g; "
+                        r"/CLUSTER=/! s/(=n|10\.0\.0\.)1/\1%d/g }' /etc/default/keelfs" % number)
+            member.begin("systemctl start keelfs")
+        for member in members:
+            member.end()
+        run(members[0], "echo 60s >/cluster/timeout")
+        for member in members:
+            expect_equal(run(member, "cat /cluster/timeout"), ["60s"], "the file on " + member.name)
+    finally:
+        for machine in machines:
+            machine.close()
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())

@@ -1,0 +1,404 @@
+#!/usr/bin/env python3
+"""A reload (SIGUSR2) never costs the service, and flags of one start act once."""
+
+import ctypes
+import json
+import os
+import signal
+import socket
+import ssl
+import subprocess
+import urllib.error
+import urllib.request
+
+import harness  # noqa: F401
+import calls
+import rig
+import tap
+from group import Group, Member
+from handover import PR_SET_CHILD_SUBREAPER, hand_over
+from ports import free_ports
+from tap import expect, expect_equal, test
+
+FORCE = "--force-new-cluster"
+RSA, EC = ("RSA",), ("EC", "-pkeyopt", "ec_paramgen_curve:P-256")
+# A new process that accepts the mounts and then exits without serving them.
+FAILS_LATE = b"#!/bin/sh\nprintf r >&3\nhead -c 1 <&3 >/dev/null\nexit 3\n"
+
+
+def finish(node):
+    expect_equal(node.stop(), 0, "exit status")
+    expect_equal(rig.mounts_at(node.mounts[0]), [], "mounts after the stop")
+
+
+def control(member, name):
+    return calls.read("%s/.keelfs/%s" % (member.root, name)).decode()
+
+
+def members_count(member):
+    return len(control(member, "members").splitlines())
+
+
+def install(node, program):
+    """Replaces the program that the next reload starts; None is keelfs itself."""
+    node.binary = os.path.join(node.base, "keelfs")
+    new = node.binary + ".new"
+    if program is None:
+        os.symlink(rig.keelfs(), new)
+    else:
+        calls.put(new, program)
+        os.chmod(new, 0o755)
+    os.rename(new, node.binary)
+
+
+def failed_reload(node):
+    """Returns what was logged. The old process serves the mount afterwards."""
+    before = len(node.output())
+    os.kill(node.pid, signal.SIGUSR2)
+    tap.wait_until(lambda: "this one goes on" in node.output()[before:] or not node.alive(), 50, "the failure")
+    expect(node.alive(), "the old process has exited:\n" + node.output()[before:])
+    try:
+        calls.put(node.mounts[0] + "/after", b"written")
+    except OSError as error:
+        raise tap.Failure("%s:\n%s" % (error, node.output()[before:]))
+    return node.output()[before:]
+
+
+def refused_reload(node, reason):
+    """The old process must not even have stopped its member."""
+    log = failed_reload(node)
+    expect(reason in log and "goes on with the mounts" not in log, "wanted an early %r:\n%s" % (reason, log))
+
+
+def openssl(*arguments):
+    subprocess.run(["openssl", *arguments], check=True, capture_output=True)
+
+
+def new_key(path, algorithm):
+    openssl("genpkey", "-out", path, "-algorithm", *algorithm)
+
+
+def sign(base, name, authority="ca", days=9):
+    """Writes NAME.crt for the one key of all members; negative days make an expired one."""
+    key = base + "/key"
+    if not os.path.exists(key):
+        new_key(key, EC)
+        openssl("req", "-new", "-key", key, "-subj", "/CN=m", "-addext", "subjectAltName=IP:127.0.0.1",
+                "-out", key + ".csr")
+    ca = os.path.join(base, authority)
+    if not os.path.exists(ca):
+        new_key(ca, EC)
+        openssl("req", "-x509", "-key", ca, "-subj", "/CN=" + authority, "-out", ca + ".crt")
+    openssl("x509", "-req", "-in", key + ".csr", "-copy_extensions", "copy", "-CA", ca + ".crt", "-CAkey", ca,
+            "-days", str(days), "-out", "%s/%s.crt" % (base, name))
+
+
+def with_peer_tls(g, *plan):
+    """Starts a member for each (authority that signs, authority that it trusts). The TLS flags come last."""
+    g.all = g.now = [Member(g.base, "n%d" % (i + 1)) for i in range(len(plan))]
+    for m, (signer, trusted) in zip(g.all, plan):
+        sign(g.base, m.name, signer)
+        plain, m.peer_url = m.peer_url, m.peer_url.replace("http:", "https:")
+        m.arguments = [word.replace(plain, m.peer_url) for word in m.arguments] + [
+            "--peer-cert-file=%s/%s.crt" % (g.base, m.name), "--peer-key-file=%s/key" % g.base,
+            "--peer-trusted-ca-file=%s/%s.crt" % (g.base, trusted)]
+    for m in g.all:
+        m.knows(",".join("%s=%s" % (other.name, other.peer_url) for other in g.all))
+        m.spawn()
+    for m in g.all:
+        m.wait_ready(30)
+    return g.all
+
+
+def http(member, path):
+    try:
+        with urllib.request.urlopen(member.client_url + path) as response:
+            return response.status, response.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+
+
+def forced_and_grown(g):
+    """The first member still has the flag, and a second member has joined it."""
+    first = Member(g.base, "n1", arguments=[FORCE])
+    g.all, g.now = [first], [first]
+    install(first, None)
+    first.start(30)
+    g.grow("n2")
+    return first
+
+
+@test(limit=90, needs=("etcdctl",))
+def a_reload_does_not_force_a_new_cluster_again(base):
+    with Group(base) as g:
+        first = forced_and_grown(g)
+        install(first, FAILS_LATE)
+        failed_reload(first)
+        expect_equal(members_count(first), 2, "members after the old process resumed")
+        install(first, None)
+        hand_over(first)
+        expect_equal(members_count(first), 2, "members after a reload")
+        expect(FORCE.encode() not in calls.read("/proc/%d/cmdline" % first.pid), "0.2.0 would apply the flag again")
+
+
+@test(limit=90, needs=("etcdctl",))
+def forcing_a_new_cluster_is_refused_while_the_others_answer(base):
+    with Group(base) as g:
+        first = forced_and_grown(g)
+        expect_equal(first.stop(), 0, "exit status")
+        first.spawn()
+        tap.wait_until(lambda: first.is_ready() or not first.alive(), 30, "the refusal")
+        expect("--force-new-cluster is refused" in first.output(), first.output())
+        expect_equal(first.reap(), 2, "exit status, which systemd must not retry")
+        first.arguments.remove(FORCE)
+        first.start(30)
+        expect_equal(members_count(first), 2, "members")
+
+
+@test(limit=60)
+def a_member_that_ran_alone_and_is_told_to_join_is_not_healthy(base):
+    m = Member(base, "n1")
+    m.start()
+    calls.put(m.root + "/kept", b"1")
+    alone = list(m.arguments)
+    for state in ("new", "existing"):
+        expect_equal(m.stop(), 0, "exit status")
+        m.knows("n1=%s,n2=http://127.0.0.1:%d" % (m.peer_url, free_ports(1)[0]))
+        m.arguments[m.arguments.index("--initial-cluster-state") + 1] = state
+        m.start()
+        command = subprocess.run([rig.keelfs(), "--endpoints", m.client_url, "endpoint", "health"],
+                                 capture_output=True, text=True)
+        for text in (m.output(), control(m, "health"), http(m, "/readyz")[1], command.stderr,
+                     json.loads(http(m, "/health")[1])["reason"]):
+            expect("only ever run alone" in text and "data directory" in text, text)
+        expect_equal([http(m, path)[0] for path in ("/health", "/readyz", "/livez")], [503, 503, 200], "statuses")
+        expect_equal(calls.read(m.root + "/kept"), b"1", "its data")
+    expect_equal(m.stop(), 0, "exit status")
+    m.arguments = alone
+    m.start()
+    expect_equal(control(m, "health"), "ok\n", "health with the original flags")
+    finish(m)
+
+
+@test(limit=90, needs=("etcdctl",))
+def a_member_that_was_left_alone_is_healthy(base):
+    with Group(base) as g:
+        g.together(["n1", "n2"])
+        first = g.now[0]
+        for m in g.now:
+            m.stop()
+        for flags in ([FORCE], []):
+            first.arguments = [word for word in first.arguments if word != FORCE] + flags
+            first.start(30)
+            expect_equal(control(first, "health"), "ok\n", "health")
+            first.stop()
+
+
+@test(limit=90, needs=("openssl",))
+def a_reload_with_a_bad_key_keeps_the_previous_keys(base):
+    path = {name: os.path.join(base, name) for name in ("client", "peer", "jwt", "rsa")}
+    for name in ("client", "peer"):
+        new_key(path[name], EC)
+        openssl("req", "-x509", "-key", path[name], "-subj", "/CN=n1", "-out", path[name] + ".crt")
+    new_key(path["jwt"], EC)
+    openssl("pkey", "-in", path["jwt"], "-pubout", "-out", path["jwt"] + ".pub")
+    new_key(path["rsa"], RSA)
+    m = Member(base, "n1", arguments=[
+        "--cert-file", path["client"] + ".crt", "--key-file", path["client"],
+        "--peer-cert-file", path["peer"] + ".crt", "--peer-key-file", path["peer"],
+        "--auth-token", "jwt,sign-method=ES256,priv-key=%s,pub-key=%s.pub" % (path["jwt"], path["jwt"])])
+    install(m, None)
+    m.start()
+    for name in ("jwt", "peer", "client"):  # in the reverse order of the checks, so that all stay bad
+        calls.put(path[name], calls.read(path["rsa"]))
+        refused_reload(m, path[name])
+    install(m, FAILS_LATE)
+    expect("ended before it served" in failed_reload(m), m.output())
+    finish(m)
+
+
+@test(limit=90)
+def a_reload_checks_the_configuration_file_first(base):
+    file = os.path.join(base, "member.yaml")
+    ports = free_ports(2)
+
+    def configure(data="data", host="127.0.0.1", port=ports[0], more=""):
+        calls.put(file, ("data-dir: %s/%s\nlisten-client-urls: http://%s:%d\n%s"
+                         % (base, data, host, port, more)).encode())
+
+    configure()
+    node = rig.Node(base=base, mounts=("m",), arguments=["--config-file", file])
+    node.start()
+    for change, reason in (({"data": "other"}, "cannot change the data directory"),
+                           ({"host": "192.0.2.1"}, "cannot listen at"),  # reserved for documentation: never local
+                           ({"more": "listen-metrics-urls: http://127.0.0.1:%d\n" % ports[0]}, "at both"),
+                           ({"more": "listen-client-http-urls: http://0.0.0.0:%d\n" % ports[0]}, "at both"),
+                           ({"more": "heartbeat-interval: 900\n"}, "at least 5 times"),
+                           ({"more": "auth-token: jwt\n"}, "--auth-token")):
+        configure(**change)
+        refused_reload(node, reason)
+    expect(not os.path.exists(base + "/other"), "a refused reload created a data directory")
+    configure(port=ports[1], more="force-new-cluster: true\n")
+    hand_over(node)
+    socket.create_connection(("127.0.0.1", ports[1])).close()
+    expect("goes on alone" not in node.output(), node.output())
+    finish(node)
+
+
+@test(limit=90, needs=("openssl",))
+def forcing_a_new_cluster_is_refused_while_the_others_fail_in_tls(base):
+    with Group(base) as g:
+        first, second = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"))
+        first.stop()
+        sign(base, "n1", days=-1)
+        secure = first.arguments
+        plain = [word.replace("https:", "http:") for word in secure[:-3]]
+        for arguments, cause in ((secure, "127.0.0.1:%d" % second.peer), (plain, "has no certificates")):
+            first.arguments = arguments + [FORCE]
+            first.spawn()
+            tap.wait_until(lambda: first.is_ready() or not first.alive(), 30, "the refusal")
+            expect("TLS fails with 1" in first.output() and cause in first.output(), first.output())
+            expect_equal(first.reap(), 2, "exit status")
+        os.kill(second.pid, signal.SIGSTOP)
+        try:
+            first.start(30)
+        finally:
+            os.kill(second.pid, signal.SIGCONT)
+        expect_equal(members_count(first), 1, "members after forcing beside one that hangs")
+
+
+@test(limit=90, needs=("openssl",))
+def a_reload_refuses_a_peer_certificate_that_the_others_would_refuse(base):
+    with Group(base) as g:
+        first, _ = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"))
+        sign(base, "n1", days=-1)
+        refused_reload(first, "it expired on")
+        sign(base, "n1", "other")
+        refused_reload(first, "does not verify against")
+        sign(base, "n1")
+        hand_over(first)
+
+
+@test(limit=90, needs=("openssl",))
+def a_reload_accepts_a_ca_that_only_the_others_trust(base):
+    with Group(base) as g:
+        first, _ = with_peer_tls(g, ("ca", "other"), ("other", "ca"))
+        hand_over(first)
+        calls.put(first.root + "/after", b"written")
+
+
+@test(limit=90, needs=("openssl",))
+def a_single_member_only_warns_about_an_expired_peer_certificate(base):
+    with Group(base) as g:
+        first, = with_peer_tls(g, ("ca", "ca"))
+        first.stop()
+        sign(base, "n1", days=-1)
+        first.start(30)
+        expect("it expired on" in first.output(), first.output())
+        hand_over(first)
+
+
+@test(limit=60, needs=("openssl",))
+def a_fifo_in_place_of_a_tls_file_is_refused(base):
+    with Group(base) as g:
+        first, _ = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"))
+        context = ssl.create_default_context(cafile=base + "/ca.crt")
+        context.load_cert_chain(base + "/n2.crt", base + "/key")
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        for name in ("ca.crt", "key", "n1.crt"):  # in the reverse order of the checks
+            path = os.path.join(base, name)
+            os.remove(path)
+            os.mkfifo(path)
+            with socket.create_connection(("127.0.0.1", first.peer), 10 * tap.SLOW) as plain:
+                context.wrap_socket(plain, server_hostname="127.0.0.1").close()
+            tap.wait_until(lambda: "'%s' is not a regular file" % path in first.output(), 10, "the warning")
+
+
+@test(limit=60)
+def reloads_leak_no_descriptor(base):
+    def files():
+        directory = "/proc/%d/fd/" % m.pid
+        return sorted(name for name in (os.path.realpath(directory + fd) for fd in os.listdir(directory))
+                      if name.endswith(("data.mdb", "leaked")))
+
+    m = Member(base, "n1")
+    install(m, None)
+    m.start()
+    before = files()
+    # 0.2.0 passes its descriptors on, as this script does.
+    install(m, ('#!/bin/sh\nexec "%s" "$@" 9>"%s/leaked"\n' % (rig.keelfs(), base)).encode())
+    for _ in range(2):
+        hand_over(m)
+        expect_equal(files(), before, "open files")
+    finish(m)
+
+
+@test(limit=60)
+def the_new_main_process_is_a_child_of_the_service_manager(base):
+    """Otherwise systemd does not wait for it, and follows SIGTERM with SIGKILL at once."""
+    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    m = Member(base, "n1")
+    install(m, None)
+    m.start()
+    # The script reports its parent while the old process is certain to be alive.
+    install(m, ('#!/bin/sh\nprintf r >&3\nhead -c 1 <&3 >/dev/null\ncut -d" " -f4 /proc/$$/stat >"%s/parent"\n'
+                % base).encode())
+    failed_reload(m)
+    expect_equal(int(calls.read(base + "/parent")), os.getpid(), "the parent of the new process")
+    finish(m)
+
+
+@test(limit=60)
+def the_watchdog_is_reset_when_the_main_process_changes(base):
+    """The new process's first notification is ignored: it is not the main process yet."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(base + "/notify")
+        manager.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+        m = Member(base, "n1")
+        m.wrap = ["env", "NOTIFY_SOCKET=%s/notify" % base, "WATCHDOG_USEC=3600000000"]
+        m.start()
+        old, from_old = m.pid, []
+        hand_over(m)
+        while not from_old or not from_old[-1].startswith(b"MAINPID="):
+            text, credentials, _, _ = manager.recvmsg(100, 100)
+            if ctypes.c_int.from_buffer_copy(credentials[0][2]).value == old:
+                from_old.append(text)
+        expect_equal(from_old[-2], b"WATCHDOG=1", "the notification before MAINPID")
+        finish(m)
+
+
+@test(limit=90, needs=("etcdctl",))
+def a_reload_without_a_quorum_keeps_the_mount_responding(base):
+    with Group(base) as g:
+        first = Member(base, "n1")
+        first.arguments += ["--mount-options", "consistency=serializable"]
+        g.all, g.now = [first], [first]
+        first.start(30)
+        second = g.grow("n2")
+        calls.put(first.root + "/kept", b"1")
+        second.stop()
+        hand_over(first)
+        expect_equal(control(first, "leader"), "none\n", "the leader")
+        expect_equal(calls.read(first.root + "/kept"), b"1", "a file")
+        expect_equal(first.output().count(rig.READY), 1, "ready lines without a leader")
+        second.start(30)
+        tap.wait_until(lambda: first.output().count(rig.READY) == 2, 30, "the ready line")
+        calls.put(first.root + "/kept", b"2")
+
+
+@test(limit=150, soak="waits twice for the 30 s timeout")
+def a_new_process_that_hangs_is_killed(base):
+    m = Member(base, "n1")
+    install(m, None)
+    m.start()
+    for script in (b"#!/bin/sh\nexec sleep 1000\n", b"#!/bin/sh\nprintf r >&3\nexec sleep 1000\n"):
+        install(m, script)
+        failed_reload(m)
+    install(m, None)
+    hand_over(m)
+    finish(m)
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
