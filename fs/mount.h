@@ -12,7 +12,4 @@ void fs_helpers_stop(struct fs *fs);
 int fs_helpers_fd(const struct fs *fs);
 size_t fs_helpers_on_readable(struct fs *fs);
 
-/* Frees what fs_free() could not, while the store still worked on it. */
-void fs_maybe_destroy(struct fs *fs);
-
 #endif

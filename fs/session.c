@@ -26,81 +26,24 @@
 #include "fs/router.h"
 #include "lib/base/must.h"
 
-/* Sees that there is a leader again, also when nobody asks. */
-static void on_leaderless(struct fs *fs, struct fs_timer *timer)
-{
-    if (!fs->stopping) {
-        (void)fs_is_writable(fs);
-        if (fs->leaderless_ns != 0) {
-            fs_timer_set(fs, timer, fs->now_ns + 5 * FS_ELECTION_LOOK_NS);
-        }
-    }
-}
-
-bool fs_is_writable(struct fs *fs)
-{
-    if (fs->options.read_only) {
-        return false;
-    }
-    struct kv_status status;
-    kv_status(fs->kv, &status);
-    if (status.writable) {
-        fs->leaderless_ns = 0;
-        return true;
-    }
-    if (fs->leaderless_ns == 0) {
-        fs->leaderless_ns = fs->now_ns;
-        fs->leaderless.fire = on_leaderless;
-        fs_timer_set(fs, &fs->leaderless, fs->now_ns + FS_ELECTION_LOOK_NS);
-    }
-    return fs->now_ns - fs->leaderless_ns < fs->options.timeout_ms * 1000000;
-}
-
-uint64_t fs_value_size_max(struct fs *fs, struct bytes key)
-{
-    struct kv_status status;
-    kv_status(fs->kv, &status);
-    /* A publication names the key a few times beside the value. */
-    const uint64_t rest = FS_REQUEST_OVERHEAD + 4 * key.size;
-    if (status.value_bytes_max > status.request_bytes_max) {
-        return status.value_bytes_max;
-    }
-    return status.request_bytes_max > rest ? status.request_bytes_max - rest
-                                           : 0;
-}
-
-/* --- time --- */
-
-void fs_timer_set(struct fs *fs, struct fs_timer *timer, int64_t at_ns)
-{
-    must(timer->fire != NULL);
-    heap_remove(&fs->timers, &timer->node);
-    heap_push(&fs->timers, &timer->node, at_ns);
-}
-
-void fs_timer_stop(struct fs *fs, struct fs_timer *timer)
-{
-    heap_remove(&fs->timers, &timer->node);
-}
-
-int64_t fs_deadline_ns(struct fs *fs)
-{
-    const struct heap_node *first = heap_first(&fs->timers);
-    return first == NULL ? INT64_MAX : first->at;
-}
-
-void fs_on_time(struct fs *fs, int64_t now_ns)
-{
-    fs->now_ns = now_ns > fs->now_ns ? now_ns : fs->now_ns;
-    struct heap_node *first;
-    while ((first = heap_first(&fs->timers)) != NULL && first->at <= now_ns) {
-        heap_remove(&fs->timers, first);
-        struct fs_timer *timer = container_of(first, struct fs_timer, node);
-        timer->fire(fs, timer);
-    }
-}
-
 /* --- life --- */
+
+static void destroy_when_idle(struct fs *fs);
+
+static bool is_replay(struct fs *fs, fuse_req_t req)
+{
+    return fs_helper_of(fs, req) != NULL;
+}
+
+static const struct fs_hooks hooks = {
+    .work_ended = destroy_when_idle,
+    .is_replay = is_replay,
+    .pending_attr = fs_attr_pending,
+    .join_nodes = fs_node_join,
+    .free_behind = fs_behind_free,
+    .end_empty = fs_linger_end,
+    .resume_empty = fs_linger_go_on,
+};
 
 struct fs *fs_new(struct kv *kv, const struct fs_options *options)
 {
@@ -115,6 +58,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     buf_append(&fs->prefix, options->prefix);
     fs->options.prefix = buf_bytes(&fs->prefix);
     fs->system = fs_system_real;
+    fs->hooks = &hooks;
     struct kv_status status;
     kv_status(kv, &status);
     fs->plain = status.plain;
@@ -177,7 +121,7 @@ static void destroy(struct fs *fs)
     free(fs);
 }
 
-void fs_maybe_destroy(struct fs *fs)
+static void destroy_when_idle(struct fs *fs)
 {
     if (!fs->stopping || !list_is_empty(&fs->calls) || fs->filters_asking > 0 ||
         !fs_locks_have_ended(fs)) {

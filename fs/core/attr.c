@@ -7,9 +7,6 @@
 #include <unistd.h>
 
 #include "fs/core/access/users.h"
-#include "fs/file/handle.h"
-#include "fs/ops/getattr.h"
-#include "fs/ops/names.h"
 
 #define BLOCK_SIZE 512
 #define GROUPS_MAX 256
@@ -161,22 +158,12 @@ bool fs_is_in_group(const struct fs_asker *who, uint32_t gid)
     return false;
 }
 
-void fs_attr_take(struct stat *attr, const struct fs_writing *w)
-{
-    if (fs_writing_takes_bits(w)) {
-        attr->st_mode = fs_mode_unprivileged(attr->st_mode);
-    }
-    fs_attr_give(attr, &w->given);
-}
-
 void fs_attr_for(const struct fs *fs, const struct fs_node *n,
                  const struct fs_asker *who, struct stat *ret)
 {
-    const struct fs_writing *w =
-        n->directory ? NULL : fs_writing_found(n, who->thread);
     fs_attr_of(fs, n, ret);
-    if (w != NULL) {
-        fs_attr_take(ret, w);
+    if (!n->directory) {
+        fs->hooks->pending_attr(n, who->thread, ret);
     }
 }
 

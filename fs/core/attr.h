@@ -45,8 +45,6 @@ struct fs_asker fs_asker_of(fuse_req_t req);
 bool fs_is_in_group(const struct fs_asker *who, uint32_t gid);
 
 struct fs_writing;
-/* What the file has once that is published. */
-void fs_attr_take(struct stat *attr, const struct fs_writing *w);
 /* As fs_attr_of(), with what they have given the file and not published. */
 void fs_attr_for(const struct fs *fs, const struct fs_node *n,
                  const struct fs_asker *who, struct stat *ret);

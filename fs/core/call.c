@@ -18,9 +18,7 @@
 #include "fs/core/listing.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
-#include "fs/mount.h"
 #include "fs/notify/replay.h"
-#include "fs/ops/getattr.h"
 #include "lib/base/must.h"
 
 #define DATA_KEPT_MAX 16384 /* bytes */
@@ -542,5 +540,16 @@ void fs_calls_fini(struct fs *fs)
     must(list_is_empty(&fs->calls));
     while ((at = list_pop(&fs->calls_idle)) != NULL) {
         call_free(container_of(at, struct fs_call, link));
+    }
+}
+
+void fs_xattr_reply(struct fs_call *c)
+{
+    if (c->size == 0) {
+        fs_reply_xattr(c, c->data.size);
+    } else if (c->data.size > c->size) {
+        fs_reply_errno(c, ERANGE);
+    } else {
+        fs_reply_bytes(c, buf_bytes(&c->data));
     }
 }

@@ -174,4 +174,12 @@ void fs_calls_leave(struct fs *fs);
 void fs_calls_abandon(struct fs *fs);
 void fs_calls_fini(struct fs *fs);
 
+/* A thread was told of this file by name: its next question may be about that.
+ * NULL: it went on to something else.  whole: it was told the attributes, too.
+ * known: it is known what for. */
+void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
+                  bool whole, bool known);
+/* Ends an extended attribute's call with c->data, as c->size asks for it. */
+void fs_xattr_reply(struct fs_call *c);
+
 #endif

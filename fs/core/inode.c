@@ -17,8 +17,6 @@
 #include "fs/core/path.h"
 #include "fs/core/serialize.h"
 #include "fs/core/target.h"
-#include "fs/file/lease_inherit.h"
-#include "fs/notify/empty_dirs.h"
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
@@ -94,6 +92,27 @@ bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning)
 {
     return first_with(fs, true, beginning) != NULL ||
            first_with(fs, false, beginning) != NULL;
+}
+
+bool fs_has_pending_below(const struct fs *fs, struct bytes below)
+{
+    list_each (at, &fs->pending) {
+        const struct fs_node *n = container_of(at, struct fs_node, state_link);
+        struct fs_name name;
+        if (bytes_starts_with(fs_node_key(n), below) &&
+            fs_path_name(buf_bytes(&fs->prefix), below, fs_node_key(n),
+                         &name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool fs_directory_is_virtual(const struct fs *fs, const struct fs_node *n)
+{
+    const struct bytes beginning = fs_node_key(n);
+    return n != fs->root &&
+           (beginning.size == 0 || fs_path_is_continued(beginning));
 }
 
 static bool is_named(const struct fs_node *n)
@@ -227,7 +246,7 @@ static void node_free(struct fs *fs, struct fs_node *n)
     list_remove(&n->state_link);
     buf_fini(&n->name);
     buf_fini(&n->record_bytes);
-    fs_behind_free(n->behind);
+    fs->hooks->free_behind(n->behind);
     struct fs_node *joined = n->joined;
     free(n);
     fs_node_drop(fs, joined);
@@ -260,7 +279,7 @@ void fs_node_forget(struct fs *fs, fuse_ino_t id, uint64_t lookups)
     n->seen = n->seen && n->lookups > 0;
     if (n->empty && n->lookups == 0) {
         (void)fs_node_hold(n);
-        fs_linger_end(fs, n, true); /* nobody holds it */
+        fs->hooks->end_empty(fs, n, true); /* nobody holds it */
         fs_node_drop(fs, n);
         return;
     }
@@ -668,7 +687,7 @@ static void carry_references(struct fs_carry *c, struct fs_node *n)
     } else if (c->loads && n->life == FS_NEW) {
         list_push(&fs->pending, &n->state_link);
     } else if (c->loads && n->empty) {
-        fs_linger_go_on(fs, n);
+        fs->hooks->resume_empty(fs, n);
     }
 }
 

@@ -107,6 +107,10 @@ struct fs_node *fs_node_numbered(const struct fs *fs, fuse_ino_t id);
 struct fs_node *fs_node_find(struct fs *fs, bool directory, struct bytes key);
 /* Whether anything is known whose key begins like that. */
 bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning);
+/* Whether files that were created here and not yet published are below. */
+bool fs_has_pending_below(const struct fs *fs, struct bytes below);
+/* %root, and the directories of continued names: no key stands for them. */
+bool fs_directory_is_virtual(const struct fs *fs, const struct fs_node *n);
 /* Whether any inode has a written_ns. */
 bool fs_nodes_any_written_earlier(const struct fs *fs);
 struct fs_node *fs_node_find_ino(struct fs *fs, uint64_t ino);

@@ -122,11 +122,30 @@ struct fs_helpers;
 struct fs_feed;
 struct fs_linger;
 
+/* Calls between the subfolders go one way. Where a lower one needs a higher
+ * one, it goes through this table, which fs/session.c fills. */
+struct fs_hooks {
+    /* Something in flight has ended; a closed mount may be freed now. */
+    void (*work_ended)(struct fs *fs);
+    /* Whether the request comes from one of our replay threads. */
+    bool (*is_replay)(struct fs *fs, fuse_req_t req);
+    /* Applies the unpublished attributes that this thread sees. */
+    void (*pending_attr)(const struct fs_node *n, uint32_t thread,
+                         struct stat *attr);
+    /* The new file and its handles become the other file. */
+    void (*join_nodes)(struct fs *fs, struct fs_node *made, struct fs_node *to);
+    void (*free_behind)(void *behind);
+    /* A directory without keys ends, or was loaded from a handover. */
+    void (*end_empty)(struct fs *fs, struct fs_node *n, bool notify);
+    void (*resume_empty)(struct fs *fs, struct fs_node *n);
+};
+
 struct fs {
     struct kv *kv;
     struct fs_options options; /* prefix points to the buffer below */
     struct buf prefix;
     struct fs_system system;
+    const struct fs_hooks *hooks;
 
     struct fuse_session *session;
     struct fuse_buf input;
@@ -208,6 +227,12 @@ struct fs {
 static inline int64_t fs_wall_ns(const struct fs *fs)
 {
     return fs->now_ns + fs->wall_offset_ns;
+}
+
+/* May free the mount, if it is closed. */
+static inline void fs_maybe_destroy(struct fs *fs)
+{
+    fs->hooks->work_ended(fs);
 }
 
 void fs_timer_set(struct fs *fs, struct fs_timer *timer, int64_t at_ns);

@@ -91,3 +91,15 @@ bool fs_call_was_there(const struct fs_call *c)
     return n->life == FS_GONE && !n->lost && !n->directory &&
            n->mod_revision > 0 && c->by_path && fs_call_walks_again(c);
 }
+
+void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
+                  bool whole, bool known)
+{
+    const size_t at = thread % FS_LOOKS_MAX;
+    fs->looked[at].thread = thread;
+    fs->looked[at].node = n != NULL ? n->id : 0;
+    fs->looked[at].key_hash = n != NULL ? hash_bytes(fs_node_key(n), 0) : 0;
+    fs->looked[at].at_ns = fs->now_ns;
+    fs->looked[at].whole = whole;
+    fs->looked[at].known = known;
+}

@@ -146,29 +146,6 @@ void fs_carry_record(struct fs_carry *c, struct fs_record *r)
     CARRY(c, r->changed_ns);
 }
 
-void fs_carry_locks(struct fs_carry *c, struct fs_lock_table *t)
-{
-    const size_t count = fs_carry_count(c, t->count);
-    for (size_t i = 0; i < count; i++) {
-        struct fs_lock l = c->loads ? (struct fs_lock){.pid = 0} : t->locks[i];
-        CARRY(c, l.kind);
-        CARRY(c, l.exclusive);
-        CARRY(c, l.pid);
-        CARRY(c, l.opener);
-        CARRY(c, l.mount);
-        CARRY(c, l.owner);
-        CARRY(c, l.handle);
-        CARRY(c, l.start);
-        CARRY(c, l.end);
-        CARRY(c, l.arrival);
-        CARRY(c, l.token);
-        if (c->loads) {
-            l.end = l.end < l.start ? l.start : l.end;
-            fs_lock_table_add(t, &l);
-        }
-    }
-}
-
 size_t fs_carry_count(struct fs_carry *c, size_t count)
 {
     CARRY(c, count);

@@ -11,7 +11,6 @@
 
 #include "fs/core/attr_record.h"
 #include "fs/core/internal.h"
-#include "fs/lock/table.h"
 #include "lib/base/codec.h"
 #include "lib/base/payload.h"
 
@@ -44,7 +43,6 @@ void fs_carry_buf(struct fs_carry *c, struct buf *b);
 void fs_carry_payload(struct fs_carry *c, struct payload **p);
 void fs_carry_timer(struct fs_carry *c, struct fs_timer *timer);
 void fs_carry_record(struct fs_carry *c, struct fs_record *r); /* its numbers */
-void fs_carry_locks(struct fs_carry *c, struct fs_lock_table *t);
 
 /* Any of them, by the type of what it is; enums are numbers. */
 #define CARRY(c, what)                                                         \
@@ -57,8 +55,7 @@ void fs_carry_locks(struct fs_carry *c, struct fs_lock_table *t);
         struct buf *: fs_carry_buf,                                            \
         struct payload **: fs_carry_payload,                                   \
         struct fs_timer *: fs_carry_timer,                                     \
-        struct fs_record *: fs_carry_record,                                   \
-        struct fs_lock_table *: fs_carry_locks)((c), &(what))
+        struct fs_record *: fs_carry_record)((c), &(what))
 
 /* How many follow; 0 when what is left cannot be so many. */
 size_t fs_carry_count(struct fs_carry *c, size_t count);

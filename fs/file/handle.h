@@ -304,4 +304,10 @@ void fs_publish(struct fs_writing *w, enum fs_publish_cause cause);
 /* At the end: whatever the store answers, nobody is told. */
 void fs_publish_abandon(struct fs_writing *w);
 
+/* What the file has once that is published. */
+void fs_attr_take(struct stat *attr, const struct fs_writing *w);
+/* The same for the write buffer that the thread sees, if any. */
+void fs_attr_pending(const struct fs_node *n, uint32_t thread,
+                     struct stat *attr);
+
 #endif

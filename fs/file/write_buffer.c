@@ -414,3 +414,20 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
     CARRY(c, w->untold);
     CARRY(c, w->due);
 }
+
+void fs_attr_take(struct stat *attr, const struct fs_writing *w)
+{
+    if (fs_writing_takes_bits(w)) {
+        attr->st_mode = fs_mode_unprivileged(attr->st_mode);
+    }
+    fs_attr_give(attr, &w->given);
+}
+
+void fs_attr_pending(const struct fs_node *n, uint32_t thread,
+                     struct stat *attr)
+{
+    const struct fs_writing *w = fs_writing_found(n, thread);
+    if (w != NULL) {
+        fs_attr_take(attr, w);
+    }
+}

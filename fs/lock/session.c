@@ -468,7 +468,7 @@ static void carry_place(struct fs_carry *c, size_t i)
     if (!c->loads) {
         fs_lock_table_add(&one, &s->places[i].lock);
     }
-    CARRY(c, one);
+    fs_carry_locks(c, &one);
     CARRY(c, s->places[i].thread);
     CARRY(c, s->places[i].order);
     CARRY(c, s->places[i].until_ns);
@@ -493,8 +493,8 @@ void fs_locks_carry(struct fs_carry *c)
         CARRY(c, number);
         struct fs_locked *l = fs_locked_of(fs, number);
         CARRY(c, l->name);
-        CARRY(c, l->own);
-        CARRY(c, l->lost);
+        fs_carry_locks(c, &l->own);
+        fs_carry_locks(c, &l->lost);
         CARRY(c, l->mod_revision);
         CARRY(c, l->create_revision);
         CARRY(c, l->all);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/core/serialize.h"
 #include "lib/base/must.h"
 
 void fs_lock_table_fini(struct fs_lock_table *t)
@@ -152,4 +153,27 @@ bool fs_lock_table_has_handle(const struct fs_lock_table *t, uint64_t handle)
         }
     }
     return false;
+}
+
+void fs_carry_locks(struct fs_carry *c, struct fs_lock_table *t)
+{
+    const size_t count = fs_carry_count(c, t->count);
+    for (size_t i = 0; i < count; i++) {
+        struct fs_lock l = c->loads ? (struct fs_lock){.pid = 0} : t->locks[i];
+        CARRY(c, l.kind);
+        CARRY(c, l.exclusive);
+        CARRY(c, l.pid);
+        CARRY(c, l.opener);
+        CARRY(c, l.mount);
+        CARRY(c, l.owner);
+        CARRY(c, l.handle);
+        CARRY(c, l.start);
+        CARRY(c, l.end);
+        CARRY(c, l.arrival);
+        CARRY(c, l.token);
+        if (c->loads) {
+            l.end = l.end < l.start ? l.start : l.end;
+            fs_lock_table_add(t, &l);
+        }
+    }
 }

@@ -71,4 +71,7 @@ bool fs_lock_table_gives_up(const struct fs_lock_table *t,
 /* All that was taken through the handle. */
 void fs_lock_table_drop_handle(struct fs_lock_table *t, uint64_t handle);
 
+struct fs_carry;
+void fs_carry_locks(struct fs_carry *c, struct fs_lock_table *t);
+
 #endif

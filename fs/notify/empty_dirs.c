@@ -3,7 +3,6 @@
 #include <stdlib.h>
 
 #include "fs/notify/replay.h"
-#include "fs/ops/names.h"
 #include "lib/base/must.h"
 
 #define OWN_NS   2500000000LL  /* from the last file to the rmdir of rm -r */

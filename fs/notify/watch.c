@@ -511,7 +511,7 @@ static void put(struct told *t, size_t at)
         moved->moved_ns = t->own ? moved->moved_ns : fs->now_ns;
         n = moved;
         if (old != NULL && old->life == FS_NEW) {
-            fs_node_join(fs, old, n);
+            fs->hooks->join_nodes(fs, old, n);
         }
     } else if (n != NULL) {
         fs_node_update(fs, n, &e->item);

@@ -14,20 +14,6 @@
 #include "fs/ops/names.h"
 #include "lib/base/must.h"
 
-bool fs_has_pending_below(const struct fs *fs, struct bytes below)
-{
-    list_each (at, &fs->pending) {
-        const struct fs_node *n = container_of(at, struct fs_node, state_link);
-        struct fs_name name;
-        if (bytes_starts_with(fs_node_key(n), below) &&
-            fs_path_name(buf_bytes(&fs->prefix), below, fs_node_key(n),
-                         &name)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* --- MKDIR --- */
 
 static void made(struct fs_call *c)

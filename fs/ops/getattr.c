@@ -16,13 +16,6 @@
 #include "fs/ops/handlers.h"
 #include "lib/base/must.h"
 
-bool fs_directory_is_virtual(const struct fs *fs, const struct fs_node *n)
-{
-    const struct bytes beginning = fs_node_key(n);
-    return n != fs->root &&
-           (beginning.size == 0 || fs_path_is_continued(beginning));
-}
-
 static void reply(struct fs_call *c)
 {
     struct stat attr;
@@ -136,18 +129,6 @@ void fs_getattr_ask(struct fs_call *c)
 }
 
 /* --- by path, or by an open file --- */
-
-void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
-                  bool whole, bool known)
-{
-    const size_t at = thread % FS_LOOKS_MAX;
-    fs->looked[at].thread = thread;
-    fs->looked[at].node = n != NULL ? n->id : 0;
-    fs->looked[at].key_hash = n != NULL ? hash_bytes(fs_node_key(n), 0) : 0;
-    fs->looked[at].at_ns = fs->now_ns;
-    fs->looked[at].whole = whole;
-    fs->looked[at].known = known;
-}
 
 bool fs_asks_by_descriptor(const struct fs *fs, uint32_t thread)
 {

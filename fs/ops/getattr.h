@@ -10,11 +10,6 @@ struct fs_writing;
 void fs_getattr_ask(struct fs_call *c);
 /* The same, or what the asker has written to the file itself. */
 void fs_getattr_again(struct fs_call *c);
-/* A thread was told of this file by name: its next question may be about that.
- * NULL: it went on to something else.  whole: it was told the attributes, too.
- * known: it is known what for. */
-void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
-                  bool whole, bool known);
 /* What that was, and `known` of it; NULL: nothing. */
 const struct fs_node *fs_last_looked_up(struct fs *fs, uint32_t thread,
                                         bool *ret_known);
@@ -26,9 +21,5 @@ bool fs_asks_by_descriptor(const struct fs *fs, uint32_t thread);
 /* What a view shows, and a writing. */
 void fs_attr_of_handle(const struct fs_handle *h, struct stat *ret);
 void fs_attr_of_writing(const struct fs_writing *w, struct stat *ret);
-/* Ends an extended attribute's call with c->data, as c->size asks for it. */
-void fs_xattr_reply(struct fs_call *c);
-/* %root, and the directories of continued names: no key stands for them. */
-bool fs_directory_is_virtual(const struct fs *fs, const struct fs_node *n);
 
 #endif

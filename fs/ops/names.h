@@ -24,9 +24,6 @@ struct fs_call *fs_names_begin(fuse_req_t req, const struct fs_names *names);
 bool fs_waits_for_file(struct fs_call *c, const struct fs_target *t,
                        void (*next)(struct fs_call *c));
 
-/* Whether files that were created here and not yet published are below. */
-bool fs_has_pending_below(const struct fs *fs, struct bytes below);
-
 /* What LOOKUP, MKDIR and RMDIR do with c->target, a directory that continues a
  * long name (fs/ops/long_names.c). */
 void fs_continued_lookup(struct fs_call *c);

@@ -130,17 +130,6 @@ static bool add_value(const struct fs_call *c, int attribute,
     return true;
 }
 
-void fs_xattr_reply(struct fs_call *c)
-{
-    if (c->size == 0) {
-        fs_reply_xattr(c, c->data.size);
-    } else if (c->data.size > c->size) {
-        fs_reply_errno(c, ERANGE);
-    } else {
-        fs_reply_bytes(c, buf_bytes(&c->data));
-    }
-}
-
 static void ask(struct fs_call *c);
 
 static void answer_given(struct fs_call *c)

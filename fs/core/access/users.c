@@ -14,7 +14,6 @@
 #include "fs/core/access/usermap.h"
 #include "fs/core/call.h"
 #include "fs/core/path.h"
-#include "fs/notify/replay.h"
 #include "lib/base/must.h"
 
 #define LOOK_NS      1000000000LL /* how often the map is looked at */
@@ -322,7 +321,7 @@ bool fs_users_may(const struct fs_asker *who, enum auth_access access,
 {
     struct fs *fs = fuse_req_userdata(who->req);
     struct kv_caller caller;
-    if (fs->users == NULL || fs_helper_of(fs, who->req) != NULL) {
+    if (fs->users == NULL || fs->hooks->is_replay(fs, who->req)) {
         return true;
     }
     (void)fs_users_caller(fs, who->uid, &caller);
@@ -423,7 +422,7 @@ bool fs_users_judge(struct fs_call *c, struct kv_call *question)
     struct fs *fs = c->fs;
     const struct kv_range_spec *ranges[count_of(c->success)];
     question->caller = NULL;
-    if (fs->users == NULL || c->inner || fs_helper_of(fs, c->req) != NULL) {
+    if (fs->users == NULL || c->inner || fs->hooks->is_replay(fs, c->req)) {
         return true;
     }
     struct user *u = user_of(fs, fs_asker_of(c->req).uid);

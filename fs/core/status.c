@@ -1,0 +1,46 @@
+/* What the store's status means for writes through this mount. */
+
+#include "fs/core/internal.h"
+
+/* Sees that there is a leader again, also when nobody asks. */
+static void on_leaderless(struct fs *fs, struct fs_timer *timer)
+{
+    if (!fs->stopping) {
+        (void)fs_is_writable(fs);
+        if (fs->leaderless_ns != 0) {
+            fs_timer_set(fs, timer, fs->now_ns + 5 * FS_ELECTION_LOOK_NS);
+        }
+    }
+}
+
+bool fs_is_writable(struct fs *fs)
+{
+    if (fs->options.read_only) {
+        return false;
+    }
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    if (status.writable) {
+        fs->leaderless_ns = 0;
+        return true;
+    }
+    if (fs->leaderless_ns == 0) {
+        fs->leaderless_ns = fs->now_ns;
+        fs->leaderless.fire = on_leaderless;
+        fs_timer_set(fs, &fs->leaderless, fs->now_ns + FS_ELECTION_LOOK_NS);
+    }
+    return fs->now_ns - fs->leaderless_ns < fs->options.timeout_ms * 1000000;
+}
+
+uint64_t fs_value_size_max(struct fs *fs, struct bytes key)
+{
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    /* A publication names the key a few times beside the value. */
+    const uint64_t rest = FS_REQUEST_OVERHEAD + 4 * key.size;
+    if (status.value_bytes_max > status.request_bytes_max) {
+        return status.value_bytes_max;
+    }
+    return status.request_bytes_max > rest ? status.request_bytes_max - rest
+                                           : 0;
+}
