@@ -163,9 +163,12 @@ export class KeyView {
     this.seenAt = Math.max(this.seenAt, this.newest);
     const theirs = await valueAt(this.key);
     const revision = theirs?.revision ?? 0;
-    if (edit !== this.edit || revision === edit.seen) {
+    // Redrawing the same conflict would replace its buttons during a click.
+    const isShown = revision === edit.warned && this.trouble.querySelector(".conflict");
+    if (edit !== this.edit || revision === edit.seen || isShown) {
       return;
     }
+    edit.warned = revision;
     const replace = event => {
       edit.seen = revision;
       edit.base = theirs?.value ?? null;
