@@ -4,83 +4,82 @@
 #include <errno.h>
 
 #include "fs/control/control.h"
-#include "fs/control/history.h"
-#include "fs/control/lease_dir.h"
 #include "fs/notify/replay.h"
+#include "fs/ops/handlers.h"
 #include "fs/router.h"
+
+/* clang-format off */
+#define FS_FILE struct fuse_file_info *file
+/* Whether it is of .keelfs, which decides if a request has two sides. */
+#define NODE fs_control_has(id)
+#define NAME fs_control_is_name(id, name)
+
+/* X(operation, room, error where .keelfs lacks it, parameters, arguments) */
+#define FS_OPERATIONS(X) \
+    X(lookup, of(req, NAME), ENOENT, (fuse_req_t req, fuse_ino_t id, const char *name), (req, id, name)) \
+    X(mknod, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode, dev_t device), (req, id, name, mode, device)) \
+    X(mkdir, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode), (req, id, name, mode)) \
+    X(create, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode, FS_FILE), (req, id, name, mode, file)) \
+    X(symlink, of(req, NAME), EROFS, (fuse_req_t req, const char *to, fuse_ino_t id, const char *name), (req, to, id, name)) \
+    X(link, of(req, NAME || fs_control_has(other)), EROFS, (fuse_req_t req, fuse_ino_t other, fuse_ino_t id, const char *name), (req, other, id, name)) \
+    X(unlink, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name), (req, id, name)) \
+    X(rmdir, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name), (req, id, name)) \
+    X(rename, of(req, NAME || fs_control_is_name(other, other_name)), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, fuse_ino_t other, const char *other_name, unsigned int flags), (req, id, name, other, other_name, flags)) \
+    X(getattr, of(req, NODE), ESTALE, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
+    X(setattr, of(req, NODE), EROFS, (fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set, FS_FILE), (req, id, attr, to_set, file)) \
+    X(access, of(req, NODE), EACCES, (fuse_req_t req, fuse_ino_t id, int mask), (req, id, mask)) \
+    X(readlink, of(req, NODE), EINVAL, (fuse_req_t req, fuse_ino_t id), (req, id)) \
+    X(setxattr, of(req, NODE), EOPNOTSUPP, (fuse_req_t req, fuse_ino_t id, const char *name, const char *value, size_t size, int flags), (req, id, name, value, size, flags)) \
+    X(getxattr, of(req, NODE), EOPNOTSUPP, (fuse_req_t req, fuse_ino_t id, const char *name, size_t size), (req, id, name, size)) \
+    X(listxattr, of(req, NODE), EOPNOTSUPP, (fuse_req_t req, fuse_ino_t id, size_t size), (req, id, size)) \
+    X(removexattr, of(req, NODE), EOPNOTSUPP, (fuse_req_t req, fuse_ino_t id, const char *name), (req, id, name)) \
+    X(open, of(req, NODE), EACCES, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
+    X(read, of(req, NODE), EBADF, (fuse_req_t req, fuse_ino_t id, size_t size, off_t offset, FS_FILE), (req, id, size, offset, file)) \
+    X(write, of(req, NODE), EBADF, (fuse_req_t req, fuse_ino_t id, const char *data, size_t size, off_t offset, FS_FILE), (req, id, data, size, offset, file)) \
+    X(fallocate, of(req, NODE), EBADF, (fuse_req_t req, fuse_ino_t id, int mode, off_t offset, off_t size, FS_FILE), (req, id, mode, offset, size, file)) \
+    X(copy_file_range, of(req, NODE || fs_control_has(other)), EXDEV, (fuse_req_t req, fuse_ino_t other, off_t offset_in, struct fuse_file_info *in, fuse_ino_t id, off_t offset, FS_FILE, size_t size, int flags), (req, other, offset_in, in, id, offset, file, size, flags)) \
+    X(flush, of_file(req, NODE, file), 0, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
+    X(fsync, of(req, NODE), 0, (fuse_req_t req, fuse_ino_t id, int data_only, FS_FILE), (req, id, data_only, file)) \
+    X(release, of_file(req, NODE, file), 0, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
+    X(getlk, of(req, NODE), ENOLCK, (fuse_req_t req, fuse_ino_t id, FS_FILE, struct flock *lock), (req, id, file, lock)) \
+    X(setlk, of(req, NODE), ENOLCK, (fuse_req_t req, fuse_ino_t id, FS_FILE, struct flock *lock, int sleep), (req, id, file, lock, sleep)) \
+    X(flock, of(req, NODE), ENOLCK, (fuse_req_t req, fuse_ino_t id, FS_FILE, int operation), (req, id, file, operation)) \
+    X(opendir, of(req, NODE), ENOTDIR, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
+    X(readdir, of(req, NODE), ENOTDIR, (fuse_req_t req, fuse_ino_t id, size_t size, off_t offset, FS_FILE), (req, id, size, offset, file)) \
+    X(readdirplus, of(req, NODE), ENOTDIR, (fuse_req_t req, fuse_ino_t id, size_t size, off_t offset, FS_FILE), (req, id, size, offset, file)) \
+    X(releasedir, of(req, NODE), 0, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
+    X(fsyncdir, of(req, NODE), 0, (fuse_req_t req, fuse_ino_t id, int data_only, FS_FILE), (req, id, data_only, file))
+/* clang-format on */
 
 typedef const struct fuse_lowlevel_ops *room;
 
-static room of_tree(fuse_req_t req)
+static room of(fuse_req_t req, bool control)
 {
-    return fs_helper_of(fuse_req_userdata(req), req) != NULL
+    return control ? &fs_control_operations
+           : fs_helper_of(fuse_req_userdata(req), req) != NULL
                ? &fs_replay_operations
                : &fs_tree_operations;
 }
 
-static room of_node(fuse_req_t req, fuse_ino_t id)
-{
-    return fs_leases_has(id)    ? &fs_lease_operations
-           : fs_past_has(id)    ? &fs_past_operations
-           : fs_control_has(id) ? &fs_control_operations
-                                : of_tree(req);
-}
-
-static room of_name(fuse_req_t req, fuse_ino_t parent, const char *name)
-{
-    return fs_leases_has(parent)              ? &fs_lease_operations
-           : fs_past_has(parent)              ? &fs_past_operations
-           : fs_control_is_name(parent, name) ? &fs_control_operations
-                                              : of_tree(req);
-}
-
-/* leases/, at/ and log/ answer for their own names too. */
-static room of_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
-{
-    return fs_leases_is_name(parent, name) ? &fs_lease_operations
-           : fs_past_is_name(parent, name) ? &fs_past_operations
-                                           : of_name(req, parent, name);
-}
-
-/* With two sides the control directory's word counts. */
-static room of_names(fuse_req_t req, fuse_ino_t parent, const char *name,
-                     fuse_ino_t other, const char *other_name)
-{
-    return fs_control_is_name(parent, name) ||
-                   fs_control_is_name(other, other_name)
-               ? &fs_control_operations
-               : of_tree(req);
-}
-
-static room of_either(fuse_req_t req, fuse_ino_t id, fuse_ino_t other,
-                      const char *name)
-{
-    return fs_control_has(id) || fs_control_has(other) ||
-                   (name != NULL && fs_control_is_name(other, name))
-               ? &fs_control_operations
-               : of_tree(req);
-}
-
 /* What a helper has opened may be closed by another thread. */
-static room of_file(fuse_req_t req, fuse_ino_t id,
+static room of_file(fuse_req_t req, bool control,
                     const struct fuse_file_info *file)
 {
-    return file->fh == 0 && !fs_control_has(id) ? &fs_replay_operations
-                                                : of_node(req, id);
+    return file->fh == 0 && !control ? &fs_replay_operations : of(req, control);
 }
 
 #define ROUTE(operation, room_of, error, parameters, arguments)                \
     static void route_##operation parameters                                   \
     {                                                                          \
         room r = room_of;                                                      \
-        if (r->operation == NULL) {                                            \
-            r = r == &fs_replay_operations ? &fs_tree_operations               \
-                                           : &fs_control_operations;           \
+        if (r->operation != NULL) {                                            \
+            r->operation arguments;                                            \
+        } else if (r == &fs_control_operations) {                              \
+            (void)fuse_reply_err(req, error); /* or aborted */                 \
+        } else {                                                               \
+            fs_tree_operations.operation arguments;                            \
         }                                                                      \
-        r->operation arguments;                                                \
     }
-/* The two fallback tables have every operation. */
-/* NOLINTNEXTLINE(clang-analyzer-core.CallAndMessage) */
 FS_OPERATIONS(ROUTE)
 
 static void init(void *userdata, struct fuse_conn_info *conn)
@@ -90,10 +89,8 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 
 static void forget_one(struct fs *fs, fuse_ino_t id, uint64_t lookups)
 {
-    if (fs_leases_has(id)) {
-        fs_leases_forget(fs, id, lookups);
-    } else if (fs_past_has(id)) {
-        fs_past_forget(fs, id, lookups);
+    if (fs_control_has(id)) {
+        fs_control_forget(fs, id, lookups);
     } else {
         fs_node_forget(fs, id, lookups);
     }
@@ -114,11 +111,6 @@ static void forget_multi(fuse_req_t req, size_t count,
     fuse_reply_none(req);
 }
 
-static void statfs_of(fuse_req_t req, fuse_ino_t id)
-{
-    fs_tree_operations.statfs(req, id);
-}
-
 #define ROW(operation, room_of, error, parameters, arguments)                  \
     .operation = route_##operation,
 
@@ -126,5 +118,5 @@ const struct fuse_lowlevel_ops fs_operations = {
     FS_OPERATIONS(ROW).init = init,
     .forget = forget,
     .forget_multi = forget_multi,
-    .statfs = statfs_of,
+    .statfs = fs_statfs,
 };

@@ -10,8 +10,6 @@
 #include <unistd.h>
 
 #include "fs/control/control.h"
-#include "fs/control/history.h"
-#include "fs/control/lease_dir.h"
 #include "fs/core/access/users.h"
 #include "fs/core/fh_table.h"
 #include "fs/core/inode.h"
@@ -77,10 +75,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     list_init(&fs->handles);
     list_init(&fs->grants);
     list_init(&fs->listings);
-    list_init(&fs->controls);
-    list_init(&fs->past_files);
-    fs->leases = fs_leases_new();
-    fs->pasts = fs_pasts_new();
+    fs_control_init(fs);
     fs->locks = fs_locks_new(fs);
     fs_linger_init(fs);
     fs_nodes_init(fs);
@@ -98,12 +93,6 @@ static void destroy(struct fs *fs)
         fs_listing_free(container_of(at, struct fs_listing, link));
     }
     fs_control_fini(fs);
-    fs_leases_free(fs);
-    while (!list_is_empty(&fs->past_files)) {
-        fs_past_file_free(
-            container_of(fs->past_files.next, struct fs_past_file, link));
-    }
-    fs_pasts_free(fs->pasts);
     fs_views_fini(fs);
     fs_calls_fini(fs);
     fs_locks_free(fs);
@@ -144,12 +133,7 @@ void fs_close(struct fs *fs)
         fs_calls_leave(fs);
     }
     fs_feed_end(fs);
-    list_each (at, &fs->past_files) {
-        struct fs_past_file *f = container_of(at, struct fs_past_file, link);
-        if (f->log != NULL) {
-            fs_log_end(f->log);
-        }
-    }
+    fs_control_end(fs);
     fs_calls_abandon(fs);
     fs_users_end(fs);
     fs_locks_end(fs);

@@ -38,8 +38,8 @@ struct fs_log {
     uint32_t opener;         /* its thread group */
     struct fs_reader reader; /* whose that is */
     struct fs_filter
-        *filter; /* lines on their way to the text; NULL: stopped */
-    struct fs_past_file *file; /* its text: the stream from `offset` on */
+        *filter;           /* lines on their way to the text; NULL: stopped */
+    struct fs_vfile *file; /* its text: the stream from `offset` on */
     uint64_t offset;
     uint64_t counted; /* bytes, in fs->logs_bytes */
     int64_t next;     /* revision that is not told yet */
@@ -188,7 +188,7 @@ static void go_on(struct fs_log *l)
 
 /* --- opening --- */
 
-static struct fs_log *log_new(struct fs *fs, struct fs_past_file *f)
+static struct fs_log *log_new(struct fs *fs, struct fs_vfile *f)
 {
     struct fs_log *l = xcalloc(1, sizeof *l);
     l->fs = fs;
@@ -201,11 +201,7 @@ static struct fs_log *log_new(struct fs *fs, struct fs_past_file *f)
 
 static void opened(struct fs_call *c)
 {
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
-    struct fs_past_file *f = fs_past_file_new(c->fs);
+    struct fs_vfile *f = fs_vfile_new(c->fs, FS_VFILE_LOG, BYTES_NONE);
     struct fs_log *l = f->log = log_new(c->fs, f);
     l->id = (fuse_ino_t)c->size;
     const struct fs_asker who = fs_asker_of(c->req);
@@ -216,23 +212,26 @@ static void opened(struct fs_call *c)
     buf_append(&l->key, buf_bytes(&c->target.below));
     buf_append(&l->end, buf_bytes(&c->target.end));
     go_on(l);
-    c->file.fh = f->number;
-    c->file.direct_io = 1;
-    if (fuse_reply_open(c->req, &c->file) != 0) {
-        fs_past_file_free(f); /* nobody will release it */
-    }
+    fs_vfile_reply_open(c->req, &c->file, f);
     fs_call_replied(c);
 }
 
-void fs_log_open(struct fs_call *c, fuse_ino_t id, const struct fs_past *what)
+static void open_file(fuse_req_t req, const struct fs_vnode *v,
+                      struct fuse_file_info *file)
 {
-    c->size = (size_t)id;
+    struct fs_call *c =
+        fs_call_begin(fuse_req_userdata(req), req, FS_CALL_READS);
+    if (c == NULL) {
+        return;
+    }
+    c->file = *file;
+    c->size = (size_t)v->id;
     buf_clear(&c->target.below);
-    buf_append(&c->target.below, what->key);
+    buf_append(&c->target.below, v->key);
     buf_clear(&c->target.end);
-    if (what->all && what->key.size > 0) {
-        fs_path_end(what->key, &c->target.end);
-    } else if (what->all) { /* %root */
+    if (v->kind == FS_V_LOG_ALL && v->key.size > 0) {
+        fs_path_end(v->key, &c->target.end);
+    } else if (v->kind == FS_V_LOG_ALL) { /* %root */
         buf_append_byte(&c->target.below, 0);
         buf_append_byte(&c->target.end, 0);
     }
@@ -243,13 +242,13 @@ void fs_log_open(struct fs_call *c, fuse_ino_t id, const struct fs_past *what)
         fs_reply_errno(c, EACCES); /* a watch has no caller */
         return;
     }
-    c->offset = what->revision;
+    c->offset = v->number;
     /* What now is: all that was acknowledged before is not told. */
     struct kv_range_spec *range = fs_call_range(c);
     *range =
         fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.below)}).range;
     range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
-    fs_call_ask(c, opened);
+    fs_vnode_ask(c, opened);
 }
 
 /* --- reading --- */
@@ -262,7 +261,7 @@ static bool is_crowded(const struct fs *fs)
 
 static void read_on(struct fs_call *c)
 {
-    struct fs_past_file *f = fs_opened(c->fs, c->file.fh);
+    struct fs_vfile *f = fs_opened(c->fs, c->file.fh);
     struct fs_log *l = f->log;
     const uint64_t offset = (uint64_t)c->offset;
     const struct fs_asker who = fs_asker_of(c->req);
@@ -276,14 +275,10 @@ static void read_on(struct fs_call *c)
         fs_reply_errno(c, ESPIPE); /* long gone */
         return;
     }
-    const struct bytes text = buf_bytes(&f->text);
-    const uint64_t at = offset - l->offset;
-    const struct bytes rest =
-        at < text.size ? bytes_after(text, (size_t)at) : BYTES_NONE;
-    if (rest.size > 0) {
-        fs_reply_bytes(c, (struct bytes){rest.data, rest.size < c->size
-                                                        ? rest.size
-                                                        : c->size});
+    const struct bytes b =
+        fs_slice(buf_bytes(&f->text), offset - l->offset, SIZE_MAX);
+    if (b.size > 0) {
+        fs_reply_bytes(c, fs_slice(b, 0, c->size));
         return;
     }
     const enum status st =
@@ -340,8 +335,8 @@ static struct fs_log *meant(struct fs *fs, fuse_ino_t id, uint32_t thread)
 {
     struct fs_log *found = NULL;
     const uint32_t group = fs->system.thread_group(thread);
-    list_each (at, &fs->past_files) {
-        struct fs_log *l = container_of(at, struct fs_past_file, link)->log;
+    list_each (at, &fs->controls) {
+        struct fs_log *l = container_of(at, struct fs_vfile, link)->log;
         if (l != NULL && l->id == id && l->opener == group && l->grows) {
             found = l;
         }
@@ -349,12 +344,16 @@ static struct fs_log *meant(struct fs *fs, fuse_ino_t id, uint32_t thread)
     return found;
 }
 
-uint64_t fs_log_size(struct fs *fs, fuse_ino_t id, uint32_t thread,
-                     const struct fuse_file_info *file)
+/* Who asks for the end of the file wants to follow it as one that grows, and
+ * looks at its size from then on, perhaps without naming the handle.  0 for all
+ * others, as in /proc. */
+static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
+                        const struct fuse_file_info *file)
 {
-    struct fs_log *l =
-        file != NULL ? ((struct fs_past_file *)fs_opened(fs, file->fh))->log
-                     : meant(fs, id, thread);
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_log *l = file != NULL
+                           ? ((struct fs_vfile *)fs_opened(fs, file->fh))->log
+                           : meant(fs, v->id, fs_asker_of(req).thread);
     if (l == NULL) {
         return 0;
     }
@@ -365,9 +364,16 @@ uint64_t fs_log_size(struct fs *fs, fuse_ino_t id, uint32_t thread,
     return l->offset + l->file->text.size;
 }
 
+const struct fs_vnode_ops fs_log_ops = {.may = fs_past_may,
+                                        .lookup = fs_past_lookup,
+                                        .open = open_file,
+                                        .readdir = fs_past_readdir,
+                                        .size = size_of};
+
 /* --- the end --- */
 
-void fs_log_end(struct fs_log *l)
+/* Its readers are told, and it asks the store for nothing any more. */
+static void end(struct fs_log *l)
 {
     if (l->state == WATCHES) {
         kv_unwatch(l->fs->kv, &l->watch);
@@ -379,9 +385,19 @@ void fs_log_end(struct fs_log *l)
     set_ended(l, ST_STOPPED);
 }
 
+void fs_control_end(struct fs *fs)
+{
+    list_each (at, &fs->controls) {
+        struct fs_log *l = container_of(at, struct fs_vfile, link)->log;
+        if (l != NULL) {
+            end(l);
+        }
+    }
+}
+
 void fs_log_free(struct fs_log *l)
 {
-    fs_log_end(l);
+    end(l);
     count_bytes(l, 0);
     buf_fini(&l->key);
     buf_fini(&l->end);
@@ -390,8 +406,9 @@ void fs_log_free(struct fs_log *l)
 
 /* --- to another process --- */
 
-static void carry_log(struct fs_carry *c, struct fs_log *l)
+void fs_log_carry(struct fs_carry *c, struct fs_vfile *f)
 {
+    struct fs_log *l = f->log = c->loads ? log_new(c->fs, f) : f->log;
     CARRY(c, l->key);
     CARRY(c, l->end);
     CARRY(c, l->id);
@@ -416,37 +433,9 @@ static void carry_log(struct fs_carry *c, struct fs_log *l)
     CARRY(c, l->why);
     CARRY(c, l->grows);
     CARRY(c, l->until);
-}
-
-/* Their watches go on with the next revision. */
-void fs_logs_carry(struct fs_carry *c)
-{
-    struct fs *fs = c->fs;
-    const size_t count = fs_carry_list(c, &fs->past_files);
-    struct list *at = &fs->past_files;
-    for (size_t i = 0; i < count; i++) {
-        at = at->next;
-        struct fs_past_file *f =
-            c->loads ? xcalloc(1, sizeof *f)
-                     : container_of(at, struct fs_past_file, link);
-        bool is_log = f->log != NULL;
-        CARRY(c, f->number);
-        CARRY(c, f->text);
-        CARRY(c, is_log);
-        if (is_log) {
-            f->log = c->loads ? log_new(fs, f) : f->log;
-            carry_log(c, f->log);
-        }
-        if (c->loads) {
-            f->fs = fs;
-            fs_opened_put(fs, f->number, f);
-            list_push(&fs->past_files, &f->link);
-            at = &f->link;
-        }
-        if (c->loads && is_log) {
-            f->log->state = f->log->state == ENDED ? ENDED : RESTS;
-            go_on(f->log);
-            count_bytes(f->log, f->text.capacity);
-        }
+    if (c->loads) {
+        l->state = l->state == ENDED ? ENDED : RESTS;
+        go_on(l);
+        count_bytes(l, f->text.capacity);
     }
 }

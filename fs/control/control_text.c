@@ -13,13 +13,6 @@
 
 #define LINE_SIZE_MAX 512 /* bytes */
 
-const char *const fs_control_names[FS_CONTROL_FILES_COUNT] = {
-    [FS_CONTROL_STATUS] = "status",   [FS_CONTROL_LEADER] = "leader",
-    [FS_CONTROL_MEMBERS] = "members", [FS_CONTROL_REVISION] = "revision",
-    [FS_CONTROL_HEALTH] = "health",   [FS_CONTROL_LOCKS] = "locks",
-    [FS_CONTROL_METRICS] = "metrics", [FS_CONTROL_TXN] = "txn",
-};
-
 /* One line; what is not printable comes from a member's name and would make
  * two lines of one. */
 static __attribute__((format(printf, 2, 3))) void add(struct buf *to,
@@ -67,62 +60,32 @@ static const char *role_of(const struct kv_status *s)
 
 /* --- what is wrong --- */
 
-/* Each of these refuses writes, or some. */
-enum trouble {
-    CORRUPT,
-    NO_LEADER,
-    STOPPING,
-    DISK_FULL,
-    STORE_FULL,
-    NO_SPACE,
-    TROUBLES_COUNT
-};
-
-static const char *const troubles[TROUBLES_COUNT] = {
-    [CORRUPT] = ("alarm CORRUPT: the state of this member differs from the "
-                 "others', it serves nothing; remove it from the cluster and "
-                 "add it again with an empty data directory"),
-    [NO_LEADER] = ("no leader is known: the quorum is lost, this member is cut "
-                   "off, or an election is under way"),
-    [STOPPING] = "this member takes no writes: it is stopping",
-    [DISK_FULL] = "the disk under the store is full",
-    [STORE_FULL] = "the store has reached its quota: only deleting is possible",
-    [NO_SPACE] = ("alarm NOSPACE: a member's store has reached its quota: only "
-                  "deleting is possible until there is room; delete, then "
-                  "compact"),
-};
-
-static bool has(const struct kv_status *s, enum trouble trouble)
+/* The n-th reason for which writes, or some, are refused; NULL: no more. */
+static const char *trouble(const struct kv_status *s, size_t n)
 {
-    switch (trouble) {
-    case CORRUPT:
-        return s->corrupt;
-    case NO_LEADER:
-        return s->leader == 0;
-    case STOPPING:
-        return s->leader != 0 && !s->writable;
-    case DISK_FULL:
-        return s->disk_full;
-    case STORE_FULL:
-        return s->quota_bytes != 0 && s->used_bytes >= s->quota_bytes &&
-               !s->no_space;
-    case NO_SPACE:
-        return s->no_space;
-    case TROUBLES_COUNT:
-        break;
-    }
-    return false;
-}
-
-/* Why a write would be refused; NULL: it would be taken. */
-static const char *refusal_of(const struct fs *fs, const struct kv_status *s)
-{
-    if (fs->options.read_only) {
-        return "this mount is read-only (option ro)";
-    }
-    for (int i = 0; i < TROUBLES_COUNT; i++) {
-        if (has(s, (enum trouble)i)) {
-            return troubles[i];
+    const struct {
+        bool applies;
+        const char *text;
+    } troubles[] = {
+        {s->corrupt,
+         "alarm CORRUPT: the state of this member differs from the "
+         "others', it serves nothing; remove it from the cluster and "
+         "add it again with an empty data directory"},
+        {s->leader == 0,
+         "no leader is known: the quorum is lost, this member is cut "
+         "off, or an election is under way"},
+        {s->leader != 0 && !s->writable,
+         "this member takes no writes: it is stopping"},
+        {s->disk_full, "the disk under the store is full"},
+        {s->quota_bytes != 0 && s->used_bytes >= s->quota_bytes && !s->no_space,
+         "the store has reached its quota: only deleting is possible"},
+        {s->no_space,
+         "alarm NOSPACE: a member's store has reached its quota: only "
+         "deleting is possible until there is room; delete, then compact"},
+    };
+    for (size_t i = 0; i < count_of(troubles); i++) {
+        if (troubles[i].applies && n-- == 0) {
+            return troubles[i].text;
         }
     }
     return NULL;
@@ -146,7 +109,9 @@ static void add_leader(const struct kv_status *s, const char *label,
 static void add_status(const struct fs *fs, const struct kv_status *s,
                        struct buf *to)
 {
-    const char *refusal = refusal_of(fs, s);
+    const char *refusal = fs->options.read_only
+                              ? "this mount is read-only (option ro)"
+                              : trouble(s, 0);
     add(to, "name: %s", name_of(s, s->header.member_id));
     add(to, "member_id: %" PRIx64, s->header.member_id);
     add(to, "cluster_id: %" PRIx64, s->header.cluster_id);
@@ -186,10 +151,8 @@ static void add_members(const struct kv_status *s, struct buf *to)
 
 static void add_health(const struct kv_status *s, struct buf *to)
 {
-    for (int i = 0; i < TROUBLES_COUNT; i++) {
-        if (has(s, (enum trouble)i)) {
-            add(to, "%s", troubles[i]);
-        }
+    for (size_t i = 0; trouble(s, i) != NULL; i++) {
+        add(to, "%s", trouble(s, i));
     }
     if (s->not_joined) {
         add(to, "%s", KV_NOT_JOINED_TEXT);
@@ -271,37 +234,36 @@ void fs_control_locks(struct fs *fs, struct fs_filter *to)
     buf_fini(&lines);
 }
 
-void fs_control_text(struct fs *fs, enum fs_control_file file, struct buf *to)
+void fs_control_text(struct fs *fs, enum fs_vkind file, struct buf *to)
 {
     must(to->size == 0);
     struct kv_status s;
     kv_status(fs->kv, &s);
     switch (file) {
-    case FS_CONTROL_STATUS:
+    case FS_V_STATUS:
         add_status(fs, &s, to);
         break;
-    case FS_CONTROL_LEADER:
+    case FS_V_LEADER:
         add_leader(&s, "", to);
         break;
-    case FS_CONTROL_MEMBERS:
+    case FS_V_MEMBERS:
         add_members(&s, to);
         break;
-    case FS_CONTROL_REVISION:
+    case FS_V_REVISION:
         add(to, "%" PRId64, s.header.revision);
         break;
-    case FS_CONTROL_HEALTH:
+    case FS_V_HEALTH:
         add_health(&s, to);
         break;
-    case FS_CONTROL_LOCKS:
+    case FS_V_LOCKS:
         add_locks(fs, &s, to, NULL);
         break;
-    case FS_CONTROL_METRICS:
+    case FS_V_METRICS:
         if (fs->options.host != NULL) {
             fs->options.host->metrics(fs->options.host->arg, to);
         }
         break;
-    case FS_CONTROL_TXN:
-    case FS_CONTROL_FILES_COUNT:
+    default:
         break;
     }
 }

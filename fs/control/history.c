@@ -1,24 +1,19 @@
-/* Names and attributes of .keelfs/at and .keelfs/log. */
+/* Names in .keelfs/at and .keelfs/log. */
 
 #include "fs/control/history.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "fs/control/line_filter.h"
-#include "fs/core/attr.h"
 #include "fs/core/path.h"
 #include "fs/core/target.h"
-#include "fs/ops/handlers.h"
-#include "fs/router.h"
 #include "lib/base/must.h"
 
-#define LOG_AT_NAME FS_LOG_NAME "@" /* and a revision */
-#define NS_PER_S    INT64_C(1000000000)
+#define NS_PER_S INT64_C(1000000000)
 
 /* --- moments --- */
 
@@ -84,7 +79,9 @@ static bool read_age(const char *text, int64_t *ret_ns)
     return false;
 }
 
-enum status fs_past_revision(struct fs *fs, const char *name, int64_t *ret)
+/* The revision that a name in at/ stands for, in the local view.
+ *   ST_NOT_FOUND  no such name;  ST_COMPACTED, ST_FUTURE_REVISION */
+static enum status revision_of(struct fs *fs, const char *name, int64_t *ret)
 {
     const int64_t now_ns = fs_wall_ns(fs);
     const char *rest;
@@ -103,123 +100,71 @@ enum status fs_past_revision(struct fs *fs, const char *name, int64_t *ret)
 
 /* --- names --- */
 
-bool fs_past_is_name(fuse_ino_t parent, const char *name)
-{
-    return fs_past_has(parent) ||
-           (parent == FS_CONTROL_ID_FIRST &&
-            (strcmp(name, FS_AT_NAME) == 0 || strcmp(name, FS_LOG_NAME) == 0 ||
-             strncmp(name, LOG_AT_NAME, strlen(LOG_AT_NAME)) == 0));
-}
-
 bool fs_past_is_closed(const struct fs *fs, uint32_t uid)
 {
     return fs->lost_modes && !fs_sees_all(uid);
 }
 
-bool fs_past_allows(const struct fs *fs, fuse_ino_t id,
-                    const struct fs_asker *who, int want)
+int fs_past_may(fuse_req_t req, const struct fs_vnode *v, int mask)
 {
-    return !fs_past_is_closed(fs, who->uid) &&
-           fs_attr_allows(fs_past_attr(fs, id), who, want);
+    const struct fs_asker who = fs_asker_of(req);
+    return (mask & W_OK) != 0 ? EROFS
+           : fs_past_is_closed(fuse_req_userdata(req), who.uid) ||
+                   !fs_attr_allows(&v->attr, &who, mask)
+               ? EACCES
+               : 0;
 }
 
-/* Of what has no attributes of its own. */
-static struct stat plain_attr(const struct fs *fs, bool directory)
+void fs_log_lookup_top(fuse_req_t req, const char *suffix)
 {
-    const int64_t now_ns = fs_wall_ns(fs);
-    struct stat attr = {
-        .st_mode = directory ? S_IFDIR | 0555 : S_IFREG | 0444,
-        .st_nlink = 1,
-        .st_uid = fs->options.uid,
-        .st_gid = fs->options.gid,
-        .st_blksize = 4096,
-        .st_mtim = {.tv_sec = now_ns / NS_PER_S, .tv_nsec = now_ns % NS_PER_S}};
-    attr.st_ctim = attr.st_atim = attr.st_mtim;
-    return attr;
-}
-
-static int reply_entry(fuse_req_t req, struct fs *fs,
-                       const struct fs_past *what, const struct stat *attr,
-                       bool lasts)
-{
-    const fuse_ino_t id = fs_past_id(fs, what, attr);
-    lasts = lasts && fs_past_is_cached(fs);
-    const struct fuse_entry_param entry = {
-        .ino = id,
-        .generation = FS_GENERATION,
-        .attr = *fs_past_attr(fs, id),
-        .attr_timeout = lasts ? FS_CACHE_S : 0,
-        .entry_timeout = lasts && fs_names_may_stay(fs) ? FS_CACHE_S : 0};
-    const int error = fuse_reply_entry(req, &entry);
-    if (error != 0) {
-        fs_past_forget(fs, id, 1); /* the kernel has not got it */
+    const struct fs *fs = fuse_req_userdata(req);
+    struct fs_vnode v = {.kind = FS_V_LOG_DIRECTORY,
+                         .key = buf_bytes(&fs->prefix)};
+    if (*suffix != '\0' && (!read_number(suffix + 1, &suffix, &v.number) ||
+                            *suffix != '\0' || v.number == 0)) {
+        (void)fuse_reply_err(req, ENOENT); /* or aborted, here and below */
+    } else {
+        fs_vnode_reply_entry(req, &v, 0);
     }
-    return error;
 }
 
-static void reply_found(struct fs_call *c, const struct fs_past *what,
-                        const struct stat *attr, bool lasts)
+static int errno_of(enum status st)
 {
-    (void)reply_entry(c->req, c->fs, what, attr, lasts);
-    fs_call_replied(c);
-}
-
-/* at/ and log/ themselves. */
-static void lookup_top(fuse_req_t req, struct fs *fs, const char *name)
-{
-    const struct stat attr = plain_attr(fs, true);
-    struct fs_past what = {.top = strcmp(name, FS_AT_NAME) == 0};
-    if (!what.top) {
-        const char *rest = "";
-        what = (struct fs_past){
-            .log = true, .directory = true, .key = buf_bytes(&fs->prefix)};
-        if (strcmp(name, FS_LOG_NAME) != 0 &&
-            (!read_number(name + strlen(LOG_AT_NAME), &rest, &what.revision) ||
-             *rest != '\0' || what.revision == 0)) {
-            (void)fuse_reply_err(req, ENOENT); /* or aborted, here and below */
-            return;
-        }
-    }
-    (void)reply_entry(req, fs, &what, &attr, false);
+    return st == ST_FUTURE_REVISION ? EINVAL : status_errno(st);
 }
 
 /* The tree at a revision: when there is such a one. */
 static void moment_found(struct fs_call *c)
 {
-    const enum status st = fs_call_status(c);
-    if (st != ST_OK) {
-        fs_reply_errno(c, st == ST_FUTURE_REVISION ? EINVAL : status_errno(st));
+    const struct kv_range_result *r = &c->range.result;
+    struct fs_vnode v = {.kind = FS_V_PAST_DIRECTORY,
+                         .number = c->range.spec.revision,
+                         .key = buf_bytes(&c->fs->prefix)};
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_errno(c, errno_of(fs_call_status(c)));
         return;
     }
-    const struct kv_range_result *r = &c->range.result;
-    const struct fs_past what = {.directory = true,
-                                 .revision = c->range.spec.revision,
-                                 .key = buf_bytes(&c->fs->prefix)};
-    struct stat attr = plain_attr(c->fs, true);
     if (r->items_count > 0 && r->items[0].group) {
-        fs_attr_of_item(c->fs, &r->items[0], &attr);
+        fs_attr_of_item(c->fs, &r->items[0], &v.attr);
     }
-    reply_found(c, &what, &attr, false); /* "@-1m" is another one soon */
+    fs_vnode_reply_entry(c->req, &v, 0); /* "@-1m" is another one soon */
+    fs_call_replied(c);
 }
 
 static void lookup_moment(fuse_req_t req, struct fs *fs, const char *name)
 {
     int64_t revision = 0;
-    const enum status st = fs_past_revision(fs, name, &revision);
+    const enum status st = revision_of(fs, name, &revision);
     if (st != ST_OK) {
-        (void)fuse_reply_err(req, st == ST_FUTURE_REVISION ? EINVAL
-                                                           : status_errno(st));
+        (void)fuse_reply_err(req, errno_of(st));
         return;
     }
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
     if (c != NULL) {
-        buf_clear(&c->target.below);
-        buf_append(&c->target.below, buf_bytes(&fs->prefix));
-        fs_path_end(buf_bytes(&c->target.below), &c->target.end);
+        const struct bytes prefix = buf_bytes(&fs->prefix);
+        fs_path_end(prefix, &c->target.end);
         struct kv_range_spec *range = fs_call_range(c);
-        *range =
-            fs_op_group(buf_bytes(&c->target.below), buf_bytes(&c->target.end))
-                .range;
+        *range = fs_op_group(prefix, buf_bytes(&c->target.end)).range;
         range->revision = revision;
         fs_call_ask(c, moment_found);
     }
@@ -227,36 +172,42 @@ static void lookup_moment(fuse_req_t req, struct fs *fs, const char *name)
 
 /* --- below them --- */
 
-static struct fs_past in_target(const struct fs_call *c, bool directory)
+/* c->flags: in log/; c->offset: the revision.  item: NULL if there is none. */
+static void reply_found(struct fs_call *c, const struct kv_item *item,
+                        bool directory)
 {
-    return (struct fs_past){
-        .log = c->flags != 0,
-        .directory = directory,
-        .revision = c->offset,
+    const bool log = c->flags != 0;
+    struct fs_vnode v = {
+        .kind = directory ? (log ? FS_V_LOG_DIRECTORY : FS_V_PAST_DIRECTORY)
+                          : (log ? FS_V_LOG_FILE : FS_V_PAST_FILE),
+        .number = c->offset,
         .key = buf_bytes(directory ? &c->target.below : &c->target.key)};
+    if (item != NULL) {
+        fs_attr_of_item(c->fs, item, &v.attr);
+    }
+    if (item != NULL && v.kind == FS_V_LOG_FILE) {
+        const struct stat file = v.attr;
+        v.attr = fs_vnode_default_attr(c->fs, v.kind);
+        v.attr.st_uid = file.st_uid;
+        v.attr.st_gid = file.st_gid;
+        v.attr.st_mode &= file.st_mode | S_IFMT; /* who may read it */
+    }
+    fs_vnode_reply_entry(c->req, &v, log ? 0 : fs_past_cache_s(c->fs));
+    fs_call_replied(c);
 }
 
 static void attributes_found(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (r->items_count == 0) {
+    if (r->items_count == 0) {
         fs_reply_errno(c, ESTALE);
     } else {
-        const struct fs_past what = in_target(c, r->items[0].group);
-        struct stat attr;
-        fs_attr_of_item(c->fs, &r->items[0], &attr);
-        reply_found(c, &what, &attr, true);
+        reply_found(c, &r->items[0], r->items[0].group);
     }
 }
 
 static void found(struct fs_call *c)
 {
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     const struct kv_op_result *results = c->txn.result.results;
     const bool log = c->flags != 0;
     struct fs_found found = {.file = NULL};
@@ -271,31 +222,17 @@ static void found(struct fs_call *c)
     if (!directory && item == NULL &&
         (!log || c->target.kind == FS_TARGET_DIRECTORY)) {
         fs_reply_errno(c, ENOENT);
-        return;
-    }
-    if (!log && item != NULL && item->attrs.size == 0) {
+    } else if (!log && item != NULL && item->attrs.size == 0) {
         /* Over the API a range brings the record, and a transaction not. */
         *fs_call_range(c) = c->success[directory ? 1 : 0].range;
         c->inner = true; /* the name was permitted */
-        fs_call_ask(c, attributes_found);
-        return;
+        fs_vnode_ask(c, attributes_found);
+    } else {
+        reply_found(c, item, directory);
     }
-    const struct fs_past what = in_target(c, directory);
-    struct stat attr = plain_attr(c->fs, directory);
-    if (item != NULL) {
-        fs_attr_of_item(c->fs, item, &attr);
-    }
-    if (log && !directory) {
-        const struct stat file = attr;
-        attr = plain_attr(c->fs, false);
-        attr.st_uid = file.st_uid;
-        attr.st_gid = file.st_gid;
-        attr.st_mode &= file.st_mode | S_IFMT; /* who may read it */
-    }
-    reply_found(c, &what, &attr, !log);
 }
 
-static void lookup_below(struct fs_call *c, const struct fs_past *in,
+static void lookup_below(struct fs_call *c, const struct fs_vnode *in,
                          const char *name)
 {
     const int error = fs_target_resolve_in(c->fs, &c->target, in->key, name);
@@ -304,8 +241,9 @@ static void lookup_below(struct fs_call *c, const struct fs_past *in,
         return;
     }
     struct kv_txn_spec *txn = fs_call_txn(c);
-    c->offset = in->revision;
-    c->flags = in->log;
+    const bool log = fs_vkinds[in->kind].ops == &fs_log_ops;
+    c->offset = in->number;
+    c->flags = log;
     if (c->target.kind == FS_TARGET_DIRECTORY) {
         c->success[0] =
             fs_op_group(buf_bytes(&c->target.below), buf_bytes(&c->target.end));
@@ -316,99 +254,25 @@ static void lookup_below(struct fs_call *c, const struct fs_past *in,
     }
     for (size_t i = 0; i < txn->success_count; i++) {
         /* What was does not change, here or elsewhere. */
-        c->success[i].range.revision = in->log ? 0 : in->revision;
+        c->success[i].range.revision = log ? 0 : in->number;
         c->success[i].range.serializable =
-            !in->log || c->fs->options.consistency == FS_SERIALIZABLE;
+            !log || c->fs->options.consistency == FS_SERIALIZABLE;
     }
-    fs_call_ask(c, found);
+    fs_vnode_ask(c, found);
 }
 
-static void lookup_all(fuse_req_t req, struct fs *fs, const struct fs_past *in)
-{
-    struct fs_past what = *in;
-    what.directory = false;
-    what.all = true;
-    struct stat attr = plain_attr(fs, false);
-    /* Whose ever files and directories there are: only who has the store's
-     * bytes anyway may. */
-    attr.st_mode = S_IFREG | S_IRUSR;
-    attr.st_uid = geteuid();
-    (void)reply_entry(req, fs, &what, &attr, false);
-}
-
-static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
+void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
-    const struct fs_asker who = fs_asker_of(req);
-    if (!fs_past_has(parent)) {
-        if (fs_may(fs, fs->root, &who, X_OK)) {
-            lookup_top(req, fs, name);
-        } else {
-            (void)fuse_reply_err(req, EACCES);
-        }
-        return;
-    }
-    const struct fs_past *in = fs_past_of(fs, parent);
-    if (in == NULL || !fs_past_allows(fs, parent, &who, X_OK)) {
-        (void)fuse_reply_err(req, in == NULL ? ESTALE : EACCES);
-    } else if (in->top) {
+    if (v->kind == FS_V_AT) {
         lookup_moment(req, fs, name);
-    } else if (in->log && strcmp(name, FS_PAST_ALL) == 0) {
-        lookup_all(req, fs, in);
+    } else if (v->kind == FS_V_LOG_DIRECTORY &&
+               strcmp(name, fs_vkinds[FS_V_LOG_ALL].name) == 0) {
+        fs_vnode_lookup(req, v, name);
     } else {
         struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
         if (c != NULL) {
-            lookup_below(c, in, name);
+            lookup_below(c, v, name);
         }
     }
 }
-
-/* --- attributes --- */
-
-static void getattr(fuse_req_t req, fuse_ino_t id, FS_FILE)
-{
-    struct fs *fs = fuse_req_userdata(req);
-    const struct fs_past *what = fs_past_of(fs, id);
-    if (what == NULL) {
-        (void)fuse_reply_err(req, ESTALE);
-        return;
-    }
-    struct stat attr = *fs_past_attr(fs, id);
-    if (what->log || what->top) {
-        const struct stat now = plain_attr(fs, what->directory || what->top);
-        attr.st_mtim = attr.st_ctim = attr.st_atim = now.st_mtim;
-    }
-    if (what->log && !what->directory) {
-        fs_attr_set_size(&attr,
-                         fs_log_size(fs, id, fs_asker_of(req).thread, file));
-    }
-    (void)fuse_reply_attr(req, &attr, what->log || what->top ? 0 : FS_CACHE_S);
-}
-
-static void access_to(fuse_req_t req, fuse_ino_t id, int mask)
-{
-    const struct fs *fs = fuse_req_userdata(req);
-    const struct stat *attr = fs_past_attr(fs, id);
-    const struct fs_asker who = fs_asker_of(req);
-    (void)fuse_reply_err(req, attr == NULL                          ? ESTALE
-                              : (mask & W_OK) != 0                  ? EROFS
-                              : !fs_past_allows(fs, id, &who, mask) ? EACCES
-                                                                    : 0);
-}
-
-/* The rest of it is in history_files.c and history_listing.c. */
-const struct fuse_lowlevel_ops fs_past_operations = {
-    .lookup = lookup,
-    .getattr = getattr,
-    .access = access_to,
-    .readlink = fs_past_readlink,
-    .getxattr = fs_past_getxattr,
-    .listxattr = fs_past_listxattr,
-    .open = fs_past_open,
-    .read = fs_past_read,
-    .release = fs_past_release,
-    .opendir = fs_past_opendir,
-    .readdir = fs_past_readdir,
-    .readdirplus = fs_past_readdirplus,
-    .releasedir = fs_past_releasedir,
-};

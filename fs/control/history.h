@@ -10,118 +10,46 @@
  *
  * ESTALE: compacted.  EINVAL: that is still to come.
  *
- * Node numbers are given out when names are looked up, and taken back when the
- * kernel forgets them.  What was does not change: the kernel may keep all of
- * at/, except how long ago something is.
+ * What was does not change: the kernel may keep all of at/, except how long ago
+ * something is.
  */
 #ifndef FS_CONTROL_HISTORY_H
 #define FS_CONTROL_HISTORY_H
 
-#include "fs/control/control.h"
-#include "fs/core/attr.h"
-#include "fs/core/call.h"
+#include "fs/control/vnode.h"
 
-#define FS_AT_NAME  "at"
-#define FS_LOG_NAME "log"
-#define FS_PAST_ALL "%all"
-
-/* What at/ and log/ show: something in the tree, at a revision. */
-struct fs_past {
-    bool log;         /* of log/, else of at/ */
-    bool top;         /* at/ itself */
-    bool directory;   /* key is the beginning of all that is in it */
-    bool all;         /* log/…/%all */
-    int64_t revision; /* of at/; where log/ begins, 0: now */
-    struct bytes key;
-};
-
-/* Whether the name is one of them, or would be in them. */
-bool fs_past_is_name(fuse_ino_t parent, const char *name);
+/* --- history.c: names --- */
 
 /* Whether all history is closed to the user.  A mount of stock etcd keeps only
  * the present modes, so once any was private it cannot tell what was. */
 bool fs_past_is_closed(const struct fs *fs, uint32_t uid);
-/* Whether all of R_OK and X_OK in `want` are granted on a node of these. */
-bool fs_past_allows(const struct fs *fs, fuse_ino_t id,
-                    const struct fs_asker *who, int want);
+int fs_past_may(fuse_req_t req, const struct fs_vnode *v, int mask);
+void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name);
+/* log/ itself.  suffix: what follows "log" in the name. */
+void fs_log_lookup_top(fuse_req_t req, const char *suffix);
 
-/* The revision that a name in at/ stands for, in the local view.
- *   ST_NOT_FOUND  no such name;  ST_COMPACTED, ST_FUTURE_REVISION */
-enum status fs_past_revision(struct fs *fs, const char *name, int64_t *ret);
-
-/* Whether the kernel may cache at/.  A remote cluster can be restored from a
+/* How long the kernel may cache at/.  A remote cluster can be restored from a
  * backup while it is mounted, which gives revisions other contents. */
-static inline bool fs_past_is_cached(const struct fs *fs)
+static inline double fs_past_cache_s(const struct fs *fs)
 {
-    return fs->options.original == fs->kv;
+    return fs->options.original == fs->kv ? FS_CACHE_S : 0;
 }
 
-/* --- history_nodes.c --- */
-
-struct fs_pasts;
-struct fs_pasts *fs_pasts_new(void);
-void fs_pasts_free(struct fs_pasts *p);
-
-/* The number for the kernel to keep: counted.  `attr` is copied, with its
- * st_ino filled in. */
-fuse_ino_t fs_past_id(struct fs *fs, const struct fs_past *what,
-                      const struct stat *attr);
-void fs_past_forget(struct fs *fs, fuse_ino_t id, uint64_t lookups);
-/* Borrowed until it is forgotten; NULL: it is. */
-const struct fs_past *fs_past_of(const struct fs *fs, fuse_ino_t id);
-const struct stat *fs_past_attr(const struct fs *fs, fuse_ino_t id);
-/* st_ino: not that of the present file, or tools that compare take the two for
- * one. */
-uint64_t fs_past_number(const struct fs_past *what);
-
-/* --- operations (fs/router.h) --- */
-
-void fs_past_readlink(fuse_req_t req, fuse_ino_t id);
-void fs_past_getxattr(fuse_req_t req, fuse_ino_t id, const char *name,
-                      size_t size);
-void fs_past_listxattr(fuse_req_t req, fuse_ino_t id, size_t size);
-void fs_past_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file);
-void fs_past_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
-                  struct fuse_file_info *file);
-void fs_past_release(fuse_req_t req, fuse_ino_t id,
-                     struct fuse_file_info *file);
-void fs_past_opendir(fuse_req_t req, fuse_ino_t id,
-                     struct fuse_file_info *file);
-void fs_past_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
-                     struct fuse_file_info *file);
-void fs_past_readdirplus(fuse_req_t req, fuse_ino_t id, size_t size,
-                         off_t offset, struct fuse_file_info *file);
-void fs_past_releasedir(fuse_req_t req, fuse_ino_t id,
-                        struct fuse_file_info *file);
-
-/* An open file: a value as it was, or changes as they come. */
-struct fs_log;
-struct fs_past_file {
-    struct fs *fs;
-    uint64_t number;  /* of fs/core/fh_table.h */
-    struct list link; /* in fs->past_files */
-    struct buf text;
-    struct fs_log *log; /* NULL: of at/ */
-};
-struct fs_past_file *fs_past_file_new(struct fs *fs);
-void fs_past_file_free(struct fs_past_file *f);
+/* history_files.c.  at/ itself and log/ take every name, and list none. */
+void fs_past_readdir(fuse_req_t req, size_t size, off_t offset,
+                     const struct fuse_file_info *file, bool plus);
 
 /* --- changelog.c --- */
 
 /* Changes that all open files keep; beyond, only who reads is told more. */
 #define FS_LOGS_BYTES_MAX (UINT64_C(256) << 20)
 
+struct fs_carry;
 /* Replies, now or later. */
-void fs_log_open(struct fs_call *c, fuse_ino_t id, const struct fs_past *what);
 void fs_log_read(fuse_req_t req, struct fs_log *l, size_t size, off_t offset,
                  const struct fuse_file_info *file);
-/* Who asks for the end of the file wants to follow it as one that grows, and
- * looks at its size from then on, perhaps without naming the handle.  0 for all
- * others, as in /proc. */
-uint64_t fs_log_size(struct fs *fs, fuse_ino_t id, uint32_t thread,
-                     const struct fuse_file_info *file);
-/* Its readers are told, and it asks the store for nothing any more. */
-void fs_log_end(struct fs_log *l);
+/* Reading, it makes f->log, whose watch goes on with the next revision. */
+void fs_log_carry(struct fs_carry *c, struct fs_vfile *f);
 void fs_log_free(struct fs_log *l);
 
 #endif

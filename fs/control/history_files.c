@@ -1,166 +1,188 @@
-/* Files and links of .keelfs/at.  A file's value is read when it is opened, and
- * stays with the handle whatever is compacted later. */
+/* What is in .keelfs/at: files, links, extended attributes and directories.
+ *
+ * A file's value is read when it is opened, and stays with the handle whatever
+ * is compacted later.  Directories are listed by the loop of the present. */
 
 #include <errno.h>
-#include <fcntl.h>
-#include <stdlib.h>
-#include <sys/stat.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "fs/control/history.h"
-#include "fs/core/attr.h"
+#include "fs/core/access/users.h"
 #include "fs/core/fh_table.h"
+#include "fs/core/target.h"
 #include "fs/file/handle.h"
-#include "lib/base/must.h"
+#include "fs/ops/readdir.h"
+#include "fs/ops/user_xattr.h"
 
-#define TO_EXECUTE 0x20 /* the kernel's FMODE_EXEC */
-
-static struct fs_past_file *file_of(fuse_req_t req,
-                                    const struct fuse_file_info *file)
+/* A call that reads the node's key; NULL: replied. */
+static struct fs_call *begin(fuse_req_t req, const struct fs_vnode *v,
+                             bool keys_only)
 {
-    return fs_opened(fuse_req_userdata(req), file->fh);
-}
-
-static void ask_value(struct fs_call *c, const struct fs_past *what,
-                      void (*next)(struct fs_call *c))
-{
-    struct kv_range_spec *range = fs_call_range(c);
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, what->key);
-    range->keys.key = buf_bytes(&c->target.key);
-    range->revision = what->revision;
-    range->serializable = true; /* what was does not change */
-    fs_call_ask(c, next);
-}
-
-/* The value that was asked for; false: replied, it is no longer there. */
-static bool has_value(struct fs_call *c, struct bytes *ret)
-{
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (c->range.result.items_count == 0) {
-        fs_reply_errno(c, ESTALE);
-    } else {
-        *ret = c->range.result.items[0].value;
-        return true;
+    struct fs_call *c =
+        fs_call_begin(fuse_req_userdata(req), req, FS_CALL_READS);
+    if (c != NULL) {
+        buf_clear(&c->target.key);
+        buf_append(&c->target.key, v->key);
+        *fs_call_range(c) = (struct kv_range_spec){
+            .keys = {.key = buf_bytes(&c->target.key)},
+            .revision = v->number,
+            .keys_only = keys_only,
+            .serializable = true}; /* what was does not change */
     }
-    return false;
+    return c;
 }
 
 static void opened(struct fs_call *c)
 {
-    struct bytes value;
-    if (!has_value(c, &value)) {
-        return;
-    }
-    if (!fs_views_have_room(c->fs, value.size)) {
+    const struct kv_range_result *r = &c->range.result;
+    if (r->items_count == 0) {
+        fs_reply_errno(c, ESTALE);
+    } else if (!fs_views_have_room(c->fs, r->items[0].value.size)) {
         fs_reply_errno(c, ENOMEM);
-        return;
+    } else {
+        c->file.keep_cache = fs_past_cache_s(c->fs) > 0;
+        fs_vfile_opened(c, FS_VFILE_VALUE, r->items[0].value);
     }
-    struct fs_past_file *f = fs_past_file_new(c->fs);
-    buf_append(&f->text, value);
-    c->file.fh = f->number;
-    c->file.keep_cache = fs_past_is_cached(c->fs);
-    if (fuse_reply_open(c->req, &c->file) != 0) {
-        fs_past_file_free(f); /* nobody will release it */
-    }
-    fs_call_replied(c);
 }
 
-void fs_past_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+static void open_file(fuse_req_t req, const struct fs_vnode *v,
+                      struct fuse_file_info *file)
+{
+    struct fs_call *c = begin(req, v, false);
+    if (c != NULL) {
+        c->file = *file;
+        fs_vnode_ask(c, opened);
+    }
+}
+
+static void got_target(struct fs_call *c)
+{
+    if (c->range.result.items_count == 0) {
+        fs_reply_errno(c, ESTALE);
+    } else {
+        fs_reply_bytes(c, c->range.result.items[0].value);
+    }
+}
+
+static void read_link(fuse_req_t req, const struct fs_vnode *v)
+{
+    struct fs_call *c = begin(req, v, false);
+    if (c != NULL) {
+        fs_vnode_ask(c, got_target);
+    }
+}
+
+static void got_xattrs(struct fs_call *c)
+{
+    const struct kv_range_result *r = &c->range.result;
+    struct fs_record record = {.number = 0};
+    if (r->items_count > 0) {
+        (void)fs_record_read(r->items[0].attrs, &record); /* else it is empty */
+    }
+    fs_xattr_reply_from(c, record.xattrs);
+}
+
+static void get_xattr(fuse_req_t req, const struct fs_vnode *v,
+                      const char *name, size_t size)
+{
+    const int error = v->kind == FS_V_AT ? EOPNOTSUPP
+                      : name == NULL     ? 0
+                      : strncmp(name, "user.", 5) != 0
+                          ? EOPNOTSUPP
+                          : fs_past_may(req, v, R_OK);
+    if (error != 0) {
+        (void)fuse_reply_err(req, error); /* or aborted, here and below */
+        return;
+    }
+    struct fs_call *c = begin(req, v, true);
+    if (c != NULL) {
+        fs_xattr_begin(c, name, size);
+        fs_vnode_ask(c, got_xattrs);
+    }
+}
+
+/* --- directories --- */
+
+static void listing_begun(struct fs_call *c)
+{
+    struct fs_listing *l = fs_opened(c->fs, c->file.fh);
+    fs_listing_take_beside(l, c->txn.result.results,
+                           c->txn.result.results_count);
+    l->extras_count = l->entries_count;
+    fs_opendir_end(c);
+}
+
+static void open_directory(fuse_req_t req, const struct fs_vnode *v,
+                           struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
-    const struct fs_past *what = fs_past_of(fs, id);
     const struct fs_asker who = fs_asker_of(req);
-    const int want = (file->flags & TO_EXECUTE) != 0 ? X_OK : R_OK;
-    const bool writes =
-        (file->flags & O_ACCMODE) != O_RDONLY || (file->flags & O_TRUNC) != 0;
-    const int error = what == NULL                          ? ESTALE
-                      : writes                              ? EROFS
-                      : !fs_past_allows(fs, id, &who, want) ? EACCES
-                                                            : 0;
-    if (error != 0) {
-        (void)fuse_reply_err(req, error); /* or aborted */
+    if (v->kind == FS_V_AT) {
+        (void)fuse_reply_open(req, file);
         return;
     }
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
     if (c == NULL) {
         return;
     }
-    c->file = *file;
-    if (what->log) {
-        fs_log_open(c, id, what);
+    if (!fs_users_may_list(&who, v->key)) {
+        fs_reply_errno(c, EACCES);
+        return;
+    }
+    struct fs_listing *l = fs_listing_past(fs, v->key, v->number);
+    file->cache_readdir = 1;
+    file->keep_cache = fs_past_cache_s(fs) > 0;
+    fs_opendir_begin(c, l, file);
+    c->inner = true; /* what is beside its keys is the directory's, too */
+    struct kv_txn_spec *txn = fs_call_txn(c);
+    txn->success_count = fs_listing_ask_beside(l, &c->target.key, c->success);
+    for (size_t i = 0; i < txn->success_count; i++) {
+        c->success[i].range.revision = l->revision;
+        c->success[i].range.serializable = true;
+    }
+    if (txn->success_count > 0) {
+        fs_vnode_ask(c, listing_begun);
     } else {
-        ask_value(c, what, opened);
+        fs_opendir_end(c);
     }
 }
 
-void fs_past_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
-                  struct fuse_file_info *file)
+static void describe(struct fs_call *c, const struct fs_listing *l,
+                     const struct fs_listing_entry *e,
+                     const struct kv_item *item, struct fuse_entry_param *ret)
 {
-    (void)id;
-    struct fs_past_file *f = file_of(req, file);
-    if (f->log != NULL) {
-        fs_log_read(req, f->log, size, offset, file);
-        return;
+    struct fs_vnode v = {.kind = FS_V_PAST_DIRECTORY,
+                         .number = l->revision,
+                         .key = buf_bytes(&l->below)};
+    if (e != NULL) {
+        /* A name that is listed is one. */
+        must(fs_target_resolve_in(c->fs, &c->target, v.key,
+                                  fs_listing_name(l, e)) == 0);
+        v.kind = e->directory ? FS_V_PAST_DIRECTORY : FS_V_PAST_FILE;
+        v.key = buf_bytes(e->directory ? &c->target.below : &c->target.key);
     }
-    const struct bytes rest = bytes_after(
-        buf_bytes(&f->text), offset >= 0 && (uint64_t)offset < f->text.size
-                                 ? (size_t)offset
-                                 : f->text.size);
-    (void)fuse_reply_buf(req, (const char *)rest.data,
-                         rest.size < size ? rest.size : size);
-}
-
-struct fs_past_file *fs_past_file_new(struct fs *fs)
-{
-    struct fs_past_file *f = xcalloc(1, sizeof *f);
-    f->fs = fs;
-    f->number = fs_opened_add(fs, f);
-    list_push(&fs->past_files, &f->link);
-    return f;
-}
-
-void fs_past_file_free(struct fs_past_file *f)
-{
-    fs_opened_remove(f->fs, f->number);
-    if (f->log != NULL) {
-        fs_log_free(f->log);
-    }
-    list_remove(&f->link);
-    buf_fini(&f->text);
-    free(f);
-}
-
-void fs_past_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
-{
-    (void)id;
-    fs_past_file_free(file_of(req, file));
-    (void)fuse_reply_err(req, 0);
-}
-
-static void got_target(struct fs_call *c)
-{
-    struct bytes value;
-    if (has_value(c, &value)) {
-        buf_clear(&c->data);
-        buf_append(&c->data, value);
-        buf_append_byte(&c->data, 0);
-        (void)fuse_reply_readlink(c->req, (const char *)c->data.data);
-        fs_call_replied(c);
+    ret->attr.st_ino = fs_vnode_ino(&v);
+    if (item != NULL) {
+        fs_attr_of_item(c->fs, item, &v.attr);
+        fs_vnode_entry(c->fs, &v, fs_past_cache_s(c->fs), ret);
     }
 }
 
-void fs_past_readlink(fuse_req_t req, fuse_ino_t id)
+void fs_past_readdir(fuse_req_t req, size_t size, off_t offset,
+                     const struct fuse_file_info *file, bool plus)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    const struct fs_past *what = fs_past_of(fs, id);
-    if (what == NULL || !S_ISLNK(fs_past_attr(fs, id)->st_mode)) {
-        (void)fuse_reply_err(req, what == NULL ? ESTALE : EINVAL);
-        return;
-    }
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
-    if (c != NULL) {
-        ask_value(c, what, got_target);
+    if (file->fh == 0) {
+        (void)fuse_reply_buf(req, NULL, 0);
+    } else {
+        fs_list(req, size, offset, file, plus, describe);
     }
 }
+
+const struct fs_vnode_ops fs_past_ops = {.may = fs_past_may,
+                                         .lookup = fs_past_lookup,
+                                         .open = open_file,
+                                         .opendir = open_directory,
+                                         .readdir = fs_past_readdir,
+                                         .readlink = read_link,
+                                         .xattr = get_xattr};

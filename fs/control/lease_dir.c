@@ -1,331 +1,254 @@
-/* The directories of leases/: names, attributes, listings, rmdir and touch. */
-
-#include "fs/control/lease_dir.h"
+/* .keelfs/leases: a directory for each lease.
+ *
+ *   leases/grant            write a TTL, read the id on the same handle
+ *   leases/ID/ttl           seconds left
+ *   leases/ID/granted_ttl   what it was granted
+ *   leases/ID/keys          the attached keys, one a line
+ *   touch leases/ID         renews it
+ *   rmdir leases/ID         revokes it
+ *
+ * IDs are hex, as user.keelfs.lease shows them.  A lease's files say what was
+ * so when they were opened.  grant answers what is written to it: a handle's
+ * next read gives the id, whatever its offset, since a shell that writes and
+ * reads on one descriptor has moved on by then.
+ */
 
 #include <errno.h>
-#include <stdlib.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
-#include "fs/core/attr.h"
+#include "fs/control/line_filter.h"
+#include "fs/control/vnode.h"
 #include "fs/core/fh_table.h"
-#include "fs/core/path.h"
 #include "fs/ops/lease.h"
-#include "lib/base/must.h"
 
-#define GRANT_NAME "grant"
-#define TIMES_NOW  (FUSE_SET_ATTR_ATIME_NOW | FUSE_SET_ATTR_MTIME_NOW)
-#define DOTS       2 /* "." and ".." */
-
-bool fs_leases_is_name(fuse_ino_t parent, const char *name)
+/* Writing is granting, renewing and revoking. */
+static int may(fuse_req_t req, const struct fs_vnode *v, int mask)
 {
-    return fs_leases_has(parent) ||
-           (parent == FS_CONTROL_ID_FIRST && strcmp(name, FS_LEASES_NAME) == 0);
+    struct fs *fs = fuse_req_userdata(req);
+    const struct fs_asker who = fs_asker_of(req);
+    return (mask & X_OK) != 0 && !S_ISDIR(v->attr.st_mode)             ? EACCES
+           : (mask & W_OK) == 0                                        ? 0
+           : v->kind > FS_V_LEASE || !fs_may(fs, fs->root, &who, W_OK) ? EACCES
+           : fs_is_writable(fs)                                        ? 0
+                                                                       : EROFS;
 }
 
-static bool is_directory(enum fs_leases_part part)
+/* A call with that request about a lease.  NULL: replied, with `error` if that
+ * is one. */
+static struct fs_call *begin(fuse_req_t req, int error, enum kv_lease_op op,
+                             int64_t lease)
 {
-    return part == FS_LEASES_TOP || part == FS_LEASES_LEASE;
+    if (error != 0) {
+        (void)fuse_reply_err(req, error); /* or aborted */
+        return NULL;
+    }
+    const bool reads = op == KV_LEASE_TTL || op == KV_LEASE_LIST;
+    struct fs_call *c = fs_call_begin(fuse_req_userdata(req), req,
+                                      reads ? FS_CALL_READS : FS_CALL_WRITES);
+    if (c != NULL) {
+        (void)fs_call_lease(c, op, lease);
+    }
+    return c;
 }
 
-static struct stat attr_of(const struct fs *fs, fuse_ino_t id,
-                           enum fs_leases_part part)
-{
-    const int64_t now_ns = fs_wall_ns(fs);
-    struct stat attr = {.st_ino = id,
-                        .st_mode = is_directory(part)        ? S_IFDIR | 0755
-                                   : part == FS_LEASES_GRANT ? S_IFREG | 0644
-                                                             : S_IFREG | 0444,
-                        .st_nlink = 1,
-                        .st_uid = fs->options.uid,
-                        .st_gid = fs->options.gid,
-                        .st_blksize = 4096,
-                        .st_mtim = {.tv_sec = now_ns / 1000000000,
-                                    .tv_nsec = now_ns % 1000000000}};
-    attr.st_ctim = attr.st_atim = attr.st_mtim;
-    return attr;
-}
+/* --- directories --- */
 
-/* --- names --- */
-
-/* The id that is written like this, and no other way; false: none is. */
-static bool lease_of_name(const char *name, int64_t *ret)
+/* The id that is written like this in v, and no other way; false: none is. */
+static bool lease_of_name(const struct fs_vnode *v, const char *name,
+                          int64_t *ret)
 {
     char proper[FS_LEASE_NAME_SIZE];
-    if (!fs_lease_read_id(bytes_of(name), ret) || *ret == 0) {
+    if (v->kind != FS_V_LEASES || !fs_lease_read_id(bytes_of(name), ret) ||
+        *ret == 0) {
         return false;
     }
     fs_lease_name(*ret, proper);
     return strcmp(name, proper) == 0;
 }
 
-static void reply_entry(fuse_req_t req, struct fs *fs, int64_t lease,
-                        enum fs_leases_part part)
-{
-    const fuse_ino_t id = fs_leases_id(fs, lease, part);
-    const struct fuse_entry_param entry = {
-        .ino = id, .generation = 1, .attr = attr_of(fs, id, part)};
-    if (fuse_reply_entry(req, &entry) != 0) {
-        fs_leases_forget(fs, id, 1); /* the kernel has not got it */
-    }
-}
-
 static void looked_up(struct fs_call *c)
 {
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (c->lease.result.ttl_s < 0) {
+    const struct fs_vnode v = {.kind = FS_V_LEASE, .number = c->lease.id};
+    if (c->lease.result.ttl_s < 0) {
         fs_reply_errno(c, ENOENT);
     } else {
-        reply_entry(c->req, c->fs, c->lease.id, FS_LEASES_LEASE);
+        fs_vnode_reply_entry(c->req, &v, 0);
         fs_call_replied(c);
     }
 }
 
-static void lookup_lease(fuse_req_t req, struct fs *fs, int64_t lease)
+static void lookup(fuse_req_t req, const struct fs_vnode *v, const char *name)
 {
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
-    if (c != NULL) {
-        (void)fs_call_lease(c, KV_LEASE_TTL, lease);
-        fs_call_ask(c, looked_up);
-    }
-}
-
-void fs_leases_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
-{
-    struct fs *fs = fuse_req_userdata(req);
-    const struct fs_asker who = fs_asker_of(req);
-    enum fs_leases_part part;
     int64_t lease;
-    if (!fs_may(fs, fs->root, &who, X_OK)) {
-        (void)fuse_reply_err(req, EACCES); /* or aborted, here and below */
-    } else if (!fs_leases_has(parent)) {
-        reply_entry(req, fs, 0, FS_LEASES_TOP);
-    } else if (!fs_leases_part_of(fs, parent, &part, &lease)) {
-        (void)fuse_reply_err(req, ESTALE);
-    } else if (part == FS_LEASES_TOP && strcmp(name, GRANT_NAME) == 0) {
-        reply_entry(req, fs, 0, FS_LEASES_GRANT);
-    } else if (part == FS_LEASES_TOP && lease_of_name(name, &lease)) {
-        lookup_lease(req, fs, lease);
-    } else {
-        for (int i = 0; i < FS_LEASES_FILES && part == FS_LEASES_LEASE; i++) {
-            if (strcmp(name, fs_leases_files[i]) == 0) {
-                reply_entry(req, fs, lease,
-                            (enum fs_leases_part)(FS_LEASES_TTL + i));
-                return;
-            }
-        }
-        (void)fuse_reply_err(req, strlen(name) > FS_NAME_MAX ? ENAMETOOLONG
-                                                             : ENOENT);
-    }
-}
-
-/* --- attributes --- */
-
-static void reply_attr(fuse_req_t req, fuse_ino_t id)
-{
-    const struct fs *fs = fuse_req_userdata(req);
-    enum fs_leases_part part;
-    int64_t lease;
-    if (!fs_leases_part_of(fs, id, &part, &lease)) {
-        (void)fuse_reply_err(req, ESTALE);
+    if (!lease_of_name(v, name, &lease)) {
+        fs_vnode_lookup(req, v, name);
         return;
     }
-    const struct stat attr = attr_of(fs, id, part);
-    (void)fuse_reply_attr(req, &attr, 0.0);
-}
-
-void fs_leases_getattr(fuse_req_t req, fuse_ino_t id)
-{
-    reply_attr(req, id);
-}
-
-void fs_leases_access(fuse_req_t req, fuse_ino_t id, int mask)
-{
-    struct fs *fs = fuse_req_userdata(req);
-    enum fs_leases_part part;
-    int64_t lease;
-    int error = 0;
-    if (!fs_leases_part_of(fs, id, &part, &lease)) {
-        error = ESTALE;
-    } else if ((mask & X_OK) != 0 && !is_directory(part)) {
-        error = EACCES;
-    } else if ((mask & W_OK) != 0) {
-        error = part >= FS_LEASES_TTL ? EACCES : fs_leases_may_change(fs, req);
+    struct fs_call *c = begin(req, 0, KV_LEASE_TTL, lease);
+    if (c != NULL) {
+        fs_vnode_ask(c, looked_up);
     }
-    (void)fuse_reply_err(req, error);
 }
 
 static void renewed(struct fs_call *c)
 {
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (c->lease.result.ttl_s == 0) {
+    struct fs_vnode v;
+    if (c->lease.result.ttl_s == 0 || !fs_vnode_find(c->fs, c->size, &v)) {
         fs_reply_errno(c, ESTALE); /* it has ended */
     } else {
-        reply_attr(c->req, (fuse_ino_t)c->size);
-        fs_call_replied(c);
+        fs_reply_own_attr(c, &v.attr);
     }
 }
 
-void fs_leases_setattr(fuse_req_t req, fuse_ino_t id, int to_set)
+static void touch(fuse_req_t req, const struct fs_vnode *v)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    enum fs_leases_part part;
-    int64_t lease;
-    if (!fs_leases_part_of(fs, id, &part, &lease)) {
-        (void)fuse_reply_err(req, ESTALE);
-        return;
-    }
-    if (part == FS_LEASES_GRANT && to_set == FUSE_SET_ATTR_SIZE) {
-        reply_attr(req, id); /* `>` empties what has no contents */
-        return;
-    }
-    if (part != FS_LEASES_LEASE || (to_set & TIMES_NOW) != TIMES_NOW) {
-        (void)fuse_reply_err(req, EROFS);
-        return;
-    }
-    const int error = fs_leases_may_change(fs, req);
     struct fs_call *c =
-        error != 0 ? NULL : fs_call_begin(fs, req, FS_CALL_WRITES);
-    if (error != 0) {
-        (void)fuse_reply_err(req, error);
-    } else if (c != NULL) {
-        c->size = (size_t)id;
-        (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, lease);
-        fs_call_ask(c, renewed);
+        begin(req, v->kind == FS_V_LEASE ? may(req, v, W_OK) : EROFS,
+              KV_LEASE_KEEPALIVE, v->number);
+    if (c != NULL) {
+        c->size = v->id;
+        fs_vnode_ask(c, renewed);
     }
 }
-
-/* --- revoking --- */
 
 static void revoked(struct fs_call *c)
 {
     fs_reply_status(c, fs_call_status(c));
 }
 
-void fs_leases_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
+static void revoke_lease(fuse_req_t req, const struct fs_vnode *v,
+                         const char *name)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    enum fs_leases_part part;
-    int64_t lease;
-    int error = fs_leases_may_change(fs, req);
-    if (!fs_leases_part_of(fs, parent, &part, &lease)) {
-        error = ESTALE;
-    } else if (part != FS_LEASES_TOP || !lease_of_name(name, &lease)) {
-        error = strcmp(name, GRANT_NAME) == 0 ? ENOTDIR : ENOENT;
-    }
-    struct fs_call *c =
-        error != 0 ? NULL : fs_call_begin(fs, req, FS_CALL_WRITES);
-    if (error != 0) {
-        (void)fuse_reply_err(req, error);
-    } else if (c != NULL) {
-        (void)fs_call_lease(c, KV_LEASE_REVOKE, lease);
+    int64_t lease = 0;
+    const int error = lease_of_name(v, name, &lease) ? may(req, v, W_OK)
+                      : strcmp(name, fs_vkinds[FS_V_GRANT].name) == 0 ? ENOTDIR
+                                                                      : ENOENT;
+    struct fs_call *c = begin(req, error, KV_LEASE_REVOKE, lease);
+    if (c != NULL) {
         fs_call_ask(c, revoked);
     }
 }
 
-/* --- listings --- */
-
 static void listed(struct fs_call *c)
 {
     const struct kv_lease_result *r = &c->lease.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
+    fs_vfile_opened(c, FS_VFILE_LEASES,
+                    (struct bytes){(const uint8_t *)r->ids,
+                                   r->ids_count * sizeof r->ids[0]});
+}
+
+static void open_directory(fuse_req_t req, const struct fs_vnode *v,
+                           struct fuse_file_info *file)
+{
+    if (v->kind == FS_V_LEASE) {
+        (void)fuse_reply_open(req, file);
         return;
     }
-    struct fs_lease_list *l =
-        xmalloc(sizeof *l + r->ids_count * sizeof l->ids[0]);
-    l->count = r->ids_count;
-    if (l->count > 0) {
-        memcpy(l->ids, r->ids, l->count * sizeof l->ids[0]);
+    struct fs_call *c = begin(req, 0, KV_LEASE_LIST, 0);
+    if (c != NULL) {
+        c->file = *file;
+        fs_vnode_ask(c, listed);
     }
-    fs_leases_keep_list(c->fs, l);
-    c->file.fh = l->number;
-    if (fuse_reply_open(c->req, &c->file) != 0) {
-        fs_leases_drop_list(c->fs, l); /* nobody will release it */
-    }
-    fs_call_replied(c);
 }
 
-void fs_leases_opendir(fuse_req_t req, fuse_ino_t id,
-                       struct fuse_file_info *file)
+/* --- files --- */
+
+/* A key in a line of its own: what would break it, or look like an escape, is
+ * written as in names. */
+static void add_key(struct buf *to, struct bytes key)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    enum fs_leases_part part;
-    int64_t lease;
-    file->fh = 0;
-    if (!fs_leases_part_of(fs, id, &part, &lease)) {
-        (void)fuse_reply_err(req, ESTALE);
-    } else if (part == FS_LEASES_LEASE) {
-        (void)fuse_reply_open(req, file);
-    } else if (part != FS_LEASES_TOP) {
-        (void)fuse_reply_err(req, ENOTDIR);
+    for (size_t i = 0; i < key.size; i++) {
+        const uint8_t c = key.data[i];
+        if (c < ' ' || c == 0x7f || c == '%') {
+            char escape[4];
+            (void)snprintf(escape, sizeof escape, "%%%02X", c);
+            buf_append(to, bytes_of(escape));
+        } else {
+            buf_append_byte(to, c);
+        }
+    }
+    buf_append_byte(to, '\n');
+}
+
+static void keys_filtered(struct fs_call *c)
+{
+    fs_vfile_opened(c, FS_VFILE_STREAM, buf_bytes(&c->data));
+}
+
+/* c->flags: the file's kind. */
+static void opened(struct fs_call *c)
+{
+    const struct kv_lease_result *r = &c->lease.result;
+    if (r->ttl_s < 0) {
+        fs_reply_errno(c, ESTALE); /* it has ended */
+    } else if (c->flags == FS_V_KEYS) {
+        struct fs_filter *filter = fs_filter_of_call(c);
+        struct buf line = {.size = 0};
+        for (size_t i = 0; i < r->keys_count; i++) {
+            buf_clear(&line);
+            add_key(&line, r->keys[i]);
+            fs_filter_add(filter, r->keys[i], 0, 1, buf_bytes(&line));
+        }
+        buf_fini(&line);
+        fs_filter_finish(c, keys_filtered);
     } else {
-        struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
-        if (c != NULL) {
-            c->file = *file;
-            (void)fs_call_lease(c, KV_LEASE_LIST, 0);
-            fs_call_ask(c, listed);
-        }
+        char text[32];
+        (void)snprintf(text, sizeof text, "%" PRId64 "\n",
+                       c->flags == FS_V_TTL ? r->ttl_s : r->granted_ttl_s);
+        fs_vfile_opened(c, FS_VFILE_STREAM, bytes_of(text));
     }
 }
 
-/* The entry at that position; false behind the last.  l is NULL in a lease's
- * own directory. */
-static bool entry_at(const struct fs_lease_list *l, size_t at,
-                     char ret_name[32], struct stat *ret)
-{
-    *ret = (struct stat){.st_ino = FS_LEASES_ID_FIRST, .st_mode = S_IFDIR};
-    if (at < DOTS) {
-        memcpy(ret_name, "..", at + 1);
-        ret_name[at + 1] = '\0';
-        return true;
-    }
-    at -= DOTS;
-    if (l == NULL) {
-        ret->st_mode = S_IFREG;
-        if (at < FS_LEASES_FILES) {
-            memcpy(ret_name, fs_leases_files[at],
-                   strlen(fs_leases_files[at]) + 1);
-        }
-        return at < FS_LEASES_FILES;
-    }
-    if (at == 0) {
-        memcpy(ret_name, GRANT_NAME, sizeof GRANT_NAME);
-        ret->st_mode = S_IFREG;
-        return true;
-    }
-    if (at <= l->count) {
-        fs_lease_name(l->ids[at - 1], ret_name);
-    }
-    return at <= l->count;
-}
-
-void fs_leases_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
-                       struct fuse_file_info *file, bool plus)
-{
-    (void)id;
-    const struct fs_lease_list *l = fs_opened(fuse_req_userdata(req), file->fh);
-    struct buf reply = {.size = 0};
-    struct stat attr;
-    char name[32];
-    size_t at = offset < 0 ? SIZE_MAX - DOTS : (size_t)offset;
-    while (entry_at(l, at, name, &attr) &&
-           fs_control_list(req, &reply, size, plus, name, &attr, at)) {
-        at++;
-    }
-    (void)fuse_reply_buf(req, (const char *)reply.data, reply.size);
-    buf_fini(&reply);
-}
-
-void fs_leases_releasedir(fuse_req_t req, struct fuse_file_info *file)
+static void open_file(fuse_req_t req, const struct fs_vnode *v,
+                      struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
-    struct fs_lease_list *l = fs_opened(fs, file->fh);
-    if (l != NULL) {
-        fs_leases_drop_list(fs, l);
+    if (v->kind == FS_V_GRANT) {
+        fs_vfile_reply_open(req, file,
+                            fs_vfile_new(fs, FS_VFILE_GRANT, BYTES_NONE));
+        return;
     }
-    (void)fuse_reply_err(req, 0);
+    struct fs_call *c = begin(req, 0, KV_LEASE_TTL, v->number);
+    if (c != NULL) {
+        c->file = *file;
+        c->flags = (int)v->kind;
+        c->lease.with_keys = v->kind == FS_V_KEYS;
+        fs_vnode_ask(c, opened);
+    }
 }
+
+static void granted(struct fs_call *c)
+{
+    char name[FS_LEASE_NAME_SIZE];
+    struct fs_vfile *f = fs_opened(c->fs, c->file.fh);
+    fs_lease_name(c->lease.result.id, name);
+    buf_clear(&f->text);
+    f->read = 0;
+    buf_append(&f->text, bytes_of(name));
+    buf_append_byte(&f->text, '\n');
+    fs_reply_write(c, c->size);
+}
+
+void fs_grant_write(fuse_req_t req, struct bytes data,
+                    const struct fuse_file_info *file)
+{
+    int64_t ttl_s = 0;
+    struct fs_call *c = begin(req, fs_lease_read_ttl(data, &ttl_s) ? 0 : EINVAL,
+                              KV_LEASE_GRANT, 0);
+    if (c != NULL) {
+        c->file = *file;
+        c->size = data.size;
+        c->lease.ttl_s = ttl_s;
+        fs_vnode_ask(c, granted);
+    }
+}
+
+const struct fs_vnode_ops fs_lease_ops = {.may = may,
+                                          .lookup = lookup,
+                                          .open = open_file,
+                                          .opendir = open_directory,
+                                          .touch = touch,
+                                          .rmdir = revoke_lease};

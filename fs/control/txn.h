@@ -22,8 +22,6 @@
 
 struct fs_txn;
 
-/* Whether they may open it: 0, or the errno. */
-int fs_txn_may_open(struct fs *fs, fuse_req_t req, bool writes);
 struct fs_txn *fs_txn_new(struct fs *fs);
 struct fs_carry;
 /* To another process: an answer that can be read still. */
@@ -32,8 +30,9 @@ void fs_txn_carry(struct fs_carry *c, struct fs_txn *t);
 void fs_txn_free(struct fs_txn *t);
 
 void fs_txn_write(fuse_req_t req, struct fs_txn *t, struct bytes data);
-void fs_txn_read(fuse_req_t req, struct fs_txn *t, size_t size, off_t offset);
-void fs_txn_flush(fuse_req_t req, struct fs_txn *t);
-void fs_txn_fsync(fuse_req_t req, struct fs_txn *t);
+/* Carries out a text that is whole, and replies.  size, offset: of a read. */
+enum fs_txn_caller { FS_TXN_READS, FS_TXN_CLOSES, FS_TXN_SYNCS };
+void fs_txn_run(fuse_req_t req, struct fs_txn *t, enum fs_txn_caller caller,
+                size_t size, off_t offset);
 
 #endif

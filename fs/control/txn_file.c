@@ -10,16 +10,12 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <unistd.h>
 
-#include "fs/core/attr.h"
 #include "fs/core/call.h"
 #include "fs/core/path.h"
 #include "fs/core/serialize.h"
 #include "lib/base/must.h"
 #include "lib/kv/txn_text.h"
-
-enum caller { READS, CLOSES, SYNCS };
 
 struct run {
     struct fs_txn *txn; /* NULL: it is over */
@@ -70,15 +66,6 @@ static void forget_question(struct fs_txn *t)
     t->rest = (struct buf){.size = 0};
     t->size = t->depth = 0;
     t->json = t->in_string = t->escaped = false;
-}
-
-int fs_txn_may_open(struct fs *fs, fuse_req_t req, bool writes)
-{
-    const struct fs_asker who = fs_asker_of(req);
-    if (who.uid != 0 && who.uid != geteuid()) {
-        return EACCES;
-    }
-    return writes && !fs_is_writable(fs) ? EROFS : 0;
 }
 
 struct fs_txn *fs_txn_new(struct fs *fs)
@@ -272,8 +259,8 @@ static void reply(struct fs_call *c)
 {
     struct fs_txn *t = txn_of(c);
     const int error = t->error;
-    if (error != 0 || c->flags != READS) {
-        t->error = c->flags == READS ? 0 : error;
+    if (error != 0 || c->flags != FS_TXN_READS) {
+        t->error = c->flags == FS_TXN_READS ? 0 : error;
         fs_reply_errno(c, error);
         return;
     }
@@ -282,12 +269,8 @@ static void reply(struct fs_call *c)
         t->begin = offset;
         t->begun = true;
     }
-    const uint64_t at = offset - t->begin;
-    const struct bytes rest =
-        at < t->answer.size ? bytes_after(buf_bytes(&t->answer), (size_t)at)
-                            : BYTES_NONE;
-    fs_reply_bytes(c, (struct bytes){rest.data, rest.size < c->size ? rest.size
-                                                                    : c->size});
+    fs_reply_bytes(c,
+                   fs_slice(buf_bytes(&t->answer), offset - t->begin, c->size));
 }
 
 static void run_over(struct run *r)
@@ -307,7 +290,7 @@ static void run_free(void *memory)
     struct run *r = memory;
     if (r->txn != NULL && !r->answered) {
         const bool told =
-            r->call->flags == READS && r->call->early == ST_TIMEOUT;
+            r->call->flags == FS_TXN_READS && r->call->early == ST_TIMEOUT;
         fail(r->txn, ETIMEDOUT,
              "it was given up while it was under way: whether it was carried "
              "out is not known");
@@ -434,7 +417,7 @@ static void go_on(struct fs_call *c)
         fs_call_wait(c, &t->waiters, go_on);
         return;
     }
-    if (t->state == GATHERS && t->size > 0 && c->flags != CLOSES) {
+    if (t->state == GATHERS && t->size > 0 && c->flags != FS_TXN_CLOSES) {
         fail(t, EINVAL,
              t->json ? "the JSON value does not end"
                      : "the text ends early: each of its three parts, also an "
@@ -447,11 +430,11 @@ static void go_on(struct fs_call *c)
     }
 }
 
-static void begin(fuse_req_t req, struct fs_txn *t, enum caller caller,
-                  size_t size, off_t offset)
+void fs_txn_run(fuse_req_t req, struct fs_txn *t, enum fs_txn_caller caller,
+                size_t size, off_t offset)
 {
     struct fs_call *c = fs_call_begin(
-        t->fs, req, caller == CLOSES ? FS_CALL_CLOSES : FS_CALL_WRITES);
+        t->fs, req, caller == FS_TXN_CLOSES ? FS_CALL_CLOSES : FS_CALL_WRITES);
     if (c != NULL) {
         c->file.fh = (uint64_t)(uintptr_t)t;
         c->flags = (int)caller;
@@ -459,21 +442,6 @@ static void begin(fuse_req_t req, struct fs_txn *t, enum caller caller,
         c->offset = offset;
         go_on(c);
     }
-}
-
-void fs_txn_read(fuse_req_t req, struct fs_txn *t, size_t size, off_t offset)
-{
-    begin(req, t, READS, size, offset);
-}
-
-void fs_txn_flush(fuse_req_t req, struct fs_txn *t)
-{
-    begin(req, t, CLOSES, 0, 0);
-}
-
-void fs_txn_fsync(fuse_req_t req, struct fs_txn *t)
-{
-    begin(req, t, SYNCS, 0, 0);
 }
 
 /* --- to another process --- */

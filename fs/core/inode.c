@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "fs/control/control.h"
 #include "fs/core/attr_record.h"
 #include "fs/core/path.h"
 #include "fs/core/serialize.h"

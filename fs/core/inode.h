@@ -27,6 +27,18 @@
 #include "fs/core/attr_record.h"
 #include "fs/core/internal.h"
 
+/* The last node numbers are those below .keelfs (fs/control/vnode.h): of the
+ * directory and its files, before them of leases/, and of at/ and log/. */
+#define FS_CONTROL_ID_FIRST (UINT64_MAX - 15)
+#define FS_CONTROL_RANGE    (UINT64_C(1) << 40)
+#define FS_LEASES_ID_FIRST  (FS_CONTROL_ID_FIRST - FS_CONTROL_RANGE)
+#define FS_PAST_ID_FIRST    (FS_LEASES_ID_FIRST - FS_CONTROL_RANGE)
+
+static inline bool fs_control_has(fuse_ino_t id)
+{
+    return id >= FS_PAST_ID_FIRST;
+}
+
 #define FS_LINK_MAX 4095 /* bytes of a target: PATH_MAX, less the NUL */
 
 struct fs_behind;

@@ -206,9 +206,8 @@ struct fs {
         int64_t at_ns;
     } looked[FS_LOOKS_MAX];   /* fs/ops/getattr.c; by thread */
     struct list controls;     /* open files of the control directory */
-    struct fs_leases *leases; /* what it shows of leases */
-    struct fs_pasts *pasts;   /* and of what was (fs/control/history.h) */
-    struct list past_files;   /* open ones */
+    struct fs_vnodes *vnodes; /* its nodes (fs/control/vnode.h) */
+    uint64_t past_bytes;      /* values that open files of at/ keep */
     uint64_t logs_bytes;      /* changes that those of log/ keep */
     uint64_t txns_bytes;      /* questions and answers that those of txn keep */
     size_t filters_asking;    /* reads of fs/control/line_filter.h in flight */
@@ -222,6 +221,14 @@ struct fs {
     struct fs_helpers *helpers; /* threads that do it; NULL: none */
     uint32_t renames_parked;    /* across directories */
 };
+
+/* What a read of that size at that offset gets. */
+static inline struct bytes fs_slice(struct bytes b, uint64_t offset,
+                                    size_t size)
+{
+    b = offset < b.size ? bytes_after(b, (size_t)offset) : BYTES_NONE;
+    return (struct bytes){b.data, b.size < size ? b.size : size};
+}
 
 /* Unix time; close enough for what no store has stamped. */
 static inline int64_t fs_wall_ns(const struct fs *fs)

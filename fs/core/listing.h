@@ -23,12 +23,20 @@ struct fs_listing_entry {
     bool doubtful; /* a file, and perhaps a directory too behind this page */
 };
 
+/* Fills in st_ino of an entry, or of "." if e is NULL.  With an item it fills
+ * in all of *ret, and counts a lookup. */
+typedef void fs_listing_describe(struct fs_call *c, const struct fs_listing *l,
+                                 const struct fs_listing_entry *e,
+                                 const struct kv_item *item,
+                                 struct fuse_entry_param *ret);
+
 struct fs_listing {
     struct fs *fs;
-    struct fs_node *node; /* held; NULL in the past */
-    uint64_t number;      /* of fs/core/fh_table.h */
-    struct list link;     /* in fs->listings */
-    bool untouched;       /* nobody has read what opening it found */
+    struct fs_node *node;          /* held; NULL in the past */
+    uint64_t number;               /* of fs/core/fh_table.h */
+    struct list link;              /* in fs->listings */
+    bool untouched;                /* nobody has read what opening it found */
+    fs_listing_describe *describe; /* set by each READDIR */
 
     /* The pass. */
     int64_t revision; /* its moment */

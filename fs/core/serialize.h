@@ -76,9 +76,6 @@ void fs_behind_carry(struct fs_carry *c);   /* lease_inherit.c */
 void fs_views_carry(struct fs_carry *c);    /* coherence.c */
 void fs_locks_carry(struct fs_carry *c);    /* session.c */
 void fs_ops_carry(struct fs_carry *c);      /* replay.c */
-void fs_controls_carry(struct fs_carry *c); /* control.c */
-void fs_leases_carry(struct fs_carry *c);   /* lease_nodes.c */
-void fs_pasts_carry(struct fs_carry *c);    /* history_nodes.c */
-void fs_logs_carry(struct fs_carry *c);     /* changelog.c */
+void fs_control_carry(struct fs_carry *c);  /* open_file.c */
 
 #endif

@@ -5,7 +5,6 @@
 #include <fcntl.h>
 #include <stdlib.h>
 
-#include "fs/control/history.h"
 #include "fs/core/attr.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/serialize.h"
@@ -114,12 +113,7 @@ uint64_t fs_views_bytes(const struct fs *fs)
         bytes += share(h->pinned);
         bytes += fs_writing_is_first(h) ? share(h->writing->base) : 0;
     }
-    list_each (at, &fs->past_files) {
-        const struct fs_past_file *f =
-            container_of(at, struct fs_past_file, link);
-        bytes += f->log == NULL ? (double)f->text.size : 0;
-    }
-    return (uint64_t)(bytes + 0.5);
+    return (uint64_t)(bytes + 0.5) + fs->past_bytes;
 }
 
 /* What goes is not taken off: all is counted anew when that much has come. */

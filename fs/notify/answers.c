@@ -1,7 +1,5 @@
 /* Answers to the helpers. */
 
-#include "fs/router.h"
-
 #include <errno.h>
 
 #include "fs/core/attr.h"

@@ -170,5 +170,7 @@ bool fs_place_is(const struct fs_place *p, const struct fs_node *in,
 
 /* The helper that a request comes from; NULL: somebody else. */
 struct fs_helper *fs_helper_of(struct fs *fs, fuse_req_t req);
+/* answers.c: what is done with its requests. */
+extern const struct fuse_lowlevel_ops fs_replay_operations;
 
 #endif

@@ -4,6 +4,9 @@
 
 #include "fs/core/internal.h"
 
+/* ops.c: all of them */
+extern const struct fuse_lowlevel_ops fs_tree_operations;
+
 /* lookup.c */
 void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);
 /* getattr.c */

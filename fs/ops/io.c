@@ -11,15 +11,6 @@
 #include "fs/ops/handlers.h"
 #include "lib/base/must.h"
 
-static struct bytes slice(struct bytes b, off_t offset, size_t size)
-{
-    if (offset < 0 || (uint64_t)offset >= b.size) {
-        return BYTES_NONE;
-    }
-    const struct bytes rest = bytes_after(b, (size_t)offset);
-    return (struct bytes){rest.data, rest.size < size ? rest.size : size};
-}
-
 static void read_on(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -28,7 +19,8 @@ static void read_on(struct fs_call *c)
         fs_handle_fetch(c, h, read_on);
         return;
     }
-    const struct bytes b = slice(fs_handle_content(h), c->offset, c->size);
+    const struct bytes b =
+        fs_slice(fs_handle_content(h), (uint64_t)c->offset, c->size);
     if (c->file.lock_owner != 0) {
         fs_handle_was_read(h, (uint64_t)c->offset, c->size, b.size);
     }
@@ -47,7 +39,8 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     const bool moves =
         by_program && fs_handle_moves(h, FS_USE_READ, (uint64_t)offset);
     if (!moves && fs_handle_before(h)->size == 0) {
-        const struct bytes b = slice(fs_handle_content(h), offset, size);
+        const struct bytes b =
+            fs_slice(fs_handle_content(h), (uint64_t)offset, size);
         if (by_program) {
             fs_handle_use(h, fs_asker_of(req).thread, false);
             fs_handle_was_read(h, (uint64_t)offset, size, b.size);
@@ -319,7 +312,8 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
         (void)fuse_reply_err(req, EXDEV); /* it is read and written instead */
         return;                           /* or aborted */
     }
-    const struct bytes b = slice(fs_handle_content(from), offset_in, size);
+    const struct bytes b =
+        fs_slice(fs_handle_content(from), (uint64_t)offset_in, size);
     if (offset_in >= 0) {
         fs_handle_was_read(from, (uint64_t)offset_in, size, b.size);
     }

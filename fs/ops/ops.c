@@ -4,7 +4,6 @@
 
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
-#include "fs/router.h"
 
 static void init(void *userdata, struct fuse_conn_info *conn)
 {

@@ -4,15 +4,18 @@
  * present.  Offsets are places among ".", ".." and the names of the pass; an
  * entry carries that of what follows it.  A directory that has been removed has
  * no entries, not even those two.
+ *
+ * A listing without a node is of a past revision: it has one pass, which ends
+ * with an error when that revision is compacted.
  */
+
+#include "fs/ops/readdir.h"
 
 #include <errno.h>
 #include <unistd.h>
 
-#include "fs/control/control.h"
 #include "fs/core/attr.h"
 #include "fs/core/fh_table.h"
-#include "fs/core/listing.h"
 #include "fs/core/target.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/ops/getattr.h"
@@ -20,7 +23,6 @@
 #include "fs/ops/names.h"
 #include "lib/base/must.h"
 
-#define DOTS     2                      /* "." and ".." */
 #define AHEAD    (64 * FS_LISTING_PAGE) /* names read at once, ... */
 #define AHEAD_NS 500000000LL            /* ... unless that takes too long */
 
@@ -134,6 +136,22 @@ static void free_listing(void *listing)
     fs_listing_free(listing);
 }
 
+void fs_opendir_begin(struct fs_call *c, struct fs_listing *l,
+                      const struct fuse_file_info *file)
+{
+    c->file = *file;
+    c->file.fh = l->number;
+    fs_call_keep(c, l, free_listing);
+}
+
+void fs_opendir_end(struct fs_call *c)
+{
+    struct fs_listing *l = listing_of(c);
+    list_push(&c->fs->listings, &l->link);
+    c->kept = NULL; /* it is the kernel's from now on */
+    fs_reply_opendir(c, l);
+}
+
 static void opened(struct fs_call *c)
 {
     struct fs_listing *l = listing_of(c);
@@ -142,9 +160,7 @@ static void opened(struct fs_call *c)
         return;
     }
     l->untouched = true;
-    list_push(&c->fs->listings, &l->link);
-    c->kept = NULL; /* it is the kernel's from now on */
-    fs_reply_opendir(c, l);
+    fs_opendir_end(c);
 }
 
 void fs_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
@@ -164,10 +180,7 @@ void fs_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         fs_reply_errno(c, EACCES);
         return;
     }
-    struct fs_listing *l = fs_listing_new(fs, n);
-    c->file = *file;
-    c->file.fh = l->number;
-    fs_call_keep(c, l, free_listing);
+    fs_opendir_begin(c, fs_listing_new(fs, n), file);
     fs_call_hold_node(c, n);
     c->after = opened;
     pass_ask(c);
@@ -207,11 +220,12 @@ static bool key_of(const struct fs_listing *l, const struct fs_listing_entry *e,
     return true;
 }
 
-/* The node that the entry stands for at present, as LOOKUP would have it; NULL:
- * the answer does not tell.  Both are in the order of the keys. */
-static struct fs_node *node_of(struct fs_call *c,
-                               const struct kv_range_result *r,
-                               const struct fs_listing_entry *e, size_t *item)
+/* The item that the entry stands for, as LOOKUP would have it; NULL: the answer
+ * does not tell.  Both are in the order of the keys. */
+static const struct kv_item *item_of(struct fs_call *c,
+                                     const struct kv_range_result *r,
+                                     const struct fs_listing_entry *e,
+                                     size_t *item)
 {
     bool hidden = false;
     if (!key_of(listing_of(c), e, &c->target.below)) {
@@ -226,74 +240,87 @@ static struct fs_node *node_of(struct fs_call *c,
         r->items[*item].group != e->directory) {
         return NULL;
     }
-    if (e->directory) {
-        return fs_node_of_directory(c->fs, key, &r->items[*item]);
-    }
-    return fs_listing_decides(r, *item, &hidden) && !hidden
-               ? fs_node_of_item(c->fs, &r->items[*item])
+    return e->directory || (fs_listing_decides(r, *item, &hidden) && !hidden)
+               ? &r->items[*item]
                : NULL;
+}
+
+static void describe_present(struct fs_call *c, const struct fs_listing *l,
+                             const struct fs_listing_entry *e,
+                             const struct kv_item *item,
+                             struct fuse_entry_param *ret)
+{
+    struct fs_node *n = item == NULL ? NULL
+                        : item->group
+                            ? fs_node_of_directory(c->fs, item->key, item)
+                            : fs_node_of_item(c->fs, item);
+    ret->attr.st_ino = e != NULL ? e->number : l->node->id;
+    if (n != NULL) {
+        fs_entry_of(c->fs, n, ret);
+        n->lookups++;
+        n->seen = true;
+    }
+}
+
+size_t fs_dirent_size(fuse_req_t req, bool plus, const char *name)
+{
+    return plus ? fuse_add_direntry_plus(req, NULL, 0, name, NULL, 0)
+                : fuse_add_direntry(req, NULL, 0, name, NULL, 0);
+}
+
+void fs_dirent_add(fuse_req_t req, bool plus, const char *name,
+                   const struct fuse_entry_param *entry, off_t next,
+                   struct buf *to)
+{
+    const size_t size = fs_dirent_size(req, plus, name);
+    char *room = (char *)buf_extend(to, size);
+    if (plus) {
+        (void)fuse_add_direntry_plus(req, room, size, name, entry, next);
+    } else {
+        (void)fuse_add_direntry(req, room, size, name, &entry->attr, next);
+    }
 }
 
 static size_t size_of(struct fs_call *c, const char *name)
 {
-    return c->flags == 0
-               ? fuse_add_direntry(c->req, NULL, 0, name, NULL, 0)
-               : fuse_add_direntry_plus(c->req, NULL, 0, name, NULL, 0);
+    return fs_dirent_size(c->req, c->flags != 0, name);
 }
 
-/* `n`: with its attributes, or NULL.  There is room for it. */
-static void add(struct fs_call *c, const char *name, uint64_t number,
-                mode_t type, struct fs_node *n)
-{
-    const size_t need = size_of(c, name);
-    struct fuse_entry_param entry = {
-        .attr = {.st_ino = number, .st_mode = type}};
-    char *to = (char *)buf_extend(&c->data, need);
-    c->offset++;
-    if (c->flags == 0) {
-        (void)fuse_add_direntry(c->req, to, need, name, &entry.attr, c->offset);
-        return;
-    }
-    if (n != NULL) {
-        fs_entry_of(c->fs, n, &entry);
-        n->lookups++;
-        n->seen = true;
-    }
-    (void)fuse_add_direntry_plus(c->req, to, need, name, &entry, c->offset);
-}
-
-/* `present`: an answer that has attributes, or NULL. */
-static void reply(struct fs_call *c, const struct kv_range_result *present)
+/* `r`: an answer that has attributes, or NULL. */
+static void reply(struct fs_call *c, const struct kv_range_result *r)
 {
     const struct fs_listing *l = listing_of(c);
-    const size_t count = DOTS + l->entries_count;
+    const size_t count = FS_DOTS + l->entries_count;
     const struct fs_node *parent =
-        fs_node_find(c->fs, true, fs_node_parent_key(c->fs, l->node));
+        l->node == NULL
+            ? NULL
+            : fs_node_find(c->fs, true, fs_node_parent_key(c->fs, l->node));
     const uint64_t above = parent != NULL ? parent->id : FUSE_ROOT_ID;
     size_t item = 0;
     buf_clear(&c->data);
     while ((size_t)c->offset < count) {
         const size_t at = (size_t)c->offset;
         const struct fs_listing_entry *e =
-            at < DOTS ? NULL : &l->entries[at - DOTS];
+            at < FS_DOTS ? NULL : &l->entries[at - FS_DOTS];
         const char *name = e != NULL ? fs_listing_name(l, e)
                            : at == 0 ? "."
                                      : "..";
         if (size_of(c, name) > c->size - c->data.size) {
             break; /* what is not told need not be known */
         }
-        if (e == NULL) {
-            add(c, name, at == 0 ? l->node->id : above, S_IFDIR, NULL);
-            continue;
+        struct fuse_entry_param entry = {
+            .attr = {.st_ino = above,
+                     .st_mode = e == NULL || e->directory ? S_IFDIR
+                                : e->special != 0         ? e->special
+                                                          : S_IFREG}};
+        const bool paged = e != NULL && at - FS_DOTS >= l->extras_count;
+        if (at != 1) {
+            l->describe(c, l, e,
+                        r != NULL && paged ? item_of(c, r, e, &item) : NULL,
+                        &entry);
         }
-        struct fs_node *n = present != NULL && at - DOTS >= l->extras_count
-                                ? node_of(c, present, e, &item)
-                                : NULL;
-        add(c, name, e->number,
-            e->directory      ? S_IFDIR
-            : e->special != 0 ? e->special
-                              : S_IFREG,
-            n);
+        fs_dirent_add(c->req, c->flags != 0, name, &entry, ++c->offset,
+                      &c->data);
     }
     fs_reply_bytes(c, buf_bytes(&c->data));
 }
@@ -304,13 +331,13 @@ static void got_attributes(struct fs_call *c)
     reply(c, fs_call_status(c) == ST_OK ? &c->range.result : NULL);
 }
 
-/* Names are those of the pass, attributes the present ones: of as many as fit
- * into the reply. */
+/* Names are those of the pass, attributes the present ones unless the listing
+ * is of the past: of as many as fit into the reply. */
 static void ask_attributes(struct fs_call *c)
 {
     const struct fs_listing *l = listing_of(c);
     const size_t offset = (size_t)c->offset;
-    size_t first = offset > DOTS ? offset - DOTS : 0;
+    size_t first = offset > FS_DOTS ? offset - FS_DOTS : 0;
     first = first > l->extras_count ? first : l->extras_count;
     size_t last = first;
     size_t size = 0;
@@ -323,14 +350,16 @@ static void ask_attributes(struct fs_call *c)
     }
     fs_path_end(buf_bytes(&l->below), &c->target.end);
     struct kv_range_spec *range = fs_call_range(c);
-    *range = (struct kv_range_spec){.keys = {.key = buf_bytes(&c->target.key),
-                                             .end = buf_bytes(&c->target.end)},
-                                    .limit = (int64_t)(last - first) + DOTS,
-                                    .count_bounded = true,
-                                    .keys_only = true,
-                                    .serializable = true,
-                                    .grouped = true,
-                                    .group_from = (uint32_t)l->below.size};
+    *range =
+        (struct kv_range_spec){.keys = {.key = buf_bytes(&c->target.key),
+                                        .end = buf_bytes(&c->target.end)},
+                               .limit = (int64_t)(last - first) + FS_DOTS,
+                               .count_bounded = true,
+                               .revision = l->node == NULL ? l->revision : 0,
+                               .keys_only = true,
+                               .serializable = true,
+                               .grouped = true,
+                               .group_from = (uint32_t)l->below.size};
     fs_call_ask(c, got_attributes);
 }
 
@@ -338,24 +367,25 @@ static void ask_attributes(struct fs_call *c)
 
 static void read_on(struct fs_call *c);
 
-/* The rest of a pass whose moment was compacted is asked of the present. */
-static bool asks_again(struct fs_call *c, struct fs_listing *l,
-                       void (*next)(struct fs_call *c))
+/* False: the call has ended, or asks again.  The rest of a pass whose moment
+ * was compacted is asked of the present. */
+static bool is_answered(struct fs_call *c, struct fs_listing *l,
+                        void (*next)(struct fs_call *c))
 {
     struct kv_range_spec spec = c->range.spec;
     const enum status st = fs_call_status(c);
-    if (st == ST_COMPACTED && l->revision != 0) {
+    if (st == ST_COMPACTED && l->revision != 0 && l->node != NULL) {
         fs_listing_move_on(l);
         read_on(c);
-        return true;
-    }
-    if (st == ST_FUTURE_REVISION && spec.serializable) {
+    } else if (st == ST_FUTURE_REVISION && spec.serializable &&
+               l->node != NULL) {
         spec.serializable = false; /* this replica lags behind */
         *fs_call_range(c) = spec;
         fs_call_ask(c, next);
-        return true;
+    } else if (st != ST_OK) {
+        fs_reply_status(c, st);
     }
-    return false;
+    return st == ST_OK;
 }
 
 static void ask(struct fs_call *c, struct fs_listing *l,
@@ -371,15 +401,10 @@ static void ask(struct fs_call *c, struct fs_listing *l,
 static void doubt_resolved(struct fs_call *c)
 {
     struct fs_listing *l = listing_of(c);
-    if (asks_again(c, l, doubt_resolved)) {
-        return;
+    if (is_answered(c, l, doubt_resolved)) {
+        fs_listing_resolve(l, c->range.result.items_count > 0);
+        read_on(c);
     }
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
-    fs_listing_resolve(l, c->range.result.items_count > 0);
-    read_on(c);
 }
 
 static void ask_doubt(struct fs_call *c, const struct fs_listing_entry *e)
@@ -397,16 +422,11 @@ static void ask_doubt(struct fs_call *c, const struct fs_listing_entry *e)
 static void page_found(struct fs_call *c)
 {
     struct fs_listing *l = listing_of(c);
-    if (asks_again(c, l, page_found)) {
-        return;
+    if (is_answered(c, l, page_found)) {
+        l->revision = l->revision != 0 ? l->revision : fs_call_revision(c);
+        fs_listing_take(l, &c->range.result);
+        read_on(c);
     }
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
-    l->revision = l->revision != 0 ? l->revision : fs_call_revision(c);
-    fs_listing_take(l, &c->range.result);
-    read_on(c);
 }
 
 static void ask_page(struct fs_call *c, struct fs_listing *l)
@@ -421,7 +441,7 @@ static void read_on(struct fs_call *c)
     const struct fs *fs = c->fs;
     struct fs_listing *l = listing_of(c);
     const struct fs_listing_entry *doubt = fs_listing_doubt(l);
-    const size_t known = DOTS + l->entries_count;
+    const size_t known = FS_DOTS + l->entries_count;
     const size_t left =
         known > (size_t)c->offset ? known - (size_t)c->offset : 0;
     if (doubt != NULL) {
@@ -468,8 +488,9 @@ static void pass_begun(struct fs_call *c)
     }
 }
 
-static void begin(fuse_req_t req, size_t size, off_t offset,
-                  const struct fuse_file_info *file, bool plus)
+void fs_list(fuse_req_t req, size_t size, off_t offset,
+             const struct fuse_file_info *file, bool plus,
+             fs_listing_describe *describe)
 {
     struct fs_call *c =
         fs_call_begin(fuse_req_userdata(req), req, FS_CALL_READS);
@@ -485,6 +506,11 @@ static void begin(fuse_req_t req, size_t size, off_t offset,
     c->offset = offset;
     c->flags = plus ? 1 : 0;
     struct fs_listing *l = listing_of(c);
+    l->describe = describe;
+    if (l->node == NULL) {
+        read_on(c);
+        return;
+    }
     fs_call_hold_node(c, l->node);
     fs_call_locks(c, l->node);
     const bool begins = offset == 0 && !is_present(l);
@@ -501,12 +527,12 @@ void fs_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
                 struct fuse_file_info *file)
 {
     (void)id;
-    begin(req, size, offset, file, false);
+    fs_list(req, size, offset, file, false, describe_present);
 }
 
 void fs_readdirplus(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
                     struct fuse_file_info *file)
 {
     (void)id;
-    begin(req, size, offset, file, true);
+    fs_list(req, size, offset, file, true, describe_present);
 }

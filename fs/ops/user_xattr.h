@@ -14,4 +14,10 @@ void fs_xattrs_shown(const struct fs_node *n, const struct fs_asker *who,
 void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
                      int flags);
 
+/* xattr.c: a call that reads the attribute, or all names if `name` is NULL, and
+ * its reply from a set of attributes. */
+struct fs_call;
+void fs_xattr_begin(struct fs_call *c, const char *name, size_t size);
+void fs_xattr_reply_from(struct fs_call *c, struct bytes set);
+
 #endif

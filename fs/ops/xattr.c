@@ -130,27 +130,44 @@ static bool add_value(const struct fs_call *c, int attribute,
     return true;
 }
 
+void fs_xattr_begin(struct fs_call *c, const char *name, size_t size)
+{
+    c->size = size;
+    if (name != NULL) {
+        char *copy = xmalloc(strlen(name) + 1);
+        (void)stpcpy(copy, name);
+        fs_call_keep(c, copy, free);
+    }
+}
+
+void fs_xattr_reply_from(struct fs_call *c, struct bytes set)
+{
+    struct fs_xattr x;
+    buf_clear(&c->data);
+    if (c->kept == NULL) {
+        fs_xattrs_names(set, &c->data);
+    } else if (fs_xattrs_find(set, bytes_of(c->kept), &x)) {
+        buf_append(&c->data, x.value);
+    } else {
+        fs_reply_errno(c, ENODATA);
+        return;
+    }
+    fs_xattr_reply(c);
+}
+
 static void ask(struct fs_call *c);
 
 static void answer_given(struct fs_call *c)
 {
     const struct fs_asker who = fs_asker_of(c->req);
     struct buf set = {.size = 0};
-    struct fs_xattr x;
     fs_xattrs_shown(c->node, &who, &set);
-    const int error = !fs_may(c->fs, c->node, &who, R_OK) ? EACCES
-                      : !fs_xattrs_find(buf_bytes(&set), bytes_of(c->kept), &x)
-                          ? ENODATA
-                          : 0;
-    if (error == 0) {
-        buf_append(&c->data, x.value);
+    if (fs_may(c->fs, c->node, &who, R_OK)) {
+        fs_xattr_reply_from(c, buf_bytes(&set));
+    } else {
+        fs_reply_errno(c, EACCES);
     }
     buf_fini(&set);
-    if (error != 0) {
-        fs_reply_errno(c, error);
-    } else {
-        fs_xattr_reply(c);
-    }
 }
 
 static void answer_names(struct fs_call *c, const struct kv_item *item)
@@ -250,12 +267,7 @@ static void begin(fuse_req_t req, fuse_ino_t id, int attribute,
         return;
     }
     c->flags = attribute;
-    c->size = size;
-    if (name != NULL) {
-        char *copy = xmalloc(strlen(name) + 1);
-        (void)stpcpy(copy, name);
-        fs_call_keep(c, copy, free);
-    }
+    fs_xattr_begin(c, name, size);
     fs_call_hold_node(c, n);
     if (gone) {
         answer(c, NULL); /* what it had at its end */

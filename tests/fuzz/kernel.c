@@ -8,7 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "fs/control/lease_dir.h"
+#include "fs/control/vnode.h"
 #include "fs/core/internal.h"
 #include "lib/base/must.h"
 #include "tests/fs/alone.h"
@@ -496,11 +496,11 @@ static void check_empty(struct kernel *k)
     must(fs->nodes_by_id.count == 1 && fs->nodes_by_ino.count == 0);
     must(fs->root->holds == 0 && fs->root->mutations_parked == 0);
     for (size_t i = 1; i < k->nodes_count; i++) {
-        enum fs_leases_part part;
-        int64_t lease;
+        struct fs_vnode v;
         const uint64_t id = k->nodes[i].id;
-        if (fs_leases_has(id) && fs_leases_part_of(fs, id, &part, &lease)) {
-            must(part == FS_LEASES_TOP || part == FS_LEASES_GRANT);
+        if (fs_vnode_find(fs, id, &v) &&
+            fs_vkinds[v.kind].ops == &fs_lease_ops) {
+            must(v.kind == FS_V_LEASES || v.kind == FS_V_GRANT);
         }
     }
 }

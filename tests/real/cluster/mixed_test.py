@@ -305,6 +305,69 @@ def mounts_are_handed_over_from_the_previous_release_and_back(base):
         c.stop()
 
 
+def hold_control_files(root: str, folder: str, stack: contextlib.ExitStack):
+    """Opens one of each kind below .keelfs.  Returns a function that checks them all."""
+    def opened(path: str, flags: int = os.O_RDONLY) -> int:
+        fd = os.open("%s/.keelfs/%s" % (root, path), flags)
+        stack.callback(os.close, fd)
+        return fd
+
+    def read_in(directory: int, name: str) -> bytes:
+        with open(os.open(name, os.O_RDONLY, dir_fd=directory), "rb") as file:
+            return file.read()
+    os.mkdir("%s/%s" % (root, folder))
+    calls.put("%s/%s/f" % (root, folder), b"first")
+    revision = opened("revision")
+    number = os.read(revision, 100)
+    grant, txn = opened("leases/grant", os.O_RDWR), opened("txn", os.O_RDWR)
+    os.write(grant, b"600")
+    lease = os.read(grant, 100).strip().decode()
+    os.write(txn, b"\nget /%s/f\n\n\n" % folder.encode())
+    answer = os.read(txn, 3)
+    ttl = opened("leases/%s/granted_ttl" % lease)
+    expect_equal(os.read(ttl, 1), b"6")
+    past = "at/%d/%s" % (int(number), folder)
+    leases, one, then, value = (opened(p) for p in ("leases", "leases/" + lease, past, past + "/f"))
+    logs, log, everything = (opened("log/" + folder + p) for p in ("", "/f", "/%all"))
+    held = [opened(p, os.O_PATH) for p in ("", "at", "leases/%s/keys" % lease)]
+    held += [revision, grant, txn, ttl, leases, one, then, value, logs, log, everything]
+    identities = [os.fstat(fd)[:2] for fd in held]
+
+    def check() -> None:
+        calls.put("%s/%s/f" % (root, folder), b"second")
+        expect_equal([os.fstat(fd)[:2] for fd in held], identities, "modes and inode numbers")
+        expect_equal(os.pread(revision, 100, 0), number, "a text")
+        expect_equal(answer + os.read(txn, 100), b"SUCCESS\n\n/%s/f\nfirst\n" % folder.encode(), "txn's answer")
+        expect_equal(os.read(ttl, 100), b"00\n", "the rest of a lease's file")
+        expect_equal(read_in(one, "granted_ttl"), b"600\n", "a file in a lease's directory")
+        os.write(grant, b"600")
+        later = os.read(grant, 100).strip().decode()
+        names = os.listdir(leases)
+        expect(later != "" and lease in names and later not in names, "the leases at the open: %r" % names)
+        expect_equal((os.read(value, 100), os.listdir(then), read_in(then, "f")), (b"first", ["f"], b"first"), "at/")
+        expect_equal(os.stat("f", dir_fd=logs).st_ino, os.fstat(log).st_ino, "a name in log/")
+        for fd in (log, everything):
+            expect_equal(json.loads(os.read(fd, 4096).splitlines()[-1])["value"], "second", "a change")
+    return check
+
+
+@test(limit=300, needs=NEEDS)
+def what_is_open_in_the_control_directory_is_handed_over_between_releases(base):
+    old, program = old_binary(), os.path.join(base, "keelfs")
+    os.symlink(old, program)
+    with Mixed(base, old, old, program) as c:
+        m = c.members[2]
+        for folder, binary in (("up", rig.keelfs()), ("down", old)):
+            with contextlib.ExitStack() as stack:
+                check = hold_control_files(m.root, folder, stack)
+                os.unlink(program)
+                os.symlink(binary, program)
+                hand_over(m)
+                expect(os.path.samefile("/proc/%d/exe" % m.pid, binary), "the mount is not served by " + binary)
+                check()
+        c.stop()
+
+
 @test(limit=300, needs=NEEDS)
 def the_previous_release_restores_a_snapshot_file_of_a_mixed_cluster(base):
     old, file = old_binary(), os.path.join(base, "snapshot.db")

@@ -1,0 +1,197 @@
+/* What is open below .keelfs, and the handover of that and of the table. */
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "fs/control/history.h"
+#include "fs/control/txn.h"
+#include "fs/core/fh_table.h"
+#include "fs/core/serialize.h"
+
+static void add(struct fs *fs, struct fs_vfile *f)
+{
+    list_push(&fs->controls, &f->link);
+    fs->past_bytes += f->type == FS_VFILE_VALUE ? f->text.size : 0;
+}
+
+struct fs_vfile *fs_vfile_new(struct fs *fs, enum fs_vfile_type type,
+                              struct bytes text)
+{
+    struct fs_vfile *f = xcalloc(1, sizeof *f);
+    f->type = type;
+    f->number = fs_opened_add(fs, f);
+    buf_append(&f->text, text);
+    add(fs, f);
+    return f;
+}
+
+void fs_vfile_free(struct fs *fs, struct fs_vfile *f)
+{
+    if (f == NULL) {
+        return;
+    }
+    fs_opened_remove(fs, f->number);
+    if (f->txn != NULL) {
+        fs_txn_free(f->txn);
+    }
+    if (f->log != NULL) {
+        fs_log_free(f->log);
+    }
+    fs->past_bytes -= f->type == FS_VFILE_VALUE ? f->text.size : 0;
+    list_remove(&f->link);
+    buf_fini(&f->text);
+    free(f);
+}
+
+void fs_vfile_reply_open(fuse_req_t req, struct fuse_file_info *file,
+                         struct fs_vfile *f)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    file->fh = f->number;
+    /* Or the size, 0, would end it. */
+    file->direct_io = f->type != FS_VFILE_VALUE && f->type != FS_VFILE_LEASES;
+    file->nonseekable = f->type == FS_VFILE_STREAM || f->type == FS_VFILE_GRANT;
+    if (fuse_reply_open(req, file) != 0) {
+        fs_vfile_free(fs, f); /* nobody will release it */
+    }
+}
+
+void fs_vfile_opened(struct fs_call *c, enum fs_vfile_type type,
+                     struct bytes text)
+{
+    fs_vfile_reply_open(c->req, &c->file, fs_vfile_new(c->fs, type, text));
+    fs_call_replied(c);
+}
+
+/* --- to another process, in the layout that 0.2.0 writes and reads --- */
+
+static void carry_past(struct fs_carry *c, struct fs_vnode_slot *s)
+{
+    unsigned kind = FS_V_PAST_FILE;
+    CARRY(c, s->key);
+    for (unsigned bit = 1; bit < FS_V_PAST_FILE; bit *= 2) {
+        bool is_set = (s->v.kind & bit) != 0;
+        CARRY(c, is_set);
+        kind |= is_set ? bit : 0;
+    }
+    const bool exists = kind < FS_VKINDS && fs_vkinds[kind].ops != NULL;
+    s->v.kind = exists ? (enum fs_vkind)kind : FS_V_PAST_FILE;
+    c->from.failed |= !exists;
+}
+
+static void carry_attr(struct fs_carry *c, struct stat *attr)
+{
+    CARRY(c, attr->st_ino);
+    CARRY(c, attr->st_mode);
+    CARRY(c, attr->st_nlink);
+    CARRY(c, attr->st_uid);
+    CARRY(c, attr->st_gid);
+    CARRY(c, attr->st_rdev);
+    CARRY(c, attr->st_size);
+    CARRY(c, attr->st_blksize);
+    CARRY(c, attr->st_blocks);
+    CARRY(c, attr->st_atim.tv_sec);
+    CARRY(c, attr->st_atim.tv_nsec);
+    CARRY(c, attr->st_mtim.tv_sec);
+    CARRY(c, attr->st_mtim.tv_nsec);
+    CARRY(c, attr->st_ctim.tv_sec);
+    CARRY(c, attr->st_ctim.tv_nsec);
+}
+
+static void carry_range(struct fs_carry *c, struct fs_vnode_range *r)
+{
+    const bool past = r == &c->fs->vnodes->past;
+    const size_t count = fs_carry_list(c, &r->slots);
+    struct list *at = r->slots.next;
+    for (size_t i = 0; i < count; i++, at = at->next) {
+        struct fs_vnode_slot *s =
+            c->loads ? xcalloc(1, sizeof *s)
+                     : container_of(at, struct fs_vnode_slot, link);
+        uint64_t place = (s->v.id - r->first) / r->step;
+        if (past) {
+            carry_past(c, s);
+        } else {
+            s->v.kind = FS_V_LEASE;
+        }
+        CARRY(c, s->v.number);
+        CARRY(c, place);
+        CARRY(c, s->lookups);
+        if (past) {
+            carry_attr(c, &s->v.attr);
+        }
+        if (c->loads) {
+            s->v.id = r->first + place * r->step;
+            fs_vnode_insert(c->fs, s);
+        }
+    }
+    CARRY(c, r->place_last);
+}
+
+static void carry_leases(struct fs_carry *c, struct fs_vfile *f)
+{
+    const size_t count = fs_carry_count(c, f->text.size / sizeof(int64_t));
+    CARRY(c, f->number);
+    for (size_t i = 0; i < count; i++) {
+        int64_t *id = (void *)(c->loads ? buf_extend(&f->text, sizeof *id)
+                                        : f->text.data + i * sizeof *id);
+        CARRY(c, *id);
+    }
+}
+
+/* Reading, f->type is the first of its pair at the start. */
+static void carry_file(struct fs_carry *c, struct fs_vfile *f)
+{
+    const bool stream = f->type / 2 == FS_VFILE_STREAM / 2;
+    bool second = f->type % 2 != 0;
+    CARRY(c, f->number);
+    if (stream) {
+        CARRY(c, second);
+        CARRY(c, f->text);
+        CARRY(c, f->read);
+    } else {
+        CARRY(c, f->text);
+        CARRY(c, second);
+    }
+    f->type |= second;
+    if (f->type == FS_VFILE_TXN) {
+        f->txn = c->loads ? fs_txn_new(c->fs) : f->txn;
+        fs_txn_carry(c, f->txn);
+    } else if (f->type == FS_VFILE_LOG) {
+        fs_log_carry(c, f);
+    }
+}
+
+/* Those of that type, and of the next. */
+static void carry_files(struct fs_carry *c, enum fs_vfile_type type)
+{
+    void (*const carry)(struct fs_carry *, struct fs_vfile *) =
+        type == FS_VFILE_LEASES ? carry_leases : carry_file;
+    size_t count = 0;
+    list_each (at, &c->fs->controls) {
+        count += container_of(at, struct fs_vfile, link)->type / 2 == type / 2;
+    }
+    count = fs_carry_count(c, count);
+    list_each (at, &c->fs->controls) { /* reading, there are none yet */
+        struct fs_vfile *f = container_of(at, struct fs_vfile, link);
+        if (f->type / 2 == type / 2) {
+            carry(c, f);
+        }
+    }
+    for (size_t i = 0; c->loads && i < count; i++) {
+        struct fs_vfile *f = xcalloc(1, sizeof *f);
+        f->type = type;
+        carry(c, f);
+        fs_opened_put(c->fs, f->number, f);
+        add(c->fs, f);
+    }
+}
+
+void fs_control_carry(struct fs_carry *c)
+{
+    carry_files(c, FS_VFILE_TEXT);
+    carry_range(c, &c->fs->vnodes->leases);
+    carry_files(c, FS_VFILE_STREAM);
+    carry_files(c, FS_VFILE_LEASES);
+    carry_range(c, &c->fs->vnodes->past);
+    carry_files(c, FS_VFILE_VALUE);
+}
