@@ -24,10 +24,10 @@ def plain(symbol):
     return m.group(1) if m else symbol
 
 
-def symbols(nm, archive, option):
+def symbols(nm, archive, *options):
     """(object, symbol) pairs; the object as the name of its source."""
     text = subprocess.run(
-        [nm, "-P", option, archive], check=True, capture_output=True, text=True
+        [nm, "-P", *options, archive], check=True, capture_output=True, text=True
     ).stdout
     pairs, member = [], os.path.basename(archive)
     for line in text.split("\n"):

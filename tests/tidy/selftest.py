@@ -20,6 +20,7 @@ folder raft : base
 folder wal : base raft/types.h
 folder store : base kv
 folder store/etcd : base store
+calls raft : low high
 apart raft/left* : raft/right*
 library store : lmdb.h
 library fs node : fuse.h fuse3/*
@@ -55,6 +56,8 @@ TREE = {
     '#include "store/store.h"\n */\n'
     'const char *text(void);\nconst char *text(void)\n{\n'
     '    must_fail();\n    return "time(0) strcpy(";\n}\n',
+    "raft/low/low.c": "void low(void);\nvoid low(void)\n{\n}\n",
+    "raft/high/high.c": "void low(void);\nvoid high(void);\nvoid high(void)\n{\n    low();\n}\n",
     "raft/macros.h": header("raft/macros.h", "#define RAFT_NONE 0"),
     "wal/wal.c": '#include "raft/types.h"\n',
     "store/store.c": '#include <lmdb.h>\n#include "base/must.h"\n',
@@ -142,6 +145,10 @@ PLANTED = [
      header("raft/types.h", ""), "raft/a.h: does not begin with its guard"),
     ("headers", "a header that fails when included twice", "raft/a.h",
      header("raft/a.h", "") + "enum e { A };\n", "raft/a.h: "),
+    ("calls", "a call into a higher subfolder", "raft/low/a.c",
+     "void high(void);\nvoid (*f)(void) = high;\n", "raft/low/a.c: uses high of raft/high/high.c"),
+    ("calls", "a call from a subfolder to its parent", "raft/high/a.c",
+     "const char *text(void);\nconst char *(*f)(void) = text;\n", "raft/high/a.c: uses text of raft/raft.c"),
     ("purity", "a clock in the core", "raft/raft.c",
      RAFT + "int clock_gettime(int, void *);\nint f(void);\n"
      "int f(void)\n{\n    return clock_gettime(0, 0);\n}\n",
@@ -174,14 +181,12 @@ def write(root, path, text):
 def archive(root, folder, compiler, ar):
     """The folder's sources as a library, as the build makes it."""
     objects = []
-    for name in sorted(os.listdir(os.path.join(root, folder))):
-        if name.endswith(".c"):
-            objects.append(os.path.join(root, f"{name}.o"))
-            source = os.path.join(root, folder, name)
-            subprocess.run(
-                compiler + ["-w", "-O0", "-I", root, "-c", source, "-o", objects[-1]],
-                check=True,
-            )
+    for source in tidy.sources(root, [folder], [".c"]):
+        objects.append(os.path.join(root, os.path.relpath(source, folder).replace("/", "_") + ".o"))
+        subprocess.run(
+            compiler + ["-w", "-O0", "-I", root, "-c", os.path.join(root, source), "-o", objects[-1]],
+            check=True,
+        )
     path = os.path.join(root, f"lib{folder}.a")
     subprocess.run(ar + ["csrDT", path] + objects, check=True)
     return f"{folder}={path}"
@@ -196,6 +201,7 @@ def run(checker, root, tools):
         "words": lambda: [root, table],
         "links": lambda: [root, table],
         "headers": lambda: [root, table] + compiler,
+        "calls": lambda: [table, nm, root, archive(root, "raft", compiler, ar)],
         "purity": lambda: [table, nm]
         + [archive(root, folder, compiler, ar) for folder in ("base", "raft")],
     }[checker]()
@@ -236,7 +242,7 @@ def main():
     tools = ([sys.argv[1]], sys.argv[2], [sys.argv[3]])
     tap = tidy.Tap()
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-        checkers = ("includes", "words", "links", "headers", "purity")
+        checkers = ("includes", "words", "links", "headers", "calls", "purity")
         clean = pool.map(lambda c: check_clean(c, tools), checkers)
         planted = pool.map(lambda row: check_planted(row, tools), PLANTED)
         for checker, problems in zip(checkers, clean):

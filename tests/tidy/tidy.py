@@ -14,6 +14,7 @@ class Table:
     def __init__(self, path):
         self.folders = {}  # folder -> what it may include
         self.apart = []  # (patterns of files, patterns of headers)
+        self.calls = {}  # folder -> its subfolders, lowest first
         self.libraries = []  # (homes, pattern)
         self.system = []
         self.pure = {}  # library -> allowed symbols
@@ -37,6 +38,8 @@ class Table:
             self.folders[names[0]] = words
         elif kind == "apart" and names and words:
             self.apart.append((names, words))
+        elif kind == "calls" and len(names) == 1:
+            self.calls[names[0]] = words
         elif kind == "library" and names:
             self.libraries += [(names, pattern) for pattern in words]
         elif kind == "system" and not names:
