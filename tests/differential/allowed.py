@@ -1,0 +1,24 @@
+"""The allowed differences from a local disk. docs/FILESYSTEM.md shows the same table.
+
+Code that makes an exception names its row in a comment: `# allowed: ID`."""
+
+TABLE = {
+    "publish": "Writes, and the name of a new file, reach other mounts when they are published: at the last close or at `fsync`.",
+    "revision": "A descriptor may keep its value after a change through another mount, until it was read to its end. "
+                "Descriptors of a removed file on different mounts share nothing.",
+    "stat": "Reading does not move atime. A directory has one link, and its size means nothing.",
+    "refused": "Hard links, `O_TMPFILE`, writable shared mappings and opening a device are refused. "
+               "`keelfs mount` and the API write no value over the request limit.",
+    "per-mount": "Fifos, sockets and locks on directories work within one mount. "
+                 "A process is a different owner of `fcntl` locks on each mount.",
+    "keys": "The API puts keys without regard to directories, links and setgid bits. A directory that exists only by its keys "
+            "goes with the last key, except on a mount that emptied it or holds it.",
+    "merged": "MODIFY, ATTRIB and CLOSE_WRITE of one file may be merged or repeated, and a publication may send both MODIFY and "
+              "CLOSE_WRITE. Other mounts get no events for reading, or for opening without a change.",
+    "overtaken": "Events of a mount's own call may overtake or replace queued events of earlier changes made elsewhere. "
+                 "A copy kept by events still converges.",
+}
+
+
+def markdown():
+    return "| id | difference |\n|---|---|\n" + "".join(f"| `{name}` | {text} |\n" for name, text in TABLE.items())

@@ -1,0 +1,113 @@
+#!/usr/bin/env python3
+"""Makes the same random calls on the mounts of a cluster and in a local directory, and reports the differences."""
+
+import argparse
+import collections
+import random
+import signal
+import sys
+import time
+
+import harness  # noqa: F401
+import sequence
+import shrinker
+import subjects
+import tap
+from episode import Judge
+from generator import Generator
+
+EPISODE_LENGTH = 40
+
+
+def random_episodes(judge, seed, calls):
+    number = 0
+    while calls > 0:
+        number += 1
+        episode = judge.run(lambda model: Generator(random.Random(f"{seed}/{number}"), model, EPISODE_LENGTH))
+        calls -= len(episode.calls)
+        yield episode
+
+
+def search(judge, episodes, options, say):
+    """Returns kind -> number of episodes that showed it."""
+    counts, examples = collections.Counter(), {}
+    start, calls, total, diverged = time.monotonic(), 0, 0, 0
+    for episode in episodes:
+        calls, total, diverged = calls + len(episode.calls), total + 1, diverged + episode.diverged
+        for kind, (_, length) in episode.differences.items():
+            counts[kind] += 1
+            judge.known.add(kind)
+            if options.only in kind and (kind not in examples or length < examples[kind].differences[kind][1]):
+                examples[kind] = episode
+        if examples and not options.keep_going:
+            break
+    seconds = time.monotonic() - start
+    say(f"# seed {options.seed}: {calls} calls in {seconds:.1f} s, {calls / seconds:.0f} calls/s; "
+        f"{total} episodes, {diverged} ended early")
+    for kind in sorted(examples):
+        say(f"# {counts[kind]:6}  {kind}")
+    for kind in sorted(examples) if options.keep_going or options.replay else list(examples)[:1]:
+        say(f"\n# {kind}")
+        if options.replay or not options.shrink_seconds:
+            say(f"# {examples[kind].differences[kind][0]}")
+            continue
+        shortest, detail, failures = shrinker.shrink(judge, examples[kind], kind, options.shrink_seconds)
+        say(f"# {detail}\n# fails in {failures} of {shrinker.TRIALS} replays")
+        say("\n".join(map(sequence.line, shortest)))
+    return {kind: counts[kind] for kind in examples}
+
+
+def aspects(text):
+    if not set(text.split(",")) <= set(sequence.ASPECTS):
+        raise argparse.ArgumentTypeError("choose from " + ",".join(sequence.ASPECTS))
+    return text.split(",")
+
+
+def parse():
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("--seed", type=int, default=tap.SEED, help="seed the calls (default: $SEED, or 1)")
+    add("--calls", type=int, default=10_000, help="stop after this many calls")
+    add("--delay-ms", type=float, default=0, help="delay the traffic of the follower and of `keelfs mount`")
+    add("--read-leases", action="store_true", help="start the members with read leases")
+    add("--aspects", type=aspects, default=sequence.ASPECTS, help="compare only these: " + ",".join(sequence.ASPECTS))
+    add("--only", default="", metavar="TEXT", help="report only the kinds of difference that contain TEXT")
+    add("--keep-going", action="store_true", help="count the differences by kind, and shrink one example of each")
+    add("--shrink-seconds", type=float, default=20, help="limit the time for shrinking one example; 0 prints no sequences")
+    add("--replay", type=argparse.FileType(), metavar="FILE", help="run the sequence in FILE (- is standard input)")
+    add("--repeat", type=int, default=1, help="run the replayed sequence up to this many times")
+    add("--local", metavar="DIRECTORY", help="put the local directory here (default: $TMPDIR, or /tmp)")
+    add("--self-check", action="store_true", help="compare with a second local directory instead of a cluster")
+    add("--tap", action="store_true", help="print TAP")
+    options = parser.parse_args()
+    try:
+        options.sequence = sequence.parse(options.replay.read()) if options.replay else None
+    except ValueError as error:
+        parser.error(str(error))
+    return options
+
+
+def main():
+    options = parse()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
+    tap.start_clock()
+    subject = subjects.Directory(options.local) if options.self_check else subjects.Cluster(options.delay_ms, options.read_leases)
+
+    def say(text):
+        print("\n".join(row if not options.tap or row[:1] == "#" else "# " + row for row in text.split("\n")), flush=True)
+    try:
+        if options.tap:
+            print("TAP version 13\n1..1")
+        judge = Judge(subjects.Directory(options.local), subject, options.aspects)
+        episodes = (judge.run(lambda _: options.sequence) for _ in range(options.repeat)) if options.replay else \
+            random_episodes(judge, options.seed, options.calls)
+        found = search(judge, episodes, options, say)
+    finally:
+        subject.close()
+    if options.tap:
+        print(f"{'not ok' if found else 'ok'} 1 - the mounts behave like a local directory")
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,423 @@
+"""One sequence of calls in a fresh directory: makes each call on both sides, and collects the differences."""
+
+import os
+import select
+import stat
+import time
+import zlib
+
+import attributes
+import events
+import harness  # noqa: F401
+import inotify
+import tap
+from model import Descriptor, Model
+from operations import OPERATIONS, Failed, data, flags, slot_of
+from sequence import API, MOUNTS, Difference, call, line
+
+REQUEST_LIMIT = 1_400_000
+OPENS = {"open", "save", "touch", "cat"}
+SYNCS = {"fsync", "fdatasync"}
+LOCKS = {"flock", "ofd_lock", "ofd_test", "posix_lock"}
+FOR_DIRECTORIES = {"close", "stat", "readdir", "chmod", "chown", "utimens", "setxattr", "getxattr", "listxattr", "removexattr",
+                   "fsync"}
+BY_PATH_ONLY = {"lstat", "chown", "utimens", "rename", "unlink", "rmdir", "readlink", "mkdir", "symlink", "mknod"}  # never follow
+
+
+class Diverged(Exception):
+    """The two sides are in different states, so later calls would prove nothing."""
+
+
+class Judge:
+    """What episodes share. known: kinds of difference that were seen already, and are not waited for again."""
+
+    def __init__(self, reference, subject, aspects):
+        os.umask(0o022)
+        self.reference, self.subject, self.aspects = reference, subject, aspects
+        self.instances = {mount: (inotify.Watcher(), inotify.Watcher()) for mount in MOUNTS}
+        self.fine_times = "times" not in aspects or attributes.has_fine_times(reference.root)
+        self.known = set()
+        self.episodes = 0
+        self.patience = 2 * tap.SLOW  # seconds for events that come after the barrier
+
+    def run(self, calls_of):
+        """calls_of(model) yields the calls. Returns the finished episode."""
+        self.episodes += 1
+        episode = Episode(self, f"e{self.episodes}")
+        try:
+            for c in calls_of(episode.model):
+                episode.step(c)
+            episode.finish()
+        except Diverged:
+            episode.diverged = True
+        finally:
+            episode.close()
+        return episode
+
+    def close(self):
+        for pair in self.instances.values():
+            for instance in pair:
+                instance.close()
+
+
+def outcome(result):
+    return result.name if isinstance(result, Failed) else "success"
+
+
+def show(result):
+    if isinstance(result, bytes) and len(result) > 12:
+        return f"{len(result)} bytes with CRC {zlib.crc32(result):08x}"
+    return outcome(result) if result is None or isinstance(result, (Failed, os.stat_result)) else repr(result)
+
+
+class Episode:
+    def __init__(self, judge, name):
+        self.judge, self.name = judge, name
+        self.stores = judge.reference, judge.subject
+        for store in self.stores:
+            store.begin(name)
+        self.local = judge.reference.side(None, name)
+        self.sides = {mount: judge.subject.side(mount, name) for mount in MOUNTS}
+        self.watchers = {mount: events.Watcher(mount, a.fd, b.fd) for mount, (a, b) in judge.instances.items()}
+        self.model = Model(self.local)
+        self.descriptors = self.model.descriptors
+        self.calls = []         # those that were made; the others were skipped
+        self.differences = {}   # kind -> (detail, number of calls until then)
+        self.diverged = self.watched = self.changed = False
+        self.barriers = self.observed = 0
+
+    def report(self, difference, c=None):
+        if difference.kind.split(":")[0] in self.judge.aspects:
+            detail = f"{line(c)}: {difference.detail}" if c else difference.detail
+            self.differences.setdefault(difference.kind, (detail, len(self.calls)))
+
+    def step(self, c):
+        self.calls.append(c)
+        special = {"put": self.put, "delete": self.delete, "watch": self.watch, "barrier": self.barrier, "tree": self.tree}
+        if not special.get(c.operation, self.system_call)(c):
+            self.calls.pop()
+
+    def finish(self):
+        for d in list(self.descriptors.values()):
+            self.perform(call(d.mount, "close", d.slot))
+        if not self.watched:
+            return
+        self.barrier()
+        for difference in self.wait(lambda: [d for w in self.watchers.values() for d in w.differences(self.model)],
+                                    self.judge.patience, 0.01):
+            self.report(difference)
+
+    def close(self):
+        for thing in (*self.watchers.values(), self.local, *self.sides.values()):
+            thing.close()
+        for store in self.stores:
+            store.end(self.name)
+
+    # --- system calls ---
+
+    def system_call(self, c):
+        targets = [c.arguments[i] for i in OPERATIONS[c.operation].targets]
+        if c.operation == "open" and c.arguments[0] in self.descriptors:
+            return False
+        for target in targets:
+            d = self.descriptors.get(slot_of(target))
+            if slot_of(target) and (not d or d.mount != c.mount):
+                return False
+        held = [self.descriptors[t] for t in targets if t in self.descriptors]
+        inodes = [self.model.find(t, c.operation not in BY_PATH_ONLY) for t in targets]
+        if not self.is_comparable(c, held, inodes[0]):
+            return False
+        self.publish_for(c, held, inodes)
+        if c.operation != "close":
+            self.refresh(c.mount, [d.inode for d in held])
+        if isinstance(self.perform(c), Failed):
+            return True
+        effect = OPERATIONS[c.operation].effect
+        if effect == "data" and held and held[0].stale:
+            self.publish(held[:1])  # allowed: revision
+        if effect == "attributes" or c.operation in ("open", "rename"):
+            for inode in filter(None, inodes):
+                self.make_explicit(c.mount, inode)
+        if effect == "names":
+            self.drop_emptied(c.mount)
+        return True
+
+    def is_comparable(self, c, held, inode):
+        if c.operation == "close":
+            return True
+        if any(d.inode.is_directory for d in held) and c.operation not in FOR_DIRECTORIES:  # allowed: per-mount
+            return False
+        if any(d.detached for d in held):  # allowed: revision
+            return False
+        if c.operation in ("stat", "lseek", "mmap") and held and any(
+                d.stale and not d.readable and d.mount == c.mount for d in self.model.opened(inode)):  # allowed: revision
+            return False
+        if c.operation in OPENS and inode and inode.type not in (stat.S_IFREG, stat.S_IFDIR):  # allowed: refused, per-mount
+            return False
+        if c.mount == "remote" and (OPERATIONS[c.operation].effect == "data" or c.operation in ("open", "touch")):
+            size = os.fstat(self.local.fds[held[0].slot]).st_size if held else self.model.size(inode)
+            position = os.lseek(self.local.fds[held[0].slot], 0, os.SEEK_CUR) if held and held[0].writable else 0
+            if c.operation == "open" and not flags(c.arguments[2]) & (os.O_ACCMODE | os.O_TRUNC):
+                return True
+            return max(size, position) + sum(int(a) for a in c.arguments if a.isdigit()) < REQUEST_LIMIT  # allowed: refused
+        return True
+
+    def publish_for(self, c, held, inodes):
+        """Publishes what the call could otherwise miss."""
+        effect = OPERATIONS[c.operation].effect
+        about_directory = inodes[0] and inodes[0].is_directory
+        names_matter = effect == "names" and (self.watched or any(i.implicit for i in self.model.paths.values()))
+        directory_times = about_directory and c.operation in ("stat", "lstat", "utimens")
+
+        def is_needed(d):  # allowed: publish
+            if d.mount == c.mount:
+                return d.new and (names_matter or directory_times)
+            if d.new and (about_directory or not held):
+                return True
+            return d.inode in inodes and effect != "names" and c.operation != "close"
+        self.publish([d for d in self.descriptors.values() if d.dirty and is_needed(d)])
+
+    def publish(self, descriptors):
+        for d in descriptors:
+            if d.dirty:
+                self.perform(call(d.mount, "fsync", d.slot))
+
+    def refresh(self, mount, inodes):
+        """Reads stale descriptors to their exact end. Their next pass must show the newest value."""
+        for d in self.descriptors.values():
+            if d.stale and d.readable and d.mount == mount and d.inode in inodes:  # allowed: revision
+                fd, d.stale = self.sides[mount].fds[d.slot], False
+                try:
+                    os.pread(fd, 1, 0)
+                    os.pread(fd, os.fstat(fd).st_size, 0)
+                    os.fstat(fd)
+                except OSError as error:
+                    self.report(Difference(f"results: reading a changed file to its end: {error.strerror}", d.slot))
+                    raise Diverged from None
+
+    def perform(self, c):
+        operation = OPERATIONS[c.operation]
+        target = c.arguments[operation.targets[0]]
+        follow = c.operation not in BY_PATH_ONLY
+        d, inode = self.descriptors.get(target), self.model.find(target, follow)
+        how = flags(c.arguments[2]) if c.operation == "open" else 0
+        if not self.judge.fine_times and (operation.effect or how):
+            attributes.wait_for_tick(self.observed)
+        # A real fsync of the local disk would only cost time.
+        wanted = None if c.operation in SYNCS and not d.path_only else self.local.run(c)
+        if c.operation == "fallocate" and wanted == Failed("ENOTSUP"):
+            return wanted  # the local filesystem lacks this mode
+        got = self.sides[c.mount].run(c)
+        if isinstance(wanted, os.stat_result) and isinstance(got, os.stat_result):
+            self.observed = max(self.observed, wanted.st_ctime_ns)
+            for difference in attributes.compare(self.model, c.mount, wanted, got):
+                self.report(difference, c)
+        elif wanted != got:
+            problem = "wrong answer" if outcome(wanted) == outcome(got) else f"{outcome(got)} instead of {outcome(wanted)}"
+            base = self.descriptors.get(slot_of(target))
+            where = "" if not base else " (removed, open)" if base.inode.path is None else " (descriptor)"
+            self.report(Difference(f"results: {c.operation}{where}{' as a user' if c.user else ''}: {problem}",
+                                   f"{show(got)} instead of {show(wanted)}"), c)
+            if operation.effect or c.operation in ("open", "close", "read", "lseek", *LOCKS, *SYNCS):
+                raise Diverged
+        if not isinstance(wanted, Failed):
+            self.account(c, d, inode, how)
+        elif self.watched:
+            self.record(c.mount, False, False, False)
+        return wanted
+
+    def account(self, c, d, inode, how):
+        """Updates the model and the expected events after a call that succeeded."""
+        operation = OPERATIONS[c.operation]
+        created = inode is None and c.operation in OPENS
+        effect = "data" if created or how & os.O_TRUNC and not how & os.O_PATH else operation.effect
+        if effect == "names" or created:
+            self.rescan(c.operation)
+            inode = inode or self.model.find(c.arguments[operation.targets[0]], c.operation not in BY_PATH_ONLY)
+        if c.operation == "open":
+            d = self.descriptors[c.arguments[0]] = Descriptor(c.arguments[0], c.mount, inode, how)
+            d.new = created
+        if inode and (effect or c.operation in LOCKS or d and d.dirty and c.operation in ("close", *SYNCS)):
+            inode.last_change = c.operation
+        opened = self.model.opened(inode)
+        for other in opened:
+            other.stale |= effect == "data" and other.mount != c.mount
+            other.dirty |= bool(effect) and other.mount == c.mount and (other.writable or other is d and effect == "data")
+        if c.operation == "rename":
+            for other in self.descriptors.values():
+                other.wrote = False
+        if self.watched:
+            writers = [o for o in opened if o.writable or o.dirty]
+            changes = effect or d in writers and (c.operation == "close" or d.dirty and c.operation in (*SYNCS, *LOCKS))
+            if d and d.writable and c.operation in ("write", "pwrite") and int(c.arguments[1]):
+                d.wrote = True
+            self.record(c.mount, changes, not writers, c.operation in OPENS or effect == "data")
+            if c.operation == "close" and d.wrote and inode.path:
+                for watcher in self.watchers.values():
+                    watcher.expect(inode, events.WRITE, events.WRITE)
+        if c.operation in SYNCS:
+            d.dirty = d.new = False
+        if c.operation == "close":
+            del self.descriptors[d.slot]
+            if inode.path is None:
+                self.model.scan()
+
+    def rescan(self, operation):
+        before = {inode: (path, inode.parent) for path, inode in self.model.paths.items()}
+        self.model.scan()
+        for inode in {*before, *self.model.paths.values()}:
+            path, parent = before.get(inode, (None, None))
+            if path == inode.path:
+                continue
+            if path and inode.path and parent is inode.parent and os.path.basename(path) == os.path.basename(inode.path):
+                inode.last_change = "rename above"
+                continue
+            inode.last_change = operation
+            for directory in filter(None, (parent, inode.parent)):
+                directory.last_change = operation + " inside"
+
+    def tree(self, c):
+        """Compares everything through one mount."""
+        for path, inode in list(self.model.paths.items()):
+            self.system_call(call(c.mount, "lstat", path))
+            reader = {stat.S_IFDIR: "readdir", stat.S_IFREG: "cat", stat.S_IFLNK: "readlink"}.get(inode.type)
+            if reader:
+                self.system_call(call(c.mount, reader, path))
+        return True
+
+    # --- the API, and directories that exist only by their keys ---
+
+    def put(self, c):
+        path, size, fill = c.arguments
+        inode, parent = self.model.paths.get(path), os.path.dirname(path) or "."
+        while parent not in self.model.paths:
+            parent = os.path.dirname(parent) or "."
+        mode = os.lstat(self.local.path(parent)).st_mode
+        if inode and inode.type != stat.S_IFREG or not stat.S_ISDIR(mode) or not inode and mode & stat.S_ISGID:  # allowed: keys
+            return False
+        self.publish([d for d in self.descriptors.values() if d.new or d.inode is inode])
+        before = set(self.model.paths)
+        self.change_keys("put", lambda store: store.put([f"{self.name}/{path}"], data(size, fill)))
+        for made in set(self.model.paths) - before:
+            self.model.paths[made].implicit = self.model.paths[made].is_directory
+        self.model.paths[path].last_change = "put"
+        for d in self.model.opened(inode):
+            d.stale = True
+        return True
+
+    def delete(self, c):
+        inode = self.model.paths.get(c.arguments[0])
+        if not inode or inode.is_directory:
+            return False
+        self.publish([d for d in self.descriptors.values() if d.new])
+        self.change_keys("delete", lambda store: store.delete([f"{self.name}/{c.arguments[0]}"]))
+        self.drop_emptied(API)
+        return True
+
+    def change_keys(self, operation, change):
+        if not self.judge.fine_times:
+            attributes.wait_for_tick(self.observed)
+        for store in self.stores:
+            change(store)
+        self.rescan(operation)
+        self.record(API, True, True, operation == "put")
+
+    def make_explicit(self, mount, inode):
+        """Gives the directory a marker, after which all mounts must agree on it."""
+        if inode.implicit and inode.path:  # allowed: keys
+            inode.implicit = False
+            self.perform(call(mount, "utimens", inode.path, 0, 0))
+
+    def drop_emptied(self, mount):
+        """An emptied implicit directory must still be there on the mount that emptied it, which then removes it."""
+        for path, inode in reversed(list(self.model.paths.items())):
+            if inode.implicit and not self.model.children(inode):  # allowed: keys
+                if mount == API:
+                    self.change_keys("delete", lambda store: store.drop_implicit(f"{self.name}/{path}"))
+                else:
+                    self.perform(call(mount, "rmdir", path))
+
+    # --- events ---
+
+    def record(self, mount, changes, published, writes):
+        self.changed |= bool(changes)
+        for watcher in self.watchers.values():
+            if watcher.watches:
+                watcher.record(mount, published, writes)
+                for d in self.descriptors.values():
+                    if d.writable or d.dirty:
+                        watcher.expect(d.inode, events.SOFT)  # allowed: publish
+                if changes and watcher.mount == mount:
+                    watcher.overtaken |= watcher.behind
+                elif changes:
+                    watcher.behind = True
+
+    def watch(self, c):
+        inode, watcher = self.model.paths.get(c.arguments[0]), self.watchers[c.mount]
+        if "events" not in self.judge.aspects or not inode or inode in watcher.watches or inode.type not in (
+                stat.S_IFREG, stat.S_IFDIR):
+            return False
+        if inode.parent and inode.parent not in watcher.watches:
+            return False  # the barrier needs the queue of the parent
+        self.make_explicit(c.mount, inode)
+        self.publish(list(self.descriptors.values()))
+        try:
+            watcher.add(inode, [os.path.basename(child.path) for child in self.model.children(inode)],
+                        self.local.path(inode.path), self.sides[c.mount].path(inode.path))
+        except OSError as error:
+            self.report(Difference(f"results: watch: {error.strerror}", "instead of success"), c)
+            raise Diverged from None
+        self.watched = True
+        if any(earlier.operation != "watch" for earlier in self.calls):
+            # The new watch may get queued events of earlier changes. They do not count.
+            self.changed = True
+            self.barrier()
+            watcher.restart(inode)
+        for d in self.descriptors.values():
+            d.wrote = False
+        self.record(c.mount, False, False, False)
+        return True
+
+    def barrier(self, _=None):
+        """Puts and deletes a key in every watched directory, since each has its own queue, and waits for the events."""
+        if not self.watched:
+            return False
+        self.publish(list(self.descriptors.values()))
+        if self.changed:
+            self.pass_markers([(w, inode) for w in self.watchers.values() for inode in w.watches])
+        self.changed = False
+        for watcher in self.watchers.values():
+            watcher.behind = False
+        return True
+
+    def pass_markers(self, watched):
+        watched = [(watcher, inode) for watcher, inode in watched if inode.is_directory and inode.path]
+        self.barriers += 1
+        marker = f"{events.MARKER}{self.barriers}"
+        paths = sorted({os.path.normpath(f"{self.name}/{inode.path}/{marker}") for _, inode in watched})
+        if not self.judge.fine_times:
+            attributes.wait_for_tick(self.observed)
+        for store in self.stores:
+            store.put(paths, b"")
+            store.delete(paths)
+        for _, inode in watched:
+            inode.last_change = "delete inside"
+        for difference in self.wait(lambda: [
+                Difference("events: a watched directory gets no more events", f"{inode.path} on {watcher.mount}")
+                for watcher, inode in watched if (inode, marker, "DELETE") not in watcher.actual.markers],
+                5 * self.judge.patience, 0.3):
+            self.report(difference)
+            raise Diverged
+
+    def wait(self, differences, limit, known_limit):
+        """Receives events until there are no differences. Only a failing episode reaches the limit."""
+        start, delay = time.monotonic(), 4 * self.judge.subject.delay
+        while True:
+            for watcher in self.watchers.values():
+                watcher.receive()
+            found = differences()
+            patience = known_limit if all(d.kind in self.judge.known for d in found) else limit
+            left = start + patience + delay - time.monotonic()
+            if not found or left <= 0:
+                return found
+            select.select([watcher.actual.fd for watcher in self.watchers.values()], [], [], left)

@@ -1,0 +1,32 @@
+"""Calls and their text form: `MOUNT[:UID] OPERATION ARGUMENT...`, one a line."""
+
+import collections
+
+MOUNTS = ("leader", "follower", "remote")
+API = "api"
+ASPECTS = ("results", "attributes", "times", "events")
+
+Call = collections.namedtuple("Call", "mount user operation arguments")
+# kind: starts with the aspect, and stays the same while a sequence is shrunk.
+Difference = collections.namedtuple("Difference", "kind detail")
+
+
+def call(mount, operation, *arguments, user=0):
+    return Call(mount, user, operation, tuple(map(str, arguments)))
+
+
+def line(c):
+    return " ".join([f"{c.mount}:{c.user}" if c.user else c.mount, c.operation, *c.arguments])
+
+
+def parse(text):
+    calls = []
+    for number, row in enumerate(text.splitlines(), 1):
+        words = row.split("#")[0].split()
+        if not words:
+            continue
+        mount, _, user = words[0].partition(":")
+        if len(words) < 2 or mount not in (*MOUNTS, API) or not (user or "0").isdigit():
+            raise ValueError(f"line {number} is not `MOUNT[:UID] OPERATION ARGUMENT...`: {row}")
+        calls.append(call(mount, *words[1:], user=int(user or 0)))
+    return calls
