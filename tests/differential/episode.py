@@ -82,6 +82,7 @@ class Episode:
         self.model = Model(self.local)
         self.descriptors = self.model.descriptors
         self.calls = []         # those that were made; the others were skipped
+        self.failed = set()     # the positions in `calls` of those that failed locally
         self.differences = {}   # kind -> (detail, number of calls until then)
         self.diverged = self.watched = self.changed = False
         self.barriers = self.observed = 0
@@ -131,6 +132,7 @@ class Episode:
         if c.operation != "close":
             self.refresh(c.mount, [d.inode for d in held])
         if isinstance(self.perform(c), Failed):
+            self.failed.add(len(self.calls) - 1)
             return True
         effect = OPERATIONS[c.operation].effect
         if effect == "data" and held and held[0].stale:
@@ -186,11 +188,12 @@ class Episode:
         """Reads stale descriptors to their exact end. Their next pass must show the newest value."""
         for d in self.descriptors.values():
             if d.stale and d.readable and d.mount == mount and d.inode in inodes:  # allowed: revision
-                fd, d.stale = self.sides[mount].fds[d.slot], False
+                d.stale = False
                 try:
-                    os.pread(fd, 1, 0)
-                    os.pread(fd, os.fstat(fd).st_size, 0)
-                    os.fstat(fd)
+                    for fd in self.local.fds[d.slot], self.sides[mount].fds[d.slot]:
+                        os.pread(fd, 1, 0)
+                        os.pread(fd, os.fstat(fd).st_size, 0)
+                        os.fstat(fd)
                 except OSError as error:
                     self.report(Difference(f"results: reading a changed file to its end: {error.strerror}", d.slot))
                     raise Diverged from None

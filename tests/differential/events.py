@@ -157,8 +157,7 @@ class Watcher:
         starts, got_starts = [p.start for p in wanted], [p.start for p in got]
         for a, b in zip(starts + [None], got_starts + [None]):
             if a != b:
-                return f"{b} instead of {a}" if a and b and len(wanted) == len(got) else \
-                    f"no {a}" if len(wanted) > len(got) else f"extra {b}"
+                return f"{b} instead of {a}" if a and b else f"no {a}" if a else f"extra {b}"
         for a, b in zip(wanted, got):
             if a.soft - b.soft:
                 return "no " + min(a.soft - b.soft)

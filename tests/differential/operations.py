@@ -15,7 +15,7 @@ import struct
 libc = ctypes.CDLL(None, use_errno=True)
 POOL = memoryview(random.Random(0).randbytes(8 << 20))
 SCRATCH = os.memfd_create("scratch")
-AT_FDCWD, AT_SYMLINK_NOFOLLOW = -100, 0x100
+AT_SYMLINK_NOFOLLOW, AT_EACCESS = 0x100, 0x200
 UTIME_NOW, UTIME_OMIT = (1 << 30) - 1, (1 << 30) - 2
 SET_ATIME, SET_MTIME = 10 ** 9, 11 * 10 ** 8  # seconds; `utimens` adds its argument
 FLAGS = {"0": 0, "NOREPLACE": 1, "EXCHANGE": 2, "KEEP_SIZE": 1, "PUNCH_HOLE": 2, "ZERO_RANGE": 16,
@@ -58,12 +58,12 @@ class Side:
 
     def __init__(self, root):
         self.root = root
-        self.fds = {}
+        self.fds = {"": os.open(root, os.O_PATH)}  # paths start here, which saves a look-up in every call
 
     def at(self, target):
-        """(directory descriptor or None, path), or (None, descriptor)."""
+        """(directory descriptor, path), or (None, descriptor)."""
         if target[0] != "@":
-            return None, f"{self.root}/{target}"
+            return self.fds[""], target
         slot, _, path = target.partition("/")
         return (self.fds[slot], path) if path else (None, self.fds[slot])
 
@@ -206,7 +206,7 @@ def mmap_(side, slot, how):
 @operation("names", targets=(0, 1))
 def rename(side, old, new, how):
     (old_fd, old), (new_fd, new) = side.at(old), side.at(new)
-    checked(libc.renameat2(old_fd or AT_FDCWD, old.encode(), new_fd or AT_FDCWD, new.encode(), flags(how)))
+    checked(libc.renameat2(old_fd, old.encode(), new_fd, new.encode(), flags(how)))
 
 
 @operation("names")
@@ -260,7 +260,7 @@ def lstat(side, target):
 @operation()
 def access(side, target, mode):
     fd, path = side.at(target)
-    checked(libc.faccessat(fd or AT_FDCWD, path.encode(), int(mode), 0x200))  # AT_EACCESS
+    checked(libc.faccessat(fd, path.encode(), int(mode), AT_EACCESS))
 
 
 @operation()
@@ -288,7 +288,7 @@ def utimens(side, target, atime, mtime):
     times = struct.pack("4l", *timespec(atime, SET_ATIME), *timespec(mtime, SET_MTIME))
     fd, path = side.at(target)
     checked(libc.futimens(path, times) if isinstance(path, int) else
-            libc.utimensat(fd or AT_FDCWD, path.encode(), times, AT_SYMLINK_NOFOLLOW))
+            libc.utimensat(fd, path.encode(), times, AT_SYMLINK_NOFOLLOW))
 
 
 @operation("attributes")

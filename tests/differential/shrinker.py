@@ -6,6 +6,10 @@ from sequence import API
 
 SIZE_AT = {"save": 2, "write": 1, "pwrite": 1, "put": 1, "truncate": 1}
 TRIALS = 5
+# Most calls of these groups do not matter, so each group is first removed as a whole.
+GROUPS = ({"cat", "readdir", "readlink", "access", "getxattr", "listxattr", "read", "pread", "sendfile", "mmap", "lseek",
+           "flock", "ofd_lock", "ofd_test", "posix_lock", "tree"}, {"stat", "lstat"}, {"watch", "barrier"},
+          {"chmod", "chown", "utimens", "setxattr", "removexattr", "symlink", "mknod"}, {"open"})
 
 
 def simpler(calls):
@@ -42,14 +46,21 @@ def shrink(judge, episode, kind, seconds):
     def accepts(candidate):
         return any(time.monotonic() < deadline and fails(candidate) for _ in range(attempts))
 
-    attempts = 1 if fails(calls) and fails(calls) else 4
+    attempts = 1
+    if not accepts([c for i, c in enumerate(calls[:-1]) if i not in episode.failed] + calls[-1:]) and not accepts(calls):
+        attempts = 4
+    for group in GROUPS:
+        rest = [c for c in calls[:-1] if c.operation not in group] + calls[-1:]
+        if rest != calls:
+            accepts(rest)
     before = None
     while before != calls and time.monotonic() < deadline:
         before, chunk = calls, max(1, len(calls) // 2)
         while chunk:
             end = len(calls)
             while end > 0:
-                accepts(calls[:max(0, end - chunk)] + calls[end:])
+                if end < len(calls) or kind.startswith("events"):  # otherwise the last call shows the difference
+                    accepts(calls[:max(0, end - chunk)] + calls[end:])
                 end = min(end - chunk, len(calls))
             chunk //= 2
         while any(candidate != calls and accepts(candidate) for candidate in simpler(calls)):

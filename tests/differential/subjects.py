@@ -89,8 +89,8 @@ class Cluster:
         names = ("leader", "follower", "third")
         for i, name in enumerate(names):
             self.processes.append(rig.Node(
-                f"{self.base}/{name}", mounts=("m",), mount_options=OPTIONS, arguments=[
-                    "--name", name, "--loop-spin", "0", *more,
+                f"{self.base}/{name}", mounts=("m",) if name in MOUNTS else (), arguments=[
+                    "--name", name, "--loop-spin", "0", *more, *(("--mount-options", OPTIONS) if name in MOUNTS else ()),
                     "--listen-client-urls", url(clients[i]), "--advertise-client-urls", url(clients[i]),
                     "--listen-peer-urls", url(peers[i]), "--initial-advertise-peer-urls", url(advertised[i]),
                     "--initial-cluster", ",".join(f"{n}={url(p)}" for n, p in zip(names, advertised))]))

@@ -1,0 +1,166 @@
+#!/usr/bin/env python3
+"""The differential test finds no difference between two local directories, and finds and shrinks planted ones."""
+
+import errno
+import os
+import re
+
+import allowed
+import differential
+import harness  # noqa: F401
+import operations
+import sequence
+import shrinker
+import subjects
+import tap
+from episode import Judge
+from operations import Failed, Side
+from tap import expect, expect_equal, test
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+PLANTED_SEED = 1  # fixed in the soak too: how short a sequence gets depends on the first example
+
+
+class Planted(subjects.Directory):
+    """A local directory whose follower makes one operation through fault(side, call)."""
+
+    def __init__(self, operation, fault):
+        super().__init__()
+        self.operation, self.fault = operation, fault
+
+    def side(self, mount, name):
+        side = super().side(mount, name)
+        side.run = lambda c: (self.fault if (mount, c.operation) == ("follower", self.operation) else Side.run)(side, c)
+        return side
+
+
+def then(action):
+    """The fault of running action(side, arguments) after a call that succeeded."""
+    def fault(side, c):
+        result = Side.run(side, c)
+        if not isinstance(result, Failed):
+            action(side, c.arguments)
+        return result
+    return fault
+
+
+def expect_found(operation, fault, kind, longest):
+    judge = Judge(subjects.Directory(), Planted(operation, fault), [kind.split(":")[0]])
+    judge.patience = 0  # local events are there when the call returns
+    for episode in differential.random_episodes(judge, PLANTED_SEED, 100_000):
+        for found in episode.differences:
+            if re.match(kind, found):
+                calls, _, failures = shrinker.shrink(judge, episode, found, 3600)
+                text = "\n".join(map(sequence.line, calls))
+                expect(len(calls) <= longest and failures == shrinker.TRIALS, f"badly shrunk:\n{text}")
+                expect(found in judge.run(lambda _: sequence.parse(text)).differences, f"the replay passes:\n{text}")
+                return
+    raise tap.Failure(f"no difference like {kind!r} was found")
+
+
+@test(limit=120)
+def two_local_directories_agree_and_every_operation_succeeds():
+    judge, succeeded = Judge(subjects.Directory(), subjects.Directory(), sequence.ASPECTS), set()
+    for episode in differential.random_episodes(judge, tap.SEED, 8000):
+        expect_equal(episode.differences, {}, "differences")
+        expect(not episode.diverged, "an episode ended early")
+        succeeded |= {c.operation for i, c in enumerate(episode.calls) if i not in episode.failed}
+    expect_equal({*operations.OPERATIONS, "put", "delete", "watch", "barrier"} - succeeded, set(), "operations left out")
+
+
+@test(limit=60)
+def a_seed_gives_the_same_calls():
+    judge = Judge(subjects.Directory(), subjects.Directory(), sequence.ASPECTS)
+    first, second = ([e.calls for e in differential.random_episodes(judge, tap.SEED, 500)] for _ in range(2))
+    expect_equal(second, first, "calls")
+
+
+@test(limit=120)
+def a_wrong_error_is_found():
+    def fault(side, c):
+        result = Side.run(side, c)
+        return Failed(errno.errorcode[errno.EEXIST]) if result == Failed("ENOTEMPTY") else result
+    expect_found("rmdir", fault, "results: rmdir: EEXIST instead of ENOTEMPTY", 6)
+
+
+@test(limit=120)
+def wrong_bytes_are_found():
+    expect_found("save", lambda side, c: Side.run(side, c._replace(arguments=(*c.arguments[:3], "1000"))),
+                 "results: cat: wrong answer", 6)
+
+
+@test(limit=120)
+def a_wrong_mode_is_found():
+    expect_found("mkdir", then(lambda side, a: os.chmod(side.path(a[0]), 0o750)), "attributes: st_mode of a directory", 6)
+
+
+@test(limit=120)
+def a_file_that_changes_its_identity_is_found():
+    def replace(side, arguments):
+        path = side.path(arguments[0])
+        if os.path.isfile(path) and not os.path.islink(path):
+            with open(path, "rb") as old, open(path + "~", "wb") as new:
+                new.write(old.read())
+            os.rename(path + "~", path)
+    expect_found("save", then(replace), "attributes: st_ino of a file changed", 7)
+
+
+@test(limit=120)
+def a_rename_that_moves_mtime_is_found():
+    expect_found("rename", then(lambda side, a: os.utime(side.path(a[1].split("/..")[0]), follow_symlinks=False)
+                                if os.path.lexists(side.path(a[1].split("/..")[0])) else None),
+                 "times: mtime of a file moved after rename", 7)
+
+
+@test(limit=120)
+def a_write_that_keeps_mtime_is_found():
+    def fault(side, c):
+        before = os.fstat(side.fds[c.arguments[0]])
+        return then(lambda _, a: os.utime(side.fds[a[0]], ns=(before.st_atime_ns, before.st_mtime_ns)))(side, c)
+    expect_found("write", fault, "times: mtime of a file did not move", 7)
+
+
+@test(limit=120)
+def a_missing_close_write_is_found():
+    def fault(side, c):
+        path = side.path(c.arguments[0])
+        return os.utime(path) if os.path.isfile(path) and not c.user else Side.run(side, c)
+    expect_found("touch", fault, "events: no CLOSE_WRITE", 7)
+
+
+@test(limit=120)
+def a_move_that_arrives_as_a_creation_is_found():
+    def fault(side, c):
+        old, new = map(side.path, c.arguments[:2])
+        if c.user or os.path.islink(old) or not os.path.isfile(old) or os.path.lexists(new) or c.arguments[2] != "0" or \
+                new.endswith("/") or not os.path.isdir(os.path.dirname(new)):
+            return Side.run(side, c)
+        os.link(old, new)
+        return os.unlink(old)
+    expect_found("rename", fault, "events: (CREATE instead of MOVED_TO|DELETE instead of MOVED_FROM)", 7)
+
+
+@test()
+def the_manual_shows_the_allowed_differences():
+    with open(os.path.join(HERE, "../../docs/FILESYSTEM.md")) as f:
+        expect(f"\n\n{allowed.markdown()}\n" in f.read(), "docs/FILESYSTEM.md lacks this table:\n" + allowed.markdown())
+
+
+@test()
+def the_code_names_every_allowed_difference_and_no_other():
+    named = set()
+    for name in set(os.listdir(HERE)) - {"allowed.py"}:
+        if name.endswith(".py"):
+            with open(os.path.join(HERE, name)) as f:
+                named.update(*(ids.split(", ") for ids in re.findall(r"# allowed: ([a-z-]+(?:, [a-z-]+)*)", f.read())))
+    expect_equal(named, set(allowed.TABLE), "ids in comments")
+
+
+class NoServers:
+    plain = None
+    ensure = unhang = after = close = staticmethod(str)
+    arguments = staticmethod(tuple)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: NoServers())
