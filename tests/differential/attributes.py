@@ -16,13 +16,13 @@ CLOCK_REALTIME_COARSE = 5
 
 @functools.lru_cache(maxsize=None)
 def has_fine_times(directory):
-    """Whether a change after a stat always gets a new time (Linux 6.13 and later)."""
-    with tempfile.TemporaryFile(dir=directory) as f:
-        seen = set()
-        for _ in range(200):
-            os.utime(f.fileno())
-            seen.add(os.fstat(f.fileno()).st_ctime_ns)
-    return len(seen) == 200
+    """Whether a change after a stat always gets a new time: on ext4 since Linux 6.13, but not for unlink on tmpfs."""
+    for _ in range(100):
+        with tempfile.NamedTemporaryFile(dir=directory):
+            before = os.stat(directory).st_mtime_ns
+        if os.stat(directory).st_mtime_ns == before:
+            return False
+    return True
 
 
 def wait_for_tick(moment):

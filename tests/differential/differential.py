@@ -70,6 +70,7 @@ def parse():
     add("--calls", type=int, default=10_000, help="stop after this many calls")
     add("--delay-ms", type=float, default=0, help="delay the traffic of the follower and of `keelfs mount`")
     add("--read-leases", action="store_true", help="start the members with read leases")
+    add("--mount-options", help="add these options to every mount")
     add("--aspects", type=aspects, default=sequence.ASPECTS, help="compare only these: " + ",".join(sequence.ASPECTS))
     add("--only", default="", metavar="TEXT", help="report only the kinds of difference that contain TEXT")
     add("--keep-going", action="store_true", help="count the differences by kind, and shrink one example of each")
@@ -91,7 +92,8 @@ def main():
     options = parse()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
     tap.start_clock()
-    subject = subjects.Directory(options.local) if options.self_check else subjects.Cluster(options.delay_ms, options.read_leases)
+    subject = subjects.Directory(options.local) if options.self_check else \
+        subjects.Cluster(options.delay_ms, options.read_leases, options.mount_options)
 
     def say(text):
         print("\n".join(row if not options.tap or row[:1] == "#" else "# " + row for row in text.split("\n")), flush=True)

@@ -13,7 +13,7 @@ import inotify
 import tap
 from model import Descriptor, Model
 from operations import OPERATIONS, Failed, data, flags, slot_of
-from sequence import API, MOUNTS, Difference, call, line
+from sequence import API, MOUNTS, SPECIAL, Difference, call, line
 
 REQUEST_LIMIT = 1_400_000
 OPENS = {"open", "save", "touch", "cat"}
@@ -94,8 +94,7 @@ class Episode:
 
     def step(self, c):
         self.calls.append(c)
-        special = {"put": self.put, "delete": self.delete, "watch": self.watch, "barrier": self.barrier, "tree": self.tree}
-        if not special.get(c.operation, self.system_call)(c):
+        if not getattr(self, c.operation if c.operation in SPECIAL else "system_call")(c):
             self.calls.pop()
 
     def finish(self):

@@ -65,7 +65,7 @@ def two_local_directories_agree_and_every_operation_succeeds():
         expect_equal(episode.differences, {}, "differences")
         expect(not episode.diverged, "an episode ended early")
         succeeded |= {c.operation for i, c in enumerate(episode.calls) if i not in episode.failed}
-    expect_equal({*operations.OPERATIONS, "put", "delete", "watch", "barrier"} - succeeded, set(), "operations left out")
+    expect_equal({*operations.OPERATIONS, *sequence.SPECIAL} - succeeded, set(), "operations left out")
 
 
 @test(limit=60)

@@ -1,10 +1,15 @@
 """Calls and their text form: `MOUNT[:UID] OPERATION ARGUMENT...`, one a line."""
 
 import collections
+import inspect
+
+from operations import OPERATIONS
 
 MOUNTS = ("leader", "follower", "remote")
 API = "api"
 ASPECTS = ("results", "attributes", "times", "events")
+# Operations that are not system calls on one mount, with their numbers of arguments.
+SPECIAL = {"put": 3, "delete": 1, "barrier": 0, "watch": 1, "tree": 0}
 
 Call = collections.namedtuple("Call", "mount user operation arguments")
 # kind: starts with the aspect, and stays the same while a sequence is shrunk.
@@ -28,5 +33,9 @@ def parse(text):
         mount, _, user = words[0].partition(":")
         if len(words) < 2 or mount not in (*MOUNTS, API) or not (user or "0").isdigit():
             raise ValueError(f"line {number} is not `MOUNT[:UID] OPERATION ARGUMENT...`: {row}")
+        name = words[1]
+        count = len(inspect.signature(OPERATIONS[name].run).parameters) - 1 if name in OPERATIONS else SPECIAL.get(name)
+        if count != len(words) - 2 or (mount == API) != (name in ("put", "delete", "barrier")):
+            raise ValueError(f"line {number} has an unknown operation, the wrong mount or the wrong number of arguments: {row}")
         calls.append(call(mount, *words[1:], user=int(user or 0)))
     return calls

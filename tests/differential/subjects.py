@@ -61,11 +61,12 @@ def encoded(value):
 class Cluster:
     """Three members and a `keelfs mount`. The follower and `keelfs mount` are behind the proxy if there is a delay."""
 
-    def __init__(self, delay_ms, read_leases):
+    def __init__(self, delay_ms, read_leases, mount_options):
         rig.keelfs()
         rig.need_fuse()
         ports.own_network()
         self.delay = delay_ms / 1000
+        self.options = ",".join(filter(None, (OPTIONS, mount_options)))
         self.base = rig.directory("/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
         os.chmod(self.base, 0o755)
         self.processes, self.proxy, self.episodes = [], None, 0
@@ -88,9 +89,10 @@ class Cluster:
         url = "http://127.0.0.1:{}".format
         names = ("leader", "follower", "third")
         for i, name in enumerate(names):
+            os.mkdir(f"{self.base}/{name}")
             self.processes.append(rig.Node(
                 f"{self.base}/{name}", mounts=("m",) if name in MOUNTS else (), arguments=[
-                    "--name", name, "--loop-spin", "0", *more, *(("--mount-options", OPTIONS) if name in MOUNTS else ()),
+                    "--name", name, "--loop-spin", "0", *more, *(("--mount-options", self.options) if name in MOUNTS else ()),
                     "--listen-client-urls", url(clients[i]), "--advertise-client-urls", url(clients[i]),
                     "--listen-peer-urls", url(peers[i]), "--initial-advertise-peer-urls", url(advertised[i]),
                     "--initial-cluster", ",".join(f"{n}={url(p)}" for n, p in zip(names, advertised))]))
@@ -100,7 +102,7 @@ class Cluster:
         self.roots = {name: f"{self.base}/{name}/m" for name in MOUNTS}
         self.endpoints = ",".join(map(url, clients))
         tap.wait_until(self._leads, 60, "the move of the leader", pause=0.1)
-        self.processes.append(remote.Remote(f"{self.base}/remote", f"127.0.0.1:{endpoint}", mount_options=OPTIONS))
+        self.processes.append(remote.Remote(f"{self.base}/remote", f"127.0.0.1:{endpoint}", mount_options=self.options))
         self.processes[-1].start(60)
         self.client = http.client.HTTPConnection("127.0.0.1", clients[0], timeout=120)
 
