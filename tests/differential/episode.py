@@ -2,7 +2,9 @@
 
 import os
 import select
+import signal
 import stat
+import sys
 import time
 import zlib
 
@@ -16,6 +18,7 @@ from operations import OPERATIONS, Failed, data, flags, slot_of
 from sequence import API, MOUNTS, SPECIAL, Difference, call, line
 
 REQUEST_LIMIT = 1_400_000
+EPISODE_LIMIT = 300  # seconds
 OPENS = {"open", "save", "touch", "cat"}
 SYNCS = {"fsync", "fdatasync"}
 LOCKS = {"flock", "ofd_lock", "ofd_test", "posix_lock"}
@@ -26,6 +29,10 @@ BY_PATH_ONLY = {"lstat", "chown", "utimens", "rename", "unlink", "rmdir", "readl
 
 class Diverged(Exception):
     """The two sides are in different states, so later calls would prove nothing."""
+
+
+def hung(*_):
+    raise tap.Failure("a call hangs")
 
 
 class Judge:
@@ -43,6 +50,8 @@ class Judge:
     def run(self, calls_of):
         """calls_of(model) yields the calls. Returns the finished episode."""
         self.episodes += 1
+        signal.signal(signal.SIGALRM, hung)
+        signal.alarm(int(EPISODE_LIMIT * tap.SLOW))
         episode = Episode(self, f"e{self.episodes}")
         try:
             for c in calls_of(episode.model):
@@ -50,7 +59,11 @@ class Judge:
             episode.finish()
         except Diverged:
             episode.diverged = True
+        except BaseException:
+            print("# interrupted in this sequence:", *map(line, episode.calls), sep="\n", file=sys.stderr)
+            raise
         finally:
+            signal.alarm(0)
             episode.close()
         return episode
 
@@ -127,6 +140,9 @@ class Episode:
         inodes = [self.model.find(t, c.operation not in BY_PATH_ONLY) for t in targets]
         if not self.is_comparable(c, held, inodes[0]):
             return False
+        if c.operation == "mknod" and c.arguments[1] == "FIFO":
+            for side in self.local, *self.sides.values():
+                side.open_flags = os.O_NONBLOCK  # a mount with a stale name would open the fifo and wait forever
         self.publish_for(c, held, inodes)
         if c.operation != "close":
             self.refresh(c.mount, [d.inode for d in held])
@@ -220,6 +236,8 @@ class Episode:
             where = "" if not base else " (removed, open)" if base.inode.path is None else " (descriptor)"
             self.report(Difference(f"results: {c.operation}{where}{' as a user' if c.user else ''}: {problem}",
                                    f"{show(got)} instead of {show(wanted)}"), c)
+            if got in (Failed("ENOTCONN"), Failed("ECONNABORTED")):
+                raise tap.Failure(f"the mount is gone: {line(c)}")
             if operation.effect or c.operation in ("open", "close", "read", "lseek", *LOCKS, *SYNCS):
                 raise Diverged
         if not isinstance(wanted, Failed):
@@ -250,7 +268,8 @@ class Episode:
                 other.wrote = False
         if self.watched:
             writers = [o for o in opened if o.writable or o.dirty]
-            changes = effect or d in writers and (c.operation == "close" or d.dirty and c.operation in (*SYNCS, *LOCKS))
+            publishes = c.operation in ("close", "close_copy") or d and d.dirty and c.operation in (*SYNCS, *LOCKS)
+            changes = effect or d in writers and publishes
             if d and d.writable and c.operation in ("write", "pwrite") and int(c.arguments[1]):
                 d.wrote = True
             self.record(c.mount, changes, not writers, c.operation in OPENS or effect == "data")

@@ -15,7 +15,7 @@ BY_NAME = {"save": 12, "cat": 6, "touch": 2, "open": 10, "truncate": 2, "rename"
 BY_DESCRIPTOR = {"close": 6, "read": 4, "pread": 5, "write": 8, "pwrite": 4, "lseek": 2, "truncate": 2, "fallocate": 2,
                  "fsync": 1, "fdatasync": 0.5, "stat": 6, "chmod": 1, "chown": 0.5, "utimens": 1, "setxattr": 0.5,
                  "getxattr": 0.5, "listxattr": 0.5, "removexattr": 0.3, "readdir": 1, "copy_file_range": 2, "sendfile": 1,
-                 "mmap": 2, "flock": 1, "ofd_lock": 1, "ofd_test": 0.7, "posix_lock": 0.5}
+                 "mmap": 2, "flock": 1, "ofd_lock": 1, "ofd_test": 0.7, "posix_lock": 0.5, "close_copy": 2}
 CREATING = {"save": 0.5, "touch": 0.4, "open": 0.3, "mkdir": 0.85, "symlink": 0.85, "mknod": 0.85, "put": 0.5}
 FOR_FILES = {"save", "cat", "touch", "truncate", "unlink", "put", "delete"}
 FOR_DIRECTORIES = {"rmdir", "readdir"}
@@ -59,6 +59,8 @@ class Generator:
             if witness:
                 yield call(rng.choice(MOUNTS), "lstat", witness.path)
             yield c
+            if c.operation == "open" and changes and rng.random() < 0.2:
+                yield call(c.mount, "close_copy", c.arguments[0])
             if witness and witness.path:
                 yield call(rng.choice(MOUNTS), "lstat", witness.path)
         for d in list(self.model.descriptors.values()):

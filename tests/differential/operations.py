@@ -59,6 +59,7 @@ class Side:
     def __init__(self, root):
         self.root = root
         self.fds = {"": os.open(root, os.O_PATH)}  # paths start here, which saves a look-up in every call
+        self.open_flags = 0
 
     def at(self, target):
         """(directory descriptor, path), or (None, descriptor)."""
@@ -74,7 +75,7 @@ class Side:
 
     def open(self, target, how, mode=0o666):
         fd, path = self.at(target)
-        return os.open(path, how, mode, dir_fd=fd)
+        return os.open(path, how | self.open_flags, mode, dir_fd=fd)
 
     def run(self, call):
         """The result of the call, or Failed."""
@@ -103,6 +104,12 @@ def open_(side, slot, target, how, mode):
 @operation()
 def close(side, slot):
     os.close(side.fds.pop(slot))
+
+
+@operation()
+def close_copy(side, slot):
+    """As a shell does when it redirects."""
+    os.close(os.dup(side.fds[slot]))
 
 
 @operation("data")
