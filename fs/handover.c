@@ -37,7 +37,7 @@
 /* Waits for others, as long as it takes: it is asked again by its bytes. */
 static bool may_be_saved(const struct fs_call *c)
 {
-    return c->kind == FS_CALL_WAITS && !c->asked && !c->rests &&
+    return c->kind == FS_CALL_WAITS && !fs_request_is_busy(&c->request) &&
            !list_is_empty(&c->waiting) && c->raw.size > 0;
 }
 
@@ -61,11 +61,11 @@ static bool is_quiet(const struct fs *fs)
     list_each (at, &fs->handles) {
         const struct fs_handle *h = container_of(at, struct fs_handle, link);
         if (h->released || h->number == 0 ||
-            (h->writing != NULL && h->writing->publication.running)) {
+            fs_writing_is_publishing(h->writing)) {
             return false;
         }
     }
-    return !fs->linger->looks && fs_locks_have_ended(fs) && is_told(fs);
+    return !fs->linger->looks && fs_locks_are_idle(fs) && is_told(fs);
 }
 
 enum fs_pause fs_pause(struct fs *fs)

@@ -41,6 +41,9 @@ static const struct fs_hooks hooks = {
     .free_behind = fs_behind_free,
     .end_empty = fs_linger_end,
     .resume_empty = fs_linger_go_on,
+    .call_unlocked = fs_replay_dispatch,
+    .fence = fs_lock_fence,
+    .writer_has_lock = fs_views_lock,
 };
 
 struct fs *fs_new(struct kv *kv, const struct fs_options *options)
@@ -112,18 +115,9 @@ static void destroy(struct fs *fs)
 
 static void destroy_when_idle(struct fs *fs)
 {
-    if (!fs->stopping || !list_is_empty(&fs->calls) || fs->filters_asking > 0 ||
-        !fs_locks_have_ended(fs)) {
-        return;
+    if (fs->stopping && fs->requests_sent == 0) {
+        destroy(fs);
     }
-    list_each (at, &fs->handles) {
-        const struct fs_writing *w =
-            container_of(at, struct fs_handle, link)->writing;
-        if (w != NULL && w->publication.running) {
-            return;
-        }
-    }
-    destroy(fs);
 }
 
 void fs_close(struct fs *fs)
@@ -148,7 +142,7 @@ void fs_close(struct fs *fs)
         struct fs_writing *w =
             container_of(at, struct fs_handle, link)->writing;
         if (w != NULL) {
-            fs_publish_abandon(w);
+            fs_request_abandon(&w->publication.request);
         }
     }
     fs_maybe_destroy(fs);

@@ -323,7 +323,7 @@ void fs_log_read(fuse_req_t req, struct fs_log *l, size_t size, off_t offset,
     if (c == NULL) {
         return;
     }
-    fs_timer_stop(l->fs, &c->deadline);
+    fs_timer_stop(l->fs, &c->request.deadline);
     forget_read(l, (uint64_t)offset);
     c->file = *file;
     c->size = size;

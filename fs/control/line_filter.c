@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "fs/core/path.h"
-#include "fs/mount.h"
+#include "fs/core/request.h"
 #include "lib/base/must.h"
 
 #define RETRY_NS 20000000LL
@@ -31,9 +31,7 @@ struct fs_filter {
     /* The first line's key is walked from the mount's root down. */
     struct buf step; /* a directory's marker, or at last the key itself */
     bool at_key;
-    struct kv_range range;
-    bool asked;
-    struct fs_timer retry;
+    struct fs_request request;
 
     /* Of fs_filter_of_call(). */
     struct fs_reader caller;
@@ -76,24 +74,20 @@ static struct line *first(const struct fs_filter *f)
     return container_of(f->lines.next, struct line, link);
 }
 
-static void answered(struct kv_call *call);
-
 static void ask(struct fs_filter *f)
 {
-    f->range = (struct kv_range){.call = {.done = answered},
-                                 .spec = {.keys = {.key = buf_bytes(&f->step)},
-                                          .revision = first(f)->revision,
-                                          .keys_only = true,
-                                          .serializable = true}};
-    f->asked = true;
-    f->fs->filters_asking++;
-    kv_range(f->fs->kv, &f->range);
+    fs_request_prepare(&f->request, FS_REQUEST_RANGE);
+    f->request.range.spec =
+        (struct kv_range_spec){.keys = {.key = buf_bytes(&f->step)},
+                               .revision = first(f)->revision,
+                               .keys_only = true,
+                               .serializable = true};
+    fs_request_send(&f->request);
 }
 
-static void on_retry(struct fs *fs, struct fs_timer *timer)
+static void retry(struct fs_request *request)
 {
-    (void)fs;
-    ask(container_of(timer, struct fs_filter, retry));
+    ask(container_of(request, struct fs_filter, request));
 }
 
 static void begin_line(struct fs_filter *f)
@@ -166,20 +160,23 @@ static void destroy(struct fs_filter *f)
     free(f);
 }
 
-static void answered(struct kv_call *call)
+static void abandoned(struct fs_request *request)
 {
-    struct fs_filter *f = container_of(call, struct fs_filter, range.call);
-    struct fs *fs = f->fs;
-    const struct kv_range_result *r = &f->range.result;
-    const enum status st = call->status;
-    f->asked = false;
-    fs->filters_asking--;
+    struct fs_filter *f = container_of(request, struct fs_filter, request);
     if (f->progress == NULL) {
         destroy(f);
-        fs_maybe_destroy(fs);
+    }
+}
+
+static void answered(struct fs_request *request, enum status st)
+{
+    struct fs_filter *f = container_of(request, struct fs_filter, request);
+    const struct kv_range_result *r = &request->range.result;
+    if (f->progress == NULL) {
+        destroy(f);
     } else if (st == ST_FUTURE_REVISION || st == ST_NO_LEADER ||
                st == ST_TIMEOUT || st == ST_TOO_MANY) {
-        fs_timer_set(fs, &f->retry, fs->now_ns + RETRY_NS);
+        fs_request_retry_in(request, RETRY_NS);
     } else if (st != ST_OK) {
         f->status = st;
         f->progress(f->arg);
@@ -196,13 +193,12 @@ struct fs_filter *fs_filter_new(struct fs *fs, const struct fs_reader *reader,
                                 struct buf *to, void (*progress)(void *arg),
                                 void *arg)
 {
+    static const struct fs_request_ops ops = {
+        .done = answered, .retry = retry, .abandoned = abandoned};
     struct fs_filter *f = xmalloc(sizeof *f);
-    *f = (struct fs_filter){.fs = fs,
-                            .reader = reader,
-                            .to = to,
-                            .progress = progress,
-                            .arg = arg,
-                            .retry = {.fire = on_retry}};
+    *f = (struct fs_filter){
+        .fs = fs, .reader = reader, .to = to, .progress = progress, .arg = arg};
+    fs_request_init(&f->request, fs, &ops);
     list_init(&f->lines);
     list_init(&f->waiting);
     return f;
@@ -217,11 +213,9 @@ void fs_filter_free(struct fs_filter *f)
     while ((at = list_pop(&f->lines)) != NULL) {
         free(container_of(at, struct line, link));
     }
-    fs_timer_stop(f->fs, &f->retry);
+    fs_request_abandon(&f->request);
     f->progress = NULL;
-    if (f->asked) {
-        kv_cancel(f->fs->kv, &f->range.call);
-    } else {
+    if (!f->request.sent) {
         destroy(f);
     }
 }

@@ -289,8 +289,8 @@ static void run_free(void *memory)
 {
     struct run *r = memory;
     if (r->txn != NULL && !r->answered) {
-        const bool told =
-            r->call->flags == FS_TXN_READS && r->call->early == ST_TIMEOUT;
+        const bool told = r->call->flags == FS_TXN_READS &&
+                          r->call->request.canceled == ST_TIMEOUT;
         fail(r->txn, ETIMEDOUT,
              "it was given up while it was under way: whether it was carried "
              "out is not known");

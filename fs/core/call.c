@@ -10,57 +10,34 @@
 
 #include "fs/core/call.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "fs/core/access/users.h"
-#include "fs/core/attr.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/listing.h"
 #include "fs/core/target.h"
-#include "fs/file/handle.h"
-#include "fs/notify/replay.h"
 #include "lib/base/must.h"
 
 #define DATA_KEPT_MAX 16384 /* bytes */
 
-/* The request that the store has answered last, or works on. */
-static const struct kv_call *answer_of(const struct fs_call *c)
-{
-    switch (c->asks) {
-    case FS_ASKS_RANGE:
-        return &c->range.call;
-    case FS_ASKS_TXN:
-        return &c->txn.call;
-    case FS_ASKS_LEASE:
-        break;
-    }
-    return &c->lease.call;
-}
-
-static struct kv_call *question_of(struct fs_call *c)
-{
-    return (struct kv_call *)(uintptr_t)answer_of(c);
-}
-
-static struct kv *store_of(const struct fs_call *c)
-{
-    return c->verbatim ? c->fs->options.original : c->fs->kv;
-}
-
 static void end_early(struct fs_call *c, enum status why)
 {
-    if (c->early != ST_OK) {
-        return;
-    }
-    c->early = why;
-    if (c->asked) {
-        kv_cancel(store_of(c), question_of(c));
-    } else if (c->rests || !list_is_empty(&c->waiting)) {
-        /* Who has waited for a leader for all that time is told that. */
-        why = c->rests && why == ST_TIMEOUT ? ST_NO_LEADER : why;
+    if (!fs_request_cancel(&c->request, why) && !list_is_empty(&c->waiting)) {
         list_remove(&c->waiting);
         fs_reply_status(c, why);
     }
+}
+
+/* True: it was to end early, and has now. */
+static bool ends_early(struct fs_call *c)
+{
+    const enum status why = c->request.canceled;
+    if (why != ST_OK) {
+        fs_reply_status(c, why);
+    }
+    return why != ST_OK;
 }
 
 void fs_call_refuse(struct fs_call *c)
@@ -70,28 +47,56 @@ void fs_call_refuse(struct fs_call *c)
 }
 
 /* Who waits for others waits as long as a large publication may take. */
-static void on_deadline(struct fs *fs, struct fs_timer *timer)
+static void on_deadline(struct fs_request *r)
 {
-    struct fs_call *c = container_of(timer, struct fs_call, deadline);
+    struct fs_call *c = container_of(r, struct fs_call, request);
+    const struct fs *fs = c->fs;
     const int64_t last_ns = fs->large_until_ns + FS_LARGE_AFTER_NS;
-    if (!list_is_empty(&c->waiting) && c->deadline_ns < last_ns &&
+    if (!list_is_empty(&c->waiting) && r->deadline_ns < last_ns &&
         fs->large_until_ns > fs->now_ns) {
-        c->deadline_ns = last_ns;
-        fs_timer_set(fs, timer, last_ns);
-        return;
+        fs_request_start(r, last_ns);
+    } else {
+        end_early(c, ST_TIMEOUT);
     }
-    end_early(c, ST_TIMEOUT);
 }
+
+static void on_response(struct fs_request *r, enum status st)
+{
+    struct fs_call *c = container_of(r, struct fs_call, request);
+    if (st != ST_OK && (r->canceled != ST_OK || !c->sees_errors)) {
+        fs_reply_status(c, st);
+    } else if (r->guard.state == FS_GUARD_MISSED) {
+        fs_reply_errno(c, ESTALE); /* the kernel walks again */
+    } else {
+        c->next(c);
+    }
+}
+
+static void on_retry(struct fs_request *r)
+{
+    fs_call_resend(container_of(r, struct fs_call, request));
+}
+
+static void on_abandoned(struct fs_request *r)
+{
+    fs_call_replied(container_of(r, struct fs_call, request));
+}
+
+static const struct fs_request_ops request_ops = {.done = on_response,
+                                                  .retry = on_retry,
+                                                  .expired = on_deadline,
+                                                  .abandoned = on_abandoned,
+                                                  .waits_for_leader = true};
 
 static void on_interrupt(fuse_req_t req, void *data)
 {
     struct fs_call *c = data;
-    const struct fuse_ctx *ctx = fuse_req_ctx(req);
+    (void)req;
     /* What a local disk does not interrupt is not interrupted here: a program
      * that catches signals would take EINTR for an answer (V7). */
     if (c->kind == FS_CALL_WAITS ||
-        (c->kind != FS_CALL_CLOSES && ctx->pid != 0 &&
-         c->fs->system.is_dying((uint32_t)ctx->pid))) {
+        (c->kind != FS_CALL_CLOSES && c->who.thread != 0 &&
+         c->fs->system.is_dying(c->who.thread))) {
         end_early(c, ST_CANCELED);
     }
 }
@@ -120,15 +125,34 @@ struct fs_call *fs_call_begin(struct fs *fs, fuse_req_t req,
     c->fs = fs;
     c->req = req;
     c->kind = kind;
-    c->early = ST_OK;
-    c->deadline_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
-    c->deadline.fire = on_deadline;
-    fs_timer_set(fs, &c->deadline, c->deadline_ns);
+    c->who = fs_asker_of(req);
+    fs_request_init(&c->request, fs, &request_ops);
+    fs_request_start(&c->request,
+                     fs->now_ns + fs->options.timeout_ms * 1000000);
     if (kind == FS_CALL_WAITS) {
         buf_append(&c->raw, (struct bytes){fs->input.mem, fs->input.size});
     }
-    fs_looked_up(fs, fs_asker_of(req).thread, NULL, false, false);
+    fs_looked_up(fs, c->who.thread, NULL, false, false);
     fuse_req_interrupt_func(req, on_interrupt, c);
+    return c;
+}
+
+struct fs_call *fs_call_begin_on(fuse_req_t req, enum fs_call_kind kind,
+                                 fuse_ino_t id)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_node *n = fs_node_of(fs, id);
+    const bool by_path =
+        n != NULL && fs_is_by_path(fs, fs_asker_of(req).thread, n);
+    struct fs_call *c = fs_call_begin(fs, req, kind);
+    if (c != NULL && n == NULL) {
+        fs_reply_errno(c, ESTALE);
+        return NULL;
+    }
+    if (c != NULL) {
+        c->by_path = by_path;
+        fs_call_hold_node(c, n);
+    }
     return c;
 }
 
@@ -136,7 +160,7 @@ static void call_free(struct fs_call *c)
 {
     fs_target_fini(&c->target);
     fs_target_fini(&c->other);
-    fs_guard_fini(&c->guard);
+    fs_guard_fini(&c->request.guard);
     buf_fini(&c->data);
     free(c);
 }
@@ -151,14 +175,12 @@ void fs_call_keep(struct fs_call *c, void *memory, void (*release)(void *))
 }
 
 /* Gives back all that the call held; the reply has been sent. */
-static void call_end(struct fs_call *c)
+void fs_call_replied(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    must(!c->asked);
+    must(!c->request.sent);
     must(list_is_empty(&c->waiting));
-    fs_timer_stop(fs, &c->deadline);
-    fs_timer_stop(fs, &c->look);
-    fs_timer_stop(fs, &c->again);
+    fs_request_stop(&c->request);
     bool unlocked = false;
     for (size_t i = 0; i < count_of(c->locked); i++) {
         if (c->locked[i] != NULL) {
@@ -187,145 +209,84 @@ static void call_end(struct fs_call *c)
     }
     struct fs_call clean = {.target = c->target, .other = c->other};
     clean.data = c->data;
-    clean.guard.below = c->guard.below;
-    clean.guard.end = c->guard.end;
+    clean.request.guard = c->request.guard;
     *c = clean;
     list_init(&c->link);
     list_init(&c->waiting);
     list_push(&fs->calls_idle, &c->link);
     if (unlocked) {
-        fs_replay_dispatch(fs);
+        fs->hooks->call_unlocked(fs);
     }
 }
 
 /* --- the store --- */
 
-static void on_again(struct fs *fs, struct fs_timer *timer)
+static void prepare(struct fs_call *c, enum fs_request_type type)
 {
-    struct fs_call *c = container_of(timer, struct fs_call, again);
-    must(c->fs == fs);
-    c->rests = false;
-    fs_call_ask(c, c->next);
-}
-
-void fs_call_ask_again(struct fs_call *c, int64_t after_ns)
-{
-    c->rests = true;
-    c->rested++;
-    c->again.fire = on_again;
-    fs_timer_set(c->fs, &c->again, c->fs->now_ns + after_ns);
-}
-
-static void answered(struct fs_call *c)
-{
-    must(c->asked);
-    c->asked = false;
-    if (c->req == NULL) { /* abandoned */
-        struct fs *fs = c->fs;
-        call_end(c);
-        fs_maybe_destroy(fs);
-        return;
-    }
-    if (c->early != ST_OK && fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, c->early);
-        return;
-    }
-    const enum status st = fs_call_status(c);
-    if ((st == ST_NO_LEADER && fs_is_writable(c->fs)) ||
-        st == ST_AUTH_OLD_REVISION) {
-        fs_call_ask_again(c, FS_ELECTION_LOOK_NS); /* nothing was done */
-        return;
-    }
-    if (st == ST_DENIED && c->asks != FS_ASKS_LEASE) {
-        const struct kv_op range = {.type = KV_OP_RANGE,
-                                    .range = c->range.spec};
-        const struct kv_txn_spec read = {.success = &range, .success_count = 1};
-        (void)fs_users_lack(c->fs, answer_of(c)->caller,
-                            c->asks == FS_ASKS_TXN ? &c->txn.spec : &read);
-    }
-    c->next(c);
-}
-
-static void range_done(struct kv_call *call)
-{
-    answered(container_of(call, struct fs_call, range.call));
-}
-
-static void txn_done(struct kv_call *call)
-{
-    answered(container_of(call, struct fs_call, txn.call));
-}
-
-static void lease_done(struct kv_call *call)
-{
-    answered(container_of(call, struct fs_call, lease.call));
+    fs_request_prepare(&c->request, type);
+    c->request.call.maker = c->fs;
 }
 
 struct kv_lease *fs_call_lease(struct fs_call *c, enum kv_lease_op op,
                                int64_t id)
 {
-    must(!c->asked);
-    c->lease = (struct kv_lease){
-        .call = {.done = lease_done, .maker = c->fs}, .op = op, .id = id};
-    c->asks = FS_ASKS_LEASE;
+    prepare(c, FS_REQUEST_LEASE);
+    c->lease.op = op;
+    c->lease.id = id;
     return &c->lease;
 }
 
 struct kv_range_spec *fs_call_range(struct fs_call *c)
 {
-    must(!c->asked);
-    c->range = (struct kv_range){.call = {.done = range_done, .maker = c->fs}};
-    c->asks = FS_ASKS_RANGE;
+    prepare(c, FS_REQUEST_RANGE);
     return &c->range.spec;
 }
 
 struct kv_txn_spec *fs_call_txn(struct fs_call *c)
 {
-    must(!c->asked);
-    c->txn = (struct kv_txn){.call = {.done = txn_done, .maker = c->fs}};
+    prepare(c, FS_REQUEST_TXN);
     c->txn.spec.compares = c->compares;
     c->txn.spec.success = c->success;
     c->txn.spec.failure = c->failure;
-    c->asks = FS_ASKS_TXN;
     return &c->txn.spec;
 }
 
-void fs_call_ask(struct fs_call *c, void (*next)(struct fs_call *c))
+void fs_call_within(struct fs_call *c, const struct fs_node *directory)
 {
-    struct fs *fs = c->fs;
-    if (c->early != ST_OK) {
-        fs_reply_status(c, c->early);
-        return;
+    fs_guard_put(c->fs, &c->request.guard, fs_node_key(directory),
+                 &c->txn.spec);
+}
+
+void fs_call_resend(struct fs_call *c)
+{
+    if (!ends_early(c) && fs_users_judge(c, &c->request.call)) {
+        c->request.kv = c->verbatim ? c->fs->options.original : c->fs->kv;
+        fs_request_send(&c->request);
     }
-    const int64_t left_ns = c->deadline_ns - fs->now_ns;
-    struct kv_call *call = question_of(c);
-    call->timeout_ms = left_ns > 1000000 ? left_ns / 1000000 : 1;
+}
+
+void fs_call_ask(struct fs_call *c, fs_step *next)
+{
     c->next = next;
-    if (!fs_users_judge(c, call)) {
-        return;
-    }
-    c->asked = true;
-    switch (c->asks) {
-    case FS_ASKS_RANGE:
-        kv_range(fs->kv, &c->range);
-        break;
-    case FS_ASKS_TXN:
-        kv_txn(store_of(c), &c->txn);
-        break;
-    case FS_ASKS_LEASE:
-        kv_lease(fs->kv, &c->lease);
-        break;
-    }
+    c->sees_errors = true;
+    fs_call_resend(c);
+}
+
+void fs_call_ask_or_fail(struct fs_call *c, fs_step *next)
+{
+    c->next = next;
+    c->sees_errors = false;
+    fs_call_resend(c);
 }
 
 enum status fs_call_status(const struct fs_call *c)
 {
-    return answer_of(c)->status;
+    return c->request.call.status;
 }
 
 int64_t fs_call_revision(const struct fs_call *c)
 {
-    return answer_of(c)->header.revision;
+    return c->request.call.header.revision;
 }
 
 /* --- waiting for others --- */
@@ -334,19 +295,17 @@ void fs_call_wait(struct fs_call *c, struct list *in,
                   void (*next)(struct fs_call *c))
 {
     must(list_is_empty(&c->waiting));
-    if (c->early != ST_OK) {
-        fs_reply_status(c, c->early);
-        return;
+    if (!ends_early(c)) {
+        c->resume = next;
+        list_push(in, &c->waiting);
     }
-    c->next = next;
-    list_push(in, &c->waiting);
 }
 
 void fs_call_wake_one(struct fs_call *c)
 {
     must(!list_is_empty(&c->waiting));
     list_remove(&c->waiting);
-    c->next(c);
+    c->resume(c);
 }
 
 void fs_call_wake(struct list *waiters)
@@ -362,6 +321,9 @@ void fs_call_wake(struct list *waiters)
 void fs_call_locks(struct fs_call *c, struct fs_node *n)
 {
     for (size_t i = 0; i < count_of(c->locked); i++) {
+        if (c->locked[i] == n) {
+            return;
+        }
         if (c->locked[i] == NULL) {
             c->locked[i] = fs_node_hold(n);
             n->mutations_parked++;
@@ -371,17 +333,11 @@ void fs_call_locks(struct fs_call *c, struct fs_node *n)
     unreachable("a call keeps two locks at most");
 }
 
-void fs_call_locks_once(struct fs_call *c, struct fs_node *n)
-{
-    if (c->locked[0] != n && c->locked[1] != n) {
-        fs_call_locks(c, n);
-    }
-}
-
 void fs_call_hold_node(struct fs_call *c, struct fs_node *n)
 {
-    must(c->node == NULL);
-    c->node = fs_node_hold(n);
+    if (c->node == NULL) {
+        c->node = fs_node_hold(n);
+    }
 }
 
 /* --- replies --- */
@@ -389,7 +345,7 @@ void fs_call_hold_node(struct fs_call *c, struct fs_node *n)
 void fs_reply_errno(struct fs_call *c, int error)
 {
     (void)fuse_reply_err(c->req, error); /* it may have been aborted */
-    call_end(c);
+    fs_call_replied(c);
 }
 
 void fs_reply_status(struct fs_call *c, enum status st)
@@ -416,59 +372,43 @@ void fs_reply_entry(struct fs_call *c, struct fs_node *n)
     n->seen = true;
     (void)fs_node_hold(n);
     if (reads) {
-        fs_looked_up(c->fs, fs_asker_of(c->req).thread, n, whole, c->by_path);
+        fs_looked_up(c->fs, c->who.thread, n, whole, c->by_path);
     }
     if (fuse_reply_entry(c->req, &entry) != 0) {
         n->lookups--;
     }
     fs_node_drop(c->fs, n);
-    call_end(c);
+    fs_call_replied(c);
 }
 
 void fs_reply_attr(struct fs_call *c, const struct stat *attr)
 {
     (void)fuse_reply_attr(c->req, attr, fs_cache_s(c->fs));
-    call_end(c);
+    fs_call_replied(c);
 }
 
 void fs_reply_own_attr(struct fs_call *c, const struct stat *attr)
 {
     (void)fuse_reply_attr(c->req, attr, 0);
-    call_end(c);
+    fs_call_replied(c);
 }
 
 void fs_reply_write(struct fs_call *c, size_t size)
 {
     (void)fuse_reply_write(c->req, size);
-    call_end(c);
+    fs_call_replied(c);
 }
 
 void fs_reply_xattr(struct fs_call *c, size_t size)
 {
     (void)fuse_reply_xattr(c->req, size);
-    call_end(c);
+    fs_call_replied(c);
 }
 
 void fs_reply_bytes(struct fs_call *c, struct bytes b)
 {
     (void)fuse_reply_buf(c->req, (const char *)b.data, b.size);
-    call_end(c);
-}
-
-static void fill_file(struct fs_call *c, struct fs_handle *h)
-{
-    c->file.fh = h->number;
-    c->file.direct_io = 1;
-    c->file.keep_cache = 0;
-}
-
-void fs_reply_open(struct fs_call *c, struct fs_handle *h)
-{
-    fill_file(c, h);
-    if (fuse_reply_open(c->req, &c->file) != 0) {
-        fs_handle_drop(h);
-    }
-    call_end(c);
+    fs_call_replied(c);
 }
 
 void fs_reply_opendir(struct fs_call *c, struct fs_listing *l)
@@ -477,25 +417,7 @@ void fs_reply_opendir(struct fs_call *c, struct fs_listing *l)
     if (fuse_reply_open(c->req, &c->file) != 0) {
         fs_listing_free(l);
     }
-    call_end(c);
-}
-
-void fs_reply_create(struct fs_call *c, struct fs_node *n, struct fs_handle *h)
-{
-    struct fuse_entry_param entry;
-    fs_entry_of(c->fs, n, &entry);
-    fill_file(c, h);
-    n->lookups++;
-    if (fuse_reply_create(c->req, &entry, &c->file) != 0) {
-        n->lookups--; /* the handle still holds the node */
-        fs_handle_drop(h);
-    }
-    call_end(c);
-}
-
-void fs_call_replied(struct fs_call *c)
-{
-    call_end(c);
+    fs_call_replied(c);
 }
 
 /* --- the end --- */
@@ -506,7 +428,7 @@ void fs_calls_leave(struct fs *fs)
         struct fs_call *c = container_of(fs->calls.next, struct fs_call, link);
         fuse_reply_none(c->req);
         list_remove(&c->waiting);
-        call_end(c);
+        fs_call_replied(c);
     }
 }
 
@@ -519,17 +441,11 @@ void fs_calls_abandon(struct fs *fs)
     while ((at = list_pop(&left)) != NULL) {
         struct fs_call *c = container_of(at, struct fs_call, link);
         list_push(&fs->calls, &c->link);
-        if (c->req == NULL) {
-            continue;
-        }
         (void)fuse_reply_err(c->req, ENOTCONN); /* the session is at its end */
-        c->req = NULL;
         list_remove(&c->waiting);
-        if (!c->asked) {
-            call_end(c);
-        } else if (c->early == ST_OK) {
-            c->early = ST_STOPPED; /* `answered` ends it */
-            kv_cancel(store_of(c), question_of(c));
+        fs_request_abandon(&c->request);
+        if (!c->request.sent) { /* else the response ends it */
+            fs_call_replied(c);
         }
     }
 }
@@ -552,4 +468,13 @@ void fs_xattr_reply(struct fs_call *c)
     } else {
         fs_reply_bytes(c, buf_bytes(&c->data));
     }
+}
+
+void fs_xattr_reply_number(struct fs_call *c, int64_t number)
+{
+    char text[24];
+    (void)snprintf(text, sizeof text, "%" PRId64, number);
+    buf_clear(&c->data);
+    buf_append(&c->data, bytes_of(text));
+    fs_xattr_reply(c);
 }

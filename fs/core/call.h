@@ -8,8 +8,8 @@
 #ifndef FS_CORE_CALL_H
 #define FS_CORE_CALL_H
 
-#include "fs/core/guard.h"
-#include "fs/core/inode.h"
+#include "fs/core/attr.h"
+#include "fs/core/request.h"
 
 struct fs_handle;
 struct fs_listing;
@@ -34,71 +34,88 @@ enum fs_call_kind {
     FS_CALL_CLOSES  /* nothing but its deadline does */
 };
 
+/* The next step of a call. */
+typedef void fs_step(struct fs_call *c);
+
 struct fs_call {
     struct fs *fs;
     fuse_req_t req;
+    struct fs_asker who;
     struct list link;
-    struct fs_timer deadline;
-    int64_t deadline_ns;
     enum fs_call_kind kind;
+    struct buf raw; /* the kernel's request, if it may wait without limit */
 
-    /* Waiting: for the store (next), or in somebody's list (waiting). */
-    bool asked;
-    bool interrupted;
-    enum status early;    /* why it ends early; ST_OK: it does not */
-    struct fs_timer look; /* fs/ops/intent.c */
-    uint32_t looks;
-    struct fs_timer again; /* asks once more: an election is no error */
-    bool rests;            /* until then */
-    uint32_t rested;       /* fs_call_ask_again(): how often */
-    void (*next)(struct fs_call *c);
-    void (*after)(struct fs_call *c); /* of a step that several calls have */
-    void (*judged)(
-        struct fs_call *c);  /* `next`, while fs/core/access/users.c waits */
-    struct kv_caller caller; /* of the question */
-    bool inner;              /* asks for the mount itself */
+    /* Asking the store.  The request's deadline is that of the whole call. */
+    union {
+        struct fs_request request;
+        struct kv_range range; /* short for request.range, and so on */
+        struct kv_txn txn;
+        struct kv_lease lease;
+    };
+    struct kv_compare compares[6];
+    struct kv_op success[6], failure[6];
+    fs_step *next;    /* after the response */
+    bool sees_errors; /* `next` is called for failures too */
+    bool inner;       /* asks for the mount itself */
     bool verbatim; /* the transaction is the user's own: the original store gets
                       and judges it as it is */
-    struct list waiting;
-    struct kv_range range;
-    struct kv_txn txn;
-    struct kv_lease lease;
-    enum { FS_ASKS_RANGE, FS_ASKS_TXN, FS_ASKS_LEASE } asks;
 
-    /* What it is about: for its handler to use. */
-    struct fs_node *node; /* held */
-    bool by_path;         /* its thread has just looked it up */
-    struct fs_handle *handle;
+    /* Waiting in somebody's list. */
+    struct list waiting;
+    fs_step *resume;
     enum status outcome; /* of the publication that it waited for */
-    enum status settled; /* of fs_views_settle() ... */
-    uint32_t settles;    /* ... for this process */
-    int use;             /* enum fs_use, of a view that moves */
-    bool has_room;       /* for a write: the store has said so */
+    fs_step *after;      /* of a step that several calls have */
+
+    /* What it holds until it ends. */
+    struct fs_node *node;
     struct fs_target target, other;
-    struct fs_guard guard;
     struct fs_node *locked[2]; /* whose kernel locks it keeps */
     bool renames;              /* counted in fs->renames_parked */
-    bool moves_directory; /* target.below becomes other.below: fs/notify/watch.c
-                           */
-    bool occupied;        /* the store has said that other.key is there */
+    bool moves_directory;      /* from target.below to other.below */
+    struct buf data;
+    void *kept;
+    void (*kept_free)(void *kept);
+
+    /* Arguments that many operations have. */
+    bool by_path; /* its thread has just looked up the node */
+    struct fs_handle *handle;
     struct fuse_file_info file;
     size_t size;
     off_t offset;
     int flags;
-    mode_t mode;    /* of what it makes, or was told of before */
-    bool opens;     /* and opens it */
-    struct buf raw; /* the request, if it may wait without limit */
-    struct stat attr;
-    struct buf data;
-    void *kept; /* freed with the call */
-    void (*kept_free)(void *kept);
-    struct kv_compare compares[6];
-    struct kv_op success[6], failure[6];
+
+    /* Those of one operation, zero at first. */
+    union {
+        struct {
+            mode_t previous; /* the type that the thread looked up last */
+            uint32_t sights; /* attempts to see its system call */
+        } lookup;
+        struct {
+            mode_t mode;
+            uint32_t device;
+            bool opens;
+            size_t parent_at; /* the parent's place among the results */
+        } create;
+        struct {
+            enum status status; /* the first failure */
+            uint32_t process;
+        } settle;         /* fs_views_settle() */
+        struct stat attr; /* SETATTR */
+        int use;          /* READ, GETATTR: enum fs_use, of a view that moves */
+        bool has_room;    /* WRITE: the store has said so */
+        bool occupied;    /* RENAME: the store has said that other.key exists */
+        int64_t lease;    /* SETXATTR: the TTL, and then the lease's id */
+    } op;
 };
 
 /* NULL: EAGAIN has been replied, there are too many; never to a close. */
 struct fs_call *fs_call_begin(struct fs *fs, fuse_req_t req,
                               enum fs_call_kind kind);
+
+/* The same for a call about a node: sets c->node and c->by_path.  NULL also
+ * after ESTALE. */
+struct fs_call *fs_call_begin_on(fuse_req_t req, enum fs_call_kind kind,
+                                 fuse_ino_t id);
 
 /* Asks the store; `next` is called with the answer in c->range, c->txn or
  * c->lease, and has to look at its call.status first.  The request is cleared
@@ -107,13 +124,14 @@ struct kv_range_spec *fs_call_range(struct fs_call *c);
 struct kv_txn_spec *fs_call_txn(struct fs_call *c);
 struct kv_lease *fs_call_lease(struct fs_call *c, enum kv_lease_op op,
                                int64_t id);
-void fs_call_ask(struct fs_call *c, void (*next)(struct fs_call *c));
-/* Asks what was just answered once more, after that time. */
-void fs_call_ask_again(struct fs_call *c, int64_t after_ns);
-/* A transaction that needs the directory to be there; else the call ends with
- * ESTALE.  The answer is as if it had been asked alone. */
-void fs_call_ask_within(struct fs_call *c, const struct fs_node *directory,
-                        void (*next)(struct fs_call *c));
+void fs_call_ask(struct fs_call *c, fs_step *next);
+/* The same, but a failure ends the call. */
+void fs_call_ask_or_fail(struct fs_call *c, fs_step *next);
+/* Sends the same request again. */
+void fs_call_resend(struct fs_call *c);
+/* The finished transaction needs the directory to be there; else the call ends
+ * with ESTALE.  The answer is as if it had been asked alone. */
+void fs_call_within(struct fs_call *c, const struct fs_node *directory);
 /* The answer's status, and the revision it was given at. */
 enum status fs_call_status(const struct fs_call *c);
 int64_t fs_call_revision(const struct fs_call *c);
@@ -146,9 +164,9 @@ void fs_call_refuse(struct fs_call *c);
 
 /* This call holds the directory's (or file's) lock in the kernel. */
 void fs_call_locks(struct fs_call *c, struct fs_node *n);
-void fs_call_locks_once(struct fs_call *c, struct fs_node *n);
 /* Memory that the question needs until it is answered. */
 void fs_call_keep(struct fs_call *c, void *memory, void (*release)(void *));
+/* Sets c->node, unless the call has one. */
 void fs_call_hold_node(struct fs_call *c, struct fs_node *n);
 
 /* Replies. */
@@ -161,12 +179,9 @@ void fs_reply_own_attr(struct fs_call *c, const struct stat *attr);
 void fs_reply_write(struct fs_call *c, size_t size);
 void fs_reply_bytes(struct fs_call *c, struct bytes b);
 void fs_reply_xattr(struct fs_call *c, size_t size);
-/* The handle is given up when the kernel no longer wants it. */
-void fs_reply_open(struct fs_call *c, struct fs_handle *h);
 void fs_reply_opendir(struct fs_call *c, struct fs_listing *l);
 /* Ends a call that its handler has replied to. */
 void fs_call_replied(struct fs_call *c);
-void fs_reply_create(struct fs_call *c, struct fs_node *n, struct fs_handle *h);
 
 /* Forgets it: another process answers. */
 void fs_calls_leave(struct fs *fs);
@@ -179,7 +194,11 @@ void fs_calls_fini(struct fs *fs);
  * known: it is known what for. */
 void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
                   bool whole, bool known);
+/* Whether it is about that: a call by path.  It counts once. */
+bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n);
 /* Ends an extended attribute's call with c->data, as c->size asks for it. */
 void fs_xattr_reply(struct fs_call *c);
+/* The same with a decimal number. */
+void fs_xattr_reply_number(struct fs_call *c, int64_t number);
 
 #endif

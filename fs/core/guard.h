@@ -9,23 +9,21 @@
 
 #include "fs/core/internal.h"
 
-struct fs_call;
-
 struct fs_guard {
     struct buf below, end; /* of the directory */
     struct kv_txn_spec inner;
     struct kv_op change;
     struct kv_compare nothing;
-    void (*next)(struct fs_call *c); /* fs_call_ask_within() */
+    /* MISSED: the directory was not there, and nothing was done. */
+    enum { FS_GUARD_NONE, FS_GUARD_SET, FS_GUARD_MISSED } state;
 };
 
 /* Puts the guard around the change; `below` is the directory's beginning.
- * False: it cannot go, or needs no key to be there. */
-bool fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
+ * Does nothing if the directory cannot go, or needs no key to be there. */
+void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
                   struct kv_txn_spec *change);
-/* Takes it off the answer.  False: the directory was not there, and nothing was
- * done. */
-bool fs_guard_take(struct kv_txn_result *answer) MUST_USE;
+/* Makes the response that of the change alone, or sets FS_GUARD_MISSED. */
+void fs_guard_take(struct fs_guard *g, struct kv_txn_result *answer);
 void fs_guard_fini(struct fs_guard *g);
 
 #endif

@@ -121,6 +121,7 @@ struct fs_replay;
 struct fs_helpers;
 struct fs_feed;
 struct fs_linger;
+struct fs_writing;
 
 /* Calls between the subfolders go one way. Where a lower one needs a higher
  * one, it goes through this table, which fs/session.c fills. */
@@ -138,6 +139,12 @@ struct fs_hooks {
     /* A directory without keys ends, or was loaded from a handover. */
     void (*end_empty)(struct fs *fs, struct fs_node *n, bool notify);
     void (*resume_empty)(struct fs *fs, struct fs_node *n);
+    /* A call that held locks in the kernel has ended. */
+    void (*call_unlocked)(struct fs *fs);
+    /* fs_lock_fence() and fs_views_lock() of fs/lock/lock.h. */
+    bool (*fence)(const struct fs_writing *w, struct buf *keys,
+                  struct kv_compare *to, size_t *count);
+    bool (*writer_has_lock)(const struct fs_writing *w);
 };
 
 struct fs {
@@ -182,6 +189,7 @@ struct fs {
         int64_t until_ns;
     } walks_again[FS_WALKS_MAX]; /* fs/core/rewalk.c; by thread */
     size_t calls_count, calls_max;
+    size_t requests_sent; /* fs/core/request.h */
     struct heap timers;
     struct fs_opened opened;         /* all that is, by number */
     struct list handles, listings;   /* open ones */
@@ -210,7 +218,6 @@ struct fs {
     uint64_t past_bytes;      /* values that open files of at/ keep */
     uint64_t logs_bytes;      /* changes that those of log/ keep */
     uint64_t txns_bytes;      /* questions and answers that those of txn keep */
-    size_t filters_asking;    /* reads of fs/control/line_filter.h in flight */
     struct fs_locks *locks;
     struct fs_users
         *users; /* fs/core/access/users.h; NULL: the store is asked as us */

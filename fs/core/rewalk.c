@@ -18,7 +18,7 @@
 
 bool fs_call_walks_again(const struct fs_call *c)
 {
-    const uint32_t thread = fs_asker_of(c->req).thread;
+    const uint32_t thread = c->who.thread;
     for (size_t i = 0; thread != 0 && i < FS_WALKS_MAX; i++) {
         if (c->fs->walks_again[i].thread == thread) {
             return c->fs->now_ns < c->fs->walks_again[i].until_ns;
@@ -30,7 +30,7 @@ bool fs_call_walks_again(const struct fs_call *c)
 static void walk_again(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    const uint32_t thread = fs_asker_of(c->req).thread;
+    const uint32_t thread = c->who.thread;
     size_t at = 0; /* its own place, or the oldest one */
     for (size_t i = 0; i < FS_WALKS_MAX; i++) {
         if (fs->walks_again[i].thread == thread) {
@@ -102,4 +102,13 @@ void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
     fs->looked[at].at_ns = fs->now_ns;
     fs->looked[at].whole = whole;
     fs->looked[at].known = known;
+}
+
+bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n)
+{
+    const size_t at = thread % FS_LOOKS_MAX;
+    const bool is =
+        fs->looked[at].thread == thread && fs->looked[at].node == n->id;
+    fs->looked[at].node = 0;
+    return is;
 }

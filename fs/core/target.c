@@ -118,16 +118,6 @@ struct kv_op fs_op_key(struct kv_keys keys)
                           .range = {.keys = keys, .keys_only = true}};
 }
 
-struct kv_op fs_op_attrs(struct bytes key, bool keeps_value, struct bytes attrs)
-{
-    return (struct kv_op){.type = KV_OP_PUT,
-                          .put = {.key = key,
-                                  .ignore_value = keeps_value,
-                                  .keep_lease = true,
-                                  .set_attrs = true,
-                                  .attrs = attrs}};
-}
-
 struct kv_op fs_op_group(struct bytes below, struct bytes end)
 {
     return (struct kv_op){.type = KV_OP_RANGE,
@@ -162,4 +152,103 @@ struct fs_found fs_target_found(const struct fs_target *t,
         found.directory = &results[1].range.items[0];
     }
     return found;
+}
+
+/* --- building a call's request --- */
+
+struct kv_keys fs_call_key(struct fs_call *c, const struct fs_node *n)
+{
+    buf_clear(&c->target.key);
+    buf_append(&c->target.key, fs_node_key(n));
+    return (struct kv_keys){.key = buf_bytes(&c->target.key)};
+}
+
+struct kv_range_spec *fs_call_read(struct fs_call *c, const struct fs_node *n)
+{
+    fs_call_range(c)->keys = fs_call_key(c, n);
+    return &c->range.spec;
+}
+
+void fs_call_stat(struct fs_call *c)
+{
+    struct kv_range_spec *range = fs_call_read(c, c->node);
+    range->keys_only = true;
+    if (c->node->directory) {
+        fs_path_end(range->keys.key, &c->target.end);
+        *range = fs_op_group(range->keys.key, buf_bytes(&c->target.end)).range;
+    }
+    range->serializable = c->kind == FS_CALL_READS &&
+                          c->fs->options.consistency == FS_SERIALIZABLE;
+}
+
+void fs_call_if(struct fs_call *c, struct kv_keys keys,
+                enum kv_compare_target target, enum kv_compare_result result,
+                int64_t number)
+{
+    c->compares[c->txn.spec.compares_count++] = (struct kv_compare){
+        .keys = keys, .target = target, .result = result, .number = number};
+}
+
+void fs_call_if_absent(struct fs_call *c, struct kv_keys keys)
+{
+    fs_call_if(c, keys, KV_COMPARE_CREATE, KV_COMPARE_EQUAL, 0);
+}
+
+void fs_call_if_no_directory(struct fs_call *c, const struct fs_target *t)
+{
+    if (t->kind == FS_TARGET_KEY) {
+        fs_call_if_absent(c, fs_target_below(t));
+    }
+}
+
+void fs_call_if_file(struct fs_call *c, const struct fs_target *t)
+{
+    const struct kv_keys key = fs_target_key(t);
+    if (fs_key_is_marker(key.key)) {
+        /* With an empty value it is the directory's marker, not a file. */
+        fs_call_if(c, key, KV_COMPARE_VALUE, KV_COMPARE_NOT_EQUAL, 0);
+    } else {
+        fs_call_if(c, key, KV_COMPARE_CREATE, KV_COMPARE_GREATER, 0);
+    }
+    fs_call_if_no_directory(c, t);
+}
+
+void fs_call_then(struct fs_call *c, struct kv_op op)
+{
+    c->success[c->txn.spec.success_count++] = op;
+}
+
+void fs_call_else(struct fs_call *c, struct kv_op op)
+{
+    c->failure[c->txn.spec.failure_count++] = op;
+}
+
+void fs_call_else_look(struct fs_call *c, const struct fs_target *t)
+{
+    size_t *count = &c->txn.spec.failure_count;
+    *count += fs_target_look(t, c->failure + *count);
+}
+
+void fs_call_then_create(struct fs_call *c, struct bytes key,
+                         struct bytes value, const struct fs_record *record)
+{
+    buf_clear(&c->data);
+    fs_record_write(record, &c->data);
+    fs_call_then(c, (struct kv_op){.type = KV_OP_PUT,
+                                   .put = {.key = key,
+                                           .value = value,
+                                           .set_attrs = true,
+                                           .attrs = buf_bytes(&c->data)}});
+}
+
+void fs_call_set_record(struct fs_call *c, int64_t revision,
+                        const struct fs_record *record)
+{
+    const struct kv_keys key = {.key = buf_bytes(&c->target.key)};
+    (void)fs_call_txn(c);
+    fs_call_if(c, key, KV_COMPARE_MOD, KV_COMPARE_EQUAL, revision);
+    fs_call_then_create(c, key.key, BYTES_NONE, record);
+    c->success[0].put.ignore_value = revision != 0;
+    c->success[0].put.keep_lease = true;
+    fs_call_else(c, fs_op_key(key));
 }

@@ -27,9 +27,6 @@ bool fs_item_is_file(const struct kv_item *item);
 
 /* The key, without its value; and the group of an ordinary directory. */
 struct kv_op fs_op_key(struct kv_keys keys);
-/* Gives the key this attribute record; its value is an empty one, or stays. */
-struct kv_op fs_op_attrs(struct bytes key, bool keeps_value,
-                         struct bytes attrs);
 struct kv_op fs_op_group(struct bytes below, struct bytes end);
 
 /* Fills in the operations that find out what is there; returns how many. */
@@ -40,5 +37,39 @@ struct fs_found {
 };
 struct fs_found fs_target_found(const struct fs_target *t,
                                 const struct kv_op_result *results);
+
+/* --- building a call's request --- */
+
+/* Copies the node's key, which a rename may change, to c->target.key. */
+struct kv_keys fs_call_key(struct fs_call *c, const struct fs_node *n);
+/* Begins a range of that key. */
+struct kv_range_spec *fs_call_read(struct fs_call *c, const struct fs_node *n);
+/* Begins a range for what stat shows of c->node. */
+void fs_call_stat(struct fs_call *c);
+/* The first item of a range's response; NULL: there is none. */
+static inline const struct kv_item *fs_first(const struct kv_range_result *r)
+{
+    return r->items_count > 0 ? &r->items[0] : NULL;
+}
+
+/* These add to the transaction that fs_call_txn() has begun. */
+void fs_call_if(struct fs_call *c, struct kv_keys keys,
+                enum kv_compare_target target, enum kv_compare_result result,
+                int64_t number);
+void fs_call_if_absent(struct fs_call *c, struct kv_keys keys);
+void fs_call_if_no_directory(struct fs_call *c, const struct fs_target *t);
+/* The name is a file's, and no directory hides it. */
+void fs_call_if_file(struct fs_call *c, const struct fs_target *t);
+void fs_call_then(struct fs_call *c, struct kv_op op);
+void fs_call_else(struct fs_call *c, struct kv_op op);
+void fs_call_else_look(struct fs_call *c, const struct fs_target *t);
+/* Puts a new key with this record, which is encoded into c->data. */
+void fs_call_then_create(struct fs_call *c, struct bytes key,
+                         struct bytes value, const struct fs_record *record);
+
+/* Begins a transaction that gives c->target.key the record, if the key still
+ * has this revision; 0: it is created, without a value. */
+void fs_call_set_record(struct fs_call *c, int64_t revision,
+                        const struct fs_record *record);
 
 #endif

@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <fcntl.h>
 
+#include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "lib/base/hash/crc32c.h"
 
@@ -48,7 +49,7 @@ static void take(struct fs_handle *h, const struct kv_item *item)
 {
     if (h->writing == NULL) {
         fs_handle_pin(h, item);
-    } else if (!h->writing->publication.running) {
+    } else if (!fs_writing_is_publishing(h->writing)) {
         fs_writing_fill(h->writing, item);
     }
 }
@@ -97,21 +98,14 @@ static void fetched(struct fs_call *c)
 void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
                      void (*again)(struct fs_call *c))
 {
-    struct fs_writing *w = h->writing;
-    if (c->node == NULL) {
-        fs_call_hold_node(c, h->node);
-    }
+    fs_call_hold_node(c, h->node);
     c->handle = h;
     c->after = again;
-    if (w != NULL && w->publication.running) {
-        fs_call_wait(c, &w->waiters, again);
+    if (fs_publish_waits(c, NULL, h->writing, again)) {
         return;
     }
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(h->node));
-    struct kv_range_spec *range = fs_call_range(c);
-    range->keys.key = buf_bytes(&c->target.key);
-    range->revision = w != NULL ? w->base_revision : h->pinned_revision;
+    struct kv_range_spec *range = fs_call_read(c, h->node);
+    range->revision = revision_of(h);
     range->serializable = true; /* what is known here already */
     fs_call_ask(c, fetched);
 }

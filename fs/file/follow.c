@@ -16,6 +16,7 @@
  * have come to the end.
  */
 
+#include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "lib/base/must.h"
 
@@ -30,7 +31,7 @@ static uint64_t pinned_size(const struct fs_handle *h)
 static bool is_written(const struct fs_handle *h)
 {
     const struct fs_writing *w = h->writing;
-    return w != NULL && (w->publication.running || fs_writing_is_dirty(w));
+    return w != NULL && (fs_writing_is_publishing(w) || fs_writing_is_dirty(w));
 }
 
 bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
@@ -104,14 +105,15 @@ static void got(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
     const struct kv_range_result *r = &c->range.result;
-    const bool reads_on = c->use == FS_USE_READ && !h->renews && c->offset != 0;
+    const bool reads_on =
+        c->op.use == FS_USE_READ && !h->renews && c->offset != 0;
     if (!fs_node_shows(c->node, h)) {
         c->handle = NULL; /* an fstat, and another thread's close */
         c->after(c);
         return;
     }
     /* Who waits at the end of a log waits on while there is no leader. */
-    if (fs_call_status(c) != ST_OK && c->use == FS_USE_READ && !reads_on) {
+    if (fs_call_status(c) != ST_OK && c->op.use == FS_USE_READ && !reads_on) {
         fs_reply_status(c, fs_call_status(c));
         return;
     }
@@ -129,16 +131,11 @@ static void got(struct fs_call *c)
 void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
                     void (*next)(struct fs_call *c))
 {
-    if (c->node == NULL) {
-        fs_call_hold_node(c, h->node);
-    }
+    fs_call_hold_node(c, h->node);
     c->handle = h;
-    c->use = use;
+    c->op.use = use;
     c->after = next;
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(h->node));
-    struct kv_range_spec *range = fs_call_range(c);
-    range->keys.key = buf_bytes(&c->target.key);
+    struct kv_range_spec *range = fs_call_read(c, h->node);
     range->keys_only = h->appends && h->before.size > 0;
     /* Who follows a log asks often, and it may be large. */
     range->min_mod_revision = h->pinned_revision + 1;

@@ -35,7 +35,7 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     h->writes = (c->flags & O_ACCMODE) != O_RDONLY;
     h->appends =
         (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) == (O_WRONLY | O_APPEND);
-    h->privileged = fs_asker_of(c->req).uid == 0;
+    h->privileged = c->who.uid == 0;
     list_push(&n->handles, &h->node_link);
     if (h->writes) { /* no sooner: a mount that nobody uses is never busy */
         fs_replay_first_poll(c->fs);
@@ -43,7 +43,7 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     if (n->kept_late) {
         fs_kept_attr_end(c->fs, n);
     }
-    fs_handle_use(h, fs_asker_of(c->req).thread, true);
+    fs_handle_use(h, c->who.thread, true);
     return h;
 }
 
@@ -252,10 +252,46 @@ struct fs_handle *fs_handle_meant(struct fs *fs, const struct fs_node *n,
     return best;
 }
 
-void fs_handle_drop(struct fs_handle *h)
+static const struct fuse_file_info *file_of(struct fs_call *c,
+                                            const struct fs_handle *h)
 {
-    must(!h->released);
-    fs_handle_free(h);
+    c->file.fh = h->number;
+    c->file.direct_io = 1;
+    c->file.keep_cache = 0;
+    return &c->file;
+}
+
+void fs_reply_open(struct fs_call *c, struct fs_handle *h)
+{
+    if (fuse_reply_open(c->req, file_of(c, h)) != 0) {
+        fs_handle_free(h);
+    }
+    fs_call_replied(c);
+}
+
+void fs_reply_create(struct fs_call *c, struct fs_handle *h)
+{
+    struct fuse_entry_param entry;
+    fs_entry_of(c->fs, h->node, &entry);
+    h->node->lookups++;
+    if (fuse_reply_create(c->req, &entry, file_of(c, h)) != 0) {
+        h->node->lookups--; /* the handle still holds the node */
+        fs_handle_free(h);
+    }
+    fs_call_replied(c);
+}
+
+/* Whether another view that is still open will publish what this one shows. */
+static bool has_heir(const struct fs_handle *h)
+{
+    list_each (at, &h->writing->views) {
+        const struct fs_handle *other =
+            container_of(at, struct fs_handle, shown);
+        if (!other->released && (other->wrote || !h->wrote)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void fs_handle_release(struct fs_handle *h)
@@ -263,28 +299,13 @@ void fs_handle_release(struct fs_handle *h)
     must(!h->released);
     h->released = true;
     struct fs_writing *w = h->writing;
-    if (w == NULL) {
-        fs_handle_free(h);
-        return;
-    }
-    if (!w->publication.running) {
-        list_each (at, &w->views) {
-            const struct fs_handle *other =
-                container_of(at, struct fs_handle, shown);
-            if (!other->released && (other->wrote || !h->wrote)) {
-                fs_handle_free(h); /* the other publishes it */
-                return;
-            }
-        }
-        if (!fs_writing_is_dirty(w) || w->failed ||
-            fs_writing_spoils(w) != ST_OK) {
-            fs_handle_free(h);
-            return;
-        }
-    }
-    h->node->closing++;
-    if (!w->publication.running) {
+    if (fs_writing_is_publishing(w)) {
+        h->node->closing++;
+    } else if (w != NULL && fs_writing_is_ready(w) && !has_heir(h)) {
+        h->node->closing++;
         fs_publish(w, FS_PUBLISH_LATE);
+    } else {
+        fs_handle_free(h);
     }
 }
 

@@ -18,10 +18,10 @@
 #include "fs/core/call.h"
 #include "fs/core/fh_table.h"
 #include "fs/file/draft.h"
-#include "fs/lock/lock.h"
 #include "lib/base/payload.h"
 
-#define FS_USERS_MAX 8
+#define FS_USERS_MAX  8
+#define FS_FENCES_MAX 4 /* compares that locks add to a publication */
 
 enum fs_publish_cause {
     FS_PUBLISH_CLOSE, /* a close waits for it */
@@ -36,22 +36,27 @@ struct fs_before {
     uint32_t sum;  /* CRC-32C */
 };
 
+/* The state of a write buffer.
+ *
+ *   OPEN, FAILED -> PUBLISHING   fs_publish()
+ *   PUBLISHING -> (freed)        it succeeded, or its writer lost a lock
+ *   PUBLISHING -> FAILED         it failed, and a caller was told
+ *   PUBLISHING -> OPEN           it failed, and nobody waited (see `untold`);
+ *                                or it is the only copy of a deleted file
+ *   FAILED -> OPEN               the next edit
+ */
+enum fs_writing_state {
+    FS_WRITING_OPEN,       /* takes edits; published by itself when dirty */
+    FS_WRITING_PUBLISHING, /* edits wait in `waiters` */
+    FS_WRITING_FAILED      /* takes edits; published only on request */
+};
+
 struct fs_publication {
-    bool running;
-    bool cancelled; /* its deadline has passed */
-    bool is_void;   /* a lock was lost that it was written under */
-    struct kv_caller caller;
     enum fs_publish_cause cause;
-    struct kv_txn txn;
+    struct fs_request request;
     struct kv_compare compares[2 + FS_FENCES_MAX];
     struct kv_op success[3], failure[1];
     struct buf key, merged, attrs, fences;
-    struct fs_guard guard; /* of a new file's directory */
-    bool guarded;
-    struct fs_timer deadline;
-    int64_t deadline_ns;
-    struct fs_timer again; /* there was no leader */
-    bool rests;            /* until then */
     /* What an attempt of unknown outcome would have made of the file. */
     struct payload *doubt;
     struct fs_before doubt_before;
@@ -61,6 +66,7 @@ struct fs_writing {
     struct fs *fs;
     struct fs_node *node; /* held */
     struct list views;    /* that show it */
+    enum fs_writing_state state;
     struct fs_draft draft;
     struct fs_record given;  /* attributes that go out with it */
     struct buf xattrs;       /* changes of fs/core/xattr_codec.h that do */
@@ -77,14 +83,18 @@ struct fs_writing {
     uint64_t sequence;         /* of the last edit, among all of the mount's */
     uint32_t uid;              /* of who wrote last: in whose name it goes */
     bool makes;                /* the file, if it is not there yet */
-    bool empties;              /* it cut off a whole value that was there */
-    bool grows;                /* nothing but more at the end */
-    bool lines, pieces;        /* writes that ended a line, and others */
-    bool failed;               /* the last publication; nothing written since */
-    bool killed;               /* the last process that could write */
+    bool killed;               /* its last writer died of a signal */
     enum status refused;       /* a write: what is here is a part ... */
     uint64_t refused_at;       /* ... as long as nobody writes there */
     enum status untold;        /* nobody waited for what failed */
+
+    /* What the edits were so far; both only move forward. */
+    enum {
+        FS_EDITS_GROW, /* nothing but more at the end */
+        FS_EDITS_ANY,
+        FS_EDITS_EMPTY /* they cut off a whole value that was there */
+    } edits;
+    enum { FS_WROTE_NOTHING, FS_WROTE_LINES, FS_WROTE_PIECES } wrote;
 };
 
 struct fs_handle {
@@ -140,8 +150,10 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n);
 struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n);
 /* The kernel closed it: what is unpublished goes out, then it is freed. */
 void fs_handle_release(struct fs_handle *h);
-/* Nobody has got it: what its opening would have changed does not happen. */
-void fs_handle_drop(struct fs_handle *h);
+/* End the call.  If the kernel no longer wants the handle, what its opening
+ * would have changed does not happen. */
+void fs_reply_open(struct fs_call *c, struct fs_handle *h);
+void fs_reply_create(struct fs_call *c, struct fs_handle *h);
 /* At the end: nothing goes out. */
 void fs_handle_free(struct fs_handle *h);
 
@@ -218,6 +230,12 @@ void fs_handle_was_read(struct fs_handle *h, uint64_t offset, size_t asked,
 
 /* --- writings (fs/file/write_buffer.c) --- */
 
+static inline bool fs_writing_is_publishing(const struct fs_writing *w)
+{
+    return w != NULL && w->state == FS_WRITING_PUBLISHING;
+}
+/* Whether it is open, has something to publish, and may. */
+bool fs_writing_is_ready(const struct fs_writing *w);
 /* The one that the view, or a thread that opens the file by name, would show or
  * go on with; NULL: none. */
 struct fs_writing *fs_writing_of(const struct fs_handle *h, uint32_t thread);
@@ -277,32 +295,23 @@ void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
 /* This is what stands before what was appended.  Nothing is on its way. */
 void fs_writing_fill(struct fs_writing *w, const struct kv_item *item);
 
-/* --- locks (fs/lock/coherence.c) --- */
-
-/* A lock on `locked` was granted to that process (a thread of it, as a request
- * names it; 0: of another pid namespace).  Its views, and those of who shares
- * the descriptor, show what is newest from their next use on, also of other
- * files; a file that is being read from its beginning is read on as it is. */
-void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process);
-void fs_views_fini(struct fs *fs);
-/* Whether somebody who writes it holds a lock on the file. */
-bool fs_views_lock(const struct fs_writing *w);
-/* Before a lock is given up: publishes what its holders have written since it
- * was granted; what cannot be published goes, as others may have the lock next.
- * True: the call waits, and `next` is called when that is over; a failure is in
- * c->settled, unless the call has ended early meanwhile.  False: there is
- * nothing to wait for. */
-bool fs_views_settle(struct fs_call *c, uint32_t process,
-                     void (*next)(struct fs_call *c));
-
 /* --- publishing (fs/file/publish.c) --- */
 
 /* Begins to publish; no publication is under way.  The waiters are woken when
  * it is over, and their `outcome` says how; views that have been released are
  * freed then, and the writing itself when it succeeded. */
 void fs_publish(struct fs_writing *w, enum fs_publish_cause cause);
-/* At the end: whatever the store answers, nobody is told. */
-void fs_publish_abandon(struct fs_writing *w);
+/* The call waits for a publication, which is begun unless one is in progress.
+ * `next` finds the result in c->outcome. */
+void fs_publish_for(struct fs_call *c, struct fs_writing *w,
+                    enum fs_publish_cause cause, fs_step *next);
+/* The same as for an fsync, and a failure ends the call. */
+void fs_publish_or_fail(struct fs_call *c, struct fs_writing *w, fs_step *next);
+/* True: the call waits for publications that follow the last close of `n`, or
+ * for that of `w`, and continues with `next`.  Either may be NULL. */
+bool fs_publish_waits(struct fs_call *c, struct fs_node *n,
+                      struct fs_writing *w, fs_step *next);
+extern const struct fs_request_ops fs_publish_ops;
 
 /* What the file has once that is published. */
 void fs_attr_take(struct stat *attr, const struct fs_writing *w);

@@ -92,7 +92,7 @@ void fs_behind_leave(struct fs_call *c)
         buf_append(&b->backup, buf_bytes(&c->other.key));
     }
     b->lease = n->lease;
-    b->process = process_of(fs, fs_asker_of(c->req).thread);
+    b->process = process_of(fs, c->who.thread);
     b->until_ns = fs->now_ns + KEPT_NS;
     list_push(&fs->behind, &b->link);
     fs->behind_count++;

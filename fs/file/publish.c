@@ -24,7 +24,6 @@
 #include "fs/core/xattr_codec.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
-#include "fs/mount.h"
 #include "fs/notify/watch.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
@@ -66,20 +65,18 @@ static bool has_only_copy(const struct fs_writing *w)
 /* Success ends the writing: settle() has told its views what it became, unless
  * they need it to show that.  So does the loss of a lock: they show what is
  * committed again. */
-static void over(struct fs_writing *w, enum status st)
+static void finish(struct fs_writing *w, enum status st, bool lost_lock)
 {
     struct fs *fs = w->fs;
     struct fs_publication *p = &w->publication;
     struct list waiters, released;
     const bool stays = st == ST_OK && has_only_copy(w);
-    const bool ends = (st == ST_OK && !stays) || p->is_void;
-    must(p->running);
+    const bool ends = (st == ST_OK && !stays) || lost_lock;
+    must(w->state == FS_WRITING_PUBLISHING);
     w->draft.written = w->draft.written && !stays; /* it is done with */
-    p->running = false;
-    p->rests = false;
-    fs_timer_stop(fs, &p->deadline);
-    fs_timer_stop(fs, &p->again);
-    w->failed = st != ST_OK && p->cause != FS_PUBLISH_LATE;
+    fs_request_stop(&p->request);
+    w->state = st != ST_OK && p->cause != FS_PUBLISH_LATE ? FS_WRITING_FAILED
+                                                          : FS_WRITING_OPEN;
     w->untold = p->cause == FS_PUBLISH_LATE ? st : ST_OK;
     list_init(&waiters);
     list_init(&released);
@@ -93,27 +90,27 @@ static void over(struct fs_writing *w, enum status st)
                      fs->now_ns + fs->options.publish_idle_ms * 1000000);
     }
     /* The last view that leaves takes the writing with it. */
-    struct fs_handle *keeps =
-        container_of(w->views.next, struct fs_handle, shown);
-    list_each_safe (at, &w->views) {
-        struct fs_handle *h = container_of(at, struct fs_handle, shown);
+    struct list *next = w->views.next;
+    for (bool last = false; !last;) {
+        struct fs_handle *h = container_of(next, struct fs_handle, shown);
+        next = next->next;
+        last = next == &w->views;
         h->goes_on = h->wrote && st == ST_OK;
-        h->renews = h->renews || p->is_void;
-        if (h != keeps && (ends || h->released)) {
+        h->renews = h->renews || lost_lock;
+        if (ends || h->released) {
             fs_writing_leave(h);
-            if (h->released) {
-                list_push(&released, &h->shown);
-            }
         }
-    }
-    if (ends || keeps->released) {
-        fs_writing_leave(keeps); /* which frees it, when it is the last */
-        if (keeps->released) {
-            list_push(&released, &keeps->shown);
+        if (h->released) {
+            list_push(&released, &h->shown);
         }
     }
     fs_call_wake(&waiters);
     end_released(fs, &released);
+}
+
+static void over(struct fs_writing *w, enum status st)
+{
+    finish(w, st, false);
 }
 
 /* The checksum of what the file becomes, and its size. */
@@ -256,43 +253,25 @@ static void refused(struct fs_writing *w, const struct kv_item *item)
     attempt(w);
 }
 
-static void on_again(struct fs *fs, struct fs_timer *timer)
-{
-    struct fs_writing *w =
-        container_of(timer, struct fs_writing, publication.again);
-    must(w->fs == fs);
-    w->publication.rests = false;
-    attempt(w);
-}
-
 static void failed(struct fs_writing *w, enum status st)
 {
     struct fs_publication *p = &w->publication;
-    if (!p->cancelled && ((st == ST_NO_LEADER && fs_is_writable(w->fs)) ||
-                          st == ST_AUTH_OLD_REVISION)) {
-        p->rests = true; /* an election is no error */
-        p->again.fire = on_again;
-        fs_timer_set(w->fs, &p->again, w->fs->now_ns + FS_ELECTION_LOOK_NS);
-        return;
-    }
-    if (st == ST_OLD_MEMBER && w->before.size > 0 && !p->cancelled) {
+    const enum status response = p->request.call.status;
+    if (st == ST_OLD_MEMBER && w->before.size > 0) {
         attempt(w);
         return;
     }
-    if (st == ST_LEASE_NOT_FOUND && !p->cancelled) {
+    if (st == ST_LEASE_NOT_FOUND) {
         fs_behind_end(w->node->behind);
         attempt(w);
         return;
     }
-    if (st == ST_DENIED) {
-        (void)fs_users_lack(w->fs, p->txn.call.caller, &p->txn.spec);
-    }
-    if ((st == ST_TIMEOUT || st == ST_CANCELED) && w->draft.appended &&
-        p->doubt == NULL) {
+    if ((response == ST_TIMEOUT || response == ST_CANCELED) &&
+        w->draft.appended && p->doubt == NULL) {
         p->doubt = payload_copy_of(value_of(w));
         p->doubt_before = w->before;
     }
-    over(w, p->cancelled ? ST_TIMEOUT : st);
+    over(w, st);
 }
 
 /* The new file's directory was not there. */
@@ -311,41 +290,33 @@ static void outside(struct fs_writing *w)
     }
 }
 
-static void attempt_done(struct kv_call *call)
+static void attempt_done(struct fs_request *request, enum status st)
 {
     struct fs_writing *w =
-        container_of(call, struct fs_writing, publication.txn.call);
-    struct fs_publication *p = &w->publication;
-    const struct kv_txn_result *r = &p->txn.result;
-    if (w->fs->stopping) {
-        w->publication.running = false;
-        fs_maybe_destroy(w->fs);
-        return;
-    }
-    if (call->status != ST_OK) {
-        failed(w, call->status);
-        return;
-    }
-    const bool within = !p->guarded || fs_guard_take(&p->txn.result);
-    if (p->cancelled && (!within || !r->succeeded)) {
+        container_of(request, struct fs_writing, publication.request);
+    const struct kv_txn_result *r = &request->txn.result;
+    const bool missed = request->guard.state == FS_GUARD_MISSED;
+    if (st != ST_OK) {
+        failed(w, st);
+    } else if (request->canceled != ST_OK && (missed || !r->succeeded)) {
         over(w, ST_TIMEOUT); /* no further attempt */
-        return;
-    }
-    if (!within) {
+    } else if (missed) {
         outside(w);
-        return;
-    }
-    const struct kv_range_result *range =
-        &r->results[r->succeeded ? 1 : 0].range;
-    const struct kv_item *item =
-        range->items_count > 0 ? &range->items[0] : NULL;
-    if (!r->succeeded) {
-        refused(w, item);
+    } else if (!r->succeeded) {
+        refused(w, fs_first(&r->results[0].range));
     } else {
-        must(item != NULL); /* it was put by this very transaction */
-        committed(w, item);
+        must(r->results[1].range.items_count > 0); /* this has put it */
+        committed(w, &r->results[1].range.items[0]);
     }
 }
+
+static void retry(struct fs_request *request)
+{
+    attempt(container_of(request, struct fs_writing, publication.request));
+}
+
+const struct fs_request_ops fs_publish_ops = {
+    .done = attempt_done, .retry = retry, .waits_for_leader = true};
 
 /* The record that goes out with the value; false: the key's stays as it is. */
 static bool take_record(struct fs_writing *w)
@@ -382,7 +353,7 @@ static void attempt(struct fs_writing *w)
     struct fs *fs = w->fs;
     struct fs_node *n = w->node;
     struct fs_publication *p = &w->publication;
-    must(p->running);
+    must(w->state == FS_WRITING_PUBLISHING);
     if (n->life == FS_GONE) {
         if (n->lost) {
             over(w, ST_IO); /* perhaps it is there: nobody can say */
@@ -445,82 +416,89 @@ static void attempt(struct fs_writing *w)
                                               p->doubt == NULL}};
     size_t compares = n->life == FS_NEW || (replaces && !set_attrs) ? 1 : 2;
     const size_t own = compares;
-    if (!fs_lock_fence(w, &p->fences, p->compares, &compares)) {
+    if (!fs->hooks->fence(w, &p->fences, p->compares, &compares)) {
         /* Others may have the lock that it was written under. */
-        p->is_void = true;
-        over(w, ST_IO);
+        finish(w, ST_IO, true);
         return;
     }
-    const int64_t left_ns = p->deadline_ns - fs->now_ns;
-    p->txn = (struct kv_txn){
-        .call = {.done = attempt_done,
-                 .maker = fs,
-                 .caller = fs_users_caller(fs, w->uid, &p->caller),
-                 .timeout_ms = left_ns > 1000000 ? left_ns / 1000000 : 1},
-        .spec = {.compares = p->compares,
-                 .compares_count = own,
-                 .success = p->success,
-                 .success_count = knows ? changes : 0,
-                 .failure = p->failure,
-                 .failure_count = 1},
-        .large = true};
+    struct kv_txn *txn = &p->request.txn;
+    fs_request_prepare(&p->request, FS_REQUEST_TXN);
+    txn->call.maker = fs;
+    txn->call.caller = fs_users_caller(fs, w->uid, &p->request.caller);
+    txn->spec = (struct kv_txn_spec){.compares = p->compares,
+                                     .compares_count = own,
+                                     .success = p->success,
+                                     .success_count = knows ? changes : 0,
+                                     .failure = p->failure,
+                                     .failure_count = 1};
+    txn->large = true;
     if (compares > own) {
         /* The records of locks are nobody's to read: judged here. */
-        if (fs_users_lack(fs, p->txn.call.caller, &p->txn.spec)) {
+        if (fs_users_lack(fs, txn->call.caller, &txn->spec)) {
             over(w, ST_DENIED);
             return;
         }
-        p->txn.call.caller = NULL;
-        p->txn.spec.compares_count = compares;
+        txn->call.caller = NULL;
+        txn->spec.compares_count = compares;
     }
-    p->guarded =
-        n->life == FS_NEW &&
-        fs_guard_put(fs, &p->guard, fs_node_parent_key(fs, n), &p->txn.spec);
-    kv_txn(fs->kv, &p->txn);
-}
-
-static void on_deadline(struct fs *fs, struct fs_timer *timer)
-{
-    struct fs_writing *w =
-        container_of(timer, struct fs_writing, publication.deadline);
-    w->publication.cancelled = true;
-    if (w->publication.rests) {
-        over(w, ST_NO_LEADER);
-    } else {
-        kv_cancel(fs->kv, &w->publication.txn.call);
+    if (n->life == FS_NEW) {
+        fs_guard_put(fs, &p->request.guard, fs_node_parent_key(fs, n),
+                     &txn->spec);
     }
+    fs_request_send(&p->request);
 }
 
 void fs_publish(struct fs_writing *w, enum fs_publish_cause cause)
 {
     struct fs *fs = w->fs;
     struct fs_publication *p = &w->publication;
-    must(!p->running);
+    must(w->state != FS_WRITING_PUBLISHING);
     fs_draft_begin(&w->draft, payload_bytes(w->base)); /* a bare creation */
-    p->running = true;
-    p->cancelled = p->is_void = false;
+    w->state = FS_WRITING_PUBLISHING;
     p->cause = cause;
-    p->deadline_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
+    int64_t deadline_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
     if (w->draft.content.size > FS_LARGE) {
-        p->deadline_ns += (int64_t)w->draft.content.size * FS_BYTE_NS;
-        fs->large_until_ns = p->deadline_ns > fs->large_until_ns
-                                 ? p->deadline_ns
-                                 : fs->large_until_ns;
+        deadline_ns += (int64_t)w->draft.content.size * FS_BYTE_NS;
+        fs->large_until_ns =
+            deadline_ns > fs->large_until_ns ? deadline_ns : fs->large_until_ns;
     }
-    p->deadline.fire = on_deadline;
-    fs_timer_set(fs, &p->deadline, p->deadline_ns);
+    fs_request_start(&p->request, deadline_ns);
     fs_timer_stop(fs, &w->due);
     attempt(w);
 }
 
-void fs_publish_abandon(struct fs_writing *w)
+void fs_publish_for(struct fs_call *c, struct fs_writing *w,
+                    enum fs_publish_cause cause, fs_step *next)
 {
-    struct fs_publication *p = &w->publication;
-    fs_timer_stop(w->fs, &p->deadline);
-    fs_timer_stop(w->fs, &p->again);
-    if (p->running && p->rests) {
-        p->running = false;
-    } else if (p->running) {
-        kv_cancel(w->fs->kv, &p->txn.call);
+    fs_call_wait(c, &w->waiters, next);
+    if (!fs_writing_is_publishing(w)) {
+        fs_publish(w, cause);
     }
+}
+
+static void published(struct fs_call *c)
+{
+    if (c->outcome != ST_OK) {
+        fs_reply_status(c, c->outcome);
+    } else {
+        c->after(c);
+    }
+}
+
+void fs_publish_or_fail(struct fs_call *c, struct fs_writing *w, fs_step *next)
+{
+    c->after = next;
+    fs_publish_for(c, w, FS_PUBLISH_SYNC, published);
+}
+
+bool fs_publish_waits(struct fs_call *c, struct fs_node *n,
+                      struct fs_writing *w, fs_step *next)
+{
+    struct list *in = n != NULL && n->closing > 0   ? &n->waiters
+                      : fs_writing_is_publishing(w) ? &w->waiters
+                                                    : NULL;
+    if (in != NULL) {
+        fs_call_wait(c, in, next);
+    }
+    return in != NULL;
 }

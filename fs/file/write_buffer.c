@@ -70,7 +70,7 @@ struct fs_writing *fs_writing_of(const struct fs_handle *h, uint32_t thread)
 struct fs_writing *fs_writing_published(const struct fs_node *n)
 {
     struct fs_writing *w = next_of(n, NULL);
-    while (w != NULL && !w->publication.running) {
+    while (w != NULL && !fs_writing_is_publishing(w)) {
         w = next_of(n, w);
     }
     return w;
@@ -79,7 +79,8 @@ struct fs_writing *fs_writing_published(const struct fs_node *n)
 struct fs_writing *fs_writing_making(const struct fs_node *n)
 {
     struct fs_writing *w = next_of(n, NULL);
-    while (w != NULL && !w->publication.running && (!w->makes || w->failed)) {
+    while (w != NULL && !fs_writing_is_publishing(w) &&
+           (!w->makes || w->state == FS_WRITING_FAILED)) {
         w = next_of(n, w);
     }
     return w;
@@ -88,8 +89,7 @@ struct fs_writing *fs_writing_making(const struct fs_node *n)
 struct fs_writing *fs_writing_waiting(const struct fs_node *n)
 {
     struct fs_writing *w = next_of(n, NULL);
-    while (w != NULL && (!fs_writing_is_dirty(w) || w->failed ||
-                         fs_writing_spoils(w) != ST_OK)) {
+    while (w != NULL && !fs_writing_is_ready(w)) {
         w = next_of(n, w);
     }
     return w;
@@ -116,8 +116,7 @@ static void on_due(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_writing *w = container_of(timer, struct fs_writing, due);
     must(w->fs == fs);
-    if (!w->publication.running && fs_writing_is_dirty(w) && !w->failed &&
-        fs_writing_spoils(w) == ST_OK) {
+    if (fs_writing_is_ready(w)) {
         fs_publish(w, FS_PUBLISH_LATE);
     }
 }
@@ -127,6 +126,7 @@ static struct fs_writing *writing_new(struct fs *fs)
     struct fs_writing *w = xcalloc(1, sizeof *w);
     w->fs = fs;
     w->due.fire = on_due;
+    fs_request_init(&w->publication.request, fs, &fs_publish_ops);
     list_init(&w->views);
     list_init(&w->waiters);
     return w;
@@ -134,7 +134,7 @@ static struct fs_writing *writing_new(struct fs *fs)
 
 static void writing_free(struct fs_writing *w)
 {
-    must(!w->publication.running);
+    must(!w->publication.request.sent);
     must(list_is_empty(&w->waiters));
     fs_timer_stop(w->fs, &w->due);
     fs_draft_fini(&w->draft);
@@ -145,7 +145,7 @@ static void writing_free(struct fs_writing *w)
     buf_fini(&w->publication.merged);
     buf_fini(&w->publication.attrs);
     buf_fini(&w->publication.fences);
-    fs_guard_fini(&w->publication.guard);
+    fs_guard_fini(&w->publication.request.guard);
     fs_node_drop(w->fs, w->node);
     free(w);
 }
@@ -174,7 +174,7 @@ void fs_writing_leave(struct fs_handle *h)
 
 void fs_writing_drop(struct fs_writing *w, enum status why)
 {
-    must(!w->publication.running);
+    must(!fs_writing_is_publishing(w));
     for (bool last = false; !last;) { /* `w` goes with it */
         struct fs_handle *h =
             container_of(w->views.next, struct fs_handle, shown);
@@ -200,7 +200,7 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
         }
     }
     if (h->writing != NULL) {
-        must(!h->writing->publication.running);
+        must(!fs_writing_is_publishing(h->writing));
         h->wrote = true;
         h->writing->uid = who->uid;
         return h->writing;
@@ -209,7 +209,6 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     w->node = fs_node_hold(h->node);
     w->uid = who->uid;
     w->presumed_term = h->presumed_term;
-    w->grows = true;
     fs_writing_join(w, h);
     h->wrote = true;
     const struct fs_handle *newest = h;
@@ -238,6 +237,12 @@ bool fs_writing_is_dirty(const struct fs_writing *w)
            (w->makes && w->node->life == FS_NEW);
 }
 
+bool fs_writing_is_ready(const struct fs_writing *w)
+{
+    return w->state == FS_WRITING_OPEN && fs_writing_is_dirty(w) &&
+           fs_writing_spoils(w) == ST_OK;
+}
+
 /* --- when it goes out by itself (V3, rules 3 and 4) --- */
 
 static int64_t due_ns(const struct fs_writing *w)
@@ -245,10 +250,10 @@ static int64_t due_ns(const struct fs_writing *w)
     const struct fs_options *o = &w->fs->options;
     const int64_t idle = o->publish_idle_ms * 1000000;
     const int64_t last = w->first_ns + o->publish_max_ms * 1000000;
-    if (w->grows) {
+    if (w->edits == FS_EDITS_GROW) {
         return w->first_ns + idle;
     }
-    if (w->empties && !fs_views_lock(w)) {
+    if (w->edits == FS_EDITS_EMPTY && !w->fs->hooks->writer_has_lock(w)) {
         return last;
     }
     return w->last_ns + idle < last ? w->last_ns + idle : last;
@@ -258,7 +263,7 @@ static int64_t due_ns(const struct fs_writing *w)
 void fs_writing_edited(struct fs_writing *w)
 {
     struct fs *fs = w->fs;
-    w->failed = false;
+    w->state = w->state == FS_WRITING_FAILED ? FS_WRITING_OPEN : w->state;
     w->given.given &= ~(uint32_t)FS_GIVEN_TIMES; /* of other bytes */
     if (w->node->life == FS_NEW) {
         w->node->record.given &= ~(uint32_t)FS_GIVEN_TIMES;
@@ -286,11 +291,12 @@ void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
         fs_draft_write(&w->draft, offset, more);
     }
     h->goes_on = h->goes_on && offset == size;
-    w->grows = w->grows && (append || h->goes_on);
-    if (more.size > 0) {
-        const bool line = more.data[more.size - 1] == '\n';
-        w->lines = w->lines || line;
-        w->pieces = w->pieces || !line;
+    if (w->edits == FS_EDITS_GROW && !append && !h->goes_on) {
+        w->edits = FS_EDITS_ANY;
+    }
+    if (more.size > 0 && w->wrote != FS_WROTE_PIECES) {
+        w->wrote =
+            more.data[more.size - 1] == '\n' ? FS_WROTE_LINES : FS_WROTE_PIECES;
     }
     if (offset + more.size > w->refused_at) {
         w->refused = ST_OK;
@@ -308,7 +314,9 @@ void fs_writing_refuse(struct fs_writing *w, uint64_t offset, enum status why)
 
 void fs_writing_truncate(struct fs_writing *w, uint64_t size)
 {
-    if (size == fs_writing_size(w) && (size > 0 || w->had == 0 || w->empties)) {
+    const bool empties = size == 0 && w->had > 0;
+    const bool emptied = w->edits == FS_EDITS_EMPTY;
+    if (size == fs_writing_size(w) && (!empties || emptied)) {
         if (size == 0 && !fs_draft_is_dirty(&w->draft)) {
             w->draft.fresh = true; /* what is written will be all of it */
         }
@@ -316,8 +324,7 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
     }
     must(size == 0 || w->before.size == 0);
     w->before = (struct fs_before){0};
-    w->empties = w->empties || (size == 0 && w->had > 0);
-    w->grows = false;
+    w->edits = empties || emptied ? FS_EDITS_EMPTY : FS_EDITS_ANY;
     if (size <= w->refused_at) {
         w->refused = ST_OK;
     }
@@ -327,7 +334,7 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
 
 enum status fs_writing_spoils(const struct fs_writing *w)
 {
-    if (!w->empties || (w->lines && !w->pieces)) {
+    if (w->edits != FS_EDITS_EMPTY || w->wrote == FS_WROTE_LINES) {
         return ST_OK;
     }
     return w->refused != ST_OK ? w->refused : w->killed ? ST_CANCELED : ST_OK;
@@ -378,6 +385,26 @@ static void carry_views(struct fs_carry *c, struct fs_writing *w)
     }
 }
 
+/* The format has five flags for the three enums. */
+static void carry_state(struct fs_carry *c, struct fs_writing *w)
+{
+    bool empties = w->edits == FS_EDITS_EMPTY;
+    bool grows = w->edits == FS_EDITS_GROW;
+    bool lines = w->wrote == FS_WROTE_LINES;
+    bool pieces = w->wrote == FS_WROTE_PIECES;
+    bool failed = w->state == FS_WRITING_FAILED;
+    CARRY(c, empties);
+    CARRY(c, grows);
+    CARRY(c, lines);
+    CARRY(c, pieces);
+    CARRY(c, failed);
+    w->edits = empties ? FS_EDITS_EMPTY : grows ? FS_EDITS_GROW : FS_EDITS_ANY;
+    w->wrote = pieces  ? FS_WROTE_PIECES
+               : lines ? FS_WROTE_LINES
+                       : FS_WROTE_NOTHING;
+    w->state = failed ? FS_WRITING_FAILED : FS_WRITING_OPEN;
+}
+
 void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
 {
     if (c->loads) {
@@ -403,11 +430,7 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
     CARRY(c, w->sequence);
     CARRY(c, w->uid);
     CARRY(c, w->makes);
-    CARRY(c, w->empties);
-    CARRY(c, w->grows);
-    CARRY(c, w->lines);
-    CARRY(c, w->pieces);
-    CARRY(c, w->failed);
+    carry_state(c, w);
     CARRY(c, w->killed);
     CARRY(c, w->refused);
     CARRY(c, w->refused_at);

@@ -11,7 +11,7 @@
 
 #include "fs/core/serialize.h"
 #include "fs/file/handle.h"
-#include "lib/base/must.h"
+#include "fs/lock/state.h"
 
 #define GRANTS_MAX      1024 /* processes; then the oldest is forgotten */
 #define GENERATIONS_MAX 64
@@ -162,9 +162,10 @@ static struct fs_writing *next_of(const struct fs *fs, const struct fs_grant *g,
     list_each (at, &fs->handles) {
         const struct fs_handle *h = container_of(at, struct fs_handle, link);
         struct fs_writing *w = h->writing;
-        if (w != NULL && h->wrote && w->failed == failed &&
+        if (w != NULL && h->wrote &&
+            (w->state == FS_WRITING_FAILED) == failed &&
             w->sequence > g->sequence &&
-            (w->publication.running || fs_writing_is_dirty(w)) &&
+            (fs_writing_is_publishing(w) || fs_writing_is_dirty(w)) &&
             is_theirs(g, h)) {
             return w;
         }
@@ -183,46 +184,36 @@ static void end_grant(struct fs *fs, struct fs_grant *g, enum status why)
     g->locked = 0;
 }
 
-static void settle(struct fs_call *c);
+static void settled(struct fs_call *c);
+
+/* why: what writers are told of buffers that have to be dropped. */
+static void settle(struct fs_call *c, enum status why)
+{
+    struct fs_grant *g = find(c->fs, c->op.settle.process);
+    struct fs_writing *w = g == NULL ? NULL : next_of(c->fs, g, false);
+    if (w != NULL) {
+        fs_publish_for(c, w, FS_PUBLISH_SYNC, settled);
+        return;
+    }
+    if (g != NULL) {
+        end_grant(c->fs, g, why);
+    }
+    c->after(c);
+}
 
 static void settled(struct fs_call *c)
 {
-    c->settled = c->settled != ST_OK ? c->settled : c->outcome;
-    settle(c);
+    if (c->op.settle.status == ST_OK) {
+        c->op.settle.status = c->outcome;
+    }
+    settle(c, c->op.settle.status);
 }
 
-static void settle(struct fs_call *c)
+void fs_views_settle(struct fs_call *c, uint32_t process, fs_step *next)
 {
-    struct fs_grant *g = find(c->fs, c->settles);
-    struct fs_writing *w = g == NULL ? NULL : next_of(c->fs, g, false);
-    if (w == NULL) {
-        if (g != NULL) {
-            end_grant(c->fs, g, c->settled);
-        }
-        c->after(c);
-        return;
-    }
-    fs_call_wait(c, &w->waiters, settled);
-    if (!w->publication.running) {
-        fs_publish(w, FS_PUBLISH_SYNC);
-    }
-}
-
-bool fs_views_settle(struct fs_call *c, uint32_t process,
-                     void (*next)(struct fs_call *c))
-{
-    struct fs *fs = c->fs;
-    c->settles = group_of(fs, process);
-    struct fs_grant *g = find(fs, c->settles);
-    if (g == NULL || next_of(fs, g, false) == NULL) {
-        if (g != NULL) {
-            end_grant(fs, g, ST_OK);
-        }
-        return false;
-    }
+    c->op.settle.process = group_of(c->fs, process);
     c->after = next;
-    settle(c);
-    return true;
+    settle(c, ST_OK);
 }
 
 void fs_views_carry(struct fs_carry *c)

@@ -7,13 +7,10 @@
  */
 
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "fs/core/attr.h"
 #include "fs/lock/lock.h"
 #include "fs/lock/state.h"
-#include "fs/ops/getattr.h"
 
 #define ANCESTORS_MAX 64
 
@@ -36,26 +33,17 @@ static struct fs_lock *lock_of(const struct fs *fs, struct fs_lock_table *t,
     return NULL;
 }
 
-static void reply(struct fs_call *c, uint64_t revision)
-{
-    char text[24];
-    (void)snprintf(text, sizeof text, "%" PRIu64, revision);
-    buf_clear(&c->data);
-    buf_append(&c->data, bytes_of(text));
-    fs_xattr_reply(c);
-}
-
 void fs_lock_token_made(struct fs_call *c, int64_t revision)
 {
     struct fs_locked *l = fs_locked_find(c->fs, fs_lock_number(c->node));
     struct fs_lock *lock =
-        l == NULL ? NULL : lock_of(c->fs, &l->own, fs_asker_of(c->req).thread);
+        l == NULL ? NULL : lock_of(c->fs, &l->own, c->who.thread);
     if (lock == NULL) {
         fs_reply_errno(c, EIO); /* lost meanwhile */
         return;
     }
     lock->token = (uint64_t)revision;
-    reply(c, lock->token);
+    fs_xattr_reply_number(c, (int64_t)lock->token);
 }
 
 void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size)
@@ -80,7 +68,7 @@ void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size)
     if (lock == NULL) {
         fs_reply_errno(c, EIO);
     } else if (lock->token != 0 && fs_lock_session_is_sure(fs)) {
-        reply(c, lock->token);
+        fs_xattr_reply_number(c, (int64_t)lock->token);
     } else {
         fs_lock_enqueue_token(c);
     }

@@ -15,7 +15,6 @@
 
 #include "fs/core/path.h"
 #include "fs/lock/state.h"
-#include "fs/mount.h"
 #include "lib/base/must.h"
 
 /* --- the table of files --- */
@@ -30,11 +29,15 @@ struct fs_locked *fs_locked_find(const struct fs *fs, uint64_t number)
     return at == NULL ? NULL : container_of(at, struct fs_locked, by_number);
 }
 
-static void on_again(struct fs *fs, struct fs_timer *timer)
+static void retry(struct fs_request *r)
 {
-    (void)fs;
-    fs_lock_turn(container_of(timer, struct fs_locked, again));
+    fs_lock_turn(container_of(r, struct fs_locked, request));
 }
+
+static void written(struct fs_request *r, enum status st);
+
+static const struct fs_request_ops request_ops = {.done = written,
+                                                  .retry = retry};
 
 struct fs_locked *fs_locked_of(struct fs *fs, uint64_t number)
 {
@@ -43,7 +46,7 @@ struct fs_locked *fs_locked_of(struct fs *fs, uint64_t number)
         l = xcalloc(1, sizeof *l);
         l->fs = fs;
         l->number = number;
-        l->again.fire = on_again;
+        fs_request_init(&l->request, fs, &request_ops);
         list_init(&l->changed_link);
         list_init(&l->others);
         list_init(&l->asks);
@@ -62,14 +65,18 @@ void fs_lock_other_free(struct fs_lock_other *o)
     free(o);
 }
 
+void fs_locked_forget_others(struct fs_locked *l)
+{
+    while (!list_is_empty(&l->others)) {
+        fs_lock_other_free(fs_lock_other_at(l->others.next));
+    }
+}
+
 void fs_locked_free(struct fs_locked *l)
 {
-    must(!l->running && list_is_empty(&l->asks));
-    while (!list_is_empty(&l->others)) {
-        fs_lock_other_free(
-            container_of(l->others.next, struct fs_lock_other, link));
-    }
-    fs_timer_stop(l->fs, &l->again);
+    must(!l->request.sent && list_is_empty(&l->asks));
+    fs_locked_forget_others(l);
+    fs_request_stop(&l->request);
     hmap_remove(&l->fs->locks->files, &l->by_number);
     list_remove(&l->link);
     list_remove(&l->changed_link);
@@ -81,11 +88,6 @@ void fs_locked_free(struct fs_locked *l)
     buf_fini(&l->range_end);
     buf_fini(&l->value);
     free(l);
-}
-
-static void again(struct fs_locked *l, int64_t in_ns)
-{
-    fs_timer_set(l->fs, &l->again, l->fs->now_ns + in_ns);
 }
 
 /* --- who is in the way --- */
@@ -130,7 +132,7 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_ask *a,
                 held_elsewhere(l, w) == NULL) {
                 if (a->defers_until_ns == 0) {
                     a->defers_until_ns = now_ns + FS_LOCK_DEFER_NS;
-                    again(l, FS_LOCK_DEFER_NS);
+                    fs_request_retry_in(&l->request, FS_LOCK_DEFER_NS);
                 }
                 return true;
             }
@@ -225,10 +227,6 @@ static void on_patience(struct fs *fs, struct fs_timer *timer)
 static void confirmed(struct fs_call *c)
 {
     struct fs_lock_ask *a = c->kept;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     a->confirmed = true;
     fs_lock_enqueue(c);
 }
@@ -241,7 +239,7 @@ static void confirm(const struct fs_locked *l, struct fs_lock_ask *a)
     range->keys.key = buf_bytes(&a->call->target.key);
     range->keys_only = true;
     a->call->inner = true;
-    fs_call_ask(a->call, confirmed);
+    fs_call_ask_or_fail(a->call, confirmed);
 }
 
 /* It cannot be had now: waits, or is over. */
@@ -256,7 +254,7 @@ static void decline(struct fs_locked *l, struct fs_lock_ask *a, enum way way,
     } else if (way == WAY_UNKNOWN) {
         /* Whoever has the file to itself will say; or its lease ends. */
         if (!a->confirmed) {
-            fs_timer_set(l->fs, &a->call->deadline,
+            fs_timer_set(l->fs, &a->call->request.deadline,
                          l->fs->now_ns + 2 * FS_LOCK_TTL_S * 1000000000LL);
         }
         a->confirmed = false;
@@ -362,8 +360,6 @@ static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
     return writes || l->dirty || *ret_takes || l->rests || (l->all && !r->all);
 }
 
-static void written(struct kv_call *call);
-
 static void propose(struct fs_locked *l, const struct fs_lock_record *r,
                     bool takes)
 {
@@ -399,15 +395,13 @@ static void propose(struct fs_locked *l, const struct fs_lock_record *r,
                                    .value = buf_bytes(&l->value),
                                    .lease = (int64_t)fs->locks->session}};
     }
-    l->txn = (struct kv_txn){.call = {.done = written,
-                                      .essential = true,
-                                      .maker = l,
-                                      .timeout_ms = fs->options.timeout_ms},
-                             .spec = spec};
+    fs_request_prepare(&l->request, FS_REQUEST_TXN);
+    l->request.call.essential = true;
+    l->request.call.maker = l;
+    l->request.call.timeout_ms = fs->options.timeout_ms;
+    l->request.txn.spec = spec;
     l->dirty = l->unwritten = false;
-    l->running = true;
-    fs->locks->running_count++;
-    kv_txn(fs->kv, &l->txn);
+    fs_request_send(&l->request);
 }
 
 static void share(struct fs_locked *l, struct list *over)
@@ -475,31 +469,24 @@ static void put_off(struct fs_locked *l, enum status st, struct list *over)
                      over);
         }
     }
-    again(l, FS_LOCK_AGAIN_NS);
+    fs_request_retry_in(&l->request, FS_LOCK_AGAIN_NS);
 }
 
-static void written(struct kv_call *call)
+static void written(struct fs_request *r, enum status st)
 {
-    struct fs_locked *l = container_of(call, struct fs_locked, txn.call);
-    struct fs *fs = l->fs;
+    struct fs_locked *l = container_of(r, struct fs_locked, request);
     struct list over;
     bool is_put_off = false;
     list_init(&over);
-    l->running = false;
-    fs->locks->running_count--;
-    if (fs->stopping) {
-        fs_maybe_destroy(fs);
-        return;
-    }
     if (l->voided) {
         l->voided = false; /* with the lease that it was for */
-    } else if (call->status == ST_LEASE_NOT_FOUND) {
-        fs_lock_session_is_lost(fs);
-    } else if (call->status != ST_OK) {
-        put_off(l, call->status, &over);
+    } else if (st == ST_LEASE_NOT_FOUND) {
+        fs_lock_session_is_lost(l->fs);
+    } else if (st != ST_OK) {
+        put_off(l, st, &over);
         is_put_off = true;
-    } else if (l->txn.result.succeeded) {
-        take_effect(l, call->header.revision, &over);
+    } else if (r->txn.result.succeeded) {
+        take_effect(l, r->call.header.revision, &over);
     } else {
         l->dirty = true; /* others were faster: the watch has told how */
         list_each (at, &l->asks) {
@@ -548,7 +535,7 @@ static void let_go(struct fs_locked *l, struct list *over)
 
 static bool is_of_use(const struct fs_locked *l)
 {
-    return l->turns > 0 || l->running || l->own.count > 0 ||
+    return l->turns > 0 || l->request.sent || l->own.count > 0 ||
            l->lost.count > 0 || l->mod_revision != 0 || l->dirty ||
            !list_is_empty(&l->others) || !list_is_empty(&l->asks);
 }
@@ -559,7 +546,7 @@ void fs_lock_turn(struct fs_locked *l)
     struct list over;
     list_init(&over);
     l->asked_again = l->turns > 0;
-    if (l->running || l->turns > 0) {
+    if (l->request.sent || l->turns > 0) {
         return; /* it comes again */
     }
     l->turns++;

@@ -17,7 +17,6 @@
 #include "fs/core/attr.h"
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
-#include "fs/ops/handlers.h"
 #include "lib/base/must.h"
 
 static struct fs_lock_ask *ask_of(const struct fs_call *c)
@@ -76,7 +75,7 @@ static void ask_free(void *memory)
         /* What is recorded of it, or was decided with it, is taken back. */
         l->dirty |= a->recorded || a->in_txn;
         if (!a->fs->stopping) {
-            fs_timer_set(a->fs, &l->again, a->fs->now_ns);
+            fs_request_retry_in(&l->request, 0);
         }
     }
     free(a);
@@ -104,15 +103,12 @@ static void concluded(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     const struct fs_lock_ask a = *ask_of(c);
-    if (a.close == fs_flush && c->settled != ST_OK) {
-        fs_reply_status(c, c->settled);
-    } else if (a.close != NULL) {
+    if (a.close != NULL && (a.releases || c->op.settle.status == ST_OK)) {
         const fuse_req_t req = c->req;
-        struct fuse_file_info file = a.info;
         fs_call_replied(c); /* by the handler */
-        a.close(req, a.id, &file);
-    } else if (a.error == 0 && a.wish == FS_LOCK_GIVES) {
-        fs_reply_status(c, c->settled);
+        a.close(req, a.handle);
+    } else if (a.close != NULL || (a.error == 0 && a.wish == FS_LOCK_GIVES)) {
+        fs_reply_status(c, c->op.settle.status);
     } else if (a.error != 0) {
         fs_reply_errno(c, a.error);
     } else if (a.wish == FS_LOCK_TESTS) {
@@ -157,15 +153,20 @@ void fs_lock_enqueue(struct fs_call *c)
     fs_lock_turn(l);
 }
 
-void fs_lock_enqueue_token(struct fs_call *c)
+static struct fs_lock_ask *ask_new(struct fs_call *c, enum fs_lock_wish wish)
 {
     struct fs_lock_ask *a = xcalloc(1, sizeof *a);
     a->fs = c->fs;
     a->call = c;
-    a->wish = FS_LOCK_MARKS;
-    a->thread = fs_asker_of(c->req).thread;
-    a->lock.end = FS_LOCK_END;
+    a->wish = wish;
+    a->thread = c->who.thread;
     fs_call_keep(c, a, ask_free);
+    return a;
+}
+
+void fs_lock_enqueue_token(struct fs_call *c)
+{
+    ask_new(c, FS_LOCK_MARKS)->lock.end = FS_LOCK_END;
     fs_lock_enqueue(c);
 }
 
@@ -175,7 +176,7 @@ static void given_up(struct fs_call *c)
 {
     const struct fs_lock_ask *a = ask_of(c);
     struct fs_locked *l = file_of(c->fs, c->node);
-    if (l != NULL && a->close == fs_release) {
+    if (l != NULL && a->releases) {
         fs_lock_table_drop_handle(&l->own, a->lock.handle);
         fs_lock_table_drop_handle(&l->lost, a->lock.handle);
     } else if (l != NULL &&
@@ -188,7 +189,7 @@ static void given_up(struct fs_call *c)
         l->unwritten = true;
         /* What may still be on its way to the store comes before the next
          * holder there, if he is written down behind it. */
-        l->rests |= c->settled != ST_OK;
+        l->rests |= c->op.settle.status != ST_OK;
     }
     fs_lock_enqueue(c);
 }
@@ -198,17 +199,16 @@ static void given_up(struct fs_call *c)
 static void settled(struct fs_call *c)
 {
     const struct fs_lock_ask *a = ask_of(c);
-    if (a->opener == a->thread || !fs_views_settle(c, a->opener, given_up)) {
+    if (a->opener == a->thread) {
         given_up(c);
+    } else {
+        fs_views_settle(c, a->opener, given_up);
     }
 }
 
 static void settle(struct fs_call *c)
 {
-    c->settled = ST_OK;
-    if (!fs_views_settle(c, ask_of(c)->thread, settled)) {
-        settled(c);
-    }
+    fs_views_settle(c, ask_of(c)->thread, settled);
 }
 
 /* --- requests --- */
@@ -226,15 +226,14 @@ static void made(struct fs_call *c)
         fs_reply_status(c, c->outcome);
     } else if (l == NULL) {
         gives ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
-    } else if (!gives && fs_lock_is_lost(c->req, &a->info)) {
+    } else if (!gives && fs_lock_is_lost(a->handle)) {
         fs_reply_errno(c, EIO);
     } else if (!gives && fs_lock_table_has(&l->own, &a->lock)) {
         fs_reply_errno(c, 0);
     } else if (fs_lock_table_gives_up(&l->own, &a->lock,
-                                      gives || a->lock.kind == FS_LOCK_WHOLE)) {
-        settle(c);
-    } else if (gives && fs_lock_table_gives_up(&l->lost, &a->lock, true)) {
-        settle(c); /* what was written under it is void */
+                                      gives || a->lock.kind == FS_LOCK_WHOLE) ||
+               (gives && fs_lock_table_gives_up(&l->lost, &a->lock, true))) {
+        settle(c); /* what was written under a lost one is void */
     } else if (gives) {
         fs_reply_errno(c, 0);
     } else {
@@ -254,11 +253,8 @@ static void make(struct fs_call *c)
     c->outcome = ST_OK;
     if (w == NULL) {
         made(c);
-    } else if (w->publication.running) {
-        fs_call_wait(c, &w->waiters, make);
-    } else {
-        fs_call_wait(c, &w->waiters, made);
-        fs_publish(w, FS_PUBLISH_SYNC);
+    } else if (!fs_publish_waits(c, NULL, w, make)) {
+        fs_publish_for(c, w, FS_PUBLISH_SYNC, made);
     }
 }
 
@@ -275,22 +271,16 @@ static struct fs_call *begin(fuse_req_t req, const struct fuse_file_info *file,
     }
     if (sleeps || wish == FS_LOCK_GIVES) {
         /* A lock may take for ever; and what gives one up ends by itself. */
-        fs_timer_stop(fs, &c->deadline);
+        fs_timer_stop(fs, &c->request.deadline);
     }
-    struct fs_lock_ask *a = xcalloc(1, sizeof *a);
-    a->fs = fs;
-    a->call = c;
+    struct fs_lock_ask *a = ask_new(c, wish);
     a->handle = fs_handle_of(fs, file);
     a->lock = lock;
     a->lock.owner = file->lock_owner;
     a->lock.handle = file->fh;
-    a->info = *file;
-    a->wish = wish;
     a->sleeps = sleeps;
-    a->thread = fs_asker_of(req).thread;
     a->opener = a->handle->users[0];
     a->lock.opener = a->opener;
-    fs_call_keep(c, a, ask_free);
     fs_call_hold_node(c, a->handle->node);
     return c;
 }
@@ -349,54 +339,55 @@ void fs_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
 
 /* --- closes --- */
 
-static bool close_after(fuse_req_t req, fuse_ino_t id,
-                        const struct fuse_file_info *file, struct fs_lock lock,
-                        void (*handler)(fuse_req_t, fuse_ino_t,
-                                        struct fuse_file_info *))
+static void close_after(fuse_req_t req, const struct fuse_file_info *file,
+                        struct fs_lock lock, fs_close_handler *close,
+                        bool releases)
 {
+    /* A close is never refused. */
     struct fs_call *c = begin(req, file, lock, FS_LOCK_GIVES, false);
-    if (c != NULL) {
-        struct fs_lock_ask *a = ask_of(c);
-        a->thread = handler == fs_release ? a->opener : a->thread;
-        a->close = handler;
-        a->id = id;
-        settle(c);
-    }
-    return true;
+    struct fs_lock_ask *a = ask_of(c);
+    a->thread = releases ? a->opener : a->thread;
+    a->close = close;
+    a->releases = releases;
+    settle(c);
 }
 
-bool fs_lock_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+void fs_lock_flush(fuse_req_t req, const struct fuse_file_info *file,
+                   fs_close_handler *close)
 {
-    const struct fs *fs = fuse_req_userdata(req);
-    const struct fs_locked *l = file_of(fs, fs_handle_of(fs, file)->node);
+    struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
+    const struct fs_locked *l = file_of(h->fs, h->node);
     const struct fs_lock all = {
         .kind = FS_LOCK_RANGE, .owner = file->lock_owner, .end = FS_LOCK_END};
-    return l != NULL &&
-           (fs_lock_table_gives_up(&l->own, &all, true) ||
-            fs_lock_table_gives_up(&l->lost, &all, true)) &&
-           close_after(req, id, file, all, fs_flush);
+    if (l != NULL && (fs_lock_table_gives_up(&l->own, &all, true) ||
+                      fs_lock_table_gives_up(&l->lost, &all, true))) {
+        close_after(req, file, all, close, false);
+    } else {
+        close(req, h);
+    }
 }
 
-bool fs_lock_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+void fs_lock_release(fuse_req_t req, const struct fuse_file_info *file,
+                     fs_close_handler *close)
 {
-    const struct fs *fs = fuse_req_userdata(req);
-    const struct fs_locked *l = file_of(fs, fs_handle_of(fs, file)->node);
-    const struct fs_lock all = {.end = FS_LOCK_END};
-    return l != NULL &&
-           (fs_lock_table_has_handle(&l->own, file->fh) ||
-            fs_lock_table_has_handle(&l->lost, file->fh)) &&
-           close_after(req, id, file, all, fs_release);
+    struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
+    const struct fs_locked *l = file_of(h->fs, h->node);
+    if (l != NULL && (fs_lock_table_has_handle(&l->own, file->fh) ||
+                      fs_lock_table_has_handle(&l->lost, file->fh))) {
+        close_after(req, file, (struct fs_lock){.end = FS_LOCK_END}, close,
+                    true);
+    } else {
+        close(req, h);
+    }
 }
 
-bool fs_lock_is_lost(fuse_req_t req, const struct fuse_file_info *file)
+bool fs_lock_is_lost(const struct fs_handle *h)
 {
-    const struct fs *fs = fuse_req_userdata(req);
-    const struct fs_handle *h = fs_handle_of(fs, file);
-    const struct fs_locked *l = file_of(fs, h->node);
+    const struct fs_locked *l = file_of(h->fs, h->node);
     for (size_t i = 0; l != NULL && i < l->lost.count; i++) {
         const struct fs_lock *lost = &l->lost.locks[i];
-        if (lost->handle == file->fh || (lost->kind == FS_LOCK_RANGE &&
-                                         fs_handle_is_used_by(h, lost->pid))) {
+        if (lost->handle == h->number || (lost->kind == FS_LOCK_RANGE &&
+                                          fs_handle_is_used_by(h, lost->pid))) {
             return true;
         }
     }

@@ -16,9 +16,10 @@ struct fs_locks;
 struct fs_locks *fs_locks_new(struct fs *fs);
 /* From now on it is known who has which locks. */
 void fs_locks_begin(struct fs *fs);
-/* Gives everything up; fs_maybe_destroy() is called until that is over. */
+/* Gives everything up; requests for that may still be in flight. */
 void fs_locks_end(struct fs *fs);
-bool fs_locks_have_ended(const struct fs *fs);
+/* Whether no request of theirs is in flight. */
+bool fs_locks_are_idle(const struct fs *fs);
 void fs_locks_free(struct fs *fs);
 
 void fs_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
@@ -29,16 +30,21 @@ void fs_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
               int operation);
 
 /* Locks that end with this close: what their holders wrote is published, they
- * are given up, and then the request is handled.  False: there are none, and
- * nothing was done. */
-bool fs_lock_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file);
-bool fs_lock_release(fuse_req_t req, fuse_ino_t id,
-                     struct fuse_file_info *file);
+ * are given up, and then `close` handles the request; at once if there are
+ * none. */
+typedef void fs_close_handler(fuse_req_t req, struct fs_handle *h);
+void fs_lock_flush(fuse_req_t req, const struct fuse_file_info *file,
+                   fs_close_handler *close);
+void fs_lock_release(fuse_req_t req, const struct fuse_file_info *file,
+                     fs_close_handler *close);
+
+/* Whether somebody who writes it holds a lock on the file. */
+bool fs_views_lock(const struct fs_writing *w);
+void fs_views_fini(struct fs *fs);
 
 /* What a publication has to compare so that it changes nothing when its writer
  * has lost a lock: at most FS_FENCES_MAX, whose keys are put into `keys`.
  * False: it has lost one. */
-#define FS_FENCES_MAX 4
 bool fs_lock_fence(const struct fs_writing *w, struct buf *keys,
                    struct kv_compare *to, size_t *count);
 
@@ -48,6 +54,6 @@ void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size);
 
 /* Whether the file is open here by who had a lock on it and lost it with the
  * lease: until that lock is let go, reads and writes are EIO. */
-bool fs_lock_is_lost(fuse_req_t req, const struct fuse_file_info *file);
+bool fs_lock_is_lost(const struct fs_handle *h);
 
 #endif

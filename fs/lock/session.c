@@ -9,22 +9,26 @@
 #include "fs/core/serialize.h"
 #include "fs/lock/lock.h"
 #include "fs/lock/state.h"
-#include "fs/mount.h"
 #include "lib/base/must.h"
 
 #define CIRCLES_NS 20000000LL /* after others have changed something */
 
+/* The file gets a turn soon, from the timer. */
+static void schedule(struct fs_locked *l)
+{
+    struct fs *fs = l->fs;
+    if (list_is_empty(&l->changed_link)) {
+        list_push(&fs->locks->changed, &l->changed_link);
+    }
+    fs_timer_set(fs, &fs->locks->tells, fs->now_ns);
+}
+
+/* What a turn does may free any file, and make new ones at the end. */
 static void turn_all(struct fs *fs)
 {
-    struct fs_locks *s = fs->locks;
-    /* What a turn does may free any file, and make new ones at the end. */
-    list_each (at, &s->all) {
-        struct fs_locked *l = container_of(at, struct fs_locked, link);
-        if (list_is_empty(&l->changed_link)) {
-            list_push(&s->changed, &l->changed_link);
-        }
+    list_each (at, &fs->locks->all) {
+        schedule(container_of(at, struct fs_locked, link));
     }
-    fs_timer_set(fs, &s->tells, fs->now_ns);
 }
 
 /* --- the watch --- */
@@ -49,10 +53,7 @@ static void on_circles(struct fs *fs, struct fs_timer *timer)
 static void changed(struct fs_locked *l)
 {
     struct fs *fs = l->fs;
-    if (list_is_empty(&l->changed_link)) {
-        list_push(&fs->locks->changed, &l->changed_link);
-    }
-    fs_timer_set(fs, &fs->locks->tells, fs->now_ns);
+    schedule(l);
     if (fs->locks->waiters_count > 0) {
         fs_timer_set(fs, &fs->locks->circles, fs->now_ns + CIRCLES_NS);
     }
@@ -144,7 +145,7 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
         l->create_revision = item->create_revision;
         /* An attempt that was given up took place after all. */
         l->dirty |=
-            !l->running || !bytes_equal(item->value, buf_bytes(&l->value));
+            !l->request.sent || !bytes_equal(item->value, buf_bytes(&l->value));
     } else {
         l->mod_revision = l->create_revision = 0;
         l->all = false;
@@ -176,40 +177,30 @@ static void on_end(struct kv_watch *watch, enum status why,
     fs_timer_set(s->fs, &s->renew, s->fs->now_ns);
 }
 
-static void loaded(struct kv_call *call)
+static void loaded(struct fs_request *r, enum status st)
 {
-    struct fs_locks *s = container_of(call, struct fs_locks, load.call);
-    struct fs *fs = s->fs;
-    s->loads = false;
-    s->running_count--;
-    if (fs->stopping) {
-        fs_maybe_destroy(fs);
-        return;
-    }
-    if (call->status != ST_OK || !s->watches) {
-        fs_timer_set(fs, &s->renew, fs->now_ns + FS_LOCK_AGAIN_NS);
+    struct fs *fs = r->fs;
+    struct fs_locks *s = fs->locks;
+    if (st != ST_OK || !s->watches) {
+        fs_request_retry_in(r, FS_LOCK_AGAIN_NS);
         return;
     }
     list_each (at, &s->all) {
-        struct fs_locked *l = container_of(at, struct fs_locked, link);
-        while (!list_is_empty(&l->others)) {
-            fs_lock_other_free(
-                container_of(l->others.next, struct fs_lock_other, link));
-        }
+        fs_locked_forget_others(container_of(at, struct fs_locked, link));
     }
-    for (size_t i = 0; i < s->load.result.items_count; i++) {
-        learn(fs, &s->load.result.items[i], true);
+    for (size_t i = 0; i < r->range.result.items_count; i++) {
+        learn(fs, &r->range.result.items[i], true);
     }
     s->loaded = true;
     turn_all(fs);
 }
 
-static void load(struct fs *fs)
+void fs_locks_begin(struct fs *fs)
 {
     struct fs_locks *s = fs->locks;
     const struct kv_keys keys = {.key = FS_LOCKS_PREFIX,
                                  .end = FS_LOCKS_PREFIX_END};
-    if (s->loads) {
+    if (s->loaded || s->load.sent) {
         return;
     }
     if (!s->watches) {
@@ -221,12 +212,11 @@ static void load(struct fs *fs)
         kv_watch(fs->kv, &s->watch);
     }
     /* What is applied here is enough: whoever takes a lock compares. */
-    s->load = (struct kv_range){
-        .call = {.done = loaded, .timeout_ms = fs->options.timeout_ms},
-        .spec = {.keys = keys, .serializable = true}};
-    s->loads = true;
-    s->running_count++;
-    kv_range(fs->kv, &s->load);
+    fs_request_prepare(&s->load, FS_REQUEST_RANGE);
+    s->load.call.timeout_ms = fs->options.timeout_ms;
+    s->load.range.spec =
+        (struct kv_range_spec){.keys = keys, .serializable = true};
+    fs_request_send(&s->load);
 }
 
 /* --- the lease --- */
@@ -245,7 +235,7 @@ void fs_locked_lose(struct fs_locked *l)
     fs_lock_table_fini(&l->own);
     l->mod_revision = l->create_revision = 0;
     l->all = l->dirty = l->unwritten = l->rests = false;
-    l->voided = l->running;
+    l->voided = l->request.sent;
     list_each (at, &l->asks) {
         struct fs_lock_ask *a = container_of(at, struct fs_call, waiting)->kept;
         a->recorded = a->in_txn = false;
@@ -270,7 +260,8 @@ static bool has_records(const struct fs *fs)
     list_each (at, &fs->locks->all) {
         const struct fs_locked *l = container_of(at, struct fs_locked, link);
         /* Who asked may have left a record that is on its way. */
-        if (l->mod_revision != 0 || l->running || !list_is_empty(&l->asks)) {
+        if (l->mod_revision != 0 || l->request.sent ||
+            !list_is_empty(&l->asks)) {
             return true;
         }
     }
@@ -296,11 +287,9 @@ static void on_renew(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_locks *s = fs->locks;
     (void)timer;
-    if (!s->loaded) {
-        load(fs);
-    }
+    fs_locks_begin(fs);
     write_down(fs);
-    if (s->leases) {
+    if (s->lease.sent) {
         return; /* its answer goes on */
     }
     if (s->session == 0) {
@@ -311,6 +300,11 @@ static void on_renew(struct fs *fs, struct fs_timer *timer)
         ask_for_lease(fs,
                       has_records(fs) ? KV_LEASE_KEEPALIVE : KV_LEASE_REVOKE);
     }
+}
+
+static void retry(struct fs_request *r)
+{
+    on_renew(r->fs, NULL);
 }
 
 /* Others may have the locks when the lease, as of the last renewal that was
@@ -329,21 +323,17 @@ static void on_dooms(struct fs *fs, struct fs_timer *timer)
     fs_timer_set(fs, timer, fs->now_ns + (left_ns > 0 ? left_ns : 500000000));
 }
 
-static void leased(struct kv_call *call)
+static void leased(struct fs_request *request, enum status st)
 {
-    struct fs_locks *s = container_of(call, struct fs_locks, lease.call);
-    struct fs *fs = s->fs;
-    const struct kv_lease_result *r = &s->lease.result;
-    s->leases = false;
-    s->running_count--;
-    if (fs->stopping) {
-        fs_maybe_destroy(fs);
+    struct fs *fs = request->fs;
+    struct fs_locks *s = fs->locks;
+    const struct kv_lease_result *r = &request->lease.result;
+    int64_t next_ns = FS_LOCK_RENEW_NS;
+    if (st != ST_OK && st != ST_LEASE_NOT_FOUND) {
+        fs_request_retry_in(request, FS_LOCK_AGAIN_NS);
         return;
     }
-    int64_t next_ns = FS_LOCK_RENEW_NS;
-    if (call->status != ST_OK && call->status != ST_LEASE_NOT_FOUND) {
-        next_ns = FS_LOCK_AGAIN_NS;
-    } else if (s->lease.op == KV_LEASE_GRANT) {
+    if (s->lease.lease.op == KV_LEASE_GRANT) {
         s->session = (uint64_t)r->id;
         s->renewed_ns = s->leases_ns;
         s->lasts_ns = r->ttl_s * 1000000000;
@@ -351,7 +341,7 @@ static void leased(struct kv_call *call)
             fs_timer_set(fs, &s->dooms, fs->now_ns);
         }
         turn_all(fs);
-    } else if (s->lease.op == KV_LEASE_REVOKE) {
+    } else if (s->lease.lease.op == KV_LEASE_REVOKE) {
         fs_lock_session_is_lost(fs); /* and there was nothing to lose */
         return;
     } else if (r->ttl_s > 0) {
@@ -366,38 +356,29 @@ static void leased(struct kv_call *call)
 static void ask_for_lease(struct fs *fs, enum kv_lease_op op)
 {
     struct fs_locks *s = fs->locks;
-    must(!s->leases);
-    s->lease = (struct kv_lease){
-        .call = {.done = leased,
-                 .essential = true,
-                 .timeout_ms = op == KV_LEASE_KEEPALIVE
-                                   ? FS_LOCK_RENEW_NS / 1000000
-                                   : fs->options.timeout_ms},
-        .op = op,
-        .id = (int64_t)s->session,
-        .ttl_s = FS_LOCK_TTL_S};
-    s->leases = true;
+    struct kv_lease *lease = &s->lease.lease;
+    fs_request_stop(&s->lease); /* this is the retry */
+    fs_request_prepare(&s->lease, FS_REQUEST_LEASE);
+    lease->call.essential = true;
+    lease->call.timeout_ms = op == KV_LEASE_KEEPALIVE
+                                 ? FS_LOCK_RENEW_NS / 1000000
+                                 : fs->options.timeout_ms;
+    lease->op = op;
+    lease->id = (int64_t)s->session;
+    lease->ttl_s = FS_LOCK_TTL_S;
     s->leases_ns = fs_lock_clock_ns(fs);
-    s->running_count++;
-    kv_lease(fs->kv, &s->lease);
-}
-
-void fs_locks_begin(struct fs *fs)
-{
-    load(fs);
+    fs_request_send(&s->lease);
 }
 
 bool fs_lock_session_is_ready(struct fs *fs)
 {
     struct fs_locks *s = fs->locks;
     if (s->loaded && s->session != 0 &&
-        !(s->leases && s->lease.op == KV_LEASE_REVOKE)) {
+        !(s->lease.sent && s->lease.lease.op == KV_LEASE_REVOKE)) {
         return true;
     }
-    if (!s->loaded) {
-        load(fs);
-    }
-    if (!s->leases && s->session == 0) {
+    fs_locks_begin(fs);
+    if (!s->lease.sent && s->session == 0) {
         ask_for_lease(fs, KV_LEASE_GRANT);
     }
     return false;
@@ -416,8 +397,12 @@ bool fs_lock_session_is_sure(const struct fs *fs)
 
 struct fs_locks *fs_locks_new(struct fs *fs)
 {
+    static const struct fs_request_ops load = {.done = loaded, .retry = retry};
+    static const struct fs_request_ops lease = {.done = leased, .retry = retry};
     struct fs_locks *s = xcalloc(1, sizeof *s);
     s->fs = fs;
+    fs_request_init(&s->load, fs, &load);
+    fs_request_init(&s->lease, fs, &lease);
     list_init(&s->all);
     list_init(&s->changed);
     s->renew.fire = on_renew;
@@ -435,18 +420,25 @@ void fs_locks_end(struct fs *fs)
         kv_unwatch(fs->kv, &s->watch);
         s->watches = false;
     }
+    fs_request_stop(&s->load);
+    fs_request_stop(&s->lease);
     fs_timer_stop(fs, &s->renew);
     fs_timer_stop(fs, &s->tells);
     fs_timer_stop(fs, &s->circles);
     fs_timer_stop(fs, &s->dooms);
-    if (s->session != 0 && !s->leases && !fs->goes_on) {
+    if (s->session != 0 && !s->lease.sent && !fs->goes_on) {
         ask_for_lease(fs, KV_LEASE_REVOKE);
     }
 }
 
-bool fs_locks_have_ended(const struct fs *fs)
+bool fs_locks_are_idle(const struct fs *fs)
 {
-    return fs->locks->running_count == 0;
+    list_each (at, &fs->locks->all) {
+        if (container_of(at, struct fs_locked, link)->request.sent) {
+            return false;
+        }
+    }
+    return !fs->locks->load.sent && !fs->locks->lease.sent;
 }
 
 void fs_locks_free(struct fs *fs)

@@ -11,6 +11,7 @@
 #define FS_LOCK_STATE_H
 
 #include "fs/core/call.h"
+#include "fs/lock/lock.h"
 #include "fs/lock/record.h"
 
 #define FS_LOCK_TTL_S       10
@@ -58,9 +59,8 @@ struct fs_lock_ask {
     struct fs_timer patience;
 
     /* A close, which is handled when the locks are given up; else NULL. */
-    void (*close)(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file);
-    fuse_ino_t id;
-    struct fuse_file_info info;
+    fs_close_handler *close;
+    bool releases; /* it is a RELEASE */
 };
 
 /* Another mount's part in a file. */
@@ -96,13 +96,12 @@ struct fs_locked {
     int64_t used_ns, shared_until_ns;
 
     /* The transaction that changes it. */
-    bool running, writes_all;
+    struct fs_request request; /* a retry is another turn */
+    bool writes_all;
     bool voided; /* whatever comes of it */
-    struct kv_txn txn;
     struct kv_compare compares[2];
     struct kv_op change;
     struct buf key, range, range_end, value;
-    struct fs_timer again;
 };
 
 struct fs_locks {
@@ -110,7 +109,7 @@ struct fs_locks {
     struct hmap files;
     struct list all;     /* the same */
     struct list changed; /* of them, that the watch has told of */
-    size_t waiters_count, running_count;
+    size_t waiters_count;
     size_t killed_count; /* processes, since their locks could not be kept */
     uint64_t arrivals;
     struct {
@@ -122,11 +121,9 @@ struct fs_locks {
 
     /* fs/lock/session.c */
     struct kv_watch watch;
-    struct kv_range load;
-    bool watches, loads, loaded;
-    struct kv_lease lease;
-    bool leases;       /* a request for it is under way ... */
-    int64_t leases_ns; /* ... since then */
+    struct fs_request load, lease;
+    bool watches, loaded;
+    int64_t leases_ns; /* when the lease request was sent */
     uint64_t session;  /* the lease; 0: none */
     int64_t renewed_ns;
     int64_t lasts_ns;
@@ -153,6 +150,19 @@ static inline struct fs_lock_other *fs_lock_other_at(struct list *at)
     return container_of(at, struct fs_lock_other, link);
 }
 
+/* fs/lock/coherence.c */
+
+/* A lock on `locked` was granted to that process (a thread of it, as a request
+ * names it; 0: of another pid namespace).  Its views, and those of who shares
+ * the descriptor, show what is newest from their next use on, also of other
+ * files; a file that is being read from its beginning is read on as it is. */
+void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process);
+/* Before a lock is given up: publishes what its holders have written since it
+ * was granted; what cannot be published goes, as others may have the lock next.
+ * Then `next` is called, with any failure in c->op.settle.status, unless the
+ * call has ended early meanwhile. */
+void fs_views_settle(struct fs_call *c, uint32_t process, fs_step *next);
+
 /* fs/lock/deadlock.c */
 
 /* Whether those who are in the way wait, directly or not, for what this one
@@ -176,6 +186,7 @@ void fs_lock_turn(struct fs_locked *l);
  * there is none. */
 bool fs_lock_look_for_circles(struct fs *fs);
 void fs_lock_other_free(struct fs_lock_other *o);
+void fs_locked_forget_others(struct fs_locked *l);
 
 /* fs/lock/lock.c */
 /* The call asks for its lock, which nothing that it gives up is in the way of

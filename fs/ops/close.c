@@ -9,6 +9,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/file/handle.h"
+#include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
 #include "lib/base/must.h"
 
@@ -25,23 +26,28 @@ static bool is_shared(const struct fs_writing *w, const struct fs_handle *h)
         const struct fs_handle *other =
             container_of(at, struct fs_handle, shown);
         if (other != h && other->wrote && !other->released) {
-            return !w->grows;
+            return w->edits != FS_EDITS_GROW;
         }
     }
     return false;
+}
+
+/* True: the call has reported an earlier failure, or waits. */
+static bool is_held_up(struct fs_call *c, fs_step *again)
+{
+    if (c->handle->untold != ST_OK) {
+        fs_reply_status(c, fs_handle_tells(c->handle));
+        return true;
+    }
+    return fs_publish_waits(c, NULL, c->handle->writing, again);
 }
 
 static void flush_step(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
     struct fs_writing *w = h->writing;
-    const uint32_t thread = fs_asker_of(c->req).thread;
-    if (h->untold != ST_OK) {
-        fs_reply_status(c, fs_handle_tells(h));
-        return;
-    }
-    if (w != NULL && w->publication.running) {
-        fs_call_wait(c, &w->waiters, flush_step);
+    const uint32_t thread = c->who.thread;
+    if (is_held_up(c, flush_step)) {
         return;
     }
     if (w == NULL || !h->wrote || !fs_writing_is_dirty(w) || is_shared(w, h) ||
@@ -50,10 +56,10 @@ static void flush_step(struct fs_call *c)
         return;
     }
     const struct fs_system *system = &c->fs->system;
-    w->killed = w->empties && thread != 0 && system->was_killed(thread) &&
+    w->killed = w->edits == FS_EDITS_EMPTY && thread != 0 &&
+                system->was_killed(thread) &&
                 fs_handle_has_user(h, system->thread_group(thread));
-    fs_call_wait(c, &w->waiters, published);
-    fs_publish(w, FS_PUBLISH_CLOSE);
+    fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);
 }
 
 /* Threads of one process that close at once need one look at its descriptors.
@@ -61,20 +67,15 @@ static void flush_step(struct fs_call *c)
 static bool may_have_company(const struct fs_call *c)
 {
     const struct fs *fs = c->fs;
-    const uint32_t thread = fs_asker_of(c->req).thread;
+    const uint32_t thread = c->who.thread;
     return fs->closes != NULL && c->handle->wrote && thread != 0 &&
            fs->system.thread_group(thread) != thread;
 }
 
-void fs_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+static void flush(fuse_req_t req, struct fs_handle *h)
 {
-    (void)id;
-    struct fs_call *c =
-        fs_call_begin(fuse_req_userdata(req), req, FS_CALL_CLOSES);
-    if (c == NULL) {
-        return;
-    }
-    c->handle = fs_handle_of(c->fs, file);
+    struct fs_call *c = fs_call_begin(h->fs, req, FS_CALL_CLOSES);
+    c->handle = h; /* a close is never refused */
     if (may_have_company(c)) {
         fs_call_wait(c, c->fs->closes, flush_step);
     } else {
@@ -82,23 +83,24 @@ void fs_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
 }
 
+/* Locks end before the file is closed. */
+void fs_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+{
+    (void)id;
+    fs_lock_flush(req, file, flush);
+}
+
 static void fsync_step(struct fs_call *c)
 {
     struct fs_writing *w = c->handle->writing;
-    if (c->handle->untold != ST_OK) {
-        fs_reply_status(c, fs_handle_tells(c->handle));
-        return;
-    }
-    if (w != NULL && w->publication.running) {
-        fs_call_wait(c, &w->waiters, fsync_step);
+    if (is_held_up(c, fsync_step)) {
         return;
     }
     if (w == NULL || !fs_writing_is_dirty(w)) {
         fs_reply_status(c, ST_OK);
-        return;
+    } else {
+        fs_publish_for(c, w, FS_PUBLISH_SYNC, published);
     }
-    fs_call_wait(c, &w->waiters, published);
-    fs_publish(w, FS_PUBLISH_SYNC);
 }
 
 void fs_fsync(fuse_req_t req, fuse_ino_t id, int data_only,
@@ -112,14 +114,18 @@ void fs_fsync(fuse_req_t req, fuse_ino_t id, int data_only,
         return;
     }
     c->handle = fs_handle_of(c->fs, file);
-    fs_call_locks_once(c, c->handle->node);
+    fs_call_locks(c, c->handle->node);
     fsync_step(c);
+}
+
+static void release(fuse_req_t req, struct fs_handle *h)
+{
+    (void)fuse_reply_err(req, 0); /* nobody waits for the outcome */
+    fs_handle_release(h);
 }
 
 void fs_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
-    struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
     (void)id;
-    (void)fuse_reply_err(req, 0); /* nobody waits for the outcome */
-    fs_handle_release(h);
+    fs_lock_release(req, file, release);
 }

@@ -19,10 +19,6 @@
 static void made(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     if (!c->txn.result.succeeded) {
         fs_reply_errno(c, EEXIST);
         return;
@@ -55,29 +51,18 @@ void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
         fs_reply_errno(c, c->target.kind == FS_TARGET_VALUE ? EINVAL : EEXIST);
         return;
     }
-    struct kv_txn_spec *txn = fs_call_txn(c);
     const struct bytes below = buf_bytes(&c->target.below);
-    if (!fs_key_is_marker(buf_bytes(&c->target.key))) {
-        c->compares[txn->compares_count++] =
-            (struct kv_compare){.keys = fs_target_key(&c->target),
-                                .target = KV_COMPARE_CREATE,
-                                .number = 0};
-    }
-    c->compares[txn->compares_count++] =
-        (struct kv_compare){.keys = fs_target_below(&c->target),
-                            .target = KV_COMPARE_CREATE,
-                            .number = 0};
-    const struct fs_asker who = fs_asker_of(req);
     struct fs_record record;
-    fs_attr_begin(c->fs, c->target.parent, &who, S_IFDIR | mode, &record);
-    buf_clear(&c->data);
-    fs_record_write(&record, &c->data);
-    c->success[0] = (struct kv_op){
-        .type = KV_OP_PUT,
-        .put = {.key = below, .set_attrs = true, .attrs = buf_bytes(&c->data)}};
-    c->success[1] = fs_op_group(below, buf_bytes(&c->target.end));
-    txn->success_count = 2;
-    fs_call_ask_within(c, c->target.parent, made);
+    fs_attr_begin(c->fs, c->target.parent, &c->who, S_IFDIR | mode, &record);
+    (void)fs_call_txn(c);
+    if (!fs_key_is_marker(buf_bytes(&c->target.key))) {
+        fs_call_if_absent(c, fs_target_key(&c->target));
+    }
+    fs_call_if_no_directory(c, &c->target);
+    fs_call_then_create(c, below, BYTES_NONE, &record);
+    fs_call_then(c, fs_op_group(below, buf_bytes(&c->target.end)));
+    fs_call_within(c, c->target.parent);
+    fs_call_ask_or_fail(c, made);
 }
 
 /* --- RMDIR --- */
@@ -85,10 +70,6 @@ void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
 static void removed(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     const struct kv_op_result *results = c->txn.result.results;
     if (!c->txn.result.succeeded) {
         const bool any = results[0].range.items_count > 0;
@@ -102,8 +83,7 @@ static void removed(struct fs_call *c)
         fs_reply_errno(c, any ? ENOTEMPTY : file ? ENOTDIR : ENOENT);
         return;
     }
-    fs_replay_overtake(fs, &c->target, fs_call_revision(c));
-    fs_reply_errno(c, 0);
+    fs_names_done(c);
 }
 
 void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -135,26 +115,21 @@ void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
     }
     /* The marker is there and is no file; nothing comes behind it; the
      * directory has no value of its own. */
-    struct kv_txn_spec *txn = fs_call_txn(c);
+    (void)fs_call_txn(c);
     buf_clear(&c->data);
     buf_append(&c->data, below);
     buf_append_byte(&c->data, 0);
     const struct kv_keys rest = {.key = buf_bytes(&c->data),
                                  .end = buf_bytes(&c->target.end)};
-    c->compares[0] =
-        (struct kv_compare){.keys = {.key = below}, .target = KV_COMPARE_VALUE};
-    c->compares[1] =
-        (struct kv_compare){.keys = rest, .target = KV_COMPARE_CREATE};
-    txn->compares_count = 2;
+    const struct kv_keys marker = {.key = below};
+    fs_call_if(c, marker, KV_COMPARE_VALUE, KV_COMPARE_EQUAL, 0);
+    fs_call_if_absent(c, rest);
     if (!fs_key_is_marker(buf_bytes(&c->target.key))) {
-        c->compares[txn->compares_count++] = (struct kv_compare){
-            .keys = fs_target_key(&c->target), .target = KV_COMPARE_CREATE};
+        fs_call_if_absent(c, fs_target_key(&c->target));
     }
-    c->success[0] = (struct kv_op){.type = KV_OP_DELETE_RANGE,
-                                   .delete_range = {.keys = {.key = below}}};
-    txn->success_count = 1;
-    c->failure[0] = fs_op_group(below, buf_bytes(&c->target.end));
-    c->failure[1] = fs_op_key(fs_target_key(&c->target));
-    txn->failure_count = 2;
-    fs_call_ask(c, removed);
+    fs_call_then(c, (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                                   .delete_range = {.keys = marker}});
+    fs_call_else(c, fs_op_group(below, buf_bytes(&c->target.end)));
+    fs_call_else(c, fs_op_key(fs_target_key(&c->target)));
+    fs_call_ask_or_fail(c, removed);
 }

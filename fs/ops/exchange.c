@@ -13,19 +13,18 @@
 
 #include "fs/core/path.h"
 #include "fs/core/target.h"
-#include "fs/notify/replay.h"
+#include "fs/ops/names.h"
 #include "lib/base/must.h"
 
 #define OPS_MAX 96 /* below the store's limit */
 
 struct side {
-    struct bytes suffixes[OPS_MAX + 1]; /* behind the name; owned, sorted */
+    struct bytes suffixes[OPS_MAX + 1]; /* behind the name; borrowed, sorted */
     size_t count;
     int64_t mod_revision; /* of the name's own key; 0: none */
 };
 
 struct fs_exchange {
-    struct side sides[2];
     struct kv_op ops[2 * OPS_MAX + 2];
     struct buf keys[2 * (2 * OPS_MAX + 2)];
     size_t ops_count;
@@ -34,24 +33,10 @@ struct fs_exchange {
 static void release(void *exchange)
 {
     struct fs_exchange *x = exchange;
-    for (size_t i = 0; i < 2; i++) {
-        for (size_t j = 0; j < x->sides[i].count; j++) {
-            free((void *)(uintptr_t)x->sides[i].suffixes[j].data);
-        }
-    }
     for (size_t i = 0; i < count_of(x->keys); i++) {
         buf_fini(&x->keys[i]);
     }
     free(x);
-}
-
-static void add_suffix(struct side *s, const struct kv_item *item,
-                       size_t name_size)
-{
-    const struct bytes suffix = bytes_after(item->key, name_size);
-    uint8_t *copy = xmalloc(suffix.size + 1);
-    memcpy(copy, suffix.data, suffix.size);
-    s->suffixes[s->count++] = (struct bytes){copy, suffix.size};
 }
 
 /* The name's key and all below it; false: too many. */
@@ -64,10 +49,11 @@ static bool take_side(struct side *s, const struct fs_target *t,
     }
     if (own->range.items_count > 0) {
         s->mod_revision = own->range.items[0].mod_revision;
-        add_suffix(s, &own->range.items[0], t->key.size);
+        s->suffixes[s->count++] = BYTES_NONE;
     }
     for (size_t i = 0; i < below->range.items_count; i++) {
-        add_suffix(s, &below->range.items[i], t->key.size);
+        s->suffixes[s->count++] =
+            bytes_after(below->range.items[i].key, t->key.size);
     }
     return true;
 }
@@ -92,10 +78,9 @@ static void add_move(struct fs_exchange *x, const struct fs_target *from,
 }
 
 /* Both sides are sorted: one walk finds the pairs. */
-static void pair_up(struct fs_call *c, struct fs_exchange *x)
+static void pair_up(struct fs_call *c, struct fs_exchange *x,
+                    const struct side *a, const struct side *b)
 {
-    const struct side *a = &x->sides[0];
-    const struct side *b = &x->sides[1];
     size_t i = 0;
     size_t j = 0;
     while (i < a->count || j < b->count) {
@@ -116,70 +101,48 @@ static void pair_up(struct fs_call *c, struct fs_exchange *x)
 
 static void swapped(struct fs_call *c)
 {
-    struct fs *fs = c->fs;
-    const enum status st = fs_call_status(c);
-    if (st != ST_OK) {
-        fs_reply_status(c, st);
-        return;
-    }
-    if (!c->txn.result.succeeded) {
+    if (c->txn.result.succeeded) {
+        fs_names_done(c);
+    } else {
         fs_exchange_names(c); /* somebody was faster */
-        return;
     }
-    const int64_t revision = fs_call_revision(c);
-    fs_replay_overtake(fs, &c->target, revision);
-    fs_replay_overtake(fs, &c->other, revision);
-    fs_reply_errno(c, 0);
-}
-
-static struct kv_compare unchanged(struct kv_keys keys, int64_t mod_revision,
-                                   enum kv_compare_result result)
-{
-    return (struct kv_compare){.keys = keys,
-                               .target = KV_COMPARE_MOD,
-                               .result = result,
-                               .number = mod_revision};
 }
 
 static void looked(struct fs_call *c)
 {
-    const enum status st = fs_call_status(c);
-    if (st != ST_OK) {
-        fs_reply_status(c, st);
-        return;
-    }
+    struct side a = {.count = 0};
+    struct side b = {.count = 0};
     const struct kv_op_result *results = c->txn.result.results;
     const int64_t revision = fs_call_revision(c);
     struct fs_exchange *x = xcalloc(1, sizeof *x);
     fs_call_keep(c, x, release);
-    if (!take_side(&x->sides[0], &c->target, &results[0], &results[1]) ||
-        !take_side(&x->sides[1], &c->other, &results[2], &results[3])) {
+    if (!take_side(&a, &c->target, &results[0], &results[1]) ||
+        !take_side(&b, &c->other, &results[2], &results[3])) {
         fs_reply_errno(c, EXDEV);
         return;
     }
-    if (x->sides[0].count == 0 || x->sides[1].count == 0) {
+    if (a.count == 0 || b.count == 0) {
         fs_reply_errno(c, ENOENT);
         return;
     }
-    pair_up(c, x);
+    pair_up(c, x, &a, &b);
     if (x->ops_count > OPS_MAX) {
         fs_reply_errno(c, EXDEV);
         return;
     }
     struct kv_txn_spec *txn = fs_call_txn(c);
-    c->compares[0] = unchanged(fs_target_key(&c->target),
-                               x->sides[0].mod_revision, KV_COMPARE_EQUAL);
-    c->compares[1] = unchanged(fs_target_key(&c->other),
-                               x->sides[1].mod_revision, KV_COMPARE_EQUAL);
-    c->compares[2] =
-        unchanged(fs_target_below(&c->target), revision + 1, KV_COMPARE_LESS);
-    c->compares[3] =
-        unchanged(fs_target_below(&c->other), revision + 1, KV_COMPARE_LESS);
-    txn->compares_count = 4;
+    fs_call_if(c, fs_target_key(&c->target), KV_COMPARE_MOD, KV_COMPARE_EQUAL,
+               a.mod_revision);
+    fs_call_if(c, fs_target_key(&c->other), KV_COMPARE_MOD, KV_COMPARE_EQUAL,
+               b.mod_revision);
+    fs_call_if(c, fs_target_below(&c->target), KV_COMPARE_MOD, KV_COMPARE_LESS,
+               revision + 1);
+    fs_call_if(c, fs_target_below(&c->other), KV_COMPARE_MOD, KV_COMPARE_LESS,
+               revision + 1);
     c->moves_directory = true;
     txn->success = x->ops;
     txn->success_count = x->ops_count;
-    fs_call_ask(c, swapped);
+    fs_call_ask_or_fail(c, swapped);
 }
 
 void fs_exchange_names(struct fs_call *c)
@@ -207,5 +170,5 @@ void fs_exchange_names(struct fs_call *c)
         c->success[2 * i + 1].range.limit = OPS_MAX;
     }
     txn->success_count = 4;
-    fs_call_ask(c, looked);
+    fs_call_ask_or_fail(c, looked);
 }

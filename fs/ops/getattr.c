@@ -16,6 +16,8 @@
 #include "fs/ops/handlers.h"
 #include "lib/base/must.h"
 
+static void ask(struct fs_call *c);
+
 static void reply(struct fs_call *c)
 {
     struct stat attr;
@@ -31,11 +33,7 @@ static void got_file(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
-    if (!fs_call_was_there(c) && fs_call_moved(c, fs_getattr_ask)) {
+    if (!fs_call_was_there(c) && fs_call_moved(c, ask)) {
         return;
     }
     if (r->items_count > 0 && n->life == FS_THERE) {
@@ -48,11 +46,7 @@ static void got_directory(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
     struct fs_node *n = c->node;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
-    if (c->by_path && fs_call_moved(c, fs_getattr_ask)) {
+    if (c->by_path && fs_call_moved(c, ask)) {
         return;
     }
     if (r->items_count > 0) {
@@ -63,10 +57,11 @@ static void got_directory(struct fs_call *c)
 
 /* A directory for which no key stands has the time of the one it is in, which
  * moves with its entries; %root that of the newest thing at the top. */
-static void ask_around(struct fs_call *c, struct kv_range_spec *range)
+static void ask_around(struct fs_call *c)
 {
     static const uint8_t zero[1];
-    struct bytes in = buf_bytes(&c->target.key);
+    struct kv_range_spec *range = fs_call_read(c, c->node);
+    struct bytes in = range->keys.key;
     while (in.size > 0 && in.data[in.size - 1] != '/') {
         in.size--;
     }
@@ -88,10 +83,6 @@ static void got_virtual(struct fs_call *c)
     const struct kv_range_result *r = &c->range.result;
     struct fs_node *n = c->node;
     int64_t newest_ns = 0;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     for (size_t i = 0; i < r->items_count; i++) {
         const int64_t at_ns = r->items[i].mtime_ns;
         newest_ns = at_ns > newest_ns ? at_ns : newest_ns;
@@ -100,32 +91,19 @@ static void got_virtual(struct fs_call *c)
     reply(c);
 }
 
-void fs_getattr_ask(struct fs_call *c)
+static void ask(struct fs_call *c)
 {
-    struct fs *fs = c->fs;
-    struct fs_node *n = c->node;
-    const bool serializable = fs->options.consistency == FS_SERIALIZABLE;
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(n));
-    const struct bytes key = buf_bytes(&c->target.key);
-    if (!n->directory) {
-        struct kv_range_spec *range = fs_call_range(c);
-        *range = fs_op_key((struct kv_keys){.key = key}).range;
-        range->serializable = serializable;
-        fs_call_ask(c, got_file);
-        return;
+    const bool is_virtual =
+        c->node->directory && fs_directory_is_virtual(c->fs, c->node);
+    if (is_virtual) {
+        ask_around(c);
+    } else {
+        fs_call_stat(c);
     }
-    struct kv_range_spec *range = fs_call_range(c);
-    if (fs_directory_is_virtual(fs, n)) {
-        ask_around(c, range);
-        range->serializable = serializable;
-        fs_call_ask(c, got_virtual);
-        return;
-    }
-    fs_path_end(key, &c->target.end);
-    *range = fs_op_group(key, buf_bytes(&c->target.end)).range;
-    range->serializable = serializable;
-    fs_call_ask(c, got_directory);
+    c->range.spec.serializable = c->fs->options.consistency == FS_SERIALIZABLE;
+    fs_call_ask_or_fail(c, is_virtual           ? got_virtual
+                           : c->node->directory ? got_directory
+                                                : got_file);
 }
 
 /* --- by path, or by an open file --- */
@@ -148,22 +126,6 @@ const struct fs_node *fs_last_looked_up(struct fs *fs, uint32_t thread,
                : NULL;
 }
 
-bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n)
-{
-    const size_t at = thread % FS_LOOKS_MAX;
-    const bool is =
-        fs->looked[at].thread == thread && fs->looked[at].node == n->id;
-    fs->looked[at].node = 0;
-    return is;
-}
-
-void fs_attr_of_writing(const struct fs_writing *w, struct stat *ret)
-{
-    fs_attr_of(w->fs, w->node, ret);
-    fs_attr_take(ret, w);
-    fs_attr_set_size(ret, fs_writing_size(w));
-}
-
 void fs_attr_of_handle(const struct fs_handle *h, struct stat *ret)
 {
     fs_attr_of(h->fs, h->node, ret);
@@ -178,26 +140,23 @@ static void ask_by_path(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     const struct fs_writing *w =
-        n->directory ? NULL : fs_writing_found(n, fs_asker_of(c->req).thread);
+        n->directory ? NULL : fs_writing_found(n, c->who.thread);
     struct stat attr;
     if (n->closing > 0) {
         fs_call_wait(c, &n->waiters, ask_by_path);
     } else if (w != NULL) {
-        fs_attr_of_writing(w, &attr);
+        fs_attr_of(c->fs, w->node, &attr);
+        fs_attr_take(&attr, w);
+        fs_attr_set_size(&attr, fs_writing_size(w));
         fs_reply_own_attr(c, &attr);
     } else if (fs_call_was_there(c)) {
         reply(c);
     } else if (n->life != FS_GONE || !fs_call_moved(c, ask_by_path)) {
-        fs_getattr_ask(c);
+        ask(c);
     }
 }
 
-void fs_getattr_again(struct fs_call *c)
-{
-    ask_by_path(c);
-}
-
-static void moved(struct fs_call *c)
+void fs_getattr_reply(struct fs_call *c)
 {
     struct stat attr;
     if (c->handle == NULL) {
@@ -260,7 +219,7 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         return;
     }
     if (h != NULL) {
-        fs_handle_move(c, h, use, moved);
+        fs_handle_move(c, h, use, fs_getattr_reply);
     } else if (n->directory && n->life == FS_GONE && !n->lost && !by_path) {
         reply(c);
     } else {

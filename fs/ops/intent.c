@@ -11,7 +11,8 @@
  *             leisure, as a leader may be lost meanwhile
  */
 
-#include "fs/core/attr.h"
+#include <stdlib.h>
+
 #include "fs/core/call.h"
 #include "fs/ops/handlers.h"
 #include "lib/base/must.h"
@@ -20,29 +21,39 @@
 #define SOON_TIMES 5
 #define LATER_NS   100000000
 
-static bool is_refused(struct fs_call *c)
-{
-    struct fs *fs = c->fs;
-    const uint32_t thread = fs_asker_of(c->req).thread;
-    return thread != 0 && !fs_is_writable(fs) && fs->system.is_writing(thread);
-}
+/* c->kept of the look-up. */
+struct intent {
+    struct fs_call *call;
+    struct fs_timer timer;
+    uint32_t looks;
+};
 
 static void on_look(struct fs *fs, struct fs_timer *timer)
 {
-    struct fs_call *c = container_of(timer, struct fs_call, look);
-    if (is_refused(c)) {
-        fs_call_refuse(c);
+    struct intent *i = container_of(timer, struct intent, timer);
+    const uint32_t thread = i->call->who.thread;
+    if (thread != 0 && !fs_is_writable(fs) && fs->system.is_writing(thread)) {
+        fs_call_refuse(i->call);
         return;
     }
-    c->looks++;
-    fs_timer_set(fs, &c->look,
-                 fs->now_ns + (c->looks < SOON_TIMES ? SOON_NS : LATER_NS));
+    i->looks++;
+    fs_timer_set(fs, timer,
+                 fs->now_ns + (i->looks < SOON_TIMES ? SOON_NS : LATER_NS));
+}
+
+static void intent_free(void *kept)
+{
+    struct intent *i = kept;
+    fs_timer_stop(i->call->fs, &i->timer);
+    free(i);
 }
 
 void fs_intent_begin(struct fs_call *c)
 {
-    c->look.fire = on_look;
-    c->looks = 0;
-    fs_timer_set(c->fs, &c->look,
+    struct intent *i = xmalloc(sizeof *i);
+    *i = (struct intent){.call = c, .timer = {.fire = on_look}};
+    fs_call_keep(c, i, intent_free);
+    fs_call_locks(c, c->target.parent); /* shared, in the kernel */
+    fs_timer_set(c->fs, &i->timer,
                  c->fs->now_ns + (fs_is_writable(c->fs) ? LATER_NS : 0));
 }

@@ -7,9 +7,22 @@
 #include <stdlib.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
 #include "lib/base/must.h"
+
+/* A process that lost a lock on the file gets nothing from it until it unlocks.
+ * True: EIO has been replied. */
+static bool is_refused(fuse_req_t req, const struct fs_handle *h)
+{
+    const bool lost = fs_lock_is_lost(h);
+    if (lost) {
+        (void)fuse_reply_err(req, EIO); /* or aborted */
+    }
+    return lost;
+}
 
 static void read_on(struct fs_call *c)
 {
@@ -32,6 +45,9 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 {
     (void)id;
     struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
+    if (is_refused(req, h)) {
+        return;
+    }
     /* Only a program's own read says whose table it was asked through; pages
      * for a mapping come in any order, and are no pass. */
     const bool by_program = file->lock_owner != 0 && size > 0 && offset >= 0;
@@ -104,21 +120,17 @@ static enum status may_grow(const struct fs_handle *h, off_t offset,
 
 static void write_synced(struct fs_call *c)
 {
-    if (c->outcome != ST_OK) {
-        fs_reply_status(c, c->outcome);
-    } else {
-        fs_reply_write(c, c->size);
-    }
+    fs_reply_write(c, c->size);
 }
 
 /* True: a publication is under way, behind which `next` is called. */
 static bool waits(struct fs_call *c, void (*next)(struct fs_call *c))
 {
-    struct fs_writing *w = fs_writing_of(c->handle, fs_asker_of(c->req).thread);
-    if (w == NULL || !w->publication.running) {
+    struct fs_writing *w = fs_writing_of(c->handle, c->who.thread);
+    if (!fs_writing_is_publishing(w)) {
         return false;
     }
-    fs_call_locks_once(c, c->handle->node);
+    fs_call_locks(c, c->handle->node);
     fs_call_wait(c, &w->waiters, next);
     return true;
 }
@@ -128,8 +140,8 @@ static void write_step(struct fs_call *c);
 static void asked_for_room(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
-    c->has_room = fs_call_status(c) == ST_OK;
-    if (c->has_room) {
+    c->op.has_room = fs_call_status(c) == ST_OK;
+    if (c->op.has_room) {
         write_step(c);
         return;
     }
@@ -152,18 +164,15 @@ static size_t asked_max(const struct fs *fs)
  * that nothing is changed. */
 static void ask_for_room(struct fs_call *c, size_t size)
 {
-    struct kv_txn_spec *txn = fs_call_txn(c);
     size = size < asked_max(c->fs) ? size : asked_max(c->fs);
     void *zeros = xcalloc(1, size);
     fs_call_keep(c, zeros, free);
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(c->handle->node));
-    const struct kv_keys key = {.key = buf_bytes(&c->target.key)};
-    c->compares[0] = (struct kv_compare){
-        .keys = key, .target = KV_COMPARE_CREATE, .number = -1};
-    c->success[0] = (struct kv_op){
-        .type = KV_OP_PUT, .put = {.key = key.key, .value = {zeros, size}}};
-    txn->compares_count = txn->success_count = 1;
+    const struct kv_keys key = fs_call_key(c, c->handle->node);
+    (void)fs_call_txn(c);
+    fs_call_if(c, key, KV_COMPARE_CREATE, KV_COMPARE_EQUAL, -1);
+    fs_call_then(
+        c, (struct kv_op){.type = KV_OP_PUT,
+                          .put = {.key = key.key, .value = {zeros, size}}});
     fs_call_ask(c, asked_for_room);
 }
 
@@ -171,7 +180,6 @@ static void write_step(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     struct fs_handle *h = c->handle;
-    const struct fs_asker who = fs_asker_of(c->req);
     if (!h->writes || h->untold != ST_OK) {
         !h->writes ? fs_reply_errno(c, EBADF)
                    : fs_reply_status(c, fs_handle_tells(h));
@@ -186,7 +194,7 @@ static void write_step(struct fs_call *c)
     const uint64_t there = append ? stays_there(h) : 0;
     const size_t needs = (size_t)((uint64_t)offset + c->size - there);
     enum status st = may_grow(h, offset, c->size, there);
-    if (st == ST_TOO_MANY && !c->has_room) {
+    if (st == ST_TOO_MANY && !c->op.has_room) {
         ask_for_room(c, needs);
         return;
     }
@@ -203,7 +211,7 @@ static void write_step(struct fs_call *c)
         fs_reply_status(c, st);
         return;
     }
-    w = fs_writing_begin(h, &who);
+    w = fs_writing_begin(h, &c->who);
     if (w->before.size > 0 && !append) {
         fs_handle_fetch(c, h, write_step);
         return;
@@ -216,28 +224,36 @@ static void write_step(struct fs_call *c)
         fs_timer_set(fs, &w->due, fs->now_ns + FS_SYNC_GATHER_NS);
         fs_reply_write(c, c->size);
     } else {
-        fs_call_locks_once(c, h->node);
-        fs_call_wait(c, &w->waiters, write_synced);
-        fs_publish(w, FS_PUBLISH_SYNC);
+        fs_call_locks(c, h->node);
+        fs_publish_or_fail(c, w, write_synced);
     }
+}
+
+static void write_begin(fuse_req_t req, struct fs_handle *h, struct bytes data,
+                        off_t offset, int flags)
+{
+    struct fs_call *c = fs_call_begin(h->fs, req, FS_CALL_WRITES);
+    if (c == NULL) {
+        return;
+    }
+    c->handle = h;
+    c->flags = flags;
+    c->offset = offset;
+    c->size = data.size;
+    buf_clear(&c->data);
+    buf_append(&c->data, data);
+    write_step(c);
 }
 
 void fs_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size,
               off_t offset, struct fuse_file_info *file)
 {
     (void)id;
-    struct fs_call *c =
-        fs_call_begin(fuse_req_userdata(req), req, FS_CALL_WRITES);
-    if (c == NULL) {
-        return;
+    struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
+    if (!is_refused(req, h)) {
+        write_begin(req, h, (struct bytes){(const uint8_t *)data, size}, offset,
+                    file->flags);
     }
-    c->handle = fs_handle_of(c->fs, file);
-    c->flags = file->flags;
-    c->offset = offset;
-    c->size = size;
-    buf_clear(&c->data);
-    buf_append(&c->data, (struct bytes){(const uint8_t *)data, size});
-    write_step(c);
 }
 
 /* --- FALLOCATE --- */
@@ -248,17 +264,16 @@ static void fallocate_step(struct fs_call *c)
         return;
     }
     const uint64_t offset = (uint64_t)c->offset;
-    const struct fs_asker who = fs_asker_of(c->req);
-    struct fs_writing *w = fs_writing_begin(c->handle, &who);
+    struct fs_writing *w = fs_writing_begin(c->handle, &c->who);
     if (w->before.size > 0) {
         fs_handle_fetch(c, c->handle, fallocate_step);
         return;
     }
-    w->grows = false;
-    if ((c->mode & FALLOC_FL_KEEP_SIZE) == 0) {
+    w->edits = w->edits == FS_EDITS_GROW ? FS_EDITS_ANY : w->edits;
+    if ((c->flags & FALLOC_FL_KEEP_SIZE) == 0) {
         fs_draft_extend(&w->draft, offset + c->size);
     }
-    if ((c->mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) {
+    if ((c->flags & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) {
         fs_draft_zero(&w->draft, offset, c->size);
     }
     fs_writing_edited(w);
@@ -288,7 +303,7 @@ void fs_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
         return;
     }
     c->handle = h;
-    c->mode = (mode_t)mode;
+    c->flags = mode;
     c->offset = offset;
     c->size = (size_t)size;
     fallocate_step(c);
@@ -302,6 +317,7 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
                         size_t size, int flags)
 {
     (void)id_in;
+    (void)id_out;
     if (flags != 0) {
         (void)fuse_reply_err(req, EINVAL); /* or aborted */
         return;
@@ -317,7 +333,6 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
     if (offset_in >= 0) {
         fs_handle_was_read(from, (uint64_t)offset_in, size, b.size);
     }
-    struct fuse_file_info file = *out;
-    file.flags &= ~O_APPEND;
-    fs_write(req, id_out, (const char *)b.data, b.size, offset_out, &file);
+    write_begin(req, fs_handle_of(from->fs, out), b, offset_out,
+                out->flags & ~O_APPEND);
 }

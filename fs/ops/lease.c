@@ -9,8 +9,6 @@
 #include "fs/ops/lease.h"
 
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -31,57 +29,32 @@ enum fs_lease_attribute fs_lease_attribute_of(const char *name)
 
 /* --- what the file's key is --- */
 
-static void ask_item(struct fs_call *c, void (*next)(struct fs_call *c))
+/* Whether the item is the file, of the same life; else ESTALE is replied. */
+static bool is_the_file(struct fs_call *c, const struct kv_item *item)
 {
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(c->node));
-    struct kv_range_spec *range = fs_call_range(c);
-    *range =
-        fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.key)}).range;
-    range->serializable = c->kind == FS_CALL_READS &&
-                          c->fs->options.consistency == FS_SERIALIZABLE;
-    fs_call_ask(c, next);
-}
-
-/* The file, of the same life; NULL: the call has ended. */
-static const struct kv_item *got_item(struct fs_call *c)
-{
-    const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return NULL;
-    }
-    if (r->items_count == 0 || !fs_item_is_file(&r->items[0]) ||
-        fs_ino_of(&r->items[0]) != c->node->ino) {
+    if (item == NULL || !fs_item_is_file(item) ||
+        fs_ino_of(item) != c->node->ino) {
         fs_reply_errno(c, ESTALE); /* the kernel walks again */
-        return NULL;
+        return false;
     }
-    return &r->items[0];
+    return true;
 }
 
 /* --- reading what is left --- */
 
 static void got_ttl(struct fs_call *c)
 {
-    char text[32];
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     if (c->lease.result.ttl_s < 0) {
         fs_reply_errno(c, ENODATA); /* it has just ended */
-        return;
+    } else {
+        fs_xattr_reply_number(c, c->lease.result.ttl_s);
     }
-    (void)snprintf(text, sizeof text, "%" PRId64, c->lease.result.ttl_s);
-    buf_clear(&c->data);
-    buf_append(&c->data, bytes_of(text));
-    fs_xattr_reply(c);
 }
 
 static void got_lease(struct fs_call *c)
 {
-    const struct kv_item *item = got_item(c);
-    if (item == NULL) {
+    const struct kv_item *item = fs_first(&c->range.result);
+    if (!is_the_file(c, item)) {
         return;
     }
     if (item->lease == 0) {
@@ -89,53 +62,41 @@ static void got_lease(struct fs_call *c)
         return;
     }
     (void)fs_call_lease(c, KV_LEASE_TTL, item->lease);
-    fs_call_ask(c, got_ttl);
+    fs_call_ask_or_fail(c, got_ttl);
 }
 
 void fs_lease_get(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_READS, id);
     if (c == NULL) {
         return;
     }
-    struct fs_node *n = fs_node_of(fs, id);
-    if (n == NULL || n->life == FS_GONE) {
+    if (c->node->life == FS_GONE) {
         fs_reply_errno(c, ESTALE);
-        return;
-    }
-    if (fs_lease_attribute_of(name) != FS_LEASE_TTL || n->directory ||
-        n->life == FS_NEW) {
+    } else if (fs_lease_attribute_of(name) != FS_LEASE_TTL ||
+               c->node->directory || c->node->life == FS_NEW) {
         fs_reply_errno(c, ENODATA);
-        return;
+    } else {
+        c->size = size;
+        fs_call_stat(c);
+        fs_call_ask_or_fail(c, got_lease);
     }
-    fs_call_hold_node(c, n);
-    c->size = size;
-    ask_item(c, got_lease);
 }
 
 /* --- attaching --- */
 
-/* The lease that is to be the file's: c->offset. */
+/* The lease that is to be the file's: c->op.lease. */
 static void attach(struct fs_call *c);
 
 static void attached(struct fs_call *c)
 {
-    const struct fs_node *n = c->node;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     const struct kv_txn_result *r = &c->txn.result;
-    const struct kv_range_result *range =
-        &r->results[r->succeeded ? 1 : 0].range;
     const struct kv_item *item =
-        range->items_count > 0 ? &range->items[0] : NULL;
-    if (item == NULL || !fs_item_is_file(item) || fs_ino_of(item) != n->ino) {
-        fs_reply_errno(c, ESTALE);
+        fs_first(&r->results[r->succeeded ? 1 : 0].range);
+    if (!is_the_file(c, item)) {
         return;
     }
-    if (r->succeeded || item->lease == (int64_t)c->offset) {
+    if (r->succeeded || item->lease == c->op.lease) {
         fs_reply_errno(c, 0);
     } else {
         attach(c); /* of another life in etcd's terms: it was moved */
@@ -149,124 +110,78 @@ static void attach(struct fs_call *c)
         fs_reply_errno(c, ESTALE);
         return;
     }
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(n));
-    const struct kv_keys key = {.key = buf_bytes(&c->target.key)};
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    c->compares[0] = (struct kv_compare){
-        .keys = key, .target = KV_COMPARE_CREATE, .number = n->create_revision};
-    c->compares[1] = (struct kv_compare){.keys = key,
-                                         .target = KV_COMPARE_LEASE,
-                                         .result = KV_COMPARE_NOT_EQUAL,
-                                         .number = (int64_t)c->offset};
-    txn->compares_count = 2;
-    c->success[0] = (struct kv_op){.type = KV_OP_PUT,
+    const struct kv_keys key = fs_call_key(c, n);
+    (void)fs_call_txn(c);
+    fs_call_if(c, key, KV_COMPARE_CREATE, KV_COMPARE_EQUAL, n->create_revision);
+    fs_call_if(c, key, KV_COMPARE_LEASE, KV_COMPARE_NOT_EQUAL, c->op.lease);
+    fs_call_then(c, (struct kv_op){.type = KV_OP_PUT,
                                    .put = {.key = key.key,
                                            .ignore_value = true,
-                                           .lease = (int64_t)c->offset}};
-    c->success[1] = fs_op_key(key);
-    txn->success_count = 2;
-    c->failure[0] = fs_op_key(key);
-    txn->failure_count = 1;
-    fs_call_ask(c, attached);
+                                           .lease = c->op.lease}});
+    fs_call_then(c, fs_op_key(key));
+    fs_call_else(c, fs_op_key(key));
+    fs_call_ask_or_fail(c, attached);
 }
 
 static void granted(struct fs_call *c)
 {
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
-    c->offset = (off_t)c->lease.result.id;
+    c->op.lease = c->lease.result.id;
     attach(c);
-}
-
-static void set_published(struct fs_call *c)
-{
-    if (c->flags == FS_LEASE_TTL && c->offset != 0) {
-        fs_call_lease(c, KV_LEASE_GRANT, 0)->ttl_s = (int64_t)c->offset;
-        fs_call_ask(c, granted);
-    } else {
-        attach(c);
-    }
 }
 
 /* A file that is not in the store yet has to be there first. */
 static void set_when_published(struct fs_call *c)
 {
     struct fs_node *n = c->node;
+    struct fs_writing *w = fs_writing_making(n);
     if (n->life == FS_GONE) {
         fs_reply_errno(c, ESTALE);
-        return;
-    }
-    if (n->closing > 0) {
+    } else if (n->closing > 0) {
         fs_call_wait(c, &n->waiters, set_when_published);
-        return;
-    }
-    if (n->life != FS_NEW) {
-        set_published(c);
-        return;
-    }
-    struct fs_writing *w = fs_writing_making(n);
-    if (w == NULL) {
+    } else if (n->life == FS_NEW && w == NULL) {
         fs_reply_errno(c, EIO); /* its creation has failed */
-        return;
+    } else if (n->life == FS_NEW) {
+        fs_publish_for(c, w, FS_PUBLISH_SYNC, set_when_published);
+    } else if (c->flags == FS_LEASE_TTL && c->op.lease != 0) {
+        fs_call_lease(c, KV_LEASE_GRANT, 0)->ttl_s = c->op.lease;
+        fs_call_ask_or_fail(c, granted);
+    } else {
+        attach(c);
     }
-    fs_call_wait(c, &w->waiters, set_when_published);
-    if (!w->publication.running) {
-        fs_publish(w, FS_PUBLISH_SYNC);
-    }
-}
-
-static bool read_value(enum fs_lease_attribute what, struct bytes value,
-                       int64_t *ret)
-{
-    return what == FS_LEASE_TTL ? fs_lease_read_ttl(value, ret)
-                                : fs_lease_read_id(value, ret);
 }
 
 void fs_lease_set(fuse_req_t req, fuse_ino_t id, const char *name,
                   struct bytes value)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_WRITES);
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_WRITES, id);
     if (c == NULL) {
         return;
     }
-    const enum fs_lease_attribute what = fs_lease_attribute_of(name);
-    const struct fs_asker who = fs_asker_of(req);
-    struct fs_node *n = fs_node_of(fs, id);
-    int64_t number = 0;
-    int error = 0;
-    if (n == NULL || n->life == FS_GONE) {
-        error = ESTALE;
-    } else if (n->directory) {
-        error = EOPNOTSUPP;
-    } else if (!fs_may(fs, n, &who, W_OK)) {
-        error = EACCES;
-    } else if (!read_value(what, value, &number)) {
-        error = EINVAL;
-    } else if (!fs_is_writable(fs)) {
-        error = EROFS;
+    c->flags = (int)fs_lease_attribute_of(name);
+    const bool valid = c->flags == FS_LEASE_TTL
+                           ? fs_lease_read_ttl(value, &c->op.lease)
+                           : fs_lease_read_id(value, &c->op.lease);
+    if (c->node->life == FS_GONE) {
+        fs_reply_errno(c, ESTALE);
+    } else if (c->node->directory) {
+        fs_reply_errno(c, EOPNOTSUPP);
+    } else if (!fs_may(c->fs, c->node, &c->who, W_OK)) {
+        fs_reply_errno(c, EACCES);
+    } else if (!valid) {
+        fs_reply_errno(c, EINVAL);
+    } else if (!fs_is_writable(c->fs)) {
+        fs_reply_errno(c, EROFS);
+    } else {
+        fs_call_locks(c, c->node); /* the kernel keeps the inode's lock */
+        set_when_published(c);
     }
-    if (error != 0) {
-        fs_reply_errno(c, error);
-        return;
-    }
-    fs_call_hold_node(c, n);
-    fs_call_locks(c, n); /* the kernel keeps the inode's lock */
-    c->flags = (int)what;
-    c->offset = (off_t)number;
-    set_when_published(c);
 }
 
 /* --- touching --- */
 
 static void renewed(struct fs_call *c)
 {
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (c->lease.result.ttl_s == 0) {
+    if (c->lease.result.ttl_s == 0) {
         fs_reply_errno(c, ESTALE); /* it has ended, and the file with it */
     } else {
         c->after(c);
@@ -275,8 +190,8 @@ static void renewed(struct fs_call *c)
 
 static void touch_got(struct fs_call *c)
 {
-    const struct kv_item *item = got_item(c);
-    if (item == NULL) {
+    const struct kv_item *item = fs_first(&c->range.result);
+    if (!is_the_file(c, item)) {
         return;
     }
     if (item->lease == 0) {
@@ -284,12 +199,13 @@ static void touch_got(struct fs_call *c)
         return;
     }
     (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, item->lease);
-    fs_call_ask(c, renewed);
+    fs_call_ask_or_fail(c, renewed);
 }
 
 void fs_lease_touch(struct fs_call *c, void (*next)(struct fs_call *c))
 {
     must(c->node->life == FS_THERE && !c->node->directory);
     c->after = next;
-    ask_item(c, touch_got);
+    fs_call_stat(c);
+    fs_call_ask_or_fail(c, touch_got);
 }

@@ -24,10 +24,6 @@ static void linked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     const struct kv_txn_result *r = &c->txn.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     if (!r->succeeded) {
         const struct fs_found found = fs_target_found(&c->target, r->results);
         if (found.file != NULL || found.directory != NULL) {
@@ -44,55 +40,41 @@ static void linked(struct fs_call *c)
     fs_reply_entry(c, n);
 }
 
+static void drop_value(void *value)
+{
+    payload_drop(value);
+}
+
 /* What the file has, but its number and lease. */
 static void copy(struct fs_call *c, const struct kv_item *item)
 {
-    const struct kv_keys from = {.key = fs_node_key(c->node)};
     const struct kv_keys to = fs_target_key(&c->target);
     struct fs_record record;
     (void)fs_record_read(item->attrs, &record); /* else it is empty */
     record.number = fs_number_new(c->fs);
     fs_attr_changes(c->fs, c->node, &record);
-    buf_clear(&c->data);
-    fs_record_write(&record, &c->data);
-    const size_t attrs_size = c->data.size;
-    buf_append(&c->data, item->value);
+    struct payload *value = payload_copy_of(item->value);
+    fs_call_keep(c, value, drop_value);
     buf_clear(&c->other.key);
-    buf_append(&c->other.key, from.key);
-    const struct bytes all = buf_bytes(&c->data);
-    const int64_t revision = item->mod_revision;
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    c->compares[0] =
-        (struct kv_compare){.keys = {.key = buf_bytes(&c->other.key)},
-                            .target = KV_COMPARE_MOD,
-                            .number = revision};
-    c->compares[1] =
-        (struct kv_compare){.keys = to, .target = KV_COMPARE_CREATE};
-    txn->compares_count = 2;
-    if (c->target.kind == FS_TARGET_KEY) {
-        c->compares[txn->compares_count++] = (struct kv_compare){
-            .keys = fs_target_below(&c->target), .target = KV_COMPARE_CREATE};
-    }
-    c->success[0] =
-        (struct kv_op){.type = KV_OP_PUT,
-                       .put = {.key = to.key,
-                               .value = bytes_after(all, attrs_size),
-                               .set_attrs = true,
-                               .attrs = {all.data, attrs_size}}};
-    c->success[1] = fs_op_key(to);
-    txn->success_count = 2;
-    txn->failure_count = fs_target_look(&c->target, c->failure);
-    fs_call_ask_within(c, c->target.parent, linked);
+    buf_append(&c->other.key, fs_node_key(c->node));
+    const struct kv_keys from = {.key = buf_bytes(&c->other.key)};
+    (void)fs_call_txn(c);
+    fs_call_if(c, from, KV_COMPARE_MOD, KV_COMPARE_EQUAL, item->mod_revision);
+    fs_call_if_absent(c, to);
+    fs_call_if_no_directory(c, &c->target);
+    fs_call_then_create(c, to.key, payload_bytes(value), &record);
+    fs_call_then(c, fs_op_key(to));
+    fs_call_else_look(c, &c->target);
+    fs_call_within(c, c->target.parent);
+    fs_call_ask_or_fail(c, linked);
 }
 
 static void got(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
     const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (r->items_count == 0 || n->life != FS_THERE ||
-               r->items[0].mod_revision != n->mod_revision) {
+    if (r->items_count == 0 || n->life != FS_THERE ||
+        r->items[0].mod_revision != n->mod_revision) {
         link_ask(c); /* it has changed meanwhile */
     } else if (r->items[0].value_size >
                fs_value_size_max(c->fs, buf_bytes(&c->target.key))) {
@@ -106,17 +88,12 @@ static void got(struct fs_call *c)
 static void link_ask(struct fs_call *c)
 {
     struct fs_node *n = c->node;
-    if (n->closing > 0) {
-        fs_call_wait(c, &n->waiters, link_ask);
+    if (fs_publish_waits(c, n, fs_writing_published(n), link_ask)) {
         return;
     }
-    struct fs_writing *w = fs_writing_published(n);
-    struct fs_writing *waits = w == NULL ? fs_writing_waiting(n) : NULL;
-    if (w != NULL || waits != NULL) {
-        fs_call_wait(c, w != NULL ? &w->waiters : &waits->waiters, link_ask);
-        if (waits != NULL) {
-            fs_publish(waits, FS_PUBLISH_SYNC);
-        }
+    struct fs_writing *w = fs_writing_waiting(n);
+    if (w != NULL) {
+        fs_publish_for(c, w, FS_PUBLISH_SYNC, link_ask);
         return;
     }
     const struct fs_node *there =
@@ -128,7 +105,7 @@ static void link_ask(struct fs_call *c)
     buf_clear(&c->other.key);
     buf_append(&c->other.key, fs_node_key(n));
     fs_call_range(c)->keys.key = buf_bytes(&c->other.key);
-    fs_call_ask(c, got);
+    fs_call_ask_or_fail(c, got);
 }
 
 void fs_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)

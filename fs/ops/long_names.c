@@ -33,10 +33,6 @@ static bool is_found(const struct fs_call *c)
 static void answered(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     if (!r->more || is_found(c)) {
         c->after(c);
         return;
@@ -61,7 +57,7 @@ static void ask(struct fs_call *c, bool serializable)
     range->keys.key = buf_bytes(&c->data);
     range->limit = FS_LISTING_PAGE;
     range->serializable = serializable;
-    fs_call_ask(c, answered);
+    fs_call_ask_or_fail(c, answered);
 }
 
 static void look(struct fs_call *c, bool serializable,
@@ -90,7 +86,6 @@ static void looked(struct fs_call *c)
         reply_entry(c);
     } else if (c->range.spec.serializable &&
                c->fs->options.consistency == FS_LINEARIZABLE) {
-        fs_call_locks(c, c->target.parent); /* shared, in the kernel */
         fs_intent_begin(c);
         look(c, false, looked);
     } else {

@@ -25,11 +25,6 @@
 
 static void ask(struct fs_call *c, bool serializable);
 
-static void ask_again(struct fs_call *c)
-{
-    ask(c, c->success[0].range.serializable);
-}
-
 /* A directory whose last key has gone, if somebody holds it. */
 static bool finds_empty(struct fs_call *c)
 {
@@ -41,11 +36,9 @@ static bool finds_empty(struct fs_call *c)
         fs_reply_entry(c, n);
         return true;
     }
-    if (c->node == NULL) {
-        fs_call_hold_node(c, n);
-        fs_call_locks(c, c->target.parent); /* shared, in the kernel */
-    }
-    fs_call_wait(c, &n->waiters, ask_again);
+    fs_call_hold_node(c, n);
+    fs_call_locks(c, c->target.parent); /* shared, in the kernel */
+    fs_call_wait(c, &n->waiters, fs_call_resend);
     return true;
 }
 
@@ -57,24 +50,26 @@ static bool finds_empty(struct fs_call *c)
 static bool is_closed(struct fs_call *c, const struct fs_node *n)
 {
     const struct fs *fs = c->fs;
-    const struct fs_asker who = fs_asker_of(c->req);
     const int all = S_ISSOCK(n->special) ? W_OK : R_OK | W_OK;
     struct stat attr;
     if ((!S_ISFIFO(n->special) && !S_ISSOCK(n->special)) || fs->kernel_checks ||
-        !fs->options.allow_other || fs_may(fs, n, &who, all)) {
+        !fs->options.allow_other || fs_may(fs, n, &c->who, all)) {
         return false;
     }
-    const int opens = fs->system.opens == NULL ? FS_OPENS_UNSEEN
-                                               : fs->system.opens(who.thread);
+    const int opens = fs->system.opens == NULL
+                          ? FS_OPENS_UNSEEN
+                          : fs->system.opens(c->who.thread);
     fs_attr_of(fs, n, &attr);
-    if (opens == FS_OPENS_UNSEEN && who.uid != attr.st_uid &&
-        c->rested < SIGHTS_MAX && fs->system.opens != NULL) {
-        fs_call_ask_again(c, SIGHT_NS); /* the thread is not asleep yet */
+    if (opens == FS_OPENS_UNSEEN && c->who.uid != attr.st_uid &&
+        c->op.lookup.sights < SIGHTS_MAX && fs->system.opens != NULL) {
+        c->op.lookup.sights++; /* the thread is not asleep yet */
+        fs_request_retry_in(&c->request, SIGHT_NS);
         return true;
     }
-    const bool may = opens == 0 ||
-                     (who.uid == attr.st_uid &&
-                      (opens == FS_OPENS_UNSEEN || fs_may(fs, n, &who, opens)));
+    const bool may =
+        opens == 0 ||
+        (c->who.uid == attr.st_uid &&
+         (opens == FS_OPENS_UNSEEN || fs_may(fs, n, &c->who, opens)));
     if (!may) {
         fs_reply_errno(c, EACCES);
     }
@@ -83,7 +78,6 @@ static bool is_closed(struct fs_call *c, const struct fs_node *n)
 
 static void confirm(struct fs_call *c)
 {
-    fs_call_locks_once(c, c->target.parent); /* shared, in the kernel */
     fs_intent_begin(c);
     ask(c, false);
 }
@@ -102,20 +96,17 @@ static bool is_judged_there(struct fs_call *c, bool is_directory)
     if (status.current && status.header.revision == fs_call_revision(c)) {
         return false; /* nor does it matter what the system call is */
     }
-    const enum fs_makes makes = fs->system.makes(fs_asker_of(c->req).thread);
+    const enum fs_makes makes = fs->system.makes(c->who.thread);
     c->by_path = makes != FS_MAKES_PATH;
     return makes == FS_MAKES_NAME || makes == FS_MAKES_UNSEEN ||
-           (makes == FS_MAKES_MOVE && c->mode != 0 &&
-            S_ISDIR(c->mode) != is_directory); /* than what moves */
+           (makes == FS_MAKES_MOVE && c->op.lookup.previous != 0 &&
+            S_ISDIR(c->op.lookup.previous) !=
+                is_directory); /* than what moves */
 }
 
 static void looked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     const struct fs_found found =
         fs_target_found(&c->target, c->txn.result.results);
     const bool may_be_old = c->success[0].range.serializable &&
@@ -158,7 +149,7 @@ static void ask(struct fs_call *c, bool serializable)
     struct kv_txn_spec *txn = fs_call_txn(c);
     txn->success_count = fs_target_look(&c->target, c->success);
     c->success[0].range.serializable = serializable;
-    fs_call_ask(c, looked);
+    fs_call_ask_or_fail(c, looked);
 }
 
 void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -172,14 +163,15 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         return;
     }
     c->by_path = before != NULL && known && before->id == parent;
-    c->mode = before == NULL ? 0 : before->directory ? S_IFDIR : S_IFREG;
+    c->op.lookup.previous = before == NULL      ? 0
+                            : before->directory ? S_IFDIR
+                                                : S_IFREG;
     const int error = fs_target_resolve(c, &c->target, parent, name);
     if (error != 0) {
         fs_reply_errno(c, error == EINVAL ? ENOENT : error);
         return;
     }
-    const struct fs_asker who = fs_asker_of(req);
-    if (!fs_may(c->fs, c->target.parent, &who, X_OK)) {
+    if (!fs_may(c->fs, c->target.parent, &c->who, X_OK)) {
         fs_reply_errno(c, EACCES);
         return;
     }

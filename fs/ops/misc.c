@@ -38,12 +38,7 @@ void fs_statfs(fuse_req_t req, fuse_ino_t id)
 
 static void access_answered(struct fs_call *c)
 {
-    const struct fs_asker who = fs_asker_of(c->req);
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else {
-        fs_reply_errno(c, fs_may(c->fs, c->node, &who, c->flags) ? 0 : EACCES);
-    }
+    fs_reply_errno(c, fs_may(c->fs, c->node, &c->who, c->flags) ? 0 : EACCES);
 }
 
 void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
@@ -60,18 +55,13 @@ void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
         (void)fuse_reply_err(req, error); /* or aborted */
         return;
     }
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
-    if (c == NULL) {
-        return;
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_READS, id);
+    if (c != NULL) {
+        /* What the table says once this is answered is what holds. */
+        c->flags = mask & 7;
+        fs_call_stat(c);
+        fs_call_ask_or_fail(c, access_answered);
     }
-    /* What the table says once this is answered is what holds. */
-    fs_call_hold_node(c, n);
-    c->flags = mask & 7;
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(n));
-    *fs_call_range(c) =
-        fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.key)}).range;
-    fs_call_ask(c, access_answered);
 }
 
 static void ask_target(struct fs_call *c);
@@ -89,10 +79,8 @@ static void got_target(struct fs_call *c)
     const struct fs_node *n = c->node;
     const struct kv_range_result *r = &c->range.result;
     const bool gone = n->life == FS_GONE;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (c->range.spec.revision == 0 &&
-               (gone || !bytes_equal(fs_node_key(n), c->range.spec.keys.key))) {
+    if (c->range.spec.revision == 0 &&
+        (gone || !bytes_equal(fs_node_key(n), c->range.spec.keys.key))) {
         if (!walks_again(c)) {
             ask_target(c); /* it has gone, or was renamed, meanwhile */
         }
@@ -108,13 +96,10 @@ static void ask_target(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
     const bool gone = n->life == FS_GONE;
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(n));
-    struct kv_range_spec *range = fs_call_range(c);
-    range->keys.key = buf_bytes(&c->target.key);
+    struct kv_range_spec *range = fs_call_read(c, n);
     range->revision = gone ? n->mod_revision : 0;
     range->serializable = gone || c->fs->options.consistency == FS_SERIALIZABLE;
-    fs_call_ask(c, got_target);
+    fs_call_ask_or_fail(c, got_target);
 }
 
 void fs_readlink(fuse_req_t req, fuse_ino_t id)
@@ -125,13 +110,8 @@ void fs_readlink(fuse_req_t req, fuse_ino_t id)
         (void)fuse_reply_err(req, n == NULL ? ESTALE : EINVAL); /* or aborted */
         return;
     }
-    const bool by_path = fs_is_by_path(fs, fs_asker_of(req).thread, n);
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
-    if (c != NULL) {
-        c->by_path = by_path;
-        fs_call_hold_node(c, n);
-        if (n->life != FS_GONE || !walks_again(c)) {
-            ask_target(c);
-        }
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_READS, id);
+    if (c != NULL && (n->life != FS_GONE || !walks_again(c))) {
+        ask_target(c);
     }
 }

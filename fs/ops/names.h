@@ -20,6 +20,10 @@ struct fs_names {
 bool fs_names_stick(struct fs_call *c, const struct fs_target *t);
 struct fs_call *fs_names_begin(fuse_req_t req, const struct fs_names *names);
 
+/* The call's transaction has changed its name or names: ends it with success.
+ */
+void fs_names_done(struct fs_call *c);
+
 /* True when a publication of the file is under way: `next` goes on after it. */
 bool fs_waits_for_file(struct fs_call *c, const struct fs_target *t,
                        void (*next)(struct fs_call *c));

@@ -39,8 +39,7 @@ static bool is_for_writing(int flags)
 static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
                                      const struct kv_item *item)
 {
-    const struct fs_asker who = fs_asker_of(c->req);
-    struct fs_writing *w = fs_writing_found(n, who.thread);
+    struct fs_writing *w = fs_writing_found(n, c->who.thread);
     struct fs_handle *h = fs_handle_new(c, n);
     if (item != NULL) {
         fs_handle_pin(h, item);
@@ -49,7 +48,7 @@ static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
         fs_writing_join(w, h);
     }
     if ((c->flags & O_TRUNC) != 0 && h->writes) {
-        w = fs_writing_begin(h, &who);
+        w = fs_writing_begin(h, &c->who);
         if (item != NULL && item->value_size > w->had) {
             w->had = item->value_size;
         }
@@ -60,19 +59,9 @@ static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
 
 /* A process reads its own writes: publications on their way come first. True:
  * the call waits. */
-static bool waits(struct fs_call *c, struct fs_node *n,
-                  void (*next)(struct fs_call *c))
+static bool waits(struct fs_call *c, struct fs_node *n, fs_step *next)
 {
-    if (n->closing > 0) {
-        fs_call_wait(c, &n->waiters, next);
-        return true;
-    }
-    struct fs_writing *w = fs_writing_found(n, fs_asker_of(c->req).thread);
-    if (w == NULL || !w->publication.running) {
-        return false;
-    }
-    fs_call_wait(c, &w->waiters, next);
-    return true;
+    return fs_publish_waits(c, n, fs_writing_found(n, c->who.thread), next);
 }
 
 /* Whether the open itself needs room: to cut a value off is a change. */
@@ -101,8 +90,7 @@ static int may_open(const struct fs *fs, const struct fs_node *n,
 /* Judged by the attributes that hold now.  True: EACCES has been replied. */
 static bool is_refused(struct fs_call *c)
 {
-    const struct fs_asker who = fs_asker_of(c->req);
-    const int error = may_open(c->fs, c->node, &who, c->flags);
+    const int error = may_open(c->fs, c->node, &c->who, c->flags);
     if (error != 0) {
         fs_reply_errno(c, error);
     }
@@ -136,10 +124,7 @@ static void open_gone(struct fs_call *c)
         (void)fs_call_moved(c, open_ask);
         return;
     }
-    struct kv_range_spec *range = fs_call_range(c);
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(c->node));
-    range->keys.key = buf_bytes(&c->target.key);
+    struct kv_range_spec *range = fs_call_read(c, c->node);
     range->revision = c->node->mod_revision;
     range->serializable = true;
     fs_call_ask(c, opened_gone);
@@ -149,10 +134,6 @@ static void opened(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     if (waits(c, n, open_ask) || is_refused(c)) {
         return;
     }
@@ -197,16 +178,13 @@ static void opened(struct fs_call *c)
  * whether the file was there. */
 static void ask_for_value(struct fs_call *c, bool may_presume)
 {
-    struct kv_range_spec *range = fs_call_range(c);
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(c->node));
-    range->keys.key = buf_bytes(&c->target.key);
+    struct kv_range_spec *range = fs_call_read(c, c->node);
     range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
     /* A value that is cut off at once need not be fetched. */
     range->keys_only = (c->flags & O_TRUNC) != 0 ||
                        fs_goes_without_value(c->fs, c->node, c->flags);
     range->may_presume = may_presume && !range->serializable;
-    fs_call_ask(c, opened);
+    fs_call_ask_or_fail(c, opened);
 }
 
 static void open_ask(struct fs_call *c)
@@ -242,18 +220,16 @@ void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
     const bool writes = is_for_writing(file->flags);
-    const struct fs_asker who = fs_asker_of(req);
-    const bool by_descriptor = fs_asks_by_descriptor(fs, who.thread);
-    struct fs_node *n = fs_node_of(fs, id);
-    const bool by_path = n != NULL && fs_is_by_path(fs, who.thread, n);
+    const bool by_descriptor =
+        fs_asks_by_descriptor(fs, fs_asker_of(req).thread);
     struct fs_call *c =
-        fs_call_begin(fs, req, writes ? FS_CALL_WRITES : FS_CALL_READS);
+        fs_call_begin_on(req, writes ? FS_CALL_WRITES : FS_CALL_READS, id);
     if (c == NULL) {
         return;
     }
-    if (n == NULL || n->directory || n->special != 0) {
-        fs_reply_errno(c, n == NULL             ? ESTALE
-                          : n->directory        ? EISDIR
+    const struct fs_node *n = c->node;
+    if (n->directory || n->special != 0) {
+        fs_reply_errno(c, n->directory          ? EISDIR
                           : S_ISLNK(n->special) ? ELOOP
                                                 : ENXIO);
         return;
@@ -264,11 +240,10 @@ void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
     c->file = *file;
     c->flags = file->flags;
-    c->by_path = by_path;
-    fs_call_hold_node(c, n);
-    const struct fs_handle *from = (file->flags & O_TRUNC) == 0 && !by_path &&
+    const struct fs_handle *from = (file->flags & O_TRUNC) == 0 &&
+                                           !c->by_path &&
                                            (n->life == FS_GONE || by_descriptor)
-                                       ? fs_handle_meant(fs, n, who.thread)
+                                       ? fs_handle_meant(fs, n, c->who.thread)
                                        : NULL;
     if (from != NULL) {
         if (!is_refused(c)) {
@@ -284,25 +259,24 @@ void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 /* What the new file has from the beginning. */
 static struct fs_record record_of_new(const struct fs_call *c)
 {
-    const struct fs_asker who = fs_asker_of(c->req);
     struct fs_record record;
-    fs_attr_begin(c->fs, c->target.parent, &who, c->mode, &record);
+    fs_attr_begin(c->fs, c->target.parent, &c->who, c->op.create.mode, &record);
     if (fs_key_is_marker(buf_bytes(&c->target.key))) {
         record.given = 0; /* it is the directory's */
     }
-    if (!S_ISREG(c->mode)) {
-        record.kind = IFTODT(c->mode);
-        record.kind_sum =
-            S_ISLNK(c->mode) ? crc32c(0, buf_bytes(&c->other.key)) : 0;
-        record.device = (uint32_t)c->attr.st_rdev;
+    if (!S_ISREG(c->op.create.mode)) {
+        record.kind = IFTODT(c->op.create.mode);
+        record.kind_sum = S_ISLNK(c->op.create.mode)
+                              ? crc32c(0, buf_bytes(&c->other.key))
+                              : 0;
+        record.device = c->op.create.device;
     }
     return record;
 }
 
 static struct fs_behind *left_here(const struct fs_call *c)
 {
-    return fs_behind_take(c->fs, buf_bytes(&c->target.key),
-                          fs_asker_of(c->req).thread);
+    return fs_behind_take(c->fs, buf_bytes(&c->target.key), c->who.thread);
 }
 
 static void create_exclusively(struct fs_call *c);
@@ -328,42 +302,31 @@ static void created_exclusively(struct fs_call *c)
     const struct kv_item *item = &result->range.items[0];
     fs_replay_overtake(fs, &c->target, item->mod_revision);
     struct fs_node *n = fs_node_of_item(fs, item);
-    if (!c->opens) {
+    if (!c->op.create.opens) {
         fs_reply_entry(c, n); /* MKNOD, SYMLINK */
         return;
     }
-    fs_reply_create(c, n, open_handle(c, n, item));
+    fs_reply_create(c, open_handle(c, n, item));
 }
 
 /* The key, provided that there is neither a file nor a directory.  A link's
  * target is in c->other.key. */
 static void create_exclusively(struct fs_call *c)
 {
-    struct kv_txn_spec *txn = fs_call_txn(c);
     const struct kv_keys key = fs_target_key(&c->target);
-    c->compares[txn->compares_count++] = (struct kv_compare){
-        .keys = key, .target = KV_COMPARE_CREATE, .number = 0};
-    if (c->target.kind == FS_TARGET_KEY) {
-        c->compares[txn->compares_count++] =
-            (struct kv_compare){.keys = fs_target_below(&c->target),
-                                .target = KV_COMPARE_CREATE,
-                                .number = 0};
-    }
     const struct bytes target =
-        S_ISLNK(c->mode) ? buf_bytes(&c->other.key) : BYTES_NONE;
+        S_ISLNK(c->op.create.mode) ? buf_bytes(&c->other.key) : BYTES_NONE;
     struct fs_record record = record_of_new(c);
     record.number = fs_number_new(c->fs);
-    buf_clear(&c->data);
-    fs_record_write(&record, &c->data);
-    c->success[0] = (struct kv_op){.type = KV_OP_PUT,
-                                   .put = {.key = key.key,
-                                           .value = target,
-                                           .set_attrs = true,
-                                           .attrs = buf_bytes(&c->data)}};
-    c->success[1] = fs_op_key(key);
-    txn->success_count =
-        2 + fs_behind_give(c->kept, &c->success[0].put, &c->success[2]);
-    fs_call_ask_within(c, c->target.parent, created_exclusively);
+    struct kv_txn_spec *txn = fs_call_txn(c);
+    fs_call_if_absent(c, key);
+    fs_call_if_no_directory(c, &c->target);
+    fs_call_then_create(c, key.key, target, &record);
+    fs_call_then(c, fs_op_key(key));
+    txn->success_count +=
+        fs_behind_give(c->kept, &c->success[0].put, &c->success[2]);
+    fs_call_within(c, c->target.parent);
+    fs_call_ask(c, created_exclusively);
 }
 
 /* A file in a directory that was removed meanwhile would bring it back: asks
@@ -384,8 +347,9 @@ static size_t look_at_parent(struct fs_call *c, struct kv_txn_spec *txn)
 
 static bool parent_is_gone(const struct fs_call *c)
 {
-    return c->size > 0 && !c->target.parent->empty &&
-           c->txn.result.results[c->size].range.items_count == 0 &&
+    return c->op.create.parent_at > 0 && !c->target.parent->empty &&
+           c->txn.result.results[c->op.create.parent_at].range.items_count ==
+               0 &&
            !fs_has_pending_below(c->fs, buf_bytes(&c->other.below));
 }
 
@@ -393,10 +357,6 @@ static bool parent_is_gone(const struct fs_call *c)
 static void create_looked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     const struct fs_found found =
         fs_target_found(&c->target, c->txn.result.results);
     if (found.directory != NULL) {
@@ -419,11 +379,10 @@ static void create_looked(struct fs_call *c)
     n = found.file != NULL ? fs_node_of_item(fs, found.file)
                            : fs_node_find(fs, false, buf_bytes(&c->target.key));
     if (n != NULL) {
-        const struct fs_asker who = fs_asker_of(c->req);
         const int error =
             n->special != 0 /* since the look-up: the kernel's affair */
                 ? ESTALE
-                : may_open(fs, n, &who, c->flags);
+                : may_open(fs, n, &c->who, c->flags);
         if (error != 0) {
             (void)fs_node_hold(n);
             fs_node_drop(fs, n); /* nobody may want it */
@@ -442,10 +401,9 @@ static void create_looked(struct fs_call *c)
     }
     struct fs_handle *h = open_handle(c, n, found.file);
     if (n->life == FS_NEW) {
-        const struct fs_asker who = fs_asker_of(c->req);
-        fs_writing_begin(h, &who)->makes = true;
+        fs_writing_begin(h, &c->who)->makes = true;
     }
-    fs_reply_create(c, n, h);
+    fs_reply_create(c, h);
 }
 
 static void create_look(struct fs_call *c)
@@ -456,13 +414,13 @@ static void create_look(struct fs_call *c)
     }
     struct kv_txn_spec *txn = fs_call_txn(c);
     txn->success_count = fs_target_look(&c->target, c->success);
-    c->size = look_at_parent(c, txn);
+    c->op.create.parent_at = look_at_parent(c, txn);
     c->success[0].range.keys_only = (c->flags & O_TRUNC) != 0;
     /* Within the same system call the kernel has looked the name up, and was
      * told that it is not there, which was confirmed (fs/ops/lookup.c): what is
      * applied here is at least as new. */
     c->success[0].range.serializable = true;
-    fs_call_ask(c, create_looked);
+    fs_call_ask_or_fail(c, create_looked);
 }
 
 /* What CREATE, MKNOD and SYMLINK begin with; NULL: answered. */
@@ -475,15 +433,14 @@ static struct fs_call *create_begin(fuse_req_t req, fuse_ino_t parent,
         return NULL;
     }
     int error = fs_target_resolve(c, &c->target, parent, name);
-    const struct fs_asker who = fs_asker_of(req);
     if (error == 0 && c->target.kind == FS_TARGET_DIRECTORY) {
         error = EISDIR;
     } else if (error == 0 && c->target.parent->life == FS_GONE) {
         error = ESTALE;
     } else if (error == 0 &&
-               (!fs_may(fs, c->target.parent, &who, W_OK | X_OK) ||
+               (!fs_may(fs, c->target.parent, &c->who, W_OK | X_OK) ||
                 !fs_users_may(
-                    &who, AUTH_WRITE,
+                    &c->who, AUTH_WRITE,
                     &(struct kv_keys){.key = buf_bytes(&c->target.key)}))) {
         error = EACCES;
     } else if (error == 0 && !fs_is_writable(fs)) {
@@ -511,25 +468,20 @@ void fs_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     if (c == NULL) {
         return;
     }
-    c->mode = mode;
-    c->opens = true;
+    c->op.create.mode = mode;
+    c->op.create.opens = true;
     c->file = *file;
     c->flags = file->flags;
-    if ((c->flags & O_EXCL) == 0) {
-        create_look(c);
-        return;
-    }
-    if (is_pending_here(c)) {
+    const bool exclusive = (c->flags & O_EXCL) != 0;
+    if (exclusive && is_pending_here(c)) {
         fs_reply_errno(c, EEXIST);
-        return;
-    }
-    if (fs_key_is_marker(buf_bytes(&c->target.key))) {
-        /* Without a value this key is a directory's marker, not a file. */
+    } else if (!exclusive || fs_key_is_marker(buf_bytes(&c->target.key))) {
+        /* Without a value a marker's key is a directory, not a file. */
         create_look(c);
-        return;
+    } else {
+        fs_call_keep(c, left_here(c), fs_behind_free);
+        create_exclusively(c);
     }
-    fs_call_keep(c, left_here(c), fs_behind_free);
-    create_exclusively(c);
 }
 
 /* A name that is not opened: committed when this returns. */
@@ -547,7 +499,7 @@ static void make_node(struct fs_call *c, mode_t mode)
         fs_reply_errno(c, EPERM); /* others would see an ordinary file */
         return;
     }
-    c->mode = mode;
+    c->op.create.mode = mode;
     fs_call_keep(c, left_here(c), fs_behind_free);
     create_exclusively(c);
 }
@@ -565,7 +517,8 @@ void fs_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
         fs_reply_errno(c, EINVAL);
         return;
     }
-    c->attr.st_rdev = type == S_IFCHR || type == S_IFBLK ? device : 0;
+    c->op.create.device =
+        type == S_IFCHR || type == S_IFBLK ? (uint32_t)device : 0;
     make_node(c, mode);
 }
 
@@ -583,6 +536,5 @@ void fs_symlink(fuse_req_t req, const char *to, fuse_ino_t parent,
     }
     buf_clear(&c->other.key);
     buf_append(&c->other.key, target);
-    c->attr.st_rdev = 0;
     make_node(c, S_IFLNK | 0777);
 }

@@ -1,7 +1,5 @@
 /* The tree's room: its operations, and what is asked of the kernel. */
 
-#include <errno.h>
-
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
 
@@ -32,44 +30,6 @@ static void init(void *userdata, struct fuse_conn_info *conn)
     fs_locks_begin(fs);
 }
 
-/* Who lost a lock on the file gets nothing from it until he lets go. */
-static void read_file(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
-                      struct fuse_file_info *file)
-{
-    if (fs_lock_is_lost(req, file)) {
-        (void)fuse_reply_err(req, EIO); /* or aborted */
-    } else {
-        fs_read(req, id, size, offset, file);
-    }
-}
-
-static void write_file(fuse_req_t req, fuse_ino_t id, const char *data,
-                       size_t size, off_t offset, struct fuse_file_info *file)
-{
-    if (fs_lock_is_lost(req, file)) {
-        (void)fuse_reply_err(req, EIO); /* or aborted */
-    } else {
-        fs_write(req, id, data, size, offset, file);
-    }
-}
-
-/* Locks end before the file is closed. */
-static void flush_file(fuse_req_t req, fuse_ino_t id,
-                       struct fuse_file_info *file)
-{
-    if (!fs_lock_flush(req, id, file)) {
-        fs_flush(req, id, file);
-    }
-}
-
-static void release_file(fuse_req_t req, fuse_ino_t id,
-                         struct fuse_file_info *file)
-{
-    if (!fs_lock_release(req, id, file)) {
-        fs_release(req, id, file);
-    }
-}
-
 const struct fuse_lowlevel_ops fs_tree_operations = {
     .init = init,
     .lookup = fs_lookup,
@@ -84,14 +44,14 @@ const struct fuse_lowlevel_ops fs_tree_operations = {
     .rmdir = fs_rmdir,
     .open = fs_open,
     .create = fs_create,
-    .read = read_file,
-    .write = write_file,
-    .flush = flush_file,
+    .read = fs_read,
+    .write = fs_write,
+    .flush = fs_flush,
     .fsync = fs_fsync,
     .getlk = fs_getlk,
     .setlk = fs_setlk,
     .flock = fs_flock,
-    .release = release_file,
+    .release = fs_release,
     .fallocate = fs_fallocate,
     .copy_file_range = fs_copy_file_range,
     .opendir = fs_opendir,

@@ -448,7 +448,8 @@ static void read_on(struct fs_call *c)
         ask_doubt(c, doubt);
         return;
     }
-    const int64_t began_ns = c->deadline_ns - fs->options.timeout_ms * 1000000;
+    const int64_t began_ns =
+        c->request.deadline_ns - fs->options.timeout_ms * 1000000;
     const bool full = fs->listings_bytes > FS_LISTINGS_BYTES_MAX;
     l->reads_ahead =
         left < FS_LISTING_PAGE ||

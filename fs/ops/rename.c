@@ -22,38 +22,12 @@
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
-#include "fs/notify/replay.h"
 #include "fs/ops/exchange.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
 #include "lib/base/must.h"
 
 static void rename_ask(struct fs_call *c);
-
-/* The call has told what both names are now. */
-static void overtake(struct fs_call *c)
-{
-    const int64_t revision = fs_call_revision(c);
-    fs_replay_overtake(c->fs, &c->target, revision);
-    fs_replay_overtake(c->fs, &c->other, revision);
-}
-
-static struct kv_compare is_absent(struct kv_keys keys)
-{
-    return (struct kv_compare){.keys = keys, .target = KV_COMPARE_CREATE};
-}
-
-static struct kv_compare is_file(const struct fs_target *t)
-{
-    const struct kv_keys key = fs_target_key(t);
-    return fs_key_is_marker(key.key)
-               ? (struct kv_compare){.keys = key,
-                                     .target = KV_COMPARE_VALUE,
-                                     .result = KV_COMPARE_NOT_EQUAL}
-               : (struct kv_compare){.keys = key,
-                                     .target = KV_COMPARE_CREATE,
-                                     .result = KV_COMPARE_GREATER};
-}
 
 /* Moves need a store that has them; elsewhere programs copy. */
 static void reply_failure(struct fs_call *c, enum status st)
@@ -63,6 +37,11 @@ static void reply_failure(struct fs_call *c, enum status st)
         return;
     }
     fs_reply_status(c, st);
+}
+
+static void then_move(struct fs_call *c, struct kv_move move)
+{
+    fs_call_then(c, (struct kv_op){.type = KV_OP_MOVE, .move = move});
 }
 
 /* --- directories --- */
@@ -99,26 +78,23 @@ static void directory_moved(struct fs_call *c)
         rename_ask(c); /* the directory has gone: see what there is now */
         return;
     }
-    overtake(c);
-    fs_reply_errno(c, 0);
+    fs_names_done(c);
 }
 
-/* Within one directory what is moved proves that it is there. */
-static void ask_with_new_parent(struct fs_call *c,
-                                void (*next)(struct fs_call *c))
+/* What is moved within one directory, or exchanged, proves that it is there. */
+static void ask_with_new_parent(struct fs_call *c, fs_step *next)
 {
-    if (c->other.parent == c->target.parent) {
-        fs_call_ask(c, next);
-    } else {
-        fs_call_ask_within(c, c->other.parent, next);
+    if (c->other.parent != c->target.parent &&
+        (c->flags & RENAME_EXCHANGE) == 0) {
+        fs_call_within(c, c->other.parent);
     }
+    fs_call_ask(c, next);
 }
 
 /* However many keys it has takes members that know how: asked for when it must
  * be. */
 static void move_directory(struct fs_call *c, bool whole)
 {
-    struct kv_txn_spec *txn = fs_call_txn(c);
     const struct bytes from = buf_bytes(&c->target.below);
     const struct bytes to = buf_bytes(&c->other.below);
     /* The new name may be an empty directory: its marker and nothing else. */
@@ -134,32 +110,31 @@ static void move_directory(struct fs_call *c, bool whole)
     }
     const struct kv_keys rest = {.key = buf_bytes(&c->data),
                                  .end = buf_bytes(&c->other.end)};
-    c->compares[0] = is_absent(fs_target_key(&c->other));
-    c->compares[1] = is_absent(rest);
-    txn->compares_count = 2;
-    c->success[0] = (struct kv_op){
-        .type = KV_OP_MOVE,
-        .move = {.from = from, .to = to, .prefix = true, .whole = whole}};
-    txn->success_count = 1;
+    (void)fs_call_txn(c);
+    fs_call_if_absent(c, fs_target_key(&c->other));
+    fs_call_if_absent(c, rest);
+    then_move(c, (struct kv_move){
+                     .from = from, .to = to, .prefix = true, .whole = whole});
     c->moves_directory = true;
     if (!fs_key_is_marker(buf_bytes(&c->target.key))) {
-        c->success[txn->success_count++] =
-            (struct kv_op){.type = KV_OP_MOVE,
-                           .move = {.from = buf_bytes(&c->target.key),
-                                    .to = buf_bytes(&c->other.key)}};
+        then_move(c, (struct kv_move){.from = buf_bytes(&c->target.key),
+                                      .to = buf_bytes(&c->other.key)});
     }
-    txn->failure_count = fs_target_look(&c->other, c->failure);
+    fs_call_else_look(c, &c->other);
     ask_with_new_parent(c, directory_moved);
 }
 
 /* --- files --- */
 
-/* What stands in the way of a plain move; 0: nothing any more. */
+/* What stands in the way of the move; 0: nothing any more. */
 static int obstacle(const struct fs_call *c, struct fs_found from,
                     struct fs_found to)
 {
     if (from.file == NULL && from.directory == NULL) {
         return ENOENT;
+    }
+    if ((c->flags & RENAME_EXCHANGE) != 0) {
+        return to.file == NULL && to.directory == NULL ? ENOENT : 0;
     }
     if ((c->flags & RENAME_NOREPLACE) != 0 &&
         (to.file != NULL || to.directory != NULL)) {
@@ -189,8 +164,10 @@ static void file_moved(struct fs_call *c)
         const int error = obstacle(c, from, to);
         if (error != 0) {
             fs_reply_errno(c, error);
+        } else if ((c->flags & RENAME_EXCHANGE) != 0) {
+            fs_exchange_names(c); /* directories, or it was changed meanwhile */
         } else if (from.directory == NULL) {
-            c->occupied = results[skip].range.items_count > 0;
+            c->op.occupied = results[skip].range.items_count > 0;
             rename_ask(c);
         } else if (c->other.kind != FS_TARGET_KEY) {
             fs_reply_errno(c, EINVAL); /* %value is a file's name */
@@ -199,17 +176,7 @@ static void file_moved(struct fs_call *c)
         }
         return;
     }
-    overtake(c);
-    fs_reply_errno(c, 0);
-}
-
-/* No file is at the new name.  A marker without a value is none. */
-static struct kv_compare is_free(const struct fs_call *c)
-{
-    const struct kv_keys key = fs_target_key(&c->other);
-    return c->occupied && fs_key_is_marker(key.key)
-               ? (struct kv_compare){.keys = key, .target = KV_COMPARE_VALUE}
-               : is_absent(key);
+    fs_names_done(c);
 }
 
 /* Whether what the file is known by would not go along over another. */
@@ -222,28 +189,28 @@ static bool lacks_number(const struct fs_call *c)
 
 static void move_file(struct fs_call *c)
 {
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    size_t count = 0;
-    c->compares[count++] = is_file(&c->target);
-    if (c->target.kind == FS_TARGET_KEY) {
-        c->compares[count++] = is_absent(fs_target_below(&c->target));
+    const bool swap = (c->flags & RENAME_EXCHANGE) != 0;
+    const struct kv_keys to = fs_target_key(&c->other);
+    (void)fs_call_txn(c);
+    fs_call_if_file(c, &c->target);
+    if (swap) {
+        fs_call_if_file(c, &c->other);
+    } else {
+        fs_call_if_no_directory(c, &c->other);
     }
-    if (c->other.kind == FS_TARGET_KEY) {
-        c->compares[count++] = is_absent(fs_target_below(&c->other));
+    if (!swap && ((c->flags & RENAME_NOREPLACE) != 0 ||
+                  (!c->op.occupied && lacks_number(c)))) {
+        /* No file is at the new name.  A marker without a value is none. */
+        const bool marker = c->op.occupied && fs_key_is_marker(to.key);
+        fs_call_if(c, to, marker ? KV_COMPARE_VALUE : KV_COMPARE_CREATE,
+                   KV_COMPARE_EQUAL, 0);
     }
-    if ((c->flags & RENAME_NOREPLACE) != 0 ||
-        (!c->occupied && lacks_number(c))) {
-        c->compares[count++] = is_free(c);
-    }
-    txn->compares_count = count;
-    c->success[0] = (struct kv_op){.type = KV_OP_MOVE,
-                                   .move = {.from = buf_bytes(&c->target.key),
-                                            .to = buf_bytes(&c->other.key),
-                                            .keep_target = true}};
-    txn->success_count = 1;
-    size_t looks = fs_target_look(&c->target, c->failure);
-    looks += fs_target_look(&c->other, c->failure + looks);
-    txn->failure_count = looks;
+    then_move(c, (struct kv_move){.from = buf_bytes(&c->target.key),
+                                  .to = to.key,
+                                  .keep_target = !swap,
+                                  .exchange = swap});
+    fs_call_else_look(c, &c->target);
+    fs_call_else_look(c, &c->other);
     ask_with_new_parent(c, file_moved);
 }
 
@@ -264,30 +231,17 @@ static void furnished(struct fs_call *c)
 
 static void furnish(struct fs_call *c)
 {
-    const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
-    if (r->items_count == 0) {
+    const struct kv_item *item = fs_first(&c->range.result);
+    if (item == NULL) {
         move_file(c); /* finds out what there is instead */
         return;
     }
-    const struct kv_item *item = &r->items[0];
-    const struct kv_keys key = fs_target_key(&c->target);
     struct fs_record record;
     (void)fs_record_read(item->attrs, &record);
     record.number = fs_number_of(item);
-    buf_clear(&c->data);
-    fs_record_write(&record, &c->data);
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    c->compares[0] = (struct kv_compare){
-        .keys = key, .target = KV_COMPARE_MOD, .number = item->mod_revision};
-    txn->compares_count = 1;
-    c->success[0] = fs_op_attrs(key.key, true, buf_bytes(&c->data));
-    txn->success_count = 1;
+    fs_call_set_record(c, item->mod_revision, &record);
     if (item->lease == 0) {
-        txn->success_count +=
+        c->txn.spec.success_count +=
             fs_behind_give(c->kept, &c->success[0].put, &c->success[1]);
     }
     fs_call_ask(c, furnished);
@@ -304,86 +258,25 @@ static bool is_furnished_first(struct fs_call *c, const struct fs_node *there)
     const struct fs_node *n =
         fs_node_find(fs, false, buf_bytes(&c->target.key));
     const bool is_file = there != NULL && there->life == FS_THERE;
-    const bool replaces = is_file || c->occupied;
+    const bool replaces = is_file || c->op.occupied;
     if (n == NULL || n->life != FS_THERE ||
         (is_file && (c->flags & RENAME_NOREPLACE) != 0)) {
         return false; /* it fails, or nothing is known of the file */
     }
     if (!replaces && n->lease == 0 && c->kept == NULL) {
-        fs_call_keep(c,
-                     fs_behind_take(fs, buf_bytes(&c->other.key),
-                                    fs_asker_of(c->req).thread),
-                     fs_behind_free);
+        fs_call_keep(
+            c, fs_behind_take(fs, buf_bytes(&c->other.key), c->who.thread),
+            fs_behind_free);
     }
     if (replaces ? !lacks_number(c) : n->lease != 0 || c->kept == NULL) {
         return false;
     }
-    struct kv_range_spec *range = fs_call_range(c);
-    *range = fs_op_key(fs_target_key(&c->target)).range;
-    fs_call_ask(c, furnish);
+    *fs_call_range(c) = fs_op_key(fs_target_key(&c->target)).range;
+    fs_call_ask_or_fail(c, furnish);
     return true;
 }
 
-/* --- exchange --- */
-
-static void exchanged(struct fs_call *c)
-{
-    const enum status st = fs_call_status(c);
-    if (st != ST_OK) {
-        reply_failure(c, st);
-        return;
-    }
-    if (!c->txn.result.succeeded) {
-        const struct kv_op_result *results = c->txn.result.results;
-        const size_t skip = c->target.kind == FS_TARGET_VALUE ? 1 : 2;
-        const struct fs_found from = fs_target_found(&c->target, results);
-        const struct fs_found to = fs_target_found(&c->other, results + skip);
-        const bool all = (from.file != NULL || from.directory != NULL) &&
-                         (to.file != NULL || to.directory != NULL);
-        if (all) {
-            fs_exchange_names(c); /* directories, or it was changed meanwhile */
-        } else {
-            fs_reply_errno(c, ENOENT);
-        }
-        return;
-    }
-    overtake(c);
-    fs_reply_errno(c, 0);
-}
-
-static void exchange(struct fs_call *c)
-{
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    const struct fs_target *targets[] = {&c->target, &c->other};
-    size_t count = 0;
-    size_t looks = 0;
-    for (size_t i = 0; i < count_of(targets); i++) {
-        c->compares[count++] = is_file(targets[i]);
-        if (targets[i]->kind == FS_TARGET_KEY) {
-            c->compares[count++] = is_absent(fs_target_below(targets[i]));
-        }
-        looks += fs_target_look(targets[i], c->failure + looks);
-    }
-    txn->compares_count = count;
-    txn->failure_count = looks;
-    c->success[0] = (struct kv_op){.type = KV_OP_MOVE,
-                                   .move = {.from = buf_bytes(&c->target.key),
-                                            .to = buf_bytes(&c->other.key),
-                                            .exchange = true}};
-    txn->success_count = 1;
-    fs_call_ask(c, exchanged);
-}
-
 /* --- what both names need first --- */
-
-static void settled(struct fs_call *c)
-{
-    if (c->outcome != ST_OK) {
-        fs_reply_status(c, c->outcome);
-        return;
-    }
-    rename_ask(c);
-}
 
 /* What was written goes along; a file without a revision gets one, so that
  * there is a key to move. */
@@ -394,9 +287,12 @@ static bool publishes_first(struct fs_call *c, const struct fs_target *t)
     if (w == NULL) {
         return false;
     }
-    /* What a file that is there already cannot take stays where it is. */
-    fs_call_wait(c, &w->waiters, n->life == FS_NEW ? settled : rename_ask);
-    fs_publish(w, FS_PUBLISH_SYNC);
+    if (n->life == FS_NEW) {
+        fs_publish_or_fail(c, w, rename_ask);
+    } else {
+        /* What a file that is there already cannot take stays where it is. */
+        fs_publish_for(c, w, FS_PUBLISH_SYNC, rename_ask);
+    }
     return true;
 }
 
@@ -416,9 +312,7 @@ static void rename_ask(struct fs_call *c)
         fs_reply_errno(c, EEXIST);
         return;
     }
-    if (swap) {
-        exchange(c);
-    } else if (!is_furnished_first(c, there)) {
+    if (swap || !is_furnished_first(c, there)) {
         move_file(c);
     }
 }
@@ -426,12 +320,11 @@ static void rename_ask(struct fs_call *c)
 /* A directory that gets another parent is written to: its ".." is. */
 static bool may_not_leave(const struct fs_call *c, const struct fs_target *t)
 {
-    const struct fs_asker who = fs_asker_of(c->req);
     const struct fs_node *n =
         c->renames && t->kind == FS_TARGET_KEY
             ? fs_node_find(c->fs, true, buf_bytes(&t->below))
             : NULL;
-    return n != NULL && !fs_may(c->fs, n, &who, W_OK);
+    return n != NULL && !fs_may(c->fs, n, &c->who, W_OK);
 }
 
 /* What a marker's record says is the directory's. */

@@ -23,35 +23,22 @@
      TIMES_NOW)
 #define OWNERSHIP (FUSE_SET_ATTR_MODE | FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)
 
-static void finish(struct fs_call *c)
-{
-    struct stat attr;
-    if (c->handle != NULL) {
-        fs_attr_of_handle(c->handle, &attr);
-        fs_reply_own_attr(c, &attr);
-        return;
-    }
-    fs_getattr_again(c);
-}
-
 /* --- through a handle --- */
 
 static void truncate_handle(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
-    const struct fs_asker who = fs_asker_of(c->req);
-    struct fs_writing *w = fs_writing_of(h, who.thread);
-    if (w != NULL && w->publication.running) {
-        fs_call_wait(c, &w->waiters, truncate_handle);
+    if (fs_publish_waits(c, NULL, fs_writing_of(h, c->who.thread),
+                         truncate_handle)) {
         return;
     }
-    w = fs_writing_begin(h, &who);
+    struct fs_writing *w = fs_writing_begin(h, &c->who);
     if (w->before.size > 0 && c->size > 0) {
         fs_handle_fetch(c, h, truncate_handle);
         return;
     }
     fs_writing_truncate(w, c->size);
-    finish(c);
+    fs_getattr_reply(c);
 }
 
 /* --- by path --- */
@@ -72,8 +59,7 @@ static void truncate_path(struct fs_call *c);
 /* True: EACCES has been replied. */
 static bool may_not_write(struct fs_call *c)
 {
-    const struct fs_asker who = fs_asker_of(c->req);
-    const bool may = fs_may(c->fs, c->node, &who, W_OK);
+    const bool may = fs_may(c->fs, c->node, &c->who, W_OK);
     if (!may) {
         fs_reply_errno(c, EACCES);
     }
@@ -83,17 +69,12 @@ static bool may_not_write(struct fs_call *c)
 static void truncate_got(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    const struct kv_range_result *r = &c->range.result;
     struct fs_node *n = c->node;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
-    const struct kv_item *item = r->items_count > 0 ? &r->items[0] : NULL;
+    const struct kv_item *item = fs_first(&c->range.result);
     if (fs_call_moved(c, truncate_path)) {
         return;
     }
-    if (fs_writing_found(n, fs_asker_of(c->req).thread) != NULL) {
+    if (fs_writing_found(n, c->who.thread) != NULL) {
         truncate_path(c); /* begun meanwhile */
         return;
     }
@@ -101,17 +82,16 @@ static void truncate_got(struct fs_call *c)
         return;
     }
     if (item != NULL && item->value_size == c->size) {
-        finish(c);
+        fs_getattr_reply(c);
         return;
     }
-    const struct fs_asker who = fs_asker_of(c->req);
     struct fs_handle *h = fs_handle_inner(fs, n);
     h->writes = true;
-    h->privileged = who.uid == 0;
+    h->privileged = c->who.uid == 0;
     if (item != NULL) {
         fs_handle_pin(h, item);
     }
-    struct fs_writing *w = fs_writing_begin(h, &who);
+    struct fs_writing *w = fs_writing_begin(h, &c->who);
     fs_writing_truncate(w, c->size);
     fs_call_wait(c, &w->waiters, truncated);
     fs_handle_release(h); /* publishes, and then frees it */
@@ -126,13 +106,8 @@ static void truncate_fetched(struct fs_call *c)
 static void truncate_path(struct fs_call *c)
 {
     struct fs_node *n = c->node;
-    if (n->closing > 0) {
-        fs_call_wait(c, &n->waiters, truncate_path);
-        return;
-    }
-    struct fs_writing *w = fs_writing_found(n, fs_asker_of(c->req).thread);
-    if (w != NULL && w->publication.running) {
-        fs_call_wait(c, &w->waiters, truncate_path);
+    struct fs_writing *w = fs_writing_found(n, c->who.thread);
+    if (fs_publish_waits(c, n, w, truncate_path)) {
         return;
     }
     if (w != NULL) {
@@ -146,18 +121,15 @@ static void truncate_path(struct fs_call *c)
             return;
         }
         fs_writing_truncate(w, c->size); /* goes out with the rest */
-        finish(c);
+        fs_getattr_reply(c);
         return;
     }
     if (n->life == FS_GONE) {
         fs_reply_errno(c, ESTALE);
         return;
     }
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(n));
-    struct kv_range_spec *range = fs_call_range(c);
-    range->keys.key = buf_bytes(&c->target.key);
-    fs_call_ask(c, truncate_got);
+    (void)fs_call_read(c, n);
+    fs_call_ask_or_fail(c, truncate_got);
 }
 
 /* --- what a change of the attributes asks for --- */
@@ -179,11 +151,10 @@ static struct fs_record given_by(const struct fs_call *c,
                                  const struct stat *now)
 {
     const int to_set = c->flags;
-    const struct fs_asker who = fs_asker_of(c->req);
     struct fs_record r = {
         .mode = now->st_mode & 07777,
-        .uid = c->attr.st_uid,
-        .gid = c->attr.st_gid,
+        .uid = c->op.attr.st_uid,
+        .gid = c->op.attr.st_gid,
         .mtime_ns = fs_ns_of(now->st_mtim),
         .atime_ns = fs_ns_of(now->st_atim),
         .sum = c->node->sum,
@@ -192,8 +163,9 @@ static struct fs_record given_by(const struct fs_call *c,
               ((to_set & FUSE_SET_ATTR_UID) != 0 ? FS_GIVEN_UID : 0) |
               ((to_set & FUSE_SET_ATTR_GID) != 0 ? FS_GIVEN_GID : 0);
     if ((to_set & FUSE_SET_ATTR_MODE) != 0) {
-        const bool inherits = who.uid == 0 || fs_is_in_group(&who, now->st_gid);
-        r.mode = c->attr.st_mode & (inherits ? 07777 : 05777);
+        const bool inherits =
+            c->who.uid == 0 || fs_is_in_group(&c->who, now->st_gid);
+        r.mode = c->op.attr.st_mode & (inherits ? 07777 : 05777);
     } else if ((to_set & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)) != 0 &&
                !S_ISDIR(now->st_mode) &&
                fs_mode_unprivileged(r.mode) != r.mode) {
@@ -205,11 +177,11 @@ static struct fs_record given_by(const struct fs_call *c,
         r.given |= FS_GIVEN_TIMES;
         r.mtime_ns = (to_set & FUSE_SET_ATTR_MTIME_NOW) != 0 ? now_ns
                      : (to_set & FUSE_SET_ATTR_MTIME) != 0
-                         ? fs_ns_of(c->attr.st_mtim)
+                         ? fs_ns_of(c->op.attr.st_mtim)
                          : r.mtime_ns;
         r.atime_ns = (to_set & FUSE_SET_ATTR_ATIME_NOW) != 0 ? now_ns
                      : (to_set & FUSE_SET_ATTR_ATIME) != 0
-                         ? fs_ns_of(c->attr.st_atim)
+                         ? fs_ns_of(c->op.attr.st_atim)
                          : r.atime_ns;
     }
     return r;
@@ -219,20 +191,21 @@ static struct fs_record given_by(const struct fs_call *c,
 static int may_set(const struct fs_call *c, const struct stat *now)
 {
     const int to_set = c->flags;
-    const struct fs_asker who = fs_asker_of(c->req);
-    const bool owner = who.uid == 0 || who.uid == now->st_uid;
+    const bool owner = c->who.uid == 0 || c->who.uid == now->st_uid;
     const bool gives_away =
-        (to_set & FUSE_SET_ATTR_UID) != 0 && c->attr.st_uid != now->st_uid;
+        (to_set & FUSE_SET_ATTR_UID) != 0 && c->op.attr.st_uid != now->st_uid;
     const bool regroups =
-        (to_set & FUSE_SET_ATTR_GID) != 0 && c->attr.st_gid != now->st_gid;
-    if (((to_set & OWNERSHIP) != 0 && !owner) || (gives_away && who.uid != 0) ||
-        (regroups && who.uid != 0 && !fs_is_in_group(&who, c->attr.st_gid))) {
+        (to_set & FUSE_SET_ATTR_GID) != 0 && c->op.attr.st_gid != now->st_gid;
+    if (((to_set & OWNERSHIP) != 0 && !owner) ||
+        (gives_away && c->who.uid != 0) ||
+        (regroups && c->who.uid != 0 &&
+         !fs_is_in_group(&c->who, c->op.attr.st_gid))) {
         return EPERM;
     }
     if ((to_set & TIMES) != 0 && !owner) {
-        return !sets_both_to_now(c)                  ? EPERM
-               : !fs_may(c->fs, c->node, &who, W_OK) ? EACCES
-                                                     : 0;
+        return !sets_both_to_now(c)                     ? EPERM
+               : !fs_may(c->fs, c->node, &c->who, W_OK) ? EACCES
+                                                        : 0;
     }
     return 0;
 }
@@ -245,9 +218,7 @@ static void change_directory(struct fs_call *c);
 static void changed(struct fs_call *c)
 {
     struct stat attr;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (c->txn.result.succeeded) {
+    if (c->txn.result.succeeded) {
         fs_attr_of(c->fs, c->node, &attr);
         fs_reply_attr(c, &attr);
     } else if (c->node->directory) {
@@ -288,28 +259,19 @@ static void commit(struct fs_call *c, const struct fs_record *given)
     r.sum = n->sum;
     r.given |= FS_GIVEN_TIMES;
     give(c, &r, given);
-    buf_clear(&c->data);
-    fs_record_write(&r, &c->data);
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(n));
-    const struct kv_keys key = {.key = buf_bytes(&c->target.key)};
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    c->compares[0] = (struct kv_compare){
-        .keys = key, .target = KV_COMPARE_MOD, .number = n->mod_revision};
-    txn->compares_count = 1;
-    c->success[0] =
-        !changes ? fs_op_key(key) /* it is as it was asked for: confirmed */
-                 : fs_op_attrs(key.key, true, buf_bytes(&c->data));
-    txn->success_count = 1;
-    c->failure[0] = fs_op_key(key);
-    txn->failure_count = 1;
-    fs_call_ask(c, changed);
+    const struct kv_keys key = fs_call_key(c, n);
+    fs_call_set_record(c, n->mod_revision, &r);
+    if (!changes) {
+        c->success[0] =
+            fs_op_key(key); /* it is as it was asked for: confirmed */
+    }
+    fs_call_ask_or_fail(c, changed);
 }
 
 static void touched(struct fs_call *c)
 {
     if (c->node->lease != 0) {
-        finish(c); /* it is renewed */
+        fs_getattr_reply(c); /* it is renewed */
     } else {
         change(c);
     }
@@ -320,9 +282,8 @@ static void touched(struct fs_call *c)
 static void change_gone(struct fs_call *c)
 {
     struct fs_node *n = c->node;
-    const struct fs_asker who = fs_asker_of(c->req);
     struct stat attr;
-    fs_attr_for(c->fs, n, &who, &attr);
+    fs_attr_for(c->fs, n, &c->who, &attr);
     const int error = c->by_path || n->lost ? ESTALE : may_set(c, &attr);
     if (error != 0) {
         fs_reply_errno(c, error);
@@ -330,7 +291,7 @@ static void change_gone(struct fs_call *c)
     }
     const struct fs_record given = given_by(c, &attr);
     give(c, &n->record, &given);
-    const struct fs_handle *h = fs_handle_meant(c->fs, n, who.thread);
+    const struct fs_handle *h = fs_handle_meant(c->fs, n, c->who.thread);
     if (h != NULL) {
         fs_attr_of_handle(h, &attr);
     } else {
@@ -343,23 +304,17 @@ static void change_gone(struct fs_call *c)
 static void change(struct fs_call *c)
 {
     struct fs_node *n = c->node;
-    const struct fs_asker who = fs_asker_of(c->req);
-    struct fs_writing *w = fs_writing_found(n, who.thread);
+    struct fs_writing *w = fs_writing_found(n, c->who.thread);
     struct stat now;
-    if (n->closing > 0) {
-        fs_call_wait(c, &n->waiters, change);
-        return;
-    }
     w = w == NULL && n->life == FS_NEW ? fs_writing_making(n) : w;
-    if (w != NULL && w->publication.running) {
-        fs_call_wait(c, &w->waiters, change);
+    if (fs_publish_waits(c, n, w, change)) {
         return;
     }
     if (n->life == FS_GONE) {
         change_gone(c);
         return;
     }
-    fs_attr_for(c->fs, n, &who, &now);
+    fs_attr_for(c->fs, n, &c->who, &now);
     const int error = may_set(c, &now);
     if (error != 0) {
         fs_reply_errno(c, error);
@@ -367,13 +322,13 @@ static void change(struct fs_call *c)
     }
     const struct fs_record given = given_by(c, &now);
     if (fs_key_is_marker(fs_node_key(n))) {
-        finish(c); /* the record is the directory's */
+        fs_getattr_reply(c); /* the record is the directory's */
     } else if (n->life != FS_THERE) {
         give(c, &n->record, &given);
-        finish(c);
+        fs_getattr_reply(c);
     } else if (w != NULL && fs_writing_is_dirty(w)) {
         give(c, &w->given, &given);
-        finish(c);
+        fs_getattr_reply(c);
     } else if (sets_both_to_now(c) && n->lease != 0) {
         fs_lease_touch(c, touched);
     } else {
@@ -386,13 +341,8 @@ static void change(struct fs_call *c)
 static void directory_asked(struct fs_call *c)
 {
     struct fs_node *n = c->node;
-    const struct kv_op_result *results = c->txn.result.results;
-    const struct fs_asker who = fs_asker_of(c->req);
+    const struct kv_item *marker = fs_first(&c->txn.result.results[0].range);
     struct stat now;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     if (n->life == FS_GONE) {
         change_gone(c);
         return;
@@ -401,59 +351,31 @@ static void directory_asked(struct fs_call *c)
         change_directory(c); /* it was renamed meanwhile */
         return;
     }
-    fs_attr_for(c->fs, n, &who, &now);
+    fs_attr_for(c->fs, n, &c->who, &now);
     const int error = may_set(c, &now);
     const struct fs_record given = given_by(c, &now);
     struct fs_record r = n->record;
-    if (error != 0 || says(&r, &given)) {
-        if (error != 0) {
-            fs_reply_errno(c, error);
-        } else {
-            fs_reply_attr(c, &now);
-        }
-        return;
+    if (error != 0) {
+        fs_reply_errno(c, error);
+    } else if (says(&r, &given)) {
+        fs_reply_attr(c, &now);
+    } else {
+        give(c, &r, &given);
+        fs_attr_changes(c->fs, n, &r);
+        fs_call_set_record(c, marker != NULL ? marker->mod_revision : 0, &r);
+        fs_call_within(c, n);
+        fs_call_ask_or_fail(c, changed);
     }
-    const bool marked = results[0].range.items_count > 0;
-    const int64_t revision =
-        marked ? results[0].range.items[0].mod_revision : 0;
-    give(c, &r, &given);
-    fs_attr_changes(c->fs, n, &r);
-    buf_clear(&c->data);
-    fs_record_write(&r, &c->data);
-    const struct kv_keys key = {.key = buf_bytes(&c->target.key)};
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    c->compares[0] = (struct kv_compare){
-        .keys = key, .target = KV_COMPARE_MOD, .number = revision};
-    txn->compares_count = 1;
-    c->success[0] = fs_op_attrs(key.key, marked, buf_bytes(&c->data));
-    txn->success_count = 1;
-    c->failure[0] = fs_op_key(key);
-    txn->failure_count = 1;
-    fs_call_ask_within(c, n, changed);
 }
 
 static void change_directory(struct fs_call *c)
 {
-    struct fs_node *n = c->node;
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(n));
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    c->success[0] =
-        fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.key)});
-    txn->success_count = 1;
-    fs_call_ask(c, directory_asked);
+    (void)fs_call_txn(c);
+    fs_call_then(c, fs_op_key(fs_call_key(c, c->node)));
+    fs_call_ask_or_fail(c, directory_asked);
 }
 
 /* --- touching what is new --- */
-
-static void published(struct fs_call *c)
-{
-    if (c->outcome != ST_OK) {
-        fs_reply_status(c, c->outcome);
-        return;
-    }
-    finish(c);
-}
 
 /* `touch` on a new file: created and nothing else, so now is the time. */
 static bool publishes_creation(struct fs_call *c)
@@ -465,31 +387,20 @@ static bool publishes_creation(struct fs_call *c)
     if (w == NULL || fs_draft_is_dirty(&w->draft)) {
         return false;
     }
-    fs_call_wait(c, &w->waiters, published);
-    if (!w->publication.running) {
-        fs_publish(w, FS_PUBLISH_SYNC);
-    }
+    fs_publish_or_fail(c, w, fs_getattr_reply);
     return true;
 }
 
 void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
                 struct fuse_file_info *file)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    struct fs_node *n = fs_node_of(fs, id);
-    const bool by_path =
-        n != NULL && fs_is_by_path(fs, fs_asker_of(req).thread, n);
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_WRITES);
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_WRITES, id);
     if (c == NULL) {
         return;
     }
-    if (n == NULL) {
-        fs_reply_errno(c, ESTALE);
-        return;
-    }
-    fs_call_hold_node(c, n);
-    c->by_path = by_path;
-    c->attr = *attr;
+    struct fs *fs = c->fs;
+    struct fs_node *n = c->node;
+    c->op.attr = *attr;
     c->flags = to_set;
     const bool sizes = (to_set & FUSE_SET_ATTR_SIZE) != 0;
     int error = 0;
@@ -506,7 +417,7 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
     if (error != 0) {
         fs_reply_errno(c, error);
     } else if (n->directory && fs_directory_is_virtual(fs, n)) {
-        finish(c); /* no key stands for it */
+        fs_getattr_reply(c); /* no key stands for it */
     } else if (n->directory) {
         fs_call_locks(c, n);
         change_directory(c);
@@ -521,7 +432,7 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
         }
     } else if (!publishes_creation(c)) {
         fs_call_locks(c, n);
-        if (!by_path || !fs_call_doubts_path(c)) {
+        if (!c->by_path || !fs_call_doubts_path(c)) {
             change(c);
         }
     }

@@ -22,8 +22,7 @@ static int may_change(struct fs_call *c, struct fs_target *t, fuse_ino_t parent,
     if (t->parent->life == FS_GONE) {
         return ESTALE;
     }
-    const struct fs_asker who = fs_asker_of(c->req);
-    if (!fs_may(c->fs, t->parent, &who, W_OK | X_OK)) {
+    if (!fs_may(c->fs, t->parent, &c->who, W_OK | X_OK)) {
         return EACCES;
     }
     fs_call_locks(c, t->parent);
@@ -57,7 +56,6 @@ struct fs_call *fs_names_begin(fuse_req_t req, const struct fs_names *names)
 bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
 {
     const struct fs *fs = c->fs;
-    const struct fs_asker who = fs_asker_of(c->req);
     struct stat in;
     struct stat attr;
     fs_attr_of(fs, t->parent, &in);
@@ -68,16 +66,25 @@ bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
     if (n == NULL && t->kind != FS_TARGET_DIRECTORY) {
         n = fs_node_find(c->fs, false, buf_bytes(&t->key));
     }
-    if ((in.st_mode & S_ISVTX) == 0 || n == NULL || who.uid == 0 ||
-        who.uid == in.st_uid) {
+    if ((in.st_mode & S_ISVTX) == 0 || n == NULL || c->who.uid == 0 ||
+        c->who.uid == in.st_uid) {
         return false;
     }
     fs_attr_of(fs, n, &attr);
-    if (who.uid == attr.st_uid) {
+    if (c->who.uid == attr.st_uid) {
         return false;
     }
     fs_reply_errno(c, EPERM);
     return true;
+}
+
+void fs_names_done(struct fs_call *c)
+{
+    fs_replay_overtake(c->fs, &c->target, fs_call_revision(c));
+    if (c->other.parent != NULL) {
+        fs_replay_overtake(c->fs, &c->other, fs_call_revision(c));
+    }
+    fs_reply_errno(c, 0);
 }
 
 static void unlink_ask(struct fs_call *c);
@@ -85,10 +92,6 @@ static void unlink_ask(struct fs_call *c);
 static void unlinked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     if (!c->txn.result.succeeded) {
         const struct fs_found found =
             fs_target_found(&c->target, c->txn.result.results);
@@ -109,8 +112,7 @@ static void unlinked(struct fs_call *c)
         fs_reply_errno(c, ENOENT);
         return;
     }
-    fs_replay_overtake(fs, &c->target, fs_call_revision(c));
-    fs_reply_errno(c, 0);
+    fs_names_done(c);
 }
 
 /* Publications on their way out would come after the file has gone. */
@@ -118,19 +120,7 @@ bool fs_waits_for_file(struct fs_call *c, const struct fs_target *t,
                        void (*next)(struct fs_call *c))
 {
     struct fs_node *n = fs_node_find(c->fs, false, buf_bytes(&t->key));
-    if (n == NULL) {
-        return false;
-    }
-    if (n->closing > 0) {
-        fs_call_wait(c, &n->waiters, next);
-        return true;
-    }
-    struct fs_writing *w = fs_writing_published(n);
-    if (w == NULL) {
-        return false;
-    }
-    fs_call_wait(c, &w->waiters, next);
-    return true;
+    return n != NULL && fs_publish_waits(c, n, fs_writing_published(n), next);
 }
 
 static void unlink_ask(struct fs_call *c)
@@ -138,33 +128,18 @@ static void unlink_ask(struct fs_call *c)
     if (fs_waits_for_file(c, &c->target, unlink_ask)) {
         return;
     }
-    struct kv_txn_spec *txn = fs_call_txn(c);
     const struct kv_keys key = fs_target_key(&c->target);
-    if (fs_key_is_marker(key.key)) {
-        /* With an empty value it is the directory's marker, not a file. */
-        c->compares[0] = (struct kv_compare){.keys = key,
-                                             .target = KV_COMPARE_VALUE,
-                                             .result = KV_COMPARE_NOT_EQUAL};
-    } else {
-        c->compares[0] = (struct kv_compare){.keys = key,
-                                             .target = KV_COMPARE_CREATE,
-                                             .result = KV_COMPARE_GREATER};
-    }
-    txn->compares_count = 1;
-    if (c->target.kind == FS_TARGET_KEY) {
-        c->compares[txn->compares_count++] = (struct kv_compare){
-            .keys = fs_target_below(&c->target), .target = KV_COMPARE_CREATE};
-    }
+    (void)fs_call_txn(c);
+    fs_call_if_file(c, &c->target);
     /* The directory stays, whose marker's value was the file. */
-    c->success[0] =
-        fs_key_is_marker(key.key)
-            ? (struct kv_op){.type = KV_OP_PUT,
-                             .put = {.key = key.key, .keep_lease = true}}
-            : (struct kv_op){.type = KV_OP_DELETE_RANGE,
-                             .delete_range = {.keys = key}};
-    txn->success_count = 1;
-    txn->failure_count = fs_target_look(&c->target, c->failure);
-    fs_call_ask(c, unlinked);
+    fs_call_then(
+        c, fs_key_is_marker(key.key)
+               ? (struct kv_op){.type = KV_OP_PUT,
+                                .put = {.key = key.key, .keep_lease = true}}
+               : (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                                .delete_range = {.keys = key}});
+    fs_call_else_look(c, &c->target);
+    fs_call_ask_or_fail(c, unlinked);
 }
 
 void fs_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)

@@ -52,14 +52,13 @@ void fs_xattrs_shown(const struct fs_node *n, const struct fs_asker *who,
 static int may_change(const struct fs_call *c, struct bytes set)
 {
     const struct change *change = c->kept;
-    const struct fs_asker who = fs_asker_of(c->req);
     struct reader r = reader_of(one_of(c));
     struct fs_xattr asked;
     struct fs_xattr there;
     const bool is_one = fs_xattrs_next(&r, &asked);
     must(is_one);
     const bool has = fs_xattrs_find(set, asked.name, &there);
-    if (!fs_may(c->fs, c->node, &who, W_OK)) {
+    if (!fs_may(c->fs, c->node, &c->who, W_OK)) {
         return EACCES;
     }
     if (has && (change->flags & XATTR_CREATE) != 0) {
@@ -79,9 +78,7 @@ static void change(struct fs_call *c);
 
 static void changed(struct fs_call *c)
 {
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (c->txn.result.succeeded) {
+    if (c->txn.result.succeeded) {
         fs_reply_errno(c, 0);
     } else {
         change(c); /* somebody was faster */
@@ -93,17 +90,12 @@ static void changed(struct fs_call *c)
 static void asked(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
-    const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
-    }
     if (n->life != FS_THERE ||
         !bytes_equal(fs_node_key(n), buf_bytes(&c->target.key))) {
         change(c);
         return;
     }
-    const struct kv_item *item = r->items_count > 0 ? &r->items[0] : NULL;
+    const struct kv_item *item = fs_first(&c->range.result);
     struct fs_record record = {.number = 0};
     if (item != NULL) {
         (void)fs_record_read(item->attrs, &record); /* else it is empty */
@@ -118,39 +110,21 @@ static void asked(struct fs_call *c)
     fs_xattrs_change(record.xattrs, one_of(c), &set);
     record.xattrs = buf_bytes(&set);
     fs_attr_changes(c->fs, n, &record);
-    buf_clear(&c->data);
-    fs_record_write(&record, &c->data);
+    fs_call_set_record(c, item != NULL ? item->mod_revision : 0, &record);
     buf_fini(&set);
-    const struct kv_keys key = {.key = buf_bytes(&c->target.key)};
-    const int64_t revision = item != NULL ? item->mod_revision : 0;
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    c->compares[0] = (struct kv_compare){
-        .keys = key, .target = KV_COMPARE_MOD, .number = revision};
-    txn->compares_count = 1;
-    c->success[0] = fs_op_attrs(key.key, revision != 0, buf_bytes(&c->data));
-    txn->success_count = 1;
-    c->failure[0] = fs_op_key(key);
-    txn->failure_count = 1;
     if (n->directory) {
-        fs_call_ask_within(c, n, changed);
-    } else {
-        fs_call_ask(c, changed);
+        fs_call_within(c, n);
     }
+    fs_call_ask_or_fail(c, changed);
 }
 
 static void change(struct fs_call *c)
 {
     struct fs_node *n = c->node;
-    const struct fs_asker who = fs_asker_of(c->req);
     struct fs_writing *w =
-        n->directory ? NULL : fs_writing_found(n, who.thread);
-    if (n->closing > 0) {
-        fs_call_wait(c, &n->waiters, change);
-        return;
-    }
+        n->directory ? NULL : fs_writing_found(n, c->who.thread);
     w = w == NULL && n->life == FS_NEW ? fs_writing_making(n) : w;
-    if (w != NULL && w->publication.running) {
-        fs_call_wait(c, &w->waiters, change);
+    if (fs_publish_waits(c, n, w, change)) {
         return;
     }
     if (n->life == FS_GONE && (c->by_path || n->lost)) {
@@ -158,15 +132,12 @@ static void change(struct fs_call *c)
         return;
     }
     if (n->life == FS_THERE && (w == NULL || !fs_writing_is_dirty(w))) {
-        buf_clear(&c->target.key);
-        buf_append(&c->target.key, fs_node_key(n));
-        *fs_call_range(c) =
-            fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.key)}).range;
-        fs_call_ask(c, asked);
+        fs_call_read(c, n)->keys_only = true;
+        fs_call_ask_or_fail(c, asked);
         return;
     }
     struct buf set = {.size = 0};
-    fs_xattrs_shown(n, &who, &set);
+    fs_xattrs_shown(n, &c->who, &set);
     const int error = may_change(c, buf_bytes(&set));
     buf_clear(&set);
     if (error == 0 && n->life == FS_THERE) {
@@ -184,18 +155,14 @@ static void change(struct fs_call *c)
 void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
                      int flags)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    struct fs_node *n = fs_node_of(fs, id);
-    const bool by_path =
-        n != NULL && fs_is_by_path(fs, fs_asker_of(req).thread, n);
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_WRITES);
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_WRITES, id);
     if (c == NULL) {
         return;
     }
-    const int error = n == NULL               ? ESTALE
-                      : !fs_has_xattrs(fs, n) ? EOPNOTSUPP
-                      : !fs_is_writable(fs)   ? EROFS
-                                              : 0;
+    struct fs_node *n = c->node;
+    const int error = !fs_has_xattrs(c->fs, n) ? EOPNOTSUPP
+                      : !fs_is_writable(c->fs) ? EROFS
+                                               : 0;
     if (error != 0) {
         fs_reply_errno(c, error);
         return;
@@ -208,10 +175,8 @@ void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
     memcpy(asks->one, one.data, one.size);
     buf_fini(&one);
     fs_call_keep(c, asks, free);
-    fs_call_hold_node(c, n);
     fs_call_locks(c, n); /* the kernel keeps the inode's lock */
-    c->by_path = by_path;
-    if (n->directory || !by_path || !fs_call_doubts_path(c)) {
+    if (n->directory || !c->by_path || !fs_call_doubts_path(c)) {
         change(c);
     }
 }

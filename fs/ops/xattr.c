@@ -14,7 +14,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "fs/core/path.h"
 #include "fs/core/target.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/getattr.h"
@@ -159,10 +158,9 @@ static void ask(struct fs_call *c);
 
 static void answer_given(struct fs_call *c)
 {
-    const struct fs_asker who = fs_asker_of(c->req);
     struct buf set = {.size = 0};
-    fs_xattrs_shown(c->node, &who, &set);
-    if (fs_may(c->fs, c->node, &who, R_OK)) {
+    fs_xattrs_shown(c->node, &c->who, &set);
+    if (fs_may(c->fs, c->node, &c->who, R_OK)) {
         fs_xattr_reply_from(c, buf_bytes(&set));
     } else {
         fs_reply_errno(c, EACCES);
@@ -172,10 +170,9 @@ static void answer_given(struct fs_call *c)
 
 static void answer_names(struct fs_call *c, const struct kv_item *item)
 {
-    const struct fs_asker who = fs_asker_of(c->req);
     struct buf set = {.size = 0};
     if (fs_has_xattrs(c->fs, c->node)) {
-        fs_xattrs_shown(c->node, &who, &set);
+        fs_xattrs_shown(c->node, &c->who, &set);
     }
     fs_xattrs_names(buf_bytes(&set), &c->data);
     buf_fini(&set);
@@ -209,66 +206,42 @@ static void answer(struct fs_call *c, const struct kv_item *item)
 
 static void got(struct fs_call *c)
 {
-    const struct kv_range_result *r = &c->range.result;
-    const struct fs_node *n = c->node;
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-        return;
+    if (c->node == c->fs->root || !fs_call_moved(c, ask)) {
+        answer(c, c->node->directory ? NULL : fs_first(&c->range.result));
     }
-    const struct kv_item *item = r->items_count > 0 ? &r->items[0] : NULL;
-    if (n != c->fs->root && fs_call_moved(c, ask)) {
-        return;
-    }
-    answer(c, n->directory ? NULL : item);
 }
 
 /* flags: the attribute, ALL or GIVEN. */
 static void ask(struct fs_call *c)
 {
-    const struct fs_node *n = c->node;
-    const bool serializable = c->fs->options.consistency == FS_SERIALIZABLE;
-    if (n->directory && fs_directory_is_virtual(c->fs, n)) {
+    if (c->node->directory && fs_directory_is_virtual(c->fs, c->node)) {
         answer(c, NULL);
-        return;
-    }
-    struct kv_range_spec *range = fs_call_range(c);
-    buf_clear(&c->target.key);
-    buf_append(&c->target.key, fs_node_key(n));
-    const struct bytes key = buf_bytes(&c->target.key);
-    if (n->directory) {
-        fs_path_end(key, &c->target.end);
-        *range = fs_op_group(key, buf_bytes(&c->target.end)).range;
     } else {
-        *range = fs_op_key((struct kv_keys){.key = key}).range;
+        fs_call_stat(c);
+        fs_call_ask_or_fail(c, got);
     }
-    range->serializable = serializable;
-    fs_call_ask(c, got);
 }
 
 static void begin(fuse_req_t req, fuse_ino_t id, int attribute,
                   const char *name, size_t size)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    struct fs_node *n = fs_node_of(fs, id);
-    const bool by_path =
-        n != NULL && fs_is_by_path(fs, fs_asker_of(req).thread, n);
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_READS, id);
     if (c == NULL) {
         return;
     }
-    const bool gone = n != NULL && n->life == FS_GONE;
-    if (n == NULL || (gone && (attribute >= 0 || by_path || n->lost))) {
+    const struct fs_node *n = c->node;
+    const bool gone = n->life == FS_GONE;
+    if (gone && (attribute >= 0 || c->by_path || n->lost)) {
         fs_reply_errno(c, ESTALE);
         return;
     }
-    if (attribute == GIVEN ? !fs_has_xattrs(fs, n)
-                           : attribute >= 0 && !has(fs, n, attribute)) {
+    if (attribute == GIVEN ? !fs_has_xattrs(c->fs, n)
+                           : attribute >= 0 && !has(c->fs, n, attribute)) {
         fs_reply_errno(c, ENODATA);
         return;
     }
     c->flags = attribute;
     fs_xattr_begin(c, name, size);
-    fs_call_hold_node(c, n);
     if (gone) {
         answer(c, NULL); /* what it had at its end */
     } else {

@@ -376,13 +376,13 @@ BUGS = [
      "O_TRUNC of an empty file keeps the end of what others put there meanwhile",
      "fs/file/write_buffer.c", "            w->draft.fresh = true;",
      "            w->draft.fresh = !BUG;"),
-    ("exclusive-for-all", "O_EXCL wins over a file that is there", "fs/ops/open.c",
-     "        .keys = key, .target = KV_COMPARE_CREATE, .number = 0};\n"
-     "    if (c->target.kind == FS_TARGET_KEY) {",
-     "        .keys = key, .target = KV_COMPARE_CREATE,\n"
-     "        .result = BUG ? KV_COMPARE_LESS : KV_COMPARE_EQUAL,\n"
-     "        .number = BUG ? INT64_MAX : 0};\n"
-     "    if (c->target.kind == FS_TARGET_KEY) {"),
+    ("exclusive-for-all",
+     "O_EXCL wins over a file that is there",
+     "fs/ops/open.c",
+     "    fs_call_if_absent(c, key);",
+     "    if (!BUG) {\n"
+     "        fs_call_if_absent(c, key);\n"
+     "    }"),
     ("open-of-local-state", "an open shows what this replica has",
      "fs/ops/open.c",
      "    range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;\n"
@@ -390,27 +390,29 @@ BUGS = [
      "    range->serializable =\n"
      "        BUG || c->fs->options.consistency == FS_SERIALIZABLE;\n"
      "    /* A value that is cut off"),
-    ("close-before-commit", "close is answered before the value is committed",
+    ("close-before-commit",
+     "close is answered before the value is committed",
      "fs/ops/close.c",
-     "    fs_call_wait(c, &w->waiters, published);\n    fs_publish(w, FS_PUBLISH_CLOSE);",
+     "    fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);",
      "    if (BUG) {\n"
      "        fs_publish(w, FS_PUBLISH_CLOSE);\n"
      "        fs_reply_status(c, ST_OK);\n"
      "        return;\n"
      "    }\n"
-     "    fs_call_wait(c, &w->waiters, published);\n    fs_publish(w, FS_PUBLISH_CLOSE);"),
+     "    fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);"),
 
     ("childs-copy-is-not-seen", "a close publishes what a child goes on writing",
      "fs/ops/close.c", "        fs_handle_is_held(h, thread)) {",
      "        (!BUG && fs_handle_is_held(h, thread))) {"),
     ("part-of-the-killed",
      "what was killed in its middle replaces the value that was there",
-     "fs/ops/close.c", "    w->killed = w->empties && thread != 0",
-     "    w->killed = !BUG && w->empties && thread != 0"),
+     "fs/ops/close.c",
+     "    w->killed = ",
+     "    w->killed = !BUG && "),
     ("path-leads-to-the-old",
      "who has a replaced file open finds it by its name, too", "fs/ops/open.c",
-     "(file->flags & O_TRUNC) == 0 && !by_path &&",
-     "(file->flags & O_TRUNC) == 0 && (BUG || !by_path) &&"),
+     "(file->flags & O_TRUNC) == 0 && !c->by_path &&",
+     "(file->flags & O_TRUNC) == 0 && (BUG || !c->by_path) &&"),
     ("reader-keeps-the-old", "a descriptor that is read anew shows no news",
      "fs/file/follow.c", "            return h->told && h->in_order;",
      "            return !BUG && h->told && h->in_order;"),
@@ -430,15 +432,16 @@ BUGS = [
      "    if (takes || (r->all && !l->all)) {",
      "    if (!BUG && (takes || (r->all && !l->all))) {"),
     ("unlocked-before-published",
-     "the next holder does not see what the last one wrote", "fs/lock/lock.c",
-     "    if (!fs_views_settle(c, ask_of(c)->thread, settled)) {",
-     "    if (BUG || !fs_views_settle(c, ask_of(c)->thread, settled)) {"),
+     "the next holder does not see what the last one wrote",
+     "fs/lock/lock.c",
+     "    fs_views_settle(c, ask_of(c)->thread, settled);",
+     "    BUG ? settled(c) : fs_views_settle(c, ask_of(c)->thread, settled);"),
     ("lock-shows-the-old", "who gets a lock reads what was there before",
      "fs/lock/coherence.c", "            h->renews = true;", "            h->renews = !BUG;"),
     ("lost-lock-writes-on", "who has lost a lock changes what it guards",
      "fs/file/publish.c",
-     "    if (!fs_lock_fence(w, &p->fences, p->compares, &compares)) {",
-     "    if (!BUG && !fs_lock_fence(w, &p->fences, p->compares, &compares)) {"),
+     "    if (!fs->hooks->fence(w, &p->fences, p->compares, &compares)) {",
+     "    if (!BUG && !fs->hooks->fence(w, &p->fences, p->compares, &compares)) {"),
     ("lock-stays-recorded", "a lock that nobody has is never free",
      "fs/lock/grant.c",
      "    l->dirty |= l->unwritten && !l->all; /* given up meanwhile */",

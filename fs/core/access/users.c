@@ -358,11 +358,12 @@ static size_t ranges_of(const struct fs_call *c,
     if (c->verbatim) {
         return 0;
     }
-    if (c->asks == FS_ASKS_RANGE) {
+    if (c->request.type == FS_REQUEST_RANGE) {
         ret[0] = &c->range.spec;
         return ret[0]->keys_only ? 1 : 0;
     }
-    if (c->asks != FS_ASKS_TXN || t->compares_count + t->failure_count > 0 ||
+    if (c->request.type != FS_REQUEST_TXN ||
+        t->compares_count + t->failure_count > 0 ||
         t->success_count > count_of(c->success)) {
         return 0;
     }
@@ -373,11 +374,6 @@ static size_t ranges_of(const struct fs_call *c,
         }
     }
     return t->success_count;
-}
-
-static void ask_again(struct fs_call *c)
-{
-    fs_call_ask(c, c->judged);
 }
 
 /* What brings many names needs the permission to read all of them. */
@@ -402,9 +398,8 @@ static bool may_know(struct fs_call *c, struct user *u, uint64_t revision,
         return true;
     }
     if (u != NULL && u->permissions.revision != revision) {
-        c->judged = c->next;
         fs_permissions_await(&u->permissions, fs->users->auth,
-                             buf_bytes(&u->name), revision, c, ask_again);
+                             buf_bytes(&u->name), revision, c, fs_call_resend);
         return false;
     }
     for (size_t i = 0; i < count && u != NULL; i++) {
@@ -429,7 +424,7 @@ bool fs_users_judge(struct fs_call *c, struct kv_call *question)
     const struct auth_facts facts = facts_of(fs, u);
     const size_t count = ranges_of(c, ranges);
     if (count == 0) {
-        question->caller = caller_of(u, facts.revision, &c->caller);
+        question->caller = caller_of(u, facts.revision, &c->request.caller);
         return true;
     }
     return !facts.enabled || may_know(c, u, facts.revision, ranges, count);

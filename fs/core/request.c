@@ -1,0 +1,141 @@
+/* See request.h. */
+
+#include "fs/core/request.h"
+
+#include "fs/core/access/users.h"
+
+static void on_deadline(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_request *r = container_of(timer, struct fs_request, deadline);
+    (void)fs;
+    if (r->ops->expired != NULL) {
+        r->ops->expired(r);
+    } else {
+        (void)fs_request_cancel(r, ST_TIMEOUT);
+    }
+}
+
+static void on_retry(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_request *r = container_of(timer, struct fs_request, retry);
+    (void)fs;
+    r->ops->retry(r);
+}
+
+void fs_request_init(struct fs_request *r, struct fs *fs,
+                     const struct fs_request_ops *ops)
+{
+    r->fs = fs;
+    r->kv = fs->kv;
+    r->ops = ops;
+    r->deadline.fire = on_deadline;
+    r->retry.fire = on_retry;
+}
+
+void fs_request_start(struct fs_request *r, int64_t deadline_ns)
+{
+    r->canceled = ST_OK;
+    r->deadline_ns = deadline_ns;
+    fs_timer_set(r->fs, &r->deadline, deadline_ns);
+}
+
+void fs_request_stop(struct fs_request *r)
+{
+    fs_timer_stop(r->fs, &r->deadline);
+    fs_timer_stop(r->fs, &r->retry);
+}
+
+void fs_request_retry_in(struct fs_request *r, int64_t delay_ns)
+{
+    fs_timer_set(r->fs, &r->retry, r->fs->now_ns + delay_ns);
+}
+
+/* Notes for the log which permission was missing. */
+static void note_denial(const struct fs_request *r)
+{
+    if (r->type == FS_REQUEST_TXN) {
+        (void)fs_users_lack(r->fs, r->call.caller, &r->txn.spec);
+    } else if (r->type == FS_REQUEST_RANGE) {
+        const struct kv_op op = {.type = KV_OP_RANGE, .range = r->range.spec};
+        const struct kv_txn_spec read = {.success = &op, .success_count = 1};
+        (void)fs_users_lack(r->fs, r->call.caller, &read);
+    }
+}
+
+static void on_response(struct kv_call *call)
+{
+    struct fs_request *r = container_of(call, struct fs_request, call);
+    struct fs *fs = r->fs;
+    const enum status st = call->status;
+    r->sent = false;
+    fs->requests_sent--;
+    if (fs->stopping) {
+        if (r->ops->abandoned != NULL) {
+            r->ops->abandoned(r);
+        }
+        fs_maybe_destroy(fs);
+        return;
+    }
+    if (r->ops->waits_for_leader && r->canceled == ST_OK &&
+        ((st == ST_NO_LEADER && fs_is_writable(fs)) ||
+         st == ST_AUTH_OLD_REVISION)) {
+        fs_request_retry_in(r, FS_ELECTION_LOOK_NS); /* nothing was done */
+        return;
+    }
+    if (st == ST_DENIED) {
+        note_denial(r);
+    } else if (st == ST_OK && r->guard.state == FS_GUARD_SET) {
+        fs_guard_take(&r->guard, &r->txn.result);
+    }
+    r->ops->done(r, st != ST_OK && r->canceled != ST_OK ? r->canceled : st);
+}
+
+void fs_request_prepare(struct fs_request *r, enum fs_request_type type)
+{
+    must(!r->sent);
+    memset(r, 0, offsetof(struct fs_request, type));
+    r->type = type;
+    r->call.done = on_response;
+    r->guard.state = FS_GUARD_NONE;
+}
+
+void fs_request_send(struct fs_request *r)
+{
+    must(!r->sent);
+    if (r->deadline_ns != 0) {
+        const int64_t left_ns = r->deadline_ns - r->fs->now_ns;
+        r->call.timeout_ms = left_ns > 1000000 ? left_ns / 1000000 : 1;
+    }
+    r->sent = true;
+    r->fs->requests_sent++;
+    if (r->type == FS_REQUEST_RANGE) {
+        kv_range(r->kv, &r->range);
+    } else if (r->type == FS_REQUEST_TXN) {
+        kv_txn(r->kv, &r->txn);
+    } else {
+        kv_lease(r->kv, &r->lease);
+    }
+}
+
+bool fs_request_cancel(struct fs_request *r, enum status why)
+{
+    const bool busy = fs_request_is_busy(r);
+    if (r->canceled != ST_OK) {
+        return busy;
+    }
+    r->canceled = why;
+    if (r->sent) {
+        kv_cancel(r->kv, &r->call); /* the response follows */
+    } else if (busy) {
+        /* It has waited for a leader all that time. */
+        fs_request_stop(r);
+        r->ops->done(r, why == ST_TIMEOUT ? ST_NO_LEADER : why);
+    }
+    return busy;
+}
+
+void fs_request_abandon(struct fs_request *r)
+{
+    fs_request_stop(r);
+    (void)fs_request_cancel(r, ST_STOPPED);
+}

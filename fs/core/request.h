@@ -1,0 +1,78 @@
+/* A request to the store, with its deadline, retry and cancellation.
+ *
+ *   idle --send--> sent --response--> idle: done()
+ *    ^               |
+ *    |               +--no leader yet--> retry timer --> retry()
+ *    +-----------------------------------------------------+
+ *
+ * It is embedded in its owner (a call, a write buffer, a locked file) and used
+ * any number of times.  One deadline may cover several requests in sequence.
+ */
+#ifndef FS_CORE_REQUEST_H
+#define FS_CORE_REQUEST_H
+
+#include "fs/core/guard.h"
+
+struct fs_request;
+
+struct fs_request_ops {
+    /* st: the store's status; for a canceled request that failed, the reason
+     * for the cancellation. */
+    void (*done)(struct fs_request *r, enum status st);
+    /* The retry timer has fired. */
+    void (*retry)(struct fs_request *r);
+    /* The deadline has passed.  NULL: it is canceled with ST_TIMEOUT. */
+    void (*expired)(struct fs_request *r);
+    /* Replaces done() once the mount is closed.  May be NULL. */
+    void (*abandoned)(struct fs_request *r);
+    /* An election or a change of roles causes a retry, not an error. */
+    bool waits_for_leader;
+};
+
+enum fs_request_type { FS_REQUEST_RANGE, FS_REQUEST_TXN, FS_REQUEST_LEASE };
+
+struct fs_request {
+    union {
+        struct kv_call call; /* the head of each of the others */
+        struct kv_range range;
+        struct kv_txn txn;
+        struct kv_lease lease;
+    };
+    enum fs_request_type type;
+    struct kv_caller caller; /* storage for call.caller */
+    struct fs_guard guard;   /* of a transaction */
+
+    struct fs *fs;
+    struct kv *kv; /* fs->kv, unless the owner changes it while idle */
+    const struct fs_request_ops *ops;
+    bool sent;
+    enum status canceled; /* the reason; ST_OK: it is not */
+    int64_t deadline_ns;  /* 0: only call.timeout_ms limits it */
+    struct fs_timer deadline, retry;
+};
+
+void fs_request_init(struct fs_request *r, struct fs *fs,
+                     const struct fs_request_ops *ops);
+/* Sets the deadline, and clears an earlier cancellation. */
+void fs_request_start(struct fs_request *r, int64_t deadline_ns);
+/* Stops both timers. */
+void fs_request_stop(struct fs_request *r);
+
+/* Clears the range, transaction or lease for the owner to fill in. */
+void fs_request_prepare(struct fs_request *r, enum fs_request_type type);
+void fs_request_send(struct fs_request *r);
+void fs_request_retry_in(struct fs_request *r, int64_t delay_ns);
+
+/* Whether it is sent or waits for a retry. */
+static inline bool fs_request_is_busy(const struct fs_request *r)
+{
+    return r->sent || heap_has(&r->retry.node);
+}
+
+/* False: it was not busy, so done() is not called.  A canceled write may still
+ * take place. */
+bool fs_request_cancel(struct fs_request *r, enum status why);
+/* When the mount closes: stops the timers and cancels what is sent. */
+void fs_request_abandon(struct fs_request *r);
+
+#endif
