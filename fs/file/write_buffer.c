@@ -23,25 +23,23 @@ static bool has_user(const struct fs_writing *w, uint32_t group)
     return false;
 }
 
-/* The next writing of the file after `last`; NULL: no more. */
-static struct fs_writing *next_of(const struct fs_node *n,
-                                  const struct fs_writing *last)
+/* The file's first writing that fits (NULL: any); NULL: there is none. */
+static struct fs_writing *first_of(const struct fs_node *n,
+                                   bool (*fits)(const struct fs_writing *w))
 {
-    bool passed = last == NULL;
     list_each (at, &n->handles) {
         struct fs_writing *w =
             container_of(at, struct fs_handle, node_link)->writing;
-        if (w != NULL && w != last && passed) {
+        if (w != NULL && (fits == NULL || fits(w))) {
             return w;
         }
-        passed = passed || w == last;
     }
     return NULL;
 }
 
 struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread)
 {
-    struct fs_writing *first = next_of(n, NULL);
+    struct fs_writing *first = first_of(n, NULL);
     if (first == NULL) {
         return NULL;
     }
@@ -52,8 +50,10 @@ struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread)
     }
     uint32_t group = system->thread_group(thread);
     for (int i = 0; i < GENERATIONS_MAX && group > 1; i++) {
-        for (struct fs_writing *w = first; w != NULL; w = next_of(n, w)) {
-            if (has_user(w, group)) {
+        list_each (at, &n->handles) {
+            struct fs_writing *w =
+                container_of(at, struct fs_handle, node_link)->writing;
+            if (w != NULL && has_user(w, group)) {
                 return w;
             }
         }
@@ -69,30 +69,23 @@ struct fs_writing *fs_writing_of(const struct fs_handle *h, uint32_t thread)
 
 struct fs_writing *fs_writing_published(const struct fs_node *n)
 {
-    struct fs_writing *w = next_of(n, NULL);
-    while (w != NULL && !fs_writing_is_publishing(w)) {
-        w = next_of(n, w);
-    }
-    return w;
+    return first_of(n, fs_writing_is_publishing);
+}
+
+static bool is_making(const struct fs_writing *w)
+{
+    return fs_writing_is_publishing(w) ||
+           (w->makes && w->state == FS_WRITING_OPEN);
 }
 
 struct fs_writing *fs_writing_making(const struct fs_node *n)
 {
-    struct fs_writing *w = next_of(n, NULL);
-    while (w != NULL && !fs_writing_is_publishing(w) &&
-           (!w->makes || w->state == FS_WRITING_FAILED)) {
-        w = next_of(n, w);
-    }
-    return w;
+    return first_of(n, is_making);
 }
 
 struct fs_writing *fs_writing_waiting(const struct fs_node *n)
 {
-    struct fs_writing *w = next_of(n, NULL);
-    while (w != NULL && !fs_writing_is_ready(w)) {
-        w = next_of(n, w);
-    }
-    return w;
+    return first_of(n, fs_writing_is_ready);
 }
 
 bool fs_writing_takes_bits(const struct fs_writing *w)

@@ -1144,6 +1144,24 @@ TEST(publish, writes_wait_for_a_publication)
     end();
 }
 
+/* The file's handles belong to the write buffers A, B, A in this order. */
+TEST(publish, two_writers_whose_opens_alternate_do_not_block_an_unlink)
+{
+    uint64_t theirs, second;
+    begin(O_WRONLY);
+    const uint32_t own = r.pid;
+    r.pid = own + 10;
+    EXPECT_INT(rig_open(&r, node, O_WRONLY, &theirs), 0);
+    EXPECT_INT(rig_write(&r, node, theirs, 0, "b", 0), 0);
+    r.pid = own;
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &second), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "a", 0), 0);
+    EXPECT_INT(rig_unlink(&r, FUSE_ROOT_ID, "k"), 0);
+    EXPECT_INT(rig_release(&r, node, theirs), 0);
+    EXPECT_INT(rig_release(&r, node, second), 0);
+    end();
+}
+
 /* --- by path, and the rest of the ways to change contents --- */
 
 TEST(truncate, by_path_is_one_revision)

@@ -275,6 +275,28 @@ TEST(lock, what_cannot_be_published_goes_with_it)
     end();
 }
 
+TEST(lock, an_unlock_waits_for_the_retry_of_a_failed_fsync)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 5, FLOCK), 0);
+    EXPECT_INT(rig_write(&r, node, handles[0], 0, "2", 0), 0);
+    r.kv.fail = ST_NO_SPACE;
+    EXPECT_INT(rig_fsync(&r, node, handles[0]), ENOSPC);
+    r.kv.fail = ST_OK;
+    r.kv.hold = true;
+    const struct fuse_fsync_in in = {.fh = handles[0]};
+    const uint64_t synced =
+        rig_ask(&r, FUSE_FSYNC, node, &in, sizeof in, NULL, 0);
+    const uint64_t unlocked = ask(0, F_UNLCK, 0, 5, FLOCK);
+    nothing();
+    r.kv.hold = false;
+    rig_run(&r);
+    answer(synced, 0);
+    answer(unlocked, 0);
+    EXPECT_TEXT(rig_value(&r, "/k"), "2");
+    end();
+}
+
 /* Another mount takes part in the file's locks: it says this. */
 static uint64_t others_say(const struct fs_lock_record *record)
 {
