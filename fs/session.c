@@ -124,7 +124,7 @@ void fs_close(struct fs *fs)
 {
     fs->stopping = true;
     if (fs->goes_on) {
-        fs_calls_leave(fs);
+        fs_calls_abandon(fs); /* before anything else can answer them */
     }
     fs_feed_end(fs);
     fs_control_end(fs);

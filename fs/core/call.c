@@ -348,6 +348,14 @@ void fs_reply_errno(struct fs_call *c, int error)
     fs_call_replied(c);
 }
 
+bool fs_call_fails(struct fs_call *c, int error)
+{
+    if (error != 0) {
+        fs_reply_errno(c, error);
+    }
+    return error != 0;
+}
+
 void fs_reply_status(struct fs_call *c, enum status st)
 {
     /* A read that found no quorum is not a question of writability. */
@@ -399,12 +407,6 @@ void fs_reply_write(struct fs_call *c, size_t size)
     fs_call_replied(c);
 }
 
-void fs_reply_xattr(struct fs_call *c, size_t size)
-{
-    (void)fuse_reply_xattr(c->req, size);
-    fs_call_replied(c);
-}
-
 void fs_reply_bytes(struct fs_call *c, struct bytes b)
 {
     (void)fuse_reply_buf(c->req, (const char *)b.data, b.size);
@@ -422,16 +424,6 @@ void fs_reply_opendir(struct fs_call *c, struct fs_listing *l)
 
 /* --- the end --- */
 
-void fs_calls_leave(struct fs *fs)
-{
-    while (!list_is_empty(&fs->calls)) {
-        struct fs_call *c = container_of(fs->calls.next, struct fs_call, link);
-        fuse_reply_none(c->req);
-        list_remove(&c->waiting);
-        fs_call_replied(c);
-    }
-}
-
 void fs_calls_abandon(struct fs *fs)
 {
     struct list left;
@@ -441,7 +433,12 @@ void fs_calls_abandon(struct fs *fs)
     while ((at = list_pop(&left)) != NULL) {
         struct fs_call *c = container_of(at, struct fs_call, link);
         list_push(&fs->calls, &c->link);
-        (void)fuse_reply_err(c->req, ENOTCONN); /* the session is at its end */
+        if (c->req != NULL && fs->goes_on) {
+            fuse_reply_none(c->req);
+        } else if (c->req != NULL) {
+            (void)fuse_reply_err(c->req, ENOTCONN); /* the session has ended */
+        }
+        c->req = NULL;
         list_remove(&c->waiting);
         fs_request_abandon(&c->request);
         if (!c->request.sent) { /* else the response ends it */
@@ -462,7 +459,8 @@ void fs_calls_fini(struct fs *fs)
 void fs_xattr_reply(struct fs_call *c)
 {
     if (c->size == 0) {
-        fs_reply_xattr(c, c->data.size);
+        (void)fuse_reply_xattr(c->req, c->data.size);
+        fs_call_replied(c);
     } else if (c->data.size > c->size) {
         fs_reply_errno(c, ERANGE);
     } else {

@@ -172,20 +172,20 @@ void fs_call_hold_node(struct fs_call *c, struct fs_node *n);
 /* Replies. */
 void fs_reply_status(struct fs_call *c, enum status st);
 void fs_reply_errno(struct fs_call *c, int error);
+/* Replies only if it is an error; true: it was. */
+bool fs_call_fails(struct fs_call *c, int error);
 void fs_reply_entry(struct fs_call *c, struct fs_node *n);
 void fs_reply_attr(struct fs_call *c, const struct stat *attr);
 /* What is not committed: not for others to see. */
 void fs_reply_own_attr(struct fs_call *c, const struct stat *attr);
 void fs_reply_write(struct fs_call *c, size_t size);
 void fs_reply_bytes(struct fs_call *c, struct bytes b);
-void fs_reply_xattr(struct fs_call *c, size_t size);
 void fs_reply_opendir(struct fs_call *c, struct fs_listing *l);
 /* Ends a call that its handler has replied to. */
 void fs_call_replied(struct fs_call *c);
 
-/* Forgets it: another process answers. */
-void fs_calls_leave(struct fs *fs);
-/* Answers and forgets everything that is parked. */
+/* Ends everything that is parked: with ENOTCONN, or without a reply if another
+ * process takes over the mount. */
 void fs_calls_abandon(struct fs *fs);
 void fs_calls_fini(struct fs *fs);
 

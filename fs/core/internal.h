@@ -249,6 +249,19 @@ static inline void fs_maybe_destroy(struct fs *fs)
     fs->hooks->work_ended(fs);
 }
 
+static inline struct kv_status fs_status(const struct fs *fs)
+{
+    struct kv_status status;
+    kv_status(fs->kv, &status);
+    return status;
+}
+
+/* The thread's process; 0 for a thread of another pid namespace. */
+static inline uint32_t fs_group_of(const struct fs *fs, uint32_t thread)
+{
+    return thread != 0 ? fs->system.thread_group(thread) : 0;
+}
+
 void fs_timer_set(struct fs *fs, struct fs_timer *timer, int64_t at_ns);
 void fs_timer_stop(struct fs *fs, struct fs_timer *timer);
 

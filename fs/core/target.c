@@ -74,6 +74,12 @@ bool fs_target_is_current(const struct fs *fs, const struct fs_target *t)
     return same;
 }
 
+bool fs_target_is_pending(struct fs *fs, const struct fs_target *t)
+{
+    const struct fs_node *n = fs_target_file(fs, t);
+    return n != NULL && n->life == FS_NEW;
+}
+
 void fs_target_clear(struct fs *fs, struct fs_target *t)
 {
     fs_node_drop(fs, t->parent);

@@ -14,6 +14,14 @@ int fs_target_resolve_in(const struct fs *fs, struct fs_target *t,
 /* Whether the name still stands for the same key: its directory may have been
  * renamed since. */
 bool fs_target_is_current(const struct fs *fs, const struct fs_target *t);
+/* The file of this name in the inode table; NULL: unknown. */
+static inline struct fs_node *fs_target_file(struct fs *fs,
+                                             const struct fs_target *t)
+{
+    return fs_node_find(fs, false, buf_bytes(&t->key));
+}
+/* Whether that file was created here and is not published yet. */
+bool fs_target_is_pending(struct fs *fs, const struct fs_target *t);
 void fs_target_clear(struct fs *fs, struct fs_target *t);
 void fs_target_fini(struct fs_target *t);
 

@@ -8,21 +8,16 @@
  * the bytes then.
  */
 
-#include <errno.h>
 #include <fcntl.h>
 
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "lib/base/hash/crc32c.h"
 
-bool fs_goes_without_value(struct fs *fs, const struct fs_node *n, int flags)
+bool fs_value_is_large(const struct fs *fs, uint64_t size)
 {
-    struct kv_status status;
-    if ((flags & (O_ACCMODE | O_APPEND)) != (O_WRONLY | O_APPEND)) {
-        return false;
-    }
-    kv_status(fs->kv, &status);
-    return status.behind_min > 0 && n->size >= status.behind_min;
+    const uint64_t min = fs_status(fs).behind_min;
+    return min > 0 && size >= min;
 }
 
 bool fs_starts_with(struct bytes value, const struct fs_before *before,

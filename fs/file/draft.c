@@ -26,12 +26,6 @@ void fs_draft_begin(struct fs_draft *d, struct bytes base)
     d->kept = UINT64_MAX;
 }
 
-void fs_draft_begin_fresh(struct fs_draft *d)
-{
-    fs_draft_begin(d, BYTES_NONE);
-    d->fresh = true;
-}
-
 /* There is something to publish. */
 static void touch(struct fs_draft *d)
 {
@@ -41,11 +35,6 @@ static void touch(struct fs_draft *d)
         d->cut = true;
         d->kept = 0;
     }
-}
-
-void fs_draft_reset(struct fs_draft *d)
-{
-    fs_draft_fini(d); /* the content may be large: it is not kept */
 }
 
 /* Adds [from, to) to the spans, joining those that it meets. */

@@ -27,15 +27,10 @@ struct fs_draft {
     size_t spans_count, spans_capacity;
 };
 
-/* Zeroed is one that has not begun. */
+/* Zeroed is one that has not begun; so is one after this. */
 void fs_draft_fini(struct fs_draft *d);
 /* Starts from `base`, unless it has begun. */
 void fs_draft_begin(struct fs_draft *d, struct bytes base);
-/* Starts from nothing: what is written will be the whole value, whatever is
- * there by then; as long as nothing is written there is nothing to publish. */
-void fs_draft_begin_fresh(struct fs_draft *d);
-/* Back to not begun, after a publication. */
-void fs_draft_reset(struct fs_draft *d);
 
 /* All of these need a draft that has begun. */
 void fs_draft_write(struct fs_draft *d, uint64_t offset, struct bytes more);

@@ -18,7 +18,6 @@
 
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
-#include "lib/base/must.h"
 
 #define PAUSE_NS 50000000LL
 

@@ -161,10 +161,10 @@ void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
     fs_node_drop(fs, made);
 }
 
-bool fs_handle_has_user(const struct fs_handle *h, uint32_t group)
+bool fs_groups_have(const uint32_t *groups, size_t count, uint32_t group)
 {
-    for (size_t i = 0; i < h->users_count; i++) {
-        if (h->users[i] == group) {
+    for (size_t i = 0; i < count; i++) {
+        if (groups[i] == group) {
             return true;
         }
     }
@@ -188,7 +188,7 @@ void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write)
     if (!to_write) {
         return;
     }
-    const uint32_t group = thread != 0 ? h->fs->system.thread_group(thread) : 0;
+    const uint32_t group = fs_group_of(h->fs, thread);
     if (fs_handle_has_user(h, group)) {
         return;
     }
@@ -199,57 +199,42 @@ void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write)
     h->users[at] = group;
 }
 
-/* How well the view fits the thread's group: it is one of its users, or made by
- * one. */
-static int fits(const struct fs_handle *h, uint32_t thread, uint32_t group)
+/* The open view that was used last, of that thread or process if one is given;
+ * NULL: there is none. */
+static struct fs_handle *last_used(const struct fs_node *n,
+                                   const uint32_t *thread,
+                                   const uint32_t *group)
 {
-    return h->thread == thread ? 3 : fs_handle_has_user(h, group) ? 2 : 1;
+    struct fs_handle *last = NULL;
+    list_each (at, &n->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
+        if (!h->released && (thread == NULL || h->thread == *thread) &&
+            (group == NULL || fs_handle_has_user(h, *group)) &&
+            (last == NULL || h->used > last->used)) {
+            last = h;
+        }
+    }
+    return last;
 }
 
 struct fs_handle *fs_handle_meant(struct fs *fs, const struct fs_node *n,
                                   uint32_t thread)
 {
-    struct fs_handle *best = NULL;
-    size_t count = 0;
-    list_each (at, &n->handles) {
-        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
-        if (!h->released) {
-            best = h;
-            count++;
+    struct fs_handle *h = last_used(n, &thread, NULL);
+    if (h != NULL) {
+        return h;
+    }
+    if (n->handles.next != n->handles.prev) { /* else there is no doubt */
+        uint32_t group = fs_group_of(fs, thread);
+        h = last_used(n, NULL, &group);
+        /* It inherited the descriptor: from the nearest ancestor that has one.
+         */
+        while (h == NULL && group != 0 &&
+               (group = fs->system.parent(group)) > 1) {
+            h = last_used(n, NULL, &group);
         }
     }
-    if (count < 2) {
-        return best; /* there is no doubt */
-    }
-    const uint32_t group = thread != 0 ? fs->system.thread_group(thread) : 0;
-    int score = 0;
-    list_each (at, &n->handles) {
-        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
-        const int fit = h->released ? 0 : fits(h, thread, group);
-        if (fit > score || (fit == score && fit > 0 && h->used > best->used)) {
-            best = h;
-            score = fit;
-        }
-    }
-    if (score > 1 || group == 0) {
-        return best;
-    }
-    /* It inherited the descriptor: from the nearest ancestor that has one. */
-    for (uint32_t up = fs->system.parent(group); up > 1;
-         up = fs->system.parent(up)) {
-        struct fs_handle *theirs = NULL;
-        list_each (at, &n->handles) {
-            struct fs_handle *h = container_of(at, struct fs_handle, node_link);
-            if (!h->released && fs_handle_has_user(h, up) &&
-                (theirs == NULL || h->used > theirs->used)) {
-                theirs = h;
-            }
-        }
-        if (theirs != NULL) {
-            return theirs;
-        }
-    }
-    return best;
+    return h != NULL ? h : last_used(n, NULL, NULL);
 }
 
 static const struct fuse_file_info *file_of(struct fs_call *c,

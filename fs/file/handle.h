@@ -203,7 +203,11 @@ void fs_handle_pin(struct fs_handle *h, const struct kv_item *item);
 
 /* A thread uses it: to read, or also to write. */
 void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write);
-bool fs_handle_has_user(const struct fs_handle *h, uint32_t group);
+bool fs_groups_have(const uint32_t *groups, size_t count, uint32_t group);
+static inline bool fs_handle_has_user(const struct fs_handle *h, uint32_t group)
+{
+    return fs_groups_have(h->users, h->users_count, group);
+}
 /* Whether that thread's process is one of them; 0: it may be. */
 bool fs_handle_is_used_by(const struct fs_handle *h, uint32_t thread);
 /* Whether anybody but the closing thread is known to have the description
@@ -283,8 +287,8 @@ enum status fs_writing_spoils(const struct fs_writing *w);
 
 /* --- what was not fetched (fs/file/append_only.c) --- */
 
-/* Whether an open may go without the value. */
-bool fs_goes_without_value(struct fs *fs, const struct fs_node *n, int flags);
+/* Whether an append leaves a value of this size in the store. */
+bool fs_value_is_large(const struct fs *fs, uint64_t size);
 /* Whether a value begins with all that. */
 bool fs_starts_with(struct bytes value, const struct fs_before *before,
                     struct bytes then);

@@ -4,7 +4,6 @@
 
 #include <stdlib.h>
 
-#include "fs/core/attr.h"
 #include "fs/core/serialize.h"
 
 #define KEPT_NS  2000000000LL
@@ -63,11 +62,6 @@ static struct fs_behind *find(struct fs *fs, struct bytes key)
     return found;
 }
 
-static uint32_t process_of(const struct fs *fs, uint32_t thread)
-{
-    return thread == 0 ? 0 : fs->system.thread_group(thread);
-}
-
 void fs_behind_leave(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -92,7 +86,7 @@ void fs_behind_leave(struct fs_call *c)
         buf_append(&b->backup, buf_bytes(&c->other.key));
     }
     b->lease = n->lease;
-    b->process = process_of(fs, c->who.thread);
+    b->process = fs_group_of(fs, c->who.thread);
     b->until_ns = fs->now_ns + KEPT_NS;
     list_push(&fs->behind, &b->link);
     fs->behind_count++;
@@ -102,7 +96,7 @@ struct fs_behind *fs_behind_take(struct fs *fs, struct bytes key,
                                  uint32_t thread)
 {
     struct fs_behind *b = find(fs, key);
-    if (b == NULL || b->process != process_of(fs, thread)) {
+    if (b == NULL || b->process != fs_group_of(fs, thread)) {
         return NULL;
     }
     list_remove(&b->link);

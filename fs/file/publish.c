@@ -18,8 +18,6 @@
  */
 
 #include "fs/core/access/users.h"
-#include "fs/core/attr.h"
-#include "fs/core/path.h"
 #include "fs/core/target.h"
 #include "fs/core/xattr_codec.h"
 #include "fs/file/handle.h"
@@ -146,9 +144,8 @@ static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
  * may have been gone, and perhaps made again, before it was opened. */
 static void lose(struct fs_writing *w)
 {
-    struct kv_status status;
-    kv_status(w->fs->kv, &status);
-    if (w->presumed_term != 0 && w->presumed_term != status.header.raft_term) {
+    if (w->presumed_term != 0 &&
+        w->presumed_term != fs_status(w->fs).header.raft_term) {
         over(w, ST_TIMEOUT);
         return;
     }
@@ -162,11 +159,9 @@ static void committed(struct fs_writing *w, const struct kv_item *item)
 {
     struct fs *fs = w->fs;
     struct fs_publication *p = &w->publication;
-    struct kv_status status;
-    kv_status(fs->kv, &status);
     settle(w, w->rebased ? &p->merged : &w->draft.content, item->mod_revision,
            (struct fs_before){item->value_size, item->value_sum},
-           status.behind_min > 0 && item->value_size >= status.behind_min);
+           fs_value_is_large(fs, item->value_size));
     fs_feed_published(fs, w->node, p->cause);
     over(w, ST_OK);
 }
@@ -197,7 +192,7 @@ static void go_on_behind(struct fs_writing *w, const struct kv_item *item,
 {
     struct buf rest = {0};
     buf_append(&rest, bytes_after(value_of(w), size));
-    fs_draft_reset(&w->draft);
+    fs_draft_fini(&w->draft);
     fs_draft_begin(&w->draft, BYTES_NONE);
     fs_draft_append(&w->draft, buf_bytes(&rest));
     buf_fini(&rest);
@@ -379,10 +374,8 @@ static void attempt(struct fs_writing *w)
     }
     const bool set_attrs = take_record(w);
     const bool replaces = fs_draft_replaces(&w->draft);
-    struct kv_status status;
-    kv_status(fs->kv, &status);
     /* Else the value is asked for, since nothing is equal to -1. */
-    const bool knows = w->before.size == 0 || status.behind_min > 0;
+    const bool knows = w->before.size == 0 || fs_status(fs).behind_min > 0;
     const struct kv_keys key = {.key = buf_bytes(&p->key)};
     p->compares[0] =
         (struct kv_compare){.keys = key,

@@ -25,11 +25,6 @@ struct fs_grant {
     uint64_t sequence; /* what was written later is under it */
 };
 
-static uint32_t group_of(const struct fs *fs, uint32_t thread)
-{
-    return thread != 0 ? fs->system.thread_group(thread) : 0;
-}
-
 static struct fs_grant *find(const struct fs *fs, uint32_t process)
 {
     list_each (at, &fs->grants) {
@@ -93,21 +88,11 @@ static struct fs_grant *note(struct fs *fs, const struct fs_node *locked,
     return g;
 }
 
-static bool holds(const struct fs_grant *g, uint32_t group)
-{
-    for (size_t i = 0; i < g->holders_count; i++) {
-        if (g->holders[i] == group) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Whether a holder uses the view, or an ancestor of who uses it is one. */
 static bool is_theirs(const struct fs_grant *g, const struct fs_handle *h)
 {
     for (size_t i = 0; i < h->users_count; i++) {
-        if (holds(g, h->users[i])) {
+        if (fs_groups_have(g->holders, g->holders_count, h->users[i])) {
             return true;
         }
     }
@@ -115,7 +100,7 @@ static bool is_theirs(const struct fs_grant *g, const struct fs_handle *h)
         uint32_t up = h->users[i];
         for (int k = 0; k < GENERATIONS_MAX && up > 1; k++) {
             up = h->fs->system.parent(up);
-            if (up > 1 && holds(g, up)) {
+            if (up > 1 && fs_groups_have(g->holders, g->holders_count, up)) {
                 return true;
             }
         }
@@ -125,7 +110,7 @@ static bool is_theirs(const struct fs_grant *g, const struct fs_handle *h)
 
 void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
 {
-    const struct fs_grant *g = note(fs, locked, group_of(fs, process));
+    const struct fs_grant *g = note(fs, locked, fs_group_of(fs, process));
     list_each (at, &fs->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, link);
         const bool in_a_pass = h->in_order && h->read_to > 0 && !h->at_end;
@@ -211,7 +196,7 @@ static void settled(struct fs_call *c)
 
 void fs_views_settle(struct fs_call *c, uint32_t process, fs_step *next)
 {
-    c->op.settle.process = group_of(c->fs, process);
+    c->op.settle.process = fs_group_of(c->fs, process);
     c->after = next;
     settle(c, ST_OK);
 }

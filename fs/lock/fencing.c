@@ -8,7 +8,6 @@
 
 #include <errno.h>
 
-#include "fs/core/attr.h"
 #include "fs/lock/lock.h"
 #include "fs/lock/state.h"
 
@@ -54,20 +53,19 @@ void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size)
     if (c == NULL) {
         return;
     }
-    const uint32_t thread = fs_asker_of(req).thread;
     struct fs_locked *l =
         n == NULL ? NULL : fs_locked_find(fs, fs_lock_number(n));
-    if (l == NULL || (lock_of(fs, &l->own, thread) == NULL &&
-                      lock_of(fs, &l->lost, thread) == NULL)) {
-        fs_reply_errno(c, ENODATA);
+    const struct fs_lock *lock =
+        l == NULL ? NULL : lock_of(fs, &l->own, c->who.thread);
+    if (lock == NULL) {
+        const bool lost =
+            l != NULL && lock_of(fs, &l->lost, c->who.thread) != NULL;
+        fs_reply_errno(c, lost ? EIO : ENODATA);
         return;
     }
-    const struct fs_lock *lock = lock_of(fs, &l->own, thread);
     c->size = size;
     fs_call_hold_node(c, n);
-    if (lock == NULL) {
-        fs_reply_errno(c, EIO);
-    } else if (lock->token != 0 && fs_lock_session_is_sure(fs)) {
+    if (lock->token != 0 && fs_lock_session_is_sure(fs)) {
         fs_xattr_reply_number(c, (int64_t)lock->token);
     } else {
         fs_lock_enqueue_token(c);

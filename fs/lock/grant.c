@@ -406,9 +406,7 @@ static void propose(struct fs_locked *l, const struct fs_lock_record *r,
 
 static void share(struct fs_locked *l, struct list *over)
 {
-    struct kv_status status;
-    kv_status(l->fs->kv, &status);
-    struct fs_lock_record r = {.member = status.header.member_id,
+    struct fs_lock_record r = {.member = fs_status(l->fs).header.member_id,
                                .name = buf_bytes(&l->name)};
     bool takes;
     const bool writes = plan(l, &r, &takes, over);

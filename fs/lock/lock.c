@@ -144,9 +144,7 @@ void fs_lock_enqueue(struct fs_call *c)
     a->order = a->order != 0 ? a->order : place_of(a);
     locks->waiters_count++;
     struct list *at = l->asks.prev;
-    while (at != &l->asks &&
-           ask_of(container_of(at, struct fs_call, waiting))->order >
-               a->order) {
+    while (at != &l->asks && fs_lock_ask_at(at)->order > a->order) {
         at = at->prev;
     }
     fs_call_wait(c, at->next, concluded);
@@ -243,12 +241,11 @@ static void made(struct fs_call *c)
 
 static void make(struct fs_call *c)
 {
-    const struct fs_node *n = ask_of(c)->handle->node;
-    struct fs_writing *w = ask_of(c)->wish == FS_LOCK_GIVES || n->life != FS_NEW
-                               ? NULL
-                               : fs_writing_making(n);
-    if (w == NULL && ask_of(c)->wish != FS_LOCK_GIVES && n->life == FS_NEW) {
-        w = ask_of(c)->handle->writing; /* that failed: once more */
+    const struct fs_handle *h = ask_of(c)->handle;
+    struct fs_writing *w = NULL;
+    if (ask_of(c)->wish != FS_LOCK_GIVES && h->node->life == FS_NEW) {
+        w = fs_writing_making(h->node);
+        w = w != NULL ? w : h->writing; /* that failed: once more */
     }
     c->outcome = ST_OK;
     if (w == NULL) {
@@ -301,7 +298,9 @@ static void ask(fuse_req_t req, const struct fuse_file_info *file,
 {
     struct fs_call *c =
         begin(req, file, lock, wish, sleeps && wish == FS_LOCK_TAKES);
-    if (c != NULL) {
+    if (c != NULL && wish == FS_LOCK_TESTS) {
+        fs_lock_enqueue(c);
+    } else if (c != NULL) {
         make(c);
     }
 }
@@ -331,10 +330,7 @@ void fs_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
               struct flock *lock)
 {
     (void)id;
-    struct fs_call *c = begin(req, file, lock_of(lock), FS_LOCK_TESTS, false);
-    if (c != NULL) {
-        fs_lock_enqueue(c);
-    }
+    ask(req, file, lock_of(lock), FS_LOCK_TESTS, false);
 }
 
 /* --- closes --- */

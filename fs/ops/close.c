@@ -7,11 +7,9 @@
  * the last close.
  */
 
-#include "fs/core/attr.h"
 #include "fs/file/handle.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
-#include "lib/base/must.h"
 
 static void published(struct fs_call *c)
 {

@@ -2,14 +2,11 @@
 
 #include <errno.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include "fs/core/attr.h"
-#include "fs/core/path.h"
 #include "fs/core/target.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
-#include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
 #include "lib/base/must.h"
@@ -41,12 +38,8 @@ void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
         fs_continued_mkdir(c);
         return;
     }
-    const struct fs_node *here =
-        c->target.kind == FS_TARGET_KEY
-            ? fs_node_find(c->fs, false, buf_bytes(&c->target.key))
-            : NULL;
     if (c->target.kind != FS_TARGET_KEY ||
-        (here != NULL && here->life == FS_NEW)) {
+        fs_target_is_pending(c->fs, &c->target)) {
         /* %root is always there; %value is a file's name. */
         fs_reply_errno(c, c->target.kind == FS_TARGET_VALUE ? EINVAL : EEXIST);
         return;

@@ -6,12 +6,9 @@
  * many operations at once; beyond that it is EXDEV.
  */
 
-#include "fs/ops/exchange.h"
-
 #include <errno.h>
 #include <stdlib.h>
 
-#include "fs/core/path.h"
 #include "fs/core/target.h"
 #include "fs/ops/names.h"
 #include "lib/base/must.h"

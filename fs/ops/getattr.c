@@ -14,7 +14,6 @@
 #include "fs/file/handle.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
-#include "lib/base/must.h"
 
 static void ask(struct fs_call *c);
 

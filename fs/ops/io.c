@@ -83,15 +83,11 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
  * written again. */
 static uint64_t stays_there(const struct fs_handle *h)
 {
-    struct kv_status status;
     const struct fs_writing *w = h->writing;
     const uint64_t size = fs_handle_size(h);
     const uint64_t had = w != NULL ? w->had : size;
-    kv_status(h->fs->kv, &status);
-    return status.behind_min > 0 && had >= status.behind_min && had <= size &&
-                   (w == NULL || !w->draft.cut)
-               ? had
-               : 0;
+    const bool whole = w == NULL || (had <= size && !w->draft.cut);
+    return whole && fs_value_is_large(h->fs, had) ? had : 0;
 }
 
 /* Whether the file may hold `size` bytes from there on, of which the store has
@@ -99,8 +95,7 @@ static uint64_t stays_there(const struct fs_handle *h)
 static enum status may_grow(const struct fs_handle *h, off_t offset,
                             uint64_t size, uint64_t there)
 {
-    struct kv_status status;
-    kv_status(h->fs->kv, &status);
+    const struct kv_status status = fs_status(h->fs);
     if (!status.writable && !fs_is_writable(h->fs)) {
         return ST_NO_LEADER; /* for longer than an election takes */
     }
@@ -154,9 +149,7 @@ static void asked_for_room(struct fs_call *c)
 /* What a question for room can carry. */
 static size_t asked_max(const struct fs *fs)
 {
-    struct kv_status status;
-    kv_status(fs->kv, &status);
-    return status.request_bytes_max / 2;
+    return fs_status(fs).request_bytes_max / 2;
 }
 
 /* What goes beyond the quota is refused at once, and not by the close.  The

@@ -15,7 +15,6 @@
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
-#include "fs/ops/getattr.h"
 #include "lib/base/must.h"
 
 enum fs_lease_attribute fs_lease_attribute_of(const char *name)

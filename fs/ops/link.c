@@ -96,9 +96,7 @@ static void link_ask(struct fs_call *c)
         fs_publish_for(c, w, FS_PUBLISH_SYNC, link_ask);
         return;
     }
-    const struct fs_node *there =
-        fs_node_find(c->fs, false, buf_bytes(&c->target.key));
-    if (n->life != FS_THERE || (there != NULL && there->life == FS_NEW)) {
+    if (n->life != FS_THERE || fs_target_is_pending(c->fs, &c->target)) {
         fs_reply_errno(c, n->life != FS_THERE ? ENOENT : EEXIST);
         return;
     }

@@ -7,12 +7,10 @@
 
 #include <errno.h>
 
-#include "fs/core/attr.h"
 #include "fs/core/path.h"
 #include "fs/core/target.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
-#include "lib/base/must.h"
 
 static void ask(struct fs_call *c, bool serializable);
 

@@ -17,7 +17,6 @@
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
-#include "lib/base/must.h"
 
 /* How often, and how long, a thread's system call is waited for. */
 #define SIGHTS_MAX 5
@@ -70,10 +69,7 @@ static bool is_closed(struct fs_call *c, const struct fs_node *n)
         opens == 0 ||
         (c->who.uid == attr.st_uid &&
          (opens == FS_OPENS_UNSEEN || fs_may(fs, n, &c->who, opens)));
-    if (!may) {
-        fs_reply_errno(c, EACCES);
-    }
-    return !may;
+    return fs_call_fails(c, may ? 0 : EACCES);
 }
 
 static void confirm(struct fs_call *c)
@@ -88,8 +84,7 @@ static void confirm(struct fs_call *c)
 static bool is_judged_there(struct fs_call *c, bool is_directory)
 {
     const struct fs *fs = c->fs;
-    struct kv_status status;
-    kv_status(fs->kv, &status);
+    const struct kv_status status = fs_status(fs);
     if (c->by_path || fs->system.makes == NULL || status.members_count == 1) {
         return false; /* alone, what is applied is all that was acknowledged */
     }
@@ -129,7 +124,7 @@ static void looked(struct fs_call *c)
         fs_node_drop(fs, n); /* nobody else may want it */
         return;
     }
-    struct fs_node *here = fs_node_find(fs, false, buf_bytes(&c->target.key));
+    struct fs_node *here = fs_target_file(fs, &c->target);
     if (here != NULL && here->life == FS_NEW) {
         fs_reply_entry(c, here); /* created here, not yet published */
         return;

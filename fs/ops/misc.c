@@ -6,7 +6,6 @@
 #include "fs/core/attr.h"
 #include "fs/core/path.h"
 #include "fs/core/target.h"
-#include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 
 #define BLOCK_SIZE 4096
@@ -17,8 +16,7 @@ void fs_statfs(fuse_req_t req, fuse_ino_t id)
 {
     (void)id;
     const struct fs *fs = fuse_req_userdata(req);
-    struct kv_status status;
-    kv_status(fs->kv, &status);
+    const struct kv_status status = fs_status(fs);
     const uint64_t size =
         status.quota_bytes != 0 ? status.quota_bytes : status.size_bytes;
     const uint64_t used = status.used_bytes < size ? status.used_bytes : size;

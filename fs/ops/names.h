@@ -14,11 +14,11 @@ struct fs_names {
 /* Resolves the names into c->target (and c->other), checks that the asker may
  * write to the directories and that the store can be written to, and keeps the
  * directories' locks. NULL: answered. */
+struct fs_call *fs_names_begin(fuse_req_t req, const struct fs_names *names);
 /* Whether the name may not be taken from what has it: only its owner, the
  * directory's, and root take anything from a sticky one.  True: EPERM has been
  * replied. */
 bool fs_names_stick(struct fs_call *c, const struct fs_target *t);
-struct fs_call *fs_names_begin(fuse_req_t req, const struct fs_names *names);
 
 /* The call's transaction has changed its name or names: ends it with success.
  */
@@ -27,6 +27,10 @@ void fs_names_done(struct fs_call *c);
 /* True when a publication of the file is under way: `next` goes on after it. */
 bool fs_waits_for_file(struct fs_call *c, const struct fs_target *t,
                        void (*next)(struct fs_call *c));
+
+/* Exchanges the call's two names, of which at least one is a directory's: 0,
+ * ENOENT, EXDEV (too much below them for one transaction), EINVAL. */
+void fs_exchange_names(struct fs_call *c);
 
 /* What LOOKUP, MKDIR and RMDIR do with c->target, a directory that continues a
  * long name (fs/ops/long_names.c). */

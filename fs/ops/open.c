@@ -19,10 +19,8 @@
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/notify/replay.h"
-#include "fs/notify/watch.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
-#include "fs/ops/names.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
@@ -64,37 +62,28 @@ static bool waits(struct fs_call *c, struct fs_node *n, fs_step *next)
     return fs_publish_waits(c, n, fs_writing_found(n, c->who.thread), next);
 }
 
-/* Whether the open itself needs room: to cut a value off is a change. */
-static bool has_room(const struct fs_call *c, const struct kv_item *item)
+/* 0, or the errno.  The open itself needs space if it creates the file (item is
+ * NULL) or cuts a value off, and memory for the value. */
+static int lack_of_room(const struct fs_call *c, const struct kv_item *item)
 {
-    struct kv_status status;
-    if (item != NULL &&
-        ((c->flags & O_TRUNC) == 0 || (c->flags & O_ACCMODE) == O_RDONLY ||
-         item->value_size == 0)) {
-        return true;
+    const bool cuts =
+        (c->flags & O_TRUNC) != 0 && (c->flags & O_ACCMODE) != O_RDONLY;
+    if ((item == NULL || (cuts && item->value_size > 0)) &&
+        fs_status(c->fs).no_space) {
+        return ENOSPC;
     }
-    kv_status(c->fs->kv, &status);
-    return !status.no_space;
+    return item == NULL || fs_views_have_room(c->fs, item->value.size) ? 0
+                                                                       : ENOMEM;
 }
 
-static int may_open(const struct fs *fs, const struct fs_node *n,
-                    const struct fs_asker *who, int flags)
+/* 0, or EACCES; by the attributes that hold now. */
+static int may_open(const struct fs_call *c, const struct fs_node *n)
 {
-    const int want = (flags & TO_EXECUTE) != 0
+    const int want = (c->flags & TO_EXECUTE) != 0
                          ? X_OK
-                         : ((flags & O_ACCMODE) != O_WRONLY ? R_OK : 0) |
-                               (is_for_writing(flags) ? W_OK : 0);
-    return fs_may(fs, n, who, want) ? 0 : EACCES;
-}
-
-/* Judged by the attributes that hold now.  True: EACCES has been replied. */
-static bool is_refused(struct fs_call *c)
-{
-    const int error = may_open(c->fs, c->node, &c->who, c->flags);
-    if (error != 0) {
-        fs_reply_errno(c, error);
-    }
-    return error != 0;
+                         : ((c->flags & O_ACCMODE) != O_WRONLY ? R_OK : 0) |
+                               (is_for_writing(c->flags) ? W_OK : 0);
+    return fs_may(c->fs, n, &c->who, want) ? 0 : EACCES;
 }
 
 static void open_ask(struct fs_call *c);
@@ -134,7 +123,7 @@ static void opened(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     const struct kv_range_result *r = &c->range.result;
-    if (waits(c, n, open_ask) || is_refused(c)) {
+    if (waits(c, n, open_ask) || fs_call_fails(c, may_open(c, n))) {
         return;
     }
     if (n->life == FS_NEW) {
@@ -156,12 +145,7 @@ static void opened(struct fs_call *c)
         ask_for_value(c, false); /* nothing to cut off: no publication */
         return;
     }
-    if (!has_room(c, &r->items[0])) {
-        fs_reply_errno(c, ENOSPC);
-        return;
-    }
-    if (!fs_views_have_room(c->fs, r->items[0].value.size)) {
-        fs_reply_errno(c, ENOMEM);
+    if (fs_call_fails(c, lack_of_room(c, &r->items[0]))) {
         return;
     }
     struct fs_handle *h = open_handle(c, n, &r->items[0]);
@@ -181,8 +165,10 @@ static void ask_for_value(struct fs_call *c, bool may_presume)
     struct kv_range_spec *range = fs_call_read(c, c->node);
     range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
     /* A value that is cut off at once need not be fetched. */
-    range->keys_only = (c->flags & O_TRUNC) != 0 ||
-                       fs_goes_without_value(c->fs, c->node, c->flags);
+    range->keys_only =
+        (c->flags & O_TRUNC) != 0 ||
+        ((c->flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND) &&
+         fs_value_is_large(c->fs, c->node->size));
     range->may_presume = may_presume && !range->serializable;
     fs_call_ask_or_fail(c, opened);
 }
@@ -209,6 +195,9 @@ static void open_ask(struct fs_call *c)
  * shows, also when the file has no name any more. */
 static void open_again(struct fs_call *c, const struct fs_handle *from)
 {
+    if (fs_call_fails(c, may_open(c, c->node))) {
+        return;
+    }
     struct fs_handle *h = open_handle(c, c->node, NULL);
     h->pinned = payload_hold(from->pinned);
     h->before = from->before;
@@ -240,15 +229,12 @@ void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
     c->file = *file;
     c->flags = file->flags;
-    const struct fs_handle *from = (file->flags & O_TRUNC) == 0 &&
-                                           !c->by_path &&
-                                           (n->life == FS_GONE || by_descriptor)
-                                       ? fs_handle_meant(fs, n, c->who.thread)
-                                       : NULL;
+    const bool reopens = (c->flags & O_TRUNC) == 0 && !c->by_path &&
+                         (n->life == FS_GONE || by_descriptor);
+    const struct fs_handle *from =
+        reopens ? fs_handle_meant(fs, n, c->who.thread) : NULL;
     if (from != NULL) {
-        if (!is_refused(c)) {
-            open_again(c, from);
-        }
+        open_again(c, from);
     } else if (!fs_call_doubts_path(c)) {
         open_ask(c);
     }
@@ -329,22 +315,6 @@ static void create_exclusively(struct fs_call *c)
     fs_call_ask(c, created_exclusively);
 }
 
-/* A file in a directory that was removed meanwhile would bring it back: asks
- * for it too. The answer's place; 0: it cannot go. */
-static size_t look_at_parent(struct fs_call *c, struct kv_txn_spec *txn)
-{
-    const struct fs_node *parent = c->target.parent;
-    if (parent == c->fs->root || fs_directory_is_virtual(c->fs, parent)) {
-        return 0;
-    }
-    buf_clear(&c->other.below);
-    buf_append(&c->other.below, fs_node_key(parent));
-    fs_path_end(fs_node_key(parent), &c->other.end);
-    c->success[txn->success_count] =
-        fs_op_group(buf_bytes(&c->other.below), buf_bytes(&c->other.end));
-    return txn->success_count++;
-}
-
 static bool parent_is_gone(const struct fs_call *c)
 {
     return c->op.create.parent_at > 0 && !c->target.parent->empty &&
@@ -359,30 +329,22 @@ static void create_looked(struct fs_call *c)
     struct fs *fs = c->fs;
     const struct fs_found found =
         fs_target_found(&c->target, c->txn.result.results);
-    if (found.directory != NULL) {
-        fs_reply_errno(c, EISDIR);
+    if (fs_call_fails(c, found.directory != NULL
+                             ? EISDIR
+                             : lack_of_room(c, found.file))) {
         return;
     }
-    if (!has_room(c, found.file)) {
-        fs_reply_errno(c, ENOSPC);
-        return;
-    }
-    if (found.file != NULL && !fs_views_have_room(fs, found.file->value.size)) {
-        fs_reply_errno(c, ENOMEM);
-        return;
-    }
-    struct fs_node *n;
     if (found.file != NULL && (c->flags & O_EXCL) != 0) {
         fs_reply_errno(c, EEXIST);
         return;
     }
-    n = found.file != NULL ? fs_node_of_item(fs, found.file)
-                           : fs_node_find(fs, false, buf_bytes(&c->target.key));
+    struct fs_node *n = found.file != NULL ? fs_node_of_item(fs, found.file)
+                                           : fs_target_file(fs, &c->target);
     if (n != NULL) {
         const int error =
             n->special != 0 /* since the look-up: the kernel's affair */
                 ? ESTALE
-                : may_open(fs, n, &c->who, c->flags);
+                : may_open(c, n);
         if (error != 0) {
             (void)fs_node_hold(n);
             fs_node_drop(fs, n); /* nobody may want it */
@@ -408,13 +370,23 @@ static void create_looked(struct fs_call *c)
 
 static void create_look(struct fs_call *c)
 {
-    struct fs_node *n = fs_node_find(c->fs, false, buf_bytes(&c->target.key));
+    struct fs_node *n = fs_target_file(c->fs, &c->target);
     if (n != NULL && waits(c, n, create_look)) {
         return;
     }
     struct kv_txn_spec *txn = fs_call_txn(c);
     txn->success_count = fs_target_look(&c->target, c->success);
-    c->op.create.parent_at = look_at_parent(c, txn);
+    const struct fs_node *parent = c->target.parent;
+    if (parent != c->fs->root && !fs_directory_is_virtual(c->fs, parent)) {
+        /* A file in a directory that was removed meanwhile would bring it back.
+         */
+        buf_clear(&c->other.below);
+        buf_append(&c->other.below, fs_node_key(parent));
+        fs_path_end(fs_node_key(parent), &c->other.end);
+        c->op.create.parent_at = txn->success_count;
+        fs_call_then(c, fs_op_group(buf_bytes(&c->other.below),
+                                    buf_bytes(&c->other.end)));
+    }
     c->success[0].range.keys_only = (c->flags & O_TRUNC) != 0;
     /* Within the same system call the kernel has looked the name up, and was
      * told that it is not there, which was confirmed (fs/ops/lookup.c): what is
@@ -446,19 +418,11 @@ static struct fs_call *create_begin(fuse_req_t req, fuse_ino_t parent,
     } else if (error == 0 && !fs_is_writable(fs)) {
         error = EROFS;
     }
-    if (error != 0) {
-        fs_reply_errno(c, error);
+    if (fs_call_fails(c, error)) {
         return NULL;
     }
     fs_call_locks(c, c->target.parent);
     return c;
-}
-
-static bool is_pending_here(struct fs_call *c)
-{
-    const struct fs_node *n =
-        fs_node_find(c->fs, false, buf_bytes(&c->target.key));
-    return n != NULL && n->life == FS_NEW;
 }
 
 void fs_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
@@ -473,7 +437,7 @@ void fs_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
     c->file = *file;
     c->flags = file->flags;
     const bool exclusive = (c->flags & O_EXCL) != 0;
-    if (exclusive && is_pending_here(c)) {
+    if (exclusive && fs_target_is_pending(c->fs, &c->target)) {
         fs_reply_errno(c, EEXIST);
     } else if (!exclusive || fs_key_is_marker(buf_bytes(&c->target.key))) {
         /* Without a value a marker's key is a directory, not a file. */
@@ -487,21 +451,17 @@ void fs_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 /* A name that is not opened: committed when this returns. */
 static void make_node(struct fs_call *c, mode_t mode)
 {
-    if (is_pending_here(c)) {
+    if (fs_target_is_pending(c->fs, &c->target)) {
         fs_reply_errno(c, EEXIST);
-        return;
-    }
-    if (fs_key_is_marker(buf_bytes(&c->target.key))) {
+    } else if (fs_key_is_marker(buf_bytes(&c->target.key))) {
         fs_reply_errno(c, EINVAL);
-        return;
-    }
-    if (c->fs->plain && !S_ISREG(mode)) {
+    } else if (c->fs->plain && !S_ISREG(mode)) {
         fs_reply_errno(c, EPERM); /* others would see an ordinary file */
-        return;
+    } else {
+        c->op.create.mode = mode;
+        fs_call_keep(c, left_here(c), fs_behind_free);
+        create_exclusively(c);
     }
-    c->op.create.mode = mode;
-    fs_call_keep(c, left_here(c), fs_behind_free);
-    create_exclusively(c);
 }
 
 void fs_mknod(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,

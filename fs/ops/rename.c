@@ -14,7 +14,6 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "fs/core/attr.h"
@@ -22,10 +21,8 @@
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
-#include "fs/ops/exchange.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
-#include "lib/base/must.h"
 
 static void rename_ask(struct fs_call *c);
 
@@ -182,8 +179,7 @@ static void file_moved(struct fs_call *c)
 /* Whether what the file is known by would not go along over another. */
 static bool lacks_number(const struct fs_call *c)
 {
-    const struct fs_node *n =
-        fs_node_find(c->fs, false, buf_bytes(&c->target.key));
+    const struct fs_node *n = fs_target_file(c->fs, &c->target);
     return n != NULL && n->life == FS_THERE && !n->numbered;
 }
 
@@ -255,8 +251,7 @@ static void furnish(struct fs_call *c)
 static bool is_furnished_first(struct fs_call *c, const struct fs_node *there)
 {
     struct fs *fs = c->fs;
-    const struct fs_node *n =
-        fs_node_find(fs, false, buf_bytes(&c->target.key));
+    const struct fs_node *n = fs_target_file(fs, &c->target);
     const bool is_file = there != NULL && there->life == FS_THERE;
     const bool replaces = is_file || c->op.occupied;
     if (n == NULL || n->life != FS_THERE ||
@@ -282,7 +277,7 @@ static bool is_furnished_first(struct fs_call *c, const struct fs_node *there)
  * there is a key to move. */
 static bool publishes_first(struct fs_call *c, const struct fs_target *t)
 {
-    const struct fs_node *n = fs_node_find(c->fs, false, buf_bytes(&t->key));
+    const struct fs_node *n = fs_target_file(c->fs, t);
     struct fs_writing *w = n == NULL ? NULL : fs_writing_waiting(n);
     if (w == NULL) {
         return false;
@@ -305,8 +300,7 @@ static void rename_ask(struct fs_call *c)
         (swap && publishes_first(c, &c->other))) {
         return;
     }
-    struct fs_node *there =
-        fs_node_find(c->fs, false, buf_bytes(&c->other.key));
+    struct fs_node *there = fs_target_file(c->fs, &c->other);
     if (there != NULL && there->life == FS_NEW &&
         (c->flags & RENAME_NOREPLACE) != 0) {
         fs_reply_errno(c, EEXIST);
@@ -331,7 +325,7 @@ static bool may_not_leave(const struct fs_call *c, const struct fs_target *t)
 static bool cannot_take(const struct fs_call *c, const struct fs_target *from,
                         const struct fs_target *to)
 {
-    const struct fs_node *n = fs_node_find(c->fs, false, buf_bytes(&from->key));
+    const struct fs_node *n = fs_target_file(c->fs, from);
     return n != NULL && n->special != 0 &&
            fs_key_is_marker(buf_bytes(&to->key));
 }

@@ -15,7 +15,6 @@
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
-#include "lib/base/must.h"
 
 #define TIMES_NOW (FUSE_SET_ATTR_ATIME_NOW | FUSE_SET_ATTR_MTIME_NOW)
 #define TIMES                                                                  \
@@ -59,11 +58,7 @@ static void truncate_path(struct fs_call *c);
 /* True: EACCES has been replied. */
 static bool may_not_write(struct fs_call *c)
 {
-    const bool may = fs_may(c->fs, c->node, &c->who, W_OK);
-    if (!may) {
-        fs_reply_errno(c, EACCES);
-    }
-    return !may;
+    return fs_call_fails(c, fs_may(c->fs, c->node, &c->who, W_OK) ? 0 : EACCES);
 }
 
 static void truncate_got(struct fs_call *c)
@@ -285,8 +280,7 @@ static void change_gone(struct fs_call *c)
     struct stat attr;
     fs_attr_for(c->fs, n, &c->who, &attr);
     const int error = c->by_path || n->lost ? ESTALE : may_set(c, &attr);
-    if (error != 0) {
-        fs_reply_errno(c, error);
+    if (fs_call_fails(c, error)) {
         return;
     }
     const struct fs_record given = given_by(c, &attr);
@@ -316,8 +310,7 @@ static void change(struct fs_call *c)
     }
     fs_attr_for(c->fs, n, &c->who, &now);
     const int error = may_set(c, &now);
-    if (error != 0) {
-        fs_reply_errno(c, error);
+    if (fs_call_fails(c, error)) {
         return;
     }
     const struct fs_record given = given_by(c, &now);

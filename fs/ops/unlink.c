@@ -10,7 +10,6 @@
 #include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
-#include "lib/base/must.h"
 
 static int may_change(struct fs_call *c, struct fs_target *t, fuse_ino_t parent,
                       const char *name)
@@ -46,11 +45,7 @@ struct fs_call *fs_names_begin(fuse_req_t req, const struct fs_names *names)
     if (error == 0 && !fs_is_writable(fs)) {
         error = EROFS;
     }
-    if (error != 0) {
-        fs_reply_errno(c, error);
-        return NULL;
-    }
-    return c;
+    return fs_call_fails(c, error) ? NULL : c;
 }
 
 bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
@@ -64,18 +59,14 @@ bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
             ? NULL
             : fs_node_find(c->fs, true, buf_bytes(&t->below));
     if (n == NULL && t->kind != FS_TARGET_DIRECTORY) {
-        n = fs_node_find(c->fs, false, buf_bytes(&t->key));
+        n = fs_target_file(c->fs, t);
     }
     if ((in.st_mode & S_ISVTX) == 0 || n == NULL || c->who.uid == 0 ||
         c->who.uid == in.st_uid) {
         return false;
     }
     fs_attr_of(fs, n, &attr);
-    if (c->who.uid == attr.st_uid) {
-        return false;
-    }
-    fs_reply_errno(c, EPERM);
-    return true;
+    return fs_call_fails(c, c->who.uid == attr.st_uid ? 0 : EPERM);
 }
 
 void fs_names_done(struct fs_call *c)
@@ -100,7 +91,7 @@ static void unlinked(struct fs_call *c)
             return;
         }
         /* A file that only this mount has seen goes without a revision. */
-        struct fs_node *n = fs_node_find(fs, false, buf_bytes(&c->target.key));
+        struct fs_node *n = fs_target_file(fs, &c->target);
         if (n != NULL && n->life == FS_NEW) {
             if (fs_waits_for_file(c, &c->target, unlink_ask)) {
                 return; /* it has begun to be published meanwhile */
@@ -119,7 +110,7 @@ static void unlinked(struct fs_call *c)
 bool fs_waits_for_file(struct fs_call *c, const struct fs_target *t,
                        void (*next)(struct fs_call *c))
 {
-    struct fs_node *n = fs_node_find(c->fs, false, buf_bytes(&t->key));
+    struct fs_node *n = fs_target_file(c->fs, t);
     return n != NULL && fs_publish_waits(c, n, fs_writing_published(n), next);
 }
 

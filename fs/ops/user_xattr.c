@@ -16,7 +16,6 @@
 #include "fs/core/target.h"
 #include "fs/core/xattr_codec.h"
 #include "fs/file/handle.h"
-#include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "lib/base/must.h"
 
@@ -102,8 +101,7 @@ static void asked(struct fs_call *c)
     }
     const int error =
         item == NULL && !n->directory ? ESTALE : may_change(c, record.xattrs);
-    if (error != 0) {
-        fs_reply_errno(c, error);
+    if (fs_call_fails(c, error)) {
         return;
     }
     struct buf set = {.size = 0};
@@ -163,8 +161,7 @@ void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
     const int error = !fs_has_xattrs(c->fs, n) ? EOPNOTSUPP
                       : !fs_is_writable(c->fs) ? EROFS
                                                : 0;
-    if (error != 0) {
-        fs_reply_errno(c, error);
+    if (fs_call_fails(c, error)) {
         return;
     }
     struct buf one = {.size = 0};

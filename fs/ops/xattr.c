@@ -16,7 +16,6 @@
 
 #include "fs/core/target.h"
 #include "fs/lock/lock.h"
-#include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
 #include "fs/ops/user_xattr.h"
@@ -97,9 +96,8 @@ static int absence_of(const char *name)
 static bool add_value(const struct fs_call *c, int attribute,
                       const struct kv_item *item, struct buf *to)
 {
-    struct kv_status status;
+    const struct kv_status status = fs_status(c->fs);
     char text[32];
-    kv_status(c->fs->kv, &status);
     const struct {
         int64_t number;
         bool hex;

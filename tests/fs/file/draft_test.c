@@ -63,7 +63,8 @@ TEST(draft, truncation_cuts_the_current_value_too)
 TEST(draft, a_fresh_one_replaces_whatever_is_there_once_it_is_written)
 {
     struct fs_draft d = {.begun = false};
-    fs_draft_begin_fresh(&d);
+    fs_draft_begin(&d, BYTES_NONE);
+    d.fresh = true;
     EXPECT(!fs_draft_is_dirty(&d));
     expect_merge(&d, "theirs", "theirs"); /* nothing was said about it */
     fs_draft_write(&d, 0, bytes_of("new"));
@@ -72,10 +73,11 @@ TEST(draft, a_fresh_one_replaces_whatever_is_there_once_it_is_written)
     fs_draft_fini(&d);
 
     struct fs_draft tail = {.begun = false};
-    fs_draft_begin_fresh(&tail);
+    fs_draft_begin(&tail, BYTES_NONE);
+    tail.fresh = true;
     fs_draft_append(&tail, bytes_of("new"));
     expect_merge(&tail, "theirs", "new"); /* as if it had been cut off */
-    fs_draft_reset(&tail);
+    fs_draft_fini(&tail);
     fs_draft_begin(&tail, bytes_of("new")); /* published: no longer fresh */
     fs_draft_write(&tail, 0, bytes_of("N"));
     expect_merge(&tail, "theirs", "Nheirs");
