@@ -10,13 +10,12 @@
 /* How many links there are is no change, nor is who may know. */
 static bool may_keep(const struct fs *fs)
 {
-    struct kv_status status;
     if (fs->mount_point == NULL || fs->users != NULL ||
         fs->options.copies_links ||
         fs->options.consistency != FS_LINEARIZABLE) {
         return false;
     }
-    kv_status(fs->kv, &status);
+    const struct kv_status status = fs_status(fs);
     return status.role == KV_LEADER && status.members_count == 1;
 }
 

@@ -56,12 +56,10 @@ bool fs_call_doubts_path(struct fs_call *c)
 bool fs_call_doubts_look_up(struct fs_call *c)
 {
     const struct fs *fs = c->fs;
-    struct kv_status status;
     if (fs->options.consistency == FS_SERIALIZABLE || fs_call_walks_again(c)) {
         return false;
     }
-    kv_status(fs->kv, &status);
-    if (status.role == KV_LEADER) {
+    if (fs_status(fs).role == KV_LEADER) {
         return false; /* what is applied here is all that was acknowledged */
     }
     walk_again(c);

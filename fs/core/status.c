@@ -18,8 +18,7 @@ bool fs_is_writable(struct fs *fs)
     if (fs->options.read_only) {
         return false;
     }
-    struct kv_status status;
-    kv_status(fs->kv, &status);
+    const struct kv_status status = fs_status(fs);
     if (status.writable) {
         fs->leaderless_ns = 0;
         return true;
@@ -34,8 +33,7 @@ bool fs_is_writable(struct fs *fs)
 
 uint64_t fs_value_size_max(struct fs *fs, struct bytes key)
 {
-    struct kv_status status;
-    kv_status(fs->kv, &status);
+    const struct kv_status status = fs_status(fs);
     /* A publication names the key a few times beside the value. */
     const uint64_t rest = FS_REQUEST_OVERHEAD + 4 * key.size;
     if (status.value_bytes_max > status.request_bytes_max) {

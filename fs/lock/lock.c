@@ -392,28 +392,17 @@ bool fs_lock_is_lost(const struct fs_handle *h)
 
 /* --- fences --- */
 
-static bool is_holder(const struct fs_handle *h, const struct fs_lock_table *t)
-{
-    for (size_t i = 0; i < t->count; i++) {
-        const struct fs_lock *l = &t->locks[i];
-        if ((l->pid != 0 && fs_handle_is_used_by(h, l->pid)) ||
-            (l->opener != 0 && fs_handle_is_used_by(h, l->opener))) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool is_holders(const struct fs_writing *w,
                        const struct fs_lock_table *t)
 {
-    if (t->count == 0) {
-        return false;
-    }
     list_each (at, &w->views) {
         const struct fs_handle *h = container_of(at, struct fs_handle, shown);
-        if (h->wrote && is_holder(h, t)) {
-            return true;
+        for (size_t i = 0; h->wrote && i < t->count; i++) {
+            const struct fs_lock *l = &t->locks[i];
+            if ((l->pid != 0 && fs_handle_is_used_by(h, l->pid)) ||
+                (l->opener != 0 && fs_handle_is_used_by(h, l->opener))) {
+                return true;
+            }
         }
     }
     return false;
