@@ -29,8 +29,7 @@ static void made(struct fs_call *c)
 
 void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
 {
-    struct fs_call *c =
-        fs_names_begin(req, &(struct fs_names){.parent = parent, .name = name});
+    struct fs_call *c = fs_names_begin(req, parent, name, 0, NULL);
     if (c == NULL) {
         return;
     }
@@ -81,8 +80,7 @@ static void removed(struct fs_call *c)
 
 void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    struct fs_call *c =
-        fs_names_begin(req, &(struct fs_names){.parent = parent, .name = name});
+    struct fs_call *c = fs_names_begin(req, parent, name, 0, NULL);
     if (c == NULL) {
         return;
     }

@@ -4,17 +4,12 @@
 
 #include "fs/core/call.h"
 
-struct fs_names {
-    fuse_ino_t parent;
-    const char *name;
-    fuse_ino_t other_parent;
-    const char *other_name; /* NULL: there is one name only */
-};
-
-/* Resolves the names into c->target (and c->other), checks that the asker may
- * write to the directories and that the store can be written to, and keeps the
- * directories' locks. NULL: answered. */
-struct fs_call *fs_names_begin(fuse_req_t req, const struct fs_names *names);
+/* Resolves the names into c->target and, unless other_name is NULL, c->other;
+ * checks that the asker may write to the directories and that the store can be
+ * written to, and keeps the directories' locks.  NULL: answered. */
+struct fs_call *fs_names_begin(fuse_req_t req, fuse_ino_t parent,
+                               const char *name, fuse_ino_t other_parent,
+                               const char *other_name);
 /* Whether the name may not be taken from what has it: only its owner, the
  * directory's, and root take anything from a sticky one.  True: EPERM has been
  * replied. */

@@ -29,11 +29,8 @@ static void rename_ask(struct fs_call *c);
 /* Moves need a store that has them; elsewhere programs copy. */
 static void reply_failure(struct fs_call *c, enum status st)
 {
-    if (st == ST_UNSUPPORTED || st == ST_OLD_MEMBER) {
-        fs_reply_errno(c, EXDEV);
-        return;
-    }
-    fs_reply_status(c, st);
+    const bool lacks = st == ST_UNSUPPORTED || st == ST_OLD_MEMBER;
+    fs_reply_errno(c, lacks ? EXDEV : status_errno(st));
 }
 
 static void then_move(struct fs_call *c, struct kv_move move)
@@ -57,25 +54,18 @@ static void directory_moved(struct fs_call *c)
         return;
     }
     const struct kv_txn_result *r = &c->txn.result;
-    if (!r->succeeded) {
-        const bool file = r->results[0].range.items_count > 0;
-        const bool directory = r->results[1].range.items_count > 0;
-        const int error = !file && !directory                  ? 0
-                          : (c->flags & RENAME_NOREPLACE) != 0 ? EEXIST
-                          : directory                          ? ENOTEMPTY
-                                                               : ENOTDIR;
-        if (error != 0) {
-            fs_reply_errno(c, error);
-        } else {
-            rename_ask(c); /* what was in the way has gone */
-        }
-        return;
+    const bool file = !r->succeeded && r->results[0].range.items_count > 0;
+    const bool directory = !r->succeeded && r->results[1].range.items_count > 0;
+    if (file || directory) {
+        fs_reply_errno(c, (c->flags & RENAME_NOREPLACE) != 0 ? EEXIST
+                          : directory                        ? ENOTEMPTY
+                                                             : ENOTDIR);
+    } else if (!r->succeeded || r->results[0].move.moved == 0) {
+        rename_ask(
+            c); /* the obstacle, or the directory, has gone: look again */
+    } else {
+        fs_names_done(c);
     }
-    if (r->results[0].move.moved == 0) {
-        rename_ask(c); /* the directory has gone: see what there is now */
-        return;
-    }
-    fs_names_done(c);
 }
 
 /* What is moved within one directory, or exchanged, proves that it is there. */
@@ -335,10 +325,7 @@ void fs_rename(fuse_req_t req, fuse_ino_t parent, const char *name,
                unsigned int flags)
 {
     struct fs_call *c =
-        fs_names_begin(req, &(struct fs_names){.parent = parent,
-                                               .name = name,
-                                               .other_parent = other_parent,
-                                               .other_name = other_name});
+        fs_names_begin(req, parent, name, other_parent, other_name);
     if (c == NULL) {
         return;
     }

@@ -28,18 +28,19 @@ static int may_change(struct fs_call *c, struct fs_target *t, fuse_ino_t parent,
     return 0;
 }
 
-struct fs_call *fs_names_begin(fuse_req_t req, const struct fs_names *names)
+struct fs_call *fs_names_begin(fuse_req_t req, fuse_ino_t parent,
+                               const char *name, fuse_ino_t other_parent,
+                               const char *other_name)
 {
     struct fs *fs = fuse_req_userdata(req);
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_WRITES);
     if (c == NULL) {
         return NULL;
     }
-    int error = may_change(c, &c->target, names->parent, names->name);
-    if (error == 0 && names->other_name != NULL) {
-        error =
-            may_change(c, &c->other, names->other_parent, names->other_name);
-        c->renames = names->parent != names->other_parent;
+    int error = may_change(c, &c->target, parent, name);
+    if (error == 0 && other_name != NULL) {
+        error = may_change(c, &c->other, other_parent, other_name);
+        c->renames = parent != other_parent;
         fs->renames_parked += c->renames ? 1 : 0;
     }
     if (error == 0 && !fs_is_writable(fs)) {
@@ -135,8 +136,7 @@ static void unlink_ask(struct fs_call *c)
 
 void fs_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    struct fs_call *c =
-        fs_names_begin(req, &(struct fs_names){.parent = parent, .name = name});
+    struct fs_call *c = fs_names_begin(req, parent, name, 0, NULL);
     if (c == NULL) {
         return;
     }
