@@ -14,6 +14,7 @@
 
 #include "fs/core/access/users.h"
 #include "fs/notify/watch.h"
+#include "fs/proc/procfs.h"
 #include "fs/session.h"
 #include "lib/base/must.h"
 
@@ -102,7 +103,7 @@ enum status fs_mount(struct kv *kv, const char *path,
         goto out;
     }
     fs->mounted = true;
-    fs->device = fs_process_device_of(fs->mount_point);
+    fs->device = fs_device_of(fs->mount_point);
     const int fd = fuse_session_fd(fs->session);
     if (fcntl(fd, F_SETFD, FD_CLOEXEC) != 0 ||
         fcntl(fd, F_SETFL, O_NONBLOCK | O_RDWR) != 0) {

@@ -5,16 +5,13 @@
  * from them.  When nobody is left who opened it, it was handed on: then whoever
  * has the file open, and did not open it himself, is one. */
 
-#include <ctype.h>
-#include <dirent.h>
 #include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
+#include "fs/proc/procfs.h"
 #include "lib/base/must.h"
 
 #define ANCESTORS_MAX 64
@@ -61,19 +58,13 @@ static bool has_open(const struct fs *fs, uint32_t id, uint64_t number)
 
 static void all_processes(struct groups *ret)
 {
-    DIR *proc = opendir("/proc");
-    const struct dirent *e;
-    while (proc != NULL && (e = readdir(proc)) != NULL) {
-        if (isdigit((unsigned char)e->d_name[0])) {
-            const uint32_t id = (uint32_t)strtoul(e->d_name, NULL, 10);
-            if (id > 1 && id != (uint32_t)getpid()) {
-                add(ret, id);
-            }
+    struct fs_proc all = fs_proc_open(0, "");
+    for (uint32_t id; fs_proc_next_id(&all, &id);) {
+        if (id > 1 && id != (uint32_t)getpid()) {
+            add(ret, id);
         }
     }
-    if (proc != NULL) {
-        (void)closedir(proc);
-    }
+    fs_proc_close(&all);
 }
 
 /* Who asked for locks on the file and who opened it for them; and who opened it

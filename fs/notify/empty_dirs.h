@@ -17,22 +17,7 @@
 
 #include "fs/core/inode.h"
 #include "fs/core/path.h"
-
-#define FS_LOOK_MAX 128 /* directories */
-
-/* A question to a thread that sees who holds what (fs/proc/dir_holders.c). */
-struct fs_look {
-    const char *mount_point;
-    long hung; /* the thread's: who hung in execve() at the last look, or 0 */
-    size_t count;
-    struct fs_looked_at {
-        struct fs_node *node; /* held; the thread does not touch it */
-        uint64_t id;
-        char name[FS_NAME_MAX + 1];
-        bool held;     /* the answer */
-        bool outdated; /* the loop's: the directory has had a key since */
-    } at[FS_LOOK_MAX];
-};
+#include "fs/proc/dir_holders.h"
 
 struct fs_linger {
     struct list nodes; /* the empty ones */
@@ -58,8 +43,5 @@ void fs_linger_end(struct fs *fs, struct fs_node *n, bool tells);
 bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n);
 /* The thread has answered. */
 void fs_linger_looked(struct fs *fs);
-
-/* fs/proc/dir_holders.c: what the thread does. */
-void fs_holders_look(struct fs_look *look);
 
 #endif

@@ -17,11 +17,11 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/helper.h"
+#include "fs/proc/procfs.h"
 #include "fs/proc/watchers.h"
 #include "lib/base/must.h"
 
@@ -130,13 +130,6 @@ static void write_into(int at, const char *name, int flags)
     (void)close(fd);
 }
 
-static void truncate_to(int at, const char *name, uint64_t size)
-{
-    char path[64 + FS_NAME_MAX];
-    (void)snprintf(path, sizeof path, "/proc/thread-self/fd/%d/%s", at, name);
-    (void)!truncate(path, (off_t)size);
-}
-
 static void refresh(int at, const char *name)
 {
     struct statx stx;
@@ -209,7 +202,7 @@ static void carry_out(const struct fs_order *order)
         attrib(at, name);
         break;
     case FS_OP_TRUNCATE:
-        truncate_to(at, name, order->size);
+        fs_truncate_at(at, name, order->size);
         break;
     case FS_OP_STAT:
         refresh(at, name);
@@ -219,15 +212,6 @@ static void carry_out(const struct fs_order *order)
         break;
     }
     (void)close(at); /* none stays open: it would make umount busy */
-}
-
-/* Without a request: the device is the mount's for good. */
-static bool is_watched(const struct fs_order *order)
-{
-    struct statx stx;
-    return statx(AT_FDCWD, order->mount_point,
-                 AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT, STATX_TYPE, &stx) != 0 ||
-           fs_watchers_exist(makedev(stx.stx_dev_major, stx.stx_dev_minor));
 }
 
 /* The loop reads these for as long as any helper runs. */
@@ -262,7 +246,8 @@ void *fs_worker_main(void *worker)
            read(w->orders[0], &order, sizeof order) == sizeof order) {
         carry_out(order);
         if (order->looks) {
-            w->helper->watched = is_watched(order);
+            w->helper->watched =
+                fs_watchers_exist(fs_device_of(order->mount_point));
         }
         report(w);
     }

@@ -1,223 +1,166 @@
-/* What processes are and have: asked of /proc.
- *
- * All of this runs on the loop's thread, while processes may wait for its
- * answers.  Nothing here may send a request to a mount, ours or a dead one.
- * And nothing may need a lock that a process keeps while it closes files: one
- * in execve() has kcmp(2) wait, and its links (fd/N, cwd), "stat", and whatever
- * shows its memory.  "status", "statm", "mountinfo" and the "fdinfo" of files
- * never do; that of an epoll waits while one of what it has is polled, which is
- * not by us after fs_replay_first_poll().
- */
+/* What processes are and have.  All of this runs on the loop's thread, while
+ * they may wait for it: fs/proc/procfs.h says what may be read then. */
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <time.h>
 #include <unistd.h>
 
-#include "fs/core/internal.h"
+#include "fs/proc/procfs.h"
+#include "fs/proc/system.h"
+#include "lib/base/must.h"
 
-#define TEXT_MAX 4096
-
-/* The file's text; false: it cannot be read. */
-static bool read_text(const char *path, char *ret, size_t size)
+/* The number in a line of "status", or `unknown`. */
+static uint64_t status_of(uint32_t thread, const char *name, int base,
+                          uint64_t unknown)
 {
-    const int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return false;
+    struct fs_proc p = fs_proc_open_thread(thread, "status");
+    const char *text = fs_proc_find(&p, name);
+    const uint64_t ret = *text != '\0' ? strtoull(text, NULL, base) : unknown;
+    fs_proc_close(&p);
+    return ret;
+}
+
+/* Signal 0 finds a thread only by the group it is in. */
+static bool is_in_group(uint32_t thread, uint32_t group)
+{
+    return syscall(SYS_tgkill, group, thread, 0) == 0 || errno == EPERM;
+}
+
+/* The file in /proc costs more than all the rest of a request, so where a
+ * thread was is tried first. */
+static uint32_t thread_group(uint32_t thread)
+{
+    static _Thread_local struct {
+        uint32_t thread, group;
+    } seen[256];
+    const size_t at = thread % count_of(seen);
+    if (seen[at].thread == thread && is_in_group(thread, seen[at].group)) {
+        return seen[at].group;
     }
-    const ssize_t count = read(fd, ret, size - 1);
-    (void)close(fd);
-    ret[count > 0 ? count : 0] = 0;
-    return count > 0;
-}
-
-/* In a pid namespace without a /proc of its own the numbers are others'. */
-static bool is_ours(void)
-{
-    static int ours = -1;
-    if (ours < 0) {
-        char text[16];
-        const ssize_t size = readlink("/proc/self", text, sizeof text - 1);
-        text[size > 0 ? size : 0] = 0;
-        ours = strtol(text, NULL, 10) == (long)getpid() ? 1 : 0;
+    if (is_in_group(thread, thread)) {
+        return thread;
     }
-    return ours == 1;
+    seen[at].thread = thread;
+    seen[at].group = (uint32_t)status_of(thread, "Tgid:", 10, thread);
+    return seen[at].group;
 }
 
-static bool read_of(uint32_t process, const char *name, char *ret, size_t size)
+/* A deadly signal is pending as SIGKILL in every thread of its group. */
+static bool is_dying(uint32_t thread)
 {
-    char path[300];
-    (void)snprintf(path, sizeof path, "/proc/%u/%s", process, name);
-    return is_ours() && read_text(path, ret, size);
+    const uint64_t deadly = 1ULL << (SIGKILL - 1);
+    return (status_of(thread, "SigPnd:", 16, deadly) & deadly) != 0;
 }
 
-/* The line "name:\tvalue" of a text of /proc. */
-static uint64_t line_of(const char *text, const char *name, int base)
+static uint32_t parent(uint32_t group)
 {
-    const char *at = strstr(text, name);
-    return at == NULL ? 0 : strtoull(at + strlen(name), NULL, base);
+    return (uint32_t)status_of(group, "PPid:", 10, 0);
 }
 
-/* A field's number as proc_pid_stat(5) counts, of a text that begins with the
- * third: the one before may hold anything. */
-static uint64_t field(const char *stat, int number)
+static uint32_t newest(void)
 {
-    for (int at = 3; stat != NULL && at < number; at++) {
-        stat = strchr(stat + 1, ' ');
+    static _Thread_local struct fs_proc last; /* open for good */
+    char text[16] = "";
+    if (last.fd == 0) {
+        last = fs_proc_open(0, "sys/kernel/ns_last_pid");
     }
-    return stat == NULL ? 0 : strtoull(stat, NULL, 10);
-}
-
-bool fs_status_may_begin(const char *text)
-{
-    return strstr(text, "\nThreads:") == NULL || /* cut off by many groups */
-           (strstr(text, "\nVmExe:") != NULL &&
-            line_of(text, "\nVmExe:\t", 10) == 0);
-}
-
-uint32_t fs_process_parent(uint32_t group)
-{
-    char text[TEXT_MAX];
-    return read_of(group, "status", text, sizeof text)
-               ? (uint32_t)line_of(text, "\nPPid:\t", 10)
-               : 0;
-}
-
-uint32_t fs_process_newest(void)
-{
-    static int fd = -2; /* open for good */
-    char text[16];
-    if (fd == -2) {
-        fd = open("/proc/sys/kernel/ns_last_pid", O_RDONLY | O_CLOEXEC);
-    }
-    const ssize_t size = fd < 0 ? 0 : pread(fd, text, sizeof text - 1, 0);
-    text[size > 0 ? size : 0] = 0;
+    (void)!pread(last.fd, text, sizeof text - 1, 0);
     return (uint32_t)strtoul(text, NULL, 10);
 }
 
-/* Its memory has a program: it neither ends, nor closes files in execve().
- * "status" says so too, among much that takes longer to make. */
-static bool has_program(uint32_t thread)
-{
-    char text[128]; /* "SIZE RESIDENT SHARED TEXT …" */
-    return read_of(thread, "statm", text, sizeof text) && field(text, 6) > 0;
-}
-
-bool fs_process_was_killed(uint32_t thread)
+static bool was_killed(uint32_t thread)
 {
     static const uint64_t exiting = 4; /* PF_EXITING */
-    char text[TEXT_MAX];
-    /* Who is ending has given up its memory, and is not in execve(). */
-    if (has_program(thread) || !read_of(thread, "status", text, sizeof text) ||
-        fs_status_may_begin(text) || strstr(text, "\nVmSize:") != NULL ||
-        !read_of(thread, "stat", text, sizeof text)) {
+    /* A process that exits has given up its memory, and is not in execve(). */
+    if (fs_proc_memory(thread) != FS_MEMORY_NONE) {
         return false;
     }
-    const char *name_end = strrchr(text, ')');
-    const char *stat = name_end == NULL ? NULL : name_end + 1;
-    return (field(stat, 9) & exiting) != 0 && (field(stat, 52) & 0x7f) != 0;
+    struct fs_proc p = fs_proc_open_thread(thread, "stat");
+    const char *stat = fs_proc_next(&p, '\0');
+    stat = stat != NULL ? strrchr(stat, ')') : NULL; /* the end of field 2 */
+    const bool killed = (fs_proc_column(stat, 9 - 2) & exiting) != 0 &&
+                        (fs_proc_column(stat, 52 - 2) & 0x7f) != 0;
+    fs_proc_close(&p);
+    return killed;
 }
+
+/* --- children --- */
 
 /* Its directory's time is when somebody first looked there: no sooner than it
  * began. */
 static bool is_younger(uint32_t process, int64_t age_ns)
 {
     const int64_t tick_ns = 1000000000LL / sysconf(_SC_CLK_TCK);
-    char path[32];
-    struct statx found;
+    struct stat found;
     struct timespec now;
-    (void)snprintf(path, sizeof path, "/proc/%u", process);
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    return statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_CTIME, &found) ==
-               0 &&
-           (now.tv_sec - found.stx_ctime.tv_sec) * 1000000000LL + now.tv_nsec -
-                   found.stx_ctime.tv_nsec <=
+    return fs_proc_stat(process, "", &found) &&
+           (now.tv_sec - found.st_ctim.tv_sec) * 1000000000LL + now.tv_nsec -
+                   found.st_ctim.tv_nsec <=
                age_ns + 2 * tick_ns;
 }
 
 /* The last ones, which are the newest. */
-static size_t children_of_thread(uint32_t group, const char *thread,
+static size_t children_of_thread(uint32_t group, uint32_t thread,
                                  int64_t age_ns, uint32_t *ret, size_t max)
 {
-    char path[64];
-    (void)snprintf(path, sizeof path, "/proc/%u/task/%s/children", group,
-                   thread);
-    FILE *f = fopen(path, "re");
-    char *word = NULL;
-    size_t capacity = 0, all = 0, count = 0;
-    while (f != NULL && getdelim(&word, &capacity, ' ', f) > 0) {
+    char name[48];
+    size_t all = 0, count = 0;
+    (void)snprintf(name, sizeof name, "task/%u/children", thread);
+    struct fs_proc p = fs_proc_open_thread(group, name);
+    for (const char *word; (word = fs_proc_next(&p, ' ')) != NULL;) {
         ret[all++ % max] = (uint32_t)strtoul(word, NULL, 10);
     }
+    fs_proc_close(&p);
     for (size_t i = 0; i < all && i < max; i++) {
         if (is_younger(ret[i], age_ns)) {
             ret[count++] = ret[i];
         }
     }
-    free(word);
-    if (f != NULL) {
-        (void)fclose(f);
-    }
     return count;
 }
 
-size_t fs_process_children(uint32_t group, int64_t age_ns, uint32_t *ret,
-                           size_t max)
+static size_t children(uint32_t group, int64_t age_ns, uint32_t *ret,
+                       size_t max)
 {
-    char path[32], thread[16];
     struct stat tasks;
-    if (!is_ours()) {
-        return 0;
-    }
-    (void)snprintf(path, sizeof path, "/proc/%u/task", group);
-    (void)snprintf(thread, sizeof thread, "%u", group);
-    size_t count = children_of_thread(group, thread, age_ns, ret, max);
-    if (stat(path, &tasks) != 0 || tasks.st_nlink <= 3) {
+    size_t count = children_of_thread(group, group, age_ns, ret, max);
+    if (!fs_proc_stat(group, "task", &tasks) || tasks.st_nlink <= 3) {
         return count; /* one thread */
     }
-    DIR *all = opendir(path);
-    const struct dirent *e;
-    while (all != NULL && count < max && (e = readdir(all)) != NULL) {
-        if (e->d_name[0] != '.' && strcmp(e->d_name, thread) != 0) {
-            count += children_of_thread(group, e->d_name, age_ns, ret + count,
-                                        max - count);
+    struct fs_proc threads = fs_proc_open_thread(group, "task");
+    for (uint32_t id; count < max && fs_proc_next_id(&threads, &id);) {
+        if (id != group) {
+            count +=
+                children_of_thread(group, id, age_ns, ret + count, max - count);
         }
     }
-    if (all != NULL) {
-        (void)closedir(all);
-    }
+    fs_proc_close(&threads);
     return count;
 }
+
+/* --- descriptors --- */
 
 /* The device of a mount that the process sees; 0: it sees none of that id. */
 static uint64_t device_of(uint32_t group, uint64_t mount)
 {
-    char path[32];
-    (void)snprintf(path, sizeof path, "/proc/%u/mountinfo", group);
-    FILE *f = fopen(path, "re");
-    char *line = NULL;
-    size_t capacity = 0;
-    uint64_t ret = 0;
-    while (f != NULL && ret == 0 && getline(&line, &capacity, f) > 0) {
-        char *at; /* "ID PARENT MAJOR:MINOR …" */
-        if (strtoull(line, &at, 10) == mount) {
-            (void)strtoul(at, &at, 10);
-            const unsigned long number = strtoul(at, &at, 10);
-            ret =
-                makedev((unsigned int)number,
-                        (unsigned int)strtoul(at + strspn(at, ":"), NULL, 10));
-        }
-    }
-    free(line);
-    if (f != NULL) {
-        (void)fclose(f);
-    }
-    return ret;
+    char id[24];
+    (void)snprintf(id, sizeof id, "%llu ", (unsigned long long)mount);
+    struct fs_proc p = fs_proc_open(group, "mountinfo");
+    char *at = fs_proc_find(&p, id); /* "ID PARENT MAJOR:MINOR ..." */
+    (void)strtoul(at, &at, 10);
+    const unsigned high = (unsigned)strtoul(at, &at, 10);
+    const unsigned low = (unsigned)strtoul(at + strspn(at, ":"), NULL, 10);
+    fs_proc_close(&p);
+    return makedev(high, low);
 }
 
 /* A descriptor that may be of a file on the device. */
@@ -228,13 +171,14 @@ struct sighting {
 };
 
 /* By what costs least to see.  `follows`: its link may be followed. */
-static bool may_be_of(int directory, const char *name,
-                      const struct fs_file *file, bool follows,
-                      uint64_t *ret_number)
+static bool may_be_of(int directory, const struct fs_file *file, bool follows,
+                      struct sighting *s)
 {
     const mode_t rights = S_IRUSR | S_IWUSR;
+    char name[16];
     struct statx found;
     struct stat link;
+    (void)snprintf(name, sizeof name, "%d", s->descriptor);
     if (!follows) {
         return file->rights == 0 ||
                (fstatat(directory, name, &link, AT_SYMLINK_NOFOLLOW) == 0 &&
@@ -244,7 +188,7 @@ static bool may_be_of(int directory, const char *name,
               &found) != 0) {
         return errno != ENOENT;
     }
-    *ret_number = found.stx_ino;
+    s->number = found.stx_ino;
     return S_ISREG(found.stx_mode) &&
            (file->device == 0 ||
             makedev(found.stx_dev_major, found.stx_dev_minor) == file->device);
@@ -259,32 +203,19 @@ static void add_sighting(struct buf *to, struct sighting s)
 static bool look(uint32_t group, const struct fs_file *file, bool follows,
                  struct buf *to)
 {
-    _Alignas(8) char names[TEXT_MAX];
-    char path[32];
-    (void)snprintf(path, sizeof path, "/proc/%u/fd", group);
-    const int all =
-        is_ours() ? open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
-    if (all < 0) {
-        return is_ours() && errno != EACCES && errno != EPERM;
-    }
-    ssize_t size;
-    do {
-        size = getdents64(all, names, sizeof names);
-        for (ssize_t at = 0; at < size;) {
-            const struct dirent64 *e = (const void *)(names + at);
-            struct sighting s = {
-                .group = group, .descriptor = (int)strtol(e->d_name, NULL, 10)};
-            if (e->d_name[0] != '.' &&
-                may_be_of(all, e->d_name, file, follows, &s.number)) {
-                add_sighting(to, s);
-            }
-            at += e->d_reclen;
+    struct fs_proc fds = fs_proc_open_thread(group, "fd");
+    const bool denied = fds.error == EACCES || fds.error == EPERM;
+    for (uint32_t fd; fs_proc_next_id(&fds, &fd);) {
+        struct sighting s = {.group = group, .descriptor = (int)fd};
+        if (may_be_of(fds.fd, file, follows, &s)) {
+            add_sighting(to, s);
         }
-        /* What was not filled was the last. */
-    } while (size > (ssize_t)sizeof names / 2);
-    (void)close(all);
-    add_sighting(to, (struct sighting){.group = group, .descriptor = -1});
-    return true;
+    }
+    fs_proc_close(&fds);
+    if (!denied) {
+        add_sighting(to, (struct sighting){.group = group, .descriptor = -1});
+    }
+    return !denied;
 }
 
 /* The first of the group's; NULL: it was not looked at. */
@@ -312,48 +243,36 @@ mode_t fs_rights_of(int flags)
 static bool is_of(const struct sighting *s, const struct fs_file *file,
                   struct fs_descriptor *ret)
 {
-    char path[32], text[TEXT_MAX];
     if (s->number != 0 && s->number != file->number) {
         return false;
     }
-    (void)snprintf(path, sizeof path, "fdinfo/%d", s->descriptor);
-    if (!read_of(s->group, path, text, sizeof text) ||
-        line_of(text, "\nino:\t", 10) != file->number) {
+    struct fs_proc p = fs_proc_open_fdinfo(s->group, (uint32_t)s->descriptor);
+    ret->offset = strtoll(fs_proc_find(&p, "pos:"), NULL, 10);
+    ret->flags = (int)strtol(fs_proc_find(&p, "flags:"), NULL, 8);
+    const uint64_t mount = strtoull(fs_proc_find(&p, "mnt_id:"), NULL, 10);
+    const uint64_t number = strtoull(fs_proc_find(&p, "ino:"), NULL, 10);
+    fs_proc_close(&p);
+    if (number != file->number) {
         return false;
     }
-    *ret = (struct fs_descriptor){
-        .flags = (int)line_of(text, "\nflags:\t", 8),
-        .offset =
-            (int64_t)strtoll(text + strcspn(text, "0123456789-"), NULL, 10)};
     const uint64_t device =
-        file->device == 0 || s->number != 0
-            ? 0
-            : device_of(s->group, line_of(text, "\nmnt_id:\t", 10));
+        file->device == 0 || s->number != 0 ? 0 : device_of(s->group, mount);
     return (device == 0 || device == file->device) &&
            (file->rights == 0 || fs_rights_of(ret->flags) == file->rights);
 }
 
-/* Who waits for our answer begins no execve() before. */
-static bool may_follow_links(uint32_t group, const struct fs_file *file)
-{
-    char status[TEXT_MAX];
-    return file->waits && (has_program(group) ||
-                           (read_of(group, "status", status, sizeof status) &&
-                            !fs_status_may_begin(status)));
-}
-
-size_t fs_process_descriptors(uint32_t group, const struct fs_file *file,
-                              struct fs_descriptor *ret, size_t max)
+static size_t descriptors(uint32_t group, const struct fs_file *file,
+                          struct fs_descriptor *ret, size_t max)
 {
     struct buf own = {.size = 0};
     struct buf *seen = file->seen != NULL ? file->seen : &own;
     size_t count = 0;
     if (sightings_of(seen, group) == NULL) {
-        const bool follows = may_follow_links(group, file);
+        /* A process that waits for our answer begins no execve() before. */
+        const bool follows =
+            file->waits && fs_proc_memory(group) != FS_MEMORY_EXECVE;
         seen = follows ? seen : &own; /* else it is of this file's rights */
-        if (!look(group, file, follows, seen)) {
-            return FS_UNSEEN;
-        }
+        count = look(group, file, follows, seen) ? 0 : FS_UNSEEN;
     }
     for (const struct sighting *s = sightings_of(seen, group);
          s != NULL && s->descriptor >= 0 && count < max; s++) {
@@ -363,10 +282,63 @@ size_t fs_process_descriptors(uint32_t group, const struct fs_file *file,
     return count;
 }
 
-uint64_t fs_process_device_of(const char *path)
+/* --- system calls --- */
+
+#define SYSCALL_SIZE 256
+
+/* This does not wait.  The file is guarded by a lock that only an execve() in
+ * the thread's group takes, when all its other threads are gone; and a thread
+ * whose request was read goes nowhere before the answer, not even killed. */
+static const char *syscall_of(uint32_t thread, char ret[SYSCALL_SIZE])
 {
-    struct statx found;
-    return statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_INO, &found) == 0
-               ? makedev(found.stx_dev_major, found.stx_dev_minor)
-               : 0;
+    struct fs_proc p = fs_proc_open_thread(thread, "syscall");
+    (void)snprintf(ret, SYSCALL_SIZE, "%s", fs_proc_find(&p, ""));
+    fs_proc_close(&p);
+    return ret;
 }
+
+static bool is_writing(uint32_t thread)
+{
+    char text[SYSCALL_SIZE];
+    return fs_syscall_writes(syscall_of(thread, text));
+}
+
+static int opens(uint32_t thread)
+{
+    char text[SYSCALL_SIZE];
+    return fs_syscall_opens(syscall_of(thread, text));
+}
+
+static enum fs_makes makes(uint32_t thread)
+{
+    char text[SYSCALL_SIZE];
+    return *syscall_of(thread, text) != '\0' ? fs_syscall_makes(text)
+                                             : FS_MAKES_NONE;
+}
+
+static bool stats_path(uint32_t thread, bool unseen)
+{
+    char text[SYSCALL_SIZE];
+    return *syscall_of(thread, text) != '\0' &&
+           fs_syscall_stats_path(text, unseen);
+}
+
+static int64_t awake_ns(void)
+{
+    struct timespec now;
+    (void)clock_gettime(CLOCK_BOOTTIME, &now);
+    return now.tv_sec * 1000000000LL + now.tv_nsec;
+}
+
+const struct fs_system fs_system_real = {.awake_ns = awake_ns,
+                                         .thread_group = thread_group,
+                                         .is_dying = is_dying,
+                                         .is_writing = is_writing,
+                                         .opens = opens,
+                                         .makes = makes,
+                                         .stats_path = stats_path,
+                                         .parent = parent,
+                                         .children = children,
+                                         .newest = newest,
+                                         .descriptors = descriptors,
+                                         .was_killed = was_killed};

@@ -7,7 +7,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "fs/core/internal.h"
+#include "fs/proc/system.h"
+#include "lib/base/must.h"
 
 #define ARGUMENTS_MAX 6
 

@@ -5,6 +5,7 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/ioctl.h>
@@ -15,7 +16,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "fs/core/internal.h"
+#include "fs/proc/procfs.h"
+#include "fs/proc/system.h"
 #include "lib/base/must.h"
 #include "tests/support/test.h"
 
@@ -37,8 +39,8 @@ TEST(process, of_many_children_the_newest_are_told)
     for (size_t i = 0; i < count_of(all); i++) {
         all[i] = sleeper();
     }
-    const size_t count = fs_process_children((uint32_t)getpid(), 3600000000000,
-                                             found, count_of(found));
+    const size_t count = fs_system_real.children(
+        (uint32_t)getpid(), 3600000000000, found, count_of(found));
     for (size_t i = 0; i < count_of(all); i++) {
         (void)kill(all[i], SIGKILL);
         (void)waitpid(all[i], NULL, 0);
@@ -68,16 +70,16 @@ TEST(process, descriptors_are_found_by_how_they_are_open)
     EXPECT_INT(fstat(out, &st), 0);
     for (int waits = 0; waits < 2; waits++) {
         struct fs_file file = {.number = st.st_ino, .waits = waits != 0};
-        EXPECT_INT(fs_process_descriptors((uint32_t)getpid(), &file, found, 4),
-                   2);
+        EXPECT_INT(
+            fs_system_real.descriptors((uint32_t)getpid(), &file, found, 4), 2);
         file.rights = S_IWUSR;
-        EXPECT_INT(fs_process_descriptors((uint32_t)getpid(), &file, found, 4),
-                   1);
+        EXPECT_INT(
+            fs_system_real.descriptors((uint32_t)getpid(), &file, found, 4), 1);
         EXPECT_INT(found[0].flags & O_ACCMODE, O_WRONLY);
         EXPECT_INT(found[0].offset, 4);
         file.rights = S_IRUSR;
-        EXPECT_INT(fs_process_descriptors((uint32_t)getpid(), &file, found, 4),
-                   0);
+        EXPECT_INT(
+            fs_system_real.descriptors((uint32_t)getpid(), &file, found, 4), 0);
     }
     (void)close(both);
     (void)close(out);
@@ -86,12 +88,10 @@ TEST(process, descriptors_are_found_by_how_they_are_open)
 /* Much of /proc waits for who is in execve(), and that may wait for us. */
 TEST(process, who_may_be_in_execve_is_told_by_its_memory)
 {
-    EXPECT(fs_status_may_begin("Name:\ta\nVmSize:\t       4 kB\n"
-                               "VmExe:\t       0 kB\nThreads:\t1\n"));
-    EXPECT(!fs_status_may_begin("Name:\ta\nVmSize:\t    2428 kB\n"
-                                "VmExe:\t      16 kB\nThreads:\t1\n"));
-    EXPECT(!fs_status_may_begin("Name:\ta\nThreads:\t1\n")); /* it ends */
-    EXPECT(fs_status_may_begin("Name:\ta\nGroups:\t1 2 3 4 5 6"));
+    EXPECT_INT(fs_statm_memory("1 0 0 0 0 1 0"), FS_MEMORY_EXECVE);
+    EXPECT_INT(fs_statm_memory("607 220 200 4 0 89 0"), FS_MEMORY_PROGRAM);
+    EXPECT_INT(fs_statm_memory("0 0 0 0 0 0 0"), FS_MEMORY_NONE); /* it ends */
+    EXPECT_INT(fs_proc_memory((uint32_t)getpid()), FS_MEMORY_PROGRAM);
 }
 
 /* Who waits in epoll_wait() for the memory that its answer is written to: the
@@ -152,7 +152,8 @@ static void *look(void *unused)
         {.number = 1, .rights = S_IWUSR}};
     struct fs_descriptor found;
     for (size_t i = 0; i < count_of(files); i++) {
-        (void)fs_process_descriptors((uint32_t)getpid(), &files[i], &found, 1);
+        (void)fs_system_real.descriptors((uint32_t)getpid(), &files[i], &found,
+                                         1);
     }
     return unused;
 }

@@ -1,0 +1,207 @@
+#include "fs/proc/procfs.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/sysmacros.h>
+#include <unistd.h>
+
+#define READ_SIZE 4096
+#define PATH_SIZE 96
+
+static bool links_to(const char *path, const char *target)
+{
+    char text[32] = "";
+    return readlink(path, text, sizeof text - 1) > 0 &&
+           strcmp(text, target) == 0;
+}
+
+/* False in a pid namespace without a /proc of its own: the IDs are others'. */
+static bool is_ours(void)
+{
+    static atomic_int ours = -1;
+    if (ours < 0) {
+        char self[16];
+        (void)snprintf(self, sizeof self, "%d", getpid());
+        ours = links_to("/proc/self", self) ? 1 : 0;
+    }
+    return ours == 1;
+}
+
+static const char *path_of(uint32_t id, const char *name, char ret[PATH_SIZE])
+{
+    (void)snprintf(ret, PATH_SIZE, "/proc/%.0u/%s", id, name); /* 0: nothing */
+    return ret;
+}
+
+bool fs_proc_stat(uint32_t id, const char *name, struct stat *ret)
+{
+    char path[PATH_SIZE];
+    return stat(path_of(id, name, path), ret) == 0;
+}
+
+struct fs_proc fs_proc_open(uint32_t id, const char *name)
+{
+    char path[PATH_SIZE];
+    const int fd = open(path_of(id, name, path), O_RDONLY | O_CLOEXEC);
+    return (struct fs_proc){
+        .fd = fd, .error = fd < 0 ? errno : 0, .ended = fd < 0};
+}
+
+struct fs_proc fs_proc_open_thread(uint32_t thread, const char *name)
+{
+    return thread != 0 && is_ours()
+               ? fs_proc_open(thread, name)
+               : (struct fs_proc){.fd = -1, .error = EACCES, .ended = true};
+}
+
+struct fs_proc fs_proc_open_fdinfo(uint32_t id, uint32_t descriptor)
+{
+    char name[32];
+    (void)snprintf(name, sizeof name, "fdinfo/%u", descriptor);
+    return fs_proc_open(id, name);
+}
+
+void fs_proc_close(struct fs_proc *p)
+{
+    if (p->fd >= 0) {
+        (void)close(p->fd);
+    }
+    buf_fini(&p->text);
+}
+
+/* Drops what was consumed and reads more.  False at the end. */
+static bool fill(struct fs_proc *p, ssize_t (*reader)(int, void *, size_t))
+{
+    if (p->ended) {
+        return false;
+    }
+    if (p->at > 0) {
+        p->text.size -= p->at;
+        memmove(p->text.data, p->text.data + p->at, p->text.size);
+        p->at = 0;
+    }
+    const ssize_t size =
+        reader(p->fd, buf_reserve(&p->text, READ_SIZE), READ_SIZE);
+    p->error = size < 0 ? errno : 0;
+    p->ended = size <= 0;
+    p->text.size += p->ended ? 0 : (size_t)size;
+    return !p->ended;
+}
+
+char *fs_proc_next(struct fs_proc *p, char delimiter)
+{
+    size_t size = 0;
+    while ((p->at + size < p->text.size || fill(p, read)) &&
+           p->text.data[p->at + size] != (uint8_t)delimiter) {
+        size++;
+    }
+    if (p->at + size == p->text.size) {
+        if (size == 0) {
+            return NULL;
+        }
+        buf_append_byte(&p->text, 0); /* the last one has no delimiter */
+    }
+    char *record = (char *)p->text.data + p->at;
+    record[size] = '\0';
+    p->at += size + 1;
+    return record;
+}
+
+char *fs_proc_find(struct fs_proc *p, const char *name)
+{
+    static char none[] = "";
+    for (char *line; (line = fs_proc_next(p, '\n')) != NULL;) {
+        if (strncmp(line, name, strlen(name)) == 0) {
+            return line + strlen(name);
+        }
+    }
+    return none;
+}
+
+bool fs_proc_next_id(struct fs_proc *p, uint32_t *ret)
+{
+    while (p->at < p->text.size || fill(p, getdents64)) {
+        const struct dirent64 *e = (const void *)(p->text.data + p->at);
+        p->at += e->d_reclen;
+        if (e->d_name[0] >= '0' && e->d_name[0] <= '9') {
+            *ret = (uint32_t)strtoul(e->d_name, NULL, 10);
+            return true;
+        }
+    }
+    return false;
+}
+
+static uint64_t hex_after(const char *line, const char *name)
+{
+    const char *at = strstr(line, name);
+    return at == NULL ? 0 : strtoull(at + strlen(name), NULL, 16);
+}
+
+/* "inotify wd:1 ino:HEX sdev:HEX ...", "fanotify ino:HEX sdev:HEX ...",
+ * "fanotify sdev:HEX ...", "fanotify mnt_id:HEX ..." */
+bool fs_proc_next_mark(struct fs_proc *fdinfo, struct fs_mark *ret)
+{
+    for (const char *line; (line = fs_proc_next(fdinfo, '\n')) != NULL;) {
+        const uint32_t device = (uint32_t)hex_after(line, " sdev:");
+        if (strncmp(line, "inotify ", 8) == 0 ||
+            strncmp(line, "fanotify mnt_id:", 16) == 0 ||
+            (strncmp(line, "fanotify ", 9) == 0 && device != 0)) {
+            ret->device = makedev(device >> 20, device & 0xfffff);
+            ret->inode = hex_after(line, " ino:");
+            return true;
+        }
+    }
+    return false;
+}
+
+uint64_t fs_proc_column(const char *text, int skip)
+{
+    for (; text != NULL && *text != '\0' && skip > 0; skip--) {
+        text = strchr(text + 1, ' ');
+    }
+    return text == NULL ? 0 : strtoull(text, NULL, 10);
+}
+
+/* "SIZE RESIDENT SHARED TEXT ..." */
+enum fs_memory fs_statm_memory(const char *statm)
+{
+    return fs_proc_column(statm, 3) > 0   ? FS_MEMORY_PROGRAM
+           : fs_proc_column(statm, 0) > 0 ? FS_MEMORY_EXECVE
+                                          : FS_MEMORY_NONE;
+}
+
+enum fs_memory fs_proc_memory(uint32_t id)
+{
+    struct fs_proc p = fs_proc_open(id, "statm");
+    const enum fs_memory memory = fs_statm_memory(fs_proc_next(&p, '\n'));
+    fs_proc_close(&p);
+    return memory;
+}
+
+bool fs_proc_shows_all(void)
+{
+    return links_to("/proc/self/ns/pid", "pid:[4026531836]"); /* the first */
+}
+
+dev_t fs_device_of(const char *path)
+{
+    struct statx found;
+    return statx(AT_FDCWD, path, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT,
+                 STATX_TYPE, &found) == 0
+               ? makedev(found.stx_dev_major, found.stx_dev_minor)
+               : 0;
+}
+
+void fs_truncate_at(int directory, const char *name, uint64_t size)
+{
+    char path[64 + NAME_MAX];
+    (void)snprintf(path, sizeof path, "/proc/thread-self/fd/%d/%s", directory,
+                   name);
+    (void)!truncate(path, (off_t)size);
+}

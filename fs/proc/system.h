@@ -1,0 +1,87 @@
+/* What the rest of fs/ asks about the processes that call it. */
+#ifndef FS_PROC_SYSTEM_H
+#define FS_PROC_SYSTEM_H
+
+#include <sys/types.h>
+#include <sys/uio.h>
+
+#include "lib/base/buf.h"
+
+/* A file as /proc shows it. */
+struct fs_file {
+    uint64_t number; /* its inode number */
+    uint64_t device; /* 0: any */
+    mode_t rights;   /* S_IRUSR, S_IWUSR: how it is open; 0: in any way */
+    bool waits;      /* who is asked for it waits for an answer of ours */
+    /* What those who wait were seen to have on this device, for questions that
+     * had all come before the first look; empty at first.  NULL: not kept. */
+    struct buf *seen;
+};
+struct fs_descriptor {
+    int flags; /* of the open */
+    int64_t offset;
+};
+#define FS_UNSEEN       SIZE_MAX
+#define FS_OPENS_UNSEEN (-1)
+
+/* What a system call does with names, by which the kernel judges itself what a
+ * look-up finds. */
+enum fs_makes {
+    FS_MAKES_NONE,
+    FS_MAKES_NAME,  /* fails where one is */
+    FS_MAKES_MOVE,  /* fails where one of another type is */
+    FS_MAKES_PATH,  /* none, and nothing more is asked for the descriptor */
+    FS_MAKES_UNSEEN /* perhaps not yet */
+};
+
+/* What the kernel's numbers stand for outside of it; replaced by tests. */
+struct fs_system {
+    uint32_t (*thread_group)(uint32_t thread);
+    /* Whether the thread is about to die of a signal. */
+    bool (*is_dying)(uint32_t thread);
+    /* What follows is asked of living processes, which may wait for the answer
+     * to a request: nothing there may wait for one of them. */
+    /* The thread group that made this one; 0: none, or unknown. */
+    uint32_t (*parent)(uint32_t group);
+    /* Those that it has made within that time and that live; how many. */
+    size_t (*children)(uint32_t group, int64_t age_ns, uint32_t *ret,
+                       size_t max);
+    /* The number of the thread that was made last; 0, or NULL: unknown. */
+    uint32_t (*newest)(void);
+    /* Its descriptors of the file; FS_UNSEEN: it may not be asked. */
+    size_t (*descriptors)(uint32_t group, const struct fs_file *file,
+                          struct fs_descriptor *ret, size_t max);
+    /* Whether the thread ends because of a signal. */
+    bool (*was_killed)(uint32_t thread);
+    /* Whether the thread is in a system call that changes what it names; false
+     * also when that cannot be seen.  Its request must be unanswered. */
+    bool (*is_writing)(uint32_t thread);
+    /* How it opens what it names, as access(2) has it: 0: it does not;
+     * FS_OPENS_UNSEEN: that cannot be seen, perhaps not yet.  NULL: never. */
+    int (*opens)(uint32_t thread);
+    /* NULL: always FS_MAKES_NONE. */
+    enum fs_makes (*makes)(uint32_t thread);
+    /* Whether it is in a stat(2) of a path, which the kernel repeats after
+     * ESTALE; `unseen` where that cannot be seen. */
+    bool (*stats_path)(uint32_t thread, bool unseen);
+    /* A clock that goes on while the machine sleeps; NULL: the owner's does. */
+    int64_t (*awake_ns)(void);
+    /* The device's packets, in the place of the attached descriptor's; NULL:
+     * the descriptor is read and written. */
+    ssize_t (*read)(void *device, void *to, size_t size);
+    ssize_t (*write)(void *device, const struct iovec *parts, int count);
+    void *device;
+};
+
+/* fs/proc/process.c */
+extern const struct fs_system fs_system_real;
+/* fs_file.rights of what was opened with these flags. */
+mode_t fs_rights_of(int flags);
+
+/* fs/proc/syscall.c: of what /proc/THREAD/syscall says. */
+bool fs_syscall_writes(const char *text);
+int fs_syscall_opens(const char *text);
+enum fs_makes fs_syscall_makes(const char *text);
+bool fs_syscall_stats_path(const char *text, bool unseen);
+
+#endif
