@@ -24,11 +24,6 @@ struct places {
     size_t count;
 };
 
-static in_port_t port_of(const union peer_socket_address *a)
-{
-    return a->any.sa_family == AF_INET ? a->v4.sin_port : a->v6.sin6_port;
-}
-
 /* Whether a socket at `a` takes the host of `b` too.  [::] includes IPv4. */
 static bool covers(const union peer_socket_address *a,
                    const union peer_socket_address *b)
@@ -53,7 +48,8 @@ static bool clash(const struct place *one, const struct place *other)
         return a->any.sa_family == b->any.sa_family &&
                strcmp(one->text, other->text) == 0;
     }
-    return port_of(a) != 0 && port_of(a) == port_of(b) &&
+    return peer_address_port(a) != 0 &&
+           peer_address_port(a) == peer_address_port(b) &&
            !(one->is_shared && other->is_shared) &&
            (covers(a, b) || covers(b, a));
 }
@@ -88,8 +84,7 @@ static enum status check_address(struct loop *loop, const char *text,
         return st;
     }
     *ret = address;
-    const socklen_t size = address.any.sa_family == AF_INET ? sizeof address.v4
-                                                            : sizeof address.v6;
+    const socklen_t size = peer_address_size(&address);
     const int fd = socket(address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0 || (bind(fd, &address.any, size) != 0 && errno != EADDRINUSE)) {
         st = fault_sys(reterr, errno, "cannot listen at %s", text);

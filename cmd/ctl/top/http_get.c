@@ -3,43 +3,22 @@
 
 #include "cmd/ctl/top/http_get.h"
 
-#include <errno.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/un.h>
-#include <unistd.h>
 
-#include "lib/base/buf.h"
-#include "lib/net/peer/peer_address.h"
+#include "lib/net/connection.h"
 
 #define PAGE_SIZE_MAX ((size_t)64 << 20)
-#define READ_SIZE     ((size_t)64 << 10)
-
-union address {
-    struct sockaddr any;
-    struct sockaddr_un local;
-    union peer_socket_address peer;
-};
 
 struct page {
-    struct loop *loop;
     struct page_options options;
-    char path[256];
-    struct peer_address whom;
-    struct peer_lookup *lookup;
-    union address list[PEER_LOOKUP_MAX];
-    size_t count, next;
-    int fd; /* -1: none */
-    struct loop_poll *poll;
+    char request[600];
+    struct connection *conn; /* NULL: it cannot begin */
     struct loop_timer *timer;
-    struct tls_session *tls;
-    bool connected, asked;
-    struct buf out, in;
-    struct fault why; /* it cannot begin */
-    bool failed;
+    struct buf in;
+    struct fault why;
 };
 
 void page_drop(struct page *p)
@@ -47,14 +26,8 @@ void page_drop(struct page *p)
     if (p == NULL) {
         return;
     }
-    peer_lookup_cancel(p->lookup);
-    loop_poll_stop(p->poll);
-    if (p->fd >= 0) {
-        (void)close(p->fd);
-    }
+    connection_close(p->conn);
     loop_timer_free(p->timer);
-    tls_session_free(p->tls);
-    buf_fini(&p->out);
     buf_fini(&p->in);
     free(p);
 }
@@ -91,211 +64,68 @@ static void read_answer(struct page *p)
 
 /* --- the connection --- */
 
-static void connect_next(struct page *p, int error);
-
-static void ask(struct page *p)
+static void opened(void *arg)
 {
-    char line[512];
-    const int size =
-        snprintf(line, sizeof line, "GET %s HTTP/1.0\r\nHost: %s\r\n\r\n",
-                 p->path, p->whom.host[0] != '\0' ? p->whom.host : "localhost");
-    const struct bytes request = {(const uint8_t *)line, (size_t)size};
-    p->asked = true;
-    if (p->tls != NULL) {
-        tls_session_send(p->tls, request, &p->out);
-    } else {
-        buf_append(&p->out, request);
-    }
+    struct page *p = arg;
+    connection_write(p->conn, bytes_of(p->request));
 }
 
-/* False: the page is gone. */
-static bool flush(struct page *p)
+static void received(void *arg, struct bytes data)
 {
-    while (p->out.size > 0) {
-        const ssize_t n = send(p->fd, p->out.data, p->out.size, MSG_NOSIGNAL);
-        if (n < 0 && errno == EAGAIN) {
-            break;
-        }
-        if (n < 0 && errno != EINTR) {
-            end(p, BYTES_NONE, strerror(errno));
-            return false;
-        }
-        p->out.size -= n > 0 ? (size_t)n : 0;
-        memmove(p->out.data, p->out.data + (n > 0 ? n : 0), p->out.size);
-    }
-    loop_poll_want(p->poll, true, p->out.size > 0);
-    return true;
-}
-
-/* What arrived; false: the page is gone. */
-static bool take(struct page *p, struct bytes b)
-{
-    struct fault fault;
-    if (p->tls == NULL) {
-        buf_append(&p->in, b);
-    } else if (tls_session_receive(p->tls, b, &p->in, &fault) != ST_OK) {
-        end(p, BYTES_NONE, fault.text);
-        return false;
-    } else if (!p->asked && tls_session_is_open(p->tls)) {
-        ask(p);
-    } else {
-        tls_session_send(p->tls, BYTES_NONE, &p->out);
-    }
+    struct page *p = arg;
+    buf_append(&p->in, data);
     if (p->in.size > PAGE_SIZE_MAX) {
         end(p, BYTES_NONE, "the page has no end");
-        return false;
     }
-    return true;
 }
 
-static void receive(struct page *p)
-{
-    uint8_t some[READ_SIZE];
-    ssize_t n;
-    while ((n = recv(p->fd, some, sizeof some, 0)) != 0) {
-        if (n < 0 && errno == EAGAIN) {
-            (void)flush(p);
-            return;
-        }
-        if (n < 0 && errno != EINTR) {
-            end(p, BYTES_NONE, strerror(errno));
-            return;
-        }
-        if (n > 0 && !take(p, (struct bytes){some, (size_t)n})) {
-            return;
-        }
-    }
-    read_answer(p);
-}
-
-static void ready(void *arg, int fd)
+static void ended(void *arg, const char *why)
 {
     struct page *p = arg;
-    int error = 0;
-    socklen_t size = sizeof error;
-    if (!p->connected) {
-        if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &size) != 0 ||
-            error != 0) {
-            connect_next(p, error);
-            return;
-        }
-        p->connected = true;
-        if (p->whom.secure) {
-            p->tls = tls_session_new(p->options.tls, p->whom.host);
-            tls_session_send(p->tls, BYTES_NONE, &p->out);
-        } else {
-            ask(p);
-        }
-    }
-    if (flush(p)) {
-        receive(p);
-    }
-}
-
-static socklen_t size_of(const union address *a)
-{
-    return a->any.sa_family == AF_UNIX    ? sizeof a->local
-           : a->any.sa_family == AF_INET6 ? sizeof a->peer.v6
-                                          : sizeof a->peer.v4;
-}
-
-static void connect_next(struct page *p, int error)
-{
-    while (p->next < p->count) {
-        const union address *to = &p->list[p->next++];
-        loop_poll_stop(p->poll);
-        p->poll = NULL;
-        if (p->fd >= 0) {
-            (void)close(p->fd);
-        }
-        p->fd = socket(to->any.sa_family,
-                       SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-        if (p->fd >= 0 && (connect(p->fd, &to->any, size_of(to)) == 0 ||
-                           errno == EINPROGRESS)) {
-            p->poll = loop_poll_start(p->loop, p->fd, ready, p);
-            loop_poll_want(p->poll, false, true);
-            return;
-        }
-        error = errno;
-    }
-    (void)snprintf(p->why.text, sizeof p->why.text, "cannot connect: %s",
-                   strerror(error));
-    end(p, BYTES_NONE, p->why.text);
-}
-
-static void looked_up(void *arg, const struct fault *fault,
-                      const union peer_socket_address *list, size_t count)
-{
-    struct page *p = arg;
-    p->lookup = NULL;
-    if (fault != NULL) {
-        end(p, BYTES_NONE, fault->text);
+    if (why == NULL) {
+        read_answer(p);
         return;
     }
-    for (size_t i = 0; i < count; i++) {
-        p->list[p->count++].peer = list[i];
+    if (p->conn->error != 0 && p->conn->tls_status == ST_OK) {
+        peer_why(&p->why, "%s%s",
+                 p->conn->state == CONNECTION_DIALING ? "cannot connect: " : "",
+                 strerror(p->conn->error));
+        why = p->why.text;
     }
-    connect_next(p, 0);
+    end(p, BYTES_NONE, why);
 }
 
-/* The beginning, where there is nothing to look up; else the limit. */
 static void timer_fired(void *arg)
 {
     struct page *p = arg;
-    if (p->failed) {
-        end(p, BYTES_NONE, p->why.text);
-    } else if (p->next == 0 && p->count > 0 && p->lookup == NULL) {
-        loop_timer_at(p->timer, loop_now_ns() + p->options.limit_ms * 1000000);
-        connect_next(p, 0);
-    } else {
-        end(p, BYTES_NONE, "it takes too long");
-    }
-}
-
-static void begin(struct page *p, const char *address)
-{
-    static const char local[] = "unix:";
-    struct peer_addresses all;
-    const bool is_local = strncmp(address, local, sizeof local - 1) == 0;
-    if (is_local) {
-        struct sockaddr_un *at = &p->list[0].local;
-        at->sun_family = AF_UNIX;
-        (void)snprintf(at->sun_path, sizeof at->sun_path, "%s",
-                       address + sizeof local - 1);
-        p->count = 1;
-        loop_timer_at(p->timer, 0);
-        return;
-    }
-    if (peer_addresses_parse(address, &all, &p->why) == ST_OK) {
-        p->whom = all.list[0];
-        if (p->whom.secure && p->options.tls == NULL) {
-            (void)snprintf(p->why.text, sizeof p->why.text,
-                           "there is no TLS here");
-        } else if (peer_address_is_numeric(&p->whom, &p->list[0].peer)) {
-            p->count = 1;
-            loop_timer_at(p->timer, 0);
-            return;
-        } else if (peer_lookup_start(p->loop, &p->whom, looked_up, p,
-                                     &p->lookup, &p->why) == ST_OK) {
-            loop_timer_at(p->timer,
-                          loop_now_ns() + p->options.limit_ms * 1000000);
-            return;
-        }
-    }
-    p->failed = true;
-    loop_timer_at(p->timer, 0);
+    end(p, BYTES_NONE, p->conn != NULL ? "it takes too long" : p->why.text);
 }
 
 struct page *page_get(struct loop *l, const struct page_options *options)
 {
     struct page *p = xcalloc(1, sizeof *p);
-    p->loop = l;
+    struct peer_address to;
     p->options = *options;
-    p->fd = -1;
-    (void)snprintf(p->path, sizeof p->path, "%s", options->path);
     p->timer = loop_timer_new(l, timer_fired, p);
-    begin(p, options->address);
-    p->options.address = p->options.path = NULL; /* were borrowed */
+    enum status st = peer_address_parse(options->address, &to, &p->why);
+    if (st == ST_OK && to.secure && options->tls == NULL) {
+        st = fault_set(&p->why, ST_INVALID, "there is no TLS here");
+    }
+    if (st != ST_OK) {
+        loop_timer_at(p->timer, 0);
+        return p;
+    }
+    const struct connection_options o = {.address = &to,
+                                         .tls = to.secure ? options->tls : NULL,
+                                         .on_open = opened,
+                                         .on_data = received,
+                                         .on_end = ended,
+                                         .arg = p};
+    (void)snprintf(p->request, sizeof p->request,
+                   "GET %s HTTP/1.0\r\nHost: %s\r\n\r\n", options->path,
+                   to.host);
+    p->conn = connection_open(l, &o);
+    loop_timer_at(p->timer, loop_now_ns() + options->limit_ms * 1000000);
     return p;
 }
 

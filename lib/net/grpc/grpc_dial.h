@@ -12,7 +12,7 @@
 #include "lib/net/loop.h"
 #include "lib/net/tls/tls.h"
 
-/* What the connections of one owner share: the read buffer, the turn's hook. */
+/* What the connections of one owner share: a write buffer, the turn's hook. */
 struct grpc_dialer;
 struct grpc_dialer *grpc_dialer_new(struct loop *l);
 /* Its connections have been closed. NULL is fine. */

@@ -2,9 +2,12 @@
 
 #include "lib/net/grpc/grpc_server.h"
 
+#include <errno.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "lib/base/must.h"
+#include "lib/net/listener.h"
 
 #define TICK_NS 1000000000
 
@@ -54,7 +57,6 @@ static void tick_fired(void *arg)
     struct grpc_server *s = arg;
     const int64_t now_ns = loop_now_ns();
     loop_does_since(s->loop, LOOP_API, now_ns);
-    grpc_listeners_tick(s);
     list_each_safe (link, &s->conns) {
         grpc_socket_tick(container_of(link, struct grpc_socket, link), now_ns);
     }
@@ -86,18 +88,49 @@ struct grpc_server *grpc_server_new(struct loop *l,
     return s;
 }
 
+static void accepted(void *arg, int fd, struct tls *tls)
+{
+    struct grpc_server *s = arg;
+    if (s->host.counts.connections >= s->host.limits.connections_max) {
+        (void)close(fd);
+        return;
+    }
+    if (list_is_empty(&s->conns)) {
+        loop_timer_at(s->tick, loop_now_ns() + TICK_NS);
+    }
+    grpc_socket_new(s, fd, tls);
+}
+
 enum status grpc_server_listen(struct grpc_server *s, const char *address,
                                struct tls *tls, uint16_t *ret_port,
                                struct fault *reterr)
 {
     must(!s->draining);
-    return grpc_listener_open(s, address, tls, ret_port, reterr);
+    struct listener_options o = {.reuse_port = s->host.limits.reuse_port,
+                                 .tls = tls,
+                                 .on_accept = accepted,
+                                 .arg = s};
+    struct peer_address parsed;
+    const char *path = strncmp(address, "unix:", 5) == 0 ? address + 5 : NULL;
+    enum status st = peer_address_parse(address, &parsed, reterr);
+    if (st == ST_OK) {
+        st = peer_address_lookup(s->loop, &parsed, &o.at, reterr);
+    }
+    if (st != ST_OK && path == NULL) {
+        return st;
+    }
+    const int error = st == ST_OK
+                          ? listener_open(s->loop, &o, &s->listeners, ret_port)
+                          : ENAMETOOLONG;
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot listen at %s",
+                                  path != NULL ? path : address);
 }
 
 void grpc_server_drain(struct grpc_server *s)
 {
     s->draining = true;
-    grpc_listeners_close(s);
+    listeners_close(&s->listeners);
     list_each (link, &s->conns) {
         struct grpc_socket *c = container_of(link, struct grpc_socket, link);
         grpc_session_drain(c->session);
@@ -120,7 +153,7 @@ void grpc_server_free(struct grpc_server *s)
     if (s == NULL) {
         return;
     }
-    grpc_listeners_close(s);
+    listeners_close(&s->listeners);
     list_each_safe (link, &s->conns) {
         struct grpc_socket *c = container_of(link, struct grpc_socket, link);
         grpc_session_stop(c->session);

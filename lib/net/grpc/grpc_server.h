@@ -21,7 +21,7 @@ struct grpc_server {
     struct loop *loop;
     struct grpc_host host;
     struct list conns;     /* of grpc_socket.link */
-    struct list listeners; /* of grpc_listener.link */
+    struct list listeners; /* lib/net/listener.h */
     struct buf in;         /* of every read; GRPC_READ_SIZE */
     struct buf out;        /* of every write */
     struct buf plain;      /* what TLS makes of one of them, or seals */
@@ -54,12 +54,5 @@ void grpc_socket_mark(struct grpc_socket *c);
 /* Sends what there is and there is room for. It may be gone afterwards. */
 void grpc_socket_flush(struct grpc_socket *c);
 void grpc_socket_tick(struct grpc_socket *c, int64_t now_ns);
-
-/* --- grpc_listener.c --- */
-enum status grpc_listener_open(struct grpc_server *s, const char *address,
-                               struct tls *tls, uint16_t *ret_port,
-                               struct fault *reterr) MUST_USE;
-void grpc_listeners_tick(struct grpc_server *s);
-void grpc_listeners_close(struct grpc_server *s);
 
 #endif

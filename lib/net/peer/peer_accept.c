@@ -1,4 +1,4 @@
-/* What others make to us: listeners, and the connections they bring.
+/* The connections that others make to us.
  *
  * A connection may be silent for as long as the patience of who made it lasts
  * (there may be a slow proxy), and after HELLO for silent_ms (the other side
@@ -12,7 +12,6 @@
 #include "lib/net/loop_internal.h"
 #include "lib/net/peer/peer_internal.h"
 
-#define BACKLOG 128
 /* Of handshake_ms, until HELLO; who connects waits no longer for its answer. */
 #define HELLO_PATIENCE 16
 /* Answers that wait for somebody who asks and does not read. */
@@ -343,7 +342,7 @@ static void conn_sent(void *owner)
 static const struct peer_conn_ops conn_ops = {
     .frame = conn_frame, .sent = conn_sent, .end = conn_end};
 
-/* --- listeners --- */
+/* --- accepting --- */
 
 /* Room for one more: whoever has not said who it is goes first, the oldest of
  * them, so that a flood of silent connections keeps no member out for long. */
@@ -364,93 +363,31 @@ static bool make_room(struct peer_hub *h)
     return false;
 }
 
-static void name_other_end(struct peer_incoming *i)
+void peer_incoming_accept(void *hub, int fd, struct tls *tls)
 {
-    int size = sizeof i->from_address;
-    if (uv_tcp_getpeername(&i->conn->tcp, &i->from_address.any, &size) == 0) {
-        peer_address_text(&i->from_address.any, i->address);
-    } else {
-        (void)snprintf(i->address, sizeof i->address, "unknown address");
-    }
-}
-
-static void someone_came(uv_stream_t *stream, int error)
-{
-    struct peer_listener *l = stream->data;
-    struct peer_hub *h = l->hub;
-    if (h == NULL) {
-        return;
-    }
-    loop_count_event(h->loop);
+    struct peer_hub *h = hub;
     struct fault fault;
-    if (error < 0) {
-        peer_why(&fault, "cannot accept a connection: %s", uv_strerror(error));
-        peer_say(h, PEER_EVENT_REFUSED, 0, &fault);
-        return;
-    }
+    loop_count_event(h->loop);
     const bool has_room = make_room(h);
     struct peer_incoming *i = xcalloc(1, sizeof *i);
+    socklen_t size = sizeof i->from_address;
+    (void)getpeername(fd, &i->from_address.any, &size); /* it may be gone */
+    peer_address_text(&i->from_address.any, i->address);
     i->hub = h;
     i->conn = peer_conn_new(h->loop, &conn_ops, i, STUCK_MS(h->options));
     i->timer = loop_timer_new(h->loop, timer_fired, i);
     list_push(&h->incoming, &i->link);
     h->stats.incoming++;
-    if (l->tls != NULL) {
-        peer_conn_secure(i->conn, tls_session_new(l->tls, ""));
-    }
-    if (peer_conn_accept(i->conn, stream, &fault) != ST_OK) {
-        (void)snprintf(i->address, sizeof i->address, "unknown address");
+    if (peer_conn_begin(i->conn, fd,
+                        tls != NULL ? tls_session_new(tls, "") : NULL,
+                        &fault) != ST_OK) {
         end(i, PEER_EVENT_REFUSED, fault.text);
         return;
     }
-    name_other_end(i);
     if (!has_room) {
         end(i, PEER_EVENT_REFUSED, "too many connections");
         return;
     }
     loop_timer_at(i->timer,
                   peer_ms_from_now(HELLO_PATIENCE * h->options.handshake_ms));
-}
-
-static void listener_closed(uv_handle_t *handle)
-{
-    free(handle->data);
-}
-
-void peer_listener_close(struct peer_listener *l)
-{
-    l->hub = NULL;
-    list_remove(&l->link);
-    uv_close((uv_handle_t *)&l->tcp, listener_closed);
-}
-
-enum status peer_listener_open(struct peer_hub *h,
-                               const union peer_socket_address *address,
-                               struct tls *tls, uint16_t *ret_port,
-                               struct fault *reterr)
-{
-    char text[PEER_ADDRESS_TEXT_SIZE];
-    peer_address_text(&address->any, text);
-    struct peer_listener *l = xcalloc(1, sizeof *l);
-    l->hub = h;
-    l->tls = tls;
-    must(uv_tcp_init(&h->loop->uv, &l->tcp) == 0);
-    l->tcp.data = l;
-    list_push(&h->listeners, &l->link);
-    int error = uv_tcp_bind(&l->tcp, &address->any, 0);
-    if (error == 0) {
-        error = uv_listen((uv_stream_t *)&l->tcp, BACKLOG, someone_came);
-    }
-    union peer_socket_address bound;
-    int size = sizeof bound;
-    if (error == 0) {
-        error = uv_tcp_getsockname(&l->tcp, &bound.any, &size);
-    }
-    if (error < 0) {
-        peer_listener_close(l);
-        return fault_sys(reterr, -error, "cannot listen at %s", text);
-    }
-    *ret_port = ntohs(bound.any.sa_family == AF_INET ? bound.v4.sin_port
-                                                     : bound.v6.sin6_port);
-    return ST_OK;
 }

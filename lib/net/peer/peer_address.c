@@ -3,12 +3,35 @@
 #include "lib/net/peer/peer_address.h"
 
 #include <netdb.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <uv.h>
 
 #include "lib/base/must.h"
 #include "lib/net/loop_internal.h"
+
+void peer_why(struct fault *ret, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(ret->text, sizeof ret->text, format, args);
+    va_end(args);
+}
+
+socklen_t peer_address_size(const union peer_socket_address *a)
+{
+    return a->any.sa_family == AF_UNIX    ? sizeof a->local
+           : a->any.sa_family == AF_INET6 ? sizeof a->v6
+                                          : sizeof a->v4;
+}
+
+uint16_t peer_address_port(const union peer_socket_address *a)
+{
+    return a->any.sa_family == AF_INET    ? ntohs(a->v4.sin_port)
+           : a->any.sa_family == AF_INET6 ? ntohs(a->v6.sin6_port)
+                                          : 0;
+}
 
 static bool copy_part(struct bytes from, char *to, size_t room)
 {
@@ -45,7 +68,7 @@ static bool is_host(struct bytes host)
 static bool parse_one(struct bytes text, struct peer_address *ret)
 {
     const struct bytes scheme = bytes_of("https://");
-    ret->secure = bytes_starts_with(text, scheme);
+    *ret = (struct peer_address){.secure = bytes_starts_with(text, scheme)};
     if (ret->secure) {
         text = bytes_after(text, scheme.size);
     }
@@ -94,9 +117,38 @@ enum status peer_addresses_parse(const char *text, struct peer_addresses *ret,
     }
 }
 
+enum status peer_address_parse(const char *text, struct peer_address *ret,
+                               struct fault *reterr)
+{
+    static const char local[] = "unix:";
+    if (strncmp(text, local, sizeof local - 1) == 0) {
+        const char *path = text + sizeof local - 1;
+        *ret = (struct peer_address){.host = "localhost"};
+        return copy_part(bytes_of(path), ret->path, sizeof ret->path)
+                   ? ST_OK
+                   : fault_set(reterr, ST_INVALID,
+                               "'%s' is no path for a socket: too %s", path,
+                               path[0] != '\0' ? "long" : "short");
+    }
+    struct peer_addresses all;
+    const enum status st = peer_addresses_parse(text, &all, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    *ret = all.list[0];
+    return all.count == 1 ? ST_OK
+                          : fault_set(reterr, ST_INVALID,
+                                      "'%s' is more than one address", text);
+}
+
 bool peer_address_is_numeric(const struct peer_address *address,
                              union peer_socket_address *ret)
 {
+    if (address->path[0] != '\0') {
+        ret->local.sun_family = AF_UNIX;
+        memcpy(ret->local.sun_path, address->path, sizeof address->path);
+        return true;
+    }
     const int port = (int)strtoul(address->port, NULL, 10);
     union peer_socket_address parsed; /* libuv writes on failure, too */
     if (uv_ip4_addr(address->host, port, &parsed.v4) != 0 &&

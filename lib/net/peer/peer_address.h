@@ -4,20 +4,29 @@
 
 #include <netinet/in.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 
 #include "lib/net/loop.h"
 #include "lib/net/peer/peer.h"
+
+/* The context of an end that no caller waits for; cut when it is long. */
+void peer_why(struct fault *ret, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
 
 union peer_socket_address {
     struct sockaddr any;
     struct sockaddr_in v4;
     struct sockaddr_in6 v6;
+    struct sockaddr_un local;
 };
+socklen_t peer_address_size(const union peer_socket_address *a);
+uint16_t peer_address_port(const union peer_socket_address *a); /* 0: none */
 
 struct peer_address {
     char host[256];
     char port[6];
-    bool secure; /* "https://" stands before it */
+    char path[108]; /* of a unix socket; "": none */
+    bool secure;    /* "https://" stands before it */
 };
 
 struct peer_addresses {
@@ -31,7 +40,11 @@ struct peer_addresses {
 enum status peer_addresses_parse(const char *text, struct peer_addresses *ret,
                                  struct fault *reterr) MUST_USE;
 
-/* True: the host is written as a number, and here it is. */
+/* One such address, or "unix:PATH".  ST_INVALID, ST_TOO_MANY */
+enum status peer_address_parse(const char *text, struct peer_address *ret,
+                               struct fault *reterr) MUST_USE;
+
+/* True: it is a path, or the host is written as a number, and here it is. */
 bool peer_address_is_numeric(const struct peer_address *address,
                              union peer_socket_address *ret);
 

@@ -1,226 +1,110 @@
-/* Asking: connect, one frame, one frame back. */
+/* Asking: connect, one frame, one frame back, on a loop of its own. */
 
 #include "lib/net/peer/peer_ask.h"
 
 #include <errno.h>
 #include <netdb.h>
-#include <poll.h>
-#include <unistd.h>
 
-#include "lib/net/loop.h"
-#include "lib/net/peer/peer_address.h"
+#include "lib/net/connection.h"
 #include "lib/net/peer/peer_frame.h"
 
 struct asking {
     const struct peer_address *whom;
-    struct tls_session *tls; /* NULL: none */
-    struct buf in;           /* came, not read yet */
-    int fd;
-    int64_t end_ns;
-    bool has_spoken, speaks_tls; /* the other side */
+    const struct bytes *question; /* NULL: the handshake only */
+    struct loop *loop;
+    struct connection *conn;
+    struct buf in, *answer;
+    bool is_over, timed_out;
+    enum status status;
+    struct fault *why;
 };
 
 /* The first byte of a TLS record (RFC 8446, 5.1). */
 #define RECORD_ALERT     0x15
 #define RECORD_HANDSHAKE 0x16
 
-static enum status met(const struct asking *a, int error, const char *doing,
-                       struct fault *reterr)
+static void finish(struct asking *a, enum status st)
 {
-    const enum status st = fault_sys(reterr, error, "cannot %s %s:%s", doing,
+    a->is_over = true;
+    a->status = st;
+    loop_stop(a->loop);
+}
+
+static void finish_by_error(struct asking *a, int error)
+{
+    const char *doing = a->conn->state == CONNECTION_DIALING ? "connect to"
+                        : a->conn->unsent.size > 0           ? "ask"
+                                                   : "get an answer from";
+    const enum status st = fault_sys(a->why, error, "cannot %s %s:%s", doing,
                                      a->whom->host, a->whom->port);
-    return st == ST_DENIED ? ST_IO : st; /* a local firewall is no refusal */
+    finish(a, st == ST_DENIED ? ST_IO : st); /* a firewall is no refusal */
 }
 
-/* 0, or what went wrong. */
-static int wait_for(const struct asking *a, short events)
+static void opened(void *arg)
 {
-    struct pollfd p = {.fd = a->fd, .events = events};
-    int left_ms = 1;
-    while (left_ms > 0) {
-        left_ms = (int)((a->end_ns - loop_now_ns()) / 1000000) + 1;
-        const int n = left_ms > 0 ? poll(&p, 1, left_ms) : 0;
-        if (n > 0) {
-            return 0;
-        }
-        if (n < 0 && errno != EINTR) {
-            return errno;
-        }
-        left_ms = n < 0 ? left_ms : 0;
-    }
-    return ETIMEDOUT;
-}
-
-static enum status send_all(const struct asking *a, struct bytes what,
-                            struct fault *reterr)
-{
-    while (what.size > 0) {
-        const ssize_t n = send(a->fd, what.data, what.size, MSG_NOSIGNAL);
-        int error = n < 0 ? errno : 0;
-        if (error == EAGAIN) {
-            error = wait_for(a, POLLOUT);
-        }
-        if (error != 0 && error != EINTR) {
-            return met(a, error, "ask", reterr);
-        }
-        what = bytes_after(what, n > 0 ? (size_t)n : 0);
-    }
-    return ST_OK;
-}
-
-/* Some bytes, as they come. */
-static enum status receive(const struct asking *a, uint8_t *to, size_t size,
-                           size_t *ret, struct fault *reterr)
-{
-    for (;;) {
-        const ssize_t n = recv(a->fd, to, size, 0);
-        int error = n < 0 ? errno : 0;
-        if (n > 0) {
-            *ret = (size_t)n;
-            return ST_OK;
-        }
-        if (n == 0) {
-            return fault_set(reterr, ST_INVALID, "%s:%s answers no questions",
-                             a->whom->host, a->whom->port);
-        }
-        if (error == EAGAIN) {
-            error = wait_for(a, POLLIN);
-        }
-        if (error != 0 && error != EINTR) {
-            return met(a, error, "get an answer from", reterr);
-        }
-    }
-}
-
-/* --- with TLS --- */
-
-static enum status send_sealed(const struct asking *a, struct bytes what,
-                               struct fault *reterr)
-{
-    struct buf sealed = {0};
-    tls_session_send(a->tls, what, &sealed);
-    const enum status st = send_all(a, buf_bytes(&sealed), reterr);
-    buf_fini(&sealed);
-    return st;
-}
-
-/* Takes what comes next; it may be the handshake's. */
-static enum status take_some(struct asking *a, struct fault *reterr)
-{
-    uint8_t some[4096];
-    size_t size = 0;
-    struct fault why;
-    enum status st = receive(a, some, sizeof some, &size, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    if (!a->has_spoken) {
-        a->has_spoken = true;
-        a->speaks_tls = a->tls != NULL && (some[0] == RECORD_ALERT ||
-                                           some[0] == RECORD_HANDSHAKE);
-    }
-    if (a->tls == NULL) {
-        buf_append(&a->in, (struct bytes){some, size});
-        return ST_OK;
-    }
-    st = tls_session_receive(a->tls, (struct bytes){some, size}, &a->in, &why);
-    struct fault unheard;
-    const enum status sent = send_sealed(a, BYTES_NONE, &unheard);
-    if (st == ST_OK && sent != ST_OK) {
-        *reterr = unheard;
-        return sent;
-    }
-    return st == ST_OK ? ST_OK
-                       : fault_set(reterr, st, "%s:%s: %s", a->whom->host,
-                                   a->whom->port, why.text);
-}
-
-static enum status shake(struct asking *a, struct fault *reterr)
-{
-    enum status st = send_sealed(a, BYTES_NONE, reterr);
-    while (st == ST_OK && !tls_session_is_open(a->tls)) {
-        st = take_some(a, reterr);
-    }
-    return st;
-}
-
-/* --- a question and its answer --- */
-
-static enum status write_all(const struct asking *a, struct bytes what,
-                             struct fault *reterr)
-{
-    return a->tls != NULL ? send_sealed(a, what, reterr)
-                          : send_all(a, what, reterr);
-}
-
-static enum status read_all(struct asking *a, uint8_t *to, size_t size,
-                            struct fault *reterr)
-{
-    enum status st = ST_OK;
-    while (st == ST_OK && a->in.size < size) {
-        st = take_some(a, reterr);
-    }
-    if (st == ST_OK) {
-        memcpy(to, a->in.data, size);
-        a->in.size -= size;
-        memmove(a->in.data, a->in.data + size, a->in.size);
-    }
-    return st;
-}
-
-static enum status exchange(struct asking *a, struct bytes question,
-                            struct buf *ret, struct fault *reterr)
-{
+    struct asking *a = arg;
     uint8_t header[PEER_HEADER_SIZE];
-    struct peer_header answer;
-    peer_header_put(header, PEER_FRAME_QUERY, question);
-    enum status st =
-        write_all(a, (struct bytes){header, sizeof header}, reterr);
-    if (st == ST_OK) {
-        st = write_all(a, question, reterr);
+    if (a->question == NULL) {
+        finish(a, ST_OK);
+        return;
     }
-    if (st == ST_OK) {
-        st = read_all(a, header, sizeof header, reterr);
-    }
-    if (st == ST_OK) {
-        st = peer_header_read(header, PEER_INFO_SIZE_MAX, &answer, reterr);
-    }
-    if (st != ST_OK) {
-        return st;
-    }
-    const size_t before = ret->size;
-    st = read_all(a, buf_extend(ret, answer.size), answer.size, reterr);
-    const struct bytes body = bytes_after(buf_bytes(ret), before);
-    if (st == ST_OK && (answer.type != PEER_FRAME_INFO ||
-                        !peer_header_matches(header, body))) {
-        st = fault_set(reterr, ST_INVALID, "%s:%s gives no answer",
-                       a->whom->host, a->whom->port);
-    }
-    if (st != ST_OK) {
-        buf_resize(ret, before);
-    }
-    return st;
+    peer_header_put(header, PEER_FRAME_QUERY, *a->question);
+    connection_write(a->conn, (struct bytes){header, sizeof header});
+    connection_write(a->conn, *a->question);
 }
 
-static enum status connect_to(struct asking *a, const struct addrinfo *info,
-                              struct fault *reterr)
+static void received(void *arg, struct bytes data)
 {
-    a->fd =
-        socket(info->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (a->fd < 0) {
-        return met(a, errno, "connect to", reterr);
+    struct asking *a = arg;
+    struct peer_header header;
+    buf_append(&a->in, data);
+    if (a->is_over || a->in.size < PEER_HEADER_SIZE) {
+        return;
     }
-    int error =
-        connect(a->fd, info->ai_addr, info->ai_addrlen) == 0 ? 0 : errno;
-    if (error == EINPROGRESS) {
-        socklen_t size = sizeof error;
-        error = wait_for(a, POLLOUT);
-        if (error == 0 &&
-            getsockopt(a->fd, SOL_SOCKET, SO_ERROR, &error, &size) != 0) {
-            error = errno;
-        }
+    const enum status st =
+        peer_header_read(a->in.data, PEER_INFO_SIZE_MAX, &header, a->why);
+    if (st != ST_OK) {
+        finish(a, st);
+        return;
     }
-    return error == 0 ? ST_OK : met(a, error, "connect to", reterr);
+    if (a->in.size - PEER_HEADER_SIZE < header.size) {
+        return;
+    }
+    const struct bytes body = {a->in.data + PEER_HEADER_SIZE, header.size};
+    if (header.type == PEER_FRAME_INFO &&
+        peer_header_matches(a->in.data, body)) {
+        buf_append(a->answer, body);
+        finish(a, ST_OK);
+    } else {
+        finish(a, fault_set(a->why, ST_INVALID, "%s:%s gives no answer",
+                            a->whom->host, a->whom->port));
+    }
+}
+
+static void ended(void *arg, const char *why)
+{
+    struct asking *a = arg;
+    if (a->is_over) {
+        return;
+    }
+    if (why == NULL) {
+        finish(a, fault_set(a->why, ST_INVALID, "%s:%s answers no questions",
+                            a->whom->host, a->whom->port));
+    } else if (a->conn->tls_status != ST_OK) {
+        finish(a, fault_set(a->why, a->conn->tls_status, "%s:%s: %s",
+                            a->whom->host, a->whom->port, why));
+    } else {
+        finish_by_error(a, a->conn->error);
+    }
+}
+
+static void timer_fired(void *arg)
+{
+    struct asking *a = arg;
+    if (!a->is_over) {
+        a->timed_out = true;
+        finish_by_error(a, ETIMEDOUT);
+    }
 }
 
 /* One connection, with TLS if `tls` is given.  question NULL: the handshake
@@ -231,25 +115,37 @@ static enum status attempt(const struct peer_address *whom,
                            struct tls *tls, struct buf *ret, bool *ret_dropped,
                            struct fault *reterr)
 {
+    union peer_socket_address at = {.any.sa_family = AF_UNSPEC};
+    memcpy(&at, info->ai_addr, info->ai_addrlen);
     struct asking a = {
-        .whom = whom, .fd = -1, .end_ns = loop_now_ns() + timeout_ms * 1000000};
-    a.tls = tls != NULL ? tls_session_new(tls, whom->host) : NULL;
-    enum status st = connect_to(&a, info, reterr);
-    const bool connected = st == ST_OK;
-    if (st == ST_OK && a.tls != NULL) {
-        st = shake(&a, reterr);
+        .whom = whom, .question = question, .answer = ret, .why = reterr};
+    const struct connection_options options = {.address = whom,
+                                               .at = &at,
+                                               .tls = tls,
+                                               .on_open = opened,
+                                               .on_data = received,
+                                               .on_end = ended,
+                                               .arg = &a};
+    *ret_dropped = false;
+    const enum status st = loop_new(&(struct loop_options){0}, &a.loop, reterr);
+    if (st != ST_OK) {
+        return st;
     }
-    if (st == ST_OK && question != NULL) {
-        st = exchange(&a, *question, ret, reterr);
-    }
-    const bool ended = connected && st != ST_OK && loop_now_ns() < a.end_ns;
-    *ret_dropped = ended && !a.has_spoken;
-    if (a.fd >= 0) {
-        (void)close(a.fd);
-    }
-    tls_session_free(a.tls);
+    struct loop_timer *timer = loop_timer_new(a.loop, timer_fired, &a);
+    loop_timer_at(timer, loop_now_ns() + timeout_ms * 1000000);
+    a.conn = connection_open(a.loop, &options);
+    loop_run(a.loop);
+    const int first = a.conn->first_byte;
+    const bool was_cut = a.conn->state != CONNECTION_DIALING &&
+                         a.status != ST_OK && !a.timed_out;
+    const bool speaks_tls =
+        tls != NULL && (first == RECORD_ALERT || first == RECORD_HANDSHAKE);
+    *ret_dropped = was_cut && first < 0;
+    connection_close(a.conn);
+    loop_timer_free(timer);
+    loop_free(a.loop);
     buf_fini(&a.in);
-    return ended && a.speaks_tls ? ST_DENIED : st;
+    return was_cut && speaks_tls ? ST_DENIED : a.status;
 }
 
 /* A handshake in which nothing is shown or verified.  An accepted connection

@@ -13,10 +13,10 @@
 #include "lib/net/peer/peer_conn.h"
 
 #include <linux/sockios.h>
-#include <stdarg.h>
-#include <stdio.h>
+#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
+#include <unistd.h>
 
 #include "lib/base/must.h"
 #include "lib/net/loop_internal.h"
@@ -27,14 +27,6 @@
 #define WRITE_FRAMES_MAX 256 /* in one writev, which takes 1024 pieces */
 #define FRAME_STEP       ((size_t)8 << 10)   /* how far it has to go on */
 #define SEALED_SIZE      ((size_t)128 << 10) /* of what is sealed at a time */
-
-void peer_why(struct fault *ret, const char *format, ...)
-{
-    va_list args;
-    va_start(args, format);
-    (void)vsnprintf(ret->text, sizeof ret->text, format, args);
-    va_end(args);
-}
 
 /* --- queues --- */
 
@@ -123,12 +115,6 @@ static void closed(uv_handle_t *handle)
     buf_fini(&c->sealed);
     tls_session_free(c->tls);
     free(c);
-}
-
-void peer_conn_secure(struct peer_conn *c, struct tls_session *take)
-{
-    must(!c->open);
-    c->tls = take;
 }
 
 void peer_conn_close(struct peer_conn *c)
@@ -331,11 +317,17 @@ static void arrived(uv_stream_t *stream, ssize_t size, const uv_buf_t *unused)
     }
 }
 
-static MUST_USE enum status begin(struct peer_conn *c, struct fault *reterr)
+enum status peer_conn_begin(struct peer_conn *c, int fd,
+                            struct tls_session *tls, struct fault *reterr)
 {
+    const int on = 1;
+    c->tls = tls;
     /* Small messages must not wait for the acknowledgement of others. */
-    int error = uv_tcp_nodelay(&c->tcp, 1);
-    if (error == 0) {
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    int error = uv_tcp_open(&c->tcp, fd);
+    if (error < 0) {
+        (void)close(fd);
+    } else {
         error = uv_read_start((uv_stream_t *)&c->tcp, make_room, arrived);
     }
     if (error < 0) {
@@ -344,44 +336,6 @@ static MUST_USE enum status begin(struct peer_conn *c, struct fault *reterr)
     c->open = true;
     c->heard_ns = loop_now_ns();
     return ST_OK;
-}
-
-static void connected(uv_connect_t *request, int error)
-{
-    struct peer_conn *c = container_of(request, struct peer_conn, connect);
-    if (c->closing) {
-        return;
-    }
-    loop_count_event(c->loop);
-    struct fault fault;
-    if (error < 0) {
-        end_by_error(c, "", error);
-    } else if (begin(c, &fault) != ST_OK) {
-        end(c, PEER_END_CLOSED, &fault);
-    } else {
-        c->ops->connected(c->owner);
-    }
-}
-
-enum status peer_conn_connect(struct peer_conn *c,
-                              const struct sockaddr *address,
-                              struct fault *reterr)
-{
-    const int error = uv_tcp_connect(&c->connect, &c->tcp, address, connected);
-    if (error < 0) {
-        return fault_sys(reterr, -error, "cannot connect");
-    }
-    return ST_OK;
-}
-
-enum status peer_conn_accept(struct peer_conn *c, uv_stream_t *listener,
-                             struct fault *reterr)
-{
-    const int error = uv_accept(listener, (uv_stream_t *)&c->tcp);
-    if (error < 0) {
-        return fault_sys(reterr, -error, "cannot accept a connection");
-    }
-    return begin(c, reterr);
 }
 
 /* --- out --- */

@@ -10,10 +10,6 @@
 #include "lib/net/peer/peer_frame.h"
 #include "lib/net/tls/tls.h"
 
-/* The context of an end that no caller waits for; cut when it is long. */
-void peer_why(struct fault *ret, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-
 /* --- frames on their way out --- */
 
 struct peer_out {
@@ -46,8 +42,6 @@ enum peer_end {
 
 /* None comes after peer_conn_close(). */
 struct peer_conn_ops {
-    /* Of peer_conn_connect(): it is there. */
-    void (*connected)(void *owner);
     /* A whole frame, its checksum right; borrowed for the call. The last thing
      * done about it: the owner may close and go away. */
     void (*frame)(void *owner, enum peer_frame_type type, struct bytes body);
@@ -59,7 +53,6 @@ struct peer_conn_ops {
 
 struct peer_conn {
     uv_tcp_t tcp;
-    uv_connect_t connect;
     uv_write_t write;
     struct loop *loop;
     const struct peer_conn_ops *ops;
@@ -93,14 +86,11 @@ struct peer_conn {
  * has to go on within stuck_ms: at least some kilobytes, or a whole frame. */
 struct peer_conn *peer_conn_new(struct loop *l, const struct peer_conn_ops *ops,
                                 void *owner, int64_t stuck_ms);
-/* Takes a session of TLS, for a connection that is still to be made. */
-void peer_conn_secure(struct peer_conn *c, struct tls_session *take);
-enum status peer_conn_connect(struct peer_conn *c,
-                              const struct sockaddr *address,
-                              struct fault *reterr) MUST_USE;
-/* Of a listener that has one waiting. */
-enum status peer_conn_accept(struct peer_conn *c, uv_stream_t *listener,
-                             struct fault *reterr) MUST_USE;
+/* Takes a connected socket and a session of TLS (NULL: none), even if it
+ * fails. */
+enum status peer_conn_begin(struct peer_conn *c, int fd,
+                            struct tls_session *tls,
+                            struct fault *reterr) MUST_USE;
 /* At once; what is queued is gone. Frees, later. NULL is fine. */
 void peer_conn_close(struct peer_conn *c);
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "lib/net/listener.h"
 #include "lib/net/peer/peer_internal.h"
 
 void peer_hub_options_default(struct peer_hub_options *ret)
@@ -111,9 +112,7 @@ void peer_hub_free(struct peer_hub *h)
     list_each_safe (link, &h->incoming) {
         peer_incoming_close(container_of(link, struct peer_incoming, link));
     }
-    list_each_safe (link, &h->listeners) {
-        peer_listener_close(container_of(link, struct peer_listener, link));
-    }
+    listeners_close(&h->listeners);
     must(list_is_empty(&h->hook.marked));
     loop_hook_remove(&h->hook);
     free(h);
@@ -136,12 +135,17 @@ enum status peer_hub_listen(struct peer_hub *h, const char *address,
         return fault_set(reterr, ST_INVALID,
                          "%s needs a certificate, and there is none", address);
     }
-    union peer_socket_address at;
-    st = peer_address_lookup(h->loop, &list.list[0], &at, reterr);
+    struct listener_options o = {
+        .tls = tls, .on_accept = peer_incoming_accept, .arg = h};
+    st = peer_address_lookup(h->loop, &list.list[0], &o.at, reterr);
     if (st != ST_OK) {
         return st;
     }
-    return peer_listener_open(h, &at, tls, ret_port, reterr);
+    char text[PEER_ADDRESS_TEXT_SIZE];
+    peer_address_text(&o.at.any, text);
+    const int error = listener_open(h->loop, &o, &h->listeners, ret_port);
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot listen at %s", text);
 }
 
 enum status peer_hub_listen_all(struct peer_hub *h, const char *addresses,

@@ -3,6 +3,7 @@
 #define LIB_NET_PEER_PEER_INTERNAL_H
 
 #include "lib/base/prng.h"
+#include "lib/net/dial.h"
 #include "lib/net/peer/peer_conn.h"
 #include "lib/net/peer/peer_place.h"
 
@@ -19,13 +20,7 @@ enum link_notice {
 };
 
 /* See peer_link.c for the states and who changes them. */
-enum link_state {
-    LINK_WAITING,
-    LINK_RESOLVING,
-    LINK_CONNECTING,
-    LINK_GREETING,
-    LINK_UP
-};
+enum link_state { LINK_WAITING, LINK_DIALING, LINK_GREETING, LINK_UP };
 
 /* One stream to one peer. */
 struct peer_link {
@@ -35,18 +30,14 @@ struct peer_link {
     enum link_state state;
     struct loop_timer *timer; /* what it is for follows from the state */
 
-    struct peer_lookup *lookup; /* running; may outlive its attempt */
-    struct peer_conn *conn;     /* from LINK_CONNECTING on */
-    /* What the last address stood for; kept for when names fail. */
-    union peer_socket_address candidates[PEER_LOOKUP_MAX];
-    size_t candidates_count, candidates_next;
-    size_t address_next;                  /* of peer.addresses */
-    struct peer_address dialed;           /* of these, the present one */
-    char address[PEER_ADDRESS_TEXT_SIZE]; /* of the connection */
-    uint32_t failures;                    /* in a row: the back-off's step */
-    uint32_t unanswered;                  /* greetings in a row */
-    int64_t patience_ns;                  /* of LINK_GREETING: until then */
-    uint16_t version;                     /* of LINK_UP */
+    struct dial dial;
+    struct peer_conn *conn;     /* from LINK_GREETING on */
+    size_t address_next;        /* of peer.addresses */
+    struct peer_address dialed; /* of these, the present one */
+    uint32_t failures;          /* in a row: the back-off's step */
+    uint32_t unanswered;        /* greetings in a row */
+    int64_t patience_ns;        /* of LINK_GREETING: until then */
+    uint16_t version;           /* of LINK_UP */
 
     struct peer_queue waiting; /* for LINK_UP */
     bool full;                 /* a frame was dropped, not drained yet */
@@ -92,13 +83,6 @@ struct peer_incoming {
     char address[PEER_ADDRESS_TEXT_SIZE];
 };
 
-struct peer_listener {
-    struct list link; /* in peer_hub.listeners */
-    uv_tcp_t tcp;
-    struct tls *tls;      /* NULL: none */
-    struct peer_hub *hub; /* NULL once it is closed */
-};
-
 struct peer_hub {
     struct loop *loop;
     struct peer_hub_options options; /* advertise points to the copy */
@@ -120,21 +104,7 @@ void peer_mark(struct peer_link *l);
 void peer_say(struct peer_hub *h, enum peer_event what, uint64_t member,
               const struct fault *why);
 
-/* --- peer_dial.c --- */
-/* LINK_WAITING is over. */
-void peer_dial_begin(struct peer_link *l);
-/* The next of the addresses; when there is none left, the link fails, with the
- * reason why the last one did. */
-void peer_dial_next(struct peer_link *l, const char *why);
-void peer_dial_cancel(struct peer_link *l);
-
 /* --- peer_link.c --- */
-extern const struct peer_conn_ops peer_link_conn_ops;
-/* The attempt, or the connection, is over: "what ADDRESS: why". */
-void peer_link_fail(struct peer_link *l, enum peer_event event,
-                    const char *what, const char *why);
-/* Closes the connection, and nothing else. */
-void peer_link_drop(struct peer_link *l);
 void peer_link_begin(struct peer_link *l, struct peer *peer,
                      enum peer_stream stream);
 void peer_link_end(struct peer_link *l);
@@ -152,11 +122,8 @@ bool peer_link_serve(struct list *dirty);
 void peer_link_stats(const struct peer_link *l, struct peer_stream_stats *ret);
 
 /* --- peer_accept.c --- */
-enum status peer_listener_open(struct peer_hub *h,
-                               const union peer_socket_address *address,
-                               struct tls *tls, uint16_t *ret_port,
-                               struct fault *reterr) MUST_USE;
-void peer_listener_close(struct peer_listener *l);
+/* For a listener of the hub. */
+void peer_incoming_accept(void *hub, int fd, struct tls *tls);
 void peer_incoming_close(struct peer_incoming *i);
 
 #endif

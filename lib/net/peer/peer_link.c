@@ -1,11 +1,8 @@
 /* One stream to one peer: connecting, greeting, sending, losing, waiting.
  *
- *   WAITING     timer: the pause is over            -> RESOLVING, CONNECTING
- *   RESOLVING   the name's addresses are known      -> CONNECTING
- *               no such name, or timer              -> WAITING
- *   CONNECTING  connected: HELLO is sent            -> GREETING
- *               failed: the next of the addresses   -> CONNECTING
- *               none is left, or timer              -> WAITING
+ *   WAITING     timer: the pause is over            -> DIALING
+ *   DIALING     connected: HELLO is sent            -> GREETING
+ *               no address accepts it in time       -> WAITING
  *   GREETING    WELCOME                             -> UP
  *               REJECT, closed, nonsense, or timer  -> WAITING
  *   UP          closed, nonsense, or silence        -> WAITING
@@ -21,6 +18,9 @@
 #include "lib/net/peer/peer_internal.h"
 
 #define GREETING_DOUBLINGS 4u /* of the time until WELCOME */
+#define LOOKUP_PATIENCE    20 /* of handshake_ms */
+
+static const struct peer_conn_ops conn_ops;
 
 static struct peer_hub *hub_of(const struct peer_link *l)
 {
@@ -59,16 +59,11 @@ static int64_t pause_ms(struct peer_link *l)
     return ms - (int64_t)prng_below(&hub_of(l)->chance, (uint64_t)ms / 2 + 1);
 }
 
-static void add_sent(struct peer_link *l)
-{
-    l->stats.frames_sent += l->conn->frames_sent;
-    l->stats.bytes_sent += l->conn->bytes_sent;
-}
-
-void peer_link_drop(struct peer_link *l)
+static void drop_conn(struct peer_link *l)
 {
     if (l->conn != NULL) {
-        add_sent(l);
+        l->stats.frames_sent += l->conn->frames_sent;
+        l->stats.bytes_sent += l->conn->bytes_sent;
         peer_conn_close(l->conn);
         l->conn = NULL;
     }
@@ -87,23 +82,23 @@ static size_t count_lost(const struct peer_link *l)
     return count;
 }
 
-/* The attempt, or the connection, is over. */
-void peer_link_fail(struct peer_link *l, enum peer_event event,
-                    const char *what, const char *why)
+/* The attempt, or the connection, is over: "what ADDRESS: why". */
+static void peer_link_fail(struct peer_link *l, enum peer_event event,
+                           const char *what, const char *why)
 {
     must(l->state != LINK_WAITING);
     const bool was_up = l->state == LINK_UP;
     const size_t lost = count_lost(l);
     l->stats.dropped += lost;
     l->stats.losses += was_up;
-    peer_link_drop(l);
+    drop_conn(l);
     peer_queue_clear(&l->waiting);
     l->full = false;
     l->notices &= ~(unsigned)NOTICE_DRAINED;
 
     peer_why(&l->notice_fault, "%s%s%s%s%s", what,
-             l->address[0] != 0 ? " " : "", l->address, why[0] != 0 ? ": " : "",
-             why);
+             l->dial.tried[0] != 0 ? " " : "", l->dial.tried,
+             why[0] != 0 ? ": " : "", why);
     l->notice_event = event;
     if (was_up && (l->notices & NOTICE_CONNECTED) == 0) {
         notice(l, NOTICE_LOST);
@@ -125,10 +120,10 @@ void peer_link_fail(struct peer_link *l, enum peer_event event,
 
 void peer_link_readdress(struct peer_link *l)
 {
-    peer_dial_cancel(l);
+    const bool was_resolving = l->dial.state == DIAL_RESOLVING;
+    dial_forget(&l->dial);
     l->address_next = 0;
-    l->candidates_count = 0;
-    if (l->state == LINK_RESOLVING) {
+    if (was_resolving) {
         peer_link_fail(l, PEER_EVENT_FAILED, "cannot reach",
                        "the address changed");
     }
@@ -155,10 +150,8 @@ void peer_link_hurry(struct peer_link *l)
 
 /* --- greeting --- */
 
-static void conn_connected(void *owner)
+static void greet(struct peer_link *l)
 {
-    struct peer_link *l = owner;
-    must(l->state == LINK_CONNECTING);
     const struct peer_hub *h = hub_of(l);
     struct peer_hello hello = {.version_min = PEER_VERSION_MIN,
                                .version_max = PEER_VERSION_MAX,
@@ -175,6 +168,50 @@ static void conn_connected(void *owner)
     set_patience(l, peer_ms_from_now(h->options.handshake_ms << doublings));
     peer_queue_push_take(&l->conn->out, PEER_FRAME_HELLO, &body);
     peer_mark(l);
+}
+
+static void dialed(struct dial *d, int fd)
+{
+    struct peer_link *l = container_of(d, struct peer_link, dial);
+    const struct peer_hub *h = hub_of(l);
+    struct fault fault;
+    must(l->state == LINK_DIALING);
+    if (fd < 0) {
+        peer_link_fail(l, PEER_EVENT_FAILED, "cannot reach", dial_why(d));
+        return;
+    }
+    struct tls_session *tls =
+        l->dialed.secure ? tls_session_new(h->options.tls.there, l->dialed.host)
+                         : NULL;
+    l->conn = peer_conn_new(h->loop, &conn_ops, l, STUCK_MS(h->options));
+    if (peer_conn_begin(l->conn, fd, tls, &fault) == ST_OK) {
+        greet(l);
+    } else {
+        peer_link_fail(l, PEER_EVENT_FAILED, "cannot reach", fault.text);
+    }
+}
+
+static void dial(struct peer_link *l)
+{
+    const struct peer_hub_options *o = &hub_of(l)->options;
+    const struct peer_addresses *all = &l->peer->addresses;
+    must(all->count > 0);
+    l->dialed = all->list[l->address_next++ % all->count];
+    l->told = false;
+    l->stats.attempts++;
+    l->state = LINK_DIALING;
+    if (l->dialed.secure && o->tls.there == NULL) {
+        (void)snprintf(l->dial.tried, sizeof l->dial.tried, "%.40s",
+                       l->dialed.host);
+        peer_link_fail(l, PEER_EVENT_REJECTED, "cannot connect to",
+                       "TLS is served there, and this member has no "
+                       "certificates (--peer-cert-file, "
+                       "--peer-trusted-ca-file)");
+        return;
+    }
+    l->dial.connect_ms = o->handshake_ms;
+    l->dial.lookup_ms = LOOKUP_PATIENCE * o->handshake_ms;
+    dial_start(&l->dial, &l->dialed);
 }
 
 static void ping(struct peer_link *l)
@@ -293,10 +330,6 @@ static void conn_sent(void *owner)
 static void conn_end(void *owner, enum peer_end how, const struct fault *why)
 {
     struct peer_link *l = owner;
-    if (l->state == LINK_CONNECTING) {
-        peer_dial_next(l, why->text);
-        return;
-    }
     peer_link_fail(l,
                    how == PEER_END_MALFORMED ? PEER_EVENT_MALFORMED
                    : how == PEER_END_REFUSED ? PEER_EVENT_REJECTED
@@ -304,10 +337,8 @@ static void conn_end(void *owner, enum peer_end how, const struct fault *why)
                    l->state == LINK_UP ? "lost" : "not welcomed by", why->text);
 }
 
-const struct peer_conn_ops peer_link_conn_ops = {.connected = conn_connected,
-                                                 .frame = conn_frame,
-                                                 .sent = conn_sent,
-                                                 .end = conn_end};
+static const struct peer_conn_ops conn_ops = {
+    .frame = conn_frame, .sent = conn_sent, .end = conn_end};
 
 /* A sign of life is an answer, or bytes that the other side's system took
  * while more were waiting. */
@@ -333,17 +364,13 @@ static void timer_fired(void *arg)
     struct peer_link *l = arg;
     switch (l->state) {
     case LINK_WAITING:
-        peer_dial_begin(l);
+        dial(l);
         return;
     case LINK_GREETING:
         l->unanswered++;
         peer_link_fail(l, PEER_EVENT_FAILED, "not welcomed by", "timed out");
         return;
-    case LINK_RESOLVING:
-        peer_link_fail(l, PEER_EVENT_FAILED, "cannot reach", "timed out");
-        return;
-    case LINK_CONNECTING:
-        peer_dial_next(l, "timed out");
+    case LINK_DIALING: /* the dial has its own timer */
         return;
     case LINK_UP:
         beat(l);
@@ -360,6 +387,8 @@ void peer_link_begin(struct peer_link *l, struct peer *peer,
                             .stream = stream,
                             .state = LINK_WAITING,
                             .round_trips = times_of(100000, 17)};
+    l->dial = (struct dial){.done = dialed, .lookups = &peer->hub->lookups};
+    dial_init(&l->dial, peer->hub->loop);
     list_init(&l->dirty);
     peer_queue_init(&l->waiting);
     l->timer = loop_timer_new(hub_of(l)->loop, timer_fired, l);
@@ -370,8 +399,8 @@ void peer_link_end(struct peer_link *l)
 {
     list_remove(&l->dirty);
     loop_timer_free(l->timer);
-    peer_dial_cancel(l);
-    peer_link_drop(l);
+    dial_fini(&l->dial);
+    drop_conn(l);
     peer_queue_clear(&l->waiting);
 }
 

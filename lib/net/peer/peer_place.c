@@ -23,17 +23,12 @@ struct peer_place {
     void *arg;
 };
 
-static socklen_t size_of(const union peer_socket_address *a)
-{
-    return a->any.sa_family == AF_INET ? sizeof a->v4 : sizeof a->v6;
-}
-
 /* A v4 address that came through a v6 socket is a v4 address. */
 static void write_address(const union peer_socket_address *a, char *to,
                           size_t size)
 {
     static const char mapped[] = "::ffff:";
-    if (getnameinfo(&a->any, size_of(a), to, (socklen_t)size, NULL, 0,
+    if (getnameinfo(&a->any, peer_address_size(a), to, (socklen_t)size, NULL, 0,
                     NI_NUMERICHOST) != 0) {
         to[0] = '\0';
     } else if (strncmp(to, mapped, sizeof mapped - 1) == 0 &&
@@ -79,8 +74,8 @@ static void look(uv_work_t *uv)
     struct peer_place *p = container_of(uv, struct peer_place, uv);
     char own[NI_MAXHOST] = "";
     char names[sizeof p->names];
-    if (getnameinfo(&p->from.any, size_of(&p->from), own, sizeof own, NULL, 0,
-                    NI_NAMEREQD) != 0) {
+    if (getnameinfo(&p->from.any, peer_address_size(&p->from), own, sizeof own,
+                    NULL, 0, NI_NAMEREQD) != 0) {
         own[0] = '\0'; /* it has none */
     }
     for (int with_lookups = 0; with_lookups < 2 && !p->known; with_lookups++) {

@@ -1,0 +1,200 @@
+#include "lib/net/dial.h"
+
+#include <errno.h>
+#include <netinet/tcp.h>
+#include <unistd.h>
+
+#include "lib/net/loop_internal.h"
+
+#define LOOKUPS_MAX 2 /* of one group, whatever its size */
+
+static void set_timeout(struct dial *d, int64_t ms)
+{
+    if (ms > 0) {
+        loop_timer_at(d->timer, loop_now_ns() + ms * 1000000);
+    }
+}
+
+static void close_socket(struct dial *d)
+{
+    if (d->poll != NULL) {
+        loop_poll_stop(d->poll);
+        d->poll = NULL;
+        (void)close(d->fd);
+    }
+}
+
+static void finish(struct dial *d, int fd)
+{
+    d->state = DIAL_IDLE;
+    loop_timer_clear(d->timer);
+    d->done(d, fd);
+}
+
+/* --- connecting --- */
+
+static void connect_next(struct dial *d);
+
+static void socket_ready(void *arg, int fd)
+{
+    struct dial *d = arg;
+    const int on = 1;
+    socklen_t size = sizeof d->error;
+    if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &d->error, &size) != 0) {
+        d->error = errno;
+    }
+    if (d->error != 0) {
+        connect_next(d);
+        return;
+    }
+    /* A request must not wait for the acknowledgement of another.  A unix
+     * socket has no such option. */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    loop_poll_stop(d->poll);
+    d->poll = NULL;
+    finish(d, fd);
+}
+
+static void connect_next(struct dial *d)
+{
+    close_socket(d);
+    while (d->next < d->count) {
+        const union peer_socket_address *to = &d->candidates[d->next++];
+        peer_address_text(&to->any, d->tried);
+        d->fd = socket(to->any.sa_family,
+                       SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+        if (d->fd >= 0 &&
+            (connect(d->fd, &to->any, peer_address_size(to)) == 0 ||
+             errno == EINPROGRESS)) {
+            d->state = DIAL_CONNECTING;
+            d->poll = loop_poll_start(d->loop, d->fd, socket_ready, d);
+            loop_poll_does(d->poll, LOOP_PEERS);
+            loop_poll_want(d->poll, false, true);
+            set_timeout(d, d->connect_ms);
+            return;
+        }
+        d->error = errno;
+        if (d->fd >= 0) {
+            (void)close(d->fd);
+        }
+    }
+    d->state = DIAL_FAILED;
+    loop_timer_at(d->timer, 0);
+}
+
+static void timer_fired(void *arg)
+{
+    struct dial *d = arg;
+    if (d->state != DIAL_FAILED) {
+        d->error = 0;
+        peer_why(&d->why, "timed out");
+    }
+    if (d->state == DIAL_CONNECTING) {
+        connect_next(d);
+    } else {
+        finish(d, -1);
+    }
+}
+
+/* --- names --- */
+
+static void lookup_over(struct dial *d)
+{
+    if (d->lookup != NULL && d->lookups != NULL) {
+        must(*d->lookups > 0);
+        (*d->lookups)--;
+    }
+    d->lookup = NULL;
+}
+
+static void looked_up(void *arg, const struct fault *fault,
+                      const union peer_socket_address *list, size_t count)
+{
+    struct dial *d = arg;
+    lookup_over(d);
+    if (fault != NULL) {
+        d->why = *fault;
+    } else {
+        must(count <= PEER_LOOKUP_MAX);
+        memcpy(d->candidates, list, count * sizeof list[0]);
+        d->count = count;
+    }
+    if (d->state == DIAL_RESOLVING) { /* else it timed out */
+        connect_next(d);
+    }
+}
+
+/* False: no lookup can start now. */
+static bool look_up(struct dial *d, const struct peer_address *to)
+{
+    if (d->lookup != NULL) {
+        return true; /* that of an earlier attempt */
+    }
+    if (d->lookups != NULL && *d->lookups >= LOOKUPS_MAX) {
+        peer_why(&d->why, "too many other names are being looked up");
+        return false;
+    }
+    if (peer_lookup_start(d->loop, to, looked_up, d, &d->lookup, &d->why) !=
+        ST_OK) {
+        return false;
+    }
+    if (d->lookups != NULL) {
+        (*d->lookups)++;
+    }
+    return true;
+}
+
+/* --- for the owner --- */
+
+void dial_init(struct dial *d, struct loop *l)
+{
+    d->loop = l;
+    d->timer = loop_timer_new(l, timer_fired, d);
+}
+
+void dial_fini(struct dial *d)
+{
+    dial_forget(d);
+    close_socket(d);
+    loop_timer_free(d->timer);
+}
+
+void dial_start_at(struct dial *d, const union peer_socket_address *to)
+{
+    d->candidates[0] = *to;
+    d->count = 1;
+    d->next = 0;
+    connect_next(d);
+}
+
+void dial_start(struct dial *d, const struct peer_address *to)
+{
+    union peer_socket_address numeric;
+    d->next = 0;
+    d->error = 0;
+    d->tried[0] = '\0';
+    if (peer_address_is_numeric(to, &numeric)) {
+        dial_start_at(d, &numeric);
+    } else if (look_up(d, to)) {
+        d->state = DIAL_RESOLVING;
+        set_timeout(d, d->lookup_ms);
+    } else {
+        connect_next(d);
+    }
+}
+
+void dial_forget(struct dial *d)
+{
+    peer_lookup_cancel(d->lookup);
+    lookup_over(d);
+    d->count = 0;
+    if (d->state == DIAL_RESOLVING) {
+        d->state = DIAL_IDLE;
+        loop_timer_clear(d->timer);
+    }
+}
+
+const char *dial_why(const struct dial *d)
+{
+    return d->error != 0 ? uv_strerror(-d->error) : d->why.text;
+}

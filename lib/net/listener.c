@@ -1,0 +1,130 @@
+#include "lib/net/listener.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define BACKLOG 1024
+/* Taken at a time, before others have their turn. */
+#define ACCEPTS_MAX 64
+#define PAUSE_NS    INT64_C(1000000000)
+
+struct listener {
+    struct list link;
+    struct listener_options options;
+    int fd;
+    struct loop_poll *poll; /* NULL: closed */
+    struct loop_timer *pause;
+    bool is_accepting;
+};
+
+static void resume(void *arg)
+{
+    struct listener *l = arg;
+    loop_poll_want(l->poll, true, false);
+}
+
+static void accept_some(void *arg, int fd)
+{
+    struct listener *l = arg;
+    l->is_accepting = true;
+    for (size_t i = 0; i < ACCEPTS_MAX && l->poll != NULL; i++) {
+        const int client =
+            accept4(fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+        if (client < 0) {
+            if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS ||
+                errno == ENOMEM) {
+                /* It would come at once again. */
+                loop_poll_want(l->poll, false, false);
+                loop_timer_at(l->pause, loop_now_ns() + PAUSE_NS);
+            }
+            break;
+        }
+        l->options.on_accept(l->options.arg, client, l->options.tls);
+    }
+    l->is_accepting = false;
+    if (l->poll == NULL) {
+        free(l);
+    }
+}
+
+void listeners_close(struct list *all)
+{
+    struct list *link;
+    while ((link = list_pop(all)) != NULL) {
+        struct listener *l = container_of(link, struct listener, link);
+        loop_poll_stop(l->poll);
+        l->poll = NULL;
+        loop_timer_free(l->pause);
+        (void)close(l->fd);
+        if (l->options.at.any.sa_family == AF_UNIX) {
+            (void)unlink(l->options.at.local.sun_path); /* it may be gone */
+        }
+        if (!l->is_accepting) {
+            free(l);
+        }
+    }
+}
+
+/* A socket that a killed server left behind answers nobody. */
+static bool is_abandoned(const struct sockaddr_un *address)
+{
+    struct stat info;
+    const int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    const bool refused =
+        lstat(address->sun_path, &info) == 0 && S_ISSOCK(info.st_mode) &&
+        fd >= 0 &&
+        connect(fd, (const struct sockaddr *)address, sizeof *address) != 0 &&
+        errno == ECONNREFUSED;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return refused;
+}
+
+/* -1: see errno. */
+static int listen_at(const union peer_socket_address *at, bool reuse_port,
+                     uint16_t *ret_port)
+{
+    const int on = 1;
+    const bool is_unix = at->any.sa_family == AF_UNIX;
+    union peer_socket_address bound = {.any.sa_family = AF_UNSPEC};
+    socklen_t size = sizeof bound;
+    if (is_unix && is_abandoned(&at->local)) {
+        (void)unlink(at->local.sun_path);
+    }
+    const int fd = socket(at->any.sa_family,
+                          SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return -1;
+    }
+    if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
+        (reuse_port && !is_unix &&
+         setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &on, sizeof on) != 0) ||
+        bind(fd, &at->any, peer_address_size(at)) != 0 ||
+        listen(fd, BACKLOG) != 0 || getsockname(fd, &bound.any, &size) != 0) {
+        const int error = errno;
+        (void)close(fd);
+        errno = error;
+        return -1;
+    }
+    *ret_port = peer_address_port(&bound);
+    return fd;
+}
+
+int listener_open(struct loop *loop, const struct listener_options *options,
+                  struct list *all, uint16_t *ret_port)
+{
+    const int fd = listen_at(&options->at, options->reuse_port, ret_port);
+    if (fd < 0) {
+        return errno;
+    }
+    struct listener *l = xcalloc(1, sizeof *l);
+    l->options = *options;
+    l->fd = fd;
+    l->poll = loop_poll_start(loop, fd, accept_some, l);
+    l->pause = loop_timer_new(loop, resume, l);
+    list_push(all, &l->link);
+    return 0;
+}
