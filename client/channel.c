@@ -1,6 +1,6 @@
 /* Which member is spoken to.
  *
- *   WAITING --back-off over--> OPENING --TCP--> GREETING --status--> READY
+ *   WAITING --back-off over--> OPENING --TCP--> GREETING --accept--> READY
  *      ^                          |                |                  |
  *      '----- another round ------'----------------'--- lost, or no leader
  *
@@ -10,126 +10,130 @@
  * still come, and it closes when there are none to come.
  */
 
-#include <stdio.h>
+#include "client/channel.h"
 
-#include "client/internal.h"
-#include "client/message.h"
+#include <stdio.h>
+#include <stdlib.h>
 
 #define BACKOFF_MS_MIN 50
 #define BACKOFF_MS_MAX 3000
-#define GREETING_MS    3000
-/* A member is not left again so soon: the others may be no better. */
-#define SUSPECT_MS 500
 
-static void look_at_member(struct client_conn *n);
-static void greet(struct client_conn *n);
-static void open_next(struct client *c);
+/* The present connection, or one whose last answers are awaited. */
+struct channel_conn {
+    struct list link; /* in channel.draining, or alone */
+    struct channel *channel;
+    struct grpc_conn *grpc;
+};
 
-static void set_timer(struct client *c, int64_t ms)
+void channel_address(const char *endpoint, bool has_tls,
+                     char ret[CHANNEL_ADDRESS_SIZE])
 {
-    loop_timer_at(c->timer, loop_now_ns() + ms * NS_PER_MS);
+    static const char http[] = "http://", https[] = "https://",
+                      local[] = "unix://";
+    if (strncmp(endpoint, local, sizeof local - 1) == 0) {
+        (void)snprintf(ret, CHANNEL_ADDRESS_SIZE, "unix:%s",
+                       endpoint + sizeof local - 1);
+        return;
+    }
+    const bool plain = strncmp(endpoint, http, sizeof http - 1) == 0;
+    const bool secure = strncmp(endpoint, https, sizeof https - 1) == 0;
+    const char *host = endpoint + (plain    ? sizeof http - 1
+                                   : secure ? sizeof https - 1
+                                            : 0);
+    /* A path is dropped; that of "unix:/PATH" or an unknown scheme is not. */
+    const size_t size =
+        strstr(host, ":/") != NULL ? strlen(host) : strcspn(host, "/");
+    (void)snprintf(ret, CHANNEL_ADDRESS_SIZE, "%s%.*s",
+                   secure || (has_tls && !plain) ? https : "", (int)size, host);
 }
 
-bool channel_is_ready(const struct client *c)
+bool channel_is_open(const struct channel *ch)
 {
-    return c->state == CHANNEL_READY && !c->conn->dead &&
-           grpc_client_is_open(grpc_conn_client(c->conn->grpc));
+    return ch->state >= CHANNEL_GREETING &&
+           grpc_client_is_open(grpc_conn_client(ch->conn->grpc));
+}
+
+bool channel_is_ready(const struct channel *ch)
+{
+    return ch->state == CHANNEL_READY && channel_is_open(ch);
 }
 
 /* --- leaving a connection --- */
 
-static void conn_close(struct client_conn *n)
+static void conn_close(struct channel_conn *n)
 {
     list_remove(&n->link);
     grpc_conn_close(n->grpc);
-    buf_fini(&n->reply);
     free(n);
 }
 
-void channel_sweep(struct client *c)
+void channel_sweep(struct channel *ch)
 {
-    list_each_safe (link, &c->draining) {
-        struct client_conn *n = container_of(link, struct client_conn, link);
-        if (n->dead || grpc_client_calls(grpc_conn_client(n->grpc)) == 0) {
+    list_each_safe (link, &ch->draining) {
+        struct channel_conn *n = container_of(link, struct channel_conn, link);
+        if (grpc_client_calls(grpc_conn_client(n->grpc)) == 0) {
             conn_close(n);
         }
     }
 }
 
-/* The present connection is no longer that. */
-static void leave(struct client *c)
+static void leave(struct channel *ch)
 {
-    struct client_conn *n = c->conn;
+    struct channel_conn *n = ch->conn;
     if (n == NULL) {
         return;
     }
-    c->conn = NULL;
-    list_push(&c->draining, &n->link);
-    grpc_client_cancel(&n->call);
-    watches_leave(c);
-    keepalives_end(c);
-    client_mark(c);
+    ch->conn = NULL;
+    list_push(&ch->draining, &n->link);
+    grpc_client_cancel(&ch->login.call);
+    if (ch->on_leave != NULL) {
+        ch->on_leave(ch);
+    }
 }
 
-/* On to the next endpoint; after a whole round, later. */
-static void go_on(struct client *c)
+static void open_next(void *arg);
+
+void channel_next(struct channel *ch)
 {
-    const bool was_ready = c->state == CHANNEL_READY;
-    c->state = CHANNEL_WAITING; /* leave() queues the keepalives for a retry */
-    leave(c);
-    c->endpoint = (c->endpoint + 1) % c->endpoints_count;
-    c->failures = was_ready ? 0 : c->failures + 1;
-    if (c->failures == 0 && c->endpoints_count > 1) {
-        open_next(c);
+    const size_t count = ch->endpoints_count;
+    const bool was_ready = ch->state == CHANNEL_READY;
+    ch->is_logged_in = ch->is_logged_in && ch->state < CHANNEL_GREETING;
+    ch->state = CHANNEL_WAITING; /* leave() queues calls for a retry */
+    leave(ch);
+    ch->failures = was_ready ? 0 : ch->failures + 1;
+    const bool round_is_over = ch->failures % count == 0;
+    if (ch->chance == NULL && round_is_over) {
+        return;
+    }
+    ch->endpoint = (ch->endpoint + 1) % count;
+    if (ch->chance == NULL || (was_ready && count > 1)) {
+        open_next(ch);
         return;
     }
     int64_t wait_ms = 0;
-    const size_t round =
-        (c->failures + c->endpoints_count - 1) / c->endpoints_count;
-    if (c->failures % c->endpoints_count == 0) {
-        const unsigned doublings = round < 10 ? (unsigned)round : 10;
-        wait_ms = (int64_t)BACKOFF_MS_MIN << doublings >> 1;
+    if (round_is_over) {
+        const size_t round = ch->failures / count;
+        wait_ms = (int64_t)BACKOFF_MS_MIN << (round < 10 ? round : 10) >> 1;
         wait_ms = wait_ms < BACKOFF_MS_MAX ? wait_ms : BACKOFF_MS_MAX;
-        wait_ms += (int64_t)prng_below(&c->chance, (uint64_t)wait_ms / 4 + 1);
+        wait_ms += (int64_t)prng_below(ch->chance, (uint64_t)wait_ms / 4 + 1);
     }
-    set_timer(c, wait_ms);
-}
-
-static void conn_down(void *arg, const char *why)
-{
-    struct client_conn *n = arg;
-    struct client *c = n->client;
-    n->dead = true;
-    client_mark(c);
-    if (n == c->conn) {
-        if (c->options.on_connection != NULL) {
-            c->options.on_connection(c->options.arg, false,
-                                     c->endpoints[c->endpoint], why);
-        }
-        go_on(c);
-    }
+    loop_timer_at(ch->timer, loop_now_ns() + wait_ms * 1000000);
 }
 
 static void conn_draining(void *arg)
 {
-    struct client_conn *n = arg;
-    if (n == n->client->conn) {
-        go_on(n->client);
+    struct channel_conn *n = arg;
+    if (n == n->channel->conn) {
+        channel_next(n->channel);
     }
 }
 
-void channel_suspect(struct client *c)
+static void conn_down(void *arg, const char *why)
 {
-    if (c->state == CHANNEL_READY && c->endpoints_count > 1 &&
-        loop_now_ns() - c->ready_ns > SUSPECT_MS * NS_PER_MS) {
-        go_on(c);
-    }
-}
-
-void channel_renew(struct client *c)
-{
-    if (c->state == CHANNEL_READY) {
-        go_on(c);
+    struct channel_conn *n = arg;
+    if (n == n->channel->conn) {
+        n->channel->on_down(n->channel, ST_IO, why);
+        channel_next(n->channel);
     }
 }
 
@@ -137,222 +141,133 @@ void channel_renew(struct client *c)
 
 static void conn_up(void *arg)
 {
-    struct client_conn *n = arg;
-    struct client *c = n->client;
-    if (n == c->conn) {
-        c->state = CHANNEL_GREETING;
-        set_timer(c, GREETING_MS);
-        greet(n);
+    struct channel_conn *n = arg;
+    if (n == n->channel->conn) {
+        n->channel->state = CHANNEL_GREETING;
+        n->channel->on_up(n->channel);
     }
 }
 
-static void open_next(struct client *c)
+static void open_next(void *arg)
 {
-    struct client_conn *n = xcalloc(1, sizeof *n);
-    const struct grpc_conn_options options = {
-        .address = c->endpoints[c->endpoint],
-        .tls = c->options.tls,
-        .connect_ms = c->options.dial_ms,
-        .keepalive_ms = c->options.keepalive_ms,
-        .keepalive_timeout_ms = c->options.keepalive_timeout_ms,
-        .on_up = conn_up,
-        .on_down = conn_down,
-        .on_draining = conn_draining,
-        .arg = n};
+    struct channel *ch = arg;
+    struct channel_conn *n = xcalloc(1, sizeof *n);
+    struct grpc_conn_options options = ch->limits;
     struct fault fault;
-    n->client = c;
+    channel_address(ch->endpoints[ch->endpoint], options.tls != NULL,
+                    ch->address);
+    options.address = ch->address;
+    options.on_up = conn_up;
+    options.on_down = conn_down;
+    options.on_draining = conn_draining;
+    options.arg = n;
+    n->channel = ch;
     list_init(&n->link);
-    /* Addresses were looked at by client_new(); what is left is a lookup that
-     * cannot begin. */
-    if (grpc_conn_open(c->dialer, &options, &n->grpc, &fault) != ST_OK) {
+    if (grpc_conn_open(ch->dialer, &options, &n->grpc, &fault) != ST_OK) {
         free(n);
-        go_on(c);
+        ch->on_down(ch, ST_INVALID, fault.text);
+        channel_next(ch);
         return;
     }
-    c->conn = n;
-    c->state = CHANNEL_OPENING;
-    loop_timer_clear(c->timer); /* the connection has its own */
+    ch->conn = n;
+    ch->state = CHANNEL_OPENING;
 }
 
-static void member_known(struct client_conn *n)
+void channel_accept(struct channel *ch)
 {
-    struct client *c = n->client;
-    set_timer(c, c->options.status_ms);
-    if (c->state != CHANNEL_GREETING) {
-        return;
-    }
-    c->state = CHANNEL_READY;
-    c->ready_ns = loop_now_ns();
-    c->failures = 0;
-    client_gap(c);
-    if (c->options.on_connection != NULL) {
-        c->options.on_connection(c->options.arg, true,
-                                 c->endpoints[c->endpoint], "");
-    }
-    requests_resume(c);
-    watches_resume(c);
+    ch->state = CHANNEL_READY;
+    ch->failures = 0;
 }
 
-/* --- what the member says of itself and the others --- */
-
-static void keep_reply(struct grpc_client_call *call, struct bytes message)
+void channel_connect(struct channel *ch)
 {
-    struct client_conn *n = container_of(call, struct client_conn, call);
-    buf_clear(&n->reply);
-    buf_append(&n->reply, message);
-}
-
-static void ask(struct client_conn *n, const char *path,
-                void (*write)(const struct client *c, struct buf *to),
-                void (*on_end)(struct grpc_client_call *call,
-                               const struct grpc_outcome *how))
-{
-    buf_clear(&n->reply);
-    n->call.on_message = keep_reply;
-    n->call.on_end = on_end;
-    struct grpc_metadata metadata[CLIENT_METADATA_MAX];
-    grpc_client_start(grpc_conn_client(n->grpc), &n->call, path, GREETING_MS,
-                      metadata, credentials_add(n->client, metadata));
-    struct buf *message = grpc_client_begin_message(&n->call);
-    if (write != NULL) {
-        write(n->client, message); /* else it is empty */
+    if (ch->state == CHANNEL_READY && !channel_is_open(ch)) {
+        channel_next(ch);
     }
-    grpc_client_end_message(&n->call);
-    grpc_client_half_close(&n->call);
-}
-
-static void members_came(struct grpc_client_call *call,
-                         const struct grpc_outcome *how)
-{
-    struct client_conn *n = container_of(call, struct client_conn, call);
-    struct client *c = n->client;
-    if (how->code == GRPC_OK) {
-        struct arena arena = {0};
-        struct kv_member *members;
-        size_t count;
-        if (message_read_members(&arena, buf_bytes(&n->reply),
-                                 c->header.member_id, &members,
-                                 &count) == ST_OK) {
-            arena_fini(&c->members_arena);
-            c->members_arena = arena;
-            c->members = members;
-            c->members_count = count;
-        } else {
-            arena_fini(&arena);
-        }
-    }
-    member_known(n);
-}
-
-static void status_came(struct grpc_client_call *call,
-                        const struct grpc_outcome *how)
-{
-    struct client_conn *n = container_of(call, struct client_conn, call);
-    struct client *c = n->client;
-    struct message_status status;
-    if (how->code == GRPC_OK &&
-        message_read_status(buf_bytes(&n->reply), &status) == ST_OK) {
-        client_saw(c, &status.header);
-        c->facts = status.facts;
-        if (status.is_learner && c->endpoints_count > 1) {
-            go_on(c); /* it answers next to nothing */
-            return;
-        }
-    } else if (how->code != GRPC_UNIMPLEMENTED) {
-        if (c->state == CHANNEL_GREETING) {
-            go_on(c);
-        } else if (how->code == GRPC_DEADLINE_EXCEEDED) {
-            channel_suspect(c);
-        }
-        return;
-    }
-    if (c->state == CHANNEL_READY && c->members_count > 0 &&
-        prng_chance(&c->chance, 3, 4)) {
-        member_known(n); /* members seldom change */
-    } else if (grpc_client_is_open(grpc_conn_client(n->grpc))) {
-        ask(n, "/etcdserverpb.Cluster/MemberList", NULL, members_came);
+    channel_sweep(ch);
+    if (ch->state == CHANNEL_WAITING) {
+        ch->endpoint = ch->failures = 0;
+        open_next(ch);
     }
 }
 
-static void authenticated(struct grpc_client_call *call,
-                          const struct grpc_outcome *how)
+void channel_use(struct channel *ch, char *const *endpoints, size_t count)
 {
-    struct client_conn *n = container_of(call, struct client_conn, call);
-    struct client *c = n->client;
-    if (credentials_take(c, buf_bytes(&n->reply), how)) {
-        look_at_member(n);
-        return;
+    if (ch->conn != NULL &&
+        (count == 0 || endpoints != &ch->endpoints[ch->endpoint])) {
+        ch->state = CHANNEL_WAITING;
+        leave(ch);
     }
-    if (c->options.on_connection != NULL) {
-        char why[256];
-        (void)snprintf(why, sizeof why, "%.*s", (int)how->text.size,
-                       (const char *)how->text.data);
-        c->options.on_connection(c->options.arg, false,
-                                 c->endpoints[c->endpoint], why);
-    }
-    go_on(c);
+    ch->endpoints = endpoints;
+    ch->endpoints_count = count;
+    ch->endpoint = 0;
 }
 
-static void greet(struct client_conn *n)
+/* --- calls --- */
+
+void channel_start(struct channel *ch, struct grpc_client_call *call,
+                   const char *path, int64_t timeout_ms, bool needs_leader)
 {
-    struct client *c = n->client;
-    buf_clear(&c->token);
-    if (c->user != NULL) {
-        ask(n, "/etcdserverpb.Auth/Authenticate", credentials_write,
-            authenticated);
-    } else {
-        look_at_member(n);
+    const struct bytes token = buf_bytes(&ch->credentials->token);
+    const struct grpc_metadata all[] = {{"hasleader", bytes_of("true")},
+                                        {"token", token}};
+    const size_t skip = needs_leader ? 0 : 1;
+    grpc_client_start(grpc_conn_client(ch->conn->grpc), call, path, timeout_ms,
+                      all + skip, 1 - skip + (token.size > 0 ? 1 : 0));
+}
+
+static void reply_came(struct grpc_client_call *call, struct bytes message)
+{
+    struct channel_call *q = container_of(call, struct channel_call, call);
+    buf_clear(&q->reply);
+    buf_append(&q->reply, message);
+}
+
+static void call_ended(struct grpc_client_call *call,
+                       const struct grpc_outcome *how)
+{
+    struct channel_call *q = container_of(call, struct channel_call, call);
+    q->is_over = true;
+    q->code = how->code;
+    (void)snprintf(q->why, sizeof q->why, "%.*s", (int)how->text.size,
+                   (const char *)how->text.data);
+    if (q->done != NULL) {
+        q->done(q);
     }
 }
 
-static void look_at_member(struct client_conn *n)
+void channel_ask(struct channel *ch, struct channel_call *q, const char *path,
+                 int64_t timeout_ms, struct bytes request)
 {
-    if (!grpc_client_is_open(grpc_conn_client(n->grpc))) {
-        go_on(n->client); /* a protocol error, or no stream IDs are left */
-    } else if (n->call.client == NULL) {
-        ask(n, "/etcdserverpb.Maintenance/Status", NULL, status_came);
-    } else {
-        channel_suspect(n->client); /* the last request is still unanswered */
-    }
-}
-
-static void timer_fired(void *arg)
-{
-    struct client *c = arg;
-    switch (c->state) {
-    case CHANNEL_WAITING:
-        open_next(c);
-        break;
-    case CHANNEL_GREETING:
-        go_on(c);
-        break;
-    case CHANNEL_READY:
-        set_timer(c, c->options.status_ms); /* the response may never come */
-        look_at_member(c->conn);
-        break;
-    case CHANNEL_OPENING:
-    case CHANNEL_STOPPED:
-        break;
-    }
+    q->call = (struct grpc_client_call){.on_message = reply_came,
+                                        .on_end = call_ended};
+    q->is_over = false;
+    buf_clear(&q->reply);
+    channel_start(ch, &q->call, path, timeout_ms, false);
+    buf_append(grpc_client_begin_message(&q->call), request);
+    grpc_client_end_message(&q->call);
+    grpc_client_half_close(&q->call);
 }
 
 /* --- life --- */
 
-void channel_begin(struct client *c)
+void channel_begin(struct channel *ch, struct loop *l)
 {
-    list_init(&c->draining);
-    c->timer = loop_timer_new(c->loop, timer_fired, c);
-    c->endpoint = (size_t)prng_below(&c->chance, c->endpoints_count);
-    c->state = CHANNEL_WAITING;
-    set_timer(c, 0);
+    list_init(&ch->draining);
+    ch->timer = loop_timer_new(l, open_next, ch);
+    if (ch->chance != NULL) {
+        ch->endpoint = (size_t)prng_below(ch->chance, ch->endpoints_count);
+        loop_timer_at(ch->timer, loop_now_ns());
+    }
 }
 
-void channel_end(struct client *c)
+void channel_end(struct channel *ch)
 {
-    c->state = CHANNEL_STOPPED;
-    leave(c);
-    while (!list_is_empty(&c->draining)) {
-        conn_close(container_of(c->draining.next, struct client_conn, link));
+    ch->state = CHANNEL_WAITING;
+    leave(ch);
+    while (!list_is_empty(&ch->draining)) {
+        conn_close(container_of(ch->draining.next, struct channel_conn, link));
     }
-    loop_timer_free(c->timer);
+    loop_timer_free(ch->timer);
+    buf_fini(&ch->login.reply);
 }

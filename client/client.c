@@ -1,7 +1,5 @@
 /* The keystore that lib/kv/kv.h shows, and the end of a turn. */
 
-#include <stdio.h>
-
 #include "client/internal.h"
 
 #define DIAL_MS              3000
@@ -17,7 +15,7 @@ static bool end_of_turn(void *arg)
     struct client *c = arg;
     bool any = requests_deliver(c);
     any |= watches_deliver(c);
-    channel_sweep(c);
+    channel_sweep(&c->channel);
     return any;
 }
 
@@ -85,7 +83,7 @@ static void status(struct kv *kv, struct kv_status *ret)
     ret->header.revision = c->seen;
     ret->members = c->members;
     ret->members_count = c->members_count;
-    ret->writable = channel_is_ready(c) && c->facts.leader != 0;
+    ret->writable = channel_is_ready(&c->channel) && c->facts.leader != 0;
     ret->request_bytes_max = REQUEST_BYTES_MAX;
 }
 
@@ -107,76 +105,42 @@ static void set_default(int64_t *value, int64_t otherwise)
     }
 }
 
-static MUST_USE enum status take_endpoint(struct client *c, const char *text,
-                                          struct fault *reterr)
+static MUST_USE enum status check_endpoints(const struct client_options *o,
+                                            struct fault *reterr)
 {
-    static const char http[] = "http://", https[] = "https://",
-                      local[] = "unix://";
-    const bool is_local = strncmp(text, local, sizeof local - 1) == 0;
-    const bool is_plain = strncmp(text, http, sizeof http - 1) == 0;
-    const bool is_secure = strncmp(text, https, sizeof https - 1) == 0;
-    if (is_secure && c->options.tls == NULL) {
-        return fault_set(reterr, ST_INVALID,
-                         "endpoint '%s' is for TLS, and there is none here",
-                         text);
-    }
-    text += is_local ? sizeof local - 1 : is_plain ? sizeof http - 1 : 0;
-    const char *scheme = is_local ? "unix:"
-                         : c->options.tls != NULL && !is_plain && !is_secure
-                             ? https
-                             : "";
-    char *copy = NULL;
-    must(asprintf(&copy, "%s%s", scheme, text) >= 0);
-    const size_t size = strlen(copy);
-    if (size > 0 && copy[size - 1] == '/') {
-        copy[size - 1] = '\0';
-    }
-    const enum status st = grpc_address_check(copy, reterr);
-    if (st != ST_OK) {
-        free(copy);
-        return st;
-    }
-    c->endpoints[c->endpoints_count++] = copy;
-    return ST_OK;
-}
-
-static MUST_USE enum status take_endpoints(struct client *c,
-                                           const struct client_options *options,
-                                           struct fault *reterr)
-{
-    if (options->endpoints_count == 0 ||
-        options->endpoints_count > CLIENT_ENDPOINTS_MAX) {
+    if (o->endpoints_count == 0 || o->endpoints_count > CLIENT_ENDPOINTS_MAX) {
         return fault_set(reterr, ST_INVALID,
                          "one to %d endpoints are needed, not %zu",
-                         CLIENT_ENDPOINTS_MAX, options->endpoints_count);
+                         CLIENT_ENDPOINTS_MAX, o->endpoints_count);
     }
     enum status st = ST_OK;
-    for (size_t i = 0; st == ST_OK && i < options->endpoints_count; i++) {
-        st = take_endpoint(c, options->endpoints[i], reterr);
+    for (size_t i = 0; st == ST_OK && i < o->endpoints_count; i++) {
+        char address[CHANNEL_ADDRESS_SIZE];
+        channel_address(o->endpoints[i], o->tls != NULL, address);
+        st = o->tls == NULL && strncmp(address, "https://", 8) == 0
+                 ? fault_set(reterr, ST_INVALID,
+                             "endpoint '%s' is for TLS, and there is none here",
+                             o->endpoints[i])
+                 : grpc_address_check(address, reterr);
     }
     return st;
-}
-
-static void free_texts(struct client *c)
-{
-    free(c->user);
-    free(c->password);
-    buf_fini(&c->token);
-    for (size_t i = 0; i < c->endpoints_count; i++) {
-        free(c->endpoints[i]);
-    }
 }
 
 enum status client_new(struct loop *l, const struct client_options *options,
                        struct client **ret, struct fault *reterr)
 {
+    const enum status st = check_endpoints(options, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
     struct client *c = xcalloc(1, sizeof *c);
     c->kv.ops = &ops;
     c->loop = l;
     c->options = *options;
     c->options.endpoints = NULL; /* was borrowed */
-    c->user = options->user == NULL ? NULL : strdup(options->user);
-    c->password = strdup(options->password == NULL ? "" : options->password);
+    c->credentials.user = options->user == NULL ? NULL : strdup(options->user);
+    c->credentials.password =
+        strdup(options->password == NULL ? "" : options->password);
     c->facts.plain = true; /* until a member says otherwise */
     set_default(&c->options.dial_ms, DIAL_MS);
     set_default(&c->options.request_ms, REQUEST_MS);
@@ -184,11 +148,8 @@ enum status client_new(struct loop *l, const struct client_options *options,
     set_default(&c->options.keepalive_timeout_ms, KEEPALIVE_TIMEOUT_MS);
     set_default(&c->options.status_ms, STATUS_MS);
     prng_init(&c->chance, options->seed);
-    const enum status st = take_endpoints(c, options, reterr);
-    if (st != ST_OK) {
-        free_texts(c);
-        free(c);
-        return st;
+    for (size_t i = 0; i < options->endpoints_count; i++) {
+        c->endpoints[i] = strdup(options->endpoints[i]);
     }
     struct list *const lists[] = {
         &c->waiting,      &c->sent,          &c->ended,
@@ -201,10 +162,9 @@ enum status client_new(struct loop *l, const struct client_options *options,
     c->hook = (struct loop_hook){.run = end_of_turn, .arg = c};
     /* Before the dialer's: what `done` asks leaves in the same round. */
     loop_hook_add(l, &c->hook);
-    c->dialer = grpc_dialer_new(l);
     c->deadline_timer = loop_timer_new(l, requests_expire, c);
     c->again_timer = loop_timer_new(l, again, c);
-    channel_begin(c);
+    member_begin(c);
     *ret = c;
     return ST_OK;
 }
@@ -217,14 +177,21 @@ void client_free(struct client *c)
     c->stopping = true;
     loop_hook_remove(&c->hook);
     requests_stop(c);
-    channel_end(c);
+    channel_end(&c->channel);
     watches_stop(c);
     loop_timer_free(c->deadline_timer);
     loop_timer_free(c->again_timer);
-    grpc_dialer_free(c->dialer);
+    loop_timer_free(c->timer);
+    grpc_dialer_free(c->channel.dialer);
     heap_fini(&c->deadlines);
     arena_fini(&c->members_arena);
-    free_texts(c);
+    buf_fini(&c->probe.reply);
+    buf_fini(&c->credentials.token);
+    free(c->credentials.user);
+    free(c->credentials.password);
+    for (size_t i = 0; i < c->options.endpoints_count; i++) {
+        free(c->endpoints[i]);
+    }
     free(c);
 }
 

@@ -1,47 +1,53 @@
-/* Users: a token is asked for with each connection and sent with each call. */
+/* Users: the login that gets a token, and the refusals of an old token. */
 
-#include "client/internal.h"
+#include "client/channel.h"
 #include "lib/proto/wire.h"
 
-#define GRPC_UNAUTHENTICATED 16
-
-size_t credentials_add(const struct client *c, struct grpc_metadata *ret)
-{
-    if (c->token.size == 0) {
-        return 0;
-    }
-    *ret = (struct grpc_metadata){"token", buf_bytes(&c->token)};
-    return 1;
-}
-
-void credentials_write(const struct client *c, struct buf *to)
-{
-    wire_add_text(to, 1, c->user);
-    wire_add_text(to, 2, c->password);
-}
-
-bool credentials_take(struct client *c, struct bytes answer,
-                      const struct grpc_outcome *how)
+static void login_ended(struct channel_call *q)
 {
     static const char none[] = "etcdserver: authentication is not enabled";
-    struct wire_reader r = wire_reader_of(answer);
+    struct channel *ch = container_of(q, struct channel, login);
+    struct wire_reader r = wire_reader_of(buf_bytes(&q->reply));
     struct wire_field f;
-    buf_clear(&c->token);
-    if (how->code != GRPC_OK) {
-        return bytes_equal(how->text, bytes_of(none));
-    }
-    while (wire_next(&r, &f)) {
+    while (q->code == GRPC_OK && wire_next(&r, &f)) {
         if (f.number == 2 && f.type == WIRE_BYTES) {
-            buf_clear(&c->token);
-            buf_append(&c->token, f.bytes);
+            buf_clear(&ch->credentials->token);
+            buf_append(&ch->credentials->token, f.bytes);
         }
     }
-    return !r.failed;
+    ch->is_logged_in =
+        q->code == GRPC_OK ? !r.failed : strcmp(q->why, none) == 0;
+    if (ch->on_login != NULL) {
+        ch->on_login(ch);
+    }
 }
 
-bool credentials_are_old(const struct grpc_outcome *how)
+void channel_login(struct channel *ch, int64_t timeout_ms,
+                   void (*done)(struct channel *ch))
+{
+    struct buf request = {0};
+    wire_add_text(&request, 1, ch->credentials->user);
+    wire_add_text(&request, 2, ch->credentials->password);
+    buf_clear(&ch->credentials->token);
+    ch->on_login = done;
+    ch->login.done = login_ended;
+    channel_ask(ch, &ch->login, CHANNEL_LOGIN, timeout_ms, buf_bytes(&request));
+    buf_fini(&request);
+}
+
+bool credentials_are_old(int code, struct bytes text)
 {
     static const char old[] = "etcdserver: revision of auth store is old";
-    return how->answered && (how->code == GRPC_UNAUTHENTICATED ||
-                             bytes_equal(how->text, bytes_of(old)));
+    return code == GRPC_UNAUTHENTICATED || bytes_equal(text, bytes_of(old));
+}
+
+struct bytes channel_reason(struct bytes reason)
+{
+    static const char before[] = "desc = ";
+    const size_t size = sizeof before - 1;
+    const uint8_t *at = reason.size == 0
+                            ? NULL
+                            : memmem(reason.data, reason.size, before, size);
+    return at == NULL ? reason
+                      : bytes_after(reason, (size_t)(at - reason.data) + size);
 }

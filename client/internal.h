@@ -3,32 +3,12 @@
 #define CLIENT_INTERNAL_H
 
 #include "client/arena.h"
+#include "client/channel.h"
 #include "client/client.h"
 #include "lib/base/heap.h"
 #include "lib/base/hmap.h"
-#include "lib/base/prng.h"
-#include "lib/net/grpc/grpc_dial.h"
 
 #define NS_PER_MS INT64_C(1000000)
-
-/* See channel.c for who changes it. */
-enum channel_state {
-    CHANNEL_WAITING,  /* for its back-off */
-    CHANNEL_OPENING,  /* TCP */
-    CHANNEL_GREETING, /* for the member's status */
-    CHANNEL_READY,
-    CHANNEL_STOPPED
-};
-
-/* One connection: the present one, or one whose last answers are awaited. */
-struct client_conn {
-    struct list link; /* in client.draining, or alone */
-    struct client *client;
-    struct grpc_conn *grpc;
-    bool dead;                    /* closes at the end of the turn */
-    struct grpc_client_call call; /* Status, then MemberList */
-    struct buf reply;
-};
 
 /* One call on one stream under way: a kv_call, or one step of it. */
 struct client_request;
@@ -47,7 +27,7 @@ struct client_request {
     struct heap_node expires; /* in client.deadlines */
     struct grpc_client_call call;
     struct client *client;
-    struct client_conn *conn;
+    struct channel_conn *conn;
     struct kv_call *kv;
     const struct client_step *step;
     bool goes_on;      /* this reply is not the last */
@@ -73,18 +53,15 @@ struct client_request {
 struct client {
     struct kv kv;
     struct loop *loop;
-    struct grpc_dialer *dialer;
     struct client_options options;
     char *endpoints[CLIENT_ENDPOINTS_MAX];
-    size_t endpoints_count, endpoint; /* the present one */
     struct prng chance;
 
-    enum channel_state state;
-    struct client_conn *conn; /* from CHANNEL_OPENING to CHANNEL_READY */
-    struct list draining;
-    struct loop_timer *timer; /* back-off; the next look at the member */
-    unsigned failures;        /* endpoints in a row */
-    int64_t ready_ns;         /* since when it is READY */
+    struct channel channel;
+    struct credentials credentials;
+    struct channel_call probe; /* Status, then MemberList */
+    struct loop_timer *timer;  /* the end of the greeting; the next probe */
+    int64_t ready_ns;          /* since when it is READY */
 
     struct list waiting, sent; /* of client_request.link */
     struct list ended;         /* their `done` comes at the end of the turn */
@@ -95,21 +72,18 @@ struct client {
     struct loop_hook hook;
     bool stopping;
 
-    char *user, *password; /* NULL: none */
-    struct buf token;      /* of the user; empty: none is needed */
-
     int64_t seen;              /* the highest revision any server spoke of */
     void (*on_gap)(void *arg); /* NULL: none */
     void *gap_arg;
 
     /* The lease stream; see lease.c. */
     struct grpc_client_call lease_call;
-    struct client_conn *lease_conn; /* NULL: not open */
-    struct list keepalives;         /* sent, the oldest first */
+    struct channel_conn *lease_conn; /* NULL: not open */
+    struct list keepalives;          /* sent, the oldest first */
 
     /* The watch stream; see watch.c. */
     struct grpc_client_call watch_call;
-    struct client_conn *watch_conn;
+    struct channel_conn *watch_conn;
     struct list watches_new;      /* to be created */
     struct list watches_creating; /* asked for, in order */
     struct list watches_idle;     /* of ranges without keys */
@@ -138,30 +112,12 @@ void client_gap(struct client *c);
 /* What waits is tried again, after so long or sooner. */
 void client_again(struct client *c, int64_t ms);
 
-/* --- channel.c --- */
-void channel_begin(struct client *c);
-void channel_end(struct client *c);
-/* Requests can be sent now. */
-bool channel_is_ready(const struct client *c);
+/* --- member.c --- */
+void member_begin(struct client *c);
 /* The member answered that it cannot serve: another one, if there is. */
-void channel_suspect(struct client *c);
-/* Closes what has drained. */
-void channel_sweep(struct client *c);
-
+void member_suspect(struct client *c);
 /* The connection's user is no longer known: another connection. */
-void channel_renew(struct client *c);
-
-/* --- credentials.c --- */
-#define CLIENT_METADATA_MAX 2
-/* What goes with each call; returns how many. */
-size_t credentials_add(const struct client *c, struct grpc_metadata *ret);
-/* AuthenticateRequest; and its answer: true when the user is known, or none is
- * needed. */
-void credentials_write(const struct client *c, struct buf *to);
-bool credentials_take(struct client *c, struct bytes answer,
-                      const struct grpc_outcome *how);
-/* A refusal that another token would not get; nothing was done. */
-bool credentials_are_old(const struct grpc_outcome *how);
+void member_renew(struct client *c);
 
 /* --- request.c --- */
 struct client_request *request_new(struct client *c, struct kv_call *kv);

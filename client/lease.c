@@ -108,15 +108,12 @@ void keepalive_send(struct client_request *r)
 {
     struct client *c = r->client;
     if (c->lease_conn == NULL) {
-        c->lease_conn = c->conn;
+        c->lease_conn = c->channel.conn;
         c->lease_call.on_message = renewed;
         c->lease_call.on_end = stream_ended;
-        struct grpc_metadata metadata[CLIENT_METADATA_MAX];
-        grpc_client_start(grpc_conn_client(c->conn->grpc), &c->lease_call,
-                          r->step->path, 0, metadata,
-                          credentials_add(c, metadata));
+        channel_start(&c->channel, &c->lease_call, r->step->path, 0, false);
     }
-    r->conn = c->conn;
+    r->conn = c->channel.conn;
     buf_clear(&r->reply);
     list_remove(&r->link);
     list_push(&c->keepalives, &r->link);

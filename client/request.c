@@ -89,7 +89,7 @@ static void send_now(struct client_request *r)
 {
     struct client *c = r->client;
     const int64_t left_ms = (r->expires.at - loop_now_ns()) / NS_PER_MS;
-    r->conn = c->conn;
+    r->conn = c->channel.conn;
     r->seen = c->seen;
     r->call.on_message = reply_came;
     r->call.on_end = call_ended;
@@ -100,10 +100,8 @@ static void send_now(struct client_request *r)
         list_remove(&r->write_link);
         list_push(&c->writes, &r->write_link);
     }
-    struct grpc_metadata metadata[CLIENT_METADATA_MAX];
-    grpc_client_start(grpc_conn_client(c->conn->grpc), &r->call, r->step->path,
-                      left_ms > 0 ? left_ms : 1, metadata,
-                      credentials_add(c, metadata));
+    channel_start(&c->channel, &r->call, r->step->path,
+                  left_ms > 0 ? left_ms : 1, false);
     r->step->write(r, grpc_client_begin_message(&r->call));
     grpc_client_end_message(&r->call);
     grpc_client_half_close(&r->call);
@@ -114,7 +112,7 @@ void request_go(struct client_request *r)
     struct client *c = r->client;
     if (r->is_withdrawn) {
         request_end(r, ST_NO_LEADER);
-    } else if (!channel_is_ready(c)) {
+    } else if (!channel_is_ready(&c->channel)) {
         list_remove(&r->link);
         list_push(&c->waiting, &r->link);
     } else if (r->is_keepalive) {
@@ -166,7 +164,7 @@ static void repeat(struct client_request *r)
     list_remove(&r->write_link);
     list_remove(&r->link);
     list_push(&c->waiting, &r->link);
-    if (channel_is_ready(c)) {
+    if (channel_is_ready(&c->channel)) {
         int64_t ms = AGAIN_MS * (int64_t)r->attempts;
         ms = ms < AGAIN_MS_MAX ? ms : AGAIN_MS_MAX;
         ms += (int64_t)prng_below(&c->chance, AGAIN_MS);
@@ -182,15 +180,16 @@ void request_failed(struct client_request *r, const struct grpc_outcome *how)
         st = ST_OK;
     }
     /* Without a leader nothing is proposed: then nothing was done. */
-    const bool old = r->client->user != NULL && credentials_are_old(how);
+    const bool old = r->client->credentials.user != NULL && how->answered &&
+                     credentials_are_old(how->code, how->text);
     const bool undone =
         how->unprocessed || old || (how->answered && st == ST_NO_LEADER);
     r->tried |= !undone;
     if (unavailable && how->answered) {
-        channel_suspect(r->client);
+        member_suspect(r->client);
     }
-    if (old && r->conn == r->client->conn) {
-        channel_renew(r->client);
+    if (old && r->conn == r->client->channel.conn) {
+        member_renew(r->client);
     }
     if (undone || (unavailable && !r->is_once)) {
         repeat(r);
@@ -226,12 +225,12 @@ void requests_expire(void *client)
             container_of(first, struct client_request, expires);
         const bool under_way = r->call.client != NULL; /* may be done */
         const bool suspect =
-            (under_way || r->is_keepalive) && r->conn == c->conn;
+            (under_way || r->is_keepalive) && r->conn == c->channel.conn;
         take_back(r);
         request_end(r, under_way || r->tried || r->is_keepalive ? ST_TIMEOUT
                                                                 : ST_NO_LEADER);
         if (suspect) {
-            channel_suspect(c); /* alive, but no answer */
+            member_suspect(c); /* alive, but no answer */
         }
     }
     set_deadline_timer(c);

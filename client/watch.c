@@ -135,11 +135,11 @@ static void stream_ended(struct grpc_client_call *call,
         return;
     }
     if (how->answered && how->code == GRPC_UNAVAILABLE) {
-        channel_suspect(c);
+        member_suspect(c);
     }
     /* A member that has lost its leader is still the same member.  Without a
      * connection, the next one reports the gap. */
-    if (channel_is_ready(c) &&
+    if (channel_is_ready(&c->channel) &&
         (how->code == GRPC_OK || status_of_outcome(how) != ST_NO_LEADER)) {
         client_gap(c);
     }
@@ -150,21 +150,18 @@ static void message_came(struct grpc_client_call *call, struct bytes message);
 
 static void open_stream(struct client *c)
 {
-    /* A member without a leader says so, instead of nothing. */
-    struct grpc_metadata metadata[1 + CLIENT_METADATA_MAX] = {
-        {"hasleader", bytes_of("true")}};
-    c->watch_conn = c->conn;
+    c->watch_conn = c->channel.conn;
     c->watch_call.on_message = message_came;
     c->watch_call.on_end = stream_ended;
-    grpc_client_start(grpc_conn_client(c->conn->grpc), &c->watch_call,
-                      "/etcdserverpb.Watch/Watch", 0, metadata,
-                      1 + credentials_add(c, metadata + 1));
+    /* A member without a leader says so, instead of nothing. */
+    channel_start(&c->channel, &c->watch_call, "/etcdserverpb.Watch/Watch", 0,
+                  true);
 }
 
 void watches_resume(struct client *c)
 {
     struct list *link;
-    if (!channel_is_ready(c) || c->watches_suspended ||
+    if (!channel_is_ready(&c->channel) || c->watches_suspended ||
         list_is_empty(&c->watches_new)) {
         return;
     }
@@ -199,18 +196,8 @@ static void send_cancel(struct client *c, int64_t id)
 
 static enum status status_of_reason(struct bytes reason)
 {
-    /* "rpc error: code = PermissionDenied desc = etcdserver: …" */
-    static const char description[] = "desc = ";
-    const uint8_t *at = reason.size == 0
-                            ? NULL
-                            : memmem(reason.data, reason.size, description,
-                                     sizeof description - 1);
-    if (at != NULL) {
-        reason = bytes_after(reason, (size_t)(at - reason.data) +
-                                         sizeof description - 1);
-    }
     const struct grpc_outcome how = {
-        .code = GRPC_UNKNOWN, .text = reason, .answered = true};
+        .code = GRPC_UNKNOWN, .text = channel_reason(reason), .answered = true};
     const enum status st = status_of_outcome(&how);
     return st == ST_IO ? ST_STOPPED : st;
 }
@@ -244,9 +231,10 @@ static void canceled(struct client *c, struct watch_entry *e,
                      const struct message_watch *m)
 {
     hmap_remove(&c->watches, &e->node);
-    if (c->user != NULL && status_of_reason(m->reason) == ST_AUTH_TOKEN) {
+    if (c->credentials.user != NULL &&
+        status_of_reason(m->reason) == ST_AUTH_TOKEN) {
         put_into(e, ENTRY_NEW, &c->watches_new); /* after a new login */
-        channel_renew(c);
+        member_renew(c);
     } else if (m->compact_revision == 0) {
         end(c, e, status_of_reason(m->reason), 0);
     } else if (e->from_now) {

@@ -67,3 +67,12 @@ char *password_ask_new(const char *name)
     free(again);
     return password;
 }
+
+void password_complete(char *user, char **password)
+{
+    char *rest = user;
+    if (*password == NULL) {
+        (void)strsep(&rest, ":");
+        *password = rest != NULL ? strdup(rest) : password_ask("Password: ");
+    }
+}

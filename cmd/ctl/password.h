@@ -13,4 +13,8 @@ char *password_ask_new(const char *name);
 /* Without a prompt. */
 char *password_read(void);
 
+/* Unless there is a password: takes it out of "NAME:PASSWORD", which is cut to
+ * the name, or asks for it. */
+void password_complete(char *user, char **password);
+
 #endif

@@ -10,9 +10,6 @@
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/tls.h"
 #include "cmd/ctl/top/screen.h"
-#include "lib/base/list.h"
-#include "lib/net/grpc/grpc_dial.h"
-#include "lib/proto/rpc.pb-c.h"
 
 #define ENDPOINTS_MAX 256
 #define AGAIN_MS      100
@@ -27,16 +24,9 @@ bool session_interrupted;
 struct cluster {
     char *endpoints[ENDPOINTS_MAX];
     size_t endpoints_count;
-    size_t only; /* SIZE_MAX: any */
-    size_t now;  /* of conn */
-    struct grpc_conn *conn;
-    bool up, down;
-    char why[256];               /* the last connection went, or did not come */
-    const char *user;            /* "": nobody in particular */
-    const char *name, *password; /* of the user; NULL: not known yet */
-    bool authenticated;
-    struct bytes token;
-    struct tls *tls; /* NULL: none */
+    struct channel channel;
+    struct credentials credentials;
+    char why[256]; /* the last connection went, or did not come */
 };
 
 static struct cluster clusters[2], *cluster = clusters;
@@ -141,83 +131,49 @@ const char *session_endpoint(size_t i)
 
 const char *session_endpoint_now(void)
 {
-    return cluster->endpoints[cluster->now];
+    return cluster->channel.endpoints[cluster->channel.endpoint];
 }
 
-static void add_endpoint(const char *text, size_t size)
+void session_add_endpoint(const char *endpoint)
 {
     if (cluster->endpoints_count == ENDPOINTS_MAX) {
         ctl_fail(CTL_BAD_ARGS, "more than %d endpoints", ENDPOINTS_MAX);
     }
-    cluster->endpoints[cluster->endpoints_count++] = strndup(text, size);
-}
-
-static void hang_up(struct cluster *c)
-{
-    grpc_conn_close(c->conn);
-    c->conn = NULL;
-    c->up = false;
+    cluster->endpoints[cluster->endpoints_count++] = strdup(endpoint);
+    channel_use(&cluster->channel, cluster->endpoints,
+                cluster->endpoints_count);
 }
 
 void session_drop_endpoints(void)
 {
-    hang_up(cluster);
+    channel_use(&cluster->channel, cluster->endpoints, 0);
     while (cluster->endpoints_count > 0) {
         free(cluster->endpoints[--cluster->endpoints_count]);
     }
 }
 
-void session_add_endpoint(const char *endpoint)
-{
-    add_endpoint(endpoint, strlen(endpoint));
-}
-
 void session_use(size_t i)
 {
-    if (cluster->conn != NULL && i != SIZE_MAX && cluster->now != i) {
-        hang_up(cluster);
-    }
-    cluster->only = i;
+    channel_use(&cluster->channel, &cluster->endpoints[i], 1);
 }
 
 /* --- the connection --- */
 
-static void came_up(void *arg)
+static void came_up(struct channel *ch)
 {
-    struct cluster *c = arg;
-    c->up = session.moved = true;
+    channel_accept(ch);
+    session.moved = true;
 }
 
-static void went_down(void *arg, const char *why)
+static void went_down(struct channel *ch, enum status st, const char *why)
 {
-    struct cluster *c = arg;
-    /* A member that has restarted does not know its tokens any more. */
-    c->authenticated = c->authenticated && !c->up;
-    c->up = false;
-    c->down = session.moved = true;
-    (void)snprintf(c->why, sizeof c->why, "%s: %s", c->endpoints[c->now], why);
-}
-
-/* "http://host:port/", or "unix://PATH", as a connection takes it; with TLS an
- * address without a scheme is for that. */
-static const char *address_of(const struct cluster *c, const char *endpoint,
-                              char *ret, size_t size)
-{
-    static const char http[] = "http://", https[] = "https://",
-                      local[] = "unix://";
-    if (strncmp(endpoint, local, sizeof local - 1) == 0) {
-        (void)snprintf(ret, size, "unix:%s", endpoint + sizeof local - 1);
-        return ret;
+    struct cluster *c = container_of(ch, struct cluster, channel);
+    if (st == ST_INVALID) {
+        ctl_fail(CTL_BAD_ARGS, "%s", why);
     }
-    const bool plain = strncmp(endpoint, http, sizeof http - 1) == 0;
-    const bool secure = strncmp(endpoint, https, sizeof https - 1) == 0;
-    const char *host = endpoint + (plain    ? sizeof http - 1
-                                   : secure ? sizeof https - 1
-                                            : 0);
-    (void)snprintf(ret, size, "%s%.*s",
-                   secure || (c->tls != NULL && !plain) ? https : "",
-                   (int)strcspn(host, "/"), host);
-    return ret;
+    session.moved = true;
+    (void)snprintf(c->why, sizeof c->why, "%s: %s", ch->endpoints[ch->endpoint],
+                   why);
 }
 
 struct page *
@@ -226,17 +182,17 @@ session_page(const char *endpoint, const char *path, int64_t limit_ms,
              void *arg)
 {
     static struct tls *tls;
-    char address[512];
+    char address[CHANNEL_ADDRESS_SIZE];
+    channel_address(endpoint, cluster->channel.limits.tls != NULL, address);
     if (tls == NULL) {
         tls = secure_for_pages(session.args, endpoint);
     }
-    const struct page_options options = {
-        .address = address_of(cluster, endpoint, address, sizeof address),
-        .path = path,
-        .tls = tls,
-        .limit_ms = limit_ms,
-        .done = done,
-        .arg = arg};
+    const struct page_options options = {.address = address,
+                                         .path = path,
+                                         .tls = tls,
+                                         .limit_ms = limit_ms,
+                                         .done = done,
+                                         .arg = arg};
     return page_get(session.loop, &options);
 }
 
@@ -246,80 +202,31 @@ static int64_t limit_of(const struct args *a, const char *name, int64_t normal)
     return bytes > 0 ? bytes : normal;
 }
 
-static enum status open_conn(const struct cluster *c, const char *endpoint,
-                             void (*on_up)(void *arg),
-                             void (*on_down)(void *arg, const char *why),
-                             void *arg, struct grpc_conn **ret,
-                             struct fault *reterr)
+void session_channel(struct channel *ch)
 {
-    char address[512];
-    const struct args *a = session.args;
-    const int64_t keepalive_ms = args_ms(a, "keepalive-time");
-    const struct grpc_conn_options options = {
-        .address = address_of(c, endpoint, address, sizeof address),
-        .tls = c->tls,
-        .message_size_max = (size_t)limit_of(a, "max-recv-bytes", SIZE_LIMIT),
-        .connect_ms = args_ms(a, "dial-timeout"),
-        .keepalive_ms =
-            keepalive_ms > KEEPALIVE_MS_MIN ? keepalive_ms : KEEPALIVE_MS_MIN,
-        .keepalive_timeout_ms = args_ms(a, "keepalive-timeout"),
-        .on_up = on_up,
-        .on_down = on_down,
-        .arg = arg};
-    return grpc_conn_open(session.dialer, &options, ret, reterr);
-}
-
-enum status session_dial(const char *endpoint, void (*on_up)(void *arg),
-                         void (*on_down)(void *arg, const char *why), void *arg,
-                         struct grpc_conn **ret, struct fault *reterr)
-{
-    return open_conn(cluster, endpoint, on_up, on_down, arg, ret, reterr);
-}
-
-static bool dial(struct cluster *c, size_t i)
-{
-    struct fault fault;
-    hang_up(c);
-    c->now = i;
-    c->down = false;
-    if (open_conn(c, c->endpoints[i], came_up, went_down, c, &c->conn,
-                  &fault) != ST_OK) {
-        ctl_fail(CTL_BAD_ARGS, "%s", fault.text);
-    }
-    while (!c->up && !c->down && !session_interrupted) {
-        turn(NULL);
-    }
-    return c->up;
-}
-
-static bool tries_all(struct cluster *c)
-{
-    if (c->only != SIZE_MAX) {
-        return dial(c, c->only);
-    }
-    for (size_t i = 0; i < c->endpoints_count; i++) {
-        if (dial(c, i)) {
-            return true;
-        }
-    }
-    return false;
+    ch->dialer = session.dialer;
+    ch->limits = cluster->channel.limits;
+    ch->credentials = &cluster->credentials;
+    channel_begin(ch, session.loop);
 }
 
 /* A member that has just been started is waited for. */
-static bool connect_in_time(struct cluster *c)
+static bool connect_in_time(struct channel *ch)
 {
-    const int64_t until_ns =
-        loop_now_ns() + args_ms(session.args, "dial-timeout") * 1000000;
-    if (c->up && grpc_client_is_open(grpc_conn_client(c->conn))) {
-        return true;
-    }
-    while (!tries_all(c)) {
+    const int64_t until_ns = loop_now_ns() + ch->limits.connect_ms * 1000000;
+    while (true) {
+        channel_connect(ch);
+        while (ch->state == CHANNEL_OPENING && !session_interrupted) {
+            turn(NULL);
+        }
+        if (channel_is_ready(ch)) {
+            return true;
+        }
         if (loop_now_ns() > until_ns || session_interrupted) {
             return false;
         }
         session_wait(NULL, AGAIN_MS);
     }
-    return true;
 }
 
 /* --- answers --- */
@@ -390,124 +297,96 @@ int64_t session_revision(const Etcdserverpb__ResponseHeader *header)
 
 /* --- one question --- */
 
-struct question {
-    struct grpc_client_call call;
-    struct buf reply;
-    char text[512];
-    int code;
-    bool over;
-};
-
-static void reply_came(struct grpc_client_call *call, struct bytes message)
-{
-    struct question *q = container_of(call, struct question, call);
-    buf_clear(&q->reply);
-    buf_append(&q->reply, message);
-}
-
-static void question_ended(struct grpc_client_call *call,
-                           const struct grpc_outcome *how)
-{
-    struct question *q = container_of(call, struct question, call);
-    q->code = how->code;
-    (void)snprintf(q->text, sizeof q->text, "%.*s", (int)how->text.size,
-                   (const char *)how->text.data);
-    q->over = session.moved = true;
-}
-
 static void pack(struct buf *to, const ProtobufCMessage *message)
 {
     const size_t size = protobuf_c_message_get_packed_size(message);
     (void)protobuf_c_message_pack(message, buf_extend(to, size));
 }
 
-static void start(struct grpc_conn *conn, struct grpc_client_call *call,
-                  const char *path, int64_t timeout_ms, bool needs_leader)
+void session_start(struct channel_call *q, const char *path, int64_t timeout_ms,
+                   const ProtobufCMessage *request)
 {
-    const struct grpc_metadata all[] = {{"hasleader", bytes_of("true")},
-                                        {"token", cluster->token}};
-    const size_t skip = needs_leader ? 0 : 1;
-    grpc_client_start(grpc_conn_client(conn), call, path, timeout_ms,
-                      all + skip, 1 - skip + (cluster->token.size > 0 ? 1 : 0));
-}
-
-void session_start(struct grpc_client_call *call, const char *path,
-                   int64_t timeout_ms)
-{
-    if (!cluster->up || !grpc_client_is_open(grpc_conn_client(cluster->conn))) {
+    struct buf bytes = {0};
+    if (!channel_is_ready(&cluster->channel)) {
         ctl_fail(CTL_BAD_CONNECTION, "the connection to %s was lost",
-                 cluster->endpoints[cluster->now]);
+                 session_endpoint_now());
     }
-    start(cluster->conn, call, path, timeout_ms, false);
+    pack(&bytes, request);
+    channel_ask(&cluster->channel, q, path, timeout_ms, buf_bytes(&bytes));
+    buf_fini(&bytes);
 }
 
-void session_call(struct grpc_conn *conn, struct grpc_client_call *call,
-                  const char *path, int64_t timeout_ms,
-                  const ProtobufCMessage *request)
+/* Waits for the call that was just started, up to --command-timeout. */
+static void await(struct channel_call *q, const char *path)
 {
-    start(conn, call, path, timeout_ms, false);
-    pack(grpc_client_begin_message(call), request);
-    grpc_client_end_message(call);
+    if (args_bool(session.args, "debug")) {
+        (void)fprintf(stderr, "%s: %s\n", session_endpoint_now(), path);
+    }
+    session_wait(&q->is_over, args_ms(session.args, "command-timeout"));
+    grpc_client_cancel(&q->call);
+    if (!q->is_over || q->code == GRPC_DEADLINE_EXCEEDED) {
+        q->code = GRPC_DEADLINE_EXCEEDED;
+        (void)snprintf(q->why, sizeof q->why, "context deadline exceeded");
+    }
+}
+
+/* Connects and logs in, where needed.  False: no member is reached. */
+static bool prepare(char *ret_why, size_t size)
+{
+    struct channel *ch = &cluster->channel;
+    if (!connect_in_time(ch)) {
+        (void)snprintf(ret_why, size, "context deadline exceeded (%s)",
+                       cluster->why);
+        return false;
+    }
+    if (ch->is_logged_in || cluster->credentials.user == NULL) {
+        return true;
+    }
+    password_complete(cluster->credentials.user,
+                      &cluster->credentials.password);
+    channel_login(ch, args_ms(session.args, "command-timeout"), NULL);
+    await(&ch->login, CHANNEL_LOGIN);
+    if (!ch->is_logged_in) {
+        ctl_fail(CTL_BAD_CONNECTION, "%s",
+                 ch->login.code == GRPC_OK ? "the answer is no such message"
+                                           : ch->login.why);
+    }
+    return channel_is_ready(ch) || prepare(ret_why, size);
 }
 
 void session_renew(void)
 {
-    cluster->authenticated = false;
+    cluster->channel.is_logged_in = false;
 }
-
-static void authenticate(void);
 
 /* A token that was not used for long is not known any more: the next question
  * asks for one first. */
-static bool is_forgotten(struct cluster *c, int code)
+static bool is_forgotten(int code)
 {
-    if (code != GRPC_UNAUTHENTICATED || c->user[0] == '\0' ||
-        c->token.size == 0) {
+    if (code != GRPC_UNAUTHENTICATED || cluster->credentials.user == NULL ||
+        cluster->credentials.token.size == 0) {
         return false;
     }
-    c->authenticated = false;
+    session_renew();
     return true;
 }
 
-static struct question *ask_once(const char *path, struct bytes request)
+static struct channel_call *ask_once(const char *path, struct bytes request)
 {
-    static struct question q;
-    const int64_t limit_ms = args_ms(session.args, "command-timeout");
+    static struct channel_call q;
     const int64_t size_max =
         limit_of(session.args, "max-request-bytes", SIZE_LIMIT);
     q.code = GRPC_DEADLINE_EXCEEDED;
     if (request.size > (size_t)size_max) {
         q.code = GRPC_RESOURCE_EXHAUSTED;
-        (void)snprintf(q.text, sizeof q.text,
+        (void)snprintf(q.why, sizeof q.why,
                        "trying to send message larger than max (%zu vs. "
                        "%" PRId64 ")",
                        request.size, size_max);
-        return &q;
-    }
-    if (!connect_in_time(cluster)) {
-        (void)snprintf(q.text, sizeof q.text, "context deadline exceeded (%s)",
-                       cluster->why);
-        return &q;
-    }
-    authenticate();
-    buf_fini(&q.reply);
-    q = (struct question){
-        .call = {.on_message = reply_came, .on_end = question_ended}};
-    if (args_bool(session.args, "debug")) {
-        (void)fprintf(stderr, "%s: %s\n", cluster->endpoints[cluster->now],
-                      path);
-    }
-    start(cluster->conn, &q.call, path, limit_ms, false);
-    buf_append(grpc_client_begin_message(&q.call), request);
-    grpc_client_end_message(&q.call);
-    grpc_client_half_close(&q.call);
-    session_wait(&q.over, limit_ms);
-    if (!q.over) {
-        grpc_client_cancel(&q.call);
-    }
-    if (!q.over || q.code == GRPC_DEADLINE_EXCEEDED) {
-        q.code = GRPC_DEADLINE_EXCEEDED;
-        (void)snprintf(q.text, sizeof q.text, "context deadline exceeded");
+    } else if (prepare(q.why, sizeof q.why)) {
+        channel_ask(&cluster->channel, &q, path,
+                    args_ms(session.args, "command-timeout"), request);
+        await(&q, path);
     }
     return &q;
 }
@@ -516,11 +395,11 @@ static struct question *ask_once(const char *path, struct bytes request)
 static void *ask(const char *path, struct bytes request,
                  const ProtobufCMessageDescriptor *answer, const char **ret_why)
 {
-    const struct question *q = ask_once(path, request);
-    if (is_forgotten(cluster, q->code)) {
+    const struct channel_call *q = ask_once(path, request);
+    if (is_forgotten(q->code)) {
         q = ask_once(path, request);
     }
-    *ret_why = q->text;
+    *ret_why = q->why;
     if (q->code != GRPC_OK) {
         return NULL;
     }
@@ -564,48 +443,6 @@ void *session_ask(const char *path, const ProtobufCMessage *request,
     return message;
 }
 
-/* --- users --- */
-
-/* NAME:PASSWORD, or a password by itself, or asked for. */
-static void read_user(struct cluster *c)
-{
-    const char *colon = strchr(c->user, ':');
-    if (c->name != NULL) {
-        return;
-    }
-    if (c->password != NULL || colon == NULL) {
-        c->name = c->user;
-        c->password =
-            c->password != NULL ? c->password : password_ask("Password: ");
-    } else {
-        c->name = strndup(c->user, (size_t)(colon - c->user));
-        c->password = colon + 1;
-    }
-}
-
-static void authenticate(void)
-{
-    if (cluster->authenticated || cluster->user[0] == '\0') {
-        return;
-    }
-    cluster->authenticated = true;
-    cluster->token = BYTES_NONE;
-    read_user(cluster);
-    Etcdserverpb__AuthenticateRequest request =
-        ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
-    request.name = (char *)(uintptr_t)cluster->name;
-    request.password = (char *)(uintptr_t)cluster->password;
-    const char *why;
-    const Etcdserverpb__AuthenticateResponse *r =
-        session_try("/etcdserverpb.Auth/Authenticate", &request.base,
-                    &etcdserverpb__authenticate_response__descriptor, &why);
-    if (r != NULL) {
-        cluster->token = bytes_of(r->token);
-    } else if (strcmp(why, "etcdserver: authentication is not enabled") != 0) {
-        ctl_fail(CTL_BAD_CONNECTION, "%s", why);
-    }
-}
-
 /* --- streams --- */
 
 struct stream_message {
@@ -638,15 +475,12 @@ bool stream_try(struct stream *s, const char *path, bool needs_leader)
     *s = (struct stream){
         .call = {.on_message = stream_message, .on_end = stream_ended}};
     list_init(&s->messages);
-    if (!connect_in_time(cluster)) {
-        (void)snprintf(s->why, sizeof s->why, "context deadline exceeded (%s)",
-                       cluster->why);
+    if (!prepare(s->why, sizeof s->why)) {
         s->code = GRPC_UNAVAILABLE;
         return false;
     }
-    authenticate();
     s->open = true;
-    start(cluster->conn, &s->call, path, 0, needs_leader);
+    channel_start(&cluster->channel, &s->call, path, 0, needs_leader);
     return true;
 }
 
@@ -662,6 +496,32 @@ void stream_send(struct stream *s, const ProtobufCMessage *message)
     if (s->open) {
         pack(grpc_client_begin_message(&s->call), message);
         grpc_client_end_message(&s->call);
+    }
+}
+
+void session_watch(struct grpc_client_call *call,
+                   Etcdserverpb__WatchCreateRequest *create)
+{
+    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
+    Etcdserverpb__WatchProgressRequest progress =
+        ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
+    if (create != NULL) {
+        request.request_union_case =
+            ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
+        request.create_request = create;
+    } else {
+        request.request_union_case =
+            ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
+        request.progress_request = &progress;
+    }
+    pack(grpc_client_begin_message(call), &request.base);
+    grpc_client_end_message(call);
+}
+
+void stream_watch(struct stream *s, Etcdserverpb__WatchCreateRequest *create)
+{
+    if (s->open) {
+        session_watch(&s->call, create);
     }
 }
 
@@ -703,8 +563,7 @@ void stream_end(struct stream *s)
 
 bool stream_is_lost(const struct stream *s)
 {
-    return !s->open &&
-           (s->code == GRPC_UNAVAILABLE || is_forgotten(cluster, s->code));
+    return !s->open && (s->code == GRPC_UNAVAILABLE || is_forgotten(s->code));
 }
 
 /* --- the beginning --- */
@@ -713,18 +572,28 @@ static void begin_cluster(struct cluster *c, const char *endpoints,
                           struct tls *tls, const char *user,
                           const char *password)
 {
+    const struct args *a = session.args;
+    const int64_t keepalive_ms = args_ms(a, "keepalive-time");
     cluster = c;
-    c->only = SIZE_MAX;
-    c->tls = tls;
-    c->user = user;
-    c->password = password;
-    while (*endpoints != '\0') {
-        const size_t size = strcspn(endpoints, ",");
-        if (size > 0) {
-            add_endpoint(endpoints, size);
+    c->credentials.user = user[0] != '\0' ? strdup(user) : NULL;
+    c->credentials.password = password != NULL ? strdup(password) : NULL;
+    c->channel.on_up = came_up;
+    c->channel.on_down = went_down;
+    c->channel.limits = (struct grpc_conn_options){
+        .tls = tls,
+        .message_size_max = (size_t)limit_of(a, "max-recv-bytes", SIZE_LIMIT),
+        .connect_ms = args_ms(a, "dial-timeout"),
+        .keepalive_ms =
+            keepalive_ms > KEEPALIVE_MS_MIN ? keepalive_ms : KEEPALIVE_MS_MIN,
+        .keepalive_timeout_ms = args_ms(a, "keepalive-timeout")};
+    session_channel(&c->channel);
+    char *list = strdup(endpoints), *rest = list, *one;
+    while ((one = strsep(&rest, ",")) != NULL) {
+        if (one[0] != '\0') {
+            session_add_endpoint(one);
         }
-        endpoints += size + (endpoints[size] == ',');
     }
+    free(list);
     if (c->endpoints_count == 0) {
         ctl_fail(CTL_BAD_ARGS, "no endpoint is given");
     }
@@ -747,11 +616,11 @@ void session_begin(const struct args *a)
                   args_text(a, "user"),
                   args_given(a, "password") ? args_text(a, "password") : NULL);
     const char *token = args_text(a, "auth-jwt-token");
-    if (token[0] != '\0' && clusters[0].user[0] != '\0') {
+    if (token[0] != '\0' && cluster->credentials.user != NULL) {
         ctl_fail(CTL_BAD_ARGS,
                  "--auth-jwt-token and --user exclude each other");
     }
-    clusters[0].token = bytes_of(token);
+    buf_append(&cluster->credentials.token, bytes_of(token));
 }
 
 void session_begin_other(const char *endpoints, const char *user,

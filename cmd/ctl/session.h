@@ -12,10 +12,9 @@
 
 #include <protobuf-c/protobuf-c.h>
 
+#include "client/channel.h"
 #include "cmd/ctl/top/http_get.h"
 #include "cmd/flags/args.h"
-#include "lib/base/buf.h"
-#include "lib/net/grpc/grpc_dial.h"
 #include "lib/proto/rpc.pb-c.h"
 
 /* etcdctl's exit statuses. */
@@ -44,7 +43,7 @@ const char *session_endpoint_now(void);
 /* Others are asked from now on: those that are added; copied. */
 void session_drop_endpoints(void);
 void session_add_endpoint(const char *endpoint);
-/* Speaks to that one alone from now on; SIZE_MAX: to any. */
+/* Speaks to that one alone from now on. */
 void session_use(size_t i);
 
 /* A second cluster, which is spoken to from now on; password: NULL when it is
@@ -82,20 +81,17 @@ session_page(const char *endpoint, const char *path, int64_t limit_ms,
 
 /* Many at once: a call of the caller's own on the connection that a question
  * has made; the process ends when that was lost. */
-void session_start(struct grpc_client_call *call, const char *path,
-                   int64_t timeout_ms);
+void session_start(struct channel_call *q, const char *path, int64_t timeout_ms,
+                   const ProtobufCMessage *request);
 
 /* --- members beside the one that is spoken to, all at once --- */
 
-/* A connection of the caller's, as grpc_conn_open() has it, with the flags of
- * this command line. */
-enum status session_dial(const char *endpoint, void (*on_up)(void *arg),
-                         void (*on_down)(void *arg, const char *why), void *arg,
-                         struct grpc_conn **ret, struct fault *reterr) MUST_USE;
-/* Its first message; the caller half-closes. */
-void session_call(struct grpc_conn *conn, struct grpc_client_call *call,
-                  const char *path, int64_t timeout_ms,
-                  const ProtobufCMessage *request);
+/* Begins a channel whose callbacks are set, with the flags of this command line
+ * and the session's token. */
+void session_channel(struct channel *ch);
+/* Creates a watch on a call that has started; as stream_watch(). */
+void session_watch(struct grpc_client_call *call,
+                   Etcdserverpb__WatchCreateRequest *create);
 /* NULL: the bytes are no such message. */
 void *session_unpack(const ProtobufCMessageDescriptor *type, struct bytes b);
 /* It was put there by that: the answer has left it out. */
@@ -120,6 +116,8 @@ void stream_open(struct stream *s, const char *path);
  * when its member is alone. */
 bool stream_try(struct stream *s, const char *path, bool needs_leader);
 void stream_send(struct stream *s, const ProtobufCMessage *message);
+/* Creates that watch; NULL: asks for the progress of all. */
+void stream_watch(struct stream *s, Etcdserverpb__WatchCreateRequest *create);
 void stream_half_close(struct stream *s);
 /* The next message, the caller's to free; NULL: there is none any more, or
  * *until has become true (NULL: nothing to wait for besides). */

@@ -7,15 +7,15 @@ CLIENT_BUGS = [
     # --- crashes ---
     ("client-keepalive-without-connection",
      "a keepalive is retried on the connection that was just left",
-     "client/channel.c", "    c->state = CHANNEL_WAITING; /* leave()",
-     "    if (BUG) { leave(c); }\n    c->state = CHANNEL_WAITING; /* leave()"),
+     "client/channel.c", "    ch->state = CHANNEL_WAITING; /* leave()",
+     "    if (BUG) { leave(ch); }\n    ch->state = CHANNEL_WAITING; /* leave()"),
     ("client-wrong-value-size", "a value of the wrong size reaches the mirror",
      "client/message_read.c",
      "(!spec->keys_only && item->value.size != item->value_size)",
      "(!BUG && !spec->keys_only && item->value.size != item->value_size)"),
     # --- restores ---
     ("client-restore-unnoticed", "a new connection does not verify the copy",
-     "client/channel.c", "    client_gap(c);", "    if (!BUG) { client_gap(c); }"),
+     "client/member.c", "    client_gap(c);", "    if (!BUG) { client_gap(c); }"),
     ("client-restore-behind-proxy", "a watch stream's end does not verify the copy",
      "client/watch.c", "        client_gap(c);", "        if (!BUG) { client_gap(c); }"),
     ("client-witness-without-time", "an equal put passes for the same history",
@@ -66,8 +66,8 @@ CLIENT_BUGS = [
      "client/mirror/feed.c", "        if (is_kept(", "        if (BUG || is_kept("),
     # --- progress ---
     ("client-stays-on-stalled-member", "an idle mount never leaves a stalled member",
-     "client/channel.c", "        channel_suspect(n->client);",
-     "        if (!BUG) { channel_suspect(n->client); }"),
+     "client/member.c", "        member_suspect(c); /* the last",
+     "        if (!BUG) { member_suspect(c); } /* the last"),
     ("client-watch-not-resumed", "a watch is forgotten after a compaction",
      "client/watch.c", "        end(c, e, ST_COMPACTED, m->compact_revision);",
      "        end(c, e, ST_COMPACTED, m->compact_revision);\n"
@@ -89,6 +89,6 @@ CLIENT_BUGS = [
      "client/mirror/mirror.c", "    while (!list_is_empty(&m->asks)) {",
      "    while (!BUG && !list_is_empty(&m->asks)) {"),
     ("client-connection-outlives", "the client's end leaves its connection open",
-     "client/channel.c", "    while (!list_is_empty(&c->draining)) {",
-     "    while (!BUG && !list_is_empty(&c->draining)) {"),
+     "client/channel.c", "    while (!list_is_empty(&ch->draining)) {",
+     "    while (!BUG && !list_is_empty(&ch->draining)) {"),
 ]

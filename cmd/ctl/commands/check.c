@@ -69,7 +69,7 @@ static const struct load *load_of(const struct args *a)
 /* --- many writes at once --- */
 
 struct writer {
-    struct grpc_client_call call;
+    struct channel_call call;
     struct list link; /* idle */
     int64_t began_ns;
 };
@@ -83,14 +83,7 @@ static struct {
     bool moved;
 } run;
 
-static void ignore(struct grpc_client_call *call, struct bytes message)
-{
-    (void)call;
-    (void)message;
-}
-
-static void written(struct grpc_client_call *call,
-                    const struct grpc_outcome *how)
+static void written(struct channel_call *call)
 {
     struct writer *w = container_of(call, struct writer, call);
     const double took = (double)(loop_now_ns() - w->began_ns) / 1e9;
@@ -98,10 +91,10 @@ static void written(struct grpc_client_call *call,
     run.sum += took;
     run.squares += took * took;
     run.slowest = took > run.slowest ? took : run.slowest;
-    if (how->code != GRPC_OK) {
+    if (call->code != GRPC_OK) {
         run.failed++;
-        (void)snprintf(run.why, sizeof run.why, "%.*s", (int)how->text.size,
-                       (const char *)how->text.data);
+        (void)snprintf(run.why, sizeof run.why, "%.*s", (int)sizeof run.why - 1,
+                       call->why);
     }
     list_push(&run.idle, &w->link);
     run.moved = true;
@@ -117,16 +110,9 @@ static void write_one(struct writer *w)
     request.key = keys_bytes(key);
     request.value = (ProtobufCBinaryData){sizeof value, value};
     w->began_ns = loop_now_ns();
-    w->call =
-        (struct grpc_client_call){.on_message = ignore, .on_end = written};
-    session_start(&w->call, "/etcdserverpb.KV/Put", 10000);
-    struct buf *to = grpc_client_begin_message(&w->call);
-    (void)protobuf_c_message_pack(
-        &request.base,
-        buf_extend(to, protobuf_c_message_get_packed_size(&request.base)));
+    w->call.done = written;
+    session_start(&w->call, "/etcdserverpb.KV/Put", 10000, &request.base);
     free(key);
-    grpc_client_end_message(&w->call);
-    grpc_client_half_close(&w->call);
 }
 
 /* Up to `count` writes, at most `rate` a second (0: as fast as they go);
@@ -162,6 +148,9 @@ static double write_all(const struct load *l, uint64_t count, unsigned rate)
     while (run.done < run.sent) {
         session_interrupted = run.moved = false;
         session_wait(&run.moved, 0);
+    }
+    for (size_t i = 0; i < l->clients; i++) {
+        buf_fini(&writers[i].call.reply);
     }
     free(writers);
     return took;

@@ -56,20 +56,14 @@ struct history {
  * too early. */
 static void read_all(struct stream *s, struct history *h, int64_t now)
 {
-    Etcdserverpb__WatchRequest ask = ETCDSERVERPB__WATCH_REQUEST__INIT;
-    Etcdserverpb__WatchProgressRequest progress =
-        ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
     bool told = false;
-    ask.request_union_case =
-        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
-    ask.progress_request = &progress;
     while (!session_interrupted) {
         session_wait(NULL, 50);
         if (list_is_empty(&s->messages) && told) {
             return;
         }
         if (list_is_empty(&s->messages)) {
-            stream_send(s, &ask.base);
+            stream_watch(s, NULL);
         }
         do {
             const Etcdserverpb__WatchResponse *r =
@@ -95,20 +89,16 @@ static void read_all(struct stream *s, struct history *h, int64_t now)
 static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
                          int64_t now, struct history *h)
 {
-    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     int64_t from = 1;
-    request.request_union_case =
-        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
-    request.create_request = &create;
     create.key = key;
     create.range_end = end;
     do { /* once more from where there is something */
         struct stream s;
         create.start_revision = from;
         stream_open(&s, "/etcdserverpb.Watch/Watch");
-        stream_send(&s, &request.base);
+        stream_watch(&s, &create);
         h->from = 0;
         read_all(&s, h, now);
         stream_end(&s);

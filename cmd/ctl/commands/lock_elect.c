@@ -155,18 +155,14 @@ static void stand_in_line(const char *name, const char *value)
 /* Until the key is gone; false: interrupted. */
 static bool wait_for_end_of(const Mvccpb__KeyValue *kv, int64_t from)
 {
-    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     struct stream s;
     bool gone = false;
     create.key = kv->key;
     create.start_revision = from;
-    request.request_union_case =
-        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
-    request.create_request = &create;
     stream_open(&s, "/etcdserverpb.Watch/Watch");
-    stream_send(&s, &request.base);
+    stream_watch(&s, &create);
     while (!gone) {
         const Etcdserverpb__WatchResponse *r =
             stream_next(&s, &etcdserverpb__watch_response__descriptor, NULL);

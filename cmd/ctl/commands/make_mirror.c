@@ -159,7 +159,6 @@ static int64_t copy_all(ProtobufCBinaryData key, ProtobufCBinaryData end)
 static int64_t follow(ProtobufCBinaryData key, ProtobufCBinaryData end,
                       int64_t from)
 {
-    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     Etcdserverpb__WatchResponse *r;
@@ -168,11 +167,8 @@ static int64_t follow(ProtobufCBinaryData key, ProtobufCBinaryData end,
     create.range_end = end;
     create.start_revision = from;
     create.progress_notify = true;
-    request.request_union_case =
-        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
-    request.create_request = &create;
     stream_open(&s, "/etcdserverpb.Watch/Watch");
-    stream_send(&s, &request.base);
+    stream_watch(&s, &create);
     while ((r = stream_next(&s, &etcdserverpb__watch_response__descriptor,
                             NULL)) != NULL) {
         if (r->canceled) {

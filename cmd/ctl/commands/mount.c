@@ -342,21 +342,18 @@ static char *read_password(const char *path)
 static void take_user(struct mounting *m, const struct args *a)
 {
     const char *user = args_text(a, "user");
-    const char *colon = strchr(user, ':');
     if (user[0] == '\0') {
         return;
     }
     (void)prctl(PR_SET_DUMPABLE, 0); /* no core has it */
+    m->user = strdup(user);
     if (args_given(a, "password")) {
-        m->user = strdup(user);
         m->password = strdup(args_text(a, "password"));
-    } else {
-        m->user = strndup(user, strcspn(user, ":"));
-        m->password = args_given(a, "password-file")
-                          ? read_password(args_text(a, "password-file"))
-                      : colon != NULL ? strdup(colon + 1)
-                                      : password_ask("Password: ");
+    } else if (args_given(a, "password-file")) {
+        m->user[strcspn(user, ":")] = '\0';
+        m->password = read_password(args_text(a, "password-file"));
     }
+    password_complete(m->user, &m->password);
 }
 
 int ctl_mount(const struct args *a)

@@ -96,13 +96,9 @@ static const char *add(const struct args *a)
 
 static void create(struct stream *s, struct watching *w)
 {
-    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
-    request.request_union_case =
-        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
-    request.create_request = &w->request;
     w->request.start_revision = w->next;
     w->id = -1;
-    stream_send(s, &request.base);
+    stream_watch(s, &w->request);
 }
 
 /* --- what is told --- */
@@ -281,13 +277,7 @@ static void command(struct stream *s, char *line)
     struct fault fault;
     const int count = words_split(line, &words, NULL);
     if (count > 0 && strcmp(words[0], "progress") == 0) {
-        Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
-        Etcdserverpb__WatchProgressRequest progress =
-            ETCDSERVERPB__WATCH_PROGRESS_REQUEST__INIT;
-        request.request_union_case =
-            ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
-        request.progress_request = &progress;
-        stream_send(s, &request.base);
+        stream_watch(s, NULL);
         return;
     }
     const char *why = "only support watch";

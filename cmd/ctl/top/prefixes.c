@@ -74,17 +74,9 @@ static struct bytes field(struct bytes message, uint32_t number)
     return BYTES_NONE;
 }
 
-/* "rpc error: code = … desc = …": what was asked for will not come. */
+/* What was asked for will not come. */
 static void refuse(struct bytes reason)
 {
-    static const char before[] = "desc = ";
-    const uint8_t *at = reason.size == 0 ? NULL
-                                         : memmem(reason.data, reason.size,
-                                                  before, sizeof before - 1);
-    if (at != NULL) {
-        reason =
-            bytes_after(reason, (size_t)(at - reason.data) + sizeof before - 1);
-    }
     watched.refused = true;
     (void)snprintf(watched.why, sizeof watched.why, "%.*s", (int)reason.size,
                    (const char *)reason.data);
@@ -100,7 +92,7 @@ static void message_came(struct grpc_client_call *call, struct bytes message)
         if (f.number == 11 && f.type == WIRE_BYTES) { /* events */
             count(field(field(f.bytes, 2), 1));       /* kv, key */
         } else if (f.number == 4 && f.value != 0) {
-            refuse(field(message, 6));
+            refuse(channel_reason(field(message, 6)));
         }
     }
 }
@@ -115,20 +107,16 @@ static void ended(struct grpc_client_call *call, const struct grpc_outcome *how)
     }
 }
 
-void prefixes_watch(struct grpc_conn *conn)
+void prefixes_watch(struct channel *ch)
 {
-    Etcdserverpb__WatchRequest request = ETCDSERVERPB__WATCH_REQUEST__INIT;
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     create.key = create.range_end = keys_open_end();
-    request.request_union_case =
-        ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
-    request.create_request = &create;
     watched.call =
         (struct grpc_client_call){.on_message = message_came, .on_end = ended};
     watched.open = true;
-    session_call(conn, &watched.call, "/etcdserverpb.Watch/Watch", 0,
-                 &request.base);
+    channel_start(ch, &watched.call, "/etcdserverpb.Watch/Watch", 0, false);
+    session_watch(&watched.call, &create);
 }
 
 bool prefixes_are_missed(void)

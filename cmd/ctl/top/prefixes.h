@@ -14,7 +14,7 @@ struct prefix {
     uint64_t changes;  /* since the last look */
 };
 
-void prefixes_watch(struct grpc_conn *conn);
+void prefixes_watch(struct channel *ch);
 /* The watch is not there, and may be begun. */
 bool prefixes_are_missed(void);
 /* Why nothing is to be seen; NULL: it is. */

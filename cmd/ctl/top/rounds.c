@@ -11,8 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "lib/base/buf.h"
-
 #define LIMIT_MS 5000 /* told to servers; a round is over sooner */
 
 /* What is read from the page. */
@@ -51,10 +49,9 @@ struct place {
     enum place_state state;
     char *endpoint;
     bool given, listed;
-    struct grpc_conn *conn; /* NULL: none */
-    bool up, refused;
-    struct grpc_client_call call;
-    struct buf reply;
+    struct channel channel;
+    struct channel_call call;
+    bool refused;
     int64_t asked_ns;
     struct page *page;
     double counters[COUNTERS]; /* of the last page; NAN */
@@ -66,9 +63,7 @@ static struct {
     struct place **places;
     size_t count;
     Etcdserverpb__MemberListResponse *members;
-    struct grpc_client_call call; /* for the next list of them */
-    struct buf reply;
-    bool asking;
+    struct channel_call call; /* for the next list of them */
     bool *over;
 } rounds;
 
@@ -165,27 +160,16 @@ static void page_came(void *arg, struct bytes page, const char *why)
 
 /* --- the status --- */
 
-static void keep(struct grpc_client_call *call, struct bytes message)
-{
-    struct buf *reply = &container_of(call, struct place, call)->reply;
-    buf_clear(reply);
-    buf_append(reply, message);
-}
-
-static void status_ended(struct grpc_client_call *call,
-                         const struct grpc_outcome *how)
+static void status_ended(struct channel_call *call)
 {
     struct place *p = container_of(call, struct place, call);
-    char why[512];
-    if (how->code != GRPC_OK) {
-        (void)snprintf(why, sizeof why, "%.*s", (int)how->text.size,
-                       (const char *)how->text.data);
-        p->refused = how->code == GRPC_UNAUTHENTICATED;
-        finish(p, why);
+    if (call->code != GRPC_OK) {
+        p->refused = call->code == GRPC_UNAUTHENTICATED;
+        finish(p, call->why);
         return;
     }
     p->seen.status = session_unpack(&etcdserverpb__status_response__descriptor,
-                                    buf_bytes(&p->reply));
+                                    buf_bytes(&call->reply));
     if (p->seen.status == NULL) {
         finish(p, "the answer is no such message");
         return;
@@ -202,33 +186,27 @@ static void status_ended(struct grpc_client_call *call,
 
 static void ask_status(struct place *p)
 {
-    static const Etcdserverpb__StatusRequest request =
-        ETCDSERVERPB__STATUS_REQUEST__INIT;
-    p->call =
-        (struct grpc_client_call){.on_message = keep, .on_end = status_ended};
     p->asked_ns = loop_now_ns();
-    session_call(p->conn, &p->call, "/etcdserverpb.Maintenance/Status",
-                 LIMIT_MS, &request.base);
-    grpc_client_half_close(&p->call);
+    p->call.done = status_ended;
+    channel_ask(&p->channel, &p->call, "/etcdserverpb.Maintenance/Status",
+                LIMIT_MS, BYTES_NONE);
 }
 
 /* --- the connection --- */
 
-static void came_up(void *arg)
+static void came_up(struct channel *ch)
 {
-    struct place *p = arg;
-    p->up = true;
+    struct place *p = container_of(ch, struct place, channel);
+    channel_accept(ch);
     if (p->state == PLACE_ASKING) {
         ask_status(p);
     }
 }
 
-static void went_down(void *arg, const char *why)
+static void went_down(struct channel *ch, enum status st, const char *why)
 {
-    struct place *p = arg;
-    grpc_conn_close(p->conn);
-    p->conn = NULL;
-    p->up = false;
+    struct place *p = container_of(ch, struct place, channel);
+    (void)st;
     (void)snprintf(p->why, sizeof p->why, "%s", why);
     if (p->state == PLACE_ASKING) {
         finish(p, NULL);
@@ -237,12 +215,9 @@ static void went_down(void *arg, const char *why)
 
 static void ask(struct place *p)
 {
-    struct fault fault;
     page_drop(p->page);
     p->page = NULL;
-    if (p->up) {
-        grpc_client_cancel(&p->call);
-    }
+    grpc_client_cancel(&p->call.call);
     if (p->seen.status != NULL) {
         protobuf_c_message_free_unpacked(
             (ProtobufCMessage *)(uintptr_t)p->seen.status, NULL);
@@ -251,14 +226,10 @@ static void ask(struct place *p)
     p->seen.why = p->why;
     p->state = PLACE_ASKING;
     p->refused = false;
-    if (p->up && grpc_client_is_open(grpc_conn_client(p->conn))) {
+    channel_connect(&p->channel);
+    if (channel_is_ready(&p->channel)) {
         (void)snprintf(p->why, sizeof p->why, "no answer");
         ask_status(p);
-    } else if (p->up) {
-        finish(p, "it is stopping");
-    } else if (p->conn == NULL && session_dial(p->endpoint, came_up, went_down,
-                                               p, &p->conn, &fault) != ST_OK) {
-        finish(p, fault.text);
     }
 }
 
@@ -282,6 +253,11 @@ static struct place *place_at(const char *endpoint)
     }
     struct place *p = xcalloc(1, sizeof *p);
     p->endpoint = strdup(endpoint);
+    p->channel = (struct channel){.endpoints = &p->endpoint,
+                                  .endpoints_count = 1,
+                                  .on_up = came_up,
+                                  .on_down = went_down};
+    session_channel(&p->channel);
     p->seen.endpoint = p->endpoint;
     p->seen.why = p->why;
     p->state = PLACE_OVER;
@@ -300,13 +276,14 @@ static void drop_unlisted(void)
     size_t kept = 0;
     for (size_t i = 0; i < rounds.count; i++) {
         struct place *p = rounds.places[i];
-        if (p->given || p->listed || p->conn != NULL ||
+        if (p->given || p->listed || p->channel.conn != NULL ||
             p->seen.status != NULL) {
             rounds.places[kept++] = p;
             continue;
         }
         page_drop(p->page);
-        buf_fini(&p->reply);
+        channel_end(&p->channel);
+        buf_fini(&p->call.reply);
         free(p->endpoint);
         free(p);
     }
@@ -325,23 +302,13 @@ static void take_members(const Etcdserverpb__MemberListResponse *r)
     }
 }
 
-static void keep_members(struct grpc_client_call *call, struct bytes message)
+static void members_ended(struct channel_call *call)
 {
-    (void)call;
-    buf_clear(&rounds.reply);
-    buf_append(&rounds.reply, message);
-}
-
-static void members_ended(struct grpc_client_call *call,
-                          const struct grpc_outcome *how)
-{
-    (void)call;
-    rounds.asking = false;
     Etcdserverpb__MemberListResponse *r =
-        how->code != GRPC_OK
+        call->code != GRPC_OK
             ? NULL
             : session_unpack(&etcdserverpb__member_list_response__descriptor,
-                             buf_bytes(&rounds.reply));
+                             buf_bytes(&call->reply));
     if (r != NULL && r->n_members > 0) {
         protobuf_c_message_free_unpacked(&rounds.members->base, NULL);
         rounds.members = r;
@@ -351,18 +318,12 @@ static void members_ended(struct grpc_client_call *call,
 
 static void ask_members(void)
 {
-    static const Etcdserverpb__MemberListRequest request =
-        ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    struct grpc_conn *conn = round_conn();
-    if (conn == NULL || rounds.asking) {
-        return;
+    struct channel *ch = round_channel();
+    if (ch != NULL && rounds.call.call.client == NULL) {
+        rounds.call.done = members_ended;
+        channel_ask(ch, &rounds.call, "/etcdserverpb.Cluster/MemberList",
+                    LIMIT_MS, BYTES_NONE);
     }
-    rounds.asking = true;
-    rounds.call = (struct grpc_client_call){.on_message = keep_members,
-                                            .on_end = members_ended};
-    session_call(conn, &rounds.call, "/etcdserverpb.Cluster/MemberList",
-                 LIMIT_MS, &request.base);
-    grpc_client_half_close(&rounds.call);
 }
 
 /* --- for the owner --- */
@@ -438,13 +399,12 @@ const struct round_place *round_place_of(const Etcdserverpb__Member *m)
     return found;
 }
 
-struct grpc_conn *round_conn(void)
+struct channel *round_channel(void)
 {
     for (size_t i = 0; i < rounds.count; i++) {
-        const struct place *p = rounds.places[i];
-        if (p->up && p->seen.status != NULL &&
-            grpc_client_is_open(grpc_conn_client(p->conn))) {
-            return p->conn;
+        struct place *p = rounds.places[i];
+        if (p->seen.status != NULL && channel_is_ready(&p->channel)) {
+            return &p->channel;
         }
     }
     return NULL;

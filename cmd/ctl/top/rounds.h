@@ -48,6 +48,6 @@ const Etcdserverpb__MemberListResponse *round_members(void);
 /* Where a member answered; where it should have; NULL: it has no address. */
 const struct round_place *round_place_of(const Etcdserverpb__Member *m);
 /* To some member that answered in this round; NULL: there is none. */
-struct grpc_conn *round_conn(void);
+struct channel *round_channel(void);
 
 #endif

@@ -478,9 +478,9 @@ static void look_at_prefixes(struct busy *b, size_t most, bool has_user)
         renew_token();
     }
     began = true;
-    struct grpc_conn *conn = round_conn();
-    if (conn != NULL) {
-        prefixes_watch(conn);
+    struct channel *ch = round_channel();
+    if (ch != NULL) {
+        prefixes_watch(ch);
     }
 }
 

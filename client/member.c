@@ -1,0 +1,185 @@
+/* The member behind the channel: the login and its status before it is used,
+ * its status now and then afterwards, and leaving it when it cannot serve. */
+
+#include "client/internal.h"
+#include "client/message.h"
+
+#define GREETING_MS 3000
+/* A member is not left again so soon: the others may be no better. */
+#define SUSPECT_MS 500
+
+static void set_timer(struct client *c, int64_t ms)
+{
+    loop_timer_at(c->timer, loop_now_ns() + ms * NS_PER_MS);
+}
+
+static void report(const struct client *c, bool up, const char *why)
+{
+    if (c->options.on_connection != NULL) {
+        c->options.on_connection(c->options.arg, up, c->channel.address, why);
+    }
+}
+
+void member_suspect(struct client *c)
+{
+    if (c->channel.state == CHANNEL_READY && c->channel.endpoints_count > 1 &&
+        loop_now_ns() - c->ready_ns > SUSPECT_MS * NS_PER_MS) {
+        channel_next(&c->channel);
+    }
+}
+
+void member_renew(struct client *c)
+{
+    if (c->channel.state == CHANNEL_READY) {
+        channel_next(&c->channel);
+    }
+}
+
+static void member_known(struct client *c)
+{
+    set_timer(c, c->options.status_ms);
+    if (c->channel.state != CHANNEL_GREETING) {
+        return;
+    }
+    channel_accept(&c->channel);
+    c->ready_ns = loop_now_ns();
+    client_gap(c);
+    report(c, true, "");
+    requests_resume(c);
+    watches_resume(c);
+}
+
+/* --- what the member says of itself and the others --- */
+
+static void members_came(struct channel_call *q)
+{
+    struct client *c = container_of(q, struct client, probe);
+    struct arena arena = {0};
+    struct kv_member *members;
+    size_t count;
+    if (q->code == GRPC_OK &&
+        message_read_members(&arena, buf_bytes(&q->reply), c->header.member_id,
+                             &members, &count) == ST_OK) {
+        arena_fini(&c->members_arena);
+        c->members_arena = arena;
+        c->members = members;
+        c->members_count = count;
+    } else {
+        arena_fini(&arena);
+    }
+    member_known(c);
+}
+
+static void status_came(struct channel_call *q)
+{
+    struct client *c = container_of(q, struct client, probe);
+    struct channel *ch = &c->channel;
+    struct message_status status;
+    if (q->code == GRPC_OK &&
+        message_read_status(buf_bytes(&q->reply), &status) == ST_OK) {
+        client_saw(c, &status.header);
+        c->facts = status.facts;
+        if (status.is_learner && ch->endpoints_count > 1) {
+            channel_next(ch); /* it answers next to nothing */
+            return;
+        }
+    } else if (q->code != GRPC_UNIMPLEMENTED) {
+        if (ch->state == CHANNEL_GREETING) {
+            channel_next(ch);
+        } else if (q->code == GRPC_DEADLINE_EXCEEDED) {
+            member_suspect(c);
+        }
+        return;
+    }
+    if (ch->state == CHANNEL_READY && c->members_count > 0 &&
+        prng_chance(&c->chance, 3, 4)) {
+        member_known(c); /* members seldom change */
+    } else if (channel_is_open(ch)) {
+        q->done = members_came;
+        channel_ask(ch, q, "/etcdserverpb.Cluster/MemberList", GREETING_MS,
+                    BYTES_NONE);
+    }
+}
+
+static void look_at_member(struct client *c)
+{
+    if (!channel_is_open(&c->channel)) {
+        channel_next(&c->channel); /* a protocol error, or no stream IDs */
+    } else if (c->probe.call.client == NULL) {
+        c->probe.done = status_came;
+        channel_ask(&c->channel, &c->probe, "/etcdserverpb.Maintenance/Status",
+                    GREETING_MS, BYTES_NONE);
+    } else {
+        member_suspect(c); /* the last request is still unanswered */
+    }
+}
+
+static void timer_fired(void *arg)
+{
+    struct client *c = arg;
+    if (c->channel.state == CHANNEL_GREETING) {
+        channel_next(&c->channel);
+        return;
+    }
+    set_timer(c, c->options.status_ms); /* the response may never come */
+    look_at_member(c);
+}
+
+/* --- the channel's callbacks --- */
+
+static void login_ended(struct channel *ch)
+{
+    struct client *c = container_of(ch, struct client, channel);
+    if (ch->is_logged_in) {
+        look_at_member(c);
+    } else {
+        report(c, false, ch->login.why);
+        channel_next(ch);
+    }
+}
+
+static void came_up(struct channel *ch)
+{
+    struct client *c = container_of(ch, struct client, channel);
+    set_timer(c, GREETING_MS);
+    if (c->credentials.user != NULL) {
+        channel_login(ch, GREETING_MS, login_ended);
+    } else {
+        look_at_member(c);
+    }
+}
+
+static void went_down(struct channel *ch, enum status st, const char *why)
+{
+    (void)st; /* client_new() has checked the addresses */
+    report(container_of(ch, struct client, channel), false, why);
+}
+
+static void left(struct channel *ch)
+{
+    struct client *c = container_of(ch, struct client, channel);
+    loop_timer_clear(c->timer);
+    grpc_client_cancel(&c->probe.call);
+    watches_leave(c);
+    keepalives_end(c);
+    client_mark(c);
+}
+
+void member_begin(struct client *c)
+{
+    c->timer = loop_timer_new(c->loop, timer_fired, c);
+    c->channel = (struct channel){
+        .endpoints = c->endpoints,
+        .endpoints_count = c->options.endpoints_count,
+        .dialer = grpc_dialer_new(c->loop),
+        .limits = {.tls = c->options.tls,
+                   .connect_ms = c->options.dial_ms,
+                   .keepalive_ms = c->options.keepalive_ms,
+                   .keepalive_timeout_ms = c->options.keepalive_timeout_ms},
+        .credentials = &c->credentials,
+        .chance = &c->chance,
+        .on_up = came_up,
+        .on_down = went_down,
+        .on_leave = left};
+    channel_begin(&c->channel, c->loop);
+}
