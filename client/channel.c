@@ -193,8 +193,7 @@ void channel_connect(struct channel *ch)
 
 void channel_use(struct channel *ch, char *const *endpoints, size_t count)
 {
-    if (ch->conn != NULL &&
-        (count == 0 || endpoints != &ch->endpoints[ch->endpoint])) {
+    if (ch->conn != NULL && endpoints != &ch->endpoints[ch->endpoint]) {
         ch->state = CHANNEL_WAITING;
         leave(ch);
     }

@@ -22,7 +22,7 @@ bool session_interrupted;
 
 /* One cluster that is spoken to. */
 struct cluster {
-    char *endpoints[ENDPOINTS_MAX];
+    char *list, *endpoints[ENDPOINTS_MAX]; /* in `list`, or a response */
     size_t endpoints_count;
     struct channel channel;
     struct credentials credentials;
@@ -134,21 +134,34 @@ const char *session_endpoint_now(void)
     return cluster->channel.endpoints[cluster->channel.endpoint];
 }
 
-void session_add_endpoint(const char *endpoint)
+static void add_endpoint(char *endpoint)
 {
     if (cluster->endpoints_count == ENDPOINTS_MAX) {
         ctl_fail(CTL_BAD_ARGS, "more than %d endpoints", ENDPOINTS_MAX);
     }
-    cluster->endpoints[cluster->endpoints_count++] = strdup(endpoint);
+    cluster->endpoints[cluster->endpoints_count++] = endpoint;
     channel_use(&cluster->channel, cluster->endpoints,
                 cluster->endpoints_count);
 }
 
-void session_drop_endpoints(void)
+Etcdserverpb__MemberListResponse *session_members(bool linearizable)
 {
-    channel_use(&cluster->channel, cluster->endpoints, 0);
-    while (cluster->endpoints_count > 0) {
-        free(cluster->endpoints[--cluster->endpoints_count]);
+    Etcdserverpb__MemberListRequest request =
+        ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
+    request.linearizable = linearizable;
+    return session_ask("/etcdserverpb.Cluster/MemberList", &request.base,
+                       &etcdserverpb__member_list_response__descriptor);
+}
+
+void session_use_members(void)
+{
+    const Etcdserverpb__MemberListResponse *r = session_members(true);
+    channel_use(&cluster->channel, NULL, 0);
+    cluster->endpoints_count = 0;
+    for (size_t i = 0; i < r->n_members; i++) {
+        for (size_t u = 0; u < r->members[i]->n_clienturls; u++) {
+            add_endpoint(r->members[i]->clienturls[u]);
+        }
     }
 }
 
@@ -185,7 +198,7 @@ session_page(const char *endpoint, const char *path, int64_t limit_ms,
     char address[CHANNEL_ADDRESS_SIZE];
     channel_address(endpoint, cluster->channel.limits.tls != NULL, address);
     if (tls == NULL) {
-        tls = secure_for_pages(session.args, endpoint);
+        tls = secure_from(session.args, "", endpoint, false);
     }
     const struct page_options options = {.address = address,
                                          .path = path,
@@ -354,9 +367,11 @@ static bool prepare(char *ret_why, size_t size)
     return channel_is_ready(ch) || prepare(ret_why, size);
 }
 
-void session_renew(void)
+void session_log_in(void)
 {
+    char why[320];
     cluster->channel.is_logged_in = false;
+    (void)prepare(why, sizeof why);
 }
 
 /* A token that was not used for long is not known any more: the next question
@@ -367,7 +382,7 @@ static bool is_forgotten(int code)
         cluster->credentials.token.size == 0) {
         return false;
     }
-    session_renew();
+    cluster->channel.is_logged_in = false;
     return true;
 }
 
@@ -568,8 +583,8 @@ bool stream_is_lost(const struct stream *s)
 
 /* --- the beginning --- */
 
-static void begin_cluster(struct cluster *c, const char *endpoints,
-                          struct tls *tls, const char *user,
+static void begin_cluster(struct cluster *c, const char *prefix,
+                          const char *endpoints, const char *user,
                           const char *password)
 {
     const struct args *a = session.args;
@@ -580,20 +595,19 @@ static void begin_cluster(struct cluster *c, const char *endpoints,
     c->channel.on_up = came_up;
     c->channel.on_down = went_down;
     c->channel.limits = (struct grpc_conn_options){
-        .tls = tls,
+        .tls = secure_from(a, prefix, endpoints, true),
         .message_size_max = (size_t)limit_of(a, "max-recv-bytes", SIZE_LIMIT),
         .connect_ms = args_ms(a, "dial-timeout"),
         .keepalive_ms =
             keepalive_ms > KEEPALIVE_MS_MIN ? keepalive_ms : KEEPALIVE_MS_MIN,
         .keepalive_timeout_ms = args_ms(a, "keepalive-timeout")};
     session_channel(&c->channel);
-    char *list = strdup(endpoints), *rest = list, *one;
+    char *rest = c->list = strdup(endpoints), *one;
     while ((one = strsep(&rest, ",")) != NULL) {
         if (one[0] != '\0') {
-            session_add_endpoint(one);
+            add_endpoint(one);
         }
     }
-    free(list);
     if (c->endpoints_count == 0) {
         ctl_fail(CTL_BAD_ARGS, "no endpoint is given");
     }
@@ -611,8 +625,7 @@ void session_begin(const struct args *a)
     session.dialer = grpc_dialer_new(session.loop);
     session.hook = (struct loop_hook){.run = look};
     loop_hook_add(session.loop, &session.hook);
-    const char *endpoints = args_text(a, "endpoints");
-    begin_cluster(&clusters[0], endpoints, secure_from(a, "", endpoints),
+    begin_cluster(&clusters[0], "", args_text(a, "endpoints"),
                   args_text(a, "user"),
                   args_given(a, "password") ? args_text(a, "password") : NULL);
     const char *token = args_text(a, "auth-jwt-token");
@@ -626,9 +639,7 @@ void session_begin(const struct args *a)
 void session_begin_other(const char *endpoints, const char *user,
                          const char *password)
 {
-    begin_cluster(&clusters[1], endpoints,
-                  secure_from(session.args, "dest-", endpoints), user,
-                  password);
+    begin_cluster(&clusters[1], "dest-", endpoints, user, password);
 }
 
 void session_speak_to(unsigned which)

@@ -40,9 +40,9 @@ size_t session_endpoints(void);
 const char *session_endpoint(size_t i);
 /* Of the member that is spoken to. */
 const char *session_endpoint_now(void);
-/* Others are asked from now on: those that are added; copied. */
-void session_drop_endpoints(void);
-void session_add_endpoint(const char *endpoint);
+Etcdserverpb__MemberListResponse *session_members(bool linearizable);
+/* The client URLs of all members become the endpoints. */
+void session_use_members(void);
 /* Speaks to that one alone from now on. */
 void session_use(size_t i);
 
@@ -97,8 +97,8 @@ void *session_unpack(const ProtobufCMessageDescriptor *type, struct bytes b);
 /* It was put there by that: the answer has left it out. */
 bool session_left_out(const ProtobufCFieldDescriptor *field,
                       const ProtobufCMessage *part);
-/* The user's token is no longer known: the next question asks for another. */
-void session_renew(void);
+/* Replaces the user's token, if a member can be reached. */
+void session_log_in(void);
 
 /* --- streams --- */
 

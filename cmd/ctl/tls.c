@@ -15,7 +15,7 @@ static const char *text_of(const struct args *a, const char *prefix,
     return args_text(a, full);
 }
 
-static struct tls *make(const struct args *a, const char *prefix,
+struct tls *secure_from(const struct args *a, const char *prefix,
                         const char *endpoints, bool for_calls)
 {
     const struct tls_options o = {
@@ -44,15 +44,4 @@ static struct tls *make(const struct args *a, const char *prefix,
         ctl_fail(CTL_BAD_ARGS, "%s", fault.text);
     }
     return tls;
-}
-
-struct tls *secure_from(const struct args *a, const char *prefix,
-                        const char *endpoints)
-{
-    return make(a, prefix, endpoints, true);
-}
-
-struct tls *secure_for_pages(const struct args *a, const char *endpoints)
-{
-    return make(a, "", endpoints, false);
 }

@@ -7,10 +7,8 @@
 
 /* From --cacert, --cert, --key, --insecure-transport, with a prefix as in
  * "dest-"; endpoints: those it is for.  NULL: nothing asks for it.  What is
- * wrong ends the process. */
+ * wrong ends the process.  for_calls false: for pages (http_get.h). */
 struct tls *secure_from(const struct args *a, const char *prefix,
-                        const char *endpoints);
-/* The same without a prefix, for pages (http_get.h). */
-struct tls *secure_for_pages(const struct args *a, const char *endpoints);
+                        const char *endpoints, bool for_calls);
 
 #endif

@@ -18,8 +18,9 @@ static void page_came(void *arg, struct bytes page, const char *why)
 {
     (void)arg;
     (void)why; /* then there is nothing in it */
-    const double done = page_number(page, waiting.done);
-    const double all = waiting.all != NULL ? page_number(page, waiting.all) : 0;
+    const double done = page_number(page, waiting.done, NULL);
+    const double all =
+        waiting.all != NULL ? page_number(page, waiting.all, NULL) : 0;
     waiting.page = NULL;
     if (isnan(waiting.first)) {
         waiting.first = waiting.all != NULL ? 0 : done;

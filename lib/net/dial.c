@@ -2,11 +2,18 @@
 
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "lib/net/loop_internal.h"
 
 #define LOOKUPS_MAX 2 /* of one group, whatever its size */
+
+struct dial_lookup {
+    uv_getaddrinfo_t uv;
+    struct dial *dial; /* NULL: the result is not wanted any more */
+    struct peer_address address;
+};
 
 static void set_timeout(struct dial *d, int64_t ms)
 {
@@ -100,28 +107,30 @@ static void timer_fired(void *arg)
 
 static void lookup_over(struct dial *d)
 {
-    if (d->lookup != NULL && d->lookups != NULL) {
-        must(*d->lookups > 0);
+    if (d->lookups != NULL) {
         (*d->lookups)--;
     }
+    d->lookup->dial = NULL;
     d->lookup = NULL;
 }
 
-static void looked_up(void *arg, const struct fault *fault,
-                      const union peer_socket_address *list, size_t count)
+static void looked_up(uv_getaddrinfo_t *uv, int error, struct addrinfo *list)
 {
-    struct dial *d = arg;
-    lookup_over(d);
-    if (fault != NULL) {
-        d->why = *fault;
+    struct dial_lookup *l = container_of(uv, struct dial_lookup, uv);
+    struct dial *d = l->dial;
+    if (d == NULL) {
+        uv_freeaddrinfo(list);
     } else {
-        must(count <= PEER_LOOKUP_MAX);
-        memcpy(d->candidates, list, count * sizeof list[0]);
-        d->count = count;
+        loop_count_event(d->loop);
+        lookup_over(d);
+        const size_t count = peer_lookup_result(l->address.host, error, list,
+                                                d->candidates, &d->why);
+        d->count = count > 0 ? count : d->count;
+        if (d->state == DIAL_RESOLVING) { /* else it timed out */
+            connect_next(d);
+        }
     }
-    if (d->state == DIAL_RESOLVING) { /* else it timed out */
-        connect_next(d);
-    }
+    free(l);
 }
 
 /* False: no lookup can start now. */
@@ -134,10 +143,17 @@ static bool look_up(struct dial *d, const struct peer_address *to)
         peer_why(&d->why, "too many other names are being looked up");
         return false;
     }
-    if (peer_lookup_start(d->loop, to, looked_up, d, &d->lookup, &d->why) !=
-        ST_OK) {
+    struct dial_lookup *l = xcalloc(1, sizeof *l);
+    const int error = uv_getaddrinfo(&d->loop->uv, &l->uv, looked_up, to->host,
+                                     to->port, &peer_lookup_hints);
+    if (error < 0) {
+        (void)peer_lookup_result(to->host, error, NULL, d->candidates, &d->why);
+        free(l);
         return false;
     }
+    l->dial = d;
+    l->address = *to;
+    d->lookup = l;
     if (d->lookups != NULL) {
         (*d->lookups)++;
     }
@@ -185,8 +201,10 @@ void dial_start(struct dial *d, const struct peer_address *to)
 
 void dial_forget(struct dial *d)
 {
-    peer_lookup_cancel(d->lookup);
-    lookup_over(d);
+    if (d->lookup != NULL) {
+        (void)uv_cancel((uv_req_t *)&d->lookup->uv); /* unless it runs */
+        lookup_over(d);
+    }
     d->count = 0;
     if (d->state == DIAL_RESOLVING) {
         d->state = DIAL_IDLE;

@@ -29,7 +29,7 @@ struct dial {
     /* Private. */
     struct loop *loop;
     struct loop_timer *timer;
-    struct peer_lookup *lookup; /* may outlive its attempt */
+    struct dial_lookup *lookup; /* may outlive its attempt */
     union peer_socket_address candidates[PEER_LOOKUP_MAX];
     size_t count, next;
     struct loop_poll *poll; /* of fd; NULL: no socket */

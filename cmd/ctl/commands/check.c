@@ -255,7 +255,8 @@ static void metrics_came(void *arg, struct bytes page, const char *why)
         ctl_fail(CTL_ERROR, "cannot read the metrics of '%s': %s",
                  session_endpoint(0), why);
     }
-    memory = page_number(page, "process_resident_memory_bytes") / (1024 * 1024);
+    memory = page_number(page, "process_resident_memory_bytes", NULL) /
+             (1024 * 1024);
     if (isnan(memory)) {
         ctl_fail(CTL_ERROR, "'%s' does not tell its memory",
                  session_endpoint(0));

@@ -32,20 +32,8 @@ static const char *yes(bool is)
 static void begin(const struct args *a)
 {
     session_begin(a);
-    if (!args_bool(a, "cluster")) {
-        return;
-    }
-    Etcdserverpb__MemberListRequest request =
-        ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    request.linearizable = true;
-    const Etcdserverpb__MemberListResponse *r =
-        session_ask("/etcdserverpb.Cluster/MemberList", &request.base,
-                    &etcdserverpb__member_list_response__descriptor);
-    session_drop_endpoints();
-    for (size_t i = 0; i < r->n_members; i++) {
-        for (size_t u = 0; u < r->members[i]->n_clienturls; u++) {
-            session_add_endpoint(r->members[i]->clienturls[u]);
-        }
+    if (args_bool(a, "cluster")) {
+        session_use_members();
     }
 }
 

@@ -11,7 +11,7 @@
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/session.h"
 #include "lib/net/loop.h"
-#include "lib/proto/rpc.pb-c.h"
+#include "lib/proto/wire.h"
 
 const struct ctl_flag ctl_make_mirror_flags[] = {
     {"prefix", 0, CTL_TEXT, "", "what is mirrored; all by default"},
@@ -37,7 +37,7 @@ static struct {
     const char *prefix, *there; /* prefixes */
     uint64_t total;
     struct loop_timer *timer;
-    Etcdserverpb__RequestOp **ops;
+    struct buf txn; /* a TxnRequest with ops_count operations */
     size_t ops_count, ops_max, bytes;
 } mirror;
 
@@ -50,64 +50,45 @@ static void report(void *arg)
     loop_timer_at(mirror.timer, loop_now_ns() + REPORT_S * INT64_C(1000000000));
 }
 
-static ProtobufCBinaryData key_there(ProtobufCBinaryData key)
-{
-    const size_t cut = strlen(mirror.prefix), more = strlen(mirror.there);
-    uint8_t *data = xmalloc(key.len - cut + more);
-    memcpy(data, mirror.there, more);
-    memcpy(data + more, key.data + cut, key.len - cut);
-    return (ProtobufCBinaryData){key.len - cut + more, data};
-}
-
 /* --- there --- */
 
 static void commit(void)
 {
-    Etcdserverpb__TxnRequest request = ETCDSERVERPB__TXN_REQUEST__INIT;
     if (mirror.ops_count == 0) {
         return;
     }
-    request.n_success = mirror.ops_count;
-    request.success = mirror.ops;
     session_speak_to(1);
-    void *answer = session_ask("/etcdserverpb.KV/Txn", &request.base,
-                               &etcdserverpb__txn_response__descriptor);
+    void *answer =
+        session_ask_bytes("/etcdserverpb.KV/Txn", buf_bytes(&mirror.txn),
+                          &etcdserverpb__txn_response__descriptor);
     protobuf_c_message_free_unpacked(answer, NULL);
     session_speak_to(0);
-    for (size_t i = 0; i < mirror.ops_count; i++) {
-        Etcdserverpb__RequestOp *op = mirror.ops[i];
-        const bool put =
-            op->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-        free(put ? op->request_put->key.data
-                 : op->request_delete_range->key.data);
-        free(put ? (void *)op->request_put : (void *)op->request_delete_range);
-        free(op);
-    }
+    buf_clear(&mirror.txn);
     mirror.total += mirror.ops_count;
     mirror.ops_count = mirror.bytes = 0;
 }
 
 static void add(const Mvccpb__KeyValue *kv, bool put)
 {
-    Etcdserverpb__RequestOp *op = xcalloc(1, sizeof *op);
+    enum { SUCCESS = 2, PUT = 2, DELETE_RANGE = 3, KEY = 1, VALUE = 2 };
+    struct buf *txn = &mirror.txn;
     if (mirror.ops_count == mirror.ops_max) {
         commit();
     }
-    etcdserverpb__request_op__init(op);
+    const size_t op = wire_begin(txn, SUCCESS);
+    const size_t request = wire_begin(txn, put ? PUT : DELETE_RANGE);
+    const size_t key = wire_begin(txn, KEY);
+    buf_append(txn, bytes_of(mirror.there));
+    buf_append(txn, bytes_after((struct bytes){kv->key.data, kv->key.len},
+                                strlen(mirror.prefix)));
+    wire_end(txn, key);
     if (put) {
-        op->request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
-        op->request_put = xcalloc(1, sizeof *op->request_put);
-        etcdserverpb__put_request__init(op->request_put);
-        op->request_put->key = key_there(kv->key);
-        op->request_put->value = kv->value; /* lives until commit() */
-    } else {
-        op->request_case =
-            ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE;
-        op->request_delete_range = xcalloc(1, sizeof *op->request_delete_range);
-        etcdserverpb__delete_range_request__init(op->request_delete_range);
-        op->request_delete_range->key = key_there(kv->key);
+        wire_add_bytes(txn, VALUE,
+                       (struct bytes){kv->value.data, kv->value.len});
     }
-    mirror.ops[mirror.ops_count++] = op;
+    wire_end(txn, request);
+    wire_end(txn, op);
+    mirror.ops_count++;
 }
 
 /* --- here --- */
@@ -213,8 +194,6 @@ int ctl_make_mirror(const struct args *a)
                                                   : mirror.prefix;
     mirror.ops_max = (size_t)args_int(a, "max-txn-ops");
     mirror.ops_max = mirror.ops_max == 0 ? 1 : mirror.ops_max;
-    mirror.ops = (Etcdserverpb__RequestOp **)xcalloc(mirror.ops_max,
-                                                     sizeof mirror.ops[0]);
     ProtobufCBinaryData key = keys_bytes(mirror.prefix);
     const ProtobufCBinaryData end = keys_prefix_end(key);
     key = key.len == 0 ? keys_open_end() : key;

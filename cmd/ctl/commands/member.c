@@ -94,15 +94,6 @@ static void fields_of(const Etcdserverpb__Member *m)
     (void)printf("\"IsLearner\" : %s\n\n", m->islearner ? "true" : "false");
 }
 
-static const Etcdserverpb__MemberListResponse *ask_list(bool linearizable)
-{
-    Etcdserverpb__MemberListRequest request =
-        ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    request.linearizable = linearizable;
-    return session_ask("/etcdserverpb.Cluster/MemberList", &request.base,
-                       &etcdserverpb__member_list_response__descriptor);
-}
-
 int ctl_member_list(const struct args *a)
 {
     static const char *const titles[] = {
@@ -111,7 +102,7 @@ int ctl_member_list(const struct args *a)
     const enum form form = print_form(a);
     session_begin(a);
     const Etcdserverpb__MemberListResponse *r =
-        ask_list(strcmp(args_text(a, "consistency"), "s") != 0);
+        session_members(strcmp(args_text(a, "consistency"), "s") != 0);
     if (form != FORM_TABLE && print_whole(a, &r->base)) {
         return 0;
     }
@@ -260,7 +251,7 @@ promote_in_time(const Etcdserverpb__MemberPromoteRequest *request)
             ctl_fail(CTL_ERROR, "%s", why);
         }
         if (!shows && progress_is_seen()) {
-            rounds_begin(ask_list(false));
+            rounds_begin(session_members(false));
             progress_begin("catching up", "entries");
             shows = true;
         }

@@ -385,7 +385,7 @@ int ctl_mount(const struct args *a)
         return 1;
     }
     m.path = realpath(a->words[1], NULL);
-    m.tls = secure_from(a, "", a->words[0]);
+    m.tls = secure_from(a, "", a->words[0], true);
     take_user(&m, a);
     const int exit_status =
         args_bool(a, "foreground") ? serve(&m, a) : serve_behind(&m, a);

@@ -129,16 +129,21 @@ struct page *page_get(struct loop *l, const struct page_options *options)
     return p;
 }
 
-double page_number(struct bytes page, const char *name)
+double page_number(struct bytes page, const char *name, const char *label)
 {
-    const char *at = page.size > 0 ? (const char *)page.data : "";
-    const size_t size = strlen(name);
-    while (*at != '\0') {
-        if (strncmp(at, name, size) == 0 && at[size] == ' ') {
-            return strtod(at + size, NULL);
+    const char *line = page.size > 0 ? (const char *)page.data : "";
+    const size_t name_size = strlen(name);
+    double sum = NAN;
+    while (*line != '\0') {
+        const size_t size = strcspn(line, "\n");
+        const char *value = memrchr(line, ' ', size);
+        if (value != NULL && strncmp(line, name, name_size) == 0 &&
+            strcspn(line, "{ ") == name_size &&
+            (label == NULL ||
+             memmem(line, size, label, strlen(label)) != NULL)) {
+            sum = (isnan(sum) ? 0 : sum) + strtod(value, NULL);
         }
-        at = strchrnul(at, '\n');
-        at += *at == '\n';
+        line += size + (line[size] == '\n');
     }
-    return NAN;
+    return sum;
 }

@@ -26,7 +26,8 @@ struct page *page_get(struct loop *l, const struct page_options *options);
 /* done() is not called any more. NULL is fine. */
 void page_drop(struct page *p);
 
-/* Of metrics: what stands behind that name; NAN: nothing does. */
-double page_number(struct bytes page, const char *name);
+/* The sum of a metric's samples that have this label (NULL: any); NAN: there
+ * are none. */
+double page_number(struct bytes page, const char *name, const char *label);
 
 #endif

@@ -89,33 +89,10 @@ static void finish(struct place *p, const char *why)
 
 /* --- the page --- */
 
-static void read_line(const char *line, const char *end, double *ret)
-{
-    const char *last = memrchr(line, ' ', (size_t)(end - line));
-    const size_t size = strcspn(line, "{ ");
-    for (size_t i = 0; last != NULL && i < COUNTERS; i++) {
-        const char *label = rows[i].label;
-        if (strlen(rows[i].name) != size ||
-            memcmp(rows[i].name, line, size) != 0 ||
-            (label != NULL && memmem(line, (size_t)(end - line), label,
-                                     strlen(label)) == NULL)) {
-            continue;
-        }
-        const double value = strtod(last, NULL);
-        ret[i] = isnan(ret[i]) ? value : ret[i] + value;
-    }
-}
-
 static void read_page(struct bytes page, double *ret)
 {
     for (size_t i = 0; i < COUNTERS; i++) {
-        ret[i] = NAN;
-    }
-    const char *at = (const char *)page.data;
-    while (page.size > 0 && *at != '\0') {
-        const char *end = strchrnul(at, '\n');
-        read_line(at, end, ret);
-        at = end + (*end == '\n');
+        ret[i] = page_number(page, rows[i].name, rows[i].label);
     }
 }
 
@@ -328,9 +305,9 @@ static void ask_members(void)
 
 /* --- for the owner --- */
 
-void rounds_begin(const Etcdserverpb__MemberListResponse *members)
+void rounds_begin(Etcdserverpb__MemberListResponse *members)
 {
-    rounds.members = (Etcdserverpb__MemberListResponse *)(uintptr_t)members;
+    rounds.members = members;
     for (size_t i = 0; i < session_endpoints(); i++) {
         place_at(session_endpoint(i))->given = true;
     }

@@ -32,7 +32,7 @@ struct round_place {
     double quota; /* bytes */
 };
 
-void rounds_begin(const Etcdserverpb__MemberListResponse *members);
+void rounds_begin(Etcdserverpb__MemberListResponse *members);
 /* *ret_over becomes true when everybody has answered or failed.  What the last
  * round gave is gone. */
 void round_ask(bool *ret_over);

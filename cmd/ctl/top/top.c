@@ -426,28 +426,6 @@ static void typed(char key)
     }
 }
 
-/* NULL: nobody answers. */
-static Etcdserverpb__MemberListResponse *ask_members(const char **ret_why)
-{
-    /* Not by quorum: it may be what is looked into. */
-    const Etcdserverpb__MemberListRequest request =
-        ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
-    return session_try("/etcdserverpb.Cluster/MemberList", &request.base,
-                       &etcdserverpb__member_list_response__descriptor,
-                       ret_why);
-}
-
-/* The user's token goes with a member that is started anew. */
-static void renew_token(void)
-{
-    const char *why;
-    session_renew();
-    Etcdserverpb__MemberListResponse *r = ask_members(&why);
-    if (r != NULL) {
-        protobuf_c_message_free_unpacked(&r->base, NULL);
-    }
-}
-
 /* Whoever is late is down in this report. */
 static void ask_all(int64_t interval_ms, bool has_user)
 {
@@ -456,7 +434,7 @@ static void ask_all(int64_t interval_ms, bool has_user)
     round_ask(&answered);
     session_wait(&answered, limit_ms);
     if (has_user && round_is_refused() && !ends) {
-        renew_token();
+        session_log_in();
         round_ask_again(&answered);
         session_wait(&answered, limit_ms);
     }
@@ -475,7 +453,7 @@ static void look_at_prefixes(struct busy *b, size_t most, bool has_user)
         return;
     }
     if (began && has_user) {
-        renew_token();
+        session_log_in();
     }
     began = true;
     struct channel *ch = round_channel();
@@ -508,12 +486,8 @@ int ctl_top(const struct args *a)
     left = left == 0 && isatty(STDOUT_FILENO) == 0 ? 1 : left;
     session_begin(a);
     session_heed_signals();
-    const char *why;
-    const Etcdserverpb__MemberListResponse *members = ask_members(&why);
-    if (members == NULL) {
-        ctl_fail(CTL_ERROR, "%s", why);
-    }
-    rounds_begin(members);
+    /* Not by quorum: it may be what is looked into. */
+    rounds_begin(session_members(false));
     if (draws) {
         screen_begin(session_loop(), typed);
     }

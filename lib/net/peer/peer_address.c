@@ -2,7 +2,6 @@
 
 #include "lib/net/peer/peer_address.h"
 
-#include <netdb.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -179,84 +178,28 @@ void peer_address_text(const struct sockaddr *address,
 
 /* --- names --- */
 
-struct peer_lookup {
-    uv_getaddrinfo_t uv;
-    struct loop *loop;
-    struct peer_address address;
-    bool cancelled;
-    void (*done)(void *arg, const struct fault *fault,
-                 const union peer_socket_address *list, size_t count);
-    void *arg;
-};
+const struct addrinfo peer_lookup_hints = {.ai_family = AF_UNSPEC,
+                                           .ai_socktype = SOCK_STREAM,
+                                           .ai_flags = AI_NUMERICSERV};
 
-static const struct addrinfo hints = {.ai_family = AF_UNSPEC,
-                                      .ai_socktype = SOCK_STREAM,
-                                      .ai_flags = AI_NUMERICSERV};
-
-static enum status failed(const struct peer_address *address, int error,
+size_t peer_lookup_result(const char *host, int error, struct addrinfo *list,
+                          union peer_socket_address ret[PEER_LOOKUP_MAX],
                           struct fault *reterr)
 {
-    return fault_set(reterr, ST_IO, "cannot look up '%s': %s", address->host,
-                     uv_strerror(error));
-}
-
-static size_t copy_list(const struct addrinfo *from,
-                        union peer_socket_address to[PEER_LOOKUP_MAX])
-{
     size_t count = 0;
-    for (; from != NULL && count < PEER_LOOKUP_MAX; from = from->ai_next) {
-        if ((from->ai_family == AF_INET || from->ai_family == AF_INET6) &&
-            from->ai_addrlen <= sizeof to[0]) {
-            memcpy(&to[count++], from->ai_addr, from->ai_addrlen);
+    for (const struct addrinfo *i = list; i != NULL && count < PEER_LOOKUP_MAX;
+         i = i->ai_next) {
+        if ((i->ai_family == AF_INET || i->ai_family == AF_INET6) &&
+            i->ai_addrlen <= sizeof ret[0]) {
+            memcpy(&ret[count++], i->ai_addr, i->ai_addrlen);
         }
-    }
-    return count;
-}
-
-static void looked_up(uv_getaddrinfo_t *uv, int error, struct addrinfo *list)
-{
-    struct peer_lookup *l = container_of(uv, struct peer_lookup, uv);
-    if (!l->cancelled) {
-        loop_count_event(l->loop);
-        struct fault fault;
-        union peer_socket_address copies[PEER_LOOKUP_MAX];
-        const size_t count = error == 0 ? copy_list(list, copies) : 0;
-        if (count == 0) {
-            (void)failed(&l->address, error == 0 ? UV_EAI_NODATA : error,
-                         &fault); /* done() gets it */
-        }
-        l->done(l->arg, count == 0 ? &fault : NULL, copies, count);
     }
     uv_freeaddrinfo(list);
-    free(l);
-}
-
-enum status peer_lookup_start(
-    struct loop *l, const struct peer_address *address,
-    void (*done)(void *arg, const struct fault *fault,
-                 const union peer_socket_address *list, size_t count),
-    void *arg, struct peer_lookup **ret, struct fault *reterr)
-{
-    struct peer_lookup *lookup = xcalloc(1, sizeof *lookup);
-    *lookup = (struct peer_lookup){
-        .loop = l, .address = *address, .done = done, .arg = arg};
-    const int error = uv_getaddrinfo(&l->uv, &lookup->uv, looked_up,
-                                     address->host, address->port, &hints);
-    if (error < 0) {
-        free(lookup);
-        return failed(address, error, reterr);
+    if (count == 0 && reterr != NULL) {
+        peer_why(reterr, "cannot look up '%s': %s", host,
+                 uv_strerror(error != 0 ? error : UV_EAI_NODATA));
     }
-    *ret = lookup;
-    return ST_OK;
-}
-
-void peer_lookup_cancel(struct peer_lookup *lookup)
-{
-    if (lookup != NULL) {
-        lookup->cancelled = true;
-        /* When it is already running it ends by itself, unheard. */
-        (void)uv_cancel((uv_req_t *)&lookup->uv);
-    }
+    return count;
 }
 
 enum status peer_address_lookup(struct loop *l,
@@ -267,17 +210,14 @@ enum status peer_address_lookup(struct loop *l,
     if (peer_address_is_numeric(address, ret)) {
         return ST_OK;
     }
-    uv_getaddrinfo_t uv; /* without a callback libuv waits */
-    const int error =
-        uv_getaddrinfo(&l->uv, &uv, NULL, address->host, address->port, &hints);
-    if (error < 0) {
-        return failed(address, error, reterr);
-    }
+    uv_getaddrinfo_t uv = {0}; /* without a callback libuv waits */
     union peer_socket_address list[PEER_LOOKUP_MAX];
-    const size_t count = copy_list(uv.addrinfo, list);
-    uv_freeaddrinfo(uv.addrinfo);
+    const int error = uv_getaddrinfo(&l->uv, &uv, NULL, address->host,
+                                     address->port, &peer_lookup_hints);
+    const size_t count =
+        peer_lookup_result(address->host, error, uv.addrinfo, list, reterr);
     if (count == 0) {
-        return failed(address, UV_EAI_NODATA, reterr);
+        return ST_IO;
     }
     size_t chosen = 0;
     while (chosen < count && list[chosen].any.sa_family != AF_INET) {

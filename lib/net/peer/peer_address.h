@@ -2,6 +2,7 @@
 #ifndef LIB_NET_PEER_PEER_ADDRESS_H
 #define LIB_NET_PEER_PEER_ADDRESS_H
 
+#include <netdb.h>
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -62,16 +63,11 @@ enum status peer_address_lookup(struct loop *l,
                                 struct fault *reterr) MUST_USE;
 
 #define PEER_LOOKUP_MAX 8 /* addresses of one name */
-struct peer_lookup;
-/* Looks the name up on libuv's pool; done() gets a fault or 1 to
- * PEER_LOOKUP_MAX addresses, later, unless it is cancelled. */
-enum status peer_lookup_start(
-    struct loop *l, const struct peer_address *address,
-    void (*done)(void *arg, const struct fault *fault,
-                 const union peer_socket_address *list, size_t count),
-    void *arg, struct peer_lookup **ret, struct fault *reterr) MUST_USE;
-/* done() is not called any more. After done() the lookup is gone. NULL is
- * fine. */
-void peer_lookup_cancel(struct peer_lookup *lookup);
+/* For uv_getaddrinfo(); and its result, which this frees: how many addresses
+ * were written.  0: none, and *reterr says why. */
+extern const struct addrinfo peer_lookup_hints;
+size_t peer_lookup_result(const char *host, int error, struct addrinfo *list,
+                          union peer_socket_address ret[PEER_LOOKUP_MAX],
+                          struct fault *reterr);
 
 #endif
