@@ -64,6 +64,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     kv_status(kv, &status);
     fs->plain = status.plain;
     fs->calls_max = FS_CALLS_MAX;
+    fs->ops_max = FS_OPS_MAX;
     fs->write_max = FS_WRITE_MAX;
     fs->views_max =
         (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE) / 4;

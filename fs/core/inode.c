@@ -579,6 +579,10 @@ struct fs_node *fs_directory_below(struct fs *fs, const struct fs_node *parent,
             buf_append_byte(&key, '/');
         }
         n = fs_node_find(fs, true, buf_bytes(&key));
+        struct kv_item item;
+        if (n == NULL && kv_peek(fs->kv, buf_bytes(&key), &item)) {
+            n = fs_node_of_directory(fs, buf_bytes(&key), &item);
+        }
     }
     buf_fini(&key);
     return n;

@@ -85,6 +85,7 @@ struct fs_node {
     uint32_t mutations_parked; /* that hold its lock in the kernel */
     uint32_t closing;          /* publications after the last close */
     bool refresh_queued;       /* a stat by a helper is under way */
+    bool events_lost;          /* a notice of that is queued in it */
     struct fs_op *resting; /* a modification to be replayed later, or NULL */
     struct list ops;       /* replays in this directory, in order */
     struct list busy;      /* in fs->replay->busy while there are any */
@@ -144,7 +145,7 @@ struct fs_node *fs_node_create(struct fs *fs, struct bytes key);
 struct fs_node *fs_node_ghost(struct fs *fs, bool directory);
 /* The beginning of the directory in which the file or directory is shown. */
 struct bytes fs_node_parent_key(const struct fs *fs, const struct fs_node *n);
-/* The directory known by this name in another; NULL: unknown. */
+/* The directory of this name in another, by applied state; NULL: none. */
 struct fs_node *fs_directory_below(struct fs *fs, const struct fs_node *parent,
                                    const char *name);
 

@@ -159,7 +159,8 @@ struct fs {
 
     struct fs_feed *feed;
     struct fs_linger *linger;
-    struct fs_replay *replay;   /* NULL when there is none */
+    struct fs_replay *replay; /* NULL when there is none */
+    size_t ops_max;           /* queued replays; FS_OPS_MAX outside of tests */
     struct fs_helpers *helpers; /* threads that do it; NULL: none */
     uint32_t renames_parked;    /* across directories */
 };

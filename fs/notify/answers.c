@@ -65,6 +65,8 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
             op->other_node = fs_node_hold(fs_node_ghost(fs, false));
         }
         n = op->other_node;
+    } else if (d == fs->root && strcmp(name, FS_AWAY_NAME) == 0) {
+        n = fs_node_is_away(op->place.in) ? op->place.in : op->other.in;
     } else {
         n = fs_directory_below(fs, d, name);
     }

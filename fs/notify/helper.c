@@ -151,6 +151,10 @@ static void rename_to(int at, const char *name, const struct fs_order *order)
 {
     const int other = open_directory(order, &order->other);
     if (other >= 0) {
+        if (order->retry) { /* brings directories back to their old names */
+            refresh(at, name);
+            refresh(other, order->other.name);
+        }
         (void)renameat2(at, name, other, order->other.name,
                         order->type == FS_OP_EXCHANGE ? RENAME_EXCHANGE : 0);
         (void)close(other);

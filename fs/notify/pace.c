@@ -106,13 +106,35 @@ static void set_alarm(struct fs *fs)
     }
 }
 
+/* False when a local call has renamed or removed the file meanwhile. That call
+ * came after the commit, so its own events have announced the value. */
+static bool has_its_name(struct fs *fs, const struct fs_op *op)
+{
+    const struct bytes in = fs_node_key(op->place.in);
+    const struct bytes key = fs_node_key(op->node);
+    const char *text = (const char *)op->place.name.data;
+    struct fs_name name;
+    if (op->node->life == FS_GONE) {
+        return false;
+    }
+    return fs_node_is_away(op->place.in) || strcmp(text, FS_VALUE_NAME) == 0 ||
+           (bytes_equal(fs_node_parent_key(fs, op->node), in) &&
+            fs_path_name(buf_bytes(&fs->prefix), in, key, &name) &&
+            bytes_equal(bytes_of(text),
+                        (struct bytes){(const uint8_t *)name.text, name.size}));
+}
+
 static void on_alarm(struct fs *fs, struct fs_timer *timer)
 {
     (void)timer;
     struct fs_replay *r = fs->replay;
     struct fs_op *first;
     while ((first = first_resting(r)) != NULL && may_go(fs, first)) {
-        awake(fs, first);
+        if (has_its_name(fs, first)) {
+            awake(fs, first);
+        } else {
+            fs_op_finish(fs, first);
+        }
     }
     set_alarm(fs);
     fs_replay_dispatch(fs);

@@ -19,35 +19,69 @@
 
 /* --- operations --- */
 
-static bool place_set(struct fs *fs, struct fs_op *op, struct fs_place *p,
-                      struct bytes key, bool value)
+/* Attempts at a rename: see retries(). */
+#define RENAME_ATTEMPTS 20
+
+static bool is_seen(const struct fs *fs, const struct fs_node *n)
 {
-    struct buf directory = {.size = 0};
-    struct fs_name name;
-    size_t size = 0;
-    bool shown = true;
-    buf_append(&directory, key);
-    if (value) {
-        buf_append_byte(&directory, '/');
-        buf_append(&p->name, bytes_of(FS_VALUE_NAME));
-    } else if (fs_path_split(buf_bytes(&fs->prefix), key,
-                             !fs_key_is_marker(key), &size, &name)) {
-        directory.size = size;
-        buf_append(&p->name,
-                   (struct bytes){(const uint8_t *)name.text, name.size});
-    } else {
-        shown = false;
-    }
-    struct fs_node *in =
-        shown ? fs_node_find(fs, true, buf_bytes(&directory)) : NULL;
-    buf_fini(&directory);
-    if (in == NULL || (!in->seen && in != fs->root)) {
-        return false;
-    }
+    return n != NULL && (n->seen || n == fs->root);
+}
+
+static void place_in(struct fs_op *op, struct fs_place *p, struct fs_node *in,
+                     struct bytes name)
+{
+    buf_append(&p->name, name);
     buf_append_byte(&p->name, 0);
     p->in = fs_node_hold(in);
     p->op = op;
-    return true;
+}
+
+/* False when nobody here has looked at the key's directory, unless `always`. */
+static bool place_set(struct fs *fs, struct fs_op *op, struct fs_place *p,
+                      struct bytes key, bool value, bool always)
+{
+    struct buf directory = {.size = 0};
+    struct bytes text = bytes_of(FS_VALUE_NAME);
+    struct fs_name name;
+    struct kv_item item;
+    size_t size = 0;
+    if (value) {
+        buf_append(&directory, key);
+        buf_append_byte(&directory, '/');
+    } else if (fs_path_split(buf_bytes(&fs->prefix), key,
+                             !fs_key_is_marker(key), &size, &name)) {
+        buf_append(&directory, (struct bytes){key.data, size});
+        text = (struct bytes){(const uint8_t *)name.text, name.size};
+    } else {
+        return false;
+    }
+    struct fs_node *in = fs_node_find(fs, true, buf_bytes(&directory));
+    if (always && !is_seen(fs, in) &&
+        kv_peek(fs->kv, buf_bytes(&directory), &item)) {
+        in = fs_node_of_directory(fs, buf_bytes(&directory), &item);
+        in->seen = true;
+    }
+    buf_fini(&directory);
+    if (is_seen(fs, in)) {
+        place_in(op, p, in, text);
+    }
+    return p->in != NULL;
+}
+
+static void place_away(struct fs *fs, struct fs_op *op, struct fs_place *p)
+{
+    struct fs_replay *r = fs->replay;
+    if (r->away == NULL) {
+        r->away = fs_node_hold(fs_node_ghost(fs, true));
+    }
+    place_in(op, p, r->away, bytes_of(p == &op->place ? "from" : "to"));
+}
+
+static void set_node(struct fs *fs, struct fs_node **field, struct fs_node *n)
+{
+    struct fs_node *old = *field;
+    *field = n == NULL ? NULL : fs_node_hold(n);
+    fs_node_drop(fs, old);
 }
 
 static void place_fini(struct fs *fs, struct fs_place *p)
@@ -76,19 +110,54 @@ struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
     }
     struct fs_op *op = op_alloc();
     op->type = type;
-    op->node = node == NULL ? NULL : fs_node_hold(node);
-    if (!place_set(fs, op, &op->place, key, value)) {
+    set_node(fs, &op->node, node);
+    if (place_set(fs, op, &op->place, key, value, false)) {
+        return op;
+    }
+    /* A watch keeps its inode in the kernel, but not the directory above. */
+    if (is_seen(fs, node) && node != fs->root && type != FS_OP_CREATE) {
+        place_away(fs, op, &op->place);
+        return op;
+    }
+    fs_op_free(fs, op);
+    return NULL;
+}
+
+struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
+                             struct bytes from, struct bytes to, bool value,
+                             struct fs_node *node, struct fs_node *replaced)
+{
+    if (fs->replay == NULL) {
+        return NULL;
+    }
+    const bool exchange = type == FS_OP_EXCHANGE;
+    struct fs_op *op = op_alloc();
+    op->type = type;
+    set_node(fs, &op->node, node);
+    set_node(fs, &op->other_node, replaced);
+    /* What the kernel holds goes to its true place, for getcwd() and "..". */
+    const bool source = place_set(fs, op, &op->place, from, false,
+                                  exchange && is_seen(fs, replaced));
+    const bool target =
+        place_set(fs, op, &op->other, to, value, is_seen(fs, node));
+    if (!source && !target && !is_seen(fs, node) && !is_seen(fs, replaced)) {
         fs_op_free(fs, op);
         return NULL;
     }
+    if (!source) {
+        place_away(fs, op, &op->place);
+    }
+    if (!target) {
+        place_away(fs, op, &op->other);
+    }
+    const bool directory = fs_key_is_marker(from);
+    if (node == NULL || (!target && !is_seen(fs, node))) {
+        set_node(fs, &op->node, fs_node_ghost(fs, directory));
+    }
+    if (exchange && (replaced == NULL || (!source && !is_seen(fs, replaced)))) {
+        set_node(fs, &op->other_node, fs_node_ghost(fs, directory));
+    }
     return op;
-}
-
-bool fs_op_set_other(struct fs *fs, struct fs_op *op, struct bytes key,
-                     bool value, struct fs_node *node)
-{
-    op->other_node = node == NULL ? NULL : fs_node_hold(node);
-    return place_set(fs, op, &op->other, key, value);
 }
 
 void fs_op_free(struct fs *fs, struct fs_op *op)
@@ -170,7 +239,8 @@ static bool can_run(const struct fs *fs, const struct fs_op *op)
            !is_locked(op->node) &&
            (op->type != FS_OP_RMDIR || op->node == NULL ||
             list_is_empty(&op->node->ops)) &&
-           (list_is_empty(&op->other.turn) || fs->renames_parked == 0);
+           (op->other.in == NULL || op->other.in == op->place.in ||
+            fs->renames_parked == 0);
 }
 
 /* Whether the kernel still holds what the operation is about. */
@@ -187,7 +257,12 @@ static void name_place(const struct fs *fs, const struct fs_place *p,
                        struct buf *path, struct fs_order_name *ret)
 {
     buf_clear(path);
-    (void)fs_path_of(buf_bytes(&fs->prefix), fs_node_key(p->in), false, path);
+    if (fs_node_is_away(p->in)) {
+        buf_append(path, bytes_of(FS_AWAY_NAME));
+    } else {
+        (void)fs_path_of(buf_bytes(&fs->prefix), fs_node_key(p->in), false,
+                         path);
+    }
     buf_append_byte(path, 0);
     *ret = (struct fs_order_name){.directory = p->in->id,
                                   .path = (const char *)path->data,
@@ -202,8 +277,12 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
         .size = op->node != NULL ? op->node->size : 0,
         .special = op->node != NULL ? op->node->special : 0,
         .refresh = fs->options.consistency == FS_SERIALIZABLE,
+        .retry = op->failures > 0,
         .looks = op->looks,
     };
+    if (strcmp((const char *)op->place.name.data, FS_LOST_NAME) == 0) {
+        op->place.in->events_lost = false; /* later losses need a new notice */
+    }
     name_place(fs, &op->place, &op->path, &op->order.at);
     if (op->other.in != NULL) {
         name_place(fs, &op->other, &op->other_path, &op->order.other);
@@ -271,15 +350,38 @@ void fs_replay_dispatch(struct fs *fs)
     }
 }
 
+void fs_replay_lost(struct fs *fs, struct fs_node *directory)
+{
+    static const enum fs_op_type types[] = {FS_OP_CREATE, FS_OP_UNLINK};
+    if (fs->replay == NULL || !is_seen(fs, directory) ||
+        directory->events_lost) {
+        return;
+    }
+    directory->events_lost = true;
+    struct fs_node *notice = fs_node_ghost(fs, false);
+    for (size_t i = 0; i < count_of(types); i++) {
+        struct fs_op *op = op_alloc();
+        op->type = types[i];
+        op->node = fs_node_hold(notice);
+        op->added = ++fs->replay->added;
+        place_in(op, &op->place, directory, bytes_of(FS_LOST_NAME));
+        fs_op_enter(fs, op);
+        fs->replay->queued++;
+    }
+}
+
 void fs_replay_add(struct fs *fs, struct fs_op *op)
 {
     struct fs_replay *r = fs->replay;
     if (op == NULL) {
         return;
     }
-    if (r->queued >= FS_OPS_MAX) {
+    if (r->queued >= fs->ops_max) {
         r->overflowed = true;
+        fs_replay_lost(fs, op->place.in);
+        fs_replay_lost(fs, op->other.in);
         fs_op_free(fs, op);
+        fs_replay_dispatch(fs);
         return;
     }
     op->added = ++r->added;
@@ -288,7 +390,7 @@ void fs_replay_add(struct fs *fs, struct fs_op *op)
     }
     fs_op_enter(fs, op);
     r->queued++;
-    r->overflowed = r->overflowed && r->queued > FS_OPS_MAX / 2;
+    r->overflowed = r->overflowed && r->queued > fs->ops_max / 2;
     fs_replay_dispatch(fs);
 }
 
@@ -307,48 +409,37 @@ void fs_replay_first_poll(struct fs *fs)
 
 /* --- what this mount's own calls have told already --- */
 
-/* The new name is what is left: it takes the old one's part, with its own turn.
- */
-static void keep_other_place(struct fs_op *op)
+/* Moves one end of a rename to the stand-in directory. It takes no turn there:
+ * the operation could then wait for a younger one. */
+static void send_away(struct fs *fs, struct fs_op *op, struct fs_place *p)
 {
-    const struct buf name = op->place.name;
-    struct fs_node *in = op->place.in;
-    if (in != op->other.in) {
-        leave(&op->place);
-        list_insert_before(&op->other.turn, &op->place.turn);
-        leave(&op->other);
+    struct fs_place *rest = p == &op->place ? &op->other : &op->place;
+    if (rest->in == p->in && list_is_empty(&rest->turn)) {
+        list_insert_before(&p->turn, &rest->turn);
     }
-    op->place.name = op->other.name;
-    op->place.in = op->other.in;
-    op->other.name = name;
-    op->other.in = in;
+    leave(p);
+    place_fini(fs, p);
+    place_away(fs, op, p);
 }
 
 /* Takes one name out of the operation, or both; false: that was all. */
 static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
 {
-    if (op->other.in == NULL || (first && second)) {
+    if (op->other.in == NULL || (first && second) ||
+        fs_node_is_away(first ? op->other.in : op->place.in)) {
         return false;
     }
-    const bool exchange = op->type == FS_OP_EXCHANGE;
-    const bool directory = op->node->directory;
-    if (first) {
-        keep_other_place(op);
-        op->type = directory ? FS_OP_MKDIR : FS_OP_CREATE;
-    } else {
-        /* What has had the name lives elsewhere. */
-        struct fs_node *had = op->node;
-        op->node = exchange ? op->other_node
-                            : fs_node_hold(fs_node_ghost(fs, directory));
-        op->other_node = exchange ? NULL : op->other_node;
-        fs_node_drop(fs, had);
-        leave(&op->other);
-        op->type = directory ? FS_OP_RMDIR : FS_OP_UNLINK;
+    send_away(fs, op, first ? &op->place : &op->other);
+    /* What has had the overtaken name lives elsewhere, or not at all. */
+    if (second) {
+        set_node(fs, &op->node, fs_node_ghost(fs, op->node->directory));
     }
-    op->type = exchange ? FS_OP_MODIFY : op->type;
-    fs_node_drop(fs, op->other_node);
-    op->other_node = NULL;
-    place_fini(fs, &op->other);
+    if (op->type == FS_OP_EXCHANGE && first) {
+        op->type = FS_OP_RENAME;
+        set_node(fs, &op->other_node, NULL);
+    } else if (op->type == FS_OP_RENAME && second) {
+        set_node(fs, &op->other_node, NULL);
+    }
     return true;
 }
 
@@ -377,6 +468,30 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
     }
 }
 
+/* A rename fails if a local look-up has moved the directory to its new name
+ * already: the kernel does not move it back while it holds the rename's locks.
+ * The helper does that first at the next attempt. It also fails if one of its
+ * directories cannot be opened any more; then the other half is told. */
+static bool retries(struct fs *fs, struct fs_op *op)
+{
+    if (op->told || op->other.in == NULL) {
+        return false;
+    }
+    if (++op->failures == RENAME_ATTEMPTS) {
+        fs_replay_lost(fs, op->place.in);
+        fs_replay_lost(fs, op->other.in);
+        return false;
+    }
+    const struct fs_node *from = op->place.in;
+    const struct fs_node *to = op->other.in;
+    const bool first = from->life == FS_GONE && !fs_node_is_away(from);
+    const bool second =
+        (to->life == FS_GONE || (to->lookups == 0 && to != fs->root)) &&
+        !fs_node_is_away(to);
+    return op->failures == 1 || (!first && !second) ||
+           reduce(fs, op, first, second);
+}
+
 void fs_replay_done(struct fs *fs, struct fs_helper *h)
 {
     struct fs_op *op = h->op;
@@ -386,11 +501,13 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
     if (op->order.looks) {
         fs_pace_saw(fs, h->watched);
     }
-    if (!fs_op_is_overtaken(op) || op->told ||
-        !reduce(fs, op, op->overtaken[0], op->overtaken[1])) {
+    const bool remains =
+        fs_op_is_overtaken(op)
+            ? !op->told && reduce(fs, op, op->overtaken[0], op->overtaken[1])
+            : retries(fs, op);
+    op->overtaken[0] = op->overtaken[1] = false;
+    if (!remains) {
         fs_op_finish(fs, op);
-    } else {
-        op->overtaken[0] = op->overtaken[1] = false;
     }
     fs_replay_dispatch(fs);
 }
@@ -445,6 +562,7 @@ void fs_replay_end(struct fs *fs)
         struct fs_node *d = container_of(r->busy.next, struct fs_node, busy);
         fs_op_finish(fs, container_of(d->ops.next, struct fs_place, turn)->op);
     }
+    fs_node_drop(fs, r->away);
     fs->replay = NULL;
     free(r);
 }
@@ -479,7 +597,7 @@ static struct fs_op **all_of(const struct fs_replay *r, size_t *ret_count)
     list_each (d, &r->busy) {
         list_each (at, &container_of(d, struct fs_node, busy)->ops) {
             struct fs_place *p = container_of(at, struct fs_place, turn);
-            if (p == &p->op->place) {
+            if (p == &p->op->place || list_is_empty(&p->op->place.turn)) {
                 all[count++] = p->op;
             }
         }

@@ -19,6 +19,11 @@
 #define FS_OPS_MAX (1U << 20) /* beyond, changes are not told */
 #define FS_SOURCE_NAME                                                         \
     "%new" /* no key's name: where renamed values come from */
+/* No key has these names. The first is a directory in the root that only
+ * helpers find; it stands in for directories that nobody here watches. The
+ * second is created and deleted in a directory whose events were dropped. */
+#define FS_AWAY_NAME "%=away"
+#define FS_LOST_NAME "%=events-lost"
 
 enum fs_op_type {
     FS_OP_CREATE,
@@ -58,6 +63,7 @@ struct fs_order {
     uint64_t size;
     uint32_t special; /* what is made: fs_node.special */
     bool refresh;     /* the kernel may have attributes that it trusts */
+    bool retry;       /* a rename that has failed before */
     bool looks; /* then says in `watched` whether anybody watches the mount */
 };
 
@@ -68,6 +74,7 @@ struct fs_op {
     enum fs_op_type type;
     struct fs_place place, other; /* other: the new name of renames */
     bool running;
+    unsigned failures;          /* of a rename */
     bool told;                  /* the request that tells it was answered */
     bool overtaken[2];          /* while it runs: its name, the other one */
     struct fs_node *node;       /* held: what has, or had, the name */
@@ -117,6 +124,7 @@ struct fs_replay {
     size_t queued;       /* all of them */
     uint64_t added;      /* so far */
     bool overflowed;
+    struct fs_node *away; /* FS_AWAY_NAME; held, or NULL until it is needed */
     struct fs_pace pace;
     struct fs_crew *crew;
     struct fs_helper helpers[FS_HELPERS];
@@ -135,12 +143,21 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h);
 /* A new operation on the name of this key, which is a file's or ends in '/';
  * `value`: the key is a directory too, and this is its %value.  `node` is what
  * has the name; NULL: nothing that is known.  NULL when there is nobody to tell
- * it: no replay, or nobody has looked at the directory. */
+ * it: no replay, or nobody has looked at the directory or the node. */
 struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
                         bool value, struct fs_node *node);
-/* The new name; false: nobody can see it there. */
-bool fs_op_set_other(struct fs *fs, struct fs_op *op, struct bytes key,
-                     bool value, struct fs_node *node) MUST_USE;
+/* The same for a rename or an exchange; `value` is about `to`, and `replaced`
+ * is what had that name. NULL when nothing involved can be watched. */
+struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
+                             struct bytes from, struct bytes to, bool value,
+                             struct fs_node *node, struct fs_node *replaced);
+/* Whether the directory is the stand-in FS_AWAY_NAME. */
+static inline bool fs_node_is_away(const struct fs_node *n)
+{
+    return n != NULL && n->life == FS_GONE && fs_node_key(n).size == 0;
+}
+/* Tells the directory's watchers that they have missed events. */
+void fs_replay_lost(struct fs *fs, struct fs_node *directory);
 void fs_op_free(struct fs *fs, struct fs_op *op); /* NULL is fine */
 /* It was performed, or need not be. */
 void fs_op_finish(struct fs *fs, struct fs_op *op);
@@ -157,7 +174,7 @@ void fs_replay_dispatch(struct fs *fs);
 
 /* This mount's own call has changed whether there is this name, just now: what
  * is still to be told of it from before `revision` would tell a wrong end.  Of
- * a rename with another name, what is left is told. */
+ * a rename with another name, that half is told. */
 void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
                         int64_t revision);
 /* It runs, and is not to be told any more. */

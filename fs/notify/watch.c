@@ -320,18 +320,8 @@ static void directory_moves(struct told *t)
 {
     struct fs *fs = t->fs;
     struct fs_node *there = fs_node_find(fs, true, t->to);
-    struct fs_op *op =
-        t->own ? NULL
-               : fs_op_new(fs, t->swaps ? FS_OP_EXCHANGE : FS_OP_RENAME,
-                           t->from, false, fs_node_find(fs, true, t->from));
-    if (op != NULL && !fs_op_set_other(fs, op, t->to, false, there)) {
-        op->type = FS_OP_RMDIR; /* to where nobody looks */
-    }
-    if (op != NULL && op->node == NULL) {
-        op->node = fs_node_hold(fs_node_ghost(fs, true));
-    }
-    if (op != NULL && t->swaps && op->other_node == NULL) {
-        op->other_node = fs_node_hold(fs_node_ghost(fs, true));
+    if (there != NULL) {
+        (void)fs_node_hold(there);
     }
     if (t->swaps) {
         static const uint8_t aside[] = {0, '/'};
@@ -345,10 +335,16 @@ static void directory_moves(struct told *t)
         }
         fs_nodes_move_below(fs, t->from, t->to);
     }
-    if (op == NULL && !t->own) {
-        replay_mkdir(t, t->to); /* from where nobody looks */
+    struct kv_item item;
+    if (!t->own && fs->replay != NULL) {
+        const bool known = kv_peek(fs->kv, t->to, &item);
+        struct fs_node *n =
+            fs_node_hold(fs_node_of_directory(fs, t->to, known ? &item : NULL));
+        replay(t, fs_op_new_move(fs, t->swaps ? FS_OP_EXCHANGE : FS_OP_RENAME,
+                                 t->from, t->to, false, n, there));
+        fs_node_drop(fs, n);
     }
-    replay(t, op);
+    fs_node_drop(fs, there);
 }
 
 static bool came_along(const struct told *t, const struct kv_event *e)
@@ -406,30 +402,20 @@ static enum fs_op_type modification(const struct told *t,
                   : FS_OP_ATTRIB;
 }
 
-/* `n` came from e->moved_from, or NULL; `old` had the name. */
+/* `old` had the name. */
 static void replay_move(struct told *t, const struct kv_event *e,
-                        struct fs_node *n, struct fs_node *old)
+                        struct fs_node *old)
 {
     struct fs *fs = t->fs;
     const bool exchange = is_exchange(t, e);
     if (exchange && bytes_compare(e->item.key, e->moved_from) > 0) {
         return; /* once, not twice */
     }
-    const bool value = is_value(t, e->item.key);
-    struct fs_op *op = fs_op_new(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME,
-                                 e->moved_from, false, n);
-    if (op == NULL) { /* from where nobody looks */
-        op = fs_op_new(fs,
-                       old == NULL ? FS_OP_CREATE : modification(t, &e->item),
-                       e->item.key, value, n);
-    } else if (!fs_op_set_other(fs, op, e->item.key, value, old)) {
-        op->type = FS_OP_UNLINK;
-    }
-    set_node(t, op, &e->item);
-    if (op != NULL && exchange && op->other_node == NULL) {
-        op->other_node = fs_node_hold(fs_node_ghost(fs, false));
-    }
-    replay(t, op);
+    struct fs_node *moved = fs_node_hold(fs_node_of_item(fs, &e->item));
+    replay(t, fs_op_new_move(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME,
+                             e->moved_from, e->item.key,
+                             is_value(t, e->item.key), moved, old));
+    fs_node_drop(fs, moved);
 }
 
 static void replay_put(struct told *t, const struct kv_event *e,
@@ -517,7 +503,7 @@ static void put(struct told *t, size_t at)
         fs_node_update(fs, n, &e->item);
     }
     if (!t->own && is_move && fs->options.events != FS_EVENTS_WRITE) {
-        replay_move(t, e, n, old);
+        replay_move(t, e, old);
     } else if (!t->own) {
         replay_put(t, e, n);
     }
@@ -685,7 +671,15 @@ static void on_end(struct kv_watch *watch, enum status why,
         return;
     }
     feed->trouble = status_text(why);
+    for (struct omap_node *at = omap_from(&feed->fs->nodes_by_key, BYTES_NONE);
+         at != NULL; at = omap_next(at)) {
+        struct fs_node *n = container_of(at, struct fs_node, by_key);
+        if (n->directory) {
+            fs_replay_lost(feed->fs, n);
+        }
+    }
     fs_nodes_end_all(feed->fs);
+    fs_replay_dispatch(feed->fs);
     fs_timer_set(feed->fs, &feed->again, feed->fs->now_ns + REWATCH_NS);
 }
 

@@ -418,10 +418,10 @@ BUGS = [
      "            return !BUG && h->told && h->in_order;"),
     ("directory-moves-alone", "who has a file open loses it with its directory",
      "fs/notify/watch.c",
-     "        fs_nodes_move_below(fs, t->from, t->to);\n    }\n    if (op == NULL",
+     "        fs_nodes_move_below(fs, t->from, t->to);\n    }\n    struct kv_item item;",
      "        if (!BUG) {\n"
      "            fs_nodes_move_below(fs, t->from, t->to);\n"
-     "        }\n    }\n    if (op == NULL"),
+     "        }\n    }\n    struct kv_item item;"),
     ("replay-after-a-call",
      "a replay tells of a name what was before this mount's own call",
      "fs/notify/replay.c", "    if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {",

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "fs/notify/replay.h"
 #include "tests/fs/live.h"
 #include "tests/fs/watcher.h"
 
@@ -146,6 +147,73 @@ TEST(inotify, directory_renamed_elsewhere)
     ELSEWHERE(fake_move(&l.kv, "/d/sub/", "/d/moved/", true, false));
     EXPECT_EVENTS(&w, "MOVED_FROM sub/=1\nMOVED_TO moved/=1\nMOVE_SELF\n");
     EXPECT_TEXT(live_read(live_path(&l, 0, "d/moved/b/c")), "2");
+    end();
+}
+
+TEST(inotify, moves_from_and_to_directories_that_were_never_looked_up)
+{
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/e/in/f", "1"));
+    ELSEWHERE(fake_put(&l.kv, "/e/in/sub/g", "2"));
+    ELSEWHERE(fake_put(&l.kv, "/e/out/deep/", ""));
+    ELSEWHERE(fake_move(&l.kv, "/e/in/f", "/d/f", false, true));
+    EXPECT_EVENTS(&w, "MOVED_TO f=1\n");
+    ELSEWHERE(fake_move(&l.kv, "/e/in/sub/", "/d/sub/", true, false));
+    EXPECT_EVENTS(&w, "MOVED_TO sub/=1\n");
+    ELSEWHERE(fake_move(&l.kv, "/d/f", "/e/out/f", false, true));
+    EXPECT_EVENTS(&w, "MOVED_FROM f=1\n");
+    const int held = open(live_path(&l, 0, "d/sub"), O_PATH);
+    watcher_add(&w, live_path(&l, 0, "d/sub"));
+    ELSEWHERE(fake_move(&l.kv, "/d/sub/", "/e/out/deep/sub/", true, false));
+    EXPECT_EVENTS(&w, "MOVED_FROM sub/=1\nMOVE_SELF\n");
+    char link[64];
+    char path[400] = "";
+    (void)snprintf(link, sizeof link, "/proc/self/fd/%d", held);
+    EXPECT(readlink(link, path, sizeof path - 1) > 0);
+    EXPECT_TEXT(path, live_path(&l, 0, "e/out/deep/sub"));
+    EXPECT_INT(close(held), 0);
+    EXPECT_TEXT(live_read(live_path(&l, 0, "e/out/deep/sub/g")), "2");
+    end();
+}
+
+static void pause_replays(bool paused)
+{
+    live_lock(&l);
+    l.fs[0]->pauses = paused;
+    fs_replay_dispatch(l.fs[0]);
+    live_unlock(&l);
+}
+
+TEST(inotify, moved_directory_that_is_looked_up_before_its_events)
+{
+    struct stat st;
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/", ""));
+    EXPECT_EVENTS(&w, "CREATE sub/\n");
+    watcher_add(&w, live_path(&l, 0, "e"));
+    pause_replays(true);
+    ELSEWHERE(fake_move(&l.kv, "/d/sub/", "/e/sub/", true, false));
+    EXPECT_INT(stat(live_path(&l, 0, "e/sub"), &st), 0);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "MOVED_FROM sub/=1\nMOVED_TO sub/=1\n");
+    end();
+}
+
+TEST(inotify, dropped_events_are_announced)
+{
+    struct stat st;
+    begin("");
+    pause_replays(true);
+    ELSEWHERE(l.fs[0]->ops_max = 1);
+    ELSEWHERE(fake_delete(&l.kv, "/d/old"));
+    ELSEWHERE(fake_put(&l.kv, "/d/a", "1"));
+    ELSEWHERE(fake_put(&l.kv, "/d/b", "1"));
+    EXPECT_INT(stat(live_path(&l, 0, "d/b"), &st), 0);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "DELETE old\nCREATE %=events-lost\nOPEN %=events-lost\n"
+                      "MODIFY %=events-lost\nCLOSE_WRITE %=events-lost\n"
+                      "DELETE %=events-lost\n");
+    EXPECT(stat(live_path(&l, 0, "d/%=events-lost"), &st) != 0);
     end();
 }
 

@@ -200,3 +200,19 @@ TEST(pace, a_watch_is_seen_and_none_is_not)
         SKIP("not all processes can be looked at");
     }
 }
+
+TEST(pace, a_delayed_modification_is_not_told_under_a_former_name)
+{
+    begin();
+    exhaust();
+    fs_replay_add(r.fs, op_on(FS_OP_MODIFY, "/b"));
+    fs_replay_add(r.fs, op_on(FS_OP_MODIFY, "/c"));
+    while (!list_is_empty(queue())) {
+        fs_op_finish(r.fs, op_at(queue(), queue()->next));
+    }
+    EXPECT_INT(rig_unlink(&r, FUSE_ROOT_ID, "a"), 0);
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "b", FUSE_ROOT_ID, "d", 0), 0);
+    rig_pass(&r, 1);
+    EXPECT_TEXT(text_of(queue()), "Mc");
+    end();
+}

@@ -14,6 +14,7 @@ static struct rig r;
 static struct fs_helper *held[64];
 static size_t held_count;
 static char heard[1024];
+static bool fails; /* the kernel refuses the helpers' calls */
 
 static void perform(struct fs_crew *crew, struct fs_helper *h)
 {
@@ -38,6 +39,7 @@ static void begin(const char *options)
     }
     held_count = 0;
     heard[0] = '\0';
+    fails = false;
 }
 
 static void end(void)
@@ -55,6 +57,7 @@ static const char *rest(void)
     held_count = 0;
     heard[0] = '\0';
     for (size_t i = 0; i < count; i++) {
+        done[i]->op->told = !fs_op_is_overtaken(done[i]->op) && !fails;
         fs_replay_done(r.fs, done[i]);
     }
     return heard;
@@ -115,8 +118,8 @@ TEST(overtake, what_is_left_of_a_rename_is_told)
     EXPECT_TEXT(heard, "Cz");
     EXPECT_INT(rig_unlink(&r, FUSE_ROOT_ID, "b"), 0);
     EXPECT_INT(rig_mkdir(&r, FUSE_ROOT_ID, "c", &node), 0);
-    EXPECT_TEXT(rest(), "Ua");
-    EXPECT_TEXT(rest(), "Cd");
+    EXPECT_TEXT(rest(), "Na>to");
+    EXPECT_TEXT(rest(), "Nfrom>d");
     EXPECT_TEXT(rest(), "");
     end();
 }
@@ -204,5 +207,42 @@ TEST(overtake, a_rename_here_drops_the_event_for_the_last_close)
     EXPECT_INT(r.fs->replay->queued, 2);
     EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "a", FUSE_ROOT_ID, "b", 0), 0);
     EXPECT_TEXT(rest(), "");
+    end();
+}
+
+TEST(overtake, a_rename_that_keeps_failing_ends_with_a_notice)
+{
+    begin("");
+    (void)fake_put(&r.kv, "/a", "1");
+    (void)fake_move(&r.kv, "/a", "/b", false, true);
+    rig_run(&r);
+    EXPECT_TEXT(rest(), "Na>b");
+    fails = true;
+    int attempts = 1;
+    while (attempts < 100 && strcmp(rest(), "Na>b") == 0) {
+        attempts++;
+    }
+    EXPECT(attempts > 1);
+    EXPECT_TEXT(heard, "C" FS_LOST_NAME);
+    EXPECT_TEXT(rest(), "U" FS_LOST_NAME);
+    EXPECT_TEXT(rest(), "");
+    end();
+}
+
+/* A watch keeps the file's inode; memory pressure evicts the directory. */
+TEST(overtake, a_file_is_told_when_its_directory_is_forgotten)
+{
+    begin("");
+    (void)fake_put(&r.kv, "/d/f", "1");
+    (void)rig_walk(&r, "d/f");
+    (void)rest();
+    fs_node_forget(r.fs, rig_walk(&r, "d"), UINT64_MAX);
+    (void)fake_put(&r.kv, "/d/f", "2");
+    rig_run(&r);
+    EXPECT_TEXT(heard, "Mfrom");
+    (void)fake_delete(&r.kv, "/d/f");
+    rig_run(&r);
+    EXPECT_TEXT(rest(), "Ufrom");
+    (void)rest();
     end();
 }
