@@ -40,17 +40,14 @@ bool ctl_help_group(FILE *to, const char *word)
 
 static void print_flags(FILE *to, const struct ctl_flag *flags)
 {
-    static const char *const values[] = {
-        [CTL_TEXT] = " TEXT", [CTL_SECRET] = " TEXT", [CTL_USER] = " TEXT",
-        [CTL_BOOL] = "",      [CTL_INT] = " N",       [CTL_COUNT] = " N",
-        [CTL_LIST] = " TEXT", [CTL_TIME] = " TIME"};
     for (size_t i = 0; i < ctl_flags_count(flags); i++) {
         const struct ctl_flag *f = &flags[i];
         const bool plain = f->normal[0] == '\0' ||
                            strcmp(f->normal, "0") == 0 ||
                            strcmp(f->normal, "false") == 0;
         char name[48];
-        (void)snprintf(name, sizeof name, "--%s%s", f->name, values[f->kind]);
+        (void)snprintf(name, sizeof name, "--%s%s", f->name,
+                       flag_placeholder(f->kind));
         (void)fprintf(to, "  %c%c%s%-28s %s%s%s\n", f->letter != 0 ? '-' : ' ',
                       f->letter != 0 ? f->letter : ' ',
                       f->letter != 0 ? ", " : "  ", name, f->help,

@@ -1,31 +1,25 @@
-/* Command lines of the commands that speak to a cluster, as etcdctl's are read:
- * flags anywhere among the words, --name=value, --name value, -n value, bools
- * never in two words; `--` ends the flags.  Global flags may be given as
- * ETCDCTL_… too. */
+/* Command lines of the commands that speak to a cluster: a command's own flags
+ * and the global ones, read as one table of flags.h in etcdctl's syntax. Global
+ * flags may be given as ETCDCTL_… too. */
 #ifndef CMD_FLAGS_ARGS_H
 #define CMD_FLAGS_ARGS_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "cmd/flags/flags.h"
 
-#include "lib/base/fault.h"
-
-enum ctl_kind {
-    CTL_TEXT,
-    CTL_SECRET, /* a text that nobody else may see */
-    CTL_USER,   /* NAME:SECRET */
-    CTL_BOOL,
-    CTL_INT,
-    CTL_COUNT, /* 0 or more */
-    CTL_TIME,
-    CTL_LIST /* as often as wanted */
-};
+/* The kinds that commands use. */
+#define CTL_TEXT   FLAG_TEXT
+#define CTL_SECRET FLAG_SECRET
+#define CTL_USER   FLAG_USER
+#define CTL_BOOL   FLAG_BOOL
+#define CTL_INT    FLAG_INT
+#define CTL_COUNT  FLAG_COUNT
+#define CTL_TIME   FLAG_DURATION
+#define CTL_LIST   FLAG_TEXTS
 
 struct ctl_flag {
     const char *name;
     char letter; /* 0: none */
-    enum ctl_kind kind;
+    enum flag_kind kind;
     const char *normal; /* the default */
     const char *help;
 };
@@ -42,8 +36,6 @@ struct ctl_command {
     int (*main)(int argc, char *const *argv);
 };
 
-#define CTL_WORDS_MAX 4096
-
 struct args {
     const struct ctl_command *command;
     const char *const *words;
@@ -51,16 +43,7 @@ struct args {
     size_t words_before_dashes; /* of them; those behind `--` are a command's */
     bool help;
 
-    /* Private. */
-    size_t own_count;     /* of the command's flags */
-    const char **values;  /* one for each flag, its own before the global ones;
-                             NULL: not given */
-    const char **storage; /* of words */
-    struct args_item {
-        size_t flag;
-        const char *value;
-    } * items; /* of lists, as they came */
-    size_t items_count;
+    struct flags flags; /* private */
 };
 
 extern const struct ctl_flag ctl_global_flags[];
@@ -71,11 +54,6 @@ enum status args_read(struct args *a, const struct ctl_command *command,
                       int argc, char *const *argv,
                       struct fault *reterr) MUST_USE;
 void args_fini(struct args *a);
-
-/* Everybody may read a process's arguments, for as long as it runs: the copy is
- * the caller's, and stars stand where it was.  args_read() does so with flags.
- */
-char *args_hide(const char *argument);
 
 /* The flag must exist and be of that kind. */
 const char *args_text(const struct args *a, const char *name);

@@ -54,6 +54,50 @@ void flags_note(struct flags *f, const char *format, ...)
     f->notes[f->notes_count++] = flags_keep(f, text);
 }
 
+/* --- the kinds --- */
+
+static bool bool_number(const char *text, int64_t *ret)
+{
+    bool yes = false;
+    const bool valid = flag_value_bool(text, &yes);
+    *ret = yes;
+    return valid;
+}
+
+static const struct {
+    const char *placeholder;
+    bool (*number)(const char *text, int64_t *ret); /* NULL: it is a text */
+    const char *malformed; /* what a value is when number() refuses it */
+} kinds[] = {
+    [FLAG_TEXT] = {" TEXT", NULL, NULL},
+    [FLAG_SECRET] = {" TEXT", NULL, NULL},
+    [FLAG_USER] = {" TEXT", NULL, NULL},
+    [FLAG_TEXTS] = {" TEXT", NULL, NULL},
+    [FLAG_JOINED] = {" TEXT", NULL, NULL},
+    [FLAG_BOOL] = {"", bool_number, "neither true nor false"},
+    [FLAG_INT] = {" N", flag_value_int, "not a whole number"},
+    [FLAG_COUNT] = {" N", flag_value_int, "not a whole number"},
+    [FLAG_DURATION] = {" TIME", flag_value_duration,
+                       "not a length of time (write 500ms, 10s, 1h30m)"},
+    [FLAG_URLS] = {" URLS", NULL, NULL},
+    [FLAG_WORDS] = {" WORDS", NULL, NULL},
+    [FLAG_CHOICE] = {" WORD", NULL, NULL},
+    [FLAG_LIST] = {" DIR", NULL, NULL},
+    [FLAG_GATE] = {"", bool_number, "neither true nor false"},
+    [FLAG_GONE] = {"", NULL, NULL},
+    [FLAG_GATES] = {" GATES", NULL, NULL},
+};
+
+const char *flag_placeholder(enum flag_kind kind)
+{
+    return kinds[kind].placeholder;
+}
+
+bool flag_number(enum flag_kind kind, const char *text, int64_t *ret)
+{
+    return kinds[kind].number != NULL && kinds[kind].number(text, ret);
+}
+
 /* --- the rows --- */
 
 static size_t find(const struct flags *f, const char *name, size_t size)
@@ -71,7 +115,8 @@ size_t flags_row(const struct flags *f, const char *name, size_t size)
     static const char early[] = "experimental-";
     const size_t skip = sizeof early - 1;
     const size_t row = find(f, name, size);
-    return row == f->count && size > skip && strncmp(name, early, skip) == 0
+    return row == f->count && f->syntax == FLAG_SYNTAX_ETCD && size > skip &&
+                   strncmp(name, early, skip) == 0
                ? find(f, name + skip, size - skip)
                : row;
 }
@@ -96,23 +141,21 @@ const char *flags_text(const struct flags *f, const char *name)
 
 bool flags_bool(const struct flags *f, const char *name)
 {
-    bool value;
-    must(flag_value_bool(flags_text(f, name), &value));
-    return value;
+    return flags_int(f, name) != 0;
 }
 
 int64_t flags_int(const struct flags *f, const char *name)
 {
+    const struct flag_setting *s = flags_setting(f, name);
     int64_t value;
-    must(flag_value_int(flags_text(f, name), &value));
+    must(flag_number(f->table[s - f->settings].kind, s->value, &value));
     return value;
 }
 
 int64_t flags_duration_ns(const struct flags *f, const char *name)
 {
-    int64_t value;
-    must(flag_value_duration(flags_text(f, name), &value));
-    return value > 0 ? value : 0;
+    const int64_t ns = flags_int(f, name);
+    return ns > 0 ? ns : 0;
 }
 
 const char *flags_nearest(const struct flags *f, const char *word)
@@ -146,71 +189,45 @@ static bool is_choice(const char *choices, const char *value)
 }
 
 /* origin: "--name", or the variable's name. */
-static enum status check_value(const struct flag *row, const char *origin,
-                               const char *value, struct fault *reterr)
+static enum status check_value(const struct flags *f, const struct flag *row,
+                               const char *origin, const char *value,
+                               struct fault *reterr)
 {
-    bool yes;
-    int64_t number;
+    int64_t number = 0;
     struct flag_url_error url;
-    switch (row->kind) {
-    case FLAG_TEXT:
-    case FLAG_WORDS:
-    case FLAG_GATES:
-    case FLAG_GONE:
-        return ST_OK;
-    case FLAG_LIST:
-        return value[0] != '\0' ? ST_OK
-                                : fault_set(reterr, ST_INVALID,
-                                            "%s: the value is empty", origin);
-    case FLAG_BOOL:
-    case FLAG_GATE:
-        return flag_value_bool(value, &yes)
-                   ? ST_OK
-                   : fault_set(reterr, ST_INVALID,
-                               "%s: '%s' is neither true nor false", origin,
-                               value);
-    case FLAG_INT:
-    case FLAG_COUNT:
-        if (!flag_value_int(value, &number)) {
-            return fault_set(reterr, ST_INVALID,
-                             "%s: '%s' is not a whole number", origin, value);
-        }
-        return number >= 0 || row->kind == FLAG_INT
-                   ? ST_OK
-                   : fault_set(reterr, ST_INVALID, "%s: %s is negative", origin,
-                               value);
-    case FLAG_DURATION:
-        return flag_value_duration(value, &number)
-                   ? ST_OK
-                   : fault_set(reterr, ST_INVALID,
-                               "%s: '%s' is not a length of time (write 500ms, "
-                               "10s, 1h30m)",
-                               origin, value);
-    case FLAG_URLS:
-        return value[0] == '\0' || flag_value_urls(value, &url)
-                   ? ST_OK
-                   : fault_set(reterr, ST_INVALID, "%s: '%.*s' %s", origin,
-                               url.size, url.url, url.why);
-    case FLAG_CHOICE:
-        return value[0] == '\0' || is_choice(row->choices, value)
-                   ? ST_OK
-                   : fault_set(reterr, ST_INVALID, "%s: '%s' is not one of: %s",
-                               origin, value, row->choices);
+    const char *malformed = flag_number(row->kind, value, &number)
+                                ? NULL
+                                : kinds[row->kind].malformed;
+    const bool negative = row->kind == FLAG_COUNT && number < 0;
+    if (f->syntax == FLAG_SYNTAX_ETCDCTL && (malformed != NULL || negative)) {
+        return fault_set(
+            reterr, ST_INVALID, "invalid argument \"%s\" for \"--%s\" flag: %s",
+            value, row->name,
+            row->kind == FLAG_COUNT ? "not a whole number from 0 on"
+                                    : malformed);
     }
-    unreachable("kind of flag");
-}
-
-static enum status add_to_list(struct flag_setting *s, const char *origin,
-                               const char *value, struct fault *reterr)
-{
-    if (s->count == FLAG_LIST_MAX) {
-        return fault_set(reterr, ST_TOO_MANY, "%s: given more than %d times",
-                         origin, FLAG_LIST_MAX);
+    if (malformed != NULL) {
+        return fault_set(reterr, ST_INVALID, "%s: '%s' is %s", origin, value,
+                         malformed);
     }
-    if (s->values == NULL) {
-        s->values = xcalloc(FLAG_LIST_MAX, sizeof s->values[0]);
+    if (negative) {
+        return fault_set(reterr, ST_INVALID, "%s: %s is negative", origin,
+                         value);
     }
-    s->values[s->count++] = value;
+    if (value[0] == '\0') {
+        return row->kind == FLAG_LIST
+                   ? fault_set(reterr, ST_INVALID, "%s: the value is empty",
+                               origin)
+                   : ST_OK;
+    }
+    if (row->kind == FLAG_URLS && !flag_value_urls(value, &url)) {
+        return fault_set(reterr, ST_INVALID, "%s: '%.*s' %s", origin, url.size,
+                         url.url, url.why);
+    }
+    if (row->kind == FLAG_CHOICE && !is_choice(row->choices, value)) {
+        return fault_set(reterr, ST_INVALID, "%s: '%s' is not one of: %s",
+                         origin, value, row->choices);
+    }
     return ST_OK;
 }
 
@@ -269,13 +286,23 @@ enum status flags_set(struct flags *f, size_t row, enum flag_source source,
                          "%s and %s are the same flag: give one of them",
                          s->origin, origin);
     }
-    enum status st = check_value(flag, origin, value, reterr);
-    if (st == ST_OK && flag->kind == FLAG_LIST) {
-        st = add_to_list(s, origin, value, reterr);
-    } else if (st == ST_OK && flag->kind == FLAG_GATES) {
+    enum status st = check_value(f, flag, origin, value, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (flag->kind == FLAG_LIST && s->count == FLAG_LIST_MAX) {
+        st = fault_set(reterr, ST_TOO_MANY, "%s: given more than %d times",
+                       origin, FLAG_LIST_MAX);
+    } else if (flag->kind == FLAG_LIST || flag->kind == FLAG_TEXTS) {
+        s->values = xrealloc(s->values, (s->count + 1) * sizeof s->values[0]);
+        s->values[s->count++] = value;
+    } else if (flag->kind == FLAG_JOINED && s->source == source) {
+        char *all = NULL;
+        must(asprintf(&all, "%s,%s", s->value, value) >= 0);
+        value = flags_keep(f, all);
+    } else if (flag->kind == FLAG_GATES) {
         st = set_gates(f, source, origin, value, reterr);
-    } else if (st == ST_OK &&
-               (flag->kind == FLAG_URLS || flag->kind == FLAG_WORDS)) {
+    } else if (flag->kind == FLAG_URLS || flag->kind == FLAG_WORDS) {
         value = flags_keep(f, flag_value_list(value));
     } else if (flag->kind == FLAG_CHOICE && value[0] == '\0') {
         value = flag->normal;
@@ -306,63 +333,132 @@ static enum status unknown_flag(const struct flags *f, const char *word,
                            word);
 }
 
-/* Never takes the next word for its value. */
-static bool is_switch(const struct flag *row)
+struct line {
+    int argc;
+    char *const *argv;
+    int next;
+    const char *word; /* the flag that is being read */
+};
+
+char *args_hide(const char *argument)
 {
-    return row->kind == FLAG_BOOL || row->kind == FLAG_GATE ||
-           row->kind == FLAG_GONE;
+    char *own = strdup(argument);
+    memset((char *)(uintptr_t)argument, '*', strlen(argument));
+    return own;
 }
 
-/* Reads argv[at] and perhaps the word behind it; *ret_next is the next one. */
-static enum status read_word(struct flags *f, int argc, char *const *argv,
-                             int at, int *ret_next, struct fault *reterr)
+/* What the command gets in the place of what is secret in the line. */
+static const char *hidden(enum flag_kind kind, const char *value)
 {
-    const char *word = argv[at];
-    if (word[0] != '-' || word[1] == '\0') {
-        return fault_set(reterr, ST_INVALID,
-                         "'%s' is not a flag: flags begin with --", word);
+    const char *colon = strchr(value, ':');
+    if (kind == FLAG_SECRET) {
+        return args_hide(value); /* until the process ends */
     }
-    const char *name = word + 1 + (word[1] == '-');
+    if (kind == FLAG_USER && colon != NULL) {
+        char *own = strdup(value);
+        free(args_hide(colon + 1));
+        return own;
+    }
+    return value;
+}
+
+/* name: as it was given, up to a '='.  value is NULL when it is not in the
+ * flag's own word. */
+static enum status read_value(struct flags *f, size_t row, const char *name,
+                              const char *value, struct line *l,
+                              struct fault *reterr)
+{
+    const enum flag_kind kind = f->table[row].kind;
+    char origin[96];
+    (void)snprintf(origin, sizeof origin, "--%.*s", (int)strcspn(name, "="),
+                   name);
+    if (value == NULL && flag_placeholder(kind)[0] == '\0') {
+        value = "true";
+    } else if (value == NULL && l->next < l->argc) {
+        value = l->argv[l->next++];
+    } else if (value == NULL) {
+        return f->syntax == FLAG_SYNTAX_ETCD
+                   ? fault_set(reterr, ST_INVALID, "%s: its value is missing",
+                               origin)
+                   : fault_set(reterr, ST_INVALID, "flag needs an argument: %s",
+                               l->word);
+    }
+    return flags_set(f, row, FLAG_FROM_LINE, origin, hidden(kind, value),
+                     reterr);
+}
+
+static enum status read_name(struct flags *f, struct line *l,
+                             struct fault *reterr)
+{
+    const bool etcd = f->syntax == FLAG_SYNTAX_ETCD;
+    const char *name = l->word + 1 + (l->word[1] == '-');
     const size_t size = strcspn(name, "=");
-    *ret_next = at + 1;
-    if (strcmp(name, "help") == 0 || strcmp(name, "h") == 0) {
+    if (strcmp(name, "help") == 0 || (etcd && strcmp(name, "h") == 0)) {
         f->help = true;
         return ST_OK;
     }
-    if (strcmp(name, "version") == 0) {
+    if (etcd && strcmp(name, "version") == 0) {
         f->version = true;
         return ST_OK;
     }
     const size_t row = flags_row(f, name, size);
     if (row == f->count) {
-        return unknown_flag(f, name, (int)size, reterr);
+        return etcd ? unknown_flag(f, name, (int)size, reterr)
+                    : fault_set(reterr, ST_INVALID, "unknown flag: --%.*s",
+                                (int)size, name);
     }
-    char origin[96];
-    (void)snprintf(origin, sizeof origin, "--%.*s", (int)size, name);
-    if (name[size] == '=') {
-        return flags_set(f, row, FLAG_FROM_LINE, origin, name + size + 1,
-                         reterr);
+    return read_value(f, row, name, name[size] == '=' ? name + size + 1 : NULL,
+                      l, reterr);
+}
+
+static enum status read_letters(struct flags *f, struct line *l,
+                                struct fault *reterr)
+{
+    enum status st = ST_OK;
+    for (const char *c = l->word + 1; st == ST_OK && *c != '\0'; c++) {
+        const char *letter = memchr(f->letters, *c, f->count);
+        if (*c == 'h') {
+            f->help = true;
+            continue;
+        }
+        if (letter == NULL) {
+            return fault_set(reterr, ST_INVALID,
+                             "unknown shorthand flag: '%c' in %s", *c, l->word);
+        }
+        const size_t row = (size_t)(letter - f->letters);
+        const char *value = c[1] == '=' ? c + 2 : c + 1;
+        if (f->table[row].kind != FLAG_BOOL) {
+            return read_value(f, row, f->table[row].name,
+                              *value != '\0' ? value : NULL, l, reterr);
+        }
+        st = read_value(f, row, f->table[row].name, NULL, l, reterr);
     }
-    if (is_switch(&f->table[row])) {
-        return flags_set(f, row, FLAG_FROM_LINE, origin, "true", reterr);
-    }
-    if (at + 1 == argc) {
-        return fault_set(reterr, ST_INVALID, "%s: its value is missing",
-                         origin);
-    }
-    *ret_next = at + 2;
-    return flags_set(f, row, FLAG_FROM_LINE, origin, argv[at + 1], reterr);
+    return st;
 }
 
 enum status flags_read_line(struct flags *f, int argc, char *const *argv,
                             struct fault *reterr)
 {
-    int at = 0;
-    while (at < argc) {
-        const enum status st = read_word(f, argc, argv, at, &at, reterr);
-        if (st != ST_OK) {
-            return st;
+    const bool etcd = f->syntax == FLAG_SYNTAX_ETCD;
+    struct line l = {.argc = argc, .argv = argv};
+    bool dashes = false; /* `--` was seen */
+    enum status st = ST_OK;
+    while (st == ST_OK && l.next < argc) {
+        l.word = argv[l.next++];
+        const bool is_flag = !dashes && l.word[0] == '-' && l.word[1] != '\0';
+        if (!is_flag && etcd) {
+            st = fault_set(reterr, ST_INVALID,
+                           "'%s' is not a flag: flags begin with --", l.word);
+        } else if (!is_flag) {
+            f->words[f->words_count++] = l.word;
+            f->words_before_dashes += !dashes;
+        } else if (!etcd && strcmp(l.word, "--") == 0) {
+            dashes = true;
+        } else if (etcd || l.word[1] == '-') {
+            st = read_name(f, &l, reterr);
+        } else {
+            st = read_letters(f, &l, reterr);
         }
     }
-    return ST_OK;
+    return st;
 }

@@ -1,13 +1,10 @@
 /* Command lines, environments and files, read by a table.
  *
- * A flag is given as --name=value, --name value, or with one dash; a boolean
- * one as --name or --name=value (never in two words, as in etcd).  The last one
- * wins; a list collects all.  Precedence: command line, environment, file,
- * default; but of etcd's flags only the file's count when there is one.
+ * A flag is given as --name=value or --name value; a boolean one as --name or
+ * --name=value (never in two words, as in etcd).  The last one wins; a list
+ * collects all.  Precedence: command line, environment, file, default; but of
+ * etcd's flags only the file's count when there is one.
  * Values are borrowed from the command line, the environment and the table.
- *
- * A flag that etcd first had with "experimental-" in front may be given so,
- * too.
  */
 #ifndef CMD_FLAGS_FLAGS_H
 #define CMD_FLAGS_FLAGS_H
@@ -18,12 +15,26 @@
 
 #include "lib/base/fault.h"
 
+/* The syntax also decides the wording of errors. */
+enum flag_syntax {
+    /* Flags only, with one dash or two.  A flag that etcd first had with
+     * "experimental-" in front may be given so, too. */
+    FLAG_SYNTAX_ETCD,
+    /* Flags anywhere among other words, until `--`.  One dash begins letters:
+     * -w json, -wjson, -w=json, -il. */
+    FLAG_SYNTAX_ETCDCTL
+};
+
 enum flag_kind {
     FLAG_TEXT,
+    FLAG_SECRET, /* a text that other users may not see */
+    FLAG_USER,   /* NAME:SECRET */
+    FLAG_TEXTS,  /* repeatable; any number of any texts */
+    FLAG_JOINED, /* repeatable; one text, with commas between the values */
     FLAG_BOOL,
-    FLAG_INT,      /* may be negative */
-    FLAG_COUNT,    /* 0 or more */
-    FLAG_DURATION, /* less than 0 counts as 0 */
+    FLAG_INT,   /* may be negative */
+    FLAG_COUNT, /* 0 or more */
+    FLAG_DURATION,
     FLAG_URLS,
     FLAG_WORDS, /* separated by commas; no blanks around them, none twice */
     FLAG_CHOICE,
@@ -47,6 +58,8 @@ enum flag_fate {
 #define FLAG_GROUP_OWN "Mounts and the loop"
 /* Flags that only older versions of etcd have. */
 #define FLAG_GROUP_OLD "Old"
+/* Flags of the client commands; their variables begin with ETCDCTL_. */
+#define FLAG_GROUP_CLIENT "Client"
 
 struct flag {
     const char *name;
@@ -71,7 +84,7 @@ enum flag_source {
 struct flag_setting {
     enum flag_source source;
     const char *value;   /* never NULL; FLAG_LIST: the last one */
-    const char **values; /* FLAG_LIST: count of them */
+    const char **values; /* FLAG_LIST, FLAG_TEXTS: count of them */
     size_t count;
     const char *origin;   /* "--name", "ETCD_NAME" or where in which file */
     const char *shadowed; /* the variable, when the line has the flag too */
@@ -87,6 +100,12 @@ struct flags {
     const char *file;   /* that was read; NULL: none */
     const char **notes; /* to warn with */
     size_t notes_count;
+
+    /* FLAG_SYNTAX_ETCDCTL: set these before flags_read_line(). */
+    enum flag_syntax syntax;
+    const char *letters; /* one for each row; 0: none */
+    const char **words;  /* receives the words that are not flags */
+    size_t words_count, words_before_dashes;
 };
 
 /* All at their defaults. The table must outlive it. */
@@ -133,8 +152,19 @@ const struct flag_setting *flags_setting(const struct flags *f,
 bool flags_given(const struct flags *f, const char *name);
 const char *flags_text(const struct flags *f, const char *name);
 bool flags_bool(const struct flags *f, const char *name);
+/* Also of a duration: its nanoseconds. */
 int64_t flags_int(const struct flags *f, const char *name);
+/* Less than 0 counts as 0. */
 int64_t flags_duration_ns(const struct flags *f, const char *name);
+
+/* What stands for the value in the help: " TEXT"; "" for a switch, which never
+ * takes the next word for its value. */
+const char *flag_placeholder(enum flag_kind kind);
+
+/* Everybody may read a process's arguments, for as long as it runs: the copy is
+ * the caller's, and stars stand where it was.  flags_read_line() does so with
+ * the values of FLAG_SECRET and FLAG_USER. */
+char *args_hide(const char *argument);
 
 /* The name of the row most like `word`; NULL when none is. */
 const char *flags_nearest(const struct flags *f, const char *word);

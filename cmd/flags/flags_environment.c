@@ -11,7 +11,9 @@
 
 static const char *prefix_of(const struct flag *row)
 {
-    return strcmp(row->group, FLAG_GROUP_OWN) == 0 ? "KEELFS_" : "ETCD_";
+    return strcmp(row->group, FLAG_GROUP_OWN) == 0      ? "KEELFS_"
+           : strcmp(row->group, FLAG_GROUP_CLIENT) == 0 ? "ETCDCTL_"
+                                                        : "ETCD_";
 }
 
 size_t flag_variable(const struct flag *row, char *ret, size_t size)

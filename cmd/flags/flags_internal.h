@@ -7,6 +7,10 @@
 /* The row of that name (size bytes of it); f->count when there is none. */
 size_t flags_row(const struct flags *f, const char *name, size_t size);
 
+/* The value of a boolean, an integer or a duration (ns).  False: the text is
+ * malformed, or the kind has no number. */
+bool flag_number(enum flag_kind kind, const char *text, int64_t *ret) MUST_USE;
+
 /* The text belongs to f from now on. */
 char *flags_keep(struct flags *f, char *text);
 

@@ -6,34 +6,14 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/flags/flag_value.h"
+#include "cmd/flags/flags_internal.h"
 
 static bool is_normal(const struct flag *row, const char *value)
 {
-    bool a, b;
     int64_t x, y;
-    switch (row->kind) {
-    case FLAG_BOOL:
-    case FLAG_GATE:
-        return flag_value_bool(row->normal, &a) && flag_value_bool(value, &b) &&
-               a == b;
-    case FLAG_INT:
-    case FLAG_COUNT:
-        return flag_value_int(row->normal, &x) && flag_value_int(value, &y) &&
-               x == y;
-    case FLAG_DURATION:
-        return flag_value_duration(row->normal, &x) &&
-               flag_value_duration(value, &y) && x == y;
-    case FLAG_TEXT:
-    case FLAG_URLS:
-    case FLAG_WORDS:
-    case FLAG_CHOICE:
-    case FLAG_LIST:
-    case FLAG_GATES:
-    case FLAG_GONE:
-        return strcmp(row->normal, value) == 0;
-    }
-    unreachable("kind of flag");
+    return strcmp(row->normal, value) == 0 ||
+           (flag_number(row->kind, row->normal, &x) &&
+            flag_number(row->kind, value, &y) && x == y);
 }
 
 /* What is not done here does not matter when nobody asked for it. */

@@ -14,37 +14,10 @@ void help_version(void)
                  KEELFS_VERSION, ETCD_VERSION);
 }
 
-static const char *value_name(const struct flag *row)
-{
-    switch (row->kind) {
-    case FLAG_TEXT:
-        return " TEXT";
-    case FLAG_BOOL:
-    case FLAG_GATE:
-    case FLAG_GONE:
-        return "";
-    case FLAG_INT:
-    case FLAG_COUNT:
-        return " N";
-    case FLAG_DURATION:
-        return " TIME";
-    case FLAG_WORDS:
-        return " WORDS";
-    case FLAG_URLS:
-        return " URLS";
-    case FLAG_CHOICE:
-        return " WORD";
-    case FLAG_LIST:
-        return " DIR";
-    case FLAG_GATES:
-        return " GATES";
-    }
-    unreachable("kind of flag");
-}
-
 static void help_flag(const struct flag *row)
 {
-    (void)printf("  --%s%s\n      %s", row->name, value_name(row), row->help);
+    (void)printf("  --%s%s\n      %s", row->name, flag_placeholder(row->kind),
+                 row->help);
     if (row->choices[0] != '\0') {
         (void)printf(row->kind == FLAG_GATE ? " (gate %s)" : " (%s)",
                      row->choices);
