@@ -1,9 +1,9 @@
-/* Protobuf's messages as JSON and back, for any generated type: the mapping
+/* JSON as protobuf's messages, for any generated type: the mapping
  * that protobuf defines, as etcd's gateway speaks it.  `bytes` are base64,
  * 64-bit numbers are strings, enums are names, names are those of the .proto
- * file, and what has its default value is left out.  Read is more than is
- * written: camelCase names, numbers as numbers, enums as numbers, base64 in its
- * variant for URLs and without its padding.
+ * file, and what has its default value is left out.  Read is more than
+ * lib/proto/json_write.h writes: camelCase names, numbers as numbers, enums as
+ * numbers, base64 in its variant for URLs and without its padding.
  *
  * Threads: none; functions of their arguments.
  */
@@ -14,6 +14,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
+#include "lib/proto/json_write.h"
 
 /* What one value may hold; a tree of it takes at most some 40 MB, for as long
  * as this takes. */
@@ -30,12 +31,5 @@ enum status json_read(struct bytes *text,
 /* Appends the bytes that the text stands for.  ST_INVALID: it is no base64. */
 enum status json_read_base64(struct buf *to, struct bytes text,
                              struct fault *reterr) MUST_USE;
-
-/* Appends a message that this program has encoded: elements of a repeated field
- * follow each other. */
-void json_write(struct buf *to, const ProtobufCMessageDescriptor *type,
-                struct bytes message);
-/* Appends "text", with quotes, also when it is no UTF-8. */
-void json_write_text(struct buf *to, struct bytes text);
 
 #endif

@@ -7,7 +7,8 @@
 #include <string.h>
 
 #include "cmd/ctl/session.h"
-#include "lib/base/bytes.h"
+#include "lib/base/json.h"
+#include "lib/proto/json_write.h"
 
 enum form print_form(const struct args *a)
 {
@@ -30,177 +31,45 @@ void print_unsupported(const struct args *a)
 
 /* --- json, as Go writes it --- */
 
+/* Prints the buffer and frees it. */
+static void print_buffer(struct buf *b)
+{
+    if (b->size > 0) {
+        (void)fwrite(b->data, 1, b->size, stdout);
+    }
+    buf_fini(b);
+}
+
+static struct buf pack(const ProtobufCMessage *message)
+{
+    struct buf b = {0};
+    const size_t size = protobuf_c_message_get_packed_size(message);
+    (void)protobuf_c_message_pack(message, buf_extend(&b, size));
+    return b;
+}
+
 void print_json_text(const char *text)
 {
-    (void)putchar('"');
-    for (const char *c = text; *c != '\0'; c++) {
-        if (*c == '"' || *c == '\\') {
-            (void)printf("\\%c", *c);
-        } else if (*c == '\n') {
-            (void)fputs("\\n", stdout);
-        } else if ((uint8_t)*c < 0x20 || *c == '<' || *c == '>' || *c == '&') {
-            (void)printf("\\u%04x", (unsigned)(uint8_t)*c);
-        } else {
-            (void)putchar(*c);
-        }
-    }
-    (void)putchar('"');
+    struct buf b = {0};
+    json_put_go_text(&b, bytes_of(text));
+    print_buffer(&b);
 }
 
-void print_json_bytes(ProtobufCBinaryData b)
+void print_json_bytes(ProtobufCBinaryData data)
 {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-                                 "abcdefghijklmnopqrstuvwxyz0123456789+/";
-    (void)putchar('"');
-    for (size_t i = 0; i < b.len; i += 3) {
-        const size_t left = b.len - i;
-        const uint32_t bits = (uint32_t)b.data[i] << 16 |
-                              (left > 1 ? (uint32_t)b.data[i + 1] << 8 : 0) |
-                              (left > 2 ? (uint32_t)b.data[i + 2] : 0);
-        (void)putchar(digits[bits >> 18]);
-        (void)putchar(digits[bits >> 12 & 63]);
-        (void)putchar(left > 1 ? digits[bits >> 6 & 63] : '=');
-        (void)putchar(left > 2 ? digits[bits & 63] : '=');
-    }
-    (void)putchar('"');
-}
-
-static bool print_value(const ProtobufCFieldDescriptor *f, const void *at)
-{
-    switch (f->type) {
-    case PROTOBUF_C_TYPE_INT64:
-    case PROTOBUF_C_TYPE_SINT64:
-        (void)printf("%" PRId64, *(const int64_t *)at);
-        return true;
-    case PROTOBUF_C_TYPE_UINT64:
-        (void)printf("%" PRIu64, *(const uint64_t *)at);
-        return true;
-    case PROTOBUF_C_TYPE_UINT32:
-    case PROTOBUF_C_TYPE_INT32:
-    case PROTOBUF_C_TYPE_ENUM:
-        (void)printf("%" PRId64, (int64_t) * (const uint32_t *)at);
-        return true;
-    case PROTOBUF_C_TYPE_BOOL:
-        (void)fputs(*(const protobuf_c_boolean *)at ? "true" : "false", stdout);
-        return true;
-    case PROTOBUF_C_TYPE_STRING:
-        print_json_text(*(char *const *)at);
-        return true;
-    case PROTOBUF_C_TYPE_BYTES:
-        print_json_bytes(*(const ProtobufCBinaryData *)at);
-        return true;
-    case PROTOBUF_C_TYPE_MESSAGE:
-        print_json(*(ProtobufCMessage *const *)at);
-        return true;
-    default:
-        unreachable("no message of etcd has such a field");
-    }
-}
-
-static size_t size_of(ProtobufCType type)
-{
-    switch (type) {
-    case PROTOBUF_C_TYPE_BYTES:
-        return sizeof(ProtobufCBinaryData);
-    case PROTOBUF_C_TYPE_BOOL:
-        return sizeof(protobuf_c_boolean);
-    case PROTOBUF_C_TYPE_UINT32:
-    case PROTOBUF_C_TYPE_INT32:
-    case PROTOBUF_C_TYPE_ENUM:
-        return sizeof(uint32_t);
-    default:
-        return sizeof(uint64_t);
-    }
-}
-
-/* Go leaves out what is empty. */
-static bool is_there(const ProtobufCFieldDescriptor *f, const void *at)
-{
-    switch (f->type) {
-    case PROTOBUF_C_TYPE_BYTES:
-        return ((const ProtobufCBinaryData *)at)->len > 0;
-    case PROTOBUF_C_TYPE_STRING:
-        return **(char *const *)at != '\0';
-    case PROTOBUF_C_TYPE_MESSAGE:
-        return *(void *const *)at != NULL &&
-               !session_left_out(f, *(ProtobufCMessage *const *)at);
-    case PROTOBUF_C_TYPE_BOOL:
-        return *(const protobuf_c_boolean *)at != 0;
-    case PROTOBUF_C_TYPE_UINT32:
-    case PROTOBUF_C_TYPE_INT32:
-    case PROTOBUF_C_TYPE_ENUM:
-        return *(const uint32_t *)at != 0;
-    default:
-        return *(const uint64_t *)at != 0;
-    }
-}
-
-static void print_list(const ProtobufCFieldDescriptor *f, const uint8_t *from,
-                       size_t count)
-{
-    (void)putchar('[');
-    for (size_t i = 0; i < count; i++) {
-        (void)fputs(i > 0 ? "," : "", stdout);
-        (void)print_value(f, from + i * size_of(f->type));
-    }
-    (void)putchar(']');
-}
-
-/* A member of a oneof is one more structure: {"Response":{"ResponsePut":…}} */
-static void print_choice(const ProtobufCFieldDescriptor *f, const void *at)
-{
-    (void)fputs("\"Response\":{\"", stdout);
-    for (const char *c = f->name; *c != '\0'; c++) {
-        const bool first = c == f->name || c[-1] == '_';
-        if (*c != '_') {
-            (void)putchar(first ? *c - 32 : *c);
-        }
-    }
-    (void)fputs("\":", stdout);
-    (void)print_value(f, at);
-    (void)putchar('}');
+    struct buf b = {0};
+    buf_append_byte(&b, '"');
+    base64_put(&b, (struct bytes){data.data, data.len});
+    buf_append_byte(&b, '"');
+    print_buffer(&b);
 }
 
 void print_json_members(const ProtobufCMessage *message)
 {
-    const ProtobufCMessageDescriptor *d = message->descriptor;
-    const uint8_t *base = (const uint8_t *)message;
-    bool any = false;
-    for (size_t i = 0; i < d->n_fields; i++) {
-        const ProtobufCFieldDescriptor *f = &d->fields[i];
-        const uint8_t *at = base + f->offset;
-        if (f->id >= 1000) {
-            continue; /* etcdctl does not know it */
-        }
-        const bool repeated = f->label == PROTOBUF_C_LABEL_REPEATED;
-        const bool one_of = (f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0;
-        const size_t count =
-            repeated
-                ? *(const size_t *)(const void *)(base + f->quantifier_offset)
-                : 0;
-        const bool there =
-            repeated ? count > 0
-            : one_of
-                ? *(const uint32_t *)(const void *)(base +
-                                                    f->quantifier_offset) ==
-                      f->id
-                : is_there(f, at);
-        if (!there) {
-            continue;
-        }
-        (void)fputs(any ? "," : "", stdout);
-        any = true;
-        if (one_of) {
-            print_choice(f, at);
-            continue;
-        }
-        (void)printf("\"%s\":", f->name);
-        if (repeated) {
-            print_list(f, *(uint8_t *const *)(const void *)at, count);
-        } else {
-            (void)print_value(f, at);
-        }
-    }
+    struct buf packed = pack(message), b = {0};
+    json_write_members(&b, JSON_GO, message->descriptor, buf_bytes(&packed));
+    buf_fini(&packed);
+    print_buffer(&b);
 }
 
 void print_json(const ProtobufCMessage *message)
@@ -212,11 +81,8 @@ void print_json(const ProtobufCMessage *message)
 
 void print_protobuf(const ProtobufCMessage *message)
 {
-    struct buf b = {0};
-    const size_t size = protobuf_c_message_get_packed_size(message);
-    (void)protobuf_c_message_pack(message, buf_extend(&b, size));
-    (void)fwrite(b.data, 1, b.size, stdout);
-    buf_fini(&b);
+    struct buf b = pack(message);
+    print_buffer(&b);
 }
 
 bool print_whole(const struct args *a, const ProtobufCMessage *message)

@@ -10,6 +10,7 @@
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/tls.h"
 #include "cmd/ctl/top/screen.h"
+#include "lib/proto/json_write.h"
 
 #define ENDPOINTS_MAX 256
 #define AGAIN_MS      100
@@ -244,25 +245,6 @@ static bool connect_in_time(struct channel *ch)
 
 /* --- answers --- */
 
-/* protobuf says nothing of a part that is empty, and commands read these
- * without a look. */
-static bool is_read(const ProtobufCFieldDescriptor *f)
-{
-    static const char *const parts[] = {"header", "kv", "member"};
-    for (size_t i = 0; i < count_of(parts); i++) {
-        if (strcmp(f->name, parts[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
-bool session_left_out(const ProtobufCFieldDescriptor *field,
-                      const ProtobufCMessage *part)
-{
-    return is_read(field) && protobuf_c_message_get_packed_size(part) == 0;
-}
-
 static void complete(ProtobufCMessage *m)
 {
     for (size_t i = 0; i < m->descriptor->n_fields; i++) {
@@ -282,7 +264,7 @@ static void complete(ProtobufCMessage *m)
             continue;
         }
         ProtobufCMessage **part = at;
-        if (*part == NULL && is_read(f)) {
+        if (*part == NULL && json_is_implied(f)) {
             const ProtobufCMessageDescriptor *type = f->descriptor;
             *part = xcalloc(1, type->sizeof_message);
             protobuf_c_message_init(type, *part);

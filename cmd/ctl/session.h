@@ -94,9 +94,6 @@ void session_watch(struct grpc_client_call *call,
                    Etcdserverpb__WatchCreateRequest *create);
 /* NULL: the bytes are no such message. */
 void *session_unpack(const ProtobufCMessageDescriptor *type, struct bytes b);
-/* It was put there by that: the answer has left it out. */
-bool session_left_out(const ProtobufCFieldDescriptor *field,
-                      const ProtobufCMessage *part);
 /* Replaces the user's token, if a member can be reached. */
 void session_log_in(void);
 

@@ -52,13 +52,14 @@ bool utf8_is_valid(struct bytes b)
 
 /* --- strings --- */
 
-void json_put_text(struct buf *to, struct bytes text)
+static void put_text(struct buf *to, struct bytes text, bool go)
 {
     buf_append_byte(to, '"');
     size_t plain = 0; /* where what needs no escape began */
     for (size_t i = 0; i < text.size; i++) {
         const uint8_t c = text.data[i];
-        if (c >= 0x20 && c != '"' && c != '\\' && c != 0x7f) {
+        const bool special = go ? c == '<' || c == '>' || c == '&' : c == 0x7f;
+        if (c >= 0x20 && c != '"' && c != '\\' && !special) {
             continue;
         }
         buf_append(to, (struct bytes){text.data + plain, i - plain});
@@ -76,6 +77,18 @@ void json_put_text(struct buf *to, struct bytes text)
     buf_append(to, bytes_after(text, plain));
     buf_append_byte(to, '"');
 }
+
+void json_put_text(struct buf *to, struct bytes text)
+{
+    put_text(to, text, false);
+}
+
+void json_put_go_text(struct buf *to, struct bytes text)
+{
+    put_text(to, text, true);
+}
+
+/* --- base64 --- */
 
 void base64_put(struct buf *to, struct bytes b)
 {

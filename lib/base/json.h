@@ -11,6 +11,8 @@ bool utf8_is_valid(struct bytes b);
 
 /* Appends the bytes as a string in quotes.  They are valid UTF-8. */
 void json_put_text(struct buf *to, struct bytes text);
+/* The same as Go writes it: escapes <, > and &, but not DEL. */
+void json_put_go_text(struct buf *to, struct bytes text);
 /* Appends them in base64 (RFC 4648, with its padding), without quotes. */
 void base64_put(struct buf *to, struct bytes b);
 

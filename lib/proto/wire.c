@@ -29,6 +29,11 @@ static bool take_varint(struct bytes *left, size_t size_max, uint64_t *ret)
     return false;
 }
 
+bool wire_take_varint(struct bytes *left, uint64_t *ret)
+{
+    return take_varint(left, VARINT_SIZE_MAX, ret);
+}
+
 static bool skip(struct bytes *left, size_t size)
 {
     if (left->size < size) {

@@ -49,6 +49,8 @@ static inline struct wire_reader wire_reader_of(struct bytes message)
 /* The next field; false at the end, and (with r->failed) where there is none
  * that is well formed. */
 bool wire_next(struct wire_reader *r, struct wire_field *ret);
+/* The next number of a packed field; false: there is none. */
+bool wire_take_varint(struct bytes *left, uint64_t *ret);
 
 /* --- writing what was measured --- */
 

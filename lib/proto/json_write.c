@@ -1,0 +1,201 @@
+/* Messages as JSON, straight from their bytes. */
+
+#include "lib/proto/json_write.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/base/json.h"
+#include "lib/proto/wire.h"
+
+#define EXTENSIONS_FROM 1000 /* field numbers; see extension.h */
+
+static void add(struct buf *to, const char *text)
+{
+    buf_append(to, bytes_of(text));
+}
+
+void json_write_text(struct buf *to, struct bytes text)
+{
+    struct buf cleaned = {0};
+    if (!utf8_is_valid(text)) { /* of a client that did not care, or cut */
+        buf_append(&cleaned, text);
+        for (size_t i = 0; i < cleaned.size; i++) {
+            cleaned.data[i] = cleaned.data[i] < 0x80 ? cleaned.data[i] : '?';
+        }
+        text = buf_bytes(&cleaned);
+    }
+    json_put_text(to, text);
+    buf_fini(&cleaned);
+}
+
+/* --- numbers --- */
+
+static void write_number(struct buf *to, enum json_dialect dialect,
+                         const ProtobufCFieldDescriptor *f, uint64_t value)
+{
+    const bool go = dialect == JSON_GO;
+    const ProtobufCEnumValue *named =
+        f->type == PROTOBUF_C_TYPE_ENUM && !go
+            ? protobuf_c_enum_descriptor_get_value(f->descriptor, (int)value)
+            : NULL;
+    char text[32];
+    if (named != NULL) {
+        json_write_text(to, bytes_of(named->name));
+        return;
+    }
+    switch (f->type) {
+    case PROTOBUF_C_TYPE_BOOL:
+        add(to, value != 0 ? "true" : "false");
+        return;
+    case PROTOBUF_C_TYPE_ENUM:
+    case PROTOBUF_C_TYPE_INT32:
+        (void)snprintf(text, sizeof text, "%" PRId64,
+                       go ? (int64_t)(uint32_t)value : (int32_t)value);
+        break;
+    case PROTOBUF_C_TYPE_UINT32:
+        (void)snprintf(text, sizeof text, "%" PRIu32, (uint32_t)value);
+        break;
+    case PROTOBUF_C_TYPE_INT64:
+        (void)snprintf(text, sizeof text, go ? "%" PRId64 : "\"%" PRId64 "\"",
+                       (int64_t)value);
+        break;
+    case PROTOBUF_C_TYPE_UINT64:
+        (void)snprintf(text, sizeof text, go ? "%" PRIu64 : "\"%" PRIu64 "\"",
+                       value);
+        break;
+    default:
+        unreachable("no message of the API has such a field");
+    }
+    add(to, text);
+}
+
+static void write_packed(struct buf *to, enum json_dialect dialect,
+                         const ProtobufCFieldDescriptor *f,
+                         struct bytes numbers)
+{
+    for (const char *before = ""; numbers.size > 0; before = ",") {
+        uint64_t value;
+        must(wire_take_varint(&numbers, &value));
+        add(to, before);
+        write_number(to, dialect, f, value);
+    }
+}
+
+/* --- messages --- */
+
+static void write_value(struct buf *to, enum json_dialect dialect,
+                        const ProtobufCFieldDescriptor *f,
+                        const struct wire_field *value)
+{
+    switch (f->type) {
+    case PROTOBUF_C_TYPE_MESSAGE:
+        buf_append_byte(to, '{');
+        json_write_members(to, dialect, f->descriptor, value->bytes);
+        buf_append_byte(to, '}');
+        break;
+    case PROTOBUF_C_TYPE_STRING:
+        (dialect == JSON_GO ? json_put_go_text : json_write_text)(to,
+                                                                  value->bytes);
+        break;
+    case PROTOBUF_C_TYPE_BYTES:
+        buf_append_byte(to, '"');
+        base64_put(to, value->bytes);
+        buf_append_byte(to, '"');
+        break;
+    default:
+        if (value->type == WIRE_BYTES) {
+            write_packed(to, dialect, f, value->bytes);
+        } else {
+            write_number(to, dialect, f, value->value);
+        }
+        break;
+    }
+}
+
+bool json_is_implied(const ProtobufCFieldDescriptor *f)
+{
+    return strcmp(f->name, "header") == 0 || strcmp(f->name, "kv") == 0 ||
+           strcmp(f->name, "member") == 0;
+}
+
+static bool is_choice(const ProtobufCFieldDescriptor *f)
+{
+    return (f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0;
+}
+
+static bool is_left_out(enum json_dialect dialect,
+                        const ProtobufCFieldDescriptor *f,
+                        const struct wire_field *value)
+{
+    if (f == NULL || (dialect == JSON_GO && f->id >= EXTENSIONS_FROM)) {
+        return true;
+    }
+    return value->value == 0 && value->bytes.size == 0 &&
+           f->label != PROTOBUF_C_LABEL_REPEATED && !is_choice(f) &&
+           (f->type != PROTOBUF_C_TYPE_MESSAGE ||
+            (dialect == JSON_GO && json_is_implied(f)));
+}
+
+/* In Go, a member of a oneof is one more structure:
+ * "Response":{"ResponsePut":…} */
+static void write_go_choice(struct buf *to, const ProtobufCFieldDescriptor *f,
+                            const struct wire_field *value)
+{
+    add(to, "\"Response\":{\"");
+    for (const char *c = f->name; *c != '\0'; c++) {
+        const bool first = c == f->name || c[-1] == '_';
+        if (*c != '_') {
+            buf_append_byte(to, (uint8_t)(first ? *c - 'a' + 'A' : *c));
+        }
+    }
+    add(to, "\":");
+    write_value(to, JSON_GO, f, value);
+    buf_append_byte(to, '}');
+}
+
+void json_write_members(struct buf *to, enum json_dialect dialect,
+                        const ProtobufCMessageDescriptor *type,
+                        struct bytes message)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field value;
+    const ProtobufCFieldDescriptor *open = NULL; /* its array */
+    const char *before = "";
+    while (wire_next(&r, &value)) {
+        const ProtobufCFieldDescriptor *f =
+            protobuf_c_message_descriptor_get_field(type, value.number);
+        if (is_left_out(dialect, f, &value)) {
+            continue;
+        }
+        if (open != NULL && open != f) {
+            buf_append_byte(to, ']');
+            open = NULL;
+        }
+        add(to, before);
+        before = ",";
+        if (dialect == JSON_GO && is_choice(f)) {
+            write_go_choice(to, f, &value);
+            continue;
+        }
+        if (open == NULL) {
+            json_write_text(to, bytes_of(f->name));
+            buf_append_byte(to, ':');
+            if (f->label == PROTOBUF_C_LABEL_REPEATED) {
+                buf_append_byte(to, '[');
+                open = f;
+            }
+        }
+        write_value(to, dialect, f, &value);
+    }
+    must(!r.failed);
+    add(to, open != NULL ? "]" : "");
+}
+
+void json_write(struct buf *to, const ProtobufCMessageDescriptor *type,
+                struct bytes message)
+{
+    buf_append_byte(to, '{');
+    json_write_members(to, JSON_GATEWAY, type, message);
+    buf_append_byte(to, '}');
+}
