@@ -2,9 +2,11 @@
 #ifndef CLIENT_INTERNAL_H
 #define CLIENT_INTERNAL_H
 
-#include "client/arena.h"
+#include <stdlib.h>
+
 #include "client/channel.h"
 #include "client/client.h"
+#include "lib/base/arena.h"
 #include "lib/base/heap.h"
 #include "lib/base/hmap.h"
 

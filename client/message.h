@@ -6,7 +6,7 @@
 #ifndef CLIENT_MESSAGE_H
 #define CLIENT_MESSAGE_H
 
-#include "client/arena.h"
+#include "lib/base/arena.h"
 #include "lib/kv/kv.h"
 #include "lib/proto/wire.h"
 

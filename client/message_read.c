@@ -2,6 +2,8 @@
 
 #include "client/message.h"
 
+#include <stdlib.h>
+
 #include "lib/base/hash/crc32c.h"
 #include "lib/proto/extension.h"
 
@@ -34,7 +36,7 @@ static size_t count_of_field(struct bytes message, uint32_t field)
 /* Room for so many; NULL when that is too much, or none. */
 static void *room(struct arena *a, size_t count, size_t size)
 {
-    if (count == 0 || count > (ARENA_SIZE_MAX - a->size) / size) {
+    if (count == 0 || count > (ARENA_SIZE_MAX - a->asked_bytes) / size) {
         return NULL;
     }
     return arena_new(a, count, size);

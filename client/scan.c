@@ -64,15 +64,8 @@ static struct kv_range_spec page_of(const struct client_request *r,
 static void add_item(struct client_request *r, struct client_scan *s,
                      struct kv_item item)
 {
-    if (s->items_count == s->items_capacity) {
-        const size_t capacity = s->items_capacity * 2 + 16;
-        struct kv_item *items = arena_new(&r->arena, capacity, sizeof items[0]);
-        if (s->items_count > 0) {
-            memcpy(items, s->items, s->items_count * sizeof items[0]);
-        }
-        s->items = items;
-        s->items_capacity = capacity;
-    }
+    s->items = arena_grow(&r->arena, s->items, s->items_count,
+                          &s->items_capacity, sizeof *s->items);
     item.key = arena_copy(&r->arena, item.key);
     item.value = arena_copy(&r->arena, item.value);
     item.attrs = arena_copy(&r->arena, item.attrs);

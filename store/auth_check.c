@@ -13,11 +13,7 @@
 /* The end of a key's own span: the next key there could be. */
 static struct bytes after_key(struct arena *a, struct bytes key)
 {
-    uint8_t *to = arena_get_zeroed(a, key.size + 1);
-    if (key.size > 0) {
-        memcpy(to, key.data, key.size);
-    }
-    return (struct bytes){to, key.size + 1};
+    return (struct bytes){(const uint8_t *)arena_text(a, key), key.size + 1};
 }
 
 static struct auth_span span_of(struct arena *a, const struct kv_keys *k)

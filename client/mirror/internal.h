@@ -2,8 +2,10 @@
 #ifndef CLIENT_MIRROR_INTERNAL_H
 #define CLIENT_MIRROR_INTERNAL_H
 
-#include "client/arena.h"
+#include <stdlib.h>
+
 #include "client/mirror/mirror.h"
+#include "lib/base/arena.h"
 #include "lib/base/buf.h"
 #include "lib/base/hmap.h"
 #include "lib/base/list.h"

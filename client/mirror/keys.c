@@ -316,15 +316,7 @@ struct items {
 
 static void add_item(struct arena *a, struct items *to, struct kv_item item)
 {
-    if (to->count == to->capacity) {
-        const size_t capacity = to->capacity * 2 + 8;
-        struct kv_item *all = arena_new(a, capacity, sizeof all[0]);
-        if (to->count > 0) {
-            memcpy(all, to->all, to->count * sizeof all[0]);
-        }
-        to->all = all;
-        to->capacity = capacity;
-    }
+    to->all = arena_grow(a, to->all, to->count, &to->capacity, sizeof *to->all);
     to->all[to->count++] = item;
 }
 

@@ -21,33 +21,19 @@ struct planning {
 
 /* --- growing arrays in the arena --- */
 
-static void *grown(struct arena *a, void *old, size_t count, size_t *capacity,
-                   size_t size)
-{
-    if (count < *capacity) {
-        return old;
-    }
-    *capacity = *capacity * 2 + 8;
-    void *more = arena_new(a, *capacity, size);
-    if (count > 0) {
-        memcpy(more, old, count * size);
-    }
-    return more;
-}
-
 static void add_count(struct planning *p, int64_t count)
 {
     struct mirror_plan *plan = p->plan;
-    plan->counts = grown(p->arena, plan->counts, plan->counts_count,
-                         &plan->counts_capacity, sizeof plan->counts[0]);
+    plan->counts = arena_grow(p->arena, plan->counts, plan->counts_count,
+                              &plan->counts_capacity, sizeof plan->counts[0]);
     plan->counts[plan->counts_count++] = count;
 }
 
 static void guard(struct planning *p, struct kv_compare compare)
 {
     struct mirror_plan *plan = p->plan;
-    plan->guards = grown(p->arena, plan->guards, plan->guards_count,
-                         &plan->guards_capacity, sizeof plan->guards[0]);
+    plan->guards = arena_grow(p->arena, plan->guards, plan->guards_count,
+                              &plan->guards_capacity, sizeof plan->guards[0]);
     plan->guards[plan->guards_count++] = compare;
 }
 
@@ -181,8 +167,9 @@ static struct mirror_change *change_of(struct planning *p, struct bytes key)
     if (c != NULL) {
         return c;
     }
-    plan->changes = grown(p->arena, plan->changes, plan->changes_count,
-                          &plan->changes_capacity, sizeof plan->changes[0]);
+    plan->changes =
+        arena_grow(p->arena, plan->changes, plan->changes_count,
+                   &plan->changes_capacity, sizeof plan->changes[0]);
     c = &plan->changes[plan->changes_count++];
     *c = (struct mirror_change){.key = arena_copy(p->arena, key),
                                 .there = mirror_find(p->keys, key) != NULL,

@@ -4,8 +4,6 @@
 
 #include <stdlib.h>
 
-#include "lib/base/must.h"
-
 #define ALIGNMENT 8u
 
 /* Small at first, so that thousands of idle arenas are cheap; later chunks
@@ -71,6 +69,7 @@ static size_t next_chunk_size(const struct arena *a)
 void *arena_get(struct arena *a, size_t size)
 {
     must(size < SIZE_MAX / 2);
+    a->asked_bytes += size;
     size = size == 0 ? 1 : size;
     size = (size + ALIGNMENT - 1) & ~(size_t)(ALIGNMENT - 1);
     if (a->chunks != NULL && size <= a->left) {
@@ -99,6 +98,30 @@ void *arena_get_zeroed(struct arena *a, size_t size)
     void *piece = arena_get(a, size);
     memset(piece, 0, size);
     return piece;
+}
+
+void *arena_new(struct arena *a, size_t count, size_t size)
+{
+    must(size > 0 && count <= SIZE_MAX / 2 / size);
+    return arena_get_zeroed(a, count * size);
+}
+
+void *arena_grow(struct arena *a, void *list, size_t count, size_t *capacity,
+                 size_t size)
+{
+    if (count < *capacity) {
+        return list;
+    }
+    *capacity = count == 0 ? 4 : 2 * count;
+    void *larger = arena_get(a, *capacity * size);
+    return count > 0 ? memcpy(larger, list, count * size) : larger;
+}
+
+char *arena_text(struct arena *a, struct bytes b)
+{
+    char *text = arena_get(a, b.size + 1);
+    text[b.size] = '\0';
+    return b.size > 0 ? memcpy(text, b.data, b.size) : text;
 }
 
 struct bytes arena_copy(struct arena *a, struct bytes b)

@@ -10,24 +10,9 @@
 
 #include "lib/kv/words.h"
 
-static void *keep(struct txn_text *t, void *memory)
-{
-    /* Doubles at powers of two. */
-    if ((t->kept_count & (t->kept_count - 1)) == 0) {
-        t->kept = (void **)xrealloc((void *)t->kept, (t->kept_count * 2 + 1) *
-                                                         sizeof t->kept[0]);
-    }
-    t->kept[t->kept_count++] = memory;
-    return memory;
-}
-
 static struct bytes keep_bytes(struct txn_text *t, struct bytes b)
 {
-    void *memory = keep(t, xmalloc(b.size + 1));
-    if (b.size > 0) {
-        memcpy(memory, b.data, b.size);
-    }
-    return (struct bytes){memory, b.size};
+    return (struct bytes){(const uint8_t *)arena_text(&t->kept, b), b.size};
 }
 
 static void *grown(void *array, size_t count, size_t size)
@@ -421,7 +406,10 @@ static enum status read_op(struct txn_text *t, const char *line,
     size_t i = 0;
     const int count = words_split(line, &words, &sizes);
     for (int word = 0; word < count; word++) {
-        (void)keep(t, words[word]);
+        char *own = words[word];
+        words[word] = arena_text(
+            &t->kept, (struct bytes){(const uint8_t *)own, sizes[word]});
+        free(own);
     }
     while (count > 0 && i < count_of(commands) &&
            strcmp(commands[i].name, words[0]) != 0) {
@@ -447,8 +435,7 @@ enum status txn_text_line(struct txn_text *t, struct bytes line,
     if (line.size > 0 && memchr(line.data, 0, line.size) != NULL) {
         return wrong(t, TXN_BAD_LINE, reterr, "a line has a zero byte", "");
     }
-    const char *text = (const char *)keep_bytes(t, line).data;
-    ((char *)(uintptr_t)text)[line.size] = '\0'; /* there is room */
+    const char *text = arena_text(&t->kept, line);
     const bool blank = text[strspn(text, " \t")] == '\0';
     if (t->part == TXN_WHOLE) {
         return blank ? ST_OK
@@ -483,10 +470,7 @@ struct kv_txn_spec txn_text_spec(const struct txn_text *t)
 
 void txn_text_fini(struct txn_text *t)
 {
-    for (size_t i = 0; i < t->kept_count; i++) {
-        free(t->kept[i]);
-    }
-    free((void *)t->kept);
+    arena_fini(&t->kept);
     free(t->compares);
     free(t->success);
     free(t->failure);

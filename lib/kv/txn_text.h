@@ -14,6 +14,7 @@
 #ifndef LIB_KV_TXN_TEXT_H
 #define LIB_KV_TXN_TEXT_H
 
+#include "lib/base/arena.h"
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
 #include "lib/kv/types.h"
@@ -36,8 +37,7 @@ struct txn_text {
     /* Private. */
     struct kv_compare *compares;
     struct kv_op *success, *failure;
-    void **kept; /* what they borrow from */
-    size_t kept_count;
+    struct arena kept; /* what they borrow from */
 };
 
 /* A line without its end.  ST_INVALID: the text is etcdctl's; nothing more may

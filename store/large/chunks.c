@@ -196,15 +196,8 @@ struct making {
 
 static void add_piece(struct making *m, const struct piece *p)
 {
-    if (m->count == m->capacity) {
-        const size_t capacity = m->capacity == 0 ? 64 : 2 * m->capacity;
-        struct piece *list = arena_get(m->a->arena, capacity * sizeof *list);
-        if (m->count > 0) {
-            memcpy(list, m->list, m->count * sizeof *list);
-        }
-        m->list = list;
-        m->capacity = capacity;
-    }
+    m->list = arena_grow(m->a->arena, m->list, m->count, &m->capacity,
+                         sizeof *m->list);
     m->list[m->count++] = *p;
 }
 

@@ -41,17 +41,8 @@ static enum status prev_of(struct store *s, const struct change *c,
 static void batch_add(struct hub *h, struct watcher *w,
                       const struct kv_event *e, struct list *touched)
 {
-    if (w->events_count == w->events_capacity) {
-        const size_t capacity =
-            w->events_capacity == 0 ? 4 : 2 * w->events_capacity;
-        struct kv_event *events =
-            arena_get(&h->arena, capacity * sizeof *events);
-        if (w->events_count > 0) {
-            memcpy(events, w->events, w->events_count * sizeof *events);
-        }
-        w->events = events;
-        w->events_capacity = capacity;
-    }
+    w->events = arena_grow(&h->arena, w->events, w->events_count,
+                           &w->events_capacity, sizeof *w->events);
     if (list_is_empty(&w->touched)) {
         list_push(touched, &w->touched);
     }

@@ -43,15 +43,8 @@ struct reading {
 static struct change *add(struct reading *r)
 {
     struct changes *c = r->to;
-    if (c->count == c->capacity) {
-        const size_t capacity = c->capacity == 0 ? 64 : 2 * c->capacity;
-        struct change *list = arena_get(r->arena, capacity * sizeof *list);
-        if (c->count > 0) {
-            memcpy(list, c->list, c->count * sizeof *list);
-        }
-        c->list = list;
-        c->capacity = capacity;
-    }
+    c->list =
+        arena_grow(r->arena, c->list, c->count, &c->capacity, sizeof *c->list);
     return &c->list[c->count++];
 }
 

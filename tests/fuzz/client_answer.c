@@ -128,7 +128,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     default:
         read_lease(&a, in.left, (enum kv_lease_op)(which - 6));
     }
-    must(a.size <= 200 * (size + 1)); /* it is another's word */
+    must(a.asked_bytes <= 200 * (size + 1)); /* it is another's word */
     arena_fini(&a);
     return 0;
 }

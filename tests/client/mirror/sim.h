@@ -13,7 +13,7 @@
 
 #include <nghttp2/nghttp2.h>
 
-#include "client/arena.h"
+#include "lib/base/arena.h"
 #include "lib/base/prng.h"
 #include "lib/kv/kv.h"
 #include "lib/net/grpc/grpc_dial.h"
