@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "lib/kv/prefix.h"
 #include "store/command.h"
 #include "store/internal.h"
 

@@ -91,10 +91,6 @@ enum status find_group(const struct store *s, struct bytes name,
                        int64_t revision, struct group *ret,
                        struct fault *reterr) MUST_USE;
 
-/* The end of the keys that begin with `prefix`, as kv_keys.end: "\0" when there
- * is none. The arena holds it. */
-struct bytes prefix_end(struct arena *a, struct bytes prefix);
-
 /* --- shadow.c: a store that only reads what is durable in another --- */
 
 /* unflushed: with a copy of the memtables, so it has all that is applied. Only

@@ -10,6 +10,8 @@
 
 #include "client/mirror/internal.h"
 #include "lib/base/hash/crc32c.h"
+#include "lib/kv/compare.h"
+#include "lib/kv/prefix.h"
 
 #define MOVES_MAX 60 /* two operations each, of etcd's 128 */
 
@@ -60,41 +62,11 @@ static void guard_life(struct planning *p, struct bytes key)
 
 /* --- compares --- */
 
-static bool decide(enum kv_compare_result result, int order)
-{
-    switch (result) {
-    case KV_COMPARE_EQUAL:
-        return order == 0;
-    case KV_COMPARE_GREATER:
-        return order > 0;
-    case KV_COMPARE_LESS:
-        return order < 0;
-    case KV_COMPARE_NOT_EQUAL:
-        return order != 0;
-    }
-    unreachable("compare result");
-}
-
-static int64_t number_of(const struct mirror_entry *e,
-                         enum kv_compare_target target)
-{
-    static const struct mirror_entry none;
-    e = e == NULL ? &none : e;
-    return target == KV_COMPARE_VERSION  ? e->version
-           : target == KV_COMPARE_CREATE ? e->create_revision
-           : target == KV_COMPARE_MOD    ? e->mod_revision
-                                         : e->lease;
-}
-
 /* Sizes and checksums decide what is another value; the order of two values
  * takes the values. */
 static enum status compare_value(const struct mirror_entry *e,
                                  const struct kv_compare *c, bool *ret)
 {
-    if (e == NULL) {
-        *ret = false;
-        return ST_OK;
-    }
     const bool same = e->size == c->value.size && e->sum == crc32c(0, c->value);
     if (c->result == KV_COMPARE_EQUAL || c->result == KV_COMPARE_NOT_EQUAL) {
         *ret = same == (c->result == KV_COMPARE_EQUAL);
@@ -103,7 +75,8 @@ static enum status compare_value(const struct mirror_entry *e,
     if (!mirror_has_value(e)) {
         return ST_NOT_FOUND;
     }
-    *ret = decide(c->result, bytes_compare(payload_bytes(e->value), c->value));
+    *ret =
+        compare_holds(c, &(struct kv_item){.value = payload_bytes(e->value)});
     return ST_OK;
 }
 
@@ -113,8 +86,11 @@ static enum status compare_one(const struct mirror_entry *e,
     if (c->target == KV_COMPARE_VALUE) {
         return compare_value(e, c, ret);
     }
-    const int64_t number = number_of(e, c->target);
-    *ret = decide(c->result, (number > c->number) - (number < c->number));
+    *ret = compare_holds(
+        c, &(struct kv_item){.version = e->version,
+                             .create_revision = e->create_revision,
+                             .mod_revision = e->mod_revision,
+                             .lease = e->lease});
     return ST_OK;
 }
 
@@ -132,7 +108,7 @@ static enum status compare(struct planning *p, const struct kv_compare *c,
         node = omap_next(node);
     }
     if (!any) {
-        st = compare_one(NULL, c, ret);
+        *ret = compare_holds_absent(c);
     }
     if (st == ST_NOT_FOUND) {
         p->plan->missing = c->keys;
@@ -320,13 +296,9 @@ static enum status exchange(struct planning *p, const struct kv_move *m,
     return st;
 }
 
-/* All keys that begin with something that ends in '/'. */
 static struct kv_keys below(struct arena *a, struct bytes beginning)
 {
-    uint8_t *end = arena_new(a, beginning.size, 1);
-    memcpy(end, beginning.data, beginning.size);
-    end[beginning.size - 1]++;
-    return (struct kv_keys){beginning, {end, beginning.size}};
+    return (struct kv_keys){beginning, prefix_end(a, beginning)};
 }
 
 static enum status move_prefix(struct planning *p, const struct kv_move *m,

@@ -10,6 +10,7 @@
 #include "fs/core/path.h"
 
 #include "lib/base/must.h"
+#include "lib/kv/prefix.h"
 
 /* All names that mean something else than themselves. */
 static const struct special {
@@ -342,14 +343,6 @@ bool fs_path_split(struct bytes prefix, struct bytes key, bool file,
 void fs_path_end(struct bytes beginning, struct buf *ret)
 {
     buf_clear(ret);
-    size_t size = beginning.size;
-    while (size > 0 && beginning.data[size - 1] == 0xff) {
-        size--;
-    }
-    if (size == 0) {
-        buf_append_byte(ret, 0); /* nothing is greater: to the very end */
-        return;
-    }
-    buf_append(ret, (struct bytes){beginning.data, size});
-    ret->data[size - 1]++;
+    ret->size =
+        prefix_end_write(buf_reserve(ret, beginning.size + 1), beginning);
 }

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/kv/prefix.h"
 #include "lib/kv/words.h"
 
 static struct bytes keep_bytes(struct txn_text *t, struct bytes b)
@@ -243,20 +244,6 @@ static bool read_words(struct op_line *l, unsigned command, char *const *words,
 static const uint8_t zero[1];
 static const struct bytes open_end = {zero, 1};
 
-static struct bytes prefix_end(struct txn_text *t, struct bytes prefix)
-{
-    size_t size = prefix.size;
-    while (size > 0 && prefix.data[size - 1] == 0xff) {
-        size--;
-    }
-    if (size == 0) {
-        return open_end;
-    }
-    const struct bytes end = keep_bytes(t, (struct bytes){prefix.data, size});
-    ((uint8_t *)(uintptr_t)end.data)[size - 1]++; /* ours */
-    return end;
-}
-
 static enum status read_keys(struct txn_text *t, const struct op_line *l,
                              const char *usage, struct kv_keys *ret,
                              struct fault *reterr)
@@ -284,7 +271,7 @@ static enum status read_keys(struct txn_text *t, const struct op_line *l,
     if (l->words_count > 1) {
         ret->end = l->words[1];
     } else if (prefix || from_key) {
-        ret->end = prefix ? prefix_end(t, ret->key) : open_end;
+        ret->end = prefix ? prefix_end(&t->kept, ret->key) : open_end;
         ret->key = ret->key.size == 0 ? open_end : ret->key;
     }
     return ST_OK;

@@ -204,19 +204,3 @@ enum status find_group(const struct store *s, struct bytes name,
     }
     return st;
 }
-
-struct bytes prefix_end(struct arena *a, struct bytes prefix)
-{
-    static const uint8_t unbounded[1] = {0};
-    size_t size = prefix.size;
-    while (size > 0 && prefix.data[size - 1] == 0xff) {
-        size--;
-    }
-    if (size == 0) {
-        return (struct bytes){unbounded, 1};
-    }
-    uint8_t *end = arena_get(a, size);
-    memcpy(end, prefix.data, size);
-    end[size - 1]++;
-    return (struct bytes){end, size};
-}

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "lib/kv/prefix.h"
 #include "store/internal.h"
 
 /* A branch of a transaction; all in all they are a tree. */

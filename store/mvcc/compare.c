@@ -1,51 +1,8 @@
 /* Compares: a key, or every key of a range, against an operand. */
 
+#include "lib/kv/compare.h"
 #include "store/apply.h"
 #include "store/mvcc/steps.h"
-
-static bool holds(enum kv_compare_result wanted, int order)
-{
-    switch (wanted) {
-    case KV_COMPARE_EQUAL:
-        return order == 0;
-    case KV_COMPARE_GREATER:
-        return order > 0;
-    case KV_COMPARE_LESS:
-        return order < 0;
-    case KV_COMPARE_NOT_EQUAL:
-        return order != 0;
-    }
-    return false;
-}
-
-static bool item_holds(const struct kv_compare *c, const struct kv_item *item)
-{
-    int64_t number = 0;
-    switch (c->target) {
-    case KV_COMPARE_VERSION:
-        number = item->version;
-        break;
-    case KV_COMPARE_CREATE:
-        number = item->create_revision;
-        break;
-    case KV_COMPARE_MOD:
-        number = item->mod_revision;
-        break;
-    case KV_COMPARE_VALUE:
-        return holds(c->result, bytes_compare(item->value, c->value));
-    case KV_COMPARE_LEASE:
-        number = item->lease;
-        break;
-    }
-    return holds(c->result, number < c->number ? -1 : number > c->number);
-}
-
-/* Nothing there compares as a key of zeros, but has no value to compare. */
-static bool nothing_holds(const struct kv_compare *c)
-{
-    static const struct kv_item zeros;
-    return c->target != KV_COMPARE_VALUE && item_holds(c, &zeros);
-}
 
 static enum status compare_one(const struct store *s,
                                const struct kv_compare *c, int64_t revision,
@@ -60,10 +17,10 @@ static enum status compare_one(const struct store *s,
     if (st != ST_OK) {
         return st;
     }
-    *ret = found.items_count > 0 || nothing_holds(c);
+    *ret = found.items_count > 0 || compare_holds_absent(c);
     enum status passed = ST_OK;
     for (size_t i = 0; i < found.items_count && *ret && passed == ST_OK; i++) {
-        *ret = item_holds(c, &found.items[i]);
+        *ret = compare_holds(c, &found.items[i]);
         passed = steps_pass(s, 1);
     }
     return passed;

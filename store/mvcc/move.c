@@ -8,6 +8,7 @@
  */
 
 #include "lib/base/must.h"
+#include "lib/kv/prefix.h"
 #include "store/apply.h"
 #include "store/lease.h"
 #include "store/mvcc/steps.h"

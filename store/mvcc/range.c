@@ -1,6 +1,7 @@
 /* Ranges: etcd's rules (limit, count, filters, sorting), and listings grouped
  * at the next '/'. */
 
+#include "lib/kv/prefix.h"
 #include "store/mvcc/sort.h"
 #include "store/mvcc/steps.h"
 

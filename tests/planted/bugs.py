@@ -257,7 +257,7 @@ BUGS = [
      "                    s->state.numbers.revision - (BUG ? 1 : 0), &ret->succeeded, reterr);"),
     ("fence-is-not-looked-at",
      "a write with an old token comes through: any lock will do",
-     "store/mvcc/compare.c",
+     "lib/kv/compare.h",
      "        number = item->create_revision;",
      "        number = BUG && item->create_revision != 0 && c->number != 0\n"
      "                     ? c->number : item->create_revision;"),

@@ -15,6 +15,7 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/wait_progress.h"
 #include "lib/base/buf.h"
+#include "lib/kv/prefix.h"
 
 /* --- words --- */
 
@@ -31,17 +32,9 @@ ProtobufCBinaryData keys_open_end(void)
 
 ProtobufCBinaryData keys_prefix_end(ProtobufCBinaryData prefix)
 {
-    size_t size = prefix.len;
-    while (size > 0 && prefix.data[size - 1] == 0xff) {
-        size--;
-    }
-    if (size == 0) {
-        return keys_open_end();
-    }
-    uint8_t *end = xmalloc(size);
-    memcpy(end, prefix.data, size);
-    end[size - 1]++;
-    return (ProtobufCBinaryData){size, end};
+    uint8_t *end = xmalloc(prefix.len + 1);
+    return (ProtobufCBinaryData){
+        prefix_end_write(end, (struct bytes){prefix.data, prefix.len}), end};
 }
 
 bool keys_number(const char *text, int base, uint64_t max, uint64_t *ret,

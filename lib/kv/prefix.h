@@ -1,0 +1,30 @@
+/* The end of the keys that begin with a prefix, as kv_keys.end: "\0" when there
+ * is none. */
+#ifndef LIB_KV_PREFIX_H
+#define LIB_KV_PREFIX_H
+
+#include "lib/base/arena.h"
+
+/* `to` has room for prefix.size + 1 bytes.  Returns the size of the end. */
+static inline size_t prefix_end_write(uint8_t *to, struct bytes prefix)
+{
+    size_t size = prefix.size;
+    while (size > 0 && prefix.data[size - 1] == 0xff) {
+        size--;
+    }
+    if (size == 0) {
+        to[0] = 0;
+        return 1;
+    }
+    memcpy(to, prefix.data, size);
+    to[size - 1]++;
+    return size;
+}
+
+static inline struct bytes prefix_end(struct arena *a, struct bytes prefix)
+{
+    uint8_t *end = arena_get(a, prefix.size + 1);
+    return (struct bytes){end, prefix_end_write(end, prefix)};
+}
+
+#endif
