@@ -7,8 +7,8 @@
 #include <sys/random.h>
 
 #include "api/auth/internal.h"
-#include "api/http/json.h"
 #include "lib/base/hash/sha256.h"
+#include "lib/base/json.h"
 #include "lib/proto/kv_response.h"
 #include "lib/proto/rpc.pb-c.h"
 #include "lib/proto/wire.h"
@@ -210,7 +210,7 @@ static void submit_password(struct api_call *c, struct auth_spec spec,
         struct buf *hash = c->own = xcalloc(1, sizeof *hash);
         struct fault fault;
         c->free_own = free_hash;
-        if (json_read_base64(hash, text_of(c, hashed), &fault) != ST_OK ||
+        if (base64_read(hash, text_of(c, hashed), &fault) != ST_OK ||
             !is_bcrypt(buf_bytes(hash))) {
             api_fail(c, API_BAD_PASSWORD_HASH);
             return;

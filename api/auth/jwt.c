@@ -14,11 +14,14 @@
 #include <unistd.h>
 
 #include "api/auth/auth.h"
+#include "lib/base/json.h"
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 
 #define KEY_FILE_MAX   65536
 #define TOKEN_SIZE_MAX 16384
 #define TTL_S          300
+#define TTL_PART_MAX_S (INT64_C(1000000000) * 3600)
 
 enum kind { KIND_RSA, KIND_PSS, KIND_EC, KIND_ED, KIND_HMAC };
 
@@ -48,12 +51,12 @@ struct jwt {
 
 static void append_base64(struct buf *to, struct bytes from)
 {
-    const size_t size = (from.size + 2) / 3 * 4;
-    uint8_t *at = buf_extend(to, size + 1); /* and a NUL */
-    (void)EVP_EncodeBlock(at, from.data, (int)from.size);
-    to->size -= 1 + (3 - from.size % 3) % 3;
-    for (; at < to->data + to->size; at++) {
-        *at = *at == '+' ? '-' : *at == '/' ? '_' : *at;
+    const size_t begin = to->size;
+    base64_put(to, from);
+    to->size -= (3 - from.size % 3) % 3;
+    for (size_t i = begin; i < to->size; i++) {
+        const uint8_t c = to->data[i];
+        to->data[i] = c == '+' ? '-' : c == '/' ? '_' : c;
     }
 }
 
@@ -66,30 +69,12 @@ static bool is_base64(uint8_t c)
 /* False: it is something else. */
 static bool read_base64(struct bytes from, struct buf *to)
 {
-    struct buf text = {0};
-    if (from.size % 4 == 1 || from.size == 0) {
-        return false;
-    }
     for (size_t i = 0; i < from.size; i++) {
-        const uint8_t c = from.data[i];
-        if (!is_base64(c)) {
-            buf_fini(&text);
+        if (!is_base64(from.data[i])) {
             return false;
         }
-        buf_append_byte(&text, c == '-' ? '+' : c == '_' ? '/' : c);
     }
-    const size_t padding = (4 - from.size % 4) % 4;
-    for (size_t i = 0; i < padding; i++) {
-        buf_append_byte(&text, '=');
-    }
-    const int size = EVP_DecodeBlock(buf_extend(to, text.size / 4 * 3),
-                                     text.data, (int)text.size);
-    to->size -= text.size / 4 * 3;
-    if (size >= 0) {
-        to->size += (size_t)size - padding;
-    }
-    buf_fini(&text);
-    return size >= 0;
+    return from.size > 0 && base64_read(to, from, NULL) == ST_OK;
 }
 
 /* --- options --- */
@@ -117,30 +102,22 @@ static enum status read_file(const char *path, struct buf *to,
                : ST_OK;
 }
 
-/* 10m, 90s, 1h30m. */
+/* 10m, 90s, 1h30m: whole numbers, which may have blanks and a '+' in front. */
 static bool read_duration(const char *text, int64_t *ret_s)
 {
-    int64_t all = 0;
-    if (*text == '\0') {
-        return false;
+    static const struct text_unit units[] = {
+        {"s", 1}, {"m", 60}, {"h", 3600}, {NULL, 0}};
+    bool valid = strchr(text, '.') == NULL;
+    *ret_s = 0;
+    while (valid && *text != '\0') {
+        text += strspn(text, " \t\n\v\f\r");
+        text += *text == '+';
+        int64_t part = 0;
+        valid =
+            text_add_duration(&text, units, &part) && part <= TTL_PART_MAX_S;
+        *ret_s += valid ? part : 0;
     }
-    while (*text != '\0') {
-        char *end;
-        errno = 0;
-        const long number = strtol(text, &end, 10);
-        const int64_t unit = *end == 's'   ? 1
-                             : *end == 'm' ? 60
-                             : *end == 'h' ? 3600
-                                           : 0;
-        if (end == text || errno != 0 || number < 0 || number > 1000000000 ||
-            unit == 0) {
-            return false;
-        }
-        all += number * unit;
-        text = end + 1;
-    }
-    *ret_s = all;
-    return all > 0;
+    return valid && *ret_s > 0;
 }
 
 struct options {

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "api/internal.h"
+#include "lib/base/text.h"
 
 #define TEXT "text/plain; charset=utf-8"
 
@@ -115,21 +116,16 @@ bool api_http_is_forged(const struct api *a, const struct grpc_http_request *r)
 
 /* --- paths --- */
 
-static int hex(uint8_t c)
-{
-    return c >= '0' && c <= '9'                     ? c - '0'
-           : (c | 0x20) >= 'a' && (c | 0x20) <= 'f' ? (c | 0x20) - 'a' + 10
-                                                    : -1;
-}
-
 /* "%2f" is '/'; false: a '%' without its two digits. */
 static bool decode(struct bytes path, struct buf *to)
 {
     for (size_t i = 0; i < path.size; i++) {
         uint8_t byte = path.data[i];
         if (byte == '%') {
-            const int high = i + 2 < path.size ? hex(path.data[i + 1]) : -1;
-            const int low = i + 2 < path.size ? hex(path.data[i + 2]) : -1;
+            const int high =
+                i + 2 < path.size ? text_hex_digit(path.data[i + 1]) : -1;
+            const int low =
+                i + 2 < path.size ? text_hex_digit(path.data[i + 2]) : -1;
             if (high < 0 || low < 0) {
                 return false;
             }
@@ -171,9 +167,7 @@ static void encode(struct bytes path, struct buf *to)
             (c != 0 && strchr("-_.~$&+,/:;=@", c) != NULL)) {
             buf_append_byte(to, c);
         } else {
-            char digits[4];
-            (void)snprintf(digits, sizeof digits, "%%%02X", c);
-            buf_append(to, bytes_of(digits));
+            buf_printf(to, "%%%02X", c);
         }
     }
 }

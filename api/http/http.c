@@ -4,11 +4,11 @@
  * A probe that has to read waits for kv; one read serves one probe.
  */
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "api/internal.h"
+#include "lib/base/text.h"
 
 #define JSON "application/json"
 #define TEXT "text/plain; charset=utf-8"
@@ -215,21 +215,6 @@ static const struct check checks[] = {
     {"non_learner", CHECK_LEARNER, false, true},
 };
 
-static void add(struct buf *b, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-static void add(struct buf *b, const char *format, ...)
-{
-    char line[512];
-    va_list args;
-    va_start(args, format);
-    const int size = vsnprintf(line, sizeof line, format, args);
-    va_end(args);
-    must(size >= 0);
-    const size_t kept =
-        (size_t)size < sizeof line ? (size_t)size : sizeof line - 1;
-    buf_append(b, (struct bytes){(const uint8_t *)line, kept});
-}
-
 static void answer_checks(struct probe *p)
 {
     struct buf b = {0};
@@ -237,13 +222,13 @@ static void answer_checks(struct probe *p)
     for (size_t i = 0; i < count_of(checks) && (p->verbose || !good); i++) {
         const uint32_t bit = 1u << i;
         if ((p->failed & bit) != 0) {
-            add(&b, "[-]%s failed: %s\n", checks[i].name, p->reasons[i]);
+            buf_printf(&b, "[-]%s failed: %s\n", checks[i].name, p->reasons[i]);
         } else if ((p->wanted & bit) != 0) {
-            add(&b, "[+]%s ok\n", checks[i].name);
+            buf_printf(&b, "[+]%s ok\n", checks[i].name);
         }
     }
     if (good) {
-        add(&b, "ok\n");
+        buf_printf(&b, "ok\n");
     }
     struct grpc_http_request *r = p->request;
     probe_free(p);

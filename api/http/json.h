@@ -28,8 +28,5 @@
 enum status json_read(struct bytes *text,
                       const ProtobufCMessageDescriptor *type, struct buf *to,
                       struct fault *reterr) MUST_USE;
-/* Appends the bytes that the text stands for.  ST_INVALID: it is no base64. */
-enum status json_read_base64(struct buf *to, struct bytes text,
-                             struct fault *reterr) MUST_USE;
 
 #endif

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "api/http/json.h"
+#include "lib/base/json.h"
 #include "lib/proto/wire.h"
 
 /* --- from outside --- */
@@ -135,52 +136,6 @@ static bool number_of(const ProtobufCFieldDescriptor *f,
     }
 }
 
-/* Value of a digit, of either alphabet; -1: it is none. */
-static int digit_of(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z'   ? c - 'A'
-           : c >= 'a' && c <= 'z' ? c - 'a' + 26
-           : c >= '0' && c <= '9' ? c - '0' + 52
-           : c == '+' || c == '-' ? 62
-           : c == '/' || c == '_' ? 63
-                                  : -1;
-}
-
-enum status json_read_base64(struct buf *to, struct bytes text,
-                             struct fault *reterr)
-{
-    uint32_t bits = 0;
-    size_t digits = 0;
-    size_t at = 0;
-    uint8_t *out = buf_reserve(to, text.size / 4 * 3 + 3);
-    const uint8_t *begin = out;
-    for (; at < text.size && text.data[at] != '='; at++) {
-        const int digit = digit_of(text.data[at]);
-        if (digit < 0 && (text.data[at] == '\n' || text.data[at] == '\r')) {
-            continue;
-        }
-        if (digit < 0) {
-            break;
-        }
-        bits = bits << 6 | (uint32_t)digit;
-        if (digits++ % 4 != 0) {
-            *out++ = (uint8_t)(bits >> (6 - 2 * ((digits - 1) % 4)));
-        }
-    }
-    const size_t padding = text.size - at;
-    const bool whole =
-        digits % 4 != 1 &&
-        (padding == 0 ||
-         (digits % 4 != 0 && padding == 4 - digits % 4 &&
-          text.data[text.size - 1] == '=' && text.data[at] == '='));
-    if (!whole) {
-        return fault_set(reterr, ST_INVALID,
-                         "illegal base64 data at input byte %zu", at);
-    }
-    (void)buf_extend(to, (size_t)(out - begin));
-    return ST_OK;
-}
-
 /* --- messages --- */
 
 static enum status put_message(struct buf *to,
@@ -196,7 +151,7 @@ static enum status put_text(struct buf *to, const ProtobufCFieldDescriptor *f,
     const struct bytes text = {(const uint8_t *)json_object_get_string(from),
                                (size_t)json_object_get_string_len(from)};
     if (f->type == PROTOBUF_C_TYPE_BYTES) {
-        return json_read_base64(to, text, reterr);
+        return base64_read(to, text, reterr);
     }
     buf_append(to, text);
     return ST_OK;

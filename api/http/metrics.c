@@ -2,38 +2,23 @@
  * where they mean the same. */
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "api/auth/internal.h"
 #include "api/http/process.h"
-
-static void add(struct buf *b, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-static void add(struct buf *b, const char *format, ...)
-{
-    char line[512];
-    va_list args;
-    va_start(args, format);
-    const int size = vsnprintf(line, sizeof line, format, args);
-    va_end(args);
-    must(size >= 0);
-    must((size_t)size <
-         sizeof line); /* names and numbers are of this program */
-    buf_append(b, (struct bytes){(const uint8_t *)line, (size_t)size});
-}
+#include "lib/base/text.h"
 
 static void head(struct buf *b, const char *name, const char *type,
                  const char *help)
 {
-    add(b, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
+    buf_printf(b, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
 }
 
 static void number(struct buf *b, const char *name, const char *type,
                    const char *help, uint64_t value)
 {
     head(b, name, type, help);
-    add(b, "%s %" PRIu64 "\n", name, value);
+    buf_printf(b, "%s %" PRIu64 "\n", name, value);
 }
 
 #define gauge(b, name, value, help)   number(b, name, "gauge", help, value)
@@ -46,13 +31,13 @@ static void add_server(struct api *a, struct buf *b)
     const struct kv_status *s = api_fresh_status(a);
     const char *version = a->options.server_version;
     head(b, "etcd_cluster_version", "gauge", "Which version is running.");
-    add(b, "etcd_cluster_version{cluster_version=\"%.3s\"} 1\n",
-        a->options.cluster_version);
+    buf_printf(b, "etcd_cluster_version{cluster_version=\"%.3s\"} 1\n",
+               a->options.cluster_version);
     head(b, "etcd_server_version", "gauge", "Which version is running.");
-    add(b, "etcd_server_version{server_version=\"%s\"} 1\n", version);
+    buf_printf(b, "etcd_server_version{server_version=\"%s\"} 1\n", version);
     head(b, "etcd_server_id", "gauge", "Identity of this member.");
-    add(b, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n",
-        s->header.member_id);
+    buf_printf(b, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n",
+               s->header.member_id);
     gauge(b, "etcd_server_has_leader", s->leader != 0,
           "Whether a leader is known.");
     gauge(b, "etcd_server_is_leader", s->role == KV_LEADER,
@@ -87,15 +72,15 @@ static void add_rows(struct buf *b, const char *name, const char *label,
     for (unsigned row = 0; row < t->rows; row++) {
         below += t->counts[row];
         if (row < t->rows - 1) {
-            add(b, "%s_bucket{%sle=\"%g\"} %" PRIu64 "\n", name, inner,
-                (double)(t->first_ns << row) / 1e9, below);
+            buf_printf(b, "%s_bucket{%sle=\"%g\"} %" PRIu64 "\n", name, inner,
+                       (double)(t->first_ns << row) / 1e9, below);
         } else {
-            add(b, "%s_bucket{%sle=\"+Inf\"} %" PRIu64 "\n", name, inner,
-                below);
+            buf_printf(b, "%s_bucket{%sle=\"+Inf\"} %" PRIu64 "\n", name, inner,
+                       below);
         }
     }
-    add(b, "%s_sum%s %.9g\n", name, whole, (double)t->sum_ns / 1e9);
-    add(b, "%s_count%s %" PRIu64 "\n", name, whole, below);
+    buf_printf(b, "%s_sum%s %.9g\n", name, whole, (double)t->sum_ns / 1e9);
+    buf_printf(b, "%s_count%s %" PRIu64 "\n", name, whole, below);
 }
 
 static void add_durations(struct buf *b, const char *name, const char *help,
@@ -190,11 +175,11 @@ static void add_link(struct buf *b, enum link_figure what, uint64_t self,
         add_rows(b, name, label, other, l->round_trips);
         return;
     }
-    add(b, "%s{", name);
+    buf_printf(b, "%s{", name);
     if (label[0] == 'R') {
-        add(b, "Local=\"%" PRIx64 "\",", self);
+        buf_printf(b, "Local=\"%" PRIx64 "\",", self);
     }
-    add(b, "%s=\"%s\"} %" PRIu64 "\n", label, other, values[what]);
+    buf_printf(b, "%s=\"%s\"} %" PRIu64 "\n", label, other, values[what]);
 }
 
 static void add_links(struct api *a, struct buf *b)
@@ -224,11 +209,12 @@ static void add_upkeep(struct api *a, struct buf *b)
           "Index of the last entry committed.");
     head(b, "etcd_debugging_server_alarms", "gauge", "Alarms raised.");
     for (size_t i = 0; i < s.alarms_count; i++) {
-        add(b,
-            "etcd_debugging_server_alarms{server_id=\"%" PRIx64
-            "\",alarm_type=\"%s\"} 1\n",
-            s.alarms[i].member,
-            s.alarms[i].type == ADMIN_ALARM_NOSPACE ? "NOSPACE" : "CORRUPT");
+        buf_printf(b,
+                   "etcd_debugging_server_alarms{server_id=\"%" PRIx64
+                   "\",alarm_type=\"%s\"} 1\n",
+                   s.alarms[i].member,
+                   s.alarms[i].type == ADMIN_ALARM_NOSPACE ? "NOSPACE"
+                                                           : "CORRUPT");
     }
     add_figures(b, &s.figures);
     add_durations(b, "etcd_disk_backend_snapshot_duration_seconds",
@@ -285,9 +271,10 @@ static void add_rpc(struct buf *b, const char *name, const struct api_rpc *r)
 {
     const char *method = strrchr(r->path, '/');
     must(method != NULL);
-    add(b, "%s{", name);
-    add(b, "grpc_method=\"%s\",grpc_service=\"%.*s\",grpc_type=\"%s\"",
-        method + 1, (int)(method - r->path - 1), r->path + 1, type_of(r));
+    buf_printf(b, "%s{", name);
+    buf_printf(b, "grpc_method=\"%s\",grpc_service=\"%.*s\",grpc_type=\"%s\"",
+               method + 1, (int)(method - r->path - 1), r->path + 1,
+               type_of(r));
 }
 
 static const char *const code_names[GRPC_CODES_COUNT] = {"OK",
@@ -315,8 +302,8 @@ static void add_handled(struct api *a, struct buf *b)
     for (size_t i = 0; i < api_rpcs_count; i++) {
         for (int code = 0; code < GRPC_CODES_COUNT; code++) {
             add_rpc(b, name, a->methods[i].rpc);
-            add(b, ",grpc_code=\"%s\"} %" PRIu64 "\n", code_names[code],
-                a->methods[i].handled[code]);
+            buf_printf(b, ",grpc_code=\"%s\"} %" PRIu64 "\n", code_names[code],
+                       a->methods[i].handled[code]);
         }
     }
 }
@@ -355,15 +342,16 @@ static void add_times(struct api *a, struct buf *b)
             add_rpc(b, "grpc_server_handling_seconds_bucket",
                     a->methods[i].rpc);
             if (row < API_TIMES_COUNT - 1) {
-                add(b, ",le=\"%g\"} %" PRIu64 "\n", api_times_s[row], below);
+                buf_printf(b, ",le=\"%g\"} %" PRIu64 "\n", api_times_s[row],
+                           below);
             } else {
-                add(b, ",le=\"+Inf\"} %" PRIu64 "\n", below);
+                buf_printf(b, ",le=\"+Inf\"} %" PRIu64 "\n", below);
             }
         }
         add_rpc(b, "grpc_server_handling_seconds_sum", a->methods[i].rpc);
-        add(b, "} %g\n", t->sum_s);
+        buf_printf(b, "} %g\n", t->sum_s);
         add_rpc(b, "grpc_server_handling_seconds_count", a->methods[i].rpc);
-        add(b, "} %" PRIu64 "\n", count);
+        buf_printf(b, "} %" PRIu64 "\n", count);
     }
 }
 
@@ -375,7 +363,7 @@ static void add_messages(struct api *a, struct buf *b, const char *name,
         uint64_t value;
         memcpy(&value, (const uint8_t *)&a->methods[i] + offset, sizeof value);
         add_rpc(b, name, a->methods[i].rpc);
-        add(b, "} %" PRIu64 "\n", value);
+        buf_printf(b, "} %" PRIu64 "\n", value);
     }
 }
 
@@ -409,10 +397,10 @@ void api_metrics_process(struct buf *b)
     process_facts(&p);
     head(b, "process_cpu_seconds_total", "counter",
          "User and system CPU time in seconds.");
-    add(b, "process_cpu_seconds_total %.2f\n", p.cpu_s);
+    buf_printf(b, "process_cpu_seconds_total %.2f\n", p.cpu_s);
     head(b, "process_start_time_seconds", "gauge",
          "When the process started, in seconds since 1970.");
-    add(b, "process_start_time_seconds %.2f\n", p.start_s);
+    buf_printf(b, "process_start_time_seconds %.2f\n", p.start_s);
     gauge(b, "process_resident_memory_bytes", p.resident_bytes,
           "Resident memory.");
     gauge(b, "process_virtual_memory_bytes", p.virtual_bytes,

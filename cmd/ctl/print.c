@@ -8,6 +8,7 @@
 
 #include "cmd/ctl/session.h"
 #include "lib/base/json.h"
+#include "lib/base/text.h"
 #include "lib/proto/json_write.h"
 
 enum form print_form(const struct args *a)
@@ -137,19 +138,7 @@ void print_header(const Etcdserverpb__ResponseHeader *header)
 
 size_t print_character(const uint8_t *at, size_t left)
 {
-    const size_t size = at[0] >= 0xf0   ? 4
-                        : at[0] >= 0xe0 ? 3
-                        : at[0] >= 0xc2 ? 2
-                                        : 0;
-    if (size == 0 || size > left || at[0] > 0xf4) {
-        return 0;
-    }
-    for (size_t i = 1; i < size; i++) {
-        if ((at[i] & 0xc0) != 0x80) {
-            return 0;
-        }
-    }
-    return size;
+    return at[0] < 0x80 ? 0 : text_character(at, left);
 }
 
 void print_quoted_to(FILE *to, struct bytes text)

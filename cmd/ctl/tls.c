@@ -26,7 +26,7 @@ struct tls *secure_from(const struct args *a, const char *prefix,
         .verify =
             prefix[0] != '\0' || !args_bool(a, "insecure-skip-tls-verify")};
     bool plain;
-    must(flag_value_bool(text_of(a, prefix, "insecure-transport"), &plain));
+    must(text_bool(text_of(a, prefix, "insecure-transport"), &plain));
     const bool wanted =
         o.cert_file[0] != '\0' || o.ca_file[0] != '\0' || !o.verify || !plain;
     struct tls *tls;

@@ -2,21 +2,9 @@
 
 #include "cmd/flags/flag_value.h"
 
+#include "lib/base/text.h"
 #include <stddef.h>
 #include <string.h>
-
-bool flag_value_bool(const char *text, bool *ret)
-{
-    static const char *const yes[] = {"1", "t", "T", "true", "True", "TRUE"};
-    static const char *const no[] = {"0", "f", "F", "false", "False", "FALSE"};
-    for (size_t i = 0; i < count_of(yes); i++) {
-        if (strcmp(text, yes[i]) == 0 || strcmp(text, no[i]) == 0) {
-            *ret = strcmp(text, yes[i]) == 0;
-            return true;
-        }
-    }
-    return false;
-}
 
 /* --- integers --- */
 
@@ -42,16 +30,6 @@ static unsigned base_of(const char *text, const char **ret_digits)
     return 8;
 }
 
-/* 255 for what is no digit. */
-static unsigned digit_of(char c)
-{
-    if (c >= '0' && c <= '9') {
-        return (unsigned)(c - '0');
-    }
-    const char lower = (char)(c | 0x20);
-    return lower >= 'a' && lower <= 'f' ? (unsigned)(lower - 'a') + 10 : 255;
-}
-
 bool flag_value_int(const char *text, int64_t *ret)
 {
     const bool negative = *text == '-';
@@ -67,7 +45,7 @@ bool flag_value_int(const char *text, int64_t *ret)
             underscore_allowed = false;
             continue;
         }
-        const unsigned digit = digit_of(*p);
+        const unsigned digit = (unsigned)text_hex_digit((uint8_t)*p);
         if (digit >= base || value > (max - digit) / base) {
             return false;
         }
@@ -83,11 +61,7 @@ bool flag_value_int(const char *text, int64_t *ret)
 
 /* --- durations --- */
 
-static const struct {
-    const char *name;
-    int64_t ns;
-} units[] = {
-    /* longer names before those they begin with */
+static const struct text_unit units[] = {
     {"ns", 1},
     {"us", 1000},
     {"\u00b5s", 1000},
@@ -96,53 +70,8 @@ static const struct {
     {"s", 1000000000},
     {"m", 60LL * 1000000000},
     {"h", 3600LL * 1000000000},
+    {NULL, 0},
 };
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
-/* One "<number><unit>"; advances *text and adds to *ns. */
-static bool add_part(const char **text, int64_t *ns)
-{
-    const char *p = *text;
-    int64_t whole = 0;
-    int64_t fraction = 0;
-    int64_t scale = 1; /* fraction / scale */
-    bool any = false;
-    for (; is_digit(*p); p++, any = true) {
-        if (__builtin_mul_overflow(whole, 10, &whole) ||
-            __builtin_add_overflow(whole, *p - '0', &whole)) {
-            return false;
-        }
-    }
-    if (*p == '.') {
-        for (p++; is_digit(*p); p++, any = true) {
-            if (scale <= 100000000000000) { /* more digits say nothing */
-                fraction = fraction * 10 + (*p - '0');
-                scale *= 10;
-            }
-        }
-    }
-    if (!any) {
-        return false;
-    }
-    for (size_t i = 0; i < count_of(units); i++) {
-        const size_t size = strlen(units[i].name);
-        if (strncmp(p, units[i].name, size) != 0) {
-            continue;
-        }
-        *text = p + size;
-        /* Less than one unit, so exact to the nanosecond in a double. */
-        const double rest =
-            (double)fraction * (double)units[i].ns / (double)scale;
-        return !__builtin_mul_overflow(whole, units[i].ns, &whole) &&
-               !__builtin_add_overflow(*ns, whole, ns) &&
-               !__builtin_add_overflow(*ns, (int64_t)rest, ns);
-    }
-    return false;
-}
 
 bool flag_value_duration(const char *text, int64_t *ret_ns)
 {
@@ -154,7 +83,7 @@ bool flag_value_duration(const char *text, int64_t *ret_ns)
         return true;
     }
     do {
-        if (!add_part(&text, &ns)) {
+        if (!text_add_duration(&text, units, &ns)) {
             return false;
         }
     } while (*text != '\0');
@@ -264,7 +193,7 @@ static const char *check_host_port(const char *text, size_t size)
     }
     unsigned port = 0;
     for (const char *p = colon + 1; p < text + size; p++) {
-        if (!is_digit(*p) || port > 65535) {
+        if (*p < '0' || *p > '9' || port > 65535) {
             return "has a port that is no number";
         }
         port = port * 10 + (unsigned)(*p - '0');

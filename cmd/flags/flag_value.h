@@ -7,10 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "lib/base/must.h"
-
-/* 1 t T true True TRUE, 0 f F false False FALSE. */
-bool flag_value_bool(const char *text, bool *ret) MUST_USE;
+#include "lib/base/text.h"
 
 /* Decimal, 0x, 0o, 0b or a leading 0, with single underscores between digits; a
  * sign.  The whole text. */

@@ -59,7 +59,7 @@ void flags_note(struct flags *f, const char *format, ...)
 static bool bool_number(const char *text, int64_t *ret)
 {
     bool yes = false;
-    const bool valid = flag_value_bool(text, &yes);
+    const bool valid = text_bool(text, &yes);
     *ret = yes;
     return valid;
 }

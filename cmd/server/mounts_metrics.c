@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "cmd/server/mounts.h"
+#include "lib/base/text.h"
 
 static const struct {
     const char *name, *help;
@@ -30,17 +31,12 @@ static const struct {
 #undef ROW
 };
 
-static void add(struct buf *to, const char *text)
-{
-    buf_append(to, bytes_of(text));
-}
-
 /* A label's value: three bytes are escaped. */
 static void add_path(struct buf *to, const char *path)
 {
     for (; *path != '\0'; path++) {
         if (*path == '\n') {
-            add(to, "\\n");
+            buf_puts(to, "\\n");
             continue;
         }
         if (*path == '"' || *path == '\\') {
@@ -56,28 +52,20 @@ void mounts_metrics(const struct mounts *m, struct buf *to)
         const char *name = rows[row].name;
         const char *path;
         struct fs *fs;
-        add(to, "# HELP ");
-        add(to, name);
-        add(to, " ");
-        add(to, rows[row].help);
-        add(to, "\n# TYPE ");
-        add(to, name);
-        add(to, " gauge\n");
+        buf_printf(to, "# HELP %s %s\n# TYPE %s gauge\n", name, rows[row].help,
+                   name);
         for (size_t i = 0; (path = mounts_at(m, i, &fs)) != NULL; i++) {
             struct fs_figures figures;
             uint64_t value;
-            char text[32];
             if (fs == NULL) {
                 continue;
             }
             fs_figures(fs, &figures);
             memcpy(&value, (const uint8_t *)&figures + rows[row].offset,
                    sizeof value);
-            add(to, name);
-            add(to, "{mount=\"");
+            buf_printf(to, "%s{mount=\"", name);
             add_path(to, path);
-            (void)snprintf(text, sizeof text, "\"} %" PRIu64 "\n", value);
-            add(to, text);
+            buf_printf(to, "\"} %" PRIu64 "\n", value);
         }
     }
 }

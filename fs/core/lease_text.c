@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "fs/ops/lease.h"
+#include "lib/base/text.h"
 
 /* Without the blanks around it. */
 static struct bytes trimmed(struct bytes text)
@@ -20,36 +21,10 @@ static struct bytes trimmed(struct bytes text)
     return text;
 }
 
-static int digit_of(uint8_t c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    if (c >= 'a' && c <= 'f') {
-        return c - 'a' + 10;
-    }
-    return c >= 'A' && c <= 'F' ? c - 'A' + 10 : 16;
-}
-
-static bool read_number(struct bytes text, unsigned base, uint64_t max,
-                        uint64_t *ret)
-{
-    uint64_t value = 0;
-    for (size_t i = 0; i < text.size; i++) {
-        const unsigned digit = (unsigned)digit_of(text.data[i]);
-        if (digit >= base || value > (max - digit) / base) {
-            return false;
-        }
-        value = value * base + digit;
-    }
-    *ret = value;
-    return text.size > 0;
-}
-
 bool fs_lease_read_ttl(struct bytes text, int64_t *ret)
 {
     uint64_t value;
-    if (!read_number(trimmed(text), 10, KV_LEASE_TTL_MAX, &value)) {
+    if (!text_number(trimmed(text), 10, KV_LEASE_TTL_MAX, &value)) {
         return false;
     }
     *ret = (int64_t)value;
@@ -63,7 +38,7 @@ bool fs_lease_read_id(struct bytes text, int64_t *ret)
     if (bytes_starts_with(text, bytes_of("0x"))) {
         text = bytes_after(text, 2);
     }
-    if (!read_number(text, 16, UINT64_MAX, &value)) {
+    if (!text_number(text, 16, UINT64_MAX, &value)) {
         return false;
     }
     *ret = (int64_t)value;

@@ -1,40 +1,21 @@
 #include "lib/base/json.h"
 
-#include <stdio.h>
-
-#include "lib/base/must.h"
+#include "lib/base/text.h"
 
 /* --- UTF-8 --- */
 
 /* The size of the character that begins there; 0: none does. */
 static size_t character_size(const uint8_t *at, size_t left)
 {
-    /* By the first byte: how many follow, and the bounds of the second, which
-     * rule out what is too long, a surrogate, or beyond U+10FFFF. */
-    static const struct {
-        uint8_t first, last, more, low, high;
-    } rows[] = {{0x00, 0x7f, 0, 0, 0},       {0xc2, 0xdf, 1, 0x80, 0xbf},
-                {0xe0, 0xe0, 2, 0xa0, 0xbf}, {0xe1, 0xec, 2, 0x80, 0xbf},
-                {0xed, 0xed, 2, 0x80, 0x9f}, {0xee, 0xef, 2, 0x80, 0xbf},
-                {0xf0, 0xf0, 3, 0x90, 0xbf}, {0xf1, 0xf3, 3, 0x80, 0xbf},
-                {0xf4, 0xf4, 3, 0x80, 0x8f}};
-    for (size_t i = 0; i < count_of(rows); i++) {
-        if (at[0] < rows[i].first || at[0] > rows[i].last) {
-            continue;
-        }
-        const size_t size = (size_t)rows[i].more + 1;
-        if (size > left ||
-            (size > 1 && (at[1] < rows[i].low || at[1] > rows[i].high))) {
-            return 0;
-        }
-        for (size_t k = 2; k < size; k++) {
-            if ((at[k] & 0xc0) != 0x80) {
-                return 0;
-            }
-        }
+    const size_t size = text_character(at, left);
+    if (size < 3) {
         return size;
     }
-    return 0;
+    /* The bounds of the second byte rule out what is too long, a surrogate, or
+     * beyond U+10FFFF. */
+    const uint8_t low = at[0] == 0xe0 ? 0xa0 : at[0] == 0xf0 ? 0x90 : 0x80;
+    const uint8_t high = at[0] == 0xed ? 0x9f : at[0] == 0xf4 ? 0x8f : 0xbf;
+    return at[1] >= low && at[1] <= high ? size : 0;
 }
 
 bool utf8_is_valid(struct bytes b)
@@ -64,15 +45,11 @@ static void put_text(struct buf *to, struct bytes text, bool go)
         }
         buf_append(to, (struct bytes){text.data + plain, i - plain});
         plain = i + 1;
-        char escape[8];
-        if (c == '"' || c == '\\') {
-            (void)snprintf(escape, sizeof escape, "\\%c", c);
-        } else if (c == '\n') {
-            (void)snprintf(escape, sizeof escape, "\\n");
+        if (c == '"' || c == '\\' || c == '\n') {
+            buf_printf(to, "\\%c", c == '\n' ? 'n' : c);
         } else {
-            (void)snprintf(escape, sizeof escape, "\\u%04x", c);
+            buf_printf(to, "\\u%04x", c);
         }
-        buf_append(to, bytes_of(escape));
     }
     buf_append(to, bytes_after(text, plain));
     buf_append_byte(to, '"');
@@ -105,4 +82,49 @@ void base64_put(struct buf *to, struct bytes b)
                               : (uint8_t)'=';
         }
     }
+}
+
+/* Value of a digit, of either alphabet; -1: it is none. */
+static int digit_of(uint8_t c)
+{
+    return c >= 'A' && c <= 'Z'   ? c - 'A'
+           : c >= 'a' && c <= 'z' ? c - 'a' + 26
+           : c >= '0' && c <= '9' ? c - '0' + 52
+           : c == '+' || c == '-' ? 62
+           : c == '/' || c == '_' ? 63
+                                  : -1;
+}
+
+enum status base64_read(struct buf *to, struct bytes text, struct fault *reterr)
+{
+    uint32_t bits = 0;
+    size_t digits = 0;
+    size_t at = 0;
+    uint8_t *out = buf_reserve(to, text.size / 4 * 3 + 3);
+    const uint8_t *begin = out;
+    for (; at < text.size && text.data[at] != '='; at++) {
+        const int digit = digit_of(text.data[at]);
+        if (digit < 0 && (text.data[at] == '\n' || text.data[at] == '\r')) {
+            continue;
+        }
+        if (digit < 0) {
+            break;
+        }
+        bits = bits << 6 | (uint32_t)digit;
+        if (digits++ % 4 != 0) {
+            *out++ = (uint8_t)(bits >> (6 - 2 * ((digits - 1) % 4)));
+        }
+    }
+    const size_t padding = text.size - at;
+    const bool whole =
+        digits % 4 != 1 &&
+        (padding == 0 ||
+         (digits % 4 != 0 && padding == 4 - digits % 4 &&
+          text.data[text.size - 1] == '=' && text.data[at] == '='));
+    if (!whole) {
+        return fault_set(reterr, ST_INVALID,
+                         "illegal base64 data at input byte %zu", at);
+    }
+    (void)buf_extend(to, (size_t)(out - begin));
+    return ST_OK;
 }

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 
 #define TEXT_SIZE_MAX 2048
 #define LINE_SIZE_MAX (6 * TEXT_SIZE_MAX + 128) /* "\u00ff" for each byte */
@@ -60,23 +61,6 @@ static size_t write_text(const struct event *e, char *to, size_t size)
                                    names[e->level], e->text);
 }
 
-/* Bytes of one character of UTF-8; 0: that is none. */
-static size_t character(const char *text)
-{
-    const unsigned char first = (unsigned char)text[0];
-    const size_t size = first < 0x80                    ? 1
-                        : first >= 0xc2 && first < 0xe0 ? 2
-                        : first >= 0xe0 && first < 0xf0 ? 3
-                        : first >= 0xf0 && first < 0xf5 ? 4
-                                                        : 0;
-    for (size_t i = 1; i < size; i++) {
-        if (((unsigned char)text[i] & 0xc0) != 0x80) {
-            return 0;
-        }
-    }
-    return size;
-}
-
 static size_t write_json(const struct event *e, char *to, size_t size)
 {
     static const char *const names[] = {"debug", "info", "warn", "error"};
@@ -85,7 +69,7 @@ static size_t write_json(const struct event *e, char *to, size_t size)
     used += write_time(&e->now, 6, to + used, size - used);
     used += (size_t)snprintf(to + used, size - used, "\",\"msg\":\"");
     for (const char *p = e->text; *p != '\0';) {
-        const size_t whole = character(p);
+        const size_t whole = text_character((const uint8_t *)p, SIZE_MAX);
         if (*p == '"' || *p == '\\') {
             to[used++] = '\\';
         }

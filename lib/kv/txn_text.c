@@ -3,11 +3,11 @@
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
+#include "lib/base/text.h"
 #include "lib/kv/prefix.h"
 #include "lib/kv/words.h"
 
@@ -181,16 +181,10 @@ struct op_line {
 
 static bool read_yes(const char *text, int64_t *ret)
 {
-    static const char *const words[] = {"0",     "1",    "f",     "t",
-                                        "F",     "T",    "false", "true",
-                                        "False", "True", "FALSE", "TRUE"};
-    for (size_t i = 0; i < count_of(words); i++) {
-        if (strcmp(text, words[i]) == 0) {
-            *ret = i % 2 == 0 ? 0 : 1;
-            return true;
-        }
-    }
-    return false;
+    bool yes = false;
+    const bool valid = text_bool(text, &yes);
+    *ret = yes;
+    return valid;
 }
 
 /* Takes --name, --name=value, or --name and the next word. */
@@ -482,7 +476,6 @@ static void add_items(struct buf *to, const struct kv_item *items, size_t count)
 
 void txn_text_result(struct buf *to, const struct kv_txn_result *result)
 {
-    char number[24];
     add_line(to, bytes_of(result->succeeded ? "SUCCESS" : "FAILURE"));
     for (size_t i = 0; i < result->results_count; i++) {
         const struct kv_op_result *r = &result->results[i];
@@ -496,9 +489,7 @@ void txn_text_result(struct buf *to, const struct kv_txn_result *result)
             add_items(to, r->put.prev, r->put.prev != NULL);
             break;
         case KV_OP_DELETE_RANGE:
-            (void)snprintf(number, sizeof number, "%" PRId64,
-                           r->delete_range.deleted);
-            add_line(to, bytes_of(number));
+            buf_printf(to, "%" PRId64 "\n", r->delete_range.deleted);
             add_items(to, r->delete_range.prevs,
                       r->delete_range.prevs == NULL
                           ? 0

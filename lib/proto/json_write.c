@@ -3,17 +3,12 @@
 #include "lib/proto/json_write.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "lib/base/json.h"
+#include "lib/base/text.h"
 #include "lib/proto/wire.h"
 
 #define EXTENSIONS_FROM 1000 /* field numbers; see extension.h */
-
-static void add(struct buf *to, const char *text)
-{
-    buf_append(to, bytes_of(text));
-}
 
 void json_write_text(struct buf *to, struct bytes text)
 {
@@ -39,35 +34,31 @@ static void write_number(struct buf *to, enum json_dialect dialect,
         f->type == PROTOBUF_C_TYPE_ENUM && !go
             ? protobuf_c_enum_descriptor_get_value(f->descriptor, (int)value)
             : NULL;
-    char text[32];
     if (named != NULL) {
         json_write_text(to, bytes_of(named->name));
         return;
     }
     switch (f->type) {
     case PROTOBUF_C_TYPE_BOOL:
-        add(to, value != 0 ? "true" : "false");
-        return;
+        buf_puts(to, value != 0 ? "true" : "false");
+        break;
     case PROTOBUF_C_TYPE_ENUM:
     case PROTOBUF_C_TYPE_INT32:
-        (void)snprintf(text, sizeof text, "%" PRId64,
-                       go ? (int64_t)(uint32_t)value : (int32_t)value);
+        buf_printf(to, "%" PRId64,
+                   go ? (int64_t)(uint32_t)value : (int32_t)value);
         break;
     case PROTOBUF_C_TYPE_UINT32:
-        (void)snprintf(text, sizeof text, "%" PRIu32, (uint32_t)value);
+        buf_printf(to, "%" PRIu32, (uint32_t)value);
         break;
     case PROTOBUF_C_TYPE_INT64:
-        (void)snprintf(text, sizeof text, go ? "%" PRId64 : "\"%" PRId64 "\"",
-                       (int64_t)value);
+        buf_printf(to, go ? "%" PRId64 : "\"%" PRId64 "\"", (int64_t)value);
         break;
     case PROTOBUF_C_TYPE_UINT64:
-        (void)snprintf(text, sizeof text, go ? "%" PRIu64 : "\"%" PRIu64 "\"",
-                       value);
+        buf_printf(to, go ? "%" PRIu64 : "\"%" PRIu64 "\"", value);
         break;
     default:
         unreachable("no message of the API has such a field");
     }
-    add(to, text);
 }
 
 static void write_packed(struct buf *to, enum json_dialect dialect,
@@ -77,7 +68,7 @@ static void write_packed(struct buf *to, enum json_dialect dialect,
     for (const char *before = ""; numbers.size > 0; before = ",") {
         uint64_t value;
         must(wire_take_varint(&numbers, &value));
-        add(to, before);
+        buf_puts(to, before);
         write_number(to, dialect, f, value);
     }
 }
@@ -142,14 +133,14 @@ static bool is_left_out(enum json_dialect dialect,
 static void write_go_choice(struct buf *to, const ProtobufCFieldDescriptor *f,
                             const struct wire_field *value)
 {
-    add(to, "\"Response\":{\"");
+    buf_puts(to, "\"Response\":{\"");
     for (const char *c = f->name; *c != '\0'; c++) {
         const bool first = c == f->name || c[-1] == '_';
         if (*c != '_') {
             buf_append_byte(to, (uint8_t)(first ? *c - 'a' + 'A' : *c));
         }
     }
-    add(to, "\":");
+    buf_puts(to, "\":");
     write_value(to, JSON_GO, f, value);
     buf_append_byte(to, '}');
 }
@@ -172,7 +163,7 @@ void json_write_members(struct buf *to, enum json_dialect dialect,
             buf_append_byte(to, ']');
             open = NULL;
         }
-        add(to, before);
+        buf_puts(to, before);
         before = ",";
         if (dialect == JSON_GO && is_choice(f)) {
             write_go_choice(to, f, &value);
@@ -189,7 +180,7 @@ void json_write_members(struct buf *to, enum json_dialect dialect,
         write_value(to, dialect, f, &value);
     }
     must(!r.failed);
-    add(to, open != NULL ? "]" : "");
+    buf_puts(to, open != NULL ? "]" : "");
 }
 
 void json_write(struct buf *to, const ProtobufCMessageDescriptor *type,

@@ -2,7 +2,7 @@
 
 #include "store/etcd/member.h"
 
-#include <stdio.h>
+#include "lib/base/text.h"
 
 void etcd_member_fini(struct etcd_member *m)
 {
@@ -12,25 +12,18 @@ void etcd_member_fini(struct etcd_member *m)
     *m = (struct etcd_member){0};
 }
 
-static void add_text(struct buf *to, const char *text)
-{
-    buf_append(to, bytes_of(text));
-}
-
 static void add_string(struct buf *to, struct bytes from)
 {
-    add_text(to, "\"");
+    buf_puts(to, "\"");
     for (size_t i = 0; i < from.size; i++) {
         const uint8_t c = from.data[i];
-        char escaped[8];
         if (c == '"' || c == '\\' || c < 0x20) {
-            (void)snprintf(escaped, sizeof escaped, "\\u%04x", c);
-            add_text(to, escaped);
+            buf_printf(to, "\\u%04x", c);
         } else {
             buf_append_byte(to, c);
         }
     }
-    add_text(to, "\"");
+    buf_puts(to, "\"");
 }
 
 static void add_list(struct buf *to, const char *name, const struct buf *urls)
@@ -39,33 +32,31 @@ static void add_list(struct buf *to, const char *name, const struct buf *urls)
     if (left.size == 0) {
         return;
     }
-    add_text(to, name);
+    buf_puts(to, name);
     for (bool first = true; left.size > 0; first = false) {
         const uint8_t *comma = memchr(left.data, ',', left.size);
         const size_t size =
             comma == NULL ? left.size : (size_t)(comma - left.data);
-        add_text(to, first ? "[" : ",");
+        buf_puts(to, first ? "[" : ",");
         add_string(to, (struct bytes){left.data, size});
         left = bytes_after(left, size + (comma != NULL));
     }
-    add_text(to, "]");
+    buf_puts(to, "]");
 }
 
 void etcd_member_write(struct buf *to, const struct etcd_member *m)
 {
-    char id[64];
-    (void)snprintf(id, sizeof id, "{\"id\":%llu", (unsigned long long)m->id);
-    add_text(to, id);
+    buf_printf(to, "{\"id\":%llu", (unsigned long long)m->id);
     add_list(to, ",\"peerURLs\":", &m->peer_urls);
     if (m->is_learner) {
-        add_text(to, ",\"isLearner\":true");
+        buf_puts(to, ",\"isLearner\":true");
     }
     if (m->name.size > 0) {
-        add_text(to, ",\"name\":");
+        buf_puts(to, ",\"name\":");
         add_string(to, buf_bytes(&m->name));
     }
     add_list(to, ",\"clientURLs\":", &m->client_urls);
-    add_text(to, "}");
+    buf_puts(to, "}");
 }
 
 /* --- reading --- */
@@ -113,11 +104,9 @@ static uint8_t read_code(struct json *j)
 {
     unsigned code = 0;
     for (int i = 0; i < 4; i++) {
-        const uint8_t c = next_byte(j);
-        const char *digits = "0123456789abcdef0123456789ABCDEF";
-        const char *at = c == 0 ? NULL : strchr(digits, c);
-        j->failed = j->failed || at == NULL;
-        code = code * 16 + (at == NULL ? 0 : (unsigned)(at - digits) % 16);
+        const int digit = text_hex_digit(next_byte(j));
+        j->failed = j->failed || digit < 0;
+        code = code * 16 + (unsigned)(digit & 15);
     }
     j->failed = j->failed || code > 0x7f;
     return (uint8_t)code;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "lib/base/hash/sha256.h"
+#include "lib/base/text.h"
 #include "lib/proto/wire.h"
 #include "store/auth_state.h"
 #include "store/etcd/bolt/write.h"
@@ -253,11 +254,9 @@ static void list_ids(const struct etcd_save *s, bool learners, struct buf *to)
 {
     bool first = true;
     for (size_t i = 0; i < s->members_count; i++) {
-        char id[32];
         if (s->members[i].is_learner == learners) {
-            (void)snprintf(id, sizeof id, "%s%llu", first ? "" : ",",
-                           (unsigned long long)s->members[i].id);
-            buf_append(to, bytes_of(id));
+            buf_printf(to, "%s%llu", first ? "" : ",",
+                       (unsigned long long)s->members[i].id);
             first = false;
         }
     }

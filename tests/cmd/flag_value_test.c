@@ -14,9 +14,9 @@ TEST(flag_value, bools_are_the_twelve_words_of_strconv)
     static const char *const bad[] = {"", "yes", "no", "tRUE", "2", "true "};
     bool value;
     for (size_t i = 0; i < 6; i++) {
-        EXPECT(flag_value_bool(yes[i], &value) && value);
-        EXPECT(flag_value_bool(no[i], &value) && !value);
-        EXPECT(!flag_value_bool(bad[i], &value));
+        EXPECT(text_bool(yes[i], &value) && value);
+        EXPECT(text_bool(no[i], &value) && !value);
+        EXPECT(!text_bool(bad[i], &value));
     }
 }
 

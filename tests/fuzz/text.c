@@ -80,7 +80,7 @@ static void values(const char *text)
     bool yes;
     int64_t number;
     struct flag_url_error error;
-    (void)!flag_value_bool(text, &yes);
+    (void)!text_bool(text, &yes);
     (void)!flag_value_int(text, &number);
     (void)!flag_value_duration(text, &number);
     if (!flag_value_urls(text, &error)) {

@@ -94,7 +94,7 @@ static bool read_rotation(yaml_document_t *document, struct log_rotation *ret)
                            keys[i].name) != 0) {
                 continue;
             }
-            good = keys[i].yes != NULL ? flag_value_bool(text, keys[i].yes)
+            good = keys[i].yes != NULL ? text_bool(text, keys[i].yes)
                                        : flag_value_int(text, keys[i].number) &&
                                              *keys[i].number >= 0;
         }

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 
 #define MESSAGE_SIZE_MAX_DEFAULT ((size_t)512 << 20)
 #define PREFIX_SIZE              5 /* of a message: flag, length */
@@ -55,15 +56,6 @@ static void detach(struct grpc_client_call *c)
     c->out = c->in = (struct buf){0};
 }
 
-static int hex_of(uint8_t c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    const uint8_t lower = c | 0x20;
-    return lower >= 'a' && lower <= 'f' ? lower - 'a' + 10 : -1;
-}
-
 /* Percent-decoding, in place; what is no escape stays as it is. */
 static void decode_text(struct buf *text)
 {
@@ -71,8 +63,8 @@ static void decode_text(struct buf *text)
     for (size_t i = 0; i < text->size; i++) {
         uint8_t c = text->data[i];
         if (c == '%' && i + 2 < text->size) {
-            const int high = hex_of(text->data[i + 1]);
-            const int low = hex_of(text->data[i + 2]);
+            const int high = text_hex_digit(text->data[i + 1]);
+            const int low = text_hex_digit(text->data[i + 2]);
             if (high >= 0 && low >= 0) {
                 c = (uint8_t)(high << 4 | low);
                 i += 2;
@@ -195,17 +187,8 @@ static struct grpc_client_call *call_of(nghttp2_session *session,
 
 static int number_of(struct bytes b)
 {
-    int number = 0;
-    if (b.size == 0 || b.size > 4) {
-        return -1;
-    }
-    for (size_t i = 0; i < b.size; i++) {
-        if (b.data[i] < '0' || b.data[i] > '9') {
-            return -1;
-        }
-        number = number * 10 + b.data[i] - '0';
-    }
-    return number;
+    uint64_t number;
+    return b.size <= 4 && text_number(b, 10, 9999, &number) ? (int)number : -1;
 }
 
 static bool is_name(struct bytes name, const char *text, size_t size)

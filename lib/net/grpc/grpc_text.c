@@ -2,6 +2,7 @@
 
 #include "lib/net/grpc/grpc_text.h"
 
+#include "lib/base/text.h"
 #include <stdio.h>
 
 void grpc_text_encode(struct buf *to, struct bytes text, size_t text_max)
@@ -42,16 +43,13 @@ static int64_t unit_ns(uint8_t unit)
 
 bool grpc_text_timeout(struct bytes text, int64_t *ret_ns)
 {
-    if (text.size < 2 || text.size > 9) {
+    uint64_t digits;
+    if (text.size < 2 || text.size > 9 ||
+        !text_number((struct bytes){text.data, text.size - 1}, 10, INT64_MAX,
+                     &digits)) {
         return false;
     }
-    int64_t number = 0;
-    for (size_t i = 0; i + 1 < text.size; i++) {
-        if (text.data[i] < '0' || text.data[i] > '9') {
-            return false;
-        }
-        number = number * 10 + (text.data[i] - '0');
-    }
+    const int64_t number = (int64_t)digits;
     const int64_t unit = unit_ns(text.data[text.size - 1]);
     if (unit == 0) {
         return false;

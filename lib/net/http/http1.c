@@ -2,6 +2,7 @@
 
 #include "lib/net/http/http1.h"
 
+#include "lib/base/text.h"
 #include <stdio.h>
 #include <strings.h>
 
@@ -104,14 +105,8 @@ static int request_line(struct bytes line, struct head *h)
 static int content_length(struct bytes value, struct head *h)
 {
     uint64_t length = 0;
-    if (value.size == 0 || value.size > 18) {
+    if (value.size > 18 || !text_number(value, 10, INT64_MAX, &length)) {
         return 400;
-    }
-    for (size_t i = 0; i < value.size; i++) {
-        if (value.data[i] < '0' || value.data[i] > '9') {
-            return 400;
-        }
-        length = length * 10 + (uint64_t)(value.data[i] - '0');
     }
     /* Two that differ are an attempt to smuggle. */
     if (h->has_length && h->length != length) {
@@ -205,20 +200,14 @@ static int judge(const struct head *h, const struct http1_limits *l)
 
 /* --- chunks --- */
 
-static int hex(uint8_t c)
-{
-    return c >= '0' && c <= '9'                     ? c - '0'
-           : (c | 0x20) >= 'a' && (c | 0x20) <= 'f' ? (c | 0x20) - 'a' + 10
-                                                    : -1;
-}
-
 /* "1f;name=value"; false: it is none. */
 static bool chunk_size(struct bytes line, size_t *ret)
 {
     size_t digits = 0;
     *ret = 0;
-    while (digits < line.size && digits < 8 && hex(line.data[digits]) >= 0) {
-        *ret = *ret * 16 + (size_t)hex(line.data[digits++]);
+    while (digits < line.size && digits < 8 &&
+           text_hex_digit(line.data[digits]) >= 0) {
+        *ret = *ret * 16 + (size_t)text_hex_digit(line.data[digits++]);
     }
     const struct bytes rest = trimmed(bytes_after(line, digits));
     return digits > 0 && (rest.size == 0 || rest.data[0] == ';');

@@ -4,6 +4,7 @@
  * clients send.  A request that breaks a rule is malformed: its stream is reset
  * with PROTOCOL_ERROR, the connection lives on. */
 
+#include "lib/base/text.h"
 #include "lib/net/http/http2_internal.h"
 
 /* RFC 9113, 6.5.2: what a field counts beside its bytes. */
@@ -110,17 +111,12 @@ static bool is_connection_specific(struct bytes name, struct bytes value)
 
 static bool content_length(struct http2_stream *s, struct bytes value)
 {
-    int64_t length = 0;
-    if (value.size == 0 || value.size > 18 || s->content_length >= 0) {
+    uint64_t length;
+    if (value.size > 18 || s->content_length >= 0 ||
+        !text_number(value, 10, INT64_MAX, &length)) {
         return false;
     }
-    for (size_t i = 0; i < value.size; i++) {
-        if (value.data[i] < '0' || value.data[i] > '9') {
-            return false;
-        }
-        length = length * 10 + (value.data[i] - '0');
-    }
-    s->content_length = length;
+    s->content_length = (int64_t)length;
     return true;
 }
 

@@ -1,0 +1,121 @@
+#include "lib/base/text.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+static bool is_digit(int c)
+{
+    return c >= '0' && c <= '9';
+}
+
+int text_hex_digit(uint8_t c)
+{
+    const int lower = c | 0x20;
+    return is_digit(c)                    ? c - '0'
+           : lower >= 'a' && lower <= 'f' ? lower - 'a' + 10
+                                          : -1;
+}
+
+bool text_number(struct bytes text, unsigned base, uint64_t max, uint64_t *ret)
+{
+    uint64_t value = 0;
+    for (size_t i = 0; i < text.size; i++) {
+        const unsigned digit = (unsigned)text_hex_digit(text.data[i]);
+        if (digit >= base || digit > max || value > (max - digit) / base) {
+            return false;
+        }
+        value = value * base + digit;
+    }
+    *ret = value;
+    return text.size > 0;
+}
+
+bool text_bool(const char *text, bool *ret)
+{
+    static const char *const yes[] = {"1", "t", "T", "true", "True", "TRUE"};
+    static const char *const no[] = {"0", "f", "F", "false", "False", "FALSE"};
+    for (size_t i = 0; i < count_of(yes); i++) {
+        if (strcmp(text, yes[i]) == 0 || strcmp(text, no[i]) == 0) {
+            *ret = strcmp(text, yes[i]) == 0;
+            return true;
+        }
+    }
+    return false;
+}
+
+bool text_add_duration(const char **text, const struct text_unit *units,
+                       int64_t *sum)
+{
+    const char *p = *text;
+    int64_t whole = 0;
+    int64_t fraction = 0;
+    int64_t scale = 1; /* fraction / scale */
+    bool any = false;
+    for (; is_digit(*p); p++, any = true) {
+        if (__builtin_mul_overflow(whole, 10, &whole) ||
+            __builtin_add_overflow(whole, *p - '0', &whole)) {
+            return false;
+        }
+    }
+    if (*p == '.') {
+        for (p++; is_digit(*p); p++, any = true) {
+            if (scale <= 100000000000000) { /* more digits say nothing */
+                fraction = fraction * 10 + (*p - '0');
+                scale *= 10;
+            }
+        }
+    }
+    if (!any) {
+        return false;
+    }
+    for (const struct text_unit *u = units; u->name != NULL; u++) {
+        const size_t size = strlen(u->name);
+        if (!bytes_starts_with(bytes_of(p), bytes_of(u->name))) {
+            continue;
+        }
+        *text = p + size;
+        /* Less than one unit, so exact to the nanosecond in a double. */
+        const double rest = (double)fraction * (double)u->worth / (double)scale;
+        return !__builtin_mul_overflow(whole, u->worth, &whole) &&
+               !__builtin_add_overflow(*sum, whole, sum) &&
+               !__builtin_add_overflow(*sum, (int64_t)rest, sum);
+    }
+    return false;
+}
+
+size_t text_character(const uint8_t *at, size_t left)
+{
+    const size_t size = at[0] < 0x80   ? 1
+                        : at[0] < 0xc2 ? 0
+                        : at[0] < 0xe0 ? 2
+                        : at[0] < 0xf0 ? 3
+                        : at[0] < 0xf5 ? 4
+                                       : 0;
+    for (size_t i = 1; i < size; i++) {
+        if (i == left || (at[i] & 0xc0) != 0x80) {
+            return 0;
+        }
+    }
+    return size;
+}
+
+void buf_puts(struct buf *to, const char *text)
+{
+    buf_append(to, bytes_of(text));
+}
+
+void buf_printf(struct buf *to, const char *format, ...)
+{
+    size_t room = 0, size = 127; /* enough for most, in one pass */
+    while (size >= room) {
+        va_list args;
+        va_start(args, format);
+        room = size + 1;
+        const int length =
+            vsnprintf((char *)buf_reserve(to, room), room, format, args);
+        va_end(args);
+        must(length >= 0);
+        size = (size_t)length;
+    }
+    to->size += size;
+}

@@ -1,0 +1,36 @@
+/* Reading numbers from text, and appending text to a buffer. */
+#ifndef LIB_BASE_TEXT_H
+#define LIB_BASE_TEXT_H
+
+#include "lib/base/buf.h"
+#include "lib/base/must.h"
+
+/* Of either case; -1: it is not a digit. */
+int text_hex_digit(uint8_t c);
+/* One or more digits of that base (16 at most) and nothing else, up to max. */
+bool text_number(struct bytes text, unsigned base, uint64_t max,
+                 uint64_t *ret) MUST_USE;
+/* As Go: 1 t T true True TRUE, 0 f F false False FALSE. */
+bool text_bool(const char *text, bool *ret) MUST_USE;
+
+/* In a list of units, longer names come before those they begin with, and the
+ * last has no name. */
+struct text_unit {
+    const char *name;
+    int64_t worth;
+};
+/* Reads one part of a duration such as 1h1.5m: a number and a unit.  Advances
+ * *text and adds to *sum.  False: it is malformed, or the sum overflows. */
+bool text_add_duration(const char **text, const struct text_unit *units,
+                       int64_t *sum) MUST_USE;
+
+/* Bytes of a character of UTF-8 by its first byte and the continuation bytes
+ * alone (utf8_is_valid() is stricter); 0: none begins there. */
+size_t text_character(const uint8_t *at, size_t left);
+
+/* Neither appends a zero byte. */
+void buf_puts(struct buf *to, const char *text);
+void buf_printf(struct buf *to, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+#endif
