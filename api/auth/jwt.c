@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "api/auth/auth.h"
+#include "lib/base/file.h"
 #include "lib/base/json.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
@@ -86,14 +87,9 @@ static enum status read_file(const char *path, struct buf *to,
     if (fd < 0) {
         return fault_sys(reterr, errno, "cannot open the key '%s'", path);
     }
-    ssize_t got;
-    do {
-        got = read(fd, buf_reserve(to, 4096), 4096);
-        to->size += got > 0 ? (size_t)got : 0;
-    } while (got > 0 && to->size <= KEY_FILE_MAX);
-    const int error = errno;
+    const int error = file_read_rest(fd, to, KEY_FILE_MAX);
     (void)close(fd); /* nothing was written */
-    if (got < 0) {
+    if (error != 0) {
         return fault_sys(reterr, error, "cannot read the key '%s'", path);
     }
     return to->size > KEY_FILE_MAX

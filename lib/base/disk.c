@@ -3,6 +3,7 @@
 
 #include "lib/base/disk.h"
 
+#include "lib/base/file.h"
 #include <dirent.h>
 #include <fcntl.h>
 #include <linux/fiemap.h>
@@ -96,21 +97,11 @@ static enum status posix_read(struct disk_file *file, uint64_t offset, void *to,
 {
     struct posix_file *f = posix_file_of(file);
     must(offset <= INT64_MAX && size <= INT64_MAX - offset);
-    size_t done = 0;
-    while (done < size) {
-        const ssize_t n = pread(f->fd, (uint8_t *)to + done, size - done,
-                                (off_t)(offset + done));
-        if (n < 0 && errno == EINTR) {
-            continue;
-        }
-        if (n < 0) {
-            return fault_sys(reterr, errno, "cannot read '%s/%s' at offset %ju",
-                             path_of(f), f->name, (uintmax_t)(offset + done));
-        }
-        if (n == 0) {
-            break;
-        }
-        done += (size_t)n;
+    size_t done;
+    const int error = file_read_at(f->fd, offset, to, size, &done);
+    if (error != 0) {
+        return fault_sys(reterr, error, "cannot read '%s/%s' at offset %ju",
+                         path_of(f), f->name, (uintmax_t)(offset + done));
     }
     *ret_size = done;
     return ST_OK;

@@ -12,6 +12,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/disk.h"
+#include "lib/base/file.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/bootstrap/identity.h"
@@ -53,22 +54,14 @@ static enum status read_db(void *arg, uint64_t at, uint8_t *to, size_t size,
                            struct fault *reterr)
 {
     const struct taking *t = arg;
-    while (size > 0) {
-        const ssize_t got = pread(t->db_fd, to, size, (off_t)at);
-        if (got < 0 && errno == EINTR) {
-            continue;
-        }
-        if (got <= 0) {
-            return got < 0 ? fault_sys(reterr, errno, "cannot read '%s'",
-                                       t->db_path)
-                           : fault_set(reterr, ST_CORRUPT, "'%s' is cut",
-                                       t->db_path);
-        }
-        to += got;
-        at += (uint64_t)got;
-        size -= (size_t)got;
+    size_t got;
+    const int error = file_read_at(t->db_fd, at, to, size, &got);
+    if (error != 0) {
+        return fault_sys(reterr, error, "cannot read '%s'", t->db_path);
     }
-    return ST_OK;
+    return got == size
+               ? ST_OK
+               : fault_set(reterr, ST_CORRUPT, "'%s' is cut", t->db_path);
 }
 
 static enum status open_db(struct taking *t, struct fault *reterr)

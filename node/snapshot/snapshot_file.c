@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "lib/base/codec.h"
+#include "lib/base/file.h"
 #include "lib/base/must.h"
 
 #define PIECE_BYTES ((size_t)1 << 20)
@@ -16,23 +17,15 @@
 static enum status read_at(const struct snapshot_file *f, uint64_t at,
                            uint8_t *to, size_t size, struct fault *reterr)
 {
-    while (size > 0) {
-        const ssize_t got = pread(f->fd, to, size, (off_t)at);
-        if (got < 0 && errno == EINTR) {
-            continue;
-        }
-        if (got <= 0) {
-            return got < 0
-                       ? fault_sys(reterr, errno, "cannot read '%s'", f->path)
-                       : fault_set(reterr, ST_CORRUPT,
-                                   "'%s' became shorter while it was read",
-                                   f->path);
-        }
-        to += got;
-        at += (uint64_t)got;
-        size -= (size_t)got;
+    size_t got;
+    const int error = file_read_at(f->fd, at, to, size, &got);
+    if (error != 0) {
+        return fault_sys(reterr, error, "cannot read '%s'", f->path);
     }
-    return ST_OK;
+    return got == size
+               ? ST_OK
+               : fault_set(reterr, ST_CORRUPT,
+                           "'%s' became shorter while it was read", f->path);
 }
 
 static enum status too_small(const struct snapshot_file *f,

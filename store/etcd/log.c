@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "lib/base/codec.h"
+#include "lib/base/file.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/proto/wire.h"
 #include "store/etcd/entry.h"
@@ -123,21 +124,13 @@ static enum status read_at(const struct etcd_log *l, const struct file *f,
                            uint64_t at, uint8_t *to, size_t size,
                            struct fault *reterr)
 {
-    while (size > 0) {
-        const ssize_t got = pread(f->fd, to, size, (off_t)at);
-        if (got < 0 && errno == EINTR) {
-            continue;
-        }
-        if (got <= 0) {
-            return got < 0 ? fault_sys(reterr, errno, "cannot read '%s/%s'",
-                                       l->path, f->name)
-                           : damaged(l, f->name, "it is cut", reterr);
-        }
-        to += got;
-        at += (uint64_t)got;
-        size -= (size_t)got;
+    size_t got;
+    const int error = file_read_at(f->fd, at, to, size, &got);
+    if (error != 0) {
+        return fault_sys(reterr, error, "cannot read '%s/%s'", l->path,
+                         f->name);
     }
-    return ST_OK;
+    return got == size ? ST_OK : damaged(l, f->name, "it is cut", reterr);
 }
 
 /* --- records --- */
@@ -422,7 +415,6 @@ static enum status read_file(const char *path, struct buf *to,
                              struct fault *reterr)
 {
     struct stat info;
-    ssize_t got = 1;
     const int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0 || fstat(fd, &info) != 0) {
         return fault_sys(reterr, errno, "cannot read '%s'", path);
@@ -433,12 +425,7 @@ static enum status read_file(const char *path, struct buf *to,
                          path);
     }
     buf_clear(to);
-    while (got > 0 && to->size < (size_t)info.st_size) {
-        const size_t left = (size_t)info.st_size - to->size;
-        got = read(fd, buf_reserve(to, left), left);
-        to->size += got > 0 ? (size_t)got : 0;
-    }
-    const int error = got < 0 ? errno : 0;
+    const int error = file_read_rest(fd, to, RECORD_MAX);
     (void)close(fd);
     return error == 0 ? ST_OK
                       : fault_sys(reterr, error, "cannot read '%s'", path);
