@@ -5,15 +5,13 @@
  * crash; so these three kinds go to after_append and travel with the write
  * they depend on (O1).  All others promise nothing and go at once. */
 
+#include "lib/base/array.h"
 #include "lib/base/must.h"
 #include "raft/internal.h"
 
 void raft_outbox_push_take(struct raft_outbox *o, struct raft_message *m)
 {
-    if (o->count == o->capacity) {
-        o->capacity = o->capacity == 0 ? 8 : o->capacity * 2;
-        o->list = xrealloc(o->list, o->capacity * sizeof o->list[0]);
-    }
+    array_grow(o->list, o->count, o->capacity);
     raft_message_take(&o->list[o->count], m);
     o->count++;
 }

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "lib/base/array.h"
 #include "lib/base/must.h"
 
 static void clear(struct raft_read_queue *q)
@@ -34,15 +35,8 @@ void raft_read_only_reset(struct raft_read_only *ro)
 void raft_read_queue_push(struct raft_read_queue *q,
                           const struct raft_read *read)
 {
-    if (q->start + q->count == q->capacity) {
-        if (q->start >= q->count && q->start > 0) {
-            memcpy(q->list, &q->list[q->start], q->count * sizeof q->list[0]);
-            q->start = 0;
-        } else {
-            q->capacity = q->capacity == 0 ? 8 : q->capacity * 2;
-            q->list = xrealloc(q->list, q->capacity * sizeof q->list[0]);
-        }
-    }
+    q->list = array_reserve_queue(q->list, &q->capacity, &q->start, q->count, 1,
+                                  sizeof *q->list);
     must(q->start + q->count < q->capacity);
     q->list[q->start + q->count] = *read;
     (void)payload_hold(read->context);

@@ -3,6 +3,7 @@
  * what is committed (a first commit in its term) and that it still leads (a
  * quorum's answers, or the lease of section 6.4.1). */
 
+#include "lib/base/array.h"
 #include "lib/base/must.h"
 #include "raft/internal.h"
 
@@ -15,10 +16,7 @@ void raft_add_read_state(struct raft *r, uint64_t index,
                          struct payload *context)
 {
     struct raft_read_states *s = &r->read_states;
-    if (s->count == s->capacity) {
-        s->capacity = s->capacity == 0 ? 8 : s->capacity * 2;
-        s->list = xrealloc(s->list, s->capacity * sizeof s->list[0]);
-    }
+    array_grow(s->list, s->count, s->capacity);
     s->list[s->count] = (struct raft_read_state){index, payload_hold(context)};
     s->count++;
 }

@@ -4,9 +4,7 @@
 
 #include <stdlib.h>
 
-#include "lib/base/must.h"
-
-#define HEAP_CAPACITY_MIN 16
+#include "lib/base/array.h"
 
 void heap_fini(struct heap *h)
 {
@@ -63,12 +61,8 @@ static void sift_down(struct heap *h, size_t index, struct heap_node *node)
 void heap_push(struct heap *h, struct heap_node *node, int64_t at)
 {
     must(!heap_has(node));
-    if (h->count == h->capacity) {
-        const size_t capacity =
-            h->capacity > 0 ? h->capacity * 2 : HEAP_CAPACITY_MIN;
-        h->nodes = xrealloc(h->nodes, capacity * sizeof(struct heap_node *));
-        h->capacity = capacity;
-    }
+    h->nodes = array_reserve(h->nodes, &h->capacity, h->count + 1,
+                             sizeof(struct heap_node *));
     node->at = at;
     node->tie = h->ties++;
     h->count++;

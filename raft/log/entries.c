@@ -1,27 +1,15 @@
 /* Growing arrays of entries that hold their payloads, and what an entry counts
  * for. */
 
-#include "lib/base/must.h"
+#include "lib/base/array.h"
 #include "raft/message.h"
-
-static void reserve(struct raft_entries *list, size_t count)
-{
-    if (count <= list->capacity) {
-        return;
-    }
-    size_t capacity = list->capacity * 2;
-    if (capacity < count) {
-        capacity = count;
-    }
-    list->list = xrealloc(list->list, capacity * sizeof list->list[0]);
-    list->capacity = capacity;
-}
 
 void raft_entries_add(struct raft_entries *list, const struct raft_entry *more,
                       size_t count)
 {
     must(list->count <= list->capacity);
-    reserve(list, list->count + count);
+    list->list = array_reserve(list->list, &list->capacity, list->count + count,
+                               sizeof *list->list);
     for (size_t i = 0; i < count; i++) {
         list->list[list->count] = more[i];
         (void)payload_hold(more[i].payload);

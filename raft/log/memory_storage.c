@@ -5,6 +5,7 @@
  * base names the last compacted entry, so that the first one here can still be
  * matched against it. */
 
+#include "lib/base/array.h"
 #include "lib/base/must.h"
 #include "raft/log/storage.h"
 #include "raft/log/unstable.h"
@@ -156,25 +157,6 @@ void raft_memory_storage_set_conf(struct raft_memory_storage *s,
     must(st == ST_OK); /* the caller checks what comes from outside */
 }
 
-static void reserve(struct raft_memory_storage *s, size_t more)
-{
-    if (s->start + s->count + more <= s->capacity) {
-        return;
-    }
-    if (s->count + more > s->capacity / 2) {
-        size_t capacity = s->capacity * 2;
-        if (capacity < s->count + more) {
-            capacity = s->count + more;
-        }
-        s->list = xrealloc(s->list, capacity * sizeof s->list[0]);
-        s->capacity = capacity;
-    }
-    if (s->start > 0) {
-        memmove(s->list, &s->list[s->start], s->count * sizeof s->list[0]);
-        s->start = 0;
-    }
-}
-
 enum status raft_memory_storage_append(struct raft_memory_storage *s,
                                        const struct raft_entry *entries,
                                        size_t count)
@@ -197,7 +179,8 @@ enum status raft_memory_storage_append(struct raft_memory_storage *s,
     }
     drop_range(s, (size_t)keep, s->count - (size_t)keep);
     s->count = (size_t)keep;
-    reserve(s, count);
+    s->list = array_reserve_queue(s->list, &s->capacity, &s->start, s->count,
+                                  count, sizeof *s->list);
     memcpy(&s->list[s->start + s->count], entries, count * sizeof entries[0]);
     s->count += count;
     return ST_OK;

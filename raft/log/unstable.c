@@ -3,6 +3,7 @@
 
 #include "raft/log/unstable.h"
 
+#include "lib/base/array.h"
 #include "lib/base/must.h"
 
 void raft_unstable_init(struct raft_unstable *u, uint64_t offset)
@@ -51,28 +52,6 @@ bool raft_unstable_term(const struct raft_unstable *u, uint64_t index,
     return true;
 }
 
-/* Room for more behind the present ones: at first by moving them to the front
- * of the array, when at least half of it is free there. */
-static void reserve(struct raft_unstable *u, size_t more)
-{
-    if (u->start + u->count + more <= u->capacity) {
-        return;
-    }
-    if (u->count + more > u->capacity / 2) {
-        size_t capacity = u->capacity * 2;
-        if (capacity < u->count + more) {
-            capacity = u->count + more;
-        }
-        u->list = xrealloc(u->list, capacity * sizeof u->list[0]);
-        u->capacity = capacity;
-    }
-    if (u->start > 0) {
-        memmove(u->list, &u->list[u->start], u->count * sizeof u->list[0]);
-        u->start = 0;
-    }
-    must(u->start + u->count + more <= u->capacity);
-}
-
 static void truncate_from(struct raft_unstable *u, uint64_t index)
 {
     if (index <= u->offset) {
@@ -107,7 +86,8 @@ void raft_unstable_append(struct raft_unstable *u,
         entries[0].index <= u->offset) {
         truncate_from(u, entries[0].index);
     }
-    reserve(u, count);
+    u->list = array_reserve_queue(u->list, &u->capacity, &u->start, u->count,
+                                  count, sizeof *u->list);
     memcpy(&u->list[u->start + u->count], entries, count * sizeof entries[0]);
     u->count += count;
 }

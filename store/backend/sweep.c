@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 
+#include "lib/base/array.h"
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 #include "store/backend/record.h"
@@ -43,10 +44,7 @@ static enum status slice_add_row(struct slice *sl, const struct tree *t,
             return tree_corrupt(t, row->key, "a list of changes cannot be read",
                                 reterr);
         }
-        if (sl->count == sl->capacity) {
-            sl->capacity = sl->capacity == 0 ? 256 : 2 * sl->capacity;
-            sl->keys = xrealloc(sl->keys, sl->capacity * sizeof *sl->keys);
-        }
+        array_grow(sl->keys, sl->count, sl->capacity);
         sl->keys[sl->count++] = arena_copy(&sl->arena, key);
     }
     return ST_OK;

@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 
+#include "lib/base/array.h"
 #include "lib/base/codec.h"
 #include "store/backend/tree.h"
 
@@ -119,10 +120,7 @@ static int bucket_take(MDB_cursor *mc, struct bytes key, struct kept_row **rows,
         if (rc != MDB_SUCCESS) {
             return rc;
         }
-        if (*ret_count == capacity) {
-            capacity = capacity == 0 ? 64 : 2 * capacity;
-            *rows = xrealloc(*rows, capacity * sizeof **rows);
-        }
+        array_grow(*rows, *ret_count, capacity);
         struct kept_row *row = &(*rows)[(*ret_count)++];
         row->size = data.mv_size;
         row->data = xmalloc(data.mv_size);

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/array.h"
 #include "lib/base/codec.h"
 #include "lib/base/file.h"
 #include "lib/base/hash/crc32c.h"
@@ -233,11 +234,7 @@ static enum status take_entry(const struct reading *r, struct bytes data)
     if (e.index <= l->from && !e.is_conf) {
         return ST_OK;
     }
-    if (l->places_count == l->places_capacity) {
-        l->places_capacity =
-            l->places_capacity == 0 ? 64 : 2 * l->places_capacity;
-        l->places = xrealloc(l->places, l->places_capacity * sizeof *l->places);
-    }
+    array_grow(l->places, l->places_count, l->places_capacity);
     l->places[l->places_count++] =
         (struct place){.index = e.index,
                        .file = r->file,

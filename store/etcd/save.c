@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/base/array.h"
 #include "lib/base/hash/sha256.h"
 #include "lib/base/text.h"
 #include "lib/proto/wire.h"
@@ -196,10 +197,7 @@ struct rows {
 
 static void end_row(struct rows *r, size_t begin, size_t value)
 {
-    if (r->count == r->capacity) {
-        r->capacity = r->capacity == 0 ? 16 : 2 * r->capacity;
-        r->begins = xrealloc(r->begins, r->capacity * sizeof *r->begins);
-    }
+    array_grow(r->begins, r->count, r->capacity);
     r->begins[r->count][0] = begin;
     r->begins[r->count++][1] = value;
 }

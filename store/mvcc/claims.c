@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 
+#include "lib/base/array.h"
 #include "lib/base/must.h"
 #include "lib/kv/prefix.h"
 #include "store/internal.h"
@@ -45,10 +46,7 @@ static void add(struct claims *c, const struct scope *scope,
     if (empty) {
         return;
     }
-    if (c->count == c->capacity) {
-        c->capacity = c->capacity == 0 ? 16 : 2 * c->capacity;
-        c->list = xrealloc(c->list, c->capacity * sizeof *c->list);
-    }
+    array_grow(c->list, c->count, c->capacity);
     c->list[c->count++] =
         (struct claim){.keys = keys, .writes = writes, .scope = scope};
 }

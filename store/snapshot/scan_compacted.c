@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "lib/base/array.h"
 #include "lib/base/must.h"
 
 struct kept kept_of(struct bytes key, const struct version *v)
@@ -60,10 +61,7 @@ static void note(struct older *o, struct bytes key, const struct version *v)
     if (v->mod_revision > o->until || !is_in(o, &k)) {
         return;
     }
-    if (o->count == o->capacity) {
-        o->capacity = o->capacity > 0 ? 2 * o->capacity : 64;
-        o->list = xrealloc(o->list, o->capacity * sizeof *o->list);
-    }
+    array_grow(o->list, o->count, o->capacity);
     o->list[o->count++] = k;
     if (o->count == (o->max > 0 ? o->max : OLDER_MAX)) {
         make_room(o);

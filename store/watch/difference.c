@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "lib/base/array.h"
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 
@@ -120,10 +121,7 @@ static enum status add_live(struct difference *d, const struct store *from,
                             const struct store *to, const struct side *now,
                             struct fault *reterr)
 {
-    if (d->rows_count == d->rows_capacity) {
-        d->rows_capacity = d->rows_capacity == 0 ? 64 : 2 * d->rows_capacity;
-        d->rows = xrealloc(d->rows, d->rows_capacity * sizeof *d->rows);
-    }
+    array_grow(d->rows, d->rows_count, d->rows_capacity);
     struct difference_row *row = &d->rows[d->rows_count++];
     *row = (struct difference_row){.key = arena_copy(&d->arena, now->key),
                                    .revision = now->version.mod_revision,
@@ -151,10 +149,7 @@ static enum status add_gone(struct difference *d, const struct store *from,
                             struct fault *reterr)
 {
     const enum status st = count_gone(d, from, to, &before->key, reterr);
-    if (d->gone_count == d->gone_capacity) {
-        d->gone_capacity = d->gone_capacity == 0 ? 64 : 2 * d->gone_capacity;
-        d->gone = xrealloc(d->gone, d->gone_capacity * sizeof *d->gone);
-    }
+    array_grow(d->gone, d->gone_count, d->gone_capacity);
     d->gone[d->gone_count++] =
         (struct difference_gone){.key = arena_copy(&d->arena, before->key),
                                  .ino = before->version.ino,
