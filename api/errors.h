@@ -24,7 +24,6 @@ struct api_error api_error_of(enum status st);
       "RangeStream does not support filters by revision")                      \
     X(MESSAGE_TOO_LARGE, GRPC_RESOURCE_EXHAUSTED,                              \
       "grpc: trying to send message larger than max (2147483647)")             \
-    X(WATCH_CANCELED, GRPC_CANCELLED, "etcdserver: watch canceled")            \
     X(NOT_SUPPORTED, GRPC_UNIMPLEMENTED, "not supported by this server")       \
     X(DISK_FULL, GRPC_RESOURCE_EXHAUSTED,                                      \
       "the member's disk is full: no space left on device")                    \

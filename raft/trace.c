@@ -5,32 +5,6 @@
 #include "lib/base/must.h"
 #include "raft/internal.h"
 
-const char *raft_trace_name(enum raft_trace_kind kind)
-{
-    static const char *const names[RAFT_TRACE_KINDS] = {
-        "InitState",
-        "BecomeFollower",
-        "BecomeCandidate",
-        "BecomeLeader",
-        "Commit",
-        "Replicate",
-        "ChangeConf",
-        "ApplyConfChange",
-        "Ready",
-        "SendAppendEntriesRequest",
-        "ReceiveAppendEntriesRequest",
-        "SendAppendEntriesResponse",
-        "ReceiveAppendEntriesResponse",
-        "SendRequestVoteRequest",
-        "ReceiveRequestVoteRequest",
-        "SendRequestVoteResponse",
-        "ReceiveRequestVoteResponse",
-        "SendSnapshot",
-        "ReceiveSnapshot"};
-    must((size_t)kind < RAFT_TRACE_KINDS);
-    return names[kind];
-}
-
 static void emit(struct raft *r, enum raft_trace_kind kind,
                  const struct raft_message *m,
                  const struct raft_conf_change *cc)

@@ -41,7 +41,4 @@ struct raft_trace {
     const struct raft_conf_change *change; /* RAFT_TRACE_CHANGE_CONF */
 };
 
-/* The specification's name: "BecomeLeader" and the like. */
-const char *raft_trace_name(enum raft_trace_kind kind);
-
 #endif

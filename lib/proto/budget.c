@@ -2,12 +2,9 @@
 
 #include "lib/proto/budget.h"
 
-#include "lib/base/must.h"
+#include <stdlib.h>
 
-static struct payload *payload_of(void *block)
-{
-    return (struct payload *)block - 1; /* payload_new() puts it behind */
-}
+#include "lib/base/must.h"
 
 static void *take_block(void *arg, size_t size)
 {
@@ -17,15 +14,13 @@ static void *take_block(void *arg, size_t size)
         return NULL;
     }
     b->left -= PROTO_BLOCK_OVERHEAD + size;
-    return payload_new(size)->data;
+    return xmalloc(size);
 }
 
 static void drop_block(void *arg, void *block)
 {
     (void)arg;
-    if (block != NULL) {
-        payload_drop(payload_of(block));
-    }
+    free(block);
 }
 
 enum status proto_unpack(const ProtobufCMessageDescriptor *type,
@@ -33,9 +28,6 @@ enum status proto_unpack(const ProtobufCMessageDescriptor *type,
                          struct proto_budget *budget, ProtobufCMessage **ret,
                          struct fault *reterr)
 {
-    /* The blocks hold pointers and 64-bit numbers. */
-    _Static_assert(sizeof(struct payload) % _Alignof(uint64_t) == 0,
-                   "alignment of blocks");
     size_t memory;
     const enum status st = proto_scan(type, from, limits, &memory, reterr);
     if (st != ST_OK) {
@@ -58,19 +50,4 @@ enum status proto_unpack(const ProtobufCMessageDescriptor *type,
 void proto_free(struct proto_budget *budget, ProtobufCMessage *m)
 {
     protobuf_c_message_free_unpacked(m, &budget->allocator);
-}
-
-struct payload *proto_take(ProtobufCBinaryData *field)
-{
-    struct payload *p;
-    if (field->data == NULL) {
-        must(field->len == 0);
-        p = payload_new(0);
-    } else {
-        p = payload_of(field->data);
-        must(p->holders == 1);
-        must(p->size == field->len);
-    }
-    *field = (ProtobufCBinaryData){0, NULL};
-    return p;
 }

@@ -1,12 +1,7 @@
-/* Unpacking within limits: scan, then protobuf-c with a bounded allocator.
- *
- * Every block of memory is a struct payload (lib/base/payload.h), so the bytes
- * of a `bytes` field can be taken out of the unpacked message as a payload,
- * without another copy. */
+/* Unpacking within limits: scan, then protobuf-c with a bounded allocator. */
 #ifndef LIB_PROTO_BUDGET_H
 #define LIB_PROTO_BUDGET_H
 
-#include "lib/base/payload.h"
 #include "lib/proto/scan.h"
 
 struct proto_budget {
@@ -26,9 +21,5 @@ enum status proto_unpack(const ProtobufCMessageDescriptor *type,
                          struct proto_budget *budget, ProtobufCMessage **ret,
                          struct fault *reterr) MUST_USE;
 void proto_free(struct proto_budget *budget, ProtobufCMessage *m);
-
-/* Takes the bytes of a field out of an unpacked message: a payload with one
- * holder, never NULL; the field is left empty. */
-struct payload *proto_take(ProtobufCBinaryData *field);
 
 #endif

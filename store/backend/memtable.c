@@ -506,11 +506,6 @@ size_t memtable_changes_from(const struct memtable *m, int64_t revision)
     return low;
 }
 
-bool memtable_is_empty(const struct memtable *m)
-{
-    return m->changes_count == 0;
-}
-
 size_t memtable_keys(const struct memtable *m)
 {
     return m->by_hash.count;

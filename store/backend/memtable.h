@@ -150,7 +150,6 @@ const struct mem_key *mem_keys_warm(const struct mem_key *k);
 /* For who goes through the changes and their keys, and is at the i-th. */
 void memtable_warm_changes(const struct memtable *m, size_t i);
 
-bool memtable_is_empty(const struct memtable *m);
 /* Memory held. */
 uint64_t memtable_bytes(const struct memtable *m);
 size_t memtable_keys(const struct memtable *m); /* different ones */

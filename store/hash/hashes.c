@@ -10,11 +10,6 @@
 #include "store/hash/hash_internal.h"
 #include "store/large/chunks.h"
 
-int64_t store_durable_revision(const struct store *s)
-{
-    return s->durable.revision;
-}
-
 static enum status begin(struct store *s, bool unflushed,
                          enum store_hash_kind kind, int64_t revision,
                          struct store_hasher **ret, struct fault *reterr)

@@ -59,7 +59,4 @@ void store_hasher_stop(struct store_hasher *h);
 /* Before store_close(). NULL is fine. */
 void store_hasher_free(struct store_hasher *h);
 
-/* The newest revision that is in LMDB. */
-int64_t store_durable_revision(const struct store *s);
-
 #endif

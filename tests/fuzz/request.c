@@ -1,6 +1,8 @@
 /* Each request message of the API; the first byte says which. What is unpacked
  * within the limits can be packed again. */
 
+#include <stdlib.h>
+
 #include "lib/base/must.h"
 #include "lib/proto/auth.pb-c.h"
 #include "lib/proto/budget.h"

@@ -11,6 +11,33 @@ struct recorder {
     struct buf text;
 };
 
+/* The specification's names. */
+static const char *kind_name(enum raft_trace_kind kind)
+{
+    static const char *const names[RAFT_TRACE_KINDS] = {
+        "InitState",
+        "BecomeFollower",
+        "BecomeCandidate",
+        "BecomeLeader",
+        "Commit",
+        "Replicate",
+        "ChangeConf",
+        "ApplyConfChange",
+        "Ready",
+        "SendAppendEntriesRequest",
+        "ReceiveAppendEntriesRequest",
+        "SendAppendEntriesResponse",
+        "ReceiveAppendEntriesResponse",
+        "SendRequestVoteRequest",
+        "ReceiveRequestVoteRequest",
+        "SendRequestVoteResponse",
+        "ReceiveRequestVoteResponse",
+        "SendSnapshot",
+        "ReceiveSnapshot"};
+    must((size_t)kind < RAFT_TRACE_KINDS);
+    return names[kind];
+}
+
 static void add_set(struct buf *to, const uint64_t *ids, size_t count)
 {
     text_add(to, "[");
@@ -28,7 +55,7 @@ static void record(struct raft_tracer *t, const struct raft_trace *e)
              "{\"name\":\"%s\",\"nid\":\"%llu\",\"state\":{\"term\":%llu,"
              "\"vote\":\"%llu\",\"commit\":%llu},\"role\":\"%s\",\"log\":%llu,"
              "\"conf\":[",
-             raft_trace_name(e->kind), (unsigned long long)e->id,
+             kind_name(e->kind), (unsigned long long)e->id,
              (unsigned long long)e->hard.term, (unsigned long long)e->hard.vote,
              (unsigned long long)e->hard.commit, text_role(e->role),
              (unsigned long long)e->last_index);

@@ -129,7 +129,6 @@ enum status grpc_server_listen(struct grpc_server *s, const char *address,
                                struct fault *reterr) MUST_USE;
 /* Says GOAWAY, takes no new calls; existing calls may end until free. */
 void grpc_server_drain(struct grpc_server *s);
-size_t grpc_server_calls(const struct grpc_server *s); /* in progress */
 /* on_cancel for all that is left; closes everything. NULL is fine. */
 void grpc_server_free(struct grpc_server *s);
 

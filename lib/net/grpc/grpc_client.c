@@ -546,11 +546,6 @@ void grpc_client_collect(struct grpc_client *client, struct buf *to,
     }
 }
 
-bool grpc_client_has_output(const struct grpc_client *client)
-{
-    return client->told && nghttp2_session_want_write(client->session) != 0;
-}
-
 void grpc_client_fail(struct grpc_client *client, const char *why)
 {
     client->closed = true;
@@ -707,9 +702,4 @@ void grpc_client_cancel(struct grpc_client_call *c)
     buf_fini(&c->text);
     c->text = (struct buf){0};
     detach(c);
-}
-
-size_t grpc_client_unsent(const struct grpc_client_call *c)
-{
-    return c->client == NULL ? 0 : c->out.size - c->out_sent;
 }

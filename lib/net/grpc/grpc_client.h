@@ -85,7 +85,6 @@ enum status grpc_client_receive(struct grpc_client *client, struct bytes data,
  * the next call. */
 void grpc_client_collect(struct grpc_client *client, struct buf *to,
                          size_t size_max);
-bool grpc_client_has_output(const struct grpc_client *client);
 
 /* The connection is lost: all calls end with UNAVAILABLE and that text. */
 void grpc_client_fail(struct grpc_client *client, const char *why);
@@ -113,7 +112,5 @@ void grpc_client_half_close(struct grpc_client_call *c);
 /* The call is over for both sides, and the caller's again: no callback comes
  * after this.  Harmless when it is not under way. */
 void grpc_client_cancel(struct grpc_client_call *c);
-/* Bytes of the call's messages that have not left yet. */
-size_t grpc_client_unsent(const struct grpc_client_call *c);
 
 #endif

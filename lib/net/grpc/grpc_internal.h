@@ -55,7 +55,6 @@ struct grpc_call {
 
     struct buf in;     /* arrived, not yet taken by the handler */
     size_t in_counted; /* of it, in host.receiving */
-    size_t in_used;    /* of it, taken; only while taking */
     uint64_t messages; /* taken */
     bool finished;     /* by the service or by us */
     bool paused;       /* by grpc_pause_reading() */

@@ -138,11 +138,6 @@ void grpc_server_drain(struct grpc_server *s)
     }
 }
 
-size_t grpc_server_calls(const struct grpc_server *s)
-{
-    return s->host.counts.calls_now;
-}
-
 void grpc_server_counts(const struct grpc_server *s, struct grpc_counts *ret)
 {
     *ret = s->host.counts;

@@ -105,11 +105,6 @@ bool http2_has_begun(const struct http2 *h)
     return h->begun;
 }
 
-size_t http2_streams(const struct http2 *h)
-{
-    return h->streams_count;
-}
-
 void http2_visit(struct http2 *h, void (*visit)(struct http2_stream *s))
 {
     list_each_safe (link, &h->streams) {

@@ -18,12 +18,6 @@ static enum status corrupt(uint64_t page, const char *why, struct fault *reterr)
 
 /* --- meta pages --- */
 
-bool bolt_is_magic(struct bytes begin)
-{
-    return begin.size >= BOLT_MAGIC_SIZE &&
-           get_u32(begin.data + BOLT_HEAD_SIZE) == BOLT_MAGIC;
-}
-
 static bool read_meta(const uint8_t *page, struct bolt_file *ret)
 {
     const uint8_t *meta = page + BOLT_HEAD_SIZE;

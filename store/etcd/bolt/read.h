@@ -36,10 +36,6 @@ struct bolt_file {
     uint64_t txn;
 };
 
-/* Whether a file may be one, by its first BOLT_MAGIC_SIZE bytes. */
-#define BOLT_MAGIC_SIZE 20u
-bool bolt_is_magic(struct bytes begin);
-
 /* Reads both meta pages; the newer one that is whole counts.
  *   ST_CORRUPT  neither is, or the file is shorter than it says
  *   others      the source's                                                 */
