@@ -4,92 +4,45 @@
 
 #include "lib/base/must.h"
 
+static const struct {
+    const char *name;
+    bool is_local;
+} types[RAFT_MSG_TYPES] = {
+    [RAFT_MSG_HUP] = {"MsgHup", true},
+    [RAFT_MSG_BEAT] = {"MsgBeat", true},
+    [RAFT_MSG_PROPOSE] = {"MsgProp", false},
+    [RAFT_MSG_APPEND] = {"MsgApp", false},
+    [RAFT_MSG_APPEND_RESPONSE] = {"MsgAppResp", false},
+    [RAFT_MSG_VOTE] = {"MsgVote", false},
+    [RAFT_MSG_VOTE_RESPONSE] = {"MsgVoteResp", false},
+    [RAFT_MSG_SNAPSHOT] = {"MsgSnap", false},
+    [RAFT_MSG_HEARTBEAT] = {"MsgHeartbeat", false},
+    [RAFT_MSG_HEARTBEAT_RESPONSE] = {"MsgHeartbeatResp", false},
+    [RAFT_MSG_UNREACHABLE] = {"MsgUnreachable", true},
+    [RAFT_MSG_SNAPSHOT_STATUS] = {"MsgSnapStatus", true},
+    [RAFT_MSG_CHECK_QUORUM] = {"MsgCheckQuorum", true},
+    [RAFT_MSG_TRANSFER_LEADER] = {"MsgTransferLeader", false},
+    [RAFT_MSG_TIMEOUT_NOW] = {"MsgTimeoutNow", false},
+    [RAFT_MSG_READ_INDEX] = {"MsgReadIndex", false},
+    [RAFT_MSG_READ_INDEX_RESPONSE] = {"MsgReadIndexResp", false},
+    [RAFT_MSG_PRE_VOTE] = {"MsgPreVote", false},
+    [RAFT_MSG_PRE_VOTE_RESPONSE] = {"MsgPreVoteResp", false},
+    [RAFT_MSG_STORAGE_APPEND] = {"MsgStorageAppend", true},
+    [RAFT_MSG_STORAGE_APPEND_RESPONSE] = {"MsgStorageAppendResp", true},
+    [RAFT_MSG_STORAGE_APPLY] = {"MsgStorageApply", true},
+    [RAFT_MSG_STORAGE_APPLY_RESPONSE] = {"MsgStorageApplyResp", true},
+    [RAFT_MSG_FORGET_LEADER] = {"MsgForgetLeader", true},
+};
+
 const char *raft_message_type_name(enum raft_message_type type)
 {
-    switch (type) {
-    case RAFT_MSG_HUP:
-        return "MsgHup";
-    case RAFT_MSG_BEAT:
-        return "MsgBeat";
-    case RAFT_MSG_PROPOSE:
-        return "MsgProp";
-    case RAFT_MSG_APPEND:
-        return "MsgApp";
-    case RAFT_MSG_APPEND_RESPONSE:
-        return "MsgAppResp";
-    case RAFT_MSG_VOTE:
-        return "MsgVote";
-    case RAFT_MSG_VOTE_RESPONSE:
-        return "MsgVoteResp";
-    case RAFT_MSG_SNAPSHOT:
-        return "MsgSnap";
-    case RAFT_MSG_HEARTBEAT:
-        return "MsgHeartbeat";
-    case RAFT_MSG_HEARTBEAT_RESPONSE:
-        return "MsgHeartbeatResp";
-    case RAFT_MSG_UNREACHABLE:
-        return "MsgUnreachable";
-    case RAFT_MSG_SNAPSHOT_STATUS:
-        return "MsgSnapStatus";
-    case RAFT_MSG_CHECK_QUORUM:
-        return "MsgCheckQuorum";
-    case RAFT_MSG_TRANSFER_LEADER:
-        return "MsgTransferLeader";
-    case RAFT_MSG_TIMEOUT_NOW:
-        return "MsgTimeoutNow";
-    case RAFT_MSG_READ_INDEX:
-        return "MsgReadIndex";
-    case RAFT_MSG_READ_INDEX_RESPONSE:
-        return "MsgReadIndexResp";
-    case RAFT_MSG_PRE_VOTE:
-        return "MsgPreVote";
-    case RAFT_MSG_PRE_VOTE_RESPONSE:
-        return "MsgPreVoteResp";
-    case RAFT_MSG_STORAGE_APPEND:
-        return "MsgStorageAppend";
-    case RAFT_MSG_STORAGE_APPEND_RESPONSE:
-        return "MsgStorageAppendResp";
-    case RAFT_MSG_STORAGE_APPLY:
-        return "MsgStorageApply";
-    case RAFT_MSG_STORAGE_APPLY_RESPONSE:
-        return "MsgStorageApplyResp";
-    case RAFT_MSG_FORGET_LEADER:
-        return "MsgForgetLeader";
-    }
-    return "unknown message";
+    return (size_t)type < count_of(types) ? types[type].name
+                                          : "unknown message";
 }
 
 bool raft_message_type_is_local(enum raft_message_type type)
 {
-    switch (type) {
-    case RAFT_MSG_HUP:
-    case RAFT_MSG_BEAT:
-    case RAFT_MSG_UNREACHABLE:
-    case RAFT_MSG_SNAPSHOT_STATUS:
-    case RAFT_MSG_CHECK_QUORUM:
-    case RAFT_MSG_STORAGE_APPEND:
-    case RAFT_MSG_STORAGE_APPEND_RESPONSE:
-    case RAFT_MSG_STORAGE_APPLY:
-    case RAFT_MSG_STORAGE_APPLY_RESPONSE:
-    case RAFT_MSG_FORGET_LEADER:
-        return true;
-    case RAFT_MSG_PROPOSE:
-    case RAFT_MSG_APPEND:
-    case RAFT_MSG_APPEND_RESPONSE:
-    case RAFT_MSG_VOTE:
-    case RAFT_MSG_VOTE_RESPONSE:
-    case RAFT_MSG_SNAPSHOT:
-    case RAFT_MSG_HEARTBEAT:
-    case RAFT_MSG_HEARTBEAT_RESPONSE:
-    case RAFT_MSG_TRANSFER_LEADER:
-    case RAFT_MSG_TIMEOUT_NOW:
-    case RAFT_MSG_READ_INDEX:
-    case RAFT_MSG_READ_INDEX_RESPONSE:
-    case RAFT_MSG_PRE_VOTE:
-    case RAFT_MSG_PRE_VOTE_RESPONSE:
-        return false;
-    }
-    return false;
+    return (size_t)type < count_of(types) && types[type].is_local;
 }
 
 void raft_message_fini(struct raft_message *m)

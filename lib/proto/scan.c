@@ -49,25 +49,6 @@ static enum status too_large(const struct scan *s, const struct level *l,
                      l->type->name, limit, what);
 }
 
-/* Fields are sorted by number. NULL: the type does not know it. */
-static const ProtobufCFieldDescriptor *
-find_field(const ProtobufCMessageDescriptor *type, uint32_t number)
-{
-    size_t from = 0, to = type->n_fields;
-    while (from < to) {
-        const size_t middle = from + (to - from) / 2;
-        if (type->fields[middle].id == number) {
-            return &type->fields[middle];
-        }
-        if (type->fields[middle].id < number) {
-            from = middle + 1;
-        } else {
-            to = middle;
-        }
-    }
-    return NULL;
-}
-
 static ProtobufCWireType wire_type_of(ProtobufCType type)
 {
     switch (type) {
@@ -184,7 +165,8 @@ scan_field(struct scan *s, struct level *l,
         return too_large(s, l, "fields", s->limits->fields_max);
     }
     *ret_inside = NULL;
-    const ProtobufCFieldDescriptor *known = find_field(l->type, f.number);
+    const ProtobufCFieldDescriptor *known =
+        protobuf_c_message_descriptor_get_field(l->type, f.number);
     if (known == NULL) {
         s->memory += UNKNOWN_NOTE_SIZE + 2 * PROTO_BLOCK_OVERHEAD + f.size;
         return ST_OK;

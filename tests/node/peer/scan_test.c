@@ -144,10 +144,13 @@ TEST(scan, nesting_takes_no_stack)
         .type = PROTOBUF_C_TYPE_MESSAGE,
         .descriptor = &nested,
     };
+    static const ProtobufCIntRange ranges[] = {{1, 0}, {0, 1}};
     nested = (ProtobufCMessageDescriptor){.name = "nested",
                                           .sizeof_message = 32,
                                           .n_fields = 1,
-                                          .fields = &field};
+                                          .fields = &field,
+                                          .n_field_ranges = 1,
+                                          .field_ranges = ranges};
     for (uint32_t depth = 99; depth <= 10000; depth += depth < 101 ? 1 : 9899) {
         struct buf b = {0}, inside = {0};
         for (uint32_t i = 1; i < depth; i++) {
