@@ -1,18 +1,10 @@
-/* xoshiro256** with the state filled by splitmix64. */
+/* xoshiro256** with the state filled by splitmix64, which hash_u64() is. */
 
 #include "lib/base/prng.h"
 
 #include "lib/base/codec.h"
+#include "lib/base/hmap.h"
 #include "lib/base/must.h"
-
-static uint64_t splitmix64(uint64_t *state)
-{
-    *state += 0x9E3779B97F4A7C15U;
-    uint64_t z = *state;
-    z = (z ^ (z >> 30)) * 0xBF58476D1CE4E5B9U;
-    z = (z ^ (z >> 27)) * 0x94D049BB133111EBU;
-    return z ^ (z >> 31);
-}
 
 static uint64_t rotate_left(uint64_t value, unsigned bits)
 {
@@ -22,7 +14,7 @@ static uint64_t rotate_left(uint64_t value, unsigned bits)
 void prng_init(struct prng *p, uint64_t seed)
 {
     for (size_t i = 0; i < count_of(p->state); i++) {
-        p->state[i] = splitmix64(&seed);
+        p->state[i] = hash_u64(seed + i * 0x9E3779B97F4A7C15U);
     }
 }
 

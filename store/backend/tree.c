@@ -174,28 +174,38 @@ void tree_cursor_close(struct tree_cursor *c)
     c->mc = NULL;
 }
 
+enum status tree_check_before(const struct tree *t, MDB_cursor *mc,
+                              struct bytes key, const struct row *behind,
+                              bool *ret_first, struct fault *reterr)
+{
+    MDB_val at, data;
+    struct bytes before;
+    const int rc =
+        mdb_cursor_get(mc, &at, &data, behind == NULL ? MDB_LAST : MDB_PREV);
+    if (rc != MDB_SUCCESS && rc != MDB_NOTFOUND) {
+        return lmdb_fault(reterr, rc, "read the store");
+    }
+    *ret_first = rc == MDB_NOTFOUND;
+    if (!*ret_first &&
+        (!row_key(&at, &data, &before) || bytes_compare(before, key) >= 0)) {
+        return tree_corrupt(t, key, "rows are out of order", reterr);
+    }
+    const uint32_t link = *ret_first ? 0 : tree_link_of(before);
+    if (link != (behind == NULL ? t->end_link : behind->link)) {
+        return tree_corrupt(t, key, "rows are missing", reterr);
+    }
+    return ST_OK;
+}
+
 /* The cursor is behind the last row: is that row the one it should be? */
 static enum status check_end(struct tree_cursor *c, struct bytes wanted,
                              struct fault *reterr)
 {
-    MDB_val key, data;
-    uint32_t link = 0;
-    const int rc = mdb_cursor_get(c->mc, &key, &data, MDB_LAST);
-    if (rc == MDB_SUCCESS) {
-        struct bytes last;
-        if (!row_key(&key, &data, &last) || bytes_compare(last, wanted) >= 0) {
-            return tree_corrupt(c->tree, wanted, "rows are out of order",
-                                reterr);
-        }
-        link = tree_link_of(last);
-    } else if (rc != MDB_NOTFOUND) {
-        return lmdb_fault(reterr, rc, "read the store");
-    }
-    if (link != c->tree->end_link) {
-        return tree_corrupt(c->tree, wanted, "rows are missing", reterr);
-    }
-    c->at_end = true;
-    return ST_OK;
+    bool first;
+    const enum status st =
+        tree_check_before(c->tree, c->mc, wanted, NULL, &first, reterr);
+    c->at_end = c->at_end || st == ST_OK;
+    return st;
 }
 
 /* The cursor is on a row behind the wanted key: does that row follow the one
@@ -204,24 +214,14 @@ static enum status check_gap(struct tree_cursor *c, struct bytes wanted,
                              struct fault *reterr)
 {
     MDB_val key, data;
-    uint32_t link = 0;
-    int rc = mdb_cursor_get(c->mc, &key, &data, MDB_PREV);
-    if (rc == MDB_SUCCESS) {
-        struct bytes before;
-        if (!row_key(&key, &data, &before) ||
-            bytes_compare(before, wanted) >= 0) {
-            return tree_corrupt(c->tree, wanted, "rows are out of order",
-                                reterr);
-        }
-        link = tree_link_of(before);
-    } else if (rc != MDB_NOTFOUND) {
-        return lmdb_fault(reterr, rc, "read the store");
+    bool first = false;
+    const enum status st =
+        tree_check_before(c->tree, c->mc, wanted, &c->row, &first, reterr);
+    if (st != ST_OK) {
+        return st;
     }
-    if (link != c->row.link) {
-        return tree_corrupt(c->tree, wanted, "rows are missing", reterr);
-    }
-    rc = mdb_cursor_get(c->mc, &key, &data,
-                        rc == MDB_NOTFOUND ? MDB_FIRST : MDB_NEXT);
+    const int rc =
+        mdb_cursor_get(c->mc, &key, &data, first ? MDB_FIRST : MDB_NEXT);
     if (rc != MDB_SUCCESS) {
         return lmdb_fault(reterr, rc, "read the store");
     }

@@ -134,4 +134,11 @@ int tree_lower_bound(MDB_cursor *mc, struct bytes key, MDB_val *ret_key,
 #define TREE_LONG_SIZE (TREE_SHORT_MAX + 1 + 8)
 int tree_long_place(MDB_cursor *mc, struct bytes key, uint8_t *ret_key);
 
+/* Moves the cursor to the row before `behind` (NULL: to the last row), and
+ * checks that it is less than the key and that the link behind it names it.
+ * *ret_first: there is no such row. */
+enum status tree_check_before(const struct tree *t, MDB_cursor *mc,
+                              struct bytes key, const struct row *behind,
+                              bool *ret_first, struct fault *reterr) MUST_USE;
+
 #endif

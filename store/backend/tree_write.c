@@ -93,24 +93,10 @@ static enum status link_before(struct tree_writer *w, struct bytes key,
                                const struct spot *spot, uint32_t *ret,
                                struct fault *reterr)
 {
-    MDB_val at, data;
-    const int rc =
-        mdb_cursor_get(w->mc, &at, &data, spot->at_end ? MDB_LAST : MDB_PREV);
-    uint32_t link = 0;
-    if (rc == MDB_SUCCESS) {
-        struct bytes before;
-        if (!row_key(&at, &data, &before) || bytes_compare(before, key) >= 0) {
-            return tree_corrupt(w->tree, key, "rows are out of order", reterr);
-        }
-        link = tree_link_of(before);
-    } else if (rc != MDB_NOTFOUND) {
-        return lmdb_fault(reterr, rc, "read the store");
-    }
-    if (link != (spot->at_end ? w->tree->end_link : spot->row.link)) {
-        return tree_corrupt(w->tree, key, "rows are missing", reterr);
-    }
-    *ret = link;
-    return ST_OK;
+    bool first;
+    *ret = spot->at_end ? w->tree->end_link : spot->row.link;
+    return tree_check_before(w->tree, w->mc, key,
+                             spot->at_end ? NULL : &spot->row, &first, reterr);
 }
 
 /* To the row at or behind the key. Settles a stale link that the key has
