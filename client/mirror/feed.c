@@ -35,7 +35,7 @@ static void tell(struct mirror *m, const struct kv_event *events, size_t count,
         struct kv_watch *w = container_of(at, struct kv_watch, link);
         size_t wanted_count = 0;
         for (size_t i = 0; i < count; i++) {
-            if (mirror_is_in(events[i].item.key, &w->keys)) {
+            if (keys_contain(&w->keys, events[i].item.key)) {
                 wanted[wanted_count++] = events[i];
             }
         }
@@ -50,7 +50,7 @@ static void tell(struct mirror *m, const struct kv_event *events, size_t count,
 static bool is_kept(const struct mirror *m, struct bytes key)
 {
     for (size_t i = 0; i < m->options.keys_count; i++) {
-        if (mirror_is_in(key, &m->options.keys[i])) {
+        if (keys_contain(&m->options.keys[i], key)) {
             return true;
         }
     }

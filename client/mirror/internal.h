@@ -66,7 +66,6 @@ bool mirror_has_value(const struct mirror_entry *e);
 struct kv_item mirror_item(const struct mirror_entry *e);
 bool mirror_peek(const struct mirror_keys *k, struct bytes key,
                  struct kv_item *ret);
-bool mirror_is_in(struct bytes key, const struct kv_keys *keys);
 /* False: a value is not there; all that spec asks for is to be fetched. */
 bool mirror_query(struct mirror_keys *k, struct arena *a,
                   const struct kv_range_spec *spec,

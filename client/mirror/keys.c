@@ -275,16 +275,6 @@ bool mirror_peek(const struct mirror_keys *k, struct bytes key,
     return e != NULL;
 }
 
-bool mirror_is_in(struct bytes key, const struct kv_keys *keys)
-{
-    if (keys->end.size == 0) {
-        return bytes_equal(key, keys->key);
-    }
-    const bool open = keys->end.size == 1 && keys->end.data[0] == 0;
-    return bytes_compare(key, keys->key) >= 0 &&
-           (open || bytes_compare(key, keys->end) < 0);
-}
-
 /* The group that the key is shown in; empty: none. */
 static struct bytes group_of(const struct kv_range_spec *spec, struct bytes key)
 {
@@ -336,7 +326,7 @@ bool mirror_query(struct mirror_keys *k, struct arena *a,
     struct items items = {0};
     struct omap_node *node = omap_from(&k->entries, spec->keys.key);
     *ret = (struct kv_range_result){0};
-    while (node != NULL && mirror_is_in(node->key, &spec->keys)) {
+    while (node != NULL && keys_contain(&spec->keys, node->key)) {
         const struct bytes group = group_of(spec, node->key);
         const bool full = spec->limit > 0 && items.count == (size_t)spec->limit;
         ret->more |= full;

@@ -102,7 +102,7 @@ static enum status compare(struct planning *p, const struct kv_compare *c,
     enum status st = ST_OK;
     *ret = true;
     while (st == ST_OK && *ret && node != NULL &&
-           mirror_is_in(node->key, &c->keys)) {
+           keys_contain(&c->keys, node->key)) {
         any = true;
         st = compare_one(container_of(node, struct mirror_entry, node), c, ret);
         node = omap_next(node);
@@ -207,11 +207,11 @@ static enum status delete_range(struct planning *p,
         return ST_UNSUPPORTED;
     }
     for (size_t i = 0; i < p->plan->changes_count; i++) {
-        if (mirror_is_in(p->plan->changes[i].key, &delete->keys)) {
+        if (keys_contain(&delete->keys, p->plan->changes[i].key)) {
             delete_one(p, p->plan->changes[i].key, &count);
         }
     }
-    for (; node != NULL && mirror_is_in(node->key, &delete->keys);
+    for (; node != NULL && keys_contain(&delete->keys, node->key);
          node = omap_next(node)) {
         delete_one(p, node->key, &count);
     }
