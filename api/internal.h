@@ -133,6 +133,7 @@ struct api_call {
     bool waiting_admin, waiting_auth;
     struct api_identity identity; /* who calls */
     struct api_early early;
+    struct buf unconfirmed; /* the request, during a read barrier */
     /* Until there is a leader, instead of being refused. */
     struct list hold_link;             /* in api->leaderless_calls */
     void (*again)(struct api_call *c); /* NULL: never */
@@ -241,11 +242,15 @@ void api_lease_leader_lost(struct api *a);
 struct api_page {
     void (*gone)(struct api_page *p);
     void (*writable)(struct api_page *p); /* NULL: it is answered as a whole */
+    void (*readable)(struct api_page *p); /* NULL: its body came as a whole */
 };
 /* gateway.c: false: the path is none of its own. */
 bool api_gateway(struct api *a, struct grpc_http_request *r,
                  struct bytes method, struct bytes path, struct bytes body);
-/* web_page.c: likewise. */
+/* Whether the body is a stream of requests. */
+bool api_gateway_streams(const struct api *a, struct bytes method,
+                         struct bytes path);
+/* web_page.c: like api_gateway(). */
 bool api_page(const struct api *a, struct grpc_http_request *r,
               struct bytes method, struct bytes path);
 /* http.c: the endpoints of HTTP/1.1. */

@@ -1,6 +1,7 @@
 /* JSON under /v3/: a request is read into the message of its method, the method
  * is called as a client of gRPC would call it, and its answers are written as
- * JSON.  Streams answer with one object a line.
+ * JSON.  Streams answer with one object a line, and their requests are read as
+ * they arrive.
  *
  *   request --read--> call --answers--> pieces --end--> released
  *              |        |
@@ -112,8 +113,11 @@ struct exchange {
     struct api_work work; /* there are requests to be given */
     struct buf first;     /* the first one, until it is */
     bool has_first;
-    struct buf text; /* of a stream: the others */
-    size_t text_at;  /* what of them has been given */
+    struct buf text;             /* of a stream: the others */
+    bool is_arriving;            /* all are in grpc_http_body() instead */
+    size_t text_at;              /* what of them has been given */
+    struct json_scanner scanner; /* of the next one */
+    bool any_given;
     bool all_given;
     bool streaming; /* a part of the answer was sent */
     struct buf answer;
@@ -244,26 +248,69 @@ static void on_resume(void *arg)
     api_work_later(x->api, &x->work);
 }
 
-/* As in etcd the first value that is no request is the end. */
-static void give_next(struct exchange *x, struct buf *message)
+/* False: the first request cannot be read, and the client has been told. */
+static bool check_first(const struct api *a, struct grpc_http_request *r,
+                        bool streams, enum status st, const struct fault *fault,
+                        size_t size)
 {
-    struct bytes left = bytes_after(buf_bytes(&x->text), x->text_at);
+    char text[96];
+    const size_t max = api_proto_limits(a).size_max;
+    if (st != ST_OK && st != ST_NOT_FOUND) {
+        answer_error(r, streams ? GRPC_UNKNOWN : GRPC_INVALID_ARGUMENT,
+                     fault->text);
+        return false;
+    }
+    if (size > max) {
+        (void)snprintf(text, sizeof text,
+                       "grpc: received message larger than max (%zu vs. %zu)",
+                       size, max);
+        answer_error(r, GRPC_RESOURCE_EXHAUSTED, text);
+    }
+    return size <= max;
+}
+
+/* As in etcd the first value that is no request is the end. False: the next one
+ * has not arrived, or the exchange is over. */
+static bool give_next(struct exchange *x, struct buf *message)
+{
+    struct fault fault;
+    const struct bytes text =
+        x->is_arriving ? grpc_http_body(x->request) : buf_bytes(&x->text);
+    struct bytes left = bytes_after(text, x->text_at);
+    if (grpc_http_body_is_open(x->request) &&
+        !json_has_value(&x->scanner, left)) {
+        return false;
+    }
     buf_clear(message);
-    const enum status st = json_read(&left, x->route->request, message, NULL);
-    x->text_at = x->text.size - left.size;
+    const enum status st = json_read(&left, x->route->request, message, &fault);
+    x->scanner = (struct json_scanner){0};
+    x->text_at = text.size - left.size;
+    if (x->is_arriving && x->text_at >= left.size) { /* moves few bytes */
+        grpc_http_drop_body(x->request, x->text_at);
+        x->text_at = 0;
+    }
+    if (x->is_arriving && !x->any_given && !x->streaming &&
+        !check_first(x->api, x->request, true, st, &fault, message->size)) {
+        x->request = NULL;
+        return false;
+    }
+    x->any_given = true;
     if (st == ST_OK) {
         grpc_local_message(x->call, buf_bytes(message));
     } else {
         x->all_given = true;
         grpc_local_half_close(x->call);
     }
+    return true;
 }
 
 /* Gives the call what it takes, which may be nothing yet. */
 static void feed(struct exchange *x)
 {
     struct buf message = {0};
-    for (int i = 0; !x->all_given && grpc_local_takes(x->call); i++) {
+    for (int i = 0;
+         x->request != NULL && !x->all_given && grpc_local_takes(x->call);
+         i++) {
         if (i == REQUESTS_A_TURN) {
             api_work_later(x->api, &x->work);
             break;
@@ -273,8 +320,8 @@ static void feed(struct exchange *x)
             x->all_given = !x->rpc->client_streams;
             grpc_local_message(x->call, buf_bytes(&x->first));
             buf_fini(&x->first);
-        } else {
-            give_next(x, &message);
+        } else if (!give_next(x, &message)) {
+            break;
         }
     }
     buf_fini(&message);
@@ -307,6 +354,11 @@ static void writable(struct api_page *page)
     leave(x);
 }
 
+static void readable(struct api_page *page)
+{
+    on_resume(container_of(page, struct exchange, page));
+}
+
 /* What clients of the gateway say in fields of HTTP. */
 static void add_metadata(struct grpc_call *c, const struct grpc_http_request *r)
 {
@@ -332,7 +384,8 @@ static void call(struct api *a, struct grpc_http_request *r,
 {
     struct exchange *x = xcalloc(1, sizeof *x);
     const struct grpc_local to = {on_answer, on_end, on_resume, x};
-    x->page = (struct api_page){gone, writable};
+    x->page = (struct api_page){gone, writable, readable};
+    x->is_arriving = grpc_http_body_is_open(r);
     x->api = a;
     x->route = route;
     x->rpc = &api_rpcs[rpc];
@@ -370,21 +423,11 @@ static void read_and_call(struct api *a, struct grpc_http_request *r,
                           const struct route *route, struct bytes body)
 {
     struct fault fault;
-    char text[96];
     struct buf first = {0};
     const size_t rpc = rpc_of(route);
     const bool streams = api_rpcs[rpc].client_streams;
-    const size_t max = api_proto_limits(a).size_max;
     const enum status st = json_read(&body, route->request, &first, &fault);
-    if (st != ST_OK && st != ST_NOT_FOUND) {
-        answer_error(r, streams ? GRPC_UNKNOWN : GRPC_INVALID_ARGUMENT,
-                     fault.text);
-    } else if (first.size > max) {
-        (void)snprintf(text, sizeof text,
-                       "grpc: received message larger than max (%zu vs. %zu)",
-                       first.size, max);
-        answer_error(r, GRPC_RESOURCE_EXHAUSTED, text);
-    } else {
+    if (check_first(a, r, streams, st, &fault, first.size)) {
         call(a, r, route, rpc, st == ST_OK || !streams ? &first : NULL, body);
     }
     buf_fini(&first);
@@ -402,21 +445,39 @@ static bool after(struct bytes path, const char *prefix, struct bytes *ret)
     return is_it;
 }
 
-bool api_gateway(struct api *a, struct grpc_http_request *r,
-                 struct bytes method, struct bytes path, struct bytes body)
+/* False: the path is not the gateway's. *ret is NULL if no route has it. */
+static bool find_route(const struct api *a, struct bytes path,
+                       const struct route **ret)
 {
     struct bytes rest;
+    *ret = NULL;
     if (!a->options.gateway ||
         (!after(path, "/v3/", &rest) && !after(path, "/v3beta/", &rest))) {
         return false;
     }
-    const struct route *route = routes;
-    while (route < routes + count_of(routes) &&
-           !bytes_equal(rest, bytes_of(route->path))) {
-        route++;
+    for (size_t i = 0; *ret == NULL && i < count_of(routes); i++) {
+        *ret = bytes_equal(rest, bytes_of(routes[i].path)) ? &routes[i] : NULL;
     }
-    if (route < routes + count_of(routes) &&
-        bytes_equal(method, bytes_of("POST"))) {
+    return true;
+}
+
+bool api_gateway_streams(const struct api *a, struct bytes method,
+                         struct bytes path)
+{
+    const struct route *route;
+    return bytes_equal(method, bytes_of("POST")) &&
+           find_route(a, path, &route) && route != NULL &&
+           api_rpcs[rpc_of(route)].client_streams;
+}
+
+bool api_gateway(struct api *a, struct grpc_http_request *r,
+                 struct bytes method, struct bytes path, struct bytes body)
+{
+    const struct route *route;
+    if (!find_route(a, path, &route)) {
+        return false;
+    }
+    if (route != NULL && bytes_equal(method, bytes_of("POST"))) {
         if (api_http_is_forged(a, r)) {
             answer_error(r, GRPC_PERMISSION_DENIED,
                          "a page of another site has to send the content type "
@@ -426,7 +487,7 @@ bool api_gateway(struct api *a, struct grpc_http_request *r,
         }
         return true;
     }
-    const bool known = route < routes + count_of(routes);
+    const bool known = route != NULL;
     grpc_http_add_field(r, "x-content-type-options", bytes_of("nosniff"));
     grpc_http_answer(r, known ? 405 : 404, TEXT,
                      bytes_of(known ? "Method Not Allowed\n" : "Not Found\n"));

@@ -486,11 +486,27 @@ static void on_writable(void *arg, struct grpc_http_request *r)
     p->writable(p);
 }
 
+static bool streams_body(void *arg, struct bytes method, struct bytes target)
+{
+    struct bytes path, query;
+    split(target, &path, &query);
+    return api_gateway_streams(arg, method, path);
+}
+
+static void on_body(void *arg, struct grpc_http_request *r)
+{
+    (void)arg;
+    struct api_page *p = grpc_http_state(r);
+    p->readable(p);
+}
+
 void api_http_init(struct api *a, bool metrics_only, struct grpc_http *ret)
 {
-    *ret = (struct grpc_http){.on_request = metrics_only ? on_metrics_request
-                                                         : on_request,
-                              .on_gone = on_gone,
-                              .on_writable = on_writable,
-                              .arg = a};
+    *ret = (struct grpc_http){
+        .on_request = metrics_only ? on_metrics_request : on_request,
+        .on_gone = on_gone,
+        .on_writable = on_writable,
+        .arg = a,
+        .streams_body = metrics_only ? NULL : streams_body,
+        .on_body = on_body};
 }

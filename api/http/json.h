@@ -28,5 +28,13 @@
 enum status json_read(struct bytes *text,
                       const ProtobufCMessageDescriptor *type, struct buf *to,
                       struct fault *reterr) MUST_USE;
+/* Finds the end of the first value in a text that grows, looking at each byte
+ * once. Zeroed for each value. */
+struct json_scanner {
+    size_t at, depth;
+    bool in_string, escaped;
+};
+/* False: json_read() needs more of the text to accept or refuse the value. */
+bool json_has_value(struct json_scanner *s, struct bytes text);
 
 #endif

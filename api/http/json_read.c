@@ -65,6 +65,27 @@ static enum status measure(struct bytes text, size_t *ret_size,
     return at > text.size || depth > 0 ? no_end(reterr) : ST_OK;
 }
 
+bool json_has_value(struct json_scanner *s, struct bytes text)
+{
+    for (; s->at < text.size; s->at++) {
+        const uint8_t c = text.data[s->at];
+        if (s->in_string) {
+            s->in_string = s->escaped || c != '"';
+            s->escaped = !s->escaped && c == '\\';
+        } else if (c == '{' || c == '[') {
+            s->depth++;
+        } else if (s->depth == 0 && !is_blank(c)) {
+            /* Of all that is no object only null is a message. */
+            return c != 'n' || text.size - s->at >= sizeof "null" - 1;
+        } else if ((c == '}' || c == ']') && --s->depth == 0) {
+            return true;
+        } else {
+            s->in_string = c == '"';
+        }
+    }
+    return false;
+}
+
 /* --- values --- */
 
 static bool is_repeated(const ProtobufCFieldDescriptor *f)

@@ -17,6 +17,7 @@ import sys
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import servers  # noqa: E402
+import h2  # noqa: E402
 import tap  # noqa: E402
 from tap import expect, expect_equal  # noqa: E402
 
@@ -209,6 +210,80 @@ def bodies_in_chunks_and_over_http_2(theirs: str, ours: str) -> None:
                                   "http://%s/v3/kv/%s" % (ours, path), "-d", body],
                                  capture_output=True, check=True, text=True).stdout
             expect(want in json.loads(got), "%s: %s" % (more, got))
+
+
+def chunk(data: bytes) -> bytes:
+    return b"%x\r\n%s\r\n" % (len(data), data)
+
+
+def open_body(address: str, path: str) -> socket.socket:
+    host, port = address.rsplit(":", 1)
+    s = socket.create_connection((host, int(port)), timeout=20 * tap.SLOW)
+    s.sendall(b"POST %s HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n" % path.encode())
+    return s
+
+
+def response_of(s: socket.socket) -> http.client.HTTPResponse:
+    answer = http.client.HTTPResponse(s)
+    answer.begin()
+    return answer
+
+
+@tap.test(limit=60)
+def requests_of_a_stream_are_read_as_they_arrive(theirs: str, ours: str) -> None:
+    """The responses come while the body is open, and are those of etcd to a whole body."""
+    compare((theirs, ours), "/v3/lease/grant", {"ID": 7, "TTL": 600})
+    request = b' {"ID": "7", "unknown": "}\\"{"}\n'
+    want = ask(theirs, "/v3/lease/keepalive", request.decode())[2][0]
+    with open_body(ours, "/v3/lease/keepalive") as s:
+        for byte in b"".join(chunk(bytes([byte])) for byte in request):
+            s.sendall(bytes([byte]))
+        answer = response_of(s)
+        expect_equal(common(json.loads(answer.readline())), want)
+        for count in (1, 1000):
+            s.sendall(chunk(request) * count)
+            expect_equal([common(json.loads(answer.readline())) for _ in range(count)], [want] * count)
+        s.sendall(chunk(b"") + b"GET /version HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+        expect(b"etcdserver" in answer.fp.read(), "the next request of the connection")
+    link = h2.Connection(int(ours.rsplit(":", 1)[1]), timeout=20 * tap.SLOW).greet()
+    link.send(h2.frame(h2.HEADERS, h2.END_HEADERS, 1, h2.fields("/v3/lease/keepalive", "application/json")))
+    for _ in range(2):
+        link.send(h2.frame(h2.DATA, 0, 1, request[:9]) + h2.frame(h2.DATA, 0, 1, request[9:]))
+        line = next(payload for kind, _, _, payload in iter(link.read, None) if kind == h2.DATA)
+        expect_equal(common(json.loads(line)), want, "over HTTP/2")
+    link.send(h2.frame(h2.DATA, h2.END_STREAM, 1))
+    expect_equal(link.answer(1), b"", "the end")
+    link.close()
+
+
+@tap.test(limit=60)
+def a_stream_of_requests_that_goes_wrong_ends(theirs: str, ours: str) -> None:
+    endless = b'{"a":"' + b"x" * 5_000_000
+    for data, status in ((chunk(b"junk"), 500), (b"no size\r\n", 400), (chunk(endless), 413)):
+        with open_body(ours, "/v3/watch") as s:
+            s.sendall(data)
+            expect_equal(response_of(s).status, status, tap.short(data))
+    create = b'{"create_request":{"key":"YQ=="}}'
+    for data in (b"", b"no size\r\n", chunk(endless)):
+        with open_body(ours, "/v3/watch") as s:
+            s.sendall(chunk(create))
+            with response_of(s) as answer:
+                expect(json.loads(answer.readline())["result"]["created"], "created")
+                s.sendall(data)
+                if data:
+                    answer.fp.read()  # until the server closes
+        tap.wait_until(lambda: watchers(ours) == 0, 10, "no watcher is left")
+    for first in (b"", create):
+        link = h2.Connection(int(ours.rsplit(":", 1)[1]), timeout=20 * tap.SLOW).greet()
+        link.send(h2.frame(h2.HEADERS, h2.END_HEADERS, 1, h2.fields("/v3/watch", "application/json"))
+                  + h2.frame(h2.DATA, 0, 1, first + endless[:100]))
+        window, kind, flags = 900_000, 0, 0
+        while kind != h2.RST_STREAM and not (kind == h2.HEADERS and flags & h2.END_STREAM):
+            link.send(h2.frame(h2.DATA, 0, 1, b"x" * 16384) * (window // 16384))
+            kind, flags, stream, payload = link.read()
+            window = window % 16384 + (int.from_bytes(payload, "big") if (kind, stream) == (h2.WINDOW_UPDATE, 1) else 0)
+        tap.wait_until(lambda: watchers(ours) == 0, 10, "no watcher is left")
+        link.close()
 
 
 @tap.test(limit=60)

@@ -89,7 +89,18 @@ struct grpc_http {
     /* After grpc_http_add() had said to pause: go on. */
     void (*on_writable)(void *arg, struct grpc_http_request *r);
     void *arg;
+    /* Whether on_request may come, with an empty body, before the body has
+     * arrived. NULL: never. */
+    bool (*streams_body)(void *arg, struct bytes method, struct bytes target);
+    /* More of such a body has arrived, or its end. */
+    void (*on_body)(void *arg, struct grpc_http_request *r);
 };
+/* More of a streamed body may arrive. */
+bool grpc_http_body_is_open(const struct grpc_http_request *r);
+/* What has arrived of a streamed body and was not dropped; borrowed until the
+ * next call for r. More than http_body_max ends the request (on_gone). */
+struct bytes grpc_http_body(const struct grpc_http_request *r);
+void grpc_http_drop_body(struct grpc_http_request *r, size_t size);
 void grpc_http_set_state(struct grpc_http_request *r, void *state);
 void *grpc_http_state(const struct grpc_http_request *r);
 /* A field of the request by lower-case name, empty when absent; from inside

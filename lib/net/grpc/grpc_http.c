@@ -30,8 +30,18 @@ static void drop(struct grpc_session *s, size_t used)
 
 void grpc_http_count(struct grpc_session *s)
 {
-    s->host->receiving = s->host->receiving - s->receiving + s->in.size;
-    s->receiving = s->in.size;
+    const size_t size = s->in.size + s->request.body.size;
+    s->host->receiving = s->host->receiving - s->receiving + size;
+    s->receiving = size;
+}
+
+/* The request is over. If its body is not, no other request can follow. */
+static void end_body(struct grpc_session *s)
+{
+    s->closing |= s->request.body_open;
+    s->request.body_open = false;
+    buf_fini(&s->request.body);
+    grpc_http_count(s);
 }
 
 static void refuse(struct grpc_session *s, int status)
@@ -49,22 +59,26 @@ static void refuse(struct grpc_session *s, int status)
     grpc_session_wake(s);
 }
 
-static void give(struct grpc_session *s, const struct http1_request *request)
+static void give(struct grpc_session *s, const struct http1_request *request,
+                 bool body_open)
 {
     struct grpc_http_request *r = &s->request;
     const struct grpc_http *http = &s->host->http;
     struct bytes body = request->body;
-    if (request->chunked) { /* joined where they lie, which is ours */
+    if (request->chunked &&
+        !body_open) { /* joined where they lie, which is ours */
         body.size = http1_join(s->in.data + (request->body.data - s->in.data),
                                body.size);
     }
-    *r = (struct grpc_http_request){.session = s,
-                                    .active = true,
-                                    .keep_alive =
-                                        request->keep_alive && !s->draining,
-                                    .is_head = request->is_head,
-                                    .chunked = !request->v1_0,
-                                    .asked = request->fields};
+    *r = (struct grpc_http_request){
+        .session = s,
+        .active = true,
+        .keep_alive = request->keep_alive && !s->draining,
+        .is_head = request->is_head,
+        .chunked = !request->v1_0,
+        .body_open = body_open,
+        .decoder = {.chunked = request->chunked, .left = request->length},
+        .asked = request->fields};
     s->since_ns = s->now_ns;
     s->continued = false;
     if (http->on_request == NULL) {
@@ -81,13 +95,24 @@ static bool take(struct grpc_session *s, struct bytes in, size_t *ret_used)
     const struct http1_limits limits = limits_of(s);
     struct http1_request request;
     int status;
-    switch (http1_parse(in, &limits, &request, ret_used, &status)) {
+    const struct grpc_http *http = &s->host->http;
+    const enum http1_outcome outcome =
+        http1_parse(in, &limits, &request, ret_used, &status);
+    if (outcome == HTTP1_INCOMPLETE && request.expects_continue &&
+        !s->continued) {
+        s->continued = true;
+        buf_append(&s->out, bytes_of("HTTP/1.1 100 Continue\r\n\r\n"));
+        grpc_session_wake(s);
+    }
+    if (outcome != HTTP1_REQUEST && request.head_size > 0 &&
+        http->streams_body != NULL &&
+        http->streams_body(http->arg, request.method, request.target)) {
+        *ret_used = request.head_size;
+        give(s, &request, true);
+        return true;
+    }
+    switch (outcome) {
     case HTTP1_INCOMPLETE:
-        if (request.expects_continue && !s->continued) {
-            s->continued = true;
-            buf_append(&s->out, bytes_of("HTTP/1.1 100 Continue\r\n\r\n"));
-            grpc_session_wake(s);
-        }
         return false;
     case HTTP1_BAD:
         refuse(s, status);
@@ -96,10 +121,32 @@ static bool take(struct grpc_session *s, struct bytes in, size_t *ret_used)
         s->closing = true; /* it would not understand an answer */
         return false;
     case HTTP1_REQUEST:
-        give(s, &request);
+        give(s, &request, false);
         return true;
     }
     unreachable("an outcome of parsing");
+}
+
+/* Decodes more of a streamed body; returns how many bytes of `in` that took. */
+static size_t take_body(struct grpc_session *s, struct bytes in)
+{
+    struct grpc_http_request *r = &s->request;
+    const struct http1_limits limits = limits_of(s);
+    struct bytes left = in;
+    if (r->body.size == 0) {
+        s->since_ns = s->now_ns;
+    }
+    const enum http1_outcome outcome =
+        http1_read_body(&r->decoder, &left, &limits, &r->body);
+    if (outcome == HTTP1_BAD || r->body.size > limits.body_max) {
+        grpc_http_abort(r, outcome == HTTP1_BAD ? 400 : 413);
+        return in.size;
+    }
+    r->body_open = outcome == HTTP1_INCOMPLETE;
+    if (left.size < in.size) {
+        s->host->http.on_body(s->host->http.arg, r);
+    }
+    return in.size - left.size;
 }
 
 void grpc_http_run(struct grpc_session *s)
@@ -117,6 +164,9 @@ void grpc_http_run(struct grpc_session *s)
         }
         at += used;
     }
+    if (s->request.body_open && at < s->in.size) {
+        at += take_body(s, bytes_after(buf_bytes(&s->in), at));
+    }
     drop(s, at);
 }
 
@@ -132,7 +182,9 @@ void grpc_http_progress(struct grpc_session *s)
 
 void grpc_http_shed(struct grpc_session *s)
 {
-    if (s->request.active) {
+    if (s->request.body_open || s->request.body.size > 0) {
+        grpc_http_abort(&s->request, 503);
+    } else if (s->request.active) {
         s->closing = true; /* what is pipelined behind it */
     } else {
         refuse(s, 503);
@@ -158,16 +210,45 @@ void grpc_http_gone(struct grpc_session *s)
             s->host->http.on_gone(s->host->http.arg, r);
         }
         buf_fini(&r->added_text);
+        end_body(s);
     }
+}
+
+void grpc_http_abort(struct grpc_http_request *r, int status)
+{
+    struct grpc_session *s = r->session;
+    if (r->call != NULL) {
+        grpc_page_gone(r->call);
+        grpc_receive_clear(r->call);
+        if (!r->streaming) {
+            r->added_count = 0;
+            grpc_page_answer(r->call, status, NULL, BYTES_NONE);
+        } else if (!r->call->stream.over) {
+            http2_reset(&r->call->stream, HTTP2_CANCEL);
+        }
+    } else {
+        grpc_http_gone(s);
+        s->closing = true;
+        if (!r->streaming) {
+            refuse(s, status);
+        }
+    }
+    grpc_session_wake(s);
 }
 
 bool grpc_http_tick(struct grpc_session *s)
 {
     const struct grpc_limits *l = &s->host->limits;
-    if (s->request.active || s->closing) {
+    struct grpc_http_request *r = &s->request;
+    const int64_t idle_ns = s->now_ns - s->since_ns;
+    /* A streamed body may pause, but not inside its first message. */
+    if (r->body_open && !r->streaming && r->body.size > 0 &&
+        idle_ns >= l->handshake_ms * NS_PER_MS) {
+        grpc_http_abort(r, 408);
+    }
+    if (r->active || s->closing) {
         return true;
     }
-    const int64_t idle_ns = s->now_ns - s->since_ns;
     if (s->in.size > 0 && idle_ns >= l->handshake_ms * NS_PER_MS) {
         refuse(s, 408);
     } else if (idle_ns >= l->http_idle_ms * NS_PER_MS) {
@@ -184,6 +265,34 @@ void grpc_http_set_state(struct grpc_http_request *r, void *state)
 void *grpc_http_state(const struct grpc_http_request *r)
 {
     return r->state;
+}
+
+bool grpc_http_body_is_open(const struct grpc_http_request *r)
+{
+    return r->body_open;
+}
+
+struct bytes grpc_http_body(const struct grpc_http_request *r)
+{
+    return buf_bytes(r->call != NULL ? &r->call->in : &r->body);
+}
+
+void grpc_http_drop_body(struct grpc_http_request *r, size_t size)
+{
+    if (size == 0) {
+        return;
+    }
+    if (r->call != NULL) {
+        grpc_receive_drop(r->call, size);
+        return;
+    }
+    must(size <= r->body.size);
+    r->body.size -= size;
+    memmove(r->body.data, r->body.data + size, r->body.size);
+    if (r->body.size == 0) {
+        buf_fini(&r->body);
+    }
+    grpc_http_count(r->session);
 }
 
 bool grpc_http_is_secure(const struct grpc_http_request *r)
@@ -272,6 +381,7 @@ void grpc_http_end(struct grpc_http_request *r)
     http1_piece(&s->out, BYTES_NONE, r->chunked);
     s->since_ns = s->now_ns;
     s->closing |= !r->keep_alive;
+    end_body(s);
     grpc_session_wake(s);
 }
 
@@ -287,6 +397,7 @@ void grpc_http_answer(struct grpc_http_request *r, int status,
     if (r->call != NULL) {
         grpc_page_answer(r->call, status, content_type, body);
     } else {
+        r->keep_alive &= !r->body_open;
         const struct http1_answer answer = {.status = status,
                                             .content_type = content_type,
                                             .fields = r->added,
@@ -297,6 +408,7 @@ void grpc_http_answer(struct grpc_http_request *r, int status,
         http1_answer(&s->out, &answer);
         s->since_ns = s->now_ns;
         s->closing |= !r->keep_alive;
+        end_body(s);
         grpc_session_wake(s);
     }
     buf_fini(&r->added_text);

@@ -23,11 +23,14 @@ struct grpc_http_request {
     bool active; /* to be answered */
     bool given;  /* to the service; of HTTP/2, else as soon as it is active */
     bool keep_alive, is_head;
-    bool streaming;     /* piece by piece */
-    bool chunked;       /* the pieces, with HTTP/1.1 */
-    bool throttled;     /* on_writable is wanted, of HTTP/1 */
-    struct bytes asked; /* lines of the request's head, of HTTP/1; inside
-                           on_request */
+    bool streaming;            /* piece by piece */
+    bool chunked;              /* the pieces, with HTTP/1.1 */
+    bool throttled;            /* on_writable is wanted, of HTTP/1 */
+    bool body_open;            /* given to the service before its body's end */
+    struct http1_body decoder; /* of such a body, with HTTP/1 */
+    struct buf body;           /* likewise; with HTTP/2 it is in call->in */
+    struct bytes asked;        /* lines of the request's head, of HTTP/1; inside
+                                  on_request */
     struct http1_field added[GRPC_HTTP_FIELDS_MAX]; /* to the answer */
     size_t added_count;
     struct buf added_text; /* their values */
@@ -149,6 +152,8 @@ void grpc_receive(struct grpc_call *c, struct bytes data);
 void grpc_receive_more(struct grpc_call *c);
 /* Forgets what waits. */
 void grpc_receive_clear(struct grpc_call *c);
+/* Forgets the first bytes of it. */
+void grpc_receive_drop(struct grpc_call *c, size_t size);
 /* Keeps it in c->in. False: there is no room, and whoever holds most is this
  * connection. */
 bool grpc_receive_keep(struct grpc_call *c, struct bytes data);
@@ -188,6 +193,9 @@ void grpc_page_gone(struct grpc_call *c);
 /* Takes requests out of s->in as long as the last one was answered. */
 void grpc_http_run(struct grpc_session *s);
 void grpc_http_gone(struct grpc_session *s);
+/* Of HTTP/2 too: ends a request whose streamed body cannot be taken, with that
+ * status unless the response has begun. */
+void grpc_http_abort(struct grpc_http_request *r, int status);
 /* More has arrived, or been taken. */
 void grpc_http_count(struct grpc_session *s);
 /* A body that takes long is fine as long as it comes. */

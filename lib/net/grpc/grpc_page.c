@@ -1,6 +1,6 @@
 /* Ordinary requests over HTTP/2: what says nothing of gRPC in its content type,
  * and is not the path of a call, asks for what HTTP/1.1 serves.  It is given to
- * the service when it is whole. */
+ * the service when it is whole, unless the service streams its body. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,16 +21,44 @@ static bool is_method(const struct grpc_call *c, const char *method)
     return bytes_equal(buf_bytes(&c->http_method), bytes_of(method));
 }
 
+static struct bytes method_of(const struct grpc_call *c)
+{
+    return c->is_post ? bytes_of("POST") : buf_bytes(&c->http_method);
+}
+
 void grpc_page_begin(struct grpc_call *c)
 {
+    const struct grpc_http *http = &c->session->host->http;
     c->page = (struct grpc_http_request){.session = c->session,
                                          .call = c,
                                          .active = true,
                                          .is_head = is_method(c, "HEAD")};
+    if (http->streams_body != NULL &&
+        http->streams_body(http->arg, method_of(c), buf_bytes(&c->path))) {
+        c->page.given = c->page.body_open = true;
+        http->on_request(http->arg, &c->page, method_of(c), buf_bytes(&c->path),
+                         BYTES_NONE);
+    }
+}
+
+static void stream_data(struct grpc_call *c, struct bytes data)
+{
+    const struct grpc_host *host = c->session->host;
+    if (c->in.size + data.size > host->limits.http_body_max) {
+        grpc_http_abort(&c->page, 413);
+    } else if (!grpc_receive_keep(c, data)) {
+        grpc_http_abort(&c->page, 503);
+    } else {
+        host->http.on_body(host->http.arg, &c->page);
+    }
 }
 
 void grpc_page_data(struct grpc_call *c, struct bytes data)
 {
+    if (c->page.active && c->page.body_open) {
+        stream_data(c, data);
+        return;
+    }
     if (!c->page.active || c->page.given) {
         return;
     }
@@ -47,9 +75,12 @@ void grpc_page_data(struct grpc_call *c, struct bytes data)
 void grpc_page_give(struct grpc_call *c)
 {
     const struct grpc_http *http = &c->session->host->http;
-    const struct bytes method =
-        c->is_post ? bytes_of("POST") : buf_bytes(&c->http_method);
     if (!c->page.active) {
+        return;
+    }
+    if (c->page.body_open) {
+        c->page.body_open = false;
+        http->on_body(http->arg, &c->page);
         return;
     }
     c->page.given = true;
@@ -57,7 +88,7 @@ void grpc_page_give(struct grpc_call *c)
         grpc_http_answer(&c->page, 404, CONTENT_TYPE,
                          bytes_of("404 page not found\n"));
     } else {
-        http->on_request(http->arg, &c->page, method, buf_bytes(&c->path),
+        http->on_request(http->arg, &c->page, method_of(c), buf_bytes(&c->path),
                          buf_bytes(&c->in));
         grpc_receive_clear(c);
     }

@@ -122,6 +122,14 @@ void grpc_receive_clear(struct grpc_call *c)
     count(c);
 }
 
+void grpc_receive_drop(struct grpc_call *c, size_t size)
+{
+    must(size <= c->in.size);
+    c->in.size -= size;
+    memmove(c->in.data, c->in.data + size, c->in.size);
+    count(c);
+}
+
 /* Too much is held in half messages: whoever holds most of it pays, with the
  * present call when it is this session, else with its connection. */
 bool grpc_receive_make_room(struct grpc_session *s)

@@ -170,7 +170,7 @@ bool grpc_session_receive(struct grpc_session *s, struct bytes bytes,
 void grpc_session_receive_end(struct grpc_session *s)
 {
     s->closing = true;
-    if (s->request.streaming) {
+    if (s->request.streaming || s->request.body_open) {
         grpc_http_gone(s);
     }
     if (s->h2 != NULL) {

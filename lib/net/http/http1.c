@@ -280,6 +280,44 @@ size_t http1_join(uint8_t *body, size_t size)
     return at;
 }
 
+enum http1_outcome http1_read_body(struct http1_body *b, struct bytes *in,
+                                   const struct http1_limits *l, struct buf *to)
+{
+    for (;;) {
+        struct bytes line;
+        size_t size = b->left < in->size ? (size_t)b->left : in->size;
+        buf_append(to, (struct bytes){in->data, size});
+        *in = bytes_after(*in, size);
+        b->left -= size;
+        if (b->left > 0 || !b->chunked) {
+            return b->left > 0 ? HTTP1_INCOMPLETE : HTTP1_REQUEST;
+        }
+        if (!take_line(in, &line)) {
+            return in->size > l->head_max ? HTTP1_BAD : HTTP1_INCOMPLETE;
+        }
+        switch (b->next_line) {
+        case HTTP1_CHUNK_SIZE:
+            if (!chunk_size(line, &size)) {
+                return HTTP1_BAD;
+            }
+            b->left = size;
+            b->next_line = size > 0 ? HTTP1_CHUNK_END : HTTP1_TRAILER;
+            break;
+        case HTTP1_CHUNK_END:
+            if (line.size > 0) {
+                return HTTP1_BAD;
+            }
+            b->next_line = HTTP1_CHUNK_SIZE;
+            break;
+        case HTTP1_TRAILER:
+            if (line.size == 0) {
+                return HTTP1_REQUEST;
+            }
+            break;
+        }
+    }
+}
+
 static enum http1_outcome bad(int status, int *ret_status)
 {
     *ret_status = status;
@@ -309,7 +347,18 @@ enum http1_outcome http1_parse(struct bytes in, const struct http1_limits *l,
     if (status != 0) {
         return bad(status, ret_status);
     }
-    ret_request->expects_continue = h.expects && !h.v1_0;
+    *ret_request = (struct http1_request){
+        .method = h.method,
+        .target = h.target,
+        .chunked = h.chunked,
+        .v1_0 = h.v1_0,
+        .fields = {h.fields.data, h.fields.size - left.size},
+        .keep_alive = !h.close && (!h.v1_0 || h.keep_alive),
+        .is_head = bytes_equal(h.method, bytes_of("HEAD")),
+        .expects_continue = h.expects && !h.v1_0,
+        .head_size = in.size - left.size,
+        .length = h.length,
+    };
     size_t body_size = (size_t)h.length;
     if (h.chunked) {
         status = chunks(left, l, &body_size);
@@ -320,16 +369,8 @@ enum http1_outcome http1_parse(struct bytes in, const struct http1_limits *l,
     if (status < 0 || left.size < body_size) {
         return HTTP1_INCOMPLETE;
     }
-    *ret_request = (struct http1_request){
-        .method = h.method,
-        .target = h.target,
-        .body = {left.data, body_size},
-        .chunked = h.chunked,
-        .v1_0 = h.v1_0,
-        .fields = {h.fields.data, h.fields.size - left.size},
-        .keep_alive = !h.close && (!h.v1_0 || h.keep_alive),
-        .is_head = bytes_equal(h.method, bytes_of("HEAD")),
-    };
+    ret_request->body = (struct bytes){left.data, body_size};
+    ret_request->expects_continue = false;
     *ret_used = in.size - left.size + body_size;
     return HTTP1_REQUEST;
 }

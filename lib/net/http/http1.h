@@ -19,6 +19,8 @@ struct http1_request {
     bool keep_alive;
     bool is_head;          /* the answer has no body */
     bool expects_continue; /* "100 Continue" before the body */
+    size_t head_size;      /* 0: the head is incomplete or malformed */
+    uint64_t length;       /* Content-Length */
 };
 
 enum http1_outcome {
@@ -33,8 +35,8 @@ struct http1_limits {
     size_t body_max;
 };
 
-/* Looks at the beginning of what has arrived. HTTP1_INCOMPLETE sets
- * ret_request->expects_continue when the head is there and asks for it. */
+/* Looks at the beginning of what has arrived. Once the head is there, all of
+ * *ret_request but the body is set, whatever the outcome. */
 enum http1_outcome http1_parse(struct bytes in, const struct http1_limits *l,
                                struct http1_request *ret_request,
                                size_t *ret_used, int *ret_status);
@@ -42,6 +44,19 @@ enum http1_outcome http1_parse(struct bytes in, const struct http1_limits *l,
 /* The chunks of a body of http1_parse() become what they hold; returns its
  * size. */
 size_t http1_join(uint8_t *body, size_t size);
+
+/* Decodes a body as it arrives. Begins with `chunked` and, as `left`, `length`
+ * of the request. */
+struct http1_body {
+    bool chunked;
+    uint64_t left; /* bytes of the body, or of the present chunk */
+    enum { HTTP1_CHUNK_SIZE, HTTP1_CHUNK_END, HTTP1_TRAILER } next_line;
+};
+/* Takes what it can off *in and appends the content to `to`. HTTP1_REQUEST: the
+ * body has ended; HTTP1_INCOMPLETE; HTTP1_BAD. */
+enum http1_outcome http1_read_body(struct http1_body *b, struct bytes *in,
+                                   const struct http1_limits *l,
+                                   struct buf *to);
 
 /* The value of a field, by lower-case name; empty when there is none. */
 struct bytes http1_field_of(struct bytes fields, const char *name);

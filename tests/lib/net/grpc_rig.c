@@ -155,8 +155,9 @@ static void http_writable(void *arg, struct grpc_http_request *r)
     grpc_rig_say(rig, "writable ");
 }
 
-static const struct grpc_http http = {http_request, http_gone, http_writable,
-                                      NULL};
+static const struct grpc_http http = {.on_request = http_request,
+                                      .on_gone = http_gone,
+                                      .on_writable = http_writable};
 
 /* --- the client --- */
 
