@@ -51,6 +51,7 @@ void api_release(struct api_call *c)
     kv_request_memory_fini(&c->memory);
     api_identity_drop(&c->identity);
     api_early_drop(&c->early);
+    buf_fini(&c->unconfirmed);
     free(c->large);
     c->large = NULL;
     c->unpacked = NULL;
@@ -72,12 +73,39 @@ void api_release(struct api_call *c)
 
 /* --- from the client --- */
 
+static void after_barrier(struct kv_call *call)
+{
+    struct api_call *c = container_of(call, struct api_call, members.call);
+    if (call->status == ST_TIMEOUT &&
+        c->method->rpc->access == API_ACCESS_ROOT_LOCAL) {
+        if (api_call_returned(c)) {
+            api_fail(c, API_TOKEN_UNCONFIRMED);
+        }
+    } else if (api_call_back(c) && api_auth_admit(c)) {
+        struct buf message = c->unconfirmed; /* run() may release the call */
+        c->unconfirmed = (struct buf){0};
+        c->method->rpc->run(c, buf_bytes(&message));
+        buf_fini(&message);
+    }
+}
+
 static void take(struct grpc_call *grpc, struct bytes message)
 {
     struct api_call *c = grpc_call_state(grpc);
-    if (!api_early_keep(c->api, &c->early, grpc, message, take) &&
-        api_auth_admit(c)) {
+    if (api_early_keep(c->api, &c->early, grpc, message, take) ||
+        !api_auth_admit(c)) {
+        return;
+    }
+    if (!api_auth_needs_barrier(c)) {
         c->method->rpc->run(c, message);
+        return;
+    }
+    /* The barrier is a linearizable member list, which no alarm refuses. */
+    buf_append(&c->unconfirmed, message);
+    c->members =
+        (struct admin_members){.op = ADMIN_MEMBER_LIST, .linearizable = true};
+    if (api_submit_admin(c, &c->members.call, after_barrier)) {
+        admin_members(c->api->admin, &c->members);
     }
 }
 

@@ -52,11 +52,18 @@ enum api_access {
     API_ACCESS_NOBODY, /* what is not said is refused */
     API_ACCESS_ALL,
     API_ACCESS_CHECKED, /* who carries it out checks the caller, for each key */
-    API_ACCESS_USER,
-    API_ACCESS_ROOT
+    API_ACCESS_CONFIRMED, /* the same, after a read barrier */
+    API_ACCESS_USER,      /* by this member's own state */
+    API_ACCESS_ROOT,      /* after a read barrier */
+    /* The same, but a certificate needs no barrier: the method acts on this
+     * member alone, and operators need it when the quorum is lost. */
+    API_ACCESS_ROOT_LOCAL
 };
 /* False: the call has been refused. */
 bool api_auth_admit(struct api_call *c);
+/* For an admitted call: it may run only after a read barrier, and after it has
+ * been admitted again by the state of that moment. */
+bool api_auth_needs_barrier(const struct api_call *c);
 
 /* False: the stream has been refused. */
 bool api_auth_admit_stream(struct api_method *m, struct grpc_call *grpc);

@@ -367,7 +367,7 @@ static enum status access_of(struct api_auth *u, const struct api_identity *i,
     struct auth_facts facts;
     auth_facts(u->auth, i->caller.user, &facts);
     if (!facts.enabled || needed == API_ACCESS_ALL ||
-        needed == API_ACCESS_CHECKED) {
+        needed == API_ACCESS_CHECKED || needed == API_ACCESS_CONFIRMED) {
         return ST_OK;
     }
     if (needed == API_ACCESS_NOBODY) {
@@ -382,7 +382,7 @@ static enum status access_of(struct api_auth *u, const struct api_identity *i,
     if (!facts.is_known) {
         return ST_USER_NOT_FOUND;
     }
-    return needed == API_ACCESS_ROOT && !facts.is_root ? ST_DENIED : ST_OK;
+    return needed != API_ACCESS_USER && !facts.is_root ? ST_DENIED : ST_OK;
 }
 
 bool api_auth_admit(struct api_call *c)
@@ -397,6 +397,15 @@ bool api_auth_admit(struct api_call *c)
         api_fail_status(c, st);
     }
     return st == ST_OK;
+}
+
+bool api_auth_needs_barrier(const struct api_call *c)
+{
+    const struct api_session *s = c->identity.session;
+    const enum api_access access = c->method->rpc->access;
+    return s != NULL &&
+           (access == API_ACCESS_CONFIRMED || access == API_ACCESS_ROOT ||
+            (access == API_ACCESS_ROOT_LOCAL && s->is_token));
 }
 
 bool api_auth_admit_stream(struct api_method *m, struct grpc_call *grpc)

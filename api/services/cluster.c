@@ -36,7 +36,8 @@ static void add_header(struct buf *b, const struct kv_call *call)
 static void changed(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, members.call);
-    if (!api_call_back(c)) {
+    /* A linearizable list has waited for the present users and tokens. */
+    if (!api_call_back(c) || (c->members.linearizable && !api_auth_admit(c))) {
         return;
     }
     struct buf *b = api_begin(c);

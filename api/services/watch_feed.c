@@ -11,6 +11,9 @@
 /* etcd's overhead of a request over --max-request-bytes. */
 #define OVERHEAD_BYTES ((size_t)512 << 10)
 
+/* The largest message that most gRPC clients accept by default. */
+#define RESPONSE_MAX ((size_t)4 << 20)
+
 static struct api *api_of(const struct watch_stream *s)
 {
     return s->method->api;
@@ -99,11 +102,31 @@ static size_t fitting(const struct kv_watch_response *r, size_t most)
     return count;
 }
 
-static void send_events(struct watcher *w, struct kv_watch_response r)
+/* As many whole revisions as fit into RESPONSE_MAX, at least one. */
+static size_t fitting_revisions(const struct kv_watch_response *r)
+{
+    const struct kv_event *e = r->events;
+    if (e[0].item.mod_revision == e[r->events_count - 1].item.mod_revision) {
+        return r->events_count;
+    }
+    size_t count = fitting(r, RESPONSE_MAX);
+    while (count > 0 && count < r->events_count &&
+           e[count].item.mod_revision == e[count - 1].item.mod_revision) {
+        count--;
+    }
+    while (count < r->events_count &&
+           e[count].item.mod_revision == e[0].item.mod_revision) {
+        count++;
+    }
+    return count;
+}
+
+static void send_fragments(struct watcher *w, struct kv_watch_response r)
 {
     struct watch_stream *s = w->stream;
-    const size_t most =
+    const size_t etcd_most =
         (size_t)api_of(s)->options.request_bytes_max + OVERHEAD_BYTES;
+    const size_t most = etcd_most < RESPONSE_MAX ? etcd_most : RESPONSE_MAX;
     if (!w->fragment || r.events_count < 2 ||
         kv_response_watch_size(&r) < most) {
         watch_send(s, &r);
@@ -122,6 +145,28 @@ static void send_events(struct watcher *w, struct kv_watch_response r)
     }
 }
 
+static void send_events(struct watcher *w, struct kv_watch_response left)
+{
+    while (left.events_count > 0) {
+        struct kv_watch_response r = left;
+        r.events_count = fitting_revisions(&left);
+        left.events += r.events_count;
+        left.events_count -= r.events_count;
+        if (left.events_count > 0) { /* no client may resume beyond the rest */
+            r.header.revision = r.events[r.events_count - 1].item.mod_revision;
+        }
+        send_fragments(w, r);
+    }
+}
+
+/* A member that catches up applies a revocation and later writes in one turn,
+ * before watch_check_all() ends the watcher. */
+static bool has_lost_access(struct api *a, struct watcher *w)
+{
+    return api_auth_revision(a) != a->auth_seen &&
+           api_auth_may_continue(a, &w->identity, &w->watch.keys) != ST_OK;
+}
+
 static void on_events(struct kv_watch *watch, const struct kv_event *events,
                       size_t count, struct kv_header header)
 {
@@ -129,7 +174,7 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
     struct watch_stream *s = w->stream;
     struct api *a = api_of(s);
     must(count > 0);
-    if (s->full) {
+    if (s->full || has_lost_access(a, w)) {
         kv_unwatch(a->kv, watch);
         w->next_revision = events[0].item.mod_revision;
         park(w);

@@ -71,7 +71,7 @@ def rows() -> dict[str, tuple[str, Any]]:
         cluster + "MemberRemove": ("root", pb.MemberRemoveRequest(ID=1)),
         cluster + "MemberUpdate": ("root", pb.MemberUpdateRequest(ID=1)),
         cluster + "MemberPromote": ("root", pb.MemberPromoteRequest(ID=1)),
-        cluster + "MemberList": ("all", pb.MemberListRequest()),
+        cluster + "MemberList": ("user", pb.MemberListRequest()),
         "keelfspb.Cluster/MemberChange": ("root", b""),
         upkeep + "Alarm": ("user", pb.AlarmRequest()),
         upkeep + "Status": ("user", pb.StatusRequest()),

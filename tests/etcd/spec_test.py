@@ -367,6 +367,29 @@ def notices_keep_time_and_never_overtake_events(_):
         member.close()
 
 
+# Danger: gRPC clients refuse a message above 4 MiB, and so never catch up.
+@tap.test(limit=60)
+def watch_responses_stay_below_4_mib_without_splitting_a_revision(at):
+    from schema import pb
+    client = client_of(at)
+    puts = [client.call(KV + "Put", pb.PutRequest(key=b"big/%d" % (n % 6), value=b"%d" % n * 1000000))
+            for n in range(9)]
+    last = client.call(KV + "DeleteRange", pb.DeleteRangeRequest(key=b"big/", range_end=b"big0")).header.revision
+    client.call(KV + "Put", pb.PutRequest(key=b"big/end"))
+    first = puts[0].header.revision
+    for prev_kv in (False, True):
+        stream = client.stream(WATCH)
+        stream.send(pb.WatchRequest(create_request=pb.WatchCreateRequest(
+            key=b"big/", range_end=b"big0", start_revision=first, prev_kv=prev_kv)))
+        expect(stream.wait(lambda got: sum(len(m.events) for m in got) >= 16), "all events")
+        stream.cancel()
+        groups = [[e.kv.mod_revision for e in m.events] for m in stream.received]
+        expect_equal(sum(groups, []), [*range(first, last), *[last] * 6, last + 1], "revisions")
+        for m, revisions in zip(stream.received, groups):
+            expect(revisions.count(last) in (0, 6), "a revision is split: %r" % groups)
+            expect(m.ByteSize() < 4 << 20 or set(revisions) == {last}, "%d bytes: %r" % (m.ByteSize(), revisions))
+
+
 def rig_of(_):
     servers.need_modules()
     return servers.Group(servers.Keelfs, 1)

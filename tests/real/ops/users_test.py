@@ -5,6 +5,8 @@ without holding anybody up.  All of it by JSON, which needs no library."""
 from __future__ import annotations
 
 import base64
+import concurrent.futures
+import contextlib
 import http.client
 import json
 import os
@@ -20,10 +22,12 @@ from typing import Any
 import harness  # noqa: F401
 import calls
 import cluster
+import group
 import remote
 import rig
 import tap
 import tls_test
+from ports import free_ports
 from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # tls_test's own
@@ -39,7 +43,7 @@ class Trio(cluster.Cluster):
 
 def ask(node: Any, path: str, body: dict[str, Any], token: str = "") -> dict[str, Any]:
     """The answer; of an error its code and message."""
-    port = re.findall(r"listening at http://127\.0\.0\.1:(\d+)", node.output())[-1]
+    port = getattr(node, "client", 0) or re.findall(r"listening at http://127\.0\.0\.1:(\d+)", node.output())[-1]
     request = urllib.request.Request("http://127.0.0.1:%s/v3/%s" % (port, path), json.dumps(body).encode(),
                                      {"Authorization": token} if token else {})
     try:
@@ -231,6 +235,7 @@ def watch(node: Any, token: str) -> Any:
 ROOTS_METHODS = {"kv/range": {"key": KEY}, "kv/compaction": {"revision": 1}, "lease/grant": {"TTL": 60},
                  "maintenance/status": {}, "maintenance/hash": {}, "maintenance/defragment": {},
                  "maintenance/snapshot": {}, "maintenance/alarm": {}, "cluster/member/remove": {"ID": 1},
+                 "cluster/member/list": {}, "lease/timetolive": {"ID": 1},
                  "auth/user/list": {}, "auth/user/get": {"name": "web"}, "auth/role/add": {"name": "more"},
                  "auth/user/changepw": {"name": "root", "password": "mine"}, "auth/disable": {}}
 
@@ -283,6 +288,89 @@ def a_member_that_lags_changes_no_user_for_a_revoked_token(base: str) -> None:
         expect_equal(json.load(connection.getresponse()).get("message"), "etcdserver: invalid auth token")
         login(leader, "root", "new")
         c.stop()
+
+
+@test(limit=90)
+def a_member_without_a_quorum_trusts_no_token_for_administration(base: str) -> None:
+    """It was down when the password changed, so by its own state the JWT is valid."""
+    calls.put(base + "/secret", b"0123456789abcdef" * 4)
+    with Trio(base, 3, (*CHEAP, "--auth-token", "jwt,sign-method=HS256,priv-key=%s/secret" % base)) as c:
+        leader, (late, other) = c.followers()
+        old = enable(leader)
+        must(late, "auth/user/list", {}, old)
+        late.stop()
+        must(leader, "auth/user/changepw", {"name": "root", "password": "new"}, old)
+        leader.kill()
+        other.kill()
+        late.client = free_ports(1)[0]  # a member that is not ready does not print its port
+        late.arguments += ["--listen-client-urls", "http://127.0.0.1:%d" % late.client]
+        late.spawn()
+        tap.wait_until(lambda: "waiting for a leader" in late.output(), 30, "the client port")
+        local = {"maintenance/status": {}, "cluster/member/list": {}, "kv/range": {"key": KEY, "serializable": True}}
+        for path, body in local.items():
+            must(late, path, body, old)
+        paths = ("maintenance/snapshot", "maintenance/hash", "maintenance/hashkv", "maintenance/defragment",
+                 "maintenance/downgrade", "cluster/member/update")
+        with concurrent.futures.ThreadPoolExecutor(len(paths)) as pool:
+            answers = pool.map(lambda path: ask(late, path, {}, old), paths)
+        for path, answer in zip(paths, answers):
+            expect(re.search("no quorum to check the token|timed out", str(answer.get("error"))),
+                   "%s: %s" % (path, tap.short(answer)))
+        c.start([leader])
+        expect("invalid auth token" in str(ask(late, "maintenance/snapshot", {}, old)), "with a quorum")
+
+
+@test(limit=90)
+def a_member_that_catches_up_sends_no_events_from_after_a_revocation(base: str) -> None:
+    with Trio(base) as c:
+        leader, (late, _) = c.followers()
+        root = enable(leader)
+        stream = watch(late, login(late, "web"))
+        late.freeze()
+        must(leader, "auth/user/changepw", {"name": "web", "password": "new"}, root)
+        must(leader, "kv/put", {"key": KEY, "value": "YQ=="}, root)
+        must(leader, "kv/put", {"key": KEY, "value": "Yg=="}, root)
+        late.thaw()
+        result = json.loads(stream.readline())["result"]
+        expect("invalid auth token" in result.get("cancel_reason", ""), result)
+
+
+@test(limit=60, needs=("etcdctl",))
+def a_root_certificate_saves_a_snapshot_without_a_quorum(base: str) -> None:
+    ca = tls_test.authority(base)
+    root, web = (ca.pair(name, hosts=(), usage=tls_test.certs.CLIENT) for name in ("root", "web"))
+    with tls_test.Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,
+                         pair=ca.pair("server", usage=tls_test.certs.SERVER)) as s:
+        for words in ("user add root:pw", "role add root", "user grant-role root root", "user add web:pw", "auth enable",
+                      "member add absent --peer-urls=http://127.0.0.1:%d -w json" % free_ports(1)[0]):
+            tls_test.etcdctl(s.url, ca, root, *words.split())
+        tls_test.etcdctl(s.url, ca, root, "snapshot", "save", base + "/saved.db")
+        expect("permission denied" in tls_test.etcdctl(s.url, ca, web, "snapshot", "save", base + "/no.db", status=5),
+               "another user's certificate")
+
+
+@test(limit=60)
+def the_member_list_needs_a_user_and_members_and_tools_still_get_it(base: str) -> None:
+    """As in etcd 3.6, any user will do."""
+    with group.Group(base) as g:
+        first = g.first(arguments=CHEAP)
+        root = enable(first)
+        expect_equal(ask(first, "cluster/member/list", {}).get("message"), "etcdserver: user name is empty")
+        second = group.Member(base, "n2", "existing", g.now)
+        g.all.append(second)
+        must(first, "cluster/member/add", {"peerURLs": [second.peer_url], "isLearner": True}, root)
+        second.start(30)
+        for linearizable in (False, True):
+            listed = must(first, "cluster/member/list", {"linearizable": linearizable}, login(first, "web"))
+            expect_equal({member["name"] for member in listed["members"]}, {"n1", "n2"})
+        top = subprocess.run([rig.keelfs(), "top", "--prefixes=0", "--user", "web:secret", "--endpoints",
+                              first.client_url], capture_output=True, text=True)
+        expect("n2" in top.stdout, top.stdout + top.stderr)
+        mount = remote.Remote(base, "127.0.0.1:%d" % first.client, "remote", "", ["--user", "root:secret"])
+        with contextlib.closing(mount):
+            mount.start()
+            for place in (first.root, mount.mounts[0]):
+                expect(b"n2" in calls.read(place + "/.keelfs/members"), "the members at " + place)
 
 
 def opens(node: Any, name: str, password: str) -> bool:
