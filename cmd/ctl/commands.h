@@ -82,6 +82,7 @@ CTL_COMMAND(downgrade_enable);
 CTL_COMMAND(downgrade_cancel);
 /* snapshot.c */
 CTL_COMMAND(snapshot_save);
+CTL_FLAGS(snapshot_save);
 /* check.c */
 CTL_COMMAND(check_perf);
 CTL_FLAGS(check_perf);

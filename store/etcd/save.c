@@ -273,6 +273,7 @@ static void fill_meta(const struct etcd_save *s, struct rows *r)
     buf_fini(&conf);
     add_number(r, "consistent_index", s->info.index);
     add_number(r, "term", s->info.term);
+    add_row(r, "storageVersion", bytes_of("3.6.0"));
     if (compacted > 0) {
         uint8_t bytes[ETCD_REVISION_SIZE_MAX];
         const struct etcd_revision rev = {.main = compacted};

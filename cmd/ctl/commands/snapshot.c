@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -19,8 +20,15 @@
 
 #define SNAPSHOT_SIZE_MIN (512 + SHA256_SIZE)
 
+const struct ctl_flag ctl_snapshot_save_flags[] = {
+    {"force", 0, CTL_BOOL, "false",
+     "replace an existing file once the snapshot is complete"},
+    {0},
+};
+
 struct save {
     int fd;
+    bool replaces; /* an existing file */
     const char *path;
     uint64_t size;
     /* All but the last SHA256_SIZE bytes, which are kept back: the digest. */
@@ -81,12 +89,20 @@ static void hash(struct save *s, struct bytes b)
 static enum status check_name(const struct save *s, struct fault *reterr)
 {
     struct stat file;
-    return lstat(s->path, &file) == 0
-               ? fault_set(reterr, ST_EXISTS,
-                           "'%s' exists, and nothing is ever overwritten: give "
-                           "another name",
-                           s->path)
-               : ST_OK;
+    if (lstat(s->path, &file) != 0) {
+        return ST_OK;
+    }
+    if (!S_ISREG(file.st_mode) && !S_ISLNK(file.st_mode)) {
+        return fault_set(reterr, ST_EXISTS,
+                         "'%s' exists and is not a regular file: give another "
+                         "name",
+                         s->path);
+    }
+    return s->replaces ? ST_OK
+                       : fault_set(reterr, ST_EXISTS,
+                                   "'%s' exists: give another name, or --force "
+                                   "to replace it",
+                                   s->path);
 }
 
 static enum status begin_file(struct save *s, struct fault *reterr)
@@ -96,9 +112,24 @@ static enum status begin_file(struct save *s, struct fault *reterr)
         part[0] = '\0';
         return fault_set(reterr, ST_INVALID, "the file's name is too long");
     }
-    s->fd = open(part, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    return s->fd >= 0 ? ST_OK
-                      : fault_sys(reterr, errno, "cannot make '%s'", part);
+    s->fd = open(part, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (s->fd < 0) {
+        return fault_sys(reterr, errno, "cannot make '%s'", part);
+    }
+    /* An overlapping save must not write into the file that is about to replace
+     * the previous backup, or has just done so. */
+    struct stat opened, named;
+    if ((flock(s->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) ||
+        fstat(s->fd, &opened) != 0 || stat(part, &named) != 0 ||
+        opened.st_ino != named.st_ino) {
+        part[0] = '\0';
+        return fault_set(reterr, ST_BUSY,
+                         "another process is saving a snapshot as '%s'",
+                         s->path);
+    }
+    return opened.st_size == 0 || ftruncate(s->fd, 0) == 0
+               ? ST_OK
+               : fault_sys(reterr, errno, "cannot write '%s'", part);
 }
 
 static enum status verify(struct save *s, struct fault *reterr)
@@ -123,7 +154,8 @@ static enum status give_name(struct save *s, struct fault *reterr)
     if (fsync(s->fd) != 0) {
         return fault_sys(reterr, errno, "cannot sync '%s'", part);
     }
-    if (renameat2(AT_FDCWD, part, AT_FDCWD, s->path, RENAME_NOREPLACE) != 0) {
+    if (renameat2(AT_FDCWD, part, AT_FDCWD, s->path,
+                  s->replaces ? 0 : RENAME_NOREPLACE) != 0) {
         /* Not every file system can: then what check_name() saw has to do. */
         if (errno != EINVAL && errno != ENOSYS) {
             return fault_sys(reterr, errno, "cannot name the file '%s'",
@@ -180,6 +212,8 @@ int ctl_snapshot_save(const struct args *a)
         ctl_fail(CTL_BAD_ARGS, "snapshot save expects one argument");
     }
     s.path = a->words[0];
+    s.replaces = args_bool(a, "force") ||
+                 strcmp(program_invocation_short_name, "etcdctl") == 0;
     sha256_init(&s.sha);
     session_begin(a);
     must(atexit(remove_part) == 0);
