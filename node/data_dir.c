@@ -43,7 +43,12 @@ static enum status refuse_strangers(const char *path, struct fault *reterr)
     enum status st = ST_OK;
     const struct dirent *entry;
     while (st == ST_OK && (entry = readdir(dir)) != NULL) {
-        if (!is_ours(entry->d_name)) {
+        if (strcmp(entry->d_name, DATA_DIR_RESTORING) == 0) {
+            st = fault_set(reterr, ST_INVALID,
+                           "'%s' holds an unfinished snapshot restore: wait "
+                           "for it, or empty the directory and restore again",
+                           path);
+        } else if (!is_ours(entry->d_name)) {
             st = fault_set(reterr, ST_INVALID,
                            "'%s' is not a data directory of keelfs: it holds "
                            "'%s'; give an empty or new one with --data-dir",
@@ -293,5 +298,27 @@ enum status data_dir_set_read_lease(const struct data_dir *d, int64_t lease_ns,
     char path[DATA_DIR_PATH_MAX + sizeof READ_LEASE_NAME];
     (void)snprintf(path, sizeof path, "%s" READ_LEASE_NAME, d->store);
     const enum status st = write_mark(path, (uint64_t)lease_ns, 0, reterr);
+    return st == ST_OK ? disk_sync_directory(d->store, reterr) : st;
+}
+
+/* --- additions of members that were undone --- */
+
+#define UNDONE_ADDS_NAME "/undone-adds"
+
+uint64_t data_dir_undone_adds(const struct data_dir *d)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof UNDONE_ADDS_NAME];
+    uint64_t count = 0, unused;
+    struct fault fault;
+    (void)snprintf(path, sizeof path, "%s" UNDONE_ADDS_NAME, d->store);
+    return read_mark(path, &count, &unused, &fault) == ST_OK ? count : 0;
+}
+
+enum status data_dir_set_undone_adds(const struct data_dir *d, uint64_t count,
+                                     struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof UNDONE_ADDS_NAME];
+    (void)snprintf(path, sizeof path, "%s" UNDONE_ADDS_NAME, d->store);
+    const enum status st = write_mark(path, count, 0, reterr);
     return st == ST_OK ? disk_sync_directory(d->store, reterr) : st;
 }

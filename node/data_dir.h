@@ -13,6 +13,7 @@
  *                (node/bootstrap/migrate_etcd.h)
  *   DIR/store/read-lease  the duration of the read leases that this member ran
  *                with; in store/ because 0.2.0 refuses unknown names in DIR
+ *   DIR/store/undone-adds  replica_undone_adds(), once that is not 0
  */
 #ifndef NODE_DATA_DIR_H
 #define NODE_DATA_DIR_H
@@ -23,6 +24,8 @@
 #include "lib/base/fault.h"
 
 #define DATA_DIR_PATH_MAX 4096
+/* The subdirectory in which a snapshot is restored into an existing DIR. */
+#define DATA_DIR_RESTORING "restoring"
 
 struct data_dir {
     char wal[DATA_DIR_PATH_MAX];
@@ -73,5 +76,10 @@ enum status data_dir_read_lease(const struct data_dir *d, int64_t *ret_ns,
                                 struct fault *reterr) MUST_USE;
 enum status data_dir_set_read_lease(const struct data_dir *d, int64_t lease_ns,
                                     struct fault *reterr) MUST_USE;
+
+/* Stores replica_undone_adds(); 0 if the file is missing or unreadable. */
+uint64_t data_dir_undone_adds(const struct data_dir *d);
+enum status data_dir_set_undone_adds(const struct data_dir *d, uint64_t count,
+                                     struct fault *reterr) MUST_USE;
 
 #endif

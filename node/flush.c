@@ -27,6 +27,7 @@ static void finish(struct node *n)
         }
         replica_set_disk_full(n->replica, true);
         upkeep_disk_is_full(n->upkeep);
+        node_report_blocked_joins(n);
         n->flush_retry_ns = loop_now_ns() + RETRY_NS;
         return;
     }

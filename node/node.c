@@ -88,6 +88,20 @@ static void end_mending(struct node *n)
     log_info("all entries that the log had lost are back");
 }
 
+/* Runs before the flush that makes the removal durable. A failure costs only
+ * the diagnosis of replica_has_not_joined(). */
+static void save_undone_adds(struct node *n)
+{
+    struct fault fault;
+    if (n->undone_adds == replica_undone_adds(n->replica)) {
+        return;
+    }
+    n->undone_adds = replica_undone_adds(n->replica);
+    if (data_dir_set_undone_adds(&n->dir, n->undone_adds, &fault) != ST_OK) {
+        log_warn("%s", fault.text);
+    }
+}
+
 static bool turn(void *arg)
 {
     struct node *n = arg;
@@ -110,6 +124,7 @@ static bool turn(void *arg)
     if (replica_members_changed(n->replica)) {
         node_link_members(n);
     }
+    save_undone_adds(n);
     node_links_turn(n);
     more |= upkeep_turn(n->upkeep);
     more |= node_compare(n);
@@ -279,6 +294,11 @@ void node_write_others(const struct node *n, struct buf *to)
 struct kv *node_kv(struct node *n)
 {
     return replica_kv(n->replica);
+}
+
+bool node_step_down(struct node *n)
+{
+    return !n->broken && replica_step_down(n->replica);
 }
 
 void node_stop(struct node *n)

@@ -79,6 +79,11 @@ struct admin *node_admin(struct node *n);
 /* Users and roles; likewise. */
 struct auth *node_auth(struct node *n);
 
+/* Called in each turn of the loop before a stop: a leader transfers its
+ * leadership. False once another member leads, or if none could. The caller
+ * limits the wait. */
+bool node_step_down(struct node *n);
+
 /* Ends: answers what waits with ST_STOPPED, moves the memtable into the store
  * so that the next start has nothing to replay, joins the threads, frees.
  * Blocks for as long as that takes. NULL is fine. */

@@ -99,6 +99,9 @@ struct node {
     struct peer_tls peer_tls;
     char listen[MEMBERSHIP_URLS_MAX + 1];    /* "host:port,https://host:port" */
     char advertise[MEMBERSHIP_URLS_MAX + 1]; /* likewise, this member's */
+    uint64_t undone_adds;                    /* as in the data directory */
+    int64_t
+        join_warned_ns; /* the last warning that a full disk blocks a join */
     bool was_ready;
     bool mending; /* the data directory says that the log lost entries */
     bool broken;
@@ -150,6 +153,8 @@ unsigned node_peer_version(void *arg, uint64_t member);
 bool node_can_grow(void *arg);
 void node_links_turn(struct node *n); /* after the replica's */
 void node_links_tick(struct node *n);
+/* A flush has failed on a full disk: reports the joins that this blocks. */
+void node_report_blocked_joins(struct node *n);
 
 /* install.c: gets ready for a state that has arrived, a step in each turn, and
  * tells raft of it then.  True when there is more to do at once. */

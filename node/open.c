@@ -157,10 +157,20 @@ static void want_turn(void *arg)
 static bool expects_others(const struct node_options *o,
                            const struct join_result *who)
 {
-    const struct membership_member *self =
-        membership_find(who->members, who->member_id);
-    return self != NULL &&
-           join_names_others(o->initial_cluster, o->name, self->peer_urls);
+    struct buf urls = {0};
+    for (size_t i = 0; i < who->members->count; i++) {
+        const struct membership_member *m = &who->members->members[i];
+        if (m->id == who->member_id || !o->force_new_cluster) {
+            buf_append(&urls, bytes_of(m->peer_urls));
+            buf_append_byte(&urls, ',');
+        }
+    }
+    buf_append_byte(&urls, '\0');
+    const bool expects =
+        membership_find(who->members, who->member_id) != NULL &&
+        join_names_others(o->initial_cluster, o->name, (const char *)urls.data);
+    buf_fini(&urls);
+    return expects;
 }
 
 static int64_t read_lease_ns(const struct node_options *o)
@@ -196,6 +206,7 @@ static enum status open_log(struct node *n, const struct node_options *o,
                             const struct join_result *who, bool is_new,
                             struct disk *disk, struct fault *reterr)
 {
+    n->undone_adds = data_dir_undone_adds(&n->dir);
     const struct replica_options ro = {
         .cluster_id = who->cluster_id,
         .member_id = who->member_id,
@@ -204,6 +215,7 @@ static enum status open_log(struct node *n, const struct node_options *o,
         .client_urls = o->advertise_client_urls,
         .cluster_token = o->cluster_token,
         .expects_others = expects_others(o, who),
+        .undone_adds = n->undone_adds,
         .strict = o->strict_reconfig,
         .learners_max = o->learners_max,
         .election_ticks = (uint32_t)(o->election_ms / o->heartbeat_ms),

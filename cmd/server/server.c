@@ -122,12 +122,16 @@ static void patience_is_over(void *arg)
  * as long as that takes no longer than this. */
 #define PATIENCE_NS (INT64_C(1000) * 1000000)
 
+/* A leader gets this much more, to transfer its leadership. */
+#define TRANSFER_NS SECOND_NS
+
 static void stop_gently(struct server *s)
 {
     begin_stopping(s);
     clients_drain(s->clients);
     s->patience = loop_timer_new(s->loop, patience_is_over, s);
-    loop_timer_at(s->patience, loop_now_ns() + PATIENCE_NS);
+    loop_timer_at(s->patience, loop_now_ns() + PATIENCE_NS +
+                                   (node_step_down(s->node) ? TRANSFER_NS : 0));
 }
 
 /* --- callbacks: they note, and leave the rest to the hook --- */
@@ -363,7 +367,8 @@ static bool turn_over(void *arg)
     struct server *s = arg;
     if (s->stopping && s->successor.pid != 0) {
         go_on_handing_over(s);
-    } else if (s->stopping && s->patience != NULL && clients_idle(s->clients)) {
+    } else if (s->stopping && s->patience != NULL && !node_step_down(s->node) &&
+               clients_idle(s->clients)) {
         loop_stop(s->loop);
     }
     if (s->leader_is_late && !s->serves && !s->stopping) {

@@ -11,7 +11,7 @@
 #include "fs/lock/state.h"
 #include "lib/base/must.h"
 
-#define LINE_SIZE_MAX 512 /* bytes */
+#define LINE_SIZE_MAX 2048 /* bytes; a member's name may have 1024 */
 
 /* One line; what is not printable comes from a member's name and would make
  * two lines of one. */

@@ -67,6 +67,12 @@ static enum status add_url(struct members *m, struct bytes name,
                            struct bytes url, struct fault *reterr)
 {
     struct member *of = member_named(m, name);
+    if (name.size > IDENTITY_NAME_MAX) {
+        return fault_set(reterr, ST_INVALID,
+                         "a member name in the initial cluster has %zu bytes; "
+                         "the limit is %d",
+                         name.size, IDENTITY_NAME_MAX);
+    }
     if (of == NULL) {
         if (m->count == IDENTITY_MEMBERS_MAX) {
             return fault_set(reterr, ST_INVALID,

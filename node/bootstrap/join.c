@@ -78,7 +78,7 @@ struct membership *join_first_members(const struct identity *id,
     struct membership *m = xcalloc(1, sizeof *m);
     for (size_t i = 0; i < id->voters_count; i++) {
         struct membership_member member = {.id = id->voters[i]};
-        (void)snprintf(member.name, sizeof member.name, "%s", id->names[i]);
+        membership_set_short_name(&member, bytes_of(id->names[i]));
         urls_of(initial_cluster, id->names[i], member.peer_urls,
                 sizeof member.peer_urls);
         const bool added = membership_add_first(m, &member);

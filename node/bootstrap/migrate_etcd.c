@@ -184,8 +184,8 @@ static struct membership *first_members(const struct taking *t, bool alone)
         if (!is_self && alone) {
             continue;
         }
+        membership_set_short_name(&one, buf_bytes(&from->name));
         if (is_self) {
-            text_of(&from->name, one.name, sizeof one.name);
             text_of(&from->client_urls, one.client_urls,
                     sizeof one.client_urls);
         }
@@ -265,6 +265,15 @@ static enum status give_names(const struct taking *t, struct fault *reterr)
     return st;
 }
 
+static void add_removed(void *arg, uint64_t id)
+{
+    struct membership *m = arg;
+    if (m->removed_count < MEMBERSHIP_REMOVED_MAX &&
+        membership_find(m, id) == NULL) {
+        m->removed[m->removed_count++] = id;
+    }
+}
+
 static enum status take(struct taking *t, struct fault *reterr)
 {
     char path[DATA_DIR_PATH_MAX + 16];
@@ -275,7 +284,9 @@ static enum status take(struct taking *t, struct fault *reterr)
     }
     if (st == ST_OK) {
         struct membership *m = first_members(t, t->options->force_new_cluster);
-        st = building_set_members(&t->building, m, reterr);
+        st = etcd_db_removed(&t->db, (struct etcd_db_ids){add_removed, m},
+                             reterr);
+        st = st == ST_OK ? building_set_members(&t->building, m, reterr) : st;
         free(m);
     }
     const struct building_log log = {

@@ -68,6 +68,61 @@ static void lost_touch(void *arg, uint64_t member)
     }
 }
 
+/* --- a join that the leader's full disk blocks --- */
+
+#define JOIN_WARNING_NS (30 * INT64_C(1000000000))
+
+static bool is_join_warning_due(struct node *n)
+{
+    const int64_t now_ns = loop_now_ns();
+    if (n->join_warned_ns != 0 &&
+        now_ns - n->join_warned_ns < JOIN_WARNING_NS) {
+        return false;
+    }
+    n->join_warned_ns = now_ns;
+    return true;
+}
+
+static bool has_id(const uint64_t *ids, size_t count, uint64_t id)
+{
+    bool found = false;
+    for (size_t i = 0; i < count; i++) {
+        found |= ids[i] == id;
+    }
+    return found;
+}
+
+/* A new member accepts only a snapshot that lists it, and a snapshot is made of
+ * what has been flushed. */
+void node_report_blocked_joins(struct node *n)
+{
+    const struct membership *m = replica_membership(n->replica);
+    struct raft_conf_state flushed;
+    if (n->peers == NULL || !replica_leads(n->replica) ||
+        !replica_conf_at(n->replica, store_durable_index(n->store), &flushed)) {
+        return;
+    }
+    for (size_t i = 0; i < m->count; i++) {
+        const uint64_t id = m->members[i].id;
+        if (m->members[i].started ||
+            has_id(flushed.voters, flushed.voters_count, id) ||
+            has_id(flushed.learners, flushed.learners_count, id)) {
+            continue;
+        }
+        if (is_join_warning_due(n)) {
+            log_warn("member %llx cannot join: this leader's disk is full, so "
+                     "it cannot write the snapshot for it; free some space "
+                     "here, or use move-leader",
+                     (unsigned long long)id);
+        }
+        if (node_peer_version(n, id) >= 3) {
+            struct buf frame = {0};
+            write_u8(&frame, TOPIC_DISK_FULL);
+            node_say(n, id, &frame);
+        }
+    }
+}
+
 static void hear(void *arg, uint64_t from, enum topic t, struct bytes frame)
 {
     struct node *n = arg;
@@ -91,6 +146,14 @@ static void hear(void *arg, uint64_t from, enum topic t, struct bytes frame)
     case TOPIC_STATE_FAILED:
     case TOPIC_STATE_AT:
         sender_on_frame(n->sender, from, t, body);
+        break;
+    case TOPIC_DISK_FULL:
+        if (is_join_warning_due(n)) {
+            log_warn("this member cannot join yet: the disk of the leader, "
+                     "member %llx, is full; free some space there, or use "
+                     "move-leader",
+                     (unsigned long long)from);
+        }
         break;
     case TOPIC_HASH_ASK:
         check_on_ask(n->upkeep, from, body);

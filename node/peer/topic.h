@@ -28,6 +28,7 @@ enum topic {
 
     TOPIC_NEW = 128,         /* from here on */
     TOPIC_READ_LEASES = 128, /* read_lease_frames.c */
+    TOPIC_DISK_FULL = 129,   /* no body; links.c */
     TOPIC_NONE = 256         /* a raft message, or nothing */
 };
 

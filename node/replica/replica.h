@@ -52,7 +52,8 @@ struct replica_options {
     /* What this member says of itself once it is in; NULL: nothing. */
     const char *name, *client_urls;
     const char *cluster_token; /* part of the ids of new members; NULL: none */
-    bool expects_others;       /* --initial-cluster names other members */
+    bool expects_others;       /* --initial-cluster names non-members */
+    uint64_t undone_adds;      /* replica_undone_adds() of the last run */
     bool strict;               /* no change of members may cost the quorum */
     size_t learners_max;       /* at once */
     uint32_t election_ticks, heartbeat_ticks;
@@ -146,6 +147,10 @@ void replica_set_lost(struct replica *r, uint64_t index, uint64_t term);
 bool replica_is_alone(const struct replica *r);
 /* kv_status.not_joined */
 bool replica_has_not_joined(const struct replica *r);
+/* How many of the earliest removed members are known to have been added and
+ * removed without ever running. The replicated state does not record that, so
+ * the host stores the number. */
+uint64_t replica_undone_adds(const struct replica *r);
 /* Then this, once.
  *   ST_CORRUPT  log and store contradict each other                          */
 enum status replica_begin(struct replica *r,
@@ -171,6 +176,9 @@ void replica_hear(struct replica *r, uint64_t from, struct bytes frame);
 void replica_fetched(struct replica *r, uint64_t number);
 /* Nothing can be sent to that member at present. */
 void replica_unreachable(struct replica *r, uint64_t member);
+/* Called in each turn before a stop: a leader transfers its leadership. False
+ * once another member leads, or if none could. */
+bool replica_step_down(struct replica *r);
 /* Before a stop in good order: nobody shall wait for what this member was
  * granted, or has granted.  True: the others were told. */
 bool replica_end_read_leases(struct replica *r);

@@ -129,7 +129,10 @@ struct replica {
     bool
         hands_on; /* the leadership, for the first order (replica_handover.c) */
     struct admin_members publish; /* under way when publish_out */
+    struct kv_txn start_format;   /* or this, before a long name */
     bool publish_out, publish_due;
+    int64_t
+        step_down_ns; /* when an heir was last chosen for a stop; 0: never */
     struct admin_member told[MEMBERSHIP_MAX]; /* as told last, */
     struct member_urls told_urls[MEMBERSHIP_MAX];
     struct admin_move_leader *move; /* under way */

@@ -125,15 +125,6 @@ bool replica_is_alone(const struct replica *r)
            m->conf.voters[0] == r->options.member_id;
 }
 
-/* A member whose peers were removed, or that was forced, is alone on purpose.
- */
-bool replica_has_not_joined(const struct replica *r)
-{
-    return r->options.expects_others && replica_is_alone(r) &&
-           r->membership->removed_count == 0 &&
-           r->membership->ignored_index == 0;
-}
-
 /* The log must reach at least as far as the store, with the same entry there:
  * the store only ever holds what was durable in the log first. */
 static enum status check_against_store(const struct replica *r,

@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "lib/base/disk.h"
 #include "lib/base/must.h"
@@ -20,11 +22,28 @@ struct restore {
     struct snapshot_file file;
     struct identity identity;
     struct building building;
+    bool is_inside; /* of the data directory, which exists */
     struct store_import *import;
     uint64_t done; /* bytes of the stream */
 };
 
 /* --- names --- */
+
+static enum status make_parents(char *path, struct fault *reterr)
+{
+    enum status st = ST_OK;
+    for (char *slash = strchr(path + 1, '/'); st == ST_OK && slash != NULL;
+         slash = strchr(slash + 1, '/')) {
+        *slash = '\0';
+        if (mkdir(path, 0700) == 0) {
+            st = disk_sync_parent(path, reterr);
+        } else if (errno != EEXIST) {
+            st = fault_sys(reterr, errno, "cannot make '%s'", path);
+        }
+        *slash = '/';
+    }
+    return st;
+}
 
 /* The directory to build in: nobody else gives anything that name. */
 static enum status begin_building(struct restore *r, struct fault *reterr)
@@ -40,8 +59,41 @@ static enum status begin_building(struct restore *r, struct fault *reterr)
                          "cannot use the data directory '%s': its path is %s",
                          to, size == 0 ? "empty" : "too long");
     }
-    (void)snprintf(path, sizeof path, "%.*s" SUFFIX, (int)size, to);
-    return building_begin(&r->building, path, reterr);
+    r->is_inside = access(to, F_OK) == 0;
+    (void)snprintf(path, sizeof path, "%.*s%s", (int)size, to,
+                   r->is_inside ? "/" DATA_DIR_RESTORING : SUFFIX);
+    const enum status st = r->is_inside ? ST_OK : make_parents(path, reterr);
+    return st == ST_OK ? building_begin(&r->building, path, reterr) : st;
+}
+
+/* Moves the store and the log into the existing data directory. The removal of
+ * the subdirectory completes the restore. */
+static enum status move_up(struct restore *r, struct fault *reterr)
+{
+    static const char *const names[] = {"wal", "store"};
+    const char *from[] = {r->building.dir.wal, r->building.dir.store};
+    const char *dir = r->options->data_dir;
+    char to[count_of(names)][DATA_DIR_PATH_MAX + sizeof "/store"];
+    size_t moved = 0;
+    enum status st = building_check_free(dir, reterr);
+    while (st == ST_OK && moved < count_of(names)) {
+        (void)snprintf(to[moved], sizeof to[moved], "%s/%s", dir, names[moved]);
+        if (rename(from[moved], to[moved]) == 0) {
+            moved++;
+        } else {
+            st = fault_sys(reterr, errno, "cannot make '%s'", to[moved]);
+        }
+    }
+    if (st == ST_OK) {
+        st = disk_sync_directory(dir, reterr);
+    }
+    if (st == ST_OK && rmdir(r->building.path) != 0) {
+        st = fault_sys(reterr, errno, "cannot remove '%s'", r->building.path);
+    }
+    while (st != ST_OK && moved > 0) {
+        building_remove_tree(to[--moved]);
+    }
+    return st == ST_OK ? disk_sync_directory(dir, reterr) : st;
 }
 
 /* rename(2) takes the place of an empty directory, and of nothing else. */
@@ -194,7 +246,10 @@ static enum status build(struct restore *r, struct restore_result *ret,
     if (st == ST_OK) {
         st = building_make_log(&r->building, &log, reterr);
     }
-    return st == ST_OK ? give_name(r, reterr) : st;
+    if (st != ST_OK) {
+        return st;
+    }
+    return r->is_inside ? move_up(r, reterr) : give_name(r, reterr);
 }
 
 static enum status restore(struct restore *r, struct restore_result *ret,

@@ -3,7 +3,9 @@
  *
  * The directory is built under another name beside it, verified, synced, and
  * renamed: a crash or a failure leaves nothing under its name.  What is there
- * already is never touched; an empty directory is nothing.
+ * already is never touched.  An existing empty directory may be a mount point,
+ * or lie in a closed one, so it is filled from a subdirectory instead; no
+ * member starts on it while that subdirectory exists.
  *
  * Blocks; no threads, no loop.
  */

@@ -15,7 +15,13 @@
 #include "lib/base/must.h"
 #include "raft/wal/wal.h"
 
-/* ST_OK when nothing is there, or an empty directory. */
+static bool is_content(const char *name)
+{
+    return strcmp(name, ".") != 0 && strcmp(name, "..") != 0 &&
+           strcmp(name, "lost+found") != 0 &&
+           strcmp(name, DATA_DIR_RESTORING) != 0;
+}
+
 enum status building_check_free(const char *path, struct fault *reterr)
 {
     DIR *dir = opendir(path);
@@ -32,11 +38,12 @@ enum status building_check_free(const char *path, struct fault *reterr)
                    : fault_sys(reterr, error, "cannot look into '%s'", path);
     }
     size_t count = 0;
-    while (readdir(dir) != NULL) {
-        count++;
+    const struct dirent *entry;
+    while ((entry = readdir(dir)) != NULL) {
+        count += is_content(entry->d_name);
     }
     (void)closedir(dir);
-    return count <= 2 ? ST_OK /* "." and ".." */
+    return count == 0 ? ST_OK
                       : fault_set(reterr, ST_EXISTS,
                                   "the data directory '%s' is not empty, and "
                                   "nothing is ever overwritten: give a new one "

@@ -36,7 +36,8 @@ enum status building_make_log(const struct building *b,
                               const struct building_log *log,
                               struct fault *reterr) MUST_USE;
 
-/* ST_OK when nothing is there, or an empty directory; else ST_EXISTS. */
+/* ST_OK when nothing is there, or a directory that is empty but for lost+found
+ * and DATA_DIR_RESTORING; else ST_EXISTS. */
 enum status building_check_free(const char *path,
                                 struct fault *reterr) MUST_USE;
 void building_remove_tree(const char *path);

@@ -2,6 +2,8 @@
 
 #include "store/etcd/db.h"
 
+#include <stdlib.h>
+
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 #include "lib/proto/wire.h"
@@ -52,6 +54,25 @@ static enum status each(const struct bolt_file *f, const char *name,
 }
 
 /* --- small buckets --- */
+
+static enum status take_removed(void *arg, const struct bolt_item *row,
+                                struct fault *reterr)
+{
+    const struct etcd_db_ids *ids = arg;
+    char hex[17] = "";
+    if (row->key.size == 0 || row->key.size >= sizeof hex) {
+        return damaged("the id of a removed member", reterr);
+    }
+    memcpy(hex, row->key.data, row->key.size);
+    ids->on_id(ids->arg, strtoull(hex, NULL, 16));
+    return ST_OK;
+}
+
+enum status etcd_db_removed(const struct etcd_db *db, struct etcd_db_ids ids,
+                            struct fault *reterr)
+{
+    return each(&db->file, "members_removed", take_removed, &ids, reterr);
+}
 
 static enum status take_meta(void *arg, const struct bolt_item *row,
                              struct fault *reterr)

@@ -61,6 +61,14 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
 enum status etcd_db_member(const struct etcd_db *db, struct etcd_member *m,
                            struct fault *reterr) MUST_USE;
 
+/* Calls on_id for each member that was removed from the cluster. */
+struct etcd_db_ids {
+    void (*on_id)(void *arg, uint64_t id);
+    void *arg;
+};
+enum status etcd_db_removed(const struct etcd_db *db, struct etcd_db_ids ids,
+                            struct fault *reterr) MUST_USE;
+
 /* As 'etcdctl snapshot status' sees it; every page in use is looked at. */
 struct etcd_db_count {
     uint32_t hash;       /* CRC-32C of buckets' names, keys and values */

@@ -245,6 +245,23 @@ static void set_text(char *to, size_t size, struct bytes from)
     }
 }
 
+struct bytes membership_cut_name(struct bytes name, size_t max)
+{
+    if (name.size > max) {
+        name.size = max;
+        while (name.size > max - 3 && (name.data[name.size] & 0xc0) == 0x80) {
+            name.size--;
+        }
+    }
+    return name;
+}
+
+void membership_set_short_name(struct membership_member *m, struct bytes name)
+{
+    set_text(m->name, sizeof m->name,
+             membership_cut_name(name, MEMBERSHIP_SHORT_NAME_MAX));
+}
+
 static struct membership_member *insert(struct membership *m, uint64_t id)
 {
     must(m->count < MEMBERSHIP_MAX);

@@ -24,9 +24,14 @@
 
 #define MEMBERSHIP_MAX         RAFT_MEMBERS_MAX
 #define MEMBERSHIP_REMOVED_MAX 4096 /* remembered; then the oldest go */
-#define MEMBERSHIP_NAME_MAX    128  /* bytes */
+#define MEMBERSHIP_NAME_MAX    1024 /* bytes */
 #define MEMBERSHIP_URLS_MAX    1024 /* bytes: "http://host:port,…" */
 #define MEMBERSHIP_URLS_COUNT  16   /* of one member and kind */
+
+/* Releases up to 0.2.0 refuse a longer name in a command or a record, so longer
+ * ones are stored only once that format of commands has started. */
+#define MEMBERSHIP_SHORT_NAME_MAX   128
+#define MEMBERSHIP_LONG_NAME_FORMAT 3
 
 /* The name under which the store keeps the record. */
 #define MEMBERSHIP_RECORD "members"
@@ -76,6 +81,10 @@ bool membership_waits(const struct membership *m);
 /* ST_INVALID: `id` waits, and was in the cluster before: its data is gone. */
 enum status membership_check_newcomer(const struct membership *m, uint64_t id,
                                       struct fault *reterr) MUST_USE;
+/* At most `max` bytes of a name, cut between UTF-8 characters. */
+struct bytes membership_cut_name(struct bytes name, size_t max);
+/* Sets the name of a first member, cut to MEMBERSHIP_SHORT_NAME_MAX. */
+void membership_set_short_name(struct membership_member *m, struct bytes name);
 /* Adds a first member; false: there are too many, or the id is there. */
 bool membership_add_first(struct membership *m,
                           const struct membership_member *member);

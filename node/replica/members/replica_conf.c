@@ -45,6 +45,66 @@ bool replica_conf_at(const struct replica *r, uint64_t index,
     return true;
 }
 
+/* --- a member that has only ever run alone --- */
+
+/* The first members of a cluster have a name even before they start. */
+static bool is_only_added(const struct membership_member *m)
+{
+    return !m->started && m->name[0] == '\0';
+}
+
+/* r->membership has just replaced `before`. */
+static void count_undone_adds(struct replica *r,
+                              const struct membership *before)
+{
+    const struct membership *now = r->membership;
+    bool undone = before->removed_count <= r->options.undone_adds;
+    for (size_t i = 0; i < before->count; i++) {
+        const struct membership_member *m = &before->members[i];
+        undone &= is_only_added(m) || membership_find(now, m->id) != NULL;
+    }
+    if (undone && now->removed_count > r->options.undone_adds) {
+        r->options.undone_adds = now->removed_count;
+    }
+}
+
+uint64_t replica_undone_adds(const struct replica *r)
+{
+    return r->options.undone_adds;
+}
+
+bool replica_has_not_joined(const struct replica *r)
+{
+    const struct membership *m = r->membership;
+    /* Forced to forget members that were only in its log, or in etcd's. */
+    const bool forced = m->ignored_index != 0 && m->removed_count == 0;
+    bool alone = r->options.expects_others && !forced &&
+                 m->removed_count <= r->options.undone_adds;
+    for (size_t i = 0; alone && i < m->count; i++) {
+        alone = m->members[i].id == r->options.member_id ||
+                is_only_added(&m->members[i]);
+    }
+    return alone;
+}
+
+static void note_started(struct membership *m, const struct raft_entry *e)
+{
+    struct membership_stamp stamp;
+    struct membership_change changes[RAFT_CHANGES_MAX];
+    size_t count = 0;
+    const struct bytes payload = payload_bytes(e->payload);
+    if (e->type != RAFT_ENTRY_NORMAL || !membership_is_command(payload) ||
+        membership_decode(payload, &stamp, changes, &count) != ST_OK) {
+        return;
+    }
+    for (size_t i = 0; i < m->count; i++) {
+        for (size_t k = 0; k < count; k++) {
+            m->members[i].started |= changes[k].op == MEMBERSHIP_PUBLISH &&
+                                     changes[k].id == m->members[i].id;
+        }
+    }
+}
+
 /* --- the record --- */
 
 static enum status write_record(struct replica *r, struct fault *reterr)
@@ -155,6 +215,13 @@ enum status replica_force_alone(struct replica *r, uint64_t last_index,
                          "it has: it cannot go on alone",
                          (unsigned long long)self);
     }
+    size_t count;
+    const struct raft_entry *unapplied = replica_recovered(r, &count);
+    struct membership *before = xmalloc(sizeof *before);
+    *before = *m;
+    for (size_t i = 0; i < count; i++) {
+        note_started(before, &unapplied[i]);
+    }
     for (size_t i = m->count; i > 0; i--) {
         if (m->members[i - 1].id != self) {
             const struct membership_change gone = {.op = MEMBERSHIP_REMOVE,
@@ -162,6 +229,8 @@ enum status replica_force_alone(struct replica *r, uint64_t last_index,
             membership_apply(m, &gone);
         }
     }
+    count_undone_adds(r, before);
+    free(before);
     m->conf = (struct membership_conf){.voters = {self}, .voters_count = 1};
     m->ignored_index = last_index;
     m->changed_index = last_index > 0 ? last_index : 1;
@@ -199,24 +268,6 @@ static void say(const struct membership_change *c)
                  (const char *)c->peer_urls.data);
     } else {
         log_info("member %llx %s", (unsigned long long)c->id, what[c->op]);
-    }
-}
-
-static void note_started(struct membership *m, const struct raft_entry *e)
-{
-    struct membership_stamp stamp;
-    struct membership_change changes[RAFT_CHANGES_MAX];
-    size_t count = 0;
-    const struct bytes payload = payload_bytes(e->payload);
-    if (e->type != RAFT_ENTRY_NORMAL || !membership_is_command(payload) ||
-        membership_decode(payload, &stamp, changes, &count) != ST_OK) {
-        return;
-    }
-    for (size_t i = 0; i < m->count; i++) {
-        for (size_t k = 0; k < count; k++) {
-            m->members[i].started |= changes[k].op == MEMBERSHIP_PUBLISH &&
-                                     changes[k].id == m->members[i].id;
-        }
     }
 }
 
@@ -317,6 +368,7 @@ static enum status try_changes(struct replica *r, const struct raft_entry *e,
             *r->membership = *before;
         }
     }
+    count_undone_adds(r, before);
     free(before);
     if (st != ST_OK) { /* raft hears that there was one, and of nothing */
         const struct raft_conf_change none = {

@@ -3,9 +3,16 @@
  * a round trip, where an election would have waited for its timeout.  What has
  * not worked within the time that raft gives a hand-over is done without it,
  * and so is what a member of the first release wants, which does not ask again.
+ *
+ * A leader that is stopped transfers its leadership too.
  */
 
+#include "lib/base/log.h"
 #include "node/replica/replica_internal.h"
+
+/* Before a stop, an heir that has not taken over by then makes way for
+ * another. */
+#define HEIR_TIMEOUT_NS (400 * INT64_C(1000000))
 
 static bool removes(const struct membership_change *changes, size_t count,
                     uint64_t id)
@@ -54,5 +61,46 @@ bool replica_hands_on(struct replica *r, uint64_t asker,
     }
     r->hands_on = true;
     raft_transfer_leader(r->raft, heir);
+    return true;
+}
+
+static bool has_connected_voter(const struct replica *r)
+{
+    const struct membership_conf *c = &r->membership->conf;
+    bool found = false;
+    for (size_t i = 0; i < c->voters_count; i++) {
+        found |= c->voters[i] != r->options.member_id &&
+                 r->options.connected_ms != NULL &&
+                 r->options.connected_ms(r->options.host, c->voters[i]) >= 0;
+    }
+    return found;
+}
+
+bool replica_step_down(struct replica *r)
+{
+    if (!has_connected_voter(r)) {
+        return false;
+    }
+    if (!replica_leads(r)) { /* the heir may still need this member's vote */
+        return r->step_down_ns != 0 && raft_leader(r->raft) == RAFT_NONE;
+    }
+    const int64_t now_ns = r->options.now_ns(r->options.host);
+    if (r->step_down_ns != 0 && now_ns - r->step_down_ns < HEIR_TIMEOUT_NS) {
+        return true;
+    }
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    const struct membership_change skip = {.op = MEMBERSHIP_REMOVE,
+                                           .id = s.transfer_to};
+    const uint64_t heir = heir_of(r, &s, &skip, 1);
+    r->step_down_ns = now_ns;
+    if (heir != RAFT_NONE) {
+        log_info("transferring the leadership to member %llx before stopping",
+                 (unsigned long long)heir);
+        raft_transfer_leader(r->raft, heir);
+        if (r->options.want_turn != NULL) {
+            r->options.want_turn(r->options.host);
+        }
+    }
     return true;
 }

@@ -204,10 +204,23 @@ static void encode_several(struct replica *r,
 static struct membership_change own_words(const struct replica *r)
 {
     const struct replica_options *o = &r->options;
-    return (struct membership_change){.op = MEMBERSHIP_PUBLISH,
-                                      .id = o->member_id,
-                                      .name = bytes_of(o->name),
-                                      .client_urls = bytes_of(o->client_urls)};
+    const size_t max = store_format(r->store) >= MEMBERSHIP_LONG_NAME_FORMAT
+                           ? MEMBERSHIP_NAME_MAX
+                           : MEMBERSHIP_SHORT_NAME_MAX;
+    return (struct membership_change){
+        .op = MEMBERSHIP_PUBLISH,
+        .id = o->member_id,
+        .name = membership_cut_name(bytes_of(o->name), max),
+        .client_urls = bytes_of(o->client_urls)};
+}
+
+/* This member's name is long, and all members support the format that allows
+ * it, but no write has started that format yet. */
+static bool needs_format(const struct replica *r)
+{
+    return strlen(r->options.name) > MEMBERSHIP_SHORT_NAME_MAX &&
+           store_format(r->store) < MEMBERSHIP_LONG_NAME_FORMAT &&
+           replica_format(r) >= MEMBERSHIP_LONG_NAME_FORMAT;
 }
 
 bool replica_is_published(const struct replica *r)
@@ -215,7 +228,7 @@ bool replica_is_published(const struct replica *r)
     const struct membership_member *own =
         membership_find(r->membership, r->options.member_id);
     const struct membership_change words = own_words(r);
-    if (own == NULL) {
+    if (own == NULL || needs_format(r)) {
         return false;
     }
     return (own->started && bytes_equal(bytes_of(own->name), words.name) &&
@@ -358,6 +371,11 @@ static void published(struct kv_call *call)
     r->publish_out = false; /* what failed is tried at the next tick */
 }
 
+static void format_started(struct kv_call *call)
+{
+    container_of(call, struct replica, start_format.call)->publish_out = false;
+}
+
 void replica_publish(struct replica *r)
 {
     const struct replica_options *o = &r->options;
@@ -374,6 +392,11 @@ void replica_publish(struct replica *r)
         return;
     }
     r->publish_out = true;
+    if (needs_format(r)) { /* an empty transaction changes no revision */
+        r->start_format = (struct kv_txn){.call = {.done = format_started}};
+        replica_submit(r, &r->start_format.call, PENDING_TXN, true, ST_OK);
+        return;
+    }
     r->publish = (struct admin_members){.call = {.done = published},
                                         .op = ADMIN_MEMBER_UPDATE};
     replica_submit(r, &r->publish.call, PENDING_MEMBERS, true, ST_OK);

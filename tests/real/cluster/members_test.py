@@ -67,6 +67,48 @@ def a_cluster_grows_from_one_to_three_to_five_and_loses_its_first_node_under_loa
 
 
 @test(limit=60)
+def members_may_have_long_names(base):
+    """etcd lists them in full. These differ only after the 128 bytes that 0.2.0 stores."""
+    with Group(base) as g:
+        g.all = g.now = [Member(base, "n%d" % n) for n in (1, 2)]
+        names = ["x" + "\u00e9" * 126, "x" + "\u00e9" * 126 + "y" * 700]
+        for m, name in zip(g.now, names):
+            m.arguments += ["--name", name]
+            m.knows(",".join("%s=%s" % (one, other.peer_url) for one, other in zip(names, g.now)))
+        for _ in range(2):
+            for m in g.now:
+                m.spawn()
+            for m in g.now:
+                m.wait_ready(30)
+            for m in g.now:
+                tap.wait_until(lambda: set(listed([m])) == set(names), 20, "their names")
+                shown = calls.read(m.root + "/.keelfs/members").decode()
+                expect_equal({line.split()[1] for line in shown.splitlines()}, set(names), ".keelfs/members")
+                expect_equal(calls.revision(m.root), 1, "the revision")
+            for m in g.now:
+                m.kill()
+
+
+@test(limit=90)
+def a_leader_that_is_stopped_transfers_its_leadership_first(base):
+    with Group(base) as g:
+        g.together(["n1", "n2", "n3"])
+        first, second, third = g.now
+        g.led_by(first)
+        number = calls.attribute(first.root, "member_id")
+        expect_equal(first.stop(), 0, "the exit status")
+        expect("transferring the leadership" in first.output(), first.output())
+        leaders = {calls.attribute(m.root, "leader") for m in (second, third)}
+        tap.expect_timely(number not in leaders and len(leaders) == 1, "leaders after the stop: %r" % leaders)
+        calls.put(second.root + "/written", b"1")
+        g.now = [second, third]
+        g.led_by(second)
+        third.freeze()  # connected, but it cannot take over
+        expect_equal(second.stop(), 0, "the exit status without an heir")
+        third.thaw()
+
+
+@test(limit=60)
 def a_member_that_is_there_does_not_look_at_the_flags_of_a_first_start(base):
     with Group(base) as g:
         first = g.first()

@@ -406,6 +406,27 @@ def snapshots_are_exchanged_with_the_first_release(base):
     exchange_snapshots(base, old_binary("0.1.0"))
 
 
+@test(limit=120, needs=NEEDS)
+def a_long_name_is_cut_until_every_member_is_upgraded(base):
+    name = "x" + "\u00e9" * 100
+    c = Mixed(base, NEW, old_binary(), NEW)
+    for m in c.members:
+        m.arguments = [re.sub(r"^n1(?==|$)", name, word) for word in m.arguments]
+
+    def names(m):
+        return {one.get("name") for one in json.loads(c.etcdctl("member", "list", "-w", "json", at=[m]))["members"]}
+
+    with c:
+        old = c.members[1]
+        tap.wait_until(lambda: names(old) == {name[:64], "n2", "n3"}, 30, "127 bytes of the name")
+        old.stop()
+        old.start(60)  # on what it has stored
+        old.stop()
+        old.binary = NEW
+        old.start(60)
+        tap.wait_until(lambda: name in names(old), 30, "the whole name")
+
+
 def surroundings(_: object) -> rig.NoNode:
     nothing = rig.NoNode()
     try:

@@ -126,6 +126,7 @@ def a_snapshot_of_etcd_is_restored_and_one_of_ours_in_etcd(base):
             ctl(two, "put", "/a/new", "of keelfs")
             after = content(two)
             ctl(two, "snapshot", "save", ours)
+        expect(b"storageVersion3.6.0" in open(ours, "rb").read(), "the row of the bucket meta that etcd 3.6 has")
         three = Etcd(folder, os.path.join(place, "second"))
         state = json.loads(three.tool("snapshot", "status", ours, "-w", "json"))
         expect_equal(state["revision"], after[3], "revision that %s reads" % version)
@@ -206,6 +207,19 @@ class Taken(rig.Node):
         os.makedirs(base, exist_ok=True)
         self.url = etcd.url
         super().__init__(base=base, mounts=(), data=etcd.data, arguments=[*etcd.flags, *more])
+
+
+@test(limit=120)
+def an_etcd_member_whose_peer_was_removed_is_healthy_with_its_old_flags(base):
+    rig.need_program("etcd", "etcdctl")
+    one = Etcd(next(versions())[0], os.path.join(base, "etcd"))
+    gone = "http://127.0.0.1:%d" % free_ports(1)[0]
+    with one:
+        one.ready()
+        added = json.loads(ctl(one, "member", "add", "n2", "--learner", "--peer-urls", gone, "-w", "json"))
+        ctl(one, "member", "remove", "%x" % added["member"]["ID"])
+    with Running([Taken(one, "--initial-cluster", "%s,n2=%s" % (one.initial, gone))]) as (taken,):
+        expect_equal(status(taken).get("errors"), None, "errors")
 
 
 @test(limit=240)

@@ -3,6 +3,7 @@
 members.  What etcdctl prints is the interface: its words are compared."""
 
 import contextlib
+import fcntl
 import hashlib
 import json
 import os
@@ -15,6 +16,7 @@ import threading
 import time
 
 import harness  # noqa: F401
+import calls
 import rig
 import tap
 import waits
@@ -154,6 +156,77 @@ def maintenance_on_a_full_disk_works_or_says_why(base):
     with Running([two]):
         expect_equal(ctl(two, "get", "", "--prefix"), keys, "the restored keys")
         expect_equal(hash_of(two), hashed, "HashKV of what was restored")
+
+
+@test(limit=90)
+def a_join_that_the_leader_s_full_disk_blocks_is_logged_on_both_sides(base):
+    one, two = members_of(base, 2)
+    one.arguments += ["--initial-cluster", "n1=" + one.own]
+    two.arguments += ["--initial-cluster-state", "existing"]
+    disk = os.path.join(one.data, "store")
+    with small_disk(disk) as fill_up, Running([one]), contextlib.closing(two):
+        fill_up()
+        fill(one, 50)
+        ctl(one, "member", "add", "n2", "--learner", "--peer-urls", two.own)
+        two.spawn()
+        for m in (one, two):
+            tap.wait_until(lambda: re.search("cannot join.* is full", m.output()), 20, "the cause in " + m.log)
+        os.unlink(os.path.join(disk, "filler"))
+        two.wait_ready(30)
+
+
+@test(limit=60)
+def snapshot_save_replaces_a_file_as_etcdctl_or_with_force(base):
+    saved, link = os.path.join(base, "saved.db"), os.path.join(base, "etcdctl")
+    os.symlink(rig.keelfs(), link)
+
+    def save(*command):
+        return subprocess.run([*command, "--endpoints", one.url, saved], capture_output=True).returncode
+
+    forced = (rig.keelfs(), "snapshot", "save", "--force")
+    with Running(members_of(base, 1)) as (one,):
+        for command in (("etcdctl", "snapshot", "save"), (link, "snapshot", "save"), forced):
+            calls.put(saved, b"earlier")
+            with open(saved, "rb") as earlier:
+                expect_equal(save(*command), 0, "status of %s" % (command,))
+                expect_equal(earlier.read(), b"earlier", "what a reader of the earlier file gets")
+            expect_equal(keelfs("snapshot", "status", saved)[0], 0, "status of the new file")
+        before = calls.read(saved)
+        with open(saved + ".part", "wb") as overlapping:
+            fcntl.flock(overlapping, fcntl.LOCK_EX)
+            expect_equal(save(*forced), 1, "status while another save runs")
+        os.unlink(saved + ".part")
+    expect(save(*forced, "--dial-timeout=100ms") != 0, "a save without a server succeeds")
+    expect(calls.read(saved) == before, "a failed save has changed the file")
+
+
+@test(limit=60)
+def a_snapshot_is_restored_into_a_mount_point_and_below_missing_directories(base):
+    saved, volume = os.path.join(base, "saved.db"), os.path.join(base, "volume")
+    with Running(members_of(base, 1)) as (one,):
+        ctl(one, "put", "k", "v")
+        ctl(one, "snapshot", "save", saved)
+
+    def restore(data):
+        return keelfs("snapshot", "restore", saved, "--data-dir", data, "--name", "n1", "--initial-cluster",
+                      one.initial, "--initial-advertise-peer-urls", one.own)
+
+    rig.need_root("mounting a tmpfs")
+    os.mkdir(volume)
+    if subprocess.run(["mount", "-t", "tmpfs", "volume", volume]).returncode != 0:
+        raise tap.Skip("a tmpfs cannot be mounted")
+    os.mkdir(volume + "/lost+found")
+    os.makedirs(volume + "/restoring/store")  # of an interrupted restore
+    one.data = volume
+    one.spawn()
+    expect_equal(one.reap(), 1, "status of a start on an unfinished restore")
+    expect("unfinished snapshot restore" in one.output(), one.output())
+    for one.data in (volume, os.path.join(base, "a", "b", "data") + "/"):
+        expect_equal(restore(one.data)[::2], (0, ""), "restore into " + one.data)
+        expect_equal(restore(one.data)[0], 1, "a second restore")
+        with Running([one]):
+            expect_equal(ctl(one, "get", "k"), "k\nv\n")
+    rig.unmount(volume)
 
 
 @test(limit=30)

@@ -15,7 +15,7 @@ import harness  # noqa: F401
 import calls
 import rig
 import tap
-from group import Group, Member
+from group import Group, Member, etcdctl, id_of
 from handover import PR_SET_CHILD_SUBREAPER, hand_over
 from ports import free_ports
 from tap import expect, expect_equal, test
@@ -178,6 +178,37 @@ def a_member_that_ran_alone_and_is_told_to_join_is_not_healthy(base):
     m.start()
     expect_equal(control(m, "health"), "ok\n", "health with the original flags")
     finish(m)
+
+
+def health_among(m, *others):
+    """After a kill, and a start whose --initial-cluster names these too."""
+    m.kill()
+    m.knows(",".join("%s=%s" % (one.name, one.peer_url) for one in (m, *others)))
+    m.start(30)
+    return control(m, "health")
+
+
+@test(limit=90, needs=("etcdctl",))
+def a_member_add_that_came_to_nothing_does_not_count_as_a_cluster(base):
+    with Group(base) as g:
+        first = g.first()
+        absent, stranger = Member(base, "absent"), Member(base, "stranger")
+        etcdctl(g.now, "member", "add", "absent", "--learner", "--peer-urls", absent.peer_url)
+        etcdctl(g.now, "endpoint", "hashkv")  # waits for the flush
+        expect_equal(health_among(first, absent), "ok\n", "while it waits for its learner")
+        expect("only ever run alone" in health_among(first, stranger), "with a learner that never ran")
+        etcdctl(g.now, "member", "remove", id_of(g.now, absent.peer_url))
+        for _ in range(2):
+            expect("only ever run alone" in health_among(first, stranger), "after member remove")
+        expect("added to cluster" in etcdctl(g.now, "member", "add", "voter", "--peer-urls", stranger.peer_url,
+                                             "--command-timeout=2s", ok=False), "a voter is added")
+        first.stop()
+        first.arguments.append(FORCE)
+        expect("only ever run alone" in health_among(first, stranger), "after a voter was undone by force")
+        first.arguments.remove(FORCE)
+        second = g.grow("n2")
+        g.remove(second)
+        expect_equal(health_among(first, second, stranger), "ok\n", "after a real member has left")
 
 
 @test(limit=90, needs=("etcdctl",))
