@@ -209,6 +209,9 @@ NOT_HERE(void, grpc_http_begin,
 NOT_HERE(bool, grpc_http_add,
          (struct grpc_http_request * r, struct bytes piece))
 NOT_HERE(void, grpc_http_end, (struct grpc_http_request * r))
+NOT_HERE(bool, grpc_http_body_is_open, (const struct grpc_http_request *r))
+NOT_HERE(struct bytes, grpc_http_body, (const struct grpc_http_request *r))
+NOT_HERE(void, grpc_http_drop_body, (struct grpc_http_request * r, size_t size))
 NOT_HERE(struct grpc_call *, grpc_local_new,
          (const struct grpc_method *m, const struct grpc_local *to))
 NOT_HERE(void, grpc_local_add_metadata,

@@ -74,9 +74,9 @@ class Group:
         self.now = [m]
         return m
 
-    def together(self, names):
+    def together(self, names, arguments=()):
         """All of them begin as one cluster."""
-        self.all = self.now = [Member(self.base, name) for name in names]
+        self.all = self.now = [Member(self.base, name, arguments=arguments) for name in names]
         everybody = ",".join("%s=%s" % (m.name, m.peer_url) for m in self.all)
         for m in self.all:
             m.knows(everybody)

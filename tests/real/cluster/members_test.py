@@ -91,15 +91,13 @@ def members_may_have_long_names(base):
 
 @test(limit=90)
 def a_leader_that_is_stopped_transfers_its_leadership_first(base):
+    """No election timeout passes during this test."""
     with Group(base) as g:
-        g.together(["n1", "n2", "n3"])
+        g.together(["n1", "n2", "n3"], ["--election-timeout", "50000"])
         first, second, third = g.now
         g.led_by(first)
-        number = calls.attribute(first.root, "member_id")
         expect_equal(first.stop(), 0, "the exit status")
         expect("transferring the leadership" in first.output(), first.output())
-        leaders = {calls.attribute(m.root, "leader") for m in (second, third)}
-        tap.expect_timely(number not in leaders and len(leaders) == 1, "leaders after the stop: %r" % leaders)
         calls.put(second.root + "/written", b"1")
         g.now = [second, third]
         g.led_by(second)
