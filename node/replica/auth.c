@@ -120,7 +120,10 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
 bool replica_name_later(struct replica *r, struct pending *p, enum status st)
 {
     const struct kv_caller *caller = p->call->caller;
-    if (st != ST_AUTH_OLD_REVISION ||
+    /* A login would fail again: its password must be checked again first. */
+    const bool is_login =
+        p->kind == PENDING_AUTH && call_of(p)->spec.op == AUTH_LOGIN;
+    if (st != ST_AUTH_OLD_REVISION || is_login ||
         (caller != NULL && caller->auth_revision != 0)) {
         return false;
     }
