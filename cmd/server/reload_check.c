@@ -24,7 +24,8 @@ struct places {
     size_t count;
 };
 
-/* Whether a socket at `a` takes the host of `b` too.  [::] includes IPv4. */
+/* Whether a socket at `a` takes the host of `b` too.  [::] includes IPv4;
+ * 0.0.0.0 leaves IPv6 to a listener that asks for it. */
 static bool covers(const union peer_socket_address *a,
                    const union peer_socket_address *b)
 {
@@ -84,6 +85,10 @@ static enum status check_address(struct loop *loop, const char *text,
         return st;
     }
     *ret = address;
+    if (peer_address_is_any(&address)) { /* it needs no IPv6 */
+        address.v4 = (struct sockaddr_in){
+            .sin_family = AF_INET, .sin_port = htons(peer_address_port(ret))};
+    }
     const socklen_t size = peer_address_size(&address);
     const int fd = socket(address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0 || (bind(fd, &address.any, size) != 0 && errno != EADDRINUSE)) {
@@ -164,9 +169,12 @@ enum status reload_check_certificates(const struct server_options *o,
         !join_names_others(cluster, o->name, "")) {
         return ST_OK;
     }
-    const bool connects = strstr(cluster, "=https://") != NULL;
+    const bool connects = strstr(cluster, "=https://") != NULL ||
+                          strstr(cluster, "=unixs://") != NULL;
     enum status st = ST_OK;
-    if (tls->peers != NULL && strstr(o->listen_peer_urls, "https://") != NULL) {
+    if (tls->peers != NULL &&
+        (strstr(o->listen_peer_urls, "https://") != NULL ||
+         strstr(o->listen_peer_urls, "unixs://") != NULL)) {
         st = tls_check_shown(tls->peers, connects ? tls->connected : NULL,
                              reterr);
     }

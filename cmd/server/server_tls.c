@@ -289,7 +289,8 @@ static bool wants_peers(const struct server_options *o)
     const struct server_tls_options *t = &o->tls;
     return t->peers_auto || t->connected.cert_file[0] != '\0' ||
            t->connected.ca_file[0] != '\0' ||
-           strstr(o->initial_cluster, "=https://") != NULL;
+           strstr(o->initial_cluster, "=https://") != NULL ||
+           strstr(o->initial_cluster, "=unixs://") != NULL;
 }
 
 static enum status open_peers(const struct server_options *o,

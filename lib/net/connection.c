@@ -78,6 +78,12 @@ void connection_write(struct connection *c, struct bytes data)
     flush(c);
 }
 
+bool connection_heard_tls(const struct connection *c)
+{
+    enum { ALERT = 0x15, HANDSHAKE = 0x16 }; /* RFC 8446, 5.1 */
+    return c->first_byte == ALERT || c->first_byte == HANDSHAKE;
+}
+
 static void decrypt(struct connection *c, struct bytes data)
 {
     struct fault why;

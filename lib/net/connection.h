@@ -48,6 +48,8 @@ struct connection {
 
 struct connection *connection_open(struct loop *l,
                                    const struct connection_options *options);
+/* The first byte that arrived is that of a TLS record. */
+bool connection_heard_tls(const struct connection *c);
 /* Copies what the socket does not take at once.  Only after on_open(). */
 void connection_write(struct connection *c, struct bytes data);
 /* At once, without another callback; frees.  NULL is fine. */

@@ -5,13 +5,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/net/loop_internal.h"
+
 #define BACKLOG 1024
 /* Taken at a time, before others have their turn. */
 #define ACCEPTS_MAX 64
 #define PAUSE_NS    INT64_C(1000000000)
 
 struct listener {
-    struct list link;
+    struct list link, loop_link;
+    uint16_t port;
     struct listener_options options;
     int fd;
     struct loop_poll *poll; /* NULL: closed */
@@ -49,15 +52,24 @@ static void accept_some(void *arg, int fd)
     }
 }
 
+static void close_socket(struct listener *l)
+{
+    if (l->poll != NULL) {
+        loop_poll_stop(l->poll);
+        l->poll = NULL;
+        loop_timer_clear(l->pause);
+        (void)close(l->fd);
+    }
+}
+
 void listeners_close(struct list *all)
 {
     struct list *link;
     while ((link = list_pop(all)) != NULL) {
         struct listener *l = container_of(link, struct listener, link);
-        loop_poll_stop(l->poll);
-        l->poll = NULL;
+        list_remove(&l->loop_link);
+        close_socket(l);
         loop_timer_free(l->pause);
-        (void)close(l->fd);
         if (l->options.at.any.sa_family == AF_UNIX) {
             (void)unlink(l->options.at.local.sun_path); /* it may be gone */
         }
@@ -87,7 +99,7 @@ static bool is_abandoned(const struct sockaddr_un *address)
 static int listen_at(const union peer_socket_address *at, bool reuse_port,
                      uint16_t *ret_port)
 {
-    const int on = 1;
+    const int on = 1, off = 0;
     const bool is_unix = at->any.sa_family == AF_UNIX;
     union peer_socket_address bound = {.any.sa_family = AF_UNSPEC};
     socklen_t size = sizeof bound;
@@ -102,6 +114,8 @@ static int listen_at(const union peer_socket_address *at, bool reuse_port,
     if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
         (reuse_port && !is_unix &&
          setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &on, sizeof on) != 0) ||
+        (at->any.sa_family == AF_INET6 &&
+         setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &off, sizeof off) != 0) ||
         bind(fd, &at->any, peer_address_size(at)) != 0 ||
         listen(fd, BACKLOG) != 0 || getsockname(fd, &bound.any, &size) != 0) {
         const int error = errno;
@@ -113,18 +127,70 @@ static int listen_at(const union peer_socket_address *at, bool reuse_port,
     return fd;
 }
 
+static int listen_at_any(sa_family_t family, uint16_t port, bool reuse_port,
+                         uint16_t *ret_port)
+{
+    union peer_socket_address at;
+    if (family == AF_INET) {
+        at.v4 =
+            (struct sockaddr_in){.sin_family = family, .sin_port = htons(port)};
+    } else {
+        at.v6 = (struct sockaddr_in6){.sin6_family = family,
+                                      .sin6_port = htons(port)};
+    }
+    return listen_at(&at, reuse_port, ret_port);
+}
+
+/* Makes this loop's listener at 0.0.0.0 and that port, if any, leave IPv6. */
+static bool release_ipv6(struct loop *loop, uint16_t port)
+{
+    list_each (link, &loop->listeners) {
+        struct listener *l = container_of(link, struct listener, loop_link);
+        if (l->port == port && l->options.at.any.sa_family == AF_INET &&
+            peer_address_is_any(&l->options.at)) {
+            close_socket(l);
+            l->fd =
+                listen_at_any(AF_INET, port, l->options.reuse_port, &l->port);
+            if (l->fd >= 0) {
+                l->poll = loop_poll_start(loop, l->fd, accept_some, l);
+            }
+            return l->fd >= 0;
+        }
+    }
+    return false;
+}
+
+static int open_socket(struct loop *loop, const struct listener_options *o,
+                       uint16_t *ret_port)
+{
+    const uint16_t port = peer_address_port(&o->at);
+    const bool is_v6 = o->at.any.sa_family == AF_INET6;
+    if (peer_address_is_any(&o->at)) {
+        const int fd = listen_at_any(AF_INET6, port, o->reuse_port, ret_port);
+        return fd >= 0 || (is_v6 && errno == EADDRINUSE)
+                   ? fd
+                   : listen_at_any(AF_INET, port, o->reuse_port, ret_port);
+    }
+    const int fd = listen_at(&o->at, o->reuse_port, ret_port);
+    return fd < 0 && is_v6 && errno == EADDRINUSE && release_ipv6(loop, port)
+               ? listen_at(&o->at, o->reuse_port, ret_port)
+               : fd;
+}
+
 int listener_open(struct loop *loop, const struct listener_options *options,
                   struct list *all, uint16_t *ret_port)
 {
-    const int fd = listen_at(&options->at, options->reuse_port, ret_port);
+    const int fd = open_socket(loop, options, ret_port);
     if (fd < 0) {
         return errno;
     }
     struct listener *l = xcalloc(1, sizeof *l);
     l->options = *options;
     l->fd = fd;
+    l->port = *ret_port;
     l->poll = loop_poll_start(loop, fd, accept_some, l);
     l->pause = loop_timer_new(loop, resume, l);
     list_push(all, &l->link);
+    list_push(&loop->listeners, &l->loop_link);
     return 0;
 }

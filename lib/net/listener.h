@@ -1,5 +1,9 @@
 /* A listening socket, TCP or unix, and the connections that it accepts.
  *
+ * As in Go, 0.0.0.0 and [::] both mean IPv4 and IPv6, or IPv4 alone on a system
+ * without IPv6.  Unlike in Go, 0.0.0.0 also means IPv4 alone where an IPv6
+ * address has the same port: such settings worked in keelfs 0.2.0.
+ *
  * Threads: all of it belongs to the loop.
  */
 #ifndef LIB_NET_LISTENER_H

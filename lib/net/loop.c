@@ -46,6 +46,7 @@ enum status loop_new(const struct loop_options *options, struct loop **ret,
     must(pthread_mutex_init(&l->mutex, NULL) == 0);
     list_init(&l->hooks);
     list_init(&l->round);
+    list_init(&l->listeners);
     list_init(&l->posts);
     list_init(&l->due);
     l->spin_ns = (int64_t)options->spin_us * 1000;

@@ -11,11 +11,12 @@
 
 struct loop {
     uv_loop_t uv;
-    uv_async_t wake;   /* ends the sleep; carries nothing itself */
-    uv_timer_t alarm;  /* likewise, when the first timer is due */
-    struct list hooks; /* of loop_hook.link */
-    struct list round; /* hooks still to run in the present round */
-    size_t wanted;     /* of hooks */
+    uv_async_t wake;       /* ends the sleep; carries nothing itself */
+    uv_timer_t alarm;      /* likewise, when the first timer is due */
+    struct list hooks;     /* of loop_hook.link */
+    struct list round;     /* hooks still to run in the present round */
+    struct list listeners; /* of listener.c, whoever owns them */
+    size_t wanted;         /* of hooks */
     int64_t spin_ns;
     int64_t last_event_ns;
     struct loop_spin spin;

@@ -41,18 +41,21 @@ static struct member *member_named(struct members *m, struct bytes name)
 static enum status add_address(struct bytes url, char *to, size_t size,
                                struct fault *reterr)
 {
-    const struct bytes http = bytes_of("http://");
-    const struct bytes https = bytes_of("https://");
-    const bool is_secure = bytes_starts_with(url, https);
-    if ((!is_secure && !bytes_starts_with(url, http)) ||
-        url.size == (is_secure ? https.size : http.size)) {
+    static const char *const schemes[] = {"http://", "https://", "unix://",
+                                          "unixs://"};
+    size_t i = 0;
+    while (i < count_of(schemes) &&
+           !bytes_starts_with(url, bytes_of(schemes[i]))) {
+        i++;
+    }
+    if (i == count_of(schemes) || url.size == strlen(schemes[i])) {
         return fault_set(reterr, ST_INVALID,
                          "'%.*s' is not a URL of the form http://HOST:PORT or "
-                         "https://HOST:PORT",
+                         "https://HOST:PORT, unix://PATH or unixs://PATH",
                          (int)url.size, (const char *)url.data);
     }
-    const struct bytes address =
-        is_secure ? url : bytes_after(url, http.size); /* lib/net/peer/peer.h */
+    const struct bytes address = /* as lib/net/peer/peer.h has it */
+        i == 0 ? bytes_after(url, strlen(schemes[0])) : url;
     const size_t used = strlen(to);
     const int added =
         snprintf(to + used, size - used, "%s%.*s", used > 0 ? "," : "",

@@ -30,7 +30,7 @@ struct identity {
 };
 
 /* initial_cluster is "name=url[,name=url…]"; several URLs of one name are one
- * member; a URL is http://host:port or https://host:port.  ST_INVALID when it
+ * member; a URL is http(s)://host:port or unix(s)://path.  ST_INVALID when it
  * is malformed, has too many members, or does not contain `name`. */
 enum status identity_derive(const char *name, const char *token,
                             const char *initial_cluster, struct identity *ret,

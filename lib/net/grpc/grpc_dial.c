@@ -57,6 +57,20 @@ static void disconnect(struct grpc_conn *c)
     list_remove(&c->link);
 }
 
+static const char *hint_of(const struct grpc_conn *c, bool is_closed)
+{
+    const struct connection *s = c->stream;
+    if (s->options.tls != NULL) {
+        return s->tls_status != ST_OK && connection_heard_tls(s)
+                   ? c->options.tls_hint
+                   : NULL;
+    }
+    return connection_heard_tls(s) ||
+                   (is_up(c) && is_closed && s->first_byte < 0)
+               ? c->options.plain_hint
+               : NULL;
+}
+
 static void down(void *arg, const char *why)
 {
     struct grpc_conn *c = arg;
@@ -64,7 +78,9 @@ static void down(void *arg, const char *why)
     if (c->stream == NULL) {
         return;
     }
-    peer_why(&copy, "%s", why != NULL ? why : "closed by the server");
+    const char *hint = hint_of(c, why == NULL || c->stream->error != 0);
+    peer_why(&copy, "%.400s%s", why != NULL ? why : "closed by the server",
+             hint != NULL ? hint : "");
     disconnect(c);
     grpc_client_fail(c->client, copy.text);
     if (!c->closing) {

@@ -24,14 +24,18 @@ enum status grpc_address_check(const char *address,
 
 struct grpc_conn;
 struct grpc_conn_options {
-    const char *address;     /* "host:port", "[v6]:port"; a name is looked up;
-                                with "https://" before it over TLS; or
-                                "unix:PATH" */
-    struct tls *tls;         /* for that; borrowed until it is closed */
-    size_t message_size_max; /* of a response; 0: grpc_client.h's */
-    int64_t connect_ms;      /* until it is given up; 0: 5 s */
-    int64_t keepalive_ms;    /* silence before a ping, while there are
-                                calls; 0: none */
+    const char *address; /* "host:port", "[v6]:port"; a name is looked up;
+                            with "https://" before it over TLS; or
+                            "unix:PATH" */
+    struct tls *tls;     /* for that; borrowed until it is closed */
+    /* Added to the reason when a server that speaks TLS fails the handshake;
+     * and when one without TLS closes before any HTTP/2.  Borrowed; may be
+     * NULL. */
+    const char *tls_hint, *plain_hint;
+    size_t message_size_max;      /* of a response; 0: grpc_client.h's */
+    int64_t connect_ms;           /* until it is given up; 0: 5 s */
+    int64_t keepalive_ms;         /* silence before a ping, while there are
+                                     calls; 0: none */
     int64_t keepalive_timeout_ms; /* for its answer; 0: 10 s */
     /* Neither is called from inside grpc_conn_open() or grpc_conn_close(), nor
      * after the latter. */

@@ -171,7 +171,7 @@ void grpc_socket_flush(struct grpc_socket *c)
 static void tell_refused(const struct grpc_socket *c, const char *why)
 {
     const struct grpc_limits *l = &c->server->host.limits;
-    union peer_socket_address from = {.any.sa_family = AF_UNSPEC};
+    union peer_socket_address from = {.local.sun_family = AF_UNSPEC};
     socklen_t size = sizeof from;
     char text[PEER_ADDRESS_TEXT_SIZE];
     if (l->on_refused != NULL) {

@@ -37,7 +37,8 @@
 
 struct peer_hub;
 
-/* For addresses that begin with "https://"; NULL: there can be none. */
+/* For addresses that begin with "https://" or "unixs://"; NULL: there can be
+ * none. */
 struct peer_tls {
     struct tls *here;  /* what members meet that connect to this one */
     struct tls *there; /* what this one shows and demands when it connects */

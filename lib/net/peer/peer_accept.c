@@ -227,7 +227,8 @@ static bool check_place(struct peer_incoming *i, enum peer_frame_type type,
                         struct bytes body)
 {
     const struct peer_hub *h = i->hub;
-    if (i->placed || i->conn->tls == NULL || h->options.tls.from_anywhere) {
+    if (i->placed || i->conn->tls == NULL || h->options.tls.from_anywhere ||
+        i->from_address.any.sa_family == AF_UNIX) {
         return false;
     }
     if (i->place != NULL) {

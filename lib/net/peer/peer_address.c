@@ -32,6 +32,14 @@ uint16_t peer_address_port(const union peer_socket_address *a)
                                           : 0;
 }
 
+bool peer_address_is_any(const union peer_socket_address *a)
+{
+    return a->any.sa_family == AF_INET
+               ? a->v4.sin_addr.s_addr == INADDR_ANY
+               : a->any.sa_family == AF_INET6 &&
+                     IN6_IS_ADDR_UNSPECIFIED(&a->v6.sin6_addr);
+}
+
 static bool copy_part(struct bytes from, char *to, size_t room)
 {
     if (from.size == 0 || from.size >= room) {
@@ -64,7 +72,29 @@ static bool is_host(struct bytes host)
     return true;
 }
 
-static bool parse_one(struct bytes text, struct peer_address *ret)
+/* As in etcd, unixs://localhost:2380 is the file "localhost:2380", and the
+ * certificate must name that file, without its directory and port. */
+static enum status parse_path(struct bytes path, bool secure,
+                              struct peer_address *ret, struct fault *reterr)
+{
+    *ret = (struct peer_address){.host = "localhost", .secure = secure};
+    if (!copy_part(path, ret->path, sizeof ret->path)) {
+        return fault_set(reterr, ST_INVALID,
+                         "'%.*s' is no path for a socket: too %s",
+                         (int)path.size, (const char *)path.data,
+                         path.size > 0 ? "long" : "short");
+    }
+    memcpy(ret->text, ret->path, sizeof ret->path);
+    const char *slash = strrchr(ret->path, '/');
+    const char *name = slash != NULL ? slash + 1 : ret->path;
+    if (secure && strcspn(name, ":") > 0) {
+        (void)snprintf(ret->host, sizeof ret->host, "%.*s",
+                       (int)strcspn(name, ":"), name);
+    }
+    return ST_OK;
+}
+
+static bool parse_host_port(struct bytes text, struct peer_address *ret)
 {
     const struct bytes scheme = bytes_of("https://");
     *ret = (struct peer_address){.secure = bytes_starts_with(text, scheme)};
@@ -84,8 +114,24 @@ static bool parse_one(struct bytes text, struct peer_address *ret)
     } else if (host.size > 0 && memchr(host.data, ':', host.size) != NULL) {
         return false; /* v6 without brackets: where does it end? */
     }
-    return is_host(host) && copy_part(host, ret->host, sizeof ret->host) &&
+    return is_host(host) && copy_part(text, ret->text, sizeof ret->text) &&
+           copy_part(host, ret->host, sizeof ret->host) &&
            copy_part(port, ret->port, sizeof ret->port) && is_port(ret->port);
+}
+
+static enum status parse_one(struct bytes text, struct peer_address *ret,
+                             struct fault *reterr)
+{
+    const bool secure = bytes_starts_with(text, bytes_of("unixs://"));
+    const struct bytes scheme = bytes_of(secure ? "unixs://" : "unix://");
+    if (bytes_starts_with(text, scheme)) {
+        return parse_path(bytes_after(text, scheme.size), secure, ret, reterr);
+    }
+    return parse_host_port(text, ret)
+               ? ST_OK
+               : fault_set(reterr, ST_INVALID,
+                           "'%.*s' is not an address (host:port)",
+                           (int)text.size, (const char *)text.data);
 }
 
 enum status peer_addresses_parse(const char *text, struct peer_addresses *ret,
@@ -103,10 +149,9 @@ enum status peer_addresses_parse(const char *text, struct peer_addresses *ret,
             return fault_set(reterr, ST_TOO_MANY, "more than %d addresses",
                              PEER_ADDRESSES_MAX);
         }
-        if (!parse_one(one, &ret->list[ret->count])) {
-            return fault_set(reterr, ST_INVALID,
-                             "'%.*s' is not an address (host:port)",
-                             (int)one.size, at);
+        const enum status st = parse_one(one, &ret->list[ret->count], reterr);
+        if (st != ST_OK) {
+            return st;
         }
         ret->count++;
         if (*end == 0) {
@@ -121,13 +166,8 @@ enum status peer_address_parse(const char *text, struct peer_address *ret,
 {
     static const char local[] = "unix:";
     if (strncmp(text, local, sizeof local - 1) == 0) {
-        const char *path = text + sizeof local - 1;
-        *ret = (struct peer_address){.host = "localhost"};
-        return copy_part(bytes_of(path), ret->path, sizeof ret->path)
-                   ? ST_OK
-                   : fault_set(reterr, ST_INVALID,
-                               "'%s' is no path for a socket: too %s", path,
-                               path[0] != '\0' ? "long" : "short");
+        return parse_path(bytes_of(text + sizeof local - 1), false, ret,
+                          reterr);
     }
     struct peer_addresses all;
     const enum status st = peer_addresses_parse(text, &all, reterr);
@@ -167,6 +207,16 @@ void peer_address_text(const struct sockaddr *address,
         uv_ip4_name(&a->v4, host, sizeof host) == 0) {
         (void)snprintf(text, PEER_ADDRESS_TEXT_SIZE, "%s:%u", host,
                        ntohs(a->v4.sin_port));
+    } else if (address->sa_family == AF_UNIX) { /* a client's has no name */
+        (void)snprintf(text, PEER_ADDRESS_TEXT_SIZE, "%.108s",
+                       a->local.sun_path[0] != '\0' ? a->local.sun_path
+                                                    : "a unix socket");
+    } else if (address->sa_family == AF_INET6 &&
+               IN6_IS_ADDR_V4MAPPED(&a->v6.sin6_addr) &&
+               uv_inet_ntop(AF_INET, &a->v6.sin6_addr.s6_addr[12], host,
+                            sizeof host) == 0) {
+        (void)snprintf(text, PEER_ADDRESS_TEXT_SIZE, "%s:%u", host,
+                       ntohs(a->v6.sin6_port));
     } else if (address->sa_family == AF_INET6 &&
                uv_ip6_name(&a->v6, host, sizeof host) == 0) {
         (void)snprintf(text, PEER_ADDRESS_TEXT_SIZE, "[%s]:%u", host,

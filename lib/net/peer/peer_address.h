@@ -23,11 +23,15 @@ union peer_socket_address {
 socklen_t peer_address_size(const union peer_socket_address *a);
 uint16_t peer_address_port(const union peer_socket_address *a); /* 0: none */
 
+/* 0.0.0.0 or [::]. */
+bool peer_address_is_any(const union peer_socket_address *a);
+
 struct peer_address {
-    char host[256];
+    char host[256]; /* also the name that a certificate must have */
     char port[6];
     char path[108]; /* of a unix socket; "": none */
-    bool secure;    /* "https://" stands before it */
+    char text[264]; /* for messages: "host:port", or the path */
+    bool secure;    /* "https://" or "unixs://" stands before it */
 };
 
 struct peer_addresses {
@@ -35,7 +39,7 @@ struct peer_addresses {
     size_t count;
 };
 
-/* "host:port,https://[v6]:port,…"; at least one.
+/* "host:port,https://[v6]:port,unix://PATH,unixs://PATH,…"; at least one.
  *
  *   ST_INVALID, ST_TOO_MANY                                                */
 enum status peer_addresses_parse(const char *text, struct peer_addresses *ret,
@@ -49,8 +53,8 @@ enum status peer_address_parse(const char *text, struct peer_address *ret,
 bool peer_address_is_numeric(const struct peer_address *address,
                              union peer_socket_address *ret);
 
-/* "127.0.0.1:2380", "[::1]:2380". */
-#define PEER_ADDRESS_TEXT_SIZE 64
+/* "127.0.0.1:2380", "[::1]:2380", "/run/keelfs.sock". */
+#define PEER_ADDRESS_TEXT_SIZE 112
 void peer_address_text(const struct sockaddr *address,
                        char text[PEER_ADDRESS_TEXT_SIZE]);
 

@@ -19,10 +19,6 @@ struct asking {
     struct fault *why;
 };
 
-/* The first byte of a TLS record (RFC 8446, 5.1). */
-#define RECORD_ALERT     0x15
-#define RECORD_HANDSHAKE 0x16
-
 static void finish(struct asking *a, enum status st)
 {
     a->is_over = true;
@@ -35,8 +31,8 @@ static void finish_by_error(struct asking *a, int error)
     const char *doing = a->conn->state == CONNECTION_DIALING ? "connect to"
                         : a->conn->unsent.size > 0           ? "ask"
                                                    : "get an answer from";
-    const enum status st = fault_sys(a->why, error, "cannot %s %s:%s", doing,
-                                     a->whom->host, a->whom->port);
+    const enum status st =
+        fault_sys(a->why, error, "cannot %s %s", doing, a->whom->text);
     finish(a, st == ST_DENIED ? ST_IO : st); /* a firewall is no refusal */
 }
 
@@ -76,8 +72,8 @@ static void received(void *arg, struct bytes data)
         buf_append(a->answer, body);
         finish(a, ST_OK);
     } else {
-        finish(a, fault_set(a->why, ST_INVALID, "%s:%s gives no answer",
-                            a->whom->host, a->whom->port));
+        finish(a, fault_set(a->why, ST_INVALID, "%s gives no answer",
+                            a->whom->text));
     }
 }
 
@@ -88,11 +84,11 @@ static void ended(void *arg, const char *why)
         return;
     }
     if (why == NULL) {
-        finish(a, fault_set(a->why, ST_INVALID, "%s:%s answers no questions",
-                            a->whom->host, a->whom->port));
+        finish(a, fault_set(a->why, ST_INVALID, "%s answers no questions",
+                            a->whom->text));
     } else if (a->conn->tls_status != ST_OK) {
-        finish(a, fault_set(a->why, a->conn->tls_status, "%s:%s: %s",
-                            a->whom->host, a->whom->port, why));
+        finish(a, fault_set(a->why, a->conn->tls_status, "%s: %s",
+                            a->whom->text, why));
     } else {
         finish_by_error(a, a->conn->error);
     }
@@ -110,17 +106,15 @@ static void timer_fired(void *arg)
 /* One connection, with TLS if `tls` is given.  question NULL: the handshake
  * only.  *ret_dropped: it was accepted, and closed without a byte. */
 static enum status attempt(const struct peer_address *whom,
-                           const struct addrinfo *info,
+                           const union peer_socket_address *at,
                            const struct bytes *question, int64_t timeout_ms,
                            struct tls *tls, struct buf *ret, bool *ret_dropped,
                            struct fault *reterr)
 {
-    union peer_socket_address at = {.any.sa_family = AF_UNSPEC};
-    memcpy(&at, info->ai_addr, info->ai_addrlen);
     struct asking a = {
         .whom = whom, .question = question, .answer = ret, .why = reterr};
     const struct connection_options options = {.address = whom,
-                                               .at = &at,
+                                               .at = at,
                                                .tls = tls,
                                                .on_open = opened,
                                                .on_data = received,
@@ -135,12 +129,10 @@ static enum status attempt(const struct peer_address *whom,
     loop_timer_at(timer, loop_now_ns() + timeout_ms * 1000000);
     a.conn = connection_open(a.loop, &options);
     loop_run(a.loop);
-    const int first = a.conn->first_byte;
     const bool was_cut = a.conn->state != CONNECTION_DIALING &&
                          a.status != ST_OK && !a.timed_out;
-    const bool speaks_tls =
-        tls != NULL && (first == RECORD_ALERT || first == RECORD_HANDSHAKE);
-    *ret_dropped = was_cut && first < 0;
+    const bool speaks_tls = tls != NULL && connection_heard_tls(a.conn);
+    *ret_dropped = was_cut && a.conn->first_byte < 0;
     connection_close(a.conn);
     loop_timer_free(timer);
     loop_free(a.loop);
@@ -152,7 +144,7 @@ static enum status attempt(const struct peer_address *whom,
  * proves less: the kernel accepts for a process that hangs, and a proxy for one
  * that is down. */
 static bool serves_tls(const struct peer_address *whom,
-                       const struct addrinfo *info, int64_t timeout_ms)
+                       const union peer_socket_address *at, int64_t timeout_ms)
 {
     struct tls *tls = NULL;
     struct fault unused;
@@ -162,31 +154,32 @@ static bool serves_tls(const struct peer_address *whom,
         return false;
     }
     const enum status st =
-        attempt(whom, info, NULL, timeout_ms, tls, NULL, &dropped, &unused);
+        attempt(whom, at, NULL, timeout_ms, tls, NULL, &dropped, &unused);
     tls_free(tls);
     return st == ST_OK || st == ST_DENIED;
 }
 
 static enum status ask_at(const struct peer_address *whom,
-                          const struct addrinfo *info, struct bytes question,
-                          int64_t timeout_ms, struct tls *tls, struct buf *ret,
+                          const union peer_socket_address *at,
+                          struct bytes question, int64_t timeout_ms,
+                          struct tls *tls, struct buf *ret,
                           struct fault *reterr)
 {
     if (whom->secure && tls == NULL) {
         return fault_set(
-            reterr, serves_tls(whom, info, timeout_ms) ? ST_DENIED : ST_INVALID,
-            "%s:%s serves TLS, and this member has no certificates "
+            reterr, serves_tls(whom, at, timeout_ms) ? ST_DENIED : ST_INVALID,
+            "%s serves TLS, and this member has no certificates "
             "(--peer-cert-file, --peer-trusted-ca-file)",
-            whom->host, whom->port);
+            whom->text);
     }
     bool dropped;
     const enum status st =
-        attempt(whom, info, &question, timeout_ms, whom->secure ? tls : NULL,
-                ret, &dropped, reterr);
-    return dropped && !whom->secure && serves_tls(whom, info, timeout_ms)
+        attempt(whom, at, &question, timeout_ms, whom->secure ? tls : NULL, ret,
+                &dropped, reterr);
+    return dropped && !whom->secure && serves_tls(whom, at, timeout_ms)
                ? fault_set(reterr, ST_DENIED,
-                           "%s:%s serves TLS, but its URL has http://",
-                           whom->host, whom->port)
+                           "%s serves TLS, but its URL has %s://", whom->text,
+                           whom->path[0] != '\0' ? "unix" : "http")
                : st;
 }
 
@@ -209,6 +202,10 @@ static enum status ask_one(const struct peer_address *whom,
                            struct tls *tls, struct buf *ret,
                            struct fault *reterr)
 {
+    union peer_socket_address at;
+    if (peer_address_is_numeric(whom, &at)) {
+        return ask_at(whom, &at, question, timeout_ms, tls, ret, reterr);
+    }
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct addrinfo *list = NULL;
     const int unknown = getaddrinfo(whom->host, whom->port, &hints, &list);
@@ -220,9 +217,10 @@ static enum status ask_one(const struct peer_address *whom,
     for (const struct addrinfo *i = list; i != NULL && st != ST_OK;
          i = i->ai_next) {
         struct fault why = {{0}};
-        st = keep_refusal(st,
-                          ask_at(whom, i, question, timeout_ms, tls, ret, &why),
-                          &why, reterr);
+        memcpy(&at, i->ai_addr, i->ai_addrlen);
+        st = keep_refusal(
+            st, ask_at(whom, &at, question, timeout_ms, tls, ret, &why), &why,
+            reterr);
     }
     freeaddrinfo(list);
     return st;

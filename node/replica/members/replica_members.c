@@ -95,7 +95,11 @@ static uint64_t new_id(struct replica *r, const struct bytes *peer_urls,
     return get_u64_be(hash);
 }
 
-static enum status check_urls(const struct bytes *urls, size_t count)
+/* Members of an older format cannot connect to a unix socket. */
+#define UNIX_URLS_FORMAT 3
+
+static enum status check_urls(const struct replica *r, const struct bytes *urls,
+                              size_t count)
 {
     char joined[MEMBERSHIP_URLS_MAX + 1] = "";
     char stripped[MEMBERSHIP_URLS_MAX + 1];
@@ -111,6 +115,10 @@ static enum status check_urls(const struct bytes *urls, size_t count)
             size + url.size + 1 >= sizeof joined) {
             return ST_MEMBER_BAD_URLS;
         }
+        if (bytes_starts_with(url, bytes_of("unix")) &&
+            replica_may_use(r, UNIX_URLS_FORMAT, &fault) != ST_OK) {
+            return ST_OLD_MEMBER;
+        }
         size += (size_t)snprintf(joined + size, sizeof joined - size, "%s%.*s",
                                  i > 0 ? "," : "", (int)url.size,
                                  (const char *)url.data);
@@ -122,10 +130,11 @@ static enum status check_urls(const struct bytes *urls, size_t count)
 }
 
 /* What can be said without asking anybody. */
-static enum status check_call(const struct admin_members *call)
+static enum status check_call(const struct replica *r,
+                              const struct admin_members *call)
 {
     if (call->op == ADMIN_MEMBER_ADD || call->op == ADMIN_MEMBER_UPDATE) {
-        return check_urls(call->peer_urls, call->peer_urls_count);
+        return check_urls(r, call->peer_urls, call->peer_urls_count);
     }
     if (call->op != ADMIN_MEMBER_CHANGE) {
         return ST_OK;
@@ -138,7 +147,7 @@ static enum status check_call(const struct admin_members *call)
     for (size_t i = 0; i < call->changes_count && st == ST_OK; i++) {
         const struct admin_member_change *c = &call->changes[i];
         if (c->op == ADMIN_MEMBER_ADD) {
-            st = check_urls(c->peer_urls, c->peer_urls_count);
+            st = check_urls(r, c->peer_urls, c->peer_urls_count);
         } else if (c->op != ADMIN_MEMBER_REMOVE &&
                    c->op != ADMIN_MEMBER_PROMOTE) {
             st = ST_UNSUPPORTED;
@@ -156,7 +165,7 @@ void replica_members(struct replica *r, struct admin_members *call)
         return;
     }
     enum status st = replica_has_leader(r);
-    const enum status bad = check_call(call);
+    const enum status bad = check_call(r, call);
     st = bad != ST_OK ? bad : st;
     replica_submit(r, &call->call, PENDING_MEMBERS, true, st);
 }

@@ -3,6 +3,10 @@ net_test = executable('net_test',
   dependencies: [net_dep, test_dep, threads])
 test('net', net_test, protocol: 'tap', env: tap, suite: 'fast')
 
+listener_test = executable('listener_test', 'listener_test.c',
+  link_args: '-Wl,--wrap=socket', dependencies: [net_dep, test_dep])
+test('listener', listener_test, protocol: 'tap', env: tap, suite: 'fast')
+
 peer_frame_test = executable('peer_frame_test', 'peer_frame_test.c',
   dependencies: [net_dep, test_dep])
 test('peer frames', peer_frame_test, protocol: 'tap', env: tap, suite: 'fast')
