@@ -35,16 +35,22 @@ void channel_address(const char *endpoint, bool has_tls,
                        endpoint + sizeof local - 1);
         return;
     }
+    if (strncmp(endpoint, "unixs://", 8) == 0) {
+        (void)snprintf(ret, CHANNEL_ADDRESS_SIZE, "%s", endpoint);
+        return;
+    }
     const bool plain = strncmp(endpoint, http, sizeof http - 1) == 0;
     const bool secure = strncmp(endpoint, https, sizeof https - 1) == 0;
     const char *host = endpoint + (plain    ? sizeof http - 1
                                    : secure ? sizeof https - 1
                                             : 0);
+    const bool is_local = host[0] == ':' && host[1] != ':';
     /* A path is dropped; that of "unix:/PATH" or an unknown scheme is not. */
     const size_t size =
         strstr(host, ":/") != NULL ? strlen(host) : strcspn(host, "/");
-    (void)snprintf(ret, CHANNEL_ADDRESS_SIZE, "%s%.*s",
-                   secure || (has_tls && !plain) ? https : "", (int)size, host);
+    (void)snprintf(ret, CHANNEL_ADDRESS_SIZE, "%s%s%.*s",
+                   secure || (has_tls && !plain) ? https : "",
+                   is_local ? "localhost" : "", (int)size, host);
 }
 
 bool channel_is_open(const struct channel *ch)

@@ -24,7 +24,7 @@ struct channel_call {
     struct grpc_client_call call;
     bool is_over;
     int code;      /* gRPC's, ... */
-    char why[512]; /* ... and its text */
+    char why[800]; /* ... and its text */
     struct buf reply;
 };
 
@@ -69,7 +69,7 @@ struct channel {
 };
 
 /* "http://host:port/" or "unix://PATH" as grpc_conn_open() takes it.  With TLS,
- * an endpoint without a scheme uses it. */
+ * an endpoint without a scheme uses it.  ":port" is on this machine. */
 void channel_address(const char *endpoint, bool has_tls,
                      char ret[CHANNEL_ADDRESS_SIZE]);
 
@@ -103,6 +103,9 @@ void channel_login(struct channel *ch, int64_t timeout_ms,
                    void (*done)(struct channel *ch));
 /* A refusal that a new token would not get; nothing was done. */
 bool credentials_are_old(int code, struct bytes text);
+/* The same for a watch that was canceled with that text.  Enabling
+ * authentication denies the watches that have no token. */
+bool credentials_ended_watch(bool had_token, struct bytes text);
 /* The text in a watch's cancel reason, "rpc error: code = … desc = TEXT". */
 struct bytes channel_reason(struct bytes cancel_reason);
 

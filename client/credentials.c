@@ -37,8 +37,20 @@ void channel_login(struct channel *ch, int64_t timeout_ms,
 
 bool credentials_are_old(int code, struct bytes text)
 {
-    static const char old[] = "etcdserver: revision of auth store is old";
-    return code == GRPC_UNAUTHENTICATED || bytes_equal(text, bytes_of(old));
+    /* The last: authentication was enabled after the login. */
+    static const enum status old[] = {ST_AUTH_TOKEN, ST_AUTH_OLD_REVISION,
+                                      ST_USER_EMPTY};
+    bool found = code == GRPC_UNAUTHENTICATED;
+    for (size_t i = 0; i < count_of(old); i++) {
+        found |= bytes_equal(text, bytes_of(status_text(old[i])));
+    }
+    return found;
+}
+
+bool credentials_ended_watch(bool had_token, struct bytes text)
+{
+    return credentials_are_old(GRPC_UNKNOWN, text) ||
+           (!had_token && bytes_equal(text, bytes_of(status_text(ST_DENIED))));
 }
 
 struct bytes channel_reason(struct bytes reason)

@@ -125,6 +125,11 @@ static void stream_ended(struct grpc_client_call *call,
     c->watch_conn = NULL;
     renew_all(c);
     client_mark(c);
+    if (how->answered && c->credentials.user != NULL &&
+        credentials_are_old(how->code, how->text)) {
+        member_renew(c);
+        return;
+    }
     if (how->answered && (how->code == GRPC_PERMISSION_DENIED ||
                           how->code == 16 || how->code == GRPC_UNIMPLEMENTED)) {
         struct list *link;
@@ -202,6 +207,14 @@ static enum status status_of_reason(struct bytes reason)
     return st == ST_IO ? ST_STOPPED : st;
 }
 
+/* Then the watch is created again after a new login. */
+static bool token_is_old(const struct client *c, const struct message_watch *m)
+{
+    return c->credentials.user != NULL &&
+           credentials_ended_watch(c->credentials.token.size > 0,
+                                   channel_reason(m->reason));
+}
+
 static void created(struct client *c, const struct message_watch *m)
 {
     struct list *link = list_pop(&c->watches_creating);
@@ -215,6 +228,9 @@ static void created(struct client *c, const struct message_watch *m)
         if (!m->canceled) {
             send_cancel(c, m->id);
         }
+    } else if (m->canceled && token_is_old(c, m)) {
+        put_into(e, ENTRY_NEW, &c->watches_new);
+        member_renew(c);
     } else if (m->canceled) {
         end(c, e, status_of_reason(m->reason), 0);
     } else {
@@ -231,9 +247,8 @@ static void canceled(struct client *c, struct watch_entry *e,
                      const struct message_watch *m)
 {
     hmap_remove(&c->watches, &e->node);
-    if (c->credentials.user != NULL &&
-        status_of_reason(m->reason) == ST_AUTH_TOKEN) {
-        put_into(e, ENTRY_NEW, &c->watches_new); /* after a new login */
+    if (token_is_old(c, m)) {
+        put_into(e, ENTRY_NEW, &c->watches_new);
         member_renew(c);
     } else if (m->compact_revision == 0) {
         end(c, e, status_of_reason(m->reason), 0);

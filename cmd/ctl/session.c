@@ -13,6 +13,7 @@
 #include "lib/proto/json_write.h"
 
 #define ENDPOINTS_MAX 256
+#define LOGINS_MAX    50 /* for one request */
 #define AGAIN_MS      100
 #define SIZE_LIMIT    INT32_MAX
 
@@ -27,7 +28,9 @@ struct cluster {
     size_t endpoints_count;
     struct channel channel;
     struct credentials credentials;
-    char why[256]; /* the last connection went, or did not come */
+    struct tls *tls;    /* of the command line; NULL: none */
+    bool has_logged_in; /* at some time */
+    char why[700];      /* the last connection went, or did not come */
 };
 
 static struct cluster clusters[2], *cluster = clusters;
@@ -103,6 +106,13 @@ void session_wait(const bool *until, int64_t ms)
     loop_timer_clear(session.timer);
 }
 
+void session_wait_for_streams(const bool *until, int64_t ms)
+{
+    loop_timer_at(session.timer, loop_now_ns() + ms * 1000000);
+    turn(until);
+    loop_timer_clear(session.timer);
+}
+
 static void signalled(void *arg, int signal)
 {
     (void)arg;
@@ -166,8 +176,27 @@ void session_use_members(void)
     }
 }
 
+/* The cluster may list URLs with TLS when the command line has none. */
+static struct tls *tls_for(const char *endpoint)
+{
+    static struct tls *listed;
+    if (cluster->tls != NULL || !tls_is_in(endpoint)) {
+        return cluster->tls;
+    }
+    if (listed == NULL) {
+        listed = secure_from(session.args, "", endpoint, true);
+    }
+    return listed;
+}
+
+bool session_lacks_tls(const char *why)
+{
+    return strstr(why, cluster->channel.limits.tls_hint) != NULL;
+}
+
 void session_use(size_t i)
 {
+    cluster->channel.limits.tls = tls_for(cluster->endpoints[i]);
     channel_use(&cluster->channel, &cluster->endpoints[i], 1);
 }
 
@@ -197,7 +226,7 @@ session_page(const char *endpoint, const char *path, int64_t limit_ms,
 {
     static struct tls *tls;
     char address[CHANNEL_ADDRESS_SIZE];
-    channel_address(endpoint, cluster->channel.limits.tls != NULL, address);
+    channel_address(endpoint, cluster->tls != NULL, address);
     if (tls == NULL) {
         tls = secure_from(session.args, "", endpoint, false);
     }
@@ -220,6 +249,7 @@ void session_channel(struct channel *ch)
 {
     ch->dialer = session.dialer;
     ch->limits = cluster->channel.limits;
+    ch->limits.tls = tls_for(ch->endpoints[0]);
     ch->credentials = &cluster->credentials;
     channel_begin(ch, session.loop);
 }
@@ -325,47 +355,67 @@ static void await(struct channel_call *q, const char *path)
     }
 }
 
-/* Connects and logs in, where needed.  False: no member is reached. */
-static bool prepare(char *ret_why, size_t size)
+bool session_token_is_old(int code, struct bytes text)
+{
+    return cluster->credentials.user != NULL && credentials_are_old(code, text);
+}
+
+/* After a refusal for an old token, the next request logs in first. */
+static bool is_forgotten(int code, const char *why)
+{
+    const bool is_old =
+        code != GRPC_OK && session_token_is_old(code, bytes_of(why));
+    if (is_old) {
+        cluster->channel.is_logged_in = false;
+    }
+    return is_old;
+}
+
+/* Connects and logs in, where needed.  Returns gRPC's code: UNAVAILABLE when a
+ * later attempt may succeed.  Only a first login that is refused ends the
+ * process: afterwards the command may hold something. */
+static int prepare(char *ret_why, size_t size)
 {
     struct channel *ch = &cluster->channel;
+    struct channel_call *login = &ch->login;
     if (!connect_in_time(ch)) {
         (void)snprintf(ret_why, size, "context deadline exceeded (%s)",
                        cluster->why);
-        return false;
+        return GRPC_UNAVAILABLE;
     }
     if (ch->is_logged_in || cluster->credentials.user == NULL) {
-        return true;
+        return GRPC_OK;
     }
     password_complete(cluster->credentials.user,
                       &cluster->credentials.password);
     channel_login(ch, args_ms(session.args, "command-timeout"), NULL);
-    await(&ch->login, CHANNEL_LOGIN);
-    if (!ch->is_logged_in) {
-        ctl_fail(CTL_BAD_CONNECTION, "%s",
-                 ch->login.code == GRPC_OK ? "the answer is no such message"
-                                           : ch->login.why);
+    await(login, CHANNEL_LOGIN);
+    if (ch->is_logged_in) {
+        cluster->has_logged_in = true;
+        return channel_is_ready(ch) ? GRPC_OK : prepare(ret_why, size);
     }
-    return channel_is_ready(ch) || prepare(ret_why, size);
+    (void)snprintf(ret_why, size, "%s",
+                   login->code == GRPC_OK ? "the answer is no such message"
+                                          : login->why);
+    if (!cluster->has_logged_in) {
+        ctl_fail(CTL_BAD_CONNECTION, "%s", ret_why);
+    }
+    if (login->code != GRPC_UNAVAILABLE &&
+        login->code != GRPC_DEADLINE_EXCEEDED) {
+        return login->code != GRPC_OK ? login->code : GRPC_UNKNOWN;
+    }
+    return GRPC_UNAVAILABLE;
 }
 
 void session_log_in(void)
 {
-    char why[320];
+    char why[sizeof cluster->channel.login.why];
     cluster->channel.is_logged_in = false;
-    (void)prepare(why, sizeof why);
-}
-
-/* A token that was not used for long is not known any more: the next question
- * asks for one first. */
-static bool is_forgotten(int code)
-{
-    if (code != GRPC_UNAUTHENTICATED || cluster->credentials.user == NULL ||
-        cluster->credentials.token.size == 0) {
-        return false;
+    const int code = prepare(why, sizeof why);
+    if (code != GRPC_OK && code != GRPC_UNAVAILABLE &&
+        !is_forgotten(code, why)) {
+        ctl_fail(CTL_BAD_CONNECTION, "%s", why);
     }
-    cluster->channel.is_logged_in = false;
-    return true;
 }
 
 static struct channel_call *ask_once(const char *path, struct bytes request)
@@ -373,14 +423,16 @@ static struct channel_call *ask_once(const char *path, struct bytes request)
     static struct channel_call q;
     const int64_t size_max =
         limit_of(session.args, "max-request-bytes", SIZE_LIMIT);
-    q.code = GRPC_DEADLINE_EXCEEDED;
     if (request.size > (size_t)size_max) {
         q.code = GRPC_RESOURCE_EXHAUSTED;
         (void)snprintf(q.why, sizeof q.why,
                        "trying to send message larger than max (%zu vs. "
                        "%" PRId64 ")",
                        request.size, size_max);
-    } else if (prepare(q.why, sizeof q.why)) {
+        return &q;
+    }
+    q.code = prepare(q.why, sizeof q.why);
+    if (q.code == GRPC_OK) {
         channel_ask(&cluster->channel, &q, path,
                     args_ms(session.args, "command-timeout"), request);
         await(&q, path);
@@ -393,7 +445,11 @@ static void *ask(const char *path, struct bytes request,
                  const ProtobufCMessageDescriptor *answer, const char **ret_why)
 {
     const struct channel_call *q = ask_once(path, request);
-    if (is_forgotten(q->code)) {
+    /* Users may change again between the login and the request. */
+    for (int i = 0; i < LOGINS_MAX && is_forgotten(q->code, q->why); i++) {
+        if (i > 0) {
+            session_wait(NULL, AGAIN_MS);
+        }
         q = ask_once(path, request);
     }
     *ret_why = q->why;
@@ -472,19 +528,25 @@ bool stream_try(struct stream *s, const char *path, bool needs_leader)
     *s = (struct stream){
         .call = {.on_message = stream_message, .on_end = stream_ended}};
     list_init(&s->messages);
-    if (!prepare(s->why, sizeof s->why)) {
-        s->code = GRPC_UNAVAILABLE;
+    s->code = prepare(s->why, sizeof s->why);
+    if (s->code != GRPC_OK) {
         return false;
     }
     s->open = true;
+    s->has_token = cluster->credentials.token.size > 0;
     channel_start(&cluster->channel, &s->call, path, 0, needs_leader);
     return true;
 }
 
 void stream_open(struct stream *s, const char *path)
 {
-    if (!stream_try(s, path, true)) {
-        ctl_fail(CTL_ERROR, "%s", s->why);
+    while (!stream_try(s, path, true)) {
+        /* A member that is connected may only lack a leader for the login. */
+        if (!channel_is_ready(&cluster->channel) || !stream_is_lost(s) ||
+            session_interrupted) {
+            ctl_fail(CTL_ERROR, "%s", s->why);
+        }
+        session_wait(NULL, AGAIN_MS);
     }
 }
 
@@ -529,6 +591,22 @@ void stream_half_close(struct stream *s)
     }
 }
 
+/* A stream keeps the token that it was opened with, so it is of no more use. */
+static bool end_with_token(struct stream *s, const ProtobufCMessage *message)
+{
+    const Etcdserverpb__WatchResponse *r = (const void *)message;
+    if (message->descriptor != &etcdserverpb__watch_response__descriptor ||
+        !r->canceled || cluster->credentials.user == NULL ||
+        !credentials_ended_watch(s->has_token,
+                                 channel_reason(bytes_of(r->cancel_reason)))) {
+        return false;
+    }
+    stream_end(s);
+    s->code = GRPC_UNAUTHENTICATED;
+    (void)snprintf(s->why, sizeof s->why, "%s", r->cancel_reason);
+    return true;
+}
+
 void *stream_next(struct stream *s, const ProtobufCMessageDescriptor *type,
                   const bool *until)
 {
@@ -547,11 +625,22 @@ void *stream_next(struct stream *s, const ProtobufCMessageDescriptor *type,
     if (message == NULL) {
         ctl_fail(CTL_ERROR, "the answer is no such message");
     }
+    if (end_with_token(s, message)) {
+        protobuf_c_message_free_unpacked(message, NULL);
+        return NULL;
+    }
     return message;
 }
 
 void stream_end(struct stream *s)
 {
+    struct list *link;
+    while ((link = list_pop(&s->messages)) != NULL) {
+        struct stream_message *m =
+            container_of(link, struct stream_message, link);
+        buf_fini(&m->bytes);
+        free(m);
+    }
     if (s->open) {
         grpc_client_cancel(&s->call);
         s->open = false;
@@ -560,7 +649,8 @@ void stream_end(struct stream *s)
 
 bool stream_is_lost(const struct stream *s)
 {
-    return !s->open && (s->code == GRPC_UNAVAILABLE || is_forgotten(s->code));
+    return !s->open &&
+           (s->code == GRPC_UNAVAILABLE || is_forgotten(s->code, s->why));
 }
 
 /* --- the beginning --- */
@@ -574,16 +664,20 @@ static void begin_cluster(struct cluster *c, const char *prefix,
     cluster = c;
     c->credentials.user = user[0] != '\0' ? strdup(user) : NULL;
     c->credentials.password = password != NULL ? strdup(password) : NULL;
+    c->tls = secure_from(a, prefix, endpoints, true);
     c->channel.on_up = came_up;
     c->channel.on_down = went_down;
     c->channel.limits = (struct grpc_conn_options){
-        .tls = secure_from(a, prefix, endpoints, true),
+        .tls_hint = prefix[0] == '\0'
+                        ? "; check --cacert, --cert and --key"
+                        : "; check --dest-cacert, --dest-cert and --dest-key",
+        .plain_hint = "; if it serves TLS, give https:// and the certificate "
+                      "flags (--cacert)",
         .message_size_max = (size_t)limit_of(a, "max-recv-bytes", SIZE_LIMIT),
         .connect_ms = args_ms(a, "dial-timeout"),
         .keepalive_ms =
             keepalive_ms > KEEPALIVE_MS_MIN ? keepalive_ms : KEEPALIVE_MS_MIN,
         .keepalive_timeout_ms = args_ms(a, "keepalive-timeout")};
-    session_channel(&c->channel);
     char *rest = c->list = strdup(endpoints), *one;
     while ((one = strsep(&rest, ",")) != NULL) {
         if (one[0] != '\0') {
@@ -593,6 +687,7 @@ static void begin_cluster(struct cluster *c, const char *prefix,
     if (c->endpoints_count == 0) {
         ctl_fail(CTL_BAD_ARGS, "no endpoint is given");
     }
+    session_channel(&c->channel);
 }
 
 void session_begin(const struct args *a)

@@ -46,6 +46,9 @@ void session_use_members(void);
 /* Speaks to that one alone from now on. */
 void session_use(size_t i);
 
+/* That failure is a running member's, whose TLS does not fit the flags. */
+bool session_lacks_tls(const char *why);
+
 /* A second cluster, which is spoken to from now on; password: NULL when it is
  * in `user` or to be asked for.  And back: 0 is the first. */
 void session_begin_other(const char *endpoints, const char *user,
@@ -94,6 +97,8 @@ void session_watch(struct grpc_client_call *call,
                    Etcdserverpb__WatchCreateRequest *create);
 /* NULL: the bytes are no such message. */
 void *session_unpack(const ProtobufCMessageDescriptor *type, struct bytes b);
+/* A refusal that the command's user would not get with a new token. */
+bool session_token_is_old(int code, struct bytes text);
 /* Replaces the user's token, if a member can be reached. */
 void session_log_in(void);
 
@@ -104,9 +109,9 @@ void session_log_in(void);
 struct stream {
     struct grpc_client_call call;
     struct list messages;
-    bool open;
+    bool open, has_token;
     int code; /* when it has ended */
-    char why[320];
+    char why[800];
 };
 void stream_open(struct stream *s, const char *path);
 /* False: nobody can be reached, and s->why says why.  needs_leader: it ends
@@ -121,7 +126,8 @@ void stream_half_close(struct stream *s);
 void *stream_next(struct stream *s, const ProtobufCMessageDescriptor *type,
                   const bool *until);
 void stream_end(struct stream *s);
-/* It ended with its connection, or for want of a leader: another one may do. */
+/* It ended with its connection, for want of a leader, or with the token (a
+ * watch that is canceled for that ends its stream): another one may do. */
 bool stream_is_lost(const struct stream *s);
 
 /* --- time, signals, other descriptors --- */
@@ -131,6 +137,8 @@ extern bool session_interrupted;
 void session_heed_signals(void);
 /* Until *until, or so many milliseconds have passed (0: no limit). */
 void session_wait(const bool *until, int64_t ms);
+/* The same, but it also returns when a stream has news. */
+void session_wait_for_streams(const bool *until, int64_t ms);
 struct loop *session_loop(void);
 
 #endif

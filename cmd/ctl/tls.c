@@ -15,6 +15,12 @@ static const char *text_of(const struct args *a, const char *prefix,
     return args_text(a, full);
 }
 
+bool tls_is_in(const char *endpoints)
+{
+    return strstr(endpoints, "https://") != NULL ||
+           strstr(endpoints, "unixs://") != NULL;
+}
+
 struct tls *secure_from(const struct args *a, const char *prefix,
                         const char *endpoints, bool for_calls)
 {
@@ -37,7 +43,7 @@ struct tls *secure_from(const struct args *a, const char *prefix,
                  "or neither",
                  prefix, prefix);
     }
-    if (!wanted && strstr(endpoints, "https://") == NULL) {
+    if (!wanted && !tls_is_in(endpoints)) {
         return NULL;
     }
     if (tls_new(&o, &tls, &fault) != ST_OK) {

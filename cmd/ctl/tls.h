@@ -5,6 +5,8 @@
 #include "cmd/flags/args.h"
 #include "lib/net/tls/tls.h"
 
+/* One of them has a scheme with TLS. */
+bool tls_is_in(const char *endpoints);
 /* From --cacert, --cert, --key, --insecure-transport, with a prefix as in
  * "dest-"; endpoints: those it is for.  NULL: nothing asks for it.  What is
  * wrong ends the process.  for_calls false: for pages (http_get.h). */

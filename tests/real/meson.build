@@ -32,6 +32,7 @@ real_tests = {
   'fs/replay': [180, []],
   'fs/remote': [500, []],
   'ops/ctl': [900, []],
+  'ops/login': [300, []],
   'fs/hops': [120, []],
   'fs/loops': [60, []],
   'crash/crash': [240, []],
@@ -101,6 +102,9 @@ test('real crashpoint', find_program('/usr/bin/python3', 'python3'),
 test('real tls', find_program('/usr/bin/python3', 'python3'),
   args: [files('ops/tls_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 600, priority: 600)
+test('real addresses', find_program('/usr/bin/python3', 'python3'),
+  args: [files('ops/addresses_test.py')], env: real_env, depends: real_needs,
+  protocol: 'tap', suite: 'real', timeout: 1200, priority: 300) # may build the released commit
 
 test('guarantees', python3, args: [files('guarantees_test.py'), meson.project_build_root()], env: real_env,
   protocol: 'tap', suite: 'tree')

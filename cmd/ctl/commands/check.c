@@ -70,13 +70,15 @@ static const struct load *load_of(const struct args *a)
 
 struct writer {
     struct channel_call call;
-    struct list link; /* idle */
+    struct list link; /* idle, or refused */
+    uint64_t number;  /* of its key */
     int64_t began_ns;
 };
 
 static struct {
     const char *prefix;
     struct list idle;
+    struct list refused; /* for an old token */
     uint64_t sent, done, failed;
     double sum, squares, slowest;
     char why[256]; /* of the last failure */
@@ -87,6 +89,11 @@ static void written(struct channel_call *call)
 {
     struct writer *w = container_of(call, struct writer, call);
     const double took = (double)(loop_now_ns() - w->began_ns) / 1e9;
+    run.moved = true;
+    if (session_token_is_old(call->code, bytes_of(call->why))) {
+        list_push(&run.refused, &w->link);
+        return;
+    }
     run.done++;
     run.sum += took;
     run.squares += took * took;
@@ -97,22 +104,39 @@ static void written(struct channel_call *call)
                        call->why);
     }
     list_push(&run.idle, &w->link);
-    run.moved = true;
 }
 
-static void write_one(struct writer *w)
+static void write_one(struct writer *w, uint64_t number)
 {
     static uint8_t value[VALUE_SIZE];
     Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
     char *key;
-    must(asprintf(&key, "%s%016" PRIx64, run.prefix, run.sent++) >= 0);
+    must(asprintf(&key, "%s%016" PRIx64, run.prefix, number) >= 0);
     memset(value, 'x', sizeof value);
     request.key = keys_bytes(key);
     request.value = (ProtobufCBinaryData){sizeof value, value};
+    w->number = number;
     w->began_ns = loop_now_ns();
     w->call.done = written;
     session_start(&w->call, "/etcdserverpb.KV/Put", 10000, &request.base);
     free(key);
+}
+
+/* Up to so long (0: no limit), or until a write ends.  Refused writes are sent
+ * again. */
+static void wait_for_writes(int64_t ms)
+{
+    struct list *link;
+    if (list_is_empty(&run.refused)) {
+        run.moved = false;
+        session_wait(&run.moved, ms);
+        return;
+    }
+    session_log_in();
+    while ((link = list_pop(&run.refused)) != NULL) {
+        struct writer *w = container_of(link, struct writer, link);
+        write_one(w, w->number);
+    }
 }
 
 /* Up to `count` writes, at most `rate` a second (0: as fast as they go);
@@ -123,6 +147,7 @@ static double write_all(const struct load *l, uint64_t count, unsigned rate)
     const int64_t began_ns = loop_now_ns();
     progress_begin("writing", "keys");
     list_init(&run.idle);
+    list_init(&run.refused);
     for (unsigned i = 0; i < l->clients; i++) {
         list_init(&writers[i].link);
         list_push(&run.idle, &writers[i].link);
@@ -133,21 +158,21 @@ static double write_all(const struct load *l, uint64_t count, unsigned rate)
             rate == 0 ? count : (uint64_t)(passed * (double)rate) + 1;
         while (run.sent < count && run.sent < due &&
                !list_is_empty(&run.idle)) {
-            write_one(container_of(list_pop(&run.idle), struct writer, link));
+            write_one(container_of(list_pop(&run.idle), struct writer, link),
+                      run.sent++);
         }
         if (rate != 0 && passed > SECONDS) {
             break;
         }
         progress_moved(NULL, run.done, count);
-        run.moved = false;
-        session_wait(&run.moved, rate == 0 ? 0 : 5);
+        wait_for_writes(rate == 0 ? 0 : 5);
     }
     progress_end();
     const double took = (double)(loop_now_ns() - began_ns) / 1e9;
     /* After a signal, too: what comes behind clean() would stay. */
     while (run.done < run.sent) {
-        session_interrupted = run.moved = false;
-        session_wait(&run.moved, 0);
+        session_interrupted = false;
+        wait_for_writes(0);
     }
     for (size_t i = 0; i < l->clients; i++) {
         buf_fini(&writers[i].call.reply);

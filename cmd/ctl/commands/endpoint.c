@@ -55,6 +55,7 @@ struct health {
     const char *endpoint, *why;
     char took[32];
     bool healthy;
+    bool is_unknown; /* the TLS flags do not fit a listed member */
 };
 
 static bool has_not_joined(void)
@@ -121,12 +122,16 @@ static void duration(int64_t ns, char ret[32])
 static void say_health(enum form form, const struct health *h, bool first,
                        struct table *table)
 {
+    const char *health = h->is_unknown ? "unknown" : yes(h->healthy);
     switch (form) {
     case FORM_SIMPLE:
         if (h->healthy) {
             (void)printf("%s is healthy: successfully committed proposal: took "
                          "= %s\n",
                          h->endpoint, h->took);
+        } else if (h->is_unknown) {
+            (void)fprintf(stderr, "%s cannot be checked: %s\n", h->endpoint,
+                          h->why);
         } else {
             (void)fprintf(stderr,
                           "%s is unhealthy: failed to commit proposal: %s\n",
@@ -136,14 +141,13 @@ static void say_health(enum form form, const struct health *h, bool first,
     case FORM_FIELDS:
         (void)printf("\"Endpoint\" : \"%s\"\n\"Health\" : %s\n\"Took\" : "
                      "%s\n\"Error\" : %s\n\n",
-                     h->endpoint, yes(h->healthy), h->took,
-                     h->healthy ? "" : h->why);
+                     h->endpoint, health, h->took, h->healthy ? "" : h->why);
         break;
     case FORM_JSON:
         (void)fputs(first ? "[{\"endpoint\":" : ",{\"endpoint\":", stdout);
         print_json_text(h->endpoint);
-        (void)printf(",\"health\":%s,\"took\":\"%s\"", yes(h->healthy),
-                     h->took);
+        (void)printf(",\"health\":%s,\"took\":\"%s\"",
+                     h->is_unknown ? "null" : health, h->took);
         if (!h->healthy) {
             (void)fputs(",\"error\":", stdout);
             print_json_text(h->why);
@@ -152,7 +156,7 @@ static void say_health(enum form form, const struct health *h, bool first,
         break;
     case FORM_TABLE:
         table_add(table, "%s", h->endpoint);
-        table_add(table, "%s", yes(h->healthy));
+        table_add(table, "%s", health);
         table_add(table, "%s", h->took);
         table_add(table, "%s", h->healthy ? "" : h->why);
         break;
@@ -178,7 +182,7 @@ int ctl_endpoint_health(const struct args *a)
     static const char *const titles[] = {"ENDPOINT", "HEALTH", "TOOK", "ERROR"};
     struct table table = {.titles = titles, .columns = count_of(titles)};
     const enum form form = print_form(a);
-    bool all = true;
+    bool all = true, any_unknown = false;
     if (form == FORM_PROTOBUF) {
         print_unsupported(a);
     }
@@ -189,13 +193,20 @@ int ctl_endpoint_health(const struct args *a)
         session_use(i);
         h.why = sickness();
         h.healthy = h.why == NULL;
+        h.is_unknown =
+            !h.healthy && args_bool(a, "cluster") && session_lacks_tls(h.why);
         duration(loop_now_ns() - began_ns, h.took);
         say_health(form, &h, i == 0, &table);
-        all = all && h.healthy;
+        all = all && (h.healthy || h.is_unknown);
+        any_unknown |= h.is_unknown;
     }
     end_list(form, &table, session_endpoints() > 0);
     if (!all) {
         ctl_fail(CTL_ERROR, "unhealthy cluster");
+    }
+    if (any_unknown) {
+        ctl_fail(CTL_ERROR, "not all members could be checked: check --cacert, "
+                            "--cert and --key");
     }
     return 0;
 }

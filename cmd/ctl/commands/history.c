@@ -53,14 +53,14 @@ struct history {
 
 /* The stream has told everything up to `now`: it says so when asked, and has
  * then been silent for a moment, since servers before etcd 3.4.25 may say so
- * too early. */
-static void read_all(struct stream *s, struct history *h, int64_t now)
+ * too early.  False: the token is old, and nothing was read to the end. */
+static bool read_all(struct stream *s, struct history *h, int64_t now)
 {
     bool told = false;
     while (!session_interrupted) {
         session_wait(NULL, 50);
         if (list_is_empty(&s->messages) && told) {
-            return;
+            return true;
         }
         if (list_is_empty(&s->messages)) {
             stream_watch(s, NULL);
@@ -68,12 +68,15 @@ static void read_all(struct stream *s, struct history *h, int64_t now)
         do {
             const Etcdserverpb__WatchResponse *r =
                 stream_next(s, &etcdserverpb__watch_response__descriptor, NULL);
+            if (r == NULL && s->code != GRPC_UNAVAILABLE && stream_is_lost(s)) {
+                return false;
+            }
             if (r == NULL) {
                 ctl_fail(CTL_ERROR, "%s", s->why);
             }
             if (r->compact_revision != 0) {
                 h->from = r->compact_revision;
-                return;
+                return true;
             }
             told |=
                 r->n_events == 0 && !r->created && r->header->revision >= now;
@@ -84,6 +87,7 @@ static void read_all(struct stream *s, struct history *h, int64_t now)
             }
         } while (!list_is_empty(&s->messages));
     }
+    return true;
 }
 
 static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
@@ -97,10 +101,12 @@ static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
     do { /* once more from where there is something */
         struct stream s;
         create.start_revision = from;
-        stream_open(&s, "/etcdserverpb.Watch/Watch");
-        stream_watch(&s, &create);
-        h->from = 0;
-        read_all(&s, h, now);
+        do {
+            stream_open(&s, "/etcdserverpb.Watch/Watch");
+            stream_watch(&s, &create);
+            h->from = 0;
+            h->count = 0;
+        } while (!read_all(&s, h, now));
         stream_end(&s);
         from = h->from;
     } while (h->from != 0 && h->count == 0 && create.start_revision != from);

@@ -218,6 +218,8 @@ int ctl_lease_list(const struct args *a)
 
 /* --- keep-alive --- */
 
+#define LOGINS_MAX 25
+
 static void say_kept(const struct args *a,
                      const Etcdserverpb__LeaseKeepAliveResponse *r)
 {
@@ -251,6 +253,7 @@ int ctl_lease_keep_alive(const struct args *a)
         ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
     struct stream s;
     int64_t ends_ns = 0; /* when nobody has renewed it */
+    int logins = 0;      /* before the first renewal */
     const bool once = args_bool(a, "once");
     request.id =
         id_of(a, "lease keep-alive command needs lease ID as argument");
@@ -260,7 +263,10 @@ int ctl_lease_keep_alive(const struct args *a)
         stream_send(&s, &request.base);
         Etcdserverpb__LeaseKeepAliveResponse *r = stream_next(
             &s, &etcdserverpb__lease_keep_alive_response__descriptor, NULL);
-        if (r == NULL && stream_is_lost(&s) && loop_now_ns() < ends_ns) {
+        if (r == NULL && stream_is_lost(&s) &&
+            (loop_now_ns() < ends_ns ||
+             (ends_ns == 0 && s.code != GRPC_UNAVAILABLE &&
+              ++logins < LOGINS_MAX))) {
             session_wait(NULL, 200);
             (void)stream_try(&s, SESSION_KEEP_ALIVE, true);
             continue;

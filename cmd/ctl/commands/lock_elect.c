@@ -28,16 +28,20 @@ const struct ctl_flag ctl_elect_flags[] = {
 };
 
 #define ELECT_TTL_S 60
+#define RETRY_MS    200
 #define SECOND_NS   INT64_C(1000000000)
 
 static struct {
     int64_t lease, ttl_s;
-    int64_t ends_ns; /* the lease, when it is not renewed any more */
+    int64_t ends_ns;  /* the lease, when it is not renewed any more */
+    int64_t retry_ns; /* `keeping` is not opened again before */
     struct stream keeping;
     struct loop_timer *timer;
     char *key;
     int64_t created; /* the key's revision */
 } own;
+
+static const bool at_once = true;
 
 /* --- the lease --- */
 
@@ -51,11 +55,10 @@ static void renew(void *arg)
     loop_timer_at(own.timer, loop_now_ns() + own.ttl_s * SECOND_NS / 3);
 }
 
-/* Whether the lease is there still; it is renewed over another connection when
- * its own was lost. */
+/* Whether the lease is there still; it is renewed over another stream when
+ * its own has lost the connection or the token. */
 static bool is_kept(void)
 {
-    static const bool at_once = true;
     Etcdserverpb__LeaseKeepAliveResponse *r;
     while (
         (r = stream_next(&own.keeping,
@@ -64,18 +67,29 @@ static bool is_kept(void)
         own.ends_ns = r->ttl > 0 ? loop_now_ns() + r->ttl * SECOND_NS : 0;
         protobuf_c_message_free_unpacked(&r->base, NULL);
     }
-    if (stream_is_lost(&own.keeping) &&
-        stream_try(&own.keeping, SESSION_KEEP_ALIVE, true)) {
-        renew(NULL);
+    if (loop_now_ns() >= own.retry_ns && stream_is_lost(&own.keeping)) {
+        if (stream_try(&own.keeping, SESSION_KEEP_ALIVE, true)) {
+            renew(NULL);
+        } else if (!stream_is_lost(&own.keeping)) {
+            (void)fprintf(stderr, "Error: cannot renew the lease: %s\n",
+                          own.keeping.why);
+        }
+        own.retry_ns = loop_now_ns() + RETRY_MS * INT64_C(1000000);
     }
     return loop_now_ns() < own.ends_ns;
+}
+
+/* Until *until, or until is_kept() may have something to do. */
+static void wait_a_while(const bool *until)
+{
+    session_wait_for_streams(until, own.keeping.open ? 1000 : RETRY_MS);
 }
 
 /* Until *until (NULL: a signal); false: the lease has run out before. */
 static bool hold(const bool *until)
 {
     while (!session_interrupted && !(until != NULL && *until)) {
-        session_wait(until, 1000);
+        wait_a_while(until);
         if (!is_kept()) {
             return false;
         }
@@ -163,15 +177,22 @@ static bool wait_for_end_of(const Mvccpb__KeyValue *kv, int64_t from)
     create.start_revision = from;
     stream_open(&s, "/etcdserverpb.Watch/Watch");
     stream_watch(&s, &create);
-    while (!gone) {
-        const Etcdserverpb__WatchResponse *r =
-            stream_next(&s, &etcdserverpb__watch_response__descriptor, NULL);
-        for (size_t i = 0; r != NULL && i < r->n_events; i++) {
-            gone |= r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
-        }
-        if (r == NULL || r->canceled) {
+    while (!gone && !session_interrupted) {
+        (void)is_kept(); /* the place in the queue depends on it */
+        Etcdserverpb__WatchResponse *r = stream_next(
+            &s, &etcdserverpb__watch_response__descriptor, &at_once);
+        if (r == NULL && !s.open) {
             break; /* look again */
         }
+        if (r == NULL) {
+            wait_a_while(NULL);
+            continue;
+        }
+        gone = r->canceled; /* likewise */
+        for (size_t i = 0; i < r->n_events; i++) {
+            gone |= r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
+        }
+        protobuf_c_message_free_unpacked(&r->base, NULL);
     }
     stream_end(&s);
     return !session_interrupted;
@@ -191,7 +212,6 @@ static const Etcdserverpb__RangeResponse *wait_in_line(const char *name)
             break;
         }
         (void)wait_for_end_of(r->kvs[0], r->header->revision + 1);
-        (void)is_kept();
     }
     free(below);
     if (session_interrupted) {
@@ -297,6 +317,7 @@ static void observe(const struct args *a, const char *name)
 {
     V3electionpb__LeaderRequest request = V3ELECTIONPB__LEADER_REQUEST__INIT;
     struct stream s;
+    int64_t printed = 0; /* a new stream begins with the present leader */
     request.name = keys_bytes(name);
     while (!session_interrupted) {
         stream_open(&s, "/v3electionpb.Election/Observe");
@@ -305,7 +326,10 @@ static void observe(const struct args *a, const char *name)
         V3electionpb__LeaderResponse *r;
         while ((r = stream_next(&s, &v3electionpb__leader_response__descriptor,
                                 NULL)) != NULL) {
-            say_leader(a, r->kv);
+            if (printed == 0 || r->kv->mod_revision != printed) {
+                say_leader(a, r->kv);
+            }
+            printed = r->kv->mod_revision;
             protobuf_c_message_free_unpacked(&r->base, NULL);
         }
         if (!session_interrupted && !stream_is_lost(&s)) {

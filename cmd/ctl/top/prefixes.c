@@ -20,7 +20,7 @@ struct folder {
 
 static struct {
     struct grpc_client_call call;
-    bool open, refused;
+    bool open, refused, has_user, has_token;
     char why[320];
     struct hmap folders;
     struct folder **all;
@@ -74,9 +74,15 @@ static struct bytes field(struct bytes message, uint32_t number)
     return BYTES_NONE;
 }
 
-/* What was asked for will not come. */
+/* What was asked for will not come, unless a new token helps. */
 static void refuse(struct bytes reason)
 {
+    if (watched.has_user &&
+        credentials_ended_watch(watched.has_token, reason)) {
+        grpc_client_cancel(&watched.call);
+        watched.open = false;
+        return;
+    }
     watched.refused = true;
     (void)snprintf(watched.why, sizeof watched.why, "%.*s", (int)reason.size,
                    (const char *)reason.data);
@@ -93,6 +99,7 @@ static void message_came(struct grpc_client_call *call, struct bytes message)
             count(field(field(f.bytes, 2), 1));       /* kv, key */
         } else if (f.number == 4 && f.value != 0) {
             refuse(channel_reason(field(message, 6)));
+            return;
         }
     }
 }
@@ -115,6 +122,8 @@ void prefixes_watch(struct channel *ch)
     watched.call =
         (struct grpc_client_call){.on_message = message_came, .on_end = ended};
     watched.open = true;
+    watched.has_user = ch->credentials->user != NULL;
+    watched.has_token = ch->credentials->token.size > 0;
     channel_start(ch, &watched.call, "/etcdserverpb.Watch/Watch", 0, false);
     session_watch(&watched.call, &create);
 }

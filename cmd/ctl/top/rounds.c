@@ -56,7 +56,7 @@ struct place {
     struct page *page;
     double counters[COUNTERS]; /* of the last page; NAN */
     int64_t read_ns;
-    char why[512];
+    char why[800];
 };
 
 static struct {
@@ -64,6 +64,7 @@ static struct {
     size_t count;
     Etcdserverpb__MemberListResponse *members;
     struct channel_call call; /* for the next list of them */
+    bool refused;             /* that call, for its token */
     bool *over;
 } rounds;
 
@@ -141,7 +142,7 @@ static void status_ended(struct channel_call *call)
 {
     struct place *p = container_of(call, struct place, call);
     if (call->code != GRPC_OK) {
-        p->refused = call->code == GRPC_UNAUTHENTICATED;
+        p->refused = session_token_is_old(call->code, bytes_of(call->why));
         finish(p, call->why);
         return;
     }
@@ -281,6 +282,7 @@ static void take_members(const Etcdserverpb__MemberListResponse *r)
 
 static void members_ended(struct channel_call *call)
 {
+    rounds.refused = session_token_is_old(call->code, bytes_of(call->why));
     Etcdserverpb__MemberListResponse *r =
         call->code != GRPC_OK
             ? NULL
@@ -336,7 +338,7 @@ void round_ask(bool *ret_over)
 
 bool round_is_refused(void)
 {
-    bool any = false;
+    bool any = rounds.refused;
     for (size_t i = 0; i < rounds.count; i++) {
         any = any || rounds.places[i]->refused;
     }
@@ -345,6 +347,7 @@ bool round_is_refused(void)
 
 void round_ask_again(bool *ret_over)
 {
+    rounds.refused = false;
     ask_places(true, ret_over);
 }
 
@@ -371,7 +374,9 @@ const struct round_place *round_place_of(const Etcdserverpb__Member *m)
             is_its = is_its || strcmp(without_scheme(m->clienturls[u]),
                                       without_scheme(p->endpoint)) == 0;
         }
-        found = found == NULL && is_its ? &p->seen : found;
+        if (is_its && (found == NULL || session_lacks_tls(p->why))) {
+            found = &p->seen;
+        }
     }
     return found;
 }

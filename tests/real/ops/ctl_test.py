@@ -727,6 +727,9 @@ def page():
              "know modes: on stock etcd, and for directories that its user may not read. The values must fit in "
              "one request (`--max-request-bytes`, 1.5 MiB); copy larger files back on a member's own mount: "
              "`cp -a MOUNT/.keelfs/at/REV/PATH MOUNT/DIRECTORY/`, which is not atomic.", "",
+             "An endpoint without a host, such as `:2379`, is on this machine. With `--user`, a command logs in again "
+             "when its token expires or users change: `lock`, `elect` and `lease keep-alive` keep their lease, and "
+             "`watch` and `make-mirror` miss no event.", "",
              "What differs from etcdctl on purpose:", "",
              "- a flag wins over its variable, where etcdctl refuses both;",
              "- `get --count-only` prints the number in every form;",
@@ -734,6 +737,8 @@ def page():
              "- `snapshot save` replaces a file only with `--force`, or when called as `etcdctl`;",
              "- `snapshot status` and `restore` take etcd's files and ours (`docs/ETCD.md`);",
              "- `lock` says so when its lease has run out while its command was running;",
+             "- `top` and `endpoint health --cluster` show a member whose TLS handshake fails as `unknown` "
+             "(`\"health\":null` in JSON), and name the flags to check;",
              "- `--discovery-srv` is refused: the members are given as `--endpoints`;",
              "- a cluster that cannot be reached is given up after `--dial-timeout`, and the message says why.", "",
              "The table is made from the help of both programs (etcdctl 3.4) by "
