@@ -11,8 +11,10 @@
 
 static bool lacks_ipv6;
 
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl*): the linker's names */
 int __real_socket(int family, int type, int protocol);
 int __wrap_socket(int family, int type, int protocol);
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl*) */
 int __wrap_socket(int family, int type, int protocol)
 {
     if (lacks_ipv6 && family == AF_INET6) {
