@@ -62,6 +62,7 @@ struct fs_options {
     bool control_visible; /* .keelfs is listed */
     bool read_only;
     bool allow_other;
+    bool trusts_root;   /* uid 0 that cannot be seen has all capabilities */
     bool no_exec;       /* nothing in it is run as a program */
     bool copies_links;  /* LINK makes a copy; else it is refused */
     bool kills_holders; /* of locks that cannot be kept */

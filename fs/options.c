@@ -13,7 +13,7 @@ static const char good[] =
     "events=auto|write|rename|off, fmode=, dmode=, uid=, gid=, timeout=, "
     "publish_idle=, publish_max=, xattrs=shown|hidden, control=hidden|visible, "
     "lost_locks=error|kill, links=none|copy, user=, usermap=, ro, rw, "
-    "allow_other, noexec";
+    "allow_other, trust_root, noexec";
 
 void fs_options_default(struct fs_options *ret)
 {
@@ -155,6 +155,8 @@ static bool set_flag(struct fs_options *o, const char *name)
         o->read_only = false;
     } else if (strcmp(name, "allow_other") == 0) {
         o->allow_other = true;
+    } else if (strcmp(name, "trust_root") == 0) {
+        o->trusts_root = true;
     } else if (strcmp(name, "noexec") == 0) {
         o->no_exec = true;
     } else {

@@ -75,8 +75,7 @@ static void on_text(void *arg)
 static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
 {
     const int64_t revision = e.item.mod_revision;
-    if (!fs_sees_all(
-            l->reader.uid)) { /* it may have come from a closed place */
+    if (!l->reader.sees_all) { /* it may have come from a closed place */
         e.moved_from = e.moved_to = BYTES_NONE;
     }
     buf_clear(line);
@@ -267,7 +266,7 @@ static void read_on(struct fs_call *c)
     const struct fs_asker who = fs_asker_of(c->req);
     const struct kv_keys keys = {buf_bytes(&l->key), buf_bytes(&l->end)};
     if (!fs_users_may(&who, AUTH_READ, &keys) ||
-        fs_past_is_closed(l->fs, l->reader.uid)) {
+        fs_past_is_closed(l->fs, l->reader.sees_all)) {
         fs_reply_errno(c, EACCES); /* no longer */
         return;
     }
@@ -401,6 +400,7 @@ void fs_log_free(struct fs_log *l)
     count_bytes(l, 0);
     buf_fini(&l->key);
     buf_fini(&l->end);
+    fs_credentials_fini(&l->reader.credentials);
     free(l);
 }
 
@@ -413,13 +413,7 @@ void fs_log_carry(struct fs_carry *c, struct fs_vfile *f)
     CARRY(c, l->end);
     CARRY(c, l->id);
     CARRY(c, l->opener);
-    CARRY(c, l->reader.uid);
-    CARRY(c, l->reader.gid);
-    CARRY(c, l->reader.groups_count);
-    for (int i = 0; i < l->reader.groups_count && i < FS_READER_GROUPS_MAX;
-         i++) {
-        CARRY(c, l->reader.groups[i]);
-    }
+    fs_reader_carry(c, &l->reader);
     CARRY(c, l->offset);
     /* Lines that wait in the filter are made again.  Only files of one key have
      * any, so there is one for a revision. */

@@ -15,9 +15,11 @@
 
 static int may(fuse_req_t req, const struct fs_vnode *v, int mask)
 {
+    const struct fs_asker who = fs_asker_of(req);
     const bool txn = v->kind == FS_V_TXN;
     if (((mask & X_OK) != 0 && v->kind != FS_V_CONTROL) ||
-        (txn && !fs_sees_all(fs_asker_of(req).uid))) {
+        (txn && who.uid != geteuid() &&
+         !fs_is_capable(&who, CAP_DAC_OVERRIDE, NULL))) {
         return EACCES;
     }
     return (mask & W_OK) == 0 || (txn && fs_is_writable(fuse_req_userdata(req)))
@@ -48,7 +50,7 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
     if (v->kind == FS_V_LOCKS &&
         !fs_users_may_list(&who, buf_bytes(&fs->prefix))) {
         (void)fuse_reply_err(req, EACCES); /* it names files */
-    } else if (v->kind == FS_V_LOCKS && !fs_sees_all(who.uid)) {
+    } else if (v->kind == FS_V_LOCKS && !fs_sees_all(&who)) {
         /* Without the files whose names are hidden from the user. */
         struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
         if (c != NULL) {

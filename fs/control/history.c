@@ -100,16 +100,16 @@ static enum status revision_of(struct fs *fs, const char *name, int64_t *ret)
 
 /* --- names --- */
 
-bool fs_past_is_closed(const struct fs *fs, uint32_t uid)
+bool fs_past_is_closed(const struct fs *fs, bool sees_all)
 {
-    return fs->lost_modes && !fs_sees_all(uid);
+    return fs->lost_modes && !sees_all;
 }
 
 int fs_past_may(fuse_req_t req, const struct fs_vnode *v, int mask)
 {
     const struct fs_asker who = fs_asker_of(req);
     return (mask & W_OK) != 0 ? EROFS
-           : fs_past_is_closed(fuse_req_userdata(req), who.uid) ||
+           : fs_past_is_closed(fuse_req_userdata(req), fs_sees_all(&who)) ||
                    !fs_attr_allows(&v->attr, &who, mask)
                ? EACCES
                : 0;

@@ -22,7 +22,7 @@
 
 /* Whether all history is closed to the user.  A mount of stock etcd keeps only
  * the present modes, so once any was private it cannot tell what was. */
-bool fs_past_is_closed(const struct fs *fs, uint32_t uid);
+bool fs_past_is_closed(const struct fs *fs, bool sees_all);
 int fs_past_may(fuse_req_t req, const struct fs_vnode *v, int mask);
 void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name);
 /* log/ itself.  suffix: what follows "log" in the name. */

@@ -2,11 +2,13 @@
 
 #include "fs/control/line_filter.h"
 
+#include <limits.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "fs/core/path.h"
 #include "fs/core/request.h"
+#include "fs/core/serialize.h"
 #include "lib/base/must.h"
 
 #define RETRY_NS 20000000LL
@@ -43,28 +45,48 @@ struct fs_filter {
 void fs_reader_of(fuse_req_t req, struct fs_reader *ret)
 {
     const struct fs_asker who = fs_asker_of(req);
-    ret->uid = who.uid;
-    ret->gid = who.gid;
-    ret->groups_count =
-        fs_sees_all(who.uid)
-            ? 0
-            : fuse_req_getgroups(req, FS_READER_GROUPS_MAX, ret->groups);
+    ret->credentials = fs_credentials_of(&who);
+    ret->sees_all = fs_sees_all(&who);
 }
 
-bool fs_sees_all(uint32_t uid)
+bool fs_sees_all(const struct fs_asker *who)
 {
-    return uid == 0 || uid == geteuid();
+    return (who->uid != 0 && who->uid == geteuid()) ||
+           fs_is_capable(who, CAP_DAC_READ_SEARCH, NULL) ||
+           fs_is_capable(who, CAP_DAC_OVERRIDE, NULL);
 }
 
 bool fs_reader_may(const struct fs_reader *r, const struct stat *attr, int want)
 {
-    bool in_group = attr->st_gid == r->gid;
-    for (int i = 0; i < r->groups_count && i < FS_READER_GROUPS_MAX; i++) {
-        in_group |= attr->st_gid == r->groups[i];
+    return r->sees_all || fs_credentials_allow(&r->credentials, attr, want);
+}
+
+/* In the format of 0.2.0: the IDs, a count, and at most 256 groups.  A negative
+ * count says that the groups are unknown.  Capabilities in a user namespace and
+ * further groups are lost, so the reader sees less then, never more. */
+void fs_reader_carry(struct fs_carry *c, struct fs_reader *r)
+{
+    enum { GROUPS_MAX = 256, UNKNOWN = -1, SEES_ALL = INT_MIN };
+    struct fs_credentials *who = &r->credentials;
+    const int own = (int)(who->groups.size / sizeof(uint32_t));
+    int count = r->sees_all ? SEES_ALL : !who->has_groups ? UNKNOWN : own + 1;
+    CARRY(c, who->uid);
+    CARRY(c, who->gid);
+    CARRY(c, count);
+    for (int i = 0; i < count && i < GROUPS_MAX; i++) {
+        uint32_t gid =
+            i < own ? ((uint32_t *)(void *)who->groups.data)[i] : who->gid;
+        CARRY(c, gid);
+        if (c->loads) {
+            buf_append(&who->groups,
+                       (struct bytes){(uint8_t *)&gid, sizeof gid});
+        }
     }
-    const unsigned shift = attr->st_uid == r->uid ? 6 : in_group ? 3 : 0;
-    return fs_sees_all(r->uid) ||
-           (attr->st_mode >> shift & (unsigned)want) == (unsigned)want;
+    if (c->loads) { /* 0.2.0 wrote no groups for those that see all */
+        r->sees_all = count == SEES_ALL ||
+                      (count == 0 && (who->uid == 0 || who->uid == geteuid()));
+        who->has_groups = count >= 0 && count <= GROUPS_MAX;
+    }
 }
 
 /* --- the walk --- */
@@ -157,6 +179,7 @@ static void judge_directory(struct fs_filter *f, const struct kv_item *marker)
 static void destroy(struct fs_filter *f)
 {
     buf_fini(&f->step);
+    fs_credentials_fini(&f->caller.credentials);
     free(f);
 }
 
@@ -224,7 +247,7 @@ void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
                    int64_t tag, struct bytes line)
 {
     const struct bytes prefix = buf_bytes(&f->fs->prefix);
-    if (fs_sees_all(f->reader->uid)) {
+    if (f->reader->sees_all) {
         buf_append(f->to, line);
         return;
     }

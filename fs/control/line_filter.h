@@ -9,20 +9,20 @@
 #include "fs/core/attr.h"
 #include "fs/core/call.h"
 
-#define FS_READER_GROUPS_MAX 256
-
 /* A user's credentials, which outlive the request that they came with. */
 struct fs_reader {
-    uint32_t uid, gid;
-    gid_t groups[FS_READER_GROUPS_MAX];
-    int groups_count;
+    struct fs_credentials credentials;
+    bool sees_all;
 };
 void fs_reader_of(fuse_req_t req, struct fs_reader *ret);
-/* Root, and the user that runs the mount, who has the store's bytes anyway. */
-bool fs_sees_all(uint32_t uid);
+/* A process that may read every file, and the user that runs the mount, who has
+ * the store's bytes anyway, unless that is root. */
+bool fs_sees_all(const struct fs_asker *who);
 /* want: R_OK, X_OK or both. */
 bool fs_reader_may(const struct fs_reader *r, const struct stat *attr,
                    int want);
+struct fs_carry;
+void fs_reader_carry(struct fs_carry *c, struct fs_reader *r);
 
 struct fs_filter;
 

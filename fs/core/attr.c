@@ -9,7 +9,6 @@
 #include "fs/core/access/users.h"
 
 #define BLOCK_SIZE 512
-#define GROUPS_MAX 256
 #define NS_PER_S   INT64_C(1000000000)
 
 double fs_cache_s(const struct fs *fs)
@@ -134,30 +133,6 @@ void fs_entry_of(const struct fs *fs, const struct fs_node *n,
     fs_attr_of(fs, n, &ret->attr);
 }
 
-struct fs_asker fs_asker_of(fuse_req_t req)
-{
-    const struct fuse_ctx *ctx = fuse_req_ctx(req);
-    return (struct fs_asker){.req = req,
-                             .uid = ctx->uid,
-                             .gid = ctx->gid,
-                             .thread = (uint32_t)ctx->pid};
-}
-
-bool fs_is_in_group(const struct fs_asker *who, uint32_t gid)
-{
-    if (who->gid == gid) {
-        return true;
-    }
-    gid_t groups[GROUPS_MAX];
-    const int count = fuse_req_getgroups(who->req, GROUPS_MAX, groups);
-    for (int i = 0; i < count && i < GROUPS_MAX; i++) {
-        if (groups[i] == gid) {
-            return true;
-        }
-    }
-    return false;
-}
-
 void fs_attr_for(const struct fs *fs, const struct fs_node *n,
                  const struct fs_asker *who, struct stat *ret)
 {
@@ -187,26 +162,6 @@ void fs_attr_of_item(const struct fs *fs, const struct kv_item *item,
                         .written_ns = item->written_ns};
     fs_record_of_item(item, &n.record);
     fs_attr_of(fs, &n, ret);
-}
-
-bool fs_attr_allows(const struct stat *attr, const struct fs_asker *who,
-                    int want)
-{
-    const uint32_t mode = attr->st_mode;
-    if (who->uid == 0) {
-        return (want & X_OK) == 0 || S_ISDIR(mode) || (mode & 0111) != 0;
-    }
-    const uint32_t wanted = (uint32_t)want & 7;
-    if (who->uid == attr->st_uid) {
-        return ((mode >> 6) & wanted) == wanted;
-    }
-    /* The groups are read from /proc: only when they decide. */
-    const bool group = ((mode >> 3) & wanted) == wanted;
-    const bool other = (mode & wanted) == wanted;
-    if (group == other) {
-        return other;
-    }
-    return fs_is_in_group(who, attr->st_gid) ? group : other;
 }
 
 void fs_attr_begin(const struct fs *fs, const struct fs_node *in,

@@ -4,6 +4,7 @@
 
 #include <sys/stat.h>
 
+#include "fs/core/access/modes.h"
 #include "fs/core/inode.h"
 
 /* Of the nearest time that can be counted so: some 290 years around 1970. */
@@ -35,15 +36,6 @@ void fs_attr_set_size(struct stat *attr, uint64_t size);
 void fs_entry_of(const struct fs *fs, const struct fs_node *n,
                  struct fuse_entry_param *ret);
 
-/* Who asks. */
-struct fs_asker {
-    fuse_req_t req;
-    uint32_t uid, gid, thread;
-};
-struct fs_asker fs_asker_of(fuse_req_t req);
-
-bool fs_is_in_group(const struct fs_asker *who, uint32_t gid);
-
 struct fs_writing;
 /* As fs_attr_of(), with what they have given the file and not published. */
 void fs_attr_for(const struct fs *fs, const struct fs_node *n,
@@ -51,9 +43,6 @@ void fs_attr_for(const struct fs *fs, const struct fs_node *n,
 /* Whether all of R_OK, W_OK, X_OK in `want` are granted on the node. */
 bool fs_may(const struct fs *fs, const struct fs_node *n,
             const struct fs_asker *who, int want);
-/* The same of attributes. */
-bool fs_attr_allows(const struct stat *attr, const struct fs_asker *who,
-                    int want);
 /* Those of what an answer has, the present one or an old one; of st_ino
  * nothing is known. */
 void fs_attr_of_item(const struct fs *fs, const struct kv_item *item,

@@ -106,7 +106,7 @@ struct fs_handle {
     int flags; /* of the open */
     bool writes;
     bool appends;    /* and does not read */
-    bool privileged; /* root opened it: what is written takes no bits off */
+    bool privileged; /* opened with CAP_FSETID: writes take no bits off */
     bool released;   /* the kernel has closed it */
     int64_t opened_ns;
     uint32_t newest; /* fs_system.newest() by then; 0: unknown */
@@ -272,8 +272,8 @@ static inline uint64_t fs_writing_size(const struct fs_writing *w)
 {
     return w->before.size + w->draft.content.size;
 }
-/* Whether it takes setuid and setgid off the file: somebody who is not root has
- * written to it. */
+/* Whether it takes setuid and setgid off the file: a process without CAP_FSETID
+ * has written to it. */
 bool fs_writing_takes_bits(const struct fs_writing *w);
 /* The view leaves it, and it is freed when it was the last. */
 void fs_writing_leave(struct fs_handle *h);

@@ -20,7 +20,6 @@
 #define TIMES                                                                  \
     (FUSE_SET_ATTR_ATIME | FUSE_SET_ATTR_MTIME | FUSE_SET_ATTR_CTIME |         \
      TIMES_NOW)
-#define OWNERSHIP (FUSE_SET_ATTR_MODE | FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)
 
 /* --- through a handle --- */
 
@@ -82,7 +81,7 @@ static void truncate_got(struct fs_call *c)
     }
     struct fs_handle *h = fs_handle_inner(fs, n);
     h->writes = true;
-    h->privileged = c->who.uid == 0;
+    h->privileged = fs_keeps_setid(&c->who, n->record.mode);
     if (item != NULL) {
         fs_handle_pin(h, item);
     }
@@ -158,8 +157,9 @@ static struct fs_record given_by(const struct fs_call *c,
               ((to_set & FUSE_SET_ATTR_UID) != 0 ? FS_GIVEN_UID : 0) |
               ((to_set & FUSE_SET_ATTR_GID) != 0 ? FS_GIVEN_GID : 0);
     if ((to_set & FUSE_SET_ATTR_MODE) != 0) {
-        const bool inherits =
-            c->who.uid == 0 || fs_is_in_group(&c->who, now->st_gid);
+        const bool inherits = (c->op.attr.st_mode & S_ISGID) == 0 ||
+                              fs_is_in_group(&c->who, now->st_gid) ||
+                              fs_is_capable(&c->who, CAP_FSETID, now);
         r.mode = c->op.attr.st_mode & (inherits ? 07777 : 05777);
     } else if ((to_set & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)) != 0 &&
                !S_ISDIR(now->st_mode) &&
@@ -186,18 +186,26 @@ static struct fs_record given_by(const struct fs_call *c,
 static int may_set(const struct fs_call *c, const struct stat *now)
 {
     const int to_set = c->flags;
-    const bool owner = c->who.uid == 0 || c->who.uid == now->st_uid;
+    const bool chowns = (to_set & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)) != 0;
     const bool gives_away =
         (to_set & FUSE_SET_ATTR_UID) != 0 && c->op.attr.st_uid != now->st_uid;
     const bool regroups =
         (to_set & FUSE_SET_ATTR_GID) != 0 && c->op.attr.st_gid != now->st_gid;
-    if (((to_set & OWNERSHIP) != 0 && !owner) ||
-        (gives_away && c->who.uid != 0) ||
-        (regroups && c->who.uid != 0 &&
-         !fs_is_in_group(&c->who, c->op.attr.st_gid))) {
+    if (chowns &&
+        (c->who.uid != now->st_uid || gives_away ||
+         (regroups && !fs_is_in_group(&c->who, c->op.attr.st_gid))) &&
+        !fs_is_capable(&c->who, CAP_CHOWN, now)) {
         return EPERM;
     }
-    if ((to_set & TIMES) != 0 && !owner) {
+    /* A chown that takes setuid off is a chmod, too. */
+    const bool chmods = (to_set & FUSE_SET_ATTR_MODE) != 0 ||
+                        (chowns && !S_ISDIR(now->st_mode) &&
+                         fs_mode_unprivileged(now->st_mode) != now->st_mode);
+    if (chmods && !fs_acts_as_owner(&c->who, now)) {
+        return EPERM;
+    }
+    if ((to_set & TIMES & ~FUSE_SET_ATTR_CTIME) != 0 &&
+        !fs_acts_as_owner(&c->who, now)) {
         return !sets_both_to_now(c)                     ? EPERM
                : !fs_may(c->fs, c->node, &c->who, W_OK) ? EACCES
                                                         : 0;

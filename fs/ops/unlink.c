@@ -62,12 +62,14 @@ bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
     if (n == NULL && t->kind != FS_TARGET_DIRECTORY) {
         n = fs_target_file(c->fs, t);
     }
-    if ((in.st_mode & S_ISVTX) == 0 || n == NULL || c->who.uid == 0 ||
-        c->who.uid == in.st_uid) {
+    if ((in.st_mode & S_ISVTX) == 0 || n == NULL || c->who.uid == in.st_uid) {
         return false;
     }
     fs_attr_of(fs, n, &attr);
-    return fs_call_fails(c, c->who.uid == attr.st_uid ? 0 : EPERM);
+    return fs_call_fails(c, c->who.uid == attr.st_uid ||
+                                    fs_is_capable(&c->who, CAP_FOWNER, &attr)
+                                ? 0
+                                : EPERM);
 }
 
 void fs_names_done(struct fs_call *c)

@@ -57,6 +57,12 @@ static int may_change(const struct fs_call *c, struct bytes set)
     const bool is_one = fs_xattrs_next(&r, &asked);
     must(is_one);
     const bool has = fs_xattrs_find(set, asked.name, &there);
+    struct stat attr;
+    fs_attr_of(c->fs, c->node, &attr);
+    if (c->node->directory && (attr.st_mode & S_ISVTX) != 0 &&
+        !fs_acts_as_owner(&c->who, &attr)) {
+        return EPERM;
+    }
     if (!fs_may(c->fs, c->node, &c->who, W_OK)) {
         return EACCES;
     }

@@ -331,6 +331,8 @@ static int64_t awake_ns(void)
 }
 
 const struct fs_system fs_system_real = {.awake_ns = awake_ns,
+                                         .groups = fs_read_groups,
+                                         .capabilities = fs_read_capabilities,
                                          .thread_group = thread_group,
                                          .is_dying = is_dying,
                                          .is_writing = is_writing,

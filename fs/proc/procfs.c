@@ -184,6 +184,16 @@ enum fs_memory fs_proc_memory(uint32_t id)
     return memory;
 }
 
+bool fs_proc_shares_users(uint32_t thread)
+{
+    static _Thread_local char ours[32];
+    char path[PATH_SIZE];
+    if (ours[0] == '\0') {
+        (void)!readlink("/proc/self/ns/user", ours, sizeof ours - 1);
+    }
+    return is_ours() && links_to(path_of(thread, "ns/user", path), ours);
+}
+
 bool fs_proc_shows_all(void)
 {
     return links_to("/proc/self/ns/pid", "pid:[4026531836]"); /* the first */

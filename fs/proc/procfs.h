@@ -56,6 +56,8 @@ enum fs_memory fs_statm_memory(const char *statm);
 /* The number after `skip` others that are separated by spaces; 0: none. */
 uint64_t fs_proc_column(const char *text, int skip);
 
+/* Whether the thread is seen to be in our user namespace. */
+bool fs_proc_shares_users(uint32_t thread);
 /* Whether it lists every process of the machine. */
 bool fs_proc_shows_all(void);
 

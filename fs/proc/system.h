@@ -5,7 +5,7 @@
 #include <sys/types.h>
 #include <sys/uio.h>
 
-#include "lib/base/buf.h"
+#include "fs/proc/credentials.h"
 
 /* A file as /proc shows it. */
 struct fs_file {
@@ -64,6 +64,9 @@ struct fs_system {
     /* Whether it is in a stat(2) of a path, which the kernel repeats after
      * ESTALE; `unseen` where that cannot be seen. */
     bool (*stats_path)(uint32_t thread, bool unseen);
+    /* As in fs/proc/credentials.h.  NULL: no groups; root has all. */
+    void (*groups)(uint32_t thread, struct fs_credentials *c);
+    bool (*capabilities)(uint32_t thread, struct fs_credentials *c);
     /* A clock that goes on while the machine sleeps; NULL: the owner's does. */
     int64_t (*awake_ns)(void);
     /* The device's packets, in the place of the attached descriptor's; NULL:

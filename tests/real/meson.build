@@ -37,6 +37,7 @@ real_tests = {
   'fs/loops': [60, []],
   'crash/crash': [240, []],
   'fs/past': [300, []],
+  'fs/callers': [200, []],
   'fs/private': [200, []],
   'crash/power': [400, []],
   'crash/damage': [240, []],

@@ -1,0 +1,40 @@
+/* The kernel's rules for modes, groups and capabilities (capabilities(7),
+ * user_namespaces(7)).
+ *
+ * The mount applies them itself: with default_permissions the kernel would ask
+ * for the attributes of every directory of a path.  Groups and capabilities are
+ * read only when they decide.  A caller that cannot be seen has no capability,
+ * and gets what the mode gives it both in and outside of the file's group. */
+#ifndef FS_CORE_ACCESS_MODES_H
+#define FS_CORE_ACCESS_MODES_H
+
+#include <linux/capability.h>
+#include <sys/stat.h>
+
+#include "fs/core/internal.h"
+
+/* The caller of a request. */
+struct fs_asker {
+    fuse_req_t req;
+    uint32_t uid, gid, thread;
+};
+struct fs_asker fs_asker_of(fuse_req_t req);
+
+/* Whether all of R_OK, W_OK, X_OK in `want` are granted. */
+bool fs_attr_allows(const struct stat *attr, const struct fs_asker *who,
+                    int want);
+bool fs_is_in_group(const struct fs_asker *who, uint32_t gid);
+/* CAP_..., for that file; NULL: for every file. */
+bool fs_is_capable(const struct fs_asker *who, int capability,
+                   const struct stat *attr);
+/* It is the owner, or has CAP_FOWNER. */
+bool fs_acts_as_owner(const struct fs_asker *who, const struct stat *attr);
+/* Whether its writes leave the setuid and setgid bits of that mode alone. */
+bool fs_keeps_setid(const struct fs_asker *who, uint32_t mode);
+
+/* For checks that outlive the request. */
+struct fs_credentials fs_credentials_of(const struct fs_asker *who);
+bool fs_credentials_allow(const struct fs_credentials *c,
+                          const struct stat *attr, int want);
+
+#endif

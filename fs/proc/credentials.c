@@ -1,0 +1,110 @@
+#include "fs/proc/credentials.h"
+
+#include <linux/capability.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "fs/proc/procfs.h"
+
+void fs_credentials_fini(struct fs_credentials *c)
+{
+    buf_fini(&c->groups);
+    buf_fini(&c->uids);
+    buf_fini(&c->gids);
+}
+
+/* Appends the numbers of a text as uint32_t. */
+static void add_numbers(struct buf *to, const char *text)
+{
+    for (char *end; text != NULL; text = end) {
+        const uint32_t number = (uint32_t)strtoul(text, &end, 10);
+        if (end == text) {
+            break;
+        }
+        buf_append(to, (struct bytes){(const uint8_t *)&number, sizeof number});
+    }
+}
+
+void fs_read_groups(uint32_t thread, struct fs_credentials *c)
+{
+    struct fs_proc p = fs_proc_open_thread(thread, "status");
+    add_numbers(&c->groups, fs_proc_find(&p, "Groups:"));
+    c->has_groups = !p.ended;
+    fs_proc_close(&p);
+}
+
+/* The ranges of our IDs that the thread's user namespace maps.  A line is
+ * "INSIDE OUTSIDE COUNT"; OUTSIDE is ours, unless the namespace is ours too.
+ * That is so, or makes no difference, if the two maps read the same. */
+static bool read_map(uint32_t thread, const char *name, struct buf *ret,
+                     bool *nested)
+{
+    struct fs_proc theirs = fs_proc_open_thread(thread, name);
+    struct fs_proc ours = fs_proc_open((uint32_t)getpid(), name);
+    struct buf map = {.size = 0}, own = {.size = 0};
+    add_numbers(&map, fs_proc_next(&theirs, '\0'));
+    add_numbers(&own, fs_proc_next(&ours, '\0'));
+    const bool same = bytes_equal(buf_bytes(&map), buf_bytes(&own));
+    const size_t id = sizeof(uint32_t);
+    for (size_t at = 0; at + 3 * id <= map.size; at += 3 * id) {
+        buf_append(ret, (struct bytes){map.data + at + (same ? 0 : id), id});
+        buf_append(ret, (struct bytes){map.data + at + 2 * id, id});
+    }
+    const bool seen = theirs.error == 0;
+    *nested = *nested || (seen && !same);
+    buf_fini(&map);
+    buf_fini(&own);
+    fs_proc_close(&theirs);
+    fs_proc_close(&ours);
+    return seen;
+}
+
+/* The real, effective, saved and filesystem user ID. */
+static bool read_uids(uint32_t thread, uint32_t ret[4])
+{
+    struct fs_proc p = fs_proc_open_thread(thread, "status");
+    char *text = fs_proc_find(&p, "Uid:");
+    const bool seen = *text != '\0';
+    for (size_t i = 0; i < 4; i++) {
+        ret[i] = (uint32_t)strtoul(text, &text, 10);
+    }
+    fs_proc_close(&p);
+    return seen;
+}
+
+bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c)
+{
+    struct __user_cap_header_struct head = {
+        .version = _LINUX_CAPABILITY_VERSION_3, .pid = (int)thread};
+    struct __user_cap_data_struct sets[_LINUX_CAPABILITY_U32S_3];
+    uint32_t uids[4];
+    if (thread == 0 || syscall(SYS_capget, &head, sets) != 0) {
+        return false;
+    }
+    uint64_t set = sets[0].effective; /* has all that concern files */
+    const bool root = c->uid == 0;
+    const bool overrides = (set & CAP_TO_MASK(CAP_DAC_OVERRIDE)) != 0;
+    /* The request may come with other credentials than the thread's own: for
+     * access(2), or from overlayfs or nfsd. */
+    if (root ? !overrides : set != 0) {
+        if (!read_uids(thread, uids)) {
+            set = root ? set : 0;
+        } else if (uids[3] != c->uid && root && uids[0] != 0) {
+            c->capabilities = FS_CAPABILITIES_ALL; /* the kernel acts as root */
+            return true;
+        } else if (uids[3] != c->uid) {
+            set = root ? sets[0].permitted : 0;
+        }
+    }
+    /* Any user has all capabilities in a new user namespace, so they count only
+     * where that is seen; but root's are taken as the kernel reports them. */
+    if (set != 0 && !fs_proc_shares_users(thread) &&
+        !(read_map(thread, "uid_map", &c->uids, &c->nested) &&
+          read_map(thread, "gid_map", &c->gids, &c->nested)) &&
+        !root) {
+        return false;
+    }
+    c->capabilities = set;
+    return true;
+}

@@ -1,0 +1,28 @@
+/* The groups and capabilities of a caller, which FUSE does not send. */
+#ifndef FS_PROC_CREDENTIALS_H
+#define FS_PROC_CREDENTIALS_H
+
+#include "lib/base/buf.h"
+
+#define FS_CAPABILITIES_ALL UINT64_MAX
+
+/* With only the IDs set, it has no other group for certain and no capability.
+ * All IDs are those of the mount's user namespace. */
+struct fs_credentials {
+    uint32_t uid, gid; /* of the request */
+    bool has_groups;   /* they are known */
+    struct buf groups; /* uint32_t */
+    uint64_t capabilities;
+    /* In a nested user namespace they apply only to files whose IDs are mapped
+     * there: ranges of two uint32_t, the first ID and the count. */
+    bool nested;
+    struct buf uids, gids;
+};
+void fs_credentials_fini(struct fs_credentials *c);
+
+/* The thread must be waiting for the answer to a request.  What cannot be seen
+ * stays as it is; false then. */
+void fs_read_groups(uint32_t thread, struct fs_credentials *c);
+bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c);
+
+#endif

@@ -1,0 +1,177 @@
+#!/usr/bin/env python3
+"""What the node learns about its callers from the kernel, and what it does when it cannot see them.
+
+Permissions are compared with a local disk."""
+
+import contextlib
+import os
+import subprocess
+
+import harness  # noqa: F401
+import calls
+import rig
+import tap
+from tap import expect, expect_equal, test
+
+USER = ["setpriv", "--reuid=1000", "--regid=1000"]
+PLAIN_USER = [*USER, "--clear-groups"]
+BARE_ROOT = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
+MANY_GROUPS = [*USER, "--groups=" + ",".join(map(str, range(100000, 103000)))]
+LAST_GROUP = 102999
+
+NO_PTRACE = ["setpriv", "--bounding-set=-sys_ptrace"]
+PID_NAMESPACE = ["unshare", "--pid", "--fork", "--kill-child"]
+HIDEPID = ["unshare", "--mount", "sh", "-ec", 'mount -t proc -o hidepid=2,gid=4242 proc /proc; exec "$@"', "sh",
+           *NO_PTRACE]
+
+
+def user_with(capabilities):
+    return [*PLAIN_USER, "--inh-caps=" + capabilities, "--ambient-caps=" + capabilities]
+
+
+def run(wrap, *command):
+    done = subprocess.run([*wrap, *command], stdin=subprocess.DEVNULL, capture_output=True, text=True, cwd="/",
+                          env={"PATH": "/usr/bin:/bin", "LC_ALL": "C"})
+    return done.stdout + done.stderr
+
+
+@contextlib.contextmanager
+def served(base, wrap=(), options=None):
+    """The node, and the path of its mount."""
+    rig.need_root("becoming another user")
+    if run(wrap, "true"):
+        raise tap.Skip("%s is not allowed here" % " ".join(wrap))
+    os.chmod(base, 0o755)
+    node = rig.Node(base, mounts=("a",), wrap=wrap, mount_options=options)
+    node.start()
+    try:
+        yield node, ("/proc/%d/root" % node.pid if wrap is HIDEPID else "") + node.mounts[0]
+    finally:
+        node.close()
+
+
+def make(path, mode, uid, gid):
+    if path.endswith("/"):
+        os.mkdir(path)
+    else:
+        calls.put(path, b"value\n")
+    os.chown(path, uid, gid)
+    os.chmod(path, mode)
+
+
+FILES = [("private", 0o600, 1, 1), ("group", 0o060, 1, LAST_GROUP), ("others", 0o006, 1, LAST_GROUP),
+         ("own", 0o000, 1000, 1000), ("half", 0o000, 1000, 1), ("roots", 0o000, 0, 0), ("setuid", 0o4777, 1, 1),
+         ("closed/", 0o700, 1, 1), ("closed/f", 0o666, 1, 1), ("sticky/", 0o1777, 1, 1), ("sticky/f", 0o666, 2, 2)]
+
+# Enters a user namespace that maps the IDs in argv[2], if any, and then tries each call on each file.
+ATTEMPTS = """
+import ctypes, os, sys
+os.chdir(sys.argv[1])
+if sys.argv[2]:
+    entered, mapped = os.pipe(), os.pipe()
+    child = os.fork()
+    if child:
+        os.read(entered[0], 1)
+        for name in ("uid_map", "gid_map"):
+            with open("/proc/%d/%s" % (child, name), "w") as f:
+                f.write(sys.argv[2])
+        os.write(mapped[1], b"x")
+        sys.exit(os.wait()[1])
+    assert ctypes.CDLL(None).unshare(0x10000000) == 0
+    os.write(entered[1], b"x")
+    os.read(mapped[0], 1)
+    os.setgid(0)
+    os.setuid(0)
+def write(p):
+    with open(p + "new" if p.endswith("/") else p, "a") as f:
+        f.write("x")
+for path in sys.argv[3:]:
+    for name, call in [
+            ("read", lambda p: os.close(os.open(p, os.O_RDONLY))), ("write", write),
+            ("xattr", lambda p: os.setxattr(p, "user.a", b"1")),
+            ("touch", os.utime), ("utime", lambda p: os.utime(p, (1, 1))),
+            ("chgrp", lambda p: os.chown(p, -1, os.stat(p).st_gid)),
+            ("chmod", lambda p: os.chmod(p, os.stat(p).st_mode & 0o7777 | 0o2010)),
+            ("chown", lambda p: os.chown(p, 2, -1)), ("join", lambda p: os.chown(p, -1, 102999)),
+            ("unlink", lambda p: "/f" in p and os.unlink(p))]:
+        try:
+            call(path)
+            print(path, name, oct(os.stat(path).st_mode))
+        except OSError as e:
+            print(path, name, e.strerror)
+"""
+
+
+def attempts(root, wrap, ids=""):
+    os.mkdir(root)
+    for name, *rest in FILES:
+        make(root + "/" + name, *rest)
+    names = [name for name, *_ in reversed(FILES)]
+    lines = run(wrap, "/usr/bin/python3", "-ISc", ATTEMPTS, root, ids, *names).splitlines()
+    expect_equal(len(lines), 10 * len(FILES), "the number of results in %r" % lines[-3:])
+    return lines
+
+
+def expect_as_on_disk(base, mount, callers):
+    for name, caller in callers.items():
+        wanted = attempts("%s/disk-%s" % (base, name), *caller)
+        got = attempts("%s/%s" % (mount, name), *caller)
+        expect_equal([pair for pair in zip(wanted, got) if pair[0] != pair[1]], [], name + ": (disk, mount)")
+
+
+CALLERS = {
+    "root": [[]], "bare-root": [BARE_ROOT], "user": [PLAIN_USER], "groups": [MANY_GROUPS],
+    "own-namespace": [[*PLAIN_USER, "unshare", "--map-root-user"]],
+    "container": [[], "0 1000 1\n1 1 2\n"],
+    **{name: [user_with("+" + name)] for name in ("dac_override", "dac_read_search", "fowner", "chown", "fsetid")},
+    "fowner-fsetid": [user_with("+fowner,+fsetid")]}
+
+
+@test(limit=120, needs=("setpriv", "unshare"))
+def capabilities_groups_and_user_namespaces_count_as_on_a_local_disk(base):
+    with served(base) as (_, mount):
+        expect_as_on_disk(base, mount, CALLERS)
+
+
+@test(limit=120, needs=("setpriv", "unshare"))
+def permissions_need_no_ptrace(base):
+    with served(base, NO_PTRACE) as (_, mount):
+        expect_as_on_disk(base, mount, {name: CALLERS[name] for name in ("root", "container", "dac_read_search")})
+
+
+@test(limit=60, needs=("setpriv",))
+def the_history_goes_by_capabilities_and_groups(base):
+    with served(base) as (_, mount):
+        make(mount + "/f", 0o640, 1, LAST_GROUP)
+        revision = calls.revision(mount)
+        for wrap, may in ((BARE_ROOT, False), (user_with("+dac_read_search"), True), (MANY_GROUPS, True)):
+            for path in ("at/%d/f" % revision, "log@%d/f" % revision):
+                text = run(wrap, "head", "-n1", mount + "/.keelfs/" + path)
+                expect_equal("value\n" in text or "value\\n" in text, may, "%s, %s: %r" % (wrap[-1][:30], path, text))
+
+
+@test(limit=60, needs=("setpriv", "unshare"))
+def a_caller_that_cannot_be_seen_is_granted_nothing(base):
+    def reads(wrap, name):
+        return run(wrap, "cat", mount + "/" + name) == "value\n"
+
+    with served(base, PID_NAMESPACE, "trust_root") as (_, mount):
+        make(mount + "/private", 0o600, 1, 1)
+        make(mount + "/others", 0o604, 1, LAST_GROUP)
+        make(mount + "/public", 0o644, 1, LAST_GROUP)
+        expect(reads([], "private"), "root is refused in spite of trust_root")
+    with served(base, PID_NAMESPACE) as (_, mount):
+        expect(not reads(BARE_ROOT, "private"), "root without capabilities reads a private file")
+        expect(not reads(MANY_GROUPS, "others"), "a member of the excluded group reads")
+        expect(reads(MANY_GROUPS, "public"), "a public file is refused")
+    with served(base, HIDEPID) as (node, mount):
+        inside = ["nsenter", "--mount", "--target=%d" % node.pid]
+        mount = node.mounts[0]
+        expect(reads(inside, "private"), "root is refused")
+        for wrap in (BARE_ROOT, [*PLAIN_USER, "unshare", "--map-root-user"]):
+            expect(not reads([*inside, *wrap], "private"), "%s reads a private file" % wrap)
+        expect(not reads([*inside, *MANY_GROUPS], "others"), "a member of the excluded group reads")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
