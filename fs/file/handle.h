@@ -108,6 +108,7 @@ struct fs_handle {
     bool appends;    /* and does not read */
     bool privileged; /* opened with CAP_FSETID: writes take no bits off */
     bool released;   /* the kernel has closed it */
+    bool killed;     /* its last closer so far died of a signal */
     int64_t opened_ns;
     uint32_t newest; /* fs_system.newest() by then; 0: unknown */
 
@@ -210,9 +211,10 @@ static inline bool fs_handle_has_user(const struct fs_handle *h, uint32_t group)
 }
 /* Whether that thread's process is one of them; 0: it may be. */
 bool fs_handle_is_used_by(const struct fs_handle *h, uint32_t thread);
-/* Whether anybody but the closing thread is known to have the description
- * still (fs/file/last_close.c). */
-bool fs_handle_is_held(struct fs_handle *h, uint32_t thread);
+/* Whether anybody but the closing thread has the description still
+ * (fs/file/last_close.c). */
+enum fs_held { FS_HELD_NOT, FS_HELD, FS_HELD_UNKNOWN };
+enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread);
 /* The view that a thread means by fstat; NULL: none. */
 struct fs_handle *fs_handle_meant(struct fs *fs, const struct fs_node *n,
                                   uint32_t thread);

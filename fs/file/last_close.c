@@ -9,6 +9,9 @@
  * Descriptions of one file are told apart by their access mode and position,
  * which copies share.  (kcmp(2) would tell them apart for certain, but waits
  * for a process that is in execve(), which may be closing this very file.)
+ *
+ * The search runs on the loop's thread, so it has a budget.  If that is used
+ * up, or a process cannot be seen, the answer is "unknown", never "nobody".
  */
 
 #include <fcntl.h>
@@ -19,7 +22,8 @@
 
 #define PROCESSES_MAX   64
 #define DESCRIPTORS_MAX 32
-#define NEWER_MAX       16 /* threads that are asked whose they are */
+#define BUDGET          1500 /* system calls, about: a few milliseconds */
+#define CHEAP           64   /* of them, for the first try to find children */
 
 struct search {
     const struct fs *fs;
@@ -30,7 +34,8 @@ struct search {
     size_t found_count;
     uint32_t
         newest; /* no thread up to this one is left to be found; 0: unknown */
-    bool blind; /* somebody's descriptors cannot be seen */
+    size_t budget;
+    bool blind; /* a process or its descriptors were not seen */
 };
 
 static bool has(const struct search *s, uint32_t group)
@@ -45,8 +50,13 @@ static bool has(const struct search *s, uint32_t group)
 
 static void add_group(struct search *s, uint32_t group)
 {
-    if (group != 0 && s->groups_count < PROCESSES_MAX && !has(s, group)) {
+    if (has(s, group)) {
+        return;
+    }
+    if (group != 0 && s->groups_count < PROCESSES_MAX) {
         s->groups[s->groups_count++] = group;
+    } else {
+        s->blind = true;
     }
 }
 
@@ -65,22 +75,20 @@ static void add_descriptor(struct search *s, const struct fs_descriptor *d)
     }
 }
 
-static void look_at(struct search *s, uint32_t group, bool waits)
+static void look_at(struct search *s, uint32_t group, uint32_t waits)
 {
     const struct fs_system *system = &s->fs->system;
     const struct fs_file file = {.number = s->of->node->id,
                                  .device = s->fs->device,
                                  .rights = fs_rights_of(s->of->flags),
                                  .waits = waits,
+                                 .budget = &s->budget,
                                  .seen = s->fs->seen};
     struct fs_descriptor some[DESCRIPTORS_MAX];
     const size_t count =
         system->descriptors(group, &file, some, count_of(some));
-    if (count == FS_UNSEEN) {
-        s->blind = true;
-        return;
-    }
-    for (size_t i = 0; i < count; i++) {
+    s->blind = s->blind || count >= count_of(some);
+    for (size_t i = 0; count != FS_UNSEEN && i < count; i++) {
         add_descriptor(s, &some[i]);
     }
 }
@@ -106,15 +114,17 @@ static size_t count_views(const struct search *s)
     return count;
 }
 
-/* Each thread has a list of children.  Mostly it is less to ask all that began
- * since the open for their parents.  False: those are more than `max`. */
-static bool add_newer(struct search *s, uint32_t max)
+/* Asks all threads that began since the open for their parents.  False: that
+ * would take more than `limit`. */
+static bool add_newer(struct search *s, size_t limit)
 {
     const struct fs_system *system = &s->fs->system;
     const uint32_t newest = s->newest != 0 ? system->newest() : 0;
-    if (newest == 0 || newest < s->newest || newest - s->newest > max) {
+    if (newest == 0 || newest < s->newest ||
+        newest - s->newest > limit / FS_FILE_COST) {
         return false;
     }
+    s->budget -= (size_t)(newest - s->newest) * FS_FILE_COST;
     while (s->newest < newest) {
         if (has(s, system->parent(++s->newest))) {
             add_group(s, system->thread_group(s->newest));
@@ -123,39 +133,48 @@ static bool add_newer(struct search *s, uint32_t max)
     return true;
 }
 
-static void add_children(struct search *s, uint32_t group)
+/* Reads the list of children of each of its threads.  False: likewise. */
+static bool add_children(struct search *s, uint32_t group, size_t limit)
 {
     uint32_t children[PROCESSES_MAX];
-    const size_t count = s->fs->system.children(
-        group, s->fs->now_ns - s->of->opened_ns, children, PROCESSES_MAX);
-    for (size_t i = 0; i < count; i++) {
+    size_t left = limit;
+    const size_t count =
+        s->fs->system.children(group, s->fs->now_ns - s->of->opened_ns,
+                               children, PROCESSES_MAX, &left);
+    s->budget -= limit - left;
+    for (size_t i = 0; count != FS_UNSEEN && i < count; i++) {
         add_group(s, children[i]);
     }
+    return count != FS_UNSEEN;
 }
 
-bool fs_handle_is_held(struct fs_handle *h, uint32_t thread)
+/* Either way may be the short one.  `threaded`: it is known to have threads. */
+static bool add_forked(struct search *s, uint32_t group, bool threaded)
+{
+    const size_t cheap = s->budget < CHEAP ? s->budget : CHEAP;
+    return add_newer(s, threaded ? cheap : 0) ||
+           add_children(s, group, cheap) || add_newer(s, s->budget) ||
+           add_children(s, group, s->budget);
+}
+
+enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
 {
     const struct fs *fs = h->fs;
-    struct search s = {.fs = fs, .of = h, .newest = h->newest};
-    if (thread == 0) {
-        /* It cannot be seen.  A shell closes a copy before anything is written:
-         * what is only emptied or made waits for the last close. */
-        return !h->writing->draft.written;
-    }
-    const uint32_t closer = fs->system.thread_group(thread);
+    struct search s = {
+        .fs = fs, .of = h, .newest = h->newest, .budget = BUDGET};
+    const uint32_t closer = thread != 0 ? fs->system.thread_group(thread) : 0;
     add_group(&s, closer);
     for (size_t i = 0; i < h->users_count; i++) {
         add_group(&s, h->users[i]);
     }
-    for (size_t i = 0; i < s.groups_count; i++) {
-        look_at(&s, s.groups[i], s.groups[i] == closer);
+    for (size_t i = 0; i < s.groups_count && !s.blind; i++) {
+        look_at(&s, s.groups[i], s.groups[i] == closer ? thread : 0);
         if (s.found_count > 0 && s.found_count >= count_views(&s)) {
-            return true;
+            return FS_HELD;
         }
-        if (!add_newer(&s, thread != closer ? NEWER_MAX : 0)) {
-            add_children(&s, s.groups[i]);
+        if (!s.blind && !add_forked(&s, s.groups[i], thread != closer)) {
+            s.blind = true;
         }
     }
-    /* Where nothing can be seen the opener decides, once something is there. */
-    return s.blind && (closer != h->users[0] || !h->writing->draft.written);
+    return s.blind ? FS_HELD_UNKNOWN : FS_HELD_NOT;
 }

@@ -3,7 +3,8 @@
  * Holders are found as they are in /proc: who has the file open, and asked for
  * the lock, opened the file, or descends from who did; and all that descend
  * from them.  When nobody is left who opened it, it was handed on: then whoever
- * has the file open, and did not open it himself, is one. */
+ * has the file open, and did not open it himself, is one.  A process whose
+ * descriptors cannot be seen is one only if it opened the file for the lock. */
 
 #include <signal.h>
 #include <stdlib.h>
@@ -49,11 +50,12 @@ static bool descends(const struct fs *fs, uint32_t id, const struct groups *g)
     return false;
 }
 
-static bool has_open(const struct fs *fs, uint32_t id, uint64_t number)
+/* 1, 0 or FS_UNSEEN. */
+static size_t has_open(const struct fs *fs, uint32_t id, uint64_t number)
 {
     const struct fs_file file = {.number = number, .device = fs->device};
     struct fs_descriptor any;
-    return fs->system.descriptors(id, &file, &any, 1) == 1;
+    return fs->system.descriptors(id, &file, &any, 1);
 }
 
 static void all_processes(struct groups *ret)
@@ -103,13 +105,23 @@ static void kill_holders(const struct fs_locked *l)
     struct groups found = {.count = 0};
     all_processes(&all);
     const uint64_t number = sort_out(l, &holders, &others);
-    for (int handed_on = 0; number != 0 && handed_on < 2 && found.count == 0;
-         handed_on++) {
+    for (size_t i = 0; number != 0 && i < l->own.count; i++) {
+        const uint32_t id = l->own.locks[i].opener;
+        if (id > 1 && id != (uint32_t)getpid() &&
+            has_open(fs, id, number) == FS_UNSEEN) {
+            add(&found, id);
+            if (!has(&all, id)) {
+                add(&all, id); /* /proc hides it */
+            }
+        }
+    }
+    for (int handed_on = 0;
+         number != 0 && handed_on < (found.count == 0 ? 2 : 1); handed_on++) {
         for (size_t i = 0; i < all.count; i++) {
             const uint32_t id = all.ids[i];
             if ((handed_on != 0 ? !descends(fs, id, &others)
                                 : descends(fs, id, &holders)) &&
-                has_open(fs, id, number)) {
+                has_open(fs, id, number) == 1) {
                 add(&found, id);
             }
         }

@@ -4,12 +4,17 @@
  * parent closes what it handed to a child, and each child that inherited it
  * closes it too.  So a close publishes only when nobody known to have the
  * description is left (fs/file/last_close.c); what nobody knew of goes out with
- * the last close.
+ * the last close.  So does everything, at RELEASE, where it is unknown who has
+ * it.
  */
+
+#include <stdlib.h>
 
 #include "fs/file/handle.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
+
+#define INTERRUPT_NS 50000000 /* that the kernel gets to send one */
 
 static void published(struct fs_call *c)
 {
@@ -40,6 +45,43 @@ static bool is_held_up(struct fs_call *c, fs_step *again)
     return fs_publish_waits(c, NULL, c->handle->writing, again);
 }
 
+struct exit_wait {
+    struct fs_call *call;
+    struct fs_timer timer;
+};
+
+static void exit_wait_free(void *kept)
+{
+    struct exit_wait *e = kept;
+    fs_timer_stop(e->call->fs, &e->timer);
+    free(e);
+}
+
+static void on_exit_waited(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_call *c = container_of(timer, struct exit_wait, timer)->call;
+    (void)fs;
+    c->handle->killed = fuse_req_interrupted(c->req) != 0;
+    fs_reply_status(c, ST_OK);
+}
+
+/* It may be the last close, which RELEASE will tell.  Where /proc hides why a
+ * process exits, the kernel shows it: a deadly signal is still pending, so the
+ * request is interrupted. */
+static void leave_to_release(struct fs_call *c, bool may_spoil)
+{
+    struct fs *fs = c->fs;
+    if (may_spoil && !c->handle->killed && fs->system.exits_unseen != NULL &&
+        fs->system.exits_unseen(c->who.thread)) {
+        struct exit_wait *e = xmalloc(sizeof *e);
+        *e = (struct exit_wait){.call = c, .timer = {.fire = on_exit_waited}};
+        fs_call_keep(c, e, exit_wait_free);
+        fs_timer_set(fs, &e->timer, fs->now_ns + INTERRUPT_NS);
+    } else {
+        fs_reply_status(c, ST_OK);
+    }
+}
+
 static void flush_step(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -48,15 +90,24 @@ static void flush_step(struct fs_call *c)
     if (is_held_up(c, flush_step)) {
         return;
     }
-    if (w == NULL || !h->wrote || !fs_writing_is_dirty(w) || is_shared(w, h) ||
-        fs_handle_is_held(h, thread)) {
-        fs_reply_status(c, ST_OK);
+    /* An exit closes all descriptions before it releases any. */
+    const enum fs_held held = w == NULL || !h->wrote || !fs_writing_is_dirty(w)
+                                  ? FS_HELD
+                              : is_shared(w, h) ? FS_HELD_UNKNOWN
+                                                : fs_handle_held(h, thread);
+    const struct fs_system *system = &c->fs->system;
+    const bool may_spoil = held != FS_HELD && w->edits == FS_EDITS_EMPTY &&
+                           thread != 0 &&
+                           fs_handle_has_user(h, system->thread_group(thread));
+    h->killed = may_spoil && system->was_killed(thread);
+    /* Whole lines that are appended spoil nothing, and are due soon anyway. */
+    const bool logs = held == FS_HELD_UNKNOWN && w->edits == FS_EDITS_GROW &&
+                      w->wrote == FS_WROTE_LINES;
+    if (held != FS_HELD_NOT && !logs) {
+        leave_to_release(c, may_spoil);
         return;
     }
-    const struct fs_system *system = &c->fs->system;
-    w->killed = w->edits == FS_EDITS_EMPTY && thread != 0 &&
-                system->was_killed(thread) &&
-                fs_handle_has_user(h, system->thread_group(thread));
+    w->killed = h->killed;
     fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);
 }
 
@@ -119,6 +170,11 @@ void fs_fsync(fuse_req_t req, fuse_ino_t id, int data_only,
 static void release(fuse_req_t req, struct fs_handle *h)
 {
     (void)fuse_reply_err(req, 0); /* nobody waits for the outcome */
+    struct fs_writing *w = h->writing;
+    if (h->killed && w != NULL && !fs_writing_is_publishing(w) &&
+        !is_shared(w, h)) {
+        w->killed = true;
+    }
     fs_handle_release(h);
 }
 

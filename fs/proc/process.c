@@ -17,6 +17,19 @@
 #include "fs/proc/system.h"
 #include "lib/base/must.h"
 
+#ifndef PIDFD_THREAD
+#define PIDFD_THREAD O_EXCL /* Linux 6.9 */
+#endif
+
+static bool spend(size_t *budget, size_t cost)
+{
+    if (budget != NULL && *budget >= cost) {
+        *budget -= cost;
+        return true;
+    }
+    return budget == NULL;
+}
+
 /* The number in a line of "status", or `unknown`. */
 static uint64_t status_of(uint32_t thread, const char *name, int base,
                           uint64_t unknown)
@@ -41,15 +54,21 @@ static uint32_t thread_group(uint32_t thread)
     static _Thread_local struct {
         uint32_t thread, group;
     } seen[256];
+    static _Thread_local uint32_t leaders[16]; /* that have asked lately */
     const size_t at = thread % count_of(seen);
     if (seen[at].thread == thread && is_in_group(thread, seen[at].group)) {
         return seen[at].group;
     }
     if (is_in_group(thread, thread)) {
+        leaders[thread % count_of(leaders)] = thread;
         return thread;
     }
+    uint32_t group = (uint32_t)status_of(thread, "Tgid:", 10, 0);
+    for (size_t i = 0; group == 0 && i < count_of(leaders); i++) {
+        group = is_in_group(thread, leaders[i]) ? leaders[i] : 0; /* hidepid */
+    }
     seen[at].thread = thread;
-    seen[at].group = (uint32_t)status_of(thread, "Tgid:", 10, thread);
+    seen[at].group = group != 0 ? group : thread;
     return seen[at].group;
 }
 
@@ -57,7 +76,7 @@ static uint32_t thread_group(uint32_t thread)
 static bool is_dying(uint32_t thread)
 {
     const uint64_t deadly = 1ULL << (SIGKILL - 1);
-    return (status_of(thread, "SigPnd:", 16, deadly) & deadly) != 0;
+    return (status_of(thread, "SigPnd:", 16, 0) & deadly) != 0;
 }
 
 static uint32_t parent(uint32_t group)
@@ -70,26 +89,89 @@ static uint32_t newest(void)
     static _Thread_local struct fs_proc last; /* open for good */
     char text[16] = "";
     if (last.fd == 0) {
-        last = fs_proc_open(0, "sys/kernel/ns_last_pid");
+        last = fs_proc_hides() ? (struct fs_proc){.fd = -1}
+                               : fs_proc_open(0, "sys/kernel/ns_last_pid");
     }
     (void)!pread(last.fd, text, sizeof text - 1, 0);
     return (uint32_t)strtoul(text, NULL, 10);
 }
 
+/* --- why a process exits --- */
+
+struct exit {
+    uint64_t flags, faults, code;
+};
+
+static struct exit exit_of(uint32_t thread, const char *name)
+{
+    struct fs_proc p = fs_proc_open_thread(thread, name);
+    const char *stat = fs_proc_next(&p, '\0');
+    stat = stat != NULL ? strrchr(stat, ')') : NULL; /* the end of field 2 */
+    const struct exit ret = {.flags = fs_proc_column(stat, 9 - 2),
+                             .faults = fs_proc_column(stat, 10 - 2),
+                             .code = fs_proc_column(stat, 52 - 2)};
+    fs_proc_close(&p);
+    return ret;
+}
+
+/* A signal that ends a process without a core dump stays pending. */
+static bool has_deadly_signal(uint32_t thread)
+{
+    static const char *const lines[] = {
+        "SigPnd:", "ShdPnd:", "SigBlk:", "SigIgn:", "SigCgt:"};
+    const uint64_t harmless = 1ULL << (SIGCHLD - 1) | 1ULL << (SIGCONT - 1) |
+                              1ULL << (SIGURG - 1) | 1ULL << (SIGWINCH - 1);
+    struct fs_proc p = fs_proc_open_thread(thread, "status");
+    uint64_t pending = 0;
+    for (size_t i = 0; i < count_of(lines); i++) {
+        const uint64_t set = strtoull(fs_proc_find(&p, lines[i]), NULL, 16);
+        pending = i < 2 ? pending | set : pending & ~set;
+    }
+    fs_proc_close(&p);
+    return (pending & ~harmless) != 0;
+}
+
 static bool was_killed(uint32_t thread)
 {
-    static const uint64_t exiting = 4; /* PF_EXITING */
+    enum { EXITING = 0x4, SIGNALED = 0x400 }; /* PF_... */
     /* A process that exits has given up its memory, and is not in execve(). */
     if (fs_proc_memory(thread) != FS_MEMORY_NONE) {
         return false;
     }
-    struct fs_proc p = fs_proc_open_thread(thread, "stat");
-    const char *stat = fs_proc_next(&p, '\0');
-    stat = stat != NULL ? strrchr(stat, ')') : NULL; /* the end of field 2 */
-    const bool killed = (fs_proc_column(stat, 9 - 2) & exiting) != 0 &&
-                        (fs_proc_column(stat, 52 - 2) & 0x7f) != 0;
-    fs_proc_close(&p);
-    return killed;
+    char name[32];
+    (void)snprintf(name, sizeof name, "task/%u/stat", thread);
+    const struct exit own = exit_of(thread, name);
+    const struct exit all = exit_of(thread, "stat");
+    if ((all.flags & EXITING) == 0 || all.code != 0) {
+        return (all.flags & EXITING) != 0 && (all.code & 0x7f) != 0;
+    }
+    /* Without the right to trace it the code reads 0.  But exit() ends the
+     * other threads by a signal, too; if there were any, they have page faults
+     * of their own. */
+    struct fs_proc traced = fs_proc_open_thread(thread, "syscall");
+    (void)fs_proc_next(&traced, '\n');
+    const bool hidden = traced.error == EACCES || traced.error == EPERM;
+    fs_proc_close(&traced);
+    return hidden && (own.flags & SIGNALED) != 0 &&
+           (own.faults == all.faults || has_deadly_signal(thread));
+}
+
+/* process_mrelease(2) needs no rights and refuses a process that lives, with
+ * EINVAL.  All it does to one that exits is to free its memory sooner. */
+static bool exits_unseen(uint32_t thread)
+{
+    if (status_of(thread, "Tgid:", 10, 0) != 0) {
+        return false;
+    }
+    long fd = syscall(SYS_pidfd_open, thread, PIDFD_THREAD);
+    fd = fd >= 0 ? fd : syscall(SYS_pidfd_open, thread_group(thread), 0);
+    if (fd < 0) {
+        return false;
+    }
+    const bool exits =
+        syscall(SYS_process_mrelease, fd, 0) == 0 || errno == ESRCH;
+    (void)close((int)fd);
+    return exits;
 }
 
 /* --- children --- */
@@ -102,47 +184,63 @@ static bool is_younger(uint32_t process, int64_t age_ns)
     struct stat found;
     struct timespec now;
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    return fs_proc_stat(process, "", &found) &&
+    return !fs_proc_stat(process, "", &found) || /* perhaps it is hidden */
            (now.tv_sec - found.st_ctim.tv_sec) * 1000000000LL + now.tv_nsec -
                    found.st_ctim.tv_nsec <=
                age_ns + 2 * tick_ns;
 }
 
-/* The last ones, which are the newest. */
 static size_t children_of_thread(uint32_t group, uint32_t thread,
-                                 int64_t age_ns, uint32_t *ret, size_t max)
+                                 int64_t age_ns, uint32_t *ret, size_t max,
+                                 size_t *budget)
 {
     char name[48];
-    size_t all = 0, count = 0;
+    struct buf list = {.size = 0};
     (void)snprintf(name, sizeof name, "task/%u/children", thread);
     struct fs_proc p = fs_proc_open_thread(group, name);
-    for (const char *word; (word = fs_proc_next(&p, ' ')) != NULL;) {
-        ret[all++ % max] = (uint32_t)strtoul(word, NULL, 10);
+    bool seen = spend(budget, FS_FILE_COST);
+    /* The kernel needs about as long for each as for a system call. */
+    for (const char *word; seen && (word = fs_proc_next(&p, ' ')) != NULL;) {
+        const uint32_t id = (uint32_t)strtoul(word, NULL, 10);
+        buf_append(&list, (struct bytes){(const uint8_t *)&id, sizeof id});
+        seen = spend(budget, 1);
     }
+    struct stat unused; /* a kernel may lack these files */
+    seen = seen && !fs_proc_failed(&p, thread) &&
+           (p.error != ENOENT || !fs_proc_stat(thread, "", &unused));
     fs_proc_close(&p);
-    for (size_t i = 0; i < all && i < max; i++) {
-        if (is_younger(ret[i], age_ns)) {
-            ret[count++] = ret[i];
+    const uint32_t *ids = (const void *)list.data;
+    size_t count = 0;
+    for (size_t i = list.size / sizeof *ids; seen && i > 0; i--) {
+        if (is_younger(ids[i - 1], age_ns)) {
+            seen = count < max;
+            if (seen) {
+                ret[count++] = ids[i - 1];
+            }
         }
     }
-    return count;
+    buf_fini(&list);
+    return seen ? count : FS_UNSEEN;
 }
 
 static size_t children(uint32_t group, int64_t age_ns, uint32_t *ret,
-                       size_t max)
+                       size_t max, size_t *budget)
 {
     struct stat tasks;
-    size_t count = children_of_thread(group, group, age_ns, ret, max);
     if (!fs_proc_stat(group, "task", &tasks) || tasks.st_nlink <= 3) {
-        return count; /* one thread */
+        return children_of_thread(group, group, age_ns, ret, max, budget);
+    }
+    if ((tasks.st_nlink - 2) * FS_FILE_COST > *budget) {
+        return FS_UNSEEN;
     }
     struct fs_proc threads = fs_proc_open_thread(group, "task");
-    for (uint32_t id; count < max && fs_proc_next_id(&threads, &id);) {
-        if (id != group) {
-            count +=
-                children_of_thread(group, id, age_ns, ret + count, max - count);
-        }
+    size_t count = 0;
+    for (uint32_t id; count != FS_UNSEEN && fs_proc_next_id(&threads, &id);) {
+        const size_t more = children_of_thread(group, id, age_ns, ret + count,
+                                               max - count, budget);
+        count = more == FS_UNSEEN ? more : count + more;
     }
+    count = fs_proc_failed(&threads, group) ? FS_UNSEEN : count;
     fs_proc_close(&threads);
     return count;
 }
@@ -181,8 +279,9 @@ static bool may_be_of(int directory, const struct fs_file *file, bool follows,
     (void)snprintf(name, sizeof name, "%d", s->descriptor);
     if (!follows) {
         return file->rights == 0 ||
-               (fstatat(directory, name, &link, AT_SYMLINK_NOFOLLOW) == 0 &&
-                (link.st_mode & rights) == file->rights);
+               (fstatat(directory, name, &link, AT_SYMLINK_NOFOLLOW) == 0
+                    ? (link.st_mode & rights) == file->rights
+                    : errno != ENOENT);
     }
     if (statx(directory, name, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO,
               &found) != 0) {
@@ -199,23 +298,31 @@ static void add_sighting(struct buf *to, struct sighting s)
     buf_append(to, (struct bytes){(const uint8_t *)&s, sizeof s});
 }
 
-/* One system call for each descriptor.  False: it may not be asked. */
+/* One system call for each descriptor.  False: they cannot be seen. */
 static bool look(uint32_t group, const struct fs_file *file, bool follows,
                  struct buf *to)
 {
-    struct fs_proc fds = fs_proc_open_thread(group, "fd");
-    const bool denied = fds.error == EACCES || fds.error == EPERM;
-    for (uint32_t fd; fs_proc_next_id(&fds, &fd);) {
+    const uint32_t thread = file->waits != 0 ? file->waits : group;
+    const size_t before = to->size;
+    struct fs_proc fds = fs_proc_open_thread(thread, "fd");
+    bool seen = spend(file->budget, FS_FILE_COST);
+    for (uint32_t fd; seen && fs_proc_next_id(&fds, &fd);) {
         struct sighting s = {.group = group, .descriptor = (int)fd};
         if (may_be_of(fds.fd, file, follows, &s)) {
             add_sighting(to, s);
         }
+        seen = spend(file->budget, 1);
     }
+    /* The directory of a process that exits is root's, but it has no table. */
+    seen = seen && (!fs_proc_failed(&fds, thread) ||
+                    status_of(thread, "FDSize:", 10, 1) == 0);
     fs_proc_close(&fds);
-    if (!denied) {
+    if (seen) {
         add_sighting(to, (struct sighting){.group = group, .descriptor = -1});
+    } else {
+        to->size = before;
     }
-    return !denied;
+    return seen;
 }
 
 /* The first of the group's; NULL: it was not looked at. */
@@ -240,23 +347,31 @@ mode_t fs_rights_of(int flags)
     return rights[flags & O_ACCMODE];
 }
 
-static bool is_of(const struct sighting *s, const struct fs_file *file,
-                  struct fs_descriptor *ret)
+/* 1 if it is of the file, 0 if not, or FS_UNSEEN. */
+static size_t is_of(const struct sighting *s, const struct fs_file *file,
+                    struct fs_descriptor *ret)
 {
+    const uint32_t thread = file->waits != 0 ? file->waits : s->group;
     if (s->number != 0 && s->number != file->number) {
-        return false;
+        return 0;
     }
-    struct fs_proc p = fs_proc_open_fdinfo(s->group, (uint32_t)s->descriptor);
+    struct fs_proc p = fs_proc_open_fdinfo(thread, (uint32_t)s->descriptor);
     ret->offset = strtoll(fs_proc_find(&p, "pos:"), NULL, 10);
     ret->flags = (int)strtol(fs_proc_find(&p, "flags:"), NULL, 8);
     const uint64_t mount = strtoull(fs_proc_find(&p, "mnt_id:"), NULL, 10);
-    const uint64_t number = strtoull(fs_proc_find(&p, "ino:"), NULL, 10);
+    const char *ino = fs_proc_find(&p, "ino:"); /* since Linux 5.14 */
+    const bool unseen = fs_proc_failed(&p, thread) ||
+                        (p.error == 0 && *ino == '\0' && s->number == 0) ||
+                        !spend(file->budget, FS_FILE_COST);
+    const uint64_t number = p.error != 0     ? 0
+                            : s->number != 0 ? s->number
+                                             : strtoull(ino, NULL, 10);
     fs_proc_close(&p);
-    if (number != file->number) {
-        return false;
+    if (unseen || number != file->number) {
+        return unseen ? FS_UNSEEN : 0;
     }
     const uint64_t device =
-        file->device == 0 || s->number != 0 ? 0 : device_of(s->group, mount);
+        file->device == 0 || s->number != 0 ? 0 : device_of(thread, mount);
     return (device == 0 || device == file->device) &&
            (file->rights == 0 || fs_rights_of(ret->flags) == file->rights);
 }
@@ -265,18 +380,20 @@ static size_t descriptors(uint32_t group, const struct fs_file *file,
                           struct fs_descriptor *ret, size_t max)
 {
     struct buf own = {.size = 0};
-    struct buf *seen = file->seen != NULL ? file->seen : &own;
+    struct buf *seen =
+        file->seen != NULL && file->waits != 0 ? file->seen : &own;
     size_t count = 0;
     if (sightings_of(seen, group) == NULL) {
         /* A process that waits for our answer begins no execve() before. */
         const bool follows =
-            file->waits && fs_proc_memory(group) != FS_MEMORY_EXECVE;
+            file->waits != 0 && fs_proc_memory(file->waits) != FS_MEMORY_EXECVE;
         seen = follows ? seen : &own; /* else it is of this file's rights */
         count = look(group, file, follows, seen) ? 0 : FS_UNSEEN;
     }
     for (const struct sighting *s = sightings_of(seen, group);
          s != NULL && s->descriptor >= 0 && count < max; s++) {
-        count += is_of(s, file, &ret[count]);
+        const size_t more = is_of(s, file, &ret[count]);
+        count = more == FS_UNSEEN ? more : count + more;
     }
     buf_fini(&own);
     return count;
@@ -312,15 +429,13 @@ static int opens(uint32_t thread)
 static enum fs_makes makes(uint32_t thread)
 {
     char text[SYSCALL_SIZE];
-    return *syscall_of(thread, text) != '\0' ? fs_syscall_makes(text)
-                                             : FS_MAKES_NONE;
+    return fs_syscall_makes(syscall_of(thread, text));
 }
 
 static bool stats_path(uint32_t thread, bool unseen)
 {
     char text[SYSCALL_SIZE];
-    return *syscall_of(thread, text) != '\0' &&
-           fs_syscall_stats_path(text, unseen);
+    return fs_syscall_stats_path(syscall_of(thread, text), unseen);
 }
 
 static int64_t awake_ns(void)
@@ -343,4 +458,5 @@ const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .children = children,
                                          .newest = newest,
                                          .descriptors = descriptors,
-                                         .was_killed = was_killed};
+                                         .was_killed = was_killed,
+                                         .exits_unseen = exits_unseen};

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -73,6 +74,16 @@ void fs_proc_close(struct fs_proc *p)
         (void)close(p->fd);
     }
     buf_fini(&p->text);
+}
+
+bool fs_proc_failed(const struct fs_proc *p, uint32_t thread)
+{
+    struct stat unused;
+    if (p->error != ENOENT) {
+        return p->error != 0 && p->error != ESRCH;
+    }
+    return !fs_proc_stat(thread, "", &unused) &&
+           (kill((pid_t)thread, 0) == 0 || errno == EPERM);
 }
 
 /* Drops what was consumed and reads more.  False at the end. */
@@ -194,9 +205,18 @@ bool fs_proc_shares_users(uint32_t thread)
     return is_ours() && links_to(path_of(thread, "ns/user", path), ours);
 }
 
+bool fs_proc_hides(void)
+{
+    struct fs_proc first = fs_proc_open_thread(1, "statm");
+    const bool hides = first.error != 0;
+    fs_proc_close(&first);
+    return hides;
+}
+
 bool fs_proc_shows_all(void)
 {
-    return links_to("/proc/self/ns/pid", "pid:[4026531836]"); /* the first */
+    return !fs_proc_hides() &&
+           links_to("/proc/self/ns/pid", "pid:[4026531836]"); /* the first */
 }
 
 dev_t fs_device_of(const char *path)

@@ -31,6 +31,10 @@ struct fs_proc fs_proc_open_fdinfo(uint32_t id, uint32_t descriptor);
 void fs_proc_close(struct fs_proc *p);
 bool fs_proc_stat(uint32_t id, const char *name, struct stat *ret);
 
+/* Whether it could not be read for another reason than that the thread, or its
+ * descriptor, is gone: no right to, hidepid, a lack of descriptors. */
+bool fs_proc_failed(const struct fs_proc *p, uint32_t thread);
+
 /* The next record, without its delimiter, valid until the next call; NULL at
  * the end. */
 char *fs_proc_next(struct fs_proc *p, char delimiter);
@@ -58,6 +62,8 @@ uint64_t fs_proc_column(const char *text, int skip);
 
 /* Whether the thread is seen to be in our user namespace. */
 bool fs_proc_shares_users(uint32_t thread);
+/* Whether it hides processes of our pid namespace, as hidepid does. */
+bool fs_proc_hides(void);
 /* Whether it lists every process of the machine. */
 bool fs_proc_shows_all(void);
 

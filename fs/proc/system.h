@@ -12,7 +12,8 @@ struct fs_file {
     uint64_t number; /* its inode number */
     uint64_t device; /* 0: any */
     mode_t rights;   /* S_IRUSR, S_IWUSR: how it is open; 0: in any way */
-    bool waits;      /* who is asked for it waits for an answer of ours */
+    uint32_t waits;  /* a thread of the process that waits for us; 0: none */
+    size_t *budget;  /* of system calls, which is used up; NULL: no limit */
     /* What those who wait were seen to have on this device, for questions that
      * had all come before the first look; empty at first.  NULL: not kept. */
     struct buf *seen;
@@ -23,6 +24,7 @@ struct fs_descriptor {
 };
 #define FS_UNSEEN       SIZE_MAX
 #define FS_OPENS_UNSEEN (-1)
+#define FS_FILE_COST    4 /* system calls to read a file of /proc */
 
 /* What a system call does with names, by which the kernel judges itself what a
  * look-up finds. */
@@ -37,22 +39,28 @@ enum fs_makes {
 /* What the kernel's numbers stand for outside of it; replaced by tests. */
 struct fs_system {
     uint32_t (*thread_group)(uint32_t thread);
-    /* Whether the thread is about to die of a signal. */
+    /* Whether the thread is about to die of a signal; false if unknown. */
     bool (*is_dying)(uint32_t thread);
     /* What follows is asked of living processes, which may wait for the answer
      * to a request: nothing there may wait for one of them. */
     /* The thread group that made this one; 0: none, or unknown. */
     uint32_t (*parent)(uint32_t group);
-    /* Those that it has made within that time and that live; how many. */
+    /* Those that it has made within that time and that live; how many.
+     * FS_UNSEEN: they cannot be seen, are more than `max`, or would take more
+     * system calls than *budget, which is used up. */
     size_t (*children)(uint32_t group, int64_t age_ns, uint32_t *ret,
-                       size_t max);
-    /* The number of the thread that was made last; 0, or NULL: unknown. */
+                       size_t max, size_t *budget);
+    /* The number of the thread that was made last; 0, or NULL: unknown, or
+     * parent() may not see them all. */
     uint32_t (*newest)(void);
-    /* Its descriptors of the file; FS_UNSEEN: it may not be asked. */
+    /* Its descriptors of the file; FS_UNSEEN: they cannot be seen, or not
+     * within the budget. */
     size_t (*descriptors)(uint32_t group, const struct fs_file *file,
                           struct fs_descriptor *ret, size_t max);
     /* Whether the thread ends because of a signal. */
     bool (*was_killed)(uint32_t thread);
+    /* Whether it exits while /proc hides why.  NULL: never. */
+    bool (*exits_unseen)(uint32_t thread);
     /* Whether the thread is in a system call that changes what it names; false
      * also when that cannot be seen.  Its request must be unanswered. */
     bool (*is_writing)(uint32_t thread);

@@ -3,7 +3,6 @@
 
 #include "fs/proc/watchers.h"
 
-#include <errno.h>
 #include <linux/kcmp.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -13,12 +12,13 @@
 static bool thread_watches(uint32_t thread, dev_t device)
 {
     struct fs_proc fds = fs_proc_open(thread, "fd");
-    bool found = fds.error == EACCES || fds.error == EPERM;
+    bool found = fs_proc_failed(&fds, thread);
     for (uint32_t fd; !found && fs_proc_next_id(&fds, &fd);) {
         struct fs_proc info = fs_proc_open_fdinfo(thread, fd);
         for (struct fs_mark m; !found && fs_proc_next_mark(&info, &m);) {
             found = m.device == device || m.device == 0;
         }
+        found = found || fs_proc_failed(&info, thread);
         fs_proc_close(&info);
     }
     fs_proc_close(&fds);

@@ -11,8 +11,9 @@ static inline uint32_t alone_parent(uint32_t group)
 }
 
 static inline size_t alone_children(uint32_t group, int64_t age_ns,
-                                    uint32_t *ret, size_t max)
+                                    uint32_t *ret, size_t max, size_t *budget)
 {
+    (void)budget;
     (void)group;
     (void)age_ns;
     (void)ret;

@@ -49,9 +49,10 @@ static uint32_t parent_of(uint32_t group)
 }
 
 static size_t children_of(uint32_t group, int64_t age_ns, uint32_t *ret,
-                          size_t max)
+                          size_t max, size_t *budget)
 {
     size_t count = 0;
+    (void)budget;
     (void)age_ns;
     for (size_t i = 0; i < RIG_PROCESSES && count < max; i++) {
         if (group != 0 && rig_processes[i].parent == group) {

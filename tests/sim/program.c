@@ -830,9 +830,10 @@ static uint32_t parent_of(uint32_t group)
 }
 
 static size_t children_of(uint32_t group, int64_t age_ns, uint32_t *ret,
-                          size_t max)
+                          size_t max, size_t *budget)
 {
     size_t count = 0;
+    (void)budget;
     for (size_t i = 0; asked != NULL && i < PROGRAMS_MAX && count < max; i++) {
         const struct program *p = &asked->list[i];
         /* The mount's clock may drift from this one. */

@@ -488,15 +488,17 @@ TEST(publish, a_shell_redirection_is_one_revision)
     rig_end(&r);
 }
 
-/* A process of another pid namespace has no number: it counts as the opener. */
-TEST(publish, unknown_closer_counts_as_opener)
+/* A process of another pid namespace has no number, and may have a copy. */
+TEST(publish, unknown_closer_leaves_it_to_the_release)
 {
     begin(O_WRONLY | O_TRUNC);
     EXPECT_INT(rig_write(&r, node, handle, 0, "x", 0), 0);
     r.pid = 0;
     EXPECT_INT(rig_flush(&r, node, handle), 0);
+    EXPECT_TEXT(rig_value(&r, "/k"), "old");
+    EXPECT_INT(rig_release(&r, node, handle), 0);
     EXPECT_TEXT(rig_value(&r, "/k"), "x");
-    end();
+    rig_end(&r);
 }
 
 /* What a here document does: the temporary file is made, filled, and opened
@@ -513,7 +515,7 @@ TEST(publish, unknown_writers_find_what_they_have_begun)
     EXPECT_INT(rig_open(&r, node, O_RDONLY, &again), 0);
     EXPECT_TEXT(rig_read_text(&r, node, again), "document");
     EXPECT_INT(rig_release(&r, node, again), 0);
-    EXPECT_INT(rig_flush(&r, node, handle), 0);
+    EXPECT_INT(rig_fsync(&r, node, handle), 0);
     /* It goes on where it has written; others have added to it. */
     (void)fake_put(&r.kv, "/k", "documents");
     rig_run(&r);

@@ -31,30 +31,35 @@ static pid_t sleeper(void)
     return pid;
 }
 
-/* Only they can have inherited what was opened just now. */
-TEST(process, of_many_children_the_newest_are_told)
+TEST(process, children_are_told_completely_or_not_at_all)
 {
+    const uint32_t self = (uint32_t)getpid();
+    const int64_t hour_ns = 3600000000000;
     pid_t all[40];
-    uint32_t found[8];
+    uint32_t found[64];
+    size_t enough = 1000, little = 20;
     for (size_t i = 0; i < count_of(all); i++) {
         all[i] = sleeper();
     }
-    const size_t count = fs_system_real.children(
-        (uint32_t)getpid(), 3600000000000, found, count_of(found));
+    const size_t too_many =
+        fs_system_real.children(self, hour_ns, found, 8, &enough);
+    const size_t too_long =
+        fs_system_real.children(self, hour_ns, found, 64, &little);
+    const size_t count =
+        fs_system_real.children(self, hour_ns, found, 64, &enough);
     for (size_t i = 0; i < count_of(all); i++) {
         (void)kill(all[i], SIGKILL);
         (void)waitpid(all[i], NULL, 0);
     }
-    if (count == 0) {
-        SKIP("/proc does not show children");
+    EXPECT(too_many == FS_UNSEEN);
+    EXPECT(too_long == FS_UNSEEN);
+    if (access("/proc/thread-self/children", R_OK) != 0) {
+        EXPECT(count == FS_UNSEEN);
+        return;
     }
-    EXPECT_INT(count, count_of(found));
+    EXPECT_INT(count, count_of(all));
     for (size_t i = 0; i < count; i++) {
-        bool is_new = false;
-        for (size_t k = count_of(all) - count; k < count_of(all); k++) {
-            is_new = is_new || found[i] == (uint32_t)all[k];
-        }
-        EXPECT(is_new);
+        EXPECT_INT(found[i], all[count - 1 - i]);
     }
 }
 
@@ -69,7 +74,8 @@ TEST(process, descriptors_are_found_by_how_they_are_open)
     EXPECT_INT(write(out, "four", 4), 4);
     EXPECT_INT(fstat(out, &st), 0);
     for (int waits = 0; waits < 2; waits++) {
-        struct fs_file file = {.number = st.st_ino, .waits = waits != 0};
+        struct fs_file file = {.number = st.st_ino,
+                               .waits = waits != 0 ? (uint32_t)getpid() : 0};
         EXPECT_INT(
             fs_system_real.descriptors((uint32_t)getpid(), &file, found, 4), 2);
         file.rights = S_IWUSR;
@@ -81,6 +87,10 @@ TEST(process, descriptors_are_found_by_how_they_are_open)
         EXPECT_INT(
             fs_system_real.descriptors((uint32_t)getpid(), &file, found, 4), 0);
     }
+    size_t budget = FS_FILE_COST + 1;
+    const struct fs_file limited = {.number = st.st_ino, .budget = &budget};
+    EXPECT(fs_system_real.descriptors((uint32_t)getpid(), &limited, found, 4) ==
+           FS_UNSEEN);
     (void)close(both);
     (void)close(out);
 }
@@ -147,8 +157,8 @@ static void stuck_end(struct stuck *s)
 
 static void *look(void *unused)
 {
-    static const struct fs_file files[] = {
-        {.number = 1, .rights = S_IRUSR | S_IWUSR, .waits = true},
+    const struct fs_file files[] = {
+        {.number = 1, .rights = S_IRUSR | S_IWUSR, .waits = (uint32_t)getpid()},
         {.number = 1, .rights = S_IWUSR}};
     struct fs_descriptor found;
     for (size_t i = 0; i < count_of(files); i++) {

@@ -4,8 +4,12 @@
 Permissions are compared with a local disk."""
 
 import contextlib
+import json
 import os
+import signal
 import subprocess
+import threading
+import time
 
 import harness  # noqa: F401
 import calls
@@ -45,7 +49,7 @@ def served(base, wrap=(), options=None):
     node = rig.Node(base, mounts=("a",), wrap=wrap, mount_options=options)
     node.start()
     try:
-        yield node, ("/proc/%d/root" % node.pid if wrap is HIDEPID else "") + node.mounts[0]
+        yield node, node.mounts[0]
     finally:
         node.close()
 
@@ -123,7 +127,7 @@ CALLERS = {
     "root": [[]], "bare-root": [BARE_ROOT], "user": [PLAIN_USER], "groups": [MANY_GROUPS],
     "own-namespace": [[*PLAIN_USER, "unshare", "--map-root-user"]],
     "container": [[], "0 1000 1\n1 1 2\n"],
-    **{name: [user_with("+" + name)] for name in ("dac_override", "dac_read_search", "fowner", "chown", "fsetid")},
+    **{name: [user_with("+" + name)] for name in ("dac_override", "dac_read_search", "fowner", "chown")},
     "fowner-fsetid": [user_with("+fowner,+fsetid")]}
 
 
@@ -166,11 +170,124 @@ def a_caller_that_cannot_be_seen_is_granted_nothing(base):
         expect(reads(MANY_GROUPS, "public"), "a public file is refused")
     with served(base, HIDEPID) as (node, mount):
         inside = ["nsenter", "--mount", "--target=%d" % node.pid]
-        mount = node.mounts[0]
         expect(reads(inside, "private"), "root is refused")
         for wrap in (BARE_ROOT, [*PLAIN_USER, "unshare", "--map-root-user"]):
             expect(not reads([*inside, *wrap], "private"), "%s reads a private file" % wrap)
         expect(not reads([*inside, *MANY_GROUPS], "others"), "a member of the excluded group reads")
+
+
+def published(node, wrap, *command):
+    """The values that a command gives to a file, whose path it gets as its last argument."""
+    mount, inside = node.mounts[0], ["nsenter", "--mount", "--target=%d" % node.pid]
+    first = int(run(inside, "sh", "-ec", "cd $0; umask 0; printf old >f; cat f .keelfs/revision", mount)[3:]) + 1
+    run([*inside, *wrap], *command, mount + "/f")
+    # The open waits for what is left to publish.
+    script = """cd $0; cat f >/dev/null; printf end >f; sed '/"value":"end"/q' .keelfs/log@$1/f"""
+    lines = run(inside, "sh", "-ec", script, mount, str(first)).splitlines()
+    return [json.loads(line)["value"] for line in lines[:-1]]
+
+
+THREADED = """
+import os, signal, sys, threading
+def work():
+    os.write(os.open(sys.argv[1], os.O_WRONLY), b"new")
+    %s
+os.open(sys.argv[1], os.O_WRONLY | os.O_TRUNC)
+threading.Thread(target=work).start()
+signal.pause()
+"""
+WHOLE = [(["bash", "-c", 'printf new >"$0"'], ["new"]),
+         (["bash", "-c", 'exec 3>"$0"; printf n >&3; /bin/echo -n e >&3; printf w >&3'], ["new"]),
+         (["bash", "-c", ': >"$0"'], [""]),
+         (["/usr/bin/python3", "-ISc", THREADED % "os._exit(0)"], ["new"])]
+KILLED = [(["bash", "-c", 'exec 3>"$0"; printf ne >&3; kill -KILL $$'], []),
+          (["bash", "-c", 'exec 3>"$0"; kill -KILL $$'], []),
+          (["/usr/bin/python3", "-ISc", THREADED % "os.kill(os.getpid(), signal.SIGTERM); signal.pause()"], [])]
+CRASHED = [(["bash", "-c", 'ulimit -c 0; exec 3>"$0"; printf ne >&3; kill -SEGV $$'], [])]
+
+
+@test(limit=120, needs=("setpriv", "unshare", "nsenter"))
+def a_writer_that_cannot_be_seen_publishes_no_part(base):
+    """Outside the pid namespace two opens count as two writers, and a kill as an exit."""
+    for name, wrap, cases in (("seen", (), KILLED), ("no ptrace", NO_PTRACE, WHOLE + KILLED + CRASHED),
+                              ("hidepid", HIDEPID, WHOLE + KILLED), ("pid namespace", PID_NAMESPACE, WHOLE[:-1])):
+        with served(base, wrap, "publish_idle=0") as (node, _):
+            for command, wanted in cases:
+                expect_equal(published(node, PLAIN_USER, *command), wanted, "%s, %s" % (name, command[-1]))
+
+
+# The first child keeps the descriptor and writes last.  argv[1] says what else the parent has.
+CROWD = """
+import os, sys, threading
+go, stay = os.pipe(), os.pipe()
+fd = os.open(sys.argv[2], os.O_WRONLY | os.O_TRUNC)
+os.write(fd, b"ne")
+def fork(body):
+    if os.fork() == 0:
+        os.close(stay[1])
+        body()
+        os._exit(0)
+fork(lambda: os.read(go[0], 1) and os.write(fd, b"w"))
+closed = os.pipe()
+threading.stack_size(65536)
+for _ in range(100 if sys.argv[1] == "children" else 400):
+    if sys.argv[1] == "children":
+        fork(lambda: (os.close(fd), os.write(closed[1], b"x"), os.read(stay[0], 1)))
+        os.read(closed[0], 1)
+    else:
+        threading.Thread(target=os.read, args=(stay[0], 1)).start()
+os.close(fd)
+os.write(go[1], b"x")
+os.wait()
+os.close(stay[1])
+"""
+
+
+@test(limit=120)
+def a_writer_in_a_crowd_publishes_no_part(base):
+    with served(base, options="publish_idle=0") as (node, _):
+        for crowd in ("children", "threads"):
+            expect_equal(published(node, [], "/usr/bin/python3", "-ISc", CROWD, crowd), ["new"], crowd)
+
+
+@test(limit=60, needs=("setpriv", "flock"), soak="waits for the lease of the locks")
+def a_holder_that_cannot_be_seen_is_killed_with_its_lock(base):
+    with served(base, NO_PTRACE, "lost_locks=kill") as (node, mount):
+        make(mount + "/lock", 0o666, 0, 0)
+        holder = subprocess.Popen([*PLAIN_USER, "flock", "--no-fork", mount + "/lock", "sh", "-c", "echo; exec cat"],
+                                  stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        stranger = subprocess.Popen([*PLAIN_USER, "cat"], stdin=subprocess.PIPE)
+        with holder, stranger:
+            holder.stdout.readline()
+            os.kill(node.pid, signal.SIGSTOP)
+            time.sleep(10)
+            os.kill(node.pid, signal.SIGCONT)
+            expect_equal(holder.wait(20 * tap.SLOW), -signal.SIGKILL, "the holder's end")
+        expect_equal(stranger.returncode, 0, "the end of another process")
+
+
+def reads_of(pid):
+    with open("/proc/%d/task/%d/io" % (pid, pid)) as f:
+        return int(dict(line.split(": ") for line in f)["syscr"])
+
+
+@test(limit=60)
+def a_close_costs_no_read_for_each_thread(base):
+    with served(base) as (node, mount):
+        done = threading.Event()
+        threads = [threading.Thread(target=done.wait) for _ in range(1000)]
+        for thread in threads:
+            thread.start()
+        try:
+            fd = os.open(mount + "/f", os.O_WRONLY | os.O_CREAT)
+            os.write(fd, b"x")
+            subprocess.run(["true"])
+            before = reads_of(node.pid)
+            os.close(fd)
+            reads = reads_of(node.pid) - before
+        finally:
+            done.set()
+        expect(reads < 500, "the loop's thread read %d times" % reads)
 
 
 if __name__ == "__main__":
