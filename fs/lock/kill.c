@@ -96,6 +96,20 @@ static uint64_t sort_out(const struct fs_locked *l, struct groups *holders,
     return number;
 }
 
+/* Whether this very process opened the file, not an earlier one of that ID. */
+static bool has_opened(const struct fs_locked *l, uint32_t id)
+{
+    list_each (at, &l->fs->handles) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, link);
+        if (fs_lock_number(h->node) == l->number && h->users_count > 0 &&
+            h->users[0] == id &&
+            fs_process_is_older(id, l->fs->now_ns - h->opened_ns)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void kill_holders(const struct fs_locked *l)
 {
     const struct fs *fs = l->fs;
@@ -107,12 +121,9 @@ static void kill_holders(const struct fs_locked *l)
     const uint64_t number = sort_out(l, &holders, &others);
     for (size_t i = 0; number != 0 && i < l->own.count; i++) {
         const uint32_t id = l->own.locks[i].opener;
-        if (id > 1 && id != (uint32_t)getpid() &&
-            has_open(fs, id, number) == FS_UNSEEN) {
+        if (has(&all, id) && has_open(fs, id, number) == FS_UNSEEN &&
+            has_opened(l, id)) {
             add(&found, id);
-            if (!has(&all, id)) {
-                add(&all, id); /* /proc hides it */
-            }
         }
     }
     for (int handed_on = 0;

@@ -174,6 +174,23 @@ static bool exits_unseen(uint32_t thread)
     return exits;
 }
 
+bool fs_process_is_older(uint32_t process, int64_t age_ns)
+{
+    const int64_t tick_ns = 1000000000LL / sysconf(_SC_CLK_TCK);
+    if (fs_proc_memory(process) != FS_MEMORY_PROGRAM) {
+        return false;
+    }
+    struct fs_proc p = fs_proc_open(process, "stat");
+    const char *stat = fs_proc_next(&p, '\0');
+    const int64_t start = (int64_t)fs_proc_column(
+        stat != NULL ? strrchr(stat, ')') : NULL, 22 - 2);
+    fs_proc_close(&p);
+    struct timespec now;
+    (void)clock_gettime(CLOCK_BOOTTIME, &now);
+    return start != 0 &&
+           now.tv_sec * 1000000000LL + now.tv_nsec - start * tick_ns >= age_ns;
+}
+
 /* --- children --- */
 
 /* Its directory's time is when somebody first looked there: no sooner than it

@@ -95,4 +95,8 @@ int fs_syscall_opens(const char *text);
 enum fs_makes fs_syscall_makes(const char *text);
 bool fs_syscall_stats_path(const char *text, bool unseen);
 
+/* Whether the process is seen to have run for that long, so that its ID has not
+ * been reused since. */
+bool fs_process_is_older(uint32_t process, int64_t age_ns);
+
 #endif
