@@ -119,3 +119,31 @@ void buf_printf(struct buf *to, const char *format, ...)
     }
     to->size += size;
 }
+
+struct bytes text_skip_bom(struct bytes text)
+{
+    const struct bytes bom = bytes_of("\xef\xbb\xbf");
+    return bytes_after(text, bytes_starts_with(text, bom) ? bom.size : 0);
+}
+
+struct bytes text_trim_line(struct bytes line)
+{
+    line = text_skip_bom(line);
+    while (line.size > 0 && line.data[line.size - 1] == '\r') {
+        line.size--;
+    }
+    return line;
+}
+
+const char *text_encoding_error(struct bytes start)
+{
+    const uint8_t *c = start.data;
+    const bool has_bom = bytes_starts_with(start, bytes_of("\xff\xfe")) ||
+                         bytes_starts_with(start, bytes_of("\xfe\xff"));
+    /* Without a mark, every second byte of ASCII characters is zero. */
+    const bool alternates = start.size >= 4 && (c[0] == 0) != (c[1] == 0) &&
+                            (c[0] == 0) == (c[2] == 0) &&
+                            (c[1] == 0) == (c[3] == 0);
+    return has_bom || alternates ? "it is encoded in UTF-16; save it as UTF-8"
+                                 : NULL;
+}

@@ -1,4 +1,5 @@
-/* Reading numbers from text, and appending text to a buffer. */
+/* Reading numbers from text, text as editors save it, and appending text to a
+ * buffer. */
 #ifndef LIB_BASE_TEXT_H
 #define LIB_BASE_TEXT_H
 
@@ -27,6 +28,17 @@ bool text_add_duration(const char **text, const struct text_unit *units,
 /* Bytes of a character of UTF-8 by its first byte and the continuation bytes
  * alone (utf8_is_valid() is stricter); 0: none begins there. */
 size_t text_character(const uint8_t *at, size_t left);
+
+/* The text without a UTF-8 byte order mark at its start. */
+struct bytes text_skip_bom(struct bytes text);
+
+/* A line, given without its LF, also without a byte order mark and the CR of
+ * CRLF. */
+struct bytes text_trim_line(struct bytes line);
+
+/* For a message: why a text that starts with these bytes cannot be read as
+ * UTF-8, and the remedy.  NULL: its start shows no other encoding. */
+const char *text_encoding_error(struct bytes start);
 
 /* Neither appends a zero byte. */
 void buf_puts(struct buf *to, const char *text);
