@@ -37,6 +37,8 @@ struct api_options {
     /* A client could not be let in, from where and why. NULL: nobody is told.
      * With slow_arg. */
     void (*refused)(void *arg, const char *from, const char *why);
+    /* Likewise: a limit has refused a connection or a request. */
+    void (*limited)(void *arg, const char *text);
     bool times; /* --metrics=extensive: how long calls take */
     /* Appends more of them, with slow_arg.  NULL: there are none. */
     void (*metrics)(void *arg, struct buf *to);

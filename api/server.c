@@ -141,6 +141,20 @@ void api_finish(struct api_method *m, struct grpc_call *c, struct api_error why)
     must(why.code >= 0);
     must(why.code < GRPC_CODES_COUNT);
     m->handled[why.code]++;
+    /* These limits have no code of their own; grpc_finish() reports the rest.
+     */
+    const struct api_options *o = &m->api->options;
+    if (why.code == GRPC_INVALID_ARGUMENT && why.text != NULL &&
+        o->limited != NULL) {
+        if (strcmp(why.text, status_text(ST_TOO_LARGE)) == 0) {
+            o->limited(o->slow_arg, "refused a request: request is too large "
+                                    "(--max-request-bytes)");
+        } else if (strcmp(why.text, status_text(ST_TOO_MANY_OPS)) == 0) {
+            o->limited(
+                o->slow_arg,
+                "refused a request: too many operations (--max-txn-ops)");
+        }
+    }
     grpc_finish(c, why.code, why.text);
 }
 
@@ -219,6 +233,7 @@ static struct grpc_limits limits_of(const struct api_options *o)
     l.keepalive_ms = o->keepalive_ms;
     l.keepalive_timeout_ms = o->keepalive_timeout_ms;
     l.on_refused = o->refused;
+    l.on_limit = o->limited;
     l.arg = o->slow_arg;
     return l;
 }

@@ -19,11 +19,19 @@ struct told {
     uint64_t untold;
 };
 
+/* Each limit has its own rate in the log, so that none hides another. */
+#define LIMITS_MAX 32
+struct limit {
+    char kind[64]; /* the start of its line, without digits; "": unused */
+    struct told told;
+};
+
 struct clients {
     struct api *api;
     char places[PLACES_MAX][PLACE_SIZE_MAX];
     size_t places_count;
     struct told slow, refused;
+    struct limit limits[LIMITS_MAX];
     const struct mounts *mounts; /* NULL: not yet */
 };
 
@@ -103,6 +111,27 @@ static void refused(void *arg, const char *from, const char *why)
     }
 }
 
+static void limited(void *arg, const char *text)
+{
+    struct clients *c = arg;
+    struct limit *l = c->limits;
+    char kind[sizeof l->kind] = "", untold[64];
+    for (size_t i = 0, size = 0; text[i] != '\0' && size + 1 < sizeof kind;
+         i++) {
+        if (text[i] < '0' || text[i] > '9') {
+            kind[size++] = text[i];
+        }
+    }
+    while (l + 1 < c->limits + LIMITS_MAX && l->kind[0] != '\0' &&
+           strcmp(l->kind, kind) != 0) {
+        l++;
+    }
+    memcpy(l->kind, kind, sizeof kind);
+    if (may_tell(&l->told, untold)) {
+        log_warn("%s%s", text, untold);
+    }
+}
+
 static void more_metrics(void *arg, struct buf *to)
 {
     const struct clients *c = arg;
@@ -157,6 +186,7 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
     api_options.slow = slow;
     api_options.slow_arg = c;
     api_options.refused = refused;
+    api_options.limited = limited;
     api_options.metrics = more_metrics;
     api_options.tls = tls->clients;
     struct fault why;

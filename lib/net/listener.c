@@ -38,6 +38,9 @@ static void accept_some(void *arg, int fd)
         if (client < 0) {
             if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS ||
                 errno == ENOMEM) {
+                if (l->options.on_exhausted != NULL) {
+                    l->options.on_exhausted(l->options.arg, errno);
+                }
                 /* It would come at once again. */
                 loop_poll_want(l->poll, false, false);
                 loop_timer_at(l->pause, loop_now_ns() + PAUSE_NS);

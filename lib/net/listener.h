@@ -18,6 +18,8 @@ struct listener_options {
     struct tls *tls; /* passed on; NULL: none */
     /* Takes the socket, which does not block.  May close the listener. */
     void (*on_accept)(void *arg, int fd, struct tls *tls);
+    /* Out of descriptors or memory: accepting pauses.  May be NULL. */
+    void (*on_exhausted)(void *arg, int error);
     void *arg;
 };
 

@@ -43,6 +43,9 @@ struct grpc_limits {
     /* For the log: somebody could not be let in, from where and why. May be
      * NULL. */
     void (*on_refused)(void *arg, const char *from, const char *why);
+    /* For the log: a limit has refused a connection or a request. May be NULL.
+     */
+    void (*on_limit)(void *arg, const char *text);
     void *arg;
 };
 void grpc_limits_default(struct grpc_limits *ret);

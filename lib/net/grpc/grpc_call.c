@@ -138,6 +138,9 @@ static void say_end(struct grpc_call *c, int http_status, int code,
     if (c->stream.over) {
         return; /* the client has reset it, or broken a rule */
     }
+    if (code == GRPC_RESOURCE_EXHAUSTED && text != NULL) {
+        grpc_host_report_limit(c->session->host, "refused a request: %s", text);
+    }
     char number[GRPC_NUMBER_SIZE];
     const struct bytes code_text = grpc_text_number(code, number);
     struct buf encoded = {0};
@@ -300,7 +303,14 @@ static void closed(struct http2_stream *stream, uint32_t code)
     grpc_host_call_free(c->session->host, c);
 }
 
+static void limited(void *owner, const char *text)
+{
+    const struct grpc_session *s = owner;
+    grpc_host_report_limit(s->host, "limit on a client's connection: %s", text);
+}
+
 const struct http2_ops grpc_call_ops = {
+    .limited = limited,
     .open = opened,
     .field = grpc_request_field,
     .request = requested,

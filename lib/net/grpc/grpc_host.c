@@ -1,6 +1,8 @@
 /* What the sessions of a server share: methods by path, spare calls,
  * deadlines. */
 
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "lib/base/hmap.h"
@@ -201,5 +203,17 @@ void grpc_host_expire(struct grpc_host *h, int64_t now_ns)
     while ((first = heap_first(&h->deadlines)) != NULL && first->at <= now_ns) {
         grpc_call_abort(container_of(first, struct grpc_call, deadline),
                         GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
+    }
+}
+
+void grpc_host_report_limit(const struct grpc_host *h, const char *format, ...)
+{
+    if (h->limits.on_limit != NULL) {
+        char text[256];
+        va_list arguments;
+        va_start(arguments, format);
+        (void)vsnprintf(text, sizeof text, format, arguments);
+        va_end(arguments);
+        h->limits.on_limit(h->limits.arg, text);
     }
 }

@@ -44,6 +44,20 @@ static void end_body(struct grpc_session *s)
     grpc_http_count(s);
 }
 
+static void report_limit(const struct grpc_session *s, int status)
+{
+    const char *why = status == 413
+                          ? "its body is too large (--max-request-bytes)"
+                      : status == 414 ? "its URL is too long"
+                      : status == 429 ? "too many requests, or no space"
+                      : status == 431 ? "its header fields are too large"
+                                      : NULL;
+    if (why != NULL) {
+        grpc_host_report_limit(s->host, "refused an HTTP request with %d: %s",
+                               status, why);
+    }
+}
+
 static void refuse(struct grpc_session *s, int status)
 {
     char text[] = "000\n";
@@ -54,6 +68,7 @@ static void refuse(struct grpc_session *s, int status)
                                         .content_type =
                                             "text/plain; charset=utf-8",
                                         .body = bytes_of(text)};
+    report_limit(s, status);
     http1_answer(&s->out, &answer);
     s->closing = true;
     grpc_session_wake(s);
@@ -392,6 +407,7 @@ void grpc_http_answer(struct grpc_http_request *r, int status,
     must(r->active);
     must(!r->streaming);
     r->active = false;
+    report_limit(s, status);
     r->is_head |= status == 304; /* the fields are of what the client has */
     place_added(r);
     if (r->call != NULL) {

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "lib/base/must.h"
@@ -92,6 +93,10 @@ static void accepted(void *arg, int fd, struct tls *tls)
 {
     struct grpc_server *s = arg;
     if (s->host.counts.connections >= s->host.limits.connections_max) {
+        grpc_host_report_limit(
+            &s->host,
+            "refused a client: the limit of %u connections is reached",
+            s->host.limits.connections_max);
         (void)close(fd);
         return;
     }
@@ -99,6 +104,15 @@ static void accepted(void *arg, int fd, struct tls *tls)
         loop_timer_at(s->tick, loop_now_ns() + TICK_NS);
     }
     grpc_socket_new(s, fd, tls);
+}
+
+static void exhausted(void *arg, int error)
+{
+    const struct grpc_server *s = arg;
+    grpc_host_report_limit(
+        &s->host, "cannot accept more client connections, with %llu open: %s%s",
+        (unsigned long long)s->host.counts.connections, strerror(error),
+        error == EMFILE ? "; raise ulimit -n or LimitNOFILE" : "");
 }
 
 enum status grpc_server_listen(struct grpc_server *s, const char *address,
@@ -109,6 +123,7 @@ enum status grpc_server_listen(struct grpc_server *s, const char *address,
     struct listener_options o = {.reuse_port = s->host.limits.reuse_port,
                                  .tls = tls,
                                  .on_accept = accepted,
+                                 .on_exhausted = exhausted,
                                  .arg = s};
     struct peer_address parsed;
     const char *path = strncmp(address, "unix:", 5) == 0 ? address + 5 : NULL;

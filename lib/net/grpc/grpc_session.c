@@ -201,6 +201,10 @@ struct grpc_session *grpc_session_greediest(const struct grpc_host *h,
 void grpc_host_shed(struct grpc_host *h)
 {
     while (h->waiting > h->limits.sending_max) {
+        grpc_host_report_limit(h,
+                               "closed a client's connection: unread "
+                               "responses take more than %zu MiB of memory",
+                               h->limits.sending_max >> 20);
         grpc_session_shed(grpc_session_greediest(h, true));
     }
 }

@@ -44,6 +44,10 @@ int64_t grpc_host_deadline_ns(const struct grpc_host *h);
 /* Ends the calls whose deadline has passed. */
 void grpc_host_expire(struct grpc_host *h, int64_t now_ns);
 
+/* Passes a line to limits.on_limit. */
+void grpc_host_report_limit(const struct grpc_host *h, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
 /* Ends the sessions with most unsent bytes while all together have too many.
  * Not from inside a callback. */
 void grpc_host_shed(struct grpc_host *h);

@@ -76,6 +76,8 @@ struct http2_ops {
     void (*sent)(struct http2_stream *s);
     /* code: of RST_STREAM; the buffers of s are the owner's to free or keep. */
     void (*closed)(struct http2_stream *s, uint32_t code);
+    /* A limit ends the connection, or refuses or delays its requests. */
+    void (*limited)(void *owner, const char *text);
 };
 
 struct http2_options {

@@ -31,6 +31,9 @@ void http2_fail(struct http2 *h, uint32_t code, const char *why)
         return;
     }
     h->failed = true;
+    if (code == HTTP2_ENHANCE_YOUR_CALM) {
+        h->ops->limited(h->owner, why);
+    }
     goaway(h, nghttp2_session_get_last_proc_stream_id(h->session), code, why);
 }
 

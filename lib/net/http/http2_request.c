@@ -151,6 +151,9 @@ bool http2_request_field(struct http2_stream *s, struct bytes name,
     }
     if (s->fields_size > o->fields_size_max ||
         s->fields_count > o->fields_count_max) {
+        if (!s->too_large) {
+            s->h->ops->limited(s->h->owner, "header fields are too large");
+        }
         s->too_large = true;
         return true;
     }

@@ -51,6 +51,10 @@ static int begin_headers(nghttp2_session *session, const nghttp2_frame *frame,
     s->content_length = -1;
     list_push(&h->streams, &s->link);
     h->streams_count++;
+    if (h->streams_count == h->options.streams_max) {
+        h->ops->limited(h->owner, "it has all the streams that it may have "
+                                  "(--max-concurrent-streams)");
+    }
     must(nghttp2_session_set_stream_user_data(session, s->id, s) == 0);
     http2_closed_opened(h, s->id);
     return 0;
