@@ -291,6 +291,13 @@ void node_write_others(const struct node *n, struct buf *to)
     buf_append_byte(to, '\0');
 }
 
+const char *node_peer_urls(const struct node *n)
+{
+    const struct membership_member *self =
+        membership_find(replica_membership(n->replica), n->member_id);
+    return self != NULL ? self->peer_urls : "";
+}
+
 struct kv *node_kv(struct node *n)
 {
     return replica_kv(n->replica);

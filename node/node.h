@@ -71,6 +71,8 @@ enum status node_start(struct loop *loop, const struct node_options *options,
 
 /* Appends "id=url,…" for the peer URLs of the other members, and a NUL. */
 void node_write_others(const struct node *n, struct buf *to);
+/* Its own, "url,…", until the membership changes. */
+const char *node_peer_urls(const struct node *n);
 
 /* The member's keystore; lives as long as the node. */
 struct kv *node_kv(struct node *n);

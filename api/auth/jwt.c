@@ -2,22 +2,19 @@
  * username, revision and exp. */
 
 #include <errno.h>
-#include <fcntl.h>
 #include <json-c/json.h>
-#include <openssl/bio.h>
 #include <openssl/evp.h>
-#include <openssl/pem.h>
 #include <openssl/rsa.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "api/auth/auth.h"
-#include "lib/base/file.h"
+#include "lib/base/input.h"
 #include "lib/base/json.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
+#include "lib/net/tls/tls_file.h"
 
 #define KEY_FILE_MAX   65536
 #define TOKEN_SIZE_MAX 16384
@@ -80,24 +77,6 @@ static bool read_base64(struct bytes from, struct buf *to)
 
 /* --- options --- */
 
-static enum status read_file(const char *path, struct buf *to,
-                             struct fault *reterr)
-{
-    const int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return fault_sys(reterr, errno, "cannot open the key '%s'", path);
-    }
-    const int error = file_read_rest(fd, to, KEY_FILE_MAX);
-    (void)close(fd); /* nothing was written */
-    if (error != 0) {
-        return fault_sys(reterr, error, "cannot read the key '%s'", path);
-    }
-    return to->size > KEY_FILE_MAX
-               ? fault_set(reterr, ST_INVALID, "'%s' is too large for a key",
-                           path)
-               : ST_OK;
-}
-
 /* 10m, 90s, 1h30m: whole numbers, which may have blanks and a '+' in front. */
 static bool read_duration(const char *text, int64_t *ret_s)
 {
@@ -154,16 +133,20 @@ static enum status read_options(char *text, struct options *ret,
     return ST_OK;
 }
 
-static EVP_PKEY *pem_key(const struct buf *file, bool is_private)
+/* Every byte of the file counts, as in etcd, including a line end. */
+static enum status load_secret(const char *path, EVP_PKEY **ret,
+                               struct fault *reterr)
 {
-    BIO *bio = BIO_new_mem_buf(file->data, (int)file->size);
-    must(bio != NULL);
-    char password[] = ""; /* or OpenSSL prompts for one, and blocks */
-    EVP_PKEY *key = is_private
-                        ? PEM_read_bio_PrivateKey(bio, NULL, NULL, password)
-                        : PEM_read_bio_PUBKEY(bio, NULL, NULL, password);
-    BIO_free(bio);
-    return key;
+    struct buf file = {0};
+    const enum status st =
+        input_read_file(path, "key", KEY_FILE_MAX, &file, reterr);
+    if (file.size > 0) {
+        *ret = EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, NULL, file.data,
+                                            file.size);
+        explicit_bzero(file.data, file.size);
+    }
+    buf_fini(&file);
+    return st;
 }
 
 static bool fits(const struct method *m, const EVP_PKEY *key)
@@ -182,25 +165,20 @@ static enum status load_key(struct jwt *j, const struct options *o,
 {
     const bool is_private = o->private_key != NULL;
     const char *path = is_private ? o->private_key : o->public_key;
-    struct buf file = {0};
     if (path == NULL || (!is_private && j->method->kind == KIND_HMAC)) {
         return fault_set(
             reterr, ST_INVALID, "--auth-token=jwt: %s needs priv-key=FILE%s",
             j->method->name,
             j->method->kind == KIND_HMAC ? "" : " or pub-key=FILE");
     }
-    const enum status st = read_file(path, &file, reterr);
+    const enum status st =
+        j->method->kind == KIND_HMAC
+            ? load_secret(path, &j->key, reterr)
+            : tls_file_key(path, is_private, &j->key, reterr);
     if (st != ST_OK) {
-        buf_fini(&file);
         return st;
     }
-    j->key = j->method->kind != KIND_HMAC ? pem_key(&file, is_private)
-             : file.size > 0              ? EVP_PKEY_new_raw_private_key(
-                                                EVP_PKEY_HMAC, NULL, file.data, file.size)
-                             : NULL;
     j->can_sign = is_private;
-    explicit_bzero(file.data, file.size);
-    buf_fini(&file);
     if (j->key == NULL || !fits(j->method, j->key)) {
         return fault_set(reterr, ST_INVALID,
                          "--auth-token=jwt: '%s' has no %s key for %s", path,
@@ -213,16 +191,14 @@ static enum status load_key(struct jwt *j, const struct options *o,
 static enum status check_pair(const struct jwt *j, const struct options *o,
                               struct fault *reterr)
 {
-    struct buf file = {0};
     if (o->private_key == NULL || o->public_key == NULL ||
         j->method->kind == KIND_HMAC) {
         return ST_OK;
     }
-    const enum status st = read_file(o->public_key, &file, reterr);
-    EVP_PKEY *key = st == ST_OK ? pem_key(&file, false) : NULL;
+    EVP_PKEY *key = NULL;
+    const enum status st = tls_file_key(o->public_key, false, &key, reterr);
     const bool good = key != NULL && EVP_PKEY_eq(key, j->key) == 1;
     EVP_PKEY_free(key);
-    buf_fini(&file);
     return st != ST_OK || good
                ? st
                : fault_set(reterr, ST_INVALID,

@@ -21,6 +21,7 @@
 
 #define VARIABLE     "HANDOVER_OF_KEELFS"
 #define OTHERS       "MEMBERS_OF_KEELFS"
+#define OWN_URLS     "PEER_URLS_OF_KEELFS"
 #define THEIR_FD     3
 #define MOUNTS_MAX   64 /* descriptors in one message */
 #define WAIT_MS      1000
@@ -141,15 +142,16 @@ static char **own_words(struct buf *text)
 }
 
 /* Ours, and where the socket is; not whom the service manager watches. */
-static char **their_environment(char *socket, char *others)
+static char **their_environment(char *socket, char *others, char *own_urls)
 {
-    static const char *const left_out[] = {
-        "WATCHDOG_PID=", VARIABLE "=", OTHERS "=", "ETCD_FORCE_NEW_CLUSTER="};
+    static const char *const left_out[] = {"WATCHDOG_PID=", VARIABLE "=",
+                                           OTHERS "=", OWN_URLS "=",
+                                           "ETCD_FORCE_NEW_CLUSTER="};
     size_t count = 0;
     while (environ[count] != NULL) {
         count++;
     }
-    char **all = (char **)xcalloc(count + 3, sizeof *all);
+    char **all = (char **)xcalloc(count + 4, sizeof *all);
     size_t at = 0;
     for (size_t i = 0; i < count; i++) {
         bool is_kept = true;
@@ -162,6 +164,7 @@ static char **their_environment(char *socket, char *others)
         }
     }
     all[at++] = others;
+    all[at++] = own_urls;
     all[at] = socket;
     return all;
 }
@@ -198,8 +201,15 @@ static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
     return result.error;
 }
 
-enum status handover_begin(const char *others, struct successor *ret,
-                           struct fault *reterr)
+static char *new_variable(const char *name, const char *value)
+{
+    char *text = xmalloc(strlen(name) + strlen(value) + sizeof "=");
+    (void)stpcpy(stpcpy(stpcpy(text, name), "="), value);
+    return text;
+}
+
+enum status handover_begin(const char *others, const char *own_urls,
+                           struct successor *ret, struct fault *reterr)
 {
     char socket[64];
     int pair[2];
@@ -215,11 +225,9 @@ enum status handover_begin(const char *others, struct successor *ret,
     }
     (void)snprintf(socket, sizeof socket, VARIABLE "=%d", THEIR_FD);
     char **words = own_words(&text);
-    struct buf variable = {.size = 0};
-    buf_append(&variable, bytes_of(OTHERS "="));
-    buf_append(&variable, bytes_of(others));
-    buf_append_byte(&variable, '\0');
-    char **environment = their_environment(socket, (char *)variable.data);
+    char *variables[] = {new_variable(OTHERS, others),
+                         new_variable(OWN_URLS, own_urls)};
+    char **environment = their_environment(socket, variables[0], variables[1]);
     must(posix_spawn_file_actions_init(&actions) == 0);
     must(posix_spawn_file_actions_adddup2(&actions, pair[1], THEIR_FD) == 0);
     must(posix_spawn_file_actions_addclosefrom_np(&actions, THEIR_FD + 1) == 0);
@@ -237,7 +245,8 @@ enum status handover_begin(const char *others, struct successor *ret,
                        words[0] == NULL ? "" : words[0]);
     }
     buf_fini(&text);
-    buf_fini(&variable);
+    free(variables[0]);
+    free(variables[1]);
     free((void *)words);
     free((void *)environment);
     return st;
@@ -348,6 +357,20 @@ bool handover_give(struct successor *s, const struct handover *h, int timeout_s,
 const char *handover_others(void)
 {
     return getenv(OTHERS);
+}
+
+const char *handover_own_urls(void)
+{
+    return getenv(OWN_URLS);
+}
+
+pid_t handover_old_process(void)
+{
+    struct ucred maker; /* of the socket pair */
+    socklen_t size = sizeof maker;
+    return getsockopt(THEIR_FD, SOL_SOCKET, SO_PEERCRED, &maker, &size) == 0
+               ? maker.pid
+               : 0;
 }
 
 bool handover_is_offered(void)

@@ -54,9 +54,10 @@ struct successor {
 
 /* Starts the program that this one was started as, from the same place with the
  * same words and environment, except for --force-new-cluster.  ST_UNSUPPORTED:
- * as process 1 of a container, which would end with it.  others: for
- * handover_others(). */
-enum status handover_begin(const char *others, struct successor *ret,
+ * as process 1 of a container, which would end with it.  others, own_urls: for
+ * handover_others() and handover_own_urls(). */
+enum status handover_begin(const char *others, const char *own_urls,
+                           struct successor *ret,
                            struct fault *reterr) MUST_USE;
 /* What it has said: true, it is ready to take them.  Else it is cancelled. */
 bool handover_is_wanted(struct successor *s);
@@ -79,6 +80,10 @@ bool handover_is_offered(void);
 /* The other members, "name=url,…", as the old process knows them.  0.2.0 does
  * not tell: then it is NULL, or what that process was told itself. */
 const char *handover_others(void);
+/* Likewise this member's peer URLs, at which the others connect to it. */
+const char *handover_own_urls(void);
+/* 0: unknown. */
+pid_t handover_old_process(void);
 /* Before anything is opened: closes what 0.2.0 passes on by mistake. */
 void handover_close_inherited(void);
 /* Says that this one is ready, and waits for them. */

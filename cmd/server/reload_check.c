@@ -1,12 +1,18 @@
 #include "cmd/server/reload_check.h"
 
+#include <dirent.h>
 #include <errno.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #include "cmd/flags/flag_value.h"
+#include "cmd/server/handover.h"
+#include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "lib/net/peer/peer_address.h"
 #include "node/bootstrap/join.h"
@@ -70,11 +76,137 @@ static enum status add_place(struct places *all, const struct place *place,
     return ST_OK;
 }
 
-/* The old process may hold the port, so a port in use is no error here. */
-static enum status check_address(struct loop *loop, const char *text,
-                                 union peer_socket_address *ret,
+/* --- addresses that are in use --- */
+
+/* 1 or 0: whether the old process has this socket open; -1: unknown. */
+static int old_process_has(const char *inode)
+{
+    char path[64], wanted[64], target[64];
+    (void)snprintf(path, sizeof path, "/proc/%ld/fd",
+                   (long)handover_old_process());
+    const int size = snprintf(wanted, sizeof wanted, "socket:[%s]", inode);
+    DIR *all = opendir(path);
+    int has = -1;
+    const struct dirent *one;
+    while (all != NULL && has != 1 && (one = readdir(all)) != NULL) {
+        const ssize_t got =
+            readlinkat(dirfd(all), one->d_name, target, sizeof target);
+        if (got > 0) {
+            has = got == size && memcmp(target, wanted, (size_t)size) == 0;
+        }
+    }
+    if (all != NULL) {
+        (void)closedir(all);
+    }
+    return has;
+}
+
+/* A line of /proc/net/tcp or tcp6 (proc_net(5)); false: it is no listener. */
+static bool read_listener(const char *line, union peer_socket_address *ret,
+                          char ret_inode[24])
+{
+    char host[33], port[5], state[3];
+    if (sscanf(line, "%*s %32[0-9A-F]:%4s %*s %2s %*s %*s %*s %*s %*s %23s",
+               host, port, state, ret_inode) != 4 ||
+        strtoul(state, NULL, 16) != TCP_LISTEN) {
+        return false;
+    }
+    uint32_t words[4] = {0}; /* each is printed in the machine's byte order */
+    for (size_t i = 0; i < strlen(host) / 8; i++) {
+        char digits[9] = "";
+        memcpy(digits, host + 8 * i, 8);
+        words[i] = (uint32_t)strtoul(digits, NULL, 16);
+    }
+    const in_port_t number = htons((uint16_t)strtoul(port, NULL, 16));
+    if (strlen(host) == 8) {
+        ret->v4 = (struct sockaddr_in){.sin_family = AF_INET,
+                                       .sin_port = number,
+                                       .sin_addr.s_addr = words[0]};
+    } else {
+        ret->v6 =
+            (struct sockaddr_in6){.sin6_family = AF_INET6, .sin6_port = number};
+        memcpy(&ret->v6.sin6_addr, words, sizeof words);
+    }
+    return true;
+}
+
+/* For an address that is in use: whether it stays so when the old process has
+ * closed its listeners.  False if /proc does not tell. */
+static bool is_held_by_third(union peer_socket_address wanted)
+{
+    static const char *const tables[] = {"/proc/self/net/tcp",
+                                         "/proc/self/net/tcp6"};
+    bool is_known = false, is_released = false, has_old = false,
+         has_third = false;
+    if (wanted.any.sa_family == AF_INET6) {
+        wanted.v6.sin6_scope_id = 0; /* the tables have none */
+    }
+    for (size_t i = 0; i < count_of(tables); i++) {
+        char line[256], inode[24];
+        union peer_socket_address held;
+        FILE *f = fopen(tables[i], "re");
+        is_known |= f != NULL;
+        while (f != NULL && fgets(line, sizeof line, f) != NULL) {
+            if (read_listener(line, &held, inode) &&
+                peer_address_port(&held) == peer_address_port(&wanted) &&
+                (covers(&held, &wanted) || covers(&wanted, &held))) {
+                const bool is_old = old_process_has(inode) != 0;
+                is_released |= is_old && covers(&held, &wanted);
+                has_old |= is_old;
+                has_third |= !is_old;
+            }
+        }
+        if (f != NULL) {
+            (void)fclose(f);
+        }
+    }
+    return is_known && !is_released && (has_third || !has_old);
+}
+
+static enum status refuse_held(const char *text, struct fault *reterr)
+{
+    return fault_set(reterr, ST_BUSY,
+                     "cannot listen at %s: the address is "
+                     "already in use by another process",
+                     text);
+}
+
+static enum status check_path(const char *path, struct fault *reterr)
+{
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    if (strlen(path) >= sizeof address.sun_path) {
+        return fault_sys(reterr, ENAMETOOLONG, "cannot listen at %s", path);
+    }
+    (void)stpcpy(address.sun_path, path);
+    const struct sockaddr *any = (const struct sockaddr *)&address;
+    const int fd =
+        socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    struct stat info;
+    struct ucred holder;
+    socklen_t size = sizeof holder;
+    enum status st = ST_OK;
+    if (fd >= 0 && bind(fd, any, sizeof address) == 0) {
+        (void)unlink(path);
+    } else if (errno != EADDRINUSE) {
+        st = fault_sys(reterr, errno, "cannot listen at %s", path);
+    } else if (lstat(path, &info) == 0 && !S_ISSOCK(info.st_mode)) {
+        st = fault_sys(reterr, EEXIST, "cannot listen at %s", path);
+    } else if (connect(fd, any, sizeof address) == 0 &&
+               getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &holder, &size) == 0 &&
+               holder.pid != handover_old_process()) {
+        st = refuse_held(path, reterr);
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return st;
+}
+
+/* Fills in place->address. */
+static enum status check_address(struct loop *loop, struct place *place,
                                  struct fault *reterr)
 {
+    const char *text = place->text;
     struct peer_addresses parsed;
     union peer_socket_address address;
     enum status st = peer_addresses_parse(text, &parsed, reterr);
@@ -84,15 +216,24 @@ static enum status check_address(struct loop *loop, const char *text,
     if (st != ST_OK) {
         return st;
     }
-    *ret = address;
+    place->address = address;
+    const int on = 1, is_shared = place->is_shared;
     if (peer_address_is_any(&address)) { /* it needs no IPv6 */
         address.v4 = (struct sockaddr_in){
-            .sin_family = AF_INET, .sin_port = htons(peer_address_port(ret))};
+            .sin_family = AF_INET,
+            .sin_port = htons(peer_address_port(&place->address))};
     }
     const socklen_t size = peer_address_size(&address);
     const int fd = socket(address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0 || (bind(fd, &address.any, size) != 0 && errno != EADDRINUSE)) {
-        st = fault_sys(reterr, errno, "cannot listen at %s", text);
+    if (fd < 0 ||
+        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
+        setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &is_shared,
+                   sizeof is_shared) != 0 ||
+        bind(fd, &address.any, size) != 0) {
+        st = errno != EADDRINUSE
+                 ? fault_sys(reterr, errno, "cannot listen at %s", text)
+             : is_held_by_third(address) ? refuse_held(text, reterr)
+                                         : ST_OK;
     }
     if (fd >= 0) {
         (void)close(fd);
@@ -117,9 +258,8 @@ static enum status check_urls(struct loop *loop, const char *urls,
         struct place place = {.address.any.sa_family = AF_UNIX,
                               .is_shared = is_shared};
         (void)snprintf(place.text, sizeof place.text, "%s", scheme_end + 3);
-        if (strncmp(text, "http", 4) == 0) {
-            st = check_address(loop, place.text, &place.address, reterr);
-        }
+        st = strncmp(text, "http", 4) == 0 ? check_address(loop, &place, reterr)
+                                           : check_path(place.text, reterr);
         if (st == ST_OK) {
             st = add_place(all, &place, reterr);
         }
@@ -127,9 +267,9 @@ static enum status check_urls(struct loop *loop, const char *urls,
     return st;
 }
 
-enum status reload_check(const struct server_options *o, const char *others,
-                         struct fault *reterr)
+enum status reload_check(const struct server_options *o, struct fault *reterr)
 {
+    const char *others = handover_others();
     if (!data_dir_is_in_use(o->data_dir)) {
         return fault_set(reterr, ST_INVALID,
                          "a reload cannot change the data directory: the "
@@ -157,38 +297,124 @@ enum status reload_check(const struct server_options *o, const char *others,
     return st;
 }
 
-/* The others may trust another CA than this member does, so they are asked
- * before a certificate is refused for its issuer. */
+/* --- certificates --- */
+
+static bool has_tls_url(const char *urls)
+{
+    return strstr(urls, "https://") != NULL || strstr(urls, "unixs://") != NULL;
+}
+
+/* The others try this member's URLs in turn, so one must fit. */
+static enum status check_hosts(const struct server_tls *tls, const char *urls,
+                               struct fault *reterr)
+{
+    enum status st = ST_OK;
+    const char *url;
+    size_t size;
+    while ((url = flag_value_part(&urls, &size)) != NULL) {
+        char text[PEER_ADDRESSES_SIZE_MAX];
+        struct peer_addresses parsed;
+        (void)snprintf(text, sizeof text, "%.*s", (int)size, url);
+        if (strncmp(text, "https://", 8) != 0 ||
+            peer_addresses_parse(text, &parsed, reterr) != ST_OK) {
+            return has_tls_url(text)
+                       ? tls_check_shown(tls->peers, tls->connected, NULL,
+                                         reterr)
+                       : ST_OK;
+        }
+        st = tls_check_shown(tls->peers, tls->connected, parsed.list[0].host,
+                             reterr);
+        if (st == ST_OK) {
+            break;
+        }
+    }
+    return st;
+}
+
+/* What needs no other member: dates, the revocation list and host names. */
+static enum status check_files(const struct server_options *o,
+                               const struct server_tls *tls, bool connects,
+                               struct fault *reterr)
+{
+    const char *urls = handover_own_urls();
+    enum status st = ST_OK;
+    if (tls->peers != NULL) {
+        st = check_hosts(tls, urls != NULL ? urls : o->advertise_peer_urls,
+                         reterr);
+    }
+    return st == ST_OK && connects && tls->connected != NULL
+               ? tls_check_shown(tls->connected, tls->connected, NULL, reterr)
+               : st;
+}
+
+/* Connects as the new process will.  Only the others know whom they trust. */
+static enum status check_handshakes(const char *name, const char *cluster,
+                                    struct tls *connected, struct fault *reterr)
+{
+    const struct peer_tls tls = {.there = connected};
+    struct join_probe probe = join_probe(name, cluster, &tls);
+    if (probe.refused > probe.accepted) { /* or one stopped in the handshake */
+        probe = join_probe(name, cluster, &tls);
+    }
+    if (probe.refused > probe.accepted) {
+        return fault_set(reterr, ST_DENIED,
+                         "TLS with the other members fails: %s",
+                         probe.why.text);
+    }
+    if (probe.refused > 0) {
+        log_warn("TLS fails with %zu of the other members: %s", probe.refused,
+                 probe.why.text);
+    } else if (probe.accepted == 0) {
+        log_warn("no other member responds, so whether they accept the peer "
+                 "certificate is not known");
+    }
+    return ST_OK;
+}
+
+/* The others cannot be made to connect, so the certificate of the peer port is
+ * presented to theirs, where the same CAs and revocation lists apply.  A
+ * refusal because it is not a client's certificate does not count. */
+static enum status check_server_certificate(const struct server_options *o,
+                                            const char *cluster,
+                                            struct fault *reterr)
+{
+    struct tls_options options = o->tls.peers;
+    struct peer_tls tls = {.there = NULL};
+    options.is_server = options.verify = false;
+    enum status st = tls_new(&options, &tls.there, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    const struct join_probe probe = join_probe(o->name, cluster, &tls);
+    if (2 * tls_distrust_count(tls.there) > probe.accepted + probe.refused) {
+        st = fault_set(reterr, ST_DENIED,
+                       "the other members do not trust '%s': %s",
+                       options.cert_file, probe.why.text);
+    }
+    tls_free(tls.there);
+    return st;
+}
+
 enum status reload_check_certificates(const struct server_options *o,
                                       const struct server_tls *tls,
-                                      const char *others, struct fault *reterr)
+                                      struct fault *reterr)
 {
-    const char *cluster = others != NULL ? others : o->initial_cluster;
-    const bool is_auto = o->tls.peers_auto && o->tls.peers.cert_file[0] == '\0';
-    if (tls->connected == NULL || is_auto ||
-        !join_names_others(cluster, o->name, "")) {
+    const char *cluster =
+        handover_others() != NULL ? handover_others() : o->initial_cluster;
+    if (!join_names_others(cluster, o->name, "")) {
         return ST_OK;
     }
-    const bool connects = strstr(cluster, "=https://") != NULL ||
-                          strstr(cluster, "=unixs://") != NULL;
-    enum status st = ST_OK;
-    if (tls->peers != NULL &&
-        (strstr(o->listen_peer_urls, "https://") != NULL ||
-         strstr(o->listen_peer_urls, "unixs://") != NULL)) {
-        st = tls_check_shown(tls->peers, connects ? tls->connected : NULL,
-                             reterr);
+    const char *served = o->tls.peers.cert_file;
+    const bool is_auto = o->tls.peers_auto && served[0] == '\0';
+    const bool connects = has_tls_url(cluster);
+    enum status st = is_auto ? ST_OK : check_files(o, tls, connects, reterr);
+    if (st == ST_OK && connects) {
+        st = check_handshakes(o->name, cluster, tls->connected, reterr);
     }
-    if (st == ST_INVALID || !connects) {
-        return st;
+    if (st == ST_OK && connects && served[0] != '\0' &&
+        has_tls_url(o->listen_peer_urls) &&
+        strcmp(served, o->tls.connected.cert_file) != 0) {
+        st = check_server_certificate(o, cluster, reterr);
     }
-    struct fault why;
-    if (tls_check_shown(tls->connected, tls->connected, &why) == ST_OK) {
-        return st;
-    }
-    const struct peer_tls asking = {.there = tls->connected};
-    return join_is_accepted(o->name, cluster, &asking)
-               ? ST_OK
-               : fault_set(reterr, ST_DENIED,
-                           "%s; the other members refuse it or do not respond",
-                           why.text);
+    return st;
 }

@@ -6,16 +6,15 @@
 #include "cmd/server/options/server_options.h"
 
 /* Fails if the data directory is not the running member's, or if an address to
- * listen at does not belong to this machine or clashes with another one.
- * others: as handover_others(). */
-enum status reload_check(const struct server_options *o, const char *others,
+ * listen at does not belong to this machine, clashes with another one, or is in
+ * use by a third process. */
+enum status reload_check(const struct server_options *o,
                          struct fault *reterr) MUST_USE;
 
-/* Fails if the other members would refuse a peer certificate.  others: as
- * handover_others(); NULL: those of --initial-cluster. */
+/* Fails if the peer certificates would cut this member off from the others.  A
+ * member that is down is no reason. */
 enum status reload_check_certificates(const struct server_options *o,
                                       const struct server_tls *tls,
-                                      const char *others,
                                       struct fault *reterr) MUST_USE;
 
 #endif

@@ -203,7 +203,8 @@ static enum status start_successor(struct server *s, struct fault *reterr)
     struct buf others = {.size = 0};
     node_write_others(s->node, &others);
     const enum status st =
-        handover_begin((const char *)others.data, &s->successor, reterr);
+        handover_begin((const char *)others.data, node_peer_urls(s->node),
+                       &s->successor, reterr);
     buf_fini(&others);
     return st;
 }
@@ -411,9 +412,7 @@ static enum status prepare(const struct server_options *o,
                            struct server_tls *ret, struct fault *reterr)
 {
     struct fault why;
-    enum status st = handover_is_offered()
-                         ? reload_check(o, handover_others(), &why)
-                         : ST_OK;
+    enum status st = handover_is_offered() ? reload_check(o, &why) : ST_OK;
     if (st == ST_OK) {
         st = mounts_check_map(fs_options->usermap, o->mounts, o->mounts_count,
                               &why);
@@ -428,7 +427,7 @@ static enum status prepare(const struct server_options *o,
         st = server_tls_open(o, ret, &why);
     }
     if (st == ST_OK && handover_is_offered()) {
-        st = reload_check_certificates(o, ret, handover_others(), &why);
+        st = reload_check_certificates(o, ret, &why);
     }
     return st == ST_OK ? ST_OK : cannot_start(o, st, &why, reterr);
 }

@@ -336,7 +336,7 @@ static enum status open_jwt(const char *token, struct jwt **ret,
 static void warn_dates(const struct tls *t, const char *whose)
 {
     struct fault why;
-    if (t != NULL && tls_check_shown(t, NULL, &why) != ST_OK) {
+    if (t != NULL && tls_check_shown(t, NULL, NULL, &why) != ST_OK) {
         log_warn("%s may refuse this member: %s", whose, why.text);
     }
 }

@@ -345,7 +345,10 @@ static enum status ask_others(const char *name, const char *initial_cluster,
     const enum status st = collect_answers(list, count, 0, tls, ret, reterr);
     *ret_refused = 0;
     for (size_t i = 0; i < count; i++) {
-        *ret_refused += list[i].status == ST_DENIED;
+        if (list[i].status == ST_DENIED) {
+            ++*ret_refused;
+            *reterr = list[i].fault; /* says more than one that is down */
+        }
     }
     free(list);
     free(addresses);
@@ -381,17 +384,17 @@ enum status join_existing(const char *name, const char *advertised,
     return st;
 }
 
-bool join_is_accepted(const char *name, const char *cluster,
-                      const struct peer_tls *tls)
+struct join_probe join_probe(const char *name, const char *cluster,
+                             const struct peer_tls *tls)
 {
     struct join_result sum = {.members = NULL};
-    struct fault unused;
-    size_t refused;
-    const enum status st =
-        ask_others(name, cluster, tls, &sum, &refused, &unused);
+    struct join_probe probe = {.refused = 0};
+    if (ask_others(name, cluster, tls, &sum, &probe.refused, &probe.why) ==
+        ST_OK) {
+        probe.accepted = sum.answered_count;
+    }
     free(sum.members);
-    return st == ST_OK && sum.answered_count > 0 &&
-           sum.answered_count >= refused;
+    return probe;
 }
 
 bool join_names_others(const char *initial_cluster, const char *name,

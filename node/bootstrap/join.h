@@ -53,10 +53,14 @@ enum status join_check_forced(uint64_t cluster_id, uint64_t member_id,
                               const struct peer_tls *tls,
                               struct fault *reterr) MUST_USE;
 
-/* Whether the members in `cluster` ("name=url,…") other than `name` accept this
- * side's certificates: some answer, and no more than those fail in TLS. */
-bool join_is_accepted(const char *name, const char *cluster,
-                      const struct peer_tls *tls);
+/* What the members in `cluster` ("name=url,…") other than `name` make of this
+ * side's certificates.  One that is down counts for neither number. */
+struct join_probe {
+    size_t accepted, refused;
+    struct fault why; /* of a refusal */
+};
+struct join_probe join_probe(const char *name, const char *cluster,
+                             const struct peer_tls *tls);
 
 /* Whether initial_cluster has an entry with neither this name nor one of these
  * peer URLs. */

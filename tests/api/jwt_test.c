@@ -149,7 +149,8 @@ TEST(jwt, options_that_cannot_be_meant_are_refused)
         {"sign-method=HS256,pub-key=x", "needs priv-key=FILE"},
         {"sign-method=RS256,ttl=5", "ttl is '5'"},
         {"sign-method=RS256,sign-method=RS256", "given twice"},
-        {"sign-method=RS256,priv-key=/nowhere/key", "cannot open the key"},
+        {"sign-method=RS256,priv-key=/nowhere/key",
+         "cannot read the private key"},
     };
     for (size_t i = 0; i < count_of(rows); i++) {
         struct jwt *j = NULL;

@@ -35,11 +35,15 @@ def hand_over(node):
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     began = time.monotonic()
     os.kill(node.pid, signal.SIGUSR2)
+    adopt(node)
+    return time.monotonic() - began
+
+
+def adopt(node):
+    """Waits until the old process of a reload has ended; the node is the new one then."""
     code = ended(node.process, 60)
-    took = time.monotonic() - began
     text = node.output()
     expect_equal(code, 0, "the old process's status; it said:\n%s\nand that" % text[-2000:])
     node.pid = int(re.findall(r"process (\d+) serves the mounts", text)[-1])
     node.process = Adopted(node.pid)
     expect(node.alive(), "the new process has ended:\n%s" % text[-2000:])
-    return took

@@ -4,6 +4,7 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -118,12 +119,28 @@ struct place {
     bool dead; /* a dead mount: it has no identity */
 };
 
+/* stat() from the kernel's cache.  In a reload the mount is there already, and
+ * without a quorum it would not answer. */
+static int stat_cached(const char *path, struct stat *ret)
+{
+    struct statx found;
+    if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO,
+              &found) != 0) {
+        return stat(path, ret);
+    }
+    *ret = (struct stat){.st_dev =
+                             makedev(found.stx_dev_major, found.stx_dev_minor),
+                         .st_ino = found.stx_ino,
+                         .st_mode = found.stx_mode};
+    return 0;
+}
+
 static enum status look_at_mount(const char *given, struct place *ret,
                                  struct fault *reterr)
 {
     ret->given = given;
     ret->dead = false;
-    if (stat(given, &ret->identity) != 0) {
+    if (stat_cached(given, &ret->identity) != 0) {
         if (errno == ENOENT) {
             return fault_set(reterr, ST_NOT_FOUND,
                              "cannot mount at '%s': there is no such "

@@ -2,7 +2,10 @@
 
 #include "lib/net/peer/peer_place.h"
 
+#include <arpa/inet.h>
 #include <netdb.h>
+#include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <uv.h>
@@ -16,9 +19,10 @@ struct peer_place {
     struct loop *loop;
     union peer_socket_address from;
     char address[NI_MAXHOST]; /* its text */
-    char names[1024];         /* hosts of the certificate, "a,*.b" */
+    struct buf names;         /* hosts of the certificate: "a\0*.b\0" */
     char whose[256];
-    bool known, cancelled;
+    bool known;
+    atomic_bool cancelled;
     void (*done)(void *arg, const struct fault *why_not);
     void *arg;
 };
@@ -40,15 +44,29 @@ static void write_address(const union peer_socket_address *a, char *to,
 /* "*.b" holds what ends with ".b". */
 static bool fits(const char *name, const char *pattern)
 {
-    const size_t name_size = strlen(name);
-    const size_t size = strlen(pattern) - 1;
-    return pattern[0] == '*'
-               ? name_size > size &&
-                     strcasecmp(name + name_size - size, pattern + 1) == 0
-               : strcasecmp(name, pattern) == 0;
+    const bool is_wildcard = strncmp(pattern, "*.", 2) == 0;
+    const size_t size = strlen(pattern + is_wildcard);
+    size_t name_size = strlen(name);
+    name_size -= name_size > 0 && name[name_size - 1] == '.';
+    return size > 0 && (is_wildcard ? name_size > size : name_size == size) &&
+           strncasecmp(name + name_size - size, pattern + is_wildcard, size) ==
+               0;
 }
 
-static bool has_address(const char *name, const char *address)
+/* Whether test(name, arg) holds for one of the certificate's hosts. */
+static bool any_host(const struct peer_place *p, const char *arg,
+                     bool (*test)(const char *arg, const char *name))
+{
+    bool found = false;
+    for (size_t at = 0; !found && !p->cancelled && at < p->names.size;) {
+        const char *name = (const char *)p->names.data + at;
+        found = test(arg, name);
+        at += strlen(name) + 1;
+    }
+    return found;
+}
+
+static bool has_address(const char *address, const char *name)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct addrinfo *list = NULL;
@@ -69,25 +87,57 @@ static bool has_address(const char *name, const char *address)
     return found;
 }
 
+/* Go finds the names on all lines for an address, libc only those on the first.
+ */
+static bool is_in_hosts_file(const struct peer_place *p)
+{
+    static const char space[] = " \t\r\n";
+    FILE *f = fopen(_PATH_HOSTS, "re");
+    char *line = NULL;
+    size_t capacity = 0;
+    bool found = false;
+    while (f != NULL && !found && getline(&line, &capacity, f) > 0) {
+        char *rest;
+        line[strcspn(line, "#")] = '\0';
+        const char *word = strtok_r(line, space, &rest);
+        const bool is_its = word != NULL && strcasecmp(word, p->address) == 0;
+        while (is_its && !found &&
+               (word = strtok_r(NULL, space, &rest)) != NULL) {
+            found = any_host(p, word, fits);
+        }
+    }
+    free(line);
+    if (f != NULL) {
+        (void)fclose(f); /* nothing was written */
+    }
+    return found;
+}
+
+static bool is_in_reverse_lookup(const struct peer_place *p)
+{
+    const int family = strchr(p->address, ':') != NULL ? AF_INET6 : AF_INET;
+    struct in6_addr raw;
+    struct hostent entry, *found = NULL;
+    char memory[16384];
+    int error;
+    if (inet_pton(family, p->address, &raw) != 1 ||
+        gethostbyaddr_r(&raw, family == AF_INET ? 4 : sizeof raw, family,
+                        &entry, memory, sizeof memory, &found, &error) != 0 ||
+        found == NULL) {
+        return false;
+    }
+    bool known = any_host(p, entry.h_name, fits);
+    for (char **alias = entry.h_aliases; !known && *alias != NULL; alias++) {
+        known = any_host(p, *alias, fits);
+    }
+    return known;
+}
+
 static void look(uv_work_t *uv)
 {
     struct peer_place *p = container_of(uv, struct peer_place, uv);
-    char own[NI_MAXHOST] = "";
-    char names[sizeof p->names];
-    if (getnameinfo(&p->from.any, peer_address_size(&p->from), own, sizeof own,
-                    NULL, 0, NI_NAMEREQD) != 0) {
-        own[0] = '\0'; /* it has none */
-    }
-    for (int with_lookups = 0; with_lookups < 2 && !p->known; with_lookups++) {
-        memcpy(names, p->names, sizeof names);
-        char *rest = names;
-        const char *name;
-        while (!p->known && (name = strsep(&rest, ",")) != NULL) {
-            p->known = name[0] != '\0' &&
-                       (with_lookups != 0 ? has_address(name, p->address)
-                                          : fits(own, name));
-        }
-    }
+    p->known = is_in_hosts_file(p) || is_in_reverse_lookup(p) ||
+               any_host(p, p->address, has_address);
 }
 
 static void looked(uv_work_t *uv, int status)
@@ -103,6 +153,7 @@ static void looked(uv_work_t *uv, int status)
                  p->whose, p->address);
         p->done(p->arg, p->known ? NULL : &why);
     }
+    buf_fini(&p->names);
     free(p);
 }
 
@@ -121,7 +172,7 @@ struct peer_place *peer_place_check(
         free(p);
         return NULL;
     }
-    tls_session_hosts(tls, p->names, sizeof p->names);
+    tls_session_hosts(tls, &p->names);
     tls_session_certificate(tls, p->whose, sizeof p->whose);
     must(uv_queue_work(&l->uv, &p->uv, look, looked) == 0);
     return p;

@@ -28,12 +28,12 @@ enum tls_version { TLS_ANY = 0, TLS_1_2 = 2, TLS_1_3 = 3 };
 /* Texts are borrowed until tls_new() returns; NULL and "" are none. */
 struct tls_options {
     bool is_server;
-    /* What this side shows: PEM, the certificate first, then what leads to its
-     * authority.  A server needs it. */
+    /* What this side shows (tls_file.h): the certificate first, then what leads
+     * to its authority.  A server needs it. */
     const char *cert_file, *key_file;
-    /* Whom to believe: PEM; none: the authorities that this system knows. */
+    /* Whom to believe; none: the authorities that this system knows. */
     const char *ca_file;
-    const char *crl_file; /* serial numbers that are not believed: PEM or DER */
+    const char *crl_file; /* revocation lists */
     /* A server asks for a certificate, and takes nobody without one; a client
      * checks the server's. */
     bool verify;
@@ -61,13 +61,14 @@ void tls_free(struct tls *t);
 /* What is shown, for the log: "CN=…, valid until …"; "" for nothing. */
 const char *tls_shown(const struct tls *t);
 
-/* Checks the dates of the certificate that `t` shows, if any, and that it leads
- * to the ca_file of `judge`, if that is not NULL and verifies with one.
- *
- *   ST_INVALID  it has expired, or is not valid yet
- *   ST_DENIED   no valid chain leads to that file                            */
-enum status tls_check_shown(const struct tls *t, const struct tls *judge,
-                            struct fault *reterr) MUST_USE;
+/* Checks the certificate that `t` shows, if any: its dates; unless `lists` is
+ * NULL, that the crl_file of `lists` does not name it; unless `host` is NULL,
+ * that a server at that host can use it.  ST_INVALID if not. */
+enum status tls_check_shown(const struct tls *t, const struct tls *lists,
+                            const char *host, struct fault *reterr) MUST_USE;
+/* In how many handshakes the other side has refused that certificate for its
+ * issuer, its dates or a revocation: reasons that hold for any use of it. */
+size_t tls_distrust_count(const struct tls *t);
 
 /* host: a client's: the name or address that the server's certificate has to
  * be for. */
@@ -102,9 +103,10 @@ void tls_session_end(struct tls_session *s);
 const char *tls_session_name(const struct tls_session *s);
 
 /* Of the other side's certificate: whether it names this address, or nothing at
- * all; the host names in it ("a,*.b"); and what it is called in messages. */
+ * all; the host names in it, each ended by a NUL, for an empty buffer; and what
+ * it is called in messages. */
 bool tls_session_is_for(const struct tls_session *s, const char *address);
-void tls_session_hosts(const struct tls_session *s, char *to, size_t size);
+void tls_session_hosts(const struct tls_session *s, struct buf *to);
 void tls_session_certificate(const struct tls_session *s, char *to,
                              size_t size);
 

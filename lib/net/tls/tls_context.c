@@ -1,13 +1,12 @@
 /* From files to what sessions begin with. */
 
-#include <errno.h>
 #include <openssl/err.h>
-#include <openssl/pem.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/must.h"
+#include "lib/net/tls/tls_file.h"
 #include "lib/net/tls/tls_internal.h"
 
 /* With forward secrecy, and authenticated: what Go offers first, too. */
@@ -18,58 +17,15 @@
     "TLS_CHACHA20_POLY1305_SHA256"
 /* How long a session may be taken up again, without certificates. */
 #define RESUMED_S 3600
+/* Of the certificates that the other side presents, as in Go. */
+#define CHAIN_SIZE_MAX (256L << 10)
 
 static bool is_given(const char *text)
 {
     return text != NULL && text[0] != '\0';
 }
 
-static enum status unusable(const char *file, const char *what,
-                            struct fault *reterr)
-{
-    const unsigned long error = ERR_peek_last_error();
-    const char *why = ERR_reason_error_string(error);
-    const enum status st =
-        ERR_GET_LIB(error) == ERR_LIB_SYS
-            ? fault_sys(reterr, ERR_GET_REASON(error),
-                        "cannot read the %s '%s'", what, file)
-            : fault_set(reterr, ST_INVALID, "'%s' is no %s: %s", file, what,
-                        why != NULL ? why : "it holds none");
-    ERR_clear_error();
-    return st;
-}
-
-/* Read errors come first: OpenSSL tells of them as of bad contents. */
-static enum status check_readable(const char *file, const char *what,
-                                  struct fault *reterr)
-{
-    FILE *f = fopen(file, "re");
-    if (f == NULL || fgetc(f) == EOF) {
-        const int error = errno;
-        const bool is_empty = f != NULL && ferror(f) == 0;
-        if (f != NULL) {
-            (void)fclose(f);
-        }
-        return is_empty ? fault_set(reterr, ST_INVALID, "the %s '%s' is empty",
-                                    what, file)
-                        : fault_sys(reterr, error, "cannot read the %s '%s'",
-                                    what, file);
-    }
-    (void)fclose(f);
-    return ST_OK;
-}
-
 /* --- what is shown --- */
-
-/* Nobody is there to type one. */
-static int no_password(char *to, int size, int writing, void *arg)
-{
-    (void)to;
-    (void)size;
-    (void)writing;
-    (void)arg;
-    return -1;
-}
 
 static void note_shown(struct tls_context *c)
 {
@@ -81,40 +37,51 @@ static void note_shown(struct tls_context *c)
     (void)snprintf(c->shown, sizeof c->shown, "%s, valid until %s", who, until);
 }
 
+static enum status use_pair(struct tls_context *c, const struct tls_options *o,
+                            STACK_OF(X509) * chain, EVP_PKEY *key,
+                            struct fault *reterr)
+{
+    X509 *cert = sk_X509_shift(chain);
+    enum status st = ST_OK;
+    if (X509_check_private_key(cert, key) != 1) {
+        st = fault_set(reterr, ST_INVALID,
+                       "the key '%s' is not that of the certificate '%s'%s",
+                       o->key_file, o->cert_file,
+                       sk_X509_num(chain) > 0
+                           ? ", which must come first in its file"
+                           : "");
+    } else if (SSL_CTX_use_cert_and_key(c->ssl, cert, key, chain, 1) != 1) {
+        const char *why = ERR_reason_error_string(ERR_peek_last_error());
+        st = fault_set(reterr, ST_INVALID,
+                       "the certificate '%s' cannot be used: %s", o->cert_file,
+                       why != NULL ? why : "OpenSSL refuses it");
+    } else {
+        note_shown(c);
+    }
+    X509_free(cert);
+    ERR_clear_error();
+    return st;
+}
+
 static enum status load_shown(struct tls_context *c,
                               const struct tls_options *o, struct fault *reterr)
 {
-    SSL_CTX_set_default_passwd_cb(c->ssl, no_password);
     if (!is_given(o->cert_file)) {
         return ST_OK;
     }
-    enum status st = check_readable(o->cert_file, "certificate", reterr);
+    STACK_OF(X509) *chain = NULL;
+    EVP_PKEY *key = NULL;
+    enum status st =
+        tls_file_certificates(o->cert_file, "certificate", &chain, reterr);
     if (st == ST_OK) {
-        st = check_readable(o->key_file, "key", reterr);
+        st = tls_file_key(o->key_file, true, &key, reterr);
     }
-    if (st != ST_OK) {
-        return st;
+    if (st == ST_OK) {
+        st = use_pair(c, o, chain, key, reterr);
     }
-    if (SSL_CTX_use_certificate_chain_file(c->ssl, o->cert_file) != 1) {
-        return unusable(o->cert_file, "certificate", reterr);
-    }
-    /* OpenSSL has a slot for each key type. It loads a key of another type than
-     * the certificate's without an error, into a slot without a certificate. */
-    const int done =
-        SSL_CTX_use_PrivateKey_file(c->ssl, o->key_file, SSL_FILETYPE_PEM);
-    if (done == 1 ? SSL_CTX_check_private_key(c->ssl) != 1
-                  : ERR_GET_REASON(ERR_peek_last_error()) ==
-                        X509_R_KEY_VALUES_MISMATCH) {
-        ERR_clear_error();
-        return fault_set(reterr, ST_INVALID,
-                         "the key '%s' is not that of the certificate '%s'",
-                         o->key_file, o->cert_file);
-    }
-    if (done != 1) {
-        return unusable(o->key_file, "key without a password", reterr);
-    }
-    note_shown(c);
-    return ST_OK;
+    sk_X509_pop_free(chain, X509_free);
+    EVP_PKEY_free(key);
+    return st;
 }
 
 /* --- who is believed --- */
@@ -123,62 +90,30 @@ static enum status load_authorities(struct tls_context *c,
                                     const struct tls_options *o,
                                     struct fault *reterr)
 {
-    X509_VERIFY_PARAM *param = SSL_CTX_get0_param(c->ssl);
-    /* As in Go: whatever the file holds is believed, be it no root. */
-    (void)X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_PARTIAL_CHAIN);
     if (!o->verify) {
         return ST_OK;
     }
-    SSL_CTX_set_verify(
-        c->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, tls_verify);
+    SSL_CTX_set_verify(c->ssl,
+                       SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+    SSL_CTX_set_cert_verify_callback(c->ssl, tls_verify, NULL);
     if (!is_given(o->ca_file)) {
         (void)SSL_CTX_set_default_verify_paths(c->ssl); /* there may be none */
         return ST_OK;
     }
+    STACK_OF(X509) *all = NULL;
     const enum status st =
-        check_readable(o->ca_file, "list of authorities", reterr);
-    if (st != ST_OK) {
-        return st;
+        tls_file_certificates(o->ca_file, "list of authorities", &all, reterr);
+    for (int i = 0; i < sk_X509_num(all); i++) {
+        X509 *one = sk_X509_value(all, i);
+        /* Either fails only for one that could not verify anything. */
+        (void)X509_STORE_add_cert(SSL_CTX_get_cert_store(c->ssl), one);
+        if (o->is_server) {
+            (void)SSL_CTX_add_client_CA(c->ssl, one);
+        }
     }
-    if (SSL_CTX_load_verify_file(c->ssl, o->ca_file) != 1) {
-        return unusable(o->ca_file, "list of authorities", reterr);
-    }
-    if (o->is_server) {
-        SSL_CTX_set_client_CA_list(c->ssl, SSL_load_client_CA_file(o->ca_file));
-    }
-    return ST_OK;
-}
-
-/* One or more in PEM, or one in DER. */
-static enum status load_revoked(struct tls_context *c,
-                                const struct tls_options *o,
-                                struct fault *reterr)
-{
-    if (!is_given(o->crl_file) || !o->verify) {
-        return ST_OK;
-    }
-    const enum status st =
-        check_readable(o->crl_file, "revocation list", reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    BIO *file = BIO_new_file(o->crl_file, "r");
-    X509_CRL *one;
-    must((c->revoked = sk_X509_CRL_new_null()) != NULL);
-    while (file != NULL &&
-           (one = PEM_read_bio_X509_CRL(file, NULL, NULL, NULL)) != NULL) {
-        must(sk_X509_CRL_push(c->revoked, one) > 0);
-    }
-    if (file != NULL && sk_X509_CRL_num(c->revoked) == 0 &&
-        BIO_reset(file) == 0 && (one = d2i_X509_CRL_bio(file, NULL)) != NULL) {
-        must(sk_X509_CRL_push(c->revoked, one) > 0);
-    }
-    (void)BIO_free(file);
-    if (sk_X509_CRL_num(c->revoked) == 0) {
-        return unusable(o->crl_file, "revocation list", reterr);
-    }
-    ERR_clear_error(); /* the end of the file is one */
-    return ST_OK;
+    sk_X509_pop_free(all, X509_free);
+    ERR_clear_error();
+    return st;
 }
 
 /* --- how it is spoken --- */
@@ -259,6 +194,10 @@ static enum status set_protocol(struct tls_context *c,
                                           SSL_OP_NO_COMPRESSION |
                                           SSL_OP_CIPHER_SERVER_PREFERENCE |
                                           SSL_OP_IGNORE_UNEXPECTED_EOF);
+    /* Go accepts RSA keys of 1024 bits, which level 2 refuses.  tls_chain.c and
+     * the cipher suites keep everything else at that level. */
+    SSL_CTX_set_security_level(c->ssl, 1);
+    (void)SSL_CTX_set_max_cert_list(c->ssl, CHAIN_SIZE_MAX);
     /* What is shown is what the file holds, not what could be added to it. */
     (void)SSL_CTX_set_mode(c->ssl,
                            SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
@@ -327,8 +266,8 @@ enum status tls_context_load(const struct tls_options *o,
     if (st == ST_OK) {
         st = load_authorities(c, o, reterr);
     }
-    if (st == ST_OK) {
-        st = load_revoked(c, o, reterr);
+    if (st == ST_OK && o->verify && is_given(o->crl_file)) {
+        st = tls_file_revocations(o->crl_file, &c->revoked, reterr);
     }
     if (st != ST_OK) {
         tls_context_release(c);

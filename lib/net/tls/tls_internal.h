@@ -31,7 +31,8 @@ struct tls_context {
     char *texts[4];                         /* those */
     bool is_server, takes_names, has_shown; /* a certificate */
     char shown[256];
-    pthread_mutex_t lock; /* of what follows */
+    atomic_size_t distrusted; /* tls_distrust_count() */
+    pthread_mutex_t lock;     /* of what follows */
     struct tls_resumed resumed[TLS_RESUMED_MAX];
     size_t resumed_next;
 };
@@ -73,16 +74,28 @@ void tls_context_release(struct tls_context *c);
 /* SSL_CTX_sess_set_new_cb()'s: takes it when 1 is returned. */
 int tls_keep_resumed(SSL *ssl, SSL_SESSION *session);
 
-/* --- tls_verify.c --- */
-/* SSL_CTX_set_verify()'s. */
-int tls_verify(int ok, X509_STORE_CTX *store);
-/* The common name; "" when there is none, or it is too long. */
-void tls_name_of(X509 *cert, char *to, size_t size);
-/* Its host names, and addresses; those that fit. How many it has. */
-size_t tls_hosts_of(X509 *cert, bool with_addresses, const char *between,
-                    char *to, size_t size);
+/* --- tls_chain.c: each returns X509_V_OK or an X509_V_ERR_ --- */
+int tls_check_dates(X509 *cert);
+int tls_check_revoked(const struct tls_context *c, X509 *cert);
+int tls_check_usage(X509 *cert, bool of_server);
+/* Everything about the other side's certificate but its names and its own
+ * usage.  The caller frees *ret_culprit, the certificate with the error. */
+int tls_check_chain(const struct tls_context *c, X509_STORE_CTX *store,
+                    X509 **ret_culprit);
+
+/* --- tls_host.c --- */
+/* Writes its host names, and addresses, into an empty buffer and ends them with
+ * a NUL.  Returns how many of both it has. */
+size_t tls_hosts_of(X509 *cert, bool with_addresses, struct bytes separator,
+                    struct buf *to);
 /* It is for this host, or address. */
 bool tls_has_host(X509 *cert, const char *host);
+
+/* --- tls_verify.c --- */
+/* SSL_CTX_set_cert_verify_callback()'s. */
+int tls_verify(X509_STORE_CTX *store, void *unused);
+/* The common name; "" when there is none, or it is too long. */
+void tls_name_of(X509 *cert, char *to, size_t size);
 /* "'CN=a,O=b' (serial 4F)" */
 void tls_describe(X509 *cert, char *to, size_t size);
 void tls_time_text(const ASN1_TIME *time, char *to, size_t size);

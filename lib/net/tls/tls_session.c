@@ -4,6 +4,7 @@
  * it; what is to be sent is written where the caller wants it, or kept until
  * somebody asks. */
 
+#include <arpa/inet.h>
 #include <openssl/err.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -102,15 +103,15 @@ static void resume(struct tls_session *s)
 static void expect_host(struct tls_session *s, const char *host)
 {
     (void)snprintf(s->host, sizeof s->host, "%s", host);
-    X509_VERIFY_PARAM *param = SSL_get0_param(s->ssl);
-    X509_VERIFY_PARAM_set_hostflags(param,
-                                    X509_CHECK_FLAG_NEVER_CHECK_SUBJECT |
-                                        X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
-    if (X509_VERIFY_PARAM_set1_ip_asc(param, host) != 1) {
-        ERR_clear_error(); /* it is a name */
-        must(X509_VERIFY_PARAM_set1_host(param, host, 0) == 1);
-        /* It may be too long; the macro casts what is const away. */
-        (void)SSL_set_tlsext_host_name(s->ssl, (char *)(uintptr_t)host);
+    /* The server name is no address and has no trailing dot (RFC 6066, 3). */
+    char name[sizeof s->host];
+    struct in_addr address;
+    size_t size = strlen(s->host);
+    size -= size > 0 && s->host[size - 1] == '.';
+    (void)snprintf(name, sizeof name, "%.*s", (int)size, s->host);
+    if (size > 0 && strchr(name, ':') == NULL &&
+        inet_pton(AF_INET, name, &address) != 1) {
+        (void)SSL_set_tlsext_host_name(s->ssl, name);
     }
 }
 
@@ -190,6 +191,10 @@ static enum status explain(const struct tls_session *s, struct fault *reterr)
                          c->is_server ? "client" : "server", s->refused);
     }
     if (ours != NULL && c->has_shown) {
+        s->context->distrusted +=
+            reason == SSL_R_TLSV1_ALERT_UNKNOWN_CA ||
+            reason == SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED ||
+            reason == SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED;
         return fault_set(reterr, ST_DENIED,
                          "the other side refuses the certificate %s: %s",
                          c->shown, ours);
@@ -339,17 +344,19 @@ const char *tls_session_name(const struct tls_session *s)
 bool tls_session_is_for(const struct tls_session *s, const char *address)
 {
     X509 *cert = SSL_get0_peer_certificate(s->ssl);
-    char unused[8];
-    return cert == NULL || tls_has_host(cert, address) ||
-           tls_hosts_of(cert, true, "", unused, sizeof unused) == 0;
+    struct buf unused = {0};
+    const bool is_for = cert == NULL || tls_has_host(cert, address) ||
+                        tls_hosts_of(cert, false, BYTES_NONE, &unused) == 0;
+    buf_fini(&unused);
+    return is_for;
 }
 
-void tls_session_hosts(const struct tls_session *s, char *to, size_t size)
+void tls_session_hosts(const struct tls_session *s, struct buf *to)
 {
     X509 *cert = SSL_get0_peer_certificate(s->ssl);
-    to[0] = '\0';
     if (cert != NULL) {
-        (void)tls_hosts_of(cert, false, ",", to, size);
+        (void)tls_hosts_of(cert, false, (struct bytes){(const uint8_t *)"", 1},
+                           to);
     }
 }
 

@@ -1,13 +1,14 @@
 /* Whether a certificate is taken, and the words for it when it is not. */
 
-#include <arpa/inet.h>
-#include <openssl/err.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/must.h"
 #include "lib/net/tls/tls_internal.h"
+
+/* A session ticket holds the client's certificate, and at most 64 KiB. */
+#define TICKET_CERT_SIZE_MAX 60000
 
 /* --- words --- */
 
@@ -63,52 +64,12 @@ void tls_describe(X509 *cert, char *to, size_t size)
     BN_free(number);
 }
 
-/* One of the names as text; false: it is neither a host nor an address. */
-static bool read_host(const GENERAL_NAME *name, bool with_addresses, char *to,
-                      size_t size)
+/* `host` and `of_server` say what the certificate was checked for. */
+static void why_not(const struct tls_context *c, const char *host,
+                    bool of_server, int error, X509 *cert, char *to,
+                    size_t size)
 {
-    int type;
-    const ASN1_STRING *value = GENERAL_NAME_get0_value(name, &type);
-    const int length = ASN1_STRING_length(value);
-    if (type == GEN_DNS) {
-        (void)snprintf(to, size, "%.*s", length,
-                       (const char *)ASN1_STRING_get0_data(value));
-        return true;
-    }
-    return with_addresses && type == GEN_IPADD &&
-           (length == 4 || length == 16) &&
-           inet_ntop(length == 4 ? AF_INET : AF_INET6,
-                     ASN1_STRING_get0_data(value), to, (socklen_t)size) != NULL;
-}
-
-size_t tls_hosts_of(X509 *cert, bool with_addresses, const char *between,
-                    char *to, size_t size)
-{
-    GENERAL_NAMES *names =
-        X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
-    size_t used = 0, count = 0;
-    to[0] = '\0';
-    for (int i = 0; names != NULL && i < sk_GENERAL_NAME_num(names); i++) {
-        char one[256];
-        if (!read_host(sk_GENERAL_NAME_value(names, i), with_addresses, one,
-                       sizeof one)) {
-            continue;
-        }
-        const size_t wanted =
-            strlen(one) + (used > 0 ? strlen(between) : 0) + 1;
-        count++;
-        if (wanted <= size - used) { /* else it is left out */
-            used += (size_t)snprintf(to + used, size - used, "%s%s",
-                                     used > 0 ? between : "", one);
-        }
-    }
-    GENERAL_NAMES_free(names);
-    return count;
-}
-
-static void why_not(const struct tls_context *c, const char *host, int error,
-                    X509 *cert, char *to, size_t size)
-{
+    struct buf hosts = {0};
     char detail[200];
     switch (error) {
     case X509_V_ERR_CERT_HAS_EXPIRED:
@@ -123,24 +84,30 @@ static void why_not(const struct tls_context *c, const char *host, int error,
         (void)snprintf(to, size, "it was revoked (%s)", c->crl_file);
         return;
     case X509_V_ERR_HOSTNAME_MISMATCH:
-    case X509_V_ERR_IP_ADDRESS_MISMATCH:
-        if (tls_hosts_of(cert, true, ", ", detail, sizeof detail) == 0) {
-            (void)snprintf(detail, sizeof detail, "nobody");
-        }
-        (void)snprintf(to, size, "it is for %.120s, not for %.120s", detail,
-                       host);
+        (void)tls_hosts_of(cert, true, bytes_of(", "), &hosts);
+        (void)snprintf(to, size, "it is for %.120s%s, not for %.120s",
+                       hosts.size > 1 ? (const char *)hosts.data : "nobody",
+                       hosts.size > 121 ? "..." : "", host);
+        buf_fini(&hosts);
         return;
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
+    case X509_V_ERR_APPLICATION_VERIFICATION:
+        (void)snprintf(to, size, "only those of %s are allowed",
+                       c->allowed_names != NULL ? c->allowed_names
+                                                : c->allowed_hosts);
+        return;
+    case X509_V_ERR_EE_KEY_TOO_SMALL:
+        (void)snprintf(to, size, "its key is too weak");
+        return;
+    case X509_V_ERR_CA_MD_TOO_WEAK:
+        (void)snprintf(to, size, "it is signed with a weak hash (MD5, SHA-1)");
+        return;
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
-    case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
-    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
-    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
         (void)snprintf(to, size, "it is signed by no authority of %s",
                        c->ca_file != NULL ? c->ca_file : "this system");
         return;
     case X509_V_ERR_INVALID_PURPOSE:
         (void)snprintf(to, size, "it is not made for a %s (extended key usage)",
-                       c->is_server ? "client" : "server");
+                       of_server ? "server" : "client");
         return;
     default:
         (void)snprintf(to, size, "%s", X509_verify_cert_error_string(error));
@@ -149,27 +116,6 @@ static void why_not(const struct tls_context *c, const char *host, int error,
 }
 
 /* --- the decision --- */
-
-static bool is_revoked(const struct tls_context *c, X509 *cert)
-{
-    for (int i = 0; c->revoked != NULL && i < sk_X509_CRL_num(c->revoked);
-         i++) {
-        X509_REVOKED *entry;
-        if (X509_CRL_get0_by_serial(sk_X509_CRL_value(c->revoked, i), &entry,
-                                    X509_get_serialNumber(cert)) == 1) {
-            return true; /* 2: it was put back */
-        }
-    }
-    return false;
-}
-
-bool tls_has_host(X509 *cert, const char *host)
-{
-    const unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT |
-                           X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
-    return X509_check_ip_asc(cert, host, 0) == 1 ||
-           X509_check_host(cert, host, 0, flags, NULL) == 1;
-}
 
 static bool has_name(X509 *cert, const char *name)
 {
@@ -193,90 +139,80 @@ static bool fits_one(X509 *cert, const char *list,
     return any;
 }
 
-int tls_verify(int ok, X509_STORE_CTX *store)
+/* Of a certificate whose chain is good. */
+static int check_leaf(const struct tls_session *s, X509 *cert)
 {
-    const SSL *ssl =
+    const struct tls_context *c = s->context;
+    if (!c->is_server && !tls_has_host(cert, s->host)) {
+        return X509_V_ERR_HOSTNAME_MISMATCH;
+    }
+    const int error = tls_check_usage(cert, !c->is_server);
+    return error != X509_V_OK ||
+                   (fits_one(cert, c->allowed_names, has_name) &&
+                    fits_one(cert, c->allowed_hosts, tls_has_host))
+               ? error
+               : X509_V_ERR_APPLICATION_VERIFICATION;
+}
+
+int tls_verify(X509_STORE_CTX *store, void *unused)
+{
+    (void)unused;
+    SSL *ssl =
         X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct tls_session *s = SSL_get_app_data(ssl);
     const struct tls_context *c = s->context;
-    X509 *cert = X509_STORE_CTX_get_current_cert(store);
-    int error = X509_STORE_CTX_get_error(store);
-    char who[200], why[300] = "";
-    if (ok == 1 && is_revoked(c, cert)) {
-        ok = 0;
-        error = X509_V_ERR_CERT_REVOKED;
-    } else if (ok == 1 && X509_STORE_CTX_get_error_depth(store) == 0 &&
-               (!fits_one(cert, c->allowed_names, has_name) ||
-                !fits_one(cert, c->allowed_hosts, tls_has_host))) {
-        ok = 0;
-        error = X509_V_ERR_CERT_REJECTED;
-        (void)snprintf(why, sizeof why, "only those of %s are allowed",
-                       c->allowed_names != NULL ? c->allowed_names
-                                                : c->allowed_hosts);
+    X509 *leaf = X509_STORE_CTX_get0_cert(store);
+    X509 *culprit = NULL;
+    int error = tls_check_chain(c, store, &culprit);
+    if (error == X509_V_OK) {
+        error = check_leaf(s, leaf);
     }
-    if (ok == 1) {
-        return 1;
+    if (error != X509_V_OK) {
+        char who[200], why[300];
+        X509 *cert = culprit != NULL ? culprit : leaf;
+        why_not(c, s->host, !c->is_server, error, cert, why, sizeof why);
+        tls_describe(cert, who, sizeof who);
+        (void)snprintf(s->refused, sizeof s->refused, "%s: %s", who, why);
+    } else if (c->is_server && i2d_X509(leaf, NULL) > TICKET_CERT_SIZE_MAX) {
+        (void)SSL_set_num_tickets(ssl, 0);
     }
-    X509_STORE_CTX_set_error(store, error);
-    if (cert == NULL) {
-        (void)snprintf(s->refused, sizeof s->refused, "%s",
-                       X509_verify_cert_error_string(error));
-        return 0;
-    }
-    if (why[0] == '\0') {
-        why_not(c, s->host, error, cert, why, sizeof why);
-    }
-    tls_describe(cert, who, sizeof who);
-    (void)snprintf(s->refused, sizeof s->refused, "%s: %s", who, why);
-    return 0;
+    X509_free(culprit);
+    /* It selects the alert: bad_certificate, not handshake_failure. */
+    X509_STORE_CTX_set_error(store, error == X509_V_ERR_APPLICATION_VERIFICATION
+                                        ? X509_V_ERR_CERT_REJECTED
+                                        : error);
+    return error == X509_V_OK;
 }
 
 /* --- our own certificate --- */
 
-static int chain_error(const struct tls_context *c,
-                       const struct tls_context *judge)
+enum status tls_check_shown(const struct tls *t, const struct tls *lists,
+                            const char *host, struct fault *reterr)
 {
-    STACK_OF(X509) *chain = NULL;
-    (void)SSL_CTX_get0_chain_certs(c->ssl, &chain);
-    X509_STORE_CTX *store = X509_STORE_CTX_new();
-    must(store != NULL);
-    must(X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(judge->ssl),
-                             SSL_CTX_get0_certificate(c->ssl), chain) == 1);
-    X509_STORE_CTX_set_flags(store, X509_V_FLAG_PARTIAL_CHAIN);
-    const int error = X509_verify_cert(store) == 1
-                          ? X509_V_OK
-                          : X509_STORE_CTX_get_error(store);
-    X509_STORE_CTX_free(store);
-    ERR_clear_error();
-    return error;
-}
-
-enum status tls_check_shown(const struct tls *t, const struct tls *judge,
-                            struct fault *reterr)
-{
-    const struct tls_context *c = t->context;
-    if (!c->has_shown) {
+    const struct tls_context *c = lists != NULL ? lists->context : t->context;
+    if (!t->context->has_shown) {
         return ST_OK;
     }
-    X509 *cert = SSL_CTX_get0_certificate(c->ssl);
-    char why[300];
-    if (X509_cmp_current_time(X509_get0_notAfter(cert)) < 0) {
-        why_not(c, "", X509_V_ERR_CERT_HAS_EXPIRED, cert, why, sizeof why);
-    } else if (X509_cmp_current_time(X509_get0_notBefore(cert)) > 0) {
-        why_not(c, "", X509_V_ERR_CERT_NOT_YET_VALID, cert, why, sizeof why);
-    } else {
-        const bool has_ca = judge != NULL && judge->options.verify &&
-                            judge->options.ca_file != NULL;
-        const int error = has_ca ? chain_error(c, judge->context) : X509_V_OK;
-        return error == X509_V_OK
-                   ? ST_OK
-                   : fault_set(reterr, ST_DENIED,
-                               "the certificate '%s' does not verify against "
-                               "'%s': %s",
-                               t->options.cert_file, judge->options.ca_file,
-                               X509_verify_cert_error_string(error));
+    X509 *leaf = SSL_CTX_get0_certificate(t->context->ssl);
+    int error = tls_check_dates(leaf);
+    if (error == X509_V_OK && lists != NULL) {
+        error = tls_check_revoked(c, leaf);
     }
+    if (error == X509_V_OK && host != NULL) {
+        error = tls_has_host(leaf, host) ? tls_check_usage(leaf, true)
+                                         : X509_V_ERR_HOSTNAME_MISMATCH;
+    }
+    if (error == X509_V_OK) {
+        return ST_OK;
+    }
+    char why[300];
+    why_not(c, host != NULL ? host : "", true, error, leaf, why, sizeof why);
     return fault_set(reterr, ST_INVALID,
                      "the certificate '%s' is not valid: %s",
                      t->options.cert_file, why);
+}
+
+size_t tls_distrust_count(const struct tls *t)
+{
+    return t->context->distrusted;
 }

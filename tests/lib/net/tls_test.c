@@ -307,6 +307,53 @@ TEST(tls, a_certificate_for_another_host_is_refused)
     }
 }
 
+/* The same names as in tests/real/ops/certificates_test.py, for a server. */
+TEST(tls, a_servers_name_is_matched_as_in_go)
+{
+    const struct pair p = own("names", "*.db,*.net.test,c.test,10.0.0.1", 1);
+    const struct tls_options server = server_of(&p), client = client_of(&p);
+    static const struct {
+        const char *host;
+        bool fits;
+    } rows[] = {
+        {"a.db", true},      {"DB_1.net.test", true},   {"c.test.", true},
+        {"a.db.", true},     {"::ffff:10.0.0.1", true}, {"db", false},
+        {".db", false},      {"a.b.db", false},         {"-a.db", false},
+        {"c.test..", false}, {".test", false},          {"", false}};
+    for (size_t i = 0; i < count_of(rows); i++) {
+        struct talk t;
+        begin(&t, &server, &client, rows[i].host);
+        shake(&t);
+        if (tls_session_is_open(t.client.session) != rows[i].fits) {
+            fail_msg("'%s': %s", rows[i].host, t.client.fault.text);
+        }
+        end(&t);
+    }
+}
+
+/* Its certificate does not fit into a session ticket. */
+TEST(tls, a_client_may_have_thousands_of_names)
+{
+    struct buf names = {0};
+    for (int i = 0; i < 6000; i++) {
+        buf_append(&names, bytes_of("worker.internal.test,"));
+    }
+    buf_append_byte(&names, '\0');
+    const struct pair p = own("server", "localhost", 1);
+    const struct pair large = own("large", (const char *)names.data, 1);
+    struct tls_options server = server_of(&p), client = client_of(&p);
+    server.verify = true;
+    server.ca_file = client.cert_file = large.cert;
+    client.key_file = large.key;
+    struct talk t;
+    begin(&t, &server, &client, "localhost");
+    shake(&t);
+    EXPECT_TEXT(t.server.fault.text, "");
+    EXPECT(tls_session_is_open(t.server.session));
+    buf_fini(&names);
+    end(&t);
+}
+
 TEST(tls, who_speaks_none_is_told_apart)
 {
     const struct pair p = own("server", "localhost", 1);
@@ -481,7 +528,8 @@ TEST(tls, files_that_are_no_good_are_named)
         {"/nowhere/a.crt", p.key, "", "",
          "cannot read the certificate '/nowhere/a.crt': No such file"},
         {p.key, p.key, "", "", "is no certificate"},
-        {p.cert, p.cert, "", "", "is no key without a password"},
+        {p.cert, p.cert, "", "",
+         "is no private key: PEM block 1 (CERTIFICATE)"},
         {p.cert, other.key, "", "", "is not that of the certificate"},
         {p.cert, p.key, p.key, "", "is no list of authorities"},
         {p.cert, p.key, "", "TLS_GOOD", "there is no cipher suite 'TLS_GOOD'"},

@@ -16,7 +16,7 @@ import calls
 import rig
 import tap
 from group import Group, Member, etcdctl, id_of
-from handover import PR_SET_CHILD_SUBREAPER, hand_over
+from handover import PR_SET_CHILD_SUBREAPER, adopt, hand_over
 from ports import free_ports
 from tap import expect, expect_equal, test
 
@@ -78,30 +78,41 @@ def new_key(path, algorithm):
     openssl("genpkey", "-out", path, "-algorithm", *algorithm)
 
 
-def sign(base, name, authority="ca", days=9):
+def sign(base, name, authority="ca", days=9, host="127.0.0.1", usage="serverAuth,clientAuth"):
     """Writes NAME.crt for the one key of all members; negative days make an expired one."""
     key = base + "/key"
     if not os.path.exists(key):
         new_key(key, EC)
-        openssl("req", "-new", "-key", key, "-subj", "/CN=m", "-addext", "subjectAltName=IP:127.0.0.1",
-                "-out", key + ".csr")
+        openssl("req", "-new", "-key", key, "-subj", "/CN=m", "-out", key + ".csr")
     ca = os.path.join(base, authority)
     if not os.path.exists(ca):
         new_key(ca, EC)
         openssl("req", "-x509", "-key", ca, "-subj", "/CN=" + authority, "-out", ca + ".crt")
-    openssl("x509", "-req", "-in", key + ".csr", "-copy_extensions", "copy", "-CA", ca + ".crt", "-CAkey", ca,
+    calls.put(key + ".ext", ("subjectAltName=IP:%s\nextendedKeyUsage=%s\n" % (host, usage)).encode())
+    openssl("x509", "-req", "-in", key + ".csr", "-extfile", key + ".ext", "-CA", ca + ".crt", "-CAkey", ca,
             "-days", str(days), "-out", "%s/%s.crt" % (base, name))
 
 
-def with_peer_tls(g, *plan):
-    """Starts a member for each (authority that signs, authority that it trusts). The TLS flags come last."""
+def revoke(base, *names):
+    """Writes the list `crl` of the authority `ca`."""
+    calls.put(base + "/db", b"")
+    calls.put(base + "/cnf", b"[ca]\ndefault_ca=d\n[d]\ndatabase=%s/db\ndefault_md=sha256\n" % base.encode())
+    ca = ("ca", "-config", base + "/cnf", "-cert", base + "/ca.crt", "-keyfile", base + "/ca")
+    for name in names:
+        openssl(*ca, "-revoke", "%s/%s.crt" % (base, name))
+    openssl(*ca, "-gencrl", "-crldays", "9", "-out", base + "/crl")
+
+
+def with_peer_tls(g, *plan, flags=()):
+    """Starts a member for each (authority that signs, authority that it trusts). The TLS flags come last.
+    In `flags`, {} is the member's name."""
     g.all = g.now = [Member(g.base, "n%d" % (i + 1)) for i in range(len(plan))]
     for m, (signer, trusted) in zip(g.all, plan):
         sign(g.base, m.name, signer)
         plain, m.peer_url = m.peer_url, m.peer_url.replace("http:", "https:")
         m.arguments = [word.replace(plain, m.peer_url) for word in m.arguments] + [
-            "--peer-cert-file=%s/%s.crt" % (g.base, m.name), "--peer-key-file=%s/key" % g.base,
-            "--peer-trusted-ca-file=%s/%s.crt" % (g.base, trusted)]
+            *(flag.format(m.name) for flag in flags), "--peer-cert-file=%s/%s.crt" % (g.base, m.name),
+            "--peer-key-file=%s/key" % g.base, "--peer-trusted-ca-file=%s/%s.crt" % (g.base, trusted)]
     for m in g.all:
         m.knows(",".join("%s=%s" % (other.name, other.peer_url) for other in g.all))
         m.spawn()
@@ -301,13 +312,73 @@ def forcing_a_new_cluster_is_refused_while_the_others_fail_in_tls(base):
 @test(limit=90, needs=("openssl",))
 def a_reload_refuses_a_peer_certificate_that_the_others_would_refuse(base):
     with Group(base) as g:
-        first, _ = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"))
-        sign(base, "n1", days=-1)
-        refused_reload(first, "it expired on")
-        sign(base, "n1", "other")
-        refused_reload(first, "does not verify against")
+        sign(base, "n1")
+        revoke(base)
+        first, _ = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"), flags=["--peer-crl-file=%s/crl" % base])
+        revoke(base, "n1")
+        refused_reload(first, "it was revoked")
+        for how, reason in (({"days": -1}, "it expired on"), ({"authority": "other"}, "signed by no authority"),
+                            ({"host": "127.0.0.9"}, "it is for 127.0.0.9, not for 127.0.0.1"),
+                            ({"usage": "clientAuth"}, "not made for a server"),
+                            ({"usage": "serverAuth"}, "extended key usage")):
+            sign(base, "n1", **how)
+            refused_reload(first, reason)
         sign(base, "n1")
         hand_over(first)
+
+
+@test(limit=90, needs=("openssl",))
+def a_reload_asks_the_others_about_separate_peer_certificates(base):
+    with Group(base) as g:
+        sign(base, "n1-client", "ca", usage="clientAuth")
+        sign(base, "n2-client", "ca", usage="clientAuth")
+        sign(base, "n1", "other")
+        calls.put(base + "/both.crt", calls.read(base + "/ca.crt") + calls.read(base + "/other.crt"))
+        first, second = with_peer_tls(g, ("other", "ca"), ("ca", "both"), flags=[
+            "--peer-client-cert-file=%s/{}-client.crt" % base, "--peer-client-key-file=%s/key" % base])
+        sign(base, "n1", "unknown", usage="serverAuth")
+        refused_reload(first, "do not trust")
+        sign(base, "n1", "other", usage="serverAuth")
+        sign(base, "n1-client", "other", host="127.0.0.9")
+        refused_reload(first, "TLS with the other members fails")
+        sign(base, "n1-client", "ca", usage="clientAuth")
+        hand_over(first)
+        calls.put(first.root + "/after", b"written")
+        sign(base, "n1-client", "other", usage="clientAuth")
+        second.stop()
+        first.log_from = os.path.getsize(first.log)
+        os.kill(first.pid, signal.SIGUSR2)
+        tap.wait_until(lambda: "goes on" in first.output(), 30, "the decision")
+        expect("goes on with the mounts" in first.output(), "refused while the peer is down:\n" + first.output())
+        second.start(30)
+        adopt(first)
+
+
+@test(limit=60)
+def a_reload_refuses_an_address_that_a_third_process_holds(base):
+    file, path = base + "/member.yaml", base + "/socket"
+    own, listening, bound = free_ports(3)
+
+    def configure(*urls):
+        calls.put(file, ("data-dir: %s/data\nlisten-client-urls: %s\n" % (base, ",".join(urls))).encode())
+
+    kept = ("http://127.0.0.1:%d" % own, "unix://%s/own" % base)
+    configure(*kept)
+    node = rig.Node(base=base, mounts=("m",), arguments=["--config-file", file])
+    node.start()
+    with socket.create_server(("127.0.0.1", listening)), socket.create_server(("127.0.0.2", own)), \
+            socket.create_server(path, family=socket.AF_UNIX), socket.socket() as idle:
+        idle.bind(("127.0.0.1", bound))
+        for url in ("http://127.0.0.1:%d" % listening, "http://127.0.0.1:%d" % bound, "http://0.0.0.0:%d" % own,
+                    "unix://" + path):
+            configure(url)
+            refused_reload(node, "in use by another process")
+        for name, reason in (("missing/socket", "No such file"), ("member.yaml", "File exists")):
+            configure("unix://%s/%s" % (base, name))
+            refused_reload(node, reason)
+        configure(*kept)
+        hand_over(node)
+    finish(node)
 
 
 @test(limit=90, needs=("openssl",))

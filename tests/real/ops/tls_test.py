@@ -178,7 +178,7 @@ def replaced_certificates_count_at_once_and_cut_nobody_off(base):
             expect_equal(etcdctl(s.url, ca, other.pair("bob", hosts=()), "put", "w/7", "v"), "OK\n")
             certs.write(server.key_file, b"no key")
             expect_equal(etcdctl(s.url, ca, alice, "put", "w/8", "v"), "OK\n")
-            s.says("changed certificates for clients cannot be used, and the former ones stay: .* is no key")
+            s.says("changed certificates for clients cannot be used, and the former ones stay: .* is no private key")
         finally:
             busy.close()
 

@@ -1,0 +1,235 @@
+/* The path from a certificate to a trusted one, by the rules of Go's
+ * crypto/x509, which etcd's users have made their certificates for.
+ *
+ * X509_verify_cert() differs in ways that its options do not reach.  It tries
+ * one issuer where several have the same name, demands that key identifiers
+ * agree, takes a certificate with its issuer's name for a self-signed one, and
+ * checks key usages that Go ignores.
+ *
+ * Signatures are verified from the trusted end, so a key that the other side
+ * sent is not used before a trusted key has vouched for it. */
+
+#include <openssl/err.h>
+
+#include "lib/net/tls/tls_internal.h"
+
+#define PATH_LENGTH_MAX 16
+#define ISSUERS_MAX     100 /* that are tried for one certificate, as in Go */
+
+#define RSA_BITS_MIN       1024
+#define SECURITY_BITS_MIN  112 /* of other keys */
+#define SIGNATURE_BITS_MIN 80  /* excludes MD5 and SHA-1 */
+
+struct search {
+    const struct tls_context *context;
+    X509_STORE_CTX *store; /* has the trusted and the presented certificates */
+    X509 *path[PATH_LENGTH_MAX]; /* [0] is the leaf */
+    int issuers_left;
+    int error; /* the first that is more specific than a missing issuer */
+    X509 *culprit;
+};
+
+/* True for X509_V_OK; otherwise notes the error. */
+static bool passes(struct search *s, X509 *cert, int error)
+{
+    if (error != X509_V_OK && s->culprit == NULL) {
+        must(X509_up_ref(cert) == 1);
+        s->error = error;
+        s->culprit = cert;
+    }
+    return error == X509_V_OK;
+}
+
+/* --- one certificate --- */
+
+int tls_check_dates(X509 *cert)
+{
+    if (X509_cmp_current_time(X509_get0_notBefore(cert)) >= 0) {
+        return X509_V_ERR_CERT_NOT_YET_VALID;
+    }
+    return X509_cmp_current_time(X509_get0_notAfter(cert)) <= 0
+               ? X509_V_ERR_CERT_HAS_EXPIRED
+               : X509_V_OK;
+}
+
+/* Serial numbers are unique for one issuer only, so its name must match too. */
+int tls_check_revoked(const struct tls_context *c, X509 *cert)
+{
+    for (int i = 0; i < sk_X509_CRL_num(c->revoked); i++) {
+        X509_REVOKED *entry;
+        if (X509_CRL_get0_by_cert(sk_X509_CRL_value(c->revoked, i), &entry,
+                                  cert) == 1) { /* 2: removed from the list */
+            return X509_V_ERR_CERT_REVOKED;
+        }
+    }
+    return X509_V_OK;
+}
+
+int tls_check_usage(X509 *cert, bool of_server)
+{
+    const uint32_t wanted = of_server ? XKU_SSL_SERVER : XKU_SSL_CLIENT;
+    /* Without the extension all bits are set. */
+    if ((X509_get_extended_key_usage(cert) & (wanted | XKU_ANYEKU)) == 0) {
+        return X509_V_ERR_INVALID_PURPOSE;
+    }
+    const int trust = of_server ? X509_TRUST_SSL_SERVER : X509_TRUST_SSL_CLIENT;
+    return X509_check_trust(cert, trust, 0) == X509_TRUST_REJECTED
+               ? X509_V_ERR_CERT_REJECTED
+               : X509_V_OK;
+}
+
+static int check_contents(X509 *cert)
+{
+    const uint32_t flags = X509_get_extension_flags(cert);
+    const EVP_PKEY *key = X509_get0_pubkey(cert);
+    if ((flags & (EXFLAG_INVALID | EXFLAG_PROXY)) != 0) {
+        return X509_V_ERR_INVALID_EXTENSION;
+    }
+    if ((flags & EXFLAG_CRITICAL) != 0) {
+        return X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION;
+    }
+    if (key == NULL ||
+        (EVP_PKEY_get_base_id(key) == EVP_PKEY_RSA
+             ? EVP_PKEY_get_bits(key) < RSA_BITS_MIN
+             : EVP_PKEY_get_security_bits(key) < SECURITY_BITS_MIN)) {
+        return X509_V_ERR_EE_KEY_TOO_SMALL;
+    }
+    return tls_check_dates(cert);
+}
+
+/* A root often has the serial number of the first certificate that it signs. */
+static bool is_self_issued(X509 *cert)
+{
+    return (X509_get_extension_flags(cert) & EXFLAG_SI) != 0;
+}
+
+/* --- an issuer --- */
+
+/* Whether `issuer` may stand above the first `length` of the path. */
+static int check_authority(const struct search *s, X509 *issuer, int length,
+                           bool is_trusted)
+{
+    /* 1: by its basic constraints; the others are the marks of old roots. */
+    const int kind = X509_check_ca(issuer);
+    const bool is_old_root =
+        is_trusted && (kind != 0 || X509_get_version(issuer) == X509_VERSION_1);
+    if (kind != 1 && !is_old_root) {
+        return X509_V_ERR_INVALID_CA;
+    }
+    const long below_max = X509_get_pathlen(issuer);
+    if (below_max >= 0 && length - 1 > below_max) {
+        return X509_V_ERR_PATH_LENGTH_EXCEEDED;
+    }
+    NAME_CONSTRAINTS *names =
+        X509_get_ext_d2i(issuer, NID_name_constraints, NULL, NULL);
+    int error = X509_V_OK;
+    for (int i = 0; names != NULL && i < length && error == X509_V_OK; i++) {
+        error = NAME_CONSTRAINTS_check(s->path[i], names);
+    }
+    NAME_CONSTRAINTS_free(names);
+    return error;
+}
+
+static bool may_issue(struct search *s, X509 *issuer, int length,
+                      bool is_trusted)
+{
+    X509 *cert = s->path[length - 1];
+    int bits = 0;
+    (void)X509_get_signature_info(cert, NULL, NULL, &bits, NULL);
+    return passes(s, cert,
+                  bits >= SIGNATURE_BITS_MIN ? X509_V_OK
+                                             : X509_V_ERR_CA_MD_TOO_WEAK) &&
+           passes(s, issuer, check_contents(issuer)) &&
+           passes(s, issuer, check_authority(s, issuer, length, is_trusted)) &&
+           passes(s, issuer, tls_check_usage(issuer, !s->context->is_server)) &&
+           ((is_trusted && is_self_issued(issuer)) ||
+            passes(s, issuer, tls_check_revoked(s->context, issuer)));
+}
+
+/* --- the path --- */
+
+static bool is_candidate(struct search *s, X509 *issuer, int length)
+{
+    bool fits = X509_NAME_cmp(X509_get_subject_name(issuer),
+                              X509_get_issuer_name(s->path[length - 1])) == 0;
+    for (int i = 0; fits && i < length; i++) {
+        fits = X509_cmp(issuer, s->path[i]) != 0;
+    }
+    return fits && s->issuers_left-- > 0;
+}
+
+static bool is_signed_by(X509 *cert, X509 *issuer)
+{
+    EVP_PKEY *key = X509_get0_pubkey(issuer);
+    return key != NULL && X509_verify(cert, key) == 1;
+}
+
+/* Whether the first `length` of the path can be continued to a trusted one. */
+/* NOLINTNEXTLINE(misc-no-recursion): at most PATH_LENGTH_MAX deep */
+static bool find_path(struct search *s, int length)
+{
+    X509 *cert = s->path[length - 1];
+    STACK_OF(X509) *trusted =
+        X509_STORE_CTX_get1_certs(s->store, X509_get_issuer_name(cert));
+    bool found = false;
+    for (int i = 0; !found && i < sk_X509_num(trusted); i++) {
+        X509 *issuer = sk_X509_value(trusted, i);
+        found = is_candidate(s, issuer, length) && is_signed_by(cert, issuer) &&
+                may_issue(s, issuer, length, true);
+    }
+    sk_X509_pop_free(trusted, X509_free);
+    STACK_OF(X509) *presented = X509_STORE_CTX_get0_untrusted(s->store);
+    for (int i = 0;
+         !found && length < PATH_LENGTH_MAX && i < sk_X509_num(presented);
+         i++) {
+        X509 *issuer = s->path[length] = sk_X509_value(presented, i);
+        found = is_candidate(s, issuer, length) && find_path(s, length + 1) &&
+                is_signed_by(cert, issuer) &&
+                may_issue(s, issuer, length, false);
+    }
+    return found;
+}
+
+static bool is_trusted_itself(const struct search *s, X509 *cert)
+{
+    STACK_OF(X509) *trusted =
+        X509_STORE_CTX_get1_certs(s->store, X509_get_subject_name(cert));
+    bool found = false;
+    for (int i = 0; !found && i < sk_X509_num(trusted); i++) {
+        X509 *one = sk_X509_value(trusted, i);
+        found = X509_cmp(one, cert) == 0 &&
+                tls_check_usage(one, !s->context->is_server) !=
+                    X509_V_ERR_CERT_REJECTED;
+    }
+    sk_X509_pop_free(trusted, X509_free);
+    return found;
+}
+
+int tls_check_chain(const struct tls_context *c, X509_STORE_CTX *store,
+                    X509 **ret_culprit)
+{
+    X509 *leaf = X509_STORE_CTX_get0_cert(store);
+    STACK_OF(X509) *presented = X509_STORE_CTX_get0_untrusted(store);
+    struct search s = {.context = c,
+                       .store = store,
+                       .path = {leaf},
+                       .issuers_left = ISSUERS_MAX};
+    (void)ERR_set_mark();
+    bool ok = passes(&s, leaf, check_contents(leaf)) &&
+              passes(&s, leaf, tls_check_revoked(c, leaf));
+    /* As in etcd, even one that the path does not need. */
+    for (int i = 0; ok && i < sk_X509_num(presented); i++) {
+        X509 *one = sk_X509_value(presented, i);
+        ok = is_self_issued(one) || passes(&s, one, tls_check_revoked(c, one));
+    }
+    ok = ok && (is_trusted_itself(&s, leaf) || find_path(&s, 1));
+    (void)ERR_pop_to_mark();
+    if (ok) { /* an error was on a path that is not needed */
+        X509_free(s.culprit);
+        *ret_culprit = NULL;
+        return X509_V_OK;
+    }
+    (void)passes(&s, leaf, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY);
+    *ret_culprit = s.culprit;
+    return s.error;
+}

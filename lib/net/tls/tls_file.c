@@ -1,0 +1,319 @@
+#include "lib/net/tls/tls_file.h"
+
+#include <ctype.h>
+#include <openssl/err.h>
+#include <string.h>
+
+#include "lib/base/input.h"
+#include "lib/base/text.h"
+
+#define MIB          ((size_t)1 << 20)
+#define DER_SEQUENCE 0x30
+#define LABEL_SHOWN  40
+
+#define BEGIN  "-----BEGIN "
+#define END    "-----END "
+#define DASHES "-----"
+
+/* What a file is read for. */
+struct reading {
+    const char *path, *what;
+    size_t size_max;
+    const char *labels[3]; /* endings of the PEM labels that are wanted */
+    /* Decodes one object into `result` and advances *der.  False: it is none.
+     */
+    bool (*decode)(struct reading *r, const uint8_t **der, long size);
+    bool first_only;
+    void *result;
+    size_t count; /* of objects */
+};
+
+static enum status refuse(const struct reading *r, const char *why,
+                          struct fault *reterr)
+{
+    return fault_set(reterr, ST_INVALID, "'%s' is no %s: %s", r->path, r->what,
+                     why);
+}
+
+static bool wants_more(const struct reading *r)
+{
+    return !r->first_only || r->count == 0;
+}
+
+/* --- PEM (RFC 7468) --- */
+
+/* The offset of `word`, or text.size. */
+static size_t find(struct bytes text, const char *word)
+{
+    const uint8_t *at =
+        text.size > 0 ? memmem(text.data, text.size, word, strlen(word)) : NULL;
+    return at != NULL ? (size_t)(at - text.data) : text.size;
+}
+
+static bool contains(struct bytes text, const char *word)
+{
+    return find(text, word) < text.size;
+}
+
+/* Returns the text before `word`, and continues after it. */
+static struct bytes take_until(struct bytes *text, const char *word)
+{
+    const struct bytes before = {text->data, find(*text, word)};
+    *text =
+        bytes_after(*text, before.size < text->size ? before.size + strlen(word)
+                                                    : text->size);
+    return before;
+}
+
+/* Text that is copied from a web page has no-break spaces. */
+static struct bytes skip_space(struct bytes text)
+{
+    for (size_t before = SIZE_MAX; text.size > 0 && text.size != before;) {
+        before = text.size;
+        text = bytes_starts_with(text, bytes_of("\xc2\xa0"))
+                   ? bytes_after(text, 2)
+               : isspace(text.data[0]) != 0 ? bytes_after(text, 1)
+                                            : text_skip_bom(text);
+    }
+    return text;
+}
+
+/* Moves past the next BEGIN that starts a line or follows a block.  One that is
+ * commented out does not count. */
+static bool find_block(struct bytes *text)
+{
+    while ((*text = skip_space(*text)).size > 0) {
+        if (bytes_starts_with(*text, bytes_of(BEGIN))) {
+            *text = bytes_after(*text, strlen(BEGIN));
+            return true;
+        }
+        while (text->size > 0 && text->data[0] != '\n' &&
+               text->data[0] != '\r') {
+            *text = bytes_after(*text, 1);
+        }
+    }
+    return false;
+}
+
+static bool is_wanted(const struct reading *r, struct bytes label)
+{
+    for (const char *const *end = r->labels; *end != NULL; end++) {
+        const size_t size = strlen(*end);
+        if (label.size >= size &&
+            memcmp(label.data + label.size - size, *end, size) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void wipe(struct buf *b)
+{
+    if (b->data != NULL) {
+        explicit_bzero(b->data, b->capacity);
+    }
+    buf_fini(b);
+}
+
+/* NULL, or what is wrong with the block. */
+static const char *read_block(struct reading *r, struct bytes body)
+{
+    struct buf base64 = {0}, der = {0};
+    (void)buf_reserve(&base64, body.size + 1);
+    while ((body = skip_space(body)).size > 0) {
+        buf_append_byte(&base64, body.data[0]);
+        body = bytes_after(body, 1);
+    }
+    const int size = EVP_DecodeBlock(buf_reserve(&der, base64.size + 1),
+                                     base64.data, (int)base64.size);
+    const uint8_t *at = der.data;
+    const char *why =
+        contains(buf_bytes(&base64), "\\n") ? "has \\n in place of line ends"
+        : size < 0 ? "is not base64: characters were lost or added"
+        : !r->decode(r, &at, size) ? "is damaged, or of an unsupported type"
+                                   : NULL;
+    r->count += why == NULL;
+    wipe(&base64);
+    wipe(&der);
+    return why;
+}
+
+static enum status read_pem(struct reading *r, struct bytes text,
+                            struct fault *reterr)
+{
+    const bool has_begin = contains(text, "BEGIN ");
+    const char *why = NULL;
+    struct bytes label = BYTES_NONE;
+    size_t number = 0;
+    while (why == NULL && wants_more(r) && find_block(&text)) {
+        label = take_until(&text, DASHES);
+        const struct bytes body = {text.data, find(text, DASHES)};
+        text = bytes_after(text, body.size);
+        const bool has_end = bytes_starts_with(text, bytes_of(END));
+        if (has_end) {
+            text = bytes_after(text, strlen(END));
+            (void)take_until(&text, DASHES);
+        }
+        number++;
+        if (!is_wanted(r, label)) {
+            continue;
+        }
+        why = contains(label, "ENCRYPTED") || contains(body, ",ENCRYPTED")
+                  ? "is encrypted with a password; decrypt it (openssl pkey)"
+              : has_end ? read_block(r, body)
+                        : "has no END line: the file is truncated";
+    }
+    if (why == NULL && r->count > 0) {
+        return ST_OK;
+    }
+    if (number == 0) {
+        return refuse(r,
+                      has_begin ? "no line starts with '" BEGIN "'"
+                                : "it is neither PEM ('" BEGIN "...') nor DER",
+                      reterr);
+    }
+    return fault_set(
+        reterr, ST_INVALID, "'%s' is no %s: PEM block %zu (%.*s) %s", r->path,
+        r->what, number,
+        label.size < LABEL_SHOWN ? (int)label.size : LABEL_SHOWN,
+        (const char *)label.data, why != NULL ? why : "is of another kind");
+}
+
+/* --- files --- */
+
+static enum status read_der(struct reading *r, struct bytes der,
+                            struct fault *reterr)
+{
+    while (wants_more(r) && skip_space(der).size > 0) {
+        const uint8_t *at = der.data;
+        if (!r->decode(r, &at, (long)der.size)) {
+            return refuse(r,
+                          "it is DER, but truncated, encrypted or of another "
+                          "kind, such as PKCS#12; convert it to PEM",
+                          reterr);
+        }
+        r->count++;
+        der = bytes_after(der, (size_t)(at - der.data));
+    }
+    return ST_OK;
+}
+
+static enum status read_objects(struct reading *r, struct fault *reterr)
+{
+    struct buf file = {0};
+    enum status st =
+        input_read_file(r->path, r->what, r->size_max, &file, reterr);
+    const struct bytes all = buf_bytes(&file);
+    if (st == ST_OK && skip_space(all).size == 0) {
+        st = fault_set(reterr, ST_INVALID, "the %s '%s' is empty", r->what,
+                       r->path);
+    } else if (st == ST_OK && text_encoding_error(all) != NULL) {
+        st = refuse(r, text_encoding_error(all), reterr);
+    } else if (st == ST_OK) {
+        st = all.data[0] == DER_SEQUENCE && !contains(all, BEGIN)
+                 ? read_der(r, all, reterr)
+                 : read_pem(r, all, reterr);
+    }
+    wipe(&file);
+    ERR_clear_error();
+    return st;
+}
+
+static bool decode_certificate(struct reading *r, const uint8_t **der,
+                               long size)
+{
+    const uint8_t *const start = *der;
+    /* A TRUSTED CERTIFICATE is followed by its trust settings. */
+    X509 *cert = d2i_X509_AUX(NULL, der, size);
+    if (cert == NULL) {
+        *der = start;
+        cert = d2i_X509(NULL, der, size);
+    }
+    must(cert == NULL || sk_X509_push(r->result, cert) > 0);
+    return cert != NULL;
+}
+
+enum status tls_file_certificates(const char *path, const char *what,
+                                  STACK_OF(X509) * *ret, struct fault *reterr)
+{
+    struct reading r = {.path = path,
+                        .what = what,
+                        .size_max = 8 * MIB,
+                        .labels = {"CERTIFICATE"},
+                        .decode = decode_certificate,
+                        .result = sk_X509_new_null()};
+    must(r.result != NULL);
+    const enum status st = read_objects(&r, reterr);
+    if (st != ST_OK) {
+        sk_X509_pop_free(r.result, X509_free);
+    }
+    *ret = st == ST_OK ? r.result : NULL;
+    return st;
+}
+
+static bool decode_revocations(struct reading *r, const uint8_t **der,
+                               long size)
+{
+    X509_CRL *list = d2i_X509_CRL(NULL, der, size);
+    must(list == NULL || sk_X509_CRL_push(r->result, list) > 0);
+    return list != NULL;
+}
+
+enum status tls_file_revocations(const char *path, STACK_OF(X509_CRL) * *ret,
+                                 struct fault *reterr)
+{
+    struct reading r = {.path = path,
+                        .what = "revocation list",
+                        .size_max = 32 * MIB,
+                        .labels = {"X509 CRL"},
+                        .decode = decode_revocations,
+                        .result = sk_X509_CRL_new_null()};
+    must(r.result != NULL);
+    const enum status st = read_objects(&r, reterr);
+    if (st != ST_OK) {
+        sk_X509_CRL_pop_free(r.result, X509_CRL_free);
+    }
+    *ret = st == ST_OK ? r.result : NULL;
+    return st;
+}
+
+static bool decode_private_key(struct reading *r, const uint8_t **der,
+                               long size)
+{
+    r->result = d2i_AutoPrivateKey(NULL, der, size);
+    return r->result != NULL;
+}
+
+/* SubjectPublicKeyInfo, a certificate, or PKCS#1. */
+static bool decode_public_key(struct reading *r, const uint8_t **der, long size)
+{
+    const uint8_t *const start = *der;
+    r->result = d2i_PUBKEY(NULL, der, size);
+    if (r->result == NULL) {
+        *der = start;
+        X509 *cert = d2i_X509(NULL, der, size);
+        r->result = cert != NULL ? X509_get_pubkey(cert) : NULL;
+        X509_free(cert);
+    }
+    if (r->result == NULL) {
+        *der = start;
+        r->result = d2i_PublicKey(EVP_PKEY_RSA, NULL, der, size);
+    }
+    return r->result != NULL;
+}
+
+enum status tls_file_key(const char *path, bool is_private, EVP_PKEY **ret,
+                         struct fault *reterr)
+{
+    struct reading r = {.path = path,
+                        .what = is_private ? "private key" : "public key",
+                        .size_max = MIB,
+                        .labels = {is_private ? "PRIVATE KEY" : "PUBLIC KEY",
+                                   is_private ? NULL : "CERTIFICATE"},
+                        .decode =
+                            is_private ? decode_private_key : decode_public_key,
+                        .first_only = true};
+    const enum status st = read_objects(&r, reterr);
+    *ret = r.result;
+    return st;
+}
