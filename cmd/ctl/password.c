@@ -7,22 +7,35 @@
 #include <unistd.h>
 
 #include "cmd/ctl/session.h"
+#include "lib/base/input.h"
+#include "lib/base/text.h"
+
+#define PASSWORD_SIZE_MAX ((size_t)64 << 10)
 
 char *password_read_from(FILE *f)
 {
-    char *line = NULL;
-    size_t capacity = 0;
-    const ssize_t size = getline(&line, &capacity, f);
-    if (size < 0) {
-        free(line);
+    struct buf line = {0};
+    const enum status st = input_read_line(f, PASSWORD_SIZE_MAX, &line);
+    if (st == ST_NOT_FOUND && line.size == 0) {
         return NULL;
     }
-    if (strlen(line) != (size_t)size) {
+    const char *encoding = text_encoding_error(buf_bytes(&line));
+    if (encoding != NULL) {
+        ctl_fail(CTL_BAD_ARGS, "cannot read the password: %s", encoding);
+    }
+    if (st == ST_TOO_LARGE) {
+        ctl_fail(CTL_BAD_ARGS, "the password is too long: the limit is %zu KiB",
+                 PASSWORD_SIZE_MAX >> 10);
+    }
+    buf_append_byte(&line, '\0');
+    if (strlen((const char *)line.data) != line.size - 1) {
         ctl_fail(CTL_BAD_ARGS, "the password contains a NUL byte, which this "
                                "command cannot send: use another password");
     }
-    line[strcspn(line, "\r\n")] = '\0';
-    return line;
+    const char *text = (const char *)text_skip_bom(buf_bytes(&line)).data;
+    char *password = strndup(text, strcspn(text, "\r"));
+    buf_fini(&line);
+    return password;
 }
 
 char *password_read(void)

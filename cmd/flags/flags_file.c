@@ -1,21 +1,31 @@
 /* Flags from a YAML file, as etcd's --config-file has them. */
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <yaml.h>
 
 #include "cmd/flags/flags_internal.h"
+#include "lib/base/input.h"
 
 #define KEY_SIZE_MAX   96
 #define VALUE_SIZE_MAX ((size_t)64 << 10)
 #define DEPTH_MAX      4
 
+/* libyaml needs quadratic time for nesting, anchors and directives. */
+#define FILE_SIZE_MAX ((size_t)256 << 10)
+#define NESTING_MAX   32
+#define EVENTS_MAX    10000
+/* Of keys and values, each counted as often as aliases repeat it. */
+#define EXPANDED_SIZE_MAX ((size_t)2 << 20)
+
+#define NO_BREAK_SPACE "\xc2\xa0"
+
 struct file {
     struct flags *flags;
     const char *path;
     yaml_document_t document;
+    size_t expanded_size;
 };
 
 /* Keys that hold others: what they stand for in front of those names. */
@@ -100,16 +110,39 @@ static const char *bool_of(const char *text)
     return text;
 }
 
+/* The bytes that value_of() needs; *ret_has_nul: the text would end early. */
+static size_t size_of(struct file *f, const yaml_node_t *node,
+                      bool *ret_has_nul)
+{
+    const bool is_list = node->type == YAML_SEQUENCE_NODE;
+    const size_t count = is_list ? (size_t)(node->data.sequence.items.top -
+                                            node->data.sequence.items.start)
+                                 : 1;
+    size_t size = 1;
+    *ret_has_nul = false;
+    for (size_t i = 0; i < count && size <= VALUE_SIZE_MAX; i++) {
+        const yaml_node_t *item =
+            is_list ? yaml_document_get_node(&f->document,
+                                             node->data.sequence.items.start[i])
+                    : node;
+        if (item->type == YAML_SCALAR_NODE) {
+            size += item->data.scalar.length + 1;
+            *ret_has_nul |= strlen(text_of(item)) != item->data.scalar.length;
+        }
+    }
+    return size;
+}
+
 /* A scalar, or a list of them with commas between; NULL: something else. */
-static char *value_of(struct file *f, const yaml_node_t *node)
+static char *value_of(struct file *f, const yaml_node_t *node, size_t size)
 {
     if (node->type == YAML_SCALAR_NODE) {
-        return strndup(text_of(node), VALUE_SIZE_MAX);
+        return strdup(text_of(node));
     }
     if (node->type != YAML_SEQUENCE_NODE) {
         return NULL;
     }
-    char *text = xcalloc(1, VALUE_SIZE_MAX);
+    char *text = xcalloc(1, size);
     size_t used = 0;
     for (const yaml_node_item_t *i = node->data.sequence.items.start;
          i < node->data.sequence.items.top; i++) {
@@ -118,11 +151,8 @@ static char *value_of(struct file *f, const yaml_node_t *node)
             free(text);
             return NULL;
         }
-        used += (size_t)snprintf(text + used, VALUE_SIZE_MAX - used, "%s%s",
+        used += (size_t)snprintf(text + used, size - used, "%s%s",
                                  used > 0 ? "," : "", text_of(item));
-        if (used >= VALUE_SIZE_MAX) {
-            break; /* cut: no flag takes that much */
-        }
     }
     return text;
 }
@@ -167,11 +197,19 @@ static enum status set(struct file *f, const yaml_node_t *node, const char *key,
                    origin);
         return ST_OK;
     }
+    bool has_nul;
+    const size_t size = size_of(f, node, &has_nul);
+    f->expanded_size += size;
+    if (size > VALUE_SIZE_MAX || has_nul) {
+        return wrong(f, node, key,
+                     has_nul ? "contains a NUL byte" : "is longer than 64 KiB",
+                     reterr);
+    }
     const enum flag_kind kind = f->flags->table[row].kind;
     if (kind == FLAG_LIST && node->type == YAML_SEQUENCE_NODE) {
         return set_items(f, row, node, origin, reterr);
     }
-    char *value = value_of(f, node);
+    char *value = value_of(f, node, size);
     if (value == NULL) {
         return wrong(f, node, key, "must be a value, or a list of them",
                      reterr);
@@ -201,6 +239,15 @@ static enum status read_map(struct file *f, const yaml_node_t *map,
         }
         (void)snprintf(key, sizeof key, "%s%s", prefix, text_of(name));
         const char *group = group_of(key);
+        if (strstr(key, NO_BREAK_SPACE) != NULL) {
+            return wrong(f, name, key, "has a no-break space; use plain spaces",
+                         reterr);
+        }
+        f->expanded_size += sizeof key;
+        if (f->expanded_size > EXPANDED_SIZE_MAX) {
+            return wrong(f, name, key, "is repeated too often through aliases",
+                         reterr);
+        }
         if (is_nothing(node)) {
             continue;
         }
@@ -215,19 +262,78 @@ static enum status read_map(struct file *f, const yaml_node_t *map,
     return st;
 }
 
-static enum status load(struct file *f, FILE *in, struct fault *reterr)
+static enum status syntax_error(const struct file *f, struct bytes text,
+                                const yaml_parser_t *parser,
+                                struct fault *reterr)
 {
-    yaml_parser_t parser;
-    must(yaml_parser_initialize(&parser) == 1);
-    yaml_parser_set_input_file(&parser, in);
-    enum status st = ST_OK;
-    if (yaml_parser_load(&parser, &f->document) != 1) {
-        st = fault_set(reterr, ST_INVALID, "%s, line %zu: %s", f->path,
-                       parser.problem_mark.line + 1,
-                       parser.problem != NULL ? parser.problem
-                                              : "cannot be read");
+    const bool is_encoding = parser->error == YAML_READER_ERROR;
+    size_t line = parser->problem_mark.line + 1; /* 1 for an encoding */
+    for (size_t i = 0;
+         is_encoding && i < parser->problem_offset && i < text.size; i++) {
+        line += text.data[i] == '\n';
     }
-    yaml_parser_delete(&parser);
+    const bool has_no_break =
+        memmem(text.data, text.size, NO_BREAK_SPACE, 2) != NULL;
+    const bool is_at_tab = parser->error == YAML_SCANNER_ERROR &&
+                           parser->unread > 0 &&
+                           *parser->buffer.pointer == '\t';
+    return fault_set(reterr, ST_INVALID, "%s, line %zu: %s%s", f->path, line,
+                     parser->problem != NULL ? parser->problem
+                                             : "cannot be read",
+                     is_encoding    ? "; save the file as text in UTF-8"
+                     : is_at_tab    ? "; indent with spaces, not tabs"
+                     : has_no_break ? "; the file has no-break spaces, which "
+                                      "YAML does not count as spaces"
+                                    : "");
+}
+
+/* Reads the first document without building it. */
+static enum status check_shape(const struct file *f, struct bytes text,
+                               yaml_parser_t *parser, struct fault *reterr)
+{
+    size_t depth = 0;
+    for (size_t count = 0;; count++) {
+        yaml_event_t event;
+        if (yaml_parser_parse(parser, &event) != 1) {
+            return syntax_error(f, text, parser, reterr);
+        }
+        const yaml_event_type_t type = event.type;
+        const size_t line = event.start_mark.line + 1;
+        yaml_event_delete(&event);
+        if (type == YAML_DOCUMENT_END_EVENT || type == YAML_STREAM_END_EVENT) {
+            return ST_OK;
+        }
+        depth += type == YAML_SEQUENCE_START_EVENT ||
+                 type == YAML_MAPPING_START_EVENT;
+        depth -=
+            type == YAML_SEQUENCE_END_EVENT || type == YAML_MAPPING_END_EVENT;
+        if (depth > NESTING_MAX) {
+            return fault_set(reterr, ST_INVALID,
+                             "%s, line %zu: nested more than %d levels deep",
+                             f->path, line, NESTING_MAX);
+        }
+        if (count > EVENTS_MAX) {
+            return fault_set(reterr, ST_INVALID,
+                             "%s, line %zu: more than %d keys and values",
+                             f->path, line, EVENTS_MAX);
+        }
+    }
+}
+
+static enum status load(struct file *f, struct bytes text, struct fault *reterr)
+{
+    enum status st = ST_OK;
+    for (int pass = 0; pass < 2 && st == ST_OK; pass++) {
+        yaml_parser_t parser;
+        must(yaml_parser_initialize(&parser) == 1);
+        yaml_parser_set_input_string(&parser, text.data, text.size);
+        if (pass == 0) {
+            st = check_shape(f, text, &parser, reterr);
+        } else if (yaml_parser_load(&parser, &f->document) != 1) {
+            st = syntax_error(f, text, &parser, reterr);
+        }
+        yaml_parser_delete(&parser);
+    }
     return st;
 }
 
@@ -250,12 +356,13 @@ enum status flags_read_file(struct flags *flags, const char *path,
                             struct fault *reterr)
 {
     struct file f = {.flags = flags, .path = path};
-    FILE *in = fopen(path, "re");
-    if (in == NULL) {
-        return fault_sys(reterr, errno, "cannot read '%s'", path);
+    struct buf text = {0};
+    enum status st = input_read_file(path, "configuration file", FILE_SIZE_MAX,
+                                     &text, reterr);
+    if (st == ST_OK) {
+        st = load(&f, buf_bytes(&text), reterr);
     }
-    enum status st = load(&f, in, reterr);
-    (void)fclose(in);
+    buf_fini(&text);
     if (st != ST_OK) {
         return st;
     }

@@ -15,6 +15,7 @@
 #include "fs/core/path.h"
 #include "fs/core/serialize.h"
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 #include "lib/kv/txn_text.h"
 
 struct run {
@@ -176,6 +177,8 @@ static enum status read_lines(struct fs_txn *t, struct bytes *data,
         if (end != NULL) {
             st = txn_text_line(&t->lines, buf_bytes(&t->rest), reterr);
             buf_clear(&t->rest);
+        } else {
+            st = txn_text_check_unended(&t->lines, buf_bytes(&t->rest), reterr);
         }
     }
     if (t->lines.part == TXN_WHOLE) {
@@ -191,6 +194,18 @@ static size_t size_max(const struct fs *fs)
     struct kv_status status;
     kv_status(fs->kv, &status);
     return 2 * (size_t)status.request_bytes_max;
+}
+
+/* Skips a byte order mark and white space, if JSON follows them. */
+static bool begins_json(struct bytes *data)
+{
+    struct bytes rest = text_skip_bom(*data);
+    while (rest.size > 0 && is_blank((struct bytes){rest.data, 1})) {
+        rest = bytes_after(rest, 1);
+    }
+    const bool is_json = rest.size > 0 && rest.data[0] == '{';
+    *data = is_json ? rest : *data;
+    return is_json;
 }
 
 static void take(struct fs_txn *t, struct bytes data)
@@ -214,7 +229,7 @@ static void take(struct fs_txn *t, struct bytes data)
         return;
     }
     if (t->state == GATHERS) {
-        t->json = t->json || (t->size == data.size && data.data[0] == '{');
+        t->json = t->json || (t->size == data.size && begins_json(&data));
         st = t->json ? read_json(t, &data, &fault)
                      : read_lines(t, &data, &fault);
     }

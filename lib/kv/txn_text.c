@@ -386,6 +386,7 @@ static enum status read_op(struct txn_text *t, const char *line,
     size_t *sizes;
     size_t i = 0;
     const int count = words_split(line, &words, &sizes);
+    t->items_count += (size_t)count;
     for (int word = 0; word < count; word++) {
         char *own = words[word];
         words[word] = arena_text(
@@ -409,8 +410,8 @@ static enum status read_op(struct txn_text *t, const char *line,
 
 /* --- lines --- */
 
-enum status txn_text_line(struct txn_text *t, struct bytes line,
-                          struct fault *reterr)
+static enum status read_line(struct txn_text *t, struct bytes line,
+                             struct fault *reterr)
 {
     struct kv_op op = {.type = KV_OP_RANGE};
     if (line.size > 0 && memchr(line.data, 0, line.size) != NULL) {
@@ -437,6 +438,41 @@ enum status txn_text_line(struct txn_text *t, struct bytes line,
     *ops = grown(*ops, *count, sizeof op);
     (*ops)[(*count)++] = op;
     return st;
+}
+
+static enum status check_encoding(struct txn_text *t, struct bytes line,
+                                  struct fault *reterr)
+{
+    const char *why = text_encoding_error(line);
+    return why == NULL ? ST_OK
+                       : wrong(t, TXN_BAD_LINE, reterr,
+                               "cannot read the transaction: ", why);
+}
+
+enum status txn_text_line(struct txn_text *t, struct bytes line,
+                          struct fault *reterr)
+{
+    enum status st = check_encoding(t, line, reterr);
+    if (st == ST_OK) {
+        st = read_line(t, text_trim_line(line), reterr);
+    }
+    return ++t->items_count < WORDS_MAX
+               ? st
+               : wrong(t, TXN_BAD_LINE, reterr,
+                       "the transaction is too large: it has too many lines "
+                       "or arguments",
+                       "");
+}
+
+enum status txn_text_check_unended(struct txn_text *t, struct bytes line,
+                                   struct fault *reterr)
+{
+    /* Every transaction ends with an empty line. */
+    if (line.size >= 2 && memcmp(line.data + line.size - 2, "\r\r", 2) == 0) {
+        return wrong(t, TXN_BAD_LINE, reterr, "cannot read the transaction: ",
+                     "its lines end with CR; save it with LF or CRLF");
+    }
+    return check_encoding(t, line, reterr);
 }
 
 struct kv_txn_spec txn_text_spec(const struct txn_text *t)

@@ -37,13 +37,18 @@ struct txn_text {
     /* Private. */
     struct kv_compare *compares;
     struct kv_op *success, *failure;
-    struct arena kept; /* what they borrow from */
+    struct arena kept;  /* what they borrow from */
+    size_t items_count; /* lines and words so far */
 };
 
-/* A line without its end.  ST_INVALID: the text is etcdctl's; nothing more may
- * be read. */
+/* A line without its LF; a CR before that and a byte order mark are ignored.
+ * ST_INVALID: the text is etcdctl's; nothing more may be read. */
 enum status txn_text_line(struct txn_text *t, struct bytes line,
                           struct fault *reterr) MUST_USE;
+/* The input after the last LF.  ST_INVALID: it shows that no line will end,
+ * because of the file's encoding or line ends. */
+enum status txn_text_check_unended(struct txn_text *t, struct bytes line,
+                                   struct fault *reterr) MUST_USE;
 /* What was read, borrowed from t. */
 struct kv_txn_spec txn_text_spec(const struct txn_text *t);
 void txn_text_fini(struct txn_text *t);

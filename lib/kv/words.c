@@ -58,7 +58,7 @@ int words_split(const char *line, char ***ret, size_t **ret_sizes)
     struct buf word = {0};
     int count = 0;
     const char *at = line + strspn(line, " \t");
-    while (*at != '\0') {
+    while (*at != '\0' && count < WORDS_MAX) {
         const char *from = at;
         size_t size;
         if (*at == '"' && words_unquote(&at, &word)) {

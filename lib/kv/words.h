@@ -4,6 +4,9 @@
 
 #include "lib/base/buf.h"
 
+/* words_split() ignores the rest of a line that has more. */
+#define WORDS_MAX (1 << 19)
+
 /* Reads a text in Go's double quotes at *at, which it moves behind; false:
  * there is none. */
 bool words_unquote(const char **at, struct buf *ret);

@@ -120,7 +120,7 @@ def contradictions_and_what_is_not_there_are_refused(base):
     data = os.path.join(base, "data")
     for words, part in (
             (["--heartbeat-interval=300"], "at least 5 times"),
-            (["--config-file=/nowhere/etcd.yml"], "cannot read '/nowhere/etcd.yml'"),
+            (["--config-file=/nowhere/etcd.yml"], "cannot read the configuration file '/nowhere/etcd.yml'"),
             (["--discovery-srv=example.com"], "there is no discovery"),
             (["--name=a", "--initial-cluster=b=http://localhost:2380"], "does not name this member"),
             (["--cert-file=x"], "--cert-file is given without --key-file")):

@@ -7,6 +7,7 @@
 
 #include "cmd/server/options/server_flags.h"
 #include "cmd/server/options/server_options.h"
+#include "lib/base/buf.h"
 #include "tests/support/test.h"
 
 struct rig {
@@ -211,6 +212,12 @@ TEST(flags_file, what_is_wrong_is_told_with_its_line)
         {"corrupt-check-time: 1s\nexperimental-corrupt-check-time: 2s\n",
          "are the same flag"},
         {"\xff", "line 1"},
+        {"name: a\r\n# caf\xe9 au lait\r\n",
+         "line 2: invalid trailing UTF-8 octet; save"},
+        {"name:\xc2\xa0n\nmount: m\n", "no-break spaces"},
+        {"socket-options:\n\xc2\xa0reuse-port: true\n", "has a no-break space"},
+        {"socket-options:\n\treuse-port: true\n", "spaces, not tabs"},
+        {"name: \"a\\0b\"\n", "'name' contains a NUL byte"},
     };
     for (size_t i = 0; i < count_of(rows); i++) {
         struct rig r;
@@ -224,4 +231,37 @@ TEST(flags_file, what_is_wrong_is_told_with_its_line)
     struct rig r;
     EXPECT_INT(read_text(&r, ""), ST_OK);
     flags_fini(&r.flags);
+}
+
+TEST(flags_file, nesting_size_and_aliases_are_bounded)
+{
+    static const struct {
+        const char *start, *repeated;
+        size_t times;
+        const char *part;
+    } rows[] = {
+        {"name: ", "[", 100000, "levels deep"},
+        {"name: ", "{a: ", 50000, "levels deep"},
+        {"", "- ", 100000, "levels deep"},
+        {"name: [", "&a b,", 40000, "keys and values"},
+        {"name: ", "x", 70000, "longer than 64 KiB"},
+        {"", "#", 300000, "too large"},
+        {"a: &a {b: ~, c: ~, d: ~, e: ~, f: ~, g: ~, h: ~, i: ~}\n",
+         "socket-options: *a\n", 4000, "through aliases"},
+    };
+    for (size_t i = 0; i < count_of(rows); i++) {
+        struct rig r;
+        struct buf text = {0};
+        buf_append(&text, bytes_of(rows[i].start));
+        for (size_t j = 0; j < rows[i].times; j++) {
+            buf_append(&text, bytes_of(rows[i].repeated));
+        }
+        buf_append_byte(&text, 0);
+        EXPECT_INT(read_text(&r, (const char *)text.data), ST_INVALID);
+        if (strstr(r.fault.text, rows[i].part) == NULL) {
+            fail_msg("row %zu: '%s'", i, r.fault.text);
+        }
+        flags_fini(&r.flags);
+        buf_fini(&text);
+    }
 }

@@ -28,6 +28,8 @@ real_tests = {
   'fs/tools': [300, []],
   'fs/saves': [300, []],
   'ops/start': [180, []],
+  'ops/certificates': [330, []],
+  'ops/input': [360, []],
   'fs/events': [300, []],
   'fs/replay': [180, []],
   'fs/remote': [500, []],

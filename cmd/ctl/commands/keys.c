@@ -207,13 +207,32 @@ const struct ctl_flag ctl_put_flags[] = {
     {0},
 };
 
-static ProtobufCBinaryData read_input(void)
+#define INPUT_SIZE_MAX (64 << 20)
+
+size_t keys_input_max(const struct args *a)
+{
+    const int64_t given = args_int(a, "max-request-bytes");
+    return (size_t)(given > INPUT_SIZE_MAX ? given : INPUT_SIZE_MAX);
+}
+
+void keys_refuse_input(void)
+{
+    ctl_fail(CTL_BAD_INPUT,
+             "standard input is too large: the limit is %d MiB, or "
+             "--max-request-bytes if that is more",
+             INPUT_SIZE_MAX >> 20);
+}
+
+static ProtobufCBinaryData read_input(size_t size_max)
 {
     static struct buf all;
     size_t got;
     do {
         got = fread(buf_reserve(&all, 65536), 1, 65536, stdin);
         all.size += got;
+        if (all.size > size_max) {
+            keys_refuse_input();
+        }
     } while (got > 0);
     return (ProtobufCBinaryData){all.size, all.data};
 }
@@ -239,7 +258,7 @@ void keys_put(const struct args *a, bool reads, Etcdserverpb__PutRequest *ret)
     if (a->words_count > 1) {
         ret->value = keys_bytes(a->words[1]);
     } else if (!ret->ignore_value) {
-        ret->value = reads ? read_input() : ret->value;
+        ret->value = reads ? read_input(keys_input_max(a)) : ret->value;
         if (ret->value.len == 0) {
             ctl_fail(CTL_BAD_ARGS, usage);
         }

@@ -32,4 +32,8 @@ void keys_range(const struct args *a, size_t at, ProtobufCBinaryData *ret_key,
 bool keys_number(const char *text, int base, uint64_t max, uint64_t *ret,
                  char why[256]);
 
+/* How many bytes of standard input one request may be made of. */
+size_t keys_input_max(const struct args *a);
+_Noreturn void keys_refuse_input(void);
+
 #endif

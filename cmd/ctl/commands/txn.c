@@ -7,6 +7,7 @@
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
+#include "lib/base/input.h"
 #include "lib/base/must.h"
 #include "lib/kv/txn_text.h"
 
@@ -15,16 +16,27 @@ const struct ctl_flag ctl_txn_flags[] = {
     {0},
 };
 
-/* A line without its end. */
-static struct bytes next_line(void)
+/* A line without its end; *left is how many bytes may still be read. */
+static struct bytes next_line(struct txn_text *t, size_t *left)
 {
-    static char *line;
-    static size_t capacity;
-    const ssize_t size = getline(&line, &capacity, stdin);
-    if (size <= 0 || line[size - 1] != '\n') {
+    static struct buf line;
+    struct fault fault;
+    const enum status st = input_read_line(stdin, *left, &line);
+    if (st == ST_TOO_LARGE) {
+        keys_refuse_input();
+    }
+    if (st != ST_OK &&
+        txn_text_check_unended(t, buf_bytes(&line), &fault) != ST_OK) {
+        ctl_fail(CTL_BAD_INPUT, "%s", fault.text);
+    }
+    if (st != ST_OK) {
+        (void)fputs("Each of the three parts of a transaction, even an empty "
+                    "one, must end with an empty line.\n",
+                    stderr);
         ctl_fail(CTL_BAD_INPUT, "EOF");
     }
-    return (struct bytes){(const uint8_t *)line, (size_t)size - 1};
+    *left -= line.size;
+    return buf_bytes(&line);
 }
 
 static void prompt(const struct args *a, const char *text)
@@ -45,11 +57,12 @@ static void read_text(const struct args *a, struct txn_text *ret)
                                    [TXN_BAD_WORDS] = CTL_BAD_ARGS,
                                    [TXN_BAD_CHOICE] = CTL_BAD_FEATURE};
     struct fault fault;
+    size_t left = keys_input_max(a);
     while (ret->part != TXN_WHOLE) {
         const enum txn_text_part part = ret->part;
         prompt(a, prompts[part]);
         while (ret->part == part) {
-            if (txn_text_line(ret, next_line(), &fault) != ST_OK) {
+            if (txn_text_line(ret, next_line(ret, &left), &fault) != ST_OK) {
                 ctl_fail(statuses[ret->mistake], "%s", fault.text);
             }
         }

@@ -14,6 +14,7 @@
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
 #include "lib/base/buf.h"
+#include "lib/base/text.h"
 #include "lib/kv/words.h"
 #include "lib/net/loop.h"
 
@@ -305,11 +306,16 @@ static void read_line(struct stream *s)
     uint8_t *end;
     while ((end = memchr(pending.data, '\n', pending.size)) != NULL) {
         const size_t size = (size_t)(end - pending.data);
-        char *line = strndup((const char *)pending.data, size);
+        const struct bytes text =
+            text_trim_line((struct bytes){pending.data, size});
+        char *line = strndup((const char *)text.data, text.size);
         memmove(pending.data, end + 1, pending.size - size - 1);
         pending.size -= size + 1;
         command(s, line);
         free(line);
+    }
+    if (pending.size > WORDS_MAX) {
+        ctl_fail(CTL_BAD_INPUT, "Error reading watch request line: too long");
     }
     typed = false;
     loop_poll_want(input, true, false);

@@ -3,16 +3,18 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/text.h"
+
 #define WORD_MAX 256
 
-/* The next word of the line; false: there is none, or it is too long. */
+/* The next word of the line; false: there is none. */
 static bool take_word(struct bytes *line, char ret[WORD_MAX])
 {
     size_t at = 0, size = 0;
-    while (at < line->size && strchr(" \t\r", line->data[at]) != NULL) {
+    while (at < line->size && strchr(" \t", line->data[at]) != NULL) {
         at++;
     }
-    while (at < line->size && strchr(" \t\r", line->data[at]) == NULL &&
+    while (at < line->size && strchr(" \t", line->data[at]) == NULL &&
            size < WORD_MAX - 1) {
         ret[size++] = (char)line->data[at++];
     }
@@ -42,8 +44,15 @@ static const char *take_line(struct fs_usermap *m, struct bytes line,
     if (!take_word(&line, local) || local[0] == '#') {
         return NULL;
     }
-    if (!take_word(&line, name) || take_word(&line, more)) {
+    const bool has_name = take_word(&line, name);
+    if (strlen(local) == WORD_MAX - 1) {
+        return "the local user's name is too long";
+    }
+    if (!has_name || take_word(&line, more)) {
         return "it must be LOCALUSER STOREUSER";
+    }
+    if (strstr(name, "\xc2\xa0") != NULL) {
+        return "it has a no-break space";
     }
     if (strcmp(name, "-") != 0) {
         l.size = strlen(name);
@@ -62,15 +71,32 @@ static const char *take_line(struct fs_usermap *m, struct bytes line,
     return NULL;
 }
 
+/* A line ends with LF, CRLF or CR. */
+static struct bytes next_line(struct bytes *text)
+{
+    struct bytes line = {text->data, 0};
+    while (line.size < text->size && text->data[line.size] != '\n' &&
+           text->data[line.size] != '\r') {
+        line.size++;
+    }
+    *text = bytes_after(*text, line.size);
+    *text = bytes_after(
+        *text, bytes_starts_with(*text, bytes_of("\r\n")) ? 2 : text->size > 0);
+    return text_skip_bom(line);
+}
+
 enum status fs_usermap_parse(struct bytes text,
                              bool (*uid_of)(const char *name, uint32_t *ret),
                              struct fs_usermap *ret, struct fault *reterr)
 {
     *ret = (struct fs_usermap){.lines = NULL};
+    if (text_encoding_error(text) != NULL) {
+        return fault_set(reterr, ST_INVALID, "line 1: %s",
+                         text_encoding_error(text));
+    }
     for (size_t number = 1; text.size > 0; number++) {
-        const uint8_t *end = memchr(text.data, '\n', text.size);
-        const size_t size = end != NULL ? (size_t)(end - text.data) : text.size;
-        const struct bytes line = {text.data, size};
+        const struct bytes line = next_line(&text);
+        const size_t size = line.size;
         const char *why = memchr(line.data, 0, size) != NULL
                               ? "it is no text"
                               : take_line(ret, line, uid_of);
@@ -80,7 +106,6 @@ enum status fs_usermap_parse(struct bytes text,
                              size < 80 ? (int)size : 80,
                              (const char *)line.data, why);
         }
-        text = bytes_after(text, end != NULL ? size + 1 : size);
     }
     return ST_OK;
 }

@@ -67,3 +67,22 @@ TEST(usermap, what_is_no_line_is_refused)
                                 uid_of, &m, &fault),
                ST_INVALID);
 }
+
+TEST(usermap, line_ends_and_a_byte_order_mark_change_nothing)
+{
+    static const char *const texts[] = {"\xef\xbb\xbfwww web\r\n",
+                                        "\xef\xbb\xbf# users\nwww web",
+                                        "# users\rwww web\r"};
+    struct fs_usermap m;
+    struct fault fault;
+    for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        EXPECT_INT(parse(texts[i], &m, &fault), ST_OK);
+        EXPECT_TEXT(found(&m, 33), "<web>");
+        fs_usermap_fini(&m);
+    }
+    EXPECT_INT(parse("\xff\xfew", &m, &fault), ST_INVALID);
+    EXPECT(strstr(fault.text, "UTF-16") != NULL);
+    EXPECT_INT(parse("\r\nwww web\xc2\xa0\r\n", &m, &fault), ST_INVALID);
+    EXPECT(strstr(fault.text, "line 2") != NULL);
+    EXPECT(strstr(fault.text, "no-break space") != NULL);
+}

@@ -99,6 +99,7 @@ TXNS = [
     '\nfrob a\n\n\n',
     '\nput a\n\n\n',
     '\nput z 1',
+    'ver("none") = "0"\r\n\r\nput z crlf\r\nget z\n\r\n\r\n',
     '\nput z "a\\nb"\nput y $x\n\n\n',
 ]
 
