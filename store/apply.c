@@ -37,6 +37,7 @@ static enum status apply_txn(struct store *s, const struct command *c,
                       .time_ns = c->stamp.time_ns,
                       .revision = s->state.numbers.revision + 1,
                       .keeps_times = c->format >= FORMAT_TIMES,
+                      .appends = c->format >= FORMAT_APPENDS,
                       .reterr = reterr};
     st = txn_run(&a, &path, &s->outcome_txn);
     if (st != ST_OK) {

@@ -19,6 +19,7 @@ struct apply {
     struct fault *reterr;
 
     bool keeps_times; /* the command's format is FORMAT_TIMES or later */
+    bool appends;     /* likewise FORMAT_APPENDS */
     /* While a prefix is moved: new groups below `to` take over the identity of
      * those they replace. */
     const struct kv_move *moving;

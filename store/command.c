@@ -33,9 +33,25 @@ static void write_stamp(struct buf *to, enum command_type type,
     write_head(to, COMMAND_FORMAT, type, stamp);
 }
 
-static void write_keys(struct buf *to, const struct kv_keys *k)
+/* From FORMAT_APPENDS on, a transaction does not repeat the key that it named
+ * last: an append names its key five times.  `last` is NULL before that. */
+static void write_key(struct buf *to, struct bytes *last, struct bytes key)
 {
-    write_sized(to, k->key);
+    if (last != NULL && (key.size == 0 || bytes_equal(key, *last))) {
+        write_u8(to, 0);
+        write_u8(to, key.size > 0);
+    } else {
+        write_sized(to, key);
+    }
+    if (last != NULL) {
+        *last = key;
+    }
+}
+
+static void write_keys(struct buf *to, struct bytes *last,
+                       const struct kv_keys *k)
+{
+    write_key(to, last, k->key);
     write_sized(to, k->end);
 }
 
@@ -44,9 +60,10 @@ static unsigned bit(bool set, unsigned place)
     return set ? 1u << place : 0u;
 }
 
-static void write_range(struct buf *to, const struct kv_range_spec *r)
+static void write_range(struct buf *to, struct bytes *last,
+                        const struct kv_range_spec *r)
 {
-    write_keys(to, &r->keys);
+    write_keys(to, last, &r->keys);
     write_u8(to, (uint8_t)(bit(r->keys_only, 0) | bit(r->count_only, 1) |
                            bit(r->serializable, 2) | bit(r->grouped, 3) |
                            bit(r->count_bounded, 4)));
@@ -61,10 +78,11 @@ static void write_range(struct buf *to, const struct kv_range_spec *r)
     write_varint(to, r->group_from);
 }
 
-static void write_put(struct buf *to, const struct kv_put *p)
+static void write_put(struct buf *to, struct bytes *last,
+                      const struct kv_put *p)
 {
     must(p->behind == 0 || p->splice != NULL); /* it is not the whole value */
-    write_sized(to, p->key);
+    write_key(to, last, p->key);
     write_sized(to, p->value);
     write_u8(to, (uint8_t)(bit(p->prev_kv, 0) | bit(p->ignore_value, 1) |
                            bit(p->ignore_lease, 2) | bit(p->keep_lease, 3) |
@@ -92,9 +110,10 @@ static void write_move(struct buf *to, const struct kv_move *m)
                            bit(m->exchange, 2) | bit(m->whole, 3)));
 }
 
-static void write_compare(struct buf *to, const struct kv_compare *c)
+static void write_compare(struct buf *to, struct bytes *last,
+                          const struct kv_compare *c)
 {
-    write_keys(to, &c->keys);
+    write_keys(to, last, &c->keys);
     write_u8(to, (uint8_t)c->target);
     write_u8(to, (uint8_t)c->result);
     if (c->target == KV_COMPARE_VALUE) {
@@ -104,26 +123,28 @@ static void write_compare(struct buf *to, const struct kv_compare *c)
     }
 }
 
-static void write_txn(struct buf *to, const struct kv_txn_spec *t);
+static void write_txn(struct buf *to, struct bytes *last,
+                      const struct kv_txn_spec *t);
 
-static void write_ops(struct buf *to, const struct kv_op *ops, size_t count)
+static void write_ops(struct buf *to, struct bytes *last,
+                      const struct kv_op *ops, size_t count)
 {
     write_varint(to, count);
     for (size_t i = 0; i < count; i++) {
         write_u8(to, (uint8_t)ops[i].type);
         switch (ops[i].type) {
         case KV_OP_RANGE:
-            write_range(to, &ops[i].range);
+            write_range(to, last, &ops[i].range);
             break;
         case KV_OP_PUT:
-            write_put(to, &ops[i].put);
+            write_put(to, last, &ops[i].put);
             break;
         case KV_OP_DELETE_RANGE:
-            write_keys(to, &ops[i].delete_range.keys);
+            write_keys(to, last, &ops[i].delete_range.keys);
             write_u8(to, (uint8_t)bit(ops[i].delete_range.prev_kv, 0));
             break;
         case KV_OP_TXN:
-            write_txn(to, ops[i].txn);
+            write_txn(to, last, ops[i].txn);
             break;
         case KV_OP_MOVE:
             write_move(to, &ops[i].move);
@@ -132,14 +153,15 @@ static void write_ops(struct buf *to, const struct kv_op *ops, size_t count)
     }
 }
 
-static void write_txn(struct buf *to, const struct kv_txn_spec *t)
+static void write_txn(struct buf *to, struct bytes *last,
+                      const struct kv_txn_spec *t)
 {
     write_varint(to, t->compares_count);
     for (size_t i = 0; i < t->compares_count; i++) {
-        write_compare(to, &t->compares[i]);
+        write_compare(to, last, &t->compares[i]);
     }
-    write_ops(to, t->success, t->success_count);
-    write_ops(to, t->failure, t->failure_count);
+    write_ops(to, last, t->success, t->success_count);
+    write_ops(to, last, t->failure, t->failure_count);
 }
 
 static unsigned format_of_op(const struct kv_op *op)
@@ -178,8 +200,12 @@ unsigned store_txn_format(const struct kv_txn_spec *txn)
 void store_encode_txn(const struct store_stamp *stamp,
                       const struct kv_txn_spec *txn, struct buf *to)
 {
-    write_head(to, store_txn_format(txn), COMMAND_TXN, stamp);
-    write_txn(to, txn);
+    const unsigned format = store_txn_format(txn);
+    write_head(to, format, COMMAND_TXN, stamp);
+    struct bytes last = BYTES_NONE;
+    const bool shortens =
+        format >= FORMAT_APPENDS || stamp->format >= FORMAT_APPENDS;
+    write_txn(to, shortens ? &last : NULL, txn);
 }
 
 void store_encode_stage(const struct store_stamp *stamp, uint64_t id,
@@ -268,7 +294,7 @@ void store_encode_auth(const struct store_stamp *stamp,
     write_sized(to, spec->role);
     write_sized(to, spec->op == AUTH_LOGIN ? spec->token : spec->secret);
     write_u8(to, (uint8_t)spec->permission.access);
-    write_keys(to, &spec->permission.keys);
+    write_keys(to, NULL, &spec->permission.keys);
     write_varint(to, checked);
 }
 
@@ -279,6 +305,7 @@ struct decoding {
     struct reader r;
     uint8_t format;
     struct arena *arena;
+    struct bytes last_key;
     bool odd;
 };
 
@@ -318,10 +345,19 @@ static size_t read_count(struct decoding *d, size_t size_min)
     return (size_t)count;
 }
 
+static struct bytes read_key(struct decoding *d)
+{
+    const struct bytes key = read_sized(&d->r);
+    if (key.size > 0 || d->format < FORMAT_APPENDS || read_choice(d, 1) == 0) {
+        d->last_key = key;
+    }
+    return d->last_key;
+}
+
 static struct kv_keys read_keys(struct decoding *d)
 {
     struct kv_keys k;
-    k.key = read_sized(&d->r);
+    k.key = read_key(d);
     k.end = read_sized(&d->r);
     return k;
 }
@@ -364,7 +400,7 @@ static const struct store_splice *read_splice(struct decoding *d)
 
 static void read_put(struct decoding *d, struct kv_put *p)
 {
-    p->key = read_sized(&d->r);
+    p->key = read_key(d);
     p->value = read_sized(&d->r);
     const unsigned flags = read_flags(d, d->format >= FORMAT_PIECES ? 6 : 5);
     p->prev_kv = (flags & 1) != 0;
@@ -482,7 +518,8 @@ static void read_auth(struct decoding *d, struct command *c)
     to->role = read_sized(&d->r);
     to->secret = to->token = read_sized(&d->r);
     to->permission.access = (enum auth_access)read_choice(d, AUTH_READWRITE);
-    to->permission.keys = read_keys(d);
+    to->permission.keys.key = read_sized(&d->r);
+    to->permission.keys.end = read_sized(&d->r);
     c->auth_checked = read_varint(&d->r);
 }
 

@@ -5,6 +5,9 @@
 #include "lib/base/arena.h"
 #include "store/auth.h"
 
+/* An append extends the last piece of the value (large/append.c). */
+#define FORMAT_APPENDS 3
+
 enum command_type {
     COMMAND_TXN = 1,
     COMMAND_COMPACT = 2,

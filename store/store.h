@@ -108,6 +108,12 @@ enum status store_find_splice(const struct store *s, const struct kv_put *put,
                               struct store_splice *ret,
                               struct fault *reterr) MUST_USE;
 
+/* Whether the first operation of the success branch is a put that only appends
+ * to the key's value at the mod revision that the transaction compares, and the
+ * stamp's format stores appends.  Such a splice is never stale. */
+bool store_find_append(const struct store *s, const struct store_stamp *stamp,
+                       const struct kv_txn_spec *txn, struct store_splice *ret);
+
 /* Appends to what the stamp's member stages under the id, of which `at` bytes
  * are there (else ST_BUSY). It is part of the state until a put takes it, or it
  * is dropped. */

@@ -9,6 +9,9 @@
  * Where the key's value is another by then, or what was staged is gone, the
  * transaction does nothing when it is applied, and is made anew.
  *
+ * A smaller put that only appends carries only the new bytes, too
+ * (store_find_append).
+ *
  * A staging that nobody goes on with (its member stopped, the call was given
  * up) is ended by the leader. */
 
@@ -319,16 +322,23 @@ enum status replica_encode_txn(struct replica *r,
     const struct kv_txn_spec *txn = &txn_of(p)->spec;
     const struct kv_put *put = large_put(r, txn);
     struct large *l = put != NULL ? large_of(r, p) : NULL;
-    if (l == NULL || !l->known) {
-        return encode(r, stamp, p, txn);
-    }
+    const bool is_large = l != NULL && l->known;
     const struct kv_txn_spec *inner = guarded_by(txn);
     struct kv_txn_spec own = inner != NULL ? *inner : *txn;
+    struct store_splice append;
+    if (!is_large && !store_find_append(r->store, stamp, &own, &append)) {
+        return encode(r, stamp, p, txn);
+    }
     struct kv_op *ops = xmalloc(own.success_count * sizeof *ops);
     memcpy(ops, own.success, own.success_count * sizeof *ops);
-    struct kv_put *spliced = &ops[large_place(r, &own)].put;
-    spliced->value = l->splice.staged != 0 ? BYTES_NONE : fresh_of(l, put);
-    spliced->splice = &l->splice;
+    if (is_large) {
+        struct kv_put *spliced = &ops[large_place(r, &own)].put;
+        spliced->value = l->splice.staged != 0 ? BYTES_NONE : fresh_of(l, put);
+        spliced->splice = &l->splice;
+    } else {
+        ops[0].put.value = bytes_after(ops[0].put.value, (size_t)append.head);
+        ops[0].put.splice = &append;
+    }
     own.success = ops;
     const struct kv_op nested = {.type = KV_OP_TXN, .txn = &own};
     struct kv_txn_spec guard = *txn;

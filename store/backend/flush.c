@@ -13,6 +13,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "store/backend/history_packing.h"
 #include "store/backend/record.h"
 #include "store/backend/write_pacing.h"
 #include "store/hash/hash_compacted.h"
@@ -306,6 +307,9 @@ static enum status run_in_txn(struct store_flush *f, struct fault *reterr)
     }
     enum status st = flush_keys(f, reterr);
     if (st == ST_OK) {
+        st = history_pack(f, reterr);
+    }
+    if (st == ST_OK) {
         st = counted_write_new(f, reterr);
     }
     if (st == ST_OK) {
@@ -423,7 +427,10 @@ uint64_t store_fullness(const struct store *s)
     const uint64_t by_cost = cost / FLUSH_COST_FACTOR;
     const uint64_t by_size = bytes / FLUSH_SIZE_FACTOR;
     const uint64_t most = by_cost > by_size ? by_cost : by_size;
-    return 100 * (most < bytes ? most : bytes) / s->options.memtable_bytes_max;
+    const uint64_t rewritten =
+        memtable_rewritten_bytes(s->active) / FLUSH_COST_FACTOR;
+    return 100 * ((most < bytes ? most : bytes) + rewritten) /
+           s->options.memtable_bytes_max;
 }
 
 bool store_wants_flush(const struct store *s)

@@ -35,8 +35,9 @@ struct memtable {
      * first. */
     struct finger fingers[2];
     struct hmap pieces_by_id;
-    const struct mem_piece *pieces;
-    struct mem_piece *last_piece;
+    struct mem_piece *pieces;
+    uint64_t rewritten_bytes;
+    uint64_t pieces_bytes; /* of their data, which is not in the arena */
     const struct mem_naming *namings;
 
     struct mem_version **changes;
@@ -59,6 +60,9 @@ void memtable_free(struct memtable *m)
         return;
     }
     hmap_fini(&m->by_hash);
+    for (struct mem_piece *p = m->pieces; p != NULL; p = p->next) {
+        free(p->data);
+    }
     hmap_fini(&m->pieces_by_id);
     arena_fini(&m->arena);
     free(m->changes);
@@ -286,32 +290,41 @@ DEFINE_SET(memtable_set_group, mem_group, g, group, groups, groups_levels,
 DEFINE_SET(memtable_set_lease, mem_lease, l, lease_row, leases, leases_levels,
            search_leases)
 
-void memtable_add_piece(struct memtable *m, uint64_t id, struct bytes bytes)
-{
-    struct mem_piece *p = arena_get(&m->arena, sizeof *p);
-    must(m->last_piece == NULL || m->last_piece->id < id);
-    *p = (struct mem_piece){.id = id, .bytes = arena_copy(&m->arena, bytes)};
-    hmap_insert(&m->pieces_by_id, &p->node, hash_u64(id));
-    if (m->last_piece == NULL) {
-        m->pieces = p;
-    } else {
-        m->last_piece->next = p;
-    }
-    m->last_piece = p;
-}
-
-bool memtable_find_piece(const struct memtable *m, uint64_t id,
-                         struct bytes *ret)
+static struct mem_piece *find_piece(const struct memtable *m, uint64_t id)
 {
     for (struct hmap_node *node = hmap_first(&m->pieces_by_id, hash_u64(id));
          node != NULL; node = hmap_next(node)) {
-        const struct mem_piece *p = container_of(node, struct mem_piece, node);
+        struct mem_piece *p = container_of(node, struct mem_piece, node);
         if (p->id == id) {
-            *ret = p->bytes;
-            return true;
+            return p;
         }
     }
-    return false;
+    return NULL;
+}
+
+void memtable_add_piece(struct memtable *m, uint64_t id, bool is_list,
+                        size_t from, struct bytes bytes)
+{
+    struct mem_piece *p = find_piece(m, id);
+    if (p == NULL) {
+        p = arena_get(&m->arena, sizeof *p);
+        *p = (struct mem_piece){
+            .id = id, .from = from, .is_list = is_list, .next = m->pieces};
+        hmap_insert(&m->pieces_by_id, &p->node, hash_u64(id));
+        m->pieces = p;
+        m->rewritten_bytes += from;
+    }
+    must(bytes.size > 0 && p->from + p->size == from);
+    p->data = xrealloc(p->data, p->size + bytes.size);
+    memcpy(p->data + p->size, bytes.data, bytes.size);
+    p->size += bytes.size;
+    m->pieces_bytes += bytes.size;
+}
+
+const struct mem_piece *memtable_find_piece(const struct memtable *m,
+                                            uint64_t id)
+{
+    return find_piece(m, id);
 }
 
 const struct mem_piece *memtable_pieces(const struct memtable *m)
@@ -347,7 +360,8 @@ void memtable_copy(struct memtable *to, const struct memtable *from)
         memtable_set_lease(to, l->key, &l->l, 0);
     }
     for (const struct mem_piece *p = from->pieces; p != NULL; p = p->next) {
-        memtable_add_piece(to, p->id, p->bytes);
+        memtable_add_piece(to, p->id, p->is_list, p->from,
+                           (struct bytes){p->data, p->size});
     }
 }
 
@@ -511,8 +525,14 @@ size_t memtable_keys(const struct memtable *m)
     return m->by_hash.count;
 }
 
+uint64_t memtable_rewritten_bytes(const struct memtable *m)
+{
+    return m->rewritten_bytes;
+}
+
 uint64_t memtable_bytes(const struct memtable *m)
 {
-    return m->arena.size_bytes + m->changes_capacity * sizeof *m->changes +
+    return m->arena.size_bytes + m->pieces_bytes +
+           m->changes_capacity * sizeof *m->changes +
            m->by_hash.buckets_count * sizeof m->by_hash.buckets[0];
 }

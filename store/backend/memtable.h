@@ -50,12 +50,15 @@ struct mem_lease {
     struct mem_lease *next[];
 };
 
-/* A piece of a large value (chunks.h). */
+/* A piece of a value (chunks.h), or the bytes that were appended to one. */
 struct mem_piece {
     struct hmap_node node; /* private: by id */
     uint64_t id;
-    struct bytes bytes;
-    const struct mem_piece *next; /* with a greater id */
+    size_t from; /* older memtables and the file have the bytes before this */
+    uint8_t *data;
+    size_t size;
+    bool is_list;
+    struct mem_piece *next; /* added to this memtable earlier */
 };
 /* Pieces that a staging names, or names no more. */
 struct mem_naming {
@@ -80,10 +83,13 @@ void memtable_set_group(struct memtable *m, struct bytes key,
 void memtable_set_lease(struct memtable *m, struct bytes key,
                         const struct lease_row *l, int64_t revision);
 
-/* The bytes are copied; ids rise. */
-void memtable_add_piece(struct memtable *m, uint64_t id, struct bytes bytes);
-bool memtable_find_piece(const struct memtable *m, uint64_t id,
-                         struct bytes *ret);
+/* Appends a copy of the bytes to a piece that is `from` bytes long; 0 creates
+ * it.  The piece's data may move. */
+void memtable_add_piece(struct memtable *m, uint64_t id, bool is_list,
+                        size_t from, struct bytes bytes);
+/* NULL: not here. */
+const struct mem_piece *memtable_find_piece(const struct memtable *m,
+                                            uint64_t id);
 const struct mem_piece *memtable_pieces(const struct memtable *m);
 void memtable_add_naming(struct memtable *m, struct bytes list, int count);
 const struct mem_naming *memtable_namings(const struct memtable *m);
@@ -152,6 +158,8 @@ void memtable_warm_changes(const struct memtable *m, size_t i);
 
 /* Memory held. */
 uint64_t memtable_bytes(const struct memtable *m);
+/* Old bytes of extended pieces, which the flush has to write again. */
+uint64_t memtable_rewritten_bytes(const struct memtable *m);
 size_t memtable_keys(const struct memtable *m); /* different ones */
 
 #endif

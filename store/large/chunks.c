@@ -7,8 +7,13 @@
 #include "lib/base/must.h"
 #include "store/apply.h"
 
+#define LISTED_SIZE_MAX (UINT64_C(1) << 40)
+
 void pieces_write(struct buf *to, const struct piece *p)
 {
+    if (p->is_list) {
+        write_u8(to, 0);
+    }
     write_varint(to, p->id);
     write_varint(to, p->size);
     write_u32(to, p->crc);
@@ -19,10 +24,13 @@ bool pieces_read(struct reader *r, struct piece *ret)
     if (r->left.size == 0) {
         return false;
     }
-    const uint64_t id = read_varint(r);
+    const uint64_t first = read_varint(r);
+    const bool is_list = first == 0;
+    const uint64_t id = is_list ? read_varint(r) : first;
     const uint64_t size = read_varint(r);
-    *ret = (struct piece){id, (uint32_t)size, read_u32(r)};
-    r->failed = r->failed || id == 0 || size == 0 || size > PIECE_SIZE_MAX;
+    *ret = (struct piece){id, size, read_u32(r), is_list};
+    r->failed = r->failed || id == 0 || size == 0 ||
+                size > (is_list ? LISTED_SIZE_MAX : PIECE_SIZE_MAX);
     return reader_ok(r);
 }
 
@@ -32,6 +40,9 @@ bool pieces_are_valid(struct bytes list, uint64_t size)
     struct piece p;
     uint64_t sum = 0;
     while (pieces_read(&r, &p)) {
+        if (p.is_list && (sum > 0 || p.size >= size)) {
+            return false; /* only first, and never alone: nesting ends */
+        }
         sum += p.size;
     }
     return reader_done(&r) && sum == size;
@@ -57,36 +68,100 @@ bool piece_key_read(struct bytes key, enum piece_row *ret_row, uint64_t *ret_id)
 
 /* --- reading --- */
 
-static enum status find_in_file(const struct store *s, const struct piece *p,
-                                struct bytes *ret, struct fault *reterr)
+static enum status bad_piece(const struct tree *t, uint64_t id,
+                             struct fault *reterr)
 {
-    const struct tree *t = &s->view.trees[TREE_LEASES];
-    uint8_t bytes[PIECE_KEY_SIZE];
-    piece_key_write(bytes, PIECE_DATA, p->id);
-    const struct bytes key = {bytes, sizeof bytes};
-    struct row row;
+    uint8_t key[PIECE_KEY_SIZE];
+    piece_key_write(key, PIECE_DATA, id);
+    return tree_corrupt(t, (struct bytes){key, sizeof key},
+                        "a piece of a value is missing", reterr);
+}
+
+enum status piece_row_find(const struct tree *t, uint64_t id, struct row *ret,
+                           struct fault *reterr)
+{
+    uint8_t key[PIECE_KEY_SIZE];
     bool found;
-    const enum status st = tree_get(t, key, &found, &row, reterr);
+    piece_key_write(key, PIECE_DATA, id);
+    const enum status st =
+        tree_get(t, (struct bytes){key, sizeof key}, &found, ret, reterr);
+    return st == ST_OK && !found ? bad_piece(t, id, reterr) : st;
+}
+
+static const struct mem_piece *in_frozen(const struct store *s, uint64_t id)
+{
+    return s->frozen == NULL ? NULL : memtable_find_piece(s->frozen, id);
+}
+
+enum status piece_length(const struct store *s, uint64_t id, size_t *ret,
+                         struct fault *reterr)
+{
+    struct row row;
+    const struct mem_piece *m = memtable_find_piece(s->active, id);
+    m = m != NULL ? m : in_frozen(s, id);
+    if (m != NULL) {
+        *ret = m->from + m->size;
+        return ST_OK;
+    }
+    const enum status st =
+        piece_row_find(&s->view.trees[TREE_LEASES], id, &row, reterr);
+    *ret = st == ST_OK ? row.value.size : 0;
+    return st;
+}
+
+static enum status find_in_file(const struct tree *t, uint64_t id,
+                                struct bytes *ret, uint32_t *ret_crc,
+                                struct fault *reterr)
+{
+    struct row row;
+    const enum status st = piece_row_find(t, id, &row, reterr);
     if (st != ST_OK) {
         return st;
     }
-    if (!found || row.value.size != p->size || row.value_crc != p->crc) {
-        return tree_corrupt(t, key, "a piece of a value is missing", reterr);
-    }
     *ret = row.value;
+    *ret_crc = row.value_crc;
     return file_map_has(t->map, row.value) ? row_check_value(&row, reterr)
                                            : ST_BUSY;
 }
 
-enum status piece_find(const struct store *s, const struct piece *p,
-                       struct bytes *ret, struct fault *reterr)
+enum status piece_find(const struct store *s, struct arena *a,
+                       const struct piece *p, struct bytes *ret,
+                       struct fault *reterr)
 {
-    if (memtable_find_piece(s->active, p->id, ret) ||
-        (s->frozen != NULL && memtable_find_piece(s->frozen, p->id, ret))) {
-        must(ret->size == p->size);
-        return ST_OK;
+    const struct tree *t = &s->view.trees[TREE_LEASES];
+    const struct mem_piece *older = in_frozen(s, p->id);
+    const struct mem_piece *newer = memtable_find_piece(s->active, p->id);
+    const struct mem_piece *first = older != NULL ? older : newer;
+    const bool in_file = first == NULL || first->from > 0;
+    struct bytes all = BYTES_NONE;
+    uint32_t crc = 0;
+    if (in_file) {
+        const enum status st = find_in_file(t, p->id, &all, &crc, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
     }
-    return find_in_file(s, p, ret, reterr);
+    const size_t stored = all.size;
+    const struct mem_piece *const parts[] = {older, newer};
+    for (size_t i = 0; i < count_of(parts); i++) {
+        const struct mem_piece *m = parts[i];
+        if (m != NULL && all.size == 0) {
+            all = (struct bytes){m->data, m->size};
+        } else if (m != NULL && all.size < p->size) {
+            uint8_t *both = arena_get(a, all.size + m->size);
+            memcpy(both, all.data, all.size);
+            memcpy(both + all.size, m->data, m->size);
+            all = (struct bytes){both, all.size + m->size};
+        }
+    }
+    if (!p->is_list && all.size < p->size) {
+        return bad_piece(t, p->id, reterr);
+    }
+    *ret = (struct bytes){all.data, p->is_list ? all.size : (size_t)p->size};
+    if (in_file && (ret->size == stored ? crc : crc32c(0, *ret)) != p->crc) {
+        return bad_piece(t, p->id, reterr);
+    }
+    return ST_OK;
 }
 
 /* The checksum of the list has been compared. */
@@ -97,27 +172,67 @@ static enum status bad_list(const struct store *s, struct bytes key,
                         "a list of pieces cannot be read", reterr);
 }
 
+enum status value_flatten(const struct store *s, struct arena *a,
+                          struct bytes key, struct version *v,
+                          struct fault *reterr)
+{
+    struct rest {
+        struct bytes entries; /* after the nested list */
+        const struct rest *next;
+    };
+    const struct rest *rests = NULL;
+    struct bytes list = v->value;
+    struct piece p = {.size = v->value_size};
+    size_t rests_size = 0;
+    for (;;) {
+        struct reader r = reader_of(list);
+        if (!pieces_are_valid(list, p.size)) {
+            return bad_list(s, key, reterr);
+        }
+        if (!pieces_read(&r, &p) || !p.is_list) {
+            break;
+        }
+        struct rest *rest = arena_get(a, sizeof *rest);
+        *rest = (struct rest){r.left, rests};
+        rests = rest;
+        rests_size += r.left.size;
+        const enum status st = piece_find(s, a, &p, &list, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+    }
+    if (rests != NULL) {
+        uint8_t *to = arena_get(a, list.size + rests_size);
+        v->value = (struct bytes){to, list.size + rests_size};
+        for (const struct rest *r = &(struct rest){list, rests}; r != NULL;
+             r = r->next) {
+            memcpy(to, r->entries.data, r->entries.size);
+            to += r->entries.size;
+        }
+    }
+    return ST_OK;
+}
+
 /* Its pieces one after the other, into `to`. Where memory lacks one it is asked
  * for all of them. */
 static enum status each_piece(const struct store *s, struct bytes key,
-                              const struct version *v, uint8_t *to,
+                              struct version v, uint8_t *to,
                               struct fault *reterr)
 {
-    enum status st = ST_OK;
-    struct reader r = reader_of(v->value);
+    struct arena scratch = {0};
     struct piece p;
-    if (!pieces_are_valid(v->value, v->value_size)) {
-        return bad_list(s, key, reterr);
-    }
+    enum status st = value_flatten(s, &scratch, key, &v, reterr);
+    struct reader r = reader_of(st == ST_OK ? v.value : BYTES_NONE);
     while ((st == ST_OK || st == ST_BUSY) && pieces_read(&r, &p)) {
         struct bytes bytes;
-        const enum status one = piece_find(s, &p, &bytes, reterr);
+        const enum status one = piece_find(s, &scratch, &p, &bytes, reterr);
         if (one == ST_OK && st == ST_OK) {
             memcpy(to, bytes.data, bytes.size);
             to += bytes.size;
         }
         st = one == ST_OK ? st : one;
     }
+    arena_fini(&scratch);
     return st;
 }
 
@@ -168,7 +283,7 @@ enum status value_whole(const struct store *s, struct arena *a,
         return st;
     }
     uint8_t *whole = arena_get(a, v->value_size);
-    st = each_piece(s, key, v, whole, reterr);
+    st = each_piece(s, key, *v, whole, reterr);
     if (st == ST_BUSY) {
         leave_out(a, v);
         return ST_OK;
@@ -222,7 +337,8 @@ static enum status close_fresh(struct making *m)
     }
     for (size_t i = take, at = 0; i < m->count; i++) {
         struct bytes old;
-        const enum status st = piece_find(a->s, &m->list[i], &old, a->reterr);
+        const enum status st =
+            piece_find(a->s, a->arena, &m->list[i], &old, a->reterr);
         if (st != ST_OK) {
             return st;
         }
@@ -233,10 +349,9 @@ static enum status close_fresh(struct making *m)
     for (struct bytes left = buf_bytes(&m->fresh); left.size > 0;) {
         const struct bytes next = {
             left.data, left.size < PIECE_SIZE_MAX ? left.size : PIECE_SIZE_MAX};
-        const struct piece p = {.id = apply_piece_id(a),
-                                .size = (uint32_t)next.size,
-                                .crc = crc32c(0, next)};
-        memtable_add_piece(a->s->active, p.id, next);
+        const struct piece p = {
+            .id = apply_piece_id(a), .size = next.size, .crc = crc32c(0, next)};
+        memtable_add_piece(a->s->active, p.id, false, 0, next);
         add_piece(m, &p);
         left = bytes_after(left, next.size);
     }
@@ -295,7 +410,7 @@ static enum status add_part(struct making *m, const struct version *v,
         } else if (from < end) {
             const uint64_t skip = from > at ? from - at : 0;
             const uint64_t stop = (end < to ? end : to) - at;
-            st = piece_find(m->a->s, &p, &bytes, m->a->reterr);
+            st = piece_find(m->a->s, m->a->arena, &p, &bytes, m->a->reterr);
             if (st == ST_OK) {
                 add_bytes(m, (struct bytes){bytes.data + skip, stop - skip});
             }
@@ -319,7 +434,7 @@ static enum status gather(struct making *m)
     for (size_t i = 0; i < count; i++) {
         struct bytes bytes;
         const enum status st =
-            piece_find(m->a->s, &m->list[i], &bytes, m->a->reterr);
+            piece_find(m->a->s, m->a->arena, &m->list[i], &bytes, m->a->reterr);
         if (st != ST_OK) {
             return st;
         }
@@ -329,38 +444,34 @@ static enum status gather(struct making *m)
 }
 
 static enum status add_parts(struct making *m, const struct kv_put *put,
-                             const struct version *prev)
+                             struct version prev, const struct staged *staged)
 {
     const struct store_splice *splice = put->splice;
-    struct staged staged;
-    enum status st = ST_OK;
-    if (splice->base == 0) {
-        prev = NULL;
+    struct apply *a = m->a;
+    enum status st =
+        prev.pieced ? value_flatten(a->s, a->arena, put->key, &prev, a->reterr)
+                    : ST_OK;
+    if (st == ST_OK) {
+        st = add_part(m, &prev, 0, splice->head);
     }
-    if (prev != NULL) {
-        st = add_part(m, prev, 0, splice->head);
-    }
-    if (st == ST_OK && splice->staged != 0) {
-        if (!staged_find(m->a->s, splice->member, splice->staged, &staged)) {
-            return fault_set(m->a->reterr, ST_CORRUPT,
-                             "an entry takes twice what was staged once");
-        }
-        st = add_list(m, staged.list, staged.size, staged.crc);
+    if (st == ST_OK && staged != NULL) {
+        st = add_list(m, staged->list, staged->size, staged->crc);
     }
     add_bytes(m, put->value);
-    if (st == ST_OK && prev != NULL) {
-        st = add_part(m, prev, prev->value_size - splice->tail,
-                      prev->value_size);
+    if (st == ST_OK) {
+        st =
+            add_part(m, &prev, prev.value_size - splice->tail, prev.value_size);
     }
     return st == ST_OK ? close_fresh(m) : st;
 }
 
-enum status value_splice(struct apply *a, const struct kv_put *put,
-                         const struct version *prev, struct version *ret)
+static enum status edit(struct apply *a, const struct kv_put *put,
+                        const struct version *prev, const struct staged *staged,
+                        struct version *ret)
 {
     struct making m = {.a = a};
     struct buf list = {0};
-    enum status st = add_parts(&m, put, prev);
+    enum status st = add_parts(&m, put, *prev, staged);
     if (st == ST_OK && is_scattered(&m)) {
         st = gather(&m);
     }
@@ -373,8 +484,27 @@ enum status value_splice(struct apply *a, const struct kv_put *put,
     ret->whole_crc = m.crc;
     buf_fini(&list);
     buf_fini(&m.fresh);
-    if (put->splice->staged != 0) {
-        staged_remove(a->s, put->splice->member, put->splice->staged);
+    return st;
+}
+
+enum status value_splice(struct apply *a, const struct kv_put *put,
+                         const struct version *prev, struct version *ret)
+{
+    static const struct version empty;
+    const struct store_splice *splice = put->splice;
+    struct staged found;
+    const struct staged *staged = splice->staged != 0 ? &found : NULL;
+    if (staged != NULL &&
+        !staged_find(a->s, splice->member, splice->staged, &found)) {
+        return fault_set(a->reterr, ST_CORRUPT,
+                         "an entry takes twice what was staged once");
+    }
+    prev = splice->base != 0 ? prev : &empty;
+    const enum status st = a->appends && splice->head == prev->value_size
+                               ? value_append(a, prev, staged, put->value, ret)
+                               : edit(a, put, prev, staged, ret);
+    if (staged != NULL) {
+        staged_remove(a->s, splice->member, splice->staged);
     }
     return st;
 }

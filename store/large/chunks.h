@@ -5,9 +5,13 @@
  * part of the value stays (store_splice), the new version names the pieces that
  * the old one has, and only what is new is written.
  *
+ * From format 3 on an append extends the last piece, of which older versions
+ * name a prefix, and a list may begin with a piece that is itself a list
+ * (append.c).
+ *
  * Each piece in the file has the number of those that name it: rows of
- * versions, and stagings.  The flush that changes these counts them, and takes
- * a piece away with the last (refcount.c).
+ * versions, lists, and stagings.  The flush that changes these counts them, and
+ * takes a piece away with the last (refcount.c).
  */
 #ifndef STORE_LARGE_CHUNKS_H
 #define STORE_LARGE_CHUNKS_H
@@ -20,8 +24,9 @@
 
 struct piece {
     uint64_t id;
-    uint32_t size; /* at least 1 */
-    uint32_t crc;  /* of its bytes */
+    uint64_t size; /* bytes of the value that it stands for; at least 1 */
+    uint32_t crc;  /* of those bytes; if is_list, of the list */
+    bool is_list;
 };
 
 /* --- lists, as bytes --- */
@@ -34,9 +39,19 @@ bool pieces_are_valid(struct bytes list, uint64_t size);
 
 /* --- reading --- */
 
-/* The bytes of a piece, verified; from memtables or the map. */
-enum status piece_find(const struct store *s, const struct piece *p,
-                       struct bytes *ret, struct fault *reterr) MUST_USE;
+/* The bytes of a piece, verified: from a memtable or the map, or in the arena
+ * if several of them hold a part. */
+enum status piece_find(const struct store *s, struct arena *a,
+                       const struct piece *p, struct bytes *ret,
+                       struct fault *reterr) MUST_USE;
+/* How long the piece is by now. */
+enum status piece_length(const struct store *s, uint64_t id, size_t *ret,
+                         struct fault *reterr) MUST_USE;
+/* Replaces the checked list of a version in pieces by one without nested lists,
+ * in the arena. */
+enum status value_flatten(const struct store *s, struct arena *a,
+                          struct bytes key, struct version *v,
+                          struct fault *reterr) MUST_USE;
 /* Makes of the version one that has its whole value, verified, as small ones
  * do: in the arena where it was in pieces. */
 enum status value_whole(const struct store *s, struct arena *a,
@@ -54,6 +69,14 @@ enum piece_row { PIECE_DATA = 1, PIECE_COUNT = 2 };
 void piece_key_write(uint8_t *to, enum piece_row row, uint64_t id);
 bool piece_key_read(struct bytes key, enum piece_row *ret_row,
                     uint64_t *ret_id);
+/* The head of a PIECE_DATA row. */
+static inline struct bytes piece_head(bool is_list)
+{
+    return is_list ? bytes_of("\1") : BYTES_NONE;
+}
+/* Finds a PIECE_DATA row, without checking its value. ST_CORRUPT: missing. */
+enum status piece_row_find(const struct tree *t, uint64_t id, struct row *ret,
+                           struct fault *reterr) MUST_USE;
 
 /* --- making a value, in apply --- */
 
@@ -63,6 +86,29 @@ struct apply;
 enum status value_splice(struct apply *a, const struct kv_put *put,
                          const struct version *prev,
                          struct version *ret) MUST_USE;
+
+/* --- append.c (format 3) --- */
+
+/* A shorter value stays in its version's row, even if it grew by an append. */
+#define APPENDED_SIZE_MIN 64u
+/* A file of this size is stored in pieces at once, so that the first append
+ * does not copy it. */
+#define FILE_PIECED_MIN 2048u
+
+/* Sets the value of `ret` to that of `prev` (checked), followed by
+ * the staged pieces (NULL: none) and `more`. */
+struct staged;
+enum status value_append(struct apply *a, const struct version *prev,
+                         const struct staged *staged, struct bytes more,
+                         struct version *ret) MUST_USE;
+
+/* --- delta.c --- */
+
+/* Sets the head and the tail that `value` shares with the version's value. */
+enum status value_compare(const struct store *s, struct bytes key,
+                          struct version v, struct bytes value,
+                          struct store_splice *ret,
+                          struct fault *reterr) MUST_USE;
 
 /* --- staged.c: values on their way through the log --- */
 
@@ -80,8 +126,6 @@ bool staged_find(const struct store *s, uint64_t member, uint64_t id,
                  struct staged *ret);
 /* Ends it; its pieces stay with those that name them. */
 void staged_remove(struct store *s, uint64_t member, uint64_t id);
-/* Of all records only that one is left. */
-void staged_keep_only(struct state_records *records);
 enum status staged_apply(struct store *s, const struct command *c);
 
 #endif

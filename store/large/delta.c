@@ -2,6 +2,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "store/command.h"
 #include "store/large/chunks.h"
 
 /* Bytes are compared in blocks, and in the block that differs one by one. */
@@ -60,7 +61,7 @@ static enum status find_parts(const struct store *s, struct arena *a,
     ret->list = arena_get(a, ret->count * sizeof *ret->list);
     r = reader_of(v->value);
     for (size_t i = 0; st == ST_OK && pieces_read(&r, &p); i++) {
-        st = piece_find(s, &p, &ret->list[i], reterr);
+        st = piece_find(s, a, &p, &ret->list[i], reterr);
     }
     return st;
 }
@@ -96,28 +97,74 @@ static void compare(const struct parts *there, struct bytes value,
     }
 }
 
+enum status value_compare(const struct store *s, struct bytes key,
+                          struct version v, struct bytes value,
+                          struct store_splice *ret, struct fault *reterr)
+{
+    struct arena arena = {0};
+    struct parts there = {.count = 0};
+    *ret = (struct store_splice){.base = 0};
+    enum status st = version_check(key, &v, reterr);
+    if (st == ST_OK && v.pieced) {
+        st = value_flatten(s, &arena, key, &v, reterr);
+    }
+    if (st == ST_OK) {
+        st = find_parts(s, &arena, &v, &there, reterr);
+    }
+    if (st == ST_OK) {
+        compare(&there, value, ret);
+        ret->base = ret->head + ret->tail > 0 ? v.mod_revision : 0;
+    }
+    arena_fini(&arena);
+    return st;
+}
+
 enum status store_find_splice(const struct store *s, const struct kv_put *put,
                               struct store_splice *ret, struct fault *reterr)
 {
-    struct arena arena = {0};
     struct version v;
     bool found;
     *ret = (struct store_splice){.base = 0};
-    enum status st =
+    const enum status st =
         find_live(s, put->key, s->state.numbers.revision, &found, &v, reterr);
     if (st != ST_OK || !found ||
         (!v.pieced && v.value_size < STORE_LARGE_MIN)) {
         return st;
     }
-    st = version_check(put->key, &v, reterr);
-    struct parts there = {.count = 0};
-    if (st == ST_OK) {
-        st = find_parts(s, &arena, &v, &there, reterr);
+    return value_compare(s, put->key, v, put->value, ret, reterr);
+}
+
+/* The mod revision that the transaction requires of the key; 0: none. */
+static int64_t required_revision(const struct kv_txn_spec *txn,
+                                 struct bytes key)
+{
+    for (size_t i = 0; i < txn->compares_count; i++) {
+        const struct kv_compare *c = &txn->compares[i];
+        if (c->target == KV_COMPARE_MOD && c->result == KV_COMPARE_EQUAL &&
+            c->keys.end.size == 0 && bytes_equal(c->keys.key, key)) {
+            return c->number;
+        }
     }
-    if (st == ST_OK) {
-        compare(&there, put->value, ret);
-        ret->base = ret->head + ret->tail > 0 ? v.mod_revision : 0;
+    return 0;
+}
+
+bool store_find_append(const struct store *s, const struct store_stamp *stamp,
+                       const struct kv_txn_spec *txn, struct store_splice *ret)
+{
+    if (stamp->format < FORMAT_APPENDS || txn->success_count == 0 ||
+        txn->success[0].type != KV_OP_PUT) {
+        return false;
     }
-    arena_fini(&arena);
-    return st;
+    const struct kv_put *put = &txn->success[0].put;
+    const int64_t base = required_revision(txn, put->key);
+    struct fault fault; /* reported by the readers of the value */
+    struct version v;
+    bool found;
+    return put->value.size >= APPENDED_SIZE_MIN && put->key.size > 0 &&
+           base > 0 && base <= s->state.numbers.revision &&
+           find_live(s, put->key, base, &found, &v, &fault) == ST_OK && found &&
+           v.mod_revision == base && v.value_size > 0 &&
+           v.value_size < put->value.size &&
+           value_compare(s, put->key, v, put->value, ret, &fault) == ST_OK &&
+           ret->head == v.value_size;
 }

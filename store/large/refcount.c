@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "lib/base/codec.h"
+#include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 #include "store/backend/record.h"
 
@@ -31,25 +32,43 @@ struct counted_piece *counted_find(const struct counted *c, uint64_t id)
     return NULL;
 }
 
+struct counted_piece *counted_get(struct counted *c, uint64_t id)
+{
+    struct counted_piece *p = counted_find(c, id);
+    if (p == NULL) {
+        p = arena_get_zeroed(&c->arena, sizeof *p);
+        p->piece.id = id;
+        p->next = c->all;
+        c->all = p;
+        hmap_insert(&c->by_id, &p->node, hash_u64(id));
+    }
+    return p;
+}
+
 bool counted_add(struct counted *c, struct bytes list, int count)
 {
     struct reader r = reader_of(list);
     struct piece piece;
     while (pieces_read(&r, &piece)) {
-        struct counted_piece *p = counted_find(c, piece.id);
-        if (p == NULL) {
-            p = arena_get_zeroed(&c->arena, sizeof *p);
+        struct counted_piece *p = counted_get(c, piece.id);
+        if (p->piece.size == 0 || (!piece.is_list && !p->piece.is_list &&
+                                   piece.size > p->piece.size)) {
             p->piece = piece;
-            p->next = c->all;
-            c->all = p;
-            hmap_insert(&c->by_id, &p->node, hash_u64(piece.id));
         }
-        if (p->piece.size != piece.size || p->piece.crc != piece.crc) {
+        if (p->piece.is_list != piece.is_list ||
+            (p->piece.size == piece.size ? p->piece.crc != piece.crc
+                                         : piece.is_list)) {
             return false;
         }
         p->count += count;
     }
     return reader_done(&r);
+}
+
+static enum status bad_list(const struct tree *t, struct bytes key,
+                            struct fault *reterr)
+{
+    return tree_corrupt(t, key, "a list of pieces cannot be read", reterr);
 }
 
 enum status counted_forget(struct counted *c, const struct tree *t,
@@ -60,19 +79,81 @@ enum status counted_forget(struct counted *c, const struct tree *t,
     }
     const enum status st = row_check_value(row, reterr);
     if (st == ST_OK && !counted_add(c, row->value, -1)) {
-        return tree_corrupt(t, row->key, "a list of pieces cannot be read",
-                            reterr);
+        return bad_list(t, row->key, reterr);
     }
     return st;
 }
 
+/* Writes a new piece, or appends to the row of an old one.  The checksum is
+ * continued, so that damage to the old bytes is still detected. */
 static enum status put_data(struct tree_writer *w, const struct mem_piece *m,
-                            const struct piece *p, struct fault *reterr)
+                            struct fault *reterr)
 {
-    uint8_t key[PIECE_KEY_SIZE];
-    piece_key_write(key, PIECE_DATA, p->id);
-    return tree_put(w, (struct bytes){key, sizeof key}, BYTES_NONE, m->bytes,
-                    p->crc, reterr);
+    uint8_t bytes[PIECE_KEY_SIZE];
+    piece_key_write(bytes, PIECE_DATA, m->id);
+    const struct bytes key = {bytes, sizeof bytes};
+    const struct bytes more = {m->data, m->size};
+    if (m->from == 0) {
+        return tree_put(w, key, piece_head(m->is_list), more, crc32c(0, more),
+                        reterr);
+    }
+    struct row old;
+    bool found;
+    enum status st = tree_find(w, key, &found, &old, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (!found || old.value.size != m->from) {
+        return tree_corrupt(w->tree, key, "a piece of a value is missing",
+                            reterr);
+    }
+    struct buf all = {0};
+    buf_append(&all, old.value);
+    buf_append(&all, more);
+    st = tree_put(w, key, piece_head(false), buf_bytes(&all),
+                  crc32c(old.value_crc, more), reterr);
+    buf_fini(&all);
+    return st;
+}
+
+static int mem_pieces_by_id(const void *a, const void *b)
+{
+    const struct mem_piece *x = a;
+    const struct mem_piece *y = b;
+    return x->id < y->id ? -1 : x->id > y->id;
+}
+
+/* The pieces to write, sorted: those that were extended, and the new ones that
+ * are named.  The caller frees the array. */
+static struct mem_piece *pieces_to_write(struct store_flush *f,
+                                         size_t *ret_count, bool *ret_valid)
+{
+    size_t count = 0;
+    for (const struct mem_piece *m = memtable_pieces(f->frozen); m != NULL;
+         m = m->next) {
+        count++;
+    }
+    struct mem_piece *list = xmalloc(count * sizeof *list);
+    *ret_count = 0;
+    *ret_valid = true;
+    /* Newest first, so a list comes before the new pieces that it names. */
+    for (const struct mem_piece *m = memtable_pieces(f->frozen); m != NULL;
+         m = m->next) {
+        struct counted_piece *p = counted_find(f->counted, m->id);
+        if (m->from == 0) {
+            if (p == NULL || p->count <= 0) {
+                continue;
+            }
+            p->rows |= PIECE_DATA;
+        }
+        if (m->is_list) {
+            *ret_valid &=
+                counted_add(f->counted, (struct bytes){m->data, m->size}, 1);
+        }
+        list[(*ret_count)++] = *m;
+    }
+    qsort(list, *ret_count, sizeof *list, mem_pieces_by_id);
+    return list;
 }
 
 enum status counted_write_new(struct store_flush *f, struct fault *reterr)
@@ -85,20 +166,21 @@ enum status counted_write_new(struct store_flush *f, struct fault *reterr)
     if (memtable_pieces(f->frozen) == NULL) {
         return ST_OK;
     }
+    size_t count;
+    bool valid;
+    struct mem_piece *list = pieces_to_write(f, &count, &valid);
+    struct tree *t = &f->trees[TREE_LEASES];
     struct tree_writer w = {0};
-    enum status st = tree_writer_begin(&w, &f->trees[TREE_LEASES], reterr);
-    for (const struct mem_piece *m = memtable_pieces(f->frozen);
-         m != NULL && st == ST_OK; m = m->next) {
-        struct counted_piece *p = counted_find(f->counted, m->id);
-        if (p != NULL && p->count > 0) {
-            st = put_data(&w, m, &p->piece, reterr);
-            p->rows |= PIECE_DATA;
-        }
+    enum status st = valid ? tree_writer_begin(&w, t, reterr)
+                           : bad_list(t, BYTES_NONE, reterr);
+    for (size_t i = 0; i < count && st == ST_OK; i++) {
+        st = put_data(&w, &list[i], reterr);
     }
     if (st == ST_OK) {
         st = tree_writer_end(&w, reterr);
     }
     tree_writer_fini(&w);
+    free(list);
     return st;
 }
 
@@ -179,14 +261,46 @@ static enum status write_counts(struct tree *t,
     return st;
 }
 
+/* A list that is no longer named releases its entries, of which the first may
+ * be the next such list. */
+static enum status release_lists(struct counted *c, const struct tree *t,
+                                 struct counted_piece *p, struct fault *reterr)
+{
+    while (p->piece.is_list && !p->released) {
+        struct change_of_count count;
+        struct row row;
+        struct piece first;
+        enum status st = read_count(t, p, &count, reterr);
+        if (st != ST_OK || count.now > 0 || !count.is_there) {
+            return st;
+        }
+        st = piece_row_find(t, p->piece.id, &row, reterr);
+        st = st == ST_OK ? row_check_value(&row, reterr) : st;
+        if (st != ST_OK) {
+            return st;
+        }
+        struct reader r = reader_of(row.value);
+        if (!pieces_read(&r, &first) || !counted_add(c, row.value, -1)) {
+            return bad_list(t, row.key, reterr);
+        }
+        p->released = true;
+        p = counted_get(c, first.id);
+    }
+    return ST_OK;
+}
+
 enum status counted_settle(struct store_flush *f, struct fault *reterr)
 {
     struct tree *t = &f->trees[TREE_LEASES];
-    const size_t max = f->counted->by_id.count;
     size_t count = 0;
     enum status st = ST_OK;
+    for (struct counted_piece *p = f->counted->all; p != NULL && st == ST_OK;
+         p = p->next) {
+        st = release_lists(f->counted, t, p, reterr);
+    }
+    const size_t max = f->counted->by_id.count;
     if (max == 0) {
-        return ST_OK;
+        return st;
     }
     struct change_of_count *list = xmalloc(max * sizeof *list);
     for (const struct counted_piece *p = f->counted->all;

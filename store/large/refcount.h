@@ -9,9 +9,11 @@
 struct counted_piece {
     struct hmap_node node;
     struct counted_piece *next; /* of all */
-    struct piece piece;
-    int64_t count; /* named more often by so many; less: below 0 */
-    unsigned rows; /* of enum piece_row: those that were seen */
+    struct piece piece;         /* the longest prefix that is named */
+    struct piece row;           /* of an incoming state: what its row holds */
+    bool released;              /* a list whose entries are no longer counted */
+    int64_t count;              /* named more often by so many; less: below 0 */
+    unsigned rows;              /* of enum piece_row: those that were seen */
 };
 
 /* A zeroed one is empty. */
@@ -23,6 +25,8 @@ struct counted {
 void counted_fini(struct counted *c);
 /* NULL: not named. */
 struct counted_piece *counted_find(const struct counted *c, uint64_t id);
+/* Adds it if it is missing. */
+struct counted_piece *counted_get(struct counted *c, uint64_t id);
 /* All pieces of a list; false: it names one as another than before. */
 bool counted_add(struct counted *c, struct bytes list, int count);
 

@@ -47,22 +47,6 @@ bool staged_count(const struct state_records *records, struct counted *c)
     return reader_done(&r);
 }
 
-void staged_keep_only(struct state_records *records)
-{
-    struct buf kept = {0};
-    const struct buf *record = state_records_find(records, RECORD);
-    if (record != NULL) {
-        buf_append(&kept, buf_bytes(record));
-    }
-    state_records_fini(records);
-    if (kept.size > 0) {
-        const enum status st =
-            state_records_set(records, RECORD, buf_bytes(&kept));
-        must(st == ST_OK);
-    }
-    buf_fini(&kept);
-}
-
 bool staged_find(const struct store *s, uint64_t member, uint64_t id,
                  struct staged *ret)
 {
@@ -120,7 +104,7 @@ static enum status add(struct store *s, const struct command *c)
         return ST_BUSY;
     }
     const struct piece p = {.id = (s->state.numbers.index + 1) << 20,
-                            .size = (uint32_t)c->more.size,
+                            .size = c->more.size,
                             .crc = crc32c(0, c->more)};
     struct buf list = {0}, one = {0};
     pieces_write(&one, &p);
@@ -131,7 +115,7 @@ static enum status add(struct store *s, const struct command *c)
     staged.list = buf_bytes(&list);
     const enum status st = replace(s, &staged);
     if (st == ST_OK) {
-        memtable_add_piece(s->active, p.id, c->more);
+        memtable_add_piece(s->active, p.id, false, 0, c->more);
         memtable_add_naming(s->active, buf_bytes(&one), 1);
     }
     buf_fini(&list);

@@ -74,6 +74,10 @@ enum status change_put(struct apply *a, const struct kv_put *put,
     struct version v = put_version(a, put, found ? &prev : NULL);
     if (st == ST_OK && put->splice != NULL) {
         st = value_splice(a, put, found ? &prev : NULL, &v);
+    } else if (st == ST_OK && a->appends && put->keep_lease &&
+               put->value.size >= FILE_PIECED_MIN) {
+        /* Only mounts set keep_lease. */
+        st = value_append(a, &(struct version){0}, NULL, put->value, &v);
     }
     if (st == ST_OK && !found) {
         st = groups_add(a, put->key, 0, &v.ino, &v.groups_changed);

@@ -475,7 +475,14 @@ enum status store_import_restart(struct store_import *i,
     }
     n->index = n->index > 0 ? n->index : 1;
     n->term = n->term > 0 ? n->term : 1;
-    staged_keep_only(&i->state.records);
+    static const char *const dropped[] = {"alarms", "members"};
+    for (size_t k = 0; k < count_of(dropped); k++) {
+        if (state_records_find(&i->state.records, dropped[k]) != NULL) {
+            const enum status cleared =
+                state_records_set(&i->state.records, dropped[k], BYTES_NONE);
+            must(cleared == ST_OK); /* it exists, and becomes smaller */
+        }
+    }
     return ST_OK;
 }
 

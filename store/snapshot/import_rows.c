@@ -115,21 +115,38 @@ static bool is_event(const struct state *s, const struct row *row)
     return reader_ok(&keys);
 }
 
-/* A piece, or its count, is as the versions before have it. */
+/* A list names only older pieces, so lists form no cycle. */
+static bool is_list(struct import_rows *r, struct bytes list, struct piece *row)
+{
+    struct reader entries = reader_of(list);
+    struct piece p;
+    row->size = 0;
+    while (pieces_read(&entries, &p) && p.id < row->id) {
+        row->size += p.size;
+    }
+    return pieces_are_valid(list, row->size) &&
+           counted_add(&r->counted, list, 1);
+}
+
+/* A piece is compared with what names it when its count arrives, which is after
+ * all versions and lists. */
 static bool is_piece(struct import_rows *r, const struct row *row,
                      enum piece_row kind, uint64_t id)
 {
-    struct counted_piece *p = counted_find(&r->counted, id);
-    if (p == NULL) {
-        return false;
-    }
+    struct counted_piece *p = counted_get(&r->counted, id);
     p->rows |= kind;
     if (kind == PIECE_DATA) {
-        return row->head.size == 0 && row->value.size == p->piece.size &&
-               row->value_crc == p->piece.crc;
+        p->row = (struct piece){id, row->value.size, row->value_crc,
+                                row->head.size > 0};
+        return bytes_equal(row->head, piece_head(p->row.is_list)) &&
+               (!p->row.is_list || is_list(r, row->value, &p->row));
     }
     struct reader head = reader_of(row->head);
-    return (int64_t)read_varint(&head) == p->count && reader_done(&head) &&
+    const bool fits = p->row.size == p->piece.size
+                          ? p->row.crc == p->piece.crc
+                          : p->row.size > p->piece.size && !p->row.is_list;
+    return fits && p->row.is_list == p->piece.is_list && p->count > 0 &&
+           (int64_t)read_varint(&head) == p->count && reader_done(&head) &&
            row->value.size == 0;
 }
 

@@ -227,6 +227,36 @@ TEST(command, apply_refuses_what_it_cannot_read)
     rig_end(&r);
 }
 
+TEST(command, format_3_does_not_repeat_a_key)
+{
+    static const char *const keys[] = {"/a/long/key", "/a/long/key", "", "",
+                                       "/a/long/key", "b",           "b"};
+    struct kv_op ops[count_of(keys)];
+    struct buf encoded[2] = {{0}};
+    for (size_t i = 0; i < count_of(keys); i++) {
+        ops[i] = (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                                .delete_range.keys.key = bytes_of(keys[i])};
+    }
+    for (uint8_t format = 2; format <= 3; format++) {
+        struct arena arena = {0};
+        struct command c;
+        struct buf *to = &encoded[format - 2];
+        store_encode_txn(&(struct store_stamp){.format = format},
+                         &(struct kv_txn_spec){.success = ops,
+                                               .success_count = count_of(ops)},
+                         to);
+        EXPECT_INT(command_decode(buf_bytes(to), &arena, &c), ST_OK);
+        for (size_t i = 0; i < count_of(keys); i++) {
+            EXPECT_BYTES(c.txn.success[i].delete_range.keys.key,
+                         bytes_of(keys[i]));
+        }
+        arena_fini(&arena);
+    }
+    EXPECT_INT(encoded[0].size - encoded[1].size, 8);
+    buf_fini(&encoded[0]);
+    buf_fini(&encoded[1]);
+}
+
 /* A state that has seen a later format says so for good: members that do not
  * know it cannot follow. */
 TEST(command, the_highest_format_that_was_applied_is_kept)
