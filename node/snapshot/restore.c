@@ -187,6 +187,7 @@ static enum status import_db(struct restore *r, struct restore_result *ret,
     const struct etcd_db_how how = {
         .index = at->index,
         .term = at->term,
+        .shares = true,
         .bump_revision = o->bump_revision,
         .mark_compacted = o->mark_compacted,
         .progress = {.moved = o->progress.moved, .arg = o->progress.arg}};
@@ -207,6 +208,7 @@ static enum status import_db(struct restore *r, struct restore_result *ret,
     }
     struct store_stats stats;
     store_stats(store, &stats);
+    at->index = store_applied_index(store);
     ret->revision = store_revision(store);
     ret->keys_count = stats.keys_count;
     store_close(store);

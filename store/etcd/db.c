@@ -467,7 +467,8 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
     const struct store_load_start start = {.ino_next = l.head.ino_next,
                                            .lease_clock_ms =
                                                l.head.lease_clock_ms,
-                                           .time_ns = how->time_ns};
+                                           .time_ns = how->time_ns,
+                                           .shares = how->shares};
     if (st == ST_OK) {
         st = store_load_begin(s, &start, &l.load, reterr);
     }

@@ -12,13 +12,19 @@
 #include "store/alarms.h"
 #include "store/auth.h"
 #include "store/backend/record.h"
+#include "store/large/chunks.h"
 #include "store/lease.h"
+
+/* Pieces are numbered by log index (apply_piece_id), so a load that makes more
+ * than this continues with the next index. */
+#define PIECES_OF_INDEX (1U << 19)
 
 struct store_load {
     struct store *s;
     int64_t revision; /* of the latest version, ... */
     uint64_t sub;     /* ... and its place */
     bool any;
+    uint32_t pieces; /* numbered under the store's index so far */
     struct store_load_start start;
 };
 
@@ -235,6 +241,42 @@ static enum status take_away(struct apply *a,
     return st;
 }
 
+/* Stores the value as a running member would have: it shares pieces with the
+ * key's previous value, or with the value that was moved here. */
+static enum status share_value(struct apply *a, struct bytes key,
+                               const struct version *prev, struct version *v)
+{
+    static const struct version empty;
+    struct store_splice splice = {.base = 0};
+    struct kv_put put = {.key = key, .value = v->value, .splice = &splice};
+    const size_t size = v->value.size;
+    struct version source;
+    bool found = false;
+    enum status st = ST_OK;
+    if (size < APPENDED_SIZE_MIN) {
+        return ST_OK;
+    }
+    if (v->moved && v->other.size > 0) {
+        st = find_live(a->s, v->other, a->revision - 1, &found, &source,
+                       a->reterr);
+    }
+    prev = found ? &source : prev != NULL ? prev : &empty;
+    if (st == ST_OK && prev->value_size > 0) {
+        st = value_compare(a->s, key, *prev, v->value, &splice, a->reterr);
+    }
+    const bool appended = splice.head > 0 && splice.head == prev->value_size &&
+                          (prev->pieced || splice.head < size);
+    const bool is_large =
+        size >= (v->attrs.size > 0 ? FILE_PIECED_MIN : STORE_LARGE_MIN);
+    if (st != ST_OK || (!appended && !is_large)) {
+        return st;
+    }
+    put.value = (struct bytes){v->value.data + splice.head,
+                               size - (size_t)(splice.head + splice.tail)};
+    st = format_seen(a->s, FORMAT_APPENDS, a->reterr);
+    return st == ST_OK ? value_splice(a, &put, prev, v) : st;
+}
+
 enum status store_load_version(struct store_load *l,
                                const struct store_load_version *from,
                                struct fault *reterr)
@@ -253,7 +295,15 @@ enum status store_load_version(struct store_load *l,
     if (st != ST_OK) {
         return st;
     }
+    if (l->pieces >= PIECES_OF_INDEX) {
+        s->state.numbers.index++;
+        l->pieces = 0;
+    }
+    struct arena arena = {0};
     struct apply a = {.s = s,
+                      .arena = &arena,
+                      .pieces = l->pieces,
+                      .appends = true,
                       .revision = from->mod_revision,
                       .time_ns = l->start.time_ns,
                       .reterr = reterr};
@@ -271,12 +321,18 @@ enum status store_load_version(struct store_load *l,
     if (st == ST_OK && v.written_ns != 0) {
         st = format_seen(s, FORMAT_TIMES, reterr);
     }
+    if (st == ST_OK && l->start.shares && !from->tombstone) {
+        st = share_value(&a, from->key, before, &v);
+    }
     if (st != ST_OK) {
+        arena_fini(&arena);
         return st;
     }
     v.mod_revision = from->mod_revision;
     v.sub = (uint32_t)from->sub;
     memtable_add(s->active, from->key, &v);
+    arena_fini(&arena);
+    l->pieces = a.pieces;
     s->state.numbers.revision = from->mod_revision;
     l->revision = from->mod_revision;
     l->sub = from->sub;
@@ -330,7 +386,8 @@ enum status store_load_end(struct store_load *l,
     }
     n->revision = revision > n->revision ? revision : n->revision;
     n->compact_revision = end->compact_revision;
-    n->index = end->index;
+    const uint64_t numbered = n->index + (l->pieces > 0);
+    n->index = end->index > numbered ? end->index : numbered;
     n->term = end->term;
     st = store_flush_all(l->s, reterr);
     return st == ST_OK ? lmdb_env_defer_sync(&l->s->env, false, reterr) : st;

@@ -22,6 +22,8 @@ struct store_load_start {
                                was */
     int64_t lease_clock_ms; /* 0 */
     int64_t time_ns;        /* of versions of which nothing was kept */
+    bool shares; /* versions share their bytes; this may need format 3, and
+                    raise the index above store_load_end.index */
 };
 /* The store has nothing in it yet, and is used by nobody else until the end.
  * When that does not come it is of no use. */

@@ -23,7 +23,7 @@ static enum status read_bytes_at(void *arg, uint64_t at, uint8_t *to,
 
 static void load(const struct etcd_db *db)
 {
-    const struct etcd_db_how how = {.index = 1, .term = 1};
+    const struct etcd_db_how how = {.index = 1, .term = 1, .shares = true};
     const char *directory = fuzz_directory();
     struct store_options so;
     struct store *store;
