@@ -31,7 +31,7 @@ static void resume(struct api_call *c)
 static void done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, snapshot.call);
-    if (api_call_back(c)) {
+    if (api_call_back_from_disk(c)) {
         times_note(&c->api->snapshots, loop_now_ns() - c->began_ns);
         api_end(c);
     }
@@ -39,11 +39,13 @@ static void done(struct kv_call *call)
 
 void api_snapshot(struct api_call *c, struct bytes message)
 {
-    if (api_unpack(c, &etcdserverpb__snapshot_request__descriptor, message) ==
-        NULL) {
+    const Etcdserverpb__SnapshotRequest *request =
+        api_unpack(c, &etcdserverpb__snapshot_request__descriptor, message);
+    if (request == NULL) {
         return;
     }
-    c->snapshot = (struct admin_snapshot){.on_chunk = on_chunk};
+    c->snapshot = (struct admin_snapshot){.on_chunk = on_chunk,
+                                          .compact = request->compact};
     if (api_submit_admin(c, &c->snapshot.call, done)) {
         c->resume = resume;
         admin_snapshot(c->api->admin, &c->snapshot);

@@ -119,6 +119,9 @@ struct admin_snapshot {
     struct kv_call call;
     void (*on_chunk)(struct admin_snapshot *s, struct bytes chunk,
                      uint64_t remaining);
+    /* keelfs's own format, about the size of the store; `remaining` is then an
+     * estimate.  ST_NO_SPACE while a full disk prevents a flush. */
+    bool compact;
 };
 
 /* What the member has done since it started. */

@@ -12,6 +12,7 @@
 #include "node/admin/upkeep.h"
 #include "node/replica/members/membership.h"
 #include "store/etcd/save.h"
+#include "store/snapshot/backup.h"
 
 #define CHUNK_BYTES   ((size_t)32 << 10)
 #define IDLE_NS       (INT64_C(60) * 1000000000)
@@ -23,7 +24,9 @@ struct snapshot_op {
     struct lane_job job;
     bool reads; /* a job is out: `next` and `save` are its */
     bool leaves;
+    bool compact; /* `backup` makes the bytes, else `save` */
     struct etcd_save *save;
+    struct store_backup *backup;
 
     struct buf piece; /* being given out ... */
     size_t given;     /* ... this much of it */
@@ -45,7 +48,10 @@ static struct snapshot_op *snapshot_of(struct upkeep_op *op)
 static void read_next(struct lane_job *job)
 {
     struct snapshot_op *s = container_of(job, struct snapshot_op, job);
-    s->status = etcd_save_next(s->save, &s->next, &s->next_is_last, &s->fault);
+    s->status = s->compact ? store_backup_next(s->backup, &s->next,
+                                               &s->next_is_last, &s->fault)
+                           : etcd_save_next(s->save, &s->next, &s->next_is_last,
+                                            &s->fault);
 }
 
 static void was_read(struct lane_job *job)
@@ -105,15 +111,32 @@ static enum status begin_saving(struct snapshot_op *s, struct store *store,
     return st;
 }
 
+static int64_t unix_now_ns(void)
+{
+    struct timespec now;
+    must(clock_gettime(CLOCK_REALTIME, &now) == 0);
+    return now.tv_sec * INT64_C(1000000000) + now.tv_nsec;
+}
+
+enum status upkeep_begin_backup(struct upkeep *u, const struct upkeep_op *op,
+                                struct store_backup **ret, struct fault *reterr)
+{
+    if (op->unflushed) {
+        return fault_set(reterr, ST_NO_SPACE,
+                         "the member's disk is full, so a compact snapshot "
+                         "would lack the latest writes; save one in the "
+                         "default format");
+    }
+    return store_backup_begin(u->node->store, unix_now_ns(), ret, reterr);
+}
+
 static void begin(struct upkeep *u, struct upkeep_op *op)
 {
     struct snapshot_op *s = snapshot_of(op);
-    struct timespec now;
     struct fault fault;
-    must(clock_gettime(CLOCK_REALTIME, &now) == 0);
     const enum status st =
-        begin_saving(s, u->node->store,
-                     now.tv_sec * INT64_C(1000000000) + now.tv_nsec, &fault);
+        s->compact ? upkeep_begin_backup(u, op, &s->backup, &fault)
+                   : begin_saving(s, u->node->store, unix_now_ns(), &fault);
     if (st != ST_OK) {
         log_error("a snapshot cannot be taken: %s", fault.text);
         upkeep_end(u, op, st);
@@ -139,6 +162,7 @@ static void free_op(struct upkeep_op *op)
 {
     struct snapshot_op *s = snapshot_of(op);
     etcd_save_free(s->save);
+    store_backup_free(s->backup);
     buf_fini(&s->piece);
     buf_fini(&s->next);
     free(s);
@@ -154,7 +178,8 @@ static void exchange(struct snapshot_op *s)
     s->given = 0;
     s->piece_is_last = s->next_is_last;
     s->next_is_there = false;
-    s->remaining = etcd_save_remaining(s->save);
+    s->remaining = s->compact ? store_backup_remaining(s->backup)
+                              : etcd_save_remaining(s->save);
     if (!s->piece_is_last) {
         begin_reading(s);
     }
@@ -235,5 +260,6 @@ void upkeep_snapshot(struct admin *a, struct admin_snapshot *call)
     struct snapshot_op *s = xcalloc(1, sizeof *s);
     s->op.kind = &snapshot_kind;
     s->upkeep = u;
+    s->compact = call->compact;
     upkeep_add(u, &s->op, &call->call);
 }

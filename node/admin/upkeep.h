@@ -117,6 +117,11 @@ bool upkeep_holds_flushes(const struct upkeep *u);
 /* admin_snapshot.c */
 void upkeep_snapshot(struct admin *a, struct admin_snapshot *call);
 void upkeep_snapshot_next(struct admin *a, struct admin_snapshot *call);
+/* The view of a compact snapshot, for an operation that has just begun. */
+struct store_backup;
+enum status upkeep_begin_backup(struct upkeep *u, const struct upkeep_op *op,
+                                struct store_backup **ret,
+                                struct fault *reterr) MUST_USE;
 
 /* admin_hash.c */
 void upkeep_hash(struct admin *a, struct admin_hash *call);

@@ -42,7 +42,7 @@ static enum status cannot_use(const struct snapshot_file *f, enum status st,
     return fault_set(reterr, st, "'%s' cannot be used: %s", f->path, why->text);
 }
 
-/* --- those of the released version: a stream in a frame --- */
+/* --- compact ones, and those of 0.1.0: a stream in a frame --- */
 
 static enum status open_stream(struct snapshot_file *f, struct bytes head,
                                struct fault *reterr)

@@ -1,5 +1,6 @@
 /* Snapshot files as the first release made them: a stream (transfer.h) in a
- * frame.  (Today's: store/etcd/save.h.)
+ * frame.  Compact snapshots have the same frame; the default file is etcd's
+ * (store/etcd/save.h).
  *
  *   512 bytes   who, when, what; with a checksum
  *   the stream
@@ -41,5 +42,23 @@ enum status store_backup_read_head(struct bytes head,
 enum status store_backup_read_end(struct bytes end, uint64_t file_size,
                                   uint64_t *ret_stream_size,
                                   struct fault *reterr) MUST_USE;
+
+/* --- writing a compact snapshot --- */
+
+struct store_backup;
+
+/* Takes a view of what is durable, as store_export_begin() does.  Loop thread.
+ * now_ns is the Unix time. */
+enum status store_backup_begin(struct store *s, int64_t now_ns,
+                               struct store_backup **ret,
+                               struct fault *reterr) MUST_USE;
+/* Appends the next bytes of the file.  Blocks and fails as store_export_next()
+ * does. */
+enum status store_backup_next(struct store_backup *b, struct buf *to,
+                              bool *ret_done, struct fault *reterr) MUST_USE;
+/* An estimate; 0 exactly when the file is complete. */
+uint64_t store_backup_remaining(const struct store_backup *b);
+/* As store_export_free(). NULL is fine. */
+void store_backup_free(struct store_backup *b);
 
 #endif

@@ -23,6 +23,8 @@
 const struct ctl_flag ctl_snapshot_save_flags[] = {
     {"force", 0, CTL_BOOL, "false",
      "replace an existing file once the snapshot is complete"},
+    {"compact", 0, CTL_BOOL, "false",
+     "use a format about the size of the store, which etcd cannot restore"},
     {0},
 };
 
@@ -35,6 +37,7 @@ struct save {
     struct sha256 sha;
     uint8_t last[SHA256_SIZE];
     size_t last_size;
+    bool compact;
 };
 
 static char part[4096]; /* the file's name until it is whole; "": it is */
@@ -175,10 +178,24 @@ static enum status give_name(struct save *s, struct fault *reterr)
 
 /* --- the stream --- */
 
+/* A server that does not know the request for a compact snapshot ignores it.
+ * docs/FORMATS.md, "Compact snapshots", has the first bytes. */
+static enum status check_format(const struct save *s, struct bytes blob,
+                                struct fault *reterr)
+{
+    return !s->compact || s->size > 0 ||
+                   bytes_starts_with(blob, bytes_of("keelfs snapshot\n\2"))
+               ? ST_OK
+               : fault_set(reterr, ST_INVALID,
+                           "this server cannot make a compact snapshot, which "
+                           "needs keelfs 0.3.0 or later; omit --compact");
+}
+
 static enum status receive(struct save *s, struct fault *reterr)
 {
-    const Etcdserverpb__SnapshotRequest request =
+    Etcdserverpb__SnapshotRequest request =
         ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
+    request.compact = s->compact;
     Etcdserverpb__SnapshotResponse *r;
     struct stream stream;
     enum status st = ST_OK;
@@ -195,7 +212,8 @@ static enum status receive(struct save *s, struct fault *reterr)
                          NULL)) != NULL) {
         const struct bytes blob = {r->blob.data, r->blob.len};
         hash(s, blob);
-        st = write_all(s, blob, reterr);
+        st = check_format(s, blob, reterr);
+        st = st == ST_OK ? write_all(s, blob, reterr) : st;
         progress_moved(NULL, s->size, s->size + r->remaining_bytes);
         protobuf_c_message_free_unpacked(&r->base, NULL);
     }
@@ -216,6 +234,7 @@ int ctl_snapshot_save(const struct args *a)
                  strcmp(program_invocation_short_name, "etcdctl") == 0;
     sha256_init(&s.sha);
     session_begin(a);
+    s.compact = args_bool(a, "compact");
     must(atexit(remove_part) == 0);
     enum status st = check_name(&s, &fault);
     if (st == ST_OK) {

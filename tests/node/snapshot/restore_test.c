@@ -5,11 +5,14 @@
 #include "store/hash/hashes.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/base/must.h"
+#include "node/admin/backup_file.h"
 #include "tests/node/host.h"
 
 #define CLUSTER "one=http://localhost:2380"
@@ -143,6 +146,46 @@ TEST(restore, the_state_lives_on_under_new_names)
     host_stop(&h);
     host_start(&h);
     EXPECT_TEXT(all(&h, 0), "OK a=2 b=3 d=5 @7");
+    host_stop(&h);
+}
+
+static enum status save_compact(struct host *h, const char *path,
+                                struct backup_file *call)
+{
+    *call =
+        (struct backup_file){.call = {.done = host_call_done}, .path = path};
+    backup_file_save(h->admin, call);
+    host_wait(h, &call->call);
+    return call->call.status;
+}
+
+TEST(restore, a_compact_snapshot_that_the_member_saved_is_restored)
+{
+    struct rig r;
+    struct host h;
+    struct backup_file call;
+    char part[512];
+    begin(&r);
+    path_of(&r, part, sizeof part, "file.part");
+    host_start(&r.host);
+    EXPECT_INT(save_compact(&r.host, "", &call), ST_INVALID);
+    EXPECT_INT(save_compact(&r.host, "/nonexistent/file", &call), ST_NOT_FOUND);
+    EXPECT(strstr(call.fault.text, "/nonexistent/file") != NULL);
+    const int fd = open(part, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    EXPECT_INT(ftruncate(fd, 1 << 20), 0);
+    EXPECT_INT(flock(fd, LOCK_EX), 0);
+    EXPECT_INT(save_compact(&r.host, r.file, &call), ST_BUSY);
+    EXPECT_INT(close(fd), 0); /* now it is what a crash left */
+    EXPECT_INT(save_compact(&r.host, r.file, &call), ST_OK);
+    EXPECT(!call.info.is_db && !exists(part));
+    EXPECT_INT(call.info.head.revision, 6);
+    EXPECT_INT(call.info.head.keys_count, 2);
+    host_stop(&r.host);
+
+    EXPECT_INT(restore(&r), ST_OK);
+    start_restored(&r, &h);
+    EXPECT_TEXT(all(&h, 5), "OK a=2 b=3 c=4 @6");
+    EXPECT_INT(host_put(&h, "d", bytes_of("5")), ST_OK); /* no alarm */
     host_stop(&h);
 }
 

@@ -1,0 +1,202 @@
+#include "node/admin/backup_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/disk.h"
+#include "lib/base/must.h"
+#include "node/admin/upkeep.h"
+
+#define SUFFIX ".part"
+
+struct backup_op {
+    struct upkeep_op op;
+    struct upkeep *upkeep;
+    struct lane_job job;
+    atomic_bool stop;
+
+    /* The lane's thread owns these while the job runs. */
+    char path[PATH_MAX], part[PATH_MAX];
+    struct store_backup *backup;
+    struct snapshot_file_info info;
+    enum status status;
+    struct fault fault;
+};
+
+/* --- on the lane's thread --- */
+
+/* The lock keeps out a second writer; a file that a crash left is reused. */
+static enum status lock_part(struct backup_op *b, int fd)
+{
+    struct stat opened, named;
+    if ((flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) ||
+        fstat(fd, &opened) != 0 || stat(b->part, &named) != 0 ||
+        opened.st_ino != named.st_ino) {
+        return fault_set(&b->fault, ST_BUSY,
+                         "another process is writing '%s'; use another path",
+                         b->part);
+    }
+    return ST_OK;
+}
+
+static enum status write_all(struct backup_op *b, int fd, struct bytes left)
+{
+    while (left.size > 0) {
+        const ssize_t written = write(fd, left.data, left.size);
+        if (written < 0 && errno != EINTR) {
+            return fault_sys(&b->fault, errno, "cannot write '%s'", b->part);
+        }
+        left = bytes_after(left, written < 0 ? 0 : (size_t)written);
+    }
+    return ST_OK;
+}
+
+static enum status check_stop(struct backup_op *b)
+{
+    return atomic_load(&b->stop)
+               ? fault_set(&b->fault, ST_STOPPED,
+                           "the snapshot was interrupted; retry it")
+               : ST_OK;
+}
+
+static enum status write_part(struct backup_op *b, int fd)
+{
+    struct buf chunk = {0};
+    bool done = false;
+    enum status st =
+        ftruncate(fd, 0) == 0
+            ? ST_OK
+            : fault_sys(&b->fault, errno, "cannot truncate '%s'", b->part);
+    while (st == ST_OK && !done) {
+        buf_clear(&chunk);
+        st = store_backup_next(b->backup, &chunk, &done, &b->fault);
+        st = st == ST_OK ? write_all(b, fd, buf_bytes(&chunk)) : st;
+        st = st == ST_OK ? check_stop(b) : st;
+    }
+    buf_fini(&chunk);
+    store_backup_free(b->backup); /* LMDB may reuse the view's pages */
+    b->backup = NULL;
+    if (st == ST_OK && fsync(fd) != 0) {
+        st = fault_sys(&b->fault, errno, "cannot sync '%s'", b->part);
+    }
+    return st;
+}
+
+static enum status save(struct backup_op *b, int fd)
+{
+    enum status st = write_part(b, fd);
+    if (st == ST_OK) {
+        /* Verify what the disk has, not the page cache. */
+        (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+        st = snapshot_file_check(b->part, NULL, &b->info, &b->fault);
+    }
+    st = st == ST_OK ? check_stop(b) : st;
+    if (st == ST_OK && rename(b->part, b->path) != 0) {
+        st = fault_sys(&b->fault, errno, "cannot rename '%s'", b->part);
+    }
+    if (st != ST_OK) {
+        (void)unlink(b->part);
+        return st;
+    }
+    return disk_sync_parent(b->path, &b->fault);
+}
+
+static void run(struct lane_job *job)
+{
+    struct backup_op *b = container_of(job, struct backup_op, job);
+    const int fd =
+        open(b->part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        b->status = fault_sys(&b->fault, errno, "cannot create '%s'", b->part);
+        return;
+    }
+    b->status = lock_part(b, fd);
+    if (b->status == ST_OK) {
+        b->status = save(b, fd);
+    }
+    (void)close(fd); /* synced or removed */
+}
+
+/* --- on the loop --- */
+
+static void end(struct backup_op *b, enum status st)
+{
+    if (b->op.call != NULL) {
+        struct backup_file *call =
+            container_of(b->op.call, struct backup_file, call);
+        call->info = b->info;
+        call->fault = b->fault;
+    }
+    upkeep_end(b->upkeep, &b->op, st);
+}
+
+static void job_done(struct lane_job *job)
+{
+    struct backup_op *b = container_of(job, struct backup_op, job);
+    end(b, b->status);
+}
+
+static void begin(struct upkeep *u, struct upkeep_op *op)
+{
+    struct backup_op *b = container_of(op, struct backup_op, op);
+    enum status st = upkeep_begin_backup(u, op, &b->backup, &b->fault);
+    if (st == ST_OK) {
+        b->job = (struct lane_job){.run = run, .done = job_done};
+        st = lane_run(&u->slow, &b->job, &b->fault);
+    }
+    if (st != ST_OK) {
+        end(b, st);
+    }
+}
+
+static void leave(struct upkeep *u, struct upkeep_op *op)
+{
+    struct backup_op *b = container_of(op, struct backup_op, op);
+    atomic_store(&b->stop, true);
+    if (lane_withdraw(&u->slow, &b->job)) {
+        end(b, check_stop(b));
+    }
+}
+
+static void free_op(struct upkeep_op *op)
+{
+    struct backup_op *b = container_of(op, struct backup_op, op);
+    store_backup_free(b->backup);
+    free(b);
+}
+
+static const struct upkeep_op_kind backup_kind = {
+    .begin = begin, .leave = leave, .free = free_op};
+
+void backup_file_save(struct admin *a, struct backup_file *call)
+{
+    struct upkeep *u = upkeep_of(a);
+    const size_t size = strlen(call->path);
+    /* For the failures that upkeep reports without this file's knowledge. */
+    (void)!fault_set(&call->fault, ST_STOPPED,
+                     "the snapshot was canceled, or the member is stopping or "
+                     "busy; retry it");
+    if (size == 0 || size + sizeof SUFFIX > PATH_MAX) {
+        upkeep_finish(u, &call->call,
+                      fault_set(&call->fault, ST_INVALID,
+                                "the snapshot's path is empty or too long"));
+        return;
+    }
+    if (upkeep_refuses(u, &call->call)) {
+        return;
+    }
+    struct backup_op *b = xcalloc(1, sizeof *b);
+    b->op.kind = &backup_kind;
+    b->upkeep = u;
+    memcpy(b->path, call->path, size);
+    memcpy(b->part, call->path, size);
+    memcpy(b->part + size, SUFFIX, sizeof SUFFIX);
+    upkeep_add(u, &b->op, &call->call);
+}
