@@ -2,8 +2,10 @@
 """Large files: whole or not at all, on every member, at the price of what
 changed."""
 
+import glob
 import os
 import random
+import struct
 import subprocess
 import threading
 import time
@@ -136,6 +138,90 @@ def lines_appended_to_a_log_cost_what_they_are(base):
         expect(calls.read(log) == data + rounds * 30 * line, "other bytes")
         tap.note("30 lines of %d bytes: %d bytes in the log" % (len(line), grown))
         expect(grown <= 30 * 2048, "%d bytes were written for %d" % (grown, 30 * len(line)))
+
+
+def entry_sizes(m):
+    """Index -> bytes of the entries in its WAL, with their identifiers (docs/FORMATS.md)."""
+    sizes = {}
+    for path in glob.glob(m.data + "/**/*.wal", recursive=True):
+        with open(path, "rb") as f:
+            while any((sector := f.read(512))[:16]):
+                kind, _, count = struct.unpack_from("<III", sector, 20)
+                if sector[3] & 0x80 and kind == 2:
+                    for n in range(min(count, 13)):
+                        index, _, size = struct.unpack_from("<QQI", sector, 108 + 28 * n)
+                        sizes[index] = size + 28
+    return sizes
+
+
+def stored(m):
+    """Bytes of its store in use, after a flush."""
+    keelfs("--endpoints", m.url, "--command-timeout=60s", "endpoint", "hashkv")
+    return measured(m, "etcd_mvcc_db_total_size_in_use_in_bytes")
+
+
+def keelfs(*words):
+    return subprocess.run([rig.keelfs(), *words], check=True, capture_output=True, text=True).stdout
+
+
+def append_lines(path, count):
+    """Returns the lines, of 100 bytes each."""
+    lines = [b"%099d\n" % n for n in range(count)]
+    for line in lines:
+        with open(path, "ab") as f:
+            f.write(line)
+    return b"".join(lines)
+
+
+@test(limit=400, soak="3,200 synced appends on three members")
+def an_append_costs_300_bytes_more_than_the_line_at_every_size(base):
+    count = 400
+    with Large(base, 3) as c:
+        os.makedirs(c.members[0].root + "/var/log")
+        for role, m in (("leader", c.leader()), ("follower", c.followers()[0])):
+            for size in (0, 1000, 55000, 20 * MB):
+                name = "/var/log/%s-%d.log" % (role, size)
+                calls.put(m.root + name, some(size))
+                before, index = stored(m), max(entry_sizes(m))
+                lines = append_lines(m.root + name, count)
+                in_store = (stored(m) - before) // count - 100
+                in_log = max(n for i, n in entry_sizes(m).items() if i > index) - 100
+                tap.note("%s, %d bytes: %d more in the store, %d in the log" % (role, size, in_store, in_log))
+                expect(in_store <= 300 and 0 < in_log <= 300, "an append to %s costs too much" % name)
+                expect(calls.read(c.others(m)[0].root + name) == some(size) + lines, "other bytes")
+
+
+@test(limit=100)
+def both_snapshot_formats_restore_a_store_of_the_same_size(base):
+    with Large(base, 1) as c:
+        m = c.members[0]
+        calls.put(m.root + "/log", some(100000))
+        data = some(100000) + append_lines(m.root + "/log", 50)
+        os.rename(m.root + "/log", m.root + "/log.1")
+        os.chmod(m.root + "/log.1", 0o600)
+        data = b"edit" + data[4:]
+        calls.put(m.root + "/log.1", data)
+        small = append_lines(m.root + "/log", 200)
+        original, hashed = stored(m), keelfs("--endpoints", m.url, "endpoint", "hashkv")
+        keelfs("--endpoints", m.url, "snapshot", "save", base + "/default.db")
+        keelfs("--endpoints", m.url, "snapshot", "save", "--compact", base + "/compact.db")
+        expect(os.path.getsize(base + "/compact.db") <= original, "the compact snapshot exceeds the store")
+        expect_equal(*(keelfs("snapshot", "status", base + name).split(",")[1:3]
+                       for name in ("/compact.db", "/default.db")), "revision and keys")
+        flags = [word for flag in ("--name", "--initial-cluster", "--initial-advertise-peer-urls")
+                 for word in m.arguments[m.arguments.index(flag):][:2]]
+        for name in ("default.db", "compact.db"):
+            c.stop()
+            os.rename(m.data, "%s.before-%s" % (m.data, name))
+            keelfs("snapshot", "restore", os.path.join(base, name), "--data-dir", m.data, *flags)
+            c.start()
+            tap.note("%s: %d bytes, restored %d, original %d" % (
+                name, os.path.getsize(os.path.join(base, name)), stored(m), original))
+            expect(stored(m) < original * 1.2, "the restored store is larger")
+            expect_equal(keelfs("--endpoints", m.url, "endpoint", "hashkv"), hashed, "HashKV")
+            for path, old in (("/log.1", data), ("/log", small)):
+                more = append_lines(m.root + path, 2)
+                expect(calls.read(m.root + path) == old + more, "other bytes in " + path)
 
 
 @test(limit=200, soak="waits until the pieces are dropped, and races with the writer")

@@ -141,6 +141,26 @@ def a_snapshot_of_etcd_is_restored_and_one_of_ours_in_etcd(base):
         tap.note("etcd %s" % version)
 
 
+@test(limit=240)
+def a_value_that_grew_in_etcd_is_restored_once_and_etcd_makes_no_compact_snapshot(base):
+    rig.need_program("etcd", "etcdctl")
+    saved = os.path.join(base, "etcd.db")
+    with Etcd(next(versions())[0], os.path.join(base, "first")) as one:
+        one.ready()
+        for n in range(15):
+            ctl(one, "put", "/log", "v" * (50000 + 10 * n))
+        before = hash_of(one)
+        code, _, err = keelfs("--endpoints", one.url, "snapshot", "save", "--compact", saved)
+        expect(code != 0 and "cannot make a compact snapshot" in err, "--compact: %s" % err)
+        expect_equal([name for name in os.listdir(base) if name.startswith("etcd.db")], [], "files left")
+        ctl(one, "snapshot", "save", saved)
+    two = members_of(os.path.join(base, "two"), 1)[0]
+    expect_equal(restore(saved, two)[0], 0, "exit status of the restore")
+    with Running([two]):
+        expect_equal(hash_of(two), before, "HashKV")
+        expect(status(two)["dbSizeInUse"] < 200000, "the store has %d bytes" % status(two)["dbSizeInUse"])
+
+
 def secured(member):
     """Who may do what there."""
     root = ("--user", "root:secret")
@@ -178,6 +198,13 @@ def users_and_roles_come_along(base):
         with Running([two]):
             expect_equal(secured(two), before, "what keelfs restored of %s" % version)
             ctl(two, "--user", "root:secret", "snapshot", "save", back)
+            code, _, err = keelfs("--endpoints", two.url, "--user", "root:secret", "--command-timeout=60s",
+                                  "snapshot", "save", "--compact", saved + ".compact")
+            expect_equal(code, 0, "save --compact: %s" % err)
+        compact = members_of(os.path.join(place, "compact"), 1)[0]
+        expect_equal(restore(saved + ".compact", compact)[0], 0, "exit status of the restore")
+        with Running([compact]):
+            expect_equal(secured(compact), before, "what a compact snapshot restored")
         three = Etcd(folder, os.path.join(place, "second"))
         three.tool("snapshot", "restore", back, "--data-dir", three.data, "--name", "n1", "--initial-cluster",
                    three.initial, "--initial-cluster-token", "test", "--initial-advertise-peer-urls", three.own)
