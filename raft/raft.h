@@ -88,7 +88,7 @@ struct raft_config {
     /* On restart: this member's log ended with this entry, which others may
      * have been told, and its end was lost since (index 0: nothing was).  Until
      * the log is as complete again the member votes only for who has that much,
-     * and does not campaign (raft/README.md, "A member that lost entries"). */
+     * and does not campaign (raft/log/README.md). */
     uint64_t lost_index, lost_term;
 
     /* Bytes by raft_entry_size(); an entry larger than a limit passes alone. */
@@ -123,9 +123,9 @@ struct raft_config {
     /* Who was removed may still campaign, without a vote of its own, and leads
      * for an election timeout at most, proposing nothing: it may be the only
      * one with the newest entries, which those who remain need before they can
-     * elect one of themselves (section 4.2.2; README.md).  For hosts that let a
-     * removed member run until those who remain say that it can go.  Off as
-     * published. */
+     * elect one of themselves (section 4.2.2; membership/README.md).  For hosts
+     * that let a removed member run until those who remain say that it can go.
+     * Off as published. */
     bool removed_may_lead;
     /* A candidate whose term is over is told so (section 3.3).  Otherwise it
      * learns of later terms from pre-votes, from leaders, and from candidates
@@ -134,7 +134,8 @@ struct raft_config {
     bool answer_old_candidates;
     /* Who is asked for a vote says what it knows to be committed: a candidate
      * that does not know that a joint configuration is over may need the vote
-     * of somebody who has gone with it (README.md).  Off as published. */
+     * of somebody who has gone with it (membership/README.md).  Off as
+     * published. */
     bool voters_tell_commit;
     /* A candidate asks for votes when its term and its log are durable.  Off as
      * published, where with async_storage_writes one that crashes may lead a

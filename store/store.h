@@ -143,7 +143,8 @@ void store_encode_alarm(const struct store_stamp *stamp,
                         struct buf *to);
 /* A lease as the state has it.  Nobody asks here what time it is: the lease
  * clock is a number in the state that only checkpoints move (the leader's
- * time since its lease clock began).  README.md says how a leader uses it. */
+ * time since its lease clock began).  node/replica/lease/lease.h says how a
+ * leader uses it. */
 struct store_lease {
     int64_t id; /* not 0 */
     int64_t ttl_s;

@@ -3,7 +3,7 @@
  *
  *   frame    u8 topic, body
  *
- * node/README.md, "What members say", has who sends what to whom, and the
+ * node/peer/README.md has who sends what to whom, and the
  * rules. Members of the first release know the topics below TOPIC_NEW. */
 #ifndef NODE_PEER_TOPIC_H
 #define NODE_PEER_TOPIC_H

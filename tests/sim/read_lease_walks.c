@@ -151,7 +151,7 @@ static void read_here(struct host *h)
 }
 
 /* Nobody comes back within the time of a lease with another opinion of them:
- * README.md in node/ demands it. */
+ * node/replica/lease/README.md demands it. */
 static void crash_or_start(struct host *h)
 {
     struct walk *w = h->walk;

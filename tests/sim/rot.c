@@ -2,7 +2,7 @@
  * (membership.c loses all of one's data); what must never be is that it serves
  * what has changed.  So when a member is down, a byte changes in a copy of what
  * it has on its disk, and everything in there is read: it is as it was, or the
- * reader is told, or its process ends (store/README.md, S10).
+ * reader is told, or its process ends (store/backend/README.md, S10).
  *
  * The reader is a process of its own: LMDB believes its pages. */
 

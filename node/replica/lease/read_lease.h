@@ -1,5 +1,5 @@
 /* Read leases: while it has one, a follower answers linearizable reads itself
- * (node/README.md, "Reads without the leader", has the protocol, and why it is
+ * (node/replica/lease/README.md has the protocol, and why it is
  * right).
  *
  * Two state machines, pure: what was heard and what time it is go in; what to

@@ -1,4 +1,4 @@
-/* Moves and the index of directories (lib/kv/types.h; store/README.md). */
+/* Moves and the index of directories (lib/kv/types.h; store/mvcc/README.md). */
 
 #include <stdlib.h>
 
