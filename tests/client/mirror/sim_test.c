@@ -1,7 +1,7 @@
 /* A client and its mirror under the faults of sim.h: the workload and checks.
  *
  * SEED is the first seed and CLIENT_SEEDS their number.  To repeat a failure:
- *     SEED=N CLIENT_SEEDS=1 build/tests/mirror/client_sim
+ *     SEED=N CLIENT_SEEDS=1 build/tests/client/mirror/client_sim
  */
 
 #include <inttypes.h>
