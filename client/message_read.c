@@ -90,7 +90,7 @@ enum status message_read_header(struct bytes answer, struct kv_header *ret)
 }
 
 static MUST_USE enum status read_item(struct bytes message, bool keys_only,
-                                      struct kv_item *ret)
+                                      bool group, struct kv_item *ret)
 {
     struct wire_reader r = wire_reader_of(message);
     struct wire_field f;
@@ -114,8 +114,9 @@ static MUST_USE enum status read_item(struct bytes message, bool keys_only,
     if (keys_only) {
         ret->value = BYTES_NONE;
     }
-    return ret->key.size > 0 && is_revision(ret->mod_revision) ? end_of(&r)
-                                                               : ST_IO;
+    return ret->key.size > 0 && (is_revision(ret->mod_revision) || group)
+               ? end_of(&r)
+               : ST_IO;
 }
 
 /* One for each item, from a store that has them. */
@@ -145,7 +146,7 @@ static MUST_USE enum status read_extras(struct bytes message,
 /* The kvs of a message, in that field. */
 static MUST_USE enum status read_items(struct arena *a, struct bytes message,
                                        uint32_t field, bool keys_only,
-                                       const struct kv_item **ret,
+                                       bool group, const struct kv_item **ret,
                                        size_t *ret_count)
 {
     const size_t count = count_of_field(message, field);
@@ -160,7 +161,7 @@ static MUST_USE enum status read_items(struct arena *a, struct bytes message,
     enum status st = ST_OK;
     for (size_t at = 0; st == ST_OK && wire_next(&r, &f);) {
         if (f.number == field && f.type == WIRE_BYTES) {
-            st = read_item(f.bytes, keys_only, &items[at++]);
+            st = read_item(f.bytes, keys_only, group, &items[at++]);
         }
     }
     return st != ST_OK ? st : read_extras(message, items, count);
@@ -180,9 +181,10 @@ enum status message_read_range(struct arena *a, struct bytes answer,
             ret->count = number(&f);
         }
     }
-    enum status st = r.failed ? ST_IO
-                              : read_items(a, answer, 2, spec->keys_only,
-                                           &ret->items, &ret->items_count);
+    enum status st =
+        r.failed ? ST_IO
+                 : read_items(a, answer, 2, spec->keys_only, spec->group_itself,
+                              &ret->items, &ret->items_count);
     for (size_t i = 0; st == ST_OK && i < ret->items_count; i++) {
         const struct kv_item *item = &ret->items[i];
         if (!keys_contain(&spec->keys, item->key) ||
@@ -197,7 +199,7 @@ static MUST_USE enum status read_put(struct arena *a, struct bytes answer,
                                      struct kv_op_result *ret)
 {
     size_t count;
-    return read_items(a, answer, 2, false, &ret->put.prev, &count);
+    return read_items(a, answer, 2, false, false, &ret->put.prev, &count);
 }
 
 static MUST_USE enum status read_delete(struct arena *a, struct bytes answer,
@@ -211,8 +213,8 @@ static MUST_USE enum status read_delete(struct arena *a, struct bytes answer,
             ret->delete_range.deleted = number(&f);
         }
     }
-    const enum status st =
-        read_items(a, answer, 3, false, &ret->delete_range.prevs, &count);
+    const enum status st = read_items(a, answer, 3, false, false,
+                                      &ret->delete_range.prevs, &count);
     const bool fits = count == 0 || (int64_t)count == ret->delete_range.deleted;
     return st != ST_OK ? st : r.failed || !fits ? ST_IO : ST_OK;
 }
@@ -413,13 +415,13 @@ static MUST_USE enum status read_event(struct arena *a, struct bytes message,
         if (f.number == 1 && f.type == WIRE_VARINT) {
             ret->type = f.value == 1 ? KV_EVENT_DELETE : KV_EVENT_PUT;
         } else if (f.number == 2 && f.type == WIRE_BYTES) {
-            st = read_item(f.bytes, false, &ret->item);
+            st = read_item(f.bytes, false, false, &ret->item);
         } else if (f.number == 3 && f.type == WIRE_BYTES) {
             struct kv_item *prev = room(a, 1, sizeof *prev);
             if (prev == NULL) {
                 return ST_IO;
             }
-            st = read_item(f.bytes, false, prev);
+            st = read_item(f.bytes, false, false, prev);
             ret->prev = prev;
         }
     }

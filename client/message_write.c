@@ -26,6 +26,7 @@ void message_write_range(struct buf *to, const struct kv_range_spec *spec,
     wire_add_number(to, 12, bits(spec->min_create_revision));
     wire_add_number(to, 13, bits(spec->max_create_revision));
     wire_add_number(to, EXTENSION, 1); /* a foreign store passes over it */
+    wire_add_number(to, EXTENSION_GROUP, spec->group_itself);
 }
 
 static void write_put(struct buf *to, const struct kv_put *put,

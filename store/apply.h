@@ -18,6 +18,7 @@ struct apply {
     bool reads_only;     /* results may be borrowed from memtable and map */
     struct fault *reterr;
 
+    bool along;       /* the keys being moved go with a directory above them */
     bool keeps_times; /* the command's format is FORMAT_TIMES or later */
     bool appends;     /* likewise FORMAT_APPENDS */
     /* While a prefix is moved: new groups below `to` take over the identity of
@@ -121,5 +122,9 @@ enum status groups_remove(struct apply *a, struct bytes key,
                           uint32_t *ret_changed) MUST_USE;
 /* The entry that the key is was replaced by another one. */
 enum status groups_touch(struct apply *a, struct bytes key) MUST_USE;
+/* The groups in the last `along` bytes of `key` get the times that those of
+ * `other` had before this revision.  Both keys end in the same such bytes. */
+enum status groups_exchanged(struct apply *a, struct bytes key,
+                             struct bytes other, size_t along) MUST_USE;
 
 #endif

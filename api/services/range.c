@@ -402,5 +402,6 @@ void api_range(struct api_call *c, struct bytes message)
         api_fail(c, e);
         return;
     }
+    extension_read_group(message, &first.asked);
     api_slices_ask(c, &first, range_done);
 }

@@ -181,6 +181,7 @@ static void take_along(const struct mirror *m, struct kv_event *e)
     if (from != NULL && from != to) {
         mirror_set_attrs(to, payload_bytes(from->attrs));
         e->item.attrs = payload_bytes(to->attrs);
+        e->item.attrs_older = to->attrs_older = from->attrs_older;
     }
 }
 
@@ -195,6 +196,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
     struct kv_event *told = xcalloc(count, sizeof *told);
     struct buf unused = {0};
     size_t told_count = 0;
+    m->keys.revision = revision;
     for (size_t i = 0; i < count; i++) {
         if (events[i].type == KV_EVENT_PUT && m->witness.revision != revision) {
             set_witness(m, &events[i].item);
@@ -216,6 +218,9 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
                 : mirror_plan_change(&own->plan, e.item.key);
         struct mirror_entry *there = mirror_find(&m->keys, e.item.key);
         struct kv_event *to = &told[told_count];
+        if (e.moved_from.size > 0 || e.moved_to.size > 0) {
+            mirror_doubt_groups(&m->keys, e.item.key);
+        }
         if (e.type == KV_EVENT_PUT) {
             *to = put(m, &e.item, c, now_ns);
             to->moved_from = c != NULL ? c->moved_from : e.moved_from;
@@ -373,6 +378,7 @@ static void loaded(struct mirror *m)
     m->is_loaded = m->was_loaded = m->is_intact = true;
     m->loaded_ns = loop_now_ns();
     m->keys.loads = false;
+    mirror_doubt_all_groups(&m->keys);
     m->revision = m->load_revision;
     if (m->options.client != NULL) {
         client_release_watches(m->options.client,

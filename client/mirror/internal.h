@@ -22,17 +22,21 @@ struct mirror_entry {
     struct payload *value; /* NULL: not kept, unless it is empty */
     struct payload *attrs;
     int64_t create_revision, mod_revision, version, lease;
-    int64_t mtime_ns, written_ns;
+    int64_t mtime_ns, written_ns, changed_ns;
+    bool attrs_older;
     uint64_t size, ino; /* ino: 0 where the store has none */
     uint32_t sum;
     uint32_t load; /* the last one that has seen it */
     uint8_t key[];
 };
 
-/* When the entries of a directory last changed. */
+/* When the entries of a directory last changed: an estimate from the events,
+ * until a keelfs server has been asked. */
 struct mirror_group {
     struct hmap_node node;
-    int64_t mtime_ns;
+    int64_t mtime_ns, written_ns, changed_ns;
+    int64_t revision; /* of the last event that may have changed them */
+    bool exact;       /* the server has been asked since */
     size_t size;
     uint8_t name[];
 };
@@ -42,7 +46,8 @@ struct mirror_keys {
     struct hmap groups;
     struct list recent; /* the one used last at the end */
     size_t recent_size;
-    bool loads; /* what comes was there before */
+    bool loads;       /* what comes was there before */
+    int64_t revision; /* of the change that is being made to the copy */
 };
 
 void mirror_keys_init(struct mirror_keys *k);
@@ -50,6 +55,11 @@ void mirror_keys_fini(struct mirror_keys *k);
 struct mirror_entry *mirror_find(const struct mirror_keys *k, struct bytes key);
 /* Any key begins with it. */
 bool mirror_has_below(const struct mirror_keys *k, struct bytes beginning);
+struct mirror_group *mirror_group_find(const struct mirror_keys *k,
+                                       struct bytes name);
+/* The times of all directories above the key have to be asked for again. */
+void mirror_doubt_groups(struct mirror_keys *k, struct bytes key);
+void mirror_doubt_all_groups(struct mirror_keys *k);
 /* Takes over a version; returns how many groups it made (kv_event). */
 uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
                     int64_t now_ns, bool same_bytes, struct mirror_entry **ret);
@@ -148,9 +158,10 @@ struct mirror_ask {
     bool is_txn;
     bool plain; /* as the store was when the transaction was planned */
     bool synced;
-    bool done;      /* it changed nothing: only its results are missing */
-    int64_t needs;  /* revision */
-    uint64_t epoch; /* of the mirror, when the cluster was last asked */
+    bool asked_times; /* of the directory that it is about */
+    bool done;        /* it changed nothing: only its results are missing */
+    int64_t needs;    /* revision */
+    uint64_t epoch;   /* of the mirror, when the cluster was last asked */
     int64_t deadline_ns;
     struct arena arena;
     struct mirror_plan plan;

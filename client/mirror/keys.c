@@ -37,7 +37,7 @@ static int64_t later(int64_t old_ns, int64_t now_ns)
 
 /* --- directories --- */
 
-static struct mirror_group *group_find(const struct mirror_keys *k,
+struct mirror_group *mirror_group_find(const struct mirror_keys *k,
                                        struct bytes name)
 {
     struct hmap_node *node = hmap_first(&k->groups, hash_bytes(name, 1));
@@ -54,7 +54,7 @@ static struct mirror_group *group_find(const struct mirror_keys *k,
 static void group_touch(struct mirror_keys *k, struct bytes name,
                         int64_t now_ns)
 {
-    struct mirror_group *g = group_find(k, name);
+    struct mirror_group *g = mirror_group_find(k, name);
     if (g == NULL) {
         g = xcalloc(1, sizeof *g + name.size);
         memcpy(g->name, name.data, name.size);
@@ -64,11 +64,41 @@ static void group_touch(struct mirror_keys *k, struct bytes name,
     if (!k->loads || now_ns > g->mtime_ns) {
         g->mtime_ns = later(g->mtime_ns, now_ns);
     }
+    g->written_ns = g->changed_ns = 0;
+    g->revision = k->revision;
+    g->exact = false;
+}
+
+void mirror_doubt_groups(struct mirror_keys *k, struct bytes key)
+{
+    for (size_t size = 1; size <= key.size && size <= GROUP_SIZE_MAX; size++) {
+        struct mirror_group *g =
+            key.data[size - 1] == '/'
+                ? mirror_group_find(k, (struct bytes){key.data, size})
+                : NULL;
+        if (g != NULL) {
+            g->revision = k->revision;
+            g->exact = false;
+        }
+    }
+}
+
+void mirror_doubt_all_groups(struct mirror_keys *k)
+{
+    for (size_t i = 0; i < k->groups.buckets_count; i++) {
+        for (struct hmap_node *at = k->groups.buckets[i]; at != NULL;
+             at = at->next) {
+            struct mirror_group *g =
+                container_of(at, struct mirror_group, node);
+            g->revision = 0;
+            g->exact = false;
+        }
+    }
 }
 
 static void group_end(struct mirror_keys *k, struct bytes name)
 {
-    struct mirror_group *g = group_find(k, name);
+    struct mirror_group *g = mirror_group_find(k, name);
     if (g != NULL) {
         hmap_remove(&k->groups, &g->node);
         free(g);
@@ -145,6 +175,7 @@ void mirror_set_attrs(struct mirror_entry *e, struct bytes attrs)
 {
     payload_drop(e->attrs);
     e->attrs = attrs.size > 0 ? payload_copy_of(attrs) : NULL;
+    e->attrs_older = false;
 }
 
 bool mirror_is_version(const struct mirror_entry *e, const struct kv_item *item)
@@ -179,9 +210,12 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
     if (item->ino != 0) { /* the store knows better */
         e->mtime_ns = item->mtime_ns;
         e->written_ns = item->written_ns;
+        e->changed_ns = item->changed_ns;
         mirror_set_attrs(e, item->attrs);
+        e->attrs_older = item->attrs_older;
     } else if (!same_bytes) {
         e->mtime_ns = later(e->mtime_ns, now_ns);
+        e->attrs_older = e->attrs != NULL;
     }
     e->ino = item->ino;
     drop_value(k, e);
@@ -243,19 +277,23 @@ struct kv_item mirror_item(const struct mirror_entry *e)
                                                : 1,
                             .mtime_ns = e->mtime_ns,
                             .written_ns = e->written_ns,
+                            .changed_ns = e->changed_ns,
+                            .attrs_older = e->attrs_older,
                             .attrs = payload_bytes(e->attrs)};
 }
 
 static struct kv_item item_of_group(const struct mirror_keys *k,
                                     struct bytes name)
 {
-    const struct mirror_group *g = group_find(k, name);
+    const struct mirror_group *g = mirror_group_find(k, name);
     const struct mirror_entry *marker = mirror_find(k, name);
     return (struct kv_item){
         .key = name,
         .group = true,
         .ino = marker == NULL ? 0 : marker->ino, /* the directory's */
         .mtime_ns = g == NULL ? 0 : g->mtime_ns,
+        .written_ns = g == NULL ? 0 : g->written_ns,
+        .changed_ns = g == NULL ? 0 : g->changed_ns,
         .attrs = marker == NULL ? BYTES_NONE : payload_bytes(marker->attrs)};
 }
 

@@ -173,19 +173,24 @@ static void fetched(struct kv_call *call)
     wait_for(a, call->header.revision); /* newer values come as events */
 }
 
+static void ask_range(struct mirror_ask *a, struct kv_range_spec spec,
+                      void (*done)(struct kv_call *call))
+{
+    buf_clear(&a->from);
+    buf_append(&a->from, spec.keys.key);
+    buf_clear(&a->end);
+    buf_append(&a->end, spec.keys.end);
+    spec.keys = (struct kv_keys){buf_bytes(&a->from), buf_bytes(&a->end)};
+    a->inner.range = (struct kv_range){
+        .call = {.done = done, .timeout_ms = left_ms(a)}, .spec = spec};
+    a->stage = ASK_FETCHING;
+    kv_range(a->mirror->remote, &a->inner.range);
+}
+
 /* The values are somewhere else than in memory. */
 static void fetch(struct mirror_ask *a, struct kv_keys keys, int64_t limit)
 {
-    buf_clear(&a->from);
-    buf_append(&a->from, keys.key);
-    buf_clear(&a->end);
-    buf_append(&a->end, keys.end);
-    a->inner.range = (struct kv_range){
-        .call = {.done = fetched, .timeout_ms = left_ms(a)},
-        .spec = {.keys = {buf_bytes(&a->from), buf_bytes(&a->end)},
-                 .limit = limit}};
-    a->stage = ASK_FETCHING;
-    kv_range(a->mirror->remote, &a->inner.range);
+    ask_range(a, (struct kv_range_spec){.keys = keys, .limit = limit}, fetched);
 }
 
 /* --- the past: the cluster has it --- */
@@ -266,6 +271,59 @@ static void ask_past_txn(struct mirror_ask *a)
 
 /* --- the present --- */
 
+/* If the server does not know the times, or refuses, the estimate stays. */
+static void times_came(struct kv_call *call)
+{
+    struct mirror_ask *a =
+        container_of(call, struct mirror_ask, inner.range.call);
+    struct mirror *m = a->mirror;
+    const struct kv_range_result *r = &a->inner.range.result;
+    if (a->call == NULL) {
+        ask_free(a);
+        return;
+    }
+    if (call->status != ST_OK && call->status != ST_DENIED) {
+        answer(a, call->status);
+        return;
+    }
+    struct mirror_group *g = mirror_group_find(&m->keys, buf_bytes(&a->from));
+    if (g != NULL && call->status == ST_OK && a->epoch == m->epoch &&
+        g->revision <= call->header.revision) {
+        g->exact = true;
+        if (r->items_count == 1 && r->items[0].group &&
+            r->items[0].mtime_ns != 0) {
+            g->mtime_ns = r->items[0].mtime_ns;
+            g->written_ns = r->items[0].written_ns;
+            g->changed_ns = r->items[0].changed_ns;
+        }
+    }
+    wait_for(a, 0);
+}
+
+/* Events do not carry the times of directories.  They are fetched when a
+ * linearizable read is about one directory alone.  True: the request waits. */
+static bool fetches_times(struct mirror_ask *a)
+{
+    struct mirror *m = a->mirror;
+    const struct kv_range_spec *spec = &range_of(a)->spec;
+    if (m->plain || a->asked_times || spec->serializable || !spec->grouped ||
+        spec->group_from + 1 != spec->keys.key.size) {
+        return false;
+    }
+    const struct mirror_group *g = mirror_group_find(&m->keys, spec->keys.key);
+    if (g == NULL || g->exact) {
+        return false;
+    }
+    a->asked_times = true;
+    ask_range(a,
+              (struct kv_range_spec){.keys = spec->keys,
+                                     .limit = 1,
+                                     .keys_only = true,
+                                     .group_itself = true},
+              times_came);
+    return true;
+}
+
 static void read_range(struct mirror_ask *a)
 {
     struct mirror *m = a->mirror;
@@ -275,6 +333,8 @@ static void read_range(struct mirror_ask *a)
         ask_past_range(a);
     } else if (revision > m->revision) {
         answer(a, ST_FUTURE_REVISION);
+    } else if (fetches_times(a)) {
+        return;
     } else if (mirror_query(&m->keys, &a->arena, &range->spec,
                             &range->result)) {
         answer(a, ST_OK);

@@ -59,11 +59,16 @@ struct kv_item {
                      by a move, never reused; 0 where the store has none */
     int64_t mtime_ns;   /* commit time, Unix; grows with each revision of a key;
                            0 where the store has none */
-    int64_t written_ns; /* mtime_ns as it was before a move (kv_move), until the
-                           next put, or a group's entries change; else 0 */
+    int64_t written_ns; /* when the value, the record or a group's entries were
+                           committed, if it was moved or given a lease since;
+                           else 0 */
+    int64_t changed_ns; /* mtime_ns as it was before a directory above it was
+                           moved, until it changes itself; else 0 */
     struct bytes attrs; /* opaque attribute record; empty: none */
     uint32_t value_sum; /* CRC-32C of the value, also where only keys were asked
                            for */
+    bool attrs_older;   /* a put without a record has replaced the value since
+                           `attrs` was set; false where that is not known */
     bool group;         /* this stands for all keys that begin with `key` (see
                            kv_range_spec.grouped); ino and mtime_ns are the group's,
                            attrs those of the key that is `key` itself, if any;
@@ -120,6 +125,9 @@ struct kv_range_spec {
      * such bound.  Who does not know slices answers everything. */
     uint32_t slice_keys;
     uint32_t slice_bytes;
+    bool group_itself; /* extension, of a client: keys.key is a group's name,
+                          and the server's own item for it is wanted.  A server
+                          before 0.3.0 returns keys */
 };
 
 struct kv_range_result {
@@ -183,6 +191,9 @@ struct kv_move {
                          source has a lease of its own */
     bool exchange;    /* single keys, both must exist: they change places */
     bool whole;       /* with prefix: however many keys there are */
+    uint32_t along;   /* single keys that move with a directory, for the times:
+                         the size of their path in it, with the leading '/'.
+                         Needs format 3, else ST_OLD_MEMBER; 0: they do not */
 };
 #define KV_MOVE_KEYS_MAX 4096
 

@@ -10,6 +10,9 @@ static void add_item(struct buf *b, const struct kv_item *i)
     wire_add_number(b, 4, i->value_size);
     wire_add_number(b, 5, i->value_sum);
     wire_add_number(b, 9, (uint64_t)i->written_ns);
+    wire_add_number(b, 10, (uint64_t)i->changed_ns);
+    wire_add_number(b, 11, i->attrs_older);
+    wire_add_number(b, 12, i->group);
 }
 
 void extension_add_items(struct buf *b, const struct kv_item *items,
@@ -44,19 +47,39 @@ void extension_add_move(struct buf *b, const struct kv_move *move)
     wire_add_number(b, 4, move->keep_target);
     wire_add_number(b, 5, move->exchange);
     wire_add_number(b, 6, move->whole);
+    wire_add_number(b, 7, move->along);
     wire_end(b, mark);
 }
 
-bool extension_is_wanted(struct bytes message)
+static bool is_set(struct bytes message, uint32_t number)
 {
     struct wire_reader r = wire_reader_of(message);
     struct wire_field f;
     bool wanted = false;
     while (wire_next(&r, &f)) {
-        wanted |=
-            f.number == EXTENSION && f.type == WIRE_VARINT && f.value != 0;
+        wanted |= f.number == number && f.type == WIRE_VARINT && f.value != 0;
     }
     return wanted;
+}
+
+bool extension_is_wanted(struct bytes message)
+{
+    return is_set(message, EXTENSION);
+}
+
+void extension_read_group(struct bytes message, struct kv_range_spec *spec)
+{
+    const struct bytes name = spec->keys.key;
+    if (name.size > 0 && name.data[name.size - 1] == '/' &&
+        is_set(message, EXTENSION_GROUP)) {
+        *spec = (struct kv_range_spec){.keys = spec->keys,
+                                       .limit = 1,
+                                       .serializable = spec->serializable,
+                                       .keys_only = true,
+                                       .count_bounded = true,
+                                       .grouped = true,
+                                       .group_from = (uint32_t)name.size - 1};
+    }
 }
 
 bool extension_read(struct bytes message, struct kv_event *ret)
@@ -86,6 +109,12 @@ bool extension_read(struct bytes message, struct kv_event *ret)
             ret->attrs_only = f.value != 0;
         } else if (f.number == 9) {
             i->written_ns = (int64_t)f.value;
+        } else if (f.number == 10) {
+            i->changed_ns = (int64_t)f.value;
+        } else if (f.number == 11) {
+            i->attrs_older = f.value != 0;
+        } else if (f.number == 12) {
+            i->group = f.value != 0;
         }
     }
     return !r.failed;
@@ -109,6 +138,8 @@ bool extension_read_move(struct bytes message, struct kv_move *ret)
             ret->exchange = f.value != 0;
         } else if (f.number == 6) {
             ret->whole = f.value != 0;
+        } else if (f.number == 7) {
+            ret->along = (uint32_t)f.value;
         }
     }
     return !r.failed;

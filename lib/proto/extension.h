@@ -2,13 +2,15 @@
  * clients neither see it nor are disturbed.  Only who asks for it gets it.
  *
  *   RangeRequest, WatchCreateRequest   1001 = 1: the answer is to have extras
+ *   RangeRequest                       1002 = 1: kv_range_spec.group_itself
  *   RangeResponse, WatchResponse       1001, repeated: one for each kv, event
  *       1 ino  2 mtime_ns  3 attrs  4 value_size  5 value_sum
  *       6 moved_from  7 moved_to  8 attrs_only  9 written_ns
+ *       10 changed_ns  11 attrs_older  12 group
  *   PutRequest                         1001 = 1: the record is set; 1002 attrs;
  *                                      1003 = 1: keep_lease
  *   RequestOp                          1001, a move
- *       1 from  2 to  3 prefix  4 keep_target  5 exchange  6 whole
+ *       1 from  2 to  3 prefix  4 keep_target  5 exchange  6 whole  7 along
  *                                      1002, a put as in field 2, for JSON: the
  *       gateway of 0.2.0 drops a put's record silently, and refuses this
  *   ResponseOp                         1001, a move's: 2 moved
@@ -23,6 +25,7 @@
 
 #define EXTENSION            1001
 #define EXTENSION_ATTRS      1002 /* of PutRequest, RequestOp */
+#define EXTENSION_GROUP      1002 /* of RangeRequest */
 #define EXTENSION_KEEP_LEASE 1003
 
 /* Appended to a response: to RangeResponse, to WatchResponse. */
@@ -34,6 +37,9 @@ void extension_add_move(struct buf *b, const struct kv_move *move);
 
 /* Whether the RangeRequest asks for extras. */
 bool extension_is_wanted(struct bytes message) MUST_USE;
+/* Turns `spec` into the range of one group if the RangeRequest asks for that.
+ */
+void extension_read_group(struct bytes message, struct kv_range_spec *spec);
 /* One of the extras: over what etcd's fields have said.  For a range only the
  * event's item counts.  False: not one. */
 bool extension_read(struct bytes message, struct kv_event *ret) MUST_USE;

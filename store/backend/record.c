@@ -4,15 +4,19 @@
 
 #include "lib/base/codec.h"
 
-#define FLAG_TOMBSTONE  0x01u
-#define FLAG_ATTRS_ONLY 0x02u
-#define FLAG_MOVED      0x04u
-#define FLAG_PIECED     0x08u
-#define FLAG_WRITTEN    0x10u
-#define FLAGS_ALL       0x1fu
+#define FLAG_TOMBSTONE   0x01u
+#define FLAG_ATTRS_ONLY  0x02u
+#define FLAG_MOVED       0x04u
+#define FLAG_PIECED      0x08u
+#define FLAG_WRITTEN     0x10u
+#define FLAG_CHANGED     0x20u
+#define FLAG_ATTRS_OLDER 0x40u
+#define FLAGS_ALL        0x7fu
 
 #define GROUP_MARKER  0x01u
 #define GROUP_WRITTEN 0x02u
+#define GROUP_CHANGED 0x04u
+#define GROUP_ALL     0x07u
 
 void record_write_version(struct buf *to, const struct version *v)
 {
@@ -20,7 +24,9 @@ void record_write_version(struct buf *to, const struct version *v)
                            (v->attrs_only ? FLAG_ATTRS_ONLY : 0) |
                            (v->moved ? FLAG_MOVED : 0) |
                            (v->pieced ? FLAG_PIECED : 0) |
-                           (v->written_ns != 0 ? FLAG_WRITTEN : 0)));
+                           (v->written_ns != 0 ? FLAG_WRITTEN : 0) |
+                           (v->changed_ns != 0 ? FLAG_CHANGED : 0) |
+                           (v->attrs_older ? FLAG_ATTRS_OLDER : 0)));
     write_svarint(to, v->mod_revision);
     write_varint(to, v->sub);
     write_varint(to, v->groups_changed);
@@ -42,6 +48,9 @@ void record_write_version(struct buf *to, const struct version *v)
     if (v->written_ns != 0) {
         write_svarint(to, v->written_ns);
     }
+    if (v->changed_ns != 0) {
+        write_svarint(to, v->changed_ns);
+    }
 }
 
 bool record_read_version(struct bytes head, struct version *ret)
@@ -51,6 +60,7 @@ bool record_read_version(struct bytes head, struct version *ret)
     const uint8_t flags = read_u8(&r);
     v.tombstone = (flags & FLAG_TOMBSTONE) != 0;
     v.attrs_only = (flags & FLAG_ATTRS_ONLY) != 0;
+    v.attrs_older = (flags & FLAG_ATTRS_OLDER) != 0;
     v.moved = (flags & FLAG_MOVED) != 0;
     v.mod_revision = read_svarint(&r);
     const uint64_t sub = read_varint(&r);
@@ -74,6 +84,9 @@ bool record_read_version(struct bytes head, struct version *ret)
     if ((flags & FLAG_WRITTEN) != 0 && (v.written_ns = read_svarint(&r)) == 0) {
         return false;
     }
+    if ((flags & FLAG_CHANGED) != 0 && (v.changed_ns = read_svarint(&r)) == 0) {
+        return false;
+    }
     if (!reader_done(&r) || (flags & ~FLAGS_ALL) != 0 || sub > UINT32_MAX ||
         groups_changed > UINT32_MAX || v.mod_revision <= 0 ||
         (v.pieced && v.tombstone)) {
@@ -93,12 +106,16 @@ bool record_is_pieced(struct bytes head)
 void record_write_group(struct buf *to, const struct group *g)
 {
     write_u8(to, (uint8_t)((g->marker ? GROUP_MARKER : 0) |
-                           (g->written_ns != 0 ? GROUP_WRITTEN : 0)));
+                           (g->written_ns != 0 ? GROUP_WRITTEN : 0) |
+                           (g->changed_ns != 0 ? GROUP_CHANGED : 0)));
     write_varint(to, g->entries);
     write_varint(to, g->ino);
     write_svarint(to, g->mtime_ns);
     if (g->written_ns != 0) {
         write_svarint(to, g->written_ns);
+    }
+    if (g->changed_ns != 0) {
+        write_svarint(to, g->changed_ns);
     }
 }
 
@@ -114,7 +131,11 @@ bool record_read_group(struct bytes head, struct group *ret)
         (g.written_ns = read_svarint(&r)) == 0) {
         return false;
     }
-    if (!reader_done(&r) || flags > (GROUP_MARKER | GROUP_WRITTEN) ||
+    if ((flags & GROUP_CHANGED) != 0 &&
+        (g.changed_ns = read_svarint(&r)) == 0) {
+        return false;
+    }
+    if (!reader_done(&r) || flags > GROUP_ALL ||
         (!g.marker && g.entries == 0)) {
         return false;
     }

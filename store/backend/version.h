@@ -9,6 +9,7 @@ struct version {
     uint32_t sub; /* place among the changes of its revision, from 0 */
     bool tombstone;
     bool attrs_only;         /* changed nothing but attributes or lease */
+    bool attrs_older;        /* as in kv_item */
     bool moved;              /* `other` is the other end of a move */
     uint32_t groups_changed; /* as in kv_event */
     int64_t create_revision; /* 0 of a tombstone, like version and lease */
@@ -16,7 +17,7 @@ struct version {
     int64_t lease;
     uint64_t ino;
     int64_t mtime_ns;
-    int64_t written_ns; /* as in kv_item */
+    int64_t written_ns, changed_ns; /* as in kv_item */
     struct bytes attrs;
     struct bytes other; /* moved from (a put) or to (a tombstone) */
 
@@ -51,7 +52,7 @@ struct group {
     uint64_t entries; /* direct entries below it */
     uint64_t ino;
     int64_t mtime_ns;
-    int64_t written_ns; /* as in kv_item */
+    int64_t written_ns, changed_ns; /* as in kv_item */
 };
 
 #endif

@@ -43,6 +43,11 @@ static struct version put_version(const struct apply *a,
         if (!put->set_attrs) {
             v.attrs = prev->attrs;
         }
+        if (!put->set_attrs && a->keeps_times) {
+            v.attrs_older =
+                put->ignore_value ? prev->attrs_older : v.attrs.size > 0;
+            v.written_ns = put->ignore_value ? version_written_ns(prev) : 0;
+        }
     }
     return v;
 }

@@ -55,7 +55,16 @@ static void save(struct apply *a, struct bytes name, const struct group *g)
 static void touch(const struct apply *a, struct group *g)
 {
     g->mtime_ns = apply_time_after(a, g->mtime_ns);
-    g->written_ns = 0;
+    g->written_ns = g->changed_ns = 0;
+}
+
+/* `heir` has taken the place of `was`; below: as part of a directory above. */
+static void inherit(struct group *heir, const struct group *was, bool below)
+{
+    heir->written_ns = was->written_ns != 0 ? was->written_ns : was->mtime_ns;
+    heir->changed_ns = !below                 ? 0
+                       : was->changed_ns != 0 ? was->changed_ns
+                                              : was->mtime_ns;
 }
 
 /* The last entry has left a group.  If that is since a prefix moves, the one
@@ -75,7 +84,7 @@ static enum status hand_on_time(struct apply *a, struct bytes name)
         st = load(a, buf_bytes(&to), &heir);
     }
     if (st == ST_OK && heir.live && heir.entries == was.entries) {
-        heir.written_ns = was.written_ns != 0 ? was.written_ns : was.mtime_ns;
+        inherit(&heir, &was, name.size > m->from.size);
         save(a, buf_bytes(&to), &heir);
     }
     buf_fini(&to);
@@ -207,6 +216,29 @@ enum status groups_touch(struct apply *a, struct bytes key)
     if (st == ST_OK && g.live) {
         touch(a, &g);
         save(a, name, &g);
+    }
+    return st;
+}
+
+enum status groups_exchanged(struct apply *a, struct bytes key,
+                             struct bytes other, size_t along)
+{
+    const size_t top = key.size - along + 1;
+    enum status st = groups_touch(a, (struct bytes){key.data, top});
+    struct bytes name = {key.data, group_of(key)};
+    for (; st == ST_OK && name.size >= top; name = parent_of(name)) {
+        const struct bytes old = {other.data,
+                                  other.size - (key.size - name.size)};
+        struct group was, heir = {0};
+        st = find_group(a->s, old, a->revision - 1, &was, a->reterr);
+        if (st == ST_OK && was.live) {
+            st = load(a, name, &heir);
+        }
+        if (st == ST_OK && heir.live) {
+            touch(a, &heir);
+            inherit(&heir, &was, name.size > top);
+            save(a, name, &heir);
+        }
     }
     return st;
 }

@@ -25,6 +25,8 @@ enum status item_of_version(const struct store *s, struct arena *a,
         .ino = v->ino,
         .mtime_ns = v->mtime_ns,
         .written_ns = v->written_ns,
+        .changed_ns = v->changed_ns,
+        .attrs_older = v->attrs_older,
         .attrs = shape.copy ? arena_copy(a, v->attrs) : v->attrs,
     };
     if (!shape.keys_only) {

@@ -116,6 +116,9 @@ static struct version moved_version(const struct apply *a,
                                                  version_written_ns(source))
             ? version_written_ns(source)
             : 0;
+    v.changed_ns = !a->along                 ? 0
+                   : source->changed_ns != 0 ? source->changed_ns
+                                             : source->mtime_ns;
     if (keep) {
         v.lease = target->lease;
         v.create_revision = target->create_revision;
@@ -308,13 +311,21 @@ static enum status move_prefix(struct apply *a, const struct kv_move *m,
     return st;
 }
 
-enum status move_run(struct apply *a, const struct kv_move *m,
-                     int64_t *ret_moved)
+/* Whether m->along is set, and is a path that both keys end in. */
+static bool goes_along(const struct kv_move *m)
 {
-    *ret_moved = 0;
-    if (bytes_equal(m->from, m->to)) {
-        return ST_OK;
+    if (m->prefix || m->along == 0 || m->along > m->from.size ||
+        m->along > m->to.size) {
+        return false;
     }
+    const struct bytes path = bytes_after(m->from, m->from.size - m->along);
+    return path.data[0] == '/' &&
+           bytes_equal(path, bytes_after(m->to, m->to.size - m->along));
+}
+
+static enum status move(struct apply *a, const struct kv_move *m,
+                        int64_t *ret_moved)
+{
     if (m->exchange) {
         *ret_moved = 2;
         return exchange(a, m);
@@ -325,5 +336,23 @@ enum status move_run(struct apply *a, const struct kv_move *m,
     bool moved;
     const enum status st = move_key(a, m, &moved);
     *ret_moved = moved ? 1 : 0;
+    return st;
+}
+
+enum status move_run(struct apply *a, const struct kv_move *m,
+                     int64_t *ret_moved)
+{
+    *ret_moved = 0;
+    if (bytes_equal(m->from, m->to)) {
+        return ST_OK;
+    }
+    a->along = a->keeps_times && (m->prefix || goes_along(m));
+    enum status st = move(a, m, ret_moved);
+    if (st == ST_OK && *ret_moved > 0 && goes_along(m)) {
+        st = groups_exchanged(a, m->to, m->from, m->along);
+        if (st == ST_OK) {
+            st = groups_exchanged(a, m->from, m->to, m->along);
+        }
+    }
     return st;
 }

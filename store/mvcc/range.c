@@ -147,6 +147,7 @@ static enum status found_group(struct ranging *r, struct bytes name,
         .ino = g->live ? g->ino : 0,
         .mtime_ns = g->live ? g->mtime_ns : 0,
         .written_ns = g->live ? g->written_ns : 0,
+        .changed_ns = g->live ? g->changed_ns : 0,
         .attrs =
             r->copy ? arena_copy(r->gather.arena, marker.attrs) : marker.attrs,
         .group = true,

@@ -318,7 +318,8 @@ enum status store_load_version(struct store_load *l,
     const struct version *before = found ? &prev : NULL;
     st = from->tombstone ? take_away(&a, from, before, is_kept, &v)
                          : put(&a, from, before, is_kept, &v);
-    if (st == ST_OK && v.written_ns != 0) {
+    if (st == ST_OK &&
+        (v.written_ns != 0 || v.changed_ns != 0 || v.attrs_older)) {
         st = format_seen(s, FORMAT_TIMES, reterr);
     }
     if (st == ST_OK && l->start.shares && !from->tombstone) {
@@ -360,6 +361,7 @@ enum status store_load_group(struct store_load *l, struct bytes name,
     }
     now.mtime_ns = then.mtime_ns > now.mtime_ns ? then.mtime_ns : now.mtime_ns;
     now.written_ns = now.entries == then.entries ? then.written_ns : 0;
+    now.changed_ns = now.entries == then.entries ? then.changed_ns : 0;
     if (!now.marker && then.ino != 0) {
         now.ino = then.ino; /* of a marker it is the key's */
     }

@@ -479,6 +479,7 @@ bool store_peek(struct store *s, struct bytes key, struct kv_item *ret)
         *ret = (struct kv_item){.ino = g.ino,
                                 .mtime_ns = g.mtime_ns,
                                 .written_ns = g.written_ns,
+                                .changed_ns = g.changed_ns,
                                 .attrs = found ? v.attrs : BYTES_NONE,
                                 .group = true};
         return true;
