@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "fs/core/access/users.h"
+#include "fs/core/times.h"
 
 #define BLOCK_SIZE 512
 #define NS_PER_S   INT64_C(1000000000)
@@ -64,31 +65,13 @@ void fs_attr_give(struct stat *attr, const struct fs_record *r)
         attr->st_mtim = time_of(r->mtime_ns);
         attr->st_atim = time_of(r->atime_ns);
     }
-}
-
-/* When the bytes were committed, or a directory's entries. */
-static int64_t written_ns(const struct fs_node *n)
-{
-    return n->written_ns != 0 ? n->written_ns : n->mtime_ns;
-}
-
-void fs_attr_changes(const struct fs *fs, const struct fs_node *n,
-                     struct fs_record *r)
-{
-    const bool set = (n->record.given & FS_GIVEN_TIMES) != 0;
-    if (n->directory) {
-        r->changed_ns = fs_wall_ns(fs);
-        return;
+    if (r->changed_ns != 0) {
+        attr->st_ctim = time_of(r->changed_ns);
     }
-    r->given |= FS_GIVEN_TIMES;
-    r->mtime_ns = set ? n->record.mtime_ns : written_ns(n);
-    r->atime_ns = set ? n->record.atime_ns : written_ns(n);
-    r->sum = n->sum;
 }
 
 void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret)
 {
-    const struct timespec committed = time_of(n->mtime_ns);
     *ret = (struct stat){
         .st_ino = n->pair != NULL && n->copied ? n->pair->id : n->id,
         .st_mode = n->directory ? S_IFDIR | fs->options.directory_mode
@@ -103,11 +86,9 @@ void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret)
         .st_uid = fs->options.uid,
         .st_gid = fs->options.gid,
         .st_blksize = 4096,
-        .st_mtim = time_of(written_ns(n)),
-        .st_ctim = n->record.changed_ns > n->mtime_ns
-                       ? time_of(n->record.changed_ns)
-                       : committed,
-        .st_atim = time_of(written_ns(n)),
+        .st_mtim = time_of(fs_mtime_of(n)),
+        .st_ctim = time_of(fs_ctime_of(n)),
+        .st_atim = time_of(fs_mtime_of(n)),
     };
     fs_attr_set_size(ret, n->size);
     fs_attr_give(ret, &n->record);

@@ -23,10 +23,6 @@ bool fs_attr_is_due(const struct fs *fs, const struct fs_node *n);
 void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret);
 /* What is given there takes the place of what *attr says. */
 void fs_attr_give(struct stat *attr, const struct fs_record *r);
-/* Of a record that says something new of the node: the bytes, or entries, are
- * as old as they were. */
-void fs_attr_changes(const struct fs *fs, const struct fs_node *n,
-                     struct fs_record *r);
 /* A program's bits that end when somebody changes it, or its owner does. */
 static inline uint32_t fs_mode_unprivileged(uint32_t mode)
 {

@@ -18,7 +18,8 @@ enum tag {
     TAG_KIND,
     TAG_DEVICE,
     TAG_XATTRS,
-    TAG_CHANGED
+    TAG_CHANGED,
+    TAG_CALL
 };
 
 /* A field that is one varint, up to that; false: it is not. */
@@ -63,6 +64,19 @@ static void read_changed(struct bytes field, struct fs_record *ret)
     ret->changed_ns = reader_done(&r) ? ns : 0;
 }
 
+/* The lowest bit is FS_GIVEN_WRITTEN, the others are `raises`. */
+static void read_call(struct bytes field, struct fs_record *ret)
+{
+    struct reader r = {.left = field};
+    const uint64_t bits = read_varint(&r);
+    const uint64_t version = read_varint(&r);
+    if (reader_done(&r) && version <= INT64_MAX) {
+        ret->given |= (bits & 1) != 0 ? FS_GIVEN_WRITTEN : 0;
+        ret->raises = (uint32_t)(bits >> 1) & FS_RAISES_ALL;
+        ret->version = (int64_t)version;
+    }
+}
+
 /* A field that says nothing that can be is as if it were not there.  False: it
  * is an unknown one. */
 static bool read_field(uint64_t tag, struct bytes field, struct fs_record *ret)
@@ -98,6 +112,9 @@ static bool read_field(uint64_t tag, struct bytes field, struct fs_record *ret)
     case TAG_CHANGED:
         read_changed(field, ret);
         break;
+    case TAG_CALL:
+        read_call(field, ret);
+        break;
     default:
         return false;
     }
@@ -130,13 +147,24 @@ bool fs_record_read(struct bytes from, struct fs_record *ret)
     if (!reader_ok(&r)) {
         return false;
     }
+    if ((found.given & FS_GIVEN_TIMES) == 0) {
+        found.given &= ~(uint32_t)FS_GIVEN_WRITTEN;
+    } else if ((found.given & FS_GIVEN_WRITTEN) != 0 && found.changed_ns == 0) {
+        found.changed_ns = found.mtime_ns;
+    }
     *ret = found;
     return true;
 }
 
 void fs_record_give(struct fs_record *r, const struct fs_record *more)
 {
+    if ((more->given & FS_GIVEN_TIMES) != 0) {
+        r->given &= ~(uint32_t)FS_GIVEN_WRITTEN;
+    }
     r->given |= more->given;
+    r->raises |= more->raises;
+    r->changed_ns =
+        more->changed_ns > r->changed_ns ? more->changed_ns : r->changed_ns;
     r->mode = (more->given & FS_GIVEN_MODE) != 0 ? more->mode : r->mode;
     r->uid = (more->given & FS_GIVEN_UID) != 0 ? more->uid : r->uid;
     r->gid = (more->given & FS_GIVEN_GID) != 0 ? more->gid : r->gid;
@@ -159,8 +187,10 @@ void fs_record_write(const struct fs_record *r, struct buf *to)
     static const enum tag tags[] = {TAG_MODE, TAG_UID, TAG_GID};
     const uint32_t values[] = {r->mode, r->uid, r->gid};
     struct buf field = {.size = 0};
-    if (r->number == 0 && r->given == 0 && r->kind == 0 && r->changed_ns == 0 &&
-        r->xattrs.size == 0 && r->others.size == 0) {
+    const bool written =
+        (r->given & FS_GIVEN_TIMES) != 0 && (r->given & FS_GIVEN_WRITTEN) != 0;
+    if (r->number == 0 && r->given == 0 && r->raises == 0 && r->kind == 0 &&
+        r->changed_ns == 0 && r->xattrs.size == 0 && r->others.size == 0) {
         return;
     }
     write_u8(to, FORMAT);
@@ -193,9 +223,14 @@ void fs_record_write(const struct fs_record *r, struct buf *to)
         write_varint(to, TAG_XATTRS);
         write_sized(to, r->xattrs);
     }
-    if (r->changed_ns != 0) {
+    if (r->changed_ns != 0 && !(written && r->changed_ns == r->mtime_ns)) {
         write_svarint(&field, r->changed_ns);
         write_field(to, TAG_CHANGED, &field);
+    }
+    if (written || r->raises != 0 || r->version != 0) {
+        write_varint(&field, r->raises << 1 | (written ? 1 : 0));
+        write_varint(&field, (uint64_t)r->version);
+        write_field(to, TAG_CALL, &field);
     }
     buf_fini(&field);
     buf_append(to, r->others);

@@ -18,7 +18,19 @@ enum fs_given {
     FS_GIVEN_MODE = 1,
     FS_GIVEN_UID = 2,
     FS_GIVEN_GID = 4,
-    FS_GIVEN_TIMES = 8
+    FS_GIVEN_TIMES = 8,
+    FS_GIVEN_WRITTEN = 16 /* with TIMES: a clock gave them, not a program */
+};
+
+/* The inotify events of the call that wrote a record, where its revision does
+ * not imply them. */
+enum fs_raises {
+    FS_RAISES_ATTRIB = 1,
+    FS_RAISES_MODIFY = 2, /* it set mtime alone */
+    FS_RAISES_ACCESS = 4, /* it set atime alone */
+    FS_RAISES_CLOSE_WRITE = 8,
+    FS_RAISES_NOTHING = 16, /* but CREATE, of a new file */
+    FS_RAISES_ALL = 31
 };
 
 struct fs_record {
@@ -33,8 +45,10 @@ struct fs_record {
     int64_t mtime_ns, atime_ns; /* Unix; as they were set */
     uint32_t sum; /* of the value to which the times belong: kv_item's.  They
                      end with it, whoever changes it */
-    int64_t changed_ns;  /* a directory's: when its attributes last did; 0: not
-                            known */
+    int64_t changed_ns;  /* ctime; 0: not known */
+    uint32_t raises;     /* of enum fs_raises */
+    int64_t version;     /* of the key, to which those two belong: writers that
+                            do not know them keep them; 0: any */
     struct bytes xattrs; /* a set of fs/core/xattr_codec.h; borrowed */
     struct bytes others; /* unknown fields, as they were read; borrowed */
 };

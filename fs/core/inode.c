@@ -16,8 +16,7 @@
 #include "fs/core/path.h"
 #include "fs/core/serialize.h"
 #include "fs/core/target.h"
-#include "lib/base/codec.h"
-#include "lib/base/hash/crc32c.h"
+#include "fs/core/times.h"
 #include "lib/base/must.h"
 
 /* Numbers that mounts choose are above those that a store gives, and below what
@@ -360,20 +359,6 @@ uint64_t fs_number_of_directory(struct bytes beginning,
     return hash > FUSE_ROOT_ID ? hash : FUSE_ROOT_ID + 1;
 }
 
-static uint32_t sum_of_time(int64_t ns)
-{
-    uint8_t bytes[8];
-    put_u64(bytes, (uint64_t)ns);
-    return crc32c(0, (struct bytes){bytes, sizeof bytes});
-}
-
-static uint32_t sum_of(const struct kv_item *item)
-{
-    return item->group ? sum_of_time(item->written_ns != 0 ? item->written_ns
-                                                           : item->mtime_ns)
-                       : item->value_sum;
-}
-
 /* Its record is the directory's: no publication may write it. */
 static bool is_markers_value(const struct kv_item *item)
 {
@@ -391,9 +376,7 @@ static void hold_against(const struct kv_item *item, struct fs_record *ret)
         ret->given = 0;
         ret->kind = 0;
     }
-    if (ret->sum != sum_of(item)) {
-        ret->given &= ~(uint32_t)FS_GIVEN_TIMES;
-    }
+    fs_times_resolve(item, ret);
 }
 
 void fs_record_of_item(const struct kv_item *item, struct fs_record *ret)
@@ -430,10 +413,11 @@ static void take_record(struct fs_node *n, const struct kv_item *item)
     hold_against(item, &n->record);
     keep_bytes(n, n->record.xattrs, n->record.others);
     n->numbered = n->record.number != 0;
-    n->timed =
-        !is_markers_value(item) && ((written.given & FS_GIVEN_TIMES) != 0 ||
-                                    written.kind != n->record.kind);
-    n->sum = sum_of(item);
+    n->timed = !is_markers_value(item) &&
+               ((written.given & (FS_GIVEN_TIMES | FS_GIVEN_WRITTEN)) ==
+                    FS_GIVEN_TIMES ||
+                written.kind != n->record.kind);
+    n->sum = fs_times_sum(item);
     n->written_ns = item->written_ns;
 }
 
@@ -462,6 +446,8 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
         n->mtime_ns = now_ns > n->mtime_ns ? now_ns : n->mtime_ns + 1;
     }
     n->mod_revision = item->mod_revision;
+    n->version = item->version;
+    fs_clock_saw(fs, fs_ctime_of(n));
 }
 
 void fs_node_end(struct fs *fs, struct fs_node *n)
@@ -470,6 +456,10 @@ void fs_node_end(struct fs *fs, struct fs_node *n)
     part(n);
     unname(fs, n);
     list_remove(&n->state_link);
+    /* Every mount that holds it shows the same time of the removal. */
+    n->record.changed_ns = fs->event_ns > fs_ctime_of(n)
+                               ? fs->event_ns
+                               : fs_clock_next(fs, fs_ctime_of(n));
     n->life = FS_GONE;
     n->empty = false;
     if (!n->directory) {
@@ -541,7 +531,7 @@ struct fs_node *fs_node_create(struct fs *fs, struct bytes key)
 {
     struct fs_node *n = node_new(fs, false, fs_number_new(fs));
     n->life = FS_NEW;
-    n->mtime_ns = fs_wall_ns(fs);
+    n->mtime_ns = fs_clock_next(fs, 0);
     name(fs, n, key);
     list_push(&fs->pending, &n->state_link);
     return n;

@@ -67,16 +67,19 @@ struct fs_node {
 
     /* What is known of the key. */
     int64_t create_revision, mod_revision;
+    int64_t version;              /* 0: not known, as after a handover */
     int64_t mtime_ns, written_ns; /* as in kv_item */
     uint64_t size;
     uint32_t sum;  /* of the value; of a directory's own time */
     int64_t lease; /* 0: none */
-    /* Beside its key, with times only while they hold.  A directory's is that
-     * of its marker, so that a file which is the marker's value has none.  Of
-     * what is not published, or gone: what it was given here. */
+    /* Beside its key, with times only while they hold (fs_times_resolve()).  A
+     * directory's is that of its marker, so that a file which is the marker's
+     * value has none.  Of what is not published, or gone: what it was given
+     * here. */
     struct fs_record record;
     struct buf record_bytes; /* what it borrows */
-    bool timed; /* the key's has times or a kind, perhaps of another value */
+    bool timed; /* the key's has times that a program set, or a kind; perhaps
+ of another value */
 
     bool seen;        /* somebody other than a replay has looked it up */
     int64_t moved_ns; /* when it was last renamed elsewhere; 0: never */

@@ -96,6 +96,8 @@ struct fs {
     char *mount_point; /* NULL when attached */
     int64_t now_ns;    /* the owner's clock, as it said last */
     int64_t wall_offset_ns;
+    int64_t newest_ns; /* the latest time seen or given: fs/core/times.h */
+    int64_t event_ns;  /* commit time of the revision being applied; else 0 */
     int64_t started_wall_ns;
     uint32_t write_max;
     bool mounted;

@@ -319,6 +319,11 @@ bool fs_publish_waits(struct fs_call *c, struct fs_node *n,
                       struct fs_writing *w, fs_step *next);
 extern const struct fs_request_ops fs_publish_ops;
 
+/* Gives the file attributes without a revision of their own, and moves its
+ * ctime; with FS_GIVEN_WRITTEN its mtime too.  They go out with `w`, which may
+ * be NULL if the file is new or gone. */
+void fs_attr_defer(struct fs *fs, struct fs_node *n, struct fs_writing *w,
+                   struct fs_record given);
 /* What the file has once that is published. */
 void fs_attr_take(struct stat *attr, const struct fs_writing *w);
 /* The same for the write buffer that the thread sees, if any. */

@@ -19,6 +19,7 @@
 
 #include "fs/core/access/users.h"
 #include "fs/core/target.h"
+#include "fs/core/times.h"
 #include "fs/core/xattr_codec.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
@@ -149,6 +150,7 @@ static void lose(struct fs_writing *w)
         over(w, ST_TIMEOUT);
         return;
     }
+    fs_record_give(&w->node->record, &w->given);
     if (!has_only_copy(w)) {
         settle(w, &w->draft.content, w->base_revision, whole_of(w), false);
     }
@@ -248,12 +250,25 @@ static void refused(struct fs_writing *w, const struct kv_item *item)
     attempt(w);
 }
 
+/* No byte was edited: an empty file was emptied, for example. */
+static bool moves_only_times(const struct fs_writing *w)
+{
+    const struct fs_draft *d = &w->draft;
+    return w->node->life == FS_THERE && !d->cut && !d->appended &&
+           d->spans_count == 0 && d->size_min == 0 && w->given.raises == 0 &&
+           (w->given.given & FS_GIVEN_WRITTEN) != 0;
+}
+
 static void failed(struct fs_writing *w, enum status st)
 {
     struct fs_publication *p = &w->publication;
     const enum status response = p->request.call.status;
     if (st == ST_OLD_MEMBER && w->before.size > 0) {
         attempt(w);
+        return;
+    }
+    if (status_errno(st) == ENOSPC && moves_only_times(w)) {
+        over(w, ST_OK); /* `exec 9>lock; flock 9` works in a full store */
         return;
     }
     if (st == ST_LEASE_NOT_FOUND) {
@@ -319,12 +334,23 @@ static bool take_record(struct fs_writing *w)
     const struct fs_node *n = w->node;
     struct fs_publication *p = &w->publication;
     struct fs_record r = n->record;
+    const bool is_marker = fs_key_is_marker(fs_node_key(n));
     if (n->life == FS_NEW) {
         r.number = n->id; /* which has been shown already */
-    } else {
-        r.given &= ~(uint32_t)FS_GIVEN_TIMES;
     }
-    fs_record_give(&r, &w->given);
+    if (fs_draft_is_dirty(&w->draft) &&
+        (w->given.given & FS_GIVEN_TIMES) == 0) {
+        /* It was written before a handover from 0.2.0. */
+        fs_attr_defer(
+            w->fs, w->node, w,
+            (struct fs_record){.given = FS_GIVEN_TIMES | FS_GIVEN_WRITTEN});
+    }
+    if (is_marker) { /* the record is the directory's */
+        r = (struct fs_record){.number = r.number};
+    } else {
+        fs_times_keep(w->fs, n, &r);
+        fs_times_merge(n, &w->given, &r);
+    }
     const uint32_t mode = r.mode;
     r.kind = 0; /* a value that was no target may become one */
     if (fs_writing_takes_bits(w)) {
@@ -339,8 +365,14 @@ static bool take_record(struct fs_writing *w)
     buf_clear(&p->attrs);
     fs_record_write(&r, &p->attrs);
     buf_fini(&xattrs);
-    return n->life == FS_NEW || n->timed || w->given.given != 0 ||
-           w->xattrs.size > 0 || r.mode != mode || n->record.kind != 0;
+    /* A record needs a compare of the revision.  A writer that replaces the
+     * value and has lost that race once takes the commit time instead, so that
+     * faster writers cannot starve it. */
+    const bool yields = w->rebased && fs_draft_replaces(&w->draft) &&
+                        w->given.given == (FS_GIVEN_TIMES | FS_GIVEN_WRITTEN) &&
+                        !n->timed && w->xattrs.size == 0 && r.mode == mode &&
+                        n->record.kind == 0;
+    return n->life == FS_NEW || (!is_marker && !yields);
 }
 
 static void attempt(struct fs_writing *w)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "fs/core/serialize.h"
+#include "fs/core/times.h"
 #include "fs/file/handle.h"
 #include "fs/notify/watch.h"
 #include "lib/base/must.h"
@@ -257,9 +258,11 @@ void fs_writing_edited(struct fs_writing *w)
 {
     struct fs *fs = w->fs;
     w->state = w->state == FS_WRITING_FAILED ? FS_WRITING_OPEN : w->state;
-    w->given.given &= ~(uint32_t)FS_GIVEN_TIMES; /* of other bytes */
-    if (w->node->life == FS_NEW) {
-        w->node->record.given &= ~(uint32_t)FS_GIVEN_TIMES;
+    fs_attr_defer(
+        fs, w->node, w,
+        (struct fs_record){.given = FS_GIVEN_TIMES | FS_GIVEN_WRITTEN});
+    if (w->node->life == FS_THERE && !fs_draft_is_dirty(&w->draft)) {
+        w->draft.written = true; /* no byte differs, but the times do */
     }
     w->sequence = ++fs->uses;
     w->last_ns = fs->now_ns;
@@ -313,6 +316,7 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
         if (size == 0 && !fs_draft_is_dirty(&w->draft)) {
             w->draft.fresh = true; /* what is written will be all of it */
         }
+        fs_writing_edited(w);
         return;
     }
     must(size == 0 || w->before.size == 0);
@@ -431,12 +435,32 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
     CARRY(c, w->due);
 }
 
+void fs_attr_defer(struct fs *fs, struct fs_node *n, struct fs_writing *w,
+                   struct fs_record given)
+{
+    const int64_t pending_ns = w != NULL ? w->given.changed_ns : 0;
+    given.changed_ns = fs_clock_next(
+        fs, pending_ns > fs_ctime_of(n) ? pending_ns : fs_ctime_of(n));
+    if ((given.given & FS_GIVEN_WRITTEN) != 0) {
+        given.mtime_ns = given.atime_ns = given.changed_ns;
+    }
+    given.raises &= FS_RAISES_ATTRIB; /* a publication raises the others */
+    if (w != NULL) {
+        fs_record_give(&w->given, &given);
+    }
+    if (n->life != FS_THERE) {
+        fs_record_give(&n->record, &given);
+    }
+}
+
 void fs_attr_take(struct stat *attr, const struct fs_writing *w)
 {
     if (fs_writing_takes_bits(w)) {
         attr->st_mode = fs_mode_unprivileged(attr->st_mode);
     }
-    fs_attr_give(attr, &w->given);
+    struct fs_record r = {.given = 0};
+    fs_times_merge(w->node, &w->given, &r);
+    fs_attr_give(attr, &r);
 }
 
 void fs_attr_pending(const struct fs_node *n, uint32_t thread,

@@ -114,6 +114,25 @@ static void attrib(int at, const char *name)
     (void)utimensat(at, name, NULL, AT_SYMLINK_NOFOLLOW);
 }
 
+/* The kernel raises MODIFY for mtime alone, ACCESS for atime alone. */
+static void set_times(int at, const char *name, uint32_t raises)
+{
+    const struct timespec times[] = {
+        {.tv_nsec = raises == FS_RAISES_MODIFY ? UTIME_OMIT : UTIME_NOW},
+        {.tv_nsec = raises == FS_RAISES_ACCESS ? UTIME_OMIT : UTIME_NOW}};
+    if (raises == FS_RAISES_NOTHING) {
+        return;
+    }
+    const int fd =
+        (raises & FS_RAISES_CLOSE_WRITE) != 0
+            ? openat(at, name, O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
+            : -1;
+    (void)utimensat(at, name, times, AT_SYMLINK_NOFOLLOW);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+}
+
 static void write_into(int at, const char *name, int flags)
 {
     const int fd = openat(
@@ -177,7 +196,7 @@ static void carry_out(const struct fs_order *order)
     case FS_OP_CREATE:
         if (S_ISLNK(order->special)) {
             (void)!symlinkat("to", at, name); /* anywhere: nobody keeps it */
-        } else if (order->special != 0) {
+        } else if (order->special != 0 || order->raises == FS_RAISES_NOTHING) {
             (void)mknodat(at, name, order->special | 0644, 0);
         } else {
             write_into(at, name, O_CREAT | O_EXCL);
@@ -203,7 +222,7 @@ static void carry_out(const struct fs_order *order)
         rename_to(at, name, order);
         break;
     case FS_OP_ATTRIB:
-        attrib(at, name);
+        set_times(at, name, order->raises);
         break;
     case FS_OP_TRUNCATE:
         fs_truncate_at(at, name, order->size);

@@ -277,6 +277,7 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
         .size = op->node != NULL ? op->node->size : 0,
         .special = op->node != NULL ? op->node->special : 0,
         .refresh = fs->options.consistency == FS_SERIALIZABLE,
+        .raises = op->raises,
         .retry = op->failures > 0,
         .looks = op->looks,
     };

@@ -62,6 +62,7 @@ struct fs_order {
     struct fs_order_name at, other; /* other: of renames, the new name */
     uint64_t size;
     uint32_t special; /* what is made: fs_node.special */
+    uint32_t raises;  /* of CREATE and ATTRIB: enum fs_raises; 0: the usual */
     bool refresh;     /* the kernel may have attributes that it trusts */
     bool retry;       /* a rename that has failed before */
     bool looks; /* then says in `watched` whether anybody watches the mount */
@@ -79,6 +80,7 @@ struct fs_op {
     bool overtaken[2];          /* while it runs: its name, the other one */
     struct fs_node *node;       /* held: what has, or had, the name */
     struct fs_node *other_node; /* what a rename replaces or exchanges */
+    uint32_t raises;            /* as in fs_order */
     int64_t revision;
     uint64_t added; /* its number among those of replay->added */
     struct buf path, other_path;

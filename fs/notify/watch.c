@@ -16,6 +16,7 @@
 
 #include "fs/core/attr_cache.h"
 #include "fs/core/target.h"
+#include "fs/core/times.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "lib/base/must.h"
@@ -370,7 +371,12 @@ static void marker_changed(struct told *t, const struct kv_event *e)
         fs_node_update_directory(n, &item);
         if (!t->own && e->type == KV_EVENT_PUT && e->groups_changed == 0 &&
             e->moved_from.size == 0 && n != fs->root) {
-            replay(t, fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n));
+            struct fs_op *op =
+                fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n);
+            if (op != NULL) {
+                op->raises = fs_raises_of(&e->item);
+            }
+            replay(t, op);
         }
     }
 }
@@ -428,8 +434,21 @@ static void replay_put(struct told *t, const struct kv_event *e,
                                      : modification(t, &e->item);
     struct fs_op *op =
         fs_op_new(fs, type, e->item.key, is_value(t, e->item.key), n);
+    if (op == NULL) {
+        return;
+    }
+    const uint32_t raises = fs_raises_of(&e->item);
+    op->raises = e->attrs_only || type == FS_OP_CREATE ? raises : 0;
     set_node(t, op, &e->item);
+    n = fs_node_hold(op->node);
     replay(t, op);
+    if (type != FS_OP_ATTRIB && (raises & FS_RAISES_ATTRIB) != 0) {
+        op = fs_op_new(fs, FS_OP_ATTRIB, e->item.key, is_value(t, e->item.key),
+                       n);
+        set_node(t, op, &e->item);
+        replay(t, op);
+    }
+    fs_node_drop(fs, n);
 }
 
 /* Whether the file has another name by now, or will have before this revision
@@ -631,7 +650,10 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
             i++;
             t.count++;
         }
+        feed->fs->event_ns = events[i - 1].item.mtime_ns;
+        fs_clock_saw(feed->fs, feed->fs->event_ns);
         take_revision(&t);
+        feed->fs->event_ns = 0;
     }
 }
 

@@ -25,6 +25,7 @@ struct fs_exchange {
     struct kv_op ops[2 * OPS_MAX + 2];
     struct buf keys[2 * (2 * OPS_MAX + 2)];
     size_t ops_count;
+    bool without_times; /* a member of 0.2.0 does not know kv_move.along */
 };
 
 static void release(void *exchange)
@@ -70,7 +71,8 @@ static void add_move(struct fs_exchange *x, const struct fs_target *from,
 {
     const struct kv_move move = {.from = full_key(x, from, suffix, 0),
                                  .to = full_key(x, to, suffix, 1),
-                                 .exchange = exchange};
+                                 .exchange = exchange,
+                                 .along = (uint32_t)suffix.size};
     x->ops[x->ops_count++] = (struct kv_op){.type = KV_OP_MOVE, .move = move};
 }
 
@@ -98,7 +100,17 @@ static void pair_up(struct fs_call *c, struct fs_exchange *x,
 
 static void swapped(struct fs_call *c)
 {
-    if (c->txn.result.succeeded) {
+    struct fs_exchange *x = c->kept;
+    const enum status st = fs_call_status(c);
+    if (st == ST_OLD_MEMBER && !x->without_times) {
+        x->without_times = true;
+        for (size_t i = 0; i < x->ops_count; i++) {
+            x->ops[i].move.along = 0;
+        }
+        fs_call_ask(c, swapped);
+    } else if (st != ST_OK) {
+        fs_reply_status(c, st);
+    } else if (c->txn.result.succeeded) {
         fs_names_done(c);
     } else {
         fs_exchange_names(c); /* somebody was faster */
@@ -139,7 +151,7 @@ static void looked(struct fs_call *c)
     c->moves_directory = true;
     txn->success = x->ops;
     txn->success_count = x->ops_count;
-    fs_call_ask_or_fail(c, swapped);
+    fs_call_ask(c, swapped);
 }
 
 void fs_exchange_names(struct fs_call *c)

@@ -87,6 +87,7 @@ static void got_virtual(struct fs_call *c)
         newest_ns = at_ns > newest_ns ? at_ns : newest_ns;
     }
     n->mtime_ns = newest_ns != 0 ? newest_ns : n->mtime_ns;
+    n->written_ns = n->record.changed_ns = 0;
     reply(c);
 }
 

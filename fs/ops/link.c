@@ -12,6 +12,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
+#include "fs/core/times.h"
 #include "fs/file/handle.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
@@ -52,7 +53,8 @@ static void copy(struct fs_call *c, const struct kv_item *item)
     struct fs_record record;
     (void)fs_record_read(item->attrs, &record); /* else it is empty */
     record.number = fs_number_new(c->fs);
-    fs_attr_changes(c->fs, c->node, &record);
+    fs_times_change(c->fs, c->node, &record);
+    record.version = 1;
     struct payload *value = payload_copy_of(item->value);
     fs_call_keep(c, value, drop_value);
     buf_clear(&c->other.key);

@@ -292,6 +292,7 @@ static void created_exclusively(struct fs_call *c)
         fs_reply_entry(c, n); /* MKNOD, SYMLINK */
         return;
     }
+    c->flags &= ~O_TRUNC; /* it is new: its times stay */
     fs_reply_create(c, open_handle(c, n, item));
 }
 
@@ -304,6 +305,10 @@ static void create_exclusively(struct fs_call *c)
         S_ISLNK(c->op.create.mode) ? buf_bytes(&c->other.key) : BYTES_NONE;
     struct fs_record record = record_of_new(c);
     record.number = fs_number_new(c->fs);
+    if (!c->op.create.opens && record.kind == 0 && record.given != 0) {
+        record.raises = FS_RAISES_NOTHING;
+        record.version = 1;
+    }
     struct kv_txn_spec *txn = fs_call_txn(c);
     fs_call_if_absent(c, key);
     fs_call_if_no_directory(c, &c->target);

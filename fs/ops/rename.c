@@ -19,6 +19,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/attr_record.h"
 #include "fs/core/target.h"
+#include "fs/core/times.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/ops/handlers.h"
@@ -225,6 +226,13 @@ static void furnish(struct fs_call *c)
     struct fs_record record;
     (void)fs_record_read(item->attrs, &record);
     record.number = fs_number_of(item);
+    const struct fs_node *n = fs_target_file(c->fs, &c->target);
+    const struct fs_node *there = fs_target_file(c->fs, &c->other);
+    /* Two values of one key never show the same commit time. */
+    if (n != NULL && !fs_key_is_marker(item->key) &&
+        (there == NULL || fs_mtime_of(there) != fs_mtime_of(n))) {
+        fs_times_keep(c->fs, n, &record);
+    }
     fs_call_set_record(c, item->mod_revision, &record);
     if (item->lease == 0) {
         c->txn.spec.success_count +=

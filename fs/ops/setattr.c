@@ -11,6 +11,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
+#include "fs/core/times.h"
 #include "fs/file/handle.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
@@ -75,10 +76,6 @@ static void truncate_got(struct fs_call *c)
     if (may_not_write(c)) {
         return;
     }
-    if (item != NULL && item->value_size == c->size) {
-        fs_getattr_reply(c);
-        return;
-    }
     struct fs_handle *h = fs_handle_inner(fs, n);
     h->writes = true;
     h->privileged = fs_keeps_setid(&c->who, n->record.mode);
@@ -128,16 +125,31 @@ static void truncate_path(struct fs_call *c)
 
 /* --- what a change of the attributes asks for --- */
 
-/* `touch`: the time of the commit, by which all files are compared. */
+/* `touch`. */
 static bool sets_both_to_now(const struct fs_call *c)
 {
     return (c->flags & TIMES_NOW) == TIMES_NOW;
 }
 
-/* A directory's own time is when its entries changed last. */
-static bool ends_times(const struct fs_call *c)
+/* The events that the kernel raises for the call on this mount.  A program that
+ * touches a file through a descriptor for writing is about to close it. */
+static uint32_t raises(const struct fs_call *c)
 {
-    return sets_both_to_now(c) && !c->node->directory;
+    const bool mtime = (c->flags & FUSE_SET_ATTR_MTIME) != 0;
+    const bool atime = (c->flags & FUSE_SET_ATTR_ATIME) != 0;
+    if (mtime != atime) {
+        return mtime ? FS_RAISES_MODIFY : FS_RAISES_ACCESS;
+    }
+    const struct fs_handle *h =
+        mtime && !c->by_path && !c->node->directory
+            ? fs_handle_meant(c->fs, c->node, c->who.thread)
+            : NULL;
+    if (h != NULL && h->writes) {
+        return FS_RAISES_ATTRIB | FS_RAISES_CLOSE_WRITE;
+    }
+    /* chown(-1, -1) moves ctime and raises nothing. */
+    return mtime || (c->flags & OWNERSHIP) != 0 ? FS_RAISES_ATTRIB
+                                                : FS_RAISES_NOTHING;
 }
 
 /* What the call gives the file or directory, which is `now`. */
@@ -152,6 +164,8 @@ static struct fs_record given_by(const struct fs_call *c,
         .mtime_ns = fs_ns_of(now->st_mtim),
         .atime_ns = fs_ns_of(now->st_atim),
         .sum = c->node->sum,
+        .changed_ns = fs_clock_next(c->fs, fs_ns_of(now->st_ctim)),
+        .raises = raises(c),
     };
     r.given = ((to_set & FUSE_SET_ATTR_MODE) != 0 ? FS_GIVEN_MODE : 0) |
               ((to_set & FUSE_SET_ATTR_UID) != 0 ? FS_GIVEN_UID : 0) |
@@ -167,9 +181,11 @@ static struct fs_record given_by(const struct fs_call *c,
         r.mode = fs_mode_unprivileged(r.mode);
         r.given |= FS_GIVEN_MODE;
     }
-    if ((to_set & TIMES) != 0 && !ends_times(c)) {
-        const int64_t now_ns = fs_wall_ns(c->fs);
-        r.given |= FS_GIVEN_TIMES;
+    if ((to_set & TIMES) != 0) {
+        const int64_t now_ns = r.changed_ns;
+        r.given |=
+            FS_GIVEN_TIMES |
+            (sets_both_to_now(c) && !c->node->directory ? FS_GIVEN_WRITTEN : 0);
         r.mtime_ns = (to_set & FUSE_SET_ATTR_MTIME_NOW) != 0 ? now_ns
                      : (to_set & FUSE_SET_ATTR_MTIME) != 0
                          ? fs_ns_of(c->op.attr.st_mtim)
@@ -231,43 +247,14 @@ static void changed(struct fs_call *c)
     }
 }
 
-/* What is given takes its place; `touch` ends what times there were. */
-static void give(const struct fs_call *c, struct fs_record *to,
-                 const struct fs_record *given)
-{
-    fs_record_give(to, given);
-    if (ends_times(c)) {
-        to->given &= ~(uint32_t)FS_GIVEN_TIMES;
-    }
-}
-
-/* Whether it says so already. */
-static bool says(const struct fs_record *r, const struct fs_record *given)
-{
-    struct fs_record more = *r;
-    fs_record_give(&more, given);
-    return more.given == r->given && more.mode == r->mode &&
-           more.uid == r->uid && more.gid == r->gid &&
-           more.mtime_ns == r->mtime_ns && more.atime_ns == r->atime_ns;
-}
-
 static void commit(struct fs_call *c, const struct fs_record *given)
 {
     const struct fs_node *n = c->node;
     struct fs_record r = n->record;
-    const bool changes = !says(&r, given) || sets_both_to_now(c);
-    /* The bytes are as old as they were. */
-    r.mtime_ns = given->mtime_ns;
-    r.atime_ns = given->atime_ns;
-    r.sum = n->sum;
-    r.given |= FS_GIVEN_TIMES;
-    give(c, &r, given);
-    const struct kv_keys key = fs_call_key(c, n);
+    fs_times_keep(c->fs, n, &r);
+    fs_record_give(&r, given);
+    (void)fs_call_key(c, n);
     fs_call_set_record(c, n->mod_revision, &r);
-    if (!changes) {
-        c->success[0] =
-            fs_op_key(key); /* it is as it was asked for: confirmed */
-    }
     fs_call_ask_or_fail(c, changed);
 }
 
@@ -292,7 +279,7 @@ static void change_gone(struct fs_call *c)
         return;
     }
     const struct fs_record given = given_by(c, &attr);
-    give(c, &n->record, &given);
+    fs_attr_defer(c->fs, n, fs_writing_found(n, c->who.thread), given);
     const struct fs_handle *h = fs_handle_meant(c->fs, n, c->who.thread);
     if (h != NULL) {
         fs_attr_of_handle(h, &attr);
@@ -300,6 +287,20 @@ static void change_gone(struct fs_call *c)
         fs_attr_of(c->fs, n, &attr);
     }
     fs_reply_own_attr(c, &attr);
+}
+
+/* `touch` on a new file: created and nothing else, so now is the time. */
+static bool publishes_creation(struct fs_call *c)
+{
+    if ((c->flags & TIMES_NOW) == 0 || c->node->life != FS_NEW) {
+        return false;
+    }
+    struct fs_writing *w = fs_writing_making(c->node);
+    if (w == NULL || fs_draft_is_dirty(&w->draft)) {
+        return false;
+    }
+    fs_publish_or_fail(c, w, fs_getattr_reply);
+    return true;
 }
 
 /* Those of an open file go out with what was written to it. */
@@ -324,12 +325,11 @@ static void change(struct fs_call *c)
     const struct fs_record given = given_by(c, &now);
     if (fs_key_is_marker(fs_node_key(n))) {
         fs_getattr_reply(c); /* the record is the directory's */
-    } else if (n->life != FS_THERE) {
-        give(c, &n->record, &given);
-        fs_getattr_reply(c);
-    } else if (w != NULL && fs_writing_is_dirty(w)) {
-        give(c, &w->given, &given);
-        fs_getattr_reply(c);
+    } else if (n->life != FS_THERE || (w != NULL && fs_writing_is_dirty(w))) {
+        fs_attr_defer(c->fs, n, w, given);
+        if (!publishes_creation(c)) {
+            fs_getattr_reply(c);
+        }
     } else if (sets_both_to_now(c) && n->lease != 0) {
         fs_lease_touch(c, touched);
     } else {
@@ -358,38 +358,32 @@ static void directory_asked(struct fs_call *c)
     struct fs_record r = n->record;
     if (error != 0) {
         fs_reply_errno(c, error);
-    } else if (says(&r, &given)) {
-        fs_reply_attr(c, &now);
     } else {
-        give(c, &r, &given);
-        fs_attr_changes(c->fs, n, &r);
+        fs_record_give(&r, &given);
         fs_call_set_record(c, marker != NULL ? marker->mod_revision : 0, &r);
         fs_call_within(c, n);
         fs_call_ask_or_fail(c, changed);
     }
 }
 
-static void change_directory(struct fs_call *c)
+static void directory_found(struct fs_call *c)
 {
+    const struct kv_item *group = fs_first(&c->range.result);
+    if (group != NULL && c->node->life == FS_THERE &&
+        bytes_equal(group->key, fs_node_key(c->node))) {
+        fs_node_update_directory(c->node, group);
+    }
     (void)fs_call_txn(c);
     fs_call_then(c, fs_op_key(fs_call_key(c, c->node)));
     fs_call_ask_or_fail(c, directory_asked);
 }
 
-/* --- touching what is new --- */
-
-/* `touch` on a new file: created and nothing else, so now is the time. */
-static bool publishes_creation(struct fs_call *c)
+/* Times that are set hold for one state of the entries, so that is read first.
+ */
+static void change_directory(struct fs_call *c)
 {
-    if ((c->flags & TIMES_NOW) == 0 || c->node->life != FS_NEW) {
-        return false;
-    }
-    struct fs_writing *w = fs_writing_making(c->node);
-    if (w == NULL || fs_draft_is_dirty(&w->draft)) {
-        return false;
-    }
-    fs_publish_or_fail(c, w, fs_getattr_reply);
-    return true;
+    fs_call_stat(c);
+    fs_call_ask_or_fail(c, directory_found);
 }
 
 void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
@@ -431,7 +425,7 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
         } else if (!fs_call_doubts_path(c)) {
             truncate_path(c);
         }
-    } else if (!publishes_creation(c)) {
+    } else {
         fs_call_locks(c, n);
         if (!c->by_path || !fs_call_doubts_path(c)) {
             change(c);

@@ -14,6 +14,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
+#include "fs/core/times.h"
 #include "fs/core/xattr_codec.h"
 #include "fs/file/handle.h"
 #include "fs/ops/handlers.h"
@@ -113,7 +114,7 @@ static void asked(struct fs_call *c)
     struct buf set = {.size = 0};
     fs_xattrs_change(record.xattrs, one_of(c), &set);
     record.xattrs = buf_bytes(&set);
-    fs_attr_changes(c->fs, n, &record);
+    fs_times_change(c->fs, n, &record);
     fs_call_set_record(c, item != NULL ? item->mod_revision : 0, &record);
     buf_fini(&set);
     if (n->directory) {
@@ -151,6 +152,10 @@ static void change(struct fs_call *c)
     } else if (error == 0) {
         fs_xattrs_change(n->record.xattrs, one_of(c), &set);
         fs_node_give_xattrs(n, buf_bytes(&set));
+    }
+    if (error == 0) {
+        fs_attr_defer(c->fs, n, w,
+                      (struct fs_record){.raises = FS_RAISES_ATTRIB});
     }
     buf_fini(&set);
     fs_reply_errno(c, error);

@@ -462,9 +462,17 @@ static int64_t awake_ns(void)
     return now.tv_sec * 1000000000LL + now.tv_nsec;
 }
 
+static int64_t wall_ns(void)
+{
+    struct timespec now;
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    return now.tv_sec * 1000000000LL + now.tv_nsec;
+}
+
 const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .groups = fs_read_groups,
                                          .capabilities = fs_read_capabilities,
+                                         .wall_ns = wall_ns,
                                          .thread_group = thread_group,
                                          .is_dying = is_dying,
                                          .is_writing = is_writing,

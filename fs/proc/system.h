@@ -77,6 +77,8 @@ struct fs_system {
     bool (*capabilities)(uint32_t thread, struct fs_credentials *c);
     /* A clock that goes on while the machine sleeps; NULL: the owner's does. */
     int64_t (*awake_ns)(void);
+    /* Unix time, as the machine has it now.  NULL: fs_wall_ns(). */
+    int64_t (*wall_ns)(void);
     /* The device's packets, in the place of the attached descriptor's; NULL:
      * the descriptor is read and written. */
     ssize_t (*read)(void *device, void *to, size_t size);

@@ -22,6 +22,7 @@ real_tests = {
   'fs/names on two nodes': [400, ['--nodes']],
   'fs/attributes': [180, []],
   'fs/given': [180, []],
+  'fs/times': [180, []],
   'fs/handover': [240, []],
   'ops/reload': [400, []],
   'fs/copies': [400, []],

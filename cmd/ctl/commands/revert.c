@@ -149,7 +149,12 @@ static struct buf record_for(const struct version *old,
     struct buf bytes = {.size = 0};
     struct fs_record r = old->record;
     r.number = now->record.number;
-    r.changed_ns = now->record.changed_ns;
+    if ((r.given & FS_GIVEN_WRITTEN) != 0) { /* a revert is a write, too */
+        r.given &= ~(uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN);
+    }
+    r.raises = 0;
+    r.version = 0;
+    r.changed_ns = now->record.version == 0 ? now->record.changed_ns : 0;
     fs_record_write(&r, &bytes);
     return bytes;
 }

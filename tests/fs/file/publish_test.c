@@ -558,8 +558,8 @@ TEST(publish, emptying_goes_out_with_the_last_close_or_late)
     end();
 }
 
-/* Emptying what is empty is no change. */
-TEST(publish, nothing_for_nothing)
+/* `: > stamp` moves mtime, as on a local disk. */
+TEST(publish, emptying_an_empty_file_is_one_revision)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/k", "");
@@ -569,7 +569,7 @@ TEST(publish, nothing_for_nothing)
     EXPECT_INT(rig_truncate(&r, node, handle, 0), 0);
     EXPECT_INT(rig_flush(&r, node, handle), 0);
     EXPECT_INT(rig_release(&r, node, handle), 0);
-    EXPECT_INT(r.kv.writes, writes);
+    EXPECT_INT(r.kv.writes, writes + 1);
     rig_end(&r);
 }
 
@@ -1176,8 +1176,8 @@ TEST(truncate, by_path_is_one_revision)
     EXPECT_INT(rig_truncate(&r, node, 0, 6), 0);
     EXPECT_INT(fake_get(&r.kv, "/k")->value.size, 6);
     const size_t writes = r.kv.writes;
-    EXPECT_INT(rig_truncate(&r, node, 0, 6), 0); /* as it is */
-    EXPECT_INT(r.kv.writes, writes);
+    EXPECT_INT(rig_truncate(&r, node, 0, 6), 0); /* moves mtime alone */
+    EXPECT_INT(r.kv.writes, writes + 1);
     EXPECT_INT(rig_truncate(&r, node, 0, 0), 0);
     EXPECT_TEXT(rig_value(&r, "/k"), "");
     (void)fake_delete(&r.kv, "/k");

@@ -117,6 +117,8 @@ TEST(record, what_cannot_be_is_not_given)
 
 /* --- on the mount --- */
 
+#define WRITTEN ((uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN))
+
 TEST(given, a_change_is_one_revision_without_a_value)
 {
     rig_begin(&r, "");
@@ -125,7 +127,6 @@ TEST(given, a_change_is_one_revision_without_a_value)
     const uint64_t mtime_ns = (uint64_t)fake_get(&r.kv, "/k")->mtime_ns;
     const size_t writes = r.kv.writes;
     EXPECT_INT(set_mode(k, 0600), 0);
-    EXPECT_INT(set_mode(k, 0600), 0); /* it has that */
     EXPECT_INT(r.kv.writes, writes + 1);
     EXPECT(r.kv.events[r.kv.events_count - 1].attrs_only);
     const struct fuse_attr attr = attr_of("k");
@@ -151,7 +152,8 @@ TEST(given, a_new_file_is_its_makers)
     const char *const keys[] = {"/a", "/b"};
     for (size_t i = 0; i < 2; i++) {
         const struct fs_record record = record_at(keys[i]);
-        EXPECT_INT(record.given, FS_GIVEN_MODE | FS_GIVEN_UID | FS_GIVEN_GID);
+        EXPECT_INT(record.given & ~WRITTEN,
+                   FS_GIVEN_MODE | FS_GIVEN_UID | FS_GIVEN_GID);
         EXPECT_INT(record.mode, 0644);
         EXPECT_INT(record.uid, 5);
         EXPECT_INT(record.gid, 6);
@@ -207,11 +209,11 @@ TEST(given, times_end_with_the_bytes_that_they_belong_to)
     EXPECT_INT(rig_flush(&r, k, h), 0);
     EXPECT_INT(rig_release(&r, k, h), 0);
     EXPECT(attr_of("k").mtime > 2000);
-    EXPECT_INT(record_at("/k").given, FS_GIVEN_MODE);
+    EXPECT_INT(record_at("/k").given, FS_GIVEN_MODE | WRITTEN);
     EXPECT_INT(set_mtime(k, 3000), 0);
     EXPECT_INT(set(k, (struct fuse_setattr_in){.valid = BOTH_NOW}, NULL), 0);
     EXPECT(attr_of("k").mtime > 3000);
-    EXPECT_INT(record_at("/k").given, FS_GIVEN_MODE);
+    EXPECT_INT(record_at("/k").given, FS_GIVEN_MODE | WRITTEN);
     rig_end(&r);
 }
 

@@ -1,0 +1,154 @@
+/* mtime and ctime; see fs/core/times.h. */
+
+#include "fs/core/times.h"
+
+#include "lib/base/codec.h"
+#include "lib/base/hash/crc32c.h"
+
+/* A clock that is further ahead is taken for broken, and is not followed. */
+#define SKEW_MAX_NS INT64_C(600000000000)
+
+#define TIMES ((uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN))
+
+static int64_t later(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
+}
+
+static int64_t after(int64_t ns)
+{
+    return ns < INT64_MAX ? ns + 1 : ns;
+}
+
+/* --- the clock --- */
+
+static int64_t wall_ns(const struct fs *fs)
+{
+    return fs->mount_point != NULL && fs->system.wall_ns != NULL
+               ? fs->system.wall_ns()
+               : fs_wall_ns(fs);
+}
+
+void fs_clock_saw(struct fs *fs, int64_t time_ns)
+{
+    if (time_ns > fs->newest_ns && time_ns <= wall_ns(fs) + SKEW_MAX_NS) {
+        fs->newest_ns = time_ns;
+    }
+}
+
+int64_t fs_clock_next(struct fs *fs, int64_t after_ns)
+{
+    const int64_t now_ns = wall_ns(fs);
+    fs->newest_ns = fs->newest_ns > now_ns + SKEW_MAX_NS
+                        ? now_ns
+                        : later(now_ns, fs->newest_ns + 1);
+    return later(fs->newest_ns, after(after_ns));
+}
+
+/* --- reading --- */
+
+static int64_t or_else(int64_t ns, int64_t else_ns)
+{
+    return ns != 0 ? ns : else_ns;
+}
+
+int64_t fs_mtime_of(const struct fs_node *n)
+{
+    return (n->record.given & FS_GIVEN_TIMES) != 0
+               ? n->record.mtime_ns
+               : or_else(n->written_ns, n->mtime_ns);
+}
+
+int64_t fs_ctime_of(const struct fs_node *n)
+{
+    return or_else(n->record.changed_ns, n->mtime_ns);
+}
+
+uint32_t fs_times_sum(const struct kv_item *item)
+{
+    if (!item->group) {
+        return item->value_sum;
+    }
+    uint8_t bytes[8];
+    put_u64(bytes, (uint64_t)or_else(item->written_ns, item->mtime_ns));
+    return crc32c(0, (struct bytes){bytes, sizeof bytes});
+}
+
+/* Whether the last change of the key itself wrote this record. */
+static bool is_current(const struct kv_item *item, const struct fs_record *r)
+{
+    if (item->attrs_older) {
+        return false;
+    }
+    /* A move gives the key another version. */
+    return item->written_ns != 0
+               ? item->changed_ns == item->written_ns
+               : r->version == 0 || r->version == item->version;
+}
+
+void fs_times_resolve(const struct kv_item *item, struct fs_record *r)
+{
+    if (r->sum != fs_times_sum(item) || item->attrs_older) {
+        r->given &= ~TIMES;
+    }
+    if (item->group) {
+        r->changed_ns =
+            later(r->changed_ns, or_else(item->changed_ns, item->mtime_ns));
+    } else if ((r->given & FS_GIVEN_TIMES) == 0 || r->changed_ns == 0 ||
+               !is_current(item, r)) {
+        r->changed_ns = item->changed_ns;
+    }
+    r->raises = 0;
+    r->version = 0;
+}
+
+uint32_t fs_raises_of(const struct kv_item *item)
+{
+    struct fs_record r;
+    return fs_record_read(item->attrs, &r) && is_current(item, &r) ? r.raises
+                                                                   : 0;
+}
+
+/* --- writing --- */
+
+void fs_times_keep(const struct fs *fs, const struct fs_node *n,
+                   struct fs_record *r)
+{
+    r->changed_ns = fs_ctime_of(n);
+    r->raises = n->record.raises;
+    /* On stock etcd a change of attributes makes no version. */
+    r->version = fs->plain || n->directory ? 0
+                 : n->life == FS_NEW       ? 1
+                 : n->version == 0         ? 0
+                                           : after(n->version);
+    if (n->directory) {
+        return; /* its mtime is not the marker's */
+    }
+    const bool has = (n->record.given & FS_GIVEN_TIMES) != 0;
+    r->given = (r->given & ~TIMES) | (has ? n->record.given & TIMES : TIMES);
+    r->mtime_ns = fs_mtime_of(n);
+    r->atime_ns = has ? n->record.atime_ns : r->mtime_ns;
+    r->sum = n->sum;
+}
+
+void fs_times_change(struct fs *fs, const struct fs_node *n,
+                     struct fs_record *r)
+{
+    fs_times_keep(fs, n, r);
+    r->changed_ns = fs_clock_next(fs, r->changed_ns);
+}
+
+void fs_times_merge(const struct fs_node *n, const struct fs_record *pending,
+                    struct fs_record *r)
+{
+    const int64_t mtime_ns = fs_mtime_of(n);
+    const int64_t ctime_ns = fs_ctime_of(n);
+    r->changed_ns = ctime_ns;
+    fs_record_give(r, pending);
+    /* An mtime beyond ctime was set by a program, and orders nothing. */
+    if (n->life == FS_THERE && (pending->given & FS_GIVEN_WRITTEN) != 0 &&
+        pending->mtime_ns <= mtime_ns && mtime_ns <= ctime_ns) {
+        r->mtime_ns = r->atime_ns = after(ctime_ns);
+        r->changed_ns = later(r->changed_ns, r->mtime_ns);
+    }
+}
