@@ -17,6 +17,7 @@
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
 
+#define OWNERSHIP (FUSE_SET_ATTR_MODE | FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)
 #define TIMES_NOW (FUSE_SET_ATTR_ATIME_NOW | FUSE_SET_ATTR_MTIME_NOW)
 #define TIMES                                                                  \
     (FUSE_SET_ATTR_ATIME | FUSE_SET_ATTR_MTIME | FUSE_SET_ATTR_CTIME |         \
@@ -386,6 +387,18 @@ static void change_directory(struct fs_call *c)
     fs_call_ask_or_fail(c, directory_found);
 }
 
+/* chown(-1, -1) needs no permission, but a stranger is not to make revisions.
+ */
+static bool is_ignored(const struct fs_call *c)
+{
+    struct stat now;
+    if ((c->flags & ~FUSE_SET_ATTR_CTIME) != 0) {
+        return false;
+    }
+    fs_attr_for(c->fs, c->node, &c->who, &now);
+    return !fs_acts_as_owner(&c->who, &now);
+}
+
 void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
                 struct fuse_file_info *file)
 {
@@ -411,6 +424,8 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
     }
     if (error != 0) {
         fs_reply_errno(c, error);
+    } else if (is_ignored(c)) {
+        fs_getattr_reply(c);
     } else if (n->directory && fs_directory_is_virtual(fs, n)) {
         fs_getattr_reply(c); /* no key stands for it */
     } else if (n->directory) {

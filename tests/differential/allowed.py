@@ -6,7 +6,8 @@ TABLE = {
     "publish": "Writes, and the name of a new file, reach other mounts when they are published: at the last close or at `fsync`.",
     "revision": "A descriptor may keep its value after a change through another mount, until it was read to its end. "
                 "Descriptors of a removed file on different mounts share nothing.",
-    "stat": "Reading does not move atime. A directory has one link, and its size means nothing.",
+    "stat": "Reading does not move atime, nor a stranger's `chown(-1, -1)` ctime. "
+            "A directory has one link, and its size means nothing.",
     "refused": "Hard links, `O_TMPFILE`, writable shared mappings and opening a device are refused. "
                "`keelfs mount` and the API write no value over the request limit.",
     "per-mount": "Fifos, sockets and locks on directories work within one mount. "

@@ -164,6 +164,8 @@ class Episode:
             return True
         if any(d.inode.is_directory for d in held) and c.operation not in FOR_DIRECTORIES:  # allowed: per-mount
             return False
+        if c.operation == "chown" and c.user and c.arguments[1:] == ("-1", "-1"):  # allowed: stat
+            return False
         if any(d.detached for d in held):  # allowed: revision
             return False
         if c.operation in ("stat", "lseek", "mmap") and held and any(
