@@ -66,7 +66,7 @@ TEST(times, a_write_that_was_overtaken_is_later)
     const uint64_t first = begin_write(k, "first");
     r.pid = PID_B;
     end_write(k, begin_write(k, "second"));
-    const struct times second = times_of(k);
+    const struct times second = times_of(rig_walk(&r, "k")); /* by path */
     r.pid = PID_A;
     end_write(k, first);
     EXPECT_TEXT(rig_value(&r, "/k"), "first");
