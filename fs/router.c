@@ -74,7 +74,7 @@ static room of_file(fuse_req_t req, bool control,
         room r = room_of;                                                      \
         if (r->operation != NULL) {                                            \
             r->operation arguments;                                            \
-        } else if (r == &fs_control_operations) {                              \
+        } else if (r != &fs_replay_operations) {                               \
             (void)fuse_reply_err(req, error); /* or aborted */                 \
         } else {                                                               \
             fs_tree_operations.operation arguments;                            \
