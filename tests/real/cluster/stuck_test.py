@@ -277,7 +277,8 @@ def who_waits_for_a_stopped_node_is_free_when_it_is_killed(base):
 @contextlib.contextmanager
 def somebody_in_execve(base, where="/"):
     """He closes a file there, of a mount whose node is stopped, under a lock that much of /proc waits for."""
-    frozen = rig.Node(base=os.path.join(base, "frozen"))
+    # The close must not time out, however long the node is stopped.
+    frozen = rig.Node(base=os.path.join(base, "frozen"), mount_options="timeout=300s")
     frozen.start()
     fd = os.open(frozen.mounts[0] + "/f", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
     os.write(fd, b"written")
