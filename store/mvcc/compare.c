@@ -9,8 +9,15 @@ static enum status compare_one(const struct store *s,
                                struct arena *arena, bool *ret,
                                struct fault *reterr)
 {
-    const struct kv_range_spec spec = {
-        .keys = c->keys, .keys_only = c->target != KV_COMPARE_VALUE};
+    /* "Nothing is there" fails at the first key, however many follow. */
+    const bool absence =
+        (c->target == KV_COMPARE_CREATE || c->target == KV_COMPARE_VERSION) &&
+        c->result == KV_COMPARE_EQUAL && c->number == 0;
+    const struct kv_range_spec spec = {.keys = c->keys,
+                                       .keys_only =
+                                           c->target != KV_COMPARE_VALUE,
+                                       .limit = absence ? 1 : 0,
+                                       .count_bounded = absence};
     struct kv_range_result found;
     const enum status st =
         range_run(s, &spec, revision, arena, false, &found, reterr);

@@ -231,6 +231,32 @@ TEST(txn, compares_follow_the_rules)
     rig_end(&r);
 }
 
+static size_t pauses;
+
+static void count_pause(struct rig *r)
+{
+    (void)r;
+    pauses++;
+}
+
+/* A mount asks this of the directory for every name that it makes. */
+TEST(txn, a_compare_for_absence_stops_at_the_first_key)
+{
+    const struct kv_compare absent = {.keys = {bytes_of("d/"), bytes_of("d0")},
+                                      .target = KV_COMPARE_CREATE};
+    const struct kv_txn_spec txn = {.compares = &absent, .compares_count = 1};
+    struct rig r;
+    rig_begin(&r);
+    for (int i = 0; i < 5000; i++) {
+        (void)rig_do(&r, "put d/%d v", i);
+    }
+    r.between = count_pause;
+    EXPECT_INT(rig_txn(&r, &txn), ST_OK);
+    EXPECT(!r.outcome.txn->succeeded);
+    EXPECT_INT(pauses, 0);
+    rig_end(&r);
+}
+
 /* All compares, also of nested transactions, are of the state before the whole
  * transaction (etcd decides its path first); operations see each other. */
 TEST(txn, nested_branches_are_decided_before_anything_is_done)
