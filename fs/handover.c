@@ -32,6 +32,8 @@
 #define MAGIC     0x6f76686bU
 #define HEAD_SIZE 12
 
+#define UNUSED_SLOTS 64 /* of a table that 0.2.0 had */
+
 /* --- until all is quiet --- */
 
 /* Waits for others, as long as it takes: it is asked again by its bytes. */
@@ -91,9 +93,11 @@ static void carry_own(struct fs_carry *c)
         CARRY(c, fs->looked[i].thread);
         CARRY(c, fs->looked[i].node);
     }
-    for (size_t i = 0; i < FS_WALKS_MAX; i++) {
-        CARRY(c, fs->walks_again[i].thread);
-        CARRY(c, fs->walks_again[i].until_ns);
+    for (size_t i = 0; i < UNUSED_SLOTS; i++) {
+        uint32_t thread = 0;
+        int64_t until_ns = 0;
+        CARRY(c, thread);
+        CARRY(c, until_ns);
     }
 }
 

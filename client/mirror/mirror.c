@@ -781,7 +781,6 @@ static void status(struct kv *kv, struct kv_status *ret)
     kv_status(m->remote, ret);
     ret->header.revision = m->revision;
     ret->role = KV_ROLE_UNKNOWN; /* a copy knows less than a leader */
-    ret->current = false;
     ret->plain = m->plain;
     ret->keys_count = m->keys.entries.count;
 }

@@ -60,12 +60,23 @@ static void on_deadline(struct fs_request *r)
     }
 }
 
+/* Whether a change failed while a directory of its names was renamed. */
+static bool missed_directory(const struct fs_call *c)
+{
+    return c->request.type == FS_REQUEST_TXN && !c->txn.result.succeeded &&
+           ((c->target.parent != NULL &&
+             !fs_target_is_current(c->fs, &c->target)) ||
+            (c->other.parent != NULL &&
+             !fs_target_is_current(c->fs, &c->other)));
+}
+
 static void on_response(struct fs_request *r, enum status st)
 {
     struct fs_call *c = container_of(r, struct fs_call, request);
     if (st != ST_OK && (r->canceled != ST_OK || !c->sees_errors)) {
         fs_reply_status(c, st);
-    } else if (r->guard.state == FS_GUARD_MISSED) {
+    } else if (r->guard.state == FS_GUARD_MISSED ||
+               (st == ST_OK && missed_directory(c))) {
         fs_reply_errno(c, ESTALE); /* the kernel walks again */
     } else {
         c->next(c);
@@ -132,7 +143,7 @@ struct fs_call *fs_call_begin(struct fs *fs, fuse_req_t req,
     if (kind == FS_CALL_WAITS) {
         buf_append(&c->raw, (struct bytes){fs->input.mem, fs->input.size});
     }
-    fs_looked_up(fs, c->who.thread, NULL, false, false);
+    fs_looked_up(fs, c->who.thread, NULL, false);
     fuse_req_interrupt_func(req, on_interrupt, c);
     return c;
 }
@@ -340,6 +351,37 @@ void fs_call_hold_node(struct fs_call *c, struct fs_node *n)
     }
 }
 
+/* --- nodes that have moved or gone since their look-up --- */
+
+bool fs_call_moved(struct fs_call *c, void (*again)(struct fs_call *c))
+{
+    const struct fs_node *n = c->node;
+    if (n->life == FS_GONE) {
+        fs_reply_errno(c, ESTALE);
+    } else if (!bytes_equal(fs_node_key(n), buf_bytes(&c->target.key))) {
+        again(c);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+bool fs_call_was_there(const struct fs_call *c)
+{
+    const struct fs_node *n = c->node;
+    /* Where the kernel caches names, it may have found it by an old one. */
+    return n->life == FS_GONE && !n->lost &&
+           (n->directory || n->mod_revision > 0) &&
+           (c->fs->options.consistency == FS_LINEARIZABLE || c->by_path);
+}
+
+int fs_gone_errno(const struct fs *fs, const struct fs_node *directory)
+{
+    return directory->lost || fs->options.consistency == FS_SERIALIZABLE
+               ? ESTALE
+               : ENOENT;
+}
+
 /* --- replies --- */
 
 void fs_reply_errno(struct fs_call *c, int error)
@@ -369,7 +411,11 @@ void fs_reply_status(struct fs_call *c, enum status st)
 void fs_reply_entry(struct fs_call *c, struct fs_node *n)
 {
     struct fuse_entry_param entry;
-    fs_entry_of(c->fs, n, &entry);
+    fs_entry_of(c->fs, n->joined != NULL ? n->joined : n, &entry);
+    if (n->joined != NULL) { /* a second number, for this system call */
+        entry.ino = n->id;
+        entry.entry_timeout = 0;
+    }
     const bool reads = c->kind == FS_CALL_READS;
     bool whole = false;
     if (reads && entry.attr_timeout == 0) {
@@ -380,7 +426,7 @@ void fs_reply_entry(struct fs_call *c, struct fs_node *n)
     n->seen = true;
     (void)fs_node_hold(n);
     if (reads) {
-        fs_looked_up(c->fs, c->who.thread, n, whole, c->by_path);
+        fs_looked_up(c->fs, c->who.thread, n, whole);
     }
     if (fuse_reply_entry(c->req, &entry) != 0) {
         n->lookups--;

@@ -87,8 +87,9 @@ struct fs_call {
     /* Those of one operation, zero at first. */
     union {
         struct {
-            mode_t previous; /* the type that the thread looked up last */
             uint32_t sights; /* attempts to see its system call */
+            uint64_t moved;  /* as in fs_last_lookup, with its time */
+            int64_t moved_ns;
         } lookup;
         struct {
             mode_t mode;
@@ -143,21 +144,15 @@ void fs_call_wait(struct fs_call *c, struct list *in,
 void fs_call_wake(struct list *waiters);
 void fs_call_wake_one(struct fs_call *c);
 
-/* What a call by path does when c->node turns out to have left the name by
- * which it was found, c->target.key (fs/core/rewalk.c).  True: ESTALE has been
- * replied, or `again` was called. */
+/* Follows c->node if it has left c->target.key while the store was asked. True:
+ * `again` was called, or the node is gone and ESTALE has been replied. */
 bool fs_call_moved(struct fs_call *c, void (*again)(struct fs_call *c));
-/* The same before anything is asked: the file may have left that name between
- * the look-up and this call.  True: ESTALE has been replied. */
-bool fs_call_doubts_path(struct fs_call *c);
-/* The same for who knows that c->node has moved since it was looked up. */
-bool fs_call_doubts_look_up(struct fs_call *c);
-/* Whether that walk, too, found a file that is gone by now: it was there while
- * the system call ran, which is enough for one that only reads. */
+/* Whether c->node was removed after the kernel found it. The call then goes on
+ * with it, as on a local disk. */
 bool fs_call_was_there(const struct fs_call *c);
-/* Whether the call's thread was just told to walk again: what it looks up has
- * to be confirmed. */
-bool fs_call_walks_again(const struct fs_call *c);
+/* The errno for a name in a directory that is gone: ENOENT, or ESTALE if a new
+ * walk of the path may find another one. */
+int fs_gone_errno(const struct fs *fs, const struct fs_node *directory);
 
 /* Ends a parked call that cannot succeed, since there is no leader: EROFS. */
 void fs_call_refuse(struct fs_call *c);
@@ -191,9 +186,10 @@ void fs_calls_fini(struct fs *fs);
 
 /* A thread was told of this file by name: its next question may be about that.
  * NULL: it went on to something else.  whole: it was told the attributes, too.
- * known: it is known what for. */
+ */
 void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
-                  bool whole, bool known);
+                  bool whole);
+struct fs_last_lookup *fs_last_lookup_of(struct fs *fs, uint32_t thread);
 /* Whether it is about that: a call by path.  It counts once. */
 bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n);
 /* Ends an extended attribute's call with c->data, as c->size asks for it. */

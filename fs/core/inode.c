@@ -252,7 +252,7 @@ static void node_free(struct fs *fs, struct fs_node *n)
 
 static void free_when_unused(struct fs *fs, struct fs_node *n)
 {
-    if (n->holds == 0 && n->lookups == 0 && n != fs->root) {
+    if (n->holds == 0 && n->lookups == 0 && n != fs->root && !n->empty) {
         node_free(fs, n);
     }
 }
@@ -277,7 +277,7 @@ void fs_node_forget(struct fs *fs, fuse_ino_t id, uint64_t lookups)
     n->seen = n->seen && n->lookups > 0;
     if (n->empty && n->lookups == 0) {
         (void)fs_node_hold(n);
-        fs->hooks->end_empty(fs, n, true); /* nobody holds it */
+        fs->hooks->forget_empty(fs, n);
         fs_node_drop(fs, n);
         return;
     }
@@ -497,6 +497,7 @@ void fs_nodes_end_all(struct fs *fs)
         if (n != fs->root && n->life == FS_THERE) {
             fs_node_end(fs, n);
             n->lost = true;
+            free_when_unused(fs, n);
         }
     }
 }

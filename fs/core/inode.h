@@ -82,7 +82,9 @@ struct fs_node {
  of another value */
 
     bool seen;        /* somebody other than a replay has looked it up */
-    int64_t moved_ns; /* when it was last renamed elsewhere; 0: never */
+    int64_t moved_ns; /* when a directory was renamed elsewhere; 0 once the
+                         kernel has the new name */
+    int64_t unmarked; /* the revision that deleted a directory's marker */
     bool kept;        /* the kernel may have attributes that it kept, ... */
     bool kept_late;   /* ... which were old before it knew the file */
     uint32_t mutations_parked; /* that hold its lock in the kernel */

@@ -22,7 +22,6 @@
 #define FS_CALLS_MAX        4096       /* parked requests */
 #define FS_CACHE_S          3600.0     /* what is invalidated when it changes */
 #define FS_SYNC_GATHER_NS   10000000LL /* a synced write of the largest size */
-#define FS_WALKS_MAX        64         /* threads that walk a path again */
 #define FS_LOOKS_MAX        4096       /* threads whose last look-up is known */
 #define FS_LARGE            (1U << 20) /* what takes longer to publish: */
 #define FS_BYTE_NS          250        /* for each byte, that is 4 MB/s */
@@ -51,6 +50,17 @@ struct fs_opened {
     size_t count, free_count, capacity;
 };
 
+/* fs/core/last_lookup.c. The thread's next call clears it. */
+struct fs_last_lookup {
+    uint32_t thread;
+    bool whole; /* it was told the attributes, too */
+    uint64_t node;
+    /* What the kernel may be about to ask for again (fs/ops/lookup.c). */
+    uint64_t moved;     /* a directory that it had to move */
+    uint64_t timed_out; /* the hash of a key */
+    int64_t at_ns;      /* of either */
+};
+
 struct fs_node;
 struct fs_replay;
 struct fs_helpers;
@@ -71,8 +81,8 @@ struct fs_hooks {
     /* The new file and its handles become the other file. */
     void (*join_nodes)(struct fs *fs, struct fs_node *made, struct fs_node *to);
     void (*free_behind)(void *behind);
-    /* A directory without keys ends, or was loaded from a handover. */
-    void (*end_empty)(struct fs *fs, struct fs_node *n, bool notify);
+    /* A directory without keys was forgotten, or loaded from a handover. */
+    void (*forget_empty)(struct fs *fs, struct fs_node *n);
     void (*resume_empty)(struct fs *fs, struct fs_node *n);
     /* A call that held locks in the kernel has ended. */
     void (*call_unlocked)(struct fs *fs);
@@ -121,10 +131,6 @@ struct fs {
 
     struct list calls;      /* parked */
     struct list calls_idle; /* for reuse */
-    struct {
-        uint32_t thread;
-        int64_t until_ns;
-    } walks_again[FS_WALKS_MAX]; /* fs/core/rewalk.c; by thread */
     size_t calls_count, calls_max;
     size_t requests_sent; /* fs/core/request.h */
     struct heap timers;
@@ -142,14 +148,7 @@ struct fs {
     struct buf *seen; /* while they are: as in fs_file */
     struct list grants; /* fs/lock/coherence.c */
     size_t grants_count;
-    struct {
-        uint32_t thread;
-        bool whole; /* it was told the attributes, too */
-        bool known; /* what for */
-        uint64_t node;
-        uint64_t key_hash; /* of the node, then */
-        int64_t at_ns;
-    } looked[FS_LOOKS_MAX];   /* fs/ops/getattr.c; by thread */
+    struct fs_last_lookup looked[FS_LOOKS_MAX]; /* by thread */
     struct list controls;     /* open files of the control directory */
     struct fs_vnodes *vnodes; /* its nodes (fs/control/vnode.h) */
     uint64_t past_bytes;      /* values that open files of at/ keep */

@@ -314,7 +314,7 @@ static void carry_handle(struct fs_carry *c, struct fs_handle *h)
     CARRY(c, h->before.size);
     CARRY(c, h->before.sum);
     CARRY(c, h->pinned_revision);
-    CARRY(c, h->presumed_term);
+    CARRY(c, (uint64_t){0}); /* unused since 0.2.0 */
     CARRY(c, h->untold);
     CARRY(c, h->goes_on);
     CARRY(c, h->in_order);

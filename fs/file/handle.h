@@ -73,9 +73,8 @@ struct fs_writing {
     struct payload *base;    /* what the draft was laid over */
     struct fs_before before; /* its content, to which it has only appended */
     int64_t base_revision;
-    bool rebased;           /* that is another one than it began with */
-    uint64_t had;           /* bytes, when it was begun */
-    uint64_t presumed_term; /* of the view that began it */
+    bool rebased; /* that is another one than it began with */
+    uint64_t had; /* bytes, when it was begun */
     struct fs_publication publication;
     struct list waiters;       /* calls, until no publication is under way */
     struct fs_timer due;       /* when it goes out by itself */
@@ -122,9 +121,6 @@ struct fs_handle {
     struct payload *pinned;  /* NULL: empty */
     struct fs_before before; /* of a value that was not fetched: all of it */
     int64_t pinned_revision;
-    /* The open was answered by a leader in this term that nobody had confirmed
-     * (kv_range_spec.may_presume); 0: it was confirmed, or is by now. */
-    uint64_t presumed_term;
 
     struct fs_writing *writing; /* NULL: it shows what it pins */
     struct list shown;          /* in writing->views */

@@ -10,11 +10,6 @@
  * that what was deleted does not come back; unless the draft replaces the whole
  * value, also that the value is the one it was laid over.  A file that nobody
  * can reach any more takes its draft with it, as an unlinked file does.
- *
- * Whether it was there when it was opened may have been presumed.  A
- * publication that succeeds proves it, since a life has no gaps.  One that
- * finds the file gone knows only if the same leader led all the while; if not,
- * the close fails.
  */
 
 #include "fs/core/access/users.h"
@@ -136,20 +131,13 @@ static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
         h->pinned = goes_without ? NULL : payload_hold(all);
         h->before = goes_without ? whole : (struct fs_before){0};
         h->pinned_revision = revision;
-        h->presumed_term = 0;
     }
     payload_drop(all);
 }
 
-/* Nobody can reach the file: only these views see what was written.  Unless it
- * may have been gone, and perhaps made again, before it was opened. */
+/* Nobody can reach the file: only these views see what was written. */
 static void lose(struct fs_writing *w)
 {
-    if (w->presumed_term != 0 &&
-        w->presumed_term != fs_status(w->fs).header.raft_term) {
-        over(w, ST_TIMEOUT);
-        return;
-    }
     fs_record_give(&w->node->record, &w->given);
     if (!has_only_copy(w)) {
         settle(w, &w->draft.content, w->base_revision, whole_of(w), false);

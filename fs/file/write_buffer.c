@@ -202,7 +202,6 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     struct fs_writing *w = writing_new(fs);
     w->node = fs_node_hold(h->node);
     w->uid = who->uid;
-    w->presumed_term = h->presumed_term;
     fs_writing_join(w, h);
     h->wrote = true;
     const struct fs_handle *newest = h;
@@ -421,7 +420,7 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
     CARRY(c, w->base_revision);
     CARRY(c, w->rebased);
     CARRY(c, w->had);
-    CARRY(c, w->presumed_term);
+    CARRY(c, (uint64_t){0}); /* unused since 0.2.0 */
     CARRY(c, w->first_ns);
     CARRY(c, w->last_ns);
     CARRY(c, w->sequence);

@@ -42,6 +42,23 @@ static struct fs_node *find_name(struct fs *fs, struct fs_op *op)
     return op->node;
 }
 
+/* What a program has found under the name; NULL: nothing, so the kernel may
+ * drop it. */
+static struct fs_node *find_seen(struct fs *fs, const struct fs_node *d,
+                                 const char *name)
+{
+    struct fs_target t = {.parent = NULL};
+    struct fs_node *n = NULL;
+    if (fs_target_resolve_in(fs, &t, fs_node_key(d), name) == 0) {
+        n = t.kind != FS_TARGET_VALUE
+                ? fs_node_find(fs, true, buf_bytes(&t.below))
+                : NULL;
+        n = n != NULL ? n : fs_target_file(fs, &t);
+    }
+    fs_target_fini(&t);
+    return n != NULL && n->seen ? n : NULL;
+}
+
 static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
@@ -56,7 +73,9 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         reply_errno(req, EIO); /* whatever it is doing, it fails */
         return;
     }
-    if (fs_place_is(&op->place, d, name)) {
+    if (op->told && op->order.evicts) {
+        n = find_seen(fs, d, name);
+    } else if (fs_place_is(&op->place, d, name)) {
         n = find_name(fs, op);
     } else if (op->other.in != NULL && fs_place_is(&op->other, d, name)) {
         n = op->other_node;
@@ -97,6 +116,7 @@ static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,
 {
     (void)attr;
     (void)to_set;
+    op_of(req)->told = true;
     getattr(req, id, file);
 }
 
@@ -204,6 +224,7 @@ static void allocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
     (void)offset;
     (void)size;
     (void)file;
+    op_of(req)->told = true;
     reply_errno(req, 0);
 }
 

@@ -5,7 +5,7 @@
 #include "fs/notify/replay.h"
 #include "lib/base/must.h"
 
-#define OWN_NS   2500000000LL  /* from the last file to the rmdir of rm -r */
+#define KEPT     INT64_MAX     /* as shown_until_ns */
 #define LEAST_NS 1000000000LL  /* from one look to the next, */
 #define MOST_NS  30000000000LL /* which comes later each time */
 
@@ -41,7 +41,39 @@ bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n)
     return n->shown_until_ns > fs->now_ns;
 }
 
-void fs_linger_end(struct fs *fs, struct fs_node *n, bool tells)
+static bool is_kept(const struct fs_node *n)
+{
+    return n->shown_until_ns == KEPT;
+}
+
+/* The deepest empty directory below that beginning; NULL: none. */
+static struct fs_node *deepest_below(const struct fs *fs,
+                                     struct bytes beginning, bool kept_only)
+{
+    struct fs_node *deepest = NULL;
+    size_t size = beginning.size;
+    if (list_is_empty(&fs->linger->nodes) ||
+        !fs_nodes_any_below(fs, beginning)) {
+        return NULL;
+    }
+    list_each (at, &fs->linger->nodes) {
+        struct fs_node *n = container_of(at, struct fs_node, state_link);
+        const struct bytes key = fs_node_key(n);
+        if (key.size > size && (is_kept(n) || !kept_only) &&
+            bytes_starts_with(key, beginning)) {
+            deepest = n;
+            size = key.size;
+        }
+    }
+    return deepest;
+}
+
+bool fs_linger_any_below(const struct fs *fs, struct bytes beginning)
+{
+    return deepest_below(fs, beginning, true) != NULL;
+}
+
+static void end_one(struct fs *fs, struct fs_node *n, bool tells)
 {
     struct kv_status status;
     struct fs_op *op =
@@ -57,6 +89,27 @@ void fs_linger_end(struct fs *fs, struct fs_node *n, bool tells)
     fs_node_drop(fs, n);
 }
 
+void fs_linger_end_below(struct fs *fs, struct bytes beginning)
+{
+    struct fs_node *n;
+    while ((n = deepest_below(fs, beginning, false)) != NULL) {
+        end_one(fs, n, true);
+    }
+}
+
+void fs_linger_end(struct fs *fs, struct fs_node *n, bool tells)
+{
+    fs_linger_end_below(fs, fs_node_key(n));
+    end_one(fs, n, tells);
+}
+
+void fs_linger_forgotten(struct fs *fs, struct fs_node *n)
+{
+    if (!is_kept(n) && !fs_linger_any_below(fs, fs_node_key(n))) {
+        fs_linger_end(fs, n, true); /* nobody holds it */
+    }
+}
+
 void fs_linger_back(struct fs *fs, struct fs_node *n)
 {
     struct fs_look *look = &fs->linger->look;
@@ -68,20 +121,6 @@ void fs_linger_back(struct fs *fs, struct fs_node *n)
     list_remove(&n->state_link);
     fs_call_wake(&n->waiters);
     fs_node_drop(fs, n);
-}
-
-/* Whoever holds a directory holds those above it. */
-static bool has_empty_below(const struct fs *fs, const struct fs_node *n)
-{
-    list_each (at, &fs->linger->nodes) {
-        const struct fs_node *other =
-            container_of(at, struct fs_node, state_link);
-        if (other != n &&
-            bytes_starts_with(fs_node_key(other), fs_node_key(n))) {
-            return true;
-        }
-    }
-    return false;
 }
 
 static void show(struct fs *fs, struct fs_node *n)
@@ -101,7 +140,7 @@ static void take_answers(struct fs *fs, struct fs_look *look)
         for (size_t i = 0; i < look->count; i++) {
             struct fs_looked_at *at = &look->at[i];
             if (at->node->empty && !at->held && !at->outdated &&
-                !has_empty_below(fs, at->node) &&
+                deepest_below(fs, fs_node_key(at->node), false) == NULL &&
                 !fs_has_pending_below(fs, fs_node_key(at->node))) {
                 fs_linger_end(fs, at->node, true);
                 any = true;
@@ -176,17 +215,40 @@ static void on_alarm(struct fs *fs, struct fs_timer *timer)
     look(fs);
 }
 
-bool fs_linger_begin(struct fs *fs, struct fs_node *n, bool own)
+/* The list is in order of age. */
+static void make_room(struct fs *fs)
 {
-    if (n->lookups == 0 || (!own && !can_look(fs))) {
+    struct fs_node *oldest = NULL;
+    size_t count = 0;
+    list_each (at, &fs->linger->nodes) {
+        struct fs_node *n = container_of(at, struct fs_node, state_link);
+        if (is_kept(n) && count++ == 0) {
+            oldest = n;
+        }
+    }
+    if (count >= FS_EMPTY_KEPT_MAX) {
+        show(fs, oldest);
+    }
+}
+
+bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own)
+{
+    struct fs_node *n = fs_node_find(fs, true, beginning);
+    const bool known = n != NULL && n->lookups > 0;
+    const bool keeps = (own && known) || fs_linger_any_below(fs, beginning);
+    if (!keeps && (!known || !can_look(fs))) {
         return false;
     }
+    if (keeps) {
+        make_room(fs);
+    }
+    n = fs_node_of_directory(fs, beginning, NULL);
     n->empty = true;
     n->shown_ns = 0;
-    n->shown_until_ns = own ? fs->now_ns + OWN_NS : 0;
-    list_push(&fs->linger->nodes, &n->state_link);
-    /* Not from here: all of the revision is told first. */
-    fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
+    n->shown_until_ns = keeps ? KEPT : 0;
+    list_remove(&n->state_link);
+    /* Not looked at from here: all of the revision is told first. */
+    fs_linger_go_on(fs, n);
     return true;
 }
 

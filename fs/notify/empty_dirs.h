@@ -9,8 +9,9 @@
  *                      |  +-------+ somebody does: looked at again later
  *                      +-> a key is back, or somebody removes it
  *
- * What this mount's own call has emptied stays for a while, held or not: who
- * removes a tree is about to remove it, too.
+ * What this mount's own call has emptied is kept, held or not, and so are the
+ * directories above it: a script may fill it again at any time. Beyond
+ * FS_EMPTY_KEPT_MAX the oldest are treated like the others.
  */
 #ifndef FS_NOTIFY_EMPTY_DIRS_H
 #define FS_NOTIFY_EMPTY_DIRS_H
@@ -18,6 +19,8 @@
 #include "fs/core/inode.h"
 #include "fs/core/path.h"
 #include "fs/proc/dir_holders.h"
+
+#define FS_EMPTY_KEPT_MAX 4096
 
 struct fs_linger {
     struct list nodes; /* the empty ones */
@@ -29,14 +32,21 @@ struct fs_linger {
 void fs_linger_init(struct fs *fs);
 void fs_linger_fini(struct fs *fs);
 
-/* The directory's last key has gone; `own`: by this mount's own call.  False:
- * nobody can hold it. */
-bool fs_linger_begin(struct fs *fs, struct fs_node *n, bool own) MUST_USE;
+/* The last key of the directory that begins so has gone; `own`: by this mount's
+ * own call.  False: it does not stay. */
+bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own) MUST_USE;
+/* Whether an empty directory is kept anywhere below that beginning. */
+bool fs_linger_any_below(const struct fs *fs, struct bytes beginning);
+/* Those go, since the directory that they are in does. */
+void fs_linger_end_below(struct fs *fs, struct bytes beginning);
+/* The kernel has forgotten the empty directory. */
+void fs_linger_forgotten(struct fs *fs, struct fs_node *n);
 /* It is one of them by what another process knows; it is looked at anew. */
 void fs_linger_go_on(struct fs *fs, struct fs_node *n);
 /* A key is back. */
 void fs_linger_back(struct fs *fs, struct fs_node *n);
-/* The empty directory goes. `tells`: watchers are to hear it. */
+/* The empty directory goes, with those in it. `tells`: watchers are to hear it.
+ */
 void fs_linger_end(struct fs *fs, struct fs_node *n, bool tells);
 /* False: whether somebody holds it is being looked at; its waiters are woken
  * when that is known. */

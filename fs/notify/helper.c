@@ -176,6 +176,9 @@ static void rename_to(int at, const char *name, const struct fs_order *order)
         }
         (void)renameat2(at, name, other, order->other.name,
                         order->type == FS_OP_EXCHANGE ? RENAME_EXCHANGE : 0);
+        if (order->evicts) {
+            refresh(other, order->other.name);
+        }
         (void)close(other);
     }
 }
@@ -233,6 +236,9 @@ static void carry_out(const struct fs_order *order)
     case FS_OP_POLL:
         poll_once(at);
         break;
+    }
+    if (order->evicts && order->other.name == NULL) {
+        refresh(at, name);
     }
     (void)close(at); /* none stays open: it would make umount busy */
 }

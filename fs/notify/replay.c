@@ -278,6 +278,9 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
         .special = op->node != NULL ? op->node->special : 0,
         .refresh = fs->options.consistency == FS_SERIALIZABLE,
         .raises = op->raises,
+        .evicts = fs->nodes_by_id.count > FS_REPLAY_INODES_MAX &&
+                  op->type != FS_OP_UNLINK && op->type != FS_OP_RMDIR &&
+                  op->node != NULL && !is_seen(fs, op->node),
         .retry = op->failures > 0,
         .looks = op->looks,
     };
@@ -341,13 +344,30 @@ void fs_replay_dispatch(struct fs *fs)
 {
     struct fs_replay *r = fs->replay;
     struct fs_helper *h;
-    while (r != NULL && !fs->stopping && !fs->pauses &&
+    while (r != NULL && !fs->stopping && !fs->pauses && !r->yields &&
            !list_is_empty(&r->busy) && (h = idle_helper(r)) != NULL) {
         struct fs_op *op = next_op(fs);
         if (op == NULL) {
             break;
         }
         start(fs, h, op);
+    }
+}
+
+static void on_resume(struct fs *fs, struct fs_timer *timer)
+{
+    (void)timer;
+    fs->replay->yields = false;
+    fs_replay_dispatch(fs);
+}
+
+void fs_replay_yield(struct fs *fs, int64_t for_ns)
+{
+    struct fs_replay *r = fs->replay;
+    if (r != NULL && r->queued > 0 && !r->yields) {
+        r->yields = true;
+        r->resume.fire = on_resume;
+        fs_timer_set(fs, &r->resume, fs->now_ns + for_ns);
     }
 }
 
@@ -556,6 +576,7 @@ void fs_replay_end(struct fs *fs)
         }
     }
     fs_timer_stop(fs, &r->pace.alarm);
+    fs_timer_stop(fs, &r->resume);
     while (!list_is_empty(&r->resting)) {
         fs_op_finish(fs, container_of(r->resting.next, struct fs_op, rests));
     }
@@ -576,6 +597,18 @@ bool fs_replay_works(const struct fs *fs)
         }
     }
     return false;
+}
+
+bool fs_replay_holds_locks(const struct fs *fs)
+{
+    list_each (at, &fs->calls) {
+        const struct fs_call *c = container_of(at, struct fs_call, link);
+        if (c->kind == FS_CALL_WRITES && c->locked[0] != NULL &&
+            c->locked[0]->directory) {
+            return true;
+        }
+    }
+    return fs_replay_works(fs);
 }
 
 /* --- to another process --- */

@@ -17,6 +17,9 @@
 
 #define FS_HELPERS 8          /* they mostly wait for the loop */
 #define FS_OPS_MAX (1U << 20) /* beyond, changes are not told */
+/* With more inodes than this, a replay has the kernel forget the one it made.
+ */
+#define FS_REPLAY_INODES_MAX 8192
 #define FS_SOURCE_NAME                                                         \
     "%new" /* no key's name: where renamed values come from */
 /* No key has these names. The first is a directory in the root that only
@@ -64,6 +67,7 @@ struct fs_order {
     uint32_t special; /* what is made: fs_node.special */
     uint32_t raises;  /* of CREATE and ATTRIB: enum fs_raises; 0: the usual */
     bool refresh;     /* the kernel may have attributes that it trusts */
+    bool evicts;      /* then looks the name up, to be told that it is gone */
     bool retry;       /* a rename that has failed before */
     bool looks; /* then says in `watched` whether anybody watches the mount */
 };
@@ -126,6 +130,8 @@ struct fs_replay {
     size_t queued;       /* all of them */
     uint64_t added;      /* so far */
     bool overflowed;
+    bool yields; /* no operation begins, until `resume` */
+    struct fs_timer resume;
     struct fs_node *away; /* FS_AWAY_NAME; held, or NULL until it is needed */
     struct fs_pace pace;
     struct fs_crew *crew;
@@ -139,6 +145,12 @@ void fs_replay_begin(struct fs *fs, struct fs_crew *crew);
 void fs_replay_end(struct fs *fs);
 /* Whether a helper is at work. */
 bool fs_replay_works(const struct fs *fs);
+/* Whether a helper, or a call that changes names, may hold a directory's lock.
+ */
+bool fs_replay_holds_locks(const struct fs *fs);
+/* Starts no operation for that long; a pause that has begun is not prolonged.
+ */
+void fs_replay_yield(struct fs *fs, int64_t for_ns);
 /* A helper has performed its order. */
 void fs_replay_done(struct fs *fs, struct fs_helper *h);
 

@@ -150,32 +150,18 @@ static void directories_made(struct told *t, const struct kv_event *e)
     }
 }
 
-/* Whether the directory was removed, not just emptied: its marker went, too.
- * The events of a range are in the order of its keys. */
-static bool is_marker_removed(const struct told *t, const struct kv_event *e,
-                              struct bytes group)
-{
-    for (; e >= t->events && e->type == KV_EVENT_DELETE &&
-           bytes_starts_with(e->item.key, group);
-         e--) {
-        if (bytes_equal(e->item.key, group)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Whether the directory stays for those who hold it.  Not where a file has the
- * name now. */
+/* Whether the directory stays, empty.  Not if it was removed, that is, its
+ * marker went in the same revision; nor where a file has the name now. */
 static bool lingers(const struct told *t, const struct kv_event *e,
-                    struct bytes group, struct fs_node *n)
+                    struct bytes group, const struct fs_node *n)
 {
     struct kv_item item;
-    return n != NULL && !is_told(t, e, group) &&
-           !is_marker_removed(t, e, group) &&
+    return fs_nodes_any_below(t->fs, group) && !is_told(t, e, group) &&
+           !bytes_equal(e->item.key, group) &&
+           (n == NULL || n->unmarked != t->revision) &&
            !kv_peek(t->fs->kv, (struct bytes){group.data, group.size - 1},
                     &item) &&
-           fs_linger_begin(t->fs, n, t->own);
+           fs_linger_begin(t->fs, group, t->own);
 }
 
 /* A file takes the name of an empty directory. */
@@ -202,6 +188,7 @@ static void directories_removed(struct told *t, const struct kv_event *e)
         if (group.size == 0 || n == t->fs->root || lingers(t, e, group, n)) {
             continue;
         }
+        fs_linger_end_below(t->fs, group);
         if (!is_told(t, e, group)) {
             replay_own_value(t, FS_OP_UNLINK, group, true);
             replay(t, fs_op_new(t->fs, FS_OP_RMDIR, group, false, n));
@@ -331,10 +318,17 @@ static void directory_moves(struct told *t)
         fs_nodes_move_below(fs, t->from, t->to);
         fs_nodes_move_below(fs, between, t->from);
     } else {
+        fs_linger_end_below(fs, t->to);
         if (there != NULL) {
             fs_node_end(fs, there); /* it was empty */
         }
         fs_nodes_move_below(fs, t->from, t->to);
+    }
+    for (int i = 0; i < (t->swaps ? 2 : 1) && !t->own; i++) {
+        struct fs_node *n = fs_node_find(fs, true, i == 0 ? t->to : t->from);
+        if (n != NULL) {
+            n->moved_ns = fs->now_ns;
+        }
     }
     struct kv_item item;
     if (!t->own && fs->replay != NULL) {
@@ -513,7 +507,6 @@ static void put(struct told *t, size_t at)
     }
     if (moved != NULL && moved->life != FS_GONE) {
         fs_node_move(fs, moved, &e->item);
-        moved->moved_ns = t->own ? moved->moved_ns : fs->now_ns;
         n = moved;
         if (old != NULL && old->life == FS_NEW) {
             fs->hooks->join_nodes(fs, old, n);
@@ -527,6 +520,19 @@ static void put(struct told *t, size_t at)
         replay_put(t, e, n);
     }
     fs_node_drop(fs, old);
+}
+
+/* If the directory's last key goes in this revision too, it was removed. */
+static void marker_deleted(const struct told *t, struct bytes marker)
+{
+    struct kv_item item;
+    struct fs_node *n = fs_node_find(t->fs, true, marker);
+    if (n != NULL) {
+        n->unmarked = t->revision;
+    } else if (fs_linger_any_below(t->fs, marker) &&
+               !kv_peek(t->fs->kv, marker, &item)) {
+        fs_linger_end_below(t->fs, marker);
+    }
 }
 
 static void deleted(struct told *t, const struct kv_event *e)
@@ -544,6 +550,9 @@ static void deleted(struct told *t, const struct kv_event *e)
     }
     if (n != NULL && n->life == FS_THERE) {
         fs_node_end(fs, n);
+    }
+    if (fs_key_is_marker(e->item.key)) {
+        marker_deleted(t, e->item.key);
     }
     directories_removed(t, e);
     if (fs_key_is_marker(e->item.key)) {

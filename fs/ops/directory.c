@@ -92,7 +92,8 @@ void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
         return;
     }
     const struct bytes below = buf_bytes(&c->target.below);
-    if (fs_has_pending_below(c->fs, below)) {
+    if (fs_has_pending_below(c->fs, below) ||
+        fs_linger_any_below(c->fs, below)) {
         fs_reply_errno(c, ENOTEMPTY);
         return;
     }

@@ -45,10 +45,10 @@ static void got_directory(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
     struct fs_node *n = c->node;
-    if (c->by_path && fs_call_moved(c, ask)) {
+    if ((n->life != FS_GONE || n->lost) && fs_call_moved(c, ask)) {
         return;
     }
-    if (r->items_count > 0) {
+    if (r->items_count > 0 && n->life != FS_GONE) {
         fs_node_update_directory(n, &r->items[0]);
     }
     reply(c); /* one that was removed, to who has it open */
@@ -116,16 +116,6 @@ bool fs_asks_by_descriptor(const struct fs *fs, uint32_t thread)
            fs->options.consistency == FS_LINEARIZABLE;
 }
 
-const struct fs_node *fs_last_looked_up(struct fs *fs, uint32_t thread,
-                                        bool *ret_known)
-{
-    const size_t at = thread % FS_LOOKS_MAX;
-    *ret_known = fs->looked[at].known;
-    return fs->looked[at].thread == thread && fs->looked[at].node != 0
-               ? fs_node_of(fs, fs->looked[at].node)
-               : NULL;
-}
-
 void fs_attr_of_handle(const struct fs_handle *h, struct stat *ret)
 {
     fs_attr_of(h->fs, h->node, ret);
@@ -167,22 +157,6 @@ void fs_getattr_reply(struct fs_call *c)
     fs_reply_own_attr(c, &attr);
 }
 
-/* Within one system call GETATTR follows LOOKUP sooner than that. */
-#define SAME_CALL_NS 20000000LL
-
-/* Whether the thread asks by a name that the node has left since its look-up.
- * Who has opened it with O_PATH sends the same requests, and follows it. */
-static bool has_left_path(const struct fs *fs, uint32_t thread,
-                          const struct fs_node *n)
-{
-    const size_t at = thread % FS_LOOKS_MAX;
-    return n->life == FS_THERE && fs->looked[at].thread == thread &&
-           fs->looked[at].key_hash != hash_bytes(fs_node_key(n), 0) &&
-           fs->system.stats_path != NULL &&
-           fs->system.stats_path(thread, fs->now_ns - fs->looked[at].at_ns <
-                                             SAME_CALL_NS);
-}
-
 void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
@@ -208,16 +182,12 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         (void)fuse_reply_attr(req, &attr, 0); /* not for others to see */
         return;
     }
-    const bool has_left = by_path && has_left_path(fs, thread, n);
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
     if (c == NULL) {
         return;
     }
     fs_call_hold_node(c, n);
     c->by_path = by_path;
-    if (has_left && h == NULL && fs_call_doubts_look_up(c)) {
-        return;
-    }
     if (h != NULL) {
         fs_handle_move(c, h, use, fs_getattr_reply);
     } else if (n->directory && n->life == FS_GONE && !n->lost && !by_path) {

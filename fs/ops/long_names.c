@@ -82,10 +82,6 @@ static void looked(struct fs_call *c)
 {
     if (is_found(c) || known(c) != NULL) {
         reply_entry(c);
-    } else if (c->range.spec.serializable &&
-               c->fs->options.consistency == FS_LINEARIZABLE) {
-        fs_intent_begin(c);
-        look(c, false, looked);
     } else {
         fs_reply_errno(c, ENOENT);
     }
@@ -93,7 +89,7 @@ static void looked(struct fs_call *c)
 
 void fs_continued_lookup(struct fs_call *c)
 {
-    look(c, true, looked);
+    look(c, c->fs->options.consistency == FS_SERIALIZABLE, looked);
 }
 
 static void made(struct fs_call *c)

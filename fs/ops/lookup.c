@@ -1,10 +1,8 @@
 /* LOOKUP: (directory, name) -> entry.
  *
- * A name that is there may be answered from applied state: the call that ends
- * the walk confirms it.  But for a system call that makes a name the kernel
- * ends there by itself, so for that one what is found is confirmed with the
- * leader, once in a walk, unless a read lease vouches for it.  That there is
- * none is confirmed always.
+ * On a linearizable mount every answer is confirmed, found or not: the kernel
+ * may end the system call with it (EEXIST, ENOTDIR, O_PATH), and nothing tells
+ * reliably which requests belong to one system call.
  */
 
 #include <errno.h>
@@ -14,7 +12,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
 #include "fs/notify/empty_dirs.h"
-#include "fs/ops/getattr.h"
+#include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
 
@@ -22,7 +20,50 @@
 #define SIGHTS_MAX 5
 #define SIGHT_NS   1000000
 
-static void ask(struct fs_call *c, bool serializable);
+/* The kernel repeats a failed system call sooner than that. */
+#define REPEAT_NS 1000000000LL
+/* How long a repeated walk waits for the locks that failed the first. */
+#define YIELD_NS 100000000LL
+
+/* The kernel keeps one name for a directory. Told another, it moves the old
+ * one, for which it only tries the rename mutex and the old parent's lock. If a
+ * replay or another call has either, the walk fails with ESTALE and is repeated
+ * once. So the repeated walk keeps replays from starting and waits for the
+ * locks. Their holder may in turn wait for a lock of this very look-up: then
+ * the directory is given a second number, which needs no move. */
+static void reply_directory(struct fs_call *c, struct fs_node *n)
+{
+    struct fs *fs = c->fs;
+    const uint32_t thread = c->who.thread;
+    uint64_t moved = c->op.lookup.moved;
+    int64_t moved_ns = c->op.lookup.moved_ns;
+    if (moved != 0) {
+        fs_replay_yield(fs, YIELD_NS);
+    }
+    const bool contended = moved != 0 && fs_replay_holds_locks(fs);
+    if (contended && fs->now_ns - moved_ns < YIELD_NS) {
+        fs_request_retry_in(&c->request, SIGHT_NS);
+        fs_node_drop(fs, fs_node_hold(n)); /* nobody else may want it */
+        return;
+    }
+    if (moved == n->id) {
+        moved = 0;
+        if (contended) {
+            struct fs_node *second = fs_node_ghost(fs, true);
+            fs_node_joins(fs, second, n);
+            n = second;
+        }
+    } else if (n->moved_ns != 0) {
+        moved = n->id;
+        moved_ns = fs->now_ns;
+        if (fs->replay == NULL || fs->replay->queued == 0) {
+            n->moved_ns = 0; /* no replay will move it back */
+        }
+    }
+    fs_reply_entry(c, n);
+    fs_last_lookup_of(fs, thread)->moved = moved;
+    fs_last_lookup_of(fs, thread)->at_ns = moved_ns;
+}
 
 /* A directory whose last key has gone, if somebody holds it. */
 static bool finds_empty(struct fs_call *c)
@@ -32,7 +73,7 @@ static bool finds_empty(struct fs_call *c)
         return false;
     }
     if (fs_linger_is_sure(c->fs, n)) {
-        fs_reply_entry(c, n);
+        reply_directory(c, n);
         return true;
     }
     fs_call_hold_node(c, n);
@@ -72,48 +113,46 @@ static bool is_closed(struct fs_call *c, const struct fs_node *n)
     return fs_call_fails(c, may ? 0 : EACCES);
 }
 
-static void confirm(struct fs_call *c)
-{
-    fs_intent_begin(c);
-    ask(c, false);
-}
+static void look_up(struct fs_call *c);
 
-/* Whether the kernel judges by itself what was found, which may have gone.  Who
- * goes on from the directory that he was told of just before is in the same
- * system call: what that is for was asked at its first step. */
-static bool is_judged_there(struct fs_call *c, bool is_directory)
+/* True: the directory was removed or renamed while the store was asked, and the
+ * call has ended or asks again. */
+static bool parent_has_changed(struct fs_call *c)
 {
-    const struct fs *fs = c->fs;
-    const struct kv_status status = fs_status(fs);
-    if (c->by_path || fs->system.makes == NULL || status.members_count == 1) {
-        return false; /* alone, what is applied is all that was acknowledged */
+    struct fs *fs = c->fs;
+    struct fs_target *t = &c->target;
+    char name[FS_NAME_MAX + 1];
+    if (t->parent->life == FS_GONE && fs_gone_errno(fs, t->parent) == ENOENT) {
+        fs_reply_errno(c, ENOENT); /* whatever has its name now */
+        return true;
     }
-    if (status.current && status.header.revision == fs_call_revision(c)) {
-        return false; /* nor does it matter what the system call is */
+    if (fs_target_is_current(fs, t)) {
+        return false;
     }
-    const enum fs_makes makes = fs->system.makes(c->who.thread);
-    c->by_path = makes != FS_MAKES_PATH;
-    return makes == FS_MAKES_NAME || makes == FS_MAKES_UNSEEN ||
-           (makes == FS_MAKES_MOVE && c->op.lookup.previous != 0 &&
-            S_ISDIR(c->op.lookup.previous) !=
-                is_directory); /* than what moves */
+    memcpy(name, t->name.data, t->name.size);
+    if (fs_target_resolve_in(fs, t, fs_node_key(t->parent), name) != 0) {
+        fs_reply_errno(c, ENOENT);
+    } else {
+        look_up(c);
+    }
+    return true;
 }
 
 static void looked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    const struct fs_found found =
-        fs_target_found(&c->target, c->txn.result.results);
-    const bool may_be_old = c->success[0].range.serializable &&
-                            fs->options.consistency == FS_LINEARIZABLE;
-    if ((found.directory != NULL || found.file != NULL) && may_be_old &&
-        is_judged_there(c, found.directory != NULL)) {
-        confirm(c);
+    if (parent_has_changed(c)) {
         return;
     }
+    if (!fs_may(fs, c->target.parent, &c->who, X_OK)) {
+        fs_reply_errno(c, EACCES);
+        return;
+    }
+    const struct fs_found found =
+        fs_target_found(&c->target, c->txn.result.results);
     if (found.directory != NULL) {
-        fs_reply_entry(c, fs_node_of_directory(fs, buf_bytes(&c->target.below),
-                                               found.directory));
+        reply_directory(c, fs_node_of_directory(fs, buf_bytes(&c->target.below),
+                                                found.directory));
         return;
     }
     if (found.file != NULL) {
@@ -127,59 +166,56 @@ static void looked(struct fs_call *c)
     struct fs_node *here = fs_target_file(fs, &c->target);
     if (here != NULL && here->life == FS_NEW) {
         fs_reply_entry(c, here); /* created here, not yet published */
-        return;
+    } else if (c->target.kind != FS_TARGET_KEY || !finds_empty(c)) {
+        fs_reply_errno(c, ENOENT);
     }
-    if (c->target.kind == FS_TARGET_KEY && finds_empty(c)) {
-        return;
-    }
-    if (may_be_old) {
-        confirm(c);
-        return;
-    }
-    fs_reply_errno(c, ENOENT);
 }
 
-static void ask(struct fs_call *c, bool serializable)
+static void look_up(struct fs_call *c)
 {
-    struct kv_txn_spec *txn = fs_call_txn(c);
-    txn->success_count = fs_target_look(&c->target, c->success);
-    c->success[0].range.serializable = serializable;
-    fs_call_ask_or_fail(c, looked);
+    struct fs *fs = c->fs;
+    if (c->target.kind != FS_TARGET_DIRECTORY) {
+        struct kv_txn_spec *txn = fs_call_txn(c);
+        txn->success_count = fs_target_look(&c->target, c->success);
+        c->success[0].range.serializable =
+            fs->options.consistency == FS_SERIALIZABLE;
+        fs_call_ask_or_fail(c, looked);
+    } else if (!fs_may(fs, c->target.parent, &c->who, X_OK)) {
+        fs_reply_errno(c, EACCES);
+    } else if (c->target.below.size > 0) {
+        fs_continued_lookup(c);
+    } else {
+        /* %root: always there, so that keys can be created below it. */
+        fs_reply_entry(
+            c, fs_node_of_directory(fs, buf_bytes(&c->target.below), NULL));
+    }
 }
 
 void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
-    bool known;
-    const struct fs_node *before =
-        fs_last_looked_up(fs, fs_asker_of(req).thread, &known);
+    const struct fs_last_lookup last =
+        *fs_last_lookup_of(fs, fs_asker_of(req).thread);
+    const bool recent = fs->now_ns - last.at_ns < REPEAT_NS;
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
     if (c == NULL) {
         return;
     }
-    c->by_path = before != NULL && known && before->id == parent;
-    c->op.lookup.previous = before == NULL      ? 0
-                            : before->directory ? S_IFDIR
-                                                : S_IFREG;
     const int error = fs_target_resolve(c, &c->target, parent, name);
     if (error != 0) {
         fs_reply_errno(c, error == EINVAL ? ENOENT : error);
         return;
     }
-    if (!fs_may(c->fs, c->target.parent, &c->who, X_OK)) {
-        fs_reply_errno(c, EACCES);
+    if (recent && last.timed_out == hash_bytes(buf_bytes(&c->target.key), 0)) {
+        fs_reply_errno(c, ETIMEDOUT); /* see fs/ops/intent.c */
         return;
     }
-    if (c->target.kind == FS_TARGET_DIRECTORY && c->target.below.size > 0) {
-        fs_continued_lookup(c);
-        return;
+    if (recent && last.moved != c->target.parent->id) {
+        c->op.lookup.moved = last.moved; /* it did not get in there */
+        c->op.lookup.moved_ns = last.at_ns;
     }
-    if (c->target.kind == FS_TARGET_DIRECTORY) {
-        /* %root: always there, so that keys can be created below it. */
-        fs_reply_entry(
-            c, fs_node_of_directory(c->fs, buf_bytes(&c->target.below), NULL));
-        return;
+    if (fs->options.consistency == FS_LINEARIZABLE) {
+        fs_intent_begin(c);
     }
-    ask(c, c->fs->options.consistency == FS_SERIALIZABLE ||
-               !fs_call_walks_again(c));
+    look_up(c);
 }

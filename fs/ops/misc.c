@@ -44,7 +44,7 @@ void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
     struct fs *fs = fuse_req_userdata(req);
     struct fs_node *n = fs_node_of(fs, id);
     const struct fs_asker who = fs_asker_of(req);
-    fs_looked_up(fs, who.thread, NULL, false, false);
+    fs_looked_up(fs, who.thread, NULL, false);
     if (n == NULL || n->life != FS_THERE || n->directory ||
         fs->options.consistency == FS_SERIALIZABLE) {
         const int error = n == NULL                        ? ESTALE
@@ -64,14 +64,6 @@ void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
 
 static void ask_target(struct fs_call *c);
 
-/* The link may have left its name before the call began: the kernel walks
- * again.  True: it was told so. */
-static bool walks_again(struct fs_call *c)
-{
-    return c->by_path && c->fs->options.consistency == FS_LINEARIZABLE &&
-           !fs_call_walks_again(c) && fs_call_moved(c, ask_target);
-}
-
 static void got_target(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
@@ -79,9 +71,7 @@ static void got_target(struct fs_call *c)
     const bool gone = n->life == FS_GONE;
     if (c->range.spec.revision == 0 &&
         (gone || !bytes_equal(fs_node_key(n), c->range.spec.keys.key))) {
-        if (!walks_again(c)) {
-            ask_target(c); /* it has gone, or was renamed, meanwhile */
-        }
+        ask_target(c); /* it has gone, or was renamed, meanwhile */
     } else if (r->items_count == 0) {
         fs_reply_errno(c, ESTALE);
     } else {
@@ -109,7 +99,7 @@ void fs_readlink(fuse_req_t req, fuse_ino_t id)
         return;
     }
     struct fs_call *c = fs_call_begin_on(req, FS_CALL_READS, id);
-    if (c != NULL && (n->life != FS_GONE || !walks_again(c))) {
+    if (c != NULL) {
         ask_target(c);
     }
 }

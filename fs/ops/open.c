@@ -87,17 +87,13 @@ static int may_open(const struct fs_call *c, const struct fs_node *n)
 }
 
 static void open_ask(struct fs_call *c);
-static void ask_for_value(struct fs_call *c, bool may_presume);
 
-/* What it was at its end; or, when that is compacted, what has the name now. */
+/* What it was at its end. */
 static void opened_gone(struct fs_call *c)
 {
-    struct kv_range_spec *range = &c->range.spec;
     const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) == ST_COMPACTED && range->revision != 0) {
-        range->revision = 0;
-        range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
-        fs_call_ask(c, opened_gone);
+    if (fs_call_status(c) == ST_COMPACTED) {
+        fs_reply_errno(c, ESTALE); /* the kernel walks again */
     } else if (fs_call_status(c) != ST_OK) {
         fs_reply_status(c, fs_call_status(c));
     } else if (r->items_count == 0) {
@@ -109,8 +105,8 @@ static void opened_gone(struct fs_call *c)
 
 static void open_gone(struct fs_call *c)
 {
-    if (is_for_writing(c->flags) || !fs_call_was_there(c)) {
-        (void)fs_call_moved(c, open_ask);
+    if (fs_call_fails(c,
+                      fs_call_was_there(c) ? may_open(c, c->node) : ESTALE)) {
         return;
     }
     struct kv_range_spec *range = fs_call_read(c, c->node);
@@ -141,26 +137,13 @@ static void opened(struct fs_call *c)
         fs_reply_errno(c, ESTALE); /* the kernel walks again */
         return;
     }
-    if (r->presumed && r->items[0].value_size == 0) {
-        ask_for_value(c, false); /* nothing to cut off: no publication */
-        return;
-    }
     if (fs_call_fails(c, lack_of_room(c, &r->items[0]))) {
         return;
     }
-    struct fs_handle *h = open_handle(c, n, &r->items[0]);
-    if (r->presumed) {
-        h->presumed_term = c->range.call.header.raft_term;
-        if (h->writing != NULL) {
-            h->writing->presumed_term = h->presumed_term;
-        }
-    }
-    fs_reply_open(c, h);
+    fs_reply_open(c, open_handle(c, n, &r->items[0]));
 }
 
-/* An open that cuts the value off is followed by its publication, which tells
- * whether the file was there. */
-static void ask_for_value(struct fs_call *c, bool may_presume)
+static void ask_for_value(struct fs_call *c)
 {
     struct kv_range_spec *range = fs_call_read(c, c->node);
     range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
@@ -169,7 +152,6 @@ static void ask_for_value(struct fs_call *c, bool may_presume)
         (c->flags & O_TRUNC) != 0 ||
         ((c->flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND) &&
          fs_value_is_large(c->fs, c->node->size));
-    range->may_presume = may_presume && !range->serializable;
     fs_call_ask_or_fail(c, opened);
 }
 
@@ -183,12 +165,7 @@ static void open_ask(struct fs_call *c)
         open_gone(c);
         return;
     }
-    /* A file that is being made here may have been published, and replaced, by
-     * a leader of whom this member knows nothing: a publication that finds it
-     * gone would not know whether that was before this open. */
-    ask_for_value(c, (c->flags & O_TRUNC) != 0 &&
-                         (c->flags & O_ACCMODE) != O_RDONLY &&
-                         n->life != FS_NEW);
+    ask_for_value(c);
 }
 
 /* /proc/self/fd/N, /dev/stdin: a new description that begins with what that one
@@ -235,7 +212,7 @@ void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         reopens ? fs_handle_meant(fs, n, c->who.thread) : NULL;
     if (from != NULL) {
         open_again(c, from);
-    } else if (!fs_call_doubts_path(c)) {
+    } else {
         open_ask(c);
     }
 }
@@ -413,7 +390,7 @@ static struct fs_call *create_begin(fuse_req_t req, fuse_ino_t parent,
     if (error == 0 && c->target.kind == FS_TARGET_DIRECTORY) {
         error = EISDIR;
     } else if (error == 0 && c->target.parent->life == FS_GONE) {
-        error = ESTALE;
+        error = fs_gone_errno(fs, c->target.parent);
     } else if (error == 0 &&
                (!fs_may(fs, c->target.parent, &c->who, W_OK | X_OK) ||
                 !fs_users_may(

@@ -57,6 +57,7 @@ static void add_empty(struct fs *fs, struct fs_listing *l)
         const struct fs_node *n = container_of(at, struct fs_node, state_link);
         struct fs_name name;
         if (fs_linger_is_sure(fs, n) &&
+            bytes_starts_with(fs_node_key(n), below) &&
             bytes_equal(fs_node_parent_key(fs, n), below) &&
             fs_path_name(buf_bytes(&fs->prefix), below, fs_node_key(n),
                          &name)) {
@@ -467,6 +468,19 @@ static void read_on(struct fs_call *c)
 
 /* --- READDIR --- */
 
+/* Directories without keys come and go without a revision. */
+static bool shows_empty(const struct fs_listing *l)
+{
+    list_each (at, &l->fs->linger->nodes) {
+        if (bytes_starts_with(
+                fs_node_key(container_of(at, struct fs_node, state_link)),
+                buf_bytes(&l->below))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* What opening the directory found is what there is. */
 static bool is_present(const struct fs_listing *l)
 {
@@ -476,8 +490,7 @@ static bool is_present(const struct fs_listing *l)
     return l->untouched && status.header.revision == l->revision &&
            (status.role == KV_LEADER ||
             fs->options.consistency == FS_SERIALIZABLE) &&
-           list_is_empty(&fs->linger->nodes) &&
-           !fs_has_pending_below(fs, buf_bytes(&l->below));
+           !shows_empty(l) && !fs_has_pending_below(fs, buf_bytes(&l->below));
 }
 
 static void pass_begun(struct fs_call *c)

@@ -22,6 +22,7 @@
 #include "fs/core/times.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
+#include "fs/notify/empty_dirs.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
 
@@ -87,7 +88,7 @@ static void move_directory(struct fs_call *c, bool whole)
     const struct bytes to = buf_bytes(&c->other.below);
     /* The new name may be an empty directory: its marker and nothing else. */
     const bool replaces = (c->flags & RENAME_NOREPLACE) == 0;
-    if (fs_has_pending_below(c->fs, to)) {
+    if (fs_has_pending_below(c->fs, to) || fs_linger_any_below(c->fs, to)) {
         fs_reply_errno(c, replaces ? ENOTEMPTY : EEXIST);
         return;
     }
@@ -110,6 +111,62 @@ static void move_directory(struct fs_call *c, bool whole)
     }
     fs_call_else_look(c, &c->other);
     ask_with_new_parent(c, directory_moved);
+}
+
+/* --- directories without keys --- */
+
+static struct fs_node *keyless(const struct fs_call *c,
+                               const struct fs_target *t, struct fs_found found)
+{
+    struct fs_node *n = t->kind == FS_TARGET_KEY && found.file == NULL
+                            ? fs_node_find(c->fs, true, buf_bytes(&t->below))
+                            : NULL;
+    return n != NULL && n->empty ? n : NULL;
+}
+
+/* Gives it a marker, so that there is a key to move. */
+static void mark(struct fs_call *c, const struct fs_target *t)
+{
+    (void)fs_call_txn(c);
+    fs_call_if_absent(c, fs_target_below(t));
+    fs_call_then(c, (struct kv_op){.type = KV_OP_PUT,
+                                   .put = {.key = buf_bytes(&t->below)}});
+    fs_call_within(c, t->parent);
+    fs_call_ask_or_fail(c, rename_ask);
+}
+
+/* True: one side exists on this mount alone, and the call has ended or goes on.
+ * As long as no key is involved, none is written. */
+static bool moves_keyless(struct fs_call *c, struct fs_found from,
+                          struct fs_found to)
+{
+    struct fs *fs = c->fs;
+    const bool swap = (c->flags & RENAME_EXCHANGE) != 0;
+    const struct fs_node *source = keyless(c, &c->target, from);
+    struct fs_node *there = keyless(c, &c->other, to);
+    const struct bytes below = buf_bytes(&c->other.below);
+    if (source == NULL && (there == NULL || !swap)) {
+        return false;
+    }
+    if (swap || to.file != NULL || to.directory != NULL) {
+        mark(c, source != NULL ? &c->target : &c->other);
+    } else if (c->other.kind != FS_TARGET_KEY ||
+               bytes_starts_with(below, fs_node_key(source))) {
+        fs_reply_errno(c, EINVAL);
+    } else if (c->other.parent->life == FS_GONE ||
+               (there == NULL && fs_nodes_any_below(fs, below))) {
+        fs_reply_errno(c, ESTALE); /* the kernel walks again */
+    } else if (fs_has_pending_below(fs, below) ||
+               fs_linger_any_below(fs, below)) {
+        fs_reply_errno(c, ENOTEMPTY);
+    } else {
+        if (there != NULL) {
+            fs_linger_end(fs, there, false);
+        }
+        fs_nodes_move_below(fs, buf_bytes(&c->target.below), below);
+        fs_names_done(c);
+    }
+    return true;
 }
 
 /* --- files --- */
@@ -149,6 +206,9 @@ static void file_moved(struct fs_call *c)
         const size_t skip = c->target.kind == FS_TARGET_VALUE ? 1 : 2;
         const struct fs_found from = fs_target_found(&c->target, results);
         const struct fs_found to = fs_target_found(&c->other, results + skip);
+        if (moves_keyless(c, from, to)) {
+            return;
+        }
         const int error = obstacle(c, from, to);
         if (error != 0) {
             fs_reply_errno(c, error);

@@ -437,13 +437,11 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
         if (file != NULL) {
             c->handle = fs_handle_of(fs, file);
             truncate_handle(c);
-        } else if (!fs_call_doubts_path(c)) {
+        } else {
             truncate_path(c);
         }
     } else {
         fs_call_locks(c, n);
-        if (!c->by_path || !fs_call_doubts_path(c)) {
-            change(c);
-        }
+        change(c);
     }
 }

@@ -19,7 +19,7 @@ static int may_change(struct fs_call *c, struct fs_target *t, fuse_ino_t parent,
         return error;
     }
     if (t->parent->life == FS_GONE) {
-        return ESTALE;
+        return fs_gone_errno(c->fs, t->parent);
     }
     if (!fs_may(c->fs, t->parent, &c->who, W_OK | X_OK)) {
         return EACCES;

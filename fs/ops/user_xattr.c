@@ -184,7 +184,5 @@ void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
     buf_fini(&one);
     fs_call_keep(c, asks, free);
     fs_call_locks(c, n); /* the kernel keeps the inode's lock */
-    if (n->directory || !c->by_path || !fs_call_doubts_path(c)) {
-        change(c);
-    }
+    change(c);
 }

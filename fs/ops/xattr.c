@@ -204,7 +204,9 @@ static void answer(struct fs_call *c, const struct kv_item *item)
 
 static void got(struct fs_call *c)
 {
-    if (c->node == c->fs->root || !fs_call_moved(c, ask)) {
+    if (c->flags < 0 && fs_call_was_there(c)) {
+        answer(c, NULL); /* what it had at its end */
+    } else if (c->node == c->fs->root || !fs_call_moved(c, ask)) {
         answer(c, c->node->directory ? NULL : fs_first(&c->range.result));
     }
 }
@@ -229,7 +231,7 @@ static void begin(fuse_req_t req, fuse_ino_t id, int attribute,
     }
     const struct fs_node *n = c->node;
     const bool gone = n->life == FS_GONE;
-    if (gone && (attribute >= 0 || c->by_path || n->lost)) {
+    if (gone && (attribute >= 0 || n->lost)) {
         fs_reply_errno(c, ESTALE);
         return;
     }

@@ -443,18 +443,6 @@ static int opens(uint32_t thread)
     return fs_syscall_opens(syscall_of(thread, text));
 }
 
-static enum fs_makes makes(uint32_t thread)
-{
-    char text[SYSCALL_SIZE];
-    return fs_syscall_makes(syscall_of(thread, text));
-}
-
-static bool stats_path(uint32_t thread, bool unseen)
-{
-    char text[SYSCALL_SIZE];
-    return fs_syscall_stats_path(syscall_of(thread, text), unseen);
-}
-
 static int64_t awake_ns(void)
 {
     struct timespec now;
@@ -477,8 +465,6 @@ const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .is_dying = is_dying,
                                          .is_writing = is_writing,
                                          .opens = opens,
-                                         .makes = makes,
-                                         .stats_path = stats_path,
                                          .parent = parent,
                                          .children = children,
                                          .newest = newest,

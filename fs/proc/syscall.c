@@ -88,66 +88,6 @@ bool fs_syscall_writes(const char *text)
     return is_in(c.number, writing, count_of(writing));
 }
 
-static const long making[] = {
-#ifdef SYS_mkdir
-    SYS_mkdir,   SYS_mknod,   SYS_symlink,   SYS_link,
-#endif
-    SYS_mkdirat, SYS_mknodat, SYS_symlinkat, SYS_linkat, SYS_bind};
-
-static const long moving[] = {
-#ifdef SYS_rename
-    SYS_rename,
-#endif
-#ifdef SYS_renameat
-    SYS_renameat,
-#endif
-    SYS_renameat2};
-
-static enum fs_makes made_by(unsigned long flags)
-{
-    return (flags & O_PATH) != 0                                ? FS_MAKES_PATH
-           : (flags & (O_CREAT | O_EXCL)) == (O_CREAT | O_EXCL) ? FS_MAKES_NAME
-                                                                : FS_MAKES_NONE;
-}
-
-enum fs_makes fs_syscall_makes(const char *text)
-{
-    struct call c;
-    if (!read_call(text, &c)) {
-        return FS_MAKES_UNSEEN;
-    }
-#ifdef SYS_open
-    if (c.number == SYS_open) {
-        return made_by(c.arguments[1]);
-    }
-#endif
-    if (c.number == SYS_openat) {
-        return made_by(c.arguments[2]);
-    }
-    return is_in(c.number, making, count_of(making))   ? FS_MAKES_NAME
-           : is_in(c.number, moving, count_of(moving)) ? FS_MAKES_MOVE
-                                                       : FS_MAKES_NONE;
-}
-
-bool fs_syscall_stats_path(const char *text, bool unseen)
-{
-    struct call c;
-    if (!read_call(text, &c)) {
-        return unseen;
-    }
-#ifdef SYS_stat
-    if (c.number == SYS_stat || c.number == SYS_lstat) {
-        return true;
-    }
-#endif
-#ifdef SYS_newfstatat
-    if (c.number == SYS_newfstatat) {
-        return (c.arguments[3] & AT_EMPTY_PATH) == 0;
-    }
-#endif
-    return c.number == SYS_statx && (c.arguments[2] & AT_EMPTY_PATH) == 0;
-}
-
 /* Nobody keeps anything of what these name. */
 static const long naming[] = {
 #ifdef SYS_stat

@@ -26,16 +26,6 @@ struct fs_descriptor {
 #define FS_OPENS_UNSEEN (-1)
 #define FS_FILE_COST    4 /* system calls to read a file of /proc */
 
-/* What a system call does with names, by which the kernel judges itself what a
- * look-up finds. */
-enum fs_makes {
-    FS_MAKES_NONE,
-    FS_MAKES_NAME,  /* fails where one is */
-    FS_MAKES_MOVE,  /* fails where one of another type is */
-    FS_MAKES_PATH,  /* none, and nothing more is asked for the descriptor */
-    FS_MAKES_UNSEEN /* perhaps not yet */
-};
-
 /* What the kernel's numbers stand for outside of it; replaced by tests. */
 struct fs_system {
     uint32_t (*thread_group)(uint32_t thread);
@@ -67,11 +57,6 @@ struct fs_system {
     /* How it opens what it names, as access(2) has it: 0: it does not;
      * FS_OPENS_UNSEEN: that cannot be seen, perhaps not yet.  NULL: never. */
     int (*opens)(uint32_t thread);
-    /* NULL: always FS_MAKES_NONE. */
-    enum fs_makes (*makes)(uint32_t thread);
-    /* Whether it is in a stat(2) of a path, which the kernel repeats after
-     * ESTALE; `unseen` where that cannot be seen. */
-    bool (*stats_path)(uint32_t thread, bool unseen);
     /* As in fs/proc/credentials.h.  NULL: no groups; root has all. */
     void (*groups)(uint32_t thread, struct fs_credentials *c);
     bool (*capabilities)(uint32_t thread, struct fs_credentials *c);
@@ -94,8 +79,6 @@ mode_t fs_rights_of(int flags);
 /* fs/proc/syscall.c: of what /proc/THREAD/syscall says. */
 bool fs_syscall_writes(const char *text);
 int fs_syscall_opens(const char *text);
-enum fs_makes fs_syscall_makes(const char *text);
-bool fs_syscall_stats_path(const char *text, bool unseen);
 
 /* Whether the process is seen to have run for that long, so that its ID has not
  * been reused since. */

@@ -187,8 +187,6 @@ struct kv_status {
                        yet: all reads wait */
     bool behind;    /* it needs a snapshot, or lags the leader by seconds */
     bool writable;  /* a write begun now has a leader to go to */
-    bool current;   /* header.revision is known to be the cluster's newest, now:
-                       a read lease says so */
     bool plain; /* attribute records and numbers of files are kept on this side
                    alone: others see neither, nor links and special files */
     bool not_joined;     /* it serves, but is not healthy: KV_NOT_JOINED_TEXT */

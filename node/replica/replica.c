@@ -438,7 +438,6 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
         st = carry_out_all(r, reterr);
     }
     if (st == ST_OK && !r->telling) {
-        /* Behind what could be applied, so that a leader may presume. */
         replica_begin_reads(r);
         st = carry_out_all(r, reterr);
     }

@@ -320,8 +320,6 @@ enum status replica_apply_message(struct replica *r, struct raft_message *m,
 void replica_init_read_leases(struct replica *r);
 /* Whether the reads that were submitted by now can be answered at once. */
 bool replica_has_read_lease(struct replica *r);
-/* The same without a read: kv_status.current. */
-bool replica_is_current(const struct replica *r);
 /* Behind all that a turn commits. */
 void replica_tell_read_leases(const struct replica *r,
                               struct admin_figures *to);

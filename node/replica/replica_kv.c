@@ -206,7 +206,6 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .corrupt = replica_may_serve(r) != ST_OK,
         .no_state = !replica_has_state(r),
         .behind = replica_is_behind(r),
-        .current = replica_is_current(r),
         .not_joined = replica_has_not_joined(r),
         .writable = s.soft.leader != RAFT_NONE && !r->stopped,
         /* What is in memory yet has its place in the file to come. */

@@ -34,19 +34,6 @@ static bool is_serializable(const struct replica *r, const struct pending *p)
            txn->spec.success[0].range.serializable;
 }
 
-/* What a leader has applied is all that was ever acknowledged, if it leads. */
-static bool may_presume(const struct replica *r, const struct pending *p)
-{
-    if (p->kind != PENDING_RANGE ||
-        !container_of(p->call, struct kv_range, call)->spec.may_presume) {
-        return false;
-    }
-    struct raft_status s;
-    raft_status(r->raft, &s);
-    return s.soft.role == RAFT_LEADER && s.committed_in_term &&
-           store_applied_index(r->store) == s.hard.commit;
-}
-
 /* Reads that memory has not all pages for are tried again when it has; each
  * time more is asked for of what follows.  What has come to nothing so often
  * is more than memory can hold, or so large that the loop would do nothing but
@@ -97,7 +84,7 @@ void replica_fetched(struct replica *r, uint64_t number)
 }
 
 /* Answers the call, or has it wait for the disk. */
-static void run(struct replica *r, struct pending *p, bool presumed)
+static void run(struct replica *r, struct pending *p)
 {
     struct fault fault;
     enum status st;
@@ -125,7 +112,6 @@ static void run(struct replica *r, struct pending *p, bool presumed)
         asks = ask_memory(r, p->fetches);
         st = store_range(r->store, &range->spec, r->results, &range->result,
                          &fault);
-        range->result.presumed = presumed;
     } else {
         struct kv_txn *txn = container_of(p->call, struct kv_txn, call);
         asks = ask_memory(r, p->fetches);
@@ -136,7 +122,7 @@ static void run(struct replica *r, struct pending *p, bool presumed)
         store_ask_memory(r->store, NULL, 0);
     }
     if (asks != NULL && st == ST_BUSY) {
-        p->confirmed = !presumed;
+        p->confirmed = true;
         pending_set_fetching(&r->pending, p);
         r->options.fetch(r->options.host, p->ticket);
         return;
@@ -186,7 +172,7 @@ void replica_begin_reads(struct replica *r)
             replica_has_read_lease(r)) {
             p->confirmed = true;
         }
-        if (p->confirmed || is_serializable(r, p) || may_presume(r, p)) {
+        if (p->confirmed || is_serializable(r, p)) {
             list_remove(link);
             list_push(&local, link);
         } else if (!r->read_in_flight) {
@@ -208,7 +194,7 @@ void replica_begin_reads(struct replica *r)
     (void)replica_is_at(r, REPLICA_READS);
     while (!list_is_empty(&local)) {
         struct pending *p = container_of(local.next, struct pending, link);
-        run(r, p, !p->confirmed && !is_serializable(r, p));
+        run(r, p);
     }
     (void)replica_is_at(r, REPLICA_AGREES);
 }
@@ -263,7 +249,7 @@ bool replica_answer_reads(struct replica *r)
         (void)replica_is_at(r, REPLICA_READS);
     }
     while (!list_is_empty(&now)) {
-        run(r, container_of(now.next, struct pending, link), false);
+        run(r, container_of(now.next, struct pending, link));
     }
     if (any) {
         (void)replica_is_at(r, REPLICA_AGREES);

@@ -49,7 +49,6 @@ struct fake_kv {
     enum status fail;        /* of everything, without doing it; ST_OK: no */
     enum status lie;         /* of writes, after doing them */
     size_t lies;             /* how many more times */
-    bool presumes;           /* where it may, as a leader does */
     /* Whether the caller may; NULL: everybody may do everything. */
     enum status (*judge)(struct fake_kv *f, const struct kv_caller *caller,
                          const struct kv_txn_spec *txn);

@@ -90,7 +90,8 @@ TEST(handover, changes_meanwhile_are_not_missed)
     h = rig_walk(&r, "h");
     hand_over(change_much);
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "g", NULL), ENOENT);
-    EXPECT_INT(rig_getattr(&r, g, &attr), ESTALE);
+    EXPECT_INT(rig_getattr(&r, g, &attr), 0);
+    EXPECT_INT(attr.nlink, 0);
     EXPECT_INT(rig_walk(&r, "moved"), h);
     EXPECT_INT(rig_walk(&r, "f"), f);
     EXPECT_INT(rig_getattr(&r, f, &attr), 0);

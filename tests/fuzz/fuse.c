@@ -460,7 +460,6 @@ static void store_step(void)
         f->lies = 1;
         break;
     case 4:
-        f->presumes = !f->presumes;
         f->status.header.raft_term += what / 128;
         break;
     case 5:

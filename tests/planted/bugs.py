@@ -15,7 +15,7 @@ RARE = {"second-change", "joint-by-new-half", "joint-leaver-ends",
         "first-entry-again", "one-answer-is-enough", "removed-never-leads",
         "lost-and-leads", "renewal-before-the-log",
         "difference-of-an-older-state", "difference-before-the-past",
-        "path-leads-to-the-old", "lost-lock-writes-on"}
+        "lost-lock-writes-on"}
 
 BUGS = [
     # --- raft ---
@@ -139,9 +139,8 @@ BUGS = [
      "            pending_set_reading(&r->pending, p);\n"
      "        } else if (!r->read_in_flight) {"),
     ("local-reads", "linearizable reads are answered as serializable ones",
-     "node/replica/replica_read.c", "        if (p->confirmed || is_serializable(r, p) || may_presume(r, p)) {",
-     "        if (BUG || p->confirmed || is_serializable(r, p) ||\n"
-     "            may_presume(r, p)) {"),
+     "node/replica/replica_read.c", "        if (p->confirmed || is_serializable(r, p)) {",
+     "        if (BUG || p->confirmed || is_serializable(r, p)) {"),
 
     # --- read leases ---
     ("lease-of-a-slow-clock", "a clock runs half as fast as it should",
@@ -390,6 +389,10 @@ BUGS = [
      "    range->serializable =\n"
      "        BUG || c->fs->options.consistency == FS_SERIALIZABLE;\n"
      "    /* A value that is cut off"),
+    ("lookup-of-local-state", "a look-up shows what this replica has",
+     "fs/ops/lookup.c",
+     "            fs->options.consistency == FS_SERIALIZABLE;",
+     "            BUG || fs->options.consistency == FS_SERIALIZABLE;"),
     ("close-before-commit",
      "close is answered before the value is committed",
      "fs/ops/close.c",
@@ -408,19 +411,15 @@ BUGS = [
      "what was killed in its middle replaces the value that was there",
      "fs/ops/close.c", "    h->killed = may_spoil &&",
      "    h->killed = !BUG && may_spoil &&"),
-    ("path-leads-to-the-old",
-     "who has a replaced file open finds it by its name, too", "fs/ops/open.c",
-     "(c->flags & O_TRUNC) == 0 && !c->by_path &&",
-     "(c->flags & O_TRUNC) == 0 && (BUG || !c->by_path) &&"),
     ("reader-keeps-the-old", "a descriptor that is read anew shows no news",
      "fs/file/follow.c", "            return h->told && h->in_order;",
      "            return !BUG && h->told && h->in_order;"),
     ("directory-moves-alone", "who has a file open loses it with its directory",
      "fs/notify/watch.c",
-     "        fs_nodes_move_below(fs, t->from, t->to);\n    }\n    struct kv_item item;",
+     "        fs_nodes_move_below(fs, t->from, t->to);\n    }\n    for (int i",
      "        if (!BUG) {\n"
      "            fs_nodes_move_below(fs, t->from, t->to);\n"
-     "        }\n    }\n    struct kv_item item;"),
+     "        }\n    }\n    for (int i"),
     ("replay-after-a-call",
      "a replay tells of a name what was before this mount's own call",
      "fs/notify/replay.c", "    if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {",

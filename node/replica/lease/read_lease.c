@@ -32,14 +32,6 @@ static struct read_lease_log log_of(const struct raft *r, uint64_t applied)
                                                     : raft_last_index(r)};
 }
 
-bool read_leases_cover(const struct read_leases *l, const struct raft *r,
-                       uint64_t applied, int64_t now_ns)
-{
-    const struct read_lease_log log = log_of(r, applied);
-    return leads(r) ? read_lease_covers_leading(&l->grantor, &log, now_ns)
-                    : read_lease_covers(&l->reader, &log, now_ns);
-}
-
 bool read_leases_may_read(struct read_leases *l, const struct raft *r,
                           uint64_t applied, int64_t now_ns)
 {

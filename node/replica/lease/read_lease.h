@@ -189,10 +189,7 @@ struct read_leases {
 /* seed: another one at each start.  Consensus has host_requires. */
 void read_leases_init(struct read_leases *l, int64_t lease_ns, uint64_t seed);
 /* Whether what is applied answers the reads that were submitted before now_ns.
- */
-bool read_leases_cover(const struct read_leases *l, const struct raft *r,
-                       uint64_t applied, int64_t now_ns);
-/* The same for such reads, which make it want a lease. */
+ * Asking makes it want a lease. */
 bool read_leases_may_read(struct read_leases *l, const struct raft *r,
                           uint64_t applied, int64_t now_ns);
 /* Whether it has one, of use or not. */

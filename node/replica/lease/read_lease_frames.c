@@ -59,13 +59,6 @@ bool replica_has_read_lease(struct replica *r)
     return has;
 }
 
-bool replica_is_current(const struct replica *r)
-{
-    return r->read_leases != NULL &&
-           read_leases_cover(r->read_leases, r->raft,
-                             store_applied_index(r->store), now(r));
-}
-
 uint64_t replica_leased_reads(const struct replica *r)
 {
     return r->leased_reads;

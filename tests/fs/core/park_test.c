@@ -65,10 +65,7 @@ TEST(park, a_look_up_for_a_writing_call_is_refused_without_a_leader)
     for (writes_now = false;; writes_now = true) {
         r.kv.status.writable = true;
         (void)rig_ask(&r, FUSE_LOOKUP, FUSE_ROOT_ID, NULL, 0, "n", 2);
-        r.kv.hold = false;
         rig_read(&r);
-        (void)fake_kv_answer_one(&r.kv); /* not here; and elsewhere? */
-        r.kv.hold = true;
         rig_pass(&r, 500);
         EXPECT(!rig_reply(&r)->there); /* there is a leader: it may answer */
         rig_lose_leader(&r);
@@ -86,7 +83,6 @@ TEST(park, a_look_up_for_a_writing_call_is_refused_without_a_leader)
     writes_now = false;
     (void)rig_ask(&r, FUSE_LOOKUP, FUSE_ROOT_ID, NULL, 0, "n", 2);
     rig_read(&r);
-    (void)fake_kv_answer_one(&r.kv);
     rig_pass(&r, 1);
     EXPECT(!rig_reply(&r)->there);
     writes_now = true;
@@ -160,33 +156,6 @@ TEST(park, system_calls_that_open)
     }
     EXPECT_INT(fs_syscall_opens("running\n"), FS_OPENS_UNSEEN);
     EXPECT_INT(fs_syscall_opens(""), FS_OPENS_UNSEEN);
-}
-
-TEST(park, system_calls_that_make)
-{
-    static const struct {
-        long number;
-        const char *flags;
-        enum fs_makes makes;
-    } table[] = {
-        {SYS_openat, "0x0", FS_MAKES_NONE},
-        {SYS_openat, "0x41", FS_MAKES_NONE}, /* O_CREAT */
-        {SYS_openat, "0xc1", FS_MAKES_NAME}, /* and O_EXCL */
-        {SYS_openat, "0x200000", FS_MAKES_PATH},
-        {SYS_mkdirat, "0x1ff", FS_MAKES_NAME},
-        {SYS_linkat, "0x0", FS_MAKES_NAME},
-        {SYS_renameat2, "0x0", FS_MAKES_MOVE},
-        {SYS_newfstatat, "0x0", FS_MAKES_NONE},
-        {SYS_unlinkat, "0x0", FS_MAKES_NONE},
-    };
-    for (size_t i = 0; i < count_of(table); i++) {
-        char text[128];
-        (void)snprintf(text, sizeof text,
-                       "%ld 0x9c 0x55 %s 0x0 0x0 0x0 0x7f 0x7f\n",
-                       table[i].number, table[i].flags);
-        EXPECT_INT(fs_syscall_makes(text), table[i].makes);
-    }
-    EXPECT_INT(fs_syscall_makes("running\n"), FS_MAKES_UNSEEN);
 }
 
 TEST(park, interrupted)
@@ -509,33 +478,4 @@ TEST(options, parsing)
         EXPECT(strstr(fault.text, bad[i]) != NULL);
         EXPECT(strstr(fault.text, "consistency=") != NULL);
     }
-}
-
-/* Danger: ESTALE for an fstat, which the kernel does not repeat. */
-TEST(park, a_stat_of_a_path_is_told_from_one_of_a_descriptor)
-{
-    static const struct {
-        long number;
-        int third, fourth;
-        bool is_path;
-    } table[] = {
-        {SYS_statx, AT_SYMLINK_NOFOLLOW, 0, true},
-        {SYS_statx, AT_EMPTY_PATH, 0, false},
-#ifdef SYS_newfstatat
-        {SYS_newfstatat, AT_EMPTY_PATH, 0, true}, /* the third is an address */
-        {SYS_newfstatat, 0, AT_EMPTY_PATH, false},
-#endif
-        {SYS_fstat, 0, 0, false},
-    };
-    char text[128];
-    for (size_t i = 0; i < count_of(table); i++) {
-        (void)snprintf(text, sizeof text,
-                       "%ld 0x3 0x10 0x%x 0x%x 0x0 0x0 0x7f00 0x7f10\n",
-                       table[i].number, (unsigned)table[i].third,
-                       (unsigned)table[i].fourth);
-        EXPECT(fs_syscall_stats_path(text, !table[i].is_path) ==
-               table[i].is_path);
-    }
-    EXPECT(fs_syscall_stats_path("running\n", true));
-    EXPECT(!fs_syscall_stats_path("running\n", false));
 }

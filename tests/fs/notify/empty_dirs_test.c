@@ -1,6 +1,9 @@
 /* Directories whose last key has gone (fs/notify/empty_dirs.h), with a crew
  * whose looks the test answers. */
 
+#include <errno.h>
+#include <stdio.h>
+
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "tests/fs/rig.h"
@@ -53,5 +56,79 @@ TEST(linger, a_look_counts_not_for_a_directory_that_had_a_key_since)
     fs_linger_looked(r.fs);
     EXPECT(!is_shown());
     fs_replay_end(r.fs);
+    rig_end(&r);
+}
+
+/* Empties /a/b through the mount; then the kernel forgets both directories. */
+static void empty_a_b(void)
+{
+    (void)fake_put(&r.kv, "/a/b/f", "1");
+    const uint64_t a = rig_walk(&r, "a");
+    const uint64_t b = rig_walk(&r, "a/b");
+    EXPECT_INT(rig_unlink(&r, b, "f"), 0);
+    rig_forget(&r, b, 99);
+    rig_forget(&r, a, 99);
+    rig_pass(&r, 60000);
+}
+
+TEST(linger, what_was_emptied_here_stays_without_a_key)
+{
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/a/x", "1");
+    empty_a_b();
+    const int64_t revision = fake_delete(&r.kv, "/a/x");
+    rig_run(&r);
+    rig_hand_over(&r, NULL);
+    rig_pass(&r, 60000);
+    const uint64_t a = rig_walk(&r, "a");
+    EXPECT_TEXT(rig_list(&r, a, 4096, false), "./ ../ b/");
+    EXPECT_INT(rig_rmdir(&r, FUSE_ROOT_ID, "a"), ENOTEMPTY);
+    EXPECT_INT(rig_rename(&r, a, "b", FUSE_ROOT_ID, "c", 0), 0);
+    EXPECT_INT(rig_rmdir(&r, FUSE_ROOT_ID, "a"), 0);
+    EXPECT_TEXT(rig_list(&r, FUSE_ROOT_ID, 4096, false), "./ ../ c/");
+    EXPECT_INT(r.kv.status.header.revision, revision);
+    EXPECT_INT(rig_mkdir(&r, rig_walk(&r, "c"), "d", NULL), 0);
+    EXPECT_TEXT(rig_value(&r, "/c/d/"), "");
+    rig_end(&r);
+}
+
+TEST(linger, what_was_emptied_here_replaces_an_empty_directory)
+{
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/c/", "");
+    empty_a_b();
+    const uint64_t b = rig_walk(&r, "a/b");
+    EXPECT_INT(rig_rename(&r, rig_walk(&r, "a"), "b", FUSE_ROOT_ID, "c", 0), 0);
+    EXPECT_INT(rig_walk(&r, "c"), b);
+    EXPECT_TEXT(rig_list(&r, rig_walk(&r, "a"), 4096, false), "./ ../");
+    rig_end(&r);
+}
+
+TEST(linger, what_was_emptied_here_goes_with_the_directory_above)
+{
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/a/", "");
+    empty_a_b();
+    (void)fake_delete(&r.kv, "/a/");
+    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "a", NULL), ENOENT);
+    (void)fake_put(&r.kv, "/a/", "");
+    EXPECT_TEXT(rig_list(&r, rig_walk(&r, "a"), 4096, false), "./ ../");
+    rig_end(&r);
+}
+
+TEST(linger, the_oldest_goes_beyond_the_limit)
+{
+    rig_begin(&r, "");
+    for (int i = 0; i <= FS_EMPTY_KEPT_MAX; i++) {
+        char name[16];
+        char key[32];
+        (void)snprintf(name, sizeof name, "%04d", i);
+        (void)snprintf(key, sizeof key, "/%s/f", name);
+        (void)fake_put(&r.kv, key, "1");
+        EXPECT_INT(rig_unlink(&r, rig_walk(&r, name), "f"), 0);
+    }
+    rig_pass(&r, 60000);
+    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "0000", NULL), ENOENT);
+    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "0001", NULL), 0);
     rig_end(&r);
 }

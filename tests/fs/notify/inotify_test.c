@@ -329,3 +329,36 @@ TEST(inotify, serializable_mount_forgets_what_changed)
     EXPECT_INT(st.st_size, 3);
     end();
 }
+
+/* The number of inodes once nothing is left to replay. */
+static size_t inodes_at_rest(void)
+{
+    for (;; (void)usleep(10000)) {
+        live_lock(&l);
+        (void)fake_kv_pump(&l.kv);
+        const bool rests = l.fs[0]->replay->queued == 0;
+        const size_t count = l.fs[0]->nodes_by_id.count;
+        live_unlock(&l);
+        if (rests) {
+            return count;
+        }
+    }
+}
+
+/* Each replayed creation leaves an inode in the kernel. */
+TEST(inotify, replays_do_not_fill_the_inode_table)
+{
+    begin("");
+    for (int i = 0; i < FS_REPLAY_INODES_MAX + 1000; i++) {
+        char key[32];
+        (void)snprintf(key, sizeof key, i % 4 == 0 ? "/k%05d/" : "/k%05d", i);
+        ELSEWHERE(fake_put(&l.kv, key, ""));
+        if (i % 1000 == 0) {
+            (void)inodes_at_rest();
+        }
+    }
+    ELSEWHERE(fake_put(&l.kv, "/d/k", "1"));
+    EXPECT_EVENTS(&w, "CREATE k\nOPEN k\nMODIFY k\nCLOSE_WRITE k\n");
+    EXPECT(inodes_at_rest() < FS_REPLAY_INODES_MAX + 100);
+    end();
+}

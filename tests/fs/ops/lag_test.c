@@ -316,115 +316,41 @@ TEST(lag, a_publication_goes_on_as_that_of_what_was_renamed_there)
 }
 
 /* Who opens, stats or cuts a file off while it is renamed elsewhere need not
- * hear of it: ESTALE is what a program on one machine never sees.  The kernel
- * walks again, and no more than once. */
+ * hear of it: ESTALE is what a program on one machine never sees. */
 TEST(lag, calls_follow_a_file_that_is_renamed_elsewhere)
 {
-    struct fuse_open_in open_in = {.flags = O_RDONLY};
-    const struct fuse_getattr_in attr_in = {.getattr_flags = 0};
-    const struct fuse_setattr_in size_in = {.valid = FATTR_SIZE, .size = 1};
+    struct fuse_attr attr;
     rig_begin(&r, "");
-    (void)fake_put(&r.kv, "/k", "old");
-    node = rig_walk(&r, "k");
-    r.kv.hold_events = true;
-    move_away(&r.kv);
-    EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), ESTALE);
-    (void)fake_move(&r.kv, "/m", "/k", false, false);
-    const size_t confirmed = r.kv.linearizable;
-    EXPECT_INT(rig_walk(&r, "k"), node);
-    EXPECT_INT(r.kv.linearizable, confirmed + 1);
-    (void)fake_move(&r.kv, "/k", "/m", false, false);
-    (void)rig_ask(&r, FUSE_OPEN, node, &open_in, sizeof open_in, NULL, 0);
-    (void)rig_ask(&r, FUSE_GETATTR, node, &attr_in, sizeof attr_in, NULL, 0);
-    (void)rig_ask(&r, FUSE_SETATTR, node, &size_in, sizeof size_in, NULL, 0);
-    r.kv.hold_events = false;
-    rig_run(&r);
-    rig_pass(&r, 1);
-    for (int i = 0; i < 3; i++) {
-        const struct rig_reply *reply = rig_reply(&r);
-        EXPECT(reply->there);
-        EXPECT_INT(reply->error, 0);
-    }
-    EXPECT_TEXT(rig_value(&r, "/m"), "o");
-    rig_end(&r);
-}
-
-/* A name that was a file's before the call, as a look-up that nobody confirmed
- * has it, is no name to open it by. */
-TEST(lag, a_name_that_a_file_has_left_does_not_open_it)
-{
-    rig_begin(&r, "");
+    r.kv.status.role = KV_FOLLOWER;
     (void)fake_put(&r.kv, "/k", "old");
     node = rig_walk(&r, "k");
     move_away(&r.kv);
-    EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), ESTALE);
+    EXPECT_INT(rig_getattr(&r, node, &attr), 0);
+    (void)fake_move(&r.kv, "/m", "/l", false, false);
+    EXPECT_INT(rig_truncate(&r, node, 0, 1), 0);
+    (void)fake_move(&r.kv, "/l", "/m", false, false);
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), 0);
+    EXPECT_TEXT(rig_read_text(&r, node, handle), "o");
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "k", NULL), ENOENT);
-    rig_end(&r);
-    /* Told between the look-up and the open; a leader's look-up is good. */
-    for (int leads = 0; leads < 2; leads++) {
-        rig_begin(&r, "");
-        r.kv.status.role = leads == 1 ? KV_LEADER : KV_FOLLOWER;
-        (void)fake_put(&r.kv, "/k", "old");
-        node = rig_walk(&r, "k");
-        move_away(&r.kv);
-        rig_run(&r);
-        EXPECT_INT(rig_truncate(&r, node, 0, 1), leads == 1 ? 0 : ESTALE);
-        rig_pass(&r, 1100);
-        (void)fake_move(&r.kv, "/m", "/k", false, false);
-        rig_run(&r);
-        EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle),
-                   leads == 1 ? 0 : ESTALE);
-        EXPECT_INT(rig_walk(&r, "k"), node);
-        EXPECT_INT(leads == 1 ? 0 : rig_open(&r, node, O_RDONLY, &handle), 0);
-        EXPECT_INT(rig_release(&r, node, handle), 0);
-        rig_end(&r);
-    }
+    end();
 }
 
-static bool is_stat;
-
-static bool stats_path(uint32_t thread, bool unseen)
-{
-    (void)thread;
-    (void)unseen;
-    return is_stat;
-}
-
-/* Danger: stat finds a directory by the name that it had before a rename which
- * was over when stat began; or fstat of an O_PATH descriptor fails. */
-TEST(lag, a_name_that_a_directory_has_left_is_not_there_for_stat)
+/* As on a local disk, the open came first. */
+TEST(lag, a_file_that_is_removed_after_its_look_up_is_opened)
 {
     struct fuse_attr attr;
-    for (int by_name = 0; by_name < 2; by_name++) {
-        rig_begin(&r, "");
-        r.fs->system.stats_path = stats_path;
-        r.kv.status.role = KV_FOLLOWER;
-        is_stat = by_name == 1;
-        (void)fake_put(&r.kv, "/d/", "");
-        node = rig_walk(&r, "d");
-        (void)fake_move(&r.kv, "/d/", "/e/", true, false);
-        rig_run(&r);
-        EXPECT_INT(rig_getattr(&r, node, &attr), is_stat ? ESTALE : 0);
-        rig_end(&r);
-    }
-}
-
-/* Removed: then it is known to be gone, and the kernel walks again. */
-TEST(lag, calls_that_find_a_file_gone_say_so_when_it_is_told)
-{
-    struct fuse_open_in open_in = {.flags = O_RDONLY};
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/k", "old");
     node = rig_walk(&r, "k");
-    r.kv.hold_events = true;
-    (void)fake_delete(&r.kv, "/k");
-    EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), ESTALE);
-    (void)rig_ask(&r, FUSE_OPEN, node, &open_in, sizeof open_in, NULL, 0);
-    r.kv.hold_events = false;
-    rig_run(&r);
-    rig_pass(&r, 1);
-    EXPECT_INT(rig_reply(&r)->error, ESTALE);
-    rig_end(&r);
+    make_anew(&r.kv);
+    EXPECT_INT(rig_getattr(&r, node, &attr), 0);
+    EXPECT_INT(attr.size, 3);
+    EXPECT_INT(rig_open(&r, node, O_RDWR, &handle), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "m", 0), 0);
+    EXPECT_INT(rig_flush(&r, node, handle), 0);
+    EXPECT_TEXT(rig_read_text(&r, node, handle), "mld");
+    EXPECT_TEXT(rig_value(&r, "/k"), "another");
+    end();
 }
 
 /* Nobody writes to the other: then nothing is lost, and nothing fails (it was
@@ -481,7 +407,7 @@ TEST(lag, a_directory_that_was_made_again_is_another)
     EXPECT(again != d);
     r.kv.hold_events = false;
     rig_run(&r);
-    EXPECT_INT(rig_create(&r, d, "n", O_WRONLY, &made, &made_handle), ESTALE);
+    EXPECT_INT(rig_create(&r, d, "n", O_WRONLY, &made, &made_handle), ENOENT);
     EXPECT_INT(rig_create(&r, again, "n", O_WRONLY, &made, &made_handle), 0);
     EXPECT_INT(rig_flush(&r, made, made_handle), 0);
     EXPECT_INT(rig_release(&r, made, made_handle), 0);
@@ -538,63 +464,15 @@ TEST(lag, a_directory_that_was_looked_up_under_its_new_name_is_the_same)
     rig_end(&r);
 }
 
-/* A file that is replaced between each look-up and the call that follows it:
- * the second walk found it, so it was there. */
-TEST(lag,
-     who_reads_a_name_that_is_replaced_all_the_time_reads_one_of_the_values)
+/* What has its name now may be closed to the caller. */
+TEST(lag, a_removed_file_that_is_compacted_is_not_opened_as_its_successor)
 {
-    struct fuse_attr attr;
     rig_begin(&r, "");
-    for (int walk = 0; walk < 2; walk++) {
-        (void)fake_put(&r.kv, "/k", walk == 0 ? "1" : "22");
-        node = rig_walk(&r, "k");
-        (void)fake_put(&r.kv, "/new", "333");
-        (void)fake_move(&r.kv, "/new", "/k", false, false);
-        EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle),
-                   walk == 0 ? ESTALE : 0);
-        /* By no path: who has it open is answered. */
-        EXPECT_INT(rig_getattr(&r, node, &attr), walk == 0 ? ESTALE : 0);
-    }
-    EXPECT_TEXT(rig_read_text(&r, node, handle), "22");
-    EXPECT_INT(rig_release(&r, node, handle), 0);
-    /* What it was is compacted: what is there is as good. */
-    (void)fake_put(&r.kv, "/k", "55555");
+    (void)fake_put(&r.kv, "/k", "1");
     node = rig_walk(&r, "k");
-    (void)fake_put(&r.kv, "/new", "666666");
-    (void)fake_move(&r.kv, "/new", "/k", false, false);
+    make_anew(&r.kv);
     r.kv.status.compact_revision = r.kv.status.header.revision;
-    EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), 0);
-    EXPECT_TEXT(rig_read_text(&r, node, handle), "666666");
-    EXPECT_INT(rig_release(&r, node, handle), 0);
-    (void)fake_put(&r.kv, "/k", "4444");
-    node = rig_walk(&r, "k");
-    (void)fake_delete(&r.kv, "/k");
-    EXPECT_INT(rig_getattr(&r, node, &attr), 0);
-    EXPECT_INT(attr.size, 4);
-    node = rig_lookup(&r, FUSE_ROOT_ID, "k", NULL);
-    EXPECT_INT(node, ENOENT);
-    rig_end(&r);
-}
-
-/* Each of them walks twice, whatever their numbers have in common. */
-TEST(lag, many_threads_walk_again_at_once)
-{
-    rig_begin(&r, "");
-    (void)fake_put(&r.kv, "/k", "old");
-    node = rig_walk(&r, "k");
-    move_away(&r.kv);
-    rig_run(&r);
-    for (uint32_t i = 0; i < 10; i++) {
-        r.pid = 1000 + 64 * i;
-        (void)rig_walk(&r, "m");
-        EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), ESTALE);
-    }
-    for (uint32_t i = 0; i < 10; i++) {
-        r.pid = 1000 + 64 * i;
-        (void)rig_walk(&r, "m");
-        EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), 0);
-        EXPECT_INT(rig_release(&r, node, handle), 0);
-    }
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), ESTALE);
     rig_end(&r);
 }
 

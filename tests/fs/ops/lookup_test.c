@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 
+#include "fs/notify/replay.h"
 #include "tests/fs/rig.h"
 
 /* A "no such file" out of a store that has not been heard does real damage. */
@@ -35,91 +36,95 @@ TEST(lookup, answers_when_the_store_does)
     rig_end(&r);
 }
 
-/* That a name is not there has to be confirmed with the leader; that it is may
- * come from applied state. */
-TEST(lookup, only_absence_costs_a_read_index)
+/* The kernel may end a system call with any of these answers. */
+TEST(lookup, every_answer_is_confirmed)
 {
     static struct rig r;
     rig_begin(&r, "");
-    (void)fake_put(&r.kv, "/color", "green");
-    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "color", NULL), 0);
-    EXPECT_INT(r.kv.linearizable, 0);
+    (void)fake_put(&r.kv, "/d/color", "green");
+    (void)rig_walk(&r, "d/color");
+    EXPECT_INT(r.kv.linearizable, 2);
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "colour", NULL), ENOENT);
-    EXPECT_INT(r.kv.linearizable, 1);
+    EXPECT_INT(r.kv.linearizable, 3);
     rig_end(&r);
 }
 
-static enum fs_makes thread_makes;
-static size_t sights;
-
-static enum fs_makes makes(uint32_t thread)
+static void move_d(struct fake_kv *f)
 {
-    (void)thread;
-    sights++;
-    return thread_makes;
+    (void)fake_move(f, "/d/", "/e/", true, false);
 }
 
-/* Danger: mkdir says EEXIST for a directory that another node has removed: the
- * kernel says so by itself, by what a look-up found. */
-TEST(lookup, what_the_kernel_judges_by_itself_is_confirmed)
+/* Through a descriptor, a name is one in that directory, not in whichever has
+ * its old name. */
+TEST(lookup, follows_its_directory)
 {
     static struct rig r;
-    static const struct {
-        const char *path;
-        enum fs_makes makes;
-        size_t confirmed, seen;
-    } table[] = {
-        {"d", FS_MAKES_NONE, 0, 1},       {"d/e/f", FS_MAKES_NONE, 0, 1},
-        {"d", FS_MAKES_NAME, 1, 1},       {"d/e/f", FS_MAKES_NAME, 1, 1},
-        {"d/e/f", FS_MAKES_UNSEEN, 1, 1}, {"d/e", FS_MAKES_PATH, 0, 2},
-        {"d", FS_MAKES_MOVE, 0, 1},
-    };
+    struct fuse_entry_out entry;
     rig_begin(&r, "");
-    r.fs->system.makes = makes;
-    (void)fake_put(&r.kv, "/d/e/f", "");
-    (void)fake_put(&r.kv, "/g", "");
-    for (size_t i = 0; i < count_of(table); i++) {
-        struct fuse_access_in in = {.mask = 0};
-        (void)rig_ask(&r, FUSE_ACCESS, FUSE_ROOT_ID, &in, sizeof in, NULL, 0);
-        rig_run(&r); /* another system call */
-        EXPECT_INT(rig_reply(&r)->error, 0);
-        r.kv.linearizable = sights = 0;
-        thread_makes = table[i].makes;
-        (void)rig_walk(&r, table[i].path);
-        EXPECT_INT(r.kv.linearizable, table[i].confirmed);
-        EXPECT_INT(sights, table[i].seen);
-    }
-    /* rename("d", "g") is ENOTDIR if g is there, rename("g", "g") is not. */
-    (void)rig_walk(&r, "g");
-    EXPECT_INT(r.kv.linearizable, 1);
-    (void)rig_walk(&r, "g");
-    EXPECT_INT(r.kv.linearizable, 1);
-    r.kv.status.members_count = 1; /* no other has removed anything */
-    thread_makes = FS_MAKES_NAME;
-    (void)rig_walk(&r, "g");
-    EXPECT_INT(r.kv.linearizable, 1);
+    (void)fake_put(&r.kv, "/d/", "");
+    (void)fake_put(&r.kv, "/d/f", "1");
+    const uint64_t d = rig_walk(&r, "d");
+    r.kv.hold = true;
+    (void)rig_ask(&r, FUSE_LOOKUP, d, NULL, 0, "f", 2);
+    rig_run(&r);
+    move_d(&r.kv);
+    r.kv.hold = false;
+    rig_run(&r);
+    EXPECT_INT(rig_reply(&r)->error, 0);
+    (void)fake_delete(&r.kv, "/e/f");
+    (void)fake_delete(&r.kv, "/e/");
+    (void)fake_put(&r.kv, "/e/f", "2");
+    EXPECT_INT(rig_lookup(&r, d, "f", &entry), ENOENT);
+    EXPECT_INT(rig_mkdir(&r, d, "g", NULL), ENOENT);
     rig_end(&r);
 }
 
-/* Danger: /proc is read for each look-up though the answer is the newest; or
- * not read for the next one, when the lease has ended in between. */
-TEST(lookup, what_a_read_lease_vouches_for_is_not_judged)
+/* The kernel asks twice for a cached name whose look-up fails. */
+TEST(lookup, a_cached_name_times_out_once)
 {
     static struct rig r;
+    rig_begin(&r, "timeout=250ms");
+    (void)fake_put(&r.kv, "/k", "1");
+    (void)rig_walk(&r, "k");
+    r.kv.hold = true;
+    (void)rig_ask(&r, FUSE_LOOKUP, FUSE_ROOT_ID, NULL, 0, "k", 2);
+    rig_run(&r);
+    rig_pass(&r, 260);
+    EXPECT_INT(rig_reply(&r)->error, ETIMEDOUT);
+    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "k", NULL), ETIMEDOUT);
+    r.kv.hold = false;
+    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "k", NULL), 0);
+    rig_end(&r);
+}
+
+static void stay_busy(struct fs_crew *crew, struct fs_helper *h)
+{
+    (void)crew;
+    (void)h;
+}
+
+/* While a replay has the rename mutex, the kernel cannot move a directory to
+ * the name that it is told. It tries twice. */
+TEST(lookup, the_second_walk_to_a_moved_directory_needs_no_lock)
+{
+    static struct rig r;
+    static struct fs_crew crew = {.perform = stay_busy};
+    struct fuse_entry_out entry;
     rig_begin(&r, "");
-    r.fs->system.makes = makes;
-    (void)fake_put(&r.kv, "/d/f", "");
-    (void)fake_put(&r.kv, "/g", "");
-    r.kv.linearizable = sights = 0;
-    r.kv.status.current = true;
-    thread_makes = FS_MAKES_MOVE;
-    (void)rig_walk(&r, "d/f");
-    (void)rig_walk(&r, "d");
-    EXPECT_INT(r.kv.linearizable, 0);
-    EXPECT_INT(sights, 0);
-    r.kv.status.current = false; /* within rename("d", "g") */
-    (void)rig_walk(&r, "g");
-    EXPECT_INT(r.kv.linearizable, 1);
+    (void)fake_put(&r.kv, "/d/f", "1");
+    const uint64_t d = rig_walk(&r, "d");
+    fs_replay_begin(r.fs, &crew);
+    move_d(&r.kv);
+    EXPECT_INT(rig_walk(&r, "e"), d);
+    (void)rig_ask(&r, FUSE_LOOKUP, FUSE_ROOT_ID, NULL, 0, "e", 2);
+    rig_run(&r);
+    EXPECT(!rig_reply(&r)->there); /* the replay may finish */
+    rig_pass(&r, 150);
+    memcpy(&entry, rig_reply(&r)->body, sizeof entry);
+    EXPECT(entry.nodeid != d);
+    EXPECT_INT(entry.attr.ino, d);
+    EXPECT_TEXT(rig_list(&r, entry.nodeid, 4096, false), "./ ../ f");
+    fs_replay_end(r.fs);
     rig_end(&r);
 }
 
@@ -214,11 +219,11 @@ TEST(lookup, another_life_is_another_inode)
     EXPECT(second.attr.mtime * 1000000000 + second.attr.mtimensec >
            first.attr.mtime * 1000000000 + first.attr.mtimensec);
     (void)fake_delete(&r.kv, "/k");
-    EXPECT_INT(rig_getattr(&r, first.nodeid, &attr), ESTALE);
     (void)fake_put(&r.kv, "/k", "333");
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "k", &second), 0);
     EXPECT(second.nodeid != first.nodeid);
-    EXPECT_INT(rig_getattr(&r, first.nodeid, &attr), ESTALE);
+    EXPECT_INT(rig_getattr(&r, first.nodeid, &attr), 0);
+    EXPECT_INT(attr.nlink, 0);
     EXPECT_INT(rig_getattr(&r, second.nodeid, &attr), 0);
     EXPECT_INT(attr.size, 3);
     rig_end(&r);

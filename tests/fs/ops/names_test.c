@@ -60,7 +60,7 @@ TEST(directory, only_empty_ones_are_removed)
 }
 
 /* Who removes a tree finds the directory that it has emptied. */
-TEST(directory, implicit_ones_go_soon_after_their_last_file)
+TEST(directory, implicit_ones_stay_after_their_last_file)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/i/x", "1");
@@ -78,10 +78,8 @@ TEST(directory, implicit_ones_go_soon_after_their_last_file)
     (void)fake_put(&r.kv, "/j/x", "1"); /* nobody removes it */
     const uint64_t j = rig_walk(&r, "j");
     EXPECT_INT(rig_unlink(&r, j, "x"), 0);
-    rig_pass(&r, 2000);
+    rig_pass(&r, 60000);
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "j", NULL), 0);
-    rig_pass(&r, 2000);
-    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "j", NULL), ENOENT);
     uint64_t m;
     EXPECT_INT(rig_mkdir(&r, FUSE_ROOT_ID, "m", &m), 0);
     (void)fake_put(&r.kv, "/m/x", "1");
@@ -138,7 +136,8 @@ TEST(rename, replaces_atomically)
     EXPECT_INT(rig_walk(&r, "k"), moved);
     struct fuse_attr attr;
     EXPECT_INT(rig_getattr(&r, moved, &attr), 0);
-    EXPECT_INT(rig_getattr(&r, replaced, &attr), ESTALE);
+    EXPECT_INT(rig_getattr(&r, replaced, &attr), 0);
+    EXPECT_INT(attr.nlink, 0);
     rig_end(&r);
 }
 
@@ -191,7 +190,8 @@ TEST(rename, over_what_was_renamed_elsewhere_a_moment_ago)
     EXPECT_INT(rig_walk(&r, "t"), s);
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "u", NULL), ENOENT);
     struct fuse_attr attr;
-    EXPECT_INT(rig_getattr(&r, u, &attr), ESTALE);
+    EXPECT_INT(rig_getattr(&r, u, &attr), 0);
+    EXPECT_INT(attr.nlink, 0);
     rig_end(&r);
 }
 

@@ -152,39 +152,3 @@ TEST(memory, nobody_asks_where_there_is_no_need)
     EXPECT_INT(questions, 0);
     rig_end(&r);
 }
-
-/* Danger: what a leader presumed is answered by who leads no more. */
-TEST(memory, what_was_presumed_is_judged_anew_when_the_pages_are_there)
-{
-    struct rig r = {.of_three = true, .memory = &memory};
-    struct rig_put a;
-    struct rig_get g;
-    lacks = false;
-    rig_start(&r);
-    rig_settle(&r);
-    rig_elect(&r);
-    rig_put(&r, &a, "/a", "1");
-    rig_settle(&r);
-    rig_hear(&r, (struct raft_message){.type = RAFT_MSG_APPEND_RESPONSE,
-                                       .from = 8,
-                                       .term = 1,
-                                       .index = 2});
-    rig_settle(&r);
-    rig_flush(&r);
-    EXPECT_TEXT(rig_trace(&r), "put /a OK @2\n");
-    lacks = true;
-    rig_get(&r, &g, "/a", false);
-    g.range.spec.may_presume = true;
-    rig_turn(&r);
-    EXPECT_INT(waiting(&r), 1);
-    lacks = false;
-    rig_hear(&r, (struct raft_message){
-                     .type = RAFT_MSG_HEARTBEAT, .from = 9, .term = 2});
-    rig_settle(&r);
-    (void)rig_sent(&r);
-    (void)rig_fetched(&r);
-    rig_turn(&r);
-    EXPECT_TEXT(rig_trace(&r), "");
-    EXPECT_TEXT(rig_sent(&r), "to 9: MsgReadIndex index 0 commit 0\n");
-    rig_end(&r);
-}

@@ -106,55 +106,6 @@ TEST(three, a_vote_is_written_before_it_is_given)
     wal_close(j.wal);
 }
 
-static void presume(struct rig *r, struct rig_get *g)
-{
-    rig_get(r, g, "/a", false);
-    g->range.spec.may_presume = true;
-    rig_turn(r);
-}
-
-/* Cutting a file off asks whether it is there; four messages for that were a
- * third of what the write cost.  The leader presumes, and says so. */
-TEST(three, a_leader_presumes_what_it_was_asked_to_and_nothing_else)
-{
-    struct rig r;
-    struct rig_get g, h;
-    begin(&r);
-    rig_elect(&r);
-    presume(&r, &g);
-    EXPECT_TEXT(rig_trace(&r), "get /a OK ''\n");
-    EXPECT_TEXT(rig_sent(&r), "");
-    EXPECT(g.range.result.presumed);
-    EXPECT_INT(g.range.call.header.raft_term, 1);
-    rig_get(&r, &h, "/a", false);
-    rig_turn(&r);
-    EXPECT_TEXT(rig_trace(&r), "");
-    EXPECT_TEXT(rig_sent(&r), "to 8: MsgHeartbeat index 1 commit 1\n"
-                              "to 9: MsgHeartbeat index 1 commit 0\n");
-    rig_hear(&r, (struct raft_message){.type = RAFT_MSG_HEARTBEAT_RESPONSE,
-                                       .from = 8,
-                                       .term = 1,
-                                       .index = 1});
-    EXPECT_TEXT(rig_trace(&r), "get /a OK ''\n");
-    EXPECT(!h.range.result.presumed);
-    rig_end(&r);
-}
-
-/* A follower knows nothing of what the leader has committed since. */
-TEST(three, a_follower_presumes_nothing)
-{
-    struct rig r;
-    struct rig_get g;
-    begin(&r);
-    rig_hear(&r, heartbeat(8, 1));
-    rig_settle(&r);
-    (void)rig_sent(&r);
-    presume(&r, &g);
-    EXPECT_TEXT(rig_sent(&r), "to 8: MsgReadIndex index 0 commit 0\n");
-    EXPECT_TEXT(rig_trace(&r), "");
-    rig_end(&r);
-}
-
 /* The beginning of the log: so many entries of each term. */
 static struct raft_message append(uint64_t from, uint64_t term, uint64_t index,
                                   uint64_t log_term)
@@ -252,7 +203,6 @@ TEST(three, a_follower_with_a_lease_asks_nobody)
         rig_turn(&r);
         EXPECT_TEXT(rig_trace(&r), "get /b OK ''\n");
         EXPECT_TEXT(rig_sent(&r), "");
-        EXPECT(!g.range.result.presumed);
     }
     struct raft_message m = append(8, 1, 1, 1);
     m.commit = 1;

@@ -314,6 +314,31 @@ def a_name_that_another_node_has_removed_is_free(base):
         c.stop()
 
 
+@test(limit=120)
+def a_directory_that_another_node_has_moved_is_at_its_new_name(base):
+    """Its look-up races with the replay of the move, by path and from an open directory."""
+    with cluster.Cluster(base, options=cluster.PATIENT) as c:
+        leader, others = c.followers()
+        here, there = leader.root, others[0].root
+        os.mkdir(here + "/spool")
+        for number in range(1000 if tap.SOAK else 60):
+            done = "/done%d" % number
+            os.mkdir(here + done)
+            calls.put(there + "/spool/job", b"%d" % number)
+            opened = os.open(there + done, os.O_RDONLY)
+            try:
+                os.rename(here + "/spool", here + done + "/spool")
+                path, start = ("spool", opened) if number % 2 else (there + done + "/spool", None)
+                for _ in range(4):
+                    expect_equal(os.stat(path + "/job", dir_fd=start).st_size, len(str(number)), "the size")
+                    expect_equal(os.listdir(there + done + "/spool"), ["job"], "the moved directory")
+            finally:
+                os.close(opened)
+            os.mkdir(here + "/spool")
+            expect_equal(os.listdir(there + "/spool"), [], "the new directory")
+        c.stop()
+
+
 @test(limit=60)
 def a_slow_follower_does_not_slow_the_others(base):
     """It is stopped, as by a disk that hangs; in the soak for three seconds."""

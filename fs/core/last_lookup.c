@@ -1,0 +1,29 @@
+/* What each thread looked up last. A request does not say whether it came by a
+ * path or by a descriptor; one that follows a LOOKUP of its node is taken to be
+ * by path. */
+
+#include "fs/core/call.h"
+
+struct fs_last_lookup *fs_last_lookup_of(struct fs *fs, uint32_t thread)
+{
+    struct fs_last_lookup *last = &fs->looked[thread % FS_LOOKS_MAX];
+    if (last->thread != thread) {
+        *last = (struct fs_last_lookup){.thread = thread};
+    }
+    return last;
+}
+
+void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
+                  bool whole)
+{
+    *fs_last_lookup_of(fs, thread) = (struct fs_last_lookup){
+        .thread = thread, .node = n != NULL ? n->id : 0, .whole = whole};
+}
+
+bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n)
+{
+    struct fs_last_lookup *last = fs_last_lookup_of(fs, thread);
+    const bool is = last->node == n->id;
+    last->node = 0;
+    return is;
+}
