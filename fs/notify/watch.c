@@ -497,10 +497,13 @@ static void put(struct told *t, size_t at)
          (n->life == FS_NEW ? moved != NULL
                             : is_move || n->ino != fs_ino_of(&e->item)))) {
         old = fs_node_hold(n);
-        if ((n->life == FS_NEW && alike) || is_moving(t, n)) {
+        /* A creation that no other mount has seen counts as made after their
+         * rename. Our own rename is known to come later, and replaces it. */
+        const bool made_later = n->life == FS_NEW && !t->own;
+        if ((made_later && alike) || is_moving(t, n)) {
             fs_node_unname(fs, n);
         } else {
-            n->lost = n->life == FS_NEW; /* what is written there has no key */
+            n->lost = made_later; /* what is written there has no key */
             fs_node_end(fs, n);
         }
         n = NULL;

@@ -1351,3 +1351,16 @@ TEST(create, names_of_the_table)
     EXPECT_TEXT(rig_value(&r, "foo"), "z");
     end();
 }
+
+TEST(publish, a_new_file_that_is_replaced_here_does_not_write_into_the_other)
+{
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/b", "kept");
+    EXPECT_INT(rig_create(&r, FUSE_ROOT_ID, "a", O_WRONLY, &node, &handle), 0);
+    (void)rig_walk(&r, "b");
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "b", FUSE_ROOT_ID, "a", 0), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "lost", 0), 0);
+    EXPECT_INT(rig_flush(&r, node, handle), 0);
+    EXPECT_TEXT(rig_value(&r, "/a"), "kept");
+    end();
+}
