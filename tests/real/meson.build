@@ -18,6 +18,7 @@ real_tests = {
   'fs/views': [240, []],
   'fs/views on two nodes': [400, ['--nodes']],
   'fs/fresh on two nodes': [240, ['--nodes']],
+  'fs/renamed on two nodes': [1800, ['--nodes']],
   'fs/names': [240, []],
   'fs/names on two nodes': [400, ['--nodes']],
   'fs/attributes': [180, []],
@@ -85,7 +86,7 @@ endforeach
 # In the soak these compare how long things take, and run alone.
 alone = ['cluster', 'hostile', 'large']
 # Repetitions of other files' tests, which run in the soak only.
-soak = ['names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
+soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
   'events on etcd', 'writing on etcd']
 
 foreach path, how : real_tests

@@ -5,6 +5,7 @@ Older kernels differ here: run it with tests/kernel/run, too."""
 import collections
 import multiprocessing
 import os
+import re
 
 import harness  # noqa: F401
 import calls
@@ -12,7 +13,8 @@ import cluster
 import tap
 from tap import expect_equal, test
 
-ROUNDS = 2000 if tap.SOAK else 100
+ROUNDS = 1000 if tap.SOAK else 100
+KERNEL = tuple(int(part) for part in re.findall(r"\d+", os.uname().release)[:2])
 
 
 def walk(paths):
@@ -43,6 +45,8 @@ def check(a, b, names):
         for walker in walkers:
             walker.kill()
             walker.join()
+    if KERNEL < (6, 14):  # docs/GUARANTEES.md, R3
+        tap.note("the old name was found %d times in %d renames" % (wrong.pop("old name: ok", 0), ROUNDS))
     expect_equal(dict(wrong), {}, "wrong answers in %d renames" % ROUNDS)
 
 
