@@ -235,7 +235,8 @@ static void begin_to_hand_over(struct server *s)
 /* Once clients have their answers; the mounts' programs do not notice. */
 static void go_on_handing_over(struct server *s)
 {
-    s->hands_over |= clients_idle(s->clients);
+    s->hands_over =
+        s->hands_over || (!node_step_down(s->node) && clients_idle(s->clients));
     if (s->hands_over && mounts_pause(s->mounts) == FS_QUIET) {
         loop_stop(s->loop);
     }

@@ -203,6 +203,7 @@ def members_of_a_cluster_hand_over_one_after_the_other(base):
         for member in c.members:
             hand_over(member)
             let_run(loads, 0.5)
+        expect(any("transferring the leadership" in m.output() for m in c.members), "no leader has stepped down first")
         calls.put(first + "/0/last", b"")
         found = watcher.until(lambda e: e.name == "last" and "CREATE" in e.kind, 10)
         expect(found is not None, "the watch on another member hears nothing")
