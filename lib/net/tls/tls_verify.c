@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 #include "lib/net/tls/tls_internal.h"
 
 /* A session ticket holds the client's certificate, and at most 64 KiB. */
@@ -91,9 +92,10 @@ static void why_not(const struct tls_context *c, const char *host,
         buf_fini(&hosts);
         return;
     case X509_V_ERR_APPLICATION_VERIFICATION:
-        (void)snprintf(to, size, "only those of %s are allowed",
-                       c->allowed_names != NULL ? c->allowed_names
-                                                : c->allowed_hosts);
+        (void)snprintf(
+            to, size, "only those of %s are allowed%s",
+            c->allowed_names != NULL ? c->allowed_names : c->allowed_hosts,
+            c->allowed_names != NULL ? "" : " (as subject alternative names)");
         return;
     case X509_V_ERR_EE_KEY_TOO_SMALL:
         (void)snprintf(to, size, "its key is too weak");
@@ -171,8 +173,16 @@ int tls_verify(X509_STORE_CTX *store, void *unused)
         char who[200], why[300];
         X509 *cert = culprit != NULL ? culprit : leaf;
         why_not(c, s->host, !c->is_server, error, cert, why, sizeof why);
-        tls_describe(cert, who, sizeof who);
-        (void)snprintf(s->refused, sizeof s->refused, "%s: %s", who, why);
+        tls_describe(leaf, who, sizeof who);
+        struct buf text = {.size = 0};
+        buf_printf(&text, "%s: ", who);
+        if (X509_cmp(cert, leaf) != 0) {
+            tls_describe(cert, who, sizeof who);
+            buf_printf(&text, "in its chain, %s: ", who);
+        }
+        (void)snprintf(s->refused, sizeof s->refused, "%.*s%s", (int)text.size,
+                       (const char *)text.data, why);
+        buf_fini(&text);
     } else if (c->is_server && i2d_X509(leaf, NULL) > TICKET_CERT_SIZE_MAX) {
         (void)SSL_set_num_tickets(ssl, 0);
     }
