@@ -87,6 +87,9 @@ void loop_poll_does(struct loop_poll *p, enum loop_work what);
 /* ready() is not called after this; frees. The descriptor may be closed next,
  * not before. NULL is fine. */
 void loop_poll_stop(struct loop_poll *p);
+/* False for regular files and /dev/null, which loop_poll_start() cannot take.
+ */
+bool loop_can_poll(int fd);
 
 /* --- one timer, set as often as wanted --- */
 struct loop_timer;

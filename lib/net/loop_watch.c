@@ -6,6 +6,8 @@
 
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/epoll.h>
+#include <unistd.h>
 
 #include "lib/net/loop_internal.h"
 
@@ -61,6 +63,17 @@ static void poll_event(uv_poll_t *handle, int status, int events)
 void loop_poll_does(struct loop_poll *p, enum loop_work what)
 {
     p->does = what;
+}
+
+bool loop_can_poll(int fd)
+{
+    struct epoll_event event = {.events = EPOLLIN};
+    const int set = epoll_create1(EPOLL_CLOEXEC);
+    const bool can = set >= 0 && epoll_ctl(set, EPOLL_CTL_ADD, fd, &event) == 0;
+    if (set >= 0) {
+        (void)close(set);
+    }
+    return can;
 }
 
 struct loop_poll *loop_poll_start(struct loop *l, int fd,

@@ -130,6 +130,8 @@ static enum status begin_file(struct save *s, struct fault *reterr)
                          "another process is saving a snapshot as '%s'",
                          s->path);
     }
+    /* It may be a leftover. Some filesystems have no modes. */
+    (void)fchmod(s->fd, 0600);
     return opened.st_size == 0 || ftruncate(s->fd, 0) == 0
                ? ST_OK
                : fault_sys(reterr, errno, "cannot write '%s'", part);

@@ -258,8 +258,8 @@ static void take(const struct args *a, const Etcdserverpb__WatchResponse *r)
 
 /* --- lines --- */
 
-static bool typed; /* standard input has something */
-static struct loop_poll *input;
+static bool typed;              /* standard input has something */
+static struct loop_poll *input; /* NULL: a file, which is always readable */
 
 static void readable(void *arg, int fd)
 {
@@ -317,8 +317,10 @@ static void read_line(struct stream *s)
     if (pending.size > WORDS_MAX) {
         ctl_fail(CTL_BAD_INPUT, "Error reading watch request line: too long");
     }
-    typed = false;
-    loop_poll_want(input, true, false);
+    if (input != NULL) {
+        typed = false;
+        loop_poll_want(input, true, false);
+    }
 }
 
 /* --- the stream --- */
@@ -344,7 +346,8 @@ int ctl_watch(const struct args *a)
     }
     session_begin(a);
     open_again(&s);
-    if (interactive) {
+    typed = interactive && !loop_can_poll(STDIN_FILENO);
+    if (interactive && !typed) {
         input = loop_poll_start(session_loop(), STDIN_FILENO, readable, NULL);
     }
     while (!session_interrupted) {

@@ -196,6 +196,29 @@ def limits_that_refuse_clients_are_logged(base):
         logged(os.strerror(24))
 
 
+@test(limit=60)
+def commands_take_files_that_are_there(base):
+    """As in etcdctl, the end of the input ends `watch -i` with status 3."""
+    calls.put(base + "/commands", b"watch /k\n")
+    client, peer = ("http://127.0.0.1:%d" % port for port in free_ports(2))
+    server = subprocess.Popen([rig.keelfs(), "server", "--data-dir", base + "/data", "--listen-client-urls", client,
+                               "--advertise-client-urls", client, "--listen-peer-urls", peer],
+                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
+    try:
+        tap.wait_until(lambda: run("--endpoints", client, "get", "/k")[0] == 0, 30, "the server")
+        for path in base + "/commands", os.devnull:
+            with open(path) as commands:
+                expect_equal(run("--endpoints", client, "watch", "-i", stdin=commands),
+                             (3, "Error: Error reading watch request line: EOF\n"), path)
+        calls.put(base + "/s.db.part", b"a leftover")
+        os.chmod(base + "/s.db.part", 0o644)
+        expect_equal(run("--endpoints", client, "snapshot", "save", base + "/s.db")[0], 0, "the status of a save")
+        expect_equal(oct(os.stat(base + "/s.db").st_mode & 0o777), "0o600", "the snapshot's mode")
+    finally:
+        server.kill()
+        server.wait()
+
+
 if __name__ == "__main__":
     OPTIONS = tap.parse(__doc__)
     raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
