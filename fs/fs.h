@@ -67,6 +67,11 @@ struct fs_options {
     bool copies_links;  /* LINK makes a copy; else it is refused */
     bool kills_holders; /* of locks that cannot be kept */
 
+    bool plain_keys;         /* directories and temporary files are no keys */
+    struct bytes temp_names; /* patterns between ':'; after a '+' they add to
+                                the default ones */
+    uint64_t temp_max;       /* bytes of memory for both */
+
     /* In whose name the store is asked, while authentication is on; both empty:
      * the process's own, which may do everything. */
     struct bytes user;    /* of the store: who is not in the map */

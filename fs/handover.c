@@ -25,6 +25,7 @@
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
+#include "fs/overlay/overlay.h"
 #include "fs/session.h"
 #include "lib/base/hash/crc32c.h"
 
@@ -67,7 +68,8 @@ static bool is_quiet(const struct fs *fs)
             return false;
         }
     }
-    return !fs->linger->looks && fs_locks_are_idle(fs) && is_told(fs);
+    return !fs->linger->looks && fs_locks_are_idle(fs) &&
+           fs_overlay_is_idle(fs) && is_told(fs);
 }
 
 enum fs_pause fs_pause(struct fs *fs)
@@ -104,9 +106,9 @@ static void carry_own(struct fs_carry *c)
 static void carry_all(struct fs_carry *c)
 {
     static void (*const parts[])(struct fs_carry *) = {
-        carry_own,         fs_nodes_carry,   fs_handles_carry,
-        fs_listings_carry, fs_behind_carry,  fs_views_carry,
-        fs_locks_carry,    fs_control_carry, fs_ops_carry};
+        carry_own,       fs_nodes_carry,  fs_handles_carry, fs_listings_carry,
+        fs_behind_carry, fs_views_carry,  fs_locks_carry,   fs_control_carry,
+        fs_ops_carry,    fs_overlay_carry};
     for (size_t i = 0; i < count_of(parts) && reader_ok(&c->from); i++) {
         parts[i](c);
     }
@@ -152,6 +154,9 @@ static void save_requests(struct fs_carry *c)
  * take the mount back as long as it can open the store. */
 static uint32_t version_needed(const struct fs *fs)
 {
+    if (fs_overlay_is_used(fs)) {
+        return FS_CARRY_OVERLAY;
+    }
     return fs_nodes_any_written_earlier(fs) ? FS_CARRY_WRITTEN_TIMES
                                             : FS_CARRY_VERSION_MIN;
 }

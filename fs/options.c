@@ -12,7 +12,8 @@ static const char good[] =
     "prefix=, consistency=linearizable|serializable, "
     "events=auto|write|rename|off, fmode=, dmode=, uid=, gid=, timeout=, "
     "publish_idle=, publish_max=, xattrs=shown|hidden, control=hidden|visible, "
-    "lost_locks=error|kill, links=none|copy, user=, usermap=, ro, rw, "
+    "lost_locks=error|kill, links=none|copy, keys=full|plain, temp_names=, "
+    "temp_max=, user=, usermap=, ro, rw, "
     "allow_other, trust_root, noexec";
 
 void fs_options_default(struct fs_options *ret)
@@ -29,6 +30,8 @@ void fs_options_default(struct fs_options *ret)
         .publish_idle_ms = 1000,
         .publish_max_ms = 10000,
         .allow_other = geteuid() == 0,
+        .temp_names = bytes_of("+"),
+        .temp_max = 64U << 20,
     };
 }
 
@@ -73,6 +76,24 @@ static bool parse_duration(const char *text, int64_t *ret_ms)
     return true;
 }
 
+/* Bytes, with an optional K, M or G. */
+static bool parse_size(const char *text, uint64_t *ret)
+{
+    static const char units[] = "KMG";
+    char *end;
+    if (*text < '0' || *text > '9') {
+        return false;
+    }
+    const unsigned long long number = strtoull(text, &end, 10);
+    const char *unit = *end != 0 ? strchr(units, *end) : NULL;
+    const int shift = unit != NULL ? 10 * (int)(unit - units + 1) : 0;
+    if (end[unit != NULL ? 1 : 0] != 0 || number > (1ULL << 40) >> shift) {
+        return false;
+    }
+    *ret = number << shift;
+    return true;
+}
+
 /* The index of the word in the list that a NULL ends; -1: not in it. */
 static int word_of(const char *text, const char *const *words)
 {
@@ -94,6 +115,7 @@ static bool set_word(struct fs_options *o, const char *name, const char *value)
     static const char *const control[] = {"hidden", "visible", NULL};
     static const char *const links[] = {"none", "copy", NULL};
     static const char *const lost[] = {"error", "kill", NULL};
+    static const char *const keys[] = {"full", "plain", NULL};
     int word = -1;
     if (strcmp(name, "consistency") == 0) {
         word = word_of(value, consistencies);
@@ -112,6 +134,9 @@ static bool set_word(struct fs_options *o, const char *name, const char *value)
     } else if (strcmp(name, "links") == 0) {
         word = word_of(value, links);
         o->copies_links = word == 1;
+    } else if (strcmp(name, "keys") == 0) {
+        word = word_of(value, keys);
+        o->plain_keys = word == 1;
     } else if (strcmp(name, "lost_locks") == 0) {
         word = word_of(value, lost);
         o->kills_holders = word == 1;
@@ -134,6 +159,8 @@ static bool set_number(struct fs_options *o, const char *name,
     } else if (strcmp(name, "gid") == 0 &&
                parse_number(value, 10, UINT32_MAX - 1, &number)) {
         o->gid = (uint32_t)number;
+    } else if (strcmp(name, "temp_max") == 0) {
+        return parse_size(value, &o->temp_max);
     } else if (strcmp(name, "timeout") == 0) {
         return parse_duration(value, &o->timeout_ms) && o->timeout_ms > 0;
     } else if (strcmp(name, "publish_idle") == 0) {
@@ -194,6 +221,9 @@ enum status fs_options_parse(const char *text, struct fs_options *ret,
             } else if (strcmp(option, "user") == 0) {
                 parsed.user = rest;
                 known = rest.size > 0;
+            } else if (strcmp(option, "temp_names") == 0) {
+                parsed.temp_names = rest;
+                known = strchr(value, '/') == NULL;
             } else if (strcmp(option, "usermap") == 0) {
                 parsed.usermap = rest;
                 known = rest.size > 0 && text[size - 1] != '/';

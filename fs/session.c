@@ -14,6 +14,7 @@
 #include "fs/core/fh_table.h"
 #include "fs/core/inode.h"
 #include "fs/core/listing.h"
+#include "fs/core/temp_names.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/lock/lock.h"
@@ -21,6 +22,7 @@
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
+#include "fs/overlay/overlay.h"
 #include "fs/router.h"
 #include "lib/base/must.h"
 
@@ -51,7 +53,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     must(options->prefix.size > 0);
     must(options->prefix.data[options->prefix.size - 1] == '/');
     struct fs *fs = xcalloc(1, sizeof *fs);
-    fs->kv = kv;
+    fs->kv = fs->store = kv;
     fs->options = *options;
     if (fs->options.original == NULL) {
         fs->options.original = kv;
@@ -79,6 +81,8 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     list_init(&fs->handles);
     list_init(&fs->grants);
     list_init(&fs->listings);
+    fs_temp_names_init(fs);
+    fs_overlay_init(fs);
     fs_control_init(fs);
     fs->locks = fs_locks_new(fs);
     fs_linger_init(fs);
@@ -105,6 +109,8 @@ static void destroy(struct fs *fs)
     fs_behind_fini(fs);
     fs_users_free(fs);
     fs_opened_fini(fs);
+    fs_overlay_fini(fs);
+    buf_fini(&fs->temp_names);
     must(heap_first(&fs->timers) == NULL);
     heap_fini(&fs->timers);
     free(fs->input.mem);
@@ -130,6 +136,7 @@ void fs_close(struct fs *fs)
     fs_feed_end(fs);
     fs_control_end(fs);
     fs_calls_abandon(fs);
+    fs_overlay_end(fs);
     fs_users_end(fs);
     fs_locks_end(fs);
     fs_timer_stop(fs, &fs->leaderless);

@@ -336,7 +336,7 @@ static void done(struct fs_call *c)
         txn_text_result(&t->answer, &c->txn.result);
     }
     answered(t, 0);
-    if (t->fs->options.original == t->fs->kv) {
+    if (t->fs->options.original == t->fs->store) {
         reply(c);
         return;
     }

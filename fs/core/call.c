@@ -271,7 +271,11 @@ void fs_call_within(struct fs_call *c, const struct fs_node *directory)
 void fs_call_resend(struct fs_call *c)
 {
     if (!ends_early(c) && fs_users_judge(c, &c->request.call)) {
-        c->request.kv = c->verbatim ? c->fs->options.original : c->fs->kv;
+        /* Calls of .keelfs have no inode of the tree, and see no overlay. */
+        const bool in_tree = c->node != NULL || c->target.parent != NULL;
+        c->request.kv = c->verbatim ? c->fs->options.original
+                        : in_tree   ? c->fs->kv
+                                    : c->fs->store;
         fs_request_send(&c->request);
     }
 }

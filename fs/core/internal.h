@@ -93,8 +93,11 @@ struct fs_hooks {
 };
 
 struct fs {
-    struct kv *kv;
-    struct fs_options options; /* prefix points to the buffer below */
+    struct kv *kv; /* the store, or the overlay in front of it */
+    struct kv *store;
+    struct fs_overlay *overlay; /* NULL without keys=plain */
+    struct buf temp_names;      /* patterns, each ended by a NUL */
+    struct fs_options options;  /* prefix points to the buffer below */
     struct buf prefix;
     struct fs_system system;
     const struct fs_hooks *hooks;

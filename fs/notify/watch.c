@@ -637,7 +637,9 @@ static void take_revision(struct told *t)
 static void note_mode(struct fs *fs, const struct kv_item *item)
 {
     struct fs_record r;
-    if (fs->plain && fs_record_read(item->attrs, &r) && r.given != 0) {
+    const bool local =
+        fs->plain || (fs->overlay != NULL && fs_key_is_marker(item->key));
+    if (local && fs_record_read(item->attrs, &r) && r.given != 0) {
         const bool directory = fs_key_is_marker(item->key);
         const uint32_t open = directory ? 0555 : 0444;
         const uint32_t mode = (r.given & FS_GIVEN_MODE) != 0 ? r.mode

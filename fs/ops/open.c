@@ -16,6 +16,7 @@
 #include "fs/core/attr_record.h"
 #include "fs/core/path.h"
 #include "fs/core/target.h"
+#include "fs/core/temp_names.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/notify/replay.h"
@@ -437,7 +438,8 @@ static void make_node(struct fs_call *c, mode_t mode)
         fs_reply_errno(c, EEXIST);
     } else if (fs_key_is_marker(buf_bytes(&c->target.key))) {
         fs_reply_errno(c, EINVAL);
-    } else if (c->fs->plain && !S_ISREG(mode)) {
+    } else if (c->fs->plain && !S_ISREG(mode) &&
+               !fs_is_temp_name(c->fs, buf_bytes(&c->target.key))) {
         fs_reply_errno(c, EPERM); /* others would see an ordinary file */
     } else {
         c->op.create.mode = mode;

@@ -19,6 +19,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/attr_record.h"
 #include "fs/core/target.h"
+#include "fs/core/temp_names.h"
 #include "fs/core/times.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
@@ -231,7 +232,8 @@ static void file_moved(struct fs_call *c)
 static bool lacks_number(const struct fs_call *c)
 {
     const struct fs_node *n = fs_target_file(c->fs, &c->target);
-    return n != NULL && n->life == FS_THERE && !n->numbered;
+    return n != NULL && n->life == FS_THERE && !n->numbered &&
+           !fs_is_temp_name(c->fs, buf_bytes(&c->other.key));
 }
 
 static void move_file(struct fs_call *c)

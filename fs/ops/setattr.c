@@ -248,6 +248,17 @@ static void changed(struct fs_call *c)
     }
 }
 
+/* With keys=plain, setting the mode or owner that a file shows already is no
+ * put: editors do that after each save. */
+static bool is_skipped(const struct fs_call *c, const struct stat *now,
+                       const struct fs_record *given)
+{
+    return c->fs->options.plain_keys && (given->given & FS_GIVEN_TIMES) == 0 &&
+           given->mode == (now->st_mode & 07777) &&
+           ((given->given & FS_GIVEN_UID) == 0 || given->uid == now->st_uid) &&
+           ((given->given & FS_GIVEN_GID) == 0 || given->gid == now->st_gid);
+}
+
 static void commit(struct fs_call *c, const struct fs_record *given)
 {
     const struct fs_node *n = c->node;
@@ -331,6 +342,8 @@ static void change(struct fs_call *c)
         if (!publishes_creation(c)) {
             fs_getattr_reply(c);
         }
+    } else if (is_skipped(c, &now, &given)) {
+        fs_getattr_reply(c);
     } else if (sets_both_to_now(c) && n->lease != 0) {
         fs_lease_touch(c, touched);
     } else {

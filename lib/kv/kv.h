@@ -274,7 +274,8 @@ static inline int64_t kv_watched(struct kv *kv, const struct kv_watch *watch)
 
 /* What there is, as of the revision that is being told: the key, or, when it
  * ends in '/', the group of all that begin with it.  False: nothing.  *ret has
- * neither key nor value.  Only from on_events of a first watch. */
+ * neither key nor value.  Outside on_events of a first watch: as of the
+ * applied state. */
 static inline bool kv_peek(struct kv *kv, struct bytes key, struct kv_item *ret)
 {
     return kv->ops->peek(kv, key, ret);

@@ -29,6 +29,7 @@ real_tests = {
   'fs/copies': [400, []],
   'fs/tools': [300, []],
   'fs/saves': [300, []],
+  'fs/plain_keys': [600, []],
   'ops/start': [180, []],
   'ops/certificates': [330, []],
   'ops/input': [360, []],
