@@ -65,6 +65,7 @@ struct fs_options {
     bool trusts_root;   /* uid 0 that cannot be seen has all capabilities */
     bool no_exec;       /* nothing in it is run as a program */
     bool copies_links;  /* LINK makes a copy; else it is refused */
+    bool reads_pages;   /* data=pages */
     bool kills_holders; /* of locks that cannot be kept */
 
     bool plain_keys;         /* directories and temporary files are no keys */

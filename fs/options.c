@@ -12,7 +12,8 @@ static const char good[] =
     "prefix=, consistency=linearizable|serializable, "
     "events=auto|write|rename|off, fmode=, dmode=, uid=, gid=, timeout=, "
     "publish_idle=, publish_max=, xattrs=shown|hidden, control=hidden|visible, "
-    "lost_locks=error|kill, links=none|copy, keys=full|plain, temp_names=, "
+    "lost_locks=error|kill, links=none|copy, data=direct|pages, "
+    "keys=full|plain, temp_names=, "
     "temp_max=, user=, usermap=, ro, rw, "
     "allow_other, trust_root, noexec";
 
@@ -116,6 +117,7 @@ static bool set_word(struct fs_options *o, const char *name, const char *value)
     static const char *const links[] = {"none", "copy", NULL};
     static const char *const lost[] = {"error", "kill", NULL};
     static const char *const keys[] = {"full", "plain", NULL};
+    static const char *const data[] = {"direct", "pages", NULL};
     int word = -1;
     if (strcmp(name, "consistency") == 0) {
         word = word_of(value, consistencies);
@@ -140,6 +142,9 @@ static bool set_word(struct fs_options *o, const char *name, const char *value)
     } else if (strcmp(name, "lost_locks") == 0) {
         word = word_of(value, lost);
         o->kills_holders = word == 1;
+    } else if (strcmp(name, "data") == 0) {
+        word = word_of(value, data);
+        o->reads_pages = word == 1;
     }
     return word >= 0;
 }

@@ -17,6 +17,8 @@
 #include "fs/core/temp_names.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
+#include "fs/file/orphans.h"
+#include "fs/file/page_cache.h"
 #include "fs/lock/lock.h"
 #include "fs/mount.h"
 #include "fs/notify/empty_dirs.h"
@@ -39,6 +41,10 @@ static const struct fs_hooks hooks = {
     .work_ended = destroy_when_idle,
     .is_replay = is_replay,
     .pending_attr = fs_attr_pending,
+    .adjust_attr = fs_page_cache_adjust,
+    .is_starting = fs_node_is_starting,
+    .file_ended = fs_orphan_add,
+    .node_freed = fs_orphan_forget,
     .join_nodes = fs_node_join,
     .free_behind = fs_behind_free,
     .forget_empty = fs_linger_forgotten,
@@ -106,6 +112,7 @@ static void destroy(struct fs *fs)
     fs_locks_free(fs);
     fs_linger_fini(fs);
     fs_nodes_fini(fs);
+    fs_orphans_free(fs);
     fs_behind_fini(fs);
     fs_users_free(fs);
     fs_opened_fini(fs);
@@ -139,6 +146,7 @@ void fs_close(struct fs *fs)
     fs_overlay_end(fs);
     fs_users_end(fs);
     fs_locks_end(fs);
+    fs_orphans_stop(fs);
     fs_timer_stop(fs, &fs->leaderless);
     if (fs->session != NULL) {
         fuse_session_destroy(fs->session);

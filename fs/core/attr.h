@@ -29,7 +29,7 @@ static inline uint32_t fs_mode_unprivileged(uint32_t mode)
     return mode & ~(uint32_t)(S_ISUID | ((mode & S_IXGRP) != 0 ? S_ISGID : 0));
 }
 void fs_attr_set_size(struct stat *attr, uint64_t size);
-void fs_entry_of(const struct fs *fs, const struct fs_node *n,
+void fs_entry_of(const struct fs *fs, struct fs_node *n,
                  struct fuse_entry_param *ret);
 
 struct fs_writing;

@@ -245,6 +245,7 @@ static void node_free(struct fs *fs, struct fs_node *n)
     buf_fini(&n->name);
     buf_fini(&n->record_bytes);
     fs->hooks->free_behind(n->behind);
+    fs->hooks->node_freed(fs, n);
     struct fs_node *joined = n->joined;
     free(n);
     fs_node_drop(fs, joined);
@@ -464,6 +465,7 @@ void fs_node_end(struct fs *fs, struct fs_node *n)
     n->empty = false;
     if (!n->directory) {
         set_ino(fs, n, 0); /* it may live on, as what replaced the file */
+        fs->hooks->file_ended(fs, n);
     }
 }
 

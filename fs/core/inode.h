@@ -43,6 +43,7 @@ static inline bool fs_control_has(fuse_ino_t id)
 
 struct fs_behind;
 struct fs_op;
+struct payload;
 
 enum fs_life { FS_NEW, FS_THERE, FS_GONE };
 
@@ -90,7 +91,9 @@ struct fs_node {
     uint32_t mutations_parked; /* that hold its lock in the kernel */
     uint32_t closing;          /* publications after the last close */
     bool refresh_queued;       /* a stat by a helper is under way */
-    bool events_lost;          /* a notice of that is queued in it */
+    bool stale_pages; /* the kernel has cached pages of another value */
+    struct payload *last_value; /* fs/file/orphans.h; or NULL */
+    bool events_lost;           /* a notice of that is queued in it */
     struct fs_op *resting; /* a modification to be replayed later, or NULL */
     struct list ops;       /* replays in this directory, in order */
     struct list busy;      /* in fs->replay->busy while there are any */

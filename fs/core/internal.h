@@ -66,6 +66,7 @@ struct fs_replay;
 struct fs_helpers;
 struct fs_feed;
 struct fs_linger;
+struct fs_orphans;
 struct fs_writing;
 
 /* Calls between the subfolders go one way. Where a lower one needs a higher
@@ -78,6 +79,13 @@ struct fs_hooks {
     /* Applies the unpublished attributes that this thread sees. */
     void (*pending_attr)(const struct fs_node *n, uint32_t thread,
                          struct stat *attr);
+    /* fs_node_is_starting() of fs/file/handle.h. */
+    bool (*is_starting)(const struct fs_node *n, int64_t run_ns);
+    /* fs_page_cache_adjust() of fs/file/page_cache.h. */
+    bool (*adjust_attr)(struct fs_node *n, struct stat *attr);
+    /* A file has lost its name; a node is about to be freed. */
+    void (*file_ended)(struct fs *fs, struct fs_node *n);
+    void (*node_freed)(struct fs *fs, struct fs_node *n);
     /* The new file and its handles become the other file. */
     void (*join_nodes)(struct fs *fs, struct fs_node *made, struct fs_node *to);
     void (*free_behind)(void *behind);
@@ -163,8 +171,9 @@ struct fs {
 
     struct fs_feed *feed;
     struct fs_linger *linger;
-    struct fs_replay *replay; /* NULL when there is none */
-    size_t ops_max;           /* queued replays; FS_OPS_MAX outside of tests */
+    struct fs_orphans *orphans; /* fs/file/orphans.h; NULL until needed */
+    struct fs_replay *replay;   /* NULL when there is none */
+    size_t ops_max; /* queued replays; FS_OPS_MAX outside of tests */
     struct fs_helpers *helpers; /* threads that do it; NULL: none */
     uint32_t renames_parked;    /* across directories */
 };

@@ -3,23 +3,28 @@
  * A view is one revision while it is read.  It moves between passes:
  *   told the end      at the next fstat, and at the next read of the beginning
  *                     when it had been read in order from there
- *   waiting there     at a read that finds nothing, when the later value only
- *                     adds to what was read, or is shorter than that; so does
- *                     who has written there and reads for the first time.  The
- *                     first such read ends a pass (`cat`) and asks nobody
- *                     whether there is news; those after it do
- *   not read yet      at an fstat some time after the open, when there is news
- *   a lock granted    at the next use
- * Who reads from the end, as archives and `tail` are read, may still want the
- * rest of it: there an fstat counts only after a pause.  tail reads exactly as
- * much as fstat says, and is never told that there is no more: it is enough to
- * have come to the end.
+ *   at the exact end  likewise, and at its process's next stat of the name.
+ * Such a reader may still rely on the old size: see fits() waiting there     at
+ * a read that finds nothing, when the later value only adds to what was read,
+ * or is shorter than that; so does who has written there and reads for the
+ * first time.  The first such read ends a pass (`cat`) and asks nobody whether
+ * there is news; those after it do not read yet      at an fstat some time
+ * after the open, when there is news a lock granted    at the next use Who
+ * reads from the end, as archives and `tail` are read, may still want the rest
+ * of it: there an fstat counts only after a pause.  tail reads exactly as much
+ * as fstat says, and is never told that there is no more: it is enough to have
+ * come to the end.
+ *
+ * sendfile shows only as reads of pages, which count as a pass when they reach
+ * the end.  With data=pages a cached view always shows the newest revision.
  */
 
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/file/page_cache.h"
 
-#define PAUSE_NS 50000000LL
+#define PAUSE_NS       50000000LL
+#define PAGES_PAUSE_NS 1000000000LL
 
 static uint64_t pinned_size(const struct fs_handle *h)
 {
@@ -33,14 +38,29 @@ static bool is_written(const struct fs_handle *h)
     return w != NULL && (fs_writing_is_publishing(w) || fs_writing_is_dirty(w));
 }
 
+/* Whether its pass through the page cache is over, or it has made none. */
+static bool is_idle(const struct fs_handle *h)
+{
+    const int64_t now_ns = h->fs->now_ns;
+    return h->read_ns == 0 &&
+           (h->mapped ? h->pages_done || now_ns - h->pages_ns >= PAGES_PAUSE_NS
+                      : now_ns - h->opened_ns >= PAUSE_NS);
+}
+
 bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
 {
     const struct fs *fs = h->fs;
     const bool paused = fs->now_ns - h->read_ns >= PAUSE_NS;
+    const bool outdated = h->node->mod_revision > h->pinned_revision;
+    const bool pages_passed =
+        h->read_ns == 0 && h->pages_done && h->pages_to >= pinned_size(h);
     if (is_written(h) || h->node->life == FS_GONE || h->node->life == FS_NEW) {
         return false;
     }
-    if (h->renews) {
+    if (fs_handle_is_cached(h)) {
+        return use != FS_USE_NAME && (use != FS_USE_PAGES || outdated);
+    }
+    if (h->renews && use != FS_USE_PAGES && use != FS_USE_NAME) {
         return true;
     }
     switch (use) {
@@ -48,17 +68,19 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
         /* Who is told that it is empty does not read; `tail -n 0` begins at the
          * end. */
         return pinned_size(h) == 0 || (h->at_end && (h->in_order || paused)) ||
-               (h->read_ns == 0 && !h->mapped &&
-                fs->now_ns - h->opened_ns >= PAUSE_NS &&
-                h->node->mod_revision > h->pinned_revision);
+               pages_passed || (outdated && !h->mapped && is_idle(h));
+    case FS_USE_NAME:
+        return outdated && (h->flags & FS_OPEN_EXEC) == 0 &&
+               ((h->at_end && h->in_order && !h->told) ||
+                (!h->writes && is_idle(h)));
     case FS_USE_READ:
         if (offset == 0 && (pinned_size(h) > 0 || h->told)) {
-            return h->told && h->in_order;
+            return h->at_end && h->in_order;
         }
         return (h->told || pinned_size(h) == 0 || h->read_ns == 0) &&
                offset >= pinned_size(h) &&
-               (h->waited_ns != 0 || (h->told && paused) ||
-                h->node->mod_revision > h->pinned_revision);
+               (h->waited_ns != 0 || (h->told && paused) || outdated);
+    case FS_USE_PAGES:
     case FS_USE_SEEK:
         break;
     }
@@ -72,12 +94,38 @@ void fs_handle_was_read(struct fs_handle *h, uint64_t offset, size_t asked,
     if (asked == 0) {
         return;
     }
+    h->cut = false;
     h->in_order = offset == 0 || (h->in_order && offset == h->read_to);
     h->read_to = offset + got;
     h->at_end = offset + got >= size;
     h->told = h->at_end && got < asked;
     h->read_ns = h->fs->now_ns;
     h->waited_ns = got > 0 ? 0 : h->waited_ns != 0 ? h->waited_ns : h->read_ns;
+}
+
+void fs_handle_pages_were_read(struct fs_handle *h, uint64_t offset, size_t got)
+{
+    const uint64_t size = fs_handle_size(h);
+    h->mapped = true;
+    h->pages_ns = h->fs->now_ns;
+    if (got > 0) {
+        h->pages_to = offset == 0 || offset == h->pages_to ? offset + got : 0;
+        h->pages_done = offset + got >= size;
+    }
+    h->node->stale_pages |=
+        is_written(h) || h->node->mod_revision > h->pinned_revision;
+}
+
+struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread)
+{
+    list_each (at, &n->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
+        if (!h->released && fs_handle_moves(h, FS_USE_NAME, 0) &&
+            fs_handle_is_used_by(h, thread)) {
+            return h;
+        }
+    }
+    return NULL;
 }
 
 bool fs_node_shows(const struct fs_node *n, const struct fs_handle *h)
@@ -100,6 +148,29 @@ static bool continues(const struct fs_handle *h, uint64_t offset,
            (waits && value.size <= offset);
 }
 
+/* Whether a reader that stopped at the exact end, and now asks for `asked`
+ * bytes from the beginning, gets all of a value of this size. */
+static bool fits(const struct fs_handle *h, size_t asked, uint64_t size)
+{
+    const uint64_t had = pinned_size(h);
+    return size == had || size == asked || asked > had;
+}
+
+/* Whether the view moves to this value, by its state now. */
+static bool takes(const struct fs_call *c, const struct kv_item *item)
+{
+    struct fs_handle *h = c->handle;
+    if (fs_handle_is_cached(h)) {
+        return true;
+    }
+    if (c->op.use == FS_USE_NAME) {
+        return fs_handle_moves(h, FS_USE_NAME, 0);
+    }
+    return c->op.use != FS_USE_READ || h->renews ||
+           (c->offset != 0 ? continues(h, (uint64_t)c->offset, item->value)
+                           : h->told || fits(h, c->size, item->value_size));
+}
+
 static void got(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -112,18 +183,25 @@ static void got(struct fs_call *c)
         return;
     }
     /* Who waits at the end of a log waits on while there is no leader. */
-    if (fs_call_status(c) != ST_OK && c->op.use == FS_USE_READ && !reads_on) {
+    if (fs_call_status(c) != ST_OK &&
+        ((c->op.use == FS_USE_READ && !reads_on) || fs_handle_is_cached(h))) {
         fs_reply_status(c, fs_call_status(c));
         return;
     }
     if (fs_call_status(c) == ST_OK && !is_written(h) && r->items_count > 0 &&
         fs_ino_of(&r->items[0]) == h->node->ino &&
         r->items[0].mod_revision > h->pinned_revision &&
-        (!reads_on || continues(h, (uint64_t)c->offset, r->items[0].value))) {
+        takes(c, &r->items[0])) {
+        h->cut = c->op.use == FS_USE_NAME && h->at_end && h->read_to > 0 &&
+                 (h->cut || !fs_starts_with(r->items[0].value, &h->before,
+                                            payload_bytes(h->pinned)));
+        h->pages_to = h->pages_to >= pinned_size(h) ? UINT64_MAX : 0;
         fs_writing_leave(h);
         fs_handle_pin(h, &r->items[0]);
     }
-    h->renews = h->renews && fs_call_status(c) != ST_OK;
+    if (c->op.use != FS_USE_PAGES && c->op.use != FS_USE_NAME) {
+        h->renews = h->renews && fs_call_status(c) != ST_OK;
+    }
     c->after(c);
 }
 
@@ -138,6 +216,8 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
     range->keys_only = h->appends && h->before.size > 0;
     /* Who follows a log asks often, and it may be large. */
     range->min_mod_revision = h->pinned_revision + 1;
-    range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
+    /* A stat by name has just been confirmed, and a page fault cannot be. */
+    range->serializable = c->fs->options.consistency == FS_SERIALIZABLE ||
+                          use == FS_USE_NAME || use == FS_USE_PAGES;
     fs_call_ask(c, got);
 }

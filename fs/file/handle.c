@@ -8,6 +8,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/serialize.h"
+#include "fs/file/page_cache.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "lib/base/must.h"
@@ -29,10 +30,11 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     struct fs_handle *h = fs_handle_inner(c->fs, n);
     h->number = fs_opened_add(c->fs, h);
     h->flags = c->flags;
-    if ((h->flags & O_ACCMODE) != O_RDONLY && c->fs->system.newest != NULL) {
+    h->writes = (c->flags & O_ACCMODE) != O_RDONLY;
+    if ((h->writes || (h->flags & O_TRUNC) != 0) &&
+        c->fs->system.newest != NULL) {
         h->newest = c->fs->system.newest();
     }
-    h->writes = (c->flags & O_ACCMODE) != O_RDONLY;
     h->appends =
         (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) == (O_WRONLY | O_APPEND);
     h->privileged = (h->writes || (c->flags & O_TRUNC) != 0) &&
@@ -93,6 +95,7 @@ void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
                     : (struct fs_before){0};
     h->pinned_revision = item->mod_revision;
     n->latest = h;
+    fs_page_cache_share(h);
 }
 
 /* One holder's part. */
@@ -242,17 +245,49 @@ static const struct fuse_file_info *file_of(struct fs_call *c,
                                             const struct fs_handle *h)
 {
     c->file.fh = h->number;
-    c->file.direct_io = 1;
+    c->file.direct_io = !fs_handle_is_cached(h);
     c->file.keep_cache = 0;
     return &c->file;
 }
 
-void fs_reply_open(struct fs_call *c, struct fs_handle *h)
+bool fs_node_is_starting(const struct fs_node *n, int64_t run_ns)
 {
-    if (fuse_reply_open(c->req, file_of(c, h)) != 0) {
-        fs_handle_free(h);
+    list_each (at, &n->handles) {
+        const struct fs_handle *h =
+            container_of(at, struct fs_handle, node_link);
+        /* The kernel reads a program only after it has denied write access. */
+        if ((h->flags & FS_OPEN_EXEC) != 0 && !h->released &&
+            h->fs->now_ns - h->opened_ns <
+                (h->read_ns != 0 ? run_ns
+                                 : h->fs->options.timeout_ms * 1000000)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void free_kept(void *handle)
+{
+    fs_handle_free(handle);
+}
+
+static void reply_open(struct fs_call *c)
+{
+    struct fs_handle *h = c->kept;
+    if ((h->flags & FS_OPEN_EXEC) != 0 &&
+        fs_replay_delays_exec(c, reply_open)) {
+        return;
+    }
+    if (fuse_reply_open(c->req, file_of(c, h)) == 0) {
+        c->kept = NULL;
     }
     fs_call_replied(c);
+}
+
+void fs_reply_open(struct fs_call *c, struct fs_handle *h)
+{
+    fs_call_keep(c, h, free_kept);
+    reply_open(c);
 }
 
 void fs_reply_create(struct fs_call *c, struct fs_handle *h)
@@ -291,7 +326,12 @@ void fs_handle_release(struct fs_handle *h)
         h->node->closing++;
         fs_publish(w, FS_PUBLISH_LATE);
     } else {
+        struct fs *fs = h->fs;
+        const bool ran = (h->flags & FS_OPEN_EXEC) != 0;
         fs_handle_free(h);
+        if (ran) {
+            fs_replay_dispatch(fs);
+        }
     }
 }
 

@@ -20,6 +20,7 @@
 #include "fs/file/draft.h"
 #include "lib/base/payload.h"
 
+#define FS_OPEN_EXEC  0x20 /* the kernel's FMODE_EXEC, among an open's flags */
 #define FS_USERS_MAX  8
 #define FS_FENCES_MAX 4 /* compares that locks add to a publication */
 
@@ -137,7 +138,13 @@ struct fs_handle {
     uint64_t read_to;  /* by the last read */
     int64_t read_ns;   /* when that was */
     int64_t waited_ns; /* since when reads at the end find nothing; 0: not */
-    bool mapped;       /* pages of it were read for a mapping */
+    bool mapped;       /* pages of it were read, for a mapping or sendfile */
+    /* These only refine the above, and start afresh after a handover. */
+    uint64_t pages_to; /* pages were read in order up to here */
+    int64_t pages_ns;  /* when the last ones were read */
+    bool pages_done;   /* they reached the end */
+    bool cut;          /* a stat by name moved it to a value that does not
+                          continue at `read_to` */
 };
 
 struct fs_carry;
@@ -211,24 +218,37 @@ bool fs_handle_is_used_by(const struct fs_handle *h, uint32_t thread);
  * (fs/file/last_close.c). */
 enum fs_held { FS_HELD_NOT, FS_HELD, FS_HELD_UNKNOWN };
 enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread);
+/* Whether the file is being executed, and the kernel may not yet have denied
+ * write access to it, or the program has run for less than `run_ns`. */
+bool fs_node_is_starting(const struct fs_node *n, int64_t run_ns);
 /* The view that a thread means by fstat; NULL: none. */
 struct fs_handle *fs_handle_meant(struct fs *fs, const struct fs_node *n,
                                   uint32_t thread);
 
 /* --- reading on (fs/file/follow.c) --- */
 
-enum fs_use { FS_USE_READ, FS_USE_STAT, FS_USE_SEEK };
+enum fs_use {
+    FS_USE_READ,
+    FS_USE_PAGES, /* the kernel fills its page cache */
+    FS_USE_STAT,
+    FS_USE_NAME, /* its process calls stat on the file's name */
+    FS_USE_SEEK  /* also precedes each read through the page cache */
+};
 /* Whether the view may move to a later revision before this use. */
 bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset);
 /* It does, if there is one: `next` is called then, with the view in c->handle;
  * NULL when it was closed meanwhile. */
 void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
                     void (*next)(struct fs_call *c));
+/* A view of the thread's process that a stat by name moves; NULL: none. */
+struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread);
 /* Whether the file still has that view. */
 bool fs_node_shows(const struct fs_node *n, const struct fs_handle *h);
 /* It was read from c or, by way of the page cache, without it. */
 void fs_handle_was_read(struct fs_handle *h, uint64_t offset, size_t asked,
                         size_t got);
+void fs_handle_pages_were_read(struct fs_handle *h, uint64_t offset,
+                               size_t got);
 
 /* --- writings (fs/file/write_buffer.c) --- */
 

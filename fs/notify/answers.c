@@ -99,7 +99,7 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
-    const struct fs_node *n = fs_node_of(fs, id);
+    struct fs_node *n = fs_node_of(fs, id);
     struct stat attr;
     (void)file;
     if (n == NULL) {
@@ -107,8 +107,9 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         return;
     }
     fs_attr_of(fs, n, &attr);
+    const bool exact = !n->directory && !fs->hooks->adjust_attr(n, &attr);
     /* or aborted */
-    (void)fuse_reply_attr(req, &attr, n->directory ? 0 : fs_cache_s(fs));
+    (void)fuse_reply_attr(req, &attr, exact ? fs_cache_s(fs) : 0);
 }
 
 static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,

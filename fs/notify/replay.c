@@ -21,6 +21,9 @@
 
 /* Attempts at a rename: see retries(). */
 #define RENAME_ATTEMPTS 20
+/* How long a replay waits for programs to exit, and how often it checks. */
+#define EXEC_WAIT_NS  1000000000LL
+#define EXEC_RETRY_NS 50000000LL
 
 static bool is_seen(const struct fs *fs, const struct fs_node *n)
 {
@@ -243,6 +246,49 @@ static bool can_run(const struct fs *fs, const struct fs_op *op)
             fs->renames_parked == 0);
 }
 
+/* Whether its helper takes write access to the file. */
+static bool opens_for_writing(const struct fs_op *op)
+{
+    return op->node != NULL &&
+           (op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY ||
+            op->type == FS_OP_TRUNCATE);
+}
+
+/* Linux refuses whichever comes second of an exec and an open for writing. An
+ * exec must not fail, so the helper waits for it. The helper also waits a
+ * while for the program to exit, since it can only raise ATTRIB until then. */
+static bool waits_for_exec(struct fs *fs, struct fs_op *op)
+{
+    const bool patient =
+        op->deferred_ns == 0 || fs->now_ns - op->deferred_ns < EXEC_WAIT_NS;
+    if (!opens_for_writing(op) ||
+        !fs->hooks->is_starting(op->node, patient ? EXEC_WAIT_NS : 0)) {
+        return false;
+    }
+    op->deferred_ns = op->deferred_ns != 0 ? op->deferred_ns : fs->now_ns;
+    fs_timer_set(fs, &fs->replay->retry, fs->now_ns + EXEC_RETRY_NS);
+    return true;
+}
+
+static void on_retry(struct fs *fs, struct fs_timer *timer)
+{
+    (void)timer;
+    fs_replay_dispatch(fs);
+}
+
+bool fs_replay_delays_exec(struct fs_call *c, fs_step *next)
+{
+    struct fs_replay *r = c->fs->replay;
+    for (size_t i = 0; r != NULL && i < FS_HELPERS; i++) {
+        const struct fs_op *op = r->helpers[i].op;
+        if (op != NULL && op->node == c->node && opens_for_writing(op)) {
+            fs_call_wait(c, &r->execs, next);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Whether the kernel still holds what the operation is about. */
 static bool is_wanted(const struct fs_op *op)
 {
@@ -327,7 +373,8 @@ static struct fs_op *next_op(struct fs *fs)
         struct fs_node *d =
             fs_node_hold(container_of(at, struct fs_node, busy));
         struct fs_op *op = first_of(fs, d);
-        const bool found = op != NULL && can_run(fs, op);
+        const bool found =
+            op != NULL && can_run(fs, op) && !waits_for_exec(fs, op);
         if (found) {
             list_remove(at); /* the others have their turn first */
             list_push(&r->busy, at);
@@ -530,6 +577,7 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
     if (!remains) {
         fs_op_finish(fs, op);
     }
+    fs_call_wake(&fs->replay->execs);
     fs_replay_dispatch(fs);
 }
 
@@ -557,6 +605,8 @@ void fs_replay_begin(struct fs *fs, struct fs_crew *crew)
     r->fs = fs;
     r->crew = crew;
     list_init(&r->busy);
+    list_init(&r->execs);
+    r->retry.fire = on_retry;
     fs_pace_init(r);
     for (size_t i = 0; i < FS_HELPERS; i++) {
         r->helpers[i].replay = r;
@@ -577,6 +627,7 @@ void fs_replay_end(struct fs *fs)
     }
     fs_timer_stop(fs, &r->pace.alarm);
     fs_timer_stop(fs, &r->resume);
+    fs_timer_stop(fs, &r->retry);
     while (!list_is_empty(&r->resting)) {
         fs_op_finish(fs, container_of(r->resting.next, struct fs_op, rests));
     }
@@ -586,6 +637,7 @@ void fs_replay_end(struct fs *fs)
     }
     fs_node_drop(fs, r->away);
     fs->replay = NULL;
+    fs_call_wake(&r->execs);
     free(r);
 }
 

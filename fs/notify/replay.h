@@ -86,7 +86,8 @@ struct fs_op {
     struct fs_node *other_node; /* what a rename replaces or exchanges */
     uint32_t raises;            /* as in fs_order */
     int64_t revision;
-    uint64_t added; /* its number among those of replay->added */
+    int64_t deferred_ns; /* since when programs delay it; 0: they do not */
+    uint64_t added;      /* its number among those of replay->added */
     struct buf path, other_path;
     struct fs_order order;
 };
@@ -132,7 +133,9 @@ struct fs_replay {
     bool overflowed;
     bool yields; /* no operation begins, until `resume` */
     struct fs_timer resume;
-    struct fs_node *away; /* FS_AWAY_NAME; held, or NULL until it is needed */
+    struct fs_node *away;  /* FS_AWAY_NAME; held, or NULL until it is needed */
+    struct list execs;     /* calls that wait for a helper to close a file */
+    struct fs_timer retry; /* for operations that programs delay */
     struct fs_pace pace;
     struct fs_crew *crew;
     struct fs_helper helpers[FS_HELPERS];
@@ -151,6 +154,9 @@ bool fs_replay_holds_locks(const struct fs *fs);
 /* Starts no operation for that long; a pause that has begun is not prolonged.
  */
 void fs_replay_yield(struct fs *fs, int64_t for_ns);
+/* True: a helper may have c->node open for writing, so that it cannot be
+ * executed; `next` is called when some helper has finished. */
+bool fs_replay_delays_exec(struct fs_call *c, fs_step *next);
 /* A helper has performed its order. */
 void fs_replay_done(struct fs *fs, struct fs_helper *h);
 

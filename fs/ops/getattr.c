@@ -12,8 +12,11 @@
 #include "fs/core/path.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/file/page_cache.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
+
+#define MOVES_MAX 16 /* descriptors that one stat moves */
 
 static void ask(struct fs_call *c);
 
@@ -21,10 +24,23 @@ static void reply(struct fs_call *c)
 {
     struct stat attr;
     fs_attr_of(c->fs, c->node, &attr);
+    fs_page_cache_keep_size(c->fs, c->node);
     if (fs_attr_is_due(c->fs, c->node)) {
         fs_reply_own_attr(c, &attr);
     } else {
         fs_reply_attr(c, &attr);
+    }
+}
+
+/* The process's descriptors that are between two passes move to the value
+ * whose size it is told. c->size counts them. */
+static void reply_for_file(struct fs_call *c)
+{
+    struct fs_handle *h = fs_handle_outdated(c->node, c->who.thread);
+    if (h != NULL && h != c->handle && c->size++ < MOVES_MAX) {
+        fs_handle_move(c, h, FS_USE_NAME, reply_for_file);
+    } else {
+        reply(c);
     }
 }
 
@@ -38,7 +54,9 @@ static void got_file(struct fs_call *c)
     if (r->items_count > 0 && n->life == FS_THERE) {
         fs_node_update(c->fs, n, &r->items[0]);
     }
-    reply(c);
+    c->handle = NULL;
+    c->size = 0;
+    reply_for_file(c);
 }
 
 static void got_directory(struct fs_call *c)
@@ -176,6 +194,9 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         h = fs_handle_meant(fs, n, thread);
     }
     const enum fs_use use = file != NULL ? FS_USE_SEEK : FS_USE_STAT;
+    if (h != NULL) {
+        h->cut = false;
+    }
     if (h != NULL && !fs_handle_moves(h, use, 0)) {
         struct stat attr;
         fs_attr_of_handle(h, &attr);

@@ -36,6 +36,8 @@ static void read_on(struct fs_call *c)
         fs_slice(fs_handle_content(h), (uint64_t)c->offset, c->size);
     if (c->file.lock_owner != 0) {
         fs_handle_was_read(h, (uint64_t)c->offset, c->size, b.size);
+    } else {
+        fs_handle_pages_were_read(h, (uint64_t)c->offset, b.size);
     }
     fs_reply_bytes(c, b);
 }
@@ -48,18 +50,25 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     if (is_refused(req, h)) {
         return;
     }
-    /* Only a program's own read says whose table it was asked through; pages
-     * for a mapping come in any order, and are no pass. */
-    const bool by_program = file->lock_owner != 0 && size > 0 && offset >= 0;
-    h->mapped |= file->lock_owner == 0;
+    /* Only a program's own read says whose table it was asked through. */
+    const bool by_program = file->lock_owner != 0;
+    const enum fs_use use = by_program ? FS_USE_READ : FS_USE_PAGES;
+    /* Whatever the thread has looked up, that system call is over. */
+    (void)fs_is_by_path(h->fs, fs_asker_of(req).thread, h->node);
+    if (by_program && h->cut && (uint64_t)offset == h->read_to) {
+        (void)fuse_reply_buf(req, NULL, 0); /* the end of the value it read */
+        return;
+    }
     const bool moves =
-        by_program && fs_handle_moves(h, FS_USE_READ, (uint64_t)offset);
+        size > 0 && offset >= 0 && fs_handle_moves(h, use, (uint64_t)offset);
     if (!moves && fs_handle_before(h)->size == 0) {
         const struct bytes b =
             fs_slice(fs_handle_content(h), (uint64_t)offset, size);
         if (by_program) {
             fs_handle_use(h, fs_asker_of(req).thread, false);
             fs_handle_was_read(h, (uint64_t)offset, size, b.size);
+        } else {
+            fs_handle_pages_were_read(h, (uint64_t)offset, b.size);
         }
         /* or aborted: nothing more to do */
         (void)fuse_reply_buf(req, (const char *)b.data, b.size);
@@ -73,7 +82,7 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     c->offset = offset;
     c->size = size;
     if (moves) {
-        fs_handle_move(c, h, FS_USE_READ, read_on);
+        fs_handle_move(c, h, use, read_on);
     } else {
         fs_handle_fetch(c, h, read_on);
     }

@@ -25,9 +25,6 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
-/* The kernel's FMODE_EXEC: it opens a program to run it. */
-#define TO_EXECUTE 0x20
-
 static bool is_for_writing(int flags)
 {
     return (flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC) != 0;
@@ -46,7 +43,7 @@ static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
     if (w != NULL) {
         fs_writing_join(w, h);
     }
-    if ((c->flags & O_TRUNC) != 0 && h->writes) {
+    if ((c->flags & O_TRUNC) != 0) {
         w = fs_writing_begin(h, &c->who);
         if (item != NULL && item->value_size > w->had) {
             w->had = item->value_size;
@@ -67,8 +64,7 @@ static bool waits(struct fs_call *c, struct fs_node *n, fs_step *next)
  * NULL) or cuts a value off, and memory for the value. */
 static int lack_of_room(const struct fs_call *c, const struct kv_item *item)
 {
-    const bool cuts =
-        (c->flags & O_TRUNC) != 0 && (c->flags & O_ACCMODE) != O_RDONLY;
+    const bool cuts = (c->flags & O_TRUNC) != 0;
     if ((item == NULL || (cuts && item->value_size > 0)) &&
         fs_status(c->fs).no_space) {
         return ENOSPC;
@@ -80,7 +76,7 @@ static int lack_of_room(const struct fs_call *c, const struct kv_item *item)
 /* 0, or EACCES; by the attributes that hold now. */
 static int may_open(const struct fs_call *c, const struct fs_node *n)
 {
-    const int want = (c->flags & TO_EXECUTE) != 0
+    const int want = (c->flags & FS_OPEN_EXEC) != 0
                          ? X_OK
                          : ((c->flags & O_ACCMODE) != O_WRONLY ? R_OK : 0) |
                                (is_for_writing(c->flags) ? W_OK : 0);
@@ -108,6 +104,19 @@ static void open_gone(struct fs_call *c)
 {
     if (fs_call_fails(c,
                       fs_call_was_there(c) ? may_open(c, c->node) : ESTALE)) {
+        return;
+    }
+    /* A bind mount would lose the write at the next open. */
+    if (is_for_writing(c->flags) && c->node->last_value != NULL &&
+        !c->by_path) {
+        fs_reply_errno(c, ESTALE);
+        return;
+    }
+    if (c->node->size == 0 || c->node->last_value != NULL) {
+        struct fs_handle *h = open_handle(c, c->node, NULL);
+        h->pinned = payload_hold(c->node->last_value);
+        h->pinned_revision = c->node->mod_revision;
+        fs_reply_open(c, h);
         return;
     }
     struct kv_range_spec *range = fs_call_read(c, c->node);

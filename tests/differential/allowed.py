@@ -8,7 +8,8 @@ TABLE = {
                 "Descriptors of a removed file on different mounts share nothing.",
     "stat": "Reading does not move atime, nor a stranger's `chown(-1, -1)` ctime. "
             "A directory has one link, and its size means nothing.",
-    "refused": "Hard links, `O_TMPFILE`, writable shared mappings and opening a device are refused. "
+    "refused": "Hard links, `O_TMPFILE` and opening a device are refused. Shared mappings need `data=pages` and a read-only "
+               "descriptor. "
                "`keelfs mount` and the API write no value over the request limit.",
     "per-mount": "Fifos, sockets and locks on directories work within one mount. "
                  "A process is a different owner of `fcntl` locks on each mount.",

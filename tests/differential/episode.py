@@ -171,6 +171,9 @@ class Episode:
         if c.operation in ("stat", "lseek", "mmap") and held and any(
                 d.stale and not d.readable and d.mount == c.mount for d in self.model.opened(inode)):  # allowed: revision
             return False
+        if c.operation == "mmap" and c.arguments[1] == "MAP_SHARED" and held and (
+                held[0].writable or "data=pages" not in getattr(self.judge.subject, "options", "data=pages")):  # allowed: refused
+            return False
         if c.operation in OPENS and inode and inode.type not in (stat.S_IFREG, stat.S_IFDIR):  # allowed: refused, per-mount
             return False
         if c.mount == "remote" and (OPERATIONS[c.operation].effect == "data" or c.operation in ("open", "touch")):

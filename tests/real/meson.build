@@ -13,6 +13,7 @@ real_needs = is_variable('keelfs_exe') ? [keelfs_exe] : []
 real_tests = {
   'fs/session': [120, []],
   'fs/mapping': [180, []],
+  'fs/descriptors': [120, []],
   'fs/reading': [240, []],
   'fs/writing': [240, []],
   'fs/views': [240, []],

@@ -191,17 +191,20 @@ TEST(read, what_is_empty_is_soon_read)
     end();
 }
 
-/* What a mapping brings in comes in any order, and is no pass. */
-TEST(read, pages_do_not_move_a_view)
+/* Pages are a pass only once they reach the end, as those of sendfile do. */
+TEST(read, pages_move_a_view_only_at_an_fstat_after_the_end)
 {
     begin(O_RDONLY);
-    const struct fuse_read_in in = {.fh = handle, .size = 4096};
-    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->size, 3);
+    struct fuse_read_in in = {.fh = handle, .size = 2};
+    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->size, 2);
     (void)fake_put(&r.kv, "/k", "newer");
     rig_run(&r);
-    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->size, 3);
     rig_pass(&r, 1000);
     EXPECT_INT(size_now(), 3);
+    in.size = 4096;
+    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->size, 3);
+    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->size, 3);
+    EXPECT_INT(size_now(), 5);
     end();
 }
 
@@ -236,7 +239,10 @@ TEST(open, gone_is_stale)
     r.pid = PID_B; /* has looked nothing up */
     EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), ESTALE);
     (void)fake_put(&r.kv, "/k", "2");
-    EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), ESTALE); /* another life */
+    /* No new look-up, as for a bind mount: it is still the old file. */
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), 0);
+    EXPECT_TEXT(rig_read_text(&r, node, h), "1");
+    EXPECT_INT(rig_release(&r, node, h), 0);
     rig_end(&r);
 }
 

@@ -1,0 +1,124 @@
+/* The last values of removed files; see fs/file/orphans.h. */
+
+#include "fs/file/orphans.h"
+
+#include <stdlib.h>
+
+#include "fs/core/request.h"
+#include "lib/base/must.h"
+#include "lib/base/payload.h"
+
+/* The kernel forgets most removed files sooner: those are never fetched. */
+#define DELAY_NS  20000000LL
+#define QUEUE_MAX 4096
+#define BYTES_MAX (UINT64_C(64) << 20)
+
+struct fs_orphans {
+    struct fs_request request;
+    struct buf key;   /* of the request */
+    uint64_t fetched; /* the node that the request is for */
+    uint64_t bytes;   /* of all values that are kept */
+    size_t first, count;
+    struct {
+        uint64_t id;
+        int64_t due_ns;
+    } queue[QUEUE_MAX];
+};
+
+/* The node, if its value is still wanted and there is room for it; or NULL. */
+static struct fs_node *wanted(struct fs *fs, uint64_t id)
+{
+    struct fs_node *n = fs_node_numbered(fs, id);
+    return n != NULL && n->life == FS_GONE && !n->lost && n->lookups > 0 &&
+                   n->last_value == NULL && n->size > 0 &&
+                   fs->orphans->bytes + n->size <= BYTES_MAX
+               ? n
+               : NULL;
+}
+
+static void fetch_next(struct fs_request *r)
+{
+    struct fs *fs = r->fs;
+    struct fs_orphans *o = fs->orphans;
+    while (o->count > 0 && !r->sent) {
+        const int64_t wait_ns = o->queue[o->first].due_ns - fs->now_ns;
+        if (wait_ns > 0) {
+            fs_request_retry_in(r, wait_ns);
+            return;
+        }
+        o->fetched = o->queue[o->first].id;
+        o->first = (o->first + 1) % QUEUE_MAX;
+        o->count--;
+        const struct fs_node *n = wanted(fs, o->fetched);
+        if (n != NULL) {
+            buf_clear(&o->key);
+            buf_append(&o->key, fs_node_key(n));
+            fs_request_prepare(r, FS_REQUEST_RANGE);
+            r->call.timeout_ms = fs->options.timeout_ms;
+            r->range.spec =
+                (struct kv_range_spec){.keys = {.key = buf_bytes(&o->key)},
+                                       .revision = n->mod_revision,
+                                       .serializable = true};
+            fs_request_send(r);
+        }
+    }
+}
+
+/* After a failure an open asks the store itself. */
+static void on_value(struct fs_request *r, enum status st)
+{
+    struct fs_orphans *o = r->fs->orphans;
+    struct fs_node *n = wanted(r->fs, o->fetched);
+    if (st == ST_OK && n != NULL && r->range.result.items_count > 0) {
+        n->last_value = payload_copy_of(r->range.result.items[0].value);
+        o->bytes += payload_bytes(n->last_value).size;
+    }
+    fetch_next(r);
+}
+
+void fs_orphan_add(struct fs *fs, struct fs_node *n)
+{
+    static const struct fs_request_ops ops = {.done = on_value,
+                                              .retry = fetch_next};
+    if (fs->mount_point == NULL || fs->stopping || n->lookups == 0 ||
+        n->mod_revision == 0 || n->size == 0 || n->special != 0) {
+        return;
+    }
+    if (fs->orphans == NULL) {
+        fs->orphans = xcalloc(1, sizeof *fs->orphans);
+        fs_request_init(&fs->orphans->request, fs, &ops);
+    }
+    struct fs_orphans *o = fs->orphans;
+    if (o->count == QUEUE_MAX) {
+        return;
+    }
+    const size_t at = (o->first + o->count++) % QUEUE_MAX;
+    o->queue[at].id = n->id;
+    o->queue[at].due_ns = fs->now_ns + DELAY_NS;
+    if (!fs_request_is_busy(&o->request)) {
+        fs_request_retry_in(&o->request, DELAY_NS);
+    }
+}
+
+void fs_orphan_forget(struct fs *fs, struct fs_node *n)
+{
+    if (n->last_value != NULL) {
+        fs->orphans->bytes -= payload_bytes(n->last_value).size;
+        payload_drop(n->last_value);
+    }
+}
+
+void fs_orphans_stop(struct fs *fs)
+{
+    if (fs->orphans != NULL) {
+        fs_request_abandon(&fs->orphans->request);
+    }
+}
+
+void fs_orphans_free(struct fs *fs)
+{
+    if (fs->orphans != NULL) {
+        buf_fini(&fs->orphans->key);
+        free(fs->orphans);
+    }
+}

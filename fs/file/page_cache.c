@@ -1,0 +1,68 @@
+/* The kernel's size and page cache of a file; see fs/file/page_cache.h. */
+
+#include "fs/file/page_cache.h"
+
+#include <fcntl.h>
+
+bool fs_handle_is_cached(const struct fs_handle *h)
+{
+    return h->fs->options.reads_pages && h->number != 0 &&
+           (h->flags & (O_ACCMODE | O_DIRECT | FS_OPEN_EXEC)) == O_RDONLY;
+}
+
+void fs_page_cache_share(const struct fs_handle *h)
+{
+    /* An open that truncates has not fetched the value. */
+    if (!fs_handle_is_cached(h) || (h->flags & O_TRUNC) != 0) {
+        return;
+    }
+    list_each (at, &h->node->handles) {
+        struct fs_handle *other = container_of(at, struct fs_handle, node_link);
+        if (fs_handle_is_cached(other) && other->writing == NULL &&
+            other->pinned_revision < h->pinned_revision) {
+            payload_drop(other->pinned);
+            other->pinned = payload_hold(h->pinned);
+            other->pinned_revision = h->pinned_revision;
+        }
+    }
+}
+
+/* The size of the largest write buffer; 0: there is none. */
+static uint64_t written_size(const struct fs_node *n)
+{
+    uint64_t size = 0;
+    list_each (at, &n->handles) {
+        const struct fs_writing *w =
+            container_of(at, struct fs_handle, node_link)->writing;
+        if (w != NULL && fs_writing_size(w) > size) {
+            size = fs_writing_size(w);
+        }
+    }
+    return size;
+}
+
+bool fs_page_cache_adjust(struct fs_node *n, struct stat *attr)
+{
+    const uint64_t size = written_size(n);
+    const bool grows = size > (uint64_t)attr->st_size;
+    /* The next open drops the pages of a file that nobody has open. */
+    const bool stale = n->stale_pages && !list_is_empty(&n->handles);
+    n->stale_pages = false;
+    if (grows) {
+        fs_attr_set_size(attr, size);
+    }
+    if (stale) {
+        attr->st_mtim.tv_nsec ^= 1;
+    }
+    return grows || stale;
+}
+
+/* The kernel hands a reply to its caller, but does not store it, if the inode
+ * was invalidated since the request. This notification takes no lock. */
+void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n)
+{
+    if (fs->mount_point != NULL && written_size(n) > n->size) {
+        /* It fails only if the kernel has no such inode. */
+        (void)fuse_lowlevel_notify_inval_inode(fs->session, n->id, -1, 0);
+    }
+}
