@@ -22,6 +22,7 @@
 #define VARIABLE     "HANDOVER_OF_KEELFS"
 #define OTHERS       "MEMBERS_OF_KEELFS"
 #define OWN_URLS     "PEER_URLS_OF_KEELFS"
+#define LISTEN_URLS  "PEER_LISTENERS_OF_KEELFS"
 #define THEIR_FD     3
 #define MOUNTS_MAX   64 /* descriptors in one message */
 #define WAIT_MS      1000
@@ -142,16 +143,16 @@ static char **own_words(struct buf *text)
 }
 
 /* Ours, and where the socket is; not whom the service manager watches. */
-static char **their_environment(char *socket, char *others, char *own_urls)
+static char **their_environment(char *socket, char *const variables[3])
 {
-    static const char *const left_out[] = {"WATCHDOG_PID=", VARIABLE "=",
-                                           OTHERS "=", OWN_URLS "=",
-                                           "ETCD_FORCE_NEW_CLUSTER="};
+    static const char *const left_out[] = {
+        "WATCHDOG_PID=", VARIABLE "=",    OTHERS "=",
+        OWN_URLS "=",    LISTEN_URLS "=", "ETCD_FORCE_NEW_CLUSTER="};
     size_t count = 0;
     while (environ[count] != NULL) {
         count++;
     }
-    char **all = (char **)xcalloc(count + 4, sizeof *all);
+    char **all = (char **)xcalloc(count + 5, sizeof *all);
     size_t at = 0;
     for (size_t i = 0; i < count; i++) {
         bool is_kept = true;
@@ -163,8 +164,9 @@ static char **their_environment(char *socket, char *others, char *own_urls)
             all[at++] = environ[i];
         }
     }
-    all[at++] = others;
-    all[at++] = own_urls;
+    for (size_t i = 0; i < 3; i++) {
+        all[at++] = variables[i];
+    }
     all[at] = socket;
     return all;
 }
@@ -209,7 +211,8 @@ static char *new_variable(const char *name, const char *value)
 }
 
 enum status handover_begin(const char *others, const char *own_urls,
-                           struct successor *ret, struct fault *reterr)
+                           const char *listen_urls, struct successor *ret,
+                           struct fault *reterr)
 {
     char socket[64];
     int pair[2];
@@ -226,8 +229,9 @@ enum status handover_begin(const char *others, const char *own_urls,
     (void)snprintf(socket, sizeof socket, VARIABLE "=%d", THEIR_FD);
     char **words = own_words(&text);
     char *variables[] = {new_variable(OTHERS, others),
-                         new_variable(OWN_URLS, own_urls)};
-    char **environment = their_environment(socket, variables[0], variables[1]);
+                         new_variable(OWN_URLS, own_urls),
+                         new_variable(LISTEN_URLS, listen_urls)};
+    char **environment = their_environment(socket, variables);
     must(posix_spawn_file_actions_init(&actions) == 0);
     must(posix_spawn_file_actions_adddup2(&actions, pair[1], THEIR_FD) == 0);
     must(posix_spawn_file_actions_addclosefrom_np(&actions, THEIR_FD + 1) == 0);
@@ -247,6 +251,7 @@ enum status handover_begin(const char *others, const char *own_urls,
     buf_fini(&text);
     free(variables[0]);
     free(variables[1]);
+    free(variables[2]);
     free((void *)words);
     free((void *)environment);
     return st;
@@ -362,6 +367,11 @@ const char *handover_others(void)
 const char *handover_own_urls(void)
 {
     return getenv(OWN_URLS);
+}
+
+const char *handover_listen_urls(void)
+{
+    return getenv(LISTEN_URLS);
 }
 
 pid_t handover_old_process(void)

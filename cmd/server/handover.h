@@ -57,7 +57,7 @@ struct successor {
  * as process 1 of a container, which would end with it.  others, own_urls: for
  * handover_others() and handover_own_urls(). */
 enum status handover_begin(const char *others, const char *own_urls,
-                           struct successor *ret,
+                           const char *listen_urls, struct successor *ret,
                            struct fault *reterr) MUST_USE;
 /* What it has said: true, it is ready to take them.  Else it is cancelled. */
 bool handover_is_wanted(struct successor *s);
@@ -82,6 +82,8 @@ bool handover_is_offered(void);
 const char *handover_others(void);
 /* Likewise this member's peer URLs, at which the others connect to it. */
 const char *handover_own_urls(void);
+/* Likewise the old process's --listen-peer-urls. */
+const char *handover_listen_urls(void);
 /* 0: unknown. */
 pid_t handover_old_process(void);
 /* Before anything is opened: closes what 0.2.0 passes on by mistake. */

@@ -1,5 +1,6 @@
 #include "cmd/server/reload_check.h"
 
+#include <arpa/inet.h>
 #include <dirent.h>
 #include <errno.h>
 #include <netinet/tcp.h>
@@ -267,6 +268,57 @@ static enum status check_urls(struct loop *loop, const char *urls,
     return st;
 }
 
+/* Whether a listener at the one URL takes connections to the other.  Where a
+ * host name leads is not known. */
+static bool takes(const char *listener, const char *url)
+{
+    struct peer_addresses at, to;
+    struct fault unused;
+    struct in6_addr number;
+    if (strncmp(listener, url, strcspn(url, ":") + 1) != 0) {
+        return false;
+    }
+    if (strncmp(url, "http", 4) != 0 ||
+        peer_addresses_parse(strrchr(listener, '/') + 1, &at, &unused) !=
+            ST_OK ||
+        peer_addresses_parse(strrchr(url, '/') + 1, &to, &unused) != ST_OK) {
+        return strcmp(listener, url) == 0;
+    }
+    const char *host = at.list[0].host, *wanted = to.list[0].host;
+    const bool is_name = inet_pton(AF_INET, wanted, &number) != 1 &&
+                         inet_pton(AF_INET6, wanted, &number) != 1;
+    return strcmp(strrchr(listener, ':'), strrchr(url, ':')) == 0 &&
+           (is_name || strcmp(host, wanted) == 0 ||
+            strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0);
+}
+
+static bool takes_any(const char *listeners, const char *urls)
+{
+    char listener[PEER_ADDRESSES_SIZE_MAX], url[PEER_ADDRESSES_SIZE_MAX];
+    const char *part;
+    size_t size;
+    while ((part = flag_value_part(&listeners, &size)) != NULL) {
+        (void)snprintf(listener, sizeof listener, "%.*s", (int)size, part);
+        const char *rest = urls;
+        while ((part = flag_value_part(&rest, &size)) != NULL) {
+            (void)snprintf(url, sizeof url, "%.*s", (int)size, part);
+            if (strstr(listener, "://") != NULL && strstr(url, "://") != NULL &&
+                takes(listener, url)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Behind a proxy the old listeners do not fit either, and nothing is known. */
+static bool drops_peer_urls(const struct server_options *o)
+{
+    const char *urls = handover_own_urls(), *old = handover_listen_urls();
+    return urls != NULL && old != NULL && takes_any(old, urls) &&
+           !takes_any(o->listen_peer_urls, urls);
+}
+
 enum status reload_check(const struct server_options *o, struct fault *reterr)
 {
     const char *others = handover_others();
@@ -280,6 +332,13 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
      * cluster does not listen for peers. */
     const bool has_peers =
         others != NULL ? others[0] != '\0' : o->named_cluster;
+    if (has_peers && drops_peer_urls(o)) {
+        return fault_set(reterr, ST_INVALID,
+                         "the other members connect to %s, where "
+                         "--listen-peer-urls would no longer listen; listen at "
+                         "both, and run `member update` first",
+                         handover_own_urls());
+    }
     const char *const lists[] = {
         o->client_urls_given ? o->listen_client_urls : "", o->listen_http_urls,
         o->listen_metrics_urls, has_peers ? o->listen_peer_urls : ""};

@@ -204,7 +204,7 @@ static enum status start_successor(struct server *s, struct fault *reterr)
     node_write_others(s->node, &others);
     const enum status st =
         handover_begin((const char *)others.data, node_peer_urls(s->node),
-                       &s->successor, reterr);
+                       s->options->listen_peer_urls, &s->successor, reterr);
     buf_fini(&others);
     return st;
 }

@@ -60,7 +60,7 @@ static void give(const char *part, bool wanted, bool served)
     buf_resize(&m->state, STATE_SIZE);
     m->state.data[STATE_SIZE - 1] = 7;
     EXPECT_INT(prctl(PR_SET_CHILD_SUBREAPER, 1), 0);
-    EXPECT_INT(handover_begin("", "", &s, &fault), ST_OK);
+    EXPECT_INT(handover_begin("", "", "", &s, &fault), ST_OK);
     const pid_t pid = s.pid;
     EXPECT_INT(handover_is_wanted(&s), wanted);
     if (wanted) {

@@ -381,6 +381,32 @@ def a_reload_refuses_an_address_that_a_third_process_holds(base):
     finish(node)
 
 
+@test(limit=90)
+def a_reload_keeps_listening_at_the_peer_url(base):
+    ports = free_ports(5)
+    urls = ["http://127.0.0.1:%d" % port for port in ports]
+
+    def configure(n, listeners):
+        calls.put("%s/%d.yaml" % (base, n), (
+            "name: n%d\ndata-dir: %s/data%d\nlisten-client-urls: %s\ninitial-advertise-peer-urls: %s\n"
+            "initial-cluster: n0=%s,n1=%s\npeer-auto-tls: true\nlisten-peer-urls: %s\n"
+            % (n, base, n, urls[2 + n], urls[n], urls[0], urls[1], listeners)).encode())
+
+    nodes = [rig.Node(base="%s/n%d" % (base, n), mounts=("m",), arguments=["--config-file", "%s/%d.yaml" % (base, n)])
+             for n in range(2)]
+    for n, node in enumerate(nodes):
+        configure(n, urls[n])
+        node.spawn()
+    tap.wait_until(lambda: all(node.is_ready() for node in nodes), 60, "both members")
+    for wrong in urls[4], urls[0].replace("http", "https"), urls[0].replace("127.0.0.1", "127.0.0.2"):
+        configure(0, wrong)
+        refused_reload(nodes[0], "would no longer listen")
+    configure(0, "%s,http://0.0.0.0:%d" % (urls[4], ports[0]))
+    hand_over(nodes[0])
+    for node in nodes:
+        finish(node)
+
+
 @test(limit=90, needs=("openssl",))
 def a_reload_accepts_a_ca_that_only_the_others_trust(base):
     with Group(base) as g:
