@@ -239,10 +239,7 @@ TEST(open, gone_is_stale)
     r.pid = PID_B; /* has looked nothing up */
     EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), ESTALE);
     (void)fake_put(&r.kv, "/k", "2");
-    /* No new look-up, as for a bind mount: it is still the old file. */
-    EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), 0);
-    EXPECT_TEXT(rig_read_text(&r, node, h), "1");
-    EXPECT_INT(rig_release(&r, node, h), 0);
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), ESTALE); /* another life */
     rig_end(&r);
 }
 

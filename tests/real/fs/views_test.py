@@ -155,9 +155,9 @@ def a_file_is_made_whatever_it_is_opened_for(tree):
     number = os.fstat(fd).st_ino
     os.close(fd)
     expect_equal(os.stat(b + "/f").st_ino, number, "its number on the other mount")
-    revision = calls.revision(tree.a)
+    os.utime(a + "/f", (5, 5))
     calls.put(a + "/f", b"")
-    expect_equal(calls.revision(tree.a), revision, "emptying what is empty is no revision")
+    tap.wait_until(lambda: os.stat(b + "/f").st_mtime != 5, 10, "a new mtime after O_TRUNC, as on a local disk")
 
 
 if __name__ == "__main__":
