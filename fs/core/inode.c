@@ -1,9 +1,8 @@
 /* The inode table.
  *
- * A node is in nodes_by_id for as long as it is; in nodes_by_ino once it has an
- * identity in the store, if it is a file; in nodes_by_key while it has a name.
- * It is freed when neither the kernel nor a call, a handle or a replay holds
- * it.
+ * A node is in nodes_by_id for as long as it is; in nodes_by_key while it has a
+ * name. It is freed when neither the kernel nor a call, a handle or a replay
+ * holds it.
  */
 
 #include "fs/core/inode.h"
@@ -47,18 +46,6 @@ struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t id)
         n = n->joined;
     }
     return n;
-}
-
-struct fs_node *fs_node_find_ino(struct fs *fs, uint64_t ino)
-{
-    struct hmap_node *at = hmap_first(&fs->nodes_by_ino, id_hash(ino));
-    for (; at != NULL; at = hmap_next(at)) {
-        struct fs_node *n = container_of(at, struct fs_node, by_ino);
-        if (n->ino == ino) {
-            return n;
-        }
-    }
-    return NULL;
 }
 
 /* The first of that kind whose key begins with these bytes; NULL: none. */
@@ -145,21 +132,6 @@ static void name(struct fs *fs, struct fs_node *n, struct bytes key)
     must(other == NULL);
 }
 
-static void set_ino(struct fs *fs, struct fs_node *n, uint64_t ino)
-{
-    must(!n->directory);
-    if (n->ino == ino) {
-        return;
-    }
-    if (n->ino != 0) {
-        hmap_remove(&fs->nodes_by_ino, &n->by_ino);
-    }
-    n->ino = ino;
-    if (ino != 0) {
-        hmap_insert(&fs->nodes_by_ino, &n->by_ino, id_hash(ino));
-    }
-}
-
 /* From who this mount is and since when. */
 uint64_t fs_number_new(struct fs *fs)
 {
@@ -238,9 +210,6 @@ static void node_free(struct fs *fs, struct fs_node *n)
     must(list_is_empty(&n->ops));
     unname(fs, n);
     hmap_remove(&fs->nodes_by_id, &n->by_id);
-    if (!n->directory) {
-        set_ino(fs, n, 0);
-    }
     list_remove(&n->state_link);
     buf_fini(&n->name);
     buf_fini(&n->record_bytes);
@@ -303,7 +272,6 @@ void fs_nodes_fini(struct fs *fs)
         node_free(fs, container_of(at, struct fs_node, by_id));
     }
     hmap_fini(&fs->nodes_by_id);
-    hmap_fini(&fs->nodes_by_ino);
 }
 
 uint64_t fs_ino_of(const struct kv_item *item)
@@ -434,7 +402,7 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
         part(n);
     }
     n->special = fs_item_special(item);
-    set_ino(fs, n, fs_ino_of(item));
+    n->ino = fs_ino_of(item);
     n->number = n->number != 0 ? n->number : fs_number_of(item);
     take_record(n, item);
     n->lease = item->lease;
@@ -464,7 +432,7 @@ void fs_node_end(struct fs *fs, struct fs_node *n)
     n->life = FS_GONE;
     n->empty = false;
     if (!n->directory) {
-        set_ino(fs, n, 0); /* it may live on, as what replaced the file */
+        n->ino = 0; /* it may live on, as what replaced the file */
         fs->hooks->file_ended(fs, n);
     }
 }
@@ -663,7 +631,7 @@ static void carry_node(struct fs_carry *c, struct fs_node *n)
                   : set_text(n, buf_bytes(&key));
         }
         if (!n->directory) {
-            set_ino(c->fs, n, ino);
+            n->ino = ino;
         }
         keep_bytes(n, buf_bytes(&xattrs), buf_bytes(&others));
     }

@@ -49,7 +49,7 @@ enum fs_life { FS_NEW, FS_THERE, FS_GONE };
 
 struct fs_node {
     /* private to inode.c */
-    struct hmap_node by_id, by_ino;
+    struct hmap_node by_id;
     struct omap_node by_key;
     struct buf name;  /* 'd' or 'f', and the key */
     uint64_t lookups; /* what the kernel will forget */
@@ -134,7 +134,6 @@ bool fs_has_pending_below(const struct fs *fs, struct bytes below);
 bool fs_directory_is_virtual(const struct fs *fs, const struct fs_node *n);
 /* Whether any inode has a written_ns. */
 bool fs_nodes_any_written_earlier(const struct fs *fs);
-struct fs_node *fs_node_find_ino(struct fs *fs, uint64_t ino);
 
 static inline struct bytes fs_node_key(const struct fs_node *n)
 {

@@ -131,7 +131,7 @@ struct fs {
     bool paused;  /* ... and no request is read any more */
     bool goes_on; /* in another process, what is left here is nobody's */
 
-    struct hmap nodes_by_id, nodes_by_ino;
+    struct hmap nodes_by_id;
     struct omap nodes_by_key;
     struct fs_node *root;
     uint64_t numbers_seed, numbers_count; /* of the numbers given here */

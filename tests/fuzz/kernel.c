@@ -493,7 +493,7 @@ static void check_empty(struct kernel *k)
     must(list_is_empty(&fs->controls) && list_is_empty(&fs->pending));
     must(heap_first(&fs->timers) == NULL);
     must(fs->renames_parked == 0);
-    must(fs->nodes_by_id.count == 1 && fs->nodes_by_ino.count == 0);
+    must(fs->nodes_by_id.count == 1);
     must(fs->root->holds == 0 && fs->root->mutations_parked == 0);
     for (size_t i = 1; i < k->nodes_count; i++) {
         struct fs_vnode v;
