@@ -1,19 +1,19 @@
 /* Reading on: when an open file shows a later revision (filesystem.md V2).
  *
  * A view is one revision while it is read.  It moves between passes:
- *   told the end      at the next fstat, and at the next read of the beginning
- *                     when it had been read in order from there
- *   at the exact end  likewise, and at its process's next stat of the name.
- * Such a reader may still rely on the old size: see fits() waiting there     at
- * a read that finds nothing, when the later value only adds to what was read,
- * or is shorter than that; so does who has written there and reads for the
- * first time.  The first such read ends a pass (`cat`) and asks nobody whether
- * there is news; those after it do not read yet      at an fstat some time
- * after the open, when there is news a lock granted    at the next use Who
- * reads from the end, as archives and `tail` are read, may still want the rest
- * of it: there an fstat counts only after a pause.  tail reads exactly as much
- * as fstat says, and is never told that there is no more: it is enough to have
- * come to the end.
+ *   - after a read that returned less than was asked: at the next fstat, and at
+ *     the next read of the beginning if it had been read in order from there;
+ *   - after a read to the exact end: likewise, and at its process's next stat
+ *     of the name.  Such a reader may still rely on the old size: see fits();
+ *   - at a read past the end, if the later value only adds to what was read or
+ *     is shorter than that.  The first such read ends a pass (`cat`) and does
+ *     not ask the store; later ones do;
+ *   - if it has not been read yet: at an fstat some time after the open;
+ *   - after a lock was granted: at the next use.
+ *
+ * A program that reads from the end, as archivers and `tail` do, may still want
+ * the rest of the value, so there an fstat counts only after a pause.  A view
+ * of a removed file moves to the last value that the file had.
  *
  * sendfile shows only as reads of pages, which count as a pass when they reach
  * the end.  With data=pages a cached view always shows the newest revision.
@@ -47,6 +47,14 @@ static bool is_idle(const struct fs_handle *h)
                       : now_ns - h->opened_ns >= PAUSE_NS);
 }
 
+/* Whether the file was changed after the view's revision, and then removed. */
+static bool lacks_last_value(const struct fs_handle *h)
+{
+    const struct fs_node *n = h->node;
+    return n->life == FS_GONE && !n->lost && h->writing == NULL &&
+           n->mod_revision > h->pinned_revision;
+}
+
 bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
 {
     const struct fs *fs = h->fs;
@@ -54,7 +62,8 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
     const bool outdated = h->node->mod_revision > h->pinned_revision;
     const bool pages_passed =
         h->read_ns == 0 && h->pages_done && h->pages_to >= pinned_size(h);
-    if (is_written(h) || h->node->life == FS_GONE || h->node->life == FS_NEW) {
+    if (is_written(h) || h->node->life == FS_NEW ||
+        (h->node->life == FS_GONE && !lacks_last_value(h))) {
         return false;
     }
     if (fs_handle_is_cached(h)) {
@@ -182,14 +191,20 @@ static void got(struct fs_call *c)
         c->after(c);
         return;
     }
+    const bool is_last = c->range.spec.revision != 0;
+    if (!is_last && fs_call_status(c) == ST_OK && lacks_last_value(h)) {
+        fs_handle_move(c, h, c->op.use, c->after); /* removed meanwhile */
+        return;
+    }
     /* Who waits at the end of a log waits on while there is no leader. */
-    if (fs_call_status(c) != ST_OK &&
+    if (fs_call_status(c) != ST_OK && !is_last &&
         ((c->op.use == FS_USE_READ && !reads_on) || fs_handle_is_cached(h))) {
         fs_reply_status(c, fs_call_status(c));
         return;
     }
     if (fs_call_status(c) == ST_OK && !is_written(h) && r->items_count > 0 &&
-        fs_ino_of(&r->items[0]) == h->node->ino &&
+        (is_last ? lacks_last_value(h)
+                 : fs_ino_of(&r->items[0]) == h->node->ino) &&
         r->items[0].mod_revision > h->pinned_revision &&
         takes(c, &r->items[0])) {
         h->cut = c->op.use == FS_USE_NAME && h->at_end && h->read_to > 0 &&
@@ -219,5 +234,9 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
     /* A stat by name has just been confirmed, and a page fault cannot be. */
     range->serializable = c->fs->options.consistency == FS_SERIALIZABLE ||
                           use == FS_USE_NAME || use == FS_USE_PAGES;
+    if (lacks_last_value(h)) { /* if that is compacted, the view stays */
+        range->revision = h->node->mod_revision;
+        range->serializable = true;
+    }
     fs_call_ask(c, got);
 }

@@ -69,8 +69,8 @@ TEST(read, a_view_is_one_revision_while_it_is_read)
     (void)fake_delete(&r.kv, "/k");
     rig_run(&r);
     EXPECT_TEXT(part(handle, 0, 9), "old");
-    EXPECT_TEXT(part(handle, 0, 9), "old"); /* removed: it stays */
-    EXPECT_INT(size_now(), 3);
+    EXPECT_TEXT(part(handle, 0, 9), "newer"); /* removed: its last value */
+    EXPECT_INT(size_now(), 5);
     EXPECT_INT(rig_release(&r, node, other), 0);
     end();
 }
@@ -1365,5 +1365,19 @@ TEST(publish, a_new_file_that_is_replaced_here_does_not_write_into_the_other)
     EXPECT_INT(rig_write(&r, node, handle, 0, "lost", 0), 0);
     EXPECT_INT(rig_flush(&r, node, handle), 0);
     EXPECT_TEXT(rig_value(&r, "/a"), "kept");
+    end();
+}
+
+TEST(read, the_last_lines_of_a_removed_log_are_read)
+{
+    begin(O_RDONLY);
+    EXPECT_TEXT(part(handle, 0, 9), "old");
+    EXPECT_TEXT(part(handle, 3, 9), "");
+    (void)fake_put(&r.kv, "/k", "older");
+    (void)fake_delete(&r.kv, "/k");
+    (void)fake_put(&r.kv, "/k", "old another");
+    rig_run(&r);
+    EXPECT_TEXT(part(handle, 3, 9), "er");
+    EXPECT_TEXT(part(handle, 5, 9), "");
     end();
 }
