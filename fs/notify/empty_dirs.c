@@ -235,7 +235,8 @@ bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own)
 {
     struct fs_node *n = fs_node_find(fs, true, beginning);
     const bool known = n != NULL && n->lookups > 0;
-    const bool keeps = (own && known) || fs_linger_any_below(fs, beginning);
+    const bool keeps =
+        (known && (own || is_kept(n))) || fs_linger_any_below(fs, beginning);
     if (!keeps && (!known || !can_look(fs))) {
         return false;
     }

@@ -92,6 +92,18 @@ TEST(linger, what_was_emptied_here_stays_without_a_key)
     rig_end(&r);
 }
 
+TEST(linger, what_was_emptied_here_stays_after_keys_came_and_went)
+{
+    rig_begin(&r, "");
+    empty_a_b();
+    (void)rig_walk(&r, "a/b");
+    (void)fake_put(&r.kv, "/a/b/job", "1");
+    (void)fake_delete(&r.kv, "/a/b/job");
+    rig_pass(&r, 60000);
+    EXPECT_TEXT(rig_list(&r, rig_walk(&r, "a"), 4096, false), "./ ../ b/");
+    rig_end(&r);
+}
+
 TEST(linger, what_was_emptied_here_replaces_an_empty_directory)
 {
     rig_begin(&r, "");
