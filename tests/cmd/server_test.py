@@ -329,9 +329,13 @@ def a_store_with_much_free_space_is_defragmented_at_the_start(base):
     for n in range(100):
         put(node.mounts[0] + "/f%d" % n, "x" * 60000)
     expect_equal(node.stop(), 0, "exit status")
+    url = "http://127.0.0.1:%d" % free_ports(1)[0]
+    node.arguments = ["--listen-client-urls=" + url]
     node.start()
     for n in range(100):
         os.unlink(node.mounts[0] + "/f%d" % n)
+    revision = get(node.mounts[0] + "/.keelfs/revision").strip()
+    subprocess.run([rig.keelfs(), "--endpoints", url, "compaction", "--physical", revision], check=True, capture_output=True)
     expect_equal(node.stop(), 0, "exit status")
     for threshold in (1000, 1):
         node.arguments = ["--experimental-bootstrap-defrag-threshold-megabytes=%d" % threshold]
