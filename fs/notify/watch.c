@@ -377,17 +377,19 @@ static void marker_changed(struct told *t, const struct kv_event *e)
 
 /* --- files --- */
 
-static bool is_exchange(const struct told *t, const struct kv_event *e)
+/* The other half of an exchange; NULL if the move is none. */
+static const struct kv_event *move_back(const struct told *t,
+                                        const struct kv_event *e)
 {
     for (size_t i = 0; i < t->count; i++) {
         const struct kv_event *o = &t->events[i];
         if (o->type == KV_EVENT_PUT &&
             bytes_equal(o->item.key, e->moved_from) &&
             bytes_equal(o->moved_from, e->item.key)) {
-            return true;
+            return o;
         }
     }
-    return false;
+    return NULL;
 }
 
 /* How a new value is told.  Nobody can write into a link: it is replaced. */
@@ -407,9 +409,10 @@ static void replay_move(struct told *t, const struct kv_event *e,
                         struct fs_node *old)
 {
     struct fs *fs = t->fs;
-    const bool exchange = is_exchange(t, e);
-    if (exchange && bytes_compare(e->item.key, e->moved_from) > 0) {
-        return; /* once, not twice */
+    const struct kv_event *back = move_back(t, e);
+    const bool exchange = back != NULL;
+    if (exchange && back < e) {
+        return; /* the first half names the call's source, and tells both */
     }
     struct fs_node *moved = fs_node_hold(fs_node_of_item(fs, &e->item));
     replay(t, fs_op_new_move(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME,

@@ -137,6 +137,20 @@ TEST(inotify, renamed_elsewhere)
     end();
 }
 
+TEST(inotify, an_exchange_begins_with_its_source)
+{
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/d/k", "2"));
+    EXPECT_EVENTS(&w, "CREATE k\nOPEN k\nMODIFY k\nCLOSE_WRITE k\n");
+    ELSEWHERE(fake_exchange(&l.kv, "/d/k", "/d/old"));
+    EXPECT_EVENTS(&w, "MOVED_FROM k=1\nMOVED_TO old=1\n"
+                      "MOVED_FROM old=2\nMOVED_TO k=2\n");
+    ELSEWHERE(fake_exchange(&l.kv, "/d/old", "/d/k"));
+    EXPECT_EVENTS(&w, "MOVED_FROM old=1\nMOVED_TO k=1\n"
+                      "MOVED_FROM k=2\nMOVED_TO old=2\n");
+    end();
+}
+
 TEST(inotify, directory_renamed_elsewhere)
 {
     begin("");
