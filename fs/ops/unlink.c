@@ -42,6 +42,10 @@ struct fs_call *fs_names_begin(fuse_req_t req, fuse_ino_t parent,
         error = may_change(c, &c->other, other_parent, other_name);
         c->renames = parent != other_parent;
         fs->renames_parked += c->renames ? 1 : 0;
+        /* The kernel checks the old name completely before the new one. */
+        if (error == EACCES && fs_names_stick(c, &c->target)) {
+            return NULL;
+        }
     }
     if (error == 0 && !fs_is_writable(fs)) {
         error = EROFS;

@@ -270,6 +270,7 @@ def setgid_and_sticky_directories_work(tree, local):
         stat -c '%n %a %u:%g' g g/*; mkdir t; chmod 1777 t; user bash -c 'echo v >t/f; mkdir t/d; echo w >t/w'
         stranger rm -f t/f; stranger mv t/f t/g; stranger rmdir t/d; stranger bash -c 'echo v >t/mine; mv -f t/mine t/w'
         stranger rm t/mine; user mv t/f t/g; user rmdir t/d; ls t; stat -c %a t; user chmod 777 t; rm t/g; ls t
+        mkdir -m 755 closed; stranger mv t/w closed/w
         """)
 
 
