@@ -33,7 +33,7 @@ static void reply_errno(fuse_req_t req, int error)
 /* The operation's own name. NULL: not there. */
 static struct fs_node *find_name(struct fs *fs, struct fs_op *op)
 {
-    if (op->type == FS_OP_CREATE || op->type == FS_OP_MKDIR) {
+    if ((op->type == FS_OP_CREATE && !op->told) || op->type == FS_OP_MKDIR) {
         return NULL;
     }
     if (op->node == NULL) {

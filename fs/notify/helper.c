@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <linux/falloc.h>
 #include <poll.h>
 #include <sched.h>
@@ -133,6 +134,20 @@ static void set_times(int at, const char *name, uint32_t raises)
     }
 }
 
+/* A look-up that runs beside the creation makes the kernel drop the new name.
+ * Watches with IN_EXCL_UNLINK then get no events from this descriptor. */
+static bool has_lost_name(int fd)
+{
+    static const char mark[] = " (deleted)";
+    const ssize_t mark_size = sizeof mark - 1;
+    char link[64];
+    char path[PATH_MAX];
+    (void)snprintf(link, sizeof link, "/proc/thread-self/fd/%d", fd);
+    const ssize_t size = readlink(link, path, sizeof path);
+    return size >= mark_size &&
+           memcmp(path + size - mark_size, mark, (size_t)mark_size) == 0;
+}
+
 static void write_into(int at, const char *name, int flags)
 {
     const int fd = openat(
@@ -146,7 +161,11 @@ static void write_into(int at, const char *name, int flags)
         return;
     }
     (void)fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1);
+    const bool again = (flags & O_CREAT) != 0 && has_lost_name(fd);
     (void)close(fd);
+    if (again) {
+        write_into(at, name, 0);
+    }
 }
 
 static void refresh(int at, const char *name)

@@ -3,8 +3,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/inotify.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -44,6 +46,28 @@ TEST(inotify, key_created)
     ELSEWHERE(fake_put(&l.kv, "/d/k", "1"));
     EXPECT_EVENTS(&w, "CREATE k\nOPEN k\nMODIFY k\nCLOSE_WRITE k\n");
     EXPECT_TEXT(live_read(live_path(&l, 0, "d/k")), "1");
+    end();
+}
+
+TEST(inotify, key_created_while_its_name_is_looked_up)
+{
+    begin("");
+    struct pollfd p = {.fd = inotify_init1(IN_CLOEXEC), .events = POLLIN};
+    EXPECT(inotify_add_watch(p.fd, live_path(&l, 0, "d"),
+                             IN_CLOSE_WRITE | IN_EXCL_UNLINK) >= 0);
+    for (int i = 0; i < 200; i++) {
+        char key[32];
+        char events[4096];
+        struct stat st;
+        (void)snprintf(key, sizeof key, "/d/k%d", i);
+        ELSEWHERE(fake_put(&l.kv, key, "1"));
+        for (int j = 0; j < 10; j++) {
+            EXPECT_INT(stat(live_path(&l, 0, key + 1), &st), 0);
+        }
+        EXPECT_INT(poll(&p, 1, 30000), 1);
+        EXPECT(read(p.fd, events, sizeof events) > 0);
+    }
+    (void)close(p.fd);
     end();
 }
 
