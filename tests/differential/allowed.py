@@ -6,17 +6,23 @@ TABLE = {
     "publish": "Writes, and the name of a new file, reach other mounts when they are published: at the last close or at `fsync`.",
     "revision": "A descriptor may keep its value after a change through another mount, until it was read to its end. "
                 "Descriptors of a removed file on different mounts share nothing.",
+    "fstat": "`fstat` of a file may not ask the cluster: it shows a change of attributes or names through another mount "
+             "once that has reached this one.",
     "stat": "Reading does not move atime, nor a stranger's `chown(-1, -1)` ctime. "
             "A directory has one link, and its size means nothing.",
     "refused": "Hard links, `O_TMPFILE` and opening a device are refused. Shared mappings need `data=pages` and a read-only "
                "descriptor. "
                "`keelfs mount` and the API write no value over the request limit.",
+    "errors": "A forbidden call that fails for a second reason too may give that error: ENOTDIR, EISDIR or ENOENT for a "
+              "removal or rename, EPERM for `O_NOATIME`.",
     "per-mount": "Fifos, sockets and locks on directories work within one mount. "
                  "A process is a different owner of `fcntl` locks on each mount.",
     "keys": "The API puts keys without regard to directories, links and setgid bits. A directory that exists only by its keys "
             "goes with the last key, except on a mount that emptied it or holds it.",
     "merged": "MODIFY, ATTRIB and CLOSE_WRITE of one file may be merged or repeated, and a publication may send both MODIFY and "
               "CLOSE_WRITE. Other mounts get no events for reading, or for opening without a change.",
+    "exchange": "Other mounts may get the two moves of `RENAME_EXCHANGE` in the other order, unless it swaps two files or two "
+                "directories with markers. For two directories without, they get the moves of the files inside.",
     "overtaken": "Events of a mount's own call may overtake or replace queued events of earlier changes made elsewhere. "
                  "A copy kept by events still converges.",
 }

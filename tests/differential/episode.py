@@ -146,6 +146,9 @@ class Episode:
         self.publish_for(c, held, inodes)
         if c.operation != "close":
             self.refresh(c.mount, [d.inode for d in held])
+        if c.operation == "stat" and held and held[0].behind and not held[0].inode.is_directory:  # allowed: fstat
+            held[0].behind = False
+            os.stat(self.sides[c.mount].root)  # any call by path brings the mount up to date
         if isinstance(self.perform(c), Failed):
             self.failed.add(len(self.calls) - 1)
             return True
@@ -164,6 +167,10 @@ class Episode:
             return True
         if any(d.inode.is_directory for d in held) and c.operation not in FOR_DIRECTORIES:  # allowed: per-mount
             return False
+        if self.watched and "EXCHANGE" in c.arguments and inode:
+            other = self.model.find(c.arguments[1], False)
+            if other and other.is_directory and (not inode.is_directory or inode.implicit or other.implicit):  # allowed: exchange
+                return False
         if c.operation == "chown" and c.user and c.arguments[1:] == ("-1", "-1"):  # allowed: stat
             return False
         if any(d.detached for d in held):  # allowed: revision
@@ -235,7 +242,7 @@ class Episode:
             self.observed = max(self.observed, wanted.st_ctime_ns)
             for difference in attributes.compare(self.model, c.mount, wanted, got):
                 self.report(difference, c)
-        elif wanted != got:
+        elif wanted != got and not self.has_both_errors(c, wanted, got):
             problem = "wrong answer" if outcome(wanted) == outcome(got) else f"{outcome(got)} instead of {outcome(wanted)}"
             base = self.descriptors.get(slot_of(target))
             where = "" if not base else " (removed, open)" if base.inode.path is None else " (descriptor)"
@@ -251,13 +258,31 @@ class Episode:
             self.record(c.mount, False, False, False)
         return wanted
 
+    def has_both_errors(self, c, wanted, got):
+        """Whether a forbidden call deserves `got` too. The kernel makes its own checks before it asks the mount."""
+        if c.operation == "open" and "O_NOATIME" in c.arguments[2] and (wanted, got) == (Failed("EACCES"), Failed("EPERM")):
+            found = self.local.run(call(c.mount, "stat", c.arguments[1]))
+            return not isinstance(found, Failed) and found.st_uid != c.user  # allowed: errors
+        if c.operation not in ("unlink", "rmdir", "rename") or wanted not in (Failed("EACCES"), Failed("EPERM")):
+            return False
+        if c.operation == "rename":
+            paths = c.arguments[0], os.path.join(os.path.dirname(c.arguments[1].rstrip("/")), ".")
+            if any(got == self.local.run(call(c.mount, "lstat", path)) for path in paths):  # as root
+                return isinstance(got, Failed)
+        inodes = [self.model.find(c.arguments[i], False) for i in OPERATIONS[c.operation].targets]
+        if None in inodes or "EXCHANGE" in c.arguments:
+            return False
+        needs_directory = inodes[0].is_directory if c.operation == "rename" else c.operation == "rmdir"
+        error = Failed("ENOTDIR" if needs_directory else "EISDIR")
+        return inodes[-1].is_directory != needs_directory and got == error  # allowed: errors
+
     def account(self, c, d, inode, how):
         """Updates the model and the expected events after a call that succeeded."""
         operation = OPERATIONS[c.operation]
         created = inode is None and c.operation in OPENS
         effect = "data" if created or how & os.O_TRUNC and not how & os.O_PATH else operation.effect
         if effect == "names" or created:
-            self.rescan(c.operation)
+            self.rescan(c.mount, c.operation)
             inode = inode or self.model.find(c.arguments[operation.targets[0]], c.operation not in BY_PATH_ONLY)
         if c.operation == "open":
             d = self.descriptors[c.arguments[0]] = Descriptor(c.arguments[0], c.mount, inode, how)
@@ -267,6 +292,7 @@ class Episode:
         opened = self.model.opened(inode)
         for other in opened:
             other.stale |= effect == "data" and other.mount != c.mount
+            other.behind |= effect == "attributes" and other.mount != c.mount
             other.dirty |= bool(effect) and other.mount == c.mount and (other.writable or other is d and effect == "data")
         if c.operation == "rename":
             for other in self.descriptors.values():
@@ -288,7 +314,7 @@ class Episode:
             if inode.path is None:
                 self.model.scan()
 
-    def rescan(self, operation):
+    def rescan(self, mount, operation):
         before = {inode: (path, inode.parent) for path, inode in self.model.paths.items()}
         self.model.scan()
         for inode in {*before, *self.model.paths.values()}:
@@ -299,6 +325,8 @@ class Episode:
                 inode.last_change = "rename above"
                 continue
             inode.last_change = operation
+            for d in self.model.opened(inode):
+                d.behind |= d.mount != mount
             for directory in filter(None, (parent, inode.parent)):
                 directory.last_change = operation + " inside"
 
@@ -345,7 +373,7 @@ class Episode:
             attributes.wait_for_tick(self.observed)
         for store in self.stores:
             change(store)
-        self.rescan(operation)
+        self.rescan(API, operation)
         self.record(API, True, True, operation == "put")
 
     def make_explicit(self, mount, inode):

@@ -1,3 +1,17 @@
 # The differential test against itself: it needs no keelfs.
 test('differential self-check', python3, args: [files('selfcheck_test.py')],
   env: {'PYTHONDONTWRITEBYTECODE': '1'}, protocol: 'tap', suite: 'slow', timeout: 600)
+
+differential = files('differential.py')
+test('real differential', python3, args: [differential, '--tap', '--calls', '3000'],
+  env: real_env, depends: real_needs, protocol: 'tap', suite: 'real', timeout: 900, priority: 300)
+
+# The soak passes a fresh seed.
+foreach name, more : {
+  'long': ['--calls', '30000'],
+  'delayed': ['--calls', '3000', '--delay-ms', '5'],
+  'with read leases': ['--calls', '5000', '--delay-ms', '5', '--read-leases'],
+}
+  test('real differential ' + name, python3, args: [differential, '--tap', more],
+    env: real_env, depends: real_needs, protocol: 'tap', suite: ['real', 'soak'], timeout: 1800)
+endforeach

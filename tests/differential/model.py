@@ -26,6 +26,7 @@ class Descriptor:
         self.dirty = False      # it has changes that may be unpublished
         self.wrote = False      # it changed the data under the file's present name
         self.stale = False      # the data was changed through another mount
+        self.behind = False     # the attributes or the name were changed through another mount
         self.detached = False   # the file is removed, and other mounts have another version of it
 
 
