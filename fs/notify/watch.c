@@ -541,6 +541,20 @@ static void marker_deleted(const struct told *t, struct bytes marker)
     }
 }
 
+/* The directory may be removed next. Whoever holds it still sees its times,
+ * and the store can no longer be asked for them. */
+static void entry_deleted(const struct told *t, const struct kv_event *e)
+{
+    const struct bytes group = group_of(e->item.key, e->groups_changed);
+    struct fs_node *n = fs_node_find(t->fs, true, group);
+    struct kv_item item;
+    if (group.size > 0 && n != NULL && n != t->fs->root &&
+        n->life == FS_THERE && kv_peek(t->fs->kv, group, &item) &&
+        item.mtime_ns > n->mtime_ns) {
+        fs_node_update_directory(n, &item);
+    }
+}
+
 static void deleted(struct told *t, const struct kv_event *e)
 {
     struct fs *fs = t->fs;
@@ -561,6 +575,7 @@ static void deleted(struct told *t, const struct kv_event *e)
         marker_deleted(t, e->item.key);
     }
     directories_removed(t, e);
+    entry_deleted(t, e);
     if (fs_key_is_marker(e->item.key)) {
         marker_changed(t, e);
     }
