@@ -84,6 +84,9 @@ static enum status hand_on_time(struct apply *a, struct bytes name)
         st = load(a, buf_bytes(&to), &heir);
     }
     if (st == ST_OK && heir.live && heir.entries == was.entries) {
+        if (heir.mtime_ns < a->time_ns) { /* it replaces an empty one */
+            touch(a, &heir);
+        }
         inherit(&heir, &was, name.size > m->from.size);
         save(a, buf_bytes(&to), &heir);
     }

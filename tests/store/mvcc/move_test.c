@@ -178,6 +178,20 @@ TEST(move, times_are_kept_from_the_third_format_on)
     rig_end(&r);
 }
 
+TEST(move, a_directory_that_replaces_another_has_the_time_of_the_move)
+{
+    struct rig r;
+    rig_begin(&r);
+    r.format = 3;
+    (void)rig_do(&r, "put old/ v");
+    (void)rig_do(&r, "put new/ v");
+    const int64_t made_ns = group_at(&r, "new/").mtime_ns;
+    (void)rig_do(&r, "move new/ old/ prefix");
+    EXPECT_INT(group_at(&r, "old/").written_ns, made_ns);
+    EXPECT(group_at(&r, "old/").mtime_ns > made_ns);
+    rig_end(&r);
+}
+
 /* The index: identity from the first key to the last, time with every change
  * of the set of entries, and only then. */
 TEST(groups, time_moves_with_entries_and_identity_lasts_a_life)
