@@ -197,6 +197,11 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
         must(!fs_writing_is_publishing(h->writing));
         h->wrote = true;
         h->writing->uid = who->uid;
+        struct fs_record *given = &h->writing->given;
+        const uint32_t plain = fs_mode_unprivileged(given->mode);
+        if (plain != given->mode && !h->privileged) {
+            given->mode = plain; /* the chmod came before this write */
+        }
         return h->writing;
     }
     struct fs_writing *w = writing_new(fs);

@@ -264,6 +264,14 @@ def directories_keep_what_they_are_given(tree, local):
 
 
 @test()
+def a_write_takes_off_setuid_that_is_not_published_yet(tree, local):
+    same(tree, local, """
+        user bash -c 'exec 3>f; echo v >&3; chmod 4755 f; stat -c %a f; echo w >&3; stat -c %a f'; stat -c %a f
+        exec 3>g; echo v >&3; chmod 4755 g; echo w >&3; exec 3>&-; stat -c %a g
+        """)
+
+
+@test()
 def setgid_and_sticky_directories_work(tree, local):
     same(tree, local, """
         mkdir g; chgrp 4003 g; chmod 2777 g; stranger bash -c 'umask 022; echo v >g/f; set -C; echo v >g/x; mkdir g/d'
