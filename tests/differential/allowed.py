@@ -4,7 +4,8 @@ Code that makes an exception names its row in a comment: `# allowed: ID`."""
 
 TABLE = {
     "publish": "Writes, and the name of a new file, reach other mounts when they are published: at the last close or at `fsync`.",
-    "revision": "A descriptor may keep its value after a change through another mount, until it was read to its end. "
+    "revision": "A descriptor may keep its value after a change through another mount, until it was read to its end; "
+                "it punches holes only within that value. "
                 "Descriptors of a removed file on different mounts share nothing.",
     "fstat": "`fstat` of a file may not ask the cluster: it shows a change of attributes or names through another mount "
              "once that has reached this one.",
@@ -14,7 +15,8 @@ TABLE = {
                "descriptor. "
                "`keelfs mount` and the API write no value over the request limit.",
     "errors": "A forbidden call that fails for a second reason too may give that error: ENOTDIR, EISDIR or ENOENT for a "
-              "removal or rename, EPERM for `O_NOATIME`.",
+              "removal or rename, EPERM for `O_NOATIME`, EISDIR for creating `NAME/`.",
+    "dot-dot": "`DIR/..` needs no search permission for DIR: the kernel resolves it without asking the mount.",
     "per-mount": "Fifos, sockets and locks on directories work within one mount. "
                  "A process is a different owner of `fcntl` locks on each mount.",
     "keys": "The API puts keys without regard to directories, links and setgid bits. A directory that exists only by its keys "

@@ -175,8 +175,11 @@ class Episode:
             return False
         if any(d.detached for d in held):  # allowed: revision
             return False
-        if c.operation in ("stat", "lseek", "mmap") and held and any(
+        punches = c.operation == "fallocate" and "PUNCH_HOLE" in c.arguments[3]
+        if (punches or c.operation in ("stat", "lseek", "mmap")) and held and any(
                 d.stale and not d.readable and d.mount == c.mount for d in self.model.opened(inode)):  # allowed: revision
+            return False
+        if c.user and any(self.climbs_out(c, c.arguments[i]) for i in OPERATIONS[c.operation].targets):  # allowed: dot-dot
             return False
         if c.operation == "mmap" and c.arguments[1] == "MAP_SHARED" and held and (
                 held[0].writable or "data=pages" not in getattr(self.judge.subject, "options", "data=pages")):  # allowed: refused
@@ -190,6 +193,11 @@ class Episode:
                 return True
             return max(size, position) + sum(int(a) for a in c.arguments if a.isdigit()) < REQUEST_LIMIT  # allowed: refused
         return True
+
+    def climbs_out(self, c, path):
+        """Whether the path has `..` after a directory that the caller may not search."""
+        above, found, _ = path.partition("/../")
+        return found and self.local.run(call(c.mount, "access", above, os.X_OK, user=c.user)) == Failed("EACCES")
 
     def publish_for(self, c, held, inodes):
         """Publishes what the call could otherwise miss."""
@@ -263,6 +271,9 @@ class Episode:
         if c.operation == "open" and "O_NOATIME" in c.arguments[2] and (wanted, got) == (Failed("EACCES"), Failed("EPERM")):
             found = self.local.run(call(c.mount, "stat", c.arguments[1]))
             return not isinstance(found, Failed) and found.st_uid != c.user  # allowed: errors
+        if c.operation in OPENS and (wanted, got) == (Failed("EACCES"), Failed("EISDIR")):
+            creates = c.operation == "touch" or any("O_CREAT" in a for a in c.arguments)
+            return creates and c.arguments[OPERATIONS[c.operation].targets[0]].endswith("/")  # allowed: errors
         if c.operation not in ("unlink", "rmdir", "rename") or wanted not in (Failed("EACCES"), Failed("EPERM")):
             return False
         if c.operation == "rename":
