@@ -360,19 +360,26 @@ static void marker_changed(struct told *t, const struct kv_event *e)
     struct fs *fs = t->fs;
     struct fs_node *n = fs_node_find(fs, true, e->item.key);
     struct kv_item item;
-    if (n != NULL && n->life == FS_THERE &&
-        kv_peek(fs->kv, e->item.key, &item)) {
+    const bool tells = !t->own && e->type == KV_EVENT_PUT &&
+                       e->groups_changed == 0 && e->moved_from.size == 0;
+    if ((n != NULL ? n->life != FS_THERE : !tells) ||
+        !kv_peek(fs->kv, e->item.key, &item)) {
+        return;
+    }
+    if (n != NULL) {
         fs_node_update_directory(n, &item);
-        if (!t->own && e->type == KV_EVENT_PUT && e->groups_changed == 0 &&
-            e->moved_from.size == 0 && n != fs->root) {
-            struct fs_op *op =
-                fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n);
-            if (op != NULL) {
-                op->raises = fs_raises_of(&e->item);
-            }
-            replay(t, op);
+    }
+    struct fs_op *op = tells && n != fs->root
+                           ? fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n)
+                           : NULL;
+    if (op != NULL) {
+        op->raises = fs_raises_of(&e->item);
+        if (n == NULL) { /* the directory above may be watched */
+            op->node =
+                fs_node_hold(fs_node_of_directory(fs, e->item.key, &item));
         }
     }
+    replay(t, op);
 }
 
 /* --- files --- */

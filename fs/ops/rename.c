@@ -294,6 +294,7 @@ static void furnish(struct fs_call *c)
     if (n != NULL && !fs_key_is_marker(item->key) &&
         (there == NULL || fs_mtime_of(there) != fs_mtime_of(n))) {
         fs_times_keep(c->fs, n, &record);
+        record.raises = FS_RAISES_NOTHING; /* the rename is the only event */
     }
     fs_call_set_record(c, item->mod_revision, &record);
     if (item->lease == 0) {

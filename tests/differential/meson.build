@@ -15,3 +15,6 @@ foreach name, more : {
   test('real differential ' + name, python3, args: [differential, '--tap', more],
     env: real_env, depends: real_needs, protocol: 'tap', suite: ['real', 'soak'], timeout: 1800)
 endforeach
+
+test('real differential regressions', python3, args: [differential, '--tap', '--replay', files('regressions.txt')],
+  env: real_env, depends: real_needs, protocol: 'tap', suite: 'real', timeout: 300)

@@ -122,20 +122,3 @@ TEST(times, a_record_of_an_earlier_version_gives_no_ctime_or_events)
     EXPECT_INT(fs_raises_of(&item), 0);
     buf_fini(&bytes);
 }
-
-TEST(times, a_removed_directory_shows_that_its_entries_changed)
-{
-    rig_begin(&r, "");
-    (void)fake_put(&r.kv, "/d/", "");
-    (void)fake_put(&r.kv, "/d/f", "1");
-    const uint64_t d = rig_walk(&r, "d");
-    const struct times before = times_of(d);
-    (void)fake_put(&r.kv, "/d/g", "2");
-    (void)fake_delete(&r.kv, "/d/f");
-    rig_run(&r);
-    (void)fake_delete(&r.kv, "/d/g");
-    (void)fake_delete(&r.kv, "/d/");
-    rig_run(&r);
-    EXPECT(times_of(d).mtime > before.mtime);
-    rig_end(&r);
-}

@@ -175,6 +175,15 @@ TEST(inotify, an_exchange_begins_with_its_source)
     end();
 }
 
+TEST(inotify, attributes_of_a_directory_that_was_never_looked_up)
+{
+    begin("");
+    watcher_add(&w, live_path(&l, 0, ""));
+    ELSEWHERE(fake_put(&l.kv, "/e/", ""));
+    EXPECT_EVENTS(&w, "ATTRIB e/\n");
+    end();
+}
+
 TEST(inotify, directory_renamed_elsewhere)
 {
     begin("");
