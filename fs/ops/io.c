@@ -59,13 +59,15 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
         (void)fuse_reply_buf(req, NULL, 0); /* the end of the value it read */
         return;
     }
+    if (by_program) {
+        fs_handle_use(h, fs_asker_of(req).thread, false);
+    }
     const bool moves =
         size > 0 && offset >= 0 && fs_handle_moves(h, use, (uint64_t)offset);
     if (!moves && fs_handle_before(h)->size == 0) {
         const struct bytes b =
             fs_slice(fs_handle_content(h), (uint64_t)offset, size);
         if (by_program) {
-            fs_handle_use(h, fs_asker_of(req).thread, false);
             fs_handle_was_read(h, (uint64_t)offset, size, b.size);
         } else {
             fs_handle_pages_were_read(h, (uint64_t)offset, b.size);
