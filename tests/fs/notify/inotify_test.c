@@ -303,12 +303,14 @@ TEST(inotify, late_publication_is_replayed)
 
 /* The last file of a directory without a marker takes it along, and no VFS
  * call says so. */
-TEST(inotify, implicit_directory_goes_with_an_own_unlink)
+TEST(inotify, implicit_directory_stays_after_an_own_unlink)
 {
     begin("");
     ELSEWHERE(fake_put(&l.kv, "/d/imp/x", "1"));
     EXPECT_EVENTS(&w, "CREATE imp/\n");
     EXPECT_INT(unlink(live_path(&l, 0, "d/imp/x")), 0);
+    EXPECT_EVENTS(&w, "");
+    EXPECT_INT(rmdir(live_path(&l, 0, "d/imp")), 0);
     EXPECT_EVENTS(&w, "DELETE imp/\n");
     end();
 }
