@@ -117,6 +117,10 @@ static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,
 {
     (void)attr;
     (void)to_set;
+    if (fs_op_is_overtaken(op_of(req))) {
+        reply_errno(req, EIO); /* the name has gone since its look-up */
+        return;
+    }
     op_of(req)->told = true;
     getattr(req, id, file);
 }
