@@ -6,7 +6,7 @@ TABLE = {
     "publish": "Writes, and the name of a new file, reach other mounts when they are published: at the last close or at `fsync`.",
     "revision": "A descriptor may keep its value after a change through another mount, until it was read to its end; "
                 "it punches holes only within that value. "
-                "Descriptors of a removed file on different mounts share nothing.",
+                "Descriptors of a removed file on different mounts share nothing, not even events.",
     "fstat": "`fstat` of a file may not ask the cluster: it shows a change of attributes or names through another mount "
              "once that has reached this one.",
     "stat": "Reading does not move atime, nor a stranger's `chown(-1, -1)` ctime. "
@@ -15,7 +15,8 @@ TABLE = {
                "descriptor. "
                "`keelfs mount` and the API write no value over the request limit.",
     "errors": "A forbidden call that fails for a second reason too may give that error: ENOTDIR, EISDIR or ENOENT for a "
-              "removal or rename, EPERM for `O_NOATIME`, EISDIR for creating `NAME/`.",
+              "removal or rename, EPERM for `O_NOATIME`, EISDIR for creating `NAME/`. "
+              "Opening another user's fifo or socket as a directory may give EACCES.",
     "dot-dot": "`DIR/..` needs no search permission for DIR: the kernel resolves it without asking the mount.",
     "per-mount": "Fifos, sockets and locks on directories work within one mount. "
                  "A process is a different owner of `fcntl` locks on each mount.",
@@ -24,7 +25,8 @@ TABLE = {
     "merged": "MODIFY, ATTRIB and CLOSE_WRITE of one file may be merged or repeated, and a publication may send both MODIFY and "
               "CLOSE_WRITE. Other mounts get no events for reading, or for opening without a change.",
     "exchange": "Other mounts may get the two moves of `RENAME_EXCHANGE` in the other order, unless it swaps two files or two "
-                "directories with markers. For two directories without, they get the moves of the files inside.",
+                "directories with markers. For two directories without, they get the moves of the files inside. "
+                "One without may get a new inode number.",
     "overtaken": "Events of a mount's own call may overtake or replace queued events of earlier changes made elsewhere. "
                  "A copy kept by events still converges.",
 }

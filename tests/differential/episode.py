@@ -167,10 +167,9 @@ class Episode:
             return True
         if any(d.inode.is_directory for d in held) and c.operation not in FOR_DIRECTORIES:  # allowed: per-mount
             return False
-        if self.watched and "EXCHANGE" in c.arguments and inode:
-            other = self.model.find(c.arguments[1], False)
-            if other and other.is_directory and (not inode.is_directory or inode.implicit or other.implicit):  # allowed: exchange
-                return False
+        other = inode and "EXCHANGE" in c.arguments and self.model.find(c.arguments[1], False)
+        if other and (inode.implicit or other.implicit or self.watched and other.is_directory and not inode.is_directory):
+            return False  # allowed: exchange
         if c.operation == "chown" and c.user and c.arguments[1:] == ("-1", "-1"):  # allowed: stat
             return False
         if any(d.detached for d in held):  # allowed: revision
@@ -271,6 +270,8 @@ class Episode:
         if c.operation == "open" and "O_NOATIME" in c.arguments[2] and (wanted, got) == (Failed("EACCES"), Failed("EPERM")):
             found = self.local.run(call(c.mount, "stat", c.arguments[1]))
             return not isinstance(found, Failed) and found.st_uid != c.user  # allowed: errors
+        if c.user and c.operation in (*OPENS, "readdir") and (wanted, got) == (Failed("ENOTDIR"), Failed("EACCES")):
+            return any(i.type in (stat.S_IFIFO, stat.S_IFSOCK) for i in self.model.paths.values())  # allowed: errors
         if c.operation in OPENS and (wanted, got) == (Failed("EACCES"), Failed("EISDIR")):
             creates = c.operation == "touch" or any("O_CREAT" in a for a in c.arguments)
             return creates and c.arguments[OPERATIONS[c.operation].targets[0]].endswith("/")  # allowed: errors
@@ -314,7 +315,8 @@ class Episode:
             changes = effect or d in writers and publishes
             if d and d.writable and c.operation in ("write", "pwrite") and int(c.arguments[1]):
                 d.wrote = True
-            self.record(c.mount, changes, not writers, c.operation in OPENS or effect == "data")
+            shared = not writers and not (d and d.inode.path is None)  # allowed: revision
+            self.record(c.mount, changes, shared, c.operation in OPENS or effect == "data")
             if c.operation == "close" and d.wrote and inode.path:
                 for watcher in self.watchers.values():
                     watcher.expect(inode, events.WRITE, events.WRITE)
