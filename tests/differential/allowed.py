@@ -3,7 +3,8 @@
 Code that makes an exception names its row in a comment: `# allowed: ID`."""
 
 TABLE = {
-    "publish": "Writes, and the name of a new file, reach other mounts when they are published: at the last close or at `fsync`.",
+    "publish": "Writes, and the name of a new file, reach other mounts when they are published: at the last close or at `fsync`. "
+               "A new file that is removed before that does not move its directory's times.",
     "revision": "A descriptor may keep its value after a change through another mount, until it was read to its end; "
                 "it punches holes only within that value. "
                 "Descriptors of a removed file on different mounts share nothing, not even events.",

@@ -158,6 +158,8 @@ class Episode:
         if effect == "attributes" or c.operation in ("open", "rename"):
             for inode in filter(None, inodes):
                 self.make_explicit(c.mount, inode)
+        if c.operation == "unlink" and any(d.new for d in self.model.opened(inodes[0])):
+            inodes[0].parent.last_stat = None  # allowed: publish
         if effect == "names":
             self.drop_emptied(c.mount)
         return True
