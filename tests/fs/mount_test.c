@@ -78,8 +78,8 @@ TEST(mount, shell_redirections)
         {"cd %s && seq 3 | tee f > /dev/null", "1\n2\n3\n", 1},
         /* Created with O_EXCL, written, renamed. */
         {"cd %s && cp f g && mv g f", "1\n2\n3\n", 3},
-        /* Given its mode before it is written. */
-        {"cd %s && sed -i s/2/two/ f", "1\ntwo\n3\n", 4},
+        /* Given its owner and mode before it is written; each moves ctime. */
+        {"cd %s && sed -i s/2/two/ f", "1\ntwo\n3\n", 5},
     };
     for (size_t i = 0; i < count_of(rows); i++) {
         live_lock(&l);
