@@ -93,7 +93,8 @@ struct fs_node {
     bool refresh_queued;       /* a stat by a helper is under way */
     bool stale_pages; /* the kernel has cached pages of another value */
     struct payload *last_value; /* fs/file/orphans.h; or NULL */
-    bool events_lost;           /* a notice of that is queued in it */
+    bool written_gone;     /* its views may show writes that no revision has */
+    bool events_lost;      /* a notice of that is queued in it */
     struct fs_op *resting; /* a modification to be replayed later, or NULL */
     struct list ops;       /* replays in this directory, in order */
     struct list busy;      /* in fs->replay->busy while there are any */

@@ -51,8 +51,8 @@ static bool is_idle(const struct fs_handle *h)
 static bool lacks_last_value(const struct fs_handle *h)
 {
     const struct fs_node *n = h->node;
-    return n->life == FS_GONE && !n->lost && h->writing == NULL &&
-           n->mod_revision > h->pinned_revision;
+    return n->life == FS_GONE && !n->lost && !n->written_gone &&
+           h->writing == NULL && n->mod_revision > h->pinned_revision;
 }
 
 bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
