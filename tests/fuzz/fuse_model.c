@@ -501,7 +501,7 @@ static void truncate_file(void)
         if (o != NULL) {
             must(set_size(o->handle->node, o->handle, size) == 0);
             begin(o);
-            o->written = o->written || size != o->file->view.size;
+            o->written = true; /* even to the same size: it moves mtime */
             o->empties = o->empties || (size == 0 && o->had > 0);
             buf_resize(&o->file->view, size);
         }
@@ -535,15 +535,14 @@ static void allocate(void)
         .opcode = FUSE_FALLOCATE, .node = o->handle->node, .handle = o->handle};
     must(call(&q, &body, sizeof body, BYTES_NONE) == 0);
     begin(o);
+    o->written = true; /* even if no byte changes: it moves mtime */
     const size_t end = offset + size;
     if ((mode & FALLOC_FL_KEEP_SIZE) == 0 && end > o->file->view.size) {
         buf_resize(&o->file->view, end);
-        o->written = true;
     }
     if (mode != 0 && offset < o->file->view.size) {
         const size_t to = end < o->file->view.size ? end : o->file->view.size;
         memset(o->file->view.data + offset, 0, to - offset);
-        o->written = true;
     }
 }
 
