@@ -94,6 +94,7 @@ struct fs_node {
     bool stale_pages; /* the kernel has cached pages of another value */
     struct payload *last_value; /* fs/file/orphans.h; or NULL */
     bool written_gone;     /* its views may show writes that no revision has */
+    bool not_created;      /* its directory was gone at its first publication */
     bool events_lost;      /* a notice of that is queued in it */
     struct fs_op *resting; /* a modification to be replayed later, or NULL */
     struct list ops;       /* replays in this directory, in order */

@@ -281,6 +281,7 @@ static void outside(struct fs_writing *w)
         fs_node_find(fs, true, fs_node_parent_key(fs, n));
     if (n->life == FS_NEW && (in == NULL || !in->empty) &&
         bytes_equal(fs_node_key(n), buf_bytes(&w->publication.key))) {
+        n->not_created = true;
         fs_node_end(fs, n); /* it was removed, neither emptied nor renamed */
         over(w, ST_NOT_FOUND);
     } else {
@@ -372,6 +373,8 @@ static void attempt(struct fs_writing *w)
     if (n->life == FS_GONE) {
         if (n->lost) {
             over(w, ST_IO); /* perhaps it is there: nobody can say */
+        } else if (n->not_created) {
+            over(w, ST_NOT_FOUND); /* as for the first writer */
         } else {
             lose(w);
         }
