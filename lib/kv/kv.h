@@ -39,8 +39,9 @@ struct kv_call {
     const struct kv_caller *caller; /* NULL: the process itself */
     int64_t timeout_ms;             /* 0: the implementation's default */
     void (*done)(struct kv_call *call);
-    bool essential; /* extension: small, gone soon by itself, and needed: it is
-                       taken also where there is only room for deletions */
+    bool essential;  /* extension: small, gone soon by itself, and needed: it is
+                        taken also where there is only room for deletions */
+    bool last_known; /* extension, for reads: see "Without a quorum" below */
     const void *maker; /* who first watches are told has made its revision;
                           compared, never followed; NULL: nobody of note */
 
@@ -167,6 +168,21 @@ struct kv_member {
     "add' if that cluster does not list it). To stay alone, remove the "       \
     "others from --initial-cluster"
 
+/* Without a quorum
+ *
+ * An implementation that has had no contact with a quorum for longer than an
+ * election takes sets kv_status.unreachable_since_ns.  A refused login,
+ * certificate or permission is contact.  While that field is set:
+ *  - `writable` is false.
+ *  - If `has_last_known`, a read with kv_call.last_known is answered at once,
+ *    even one that was already waiting, from the newest local state and under
+ *    that state's permissions.  The state is not older than any that an earlier
+ *    response or event showed, also before a restart, unless the cluster was
+ *    restored.
+ *  - Any other new call with that flag fails with ST_NO_LEADER.
+ * At all other times the flag has no effect.  Watches stay open, and deliver
+ * the missed changes when the cluster is back. */
+
 /* Facts about the local view, without waiting. */
 struct kv_status {
     struct kv_header header;
@@ -203,6 +219,13 @@ struct kv_status {
                                    value */
     uint64_t behind_min; /* values from here on are worth kv_put.behind; 0: it
                             is not known, now */
+
+    int64_t leaderless_ms; /* while not writable: time since the last contact
+                              with a leader; 0: not known */
+    int64_t unreachable_since_ns; /* Unix time of the last contact with a
+                                     quorum, or of the start; 0: reachable */
+    int64_t detection_ms; /* the longest time from a loss until that is set */
+    bool has_last_known;  /* there is a state for kv_call.last_known */
 };
 
 struct kv;
