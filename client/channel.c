@@ -64,6 +64,11 @@ bool channel_is_ready(const struct channel *ch)
     return ch->state == CHANNEL_READY && channel_is_open(ch);
 }
 
+bool channel_was_refused(const struct channel *ch)
+{
+    return ch->conn != NULL && grpc_conn_was_refused(ch->conn->grpc);
+}
+
 /* --- leaving a connection --- */
 
 static void conn_close(struct channel_conn *n)
@@ -108,6 +113,9 @@ void channel_next(struct channel *ch)
     leave(ch);
     ch->failures = was_ready ? 0 : ch->failures + 1;
     const bool round_is_over = ch->failures % count == 0;
+    if (round_is_over && !was_ready && ch->on_round != NULL) {
+        ch->on_round(ch);
+    }
     if (ch->chance == NULL && round_is_over) {
         return;
     }
@@ -233,6 +241,7 @@ static void call_ended(struct grpc_client_call *call,
 {
     struct channel_call *q = container_of(call, struct channel_call, call);
     q->is_over = true;
+    q->answered = how->answered;
     q->code = how->code;
     (void)snprintf(q->why, sizeof q->why, "%.*s", (int)how->text.size,
                    (const char *)how->text.data);

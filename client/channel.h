@@ -23,6 +23,7 @@ struct channel_call {
     void (*done)(struct channel_call *q); /* set by the caller; may be NULL */
     struct grpc_client_call call;
     bool is_over;
+    bool answered; /* by the server; else the connection ended it */
     int code;      /* gRPC's, ... */
     char why[800]; /* ... and its text */
     struct buf reply;
@@ -53,6 +54,8 @@ struct channel {
     void (*on_down)(struct channel *ch, enum status st, const char *why);
     /* The connection is given up; its calls may finish.  May be NULL. */
     void (*on_leave)(struct channel *ch);
+    /* Every endpoint has failed once in a row.  May be NULL. */
+    void (*on_round)(struct channel *ch);
 
     enum channel_state state;
     size_t endpoint; /* the present one */
@@ -89,6 +92,8 @@ void channel_sweep(struct channel *ch);
 /* The connection takes calls; and the owner has accepted it. */
 bool channel_is_open(const struct channel *ch);
 bool channel_is_ready(const struct channel *ch);
+/* The connection has just failed because a certificate was refused. */
+bool channel_was_refused(const struct channel *ch);
 
 /* grpc_client_start() with the token, on an open channel.  needs_leader: the
  * call ends when its member has no leader. */

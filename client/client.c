@@ -164,6 +164,7 @@ enum status client_new(struct loop *l, const struct client_options *options,
     loop_hook_add(l, &c->hook);
     c->deadline_timer = loop_timer_new(l, requests_expire, c);
     c->again_timer = loop_timer_new(l, again, c);
+    c->stall_timer = loop_timer_new(l, stall_check, c);
     member_begin(c);
     *ret = c;
     return ST_OK;
@@ -182,6 +183,8 @@ void client_free(struct client *c)
     loop_timer_free(c->deadline_timer);
     loop_timer_free(c->again_timer);
     loop_timer_free(c->timer);
+    loop_timer_free(c->stall_timer);
+    buf_fini(&c->stall_probe.reply);
     grpc_dialer_free(c->channel.dialer);
     heap_fini(&c->deadlines);
     arena_fini(&c->members_arena);

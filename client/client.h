@@ -1,9 +1,9 @@
 /* A keystore on somebody else's machines: lib/kv/kv.h over the etcd v3 gRPC
  * API, against any cluster that speaks it.
  *
- * One connection is used at a time.  When it is lost, or its member has no
- * leader, the next endpoint is tried; what is waiting waits, up to its own
- * timeout.
+ * One connection is used at a time.  When it is lost, or its member hangs or
+ * has no leader, the next endpoint is tried; what is waiting waits, up to its
+ * own timeout.
  *
  *  - Reads are repeated until they are answered or their time is over.
  *  - A write is repeated only when no server can have seen it, or when one says
@@ -11,6 +11,8 @@
  *    with ST_TIMEOUT: the outcome is not known.
  *  - ST_NO_LEADER: no server, or no leader, was there in time; nothing was
  * done.
+ *  - ST_AUTH_FAILED, ST_USER_EMPTY, ST_DENIED: the cluster refuses the request,
+ *    or the client (see client_reach()); nothing was done.
  *  - Watches go on where they were, on any member.  They see every event of
  *    their range once and in order; ST_COMPACTED ends those that were away too
  *    long.
@@ -55,7 +57,22 @@ struct client_options {
     /* The connection came, or went and why; text is borrowed. May be NULL. */
     void (*on_connection)(void *arg, bool up, const char *endpoint,
                           const char *why);
+    /* No endpoint has accepted the client, and client_reach() reports a
+     * refusal.  The client keeps trying.  May be NULL. */
+    void (*on_refused)(void *arg, const char *why);
     void *arg;
+};
+
+enum client_reach {
+    CLIENT_CONNECTED,
+    CLIENT_CONNECTING,  /* not every endpoint has been tried yet */
+    CLIENT_UNREACHABLE, /* every endpoint has failed */
+    CLIENT_NO_QUORUM,   /* the member's last status named no leader */
+    /* A refusal lasts until a member accepts the client, even if the cluster
+     * becomes unreachable meanwhile. */
+    CLIENT_REFUSED_LOGIN,       /* a wrong password, or a missing user */
+    CLIENT_REFUSED_CERTIFICATE, /* the client's or the server's */
+    CLIENT_REFUSED_PERMISSION   /* even for the member's status */
 };
 
 struct client;
@@ -69,6 +86,13 @@ enum status client_new(struct loop *l, const struct client_options *options,
 void client_free(struct client *c);
 
 struct kv *client_kv(struct client *c);
+
+/* Whether the cluster can be used.  *ret_why, unless ret_why is NULL, is the
+ * endpoint and the cause, or ""; borrowed until the loop continues.  A missing
+ * permission for some keys does not show here: those requests end with
+ * ST_DENIED. */
+enum client_reach client_reach(const struct client *c, const char **ret_why);
+bool client_is_refused(const struct client *c);
 
 /* --- for a cache of the keys --- */
 

@@ -41,6 +41,7 @@ struct client_request {
     bool is_withdrawn; /* not to be sent any more */
     bool is_newest;    /* its answer is of the present */
     unsigned attempts;
+    int64_t sent_ns;
     int64_t seen; /* client.seen when it was sent */
     struct buf reply;
     struct arena arena;        /* of the result */
@@ -64,6 +65,18 @@ struct client {
     struct channel_call probe; /* Status, then MemberList */
     struct loop_timer *timer;  /* the end of the greeting; the next probe */
     int64_t ready_ns;          /* since when it is READY */
+    bool is_proxied;           /* the endpoint is etcd's grpc-proxy */
+
+    /* Why the cluster cannot be used; see reach.c. */
+    enum client_reach failure; /* CLIENT_CONNECTED: there is none */
+    enum status refusal;       /* for requests; ST_OK: not refused */
+    char failure_text[CHANNEL_ADDRESS_SIZE + 804];
+
+    /* Detection of a member that hangs; see stall.c. */
+    struct channel_call stall_probe;
+    struct loop_timer *stall_timer;
+    bool stall_timer_is_set;
+    unsigned stall_strikes; /* probes in a row that found no leader */
 
     struct list waiting, sent; /* of client_request.link */
     struct list ended;         /* their `done` comes at the end of the turn */
@@ -121,6 +134,21 @@ void member_suspect(struct client *c);
 /* The connection's user is no longer known: another connection. */
 void member_renew(struct client *c);
 
+/* --- reach.c --- */
+/* Records why an endpoint failed; q is the call that did, or NULL. */
+void reach_failed(struct client *c, const struct channel_call *q,
+                  const char *why);
+void reach_refused(struct client *c, enum client_reach cause, enum status st,
+                   struct bytes why);
+void reach_accepted(struct client *c);
+void reach_round_failed(struct channel *ch);
+
+/* --- stall.c --- */
+/* A request is being sent. */
+void stall_watch(struct client_request *r);
+void stall_check(void *client);     /* the timer's callback */
+void stall_reset(struct client *c); /* the connection goes */
+
 /* --- request.c --- */
 struct client_request *request_new(struct client *c, struct kv_call *kv);
 /* Sends it, or lets it wait. */
@@ -131,6 +159,10 @@ void request_failed(struct client_request *r, const struct grpc_outcome *how);
 /* A step's reply has come. */
 void request_replied(struct client_request *r);
 void requests_resume(struct client *c); /* those that wait */
+/* Cancels the calls in flight that are safe to retry, and queues them. */
+void requests_recall(struct client *c);
+/* Ends the requests that wait with the client's refusal. */
+void requests_refuse(struct client *c);
 bool requests_deliver(struct client *c);
 void requests_stop(struct client *c);
 void requests_cancel(struct client *c, struct kv_call *kv);

@@ -20,11 +20,20 @@ static void report(const struct client *c, bool up, const char *why)
     }
 }
 
+/* Leaves an endpoint whose login or first status has failed. */
+static void greeting_failed(struct client *c, const struct channel_call *q)
+{
+    reach_failed(c, q, q->why);
+    report(c, false, q->why);
+    channel_next(&c->channel);
+}
+
 void member_suspect(struct client *c)
 {
     if (c->channel.state == CHANNEL_READY && c->channel.endpoints_count > 1 &&
         loop_now_ns() - c->ready_ns > SUSPECT_MS * NS_PER_MS) {
         channel_next(&c->channel);
+        requests_recall(c);
     }
 }
 
@@ -42,6 +51,7 @@ static void member_known(struct client *c)
         return;
     }
     channel_accept(&c->channel);
+    reach_accepted(c);
     c->ready_ns = loop_now_ns();
     client_gap(c);
     report(c, true, "");
@@ -50,6 +60,14 @@ static void member_known(struct client *c)
 }
 
 /* --- what the member says of itself and the others --- */
+
+/* etcd's grpc-proxy forwards the status of a keelfs member, but drops extension
+ * fields from requests and crashes on a move.  It lists itself as the cluster,
+ * without a member ID. */
+static bool is_proxy(const struct kv_member *members, size_t count)
+{
+    return count > 0 && members[0].id == 0;
+}
 
 static void members_came(struct channel_call *q)
 {
@@ -64,6 +82,8 @@ static void members_came(struct channel_call *q)
         c->members_arena = arena;
         c->members = members;
         c->members_count = count;
+        c->is_proxied = is_proxy(members, count);
+        c->facts.plain |= c->is_proxied;
     } else {
         arena_fini(&arena);
     }
@@ -79,13 +99,14 @@ static void status_came(struct channel_call *q)
         message_read_status(buf_bytes(&q->reply), &status) == ST_OK) {
         client_saw(c, &status.header);
         c->facts = status.facts;
+        c->facts.plain |= c->is_proxied;
         if (status.is_learner && ch->endpoints_count > 1) {
             channel_next(ch); /* it answers next to nothing */
             return;
         }
     } else if (q->code != GRPC_UNIMPLEMENTED) {
         if (ch->state == CHANNEL_GREETING) {
-            channel_next(ch);
+            greeting_failed(c, q);
         } else if (q->code == GRPC_DEADLINE_EXCEEDED) {
             member_suspect(c);
         }
@@ -118,6 +139,7 @@ static void timer_fired(void *arg)
 {
     struct client *c = arg;
     if (c->channel.state == CHANNEL_GREETING) {
+        reach_failed(c, NULL, "the member does not respond");
         channel_next(&c->channel);
         return;
     }
@@ -133,8 +155,7 @@ static void login_ended(struct channel *ch)
     if (ch->is_logged_in) {
         look_at_member(c);
     } else {
-        report(c, false, ch->login.why);
-        channel_next(ch);
+        greeting_failed(c, &ch->login);
     }
 }
 
@@ -142,6 +163,7 @@ static void came_up(struct channel *ch)
 {
     struct client *c = container_of(ch, struct client, channel);
     set_timer(c, GREETING_MS);
+    c->is_proxied = false;
     if (c->credentials.user != NULL) {
         channel_login(ch, GREETING_MS, login_ended);
     } else {
@@ -151,8 +173,10 @@ static void came_up(struct channel *ch)
 
 static void went_down(struct channel *ch, enum status st, const char *why)
 {
+    struct client *c = container_of(ch, struct client, channel);
     (void)st; /* client_new() has checked the addresses */
-    report(container_of(ch, struct client, channel), false, why);
+    reach_failed(c, NULL, why);
+    report(c, false, why);
 }
 
 static void left(struct channel *ch)
@@ -160,6 +184,7 @@ static void left(struct channel *ch)
     struct client *c = container_of(ch, struct client, channel);
     loop_timer_clear(c->timer);
     grpc_client_cancel(&c->probe.call);
+    stall_reset(c);
     watches_leave(c);
     keepalives_end(c);
     client_mark(c);
@@ -180,6 +205,7 @@ void member_begin(struct client *c)
         .chance = &c->chance,
         .on_up = came_up,
         .on_down = went_down,
-        .on_leave = left};
+        .on_leave = left,
+        .on_round = reach_round_failed};
     channel_begin(&c->channel, c->loop);
 }

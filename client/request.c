@@ -116,8 +116,10 @@ void request_go(struct client_request *r)
         list_remove(&r->link);
         list_push(&c->waiting, &r->link);
     } else if (r->is_keepalive) {
+        stall_watch(r);
         keepalive_send(r);
     } else {
+        stall_watch(r);
         send_now(r);
     }
 }
@@ -144,6 +146,9 @@ void request_replied(struct client_request *r)
             client_forget(r->client);
         }
         client_saw(r->client, &header);
+        if (r->conn == r->client->channel.conn) {
+            reach_accepted(r->client);
+        }
         if (r->scan_revision == 0) {
             r->kv->header = header; /* a scan sees what its first step saw */
         }
@@ -185,6 +190,9 @@ void request_failed(struct client_request *r, const struct grpc_outcome *how)
     const bool undone =
         how->unprocessed || old || (how->answered && st == ST_NO_LEADER);
     r->tried |= !undone;
+    if (st == ST_USER_EMPTY && !old) {
+        reach_refused(r->client, CLIENT_REFUSED_LOGIN, st, how->text);
+    }
     if (unavailable && how->answered) {
         member_suspect(r->client);
     }
@@ -215,6 +223,38 @@ static void take_back(struct client_request *r)
     client_mark(r->client);
 }
 
+void requests_recall(struct client *c)
+{
+    list_each_safe (link, &c->sent) {
+        struct client_request *r =
+            container_of(link, struct client_request, link);
+        if (!r->is_once && r->call.client != NULL) {
+            take_back(r);
+            r->tried = true;
+            repeat(r);
+        }
+    }
+}
+
+/* A revocation that was tried may have succeeded, and a lease outlasts a short
+ * refusal: both are retried until their deadline. */
+static bool is_refused(const struct client_request *r)
+{
+    return r->client->refusal != ST_OK && r->call.client == NULL &&
+           !r->is_keepalive && !(r->is_revoke && r->tried);
+}
+
+void requests_refuse(struct client *c)
+{
+    list_each_safe (link, &c->waiting) {
+        struct client_request *r =
+            container_of(link, struct client_request, link);
+        if (is_refused(r)) {
+            request_end(r, c->refusal);
+        }
+    }
+}
+
 void requests_expire(void *client)
 {
     struct client *c = client;
@@ -223,6 +263,10 @@ void requests_expire(void *client)
     while ((first = heap_first(&c->deadlines)) != NULL && first->at <= now_ns) {
         struct client_request *r =
             container_of(first, struct client_request, expires);
+        if (is_refused(r)) {
+            request_end(r, c->refusal);
+            continue;
+        }
         const bool under_way = r->call.client != NULL; /* may be done */
         const bool suspect =
             (under_way || r->is_keepalive) && r->conn == c->channel.conn;

@@ -75,7 +75,9 @@ void api_status_rpc(struct api_call *c, struct bytes message)
     wire_add_text(b, 11, a->options.cluster_version);
     wire_add_number(b, 12, s.kv.quota_bytes);
     wire_add_element(b, 13, BYTES_NONE); /* no downgrade is under way */
-    wire_add_number(b, EXTENSION, 1);
+    /* Such a caller may be etcd's grpc-proxy, which would pass this on to a
+     * mount, and cannot carry what the mount would then send. */
+    wire_add_number(b, EXTENSION, !grpc_call_is_from_go(c->grpc));
     api_send_end(c);
 }
 

@@ -68,6 +68,11 @@ static void revoke_came(struct grpc_call *c, struct bytes message)
 
 static void status_came(struct grpc_call *c, struct bytes message)
 {
+    struct fake *fake = grpc_call_state(c);
+    if (fake->on_status != NULL) {
+        fake->on_status(fake, c, message);
+        return;
+    }
     struct buf more = {0};
     (void)message;
     wire_add_number(&more, 3, 4096); /* dbSize */
@@ -78,6 +83,11 @@ static void status_came(struct grpc_call *c, struct bytes message)
 
 static void members_came(struct grpc_call *c, struct bytes message)
 {
+    struct fake *fake = grpc_call_state(c);
+    if (fake->on_members != NULL) {
+        fake->on_members(fake, c, message);
+        return;
+    }
     struct buf more = {0};
     (void)message;
     const size_t mark = wire_begin(&more, 2);

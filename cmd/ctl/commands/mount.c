@@ -96,11 +96,25 @@ static void log_history_lost(int64_t old_revision, int64_t new_revision)
              (long long)old_revision, (long long)new_revision);
 }
 
+/* Only a mount that is starting gives up: credentials can be repaired. */
+static void refused(void *arg, const char *why)
+{
+    struct mounting *m = arg;
+    if (m->mounts == NULL && !m->stopping) {
+        log_error("access to the cluster was refused: %s; check --user and its "
+                  "password and roles, --cert and --cacert",
+                  why);
+        stop(m, 1);
+    }
+}
+
 static void copied(void *arg, enum status st)
 {
     struct mounting *m = arg;
     m->loaded |= st == ST_OK;
-    if (st != ST_OK) {
+    if (m->mounts == NULL && (st == ST_DENIED || st == ST_USER_EMPTY)) {
+        refused(m, status_text(st));
+    } else if (st != ST_OK && !m->stopping) {
         log_warn("cannot read the cluster's keys: %s",
                  m->error[0] != '\0' ? m->error : status_text(st));
     }
@@ -224,6 +238,7 @@ static enum status begin(struct mounting *m, const struct args *a,
                                       .request_ms = m->options.timeout_ms,
                                       .seed = (uint64_t)loop_now_ns(),
                                       .on_connection = connection,
+                                      .on_refused = refused,
                                       .arg = m};
     enum status st = loop_new(&lo, &m->loop, reterr);
     if (st == ST_OK) {
@@ -320,6 +335,9 @@ static int serve_behind(struct mounting *m, const struct args *a)
     }
     (void)close(pipes[0]);
     (void)setsid();
+    if (m->tls != NULL) {
+        tls_anchor_paths(m->tls);
+    }
     (void)!chdir("/");
     m->ready = pipes[1];
     m->log = log;

@@ -151,6 +151,8 @@ void grpc_server_free(struct grpc_server *s);
 void grpc_call_set_state(struct grpc_call *c, void *state);
 void *grpc_call_state(const struct grpc_call *c);
 const struct grpc_method *grpc_call_method(const struct grpc_call *c);
+/* The user agent is Go's gRPC library. */
+bool grpc_call_is_from_go(const struct grpc_call *c);
 /* A metadata value by lower-case name; empty when absent. */
 struct bytes grpc_call_metadata(const struct grpc_call *c, const char *name);
 /* The common name of the client's certificate, when its port takes names

@@ -54,7 +54,7 @@ struct grpc_call {
     struct buf encoding_name, content_type; /* of ones that we do not know */
     int64_t timeout_ns;                     /* -1: none */
     enum grpc_encoding encoding;
-    bool is_post, is_grpc, bad_timeout, too_large;
+    bool is_post, is_grpc, is_from_go, bad_timeout, too_large;
 
     struct buf in;     /* arrived, not yet taken by the handler */
     size_t in_counted; /* of it, in host.receiving */

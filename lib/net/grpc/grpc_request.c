@@ -63,6 +63,7 @@ static void regular(struct grpc_call *c, struct bytes name, struct bytes value)
         break;
     case 10:
         if (IS(name, "user-agent")) {
+            c->is_from_go = bytes_starts_with(value, bytes_of("grpc-go/"));
             return;
         }
         break;
@@ -94,6 +95,11 @@ static void regular(struct grpc_call *c, struct bytes name, struct bytes value)
         break;
     }
     metadata(c, name, value);
+}
+
+bool grpc_call_is_from_go(const struct grpc_call *c)
+{
+    return c->is_from_go;
 }
 
 void grpc_request_field(struct http2_stream *stream, enum http2_name what,

@@ -1,7 +1,9 @@
 /* What one side shows and demands, and the files that it is in. */
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/base/must.h"
 #include "lib/net/tls/tls_internal.h"
@@ -115,6 +117,23 @@ enum status tls_new(const struct tls_options *options, struct tls **ret,
     }
     *ret = t;
     return ST_OK;
+}
+
+void tls_anchor_paths(struct tls *t)
+{
+    const char **const paths[TLS_FILES] = {
+        &t->options.cert_file, &t->options.key_file, &t->options.ca_file,
+        &t->options.crl_file};
+    char *directory = getcwd(NULL, 0); /* NULL: it was removed */
+    for (size_t i = 0; directory != NULL && i < TLS_FILES; i++) {
+        if (*paths[i] != NULL && (*paths[i])[0] != '/') {
+            char *path;
+            must(asprintf(&path, "%s/%s", directory, *paths[i]) > 0);
+            *paths[i] = keep(t, path);
+            free(path);
+        }
+    }
+    free(directory);
 }
 
 void tls_free(struct tls *t)

@@ -58,6 +58,9 @@ enum status tls_new(const struct tls_options *options, struct tls **ret,
                     struct fault *reterr) MUST_USE;
 /* Its sessions may outlive it. NULL is fine. */
 void tls_free(struct tls *t);
+/* Makes relative file names absolute, so that renewed files are still found
+ * after chdir().  Symbolic links stay unresolved: renewals replace them. */
+void tls_anchor_paths(struct tls *t);
 /* What is shown, for the log: "CN=…, valid until …"; "" for nothing. */
 const char *tls_shown(const struct tls *t);
 

@@ -39,7 +39,7 @@ struct tls_context {
 
 struct tls {
     struct tls_options options;
-    char *texts[8]; /* what its options point to */
+    char *texts[7 + TLS_FILES]; /* what its options point to */
     size_t texts_count;
     pthread_mutex_t lock;        /* of what follows */
     struct stat seen[TLS_FILES]; /* the files, before they were last read */

@@ -204,7 +204,8 @@ static enum status explain(const struct tls_session *s, struct fault *reterr)
                          "refused a client that shows no certificate");
     }
     if (reason == SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED ||
-        (reason == SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE && !c->has_shown)) {
+        ((reason == SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE || ours != NULL) &&
+         !c->has_shown)) {
         return fault_set(reterr, ST_DENIED,
                          "the other side demands a certificate, and there is "
                          "none to show");

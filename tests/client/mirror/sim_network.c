@@ -220,6 +220,12 @@ struct grpc_client *grpc_conn_client(struct grpc_conn *c)
     return c->client;
 }
 
+bool grpc_conn_was_refused(const struct grpc_conn *c)
+{
+    (void)c;
+    return false;
+}
+
 void grpc_conn_close(struct grpc_conn *c)
 {
     c->is_down = true;

@@ -1,0 +1,97 @@
+/* Why the cluster cannot be used: it is unreachable, or it refuses the client.
+ * A cache may serve old data in the first case only. */
+
+#include <stdio.h>
+
+#include "client/internal.h"
+
+static void set_text(struct client *c, struct bytes why)
+{
+    (void)snprintf(c->failure_text, sizeof c->failure_text, "%s: %.*s",
+                   c->channel.address, (int)why.size, (const char *)why.data);
+}
+
+void reach_refused(struct client *c, enum client_reach cause, enum status st,
+                   struct bytes why)
+{
+    c->failure = cause;
+    c->refusal = st;
+    set_text(c, why);
+}
+
+/* ST_OK: the failure of the call is no refusal of this client. */
+static enum status refusal_of(const struct client *c,
+                              const struct channel_call *q)
+{
+    if (q == NULL || !q->answered || q->code == GRPC_OK) {
+        return ST_OK;
+    }
+    const struct grpc_outcome how = {
+        .code = q->code, .text = bytes_of(q->why), .answered = true};
+    const enum status st = status_of_outcome(&how);
+    if (q == &c->channel.login) {
+        /* etcd has several texts and codes for a failed login. */
+        const bool failed =
+            st == ST_DENIED || strstr(q->why, "authentication failed") != NULL;
+        return failed ? ST_AUTH_FAILED : ST_OK;
+    }
+    if (c->credentials.user != NULL && credentials_are_old(q->code, how.text)) {
+        return ST_OK; /* the next login gets a new token */
+    }
+    return st == ST_DENIED || st == ST_USER_EMPTY ? st : ST_OK;
+}
+
+void reach_failed(struct client *c, const struct channel_call *q,
+                  const char *why)
+{
+    const enum status st = refusal_of(c, q);
+    if (channel_was_refused(&c->channel)) {
+        reach_refused(c, CLIENT_REFUSED_CERTIFICATE, ST_DENIED, bytes_of(why));
+    } else if (st != ST_OK) {
+        reach_refused(c,
+                      st == ST_DENIED ? CLIENT_REFUSED_PERMISSION
+                                      : CLIENT_REFUSED_LOGIN,
+                      st, bytes_of(why));
+    } else if (c->refusal == ST_OK) {
+        set_text(c, bytes_of(why));
+    }
+}
+
+void reach_accepted(struct client *c)
+{
+    c->failure = CLIENT_CONNECTED;
+    c->refusal = ST_OK;
+    c->failure_text[0] = '\0';
+}
+
+void reach_round_failed(struct channel *ch)
+{
+    struct client *c = container_of(ch, struct client, channel);
+    if (c->refusal == ST_OK) {
+        c->failure = CLIENT_UNREACHABLE;
+        return;
+    }
+    requests_refuse(c);
+    if (c->options.on_refused != NULL) {
+        c->options.on_refused(c->options.arg, c->failure_text);
+    }
+}
+
+enum client_reach client_reach(const struct client *c, const char **ret_why)
+{
+    if (ret_why != NULL) {
+        *ret_why = c->failure_text;
+    }
+    if (c->failure != CLIENT_CONNECTED) {
+        return c->failure;
+    }
+    if (!channel_is_ready(&c->channel)) {
+        return CLIENT_CONNECTING;
+    }
+    return c->facts.leader == 0 ? CLIENT_NO_QUORUM : CLIENT_CONNECTED;
+}
+
+bool client_is_refused(const struct client *c)
+{
+    return c->refusal != ST_OK;
+}

@@ -1,0 +1,112 @@
+/* What the client concludes about the cluster from the status of a member. */
+
+#include "fake.h"
+#include "lib/proto/extension.h"
+#include "lib/proto/wire.h"
+#include "rig.h"
+
+static const struct kv_range_spec one = {
+    .keys = {{(const uint8_t *)"k", 1}, {NULL, 0}}};
+
+static void deny(struct fake *f, struct grpc_call *c, struct bytes message)
+{
+    (void)f;
+    (void)message;
+    grpc_finish(c, GRPC_PERMISSION_DENIED, status_text(ST_DENIED));
+}
+
+static void no_leader(struct fake *f, struct grpc_call *c, struct bytes message)
+{
+    (void)message;
+    fake_reply(f, c, BYTES_NONE);
+}
+
+static void begin(struct rig *rig, struct fake *fake, fake_answer *on_status)
+{
+    const char *endpoint = fake->address;
+    rig_begin(rig);
+    fake_begin(fake, rig->loop);
+    fake->on_status = on_status;
+    rig_connect(rig, &endpoint, 1, NULL);
+}
+
+static void end(struct rig *rig, struct fake *fake)
+{
+    rig_disconnect(rig);
+    fake_end(fake);
+    rig_end(rig);
+}
+
+TEST(reach, a_cluster_that_is_down_has_not_refused)
+{
+    struct rig rig;
+    struct fake fake;
+    begin(&rig, &fake, no_leader);
+    EXPECT_INT(client_reach(rig.client, NULL), CLIENT_CONNECTING);
+    EXPECT_INT(rig_range(&rig, &one, NULL, 0), ST_OK);
+    EXPECT_INT(client_reach(rig.client, NULL), CLIENT_NO_QUORUM);
+    fake_break(&fake);
+    rig_for_ms(&rig, 1000);
+    EXPECT_INT(rig_range(&rig, &one, NULL, 0), ST_NO_LEADER);
+    EXPECT_INT(client_reach(rig.client, NULL), CLIENT_UNREACHABLE);
+    end(&rig, &fake);
+}
+
+/* Otherwise an outage would open a cache to a client that was locked out. */
+TEST(reach, a_refusal_lasts_until_a_member_accepts_the_client)
+{
+    struct rig rig;
+    struct fake fake;
+    const char *why;
+    begin(&rig, &fake, deny);
+    EXPECT_INT(rig_range(&rig, &one, NULL, 0), ST_DENIED);
+    fake_break(&fake);
+    EXPECT_INT(rig_put_status(&rig, "k", "v"), ST_DENIED);
+    EXPECT_INT(client_reach(rig.client, &why), CLIENT_REFUSED_PERMISSION);
+    EXPECT_INT(strstr(why, "permission denied") != NULL, true);
+    fake.on_status = NULL;
+    fake_restart(&fake);
+    EXPECT_INT(rig_range(&rig, &one, NULL, 0), ST_OK);
+    EXPECT_INT(client_reach(rig.client, NULL), CLIENT_CONNECTED);
+    EXPECT_INT(fake.txns, 0);
+    end(&rig, &fake);
+}
+
+static void keelfs_status(struct fake *f, struct grpc_call *c,
+                          struct bytes message)
+{
+    struct buf b = {0};
+    (void)message;
+    wire_add_number(&b, 4, 1);
+    wire_add_number(&b, EXTENSION, 1);
+    fake_reply(f, c, buf_bytes(&b));
+    buf_fini(&b);
+}
+
+/* As etcd's grpc-proxy lists itself: a name, and no ID. */
+static void proxy_members(struct fake *f, struct grpc_call *c,
+                          struct bytes message)
+{
+    struct buf b = {0};
+    const size_t member = wire_begin(&b, 2);
+    (void)message;
+    wire_add_text(&b, 2, "proxy");
+    wire_end(&b, member);
+    fake_reply(f, c, buf_bytes(&b));
+    buf_fini(&b);
+}
+
+TEST(reach, extensions_are_not_used_through_a_proxy)
+{
+    for (int is_proxy = 0; is_proxy < 2; is_proxy++) {
+        struct rig rig;
+        struct fake fake;
+        struct kv_status status;
+        begin(&rig, &fake, keelfs_status);
+        fake.on_members = is_proxy ? proxy_members : NULL;
+        EXPECT_INT(rig_range(&rig, &one, NULL, 0), ST_OK);
+        kv_status(rig.kv, &status);
+        EXPECT_INT(status.plain, is_proxy);
+        end(&rig, &fake);
+    }
+}
