@@ -240,6 +240,7 @@ enum status groups_exchanged(struct apply *a, struct bytes key,
         if (st == ST_OK && heir.live) {
             touch(a, &heir);
             inherit(&heir, &was, name.size > top);
+            heir.ino = heir.marker ? heir.ino : was.ino; /* else it brings it */
             save(a, name, &heir);
         }
     }

@@ -4,7 +4,8 @@
  * so that directories on the way are not taken for empty.  What goes along:
  * value, attributes, lease, and the identity (ino).  The exception is a
  * directory's marker that moves alone while its directory stays: the identity
- * is the directory's, and stays too.
+ * is the directory's, and stays too.  With kv_move.along it does not move
+ * alone: the rest of its directory follows in the same transaction.
  */
 
 #include "lib/base/must.h"
@@ -84,7 +85,7 @@ enum status move_validate(const struct store *s, const struct kv_move *m,
 static enum status ino_leaves(struct apply *a, struct bytes key, bool *ret)
 {
     *ret = true;
-    if (!key_is_marker(key) || a->moving != NULL) {
+    if (!key_is_marker(key) || a->moving != NULL || a->along) {
         return ST_OK;
     }
     struct group g;
@@ -223,7 +224,7 @@ static enum status exchange_side(struct apply *a, struct bytes from,
                                  const struct version *target)
 {
     struct version v = moved_version(a, source, target, false, from);
-    if (key_is_marker(from) || key_is_marker(to)) {
+    if (!a->along && (key_is_marker(from) || key_is_marker(to))) {
         v.ino = target->ino; /* a directory's identity stays with its name */
     }
     return place(a, to, &v, target);
