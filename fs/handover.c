@@ -157,8 +157,8 @@ static uint32_t version_needed(const struct fs *fs)
     if (fs_overlay_is_used(fs)) {
         return FS_CARRY_OVERLAY;
     }
-    return fs_nodes_any_written_earlier(fs) ? FS_CARRY_WRITTEN_TIMES
-                                            : FS_CARRY_VERSION_MIN;
+    return fs_nodes_outgrow_first_version(fs) ? FS_CARRY_WRITTEN_TIMES
+                                              : FS_CARRY_VERSION_MIN;
 }
 
 static void save(struct fs *fs, struct buf *ret)

@@ -44,7 +44,6 @@ static const struct fs_hooks hooks = {
     .adjust_attr = fs_page_cache_adjust,
     .is_starting = fs_node_is_starting,
     .file_ended = fs_orphan_add,
-    .node_freed = fs_orphan_forget,
     .join_nodes = fs_node_join,
     .free_behind = fs_behind_free,
     .forget_empty = fs_linger_forgotten,

@@ -374,14 +374,20 @@ bool fs_call_was_there(const struct fs_call *c)
 {
     const struct fs_node *n = c->node;
     /* Where the kernel caches names, it may have found it by an old one. */
-    return n->life == FS_GONE && !n->lost &&
-           (n->directory || n->mod_revision > 0) &&
+    return fs_node_is_removed(n) && (n->directory || n->mod_revision > 0) &&
            (c->fs->options.consistency == FS_LINEARIZABLE || c->by_path);
+}
+
+bool fs_call_is_stale(const struct fs_call *c)
+{
+    return fs_node_is_lost(c->node) ||
+           (c->by_path && c->fs->options.consistency == FS_SERIALIZABLE);
 }
 
 int fs_gone_errno(const struct fs *fs, const struct fs_node *directory)
 {
-    return directory->lost || fs->options.consistency == FS_SERIALIZABLE
+    return fs_node_is_lost(directory) ||
+                   fs->options.consistency == FS_SERIALIZABLE
                ? ESTALE
                : ENOENT;
 }

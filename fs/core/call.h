@@ -65,6 +65,7 @@ struct fs_call {
     fs_step *resume;
     enum status outcome; /* of the publication that it waited for */
     fs_step *after;      /* of a step that several calls have */
+    void (*with_item)(struct fs_call *c, const struct kv_item *item); /* same */
 
     /* What it holds until it ends. */
     struct fs_node *node;
@@ -150,6 +151,9 @@ bool fs_call_moved(struct fs_call *c, void (*again)(struct fs_call *c));
 /* Whether c->node was removed after the kernel found it. The call then goes on
  * with it, as on a local disk. */
 bool fs_call_was_there(const struct fs_call *c);
+/* Whether a change of c->node, which is gone, must fail with ESTALE. Otherwise
+ * it comes by a descriptor, or counts as made just before the removal. */
+bool fs_call_is_stale(const struct fs_call *c);
 /* The errno for a name in a directory that is gone: ENOENT, or ESTALE if a new
  * walk of the path may find another one. */
 int fs_gone_errno(const struct fs *fs, const struct fs_node *directory);

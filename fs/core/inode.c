@@ -105,8 +105,35 @@ static bool is_named(const struct fs_node *n)
     return n->by_key.key.size > 0;
 }
 
+static void unindex_empty(struct fs *fs, struct fs_node *n)
+{
+    if (n->empty && is_named(n)) {
+        omap_remove(&fs->empty_dirs[n->shown_until_ns == FS_SHOWN_ALWAYS],
+                    &n->by_empty_key);
+    }
+}
+
+static void index_empty(struct fs *fs, struct fs_node *n)
+{
+    if (n->empty && is_named(n)) {
+        n->by_empty_key.key = fs_node_key(n);
+        (void)omap_insert(&fs->empty_dirs[n->shown_until_ns == FS_SHOWN_ALWAYS],
+                          &n->by_empty_key); /* names are unique */
+    }
+}
+
+void fs_node_set_empty(struct fs *fs, struct fs_node *n, bool empty,
+                       int64_t shown_until_ns)
+{
+    unindex_empty(fs, n);
+    n->empty = empty;
+    n->shown_until_ns = shown_until_ns;
+    index_empty(fs, n);
+}
+
 static void unname(struct fs *fs, struct fs_node *n)
 {
+    unindex_empty(fs, n);
     if (is_named(n)) {
         omap_remove(&fs->nodes_by_key, &n->by_key);
         n->by_key.key = BYTES_NONE;
@@ -130,6 +157,7 @@ static void name(struct fs *fs, struct fs_node *n, struct bytes key)
     n->by_key.key = buf_bytes(&n->name);
     struct omap_node *other = omap_insert(&fs->nodes_by_key, &n->by_key);
     must(other == NULL);
+    index_empty(fs, n);
 }
 
 /* From who this mount is and since when. */
@@ -202,6 +230,23 @@ void fs_node_pair(struct fs_node *n, struct fs_node *copy)
     copy->copied = true;
 }
 
+bool fs_node_last_item(const struct fs_node *n, struct kv_item *ret)
+{
+    *ret = (struct kv_item){.value = payload_bytes(n->last_value),
+                            .value_size = n->size,
+                            .mod_revision = n->mod_revision};
+    return fs_node_is_removed(n) && ret->value.size == n->size;
+}
+
+void fs_node_set_last_value(struct fs *fs, struct fs_node *n,
+                            struct payload *value)
+{
+    fs->last_values_bytes -= payload_bytes(n->last_value).size;
+    fs->last_values_bytes += payload_bytes(value).size;
+    payload_drop(n->last_value);
+    n->last_value = value;
+}
+
 static void node_free(struct fs *fs, struct fs_node *n)
 {
     part(n);
@@ -214,7 +259,7 @@ static void node_free(struct fs *fs, struct fs_node *n)
     buf_fini(&n->name);
     buf_fini(&n->record_bytes);
     fs->hooks->free_behind(n->behind);
-    fs->hooks->node_freed(fs, n);
+    fs_node_set_last_value(fs, n, NULL);
     struct fs_node *joined = n->joined;
     free(n);
     fs_node_drop(fs, joined);
@@ -466,7 +511,7 @@ void fs_nodes_end_all(struct fs *fs)
         at = omap_next(at);
         if (n != fs->root && n->life == FS_THERE) {
             fs_node_end(fs, n);
-            n->lost = true;
+            n->end = FS_END_UNKNOWN;
             free_when_unused(fs, n);
         }
     }
@@ -583,6 +628,21 @@ struct fs_node *fs_node_of_directory(struct fs *fs, struct bytes beginning,
 
 /* --- to another process --- */
 
+static void carry_end(struct fs_carry *c, struct fs_node *n)
+{
+    if (c->version < FS_CARRY_END_REASONS) {
+        bool lost = fs_node_is_lost(n);
+        CARRY(c, lost);
+        n->end = lost ? FS_END_UNKNOWN : FS_END_REMOVED;
+        return;
+    }
+    CARRY(c, n->end);
+    CARRY(c, n->last_value);
+    if (c->loads) {
+        c->fs->last_values_bytes += payload_bytes(n->last_value).size;
+    }
+}
+
 static void carry_node(struct fs_carry *c, struct fs_node *n)
 {
     struct buf key = {.size = 0};
@@ -622,7 +682,7 @@ static void carry_node(struct fs_carry *c, struct fs_node *n)
     CARRY(c, n->shown_ns);
     CARRY(c, n->shown_until_ns);
     CARRY(c, n->copied);
-    CARRY(c, n->lost);
+    carry_end(c, n);
     CARRY(c, n->locked_as);
     if (c->loads) {
         n->kept = !n->directory && c->fs->mount_point != NULL;
@@ -655,13 +715,14 @@ static void carry_references(struct fs_carry *c, struct fs_node *n)
     }
 }
 
-bool fs_nodes_any_written_earlier(const struct fs *fs)
+bool fs_nodes_outgrow_first_version(const struct fs *fs)
 {
     const struct hmap *all = &fs->nodes_by_id;
     for (size_t i = 0; i < all->buckets_count; i++) {
         for (struct hmap_node *at = all->buckets[i]; at != NULL;
              at = at->next) {
-            if (container_of(at, struct fs_node, by_id)->written_ns != 0) {
+            const struct fs_node *n = container_of(at, struct fs_node, by_id);
+            if (n->written_ns != 0 || n->end > FS_END_UNKNOWN) {
                 return true;
             }
         }

@@ -47,16 +47,29 @@ struct payload;
 
 enum fs_life { FS_NEW, FS_THERE, FS_GONE };
 
+/* Why an inode is FS_GONE. The values are part of the handover state. */
+enum fs_end {
+    FS_END_REMOVED,    /* also of an inode that is not gone */
+    FS_END_UNKNOWN,    /* the mount lost track of it: it may still exist */
+    FS_END_WRITTEN,    /* removed, and written since: no revision has its value,
+                          and mod_revision counts on by itself */
+    FS_END_NOT_CREATED /* its directory was gone at its first publication */
+};
+
+#define FS_SHOWN_ALWAYS INT64_MAX /* as fs_node.shown_until_ns */
+
 struct fs_node {
     /* private to inode.c */
     struct hmap_node by_id;
     struct omap_node by_key;
-    struct buf name;  /* 'd' or 'f', and the key */
-    uint64_t lookups; /* what the kernel will forget */
-    uint32_t holds;   /* ours: calls, handles */
+    struct omap_node by_empty_key; /* while it is `empty` */
+    struct buf name;               /* 'd' or 'f', and the key */
+    uint64_t lookups;              /* what the kernel will forget */
+    uint32_t holds;                /* ours: calls, handles */
 
     /* read-only elsewhere */
     enum fs_life life;
+    enum fs_end end;
     bool directory;
     mode_t special;  /* S_IFLNK (the value is its target), S_IFIFO, S_IFSOCK,
                         S_IFCHR, S_IFBLK; 0: none of them */
@@ -93,9 +106,7 @@ struct fs_node {
     bool refresh_queued;       /* a stat by a helper is under way */
     bool stale_pages; /* the kernel has cached pages of another value */
     struct payload *last_value; /* fs/file/orphans.h; or NULL */
-    bool written_gone;     /* its views may show writes that no revision has */
-    bool not_created;      /* its directory was gone at its first publication */
-    bool events_lost;      /* a notice of that is queued in it */
+    bool events_lost;           /* a notice of that is queued in it */
     struct fs_op *resting; /* a modification to be replayed later, or NULL */
     struct list ops;       /* replays in this directory, in order */
     struct list busy;      /* in fs->replay->busy while there are any */
@@ -113,8 +124,6 @@ struct fs_node {
     struct fs_node *pair; /* the other of a file and its copy that look like one
                              with two links; NULL: none */
     bool copied;          /* it is that copy */
-    bool lost; /* it ended since nothing is known any more: perhaps it is there
-                */
     uint64_t locked_as; /* on a plain store, once somebody has asked for a lock:
                            the number of its locks, from the name it had */
 };
@@ -134,8 +143,29 @@ bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning);
 bool fs_has_pending_below(const struct fs *fs, struct bytes below);
 /* %root, and the directories of continued names: no key stands for them. */
 bool fs_directory_is_virtual(const struct fs *fs, const struct fs_node *n);
-/* Whether any inode has a written_ns. */
-bool fs_nodes_any_written_earlier(const struct fs *fs);
+/* Whether any inode has state that the handover of 0.2.0 cannot hold. */
+bool fs_nodes_outgrow_first_version(const struct fs *fs);
+
+static inline bool fs_node_is_lost(const struct fs_node *n)
+{
+    return n->end == FS_END_UNKNOWN;
+}
+
+/* Whether it is known to have no name any more. */
+static inline bool fs_node_is_removed(const struct fs_node *n)
+{
+    return n->life == FS_GONE && !fs_node_is_lost(n);
+}
+
+/* The value of a removed file, if the mount has it. Borrows from the node. */
+bool fs_node_last_item(const struct fs_node *n, struct kv_item *ret);
+/* Takes over the caller's reference; NULL is the empty value. */
+void fs_node_set_last_value(struct fs *fs, struct fs_node *n,
+                            struct payload *value);
+
+/* Sets `empty` and `shown_until_ns`, and keeps fs->empty_dirs up to date. */
+void fs_node_set_empty(struct fs *fs, struct fs_node *n, bool empty,
+                       int64_t shown_until_ns);
 
 static inline struct bytes fs_node_key(const struct fs_node *n)
 {

@@ -83,9 +83,8 @@ struct fs_hooks {
     bool (*is_starting)(const struct fs_node *n, int64_t run_ns);
     /* fs_page_cache_adjust() of fs/file/page_cache.h. */
     bool (*adjust_attr)(struct fs_node *n, struct stat *attr);
-    /* A file has lost its name; a node is about to be freed. */
+    /* A file has lost its name. */
     void (*file_ended)(struct fs *fs, struct fs_node *n);
-    void (*node_freed)(struct fs *fs, struct fs_node *n);
     /* The new file and its handles become the other file. */
     void (*join_nodes)(struct fs *fs, struct fs_node *made, struct fs_node *to);
     void (*free_behind)(void *behind);
@@ -133,6 +132,9 @@ struct fs {
 
     struct hmap nodes_by_id;
     struct omap nodes_by_key;
+    /* Directories without keys, by key; [true]: with FS_SHOWN_ALWAYS. */
+    struct omap empty_dirs[2];
+    uint64_t last_values_bytes; /* of all fs_node.last_value */
     struct fs_node *root;
     uint64_t numbers_seed, numbers_count; /* of the numbers given here */
     struct list pending;                  /* nodes that no revision has yet */

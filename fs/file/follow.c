@@ -47,12 +47,12 @@ static bool is_idle(const struct fs_handle *h)
                       : now_ns - h->opened_ns >= PAUSE_NS);
 }
 
-/* Whether the file was changed after the view's revision, and then removed. */
+/* Whether the file is removed, and was changed after the view's revision. */
 static bool lacks_last_value(const struct fs_handle *h)
 {
     const struct fs_node *n = h->node;
-    return n->life == FS_GONE && !n->lost && !n->written_gone &&
-           h->writing == NULL && n->mod_revision > h->pinned_revision;
+    return fs_node_is_removed(n) && n->mod_revision > h->pinned_revision &&
+           (h->writing == NULL || h->writing->before.size == 0);
 }
 
 bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
@@ -180,6 +180,26 @@ static bool takes(const struct fs_call *c, const struct kv_item *item)
                            : h->told || fits(h, c->size, item->value_size));
 }
 
+/* `item` is the file's newest value; NULL: unknown. */
+static void finish_move(struct fs_call *c, enum status st,
+                        const struct kv_item *item)
+{
+    struct fs_handle *h = c->handle;
+    if (item != NULL && !is_written(h) &&
+        item->mod_revision > h->pinned_revision && takes(c, item)) {
+        h->cut = c->op.use == FS_USE_NAME && h->at_end && h->read_to > 0 &&
+                 (h->cut || !fs_starts_with(item->value, &h->before,
+                                            payload_bytes(h->pinned)));
+        h->pages_to = h->pages_to >= pinned_size(h) ? UINT64_MAX : 0;
+        fs_writing_leave(h);
+        fs_handle_pin(h, item);
+    }
+    if (c->op.use != FS_USE_PAGES && c->op.use != FS_USE_NAME) {
+        h->renews = h->renews && st != ST_OK;
+    }
+    c->after(c);
+}
+
 static void got(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -202,22 +222,10 @@ static void got(struct fs_call *c)
         fs_reply_status(c, fs_call_status(c));
         return;
     }
-    if (fs_call_status(c) == ST_OK && !is_written(h) && r->items_count > 0 &&
-        (is_last ? lacks_last_value(h)
-                 : fs_ino_of(&r->items[0]) == h->node->ino) &&
-        r->items[0].mod_revision > h->pinned_revision &&
-        takes(c, &r->items[0])) {
-        h->cut = c->op.use == FS_USE_NAME && h->at_end && h->read_to > 0 &&
-                 (h->cut || !fs_starts_with(r->items[0].value, &h->before,
-                                            payload_bytes(h->pinned)));
-        h->pages_to = h->pages_to >= pinned_size(h) ? UINT64_MAX : 0;
-        fs_writing_leave(h);
-        fs_handle_pin(h, &r->items[0]);
-    }
-    if (c->op.use != FS_USE_PAGES && c->op.use != FS_USE_NAME) {
-        h->renews = h->renews && fs_call_status(c) != ST_OK;
-    }
-    c->after(c);
+    const bool found = fs_call_status(c) == ST_OK && r->items_count > 0 &&
+                       (is_last ? lacks_last_value(h)
+                                : fs_ino_of(&r->items[0]) == h->node->ino);
+    finish_move(c, fs_call_status(c), found ? &r->items[0] : NULL);
 }
 
 void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
@@ -227,6 +235,11 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
     c->handle = h;
     c->op.use = use;
     c->after = next;
+    struct kv_item last;
+    if (lacks_last_value(h) && fs_node_last_item(h->node, &last)) {
+        finish_move(c, ST_OK, &last);
+        return;
+    }
     struct kv_range_spec *range = fs_call_read(c, h->node);
     range->keys_only = h->appends && h->before.size > 0;
     /* Who follows a log asks often, and it may be large. */

@@ -82,8 +82,11 @@ void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
     struct fs_node *n = h->node;
     const struct fs_handle *latest = n->latest;
     struct payload *value = NULL;
-    if (item->value.size > 0 && latest != NULL &&
-        bytes_equal(payload_bytes(latest->pinned), item->value)) {
+    if (n->last_value != NULL &&
+        item->value.data == payload_bytes(n->last_value).data) {
+        value = payload_hold(n->last_value);
+    } else if (item->value.size > 0 && latest != NULL &&
+               bytes_equal(payload_bytes(latest->pinned), item->value)) {
         value = payload_hold(latest->pinned);
     } else if (item->value.size > 0) {
         value = payload_copy_of(item->value);

@@ -2,9 +2,11 @@
 
 #include "fs/file/orphans.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include "fs/core/request.h"
+#include "fs/core/target.h"
 #include "lib/base/must.h"
 #include "lib/base/payload.h"
 
@@ -17,7 +19,6 @@ struct fs_orphans {
     struct fs_request request;
     struct buf key;   /* of the request */
     uint64_t fetched; /* the node that the request is for */
-    uint64_t bytes;   /* of all values that are kept */
     size_t first, count;
     struct {
         uint64_t id;
@@ -29,9 +30,9 @@ struct fs_orphans {
 static struct fs_node *wanted(struct fs *fs, uint64_t id)
 {
     struct fs_node *n = fs_node_numbered(fs, id);
-    return n != NULL && n->life == FS_GONE && !n->lost && n->lookups > 0 &&
+    return n != NULL && fs_node_is_removed(n) && n->lookups > 0 &&
                    n->last_value == NULL && n->size > 0 &&
-                   fs->orphans->bytes + n->size <= BYTES_MAX
+                   fs->last_values_bytes + n->size <= BYTES_MAX
                ? n
                : NULL;
 }
@@ -70,8 +71,8 @@ static void on_value(struct fs_request *r, enum status st)
     struct fs_orphans *o = r->fs->orphans;
     struct fs_node *n = wanted(r->fs, o->fetched);
     if (st == ST_OK && n != NULL && r->range.result.items_count > 0) {
-        n->last_value = payload_copy_of(r->range.result.items[0].value);
-        o->bytes += payload_bytes(n->last_value).size;
+        fs_node_set_last_value(r->fs, n,
+                               payload_copy_of(r->range.result.items[0].value));
     }
     fetch_next(r);
 }
@@ -100,12 +101,40 @@ void fs_orphan_add(struct fs *fs, struct fs_node *n)
     }
 }
 
-void fs_orphan_forget(struct fs *fs, struct fs_node *n)
+static void on_read(struct fs_call *c)
 {
-    if (n->last_value != NULL) {
-        fs->orphans->bytes -= payload_bytes(n->last_value).size;
-        payload_drop(n->last_value);
+    const enum status st = fs_call_status(c);
+    struct kv_item item;
+    if (fs_node_last_item(c->node, &item)) { /* it may have been written */
+        c->with_item(c, &item);
+    } else if (st == ST_OK && c->range.result.items_count > 0) {
+        c->with_item(c, &c->range.result.items[0]);
+    } else if (st == ST_OK || st == ST_COMPACTED) {
+        fs_reply_errno(c, ESTALE); /* the kernel walks again */
+    } else {
+        fs_reply_status(c, st);
     }
+}
+
+void fs_orphan_read(struct fs_call *c,
+                    void (*next)(struct fs_call *c, const struct kv_item *item))
+{
+    struct kv_item item;
+    if (fs_node_last_item(c->node, &item)) {
+        next(c, &item);
+        return;
+    }
+    struct kv_range_spec *range = fs_call_read(c, c->node);
+    range->revision = c->node->mod_revision;
+    range->serializable = true;
+    c->with_item = next;
+    fs_call_ask(c, on_read);
+}
+
+bool fs_orphan_takes_writes(const struct fs_call *c)
+{
+    return !fs_call_is_stale(c) &&
+           (c->by_path || !list_is_empty(&c->node->handles));
 }
 
 void fs_orphans_stop(struct fs *fs)

@@ -1,16 +1,23 @@
 /* Orphans: files that have lost their name and that the kernel still holds, by
  * a bind mount or an O_PATH descriptor. They can be opened for reading, so
  * their last value is fetched before a compaction removes it, and kept in
- * fs_node.last_value until the kernel forgets them. */
+ * fs_node.last_value until the kernel forgets them. Writes to a removed file
+ * are published there too, so that all its holders on this mount see them. */
 #ifndef FS_FILE_ORPHANS_H
 #define FS_FILE_ORPHANS_H
 
-#include "fs/core/inode.h"
+#include "fs/core/call.h"
 
 /* The file has just lost its name. */
 void fs_orphan_add(struct fs *fs, struct fs_node *n);
-/* The node, orphan or not, is about to be freed. */
-void fs_orphan_forget(struct fs *fs, struct fs_node *n);
+/* Calls `next` with the last value of c->node, or ends the call. */
+void fs_orphan_read(struct fs_call *c,
+                    void (*next)(struct fs_call *c,
+                                 const struct kv_item *item));
+/* Whether the call may begin to write c->node: it found the file by its name,
+ * or the file is open. Through a bind mount alone it may not, since its caller
+ * would take the write for stored. */
+bool fs_orphan_takes_writes(const struct fs_call *c);
 /* When the mount closes, and after its nodes were freed. */
 void fs_orphans_stop(struct fs *fs);
 void fs_orphans_free(struct fs *fs);

@@ -8,8 +8,8 @@
  *
  * Each attempt compares that the key still lives the life that was opened, so
  * that what was deleted does not come back; unless the draft replaces the whole
- * value, also that the value is the one it was laid over.  A file that nobody
- * can reach any more takes its draft with it, as an unlinked file does.
+ * value, also that the value is the one it was laid over.  The draft of a
+ * removed file stays on this mount, as long as its inode does.
  */
 
 #include "fs/core/access/users.h"
@@ -135,12 +135,32 @@ static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
     payload_drop(all);
 }
 
-/* Nobody can reach the file: only these views see what was written. */
-static void lose(struct fs_writing *w)
+/* The file has no key any more, so its inode takes the value and attributes. */
+static void publish_to_inode(struct fs_writing *w)
 {
-    fs_record_give(&w->node->record, &w->given);
+    struct fs_node *n = w->node;
+    struct buf *merged = &w->publication.merged;
+    struct buf xattrs = {.size = 0};
+    if (fs_writing_takes_bits(w)) {
+        n->record.mode = fs_mode_unprivileged(n->record.mode);
+    }
+    fs_record_give(&n->record, &w->given);
+    fs_xattrs_change(n->record.xattrs, buf_bytes(&w->xattrs), &xattrs);
+    fs_node_give_xattrs(n, buf_bytes(&xattrs));
+    buf_fini(&xattrs);
     if (!has_only_copy(w)) {
-        settle(w, &w->draft.content, w->base_revision, whole_of(w), false);
+        w->rebased =
+            n->end == FS_END_WRITTEN && w->base_revision != n->mod_revision;
+        if (w->rebased) {
+            fs_draft_merge(&w->draft, payload_bytes(n->last_value), merged);
+        }
+        n->end = FS_END_WRITTEN;
+        n->size = value_of(w).size;
+        settle(w, w->rebased ? merged : &w->draft.content, ++n->mod_revision,
+               whole_of(w), false);
+        const struct fs_handle *h =
+            container_of(w->views.next, struct fs_handle, shown);
+        fs_node_set_last_value(w->fs, n, payload_hold(h->pinned));
     }
     over(w, ST_OK);
 }
@@ -281,7 +301,7 @@ static void outside(struct fs_writing *w)
         fs_node_find(fs, true, fs_node_parent_key(fs, n));
     if (n->life == FS_NEW && (in == NULL || !in->empty) &&
         bytes_equal(fs_node_key(n), buf_bytes(&w->publication.key))) {
-        n->not_created = true;
+        n->end = FS_END_NOT_CREATED;
         fs_node_end(fs, n); /* it was removed, neither emptied nor renamed */
         over(w, ST_NOT_FOUND);
     } else {
@@ -371,12 +391,12 @@ static void attempt(struct fs_writing *w)
     struct fs_publication *p = &w->publication;
     must(w->state == FS_WRITING_PUBLISHING);
     if (n->life == FS_GONE) {
-        if (n->lost) {
+        if (fs_node_is_lost(n)) {
             over(w, ST_IO); /* perhaps it is there: nobody can say */
-        } else if (n->not_created) {
+        } else if (n->end == FS_END_NOT_CREATED) {
             over(w, ST_NOT_FOUND); /* as for the first writer */
         } else {
-            lose(w);
+            publish_to_inode(w);
         }
         return;
     }

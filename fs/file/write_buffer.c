@@ -158,7 +158,6 @@ void fs_writing_leave(struct fs_handle *h)
     if (w == NULL) {
         return;
     }
-    h->node->written_gone |= h->node->life == FS_GONE;
     h->writing = NULL;
     h->wrote = false;
     list_remove(&h->shown);

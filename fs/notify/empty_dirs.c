@@ -5,7 +5,6 @@
 #include "fs/notify/replay.h"
 #include "lib/base/must.h"
 
-#define KEPT     INT64_MAX     /* as shown_until_ns */
 #define LEAST_NS 1000000000LL  /* from one look to the next, */
 #define MOST_NS  30000000000LL /* which comes later each time */
 
@@ -15,6 +14,7 @@ void fs_linger_init(struct fs *fs)
 {
     fs->linger = xcalloc(1, sizeof *fs->linger);
     list_init(&fs->linger->nodes);
+    list_init(&fs->linger->kept);
     fs->linger->alarm.fire = on_alarm;
 }
 
@@ -24,7 +24,8 @@ void fs_linger_fini(struct fs *fs)
     for (size_t i = 0; i < look->count; i++) {
         fs_node_drop(fs, look->at[i].node);
     }
-    while (list_pop(&fs->linger->nodes) != NULL) {
+    while (list_pop(&fs->linger->nodes) != NULL ||
+           list_pop(&fs->linger->kept) != NULL) {
     }
     fs_timer_stop(fs, &fs->linger->alarm);
     free(fs->linger);
@@ -43,34 +44,51 @@ bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n)
 
 static bool is_kept(const struct fs_node *n)
 {
-    return n->shown_until_ns == KEPT;
+    return n->shown_until_ns == FS_SHOWN_ALWAYS;
 }
 
-/* The deepest empty directory below that beginning; NULL: none. */
+/* The first directory of one index after `at`, or else after the directory
+ * with that beginning, if it is below that one. */
+static struct fs_node *next_in(const struct omap *index, struct bytes beginning,
+                               const struct omap_node *at)
+{
+    struct omap_node *next =
+        at != NULL ? omap_next(at) : omap_from(index, beginning);
+    if (next != NULL && bytes_equal(next->key, beginning)) {
+        next = omap_next(next);
+    }
+    return next != NULL && bytes_starts_with(next->key, beginning)
+               ? container_of(next, struct fs_node, by_empty_key)
+               : NULL;
+}
+
+struct fs_node *fs_linger_next_below(const struct fs *fs,
+                                     struct bytes beginning,
+                                     const struct fs_node *after)
+{
+    const bool kept = after != NULL && is_kept(after);
+    struct fs_node *n = next_in(&fs->empty_dirs[kept], beginning,
+                                after != NULL ? &after->by_empty_key : NULL);
+    return n != NULL || kept ? n
+                             : next_in(&fs->empty_dirs[true], beginning, NULL);
+}
+
+/* An empty directory below that beginning with none below it; NULL: none. */
 static struct fs_node *deepest_below(const struct fs *fs,
-                                     struct bytes beginning, bool kept_only)
+                                     struct bytes beginning)
 {
     struct fs_node *deepest = NULL;
-    size_t size = beginning.size;
-    if (list_is_empty(&fs->linger->nodes) ||
-        !fs_nodes_any_below(fs, beginning)) {
-        return NULL;
-    }
-    list_each (at, &fs->linger->nodes) {
-        struct fs_node *n = container_of(at, struct fs_node, state_link);
-        const struct bytes key = fs_node_key(n);
-        if (key.size > size && (is_kept(n) || !kept_only) &&
-            bytes_starts_with(key, beginning)) {
-            deepest = n;
-            size = key.size;
-        }
+    struct fs_node *n;
+    while ((n = fs_linger_next_below(fs, beginning, NULL)) != NULL) {
+        deepest = n;
+        beginning = fs_node_key(n);
     }
     return deepest;
 }
 
 bool fs_linger_any_below(const struct fs *fs, struct bytes beginning)
 {
-    return deepest_below(fs, beginning, true) != NULL;
+    return next_in(&fs->empty_dirs[true], beginning, NULL) != NULL;
 }
 
 static void end_one(struct fs *fs, struct fs_node *n, bool tells)
@@ -92,7 +110,7 @@ static void end_one(struct fs *fs, struct fs_node *n, bool tells)
 void fs_linger_end_below(struct fs *fs, struct bytes beginning)
 {
     struct fs_node *n;
-    while ((n = deepest_below(fs, beginning, false)) != NULL) {
+    while ((n = deepest_below(fs, beginning)) != NULL) {
         end_one(fs, n, true);
     }
 }
@@ -117,7 +135,7 @@ void fs_linger_back(struct fs *fs, struct fs_node *n)
         look->at[i].outdated |= look->at[i].node == n;
     }
     (void)fs_node_hold(n);
-    n->empty = false;
+    fs_node_set_empty(fs, n, false, n->shown_until_ns);
     list_remove(&n->state_link);
     fs_call_wake(&n->waiters);
     fs_node_drop(fs, n);
@@ -129,7 +147,9 @@ static void show(struct fs *fs, struct fs_node *n)
     n->shown_ns = next_ns < LEAST_NS  ? LEAST_NS
                   : next_ns > MOST_NS ? MOST_NS
                                       : next_ns;
-    n->shown_until_ns = fs->now_ns + n->shown_ns;
+    fs_node_set_empty(fs, n, true, fs->now_ns + n->shown_ns);
+    list_remove(&n->state_link);
+    list_push(&fs->linger->nodes, &n->state_link);
 }
 
 static void take_answers(struct fs *fs, struct fs_look *look)
@@ -140,7 +160,7 @@ static void take_answers(struct fs *fs, struct fs_look *look)
         for (size_t i = 0; i < look->count; i++) {
             struct fs_looked_at *at = &look->at[i];
             if (at->node->empty && !at->held && !at->outdated &&
-                deepest_below(fs, fs_node_key(at->node), false) == NULL &&
+                deepest_below(fs, fs_node_key(at->node)) == NULL &&
                 !fs_has_pending_below(fs, fs_node_key(at->node))) {
                 fs_linger_end(fs, at->node, true);
                 any = true;
@@ -215,19 +235,12 @@ static void on_alarm(struct fs *fs, struct fs_timer *timer)
     look(fs);
 }
 
-/* The list is in order of age. */
 static void make_room(struct fs *fs)
 {
-    struct fs_node *oldest = NULL;
-    size_t count = 0;
-    list_each (at, &fs->linger->nodes) {
-        struct fs_node *n = container_of(at, struct fs_node, state_link);
-        if (is_kept(n) && count++ == 0) {
-            oldest = n;
-        }
-    }
-    if (count >= FS_EMPTY_KEPT_MAX) {
-        show(fs, oldest);
+    if (fs->empty_dirs[true].count >= FS_EMPTY_KEPT_MAX) {
+        show(fs,
+             container_of(fs->linger->kept.next, struct fs_node, state_link));
+        fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
     }
 }
 
@@ -244,9 +257,8 @@ bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own)
         make_room(fs);
     }
     n = fs_node_of_directory(fs, beginning, NULL);
-    n->empty = true;
     n->shown_ns = 0;
-    n->shown_until_ns = keeps ? KEPT : 0;
+    fs_node_set_empty(fs, n, true, keeps ? FS_SHOWN_ALWAYS : 0);
     list_remove(&n->state_link);
     /* Not looked at from here: all of the revision is told first. */
     fs_linger_go_on(fs, n);
@@ -255,6 +267,10 @@ bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own)
 
 void fs_linger_go_on(struct fs *fs, struct fs_node *n)
 {
-    list_push(&fs->linger->nodes, &n->state_link);
-    fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
+    if (is_kept(n)) {
+        list_push(&fs->linger->kept, &n->state_link);
+    } else {
+        list_push(&fs->linger->nodes, &n->state_link);
+        fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
+    }
 }

@@ -23,7 +23,8 @@
 #define FS_EMPTY_KEPT_MAX 4096
 
 struct fs_linger {
-    struct list nodes; /* the empty ones */
+    struct list kept;  /* the empty ones that are kept, oldest first */
+    struct list nodes; /* the other empty ones */
     struct fs_timer alarm;
     bool looks;
     struct fs_look look;
@@ -37,6 +38,10 @@ void fs_linger_fini(struct fs *fs);
 bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own) MUST_USE;
 /* Whether an empty directory is kept anywhere below that beginning. */
 bool fs_linger_any_below(const struct fs *fs, struct bytes beginning);
+/* Iterates over all empty directories below it: from NULL until NULL. */
+struct fs_node *fs_linger_next_below(const struct fs *fs,
+                                     struct bytes beginning,
+                                     const struct fs_node *after);
 /* Those go, since the directory that they are in does. */
 void fs_linger_end_below(struct fs *fs, struct bytes beginning);
 /* The kernel has forgotten the empty directory. */

@@ -315,6 +315,12 @@ static void name_place(const struct fs *fs, const struct fs_place *p,
                                   .name = (const char *)p->name.data};
 }
 
+/* Whether it is one of the two operations of fs_replay_lost(). */
+static bool is_notice(const struct fs_op *op)
+{
+    return strcmp((const char *)op->place.name.data, FS_LOST_NAME) == 0;
+}
+
 static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
 {
     op->order = (struct fs_order){
@@ -330,7 +336,7 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
         .retry = op->failures > 0,
         .looks = op->looks,
     };
-    if (strcmp((const char *)op->place.name.data, FS_LOST_NAME) == 0) {
+    if (is_notice(op) && op->type == FS_OP_CREATE) {
         op->place.in->events_lost = false; /* later losses need a new notice */
     }
     name_place(fs, &op->place, &op->path, &op->order.at);
@@ -418,6 +424,15 @@ void fs_replay_yield(struct fs *fs, int64_t for_ns)
     }
 }
 
+/* A notice is queued even if the queues are full. */
+static void add_notice(struct fs *fs, struct fs_op *op)
+{
+    op->place.in->events_lost |= op->type == FS_OP_CREATE;
+    op->added = ++fs->replay->added;
+    fs_op_enter(fs, op);
+    fs->replay->queued++;
+}
+
 void fs_replay_lost(struct fs *fs, struct fs_node *directory)
 {
     static const enum fs_op_type types[] = {FS_OP_CREATE, FS_OP_UNLINK};
@@ -425,16 +440,13 @@ void fs_replay_lost(struct fs *fs, struct fs_node *directory)
         directory->events_lost) {
         return;
     }
-    directory->events_lost = true;
     struct fs_node *notice = fs_node_ghost(fs, false);
     for (size_t i = 0; i < count_of(types); i++) {
         struct fs_op *op = op_alloc();
         op->type = types[i];
         op->node = fs_node_hold(notice);
-        op->added = ++fs->replay->added;
         place_in(op, &op->place, directory, bytes_of(FS_LOST_NAME));
-        fs_op_enter(fs, op);
-        fs->replay->queued++;
+        add_notice(fs, op);
     }
 }
 
@@ -731,6 +743,9 @@ void fs_ops_carry(struct fs_carry *c)
         fs_carry_held(c, &op->node);
         fs_carry_held(c, &op->other_node);
         CARRY(c, op->revision);
+        if (c->version >= FS_CARRY_END_REASONS) {
+            CARRY(c, op->raises);
+        }
     }
     for (size_t i = 0; c->loads && i < count; i++) {
         if (fs->replay == NULL || !reader_ok(&c->from)) {
@@ -740,7 +755,12 @@ void fs_ops_carry(struct fs_carry *c)
         if (all[i]->type == FS_OP_STAT) {
             all[i]->node->refresh_queued = true;
         }
-        fs_replay_add(fs, all[i]);
+        if (is_notice(all[i])) {
+            add_notice(fs, all[i]);
+            fs_replay_dispatch(fs);
+        } else {
+            fs_replay_add(fs, all[i]);
+        }
     }
     free((void *)all);
 }

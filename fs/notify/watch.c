@@ -168,7 +168,7 @@ static bool lingers(const struct told *t, const struct kv_event *e,
 static void end_empty(const struct told *t, struct bytes key)
 {
     struct buf below = {.size = 0};
-    if (list_is_empty(&t->fs->linger->nodes)) {
+    if (t->fs->empty_dirs[false].count + t->fs->empty_dirs[true].count == 0) {
         return;
     }
     buf_append(&below, key);
@@ -513,7 +513,8 @@ static void put(struct told *t, size_t at)
         if ((made_later && alike) || is_moving(t, n)) {
             fs_node_unname(fs, n);
         } else {
-            n->lost = made_later; /* what is written there has no key */
+            /* What is written to the new file then has no key. */
+            n->end = made_later ? FS_END_UNKNOWN : FS_END_REMOVED;
             fs_node_end(fs, n);
         }
         n = NULL;

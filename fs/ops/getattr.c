@@ -63,7 +63,7 @@ static void got_directory(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
     struct fs_node *n = c->node;
-    if ((n->life != FS_GONE || n->lost) && fs_call_moved(c, ask)) {
+    if (!fs_node_is_removed(n) && fs_call_moved(c, ask)) {
         return;
     }
     if (r->items_count > 0 && n->life != FS_GONE) {
@@ -211,7 +211,7 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     c->by_path = by_path;
     if (h != NULL) {
         fs_handle_move(c, h, use, fs_getattr_reply);
-    } else if (n->directory && n->life == FS_GONE && !n->lost && !by_path) {
+    } else if (n->directory && fs_node_is_removed(n) && !by_path) {
         reply(c);
     } else {
         ask_by_path(c);

@@ -123,7 +123,9 @@ static bool parent_has_changed(struct fs_call *c)
     struct fs_target *t = &c->target;
     char name[FS_NAME_MAX + 1];
     if (t->parent->life == FS_GONE && fs_gone_errno(fs, t->parent) == ENOENT) {
-        fs_reply_errno(c, ENOENT); /* whatever has its name now */
+        /* Whatever has its name now. */
+        fs_reply_errno(c,
+                       fs_may(fs, t->parent, &c->who, X_OK) ? ENOENT : EACCES);
         return true;
     }
     if (fs_target_is_current(fs, t)) {

@@ -19,6 +19,7 @@
 #include "fs/core/temp_names.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
+#include "fs/file/orphans.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
@@ -85,44 +86,20 @@ static int may_open(const struct fs_call *c, const struct fs_node *n)
 
 static void open_ask(struct fs_call *c);
 
-/* What it was at its end. */
-static void opened_gone(struct fs_call *c)
+static void opened_gone(struct fs_call *c, const struct kv_item *item)
 {
-    const struct kv_range_result *r = &c->range.result;
-    if (fs_call_status(c) == ST_COMPACTED) {
-        fs_reply_errno(c, ESTALE); /* the kernel walks again */
-    } else if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else if (r->items_count == 0) {
-        fs_reply_errno(c, ENOENT);
-    } else {
-        fs_reply_open(c, open_handle(c, c->node, &r->items[0]));
+    if (!waits(c, c->node, open_ask)) {
+        fs_reply_open(c, open_handle(c, c->node, item));
     }
 }
 
 static void open_gone(struct fs_call *c)
 {
-    if (fs_call_fails(c,
-                      fs_call_was_there(c) ? may_open(c, c->node) : ESTALE)) {
-        return;
+    const bool stale = !fs_call_was_there(c) ||
+                       (is_for_writing(c->flags) && !fs_orphan_takes_writes(c));
+    if (!fs_call_fails(c, stale ? ESTALE : may_open(c, c->node))) {
+        fs_orphan_read(c, opened_gone);
     }
-    /* A bind mount would lose the write at the next open. */
-    if (is_for_writing(c->flags) && c->node->last_value != NULL &&
-        !c->by_path) {
-        fs_reply_errno(c, ESTALE);
-        return;
-    }
-    if (c->node->size == 0 || c->node->last_value != NULL) {
-        struct fs_handle *h = open_handle(c, c->node, NULL);
-        h->pinned = payload_hold(c->node->last_value);
-        h->pinned_revision = c->node->mod_revision;
-        fs_reply_open(c, h);
-        return;
-    }
-    struct kv_range_spec *range = fs_call_read(c, c->node);
-    range->revision = c->node->mod_revision;
-    range->serializable = true;
-    fs_call_ask(c, opened_gone);
 }
 
 static void opened(struct fs_call *c)
@@ -220,7 +197,9 @@ void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
                          (n->life == FS_GONE || by_descriptor);
     const struct fs_handle *from =
         reopens ? fs_handle_meant(fs, n, c->who.thread) : NULL;
-    if (from != NULL) {
+    /* A removed file may have had a later value than that one shows. */
+    if (from != NULL && !(fs_call_was_there(c) && n->last_value != NULL &&
+                          from->pinned_revision < n->mod_revision)) {
         open_again(c, from);
     } else {
         open_ask(c);

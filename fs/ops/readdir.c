@@ -53,11 +53,10 @@ static void add_pending(struct fs *fs, struct fs_listing *l)
 static void add_empty(struct fs *fs, struct fs_listing *l)
 {
     const struct bytes below = buf_bytes(&l->below);
-    list_each (at, &fs->linger->nodes) {
-        const struct fs_node *n = container_of(at, struct fs_node, state_link);
+    const struct fs_node *n = NULL;
+    while ((n = fs_linger_next_below(fs, below, n)) != NULL) {
         struct fs_name name;
         if (fs_linger_is_sure(fs, n) &&
-            bytes_starts_with(fs_node_key(n), below) &&
             bytes_equal(fs_node_parent_key(fs, n), below) &&
             fs_path_name(buf_bytes(&fs->prefix), below, fs_node_key(n),
                          &name)) {
@@ -88,7 +87,7 @@ static bool is_there_without_keys(const struct fs *fs, const struct fs_node *n)
 static bool is_removed(const struct fs_listing *l)
 {
     const struct fs_node *n = l->node;
-    return !l->there || (n->life == FS_GONE && !n->lost);
+    return !l->there || fs_node_is_removed(n);
 }
 
 static void pass_ask(struct fs_call *c);
@@ -471,14 +470,8 @@ static void read_on(struct fs_call *c)
 /* Directories without keys come and go without a revision. */
 static bool shows_empty(const struct fs_listing *l)
 {
-    list_each (at, &l->fs->linger->nodes) {
-        if (bytes_starts_with(
-                fs_node_key(container_of(at, struct fs_node, state_link)),
-                buf_bytes(&l->below))) {
-            return true;
-        }
-    }
-    return false;
+    return l->node->empty ||
+           fs_linger_next_below(l->fs, buf_bytes(&l->below), NULL) != NULL;
 }
 
 /* What opening the directory found is what there is. */

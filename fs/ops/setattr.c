@@ -13,6 +13,7 @@
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "fs/file/handle.h"
+#include "fs/file/orphans.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
@@ -62,14 +63,10 @@ static bool may_not_write(struct fs_call *c)
     return fs_call_fails(c, fs_may(c->fs, c->node, &c->who, W_OK) ? 0 : EACCES);
 }
 
-static void truncate_got(struct fs_call *c)
+static void truncate_item(struct fs_call *c, const struct kv_item *item)
 {
     struct fs *fs = c->fs;
     struct fs_node *n = c->node;
-    const struct kv_item *item = fs_first(&c->range.result);
-    if (fs_call_moved(c, truncate_path)) {
-        return;
-    }
     if (fs_writing_found(n, c->who.thread) != NULL) {
         truncate_path(c); /* begun meanwhile */
         return;
@@ -85,8 +82,23 @@ static void truncate_got(struct fs_call *c)
     }
     struct fs_writing *w = fs_writing_begin(h, &c->who);
     fs_writing_truncate(w, c->size);
-    fs_call_wait(c, &w->waiters, truncated);
+    const bool publishes = fs_writing_is_ready(w);
+    if (publishes) {
+        fs_call_wait(c, &w->waiters, truncated);
+    }
     fs_handle_release(h); /* publishes, and then frees it */
+    if (!publishes) {
+        fs_getattr_reply(c); /* a file without a key had that size already */
+    }
+}
+
+static void truncate_got(struct fs_call *c)
+{
+    if (c->node->life == FS_GONE) {
+        truncate_path(c);
+    } else if (!fs_call_moved(c, truncate_path)) {
+        truncate_item(c, fs_first(&c->range.result));
+    }
 }
 
 static void truncate_fetched(struct fs_call *c)
@@ -117,7 +129,9 @@ static void truncate_path(struct fs_call *c)
         return;
     }
     if (n->life == FS_GONE) {
-        fs_reply_errno(c, ESTALE);
+        if (!fs_call_fails(c, fs_orphan_takes_writes(c) ? 0 : ESTALE)) {
+            fs_orphan_read(c, truncate_item);
+        }
         return;
     }
     (void)fs_call_read(c, n);
@@ -279,14 +293,13 @@ static void touched(struct fs_call *c)
     }
 }
 
-/* What has no name any more is its holders' alone.  By path the kernel is to
- * walk again. */
+/* What has no name any more is its holders' alone. */
 static void change_gone(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     struct stat attr;
     fs_attr_for(c->fs, n, &c->who, &attr);
-    const int error = c->by_path || n->lost ? ESTALE : may_set(c, &attr);
+    const int error = fs_call_is_stale(c) ? ESTALE : may_set(c, &attr);
     if (fs_call_fails(c, error)) {
         return;
     }

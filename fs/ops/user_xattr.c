@@ -132,7 +132,7 @@ static void change(struct fs_call *c)
     if (fs_publish_waits(c, n, w, change)) {
         return;
     }
-    if (n->life == FS_GONE && (c->by_path || n->lost)) {
+    if (n->life == FS_GONE && fs_call_is_stale(c)) {
         fs_reply_errno(c, ESTALE);
         return;
     }
@@ -145,7 +145,8 @@ static void change(struct fs_call *c)
     fs_xattrs_shown(n, &c->who, &set);
     const int error = may_change(c, buf_bytes(&set));
     buf_clear(&set);
-    if (error == 0 && n->life == FS_THERE) {
+    if (error == 0 && w != NULL &&
+        (n->life == FS_THERE || w->xattrs.size > 0)) {
         fs_xattrs_change_more(buf_bytes(&w->xattrs), one_of(c), &set);
         buf_clear(&w->xattrs);
         buf_append(&w->xattrs, buf_bytes(&set));

@@ -231,7 +231,7 @@ static void begin(fuse_req_t req, fuse_ino_t id, int attribute,
     }
     const struct fs_node *n = c->node;
     const bool gone = n->life == FS_GONE;
-    if (gone && (attribute >= 0 || n->lost)) {
+    if (gone && (attribute >= 0 || fs_node_is_lost(n))) {
         fs_reply_errno(c, ESTALE);
         return;
     }

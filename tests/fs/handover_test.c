@@ -69,6 +69,52 @@ TEST(handover, what_was_written_goes_out_with_the_close)
     rig_end(&r);
 }
 
+TEST(handover, a_removed_file_keeps_what_processes_wrote_to_it)
+{
+    uint64_t node, second;
+    rig_begin(&r, "");
+    const uint64_t first = opened("/f", "old", O_RDWR | O_APPEND, &node);
+    r.pid = PID_B;
+    EXPECT_INT(rig_open(&r, rig_walk(&r, "f"), O_RDWR | O_APPEND, &second), 0);
+    EXPECT_INT(rig_unlink(&r, FUSE_ROOT_ID, "f"), 0);
+    EXPECT_INT(rig_write(&r, node, second, 3, "B", O_APPEND), 0);
+    EXPECT_INT(rig_fsync(&r, node, second), 0);
+    EXPECT_INT(rig_release(&r, node, second), 0);
+    hand_over(NULL);
+    r.pid = PID_A;
+    EXPECT_INT(rig_write(&r, node, first, 3, "A", O_APPEND), 0);
+    EXPECT_INT(rig_fsync(&r, node, first), 0);
+    EXPECT_TEXT(rig_read_text(&r, node, first), "oldBA");
+    EXPECT_INT(rig_release(&r, node, first), 0);
+    hand_over(NULL);
+    /* As through a bind mount. */
+    EXPECT_INT(rig_open(&r, node, O_WRONLY, &second), ESTALE);
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &second), 0);
+    EXPECT_TEXT(rig_read_text(&r, node, second), "oldBA");
+    EXPECT_INT(rig_release(&r, node, second), 0);
+    rig_end(&r);
+}
+
+TEST(handover, a_file_without_a_directory_still_fails_its_writers)
+{
+    uint64_t directory, node, first, second;
+    rig_begin(&r, "");
+    EXPECT_INT(rig_mkdir(&r, FUSE_ROOT_ID, "d", &directory), 0);
+    EXPECT_INT(rig_create(&r, directory, "f", O_WRONLY, &node, &first), 0);
+    r.pid = PID_B;
+    EXPECT_INT(rig_open(&r, rig_walk(&r, "d/f"), O_WRONLY, &second), 0);
+    EXPECT_INT(rig_write(&r, node, second, 0, "B", 0), 0);
+    (void)fake_delete(&r.kv, "/d/");
+    r.pid = PID_A;
+    EXPECT_INT(rig_fsync(&r, node, first), ENOENT);
+    hand_over(NULL);
+    r.pid = PID_B;
+    EXPECT_INT(rig_fsync(&r, node, second), ENOENT);
+    EXPECT_INT(rig_release(&r, node, first), 0);
+    EXPECT_INT(rig_release(&r, node, second), 0);
+    rig_end(&r);
+}
+
 static void change_much(struct rig *rig)
 {
     (void)fake_put(&rig->kv, "/f", "longer");

@@ -343,13 +343,38 @@ TEST(lag, a_file_that_is_removed_after_its_look_up_is_opened)
     (void)fake_put(&r.kv, "/k", "old");
     node = rig_walk(&r, "k");
     make_anew(&r.kv);
+    EXPECT_INT(rig_open(&r, node, O_RDWR, &handle), 0);
     EXPECT_INT(rig_getattr(&r, node, &attr), 0);
     EXPECT_INT(attr.size, 3);
-    EXPECT_INT(rig_open(&r, node, O_RDWR, &handle), 0);
     EXPECT_INT(rig_write(&r, node, handle, 0, "m", 0), 0);
     EXPECT_INT(rig_flush(&r, node, handle), 0);
     EXPECT_TEXT(rig_read_text(&r, node, handle), "mld");
     EXPECT_TEXT(rig_value(&r, "/k"), "another");
+    end();
+}
+
+TEST(lag, a_file_that_is_removed_after_its_look_up_is_truncated)
+{
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/k", "old");
+    node = rig_walk(&r, "k");
+    make_anew(&r.kv);
+    EXPECT_INT(rig_truncate(&r, node, 0, 2), 0);
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), 0);
+    EXPECT_TEXT(rig_read_text(&r, node, handle), "ol");
+    EXPECT_TEXT(rig_value(&r, "/k"), "another");
+    end();
+}
+
+TEST(lag, another_process_truncates_a_new_file_to_its_size)
+{
+    rig_begin(&r, "");
+    EXPECT_INT(rig_create(&r, FUSE_ROOT_ID, "k", O_WRONLY, &node, &handle), 0);
+    r.pid = PID_B;
+    EXPECT_INT(rig_truncate(&r, rig_walk(&r, "k"), 0, 0), 0);
+    r.pid = PID_A;
+    EXPECT_INT(rig_flush(&r, node, handle), 0);
+    EXPECT_TEXT(rig_value(&r, "/k"), "");
     end();
 }
 

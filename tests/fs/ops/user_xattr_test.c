@@ -514,7 +514,7 @@ TEST(given, a_removed_file_is_changed_for_its_holders)
     rig_end(&r);
 }
 
-/* By path it is another file that is meant. */
+/* As on a local disk, the chmod came first. */
 TEST(given, a_file_that_was_replaced_is_not_changed_by_its_name)
 {
     rig_begin(&r, "");
@@ -522,7 +522,7 @@ TEST(given, a_file_that_was_replaced_is_not_changed_by_its_name)
     const uint64_t k = rig_walk(&r, "k"); /* the walk of a chmod */
     (void)fake_delete(&r.kv, "/k");
     (void)fake_put(&r.kv, "/k", "new");
-    EXPECT_INT(set_mode(k, 0600), ESTALE);
+    EXPECT_INT(set_mode(k, 0600), 0);
     EXPECT_INT(attr_of("k").mode, S_IFREG | 0644);
     EXPECT_INT(set_mode(rig_walk(&r, "k"), 0600), 0);
     EXPECT_INT(attr_of("k").mode, S_IFREG | 0600);

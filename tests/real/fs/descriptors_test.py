@@ -136,6 +136,27 @@ def a_bind_mounted_file_stays_readable(_tree):
 
 
 @test(limit=60)
+def a_write_to_a_removed_bind_mounted_file_is_refused_or_kept(tree):
+    if os.geteuid() != 0:
+        raise tap.Skip("bind mounts need root")
+    a, b = tree.fresh("bound")
+    for value in (b"", b"old"):
+        calls.put(a + "/f", value)
+        with tempfile.NamedTemporaryFile() as point:
+            subprocess.run(["mount", "--bind", b + "/f", point.name], check=True)
+            try:
+                with opened(point.name, os.O_WRONLY | os.O_APPEND) as fd:
+                    os.unlink(b + "/f")
+                    os.write(fd, b"more")
+                expect_equal(calls.read(point.name), value + b"more")
+                tap.wait_until(lambda: calls.errno_of(os.truncate, point.name, len(value) + 4) == "ESTALE", 10, "the refusal")
+                expect_equal(calls.errno_of(os.open, point.name, os.O_WRONLY | os.O_TRUNC), "ESTALE")
+                expect_equal(calls.read(point.name), value + b"more")
+            finally:
+                subprocess.run(["umount", point.name], check=True)
+
+
+@test(limit=60)
 def a_script_runs_at_once_on_another_mount(tree):
     a, b = tree.fresh("script")
     calls.put(a + "/hook", b"#!/bin/sh\n")
