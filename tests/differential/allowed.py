@@ -15,8 +15,9 @@ TABLE = {
     "refused": "Hard links, `O_TMPFILE` and opening a device are refused. Shared mappings need `data=pages` and a read-only "
                "descriptor. "
                "`keelfs mount` and the API write no value over the request limit.",
-    "errors": "A forbidden call that fails for a second reason too may give that error: ENOTDIR, EISDIR or ENOENT for a "
-              "removal or rename, EPERM for `O_NOATIME`, EISDIR for creating `NAME/`. "
+    "errors": "A forbidden call that fails for a second reason too may give that error, since the kernel finds it before it asks "
+              "the mount: ENOTDIR, EISDIR or ENOENT for a removal or rename, ENOENT in a removed directory, "
+              "EPERM for `O_NOATIME` and for making a device, EISDIR for creating `NAME/`. "
               "Opening another user's fifo or socket as a directory may give EACCES.",
     "dot-dot": "`DIR/..` needs no search permission for DIR: the kernel resolves it without asking the mount.",
     "per-mount": "Fifos, sockets and locks on directories work within one mount. "

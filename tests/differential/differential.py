@@ -17,6 +17,7 @@ from episode import Judge
 from generator import Generator
 
 EPISODE_LENGTH = 40
+PROGRESS_CALLS = 50_000
 
 
 def random_episodes(judge, seed, calls):
@@ -28,33 +29,38 @@ def random_episodes(judge, seed, calls):
         yield episode
 
 
+def explain(judge, episode, kind, options, say):
+    say(f"\n# {kind}")
+    if options.replay or not options.shrink_seconds:
+        calls, detail = episode.calls[:episode.differences[kind][1]], episode.differences[kind][0]
+        say(f"# {detail}")
+    else:
+        calls, detail, failures = shrinker.shrink(judge, episode, kind, options.shrink_seconds)
+        say(f"# {detail}\n# fails in {failures} of {shrinker.TRIALS} replays")
+    say("\n".join(map(sequence.line, calls)))
+
+
 def search(judge, episodes, options, say):
-    """Returns kind -> number of episodes that showed it."""
-    counts, examples = collections.Counter(), {}
+    """Prints the first example of each kind at once. Returns kind -> number of episodes that showed it."""
+    counts = collections.Counter()
     start, calls, total, diverged = time.monotonic(), 0, 0, 0
     for episode in episodes:
+        if (calls + len(episode.calls)) // PROGRESS_CALLS > calls // PROGRESS_CALLS:
+            say(f"# {calls + len(episode.calls)} calls")
         calls, total, diverged = calls + len(episode.calls), total + 1, diverged + episode.diverged
-        for kind, (_, length) in episode.differences.items():
+        judge.known.update(episode.differences)
+        for kind in [kind for kind in episode.differences if options.only in kind]:
+            if kind not in counts and (options.keep_going or options.replay or not counts):
+                explain(judge, episode, kind, options, say)
             counts[kind] += 1
-            judge.known.add(kind)
-            if options.only in kind and (kind not in examples or length < examples[kind].differences[kind][1]):
-                examples[kind] = episode
-        if examples and not options.keep_going:
+        if counts and not options.keep_going:
             break
     seconds = time.monotonic() - start
-    say(f"# seed {options.seed}: {calls} calls in {seconds:.1f} s, {calls / seconds:.0f} calls/s; "
+    say(f"\n# seed {options.seed}: {calls} calls in {seconds:.1f} s, {calls / seconds:.0f} calls/s; "
         f"{total} episodes, {diverged} ended early")
-    for kind in sorted(examples):
+    for kind in sorted(counts):
         say(f"# {counts[kind]:6}  {kind}")
-    for kind in sorted(examples) if options.keep_going or options.replay else list(examples)[:1]:
-        say(f"\n# {kind}")
-        if options.replay or not options.shrink_seconds:
-            say(f"# {examples[kind].differences[kind][0]}")
-            continue
-        shortest, detail, failures = shrinker.shrink(judge, examples[kind], kind, options.shrink_seconds)
-        say(f"# {detail}\n# fails in {failures} of {shrinker.TRIALS} replays")
-        say("\n".join(map(sequence.line, shortest)))
-    return {kind: counts[kind] for kind in examples}
+    return counts
 
 
 def aspects(text):
@@ -74,15 +80,15 @@ def parse():
     add("--aspects", type=aspects, default=sequence.ASPECTS, help="compare only these: " + ",".join(sequence.ASPECTS))
     add("--only", default="", metavar="TEXT", help="report only the kinds of difference that contain TEXT")
     add("--keep-going", action="store_true", help="count the differences by kind, and shrink one example of each")
-    add("--shrink-seconds", type=float, default=20, help="limit the time for shrinking one example; 0 prints no sequences")
-    add("--replay", type=argparse.FileType(), metavar="FILE", help="run the sequence in FILE (- is standard input)")
-    add("--repeat", type=int, default=1, help="run the replayed sequence up to this many times")
+    add("--shrink-seconds", type=float, default=20, help="limit the time for shrinking one example; 0 prints it whole")
+    add("--replay", type=argparse.FileType(), metavar="FILE", help="run the sequences in FILE (- is standard input)")
+    add("--repeat", type=int, default=1, help="run the replayed sequences up to this many times")
     add("--local", metavar="DIRECTORY", help="put the local directory here (default: $TMPDIR, or /tmp)")
     add("--self-check", action="store_true", help="compare with a second local directory instead of a cluster")
     add("--tap", action="store_true", help="print TAP")
     options = parser.parse_args()
     try:
-        options.sequence = sequence.parse(options.replay.read()) if options.replay else None
+        options.sequences = sequence.parse_all(options.replay.read()) if options.replay else None
     except ValueError as error:
         parser.error(str(error))
     return options
@@ -101,7 +107,7 @@ def main():
         if options.tap:
             print("TAP version 13\n1..1")
         judge = Judge(subjects.Directory(options.local), subject, options.aspects)
-        episodes = (judge.run(lambda _: options.sequence) for _ in range(options.repeat)) if options.replay else \
+        episodes = (judge.run(lambda _: calls) for calls in options.sequences * options.repeat) if options.replay else \
             random_episodes(judge, options.seed, options.calls)
         found = search(judge, episodes, options, say)
     finally:

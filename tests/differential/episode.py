@@ -277,6 +277,13 @@ class Episode:
         if c.operation in OPENS and (wanted, got) == (Failed("EACCES"), Failed("EISDIR")):
             creates = c.operation == "touch" or any("O_CREAT" in a for a in c.arguments)
             return creates and c.arguments[OPERATIONS[c.operation].targets[0]].endswith("/")  # allowed: errors
+        if c.operation == "mknod" and c.user and c.arguments[1] == "CHR":
+            if (wanted, got) == (Failed("EACCES"), Failed("EPERM")):
+                return True  # allowed: errors
+        if (wanted, got) == (Failed("EACCES"), Failed("ENOENT")):
+            bases = [self.descriptors.get(slot_of(c.arguments[i])) for i in OPERATIONS[c.operation].targets]
+            if any(d and d.inode.is_directory and d.inode.path is None for d in bases):
+                return True  # allowed: errors
         if c.operation not in ("unlink", "rmdir", "rename") or wanted not in (Failed("EACCES"), Failed("EPERM")):
             return False
         if c.operation == "rename":

@@ -24,9 +24,9 @@ def line(c):
     return " ".join([f"{c.mount}:{c.user}" if c.user else c.mount, c.operation, *c.arguments])
 
 
-def parse(text):
+def parse(text, first=1):
     calls = []
-    for number, row in enumerate(text.splitlines(), 1):
+    for number, row in enumerate(text.splitlines(), first):
         words = row.split("#")[0].split()
         if not words:
             continue
@@ -39,3 +39,12 @@ def parse(text):
             raise ValueError(f"line {number} has an unknown operation, the wrong mount or the wrong number of arguments: {row}")
         calls.append(call(mount, *words[1:], user=int(user or 0)))
     return calls
+
+
+def parse_all(text):
+    """Sequences that are separated by empty lines."""
+    sequences, first = [], 1
+    for block in text.split("\n\n"):
+        sequences.append(parse(block, first))
+        first += block.count("\n") + 2
+    return [calls for calls in sequences if calls]
