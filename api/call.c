@@ -59,7 +59,8 @@ void api_release(struct api_call *c)
     c->free_own = NULL;
     c->resume = c->gone = c->again = NULL;
     c->since_ns = 0;
-    c->extended = false;
+    c->extended = c->authors = false;
+    c->author.size = 0;
     list_remove(&c->hold_link);
     list_remove(&c->link);
     if (a->pool_count == POOL_MAX) {
@@ -255,6 +256,7 @@ void api_submit_range(struct api_call *c, void (*done)(struct kv_call *))
 
 void api_submit_txn(struct api_call *c, void (*done)(struct kv_call *))
 {
+    c->txn.call.author = api_author(c);
     submit(c, &c->txn.call, done, again_txn);
 }
 
@@ -269,6 +271,7 @@ void api_submit_lease(struct api_call *c, void (*done)(struct kv_call *))
         api_fail(c, API_NOT_SUPPORTED);
         return;
     }
+    c->lease.call.author = api_author(c);
     submit(c, &c->lease.call, done, again_lease);
 }
 

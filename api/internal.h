@@ -6,6 +6,7 @@
 #include "api/auth/auth.h"
 #include "api/errors.h"
 #include "lib/base/list.h"
+#include "lib/kv/author.h"
 #include "lib/proto/budget.h"
 #include "lib/proto/kv_request.h"
 
@@ -153,7 +154,9 @@ struct api_call {
     ProtobufCMessage *unpacked;
     struct proto_budget budget;
     struct kv_request_memory memory;
-    bool extended; /* a range's items with extras */
+    bool extended;           /* a range's items with extras */
+    bool authors;            /* and with authors */
+    struct kv_author author; /* of a write: api_author() */
 
     union {
         struct kv_range range;
@@ -210,6 +213,10 @@ void api_cancel_waiting(struct api_call *c);
  * done() will be called later. For those that do not use api_call_back(). */
 bool api_call_hold(struct api_call *c, const struct kv_call *call);
 bool api_call_is_held(const struct api_call *c);
+
+/* author.c: sets c->author to the client's address and what the client reports,
+ * unless the client has gone; returns it. */
+struct bytes api_author(struct api_call *c);
 
 /* --- answers; c is gone after those that end it --- */
 struct buf *api_begin(struct api_call *c);

@@ -1,6 +1,7 @@
 libcrypto = dependency('libcrypto', version: '>=3.0', include_type: 'system')
 json_c = dependency('json-c', include_type: 'system')
 api_lib = static_library('api',
+  'author.c',
   'call.c',
   'errand.c',
   'errors.c',

@@ -36,6 +36,7 @@ static enum status apply_txn(struct store *s, const struct command *c,
                       .arena = &s->outcome_arena,
                       .time_ns = c->stamp.time_ns,
                       .revision = s->state.numbers.revision + 1,
+                      .author = c->author,
                       .keeps_times = c->format >= FORMAT_TIMES,
                       .appends = c->format >= FORMAT_APPENDS,
                       .reterr = reterr};

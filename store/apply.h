@@ -16,6 +16,7 @@ struct apply {
     uint32_t sub;        /* of the next change; 0: nothing changed yet */
     uint32_t pieces;     /* made so far */
     bool reads_only;     /* results may be borrowed from memtable and map */
+    struct bytes author; /* of the command */
     struct fault *reterr;
 
     bool along;       /* the keys being moved go with a directory above them */
@@ -101,7 +102,8 @@ enum status change_delete_range(struct apply *a,
 enum status change_delete(struct apply *a, struct bytes key,
                           const struct version *live,
                           struct bytes moved_to) MUST_USE;
-/* Completes a version (revision and place) and puts it into the memtable. */
+/* Completes a version (revision, place, author) and puts it into the memtable.
+ */
 void change_record(struct apply *a, struct bytes key, struct version *v);
 
 /* --- move.c --- */

@@ -9,6 +9,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "lib/kv/author.h"
 
 #define COMMAND_FORMAT 1 /* of all that needs no later one */
 #define FORMAT_PIECES  2 /* of what large values need */
@@ -287,6 +288,14 @@ void store_encode_caller(const struct kv_caller *caller, struct buf *to)
     if (caller != NULL) {
         write_sized(to, caller->user);
         write_varint(to, caller->auth_revision);
+    }
+}
+
+void store_encode_author(const struct store_stamp *stamp, struct bytes author,
+                         struct buf *to)
+{
+    if (stamp->format >= FORMAT_AUTHORS) {
+        buf_append(to, author);
     }
 }
 
@@ -577,6 +586,15 @@ static bool read_staging(struct decoding *d, struct command *c)
     return true;
 }
 
+/* All that is left of the command. */
+static void read_author(struct decoding *d, struct command *c)
+{
+    if (d->format >= FORMAT_AUTHORS && good(d)) {
+        c->author = read_bytes(&d->r, d->r.left.size);
+        d->odd = !kv_author_is_valid(c->author, KV_AUTHOR_MEMBER);
+    }
+}
+
 /* What the command says behind its stamp; false: no such type. */
 static bool read_command(struct decoding *d, uint8_t type, struct command *c)
 {
@@ -584,6 +602,7 @@ static bool read_command(struct decoding *d, uint8_t type, struct command *c)
     switch (c->type) {
     case COMMAND_TXN:
         read_txn(d, 1, &c->txn);
+        read_author(d, c);
         return true;
     case COMMAND_COMPACT:
         c->compact_revision = read_svarint(&d->r);
@@ -595,6 +614,7 @@ static bool read_command(struct decoding *d, uint8_t type, struct command *c)
     case COMMAND_LEASE_REVOKE:
         c->lease.id = read_svarint(&d->r);
         c->lease_term = read_varint(&d->r);
+        read_author(d, c);
         return true;
     case COMMAND_LEASE_CHECKPOINT:
         read_checkpoint(d, c);

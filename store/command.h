@@ -7,6 +7,8 @@
 
 /* An append extends the last piece of the value (large/append.c). */
 #define FORMAT_APPENDS 3
+/* A command that makes a revision may end in its author. */
+#define FORMAT_AUTHORS 3
 
 enum command_type {
     COMMAND_TXN = 1,
@@ -30,6 +32,7 @@ struct command {
     struct store_stamp stamp;
     enum command_by by;
     struct kv_caller caller; /* BY_USER */
+    struct bytes author;     /* TXN, LEASE_REVOKE; empty: none */
     struct kv_txn_spec txn;
     int64_t compact_revision;
     struct store_alarm_change alarm;

@@ -15,12 +15,18 @@
  * could lengthen it further and further. */
 #define KEY_SIZE_MAX ((size_t)16 << 20)
 
+struct view_author {
+    uint64_t number; /* 0: the slot is empty */
+    struct bytes record;
+};
+
 /* What the loop sees of LMDB: one read transaction, renewed by each flush. */
 struct view {
     MDB_txn *txn;
     struct tree trees[TREES_COUNT];
     struct file_map map;
-    int64_t revision; /* the newest in it */
+    int64_t revision;                /* the newest in it */
+    struct view_author authors[256]; /* a cache (backend/authors.h) */
 };
 
 /* The hash of what a compaction takes away, under way (hash_compacted.h). */

@@ -159,6 +159,7 @@ enum status lease_apply_revoke(struct store *s, const struct command *c,
                       .arena = &s->outcome_arena,
                       .time_ns = c->stamp.time_ns,
                       .revision = s->state.numbers.revision + 1,
+                      .author = c->author,
                       .reterr = reterr};
     struct bytes *keys;
     size_t count;

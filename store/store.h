@@ -83,6 +83,10 @@ struct store_stamp {
 bool store_read_stamp(struct bytes command, struct store_stamp *ret);
 void store_encode_txn(const struct store_stamp *stamp,
                       const struct kv_txn_spec *txn, struct buf *to);
+/* Appends the author (lib/kv/author.h) to a transaction or the revocation of a
+ * lease, if the stamp's format has authors. */
+void store_encode_author(const struct store_stamp *stamp, struct bytes author,
+                         struct buf *to);
 void store_encode_compact(const struct store_stamp *stamp, int64_t revision,
                           struct buf *to);
 

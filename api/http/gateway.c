@@ -395,6 +395,7 @@ static void call(struct api *a, struct grpc_http_request *r,
     grpc_http_set_state(r, &x->page);
     x->call = grpc_local_new(&a->grpc_methods[rpc], &to);
     add_metadata(x->call, r);
+    grpc_local_set_client(x->call, r);
     if (take_first != NULL) {
         x->has_first = true;
         x->first = *take_first;

@@ -120,15 +120,26 @@ static void add_range(struct long_answer *l, struct part *p,
     count_bytes(l, p, b->size - before);
 }
 
+static void add_extensions(const struct api_call *c, struct buf *b,
+                           const struct kv_item *items, size_t count)
+{
+    if (c->extended) {
+        extension_add_items(b, items, count);
+    }
+    for (size_t i = 0; c->authors && i < count; i++) {
+        extension_add_author(b, &items[i]);
+    }
+}
+
 static void add_items(struct long_answer *l, struct part *p,
                       const struct kv_item *items, size_t count)
 {
     const struct kv_range_result some = {.items = items, .items_count = count};
     add_range(l, p, &some);
-    if (l->call->extended) {
+    if (l->call->extended || l->call->authors) {
         struct buf *b = end_of(&p->extras);
         const size_t before = b->size;
-        extension_add_items(b, items, count);
+        add_extensions(l->call, b, items, count);
         count_bytes(l, p, b->size - before);
     }
 }
@@ -343,10 +354,8 @@ static void range_done(struct kv_call *call)
     if (c->range.result.next.size == 0) {
         struct buf *b = api_begin(c);
         kv_response_range(b, &call->header, &c->range.result);
-        if (c->extended) {
-            extension_add_items(b, c->range.result.items,
-                                c->range.result.items_count);
-        }
+        add_extensions(c, b, c->range.result.items,
+                       c->range.result.items_count);
         api_send_end(c);
         return;
     }
@@ -387,6 +396,7 @@ void api_range(struct api_call *c, struct bytes message)
     struct fault fault;
     struct api_slices first = {.restarts = 0};
     c->extended = extension_is_wanted(message);
+    c->authors = extension_wants_authors(message);
     const enum status st =
         kv_request_range(api_keep(c, message), &first.asked, &fault);
     if (st != ST_OK) {

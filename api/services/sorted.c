@@ -117,7 +117,7 @@ static struct bytes move_bytes(uint8_t **at, struct bytes from)
 
 static uint64_t size_of(const struct kv_item *i)
 {
-    return i->key.size + i->value.size + i->attrs.size;
+    return i->key.size + i->value.size + i->attrs.size + i->author.size;
 }
 
 /* Whether it is behind all that the last cut has left, and those are enough. */
@@ -142,6 +142,7 @@ static const struct kv_item *copy_to(struct block *block, uint8_t *to,
     k->item.key = move_bytes(&at, i->key);
     k->item.value = move_bytes(&at, i->value);
     k->item.attrs = move_bytes(&at, i->attrs);
+    k->item.author = move_bytes(&at, i->author);
     block->kept++;
     return &k->item;
 }

@@ -78,6 +78,7 @@ static struct watcher *watcher_new(struct watch_stream *s,
     w->start_revision = w->next_revision = q->start_revision;
     w->fragment = q->fragment;
     w->extended = q->extended;
+    w->authors = q->authors;
     w->progress = w->progress_due = q->progress_notify;
     for (size_t i = 0; i < q->n_filters; i++) {
         w->no_put |= (int)q->filters[i] == 0;

@@ -46,6 +46,7 @@ struct watcher {
     bool progress_due; /* had no event since the last one was due */
     bool fragment;
     bool extended; /* wants extras (lib/proto/extension.h) */
+    bool authors;  /* likewise */
     bool no_put, no_delete;
     uint8_t keys[]; /* key, then end */
 };

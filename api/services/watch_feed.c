@@ -192,6 +192,7 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
         send_events(w, (struct kv_watch_response){.header = header,
                                                   .id = w->id,
                                                   .extended = w->extended,
+                                                  .authors = w->authors,
                                                   .events = events,
                                                   .events_count = count});
     }

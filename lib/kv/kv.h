@@ -45,6 +45,10 @@ struct kv_call {
     const void *maker; /* who first watches are told has made its revision;
                           compared, never followed; NULL: nobody of note */
 
+    /* Of a write: a valid record (author.h) without member and user, which the
+     * implementation adds. */
+    struct bytes author;
+
     /* Filled in by the implementation before `done`.
      *   ST_TIMEOUT    of a write: the outcome is not known
      *   ST_NO_LEADER  nothing was done and nothing will be                   */
@@ -127,6 +131,7 @@ struct kv_watch {
     struct kv_keys keys;
     int64_t start_revision; /* first wanted; 0: those after now */
     bool prev_kv;
+    bool authors; /* as in kv_range_spec */
     /* Extension: rule 4, for who shows a state.  Begins now (start_revision is
      * 0), or where a process before this one has ended: what came since is told
      * before anything more is answered.  When another member's state takes the

@@ -65,6 +65,7 @@ struct kv_item {
     int64_t changed_ns; /* mtime_ns as it was before a directory above it was
                            moved, until it changes itself; else 0 */
     struct bytes attrs; /* opaque attribute record; empty: none */
+    struct bytes author; /* of mod_revision (author.h); empty: not known */
     uint32_t value_sum; /* CRC-32C of the value, also where only keys were asked
                            for */
     bool attrs_older;   /* a put without a record has replaced the value since
@@ -118,6 +119,8 @@ struct kv_range_spec {
      * such bound.  Who does not know slices answers everything. */
     uint32_t slice_keys;
     uint32_t slice_bytes;
+    bool authors;      /* extension: a client asks for kv_item.author, which a
+                          member always fills in */
     bool group_itself; /* extension, of a client: keys.key is a group's name,
                           and the server's own item for it is wanted.  A server
                           before 0.3.0 returns keys */
@@ -276,8 +279,8 @@ enum kv_event_type { KV_EVENT_PUT, KV_EVENT_DELETE };
 
 struct kv_event {
     enum kv_event_type type;
-    struct kv_item item; /* DELETE: key, mod_revision, and ino and mtime_ns of
-                            the deletion */
+    struct kv_item item; /* DELETE: key, mod_revision, and ino, mtime_ns and
+                            author of the deletion */
     const struct kv_item *prev; /* when asked for and still there */
 
     /* Extensions. */

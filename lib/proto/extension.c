@@ -1,5 +1,6 @@
 #include "lib/proto/extension.h"
 
+#include "lib/kv/author.h"
 #include "lib/proto/wire.h"
 
 static void add_item(struct buf *b, const struct kv_item *i)
@@ -38,6 +39,18 @@ void extension_add_events(struct buf *b, const struct kv_event *events,
     }
 }
 
+void extension_add_author(struct buf *b, const struct kv_item *item)
+{
+    const size_t mark = wire_begin(b, EXTENSION_AUTHORS);
+    if (item->author.size > 0) {
+        const size_t text = wire_begin(b, 1);
+        kv_author_text(item->author, b);
+        wire_end(b, text);
+        wire_add_bytes(b, 2, item->author);
+    }
+    wire_end(b, mark);
+}
+
 void extension_add_move(struct buf *b, const struct kv_move *move)
 {
     const size_t mark = wire_begin(b, EXTENSION);
@@ -65,6 +78,11 @@ static bool is_set(struct bytes message, uint32_t number)
 bool extension_is_wanted(struct bytes message)
 {
     return is_set(message, EXTENSION);
+}
+
+bool extension_wants_authors(struct bytes message)
+{
+    return is_set(message, EXTENSION_AUTHORS);
 }
 
 void extension_read_group(struct bytes message, struct kv_range_spec *spec)

@@ -7,6 +7,9 @@
  *       1 ino  2 mtime_ns  3 attrs  4 value_size  5 value_sum
  *       6 moved_from  7 moved_to  8 attrs_only  9 written_ns
  *       10 changed_ns  11 attrs_older  12 group
+ *   RangeRequest, WatchCreateRequest   1010 = 1: the answer is to have authors
+ *   RangeResponse, WatchResponse       1010, repeated: one for each kv, event
+ *       1 text  2 record (lib/kv/author.h)
  *   PutRequest                         1001 = 1: the record is set; 1002 attrs;
  *                                      1003 = 1: keep_lease
  *   RequestOp                          1001, a move
@@ -27,16 +30,19 @@
 #define EXTENSION_ATTRS      1002 /* of PutRequest, RequestOp */
 #define EXTENSION_GROUP      1002 /* of RangeRequest */
 #define EXTENSION_KEEP_LEASE 1003
+#define EXTENSION_AUTHORS    1010
 
 /* Appended to a response: to RangeResponse, to WatchResponse. */
 void extension_add_items(struct buf *b, const struct kv_item *items,
                          size_t count);
 void extension_add_events(struct buf *b, const struct kv_event *events,
                           size_t count);
+void extension_add_author(struct buf *b, const struct kv_item *item);
 void extension_add_move(struct buf *b, const struct kv_move *move);
 
 /* Whether the RangeRequest asks for extras. */
 bool extension_is_wanted(struct bytes message) MUST_USE;
+bool extension_wants_authors(struct bytes message) MUST_USE;
 /* Turns `spec` into the range of one group if the RangeRequest asks for that.
  */
 void extension_read_group(struct bytes message, struct kv_range_spec *spec);

@@ -367,4 +367,7 @@ void kv_response_watch(struct buf *b, const struct kv_watch_response *w)
     if (w->extended) {
         extension_add_events(b, w->events, w->events_count);
     }
+    for (size_t i = 0; w->authors && i < w->events_count; i++) {
+        extension_add_author(b, &w->events[i].item);
+    }
 }

@@ -35,6 +35,7 @@ struct kv_watch_response {
     int64_t id;
     bool created, canceled, fragment;
     bool extended; /* with extras; the size is without */
+    bool authors;  /* likewise */
     int64_t compact_revision;
     const char *cancel_reason; /* NULL: none */
     const struct kv_event *events;

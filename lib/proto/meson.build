@@ -28,7 +28,7 @@ proto_lib = static_library('proto',
   'scan.c',
   'wire.c',
   proto_headers, include_directories: root,
-  dependencies: [base_dep, protobuf_c])
+  dependencies: [base_dep, kv_dep, protobuf_c])
 proto_dep = declare_dependency(link_with: [proto_lib, proto_generated_lib],
   sources: proto_headers, include_directories: root,
-  dependencies: [base_dep, protobuf_c])
+  dependencies: [base_dep, kv_dep, protobuf_c])

@@ -304,6 +304,9 @@ void replica_forget_larges(struct replica *r);
 
 /* replica_write.c: takes queued writes to the log, and commands out of it. */
 void replica_propose_queued(struct replica *r);
+/* Ends r->command, which may make a revision, with the call's author. */
+void replica_encode_author(struct replica *r, const struct store_stamp *stamp,
+                           const struct kv_call *call);
 /* ST_NO_SPACE when there is none for the transaction. */
 enum status replica_check_room(struct replica *r,
                                const struct kv_txn_spec *txn) MUST_USE;

@@ -2,6 +2,7 @@
  * entries to answers. */
 
 #include "lib/base/must.h"
+#include "lib/kv/author.h"
 #include "node/replica/replica_internal.h"
 
 #define PROPOSALS_BYTES_MAX (16 * 1024 * 1024) /* in one turn */
@@ -32,6 +33,22 @@ static void encode_alarm(struct replica *r, const struct store_stamp *stamp,
         .automatic = alarm == &r->own_alarm,
         .alarm = {.member = alarm->member, .type = alarm->type}};
     store_encode_alarm(stamp, &change, &r->command);
+}
+
+void replica_encode_author(struct replica *r, const struct store_stamp *stamp,
+                           const struct kv_call *call)
+{
+    struct kv_author author;
+    author.size = 0;
+    if (r->options.name != NULL) {
+        kv_author_add(&author, KV_AUTHOR_MEMBER, bytes_of(r->options.name));
+    }
+    if (call->caller != NULL) {
+        kv_author_add(&author, KV_AUTHOR_USER, call->caller->user);
+    }
+    must(kv_author_is_valid(call->author, KV_AUTHOR_CAUSE));
+    kv_author_append(&author, call->author);
+    store_encode_author(stamp, kv_author_bytes(&author), &r->command);
 }
 
 static enum status encode(struct replica *r, struct pending *p)
@@ -80,6 +97,7 @@ static enum status encode(struct replica *r, struct pending *p)
     if (r->command.size > r->options.request_bytes_max + ENTRY_OVERHEAD) {
         return ST_TOO_LARGE;
     }
+    replica_encode_author(r, &stamp, p->call);
     return ST_OK;
 }
 

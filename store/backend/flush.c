@@ -80,17 +80,38 @@ struct writers {
     struct buf key, head, old;
 };
 
-static enum status put_version(struct counted *counted, struct tree_writer *w,
+static enum status put_version(struct store_flush *f, struct tree_writer *w,
                                struct bytes key, const struct version *v,
                                struct buf *head, struct fault *reterr)
 {
+    struct version stored = *v;
+    if (v->author.size > 0) {
+        const enum status st =
+            authors_number(&f->authors, &f->trees[TREE_LEASES], v->author,
+                           &stored.author_number, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+    }
     buf_clear(head);
-    record_write_version(head, v);
-    if (v->pieced && !counted_add(counted, v->value, 1)) {
+    record_write_version(head, &stored);
+    if (v->pieced && !counted_add(f->counted, v->value, 1)) {
         return tree_corrupt(w->tree, key, "a list of pieces cannot be read",
                             reterr);
     }
     return tree_put(w, key, buf_bytes(head), v->value, v->value_crc, reterr);
+}
+
+enum status flush_forget(struct store_flush *f, const struct tree *t,
+                         const struct row *row, struct fault *reterr)
+{
+    struct version v;
+    const enum status st = version_of_row(t, row, &v, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    author_counts_add(&f->authors, v.author_number, -1);
+    return counted_forget(f->counted, t, row, reterr);
 }
 
 /* Whether nobody may ask for a version any more that was superseded at this
@@ -111,8 +132,7 @@ static enum status put_history(struct store_flush *f, struct writers *w,
     }
     buf_clear(&w->key);
     record_history_key(&w->key, key, v->mod_revision);
-    return put_version(f->counted, &w->history, buf_bytes(&w->key), v, &w->head,
-                       reterr);
+    return put_version(f, &w->history, buf_bytes(&w->key), v, &w->head, reterr);
 }
 
 /* What `current` has for the key, copied into w->old: LMDB's pages move. */
@@ -143,7 +163,7 @@ static enum status put_old(struct store_flush *f, struct writers *w,
 {
     if (is_garbage(f, superseded)) {
         f->swept++;
-        return counted_forget(f->counted, &f->trees[TREE_CURRENT], row, reterr);
+        return flush_forget(f, &f->trees[TREE_CURRENT], row, reterr);
     }
     buf_clear(&w->key);
     record_history_key(&w->key, key, v->mod_revision);
@@ -161,8 +181,7 @@ static enum status flush_key(struct store_flush *f, struct writers *w,
     enum status st =
         take_current(f, w, k->key, &had, &old, &old_version, reterr);
     if (st == ST_OK && !newest->v.tombstone) {
-        st = put_version(f->counted, &w->current, k->key, &newest->v, &w->head,
-                         reterr);
+        st = put_version(f, &w->current, k->key, &newest->v, &w->head, reterr);
     } else if (st == ST_OK && had) {
         st = tree_delete(&w->current, k->key, &found, reterr);
     }
@@ -330,6 +349,9 @@ static enum status run_in_txn(struct store_flush *f, struct fault *reterr)
     if (st == ST_OK) {
         st = counted_settle(f, reterr);
     }
+    if (st == ST_OK) {
+        st = authors_write(&f->authors, &f->trees[TREE_LEASES], reterr);
+    }
     if (st != ST_OK) {
         return st;
     }
@@ -355,6 +377,7 @@ enum status store_flush_run(struct store_flush *f, struct fault *reterr)
     enum status st = run_in_txn(f, reterr);
     f->counted = NULL;
     counted_fini(&counted);
+    author_counts_fini(&f->authors);
     if (st != ST_OK) {
         mdb_txn_abort(f->txn);
     } else {

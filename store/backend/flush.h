@@ -2,7 +2,7 @@
 #ifndef STORE_BACKEND_FLUSH_H
 #define STORE_BACKEND_FLUSH_H
 
-#include "store/internal.h"
+#include "store/backend/authors.h"
 
 /* Everything that the store thread touches. */
 struct store_flush {
@@ -24,9 +24,14 @@ struct store_flush {
 
     /* During the run. */
     struct counted *counted; /* how often pieces are named */
+    struct author_counts authors;
     MDB_txn *txn;
     struct tree trees[TREES_COUNT];
 };
+
+/* The version in this row is deleted: releases its pieces and its author. */
+enum status flush_forget(struct store_flush *f, const struct tree *t,
+                         const struct row *row, struct fault *reterr) MUST_USE;
 
 /* sweep.c: one bounded slice of garbage, within the flush's transaction. */
 enum status sweep_run(struct store_flush *f, struct fault *reterr) MUST_USE;

@@ -39,6 +39,7 @@ struct memtable {
     uint64_t rewritten_bytes;
     uint64_t pieces_bytes; /* of their data, which is not in the arena */
     const struct mem_naming *namings;
+    struct bytes author; /* of the latest version, which the next may share */
 
     struct mem_version **changes;
     size_t changes_count, changes_capacity;
@@ -239,6 +240,10 @@ void memtable_add(struct memtable *m, struct bytes key, const struct version *v)
     mv->v = *v;
     mv->v.attrs = arena_copy(&m->arena, v->attrs);
     mv->v.other = arena_copy(&m->arena, v->other);
+    if (!bytes_equal(v->author, m->author)) {
+        m->author = arena_copy(&m->arena, v->author);
+    }
+    mv->v.author = m->author;
     mv->v.value = arena_copy(&m->arena, v->value);
     mv->v.value_size = v->pieced ? v->value_size : v->value.size;
     mv->v.value_crc = crc32c(0, v->value);

@@ -3,6 +3,7 @@
 #include "store/backend/record.h"
 
 #include "lib/base/codec.h"
+#include "lib/kv/author.h"
 
 #define FLAG_TOMBSTONE   0x01u
 #define FLAG_ATTRS_ONLY  0x02u
@@ -11,31 +12,65 @@
 #define FLAG_WRITTEN     0x10u
 #define FLAG_CHANGED     0x20u
 #define FLAG_ATTRS_OLDER 0x40u
-#define FLAGS_ALL        0x7fu
+#define FLAG_AUTHOR      0x80u
 
 #define GROUP_MARKER  0x01u
 #define GROUP_WRITTEN 0x02u
 #define GROUP_CHANGED 0x04u
 #define GROUP_ALL     0x07u
 
+/* The author follows the flags: its number, or outside the store's file 0 and
+ * the record.  The number's low bit says that the version is brief: it leaves
+ * out its place, its groups and its lease, which are 0.  That saves more than
+ * the author takes. */
+static bool write_author(struct buf *to, const struct version *v)
+{
+    const bool brief = v->sub == 0 && v->groups_changed == 0 && v->lease == 0;
+    write_varint(to, v->author_number << 1 | brief);
+    if (v->author_number == 0) {
+        write_sized(to, v->author);
+    }
+    return brief;
+}
+
+static bool read_author(struct reader *r, struct version *v, bool *ret_brief)
+{
+    const uint64_t number = read_varint(r);
+    *ret_brief = (number & 1) != 0;
+    v->author_number = number >> 1;
+    if (v->author_number != 0) {
+        return true;
+    }
+    v->author = read_sized(r);
+    return v->author.size > 0 &&
+           kv_author_is_valid(v->author, KV_AUTHOR_MEMBER);
+}
+
 void record_write_version(struct buf *to, const struct version *v)
 {
-    write_u8(to, (uint8_t)((v->tombstone ? FLAG_TOMBSTONE : 0) |
+    const bool has_author = v->author_number != 0 || v->author.size > 0;
+    write_u8(to, (uint8_t)((has_author ? FLAG_AUTHOR : 0) |
+                           (v->tombstone ? FLAG_TOMBSTONE : 0) |
                            (v->attrs_only ? FLAG_ATTRS_ONLY : 0) |
                            (v->moved ? FLAG_MOVED : 0) |
                            (v->pieced ? FLAG_PIECED : 0) |
                            (v->written_ns != 0 ? FLAG_WRITTEN : 0) |
                            (v->changed_ns != 0 ? FLAG_CHANGED : 0) |
                            (v->attrs_older ? FLAG_ATTRS_OLDER : 0)));
+    const bool brief = has_author && write_author(to, v);
     write_svarint(to, v->mod_revision);
-    write_varint(to, v->sub);
-    write_varint(to, v->groups_changed);
+    if (!brief) {
+        write_varint(to, v->sub);
+        write_varint(to, v->groups_changed);
+    }
     write_varint(to, v->ino);
     write_svarint(to, v->mtime_ns);
     if (!v->tombstone) {
         write_svarint(to, v->create_revision);
         write_svarint(to, v->version);
-        write_svarint(to, v->lease);
+        if (!brief) {
+            write_svarint(to, v->lease);
+        }
         write_sized(to, v->attrs);
     }
     if (v->moved) {
@@ -62,15 +97,19 @@ bool record_read_version(struct bytes head, struct version *ret)
     v.attrs_only = (flags & FLAG_ATTRS_ONLY) != 0;
     v.attrs_older = (flags & FLAG_ATTRS_OLDER) != 0;
     v.moved = (flags & FLAG_MOVED) != 0;
+    bool brief = false;
+    if ((flags & FLAG_AUTHOR) != 0 && !read_author(&r, &v, &brief)) {
+        return false;
+    }
     v.mod_revision = read_svarint(&r);
-    const uint64_t sub = read_varint(&r);
-    const uint64_t groups_changed = read_varint(&r);
+    const uint64_t sub = brief ? 0 : read_varint(&r);
+    const uint64_t groups_changed = brief ? 0 : read_varint(&r);
     v.ino = read_varint(&r);
     v.mtime_ns = read_svarint(&r);
     if (!v.tombstone) {
         v.create_revision = read_svarint(&r);
         v.version = read_svarint(&r);
-        v.lease = read_svarint(&r);
+        v.lease = brief ? 0 : read_svarint(&r);
         v.attrs = read_sized(&r);
     }
     if (v.moved) {
@@ -87,9 +126,8 @@ bool record_read_version(struct bytes head, struct version *ret)
     if ((flags & FLAG_CHANGED) != 0 && (v.changed_ns = read_svarint(&r)) == 0) {
         return false;
     }
-    if (!reader_done(&r) || (flags & ~FLAGS_ALL) != 0 || sub > UINT32_MAX ||
-        groups_changed > UINT32_MAX || v.mod_revision <= 0 ||
-        (v.pieced && v.tombstone)) {
+    if (!reader_done(&r) || sub > UINT32_MAX || groups_changed > UINT32_MAX ||
+        v.mod_revision <= 0 || (v.pieced && v.tombstone)) {
         return false;
     }
     v.sub = (uint32_t)sub;

@@ -12,8 +12,8 @@
 #include "lib/base/array.h"
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "store/backend/flush.h"
 #include "store/backend/record.h"
-#include "store/large/refcount.h"
 #include "store/watch/events.h"
 
 /* Each change that a flush brings will be garbage one day, so it takes more
@@ -128,10 +128,11 @@ static enum status current_is_old(struct store_flush *f, struct bytes key,
 /* Whether the newest version at or before C, found in history, has to stay. */
 static enum status newest_stays(struct store_flush *f,
                                 const struct tree_cursor *c, bool *ret,
-                                struct fault *reterr)
+                                uint64_t *ret_author, struct fault *reterr)
 {
     struct version v;
     const enum status st = version_of_row(c->tree, &c->row, &v, reterr);
+    *ret_author = st == ST_OK ? v.author_number : 0;
     *ret =
         st == ST_OK && (!v.tombstone || v.mod_revision >= f->garbage_revision);
     return st;
@@ -148,6 +149,7 @@ static enum status doom_key(struct store_flush *f, struct tree_cursor *c,
     struct buf scratch = {0};
     struct buf tombstone = {0}; /* its row's key */
     struct buf older = {0};     /* sized */
+    uint64_t author = 0;        /* of the tombstone */
     bool superseded, over = false;
     enum status st = current_is_old(f, key, &superseded, reterr);
     record_history_key(&from, key, f->garbage_revision);
@@ -170,7 +172,7 @@ static enum status doom_key(struct store_flush *f, struct tree_cursor *c,
         }
         bool stays = false;
         if (!superseded) {
-            st = newest_stays(f, c, &stays, reterr);
+            st = newest_stays(f, c, &stays, &author, reterr);
             superseded = true;
             if (st == ST_OK && !stays) {
                 buf_append(&tombstone, c->row.key);
@@ -178,7 +180,7 @@ static enum status doom_key(struct store_flush *f, struct tree_cursor *c,
         } else {
             write_sized(&older, c->row.key);
             d->count++;
-            st = counted_forget(f->counted, c->tree, &c->row, reterr);
+            st = flush_forget(f, c->tree, &c->row, reterr);
         }
         if (st == ST_OK) {
             st = tree_cursor_next(c, reterr);
@@ -186,6 +188,7 @@ static enum status doom_key(struct store_flush *f, struct tree_cursor *c,
     }
     if (over && tombstone.size > 0) {
         write_sized(&d->keys, buf_bytes(&tombstone));
+        author_counts_add(&f->authors, author, -1);
         d->count++;
     }
     buf_append(&d->keys, buf_bytes(&older));

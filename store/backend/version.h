@@ -20,6 +20,9 @@ struct version {
     int64_t written_ns, changed_ns; /* as in kv_item */
     struct bytes attrs;
     struct bytes other; /* moved from (a put) or to (a tombstone) */
+    /* At most one of the two is set (authors.h). */
+    struct bytes author;
+    uint64_t author_number;
 
     uint64_t value_size; /* of the whole value */
     struct bytes value;

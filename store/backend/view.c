@@ -20,6 +20,7 @@ static enum status view_load(struct store *s, struct fault *reterr)
     if (st == ST_OK) {
         uint64_t roots[TREES_COUNT] = {0};
         s->view.revision = state.numbers.revision;
+        memset(s->view.authors, 0, sizeof s->view.authors);
         s->view.map = (struct file_map){
             .base = lmdb_env_map(&s->env, s->view.txn, roots),
             .pages = lmdb_env_file_bytes(&s->env) / s->env.page_size,

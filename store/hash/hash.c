@@ -3,6 +3,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
+#include "store/backend/authors.h"
 #include "store/backend/record.h"
 #include "store/internal.h"
 #include "store/lease.h"
@@ -34,7 +35,10 @@ static enum status add_version(struct hashing *h, struct bytes key,
     if (gone) {
         return ST_OK;
     }
-    const enum status st = version_check(key, v, h->reterr);
+    enum status st = version_check(key, v, h->reterr);
+    if (st == ST_OK) {
+        st = version_find_author(h->s, v, h->reterr);
+    }
     if (st == ST_OK) {
         write_sized(&h->row, key);
         record_write_version(&h->row, v);

@@ -6,6 +6,7 @@
 
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
+#include "store/backend/authors.h"
 #include "store/backend/record.h"
 #include "store/hash/hash_internal.h"
 #include "store/large/chunks.h"
@@ -88,7 +89,10 @@ enum status hasher_go_on(struct store_hasher *h, struct fault *reterr)
 static enum status add_live(struct store_hasher *h, struct bytes key,
                             struct version *v, struct fault *reterr)
 {
-    const enum status st = version_check(key, v, reterr);
+    enum status st = version_check(key, v, reterr);
+    if (st == ST_OK) {
+        st = version_find_author(h->shadow, v, reterr);
+    }
     if (st == ST_OK) {
         buf_clear(&h->row);
         write_sized(&h->row, key);

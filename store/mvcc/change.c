@@ -11,6 +11,8 @@ void change_record(struct apply *a, struct bytes key, struct version *v)
     must(a->sub < UINT32_MAX);
     v->mod_revision = a->revision;
     v->sub = a->sub++;
+    v->author = a->author;
+    v->author_number = 0;
     memtable_add(a->s->active, key, v);
 }
 

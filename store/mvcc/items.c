@@ -1,5 +1,6 @@
 /* Versions as the items that callers see. */
 
+#include "store/backend/authors.h"
 #include "store/large/chunks.h"
 
 enum status item_of_version(const struct store *s, struct arena *a,
@@ -8,11 +9,12 @@ enum status item_of_version(const struct store *s, struct arena *a,
                             struct fault *reterr)
 {
     const bool was_pieced = v->pieced; /* then it is a copy already */
-    if (!shape.keys_only) {
-        const enum status st = value_whole(s, a, key, v, reterr);
-        if (st != ST_OK) {
-            return st;
-        }
+    enum status st = version_find_author(s, v, reterr);
+    if (st == ST_OK && !shape.keys_only) {
+        st = value_whole(s, a, key, v, reterr);
+    }
+    if (st != ST_OK) {
+        return st;
     }
     *ret = (struct kv_item){
         .key = shape.copy ? arena_copy(a, key) : key,
@@ -28,6 +30,7 @@ enum status item_of_version(const struct store *s, struct arena *a,
         .changed_ns = v->changed_ns,
         .attrs_older = v->attrs_older,
         .attrs = shape.copy ? arena_copy(a, v->attrs) : v->attrs,
+        .author = shape.copy ? arena_copy(a, v->author) : v->author,
     };
     if (!shape.keys_only) {
         ret->value =

@@ -20,6 +20,7 @@ bool import_rows_init(struct import_rows *r, const struct state *state)
 void import_rows_fini(struct import_rows *r)
 {
     counted_fini(&r->counted);
+    author_counts_fini(&r->authors);
     buf_fini(&r->key);
     buf_fini(&r->place);
     buf_fini(&r->scratch);
@@ -82,7 +83,11 @@ static enum status refuse(const struct import_rows *r, int tree,
 static bool is_version(struct import_rows *r, const struct row *row,
                        struct version *ret)
 {
-    return record_read_version(row->head, ret) &&
+    if (!record_read_version(row->head, ret)) {
+        return false;
+    }
+    author_counts_add(&r->authors, ret->author_number, 1);
+    return ret->author.size == 0 &&
            ret->mod_revision <= r->state->numbers.revision &&
            (!ret->pieced || (pieces_are_valid(row->value, ret->value_size) &&
                              counted_add(&r->counted, row->value, 1)));
@@ -195,6 +200,9 @@ static bool makes_sense(struct import_rows *r, int tree, const struct row *row)
     case TREE_DIRS:
         return record_read_group(row->head, &g) && row->value.size == 0;
     case TREE_LEASES:
+        if (authors_has_key(row->key)) {
+            return authors_check_row(&r->authors, row);
+        }
         return piece_key_read(row->key, &kind, &id) ? is_piece(r, row, kind, id)
                                                     : is_lease(r, row);
     case TREES_COUNT:
@@ -315,6 +323,9 @@ enum status import_rows_check_end(struct import_rows *r, struct fault *reterr)
                          "the stream with the state is damaged: a piece of a "
                          "large value is missing; have it sent again, or by "
                          "another member");
+    }
+    if (st == ST_OK && !authors_are_complete(&r->authors)) {
+        return refuse(r, TREE_LEASES, "an author is missing", reterr);
     }
     for (int id = 0; id < TREES_COUNT && st == ST_OK; id++) {
         must(r->put[id] == r->given[id]);

@@ -19,6 +19,7 @@ struct import_rows {
     uint64_t leases;        /* rows of leases themselves */
     uint64_t lease;         /* the latest of them */
     struct counted counted; /* the pieces that versions and stagings name */
+    struct author_counts authors;
 
     /* Within a transaction. */
     MDB_cursor *cursors[TREES_COUNT];

@@ -197,7 +197,8 @@ static bool take_kept(const struct store_load *l,
         v.mod_revision != from->mod_revision || v.sub != from->sub ||
         v.tombstone != from->tombstone ||
         v.create_revision != from->create_revision ||
-        v.version != from->version || v.pieced || v.ino >= l->start.ino_next) {
+        v.version != from->version || v.pieced || v.author_number != 0 ||
+        v.ino >= l->start.ino_next) {
         return false;
     }
     v.lease = from->lease;
@@ -318,8 +319,8 @@ enum status store_load_version(struct store_load *l,
     const struct version *before = found ? &prev : NULL;
     st = from->tombstone ? take_away(&a, from, before, is_kept, &v)
                          : put(&a, from, before, is_kept, &v);
-    if (st == ST_OK &&
-        (v.written_ns != 0 || v.changed_ns != 0 || v.attrs_older)) {
+    if (st == ST_OK && (v.written_ns != 0 || v.changed_ns != 0 ||
+                        v.attrs_older || v.author.size > 0)) {
         st = format_seen(s, FORMAT_TIMES, reterr);
     }
     if (st == ST_OK && l->start.shares && !from->tombstone) {

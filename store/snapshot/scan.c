@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "store/backend/authors.h"
 #include "store/backend/record.h"
 #include "store/large/chunks.h"
 #include "store/snapshot/scan_compacted.h"
@@ -99,6 +100,7 @@ row_of(struct bytes key, const struct version *v, struct buf *kept)
 /* --- measuring --- */
 
 struct measuring {
+    const struct store *s;
     void (*add)(void *arg, const struct store_load_version *v);
     void *arg;
     int64_t compacted;
@@ -120,7 +122,10 @@ static enum status measure_row(struct measuring *m, const struct tree *t,
     struct version v;
     struct bytes key = row->key;
     int64_t revision;
-    const enum status st = version_of_row(t, row, &v, reterr);
+    enum status st = version_of_row(t, row, &v, reterr);
+    if (st == ST_OK) {
+        st = version_find_author(m->s, &v, reterr);
+    }
     if (st != ST_OK) {
         return st;
     }
@@ -150,7 +155,8 @@ enum status store_scan_measure(const struct store_scan *s,
                                void *arg, struct fault *reterr)
 {
     static const int trees[] = {TREE_CURRENT, TREE_HISTORY};
-    struct measuring m = {.add = add,
+    struct measuring m = {.s = s->shadow,
+                          .add = add,
                           .arg = arg,
                           .compacted =
                               s->shadow->state.numbers.compact_revision};
@@ -199,6 +205,9 @@ static enum status next_older(struct store_scan *s, bool *ret_found,
         st = changes_version(s->shadow, k->key, k->mod_revision, &v, reterr);
     }
     if (st == ST_OK && *ret_found) {
+        st = version_find_author(s->shadow, &v, reterr);
+    }
+    if (st == ST_OK && *ret_found) {
         arena_clear(&s->value);
         st = value_whole(s->shadow, &s->value, k->key, &v, reterr);
         *ret = row_of(k->key, &v, &s->kept);
@@ -238,7 +247,8 @@ enum status store_scan_version(struct store_scan *s, bool *ret_found,
     }
     struct change *c = &s->changes.list[s->next_change++];
     arena_clear(&s->value);
-    if (!c->version.tombstone) {
+    st = version_find_author(s->shadow, &c->version, reterr);
+    if (st == ST_OK && !c->version.tombstone) {
         st = value_whole(s->shadow, &s->value, c->key, &c->version, reterr);
     }
     *ret = row_of(c->key, &c->version, &s->kept);

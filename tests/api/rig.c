@@ -216,6 +216,8 @@ NOT_HERE(struct grpc_call *, grpc_local_new,
          (const struct grpc_method *m, const struct grpc_local *to))
 NOT_HERE(void, grpc_local_add_metadata,
          (struct grpc_call * c, struct bytes name, struct bytes value))
+NOT_HERE(void, grpc_local_set_client,
+         (struct grpc_call * c, const struct grpc_http_request *r))
 NOT_HERE(void, grpc_local_begin, (struct grpc_call * c))
 NOT_HERE(bool, grpc_local_takes, (const struct grpc_call *c))
 NOT_HERE(void, grpc_local_message, (struct grpc_call * c, struct bytes message))
@@ -246,6 +248,18 @@ struct bytes grpc_call_metadata(const struct grpc_call *c, const char *name)
 const char *grpc_call_peer_name(const struct grpc_call *c)
 {
     return c->name != NULL ? c->name : "";
+}
+
+bool grpc_call_is_from_go(const struct grpc_call *c)
+{
+    (void)c;
+    return false;
+}
+
+struct bytes grpc_call_address(const struct grpc_call *c)
+{
+    (void)c;
+    return bytes_of("192.0.2.1");
 }
 
 struct buf *grpc_begin_message(struct grpc_call *c)

@@ -1,6 +1,7 @@
 /* Rows of the store, and commands of the log; the first byte says which. */
 
 #include "lib/base/must.h"
+#include "lib/kv/author.h"
 #include "store/backend/record.h"
 #include "store/command.h"
 #include "tests/fuzz/fuzz.h"
@@ -18,10 +19,20 @@ static void history_key(struct bytes from)
     buf_fini(&again);
 }
 
+static void author(struct bytes record)
+{
+    struct buf text = {0};
+    kv_author_text(record, &text);
+    for (size_t i = 0; i < text.size; i++) {
+        must(text.data[i] >= ' ' && text.data[i] < 0x7f);
+    }
+    buf_fini(&text);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct fuzz_input in = {{data, size}};
-    const uint8_t which = fuzz_byte(&in) % 5;
+    const uint8_t which = fuzz_byte(&in) % 6;
     struct version version;
     struct group group;
     struct lease_row lease;
@@ -33,6 +44,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         (void)record_read_lease(in.left, &lease);
     } else if (which == 3) {
         history_key(in.left);
+    } else if (which == 5) {
+        author(in.left);
     } else {
         struct arena arena = {0};
         struct command command;
@@ -69,7 +82,7 @@ static void put_command(size_t n, struct buf *to)
 
 bool fuzz_seed(size_t n, struct buf *to)
 {
-    static const uint8_t which[] = {0, 1, 2, 3, 4, 4, 4, 4};
+    static const uint8_t which[] = {0, 1, 2, 3, 4, 4, 4, 4, 5};
     if (n >= sizeof which) {
         return false;
     }
@@ -85,6 +98,8 @@ bool fuzz_seed(size_t n, struct buf *to)
         record_write_lease(to, &l);
     } else if (n == 3) {
         record_history_key(to, (struct bytes){(const uint8_t *)"/a\0b", 4}, 9);
+    } else if (which[n] == 5) {
+        buf_append(to, bytes_of("\1\2n1\4\4unix\10\3a\nb"));
     } else {
         put_command(n - 4, to);
     }

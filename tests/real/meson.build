@@ -75,6 +75,7 @@ real_tests = {
   'fs/mount_users': [120, []],
   'ops/install': [1100, []], # builds the packages first
   'ops/compat': [300, []],
+  'ops/authors': [400, []],
   'fs/container': [400, []],
   'cluster/mixed': [1200, []], # builds the released commit first
 }

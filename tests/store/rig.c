@@ -7,6 +7,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "lib/kv/author.h"
 
 static void open_store(struct rig *r)
 {
@@ -127,11 +128,24 @@ static struct store_stamp stamp_next(const struct rig *r)
                                 .format = r->format};
 }
 
+static void add_author(const struct rig *r, const struct store_stamp *stamp,
+                       struct buf *command)
+{
+    static const char *const turns[] = {"vi", "", "sed", "cp", "sed", "tee"};
+    struct kv_author author = {.size = 0};
+    kv_author_add(&author, KV_AUTHOR_PROGRAM,
+                  bytes_of(r->program != NULL
+                               ? r->program
+                               : turns[r->index / 3 % count_of(turns)]));
+    store_encode_author(stamp, kv_author_bytes(&author), command);
+}
+
 enum status rig_txn(struct rig *r, const struct kv_txn_spec *txn)
 {
     struct buf command = {0};
     const struct store_stamp stamp = stamp_next(r);
     store_encode_txn(&stamp, txn, &command);
+    add_author(r, &stamp, &command);
     return apply_next(r, &command);
 }
 
@@ -178,6 +192,7 @@ enum status rig_revoke(struct rig *r, int64_t id, uint64_t term)
     struct buf command = {0};
     const struct store_stamp stamp = stamp_next(r);
     store_encode_lease_revoke(&stamp, id, term, &command);
+    add_author(r, &stamp, &command);
     return apply_next(r, &command);
 }
 

@@ -30,7 +30,9 @@ struct rig {
     uint64_t index;  /* of the next entry */
     int64_t time_ns; /* of the next command's stamp; grows by 1000 */
     uint8_t format;  /* of the next command's stamp */
-    struct buf log;  /* all commands, sized: for replays */
+    /* The author of commands of format 3; NULL: a few take turns. */
+    const char *program;
+    struct buf log; /* all commands, sized: for replays */
     struct fault fault;
     struct store_outcome outcome; /* of the latest command */
     /* Commands are applied in steps, and this is called between them. NULL: in

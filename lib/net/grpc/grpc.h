@@ -158,6 +158,8 @@ struct bytes grpc_call_metadata(const struct grpc_call *c, const char *name);
 /* The common name of the client's certificate, when its port takes names
  * (lib/net/tls/tls.h); "" without one. */
 const char *grpc_call_peer_name(const struct grpc_call *c);
+/* The client's IP address without the port, or "unix"; empty: not known. */
+struct bytes grpc_call_address(const struct grpc_call *c);
 /* Monotonic deadline from grpc-timeout; INT64_MAX: none. The server itself ends
  * a call whose deadline passed (DEADLINE_EXCEEDED, on_cancel). */
 int64_t grpc_call_deadline_ns(const struct grpc_call *c);
@@ -202,6 +204,10 @@ struct grpc_call *grpc_local_new(const struct grpc_method *m,
 /* Before it begins; the name in lower case. */
 void grpc_local_add_metadata(struct grpc_call *c, struct bytes name,
                              struct bytes value);
+/* Before it begins: the call has the address of this request's client. */
+struct grpc_http_request;
+void grpc_local_set_client(struct grpc_call *c,
+                           const struct grpc_http_request *r);
 void grpc_local_begin(struct grpc_call *c);
 /* It has neither ended nor paused: another message may be given. */
 bool grpc_local_takes(const struct grpc_call *c);

@@ -344,6 +344,13 @@ const char *grpc_call_peer_name(const struct grpc_call *c)
                                            : "";
 }
 
+struct bytes grpc_call_address(const struct grpc_call *c)
+{
+    const struct grpc_address *a =
+        grpc_local_is(c) ? &c->local_address : &c->session->address;
+    return (struct bytes){(const uint8_t *)a->text, a->size};
+}
+
 int64_t grpc_call_deadline_ns(const struct grpc_call *c)
 {
     return heap_has(&c->deadline) ? c->deadline.at : INT64_MAX;

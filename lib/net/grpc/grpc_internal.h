@@ -36,6 +36,11 @@ struct grpc_http_request {
     struct buf added_text; /* their values */
 };
 
+struct grpc_address {
+    char text[47];
+    uint8_t size;
+};
+
 struct grpc_call {
     struct http2_stream stream; /* the first */
     struct grpc_session *session;
@@ -71,6 +76,7 @@ struct grpc_call {
 
     struct grpc_http_request page; /* when it is no call: grpc_page.c */
     struct grpc_local local;       /* of this process: grpc_local.c */
+    struct grpc_address local_address;
 };
 
 enum grpc_mode {
@@ -92,6 +98,7 @@ struct grpc_session {
     bool draining;
     bool secure;     /* over TLS */
     char *peer_name; /* by certificate; NULL: none */
+    struct grpc_address address;
 
     struct http2 *h2;
     struct list parked;    /* calls with input that waits for us */

@@ -28,6 +28,12 @@ void grpc_local_add_metadata(struct grpc_call *c, struct bytes name,
     write_sized(&c->metadata, value);
 }
 
+void grpc_local_set_client(struct grpc_call *c,
+                           const struct grpc_http_request *r)
+{
+    c->local_address = r->session->address;
+}
+
 void grpc_local_begin(struct grpc_call *c)
 {
     const struct grpc_handler *handler = c->method->begin(c->method->arg, c);

@@ -54,6 +54,12 @@ void grpc_session_free(struct grpc_session *s)
     free(s);
 }
 
+void grpc_session_set_address(struct grpc_session *s, const char *text)
+{
+    s->address.size = (uint8_t)strnlen(text, sizeof s->address.text);
+    memcpy(s->address.text, text, s->address.size);
+}
+
 void grpc_session_secure(struct grpc_session *s, const char *name)
 {
     must(s->mode == GRPC_MODE_UNKNOWN);

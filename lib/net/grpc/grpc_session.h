@@ -58,6 +58,9 @@ struct grpc_session *grpc_session_new(struct grpc_host *h, void *owner,
 /* Cancels its calls. NULL is fine. */
 void grpc_session_free(struct grpc_session *s);
 
+/* For grpc_call_address(). */
+void grpc_session_set_address(struct grpc_session *s, const char *text);
+
 /* The connection is secured; name: of whoever is at its other end, or "".
  * Before the first byte. */
 void grpc_session_secure(struct grpc_session *s, const char *name);

@@ -285,6 +285,23 @@ static void watch_over(int fd, const struct grpc_limits *l)
     }
 }
 
+static void set_address(struct grpc_session *s, int fd)
+{
+    union peer_socket_address at = {0};
+    struct sockaddr *address = (struct sockaddr *)&at;
+    socklen_t size = sizeof at;
+    char text[PEER_ADDRESS_TEXT_SIZE];
+    if (getpeername(fd, address, &size) != 0) {
+        return;
+    }
+    peer_address_text(address, text);
+    char *port = address->sa_family == AF_UNIX ? NULL : strrchr(text, ':');
+    if (port != NULL) {
+        *port = '\0';
+    }
+    grpc_session_set_address(s, port != NULL ? text : "unix");
+}
+
 void grpc_socket_new(struct grpc_server *s, int fd, struct tls *tls)
 {
     watch_over(fd, &s->host.limits);
@@ -296,6 +313,7 @@ void grpc_socket_new(struct grpc_server *s, int fd, struct tls *tls)
     s->host.counts.connections++;
     c->tls = tls != NULL ? tls_session_new(tls, "") : NULL;
     c->session = grpc_session_new(&s->host, c, loop_now_ns());
+    set_address(c->session, fd);
     c->poll = loop_poll_start(s->loop, fd, ready, c);
     loop_poll_does(c->poll, LOOP_API);
 }

@@ -156,6 +156,7 @@ enum status lease_encode(struct replica *r, const struct store_stamp *stamp,
     }
     must(lease->op == KV_LEASE_REVOKE);
     store_encode_lease_revoke(stamp, lease->id, 0, &r->command);
+    replica_encode_author(r, stamp, p->call);
     return ST_OK;
 }
 

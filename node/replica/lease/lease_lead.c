@@ -11,6 +11,7 @@
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "lib/kv/author.h"
 #include "node/replica/replica_internal.h"
 
 #define NS_PER_S INT64_C(1000000000)
@@ -185,10 +186,15 @@ static void expire(struct replica *r)
         return;
     }
     const struct store_stamp stamp = {.time_ns = r->clock.wall_ns,
-                                      .member = r->options.member_id};
+                                      .member = r->options.member_id,
+                                      .format = replica_format(r)};
+    struct kv_author cause = {.size = 0};
+    kv_author_add(&cause, KV_AUTHOR_CAUSE, bytes_of("lease-expired"));
+    const struct kv_call expiry = {.author = kv_author_bytes(&cause)};
     for (size_t i = 0; i < count; i++) {
         buf_clear(&r->command);
         store_encode_lease_revoke(&stamp, list[i]->id, t->term, &r->command);
+        replica_encode_author(r, &stamp, &expiry);
         commands[i] = payload_copy_of(buf_bytes(&r->command));
     }
     const bool taken = lease_propose(r, commands, count);

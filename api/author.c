@@ -1,0 +1,39 @@
+/* What the API knows of the author of a write. */
+
+#include "api/internal.h"
+#include "lib/base/text.h"
+
+/* Adds the fields that the client reports.  A malformed report is left out: it
+ * is only a hint, and the write is valid without it. */
+static void add_report(struct kv_author *to, struct bytes hex)
+{
+    uint8_t data[KV_AUTHOR_SIZE_MAX];
+    const struct bytes report = {data, hex.size / 2};
+    if (hex.size == 0 || hex.size % 2 != 0 || report.size > sizeof data) {
+        return;
+    }
+    for (size_t i = 0; i < report.size; i++) {
+        const int high = text_hex_digit(hex.data[2 * i]);
+        const int low = text_hex_digit(hex.data[2 * i + 1]);
+        if (high < 0 || low < 0) {
+            return;
+        }
+        data[i] = (uint8_t)(high << 4 | low);
+    }
+    if (kv_author_is_valid(report, KV_AUTHOR_HOST)) {
+        kv_author_append(to, report);
+    }
+}
+
+struct bytes api_author(struct api_call *c)
+{
+    if (c->grpc != NULL) {
+        /* Never left out, because it is what marks the rest as reported. */
+        const struct bytes address = grpc_call_address(c->grpc);
+        c->author.size = 0;
+        kv_author_add(&c->author, KV_AUTHOR_ADDRESS,
+                      address.size > 0 ? address : bytes_of("unknown"));
+        add_report(&c->author, grpc_call_metadata(c->grpc, KV_AUTHOR_METADATA));
+    }
+    return kv_author_bytes(&c->author);
+}

@@ -1,0 +1,61 @@
+/* The author of a revision (docs/AUTHORS.md), as a record of bytes.
+ *
+ * A record is a list of fields in the order of their tags, each a tag byte, a
+ * size byte and the value.  Every layer puts its own fields before those that
+ * it was given: a mount knows the process, the API the client's address, and
+ * the member its own name and the store's user.
+ */
+#ifndef LIB_KV_AUTHOR_H
+#define LIB_KV_AUTHOR_H
+
+#include "lib/base/buf.h"
+#include "lib/base/must.h"
+
+enum kv_author_tag {
+    KV_AUTHOR_MEMBER = 1, /* the name of the member that took the request */
+    KV_AUTHOR_USER,       /* the store's user */
+    KV_AUTHOR_CAUSE,      /* why a member or a mount acted by itself */
+    KV_AUTHOR_ADDRESS,    /* the client's, without the port; the fields after
+                             it are only what the client reported */
+    KV_AUTHOR_HOST,
+    KV_AUTHOR_UID, /* in decimal */
+    KV_AUTHOR_LOGIN,
+    KV_AUTHOR_PROGRAM,
+    KV_AUTHOR_TAGS_END
+};
+
+#define KV_AUTHOR_FIELD_MAX 64
+#define KV_AUTHOR_SIZE_MAX  ((size_t)8 * (2 + KV_AUTHOR_FIELD_MAX))
+/* The gRPC metadata in which a client reports the fields from KV_AUTHOR_HOST
+ * on, as the hexadecimal digits of a record. */
+#define KV_AUTHOR_METADATA "keelfs-author"
+
+/* A record that is being built; only `size` needs to be set to 0. */
+struct kv_author {
+    size_t size;
+    uint8_t data[KV_AUTHOR_SIZE_MAX];
+};
+
+static inline struct bytes kv_author_bytes(const struct kv_author *a)
+{
+    return (struct bytes){a->data, a->size};
+}
+
+/* Adds a field whose tag is above those in the record.  An empty value adds
+ * nothing, and a value that is too long is cut and ends in "...". */
+void kv_author_add(struct kv_author *a, enum kv_author_tag tag,
+                   struct bytes value);
+/* Adds all fields of a valid record, under the same condition. */
+void kv_author_append(struct kv_author *a, struct bytes record);
+
+/* Whether this is a record, possibly empty, with no tag below `first`. */
+bool kv_author_is_valid(struct bytes record, enum kv_author_tag first) MUST_USE;
+
+/* Appends the author as one line of printable ASCII, without a newline:
+ *     member=n1 user=alice address=10.0.0.7 reported: host=web uid=0 program=vi
+ * In values, the backslash, the space, '=' and bytes that are not printable
+ * ASCII are written as \xNN.  Appends nothing for an empty or invalid record.
+ */
+void kv_author_text(struct bytes record, struct buf *to);
+
+#endif

@@ -1,0 +1,49 @@
+/* The table of authors (lib/kv/author.h).
+ *
+ * A version in a memtable holds its author's record.  Its row holds only a
+ * number, which the flush assigns: numbers belong to one file and are not part
+ * of the replicated state.  The table counts the rows that name each author,
+ * and the flush that deletes the last of them deletes the author.
+ *
+ * The rows are in the database `leases`, after the pieces (docs/FORMATS.md).
+ */
+#ifndef STORE_BACKEND_AUTHORS_H
+#define STORE_BACKEND_AUTHORS_H
+
+#include "store/internal.h"
+
+/* Replaces the number in a version that was read from a row by the record,
+ * which is borrowed from the view. */
+enum status version_find_author(const struct store *s, struct version *v,
+                                struct fault *reterr) MUST_USE;
+
+/* The authors that one flush or one import meets.  A zeroed one is empty. */
+struct author_counts {
+    struct hmap by_number, by_record;
+    struct author_count *all, *last;
+    uint64_t highest; /* number so far; 0: not looked up yet */
+    struct arena arena;
+};
+void author_counts_fini(struct author_counts *c);
+/* Counts one row more, or one less.  Number 0 is no author. */
+void author_counts_add(struct author_counts *c, uint64_t number, int change);
+
+/* --- in a flush; `t` is the database `leases` --- */
+
+/* Counts one more row for the record, and returns its number. */
+enum status authors_number(struct author_counts *c, const struct tree *t,
+                           struct bytes record, uint64_t *ret,
+                           struct fault *reterr) MUST_USE;
+/* Writes what was counted. */
+enum status authors_write(struct author_counts *c, struct tree *t,
+                          struct fault *reterr) MUST_USE;
+
+/* --- in an import, after all versions were counted --- */
+
+bool authors_has_key(struct bytes key);
+/* Whether a row of the table agrees with the versions and the earlier rows. */
+bool authors_check_row(struct author_counts *c, const struct row *row) MUST_USE;
+/* Whether every author that a version names had both of its rows. */
+bool authors_are_complete(const struct author_counts *c) MUST_USE;
+
+#endif
