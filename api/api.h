@@ -42,6 +42,8 @@ struct api_options {
     bool times; /* --metrics=extensive: how long calls take */
     /* Appends more of them, with slow_arg.  NULL: there are none. */
     void (*metrics)(void *arg, struct buf *to);
+    /* Appends warnings for Status, a line each, with slow_arg.  May be NULL. */
+    void (*warnings)(void *arg, struct buf *to);
     /* Told of each call with one request that took longer than slow_ms; not of
      * those that wait for somebody else, as locks do.  NULL: nobody. */
     void (*slow)(void *arg, const char *path, int64_t took_ms);

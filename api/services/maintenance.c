@@ -42,6 +42,23 @@ static void add_errors(struct buf *b, const struct admin_status *s)
     }
 }
 
+/* Not among the errors, which make etcd's clients give the member up. */
+static void add_warnings(struct buf *b, const struct api_options *o)
+{
+    struct buf lines = {0};
+    if (o->warnings != NULL) {
+        o->warnings(o->slow_arg, &lines);
+    }
+    for (size_t start = 0, at = 0; at < lines.size; at++) {
+        if (lines.data[at] == '\n') {
+            wire_add_element(b, EXTENSION_WARNING,
+                             (struct bytes){lines.data + start, at - start});
+            start = at + 1;
+        }
+    }
+    buf_fini(&lines);
+}
+
 /* etcdctl divides by it. */
 static uint64_t never_zero(uint64_t size)
 {
@@ -75,6 +92,7 @@ void api_status_rpc(struct api_call *c, struct bytes message)
     wire_add_text(b, 11, a->options.cluster_version);
     wire_add_number(b, 12, s.kv.quota_bytes);
     wire_add_element(b, 13, BYTES_NONE); /* no downgrade is under way */
+    add_warnings(b, &a->options);
     /* Such a caller may be etcd's grpc-proxy, which would pass this on to a
      * mount, and cannot carry what the mount would then send. */
     wire_add_number(b, EXTENSION, !grpc_call_is_from_go(c->grpc));

@@ -32,6 +32,7 @@ struct clients {
     size_t places_count;
     struct told slow, refused;
     struct limit limits[LIMITS_MAX];
+    struct expiry_set certificates;
     const struct mounts *mounts; /* NULL: not yet */
 };
 
@@ -135,6 +136,7 @@ static void limited(void *arg, const char *text)
 static void more_metrics(void *arg, struct buf *to)
 {
     const struct clients *c = arg;
+    expiry_metrics(&c->certificates, to);
     if (c->mounts != NULL) {
         mounts_metrics(c->mounts, to);
     }
@@ -143,6 +145,11 @@ static void more_metrics(void *arg, struct buf *to)
 void clients_metrics(void *c, struct buf *to)
 {
     api_metrics(((struct clients *)c)->api, to);
+}
+
+void clients_warnings(void *c, struct buf *to)
+{
+    expiry_warnings(&((struct clients *)c)->certificates, to);
 }
 
 void clients_show_mounts(struct clients *c, const struct mounts *m)
@@ -188,6 +195,8 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
     api_options.refused = refused;
     api_options.limited = limited;
     api_options.metrics = more_metrics;
+    api_options.warnings = clients_warnings;
+    c->certificates = server_tls_expiry(tls);
     api_options.tls = tls->clients;
     struct fault why;
     c->api = api_new(loop, kv, admin, &api_options);

@@ -21,6 +21,8 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
 void clients_show_mounts(struct clients *c, const struct mounts *m);
 /* Appends what /metrics says; c is a struct clients. */
 void clients_metrics(void *c, struct buf *to);
+/* Appends the member's warnings, a line each; c likewise. */
+void clients_warnings(void *c, struct buf *to);
 
 /* A line on standard output for each place. */
 void clients_announce(const struct clients *c);

@@ -50,6 +50,7 @@ struct server {
     struct fs_host host; /* theirs */
     struct loop *loop;
     const struct server_tls *tls;
+    struct expiry_log *expiry_log;
     struct node *node;
     struct clients *clients;
     struct mounts *mounts;
@@ -337,6 +338,7 @@ static void open_all(struct server *s)
     if (st == ST_OK) {
         s->fs_options.auth = node_auth(s->node);
         s->host = host_of(clients_metrics, s->clients);
+        s->host.warnings = clients_warnings;
         s->fs_options.host = &s->host;
         st = s->mounts != NULL
                  ? mounts_serve(s->mounts, &fault)
@@ -480,6 +482,7 @@ static void finish(struct server *s)
     node_stop(s->node);
     clients_free(s->clients);
     stop_waiting_for_successor(s);
+    expiry_log_free(s->expiry_log);
     loop_timer_free(s->leader_timeout);
     loop_timer_free(s->patience);
     loop_hook_remove(&s->hook);
@@ -521,6 +524,7 @@ static int serve(const struct server_options *given,
         return 1;
     }
     log_files_start(log_files, s.loop);
+    s.expiry_log = expiry_log_new(s.loop, server_tls_expiry(tls));
     s.notify = notify_new(s.loop);
     enum status st = start_node(&s, &fault);
     /* Behind the others': what they note is seen in the same round. */

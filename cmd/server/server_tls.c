@@ -386,6 +386,14 @@ void server_tls_close(struct server_tls *t)
     *t = (struct server_tls){0};
 }
 
+struct expiry_set server_tls_expiry(const struct server_tls *t)
+{
+    return (struct expiry_set){{{"client", t->clients},
+                                {"peer", t->peers},
+                                {"peer-client", t->connected},
+                                {"initial-check", t->asking}}};
+}
+
 size_t server_tls_files(const struct server_options *o,
                         const char *to[SERVER_TLS_FILES_MAX])
 {

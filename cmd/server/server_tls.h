@@ -4,6 +4,7 @@
 #define CMD_SERVER_SERVER_TLS_H
 
 #include "cmd/flags/flags.h"
+#include "cmd/server/expiry.h"
 #include "lib/net/tls/tls.h"
 
 struct server_options;
@@ -34,6 +35,8 @@ enum status server_tls_open(const struct server_options *o,
                             struct server_tls *ret,
                             struct fault *reterr) MUST_USE;
 void server_tls_close(struct server_tls *t);
+/* Borrows from t. */
+struct expiry_set server_tls_expiry(const struct server_tls *t);
 
 /* The files that are named, so that none is inside a mount of this server. */
 #define SERVER_TLS_FILES_MAX 12

@@ -254,6 +254,9 @@ void fs_control_text(struct fs *fs, enum fs_vkind file, struct buf *to)
         break;
     case FS_V_HEALTH:
         add_health(&s, to);
+        if (fs->options.host != NULL && fs->options.host->warnings != NULL) {
+            fs->options.host->warnings(fs->options.host->arg, to);
+        }
         break;
     case FS_V_LOCKS:
         add_locks(fs, &s, to, NULL);

@@ -18,6 +18,7 @@
  *       gateway of 0.2.0 drops a put's record silently, and refuses this
  *   ResponseOp                         1001, a move's: 2 moved
  *   StatusResponse                     1001 = 1: the server knows all this
+ *                                      1002, repeated: a warning, as text
  */
 #ifndef LIB_PROTO_EXTENSION_H
 #define LIB_PROTO_EXTENSION_H
@@ -29,6 +30,7 @@
 #define EXTENSION            1001
 #define EXTENSION_ATTRS      1002 /* of PutRequest, RequestOp */
 #define EXTENSION_GROUP      1002 /* of RangeRequest */
+#define EXTENSION_WARNING    1002 /* of StatusResponse */
 #define EXTENSION_KEEP_LEASE 1003
 #define EXTENSION_AUTHORS    1010
 

@@ -111,6 +111,9 @@ test('real crashpoint', find_program('/usr/bin/python3', 'python3'),
 test('real tls', find_program('/usr/bin/python3', 'python3'),
   args: [files('ops/tls_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 600, priority: 600)
+test('real expiry', find_program('/usr/bin/python3', 'python3'),
+  args: [files('ops/expiry_test.py')], env: real_env, depends: real_needs,
+  protocol: 'tap', suite: 'real', timeout: 200, priority: 200)
 test('real addresses', find_program('/usr/bin/python3', 'python3'),
   args: [files('ops/addresses_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 1200, priority: 300) # may build the released commit

@@ -1,6 +1,7 @@
 /* What is asked of each member by itself: endpoint health, status, hashkv;
  * defrag.  And of the leader: move-leader.  And alarms. */
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +14,7 @@
 #include "cmd/ctl/wait_progress.h"
 #include "lib/kv/kv.h"
 #include "lib/net/loop.h"
+#include "lib/proto/extension.h"
 
 const struct ctl_flag ctl_endpoint_flags[] = {
     {"cluster", 0, CTL_BOOL, "false", "all members, as the cluster lists them"},
@@ -58,13 +60,8 @@ struct health {
     bool is_unknown; /* the TLS flags do not fit a listed member */
 };
 
-static bool has_not_joined(void)
+static bool has_not_joined(const Etcdserverpb__StatusResponse *r)
 {
-    Etcdserverpb__StatusRequest status = ETCDSERVERPB__STATUS_REQUEST__INIT;
-    const char *why;
-    const Etcdserverpb__StatusResponse *r =
-        session_try("/etcdserverpb.Maintenance/Status", &status.base,
-                    &etcdserverpb__status_response__descriptor, &why);
     bool found = false;
     for (size_t i = 0; r != NULL && i < r->n_errors; i++) {
         found |= strcmp(r->errors[i], KV_NOT_JOINED_TEXT) == 0;
@@ -72,21 +69,53 @@ static bool has_not_joined(void)
     return found;
 }
 
+/* To standard error in every output format: they do not make it unhealthy. */
+static void print_warnings(const char *endpoint,
+                           const Etcdserverpb__StatusResponse *r)
+{
+    for (size_t i = 0; r != NULL && i < r->base.n_unknown_fields; i++) {
+        const ProtobufCMessageUnknownField *f = &r->base.unknown_fields[i];
+        if (f->tag != EXTENSION_WARNING ||
+            f->wire_type != PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED) {
+            continue;
+        }
+        size_t at = 0;
+        while (at < f->len && f->data[at++] >= 0x80) { /* the length */
+        }
+        (void)fprintf(stderr, "%s: ", endpoint);
+        for (; at < f->len; at++) {
+            (void)fputc(iscntrl(f->data[at]) ? '?' : f->data[at], stderr);
+        }
+        (void)fputc('\n', stderr);
+    }
+}
+
 /* A read by quorum, and no alarm; a user who may not read the key has shown as
  * much. */
-static const char *sickness(void)
+static const char *sickness(const char *endpoint)
 {
+    static const char silent[] = "context deadline exceeded";
     static const char denied[] = "etcdserver: permission denied";
     Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__AlarmRequest alarms = ETCDSERVERPB__ALARM_REQUEST__INIT;
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     const char *why;
+    /* First, since it needs no quorum: its warnings may explain a lost one. */
+    const Etcdserverpb__StatusResponse *status =
+        session_try("/etcdserverpb.Maintenance/Status", &request.base,
+                    &etcdserverpb__status_response__descriptor, &why);
+    if (status == NULL && strncmp(why, silent, sizeof silent - 1) == 0) {
+        return strdup(why);
+    }
+    print_warnings(endpoint, status);
+    const bool not_joined = has_not_joined(status);
     get.key = keys_bytes("health");
     if (session_try("/etcdserverpb.KV/Range", &get.base,
                     &etcdserverpb__range_response__descriptor, &why) == NULL &&
         strcmp(why, denied) != 0) {
         return strdup(why);
     }
-    if (has_not_joined()) {
+    if (not_joined) {
         return KV_NOT_JOINED_TEXT;
     }
     const Etcdserverpb__AlarmResponse *r =
@@ -191,7 +220,7 @@ int ctl_endpoint_health(const struct args *a)
         const int64_t began_ns = loop_now_ns();
         struct health h = {.endpoint = session_endpoint(i)};
         session_use(i);
-        h.why = sickness();
+        h.why = sickness(h.endpoint);
         h.healthy = h.why == NULL;
         h.is_unknown =
             !h.healthy && args_bool(a, "cluster") && session_lacks_tls(h.why);

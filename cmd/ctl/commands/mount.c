@@ -21,6 +21,7 @@
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/tls.h"
+#include "cmd/server/expiry.h"
 #include "cmd/server/host.h"
 #include "cmd/server/mounts.h"
 #include "lib/base/buf.h"
@@ -43,6 +44,7 @@ struct mounting {
     struct mirror *mirror;
     struct mounts *mounts;
     struct loop_timer *patience;
+    struct expiry_log *expiry_log;
     struct loop_hook hook;
     struct kv_keys kept[2]; /* locks and the tree; or everything */
     struct buf prefix_end;
@@ -70,10 +72,23 @@ static void stop(struct mounting *m, int exit_status)
 
 /* --- what happens in the loop --- */
 
+static struct expiry_set certificates_of(const struct mounting *m)
+{
+    return (struct expiry_set){{{"mount", m->tls}}};
+}
+
+static void warnings(void *arg, struct buf *to)
+{
+    const struct expiry_set certificates = certificates_of(arg);
+    expiry_warnings(&certificates, to);
+}
+
 static void metrics(void *arg, struct buf *to)
 {
     const struct mounting *m = arg;
+    const struct expiry_set certificates = certificates_of(m);
     host_metrics(m->mounts, to);
+    expiry_metrics(&certificates, to);
 }
 
 static void connection(void *arg, bool up, const char *endpoint,
@@ -191,6 +206,7 @@ static bool turn_over(void *arg)
         stop(m, 1);
         return false;
     }
+    m->expiry_log = expiry_log_new(m->loop, certificates_of(m));
     tell_parent(m);
     log_info("mounted at %s", m->path);
     return false;
@@ -276,6 +292,7 @@ static void end(struct mounting *m)
     }
     client_free(m->client);
     mirror_free(m->mirror);
+    expiry_log_free(m->expiry_log);
     loop_timer_free(m->patience);
     signals_unwatch();
     loop_free(m->loop);
@@ -392,6 +409,7 @@ int ctl_mount(const struct args *a)
     fs_options_default(&m.options);
     m.options.source = a->words[0];
     m.host = host_of(metrics, &m);
+    m.host.warnings = warnings;
     m.options.host = &m.host;
     if (fs_options_parse(args_text(a, "options"), &m.options, &fault) !=
         ST_OK) {

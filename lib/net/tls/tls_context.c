@@ -77,6 +77,7 @@ static enum status load_shown(struct tls_context *c,
         st = tls_file_key(o->key_file, true, &key, reterr);
     }
     if (st == ST_OK) {
+        tls_expiry_record(c, c->cert_file, false, chain);
         st = use_pair(c, o, chain, key, reterr);
     }
     sk_X509_pop_free(chain, X509_free);
@@ -103,6 +104,7 @@ static enum status load_authorities(struct tls_context *c,
     STACK_OF(X509) *all = NULL;
     const enum status st =
         tls_file_certificates(o->ca_file, "list of authorities", &all, reterr);
+    tls_expiry_record(c, c->ca_file, true, all);
     for (int i = 0; i < sk_X509_num(all); i++) {
         X509 *one = sk_X509_value(all, i);
         /* Either fails only for one that could not verify anything. */
@@ -231,6 +233,7 @@ void tls_context_release(struct tls_context *c)
         SSL_SESSION_free(c->resumed[i].session);
     }
     must(pthread_mutex_destroy(&c->lock) == 0);
+    buf_fini(&c->expiries);
     SSL_CTX_free(c->ssl);
     sk_X509_CRL_pop_free(c->revoked, X509_CRL_free);
     for (size_t i = 0; i < count_of(c->texts); i++) {
@@ -256,6 +259,7 @@ enum status tls_context_load(const struct tls_options *o,
     c->crl_file = copy(c, 1, o->crl_file);
     c->allowed_names = copy(c, 2, o->allowed_names);
     c->allowed_hosts = copy(c, 3, o->allowed_hosts);
+    c->cert_file = copy(c, 4, o->cert_file);
     c->ssl =
         SSL_CTX_new(o->is_server ? TLS_server_method() : TLS_client_method());
     must(c->ssl != NULL);

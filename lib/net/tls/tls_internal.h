@@ -25,12 +25,14 @@ struct tls_context {
     SSL_CTX *ssl;
     STACK_OF(X509_CRL) * revoked;           /* NULL: no list */
     const char *ca_file;                    /* NULL: the system's */
+    const char *cert_file;                  /* NULL: none */
     const char *crl_file;                   /* NULL: none */
     const char *allowed_names;              /* NULL: all */
     const char *allowed_hosts;              /* likewise */
-    char *texts[4];                         /* those */
+    char *texts[5];                         /* those */
     bool is_server, takes_names, has_shown; /* a certificate */
     char shown[256];
+    struct buf expiries;      /* an array of struct tls_expiry */
     atomic_size_t distrusted; /* tls_distrust_count() */
     pthread_mutex_t lock;     /* of what follows */
     struct tls_resumed resumed[TLS_RESUMED_MAX];
@@ -69,6 +71,11 @@ enum status tls_context_load(const struct tls_options *o,
                              struct fault *reterr) MUST_USE;
 /* One user less. */
 void tls_context_release(struct tls_context *c);
+
+/* --- tls_expiry.c --- */
+/* Records the certificates of the file `path`, which outlives the context. */
+void tls_expiry_record(struct tls_context *c, const char *path, bool is_ca_file,
+                       STACK_OF(X509) * all);
 
 /* --- tls_session.c --- */
 /* SSL_CTX_sess_set_new_cb()'s: takes it when 1 is returned. */
