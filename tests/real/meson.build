@@ -74,6 +74,7 @@ real_tests = {
   'ops/users': [300, []],
   'fs/mount_users': [120, []],
   'ops/install': [1100, []], # builds the packages first
+  'ops/image': [300, []],
   'ops/compat': [300, []],
   'ops/authors': [400, []],
   'fs/container': [400, []],

@@ -1,0 +1,177 @@
+#!/usr/bin/env python3
+"""The container image of the program under test: umoci verifies and unpacks it, and enter.py runs it
+with the rights that docs/CONTAINERS.md names, and without each of them."""
+
+import contextlib
+import json
+import os
+import subprocess
+import sys
+import tarfile
+
+import harness  # noqa: F401
+import calls
+import remote
+import rig
+import tap
+from inotify import Watcher
+from ports import free_ports
+from tap import expect, expect_equal, test
+
+SOURCE = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../.."))
+# What Podman gives a container; Docker gives a few more.
+USUAL = "CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT".split()
+NUMBERS = dict(CHOWN=0, DAC_OVERRIDE=1, FOWNER=3, FSETID=4, KILL=5, SETGID=6, SETUID=7, SETPCAP=8, NET_BIND_SERVICE=10,
+               SYS_CHROOT=18, SYS_PTRACE=19, SYS_ADMIN=21, SETFCAP=31)
+
+
+def run(*command):
+    done = subprocess.run(command, capture_output=True, text=True)
+    expect(done.returncode == 0, "%s: %s" % (command, done.stderr))
+    return done.stdout
+
+
+class Image(rig.NoNode):
+    """Builds and unpacks the image once, and gives each test a shared mount for the container's /cluster."""
+
+    def __init__(self):
+        super().__init__()
+        try:
+            rig.need_root("a container")
+            rig.need_program("umoci", "unshare", "dpkg-query")
+        except tap.Skip as reason:
+            tap.skip_all(str(reason))
+        self.folder = rig.directory()
+        run(sys.executable, SOURCE + "/packaging/image.py", rig.keelfs(), "--output", self.folder + "/image.tar")
+        with tarfile.open(self.folder + "/image.tar") as archive:
+            archive.extractall(self.folder + "/layout")
+        name = run("umoci", "list", "--layout", self.folder + "/layout").strip()
+        run("umoci", "unpack", "--image", "%s/layout:%s" % (self.folder, name), self.folder + "/bundle")
+
+    def arguments(self):
+        return (self.base, self.folder + "/bundle")
+
+
+class Container(rig.Node):
+    """The image's own command, with a read-only root, on the test's network."""
+
+    def __init__(self, base, bundle, capabilities=(), user=0, fuse=False, mount=False, host_pids=False,
+                 is_shared=True, more=()):
+        super().__init__(base, mounts=())
+        process = json.loads(calls.read(bundle + "/config.json"))["process"]
+        self.endpoint = "127.0.0.1:%d" % free_ports(1)[0]
+        self.root = base + "/shared/tree"
+        if not rig.mounts_at(self.root):
+            os.makedirs(self.root, exist_ok=True)
+        if not os.path.exists(base + "/volume"):
+            run("cp", "-a", bundle + "/rootfs/var/lib/keelfs", base + "/volume")  # as a new named volume is made
+        process["args"] += ["--listen-client-urls", "http://" + self.endpoint,
+                            "--advertise-client-urls", "http://" + self.endpoint,
+                            *(["--mount", "/cluster/tree"] if mount else []), *more]
+        binds = [(base + "/volume", "/var/lib/keelfs"), (base + "/shared", "/cluster")]
+        binds += [(device, device) for device in ["/dev/null", "/dev/urandom"] + ["/dev/fuse"] * fuse]
+        self.spec = {"root": bundle + "/rootfs", "process": process, "binds": binds, "user": user,
+                     "shared": [base + "/shared"] * is_shared, "capabilities": [NUMBERS[c] for c in capabilities]}
+        self.wrap = ["unshare", "--mount", "--propagation=unchanged", "--kill-child"] + ["--pid"] * (not host_pids)
+
+    def command(self):
+        return [*self.wrap, sys.executable, "-B", SOURCE + "/tests/real/enter.py", json.dumps(self.spec)]
+
+    def _server_under_wrapper(self):
+        children = calls.read_or_none("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid))
+        return int(children) if children else None
+
+    def client(self, *words):
+        done = remote.run("--endpoints", self.endpoint, "--command-timeout=60s", *words)
+        expect_equal(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
+
+
+@contextlib.contextmanager
+def shared(base):
+    os.mkdir(base + "/shared")
+    run("mount", "--bind", "--make-shared", base + "/shared", base + "/shared")
+    try:
+        yield
+    finally:
+        run("umount", "--recursive", "--lazy", base + "/shared")
+
+
+@test(limit=60)
+def without_a_mount_it_needs_no_rights(base, bundle):
+    with shared(base):
+        for words, wanted in ((("put", "/k", "v"), "OK\n"), (("get", "/k"), "/k\nv\n")):
+            with Container(base, bundle, user=65534) as c:
+                c.start()
+                expect_equal(c.client(*words), wanted)
+                expect_equal(c.stop(), 0, "exit status after SIGTERM")
+
+
+@test(limit=60)
+def a_mount_needs_the_device_and_sys_admin(base, bundle):
+    with shared(base):
+        for rights, message in ((dict(capabilities=USUAL + ["SYS_ADMIN"]), "--device /dev/fuse"),
+                                (dict(capabilities=USUAL, fuse=True), "cannot mount")):
+            with Container(base, bundle, mount=True, **rights) as c:
+                c.spawn()
+                expect_equal(c.reap(), 1, "exit status")
+                expect(message in c.output(), c.output())
+
+
+@test(limit=60)
+def the_host_sees_the_mount_only_through_a_shared_volume(base, bundle):
+    rights = dict(capabilities=USUAL + ["SYS_ADMIN"], fuse=True, mount=True)
+    with shared(base):
+        with Container(base, bundle, is_shared=False, **rights) as c:
+            c.start()
+            c.client("put", "/k", "v")
+            expect_equal(os.listdir(c.root), [], "the host's directory")
+            c.stop()
+        with Container(base, bundle, **rights) as c:
+            c.start()
+            expect_equal(calls.read(c.root + "/k"), b"v")
+            calls.put(c.root + "/f", b"from the host")
+            tap.wait_until(lambda: c.client("get", "/f") == "/f\nfrom the host\n", 20, "the host's write")
+            watcher = Watcher()
+            watcher.add(c.root)
+            c.client("put", "/new", "v")
+            expect(watcher.until(lambda event: event.name == "new", 20), "no inotify event on the host")
+            expect_equal(c.stop(), 0, "exit status after SIGTERM")
+            expect(not rig.mounts_at(c.root), "the mount has stayed on the host")
+
+
+@test(limit=60, soak="starts three containers")
+def root_on_the_host_needs_the_pid_namespace_or_trust_root(base, bundle):
+    usual = USUAL + ["SYS_ADMIN"]
+    with shared(base):
+        for rights, wanted in ((dict(capabilities=usual), "EPERM"),
+                               (dict(capabilities=usual, more=["--mount-options", "trust_root"]), "ok"),
+                               (dict(capabilities=usual + ["SYS_PTRACE"], host_pids=True), "ok")):
+            with Container(base, bundle, fuse=True, mount=True, **rights) as c:
+                c.start()
+                path = "%s/%s" % (c.root, c.endpoint)
+                calls.put(path, b"v")
+                expect_equal(calls.errno_of(os.chown, path, 1000, 1000), wanted, "chown with %s" % rights)
+                c.stop()
+
+
+@test(limit=60, soak="starts two containers")
+def the_next_container_replaces_a_dead_mount(base, bundle):
+    with shared(base):
+        for is_first in (True, False):
+            with Container(base, bundle, capabilities=USUAL + ["SYS_ADMIN"], fuse=True, mount=True) as c:
+                c.start()
+                if is_first:
+                    c.client("put", "/k", "v")
+                expect_equal((calls.read(c.root + "/k"), len(rig.mounts_at(c.root))), (b"v", 1))
+                c.kill()
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: Image())
