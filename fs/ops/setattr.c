@@ -396,6 +396,9 @@ static void directory_asked(struct fs_call *c)
 static void directory_found(struct fs_call *c)
 {
     const struct kv_item *group = fs_first(&c->range.result);
+    if (c->node->life != FS_GONE && fs_call_moved(c, change_directory)) {
+        return;
+    }
     if (group != NULL && c->node->life == FS_THERE &&
         bytes_equal(group->key, fs_node_key(c->node))) {
         fs_node_update_directory(c->node, group);

@@ -16,5 +16,6 @@ foreach name, more : {
     env: real_env, depends: real_needs, protocol: 'tap', suite: ['real', 'soak'], timeout: 1800)
 endforeach
 
-test('real differential regressions', python3, args: [differential, '--tap', '--replay', files('regressions.txt')],
+test('real differential regressions', python3,
+  args: [differential, '--tap', '--delay-ms', '2', '--replay', files('regressions.txt')],
   env: real_env, depends: real_needs, protocol: 'tap', suite: 'real', timeout: 300)
