@@ -176,6 +176,8 @@ class Episode:
             return False
         if any(d.detached for d in held):  # allowed: revision
             return False
+        if c.operation == "copy_file_range" and self.overlaps_beyond_end(c, held):  # allowed: size
+            return False
         punches = c.operation == "fallocate" and "PUNCH_HOLE" in c.arguments[3]
         if (punches or c.operation in ("stat", "lseek", "mmap")) and held and any(
                 d.stale and not d.readable and d.mount == c.mount for d in self.model.opened(inode)):  # allowed: revision
@@ -194,6 +196,12 @@ class Episode:
                 return True
             return max(size, position) + sum(int(a) for a in c.arguments if a.isdigit()) < REQUEST_LIMIT  # allowed: refused
         return True
+
+    def overlaps_beyond_end(self, c, held):
+        """Whether the ranges of a copy within one file overlap only as requested, and not as cut to the file's size."""
+        count, to, start = (int(c.arguments[i]) for i in (1, 2, 4))
+        left = os.fstat(self.local.fds[held[1].slot]).st_size - start
+        return held[0].inode is held[1].inode and max(left, 0) <= abs(to - start) < count
 
     def climbs_out(self, c, path):
         """Whether the path has `..` after a directory that the caller may not search."""
