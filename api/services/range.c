@@ -412,6 +412,11 @@ void api_range(struct api_call *c, struct bytes message)
         api_fail(c, e);
         return;
     }
+    struct bytes text;
+    if (extension_read_scan(message, &text)) {
+        api_scan(c, &first.asked, text);
+        return;
+    }
     extension_read_group(message, &first.asked);
     api_slices_ask(c, &first, range_done);
 }

@@ -37,4 +37,8 @@ void api_slices_bound(struct kv_range_spec *spec, bool sliced);
 /* Whether the answer is in another order than that of keys. */
 bool api_slices_are_sorted(const struct api_slices *s);
 
+/* Responds to a Range that has the extension `scan` (scan.c). */
+void api_scan(struct api_call *c, const struct kv_range_spec *spec,
+              struct bytes text);
+
 #endif

@@ -100,6 +100,22 @@ void extension_read_group(struct bytes message, struct kv_range_spec *spec)
     }
 }
 
+bool extension_read_scan(struct bytes message, struct bytes *ret_text)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    bool scan = false;
+    *ret_text = BYTES_NONE;
+    while (wire_next(&r, &f)) {
+        scan |=
+            f.number == EXTENSION_SCAN && f.type == WIRE_VARINT && f.value != 0;
+        if (f.number == EXTENSION_CONTAINS && f.type == WIRE_BYTES) {
+            *ret_text = f.bytes;
+        }
+    }
+    return scan;
+}
+
 bool extension_read(struct bytes message, struct kv_event *ret)
 {
     struct wire_reader r = wire_reader_of(message);

@@ -17,6 +17,10 @@
  *                                      1002, a put as in field 2, for JSON: the
  *       gateway of 0.2.0 drops a put's record silently, and refuses this
  *   ResponseOp                         1001, a move's: 2 moved
+ *   RangeRequest                       1020 = 1: a scan; 1021 key_contains
+ *       Returns keys without values, in key order, that contain the text (ASCII
+ *       case is ignored).  It may stop early; `count` is the keys examined
+ *   RangeResponse                      1020: the key at which a scan continues
  *   StatusResponse                     1001 = 1: the server knows all this
  *                                      1002, repeated: a warning, as text
  */
@@ -33,6 +37,8 @@
 #define EXTENSION_WARNING    1002 /* of StatusResponse */
 #define EXTENSION_KEEP_LEASE 1003
 #define EXTENSION_AUTHORS    1010
+#define EXTENSION_SCAN       1020 /* of RangeRequest, RangeResponse */
+#define EXTENSION_CONTAINS   1021
 
 /* Appended to a response: to RangeResponse, to WatchResponse. */
 void extension_add_items(struct buf *b, const struct kv_item *items,
@@ -48,6 +54,8 @@ bool extension_wants_authors(struct bytes message) MUST_USE;
 /* Turns `spec` into the range of one group if the RangeRequest asks for that.
  */
 void extension_read_group(struct bytes message, struct kv_range_spec *spec);
+/* Whether the RangeRequest is a scan; *ret_text is its key_contains. */
+bool extension_read_scan(struct bytes message, struct bytes *ret_text) MUST_USE;
 /* One of the extras: over what etcd's fields have said.  For a range only the
  * event's item counts.  False: not one. */
 bool extension_read(struct bytes message, struct kv_event *ret) MUST_USE;
