@@ -1,6 +1,7 @@
 // What changed between two values, line by line.
 import { textOf } from "./bytes.js";
 import { count, el, size } from "./dom.js";
+import { describe } from "./file.js";
 
 const TEXT_MAX = 1 << 20; // bytes
 const CELLS_MAX = 4e6; // of the table below
@@ -47,14 +48,21 @@ export function compare(old, now) {
 
 const linesOf = text => (text === "" ? [] : text.replace(/\n$/, "").split("\n"));
 
-// old, now: values, null where there is no key.
+// Compares the attributes and values of two revisions of a key.  Either is null if the key did not exist.
 export function difference(old, now) {
+  const [a, b] = [old, now].map(item => item && describe(item));
+  return el("div", {}, a && b && a !== b ? el("p.attributes", {}, `Attributes changed from “${a}” to “${b}”.`) : null,
+    old?.value === null || now?.value === null ? el("p.empty", {}, "The values are too large to compare.")
+      : valueDifference(old?.value ?? null, now?.value ?? null));
+}
+
+function valueDifference(old, now) {
   if (old === now) {
-    return el("p.empty", {}, "The two values are the same.");
+    return el("p.empty", {}, "The values are identical.");
   }
   const [a, b] = [old ?? "", now ?? ""].map(v => (v.length > TEXT_MAX ? null : textOf(v)));
   if (a === null || b === null) {
-    return el("p.empty", {}, `Bytes that are no text, or too many to compare here: ${
+    return el("p.empty", {}, `The values are binary or too large to compare: ${
       old === null ? "none" : size(old.length)} before, ${now === null ? "none" : size(now.length)} after.`);
   }
   const all = compare(linesOf(a), linesOf(b));
@@ -66,7 +74,7 @@ export function difference(old, now) {
   });
   const rows = [];
   let left = 0;
-  const skipped = () => left > 0 && rows.push(el("div.skipped", {}, `${count(left, "line")} alike`));
+  const skipped = () => left > 0 && rows.push(el("div.skipped", {}, `${count(left, "unchanged line")}`));
   all.forEach(([sign, line], i) => {
     if (!near.has(i)) {
       left++;
@@ -79,7 +87,7 @@ export function difference(old, now) {
   });
   skipped();
   if (a.endsWith("\n") !== b.endsWith("\n") && old !== null && now !== null) {
-    rows.push(el("div.skipped", {}, b.endsWith("\n") ? "now ends with a new line" : "no longer ends with a new line"));
+    rows.push(el("div.skipped", {}, b.endsWith("\n") ? "final newline added" : "final newline removed"));
   }
   const more = rows.length - LINES_MAX;
   return el(".diff", { role: "group", "aria-label": "Difference" }, rows.slice(0, LINES_MAX),

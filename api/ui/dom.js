@@ -48,6 +48,9 @@ export function time(ns) {
   return el("time", { datetime: at.toISOString(), title: `${day} ${hour}` }, today ? hour : `${day} ${hour}`);
 }
 
+// The author of a revision, as the member formatted it; null if it is not known.
+export const author = text => (text ? el("span.author", {}, `by ${text}`) : null);
+
 let timer;
 export function notice(text) {
   const place = document.getElementById("notice");
@@ -89,3 +92,6 @@ export function ask(title, fields, action, submit, properties = {}) {
 }
 
 export const field = (label, input) => el("label.field", {}, el("span", {}, label), input);
+
+export const table = (label, names, rows) => el(".scroll", {}, el("table", { "aria-label": label },
+  el("thead", {}, el("tr", {}, names.map(name => el("th", { scope: "col" }, name)))), el("tbody", {}, rows)));

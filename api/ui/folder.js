@@ -1,25 +1,27 @@
-// What differs between two revisions below a folder.
-import { range } from "./api.js";
-import { INTERNAL, endOf, nameOf } from "./bytes.js";
+// A folder: its entries, its recent changes, and the differences between two of its revisions.
+import { facts, range, scan, valueAt } from "./api.js";
+import { INTERNAL, endOf, linkTo, nameOf } from "./bytes.js";
 import { difference } from "./diff.js";
-import { button, count, el, field, fill, notice } from "./dom.js";
+import { button, count, el, field, fill, notice, size, table, time } from "./dom.js";
 import { feed } from "./feed.js";
-import { valueAt } from "./history.js";
-import { changes } from "./live.js";
-import { mayWrite } from "./session.js";
+import { describe, fileOf, modeText, ownerText, showTarget } from "./file.js";
+import { live } from "./live.js";
+import { mayRead, mayWrite } from "./session.js";
+import { list } from "./tree.js";
 import { revert } from "./value.js";
 
 const PAGE = 1000; // keys asked for at a time
 const SHOWN = 200; // differences
+const ENTRIES = 50;
 
 // All keys of that revision in order; its number comes first.
 async function* keysAt(from, end, revision) {
   for (let more = true; more;) {
-    const part = await range(from, end, { keys_only: true, limit: PAGE, revision });
+    const part = await scan(from, end, { limit: PAGE, revision });
     revision ||= part.revision;
     yield* part.keys;
     more = part.more;
-    from = part.keys.length > 0 ? part.keys.at(-1).key + "\0" : from;
+    from = part.next;
   }
 }
 
@@ -43,26 +45,71 @@ function row({ key, old, now }, before, after) {
   const body = el("div");
   const show = async () => {
     const [a, b] = await Promise.all([old && valueAt(key, old.revision), now && valueAt(key, now.revision)]);
-    fill(body, difference(a ? a.value : null, b ? b.value : null), old && after === 0 && mayWrite(key)
-      ? el(".actions", {}, button("Go back", async event => {
+    fill(body, difference(a ?? null, b ?? null), old && after === 0 && mayWrite(key)
+      ? el(".actions", {}, button("Restore", async event => {
         event.target.disabled = true;
         notice(await revert(key, old.revision, now?.revision ?? 0, before));
-      }, { "aria-label": `Give ${nameOf(key)} its value of revision ${old.revision}` })) : null);
+      }, { "aria-label": `Restore ${nameOf(key)} to revision ${old.revision}` })) : null);
   };
   const details = el("details", { ontoggle: () => details.open && body.childElementCount === 0 && show().catch(e => notice(e.message)) },
     el("summary", {}, el(`span.what.${what}`, {}, what), " ", el("bdi.key", {}, nameOf(key))), body);
   return el("li", {}, details);
 }
 
+function entryRow(prefix, item) {
+  const file = fileOf(item);
+  const name = nameOf(item.key.slice(prefix.length)) || "(value of the directory key)";
+  return el("tr", {},
+    showTarget(el("th.key", { scope: "row" },
+      el("a.key", { href: linkTo(item.key, item.isFolder ? "folder" : "keys") }, el("bdi", {}, name))), item),
+    el("td", {}, el("code", {}, modeText(file))), el("td", {}, ownerText(file)),
+    el("td", {}, item.isFolder ? "" : file.isSpecial ? file.kind : size(item.size)),
+    el("td", {}, item.isFolder ? null : time(item.time)));
+}
+
+// A listing like `ls -l`, a page at a time.
+function entries(prefix, from, end) {
+  const element = el("div.entries");
+  let shown = from; // where the current page begins
+  let timer = null;
+  const page = async start => {
+    shown = start;
+    try {
+      const { found, next } = await list(prefix, start, end, ENTRIES);
+      if (start !== shown) {
+        return;
+      }
+      fill(element, found.length === 0 ? el("p.empty", {}, "This folder is empty.")
+        : table("Entries", ["Name", "Mode", "Owner", "Size", "Changed"], found.map(item => entryRow(prefix, item))),
+      el(".actions", {}, start === from ? null : button("First entries", () => page(from)),
+        next === null ? null : button("Next entries", () => page(next))));
+    } catch (error) {
+      fill(element, el("p.wrong", {}, error.message));
+    }
+  };
+  const stop = live.listen(news => {
+    if (!element.isConnected) {
+      stop();
+    } else if (news.some(change => change.revision > live.start && change.key.startsWith(prefix))) {
+      timer ??= setTimeout(() => {
+        timer = null;
+        page(shown);
+      }, 1000);
+    }
+  });
+  page(from);
+  return element;
+}
+
 export function folderView({ key, from = key || "\0", end = endOf(key), label, create }) {
   const before = el("input", { type: "number", min: "1", required: true, inputmode: "numeric" });
-  const after = el("input", { type: "number", min: "1", inputmode: "numeric", placeholder: "now" });
+  const after = el("input", { type: "number", min: "1", inputmode: "numeric", placeholder: "current" });
   const result = el("div", { "aria-live": "polite" });
   const head = el("p.facts");
   const compare = async event => {
     event.preventDefault();
     const rows = el("ol.differences");
-    const state = el("p.state", {}, "Looking…");
+    const state = el("p.state", {}, "Comparing…");
     fill(result, state, rows);
     try {
       let found = 0;
@@ -72,7 +119,7 @@ export function folderView({ key, from = key || "\0", end = endOf(key), label, c
         }
         rows.append(row(one, Number(before.value), Number(after.value)));
       }
-      state.textContent = found === 0 ? "Nothing differs."
+      state.textContent = found === 0 ? "No differences."
         : found > SHOWN ? `The first ${count(SHOWN, "key")} that differ:` : `${count(found, "key")} ${found === 1 ? "differs" : "differ"}:`;
     } catch (error) {
       fill(result, el("p.wrong", {}, error.message));
@@ -80,16 +127,22 @@ export function folderView({ key, from = key || "\0", end = endOf(key), label, c
   };
   range(from, end, { count_only: true }).then(r => {
     head.textContent = `${count(r.count, "key")}, at revision ${r.revision}`;
-    const last = changes.findLast(change => change.key.startsWith(key));
+    const last = live.changes.findLast(change => change.key.startsWith(key));
     before.value ||= Math.max(1, (last?.revision ?? r.revision) - 1);
   }, error => {
     head.textContent = error.message;
   });
+  const attributes = el("p.facts");
+  if (key.endsWith("/") && mayRead(key)) {
+    facts(key).then(item => fill(attributes, describe({ attrs: "", ...item, key, isFolder: true }).replace(/^d/, "D")), () => {});
+  }
   return el("article", {},
-    el("h2.key", { tabindex: "-1" }, el("bdi", {}, label ?? nameOf(key))), head,
+    el("h2.key", { tabindex: "-1" }, el("bdi", {}, label ?? nameOf(key))), head, attributes,
     el(".actions", {}, button("New key here", create)),
+    entries(key, from, end),
     el("section", {}, el("h3", {}, "Compare two revisions"),
-      el("form.compare", { onsubmit: compare }, field("From revision", before), field("to revision", after), el("button", { type: "submit" }, "Compare")),
+      el("form.compare", { onsubmit: compare }, field("From revision", before), field("To revision", after), el("button", { type: "submit" }, "Compare")),
       result),
-    el("section", {}, el("h3", {}, "Last changes"), feed(k => k.startsWith(key))));
+    el("section", {}, el("h3", {}, "Recent changes"), feed(live, change => change.key.startsWith(key)),
+      el("a", { href: linkTo(key, "changes") }, "Search the changes in this folder")));
 }

@@ -1,45 +1,35 @@
 // The revisions of a key: comparing two, and going back to one.
-import { COMPACTED, facts, range, stream } from "./api.js";
+import { COMPACTED, facts, stream, valueAt } from "./api.js";
 import { encode } from "./bytes.js";
 import { difference } from "./diff.js";
-import { button, el, fill, size, time } from "./dom.js";
+import { author, button, el, fill, size, time } from "./dom.js";
+import { describe } from "./file.js";
 
 const PAGE = 20;
-const SILENCE = 400; // ms
 
-export const valueAt = async (key, revision = 0) => (await range(key, null, { revision })).keys[0] ?? null;
-
+// The deletions of a key, newest first.  The progress response follows the last one.
 async function deletionsFrom(key, from) {
   const found = [];
-  const control = new AbortController();
-  const create = { key: encode(key), start_revision: from, filters: ["NOPUT"], extended: true };
-  const stop = () => control.abort();
-  let timer = setTimeout(stop, SILENCE);
-  addEventListener("pagehide", stop); // browsers keep pages that were left, and stop their clocks
-  try {
-    for await (const message of stream("watch", [{ create_request: create }], control.signal)) {
-      clearTimeout(timer);
-      if (message.compact_revision) {
-        control.abort();
-        return deletionsFrom(key, Number(message.compact_revision) + 1);
-      }
-      found.push(...(message.events || []).map((event, i) =>
-        ({ revision: Number(event.kv.mod_revision), isDeletion: true, time: message.extras?.[i]?.mtime_ns })));
-      timer = setTimeout(stop, SILENCE);
+  const create = { key: encode(key), start_revision: from, filters: ["NOPUT"], extended: true, authors: true };
+  for await (const message of stream("watch", [{ create_request: create }, { progress_request: {} }])) {
+    if (message.compact_revision) {
+      return deletionsFrom(key, Number(message.compact_revision));
     }
-  } catch (error) {
-    if (error.name !== "AbortError") {
-      throw error;
+    if (message.canceled) {
+      throw new Error(`The history cannot be read: ${message.cancel_reason}`);
     }
-  } finally {
-    removeEventListener("pagehide", stop);
+    if (!message.created && !message.events) {
+      break;
+    }
+    found.push(...(message.events || []).map((event, i) => ({
+      revision: Number(event.kv.mod_revision), isDeletion: true, time: message.extras?.[i]?.mtime_ns, author: message.authors?.[i]?.text,
+    })));
   }
   return found.reverse();
 }
 
-// What happened to it, from the newest on.  Ranges lead from each value to the
-// one before; only a watch knows where an earlier life of the key ended.  It does
-// not say when it has told all, so silence has to do.
+// The revisions of a key, newest first.  Range requests lead from each value to the previous one;
+// only a watch reports when the key was deleted.
 async function* history(key) {
   let deleted = null;
   for (let at = 0; at >= 0;) {
@@ -58,7 +48,7 @@ async function* history(key) {
 
 const whatOf = entry => (entry.isDeletion ? "deleted" : entry.version === 1 ? "created" : "changed");
 
-// goBack(revision); null: he may not.
+// goBack(revision) restores a revision; it is null if the user may not write the key.
 export class History {
   constructor(key, goBack) {
     this.key = key;
@@ -81,13 +71,13 @@ export class History {
       for (let i = 0; i < PAGE && end === null; i++) {
         const { value, done } = await this.source.next();
         if (done) {
-          end = this.rows.childElementCount > 0 ? "That is all." : "There was never such a key.";
+          end = this.rows.childElementCount > 0 ? "No older revisions." : "This key has no history.";
         } else {
           this.add(value);
         }
       }
     } catch (error) {
-      end = error.code === COMPACTED ? "What was before is compacted." : error.message;
+      end = error.code === COMPACTED ? "Older revisions have been compacted." : error.message;
     }
     this.more.disabled = false;
     if (end !== null) {
@@ -104,11 +94,12 @@ export class History {
     }
     this.rows.append(el("li", {},
       el("span.when", {}, time(entry.time)),
-      el("span.what", {}, `${name}${isNow ? " (now)" : ""}, ${whatOf(entry)}${entry.isDeletion ? "" : ", " + size(entry.size)}`),
+      el("span.what", {}, `${name}${isNow ? " (current)" : ""}, ${whatOf(entry)}${entry.isDeletion ? "" : ", " + size(entry.size)}`,
+        entry.isDeletion || !entry.attrs ? null : el("span.how", {}, describe(entry)), author(entry.author)),
       isNow ? null : el(".actions", {},
         button("Compare", () => this.compare(entry), { "aria-label": `Compare ${name} with the newest` }),
         entry.isDeletion || !this.goBack ? null
-          : button("Go back", () => this.goBack(entry.revision), { "aria-label": `Go back to ${name}` }))));
+          : button("Restore", () => this.goBack(entry.revision), { "aria-label": `Restore ${name}` }))));
   }
 
   async compare(entry) {
@@ -119,7 +110,7 @@ export class History {
     this.chooser.hidden = false;
     try {
       const [old, now] = await Promise.all([this.from, this.to].map(s => valueAt(this.key, Number(s.value))));
-      fill(this.result, difference(old && old.value, now && now.value));
+      fill(this.result, difference(old, now));
     } catch (error) {
       fill(this.result, el("p.wrong", {}, error.message));
     }

@@ -1,16 +1,17 @@
 // The tree beside what is chosen in it.
-import { facts, put } from "./api.js";
+import { put } from "./api.js";
 import { bytesOf, endOf, linkTo, nameOf, textOf } from "./bytes.js";
 import { ask, button, el, field, fill, notice } from "./dom.js";
 import { folderView } from "./folder.js";
 import { listen, live } from "./live.js";
+import { Search } from "./search.js";
 import { readable, user } from "./session.js";
 import { Tree } from "./tree.js";
 import { KeyView } from "./value.js";
 
 const isNarrow = () => matchMedia("(max-width: 48rem)").matches;
 
-// What he may read: all, or the ranges of his roles.
+// The top rows of the tree: all keys, or the ranges that the user's roles may read.
 const roots = () => (user.isRoot ? [{ label: "All keys", prefix: "", from: "\0", end: "\0" }]
   : readable().map(({ from, end }) => {
     const isAll = from === "\0" && end === "\0";
@@ -24,11 +25,12 @@ export class KeysView {
     this.detail = el("div.detail");
     this.typed = new Map(); // views of keys that were left in the middle of an edit
     this.place = el("div.place");
-    const find = el("input", { type: "search", placeholder: "Find a key", "aria-label": "Go to a key", autocapitalize: "none", spellcheck: "false" });
+    const find = el("input", { type: "search", placeholder: "Part of a name", "aria-label": "Search keys", autocapitalize: "none", spellcheck: "false" });
+    find.addEventListener("input", () => find.value === "" && this.find(""));
     const form = el("form.find", { role: "search", onsubmit: event => {
       event.preventDefault();
       this.find(bytesOf(find.value));
-    } }, find, el("button", { type: "submit" }, "Go"), button("New key", () => this.create("")));
+    } }, find, el("button", { type: "submit" }, "Search"), button("New key", () => this.create("")));
     this.side = el("div.side", {}, form, this.place);
     this.element = el("div.keys", {}, this.side, this.detail);
     listen(news => news.forEach(change => change.revision > live.start && this.tree.onChange(change)));
@@ -41,7 +43,7 @@ export class KeysView {
         location.hash = linkTo(key, isFolder ? "folder" : "keys");
       }
     });
-    fill(this.place, found.length > 0 ? this.tree.element : el("p.empty", {}, "Your user may read no keys."));
+    this.find("");
     if (found.length === 1) {
       const [root] = this.tree.roots;
       this.tree.open(root).then(() => {
@@ -51,16 +53,12 @@ export class KeysView {
     }
   }
 
-  async find(text) {
-    const one = text === "" ? null : await facts(text).catch(() => null);
-    if (text === "") {
-      this.plant(roots());
-    } else if (one && !(text.endsWith("/") && one.size === 0)) { // no mount's directory
-      location.hash = linkTo(text);
-    } else {
-      const prefix = text.slice(0, text.lastIndexOf("/") + 1);
-      this.plant([{ label: `${nameOf(text)}…`, prefix, from: text, end: endOf(text) }]);
-    }
+  // Shows search results in place of the tree, or the tree if the text is empty.
+  find(text) {
+    this.search?.stop();
+    this.search = text === "" ? null : new Search(text);
+    fill(this.place, this.search?.element ??
+      (this.tree.roots.length > 0 ? this.tree.element : el("p.empty", {}, "You have no permission to read any key.")));
   }
 
   async create(folder) {
@@ -70,7 +68,7 @@ export class KeysView {
     const key = await ask("New key", [field("Key", name), field("Value", value)], "Create", async () => {
       const bytes = bytesOf(name.value);
       if ((await put(bytes, bytesOf(value.value), 0)) === 0) {
-        throw new Error("There is such a key already.");
+        throw new Error("This key already exists. Choose another name.");
       }
       return bytes;
     });
@@ -79,11 +77,16 @@ export class KeysView {
     }
   }
 
+  // Enables or disables the buttons, and replaces what was read from the replica.
+  onQuorum() {
+    this.view?.load();
+  }
+
   // kind: keys or folder, as in the address.
   async show(kind, key) {
     this.element.classList.toggle("chosen", kind === "folder" || key !== "");
     if (kind === "keys" && key === "") {
-      fill(this.detail, el("p.empty", {}, "Choose a key to see its value and its history."));
+      fill(this.detail, el("p.empty", {}, "Select a key to see its value and history."));
       return;
     }
     const root = this.tree.roots.find(r => r.key === key);
@@ -95,7 +98,7 @@ export class KeysView {
     this.typed.delete(kept?.key);
     const view = this.view = kind === "keys" ? kept ?? new KeyView(key) : null;
     if (left?.isTyped && left !== view) {
-      notice(`What you typed for ${nameOf(left.key)} is not saved. It is there when you come back to it.`);
+      notice(`Your edit of ${nameOf(left.key)} is not saved. Return to the key to continue it.`);
     }
     const element = view ? view.element : folderView({
       key, from: root?.from, end: root?.end, label: root?.label, create: () => this.create(key),
@@ -104,7 +107,7 @@ export class KeysView {
     if (isNarrow()) {
       scrollTo(0, 0);
     }
-    kept ?? view?.load();
+    view?.load();
     if (this.tree.selected?.key !== key) {
       await this.tree.reveal(key);
     }

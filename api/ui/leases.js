@@ -1,7 +1,7 @@
 // Leases with their keys, and the locks and elections among those.
-import { call, range } from "./api.js";
+import { DENIED, call, range } from "./api.js";
 import { INTERNAL, decode, endOf, linkTo, nameOf } from "./bytes.js";
-import { button, count, el, fill } from "./dom.js";
+import { button, count, el, fill, table } from "./dom.js";
 
 const PAGE = 50;
 const KEYS_SHOWN = 5;
@@ -26,10 +26,10 @@ function leaseRow(lease) {
   const mount = keys.length < lease.keys.length;
   return el("tr", {},
     el("th", { scope: "row" }, el("code", {}, hexOf(lease.id))),
-    el("td", {}, lease.error ? lease.error.message : `${lease.ttl} of ${lease.granted} s left`),
+    el("td", {}, lease.error ? lease.error.message : `${lease.ttl} s of ${lease.granted} s`),
     el("td", {}, keys.slice(0, KEYS_SHOWN).map(key => el("a.key", { href: linkTo(key) }, el("bdi", {}, nameOf(key)))),
       keys.length > KEYS_SHOWN ? `and ${count(keys.length - KEYS_SHOWN, "more key")}` : null,
-      mount ? "locks of a mount" : keys.length === 0 && !lease.error ? "no keys" : null));
+      mount ? "file locks of a mount" : keys.length === 0 && !lease.error ? "no keys" : null));
 }
 
 // Who came first has it.
@@ -39,7 +39,7 @@ async function lockRow(queue) {
   return first && el("tr", {},
     el("th", { scope: "row" }, el("bdi.key", {}, nameOf(queue))),
     el("td", {}, el("a.key", { href: linkTo(first.key) }, first.value === "" ? "" : `${nameOf(first.value.slice(0, 80))}, `, `lease ${hexOf(first.lease)}`)),
-    el("td", {}, size > 1 ? `${size - 1} waiting` : "nobody waits"));
+    el("td", {}, size > 1 ? count(size - 1, "client") : "none"));
 }
 
 async function locks(leases) {
@@ -48,60 +48,80 @@ async function locks(leases) {
   return rows.filter(row => row);
 }
 
-// The locks of files, as mounts record them (fs/lock/record.h): lines of words,
-// numbers in hexadecimal, and the file's key behind the last one.
-function fileLock(value) {
-  const at = value.search(/^name /m);
+// One mount's record of its locks on a file (fs/lock/record.h): lines of words, numbers in hexadecimal,
+// and the file's key at the end.
+function lockRecord({ key, value }, names) {
+  const at = value.startsWith("name ") ? 0 : value.indexOf("\nname ") + 1;
   const lines = value.slice(0, at).split("\n").map(line => line.split(" "));
-  const member = lines.find(line => line[0] === "member")?.[1] ?? "?";
-  const held = lines.filter(line => line[0] === "has");
-  const waiting = lines.filter(line => line[0] === "waits").length;
-  return held.length + waiting === 0 ? null : el("tr", {},
-    el("th", { scope: "row" }, el("bdi.key", {}, nameOf(value.slice(at + 5)))),
-    el("td", {}, held.length === 0 ? "somebody else" : `process ${held.map(h => parseInt(h[6], 16)).join(", ")} at the mount of member ${member}`),
-    el("td", {}, waiting > 0 ? `${waiting} waiting` : "nobody waits"));
+  const member = lines.find(line => line[0] === "member")?.[1];
+  const place = names.has(member) ? ` via member ${names.get(member)}` : "";
+  const processes = word => lines.filter(line => line[0] === word).map(([, call, access, , , , pid]) =>
+    `process ${parseInt(pid, 16)}${place} (${access === "write" ? "exclusive" : "shared"} ${call})`);
+  return { file: key.slice(0, key.lastIndexOf("/")), name: value.slice(at + 5), holders: processes("has"), waiters: processes("waits") };
 }
 
-async function fileLocks() {
+function processList(all) {
+  const texts = [...new Set(all)]; // a process may lock many ranges
+  return texts.length === 0 ? "none" : [...texts.slice(0, KEYS_SHOWN).map(text => el("div", {}, text)),
+    texts.length > KEYS_SHOWN ? `and ${texts.length - KEYS_SHOWN} more` : null];
+}
+
+// One row for each locked file, from the records of all mounts.  `more`: there are further files.
+async function fileLocks(limit) {
   const from = INTERNAL + "locks/";
-  const { keys } = await range(from, endOf(from), { limit: 200 });
-  return keys.map(({ value }) => fileLock(value)).filter(row => row !== null);
+  const [{ keys, more }, { members = [] }] = await Promise.all([range(from, endOf(from), { limit }),
+    call("cluster/member/list", {}, { local: true })]);
+  const names = new Map(members.map(member => [hexOf(member.ID), member.name]));
+  const files = new Map();
+  for (const record of keys.map(item => lockRecord(item, names))) {
+    files.set(record.file, [...(files.get(record.file) ?? []), record]);
+  }
+  const rows = [...files.values()].slice(0, more ? -1 : undefined).map(records => { // the limit may have cut the last file
+    const [holders, waiters] = [records.flatMap(r => r.holders), records.flatMap(r => r.waiters)];
+    const { name } = records.find(r => r.holders.length > 0) ?? records[0];
+    return holders.length + waiters.length === 0 ? null : el("tr", {},
+      el("th", { scope: "row" }, el("a.key", { href: linkTo(name) }, el("bdi", {}, nameOf(name)))),
+      el("td", {}, processList(holders)), el("td", {}, processList(waiters)));
+  });
+  return { rows: rows.filter(row => row !== null), more };
 }
-
-const table = (label, names, rows) => el(".scroll", {}, el("table", { "aria-label": label },
-  el("thead", {}, el("tr", {}, names.map(name => el("th", { scope: "col" }, name)))), el("tbody", {}, rows)));
 
 export class LeasesView {
   constructor() {
     this.element = el("div.page");
   }
 
-  async show() {
-    let shown = [];
-    let ids;
-    const draw = async () => {
-      const held = await locks(shown);
-      const files = await fileLocks().catch(() => []);
-      fill(this.element,
-        el("section", {}, el("h2", {}, "Locks and elections"),
-          held.length + files.length === 0 ? el("p.empty", {}, "Nobody holds a lock.")
-            : table("Locks and elections", ["Name", "Held by", "Others"], [...held, ...files])),
-        el("section", {}, el("h2", {}, "Leases"),
-          el("p.state", {}, "A lease keeps its keys while its client renews it. ", button("Look again", () => this.show())),
-          ids.length === 0 ? el("p.empty", {}, "There are no leases.") : table("Leases", ["Lease", "Time", "Keys"], shown.map(leaseRow)),
-          at < ids.length ? button(`Show ${PAGE} more of ${count(ids.length, "lease")}`, next) : null));
+  onQuorum() {
+    this.show();
+  }
+
+  // pages: how many pages of leases and of file locks to show.
+  async show(kind, key, address, pages = 1) {
+    const turn = this.turn = {};
+    const failed = error => ({ error, rows: [] });
+    const leases = async () => {
+      const ids = ((await call("lease/leases")).leases || []).map(lease => lease.ID);
+      const shown = [];
+      for (let at = 0; at < Math.min(ids.length, pages * PAGE); at += PAGE) {
+        shown.push(...await leasesFrom(ids, at));
+      }
+      return { shown, rows: await locks(shown), more: ids.length > pages * PAGE };
     };
-    let at = 0;
-    const next = async () => {
-      shown = [...shown, ...(await leasesFrom(ids, at))];
-      at += PAGE;
-      await draw();
-    };
-    try {
-      ids = ((await call("lease/leases")).leases || []).map(lease => lease.ID);
-      await next();
-    } catch (error) {
-      fill(this.element, el("h2", {}, "Leases"), el("p.wrong", {}, error.message));
+    const [api, files] = await Promise.all([leases().catch(failed), fileLocks(pages * 4 * PAGE).catch(failed)]);
+    if (turn !== this.turn) {
+      return;
     }
+    const rows = [...api.rows, ...files.rows];
+    const again = more => () => this.show(kind, key, address, pages + more);
+    fill(this.element,
+      el("section", {}, el("h2", {}, "Locks and elections"),
+        rows.length > 0 ? table("Locks and elections", ["Name", "Held by", "Waiting"], rows)
+          : el("p.empty", {}, api.error || files.error || api.more || files.more ? "No locks to show." : "No locks are held."),
+        files.error ? el("p.state", {}, files.error.code === DENIED ? "You have no permission to read file locks." : files.error.message) : null),
+      el("section", {}, el("h2", {}, "Leases"),
+        el("p.state", {}, "A lease's keys are deleted when its client stops renewing it."),
+        api.error ? el("p.wrong", {}, api.error.message) : api.shown.length === 0 ? el("p.empty", {}, "There are no leases.")
+          : table("Leases", ["Lease", "Time to live", "Keys"], api.shown.map(leaseRow))),
+      el(".actions", {}, button("Refresh", again(0)), api.more || files.more ? button("Show more locks and leases", again(1)) : null));
   }
 }

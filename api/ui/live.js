@@ -1,98 +1,131 @@
-// One watch for the whole page: the last changes, and each new one.
-import { COMPACTED, DENIED, stream } from "./api.js";
+// Recent changes, followed by new ones as they happen.
+import { DENIED, stream } from "./api.js";
 import { INTERNAL, decode, encode } from "./bytes.js";
-import { readable } from "./session.js";
+import { readableBelow } from "./session.js";
 
 const KEPT = 1000; // changes
 const LOOK_BACK = 500; // revisions
-const LOOK_BACK_SIZE = 2 << 20; // bytes: values come along, wanted or not
+const LOOK_BACK_SIZE = 2 << 20; // bytes: a watch always delivers the values
 
-export const changes = []; // the oldest first
-// start: the store's revision when the page was opened; from: no change since then is missing.
-export const live = { state: "connecting", start: 0, from: 0 };
-const listeners = new Set();
-
-export function listen(listener) {
-  listeners.add(listener);
-  return () => listeners.delete(listener);
-}
-
-function tell(state, news) {
-  if (live.state !== state || news.length > 0) {
-    live.state = state;
-    listeners.forEach(listener => listener(news));
-  }
-}
-
-const changeOf = (event, extra) => ({
+const changeOf = (event, extra, author) => ({
   key: decode(event.kv.key),
   revision: Number(event.kv.mod_revision),
   what: event.type === "DELETE" ? "deleted" : extra?.attrs_only ? "attributes"
     : event.kv.version === "1" ? "created" : "changed",
   size: Number(extra?.value_size || 0),
   time: extra?.mtime_ns,
+  author: author?.text ?? "",
 });
 
-// Returns from where to go on.
-async function follow(from, signal) {
-  const requests = readable().map(r => ({
-    create_request: { key: encode(r.from), range_end: encode(r.end), start_revision: from, extended: true },
-  }));
-  let past = 0;
-  if (requests.length === 0) {
-    throw Object.assign(new Error("nothing may be read"), { code: DENIED });
+// One watch on the readable keys with a prefix.  It retains the last changes that isWanted() accepts.
+export class ChangeLog {
+  constructor(prefix = "", isWanted = () => true) {
+    this.prefix = prefix;
+    this.isWanted = isWanted;
+    this.changes = []; // oldest first
+    this.state = "connecting";
+    this.start = 0; // the store's revision when the watch began
+    this.from = 0; // the first revision covered
+    this.isComplete = false; // there is no older history
+    this.isCut = false; // older changes were dropped
+    this.listeners = new Set();
   }
-  for await (const message of stream("watch", requests, signal)) {
-    const events = message.events || [];
-    if (message.compact_revision) {
-      live.from = Number(message.compact_revision) + 1;
-      return live.from;
+
+  listen(listener) {
+    this.listeners.add(listener);
+    return () => this.listeners.delete(listener);
+  }
+
+  notify(state, news = []) {
+    if (this.state !== state || news.length > 0) {
+      this.state = state;
+      this.listeners.forEach(listener => listener(news));
     }
-    if (message.canceled) {
-      throw Object.assign(new Error(message.cancel_reason), { code: DENIED });
-    }
-    const news = events.map((event, i) => changeOf(event, message.extras?.[i]))
-      .filter(change => !change.key.startsWith(INTERNAL));
-    changes.push(...news);
-    changes.splice(0, changes.length - KEPT);
-    tell("live", news);
-    if (events.length > 0 && Number(events.at(-1).kv.mod_revision) < live.start) {
-      past += events.reduce((sum, { kv }) => sum + 200 + (kv.value || "").length, 0);
-      if (past > LOOK_BACK_SIZE) { // less of it, then
-        changes.length = 0;
-        live.from = live.start + 1 - Math.floor((live.start - from) / 8);
-        return live.from;
+  }
+
+  rewind(from, isComplete = from === 1) {
+    this.from = from;
+    this.isComplete = isComplete;
+    this.changes = [];
+    this.isCut = false;
+    this.ranges = readableBelow(this.prefix).map(range => ({ ...range, next: from }));
+  }
+
+  // Returns true if the watch must restart at once, because its range of revisions changed.
+  async follow(budget, signal) {
+    const requests = this.ranges.map((r, i) => ({
+      create_request: {
+        key: encode(r.from), range_end: encode(r.end), start_revision: r.next, watch_id: i + 1, extended: true, authors: true,
+      },
+    }));
+    for await (const message of stream("watch", [...requests, { progress_request: {} }], signal)) {
+      const events = message.events || [];
+      if (message.compact_revision) {
+        this.rewind(Number(message.compact_revision), true);
+        return true;
+      }
+      if (message.canceled) {
+        throw Object.assign(new Error(message.cancel_reason), { code: DENIED });
+      }
+      if (events.length === 0) {
+        // The progress response follows the history.  A watch that starts in the future gets none.
+        const isCurrent = !message.created || this.ranges.some(r => r.next > Number(message.header.revision));
+        this.notify(isCurrent ? "live" : "loading");
+        continue;
+      }
+      const last = Number(events.at(-1).kv.mod_revision);
+      this.ranges[message.watch_id - 1].next = last + 1;
+      const news = events.map((event, i) => changeOf(event, message.extras?.[i], message.authors?.[i]))
+        .filter(change => !change.key.startsWith(INTERNAL) && this.isWanted(change));
+      this.isCut ||= this.changes.length + news.length > KEPT;
+      this.changes = this.changes.concat(news).sort((a, b) => a.revision - b.revision).slice(-KEPT);
+      this.notify(this.state, news);
+      budget -= last < this.start ? events.reduce((sum, { kv }) => sum + 200 + (kv.value || "").length, 0) : 0;
+      if (budget < 0) {
+        this.rewind(this.start + 1 - Math.floor((this.start - this.from) / 8));
+        return true;
       }
     }
+    return false;
   }
-  return 0;
-}
 
-let control = new AbortController();
-document.addEventListener("visibilitychange", () => document.hidden && control.abort());
-
-export async function run(start) {
-  let from = Math.max(1, start - LOOK_BACK);
-  live.start = start;
-  live.from = from;
-  for (;;) {
-    let next = 0;
-    control = new AbortController();
-    try {
-      next = await follow(from, control.signal);
-    } catch (error) {
-      if (error.code === DENIED || error.code === COMPACTED) {
-        tell("denied", []);
-        return;
+  // start: the store's revision.  depth multiplies the limits on reading history.
+  async run(start, depth = 1) {
+    const onHidden = () => document.hidden && this.control.abort();
+    document.addEventListener("visibilitychange", onHidden);
+    this.start = start;
+    this.rewind(Math.max(1, start - LOOK_BACK * depth));
+    while (!this.isStopped) {
+      let again = false;
+      let isDenied = this.ranges.length === 0;
+      this.control = new AbortController();
+      try {
+        again = !isDenied && await this.follow(LOOK_BACK_SIZE * depth, this.control.signal);
+      } catch (error) {
+        isDenied = error.code === DENIED;
+      }
+      if (isDenied) {
+        this.notify("denied");
+        break;
+      }
+      if (document.hidden) {
+        // Browsers allow few connections to a host, so a hidden page holds none.
+        await new Promise(resolve => document.addEventListener("visibilitychange", resolve, { once: true }));
+      } else if (!again) {
+        this.notify("disconnected");
+        await new Promise(resolve => setTimeout(resolve, 500));
       }
     }
-    from = next || Math.max(from, (changes.at(-1)?.revision || 0) + 1);
-    if (document.hidden) {
-      // Browsers open few connections to a host: a page that nobody sees holds none.
-      await new Promise(resolve => document.addEventListener("visibilitychange", resolve, { once: true }));
-    } else if (!next) {
-      tell("connecting", []);
-      await new Promise(resolve => setTimeout(resolve, 500));
-    }
+    document.removeEventListener("visibilitychange", onHidden);
+  }
+
+  stop() {
+    this.isStopped = true;
+    this.listeners.clear();
+    this.control?.abort();
   }
 }
+
+// The log of all readable keys, which keeps the tree and the open key up to date.
+export const live = new ChangeLog();
+export const listen = listener => live.listen(listener);

@@ -2,56 +2,50 @@
 import { call } from "./api.js";
 import { fromLink, nameOf } from "./bytes.js";
 import { el, fill } from "./dom.js";
-import { feed } from "./feed.js";
+import { ChangesView } from "./feed.js";
 import { KeysView } from "./keys.js";
 import { LeasesView } from "./leases.js";
-import { run } from "./live.js";
+import { live } from "./live.js";
 import { MembersView } from "./members.js";
 import { begin } from "./session.js";
+import { checkStatus, watchStatus } from "./status.js";
 
 const main = document.getElementById("main");
+const classes = new Map([["keys", KeysView], ["changes", ChangesView], ["leases", LeasesView], ["members", MembersView]]);
 const views = {};
-
-const makers = {
-  keys: () => new KeysView(),
-  leases: () => new LeasesView(),
-  members: () => new MembersView(),
-  changes: () => ({
-    element: el("div.page"),
-    show() {
-      fill(this.element, el("h2", {}, "Changes"), feed(() => true));
-    },
-  }),
-};
+let current = null;
 
 function route() {
   const [, kind = "keys", ...rest] = location.hash.split("/");
-  const name = kind in makers ? kind : "keys";
-  const key = fromLink(rest.join("/"));
+  const name = classes.has(kind) ? kind : "keys";
+  const key = name === "keys" ? fromLink(rest.join("/")) : "";
   for (const link of document.querySelectorAll("nav a")) {
     link.toggleAttribute("aria-current", link.dataset.view === name);
   }
   document.title = `${key ? nameOf(key) : name} – keelfs`;
-  views[name] ||= makers[name]();
+  current?.hide?.();
+  current = views[name] ||= new (classes.get(name))();
   if (main.firstElementChild !== views[name].element) {
     fill(main, views[name].element);
   }
-  views[name].show(kind, key);
+  views[name].show(kind, key, rest.join("/"));
 }
 
 async function start() {
   try {
     await begin();
-    const status = await call("maintenance/status");
-    const { members = [] } = await call("cluster/member/list");
+    const status = await checkStatus();
+    const { members = [] } = await call("cluster/member/list", {}, { local: true });
     const self = members.find(member => member.ID === status.header.member_id);
     document.getElementById("node").textContent = self?.name ?? "";
     route();
     addEventListener("hashchange", route);
-    run(Number(status.header.revision || 0));
+    addEventListener("quorum", () => current.onQuorum?.());
+    watchStatus();
+    live.run(Number(status.header.revision || 0));
   } catch (error) {
     fill(main, el("div.page", {}, el("p.wrong", {}, error.message),
-      el("p", {}, el("a.button", { href: "", onclick: () => location.reload() }, "Try again"))));
+      el("p", {}, el("a.button", { href: "", onclick: () => location.reload() }, "Retry"))));
   }
 }
 

@@ -2,6 +2,7 @@
 // the page asks no other host.
 import { call } from "./api.js";
 import { count, el, fill, notice, size } from "./dom.js";
+import { checkStatus } from "./status.js";
 
 const PERIOD = 2000; // ms
 const POINTS = 90;
@@ -36,11 +37,11 @@ const milliseconds = s => `${(s * 1000).toFixed(s < 0.01 ? 2 : 0)} ms`;
 const GRAPHS = [
   ["Writes", rate("etcd_mvcc_put_total", "etcd_mvcc_delete_total"), perSecond],
   ["Reads", rate("etcd_mvcc_range_total"), perSecond],
-  ["Syncing the log", mean("etcd_disk_wal_fsync_duration_seconds"), milliseconds],
-  ["Events to watchers", rate("etcd_debugging_mvcc_events_total"), perSecond],
-  ["Size of the store", value("etcd_mvcc_db_total_size_in_bytes"), size],
+  ["WAL sync time", mean("etcd_disk_wal_fsync_duration_seconds"), milliseconds],
+  ["Watch events", rate("etcd_debugging_mvcc_events_total"), perSecond],
+  ["Store size", value("etcd_mvcc_db_total_size_in_bytes"), size],
   ["Memory", value("process_resident_memory_bytes"), size],
-  ["Processor", rate("process_cpu_seconds_total"), n => `${(n * 100).toFixed(0)} %`],
+  ["CPU", rate("process_cpu_seconds_total"), n => `${(n * 100).toFixed(0)} %`],
   ["Keys", value("etcd_debugging_mvcc_keys_total"), n => n.toLocaleString("en")],
 ];
 
@@ -67,7 +68,7 @@ class Graph {
     const last = this.points.findLast(p => p !== null);
     const most = Math.max(...this.points.map(p => p ?? 0));
     this.number.textContent = last === undefined ? "–" : this.write(last);
-    this.most.textContent = most > 0 ? `at most ${this.write(most)}` : "";
+    this.most.textContent = most > 0 ? `peak ${this.write(most)}` : "";
     let pen = "M";
     this.line.setAttribute("d", this.points.map((p, i) => {
       const x = WIDTH - (this.points.length - 1 - i) * (WIDTH / (POINTS - 1));
@@ -86,10 +87,10 @@ function memberRow(member, status, metrics) {
   const link = [...metrics.found].find(([name]) => name.startsWith("etcd_network_active_peers{") && name.includes(`Remote="${id}"`));
   const trips = `etcd_network_peer_round_trip_time_seconds`;
   const n = metrics.get(`${trips}_count{To="${id}"}`);
-  const roles = [member.ID === status.leader ? "leader" : member.isLearner ? "learner" : "follower", self ? "this node" : null];
+  const roles = [member.ID === status.leader ? "leader" : member.isLearner ? "learner" : status.leader ? "follower" : "voter", self ? "this member" : null];
   const isWell = self ? status.leader !== undefined && !status.errors : link?.[1] === 1;
   const health = self ? (isWell ? "serving" : status.errors?.join(", ") || "no leader")
-    : isWell ? `connected${n > 0 ? `, answers in ${milliseconds(metrics.get(`${trips}_sum{To="${id}"}`) / n)}` : ""}` : "not connected";
+    : isWell ? `connected${n > 0 ? `, round trip ${milliseconds(metrics.get(`${trips}_sum{To="${id}"}`) / n)}` : ""}` : "not connected";
   return el("tr", {},
     el("th", { scope: "row" }, member.name || "not started yet", " ", el("code", {}, id)),
     el("td", {}, roles.filter(Boolean).join(", ")),
@@ -107,18 +108,18 @@ export class MembersView {
     this.element = el("div.page", {},
       el("section", {}, el("h2", {}, "Members"), this.alarms,
         el(".scroll", {}, el("table", { "aria-label": "Members" }, el("thead", {}, el("tr", {},
-          ["Name", "Role", "Health, seen from here", "For clients"].map(name => el("th", { scope: "col" }, name)))), this.table))),
-      el("section", {}, el("h2", {}, "This node"), this.state, el(".graphs", {}, this.graphs.map(g => g.element))));
+          ["Name", "Role", "Status, as seen by this member", "Client URLs"].map(name => el("th", { scope: "col" }, name)))), this.table))),
+      el("section", {}, el("h2", {}, "This member"), this.state, el(".graphs", {}, this.graphs.map(g => g.element))));
   }
 
   async look() {
     const [{ members = [] }, status, metrics] = await Promise.all([
-      call("cluster/member/list"), call("maintenance/status"), readMetrics()]);
+      call("cluster/member/list", {}, { local: true }), checkStatus(), readMetrics()]);
     const quota = Number(status.dbSizeQuota || 0);
     fill(this.table, members.map(member => memberRow(member, status, metrics)));
     fill(this.alarms, status.errors ? el("p.wrong", {}, status.errors.join(", ")) : null);
     this.state.textContent = `keelfs, API ${status.version}; revision ${status.header.revision}, term ${status.raftTerm ?? 0}; ${
-      size(status.dbSizeInUse ?? 0)} in use of ${quota > 0 ? size(quota) : "any size"}; ${
+      size(status.dbSizeInUse ?? 0)} used, ${quota > 0 ? `quota ${size(quota)}` : "no quota"}; ${
       count(metrics.get("etcd_debugging_mvcc_watcher_total"), "watcher")}`;
     if (this.before) {
       this.graphs.forEach(graph => graph.add(metrics, this.before));

@@ -2,34 +2,7 @@
 // in one transaction.  The rules are those of cmd/ctl/commands/revert.c; the record's format is in fs/core/attr_record.h.
 import { DENIED, call, facts, unchanged } from "./api.js";
 import { encode, nameOf } from "./bytes.js";
-
-const FORMAT = "\x01";
-const NUMBER = 1, MODE = 2, UID = 3, GID = 4;
-
-function varint(bytes, at) {
-  let value = 0;
-  for (let unit = 1; at < bytes.length; unit *= 128) {
-    const byte = bytes.charCodeAt(at++);
-    value += (byte & 127) * unit;
-    if (byte < 128) {
-      break;
-    }
-  }
-  return [value, at];
-}
-
-// { tag, number, bytes } for each field of the key's record.
-function fieldsOf(key) {
-  const record = key?.attrs.startsWith(FORMAT) ? key.attrs : "";
-  const fields = [];
-  for (let at = 1; at < record.length;) {
-    const [tag, afterTag] = varint(record, at);
-    const [size, begin] = varint(record, afterTag);
-    fields.push({ tag, number: varint(record, begin)[0], bytes: record.slice(at, begin + size) });
-    at = begin + size;
-  }
-  return fields;
-}
+import { GID, MODE, NUMBER, UID, fieldsFor, fieldsOf, recordOf } from "./file.js";
 
 const field = (key, tag) => fieldsOf(key).find(one => one.tag === tag)?.number;
 const modeOf = key => field(key, MODE) ?? 0o777; // the mount's default may be anything
@@ -45,8 +18,8 @@ function hasOpened(old, after) {
 
 // The inode number is the present one, or a new one: the old one may belong to a file that was renamed.
 function putOf(old, now, value) {
-  const fields = [...fieldsOf(now).filter(one => one.tag === NUMBER), ...fieldsOf(old).filter(one => one.tag !== NUMBER)];
-  const attrs = fields.length > 0 ? FORMAT + fields.map(one => one.bytes).join("") : "";
+  const fields = [...fieldsOf(now).filter(one => one.tag === NUMBER), ...fieldsFor(old, value).filter(one => one.tag !== NUMBER)];
+  const attrs = recordOf(fields);
   return {
     request_put_attrs: { key: encode(old.key), value: encode(value), ignore_lease: !!now, set_attrs: true, attrs: encode(attrs) },
   };
@@ -63,7 +36,7 @@ function directoriesOf(key) {
 export async function restore(key, revision, value, seen) {
   const [old, now] = await Promise.all([facts(key, revision), facts(key)]);
   const compare = [unchanged(key, seen)];
-  const success = [putOf(old ?? { key, attrs: "" }, now, value)];
+  const success = [putOf(old ?? { key, attrs: "", size: 0 }, now, value)];
   let isCovered = (modeOf(old) & (key.endsWith("/") ? 0o055 : 0o044)) === 0;
   let opened = null;
   let warning = "";
@@ -76,7 +49,7 @@ export async function restore(key, revision, value, seen) {
         throw error;
       }
       if (name.length < key.length) {
-        warning = ` Your user may not read ${nameOf(name)}: if that is a directory, its mode was not restored or checked.`;
+        warning = ` You have no permission to read ${nameOf(name)}: if that is a directory, its mode was not restored or checked.`;
       }
       continue;
     }

@@ -1,6 +1,6 @@
-// Who it is that looks, and what he may do. The token stays in this tab.
-import { DENIED, call, session } from "./api.js";
-import { decode, isIn } from "./bytes.js";
+// The signed-in user and their permissions.  The token stays in this tab.
+import { DENIED, call, cluster, isQuorumError, session } from "./api.js";
+import { decode, endOf, isIn } from "./bytes.js";
 import { ask, button, el, field } from "./dom.js";
 
 const ALL = { from: "\0", end: "\0", read: true, write: true };
@@ -18,17 +18,12 @@ const rightOf = ({ permType = "READ", key, range_end: end }) => {
 };
 
 async function learnRights() {
-  user.rights = [ALL];
-  user.isRoot = true;
-  if (user.name === "") {
-    return;
-  }
   const { roles = [] } = await call("auth/user/get", { name: user.name });
-  user.isRoot = roles.includes("root");
-  if (!user.isRoot) {
-    const found = await Promise.all(roles.map(role => call("auth/role/get", { role })));
-    user.rights = found.flatMap(role => role.perm || []).map(rightOf).sort((a, b) => (a.from < b.from ? -1 : 1));
-  }
+  const isRoot = roles.includes("root");
+  const found = isRoot ? [] : await Promise.all(roles.map(role => call("auth/role/get", { role })));
+  user.isRoot = isRoot;
+  user.rights = isRoot ? [ALL] : found.flatMap(role => role.perm || []).map(rightOf).sort((a, b) => (a.from < b.from ? -1 : 1));
+  keep();
 }
 
 // What may be read, as ranges that do not touch.
@@ -45,12 +40,19 @@ export function readable() {
   return ranges;
 }
 
+// The readable parts of the keys with this prefix.
+export function readableBelow(prefix) {
+  const [from, end] = [prefix || "\0", endOf(prefix)];
+  return readable().map(r => ({ from: r.from > from ? r.from : from, end: end === "\0" || (r.end !== "\0" && r.end < end) ? r.end : end }))
+    .filter(r => isIn(r.from, r.from, r.end));
+}
+
 export const mayRead = key => user.rights.some(r => r.read && isIn(key, r.from, r.end));
-export const mayWrite = key => user.rights.some(r => r.write && isIn(key, r.from, r.end));
+export const mayWrite = key => cluster.hasQuorum && user.rights.some(r => r.write && isIn(key, r.from, r.end));
 
 function keep() {
   if (user.name) {
-    sessionStorage.setItem("user", JSON.stringify([user.name, session.token]));
+    sessionStorage.setItem("user", JSON.stringify([user.name, session.token, user.rights, user.isRoot]));
   } else {
     sessionStorage.removeItem("user");
   }
@@ -70,10 +72,10 @@ async function dialog() {
   const password = el("input", { name: "password", type: "password", autocomplete: "current-password", required: true });
   session.token = "";
   const done = await ask("Sign in", [
-    el("p", {}, "This cluster asks who you are. Its administrator gives out names and passwords."),
-    field("Name", name), field("Password", password),
+    el("p", {}, "This cluster requires a user name and password."),
+    field("User name", name), field("Password", password),
   ], "Sign in", async () => {
-    const { token } = await call("auth/authenticate", { name: name.value, password: password.value });
+    const { token } = await call("auth/authenticate", { name: name.value, password: password.value }, { quiet: true });
     session.token = token;
     user.name = name.value;
     return true;
@@ -82,7 +84,6 @@ async function dialog() {
     throw Object.assign(new Error("You are not signed in."), { code: DENIED });
   }
   await learnRights();
-  keep();
   show();
   if (before && before !== user.name) {
     location.reload(); // all that is shown was another's
@@ -103,8 +104,13 @@ function show() {
 export async function begin() {
   const kept = sessionStorage.getItem("user");
   if (kept) {
-    [user.name, session.token] = JSON.parse(kept);
-    await learnRights();
+    [user.name, session.token, user.rights = [], user.isRoot = false] = JSON.parse(kept);
+    // Reading roles needs a quorum.  The stored copy only selects what to request; the member checks each request.
+    await learnRights().catch(error => {
+      if (!isQuorumError(error)) {
+        throw error;
+      }
+    });
     show();
   }
 }

@@ -1,8 +1,9 @@
 // The tree of keys: what is behind a '/' is asked for when its folder is opened,
 // and a page at a time.
-import { range } from "./api.js";
+import { scan } from "./api.js";
 import { INTERNAL, endOf, isIn, linkTo, nameOf } from "./bytes.js";
 import { button, el, fill, size } from "./dom.js";
+import { fileOf, showTarget } from "./file.js";
 
 const PAGE = 200;
 
@@ -12,7 +13,7 @@ export async function list(prefix, from, end, most) {
   let limit = 500;
   while (found.length < most) {
     const before = found.length;
-    const part = await range(from, end, { keys_only: true, limit });
+    const part = await scan(from, end, { limit });
     for (const item of part.keys) {
       const slash = item.key.indexOf("/", prefix.length);
       const name = slash < 0 ? item.key : item.key.slice(0, slash + 1);
@@ -24,9 +25,10 @@ export async function list(prefix, from, end, most) {
       if (found.length === most) {
         return { found, next: item.key };
       }
-      found.push(slash < 0 ? item : { key: name, isFolder: true });
+      found.push(slash < 0 ? item : { attrs: "", ...(item.key === name && item), key: name, isFolder: true });
       from = slash < 0 ? item.key + "\0" : endOf(name);
     }
+    from = part.more && part.next > from ? part.next : from;
     if (!part.more || !isIn(from, from, end)) {
       return { found, next: null };
     }
@@ -47,13 +49,13 @@ export class Tree {
   }
 
   node(item, parent) {
-    const label = item.label ?? (nameOf(item.key.slice(parent.key.length)) || "(its own value)");
+    const label = item.label ?? (nameOf(item.key.slice(parent.key.length)) || "(value of the directory key)");
     const level = parent ? parent.level + 1 : 1;
     const node = {
       ...item, parent, level, children: [], next: undefined,
       from: item.from ?? item.key, end: item.end ?? (item.isFolder ? endOf(item.key) : ""),
     };
-    node.size = el("span.size", {}, item.isFolder ? "" : size(item.size));
+    node.size = el("span.size");
     node.row = el("div.row", {
       role: "treeitem", tabindex: "-1", "aria-level": level, "aria-selected": "false",
       "aria-expanded": item.isFolder ? "false" : null, title: nameOf(item.key),
@@ -123,7 +125,11 @@ export class Tree {
       const had = node.children.length;
       node.children = found.map(item => {
         const child = known.get(item.key) ?? this.node(item, node);
-        child.size.textContent = item.isFolder ? "" : size(item.size);
+        if (!item.isFolder && child.shown !== item.revision) {
+          const { isLink, isSpecial, kind } = fileOf(item);
+          child.shown = item.revision;
+          fill(child.size, isLink ? showTarget(el("span"), item) : isSpecial ? kind : size(item.size));
+        }
         return child;
       });
       node.next = next;
@@ -133,7 +139,7 @@ export class Tree {
           node.children[had + PAGE]?.row.focus();
         }));
       const none = found.length === 0 ? el("li.rest", { role: "none" }, "No keys") : null;
-      const about = el("li.rest.about", { role: "none" }, el("a", { href: linkTo(node.key, "folder") }, "Changes, comparing, new key"));
+      const about = el("li.rest.about", { role: "none" }, el("a", { href: linkTo(node.key, "folder") }, "Open this folder"));
       about.style.setProperty("--level", node.level);
       fill(node.group, about, node.children.map(c => c.element), rest, none);
     } catch (error) {

@@ -1,14 +1,15 @@
 // One key: its value, and changing it.
-import { put, range, remove } from "./api.js";
+import { cluster, put, range, remove, valueAt } from "./api.js";
 import { arrayOf, bytesOf, dump, nameOf, textOf } from "./bytes.js";
 import { difference } from "./diff.js";
-import { ask, button, count, el, field, fill, notice, size, time } from "./dom.js";
-import { History, valueAt } from "./history.js";
+import { ask, author, button, count, el, field, fill, notice, size, time } from "./dom.js";
+import { describe, fieldsFor, fileOf, recordOf } from "./file.js";
+import { History } from "./history.js";
 import { listen } from "./live.js";
 import { restore } from "./restore.js";
 import { mayWrite } from "./session.js";
 
-const LOADED_MAX = 4 << 20; // bytes without being asked
+const LOADED_MAX = 4 << 20; // bytes; larger values are only downloaded
 const SHOWN_MAX = 64 << 10;
 const DUMPED_MAX = 4 << 10;
 const TYPED_MAX = 256 << 10;
@@ -38,168 +39,196 @@ function valueBox(value) {
   return [
     value === "" ? el("p.empty", {}, "The value is empty.") : el("pre.value", { tabindex: "0", "aria-label": "Value" },
       text === null ? dump(value.slice(0, DUMPED_MAX)) : text.slice(0, SHOWN_MAX)),
-    text === null ? el("p.state", {}, "The value is no text: these are its bytes in hexadecimal.") : null,
-    isCut ? el("p.state", {}, `Only the beginning is shown. Download it to have all of its ${size(value.length)}.`) : null,
+    text === null ? el("p.state", {}, "The value is binary, and is shown in hexadecimal.") : null,
+    isCut ? el("p.state", {}, `Only the beginning is shown. Download the value to get all ${size(value.length)}.`) : null,
   ];
 }
 
+// Loading, saving and conflict checks run one at a time (enqueue), and none of them replaces an open editor.
 export class KeyView {
   constructor(key) {
     this.key = key;
-    this.edit = null; // { seen, base, at }: what he began with, at which revision; typed: since then he has
-    this.head = el("p.facts");
+    // The open editor.  base: the key when editing began, at store revision `at`; seen: the key that Save replaces.
+    this.edit = null;
+    this.head = el("div");
     this.body = el("div");
     this.past = el("div");
     this.element = el("article", {}, el("h2.key", { tabindex: "-1" }, el("bdi", {}, nameOf(key))), this.head, this.body, this.past);
-    this.seenAt = 0; // the store's revision then
-    this.newest = 0; // that changed the key
+    this.seenAt = 0; // the store's revision at the last read
+    this.newest = 0; // the last revision known to have changed the key
+    this.queue = Promise.resolve();
     const stop = listen(news => {
       this.newest = news.findLast(change => change.key === key)?.revision ?? this.newest;
       this.element.isConnected || this.isTyped ? this.catchUp() : stop();
     });
   }
 
-  // Then it is worth keeping while something else is looked at.
+  // True if the editor has unsaved input, which must survive a visit to another view.
   get isTyped() {
     return this.edit?.typed ?? false;
   }
 
+  enqueue(task) {
+    this.queue = this.queue.then(task).catch(error =>
+      fill(this.edit ? this.trouble : this.body, el("p.wrong", {}, error.message)));
+  }
+
   catchUp() {
-    if (!this.isBusy && this.newest > this.seenAt) {
-      this.edit ? this.warn() : this.load(!this.history?.chooser.hidden);
+    if (this.newest > this.seenAt && !this.isCatchingUp) {
+      this.isCatchingUp = true;
+      this.enqueue(() => {
+        this.isCatchingUp = false;
+        return this.newest > this.seenAt && this.refresh(this.history?.chooser.hidden === false);
+      });
     }
   }
 
-  // keepHistory: somebody is reading it.
-  async load(keepHistory = false) {
-    this.isBusy = true;
+  load() {
+    this.enqueue(() => this.refresh());
+  }
+
+  closeEditor() {
     this.edit = null;
-    try {
-      const { keys, revision } = await range(this.key, null, { keys_only: true });
-      this.seenAt = revision;
-      this.now = keys[0]?.size <= LOADED_MAX ? await valueAt(this.key) : keys[0] ?? null;
-      this.show();
-      if (!keepHistory) {
-        this.history = new History(this.key, mayWrite(this.key) ? old => this.goBack(old) : null);
-        fill(this.past, this.history.element);
-        await this.history.page();
-      }
-    } catch (error) {
-      fill(this.body, el("p.wrong", {}, error.message));
+    this.load();
+  }
+
+  // keepHistory: the user is comparing revisions.
+  async refresh(keepHistory = false) {
+    const { keys, revision } = await range(this.key, null, { keys_only: true });
+    const now = keys[0]?.size <= LOADED_MAX ? await valueAt(this.key) : keys[0] ?? null;
+    this.seenAt = revision;
+    if (this.edit) {
+      this.showConflict(now);
+      return;
     }
-    this.isBusy = false;
-    this.catchUp();
+    this.now = now;
+    this.nowAt = Math.max(revision, now?.revision ?? 0);
+    this.show();
+    if (!keepHistory) {
+      this.history = new History(this.key, mayWrite(this.key) ? old => this.goBack(old) : null);
+      fill(this.past, this.history.element);
+      this.history.page();
+    }
   }
 
   show() {
     const { now, key } = this;
     const disabled = !mayWrite(key);
-    const refusal = disabled ? el("p.state", {}, "Your user may read this key, and not change it.") : null;
+    const refusal = disabled && cluster.hasQuorum ? el("p.state", {}, "You have read-only access to this key.") : null;
     if (!now) {
-      fill(this.head, "There is no such key now.");
-      fill(this.body, el(".actions", {}, button("Create it", () => this.begin(""), { disabled })), refusal);
+      fill(this.head, el("p.facts", {}, "This key does not exist."));
+      fill(this.body, el(".actions", {}, button("Create", () => this.begin(""), { disabled })), refusal);
       return;
     }
-    fill(this.head, `Revision ${now.revision}, ${count(now.version, "version")}, ${size(now.size)}`,
+    const file = fileOf(now);
+    fill(this.head, el("p.facts", {}, `Revision ${now.revision}, ${count(now.version, "version")}, ${size(now.size)}`,
       now.time ? [", written ", time(now.time)] : null,
-      now.lease === "0" ? null : [", with lease ", el("a", { href: "#/leases" }, BigInt(now.lease).toString(16))]);
-    const canType = now.value !== null && isTyped(now.value);
+      now.lease === "0" ? null : [", lease ", el("a", { href: "#/leases" }, BigInt(now.lease).toString(16))], author(now.author)),
+    el("p.facts", {}, describe(now).replace(/^./, letter => letter.toUpperCase())));
+    const hasValue = !file.isSpecial && file.kind !== "directory";
+    const canType = now.value !== null && isTyped(now.value) && !(file.isLink && /[\r\n]/.test(now.value));
     fill(this.body,
-      now.value === null ? el("p.empty", {}, `${size(now.size)}: not loaded until you download it.`) : valueBox(now.value),
+      !hasValue ? el("p.empty", {}, `A ${file.kind} has no value.`)
+        : file.isLink ? el("pre.value", { "aria-label": "Link target" }, `→ ${nameOf(now.value)}`)
+          : now.value === null ? el("p.empty", {}, "The value is too large to show. Download it instead.") : valueBox(now.value),
       el(".actions", {},
-        button(canType ? "Edit" : "Replace", () => this.begin(canType ? now.value : null), { disabled }),
-        button("Download", async () => save(key, now.value ?? (await valueAt(key)).value)),
+        hasValue ? button(canType ? "Edit" : "Replace", () => this.begin(canType ? now.value : null), { disabled }) : null,
+        hasValue ? button("Download", async () => save(key, now.value ?? (await valueAt(key)).value)) : null,
         button("Delete", () => this.delete(), { disabled })),
       refusal);
   }
 
   // --- editing ---
 
-  // value: null, it cannot be typed.
+  // value: null if it cannot be edited as text.
   begin(value) {
-    const text = el("textarea", { spellcheck: "false", rows: "12", autocapitalize: "none" });
+    const isLink = this.now && fileOf(this.now).isLink && value !== null;
+    const properties = { spellcheck: "false", autocapitalize: "none" };
+    const text = isLink ? el("input", properties) : el("textarea", { ...properties, rows: "12" });
     const file = el("input", { type: "file", onchange: () => (text.disabled = file.files.length > 0) });
     const typed = () => bytesOf(value.includes("\r\n") ? text.value.replaceAll("\n", "\r\n") : text.value);
-    const store = async () => {
+    const edit = this.edit = { base: this.now, at: this.nowAt, seen: this.now };
+    const store = () => {
+      const { seen } = edit; // as of the click
       if (value === null && file.files.length === 0) {
         notice("Choose a file first.");
       } else {
-        await this.store(file.files.length > 0 ? await readFile(file.files[0]) : typed());
+        this.enqueue(async () => edit === this.edit &&
+          this.store(edit, seen, file.files.length > 0 ? await readFile(file.files[0]) : typed()));
       }
     };
-    this.edit = { seen: this.now?.revision ?? 0, base: this.now?.value ?? null, at: this.now ? this.seenAt : 0 };
     this.trouble = el("div", { role: "alert" });
     text.value = value === null ? "" : textOf(value);
-    this.body.oninput = () => this.edit && (this.edit.typed = true);
-    text.addEventListener("keydown", event => event.key === "Enter" && (event.ctrlKey || event.metaKey) && store());
+    this.body.oninput = () => (edit.typed = true);
+    text.addEventListener("keydown", event => event.key === "Enter" && (isLink || event.ctrlKey || event.metaKey) && store());
     fill(this.body,
-      value === null ? el("p.state", {}, "This value cannot be typed. A file can replace it.") : field("New value", text),
-      field(value === null ? "File" : "Or all bytes of a file", file), this.trouble,
-      el(".actions", {}, button("Save", store, { class: "main" }), button("Cancel", () => this.load())));
+      value === null ? el("p.state", {}, "This value cannot be edited as text. Upload a file to replace it.")
+        : field(isLink ? "New link target" : "New value", text),
+      isLink ? null : field(value === null ? "File" : "Or upload a file", file), this.trouble,
+      el(".actions", {}, button("Save", store, { class: "main" }), button("Cancel", () => this.closeEditor())));
     (value === null ? file : text).focus();
   }
 
-  async store(value) {
-    this.isBusy = true;
-    try {
-      const { seen, at } = this.edit;
-      const { revision, warning = "" } = seen === 0 && at !== 0 // deleted meanwhile: a private file stays private
-        ? await restore(this.key, at, value, seen) : { revision: await put(this.key, value, seen) };
-      if (revision !== 0) {
-        notice(`Saved in revision ${revision}.${warning}`);
-        await this.load();
-      } else {
-        await this.warn();
-      }
-    } catch (error) {
-      fill(this.trouble, el("p.wrong", {}, error.message));
+  async store(edit, seen, value) {
+    const { base, at } = edit;
+    let done;
+    if (base && (!seen || fileOf(seen).kind !== fileOf(base).kind)) {
+      // The file was deleted or replaced by another kind.  Restore its attributes, so that a private file stays private.
+      done = await restore(this.key, at, value, seen?.revision ?? 0);
+    } else {
+      const attrs = base && fileOf(base).isLink ? recordOf(fieldsFor(seen, value)) : null;
+      done = { revision: await put(this.key, value, seen?.revision ?? 0, attrs), warning: "" };
     }
-    this.isBusy = false;
+    if (done.revision !== 0) {
+      this.edit = this.edit === edit ? null : this.edit;
+      notice(`Saved as revision ${done.revision}.${done.warning}`);
+    }
+    await this.refresh();
   }
 
-  // Somebody else was first: his change is shown before it can be replaced.
-  async warn() {
+  // Shows another client's change, which the user must acknowledge before Save can replace it.
+  showConflict(theirs) {
     const { edit } = this;
-    this.seenAt = Math.max(this.seenAt, this.newest);
-    const theirs = await valueAt(this.key);
     const revision = theirs?.revision ?? 0;
     // Redrawing the same conflict would replace its buttons during a click.
     const isShown = revision === edit.warned && this.trouble.querySelector(".conflict");
-    if (edit !== this.edit || revision === edit.seen || isShown) {
+    if (revision === (edit.seen?.revision ?? 0) || isShown) {
       return;
     }
     edit.warned = revision;
     const replace = event => {
-      edit.seen = revision;
-      edit.base = theirs?.value ?? null;
-      fill(event.target.closest(".conflict"), el("p", {}, `“Save” replaces revision ${revision} now.`));
+      edit.seen = theirs;
+      fill(event.target.closest(".conflict"), el("p", {}, theirs ? `Save will overwrite revision ${revision}.` : "Save will recreate the key."));
     };
     fill(this.trouble, el(".conflict", {},
-      el("p", {}, theirs ? `Somebody else has changed this key meanwhile, in revision ${revision}. Nothing of yours is saved yet. The other change:`
-        : "Somebody else has deleted this key meanwhile. Nothing of yours is saved yet."),
-      theirs ? difference(edit.base, theirs.value) : null,
-      el(".actions", {}, button("Take theirs", () => this.load()), button("Keep mine", replace))));
+      el("p", {}, theirs ? `Another client changed this key in revision ${revision}. Your edit is not saved.`
+        : "Another client deleted this key. Your edit is not saved."),
+      author(theirs?.author), theirs ? difference(edit.seen, theirs) : null,
+      el(".actions", {}, button("Discard mine", () => this.closeEditor()), button("Keep mine", replace))));
   }
 
   async delete() {
+    const seen = this.now.revision;
     const revision = await ask("Delete this key?", [el("p.key", {}, nameOf(this.key)),
-      el("p", {}, "Its values stay in the history until they are compacted.")], "Delete", async () => {
-      const done = await remove(this.key, this.now.revision);
+      el("p", {}, "You can restore it from its history until that is compacted.")], "Delete", async () => {
+      const done = await remove(this.key, seen);
       if (done === 0) {
-        throw new Error("Somebody else has changed it meanwhile. Cancel, and look again.");
+        throw new Error("Another client changed this key, so it was not deleted. Cancel and review the change.");
       }
       return done;
     });
     if (revision) {
       notice(`Deleted in revision ${revision}.`);
     }
-    await this.load();
+    this.load();
   }
 
-  async goBack(revision) {
-    this.isBusy = true;
-    notice(await revert(this.key, revision, this.now?.revision ?? 0));
-    await this.load();
+  goBack(revision) {
+    const seen = this.now?.revision ?? 0;
+    this.enqueue(async () => {
+      notice(await revert(this.key, revision, seen));
+      await this.refresh();
+    });
   }
 }
 
@@ -209,8 +238,8 @@ export async function revert(key, revision, seen, at = revision) {
   try {
     const old = await valueAt(key, at);
     const done = await restore(key, at, old.value, seen);
-    return done.revision ? `The value is that of revision ${revision} again, in revision ${done.revision}.${done.warning}`
-      : "Somebody else has changed it meanwhile. Look again.";
+    return done.revision ? `Restored revision ${revision} as revision ${done.revision}.${done.warning}`
+      : "Another client changed this key, so nothing was restored. Review the change and retry.";
   } catch (error) {
     return error.message;
   }

@@ -4,15 +4,20 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import http.client
 import json
+import os
 import re
+import stat
+import subprocess
 from typing import Any
 
 import harness  # noqa: F401
 import rig
 import tap
 from browser import Browser
+from ports import free_ports
 from tap import expect, expect_equal, test
 
 DOWN, RIGHT, ENTER = "\ue015", "\ue014", "\ue007"
@@ -28,11 +33,15 @@ def coded(text: str | bytes) -> str:
 class Server(rig.Node):
     """A node that only serves, with a browser's restrictions on."""
 
-    def __init__(self, base: str, *arguments: str) -> None:
-        super().__init__(base=base, mounts=(), arguments=["--listen-client-urls", "http://127.0.0.1:0",
-                                                          "--advertise-client-urls", "http://127.0.0.1:1",
-                                                          "--bcrypt-cost", "4", *arguments])
-        self.start()
+    def __init__(self, base: str, *arguments: str, mounts: tuple[str, ...] = (), start: bool = True) -> None:
+        super().__init__(base=base, mounts=mounts, arguments=["--listen-client-urls", "http://127.0.0.1:0",
+                                                              "--advertise-client-urls", "http://127.0.0.1:1",
+                                                              "--bcrypt-cost", "4", *arguments])
+        if start:
+            self.start()
+
+    def wait_ready(self, limit: int = 20) -> None:
+        super().wait_ready(limit)
         self.port = int(re.findall(r"listening at http://127\.0\.0\.1:(\d+)", self.output())[-1])
         self.url = "http://127.0.0.1:%d" % self.port
 
@@ -94,6 +103,21 @@ def key_page(b: Browser, s: Server, key: str) -> None:
     b.open("%s/ui/#/keys/%s" % (s.url, key))
 
 
+def search(b: Browser, text: str) -> None:
+    b.type("Search keys", text)
+    b.press(ENTER)
+
+
+def put_many(s: Server, names: list[str]) -> None:
+    for start in range(0, len(names), 125):
+        s.ask("kv/txn", success=[{"request_put": {"key": coded(name)}} for name in names[start:start + 125]])
+
+
+def rows(b: Browser, selector: str) -> list[str]:
+    return [" ".join(text.split())
+            for text in b.js("return [...document.querySelectorAll(arguments[0])].map(e => e.innerText)", selector)]
+
+
 @test(limit=120)
 def the_tree_leads_to_a_value(b: Browser, s: Server) -> None:
     s.put("/config/", "")  # as a mount does
@@ -104,7 +128,7 @@ def the_tree_leads_to_a_value(b: Browser, s: Server) -> None:
     b.click("app/")
     b.click("timeout")
     b.sees("thirty seconds", "1 version", "14 bytes")
-    expect("its own value" not in b.text(), "a directory's marker is no key for people")
+    expect("value of the directory key" not in b.text(), "a directory's marker is no key for people")
     s.put("/config/new", "x")
     b.find("new")  # by itself
     b.click("Changes")
@@ -147,7 +171,7 @@ def the_tree_misses_no_change_while_it_is_read(b: Browser, s: Server) -> None:
               return answer;
             };""")
     b.click("Keys")
-    b.sees("The node does not answer.")
+    b.sees("The member does not respond.")
     b.js("window.lost = false")
     b.js("location.hash = '#/folder//slow/'")
     b.click("slow/")
@@ -162,8 +186,7 @@ def the_tree_misses_no_change_while_it_is_read(b: Browser, s: Server) -> None:
 @test(limit=120, soak=SLOW_BROWSER)
 def folders_of_many_keys_come_in_pages(b: Browser, s: Server) -> None:
     names = ["/many/%04d/%d" % (n // 5, n % 5) for n in range(2200)]
-    for start in range(0, len(names), 110):
-        s.ask("kv/txn", success=[{"request_put": {"key": coded(name)}} for name in names[start:start + 110]])
+    put_many(s, names)
     answer = s.ask("kv/range", key=coded("/many/"), range_end=coded("/many0"), keys_only=True, extended=True)
     expect_equal((len(answer["kvs"]), len(answer["extras"])), (2200, 2200), "keys, and what is known of them")
     b.open("about:blank")
@@ -185,20 +208,260 @@ def an_edit_is_saved_and_no_other_is_lost(b: Browser, s: Server) -> None:
     b.click("Edit")
     b.type("New value", "two\n")
     b.click("Save")
-    b.sees("Saved in revision")
+    b.sees("Saved as revision")
     expect_equal(s.get("/edit"), "two\n", "what was saved")
     b.click("Edit")
     b.type("New value", "mine")
     s.put("/edit", "theirs")
-    b.sees("Somebody else has changed this key")
+    b.sees("Another client changed this key")
     b.click("Save")
-    b.sees("Somebody else has changed this key", "theirs")
+    b.sees("Another client changed this key", "theirs")
     expect_equal(s.get("/edit"), "theirs", "what somebody else has written")
     b.click("Keep mine")
     b.click("Save")
     # The notice of the first save may still be shown.
     tap.wait_until(lambda: s.get("/edit") == "mine", 30, "the replacement of the other change", pause=0.05)
-    b.sees("Saved in revision")
+    b.sees("Saved as revision")
+
+
+@test(limit=120)
+def a_late_response_does_not_close_the_editor(b: Browser, s: Server) -> None:
+    s.put("/late", "one")
+    key_page(b, s, "/late")
+    b.sees("No older revisions.")
+    b.js("""const fetched = window.fetch;
+            const released = new Promise(done => { window.release = done; });
+            window.fetch = async (path, ...rest) => {
+              if (path === '/v3/kv/range') {
+                window.isHeld = true;
+                await released;
+              }
+              return fetched(path, ...rest);
+            };""")
+    s.put("/late", "theirs")
+    tap.wait_until(lambda: b.js("return window.isHeld"), 8, "the page's read of the change", 0.05)
+    b.click("Edit")
+    b.type("New value", "mine")
+    b.js("window.release()")
+    b.sees("theirs")
+    expect_equal(b.js("return document.querySelector('textarea')?.value"), "mine", "the editor's text")
+
+
+@test(limit=240, soak=SLOW_BROWSER)
+def modes_owners_and_links_are_shown_and_survive_an_edit(b: Browser, s: Server) -> None:
+    rig.need_fuse()
+    rig.need_root("chown")
+    with contextlib.closing(Server(rig.directory(), mounts=("m",))) as own:
+        folder = own.mounts[0] + "/etc"
+        os.mkdir(folder, 0o750)
+        with open(folder + "/conf", "w") as file:
+            file.write("old")
+        os.chown(folder + "/conf", 33, 44)
+        os.chmod(folder + "/conf", 0o2640)
+        os.symlink("conf", folder + "/link")
+        os.lchown(folder + "/link", 5, 6)
+        os.mkfifo(folder + "/pipe", 0o600)
+        before = {name: os.lstat(folder + "/" + name) for name in ("conf", "link", "pipe")}
+        b.open(own.url + "/ui/#/folder//etc/")
+        b.sees("Directory, mode 0750", "link → conf", "33:44", "5:6", *(stat.filemode(x.st_mode) for x in before.values()))
+
+        def edit(name: str, label: str, text: str) -> None:
+            key_page(b, own, "/etc/" + name)
+            b.click("Edit")
+            b.type(label, text)
+            b.click("Save")
+
+        edit("conf", "New value", "new")
+        b.sees("Saved as revision", "File, mode 2640 (-rw-r-S---), owner 33:44")
+        edit("link", "New link target", "")
+        b.sees("A link target must have 1 to 4095 bytes")
+        edit("link", "New link target", "../elsewhere")
+        b.sees("Saved as revision", "Symbolic link, owner 5:6", "→ ../elsewhere")
+        expect_equal((own.get("/etc/conf"), os.readlink(folder + "/link")), ("new", "../elsewhere"), "the edits")
+        for name, old in before.items():
+            new = os.lstat(folder + "/" + name)
+            expect_equal((new.st_mode, new.st_uid, new.st_gid), (old.st_mode, old.st_uid, old.st_gid), name)
+        key_page(b, own, "/etc/pipe")
+        b.sees("A named pipe has no value.")
+        expect("Edit" not in b.text(), "a pipe can be edited")
+
+        key_page(b, own, "/etc/conf")
+        b.click("Edit")
+        os.chmod(folder + "/conf", 0o600)
+        b.sees("Attributes changed from")
+        b.click("Keep mine")
+        b.click("Save")
+        b.sees("Saved as revision")
+        expect_equal(stat.S_IMODE(os.stat(folder + "/conf").st_mode), 0o600, "a mode that was set during the edit")
+        own.put("/etc/link", "text")
+        expect(stat.S_ISREG(os.lstat(folder + "/link").st_mode), "a put makes a link a file")
+        key_page(b, own, "/etc/link")
+        b.sees("File, default mode, default owner")
+
+
+@test(limit=120, soak=SLOW_BROWSER)
+def a_file_lock_is_one_row(b: Browser, s: Server) -> None:
+    rig.need_fuse()
+    rig.need_program("flock")
+    with contextlib.closing(Server(rig.directory(), mounts=("a", "b"))) as own:
+        own.put("/job", "")
+        lockers = []
+
+        def records() -> bytes:
+            found = own.ask("kv/range", key=coded("\0keelfs/locks/"), range_end=coded("\0keelfs/locks0"))
+            return b"".join(base64.b64decode(kv["value"]) for kv in found.get("kvs", []))
+        try:
+            for mount, word in zip(own.mounts, (b"has ", b"waits ")):
+                lockers.append(subprocess.Popen(["flock", "-F", mount + "/job", "sleep", "600"]))
+                tap.wait_until(lambda: word in records(), 10, "the lock's record", 0.05)
+            b.open(own.url + "/ui/#/leases")
+            b.sees("/job")
+            expect_equal(rows(b, "[aria-label='Locks and elections'] tbody tr"),
+                         ["/job " + " ".join("process %d via member default (exclusive flock)" % p.pid for p in lockers)],
+                         "the locks")
+        finally:
+            for locker in lockers:
+                locker.kill()
+                locker.wait()
+
+
+@test(limit=120)
+def a_scan_returns_each_match_once(b: Browser, s: Server) -> None:
+    names = ["/scan/%04d/%s" % (n, "Needle" if n % 7 == 0 else "hay") for n in range(4500)]
+    put_many(s, names)
+    for text, limit in (("nEEdle", 100), ("", 2048), ("9/h", 0), ("absent", 1)):
+        found: list[str] = []
+        start, examined = coded("/scan/"), 0
+        while start:
+            part = s.ask("kv/range", key=start, range_end=coded("/scan0"), scan=True, key_contains=coded(text), limit=limit)
+            expect(limit == 0 or len(part.get("kvs", [])) <= limit, "more keys than the limit")
+            found += [base64.b64decode(kv["key"]).decode() for kv in part.get("kvs", [])]
+            start, examined = part.get("next_key"), examined + int(part["count"])
+        expect_equal((found, examined), ([name for name in names if text.lower() in name.lower()], len(names)), text)
+
+
+@test(limit=300, soak=SLOW_BROWSER)
+def search_finds_any_part_of_a_name(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own:
+        put_many(own, ["/hosts/%05d/%s" % (n, "a" if n % 500 else "rare") for n in range(70000)] + ["/z/my-Nginx.conf"])
+        part = own.ask("kv/range", key=coded("/"), range_end=coded("0"), scan=True, key_contains=coded("nginx"))
+        expect(int(part["count"]) < 70000 and "next_key" in part, "one request examined every key")
+        b.open(own.url + "/ui/")
+        search(b, "nginx")
+        b.sees("1 match in 70,001 keys.", "/z/my-Nginx.conf")
+        search(b, "rare")
+        b.sees("100 matches in the first 50,000 keys.")
+        b.click("Continue search")
+        b.sees("140 matches in 70,001 keys.")
+        b.click("/hosts/00500/rare")
+        b.sees("The value is empty.")
+        search(b, "")
+        b.find("hosts/")
+
+
+@test(limit=120, soak=SLOW_BROWSER)
+def changes_are_filtered_by_prefix(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own:
+        own.put("/wanted/old", "")
+        for _ in range(510):
+            own.put("/noise", "")
+        own.put("/wanted/new", "")
+        put_many(own, ["/noise/%d" % n for n in range(1100)])
+        b.open(own.url + "/ui/#/changes")
+        b.type("Key prefix", "/wanted/")
+        b.click("Filter")
+        b.sees("/wanted/new", "1 change since")
+        b.click("Search older revisions")
+        b.sees("/wanted/old", "2 changes since revision 1.")
+        own.put("/noise", "")
+        compacted = own.put("/wanted/live", "")
+        b.sees("/wanted/live")
+        expect("/noise" not in b.text(), "a change with another prefix")
+        own.ask("kv/compaction", revision=compacted)
+        b.js("location.reload()")
+        b.sees("1 change since revision %d; older revisions have been compacted." % compacted)
+        key_page(b, own, "/wanted/never")
+        b.sees("This key has no history.")
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def authors_are_shown_to_readers_and_filter_changes(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own:
+        own.put("/app/a", "")
+        for name in ("root", "al", "alice", "<img>"):
+            own.ask("auth/role/add", name=name)
+            own.ask("auth/user/add", name=name, password="pw")
+            own.ask("auth/user/grant", user=name, role=name)
+            own.ask("auth/role/grant", name=name,
+                    perm={"permType": "READWRITE", "key": coded("/app/"), "range_end": coded("/app0")})
+        own.ask("auth/enable")
+        for name, method, key in (("alice", "put", "/app/a"), ("al", "deleterange", "/app/a"), ("<img>", "put", "/app/a"),
+                                  ("alice", "put", "/app/b"), ("root", "put", "/secret")):
+            token = own.ask("auth/authenticate", name=name, password="pw")["token"]
+            status = own.http("POST", "/v3/kv/" + method, json.dumps({"key": coded(key)}), Authorization=token)[0]
+            expect_equal(status, 200, key)
+        b.open(own.url + "/ui/#/keys//app/a")
+        b.type("User name", "al")
+        b.type("Password", "pw")
+        b.press(ENTER)
+        b.sees("No older revisions.")
+        expect_equal(rows(b, ".history .author"), ["by member=default %saddress=127.0.0.1" % user
+                                                   for user in ("user=<img> ", "user=al ", "user=alice ", "")], "the authors")
+        b.click("Changes")
+        b.sees("5 changes since", "user=<img>")
+        expect("user=root" not in b.text(), "the author of a key that the user may not read")
+        expect(b.js("return !document.querySelector('main img')"), "an author became markup")
+        for prefix, author, wanted in (("", "user=al", ["/app/a"]), ("", "ALIC", ["/app/b", "/app/a"]),
+                                       ("/app/b", "alice 127.0", ["/app/b"]), ("", "root", [])):
+            b.type("Key prefix", prefix)
+            b.type("Author", author)
+            b.click("Filter")
+            b.sees("%d change%s since" % (len(wanted), "" if len(wanted) == 1 else "s"))
+            expect_equal(rows(b, ".change .key"), wanted, "changes by " + author)
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def without_a_quorum_the_replica_is_shown(b: Browser, s: Server) -> None:
+    urls = ["http://127.0.0.1:%d" % port for port in free_ports(2)]
+    with contextlib.ExitStack() as stack:
+        own, other = members = [stack.enter_context(contextlib.closing(Server(
+            rig.directory(), "--name=n%d" % n, "--listen-peer-urls=" + url, "--initial-advertise-peer-urls=" + url,
+            "--initial-cluster=n0=%s,n1=%s" % tuple(urls), start=False))) for n, url in enumerate(urls)]
+        for member in members:
+            member.spawn()
+        for member in members:
+            member.wait_ready()
+        own.put("/app/a", "replicated")
+        for name in ("root", "writer"):
+            own.ask("auth/role/add", name=name)
+            own.ask("auth/user/add", name=name, password="pw")
+            own.ask("auth/user/grant", user=name, role=name)
+        own.ask("auth/role/grant", name="writer",
+                perm={"permType": "READWRITE", "key": coded("/app/"), "range_end": coded("/app0")})
+        own.ask("auth/enable")
+        b.open(own.url + "/ui/#/keys//app/a")
+        b.type("User name", "writer")
+        b.type("Password", "pw")
+        b.press(ENTER)
+        b.sees("replicated")
+
+        def can_edit() -> bool:
+            return bool(b.js("return [...document.querySelectorAll('button')].some(x => x.textContent === 'Edit' && !x.disabled)"))
+        other.kill()
+        b.sees("No quorum.", "own replica", limit=20)
+        tap.wait_until(lambda: not can_edit(), 20, "a disabled Edit button", 0.1)
+        b.js("document.body.replaceChildren(); location.reload()")
+        b.sees("No quorum.", "replicated", "No older revisions.", limit=20)
+        search(b, "pp/a")
+        b.sees("1 match in 1 key.")
+        for view, text in (("Changes", "1 change since"), ("Locks", "has no quorum"), ("Members", "not connected")):
+            b.click(view)
+            b.sees("No quorum.", text)
+        b.js("location.hash = '#/keys//app/a'")
+        other.start()
+        tap.wait_until(lambda: can_edit() and "No quorum." not in b.text(), 30, "the end of the warning", 0.1)
+        own.kill()
+        b.sees("This member does not respond.")
 
 
 @test(limit=120, soak=SLOW_BROWSER)
@@ -213,10 +476,10 @@ def what_was_typed_stays_while_another_key_is_looked_at(b: Browser, s: Server) -
     b.click("Members")
     s.put("/typed/a", "theirs")
     b.js("location.hash = '#/keys/%2Ftyped%2Fa'")
-    b.sees("Somebody else has changed this key", "theirs")
+    b.sees("Another client changed this key", "theirs")
     b.click("Keep mine")
     b.click("Save")
-    b.sees("Saved in revision")
+    b.sees("Saved as revision")
     expect_equal(s.get("/typed/a"), "mine", "what was typed")
     b.click("Edit")  # and nothing is typed
     b.js("location.hash = '#/keys/%2Ftyped%2Fb'")
@@ -232,18 +495,18 @@ def a_value_goes_back_and_a_deleted_one_returns(b: Browser, s: Server) -> None:
     key_page(b, s, "/past/a")
     b.click("Compare Revision %d with the newest" % first)
     b.sees("-a good value", "+a bad value")
-    b.click("Go back to Revision %d" % first)
-    b.sees("The value is that of revision %d again" % first)
+    b.click("Restore Revision %d" % first)
+    b.sees("Restored revision %d as" % first)
     expect_equal(s.get("/past/a"), "a good value\nthe same", "the value")
     b.click("Delete")
     b.sees("Delete this key?")
     b.js("document.querySelector('dialog button.main').click()")
-    b.sees("There is no such key now")
+    b.sees("This key does not exist")
     expect_equal(s.get("/past/a"), None, "the key")
-    b.click("Go back to Revision %d" % first)
+    b.click("Restore Revision %d" % first)
     b.sees("a good value")
     expect_equal(s.get("/past/a"), "a good value\nthe same", "the value")
-    b.sees(", deleted", "Revision %d, created" % first, "That is all.")
+    b.sees(", deleted", "Revision %d, created" % first, "No older revisions.")
 
 
 @test(limit=120)
@@ -261,7 +524,7 @@ def going_back_restores_modes_and_directories(b: Browser, s: Server) -> None:
 
     def go_back() -> None:
         key_page(b, s, "/modes/f")
-        b.click("Go back to Revision %d" % revision)
+        b.click("Restore Revision %d" % revision)
 
     make("/modes/", private)
     revision = make("/modes/f", number + open_to_all)
@@ -272,7 +535,7 @@ def going_back_restores_modes_and_directories(b: Browser, s: Server) -> None:
     expect_equal(s.get("/modes/f"), None, "a private file in an open directory")
     s.ask("kv/deleterange", key=coded("/modes/"))
     go_back()
-    b.sees("The value is that of revision %d again" % revision)
+    b.sees("Restored revision %d as" % revision)
     record, together = record_of("/modes/f")
     expect_equal(record, open_to_all, "the file's record, without its old inode number")
     expect_equal(record_of("/modes/"), (private, together), "the directory's, in the same revision")
@@ -284,7 +547,7 @@ def going_back_restores_modes_and_directories(b: Browser, s: Server) -> None:
     s.ask("kv/deleterange", key=coded("/modes/f"))
     b.click("Keep mine")
     b.click("Save")
-    b.sees("Saved in revision")
+    b.sees("Saved as revision")
     expect_equal(record_of("/modes/f")[0], private, "a file that was deleted while it was edited")
 
 
@@ -302,7 +565,7 @@ def a_folder_is_compared_with_its_past(b: Browser, s: Server) -> None:
     b.sees("2 keys differ", "deleted /folder/gone", "changed /folder/other")
     b.click("deleted /folder/gone")
     b.sees("-text that was lost")
-    b.click("Give /folder/gone its value of revision %d" % (before - 1))
+    b.click("Restore /folder/gone to revision %d" % (before - 1))
     tap.wait_until(lambda: s.get("/folder/gone") == "text that was lost", 5, "its return")
 
 
@@ -317,10 +580,10 @@ def what_mounts_keep_is_not_in_the_way(b: Browser, s: Server) -> None:
     b.type("From revision", str(before))
     b.click("Compare")
     b.sees("2 keys differ", "created /made/", "changed /made/file")
-    b.type("Go to a key", "/made/")
-    b.press(ENTER)
-    b.find("/made/…")
-    b.find("file")
+    search(b, "/made/")
+    b.sees("2 matches in")
+    search(b, "keelfs/note")
+    b.sees("0 matches in")
 
 
 @test(limit=120)
@@ -347,7 +610,7 @@ def markup_stays_text(b: Browser, s: Server) -> None:
 def bytes_and_large_values_are_no_burden(b: Browser, s: Server) -> None:
     s.put("/bytes", b"\x00\xff\x10end")
     key_page(b, s, "/bytes")
-    b.sees("00 ff 10 65 6e 64", "no text")
+    b.sees("00 ff 10 65 6e 64", "is binary")
     s.put("/large", "x" * 1000000)
     key_page(b, s, "/large")
     b.sees("Only the beginning is shown", "977 KiB")
@@ -383,20 +646,29 @@ def who_may_only_read_is_told_so(b: Browser, s: Server) -> None:
     own.ask("auth/enable")
     try:
         b.open(own.url + "/ui/")
-        b.type("Name", "reader")
+        b.type("User name", "reader")
         b.type("Password", "wrong")
         b.press(ENTER)
-        b.sees("Name or password is wrong")
+        b.sees("The user name or password is wrong")
         b.type("Password", "pw")
         b.press(ENTER)
         b.find("/app/ …")  # and what comes behind it
         b.click("a")
-        b.sees("for all to read", "Your user may read this key, and not change it.", "That is all.")
+        b.sees("for all to read", "You have read-only access to this key.", "No older revisions.")
         expect(b.js("return [...document.querySelectorAll('.detail button')]"
                     ".filter(x => /Edit|Delete/.test(x.textContent)).every(x => x.disabled)"), "buttons")
         expect("secret" not in b.text(), "a key that is not for him")
+        search(b, "e")
+        b.sees("0 matches in 1 key.")
+        search(b, "pp/")
+        b.sees("1 match in 1 key.")
+        token = own.ask("auth/authenticate", name="reader", password="pw")["token"]
+        everything = json.dumps({"key": coded("\0"), "range_end": coded("\0"), "scan": True, "key_contains": coded("e")})
+        expect_equal(own.http("POST", "/v3/kv/range", everything, Authorization=token)[0], 403, "a scan of other keys")
+        b.open(own.url + "/ui/#/changes//")
+        b.sees("/app/a", "1 change since")
         b.open(own.url + "/ui/#/keys//secret")
-        b.sees("Your user may not do this.")
+        b.sees("Permission denied.")
         expect(b.js("return document.cookie === '' && localStorage.length === 0"), "the token is kept")
         b.click("Sign out")
         b.sees("Sign in")
@@ -412,8 +684,8 @@ def a_phone_shows_all_without_scrolling_sideways(b: Browser, s: Server) -> None:
     s.ask("lock/lock", name=coded("job"), lease=lease)
     b.size(360, 740)
     try:
-        for place, wanted in (("keys", "phone/"), ("keys/" + key, "That is all."), ("folder//phone/", "Last changes"),
-                              ("changes", "Live"), ("leases", "job"), ("members", "this node")):
+        for place, wanted in (("keys", "phone/"), ("keys/" + key, "No older revisions."), ("folder//phone/", "Recent changes"),
+                              ("changes", "Live"), ("leases", "job"), ("members", "this member")):
             b.open("about:blank")
             b.open("%s/ui/#/%s" % (s.url, place))
             b.sees(wanted)
@@ -481,7 +753,7 @@ def a_form_of_another_site_changes_nothing(b: Browser, s: Server) -> None:
                      [200, 403], "origins that are named, and not")
         expect_equal(named.http("GET", "/ui/", Host="evil.example")[0], 421, "another name for this host")
         key_page(b, named, "/forged")
-        b.sees("The value is empty", "That is all.")
+        b.sees("The value is empty", "No older revisions.")
     finally:
         named.close()
 

@@ -1,0 +1,58 @@
+// Polls the member's status, and shows a banner while it has no quorum, does not respond or is near its quota.
+import { call, cluster, setQuorum } from "./api.js";
+import { el, fill } from "./dom.js";
+
+const PERIOD = 2000; // ms
+const TIMEOUT = 10000; // ms
+
+let status = null;
+let isDown = false;
+let shown = "";
+
+function warning() {
+  if (isDown) {
+    return ["This member does not respond.", "The page shows what it loaded earlier, and keeps retrying."];
+  }
+  if (!cluster.hasQuorum) {
+    return ["No quorum.", `This page shows the member's own replica${status ? ` at revision ${status.header.revision}` : ""}, ` +
+      "which may be out of date. Editing is disabled until the quorum returns."];
+  }
+  return status?.quotaWarning ? ["Quota warning:", status.quotaWarning] : [];
+}
+
+function draw() {
+  const [title, text] = warning();
+  if (shown !== `${title}${text}`) { // a screen reader announces each update
+    shown = `${title}${text}`;
+    fill(document.getElementById("banner"), title ? [el("strong", {}, title), " ", text] : []);
+  }
+}
+
+export async function checkStatus(quiet = false) {
+  status = await call("maintenance/status", {}, { local: true, quiet, signal: quiet ? AbortSignal.timeout(TIMEOUT) : null });
+  isDown = false;
+  if (!status.leader) {
+    setQuorum(false);
+  }
+  draw();
+  return status;
+}
+
+async function poll() {
+  try {
+    if (!document.hidden && (await checkStatus(true)).leader && !cluster.hasQuorum) {
+      // Knowing a leader does not prove a quorum; a linearizable read does.
+      await call("cluster/member/list", { linearizable: true }, { quiet: true });
+      setQuorum(true);
+    }
+  } catch (error) {
+    isDown = error.code === 0;
+  }
+  draw();
+  setTimeout(poll, PERIOD);
+}
+
+export function watchStatus() {
+  addEventListener("quorum", draw);
+  setTimeout(poll, PERIOD);
+}
