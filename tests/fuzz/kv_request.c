@@ -5,6 +5,7 @@
 #include "lib/proto/kv_request.h"
 #include "client/message.h"
 #include "lib/base/must.h"
+#include "lib/proto/extension.h"
 #include "tests/fuzz/fuzz.h"
 
 #define OPS_MAX 128
@@ -95,12 +96,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct kv_range_spec range;
     struct kv_put put;
     struct kv_delete_range erase;
+    struct bytes text;
     int64_t revision;
     bool physical;
     switch (fuzz_byte(&in) % 5) {
     case 0:
         if (kv_request_range(in.left, &range, &fault) == ST_OK) {
             touch_keys(&range.keys);
+        }
+        if (extension_read_scan(in.left, &text)) {
+            fuzz_touch(text);
         }
         break;
     case 1:
