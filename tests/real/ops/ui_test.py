@@ -446,7 +446,8 @@ def without_a_quorum_the_replica_is_shown(b: Browser, s: Server) -> None:
         b.sees("replicated")
 
         def can_edit() -> bool:
-            return bool(b.js("return [...document.querySelectorAll('button')].some(x => x.textContent === 'Edit' && !x.disabled)"))
+            return bool(b.js("return [...document.querySelectorAll('button')]"
+                             ".some(x => x.textContent === 'Edit' && !x.disabled)"))
         other.kill()
         b.sees("No quorum.", "own replica", limit=20)
         tap.wait_until(lambda: not can_edit(), 20, "a disabled Edit button", 0.1)
