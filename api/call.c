@@ -61,6 +61,7 @@ void api_release(struct api_call *c)
     c->since_ns = 0;
     c->extended = c->authors = false;
     c->author.size = 0;
+    c->is_authorized = false;
     list_remove(&c->hold_link);
     list_remove(&c->link);
     if (a->pool_count == POOL_MAX) {
@@ -217,7 +218,7 @@ static void submit(struct api_call *c, struct kv_call *call,
     call->done = done;
     /* Anew each time: a lock may be waited for longer than a token lives. */
     api_identify(c->api, c->grpc, &c->identity);
-    call->caller = &c->identity.caller;
+    call->caller = c->is_authorized ? NULL : &c->identity.caller;
     c->waiting = call;
     c->waiting_admin = again == NULL;
     c->waiting_auth = again == again_auth;

@@ -157,6 +157,7 @@ struct api_call {
     bool extended;           /* a range's items with extras */
     bool authors;            /* and with authors */
     struct kv_author author; /* of a write: api_author() */
+    bool is_authorized;      /* already: kv is not to check the caller */
 
     union {
         struct kv_range range;
@@ -242,6 +243,9 @@ struct api_error api_check_txn(const struct kv_txn_spec *t, uint32_t ops_max);
 bool api_long_txn(struct api_call *c);
 /* It lost its revision to a compaction: again, without slices. */
 void api_txn_at_once(struct api_call *c, const struct kv_txn_spec *txn);
+/* Cuts the file's name from a lock record unless the user may read the file. */
+void api_hide_lock_name(struct api *a, const struct api_identity *who,
+                        struct kv_item *item);
 void api_watch_leader_lost(struct api *a);
 void api_lease_leader_lost(struct api *a);
 
@@ -287,6 +291,8 @@ void api_range_stream(struct api_call *c, struct bytes message);
 void api_put(struct api_call *c, struct bytes message);
 void api_delete(struct api_call *c, struct bytes message);
 void api_txn(struct api_call *c, struct bytes message);
+void api_mount_txn(struct api_call *c, struct bytes message);
+void api_mount_range(struct api_call *c, struct bytes message);
 void api_compact(struct api_call *c, struct bytes message);
 const struct grpc_handler *api_watch_begin(struct api_method *m,
                                            struct grpc_call *c);

@@ -32,6 +32,8 @@ const struct api_rpc api_rpcs[] = {
     UNARY(CHECKED, "/etcdserverpb.KV/DeleteRange", api_delete),
     UNARY(CHECKED, "/etcdserverpb.KV/Txn", api_txn),
     UNARY(ROOT, "/etcdserverpb.KV/Compact", api_compact),
+    UNARY(CHECKED, "/keelfspb.Mount/Range", api_mount_range),
+    UNARY(CHECKED, "/keelfspb.Mount/Txn", api_mount_txn),
 
     STREAMS(CHECKED, "/etcdserverpb.Watch/Watch", api_watch_begin),
 

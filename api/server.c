@@ -210,12 +210,15 @@ static void make_methods(struct api *a)
     for (size_t i = 0; i < api_rpcs_count; i++) {
         const struct api_rpc *r = &api_rpcs[i];
         a->methods[i] = (struct api_method){.api = a, .rpc = r};
-        a->grpc_methods[i] =
-            (struct grpc_method){.path = r->path,
-                                 .client_streams = r->client_streams,
-                                 .server_streams = r->server_streams,
-                                 .begin = begin,
-                                 .arg = &a->methods[i]};
+        a->grpc_methods[i] = (struct grpc_method){
+            .path = r->path,
+            .client_streams = r->client_streams,
+            .server_streams = r->server_streams,
+            .begin = begin,
+            .extra_bytes = r->run == api_mount_txn
+                               ? (size_t)a->options.value_bytes_max
+                               : 0,
+            .arg = &a->methods[i]};
     }
 }
 
@@ -224,6 +227,7 @@ static struct grpc_limits limits_of(const struct api_options *o)
     struct grpc_limits l;
     grpc_limits_default(&l);
     l.message_max = (size_t)o->request_bytes_max + REQUEST_OVERHEAD;
+    l.receiving_max += (size_t)o->value_bytes_max;
     l.http_body_max = 2 * l.message_max; /* base64 takes a third more */
     if (o->streams_max < l.streams_max) {
         l.streams_max = o->streams_max;

@@ -84,7 +84,15 @@ static void status(struct kv *kv, struct kv_status *ret)
     ret->members = c->members;
     ret->members_count = c->members_count;
     ret->writable = channel_is_ready(&c->channel) && c->facts.leader != 0;
-    ret->request_bytes_max = REQUEST_BYTES_MAX;
+    if (!client_is_native(c)) {
+        ret->request_bytes_max = REQUEST_BYTES_MAX;
+        ret->value_bytes_max = ret->behind_min = 0;
+    }
+}
+
+bool client_is_native(const struct client *c)
+{
+    return !c->facts.plain && c->facts.request_bytes_max > 0;
 }
 
 static const struct kv_ops ops = {.range = client_range,

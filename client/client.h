@@ -101,6 +101,18 @@ bool client_is_refused(const struct client *c);
  * backup meanwhile, which neither its IDs nor its revision need show.
  * on_gap() runs before any request or watch is resumed. NULL removes it. */
 void client_on_gap(struct client *c, void (*on_gap)(void *arg), void *arg);
+/* The member has the service and the fields for remote mounts, from 0.3.0 on
+ * (lib/proto/extension.h). */
+bool client_is_native(const struct client *c);
+/* kv_watch() for the mirror's feed.  on_progress() gets a revision up to which
+ * all of its events have been delivered. */
+void client_watch_feed(struct client *c, struct kv_watch *watch,
+                       void (*on_progress)(struct kv_watch *watch,
+                                           int64_t revision));
+/* Asks a native member for the feed's progress.  The request may get lost. */
+void client_ask_progress(struct client *c);
+/* Holds back all events until as many calls with false have followed. */
+void client_hold_events(struct client *c, bool hold);
 /* Stops a write from being sent or retried: it ends with ST_NO_LEADER instead.
  * An attempt that is in flight still gets its response. */
 void client_withdraw(struct kv_call *call);

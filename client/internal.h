@@ -107,6 +107,7 @@ struct client {
     struct hmap watches;          /* by the server's id */
     struct list held;             /* events that wait for a write's answer */
     size_t held_size;
+    unsigned holds; /* see client_hold_events() */
 
     /* The member, as it said last. */
     struct kv_header header;
@@ -182,6 +183,11 @@ void scan_begin_range(struct client_request *r, struct kv_range *range);
 void scan_begin_txn(struct client_request *r, struct kv_txn *txn);
 /* What it saw has been compacted: from the beginning? */
 bool scan_restart(struct client_request *r);
+
+/* --- value.c --- */
+/* The first step of a read through keelfspb.Mount; NULL: it is not for that. */
+const struct client_step *value_step(const struct client *c,
+                                     const struct kv_range_spec *spec);
 
 /* --- lease.c --- */
 void client_lease(struct kv *kv, struct kv_lease *lease);

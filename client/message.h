@@ -24,9 +24,12 @@ void message_write_txn(struct buf *to, const struct kv_txn_spec *spec,
 enum status message_check_txn(const struct kv_txn_spec *spec, unsigned depth,
                               bool plain) MUST_USE;
 bool message_txn_is_read(const struct kv_txn_spec *spec);
+/* The put that has kv_put.behind; NULL: none. */
+const struct kv_put *message_txn_append(const struct kv_txn_spec *spec);
 bool message_txn_writes(const struct kv_txn_spec *spec);
 void message_write_watch(struct buf *to, const struct kv_watch *watch,
-                         int64_t start_revision);
+                         int64_t start_revision, bool is_feed);
+void message_write_progress(struct buf *to);
 void message_write_unwatch(struct buf *to, int64_t id);
 
 /* --- answers --- */
@@ -37,6 +40,10 @@ enum status message_read_header(struct bytes answer,
 enum status message_read_range(struct arena *a, struct bytes answer,
                                const struct kv_range_spec *spec,
                                struct kv_range_result *ret) MUST_USE;
+/* Of Mount.Range for one key: the item has a part of its value. */
+enum status message_read_part(struct arena *a, struct bytes answer,
+                              const struct kv_range_spec *spec,
+                              struct kv_range_result *ret) MUST_USE;
 enum status message_read_txn(struct arena *a, struct bytes answer,
                              const struct kv_txn_spec *spec,
                              struct kv_txn_result *ret) MUST_USE;

@@ -195,6 +195,34 @@ enum status message_read_range(struct arena *a, struct bytes answer,
     return st;
 }
 
+enum status message_read_part(struct arena *a, struct bytes answer,
+                              const struct kv_range_spec *spec,
+                              struct kv_range_result *ret)
+{
+    struct wire_reader r = wire_reader_of(answer);
+    struct wire_field f;
+    *ret = (struct kv_range_result){0};
+    while (wire_next(&r, &f)) {
+        if (f.type == WIRE_VARINT && f.number == EXTENSION_OFFSET) {
+            ret->value_offset = f.value;
+        }
+    }
+    const enum status st = r.failed
+                               ? ST_IO
+                               : read_items(a, answer, 2, false, false,
+                                            &ret->items, &ret->items_count);
+    ret->count = (int64_t)ret->items_count;
+    if (st != ST_OK || ret->items_count == 0) {
+        return st;
+    }
+    const struct kv_item *item = &ret->items[0];
+    return ret->items_count == 1 && bytes_equal(item->key, spec->keys.key) &&
+                   ret->value_offset <= item->value_size &&
+                   item->value.size <= item->value_size - ret->value_offset
+               ? ST_OK
+               : ST_IO;
+}
+
 static MUST_USE enum status read_put(struct arena *a, struct bytes answer,
                                      struct kv_op_result *ret)
 {
@@ -533,6 +561,15 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
             break;
         case 12:
             ret->facts.quota_bytes = f.value;
+            break;
+        case EXTENSION_REQUEST_MAX:
+            ret->facts.request_bytes_max = f.value;
+            break;
+        case EXTENSION_VALUE_MAX:
+            ret->facts.value_bytes_max = f.value;
+            break;
+        case EXTENSION_BEHIND_MIN:
+            ret->facts.behind_min = f.value;
             break;
         case EXTENSION:
             ret->facts.plain = f.value == 0;

@@ -174,6 +174,15 @@ bool message_txn_is_read(const struct kv_txn_spec *spec)
     return true;
 }
 
+const struct kv_put *message_txn_append(const struct kv_txn_spec *spec)
+{
+    const struct kv_op *first = spec->success;
+    return spec->success_count > 0 && first->type == KV_OP_PUT &&
+                   first->put.behind != 0
+               ? &first->put
+               : NULL;
+}
+
 static bool op_writes(const struct kv_op *op)
 {
     return op->type == KV_OP_TXN ? message_txn_writes(op->txn)
@@ -202,7 +211,8 @@ static MUST_USE enum status check_op(const struct kv_op *op, unsigned depth,
     case KV_OP_RANGE:
         return op->range.grouped ? ST_UNSUPPORTED : ST_OK;
     case KV_OP_PUT:
-        return plain && op->put.set_attrs && op->put.attrs.size > 0
+        return (plain && op->put.set_attrs && op->put.attrs.size > 0) ||
+                       (depth > 1 && op->put.behind != 0)
                    ? ST_UNSUPPORTED
                    : ST_OK;
     case KV_OP_DELETE_RANGE:
@@ -232,7 +242,7 @@ enum status message_check_txn(const struct kv_txn_spec *spec, unsigned depth,
 }
 
 void message_write_watch(struct buf *to, const struct kv_watch *watch,
-                         int64_t start_revision)
+                         int64_t start_revision, bool is_feed)
 {
     const size_t mark = wire_begin(to, 1);
     wire_add_bytes(to, 1, watch->keys.key);
@@ -242,7 +252,15 @@ void message_write_watch(struct buf *to, const struct kv_watch *watch,
                     1); /* progress: keeps what is asked for anew young */
     wire_add_number(to, 6, watch->prev_kv);
     wire_add_number(to, EXTENSION, 1);
+    wire_add_number(to, EXTENSION_NO_VALUES, watch->no_values);
+    wire_add_number(to, EXTENSION_FEED, is_feed);
+    wire_add_number(to, EXTENSION_LOCKS, watch->with_locks);
     wire_end(to, mark);
+}
+
+void message_write_progress(struct buf *to)
+{
+    wire_add_element(to, 3, BYTES_NONE);
 }
 
 void message_write_unwatch(struct buf *to, int64_t id)

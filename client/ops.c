@@ -2,6 +2,7 @@
 
 #include "client/internal.h"
 #include "client/message.h"
+#include "lib/proto/extension.h"
 
 static struct client *client_of(struct kv *kv)
 {
@@ -37,7 +38,8 @@ void client_range(struct kv *kv, struct kv_range *range)
     if (range->spec.grouped) {
         scan_begin_range(r, range);
     } else {
-        r->step = &range_step;
+        r->first_step = value_step(r->client, &range->spec);
+        r->step = r->first_step != NULL ? r->first_step : &range_step;
         r->is_newest = !range->spec.serializable;
     }
     request_go(r);
@@ -67,6 +69,20 @@ static enum status read_txn(struct client_request *r)
 static const struct client_step txn_step = {"/etcdserverpb.KV/Txn", write_txn,
                                             read_txn};
 
+static void write_large_txn(struct client_request *r, struct buf *to)
+{
+    const struct kv_put *append = message_txn_append(&txn_of(r)->spec);
+    write_txn(r, to);
+    if (append != NULL) {
+        wire_add_number(to, EXTENSION_BEHIND, (uint64_t)append->behind);
+        wire_add_number(to, EXTENSION_BEHIND_SIZE, append->behind_size);
+    }
+}
+
+/* A server that would take an append for the whole value lacks this method. */
+static const struct client_step large_txn_step = {"/keelfspb.Mount/Txn",
+                                                  write_large_txn, read_txn};
+
 void client_txn(struct kv *kv, struct kv_txn *txn)
 {
     struct client_request *r = request_new(client_of(kv), &txn->call);
@@ -83,7 +99,9 @@ void client_txn(struct kv *kv, struct kv_txn *txn)
         request_end(r, st);
         return;
     }
-    r->step = &txn_step;
+    const bool is_large = (txn->large && client_is_native(r->client)) ||
+                          message_txn_append(&txn->spec) != NULL;
+    r->step = is_large ? &large_txn_step : &txn_step;
     r->is_write = r->is_once = message_txn_writes(&txn->spec);
     request_go(r);
 }

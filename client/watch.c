@@ -32,6 +32,8 @@ struct watch_entry {
     bool from_now; /* and nothing has come */
     enum status why;
     int64_t compact_revision;
+    /* Of the feed; otherwise NULL. */
+    void (*on_progress)(struct kv_watch *watch, int64_t revision);
 };
 
 /* A message that waits. */
@@ -176,7 +178,7 @@ void watches_resume(struct client *c)
     while ((link = list_pop(&c->watches_new)) != NULL) {
         struct watch_entry *e = container_of(link, struct watch_entry, link);
         message_write_watch(grpc_client_begin_message(&c->watch_call), e->watch,
-                            e->next);
+                            e->next, e->on_progress != NULL);
         grpc_client_end_message(&c->watch_call);
         put_into(e, ENTRY_CREATING, &c->watches_creating);
     }
@@ -267,7 +269,10 @@ static void canceled(struct client *c, struct watch_entry *e,
 static bool must_wait(const struct client *c, const struct message_watch *m)
 {
     if (m->events_count == 0 || list_is_empty(&c->writes)) {
-        return false;
+        return m->events_count > 0 && c->holds > 0;
+    }
+    if (c->holds > 0) {
+        return true;
     }
     const struct client_request *oldest =
         container_of(c->writes.next, struct client_request, write_link);
@@ -308,6 +313,9 @@ static void take(struct client *c, const struct message_watch *m)
         canceled(c, e, m);
     } else if (m->header.revision >= e->next) {
         e->next = m->header.revision + 1; /* progress */
+        if (e->on_progress != NULL) {
+            e->on_progress(e->watch, m->header.revision);
+        }
     }
 }
 
@@ -380,12 +388,14 @@ static bool is_empty(const struct kv_keys *keys)
            bytes_compare(keys->end, keys->key) <= 0;
 }
 
-void client_watch(struct kv *kv, struct kv_watch *watch)
+void client_watch_feed(struct client *c, struct kv_watch *watch,
+                       void (*on_progress)(struct kv_watch *watch,
+                                           int64_t revision))
 {
-    struct client *c = client_of(kv);
     must(!c->stopping);
     struct watch_entry *e = xcalloc(1, sizeof *e);
     e->watch = watch;
+    e->on_progress = on_progress;
     watch->state = e;
     list_init(&e->link);
     e->next = watch->start_revision;
@@ -399,6 +409,25 @@ void client_watch(struct kv *kv, struct kv_watch *watch)
     }
     list_push(&c->watches_new, &e->link);
     watches_resume(c);
+}
+
+void client_watch(struct kv *kv, struct kv_watch *watch)
+{
+    client_watch_feed(client_of(kv), watch, NULL);
+}
+
+void client_ask_progress(struct client *c)
+{
+    if (c->watch_conn != NULL) {
+        message_write_progress(grpc_client_begin_message(&c->watch_call));
+        grpc_client_end_message(&c->watch_call);
+    }
+}
+
+void client_hold_events(struct client *c, bool hold)
+{
+    c->holds = hold ? c->holds + 1 : c->holds - 1;
+    client_mark(c);
 }
 
 void client_unwatch(struct kv *kv, struct kv_watch *watch)

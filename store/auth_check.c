@@ -5,9 +5,11 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "lib/kv/locks.h"
 #include "lib/kv/prefix.h"
 #include "store/command.h"
 #include "store/internal.h"
+#include "store/large/chunks.h"
 
 /* --- a user's permissions, merged --- */
 
@@ -178,6 +180,54 @@ enum status store_allows(const struct store *s, const struct kv_caller *caller,
     return st == ST_OK ? allows(&c, access, keys) : st;
 }
 
+/* --- lock records: a user who may read a file may lock it --- */
+
+#define FORMAT_USER_LOCKS 3
+
+static bool are_user_locks(const struct store *s, const struct kv_keys *keys)
+{
+    return kv_are_locks(keys) && store_format(s) >= FORMAT_USER_LOCKS;
+}
+
+static enum status allows_record(const struct checked *c, struct bytes record)
+{
+    const struct bytes name = kv_lock_name(record);
+    return name.size == 0 ? ST_DENIED : allows_key(c, AUTH_READ, name);
+}
+
+/* For a key that the user's roles do not cover: whether it is a lock record
+ * that the user may replace or delete. */
+static enum status allows_lock(const struct store *s, const struct checked *c,
+                               struct bytes key)
+{
+    struct arena scratch = {0};
+    struct version v;
+    bool found;
+    if (!are_user_locks(s, &(struct kv_keys){.key = key})) {
+        return ST_DENIED;
+    }
+    enum status st =
+        find_live(s, key, s->state.numbers.revision, &found, &v, NULL);
+    if (st == ST_OK && found) {
+        st = value_whole(s, &scratch, key, &v, NULL);
+        st = st == ST_OK ? allows_record(c, v.value) : st;
+    }
+    arena_fini(&scratch);
+    return st;
+}
+
+static enum status allows_lock_put(const struct store *s,
+                                   const struct checked *c,
+                                   const struct kv_put *p)
+{
+    const bool is_plain = p->lease != 0 && !p->prev_kv && !p->set_attrs &&
+                          !p->keep_lease && p->behind == 0 && p->splice == NULL;
+    const enum status st = is_plain ? allows_lock(s, c, p->key) : ST_DENIED;
+    return st == ST_OK ? allows_record(c, p->value) : st;
+}
+
+/* --- leases --- */
+
 static enum status allows_lease(const struct store *s, const struct checked *c,
                                 enum auth_access access, int64_t id)
 {
@@ -190,6 +240,9 @@ static enum status allows_lease(const struct store *s, const struct checked *c,
     enum status st = store_lease_keys(s, id, &results, &keys, &count, NULL);
     for (size_t i = 0; i < count && st == ST_OK; i++) {
         st = allows_key(c, access, keys[i]);
+        if (st == ST_DENIED && access == AUTH_WRITE) {
+            st = allows_lock(s, c, keys[i]);
+        }
     }
     arena_fini(&results.arena);
     return st;
@@ -241,9 +294,20 @@ static enum status allows_put(const struct store *s, const struct checked *c,
 {
     enum status st =
         allows_key(c, p->prev_kv ? AUTH_READWRITE : AUTH_WRITE, p->key);
+    st = st == ST_DENIED ? allows_lock_put(s, c, p) : st;
     /* Who gives a key a lease lets it go with all that the lease has, and them
      * with it. */
     return st == ST_OK ? allows_lease(s, c, AUTH_WRITE, p->lease) : st;
+}
+
+static enum status allows_delete(const struct store *s, const struct checked *c,
+                                 const struct kv_delete_range *d)
+{
+    const enum status st =
+        allows(c, d->prev_kv ? AUTH_READWRITE : AUTH_WRITE, &d->keys);
+    return st == ST_DENIED && !d->prev_kv && keys_single(&d->keys)
+               ? allows_lock(s, c, d->keys.key)
+               : st;
 }
 
 /* What is moved can be read where it comes to be; what stood there is gone. */
@@ -273,8 +337,7 @@ static enum status allows_op(const struct store *s, const struct checked *c,
     case KV_OP_PUT:
         return allows_put(s, c, &op->put);
     case KV_OP_DELETE_RANGE:
-        return allows(c, op->delete_range.prev_kv ? AUTH_READWRITE : AUTH_WRITE,
-                      &op->delete_range.keys);
+        return allows_delete(s, c, &op->delete_range);
     case KV_OP_TXN:
         return allows_txn(s, c, op->txn);
     case KV_OP_MOVE:
@@ -288,7 +351,11 @@ static enum status allows_txn(const struct store *s, const struct checked *c,
 {
     enum status st = ST_OK;
     for (size_t i = 0; i < txn->compares_count && st == ST_OK; i++) {
-        st = allows(c, AUTH_READ, &txn->compares[i].keys);
+        const struct kv_compare *compare = &txn->compares[i];
+        if (compare->target == KV_COMPARE_VALUE ||
+            !are_user_locks(s, &compare->keys)) {
+            st = allows(c, AUTH_READ, &txn->compares[i].keys);
+        }
     }
     for (size_t i = 0; i < txn->success_count && st == ST_OK; i++) {
         st = allows_op(s, c, &txn->success[i]);

@@ -1,7 +1,9 @@
 /* etcdserverpb.KV: what changes something. */
 
 #include "api/services/slices.h"
+#include "lib/proto/extension.h"
 #include "lib/proto/kv_response.h"
+#include "lib/proto/wire.h"
 
 /* One operation is a transaction of one. */
 static void submit_op(struct api_call *c, void (*done)(struct kv_call *))
@@ -135,11 +137,62 @@ static void set_consistency(struct kv_txn_spec *t)
     }
 }
 
-void api_txn(struct api_call *c, struct bytes message)
+static bool compares_revision(const struct kv_txn_spec *t, struct bytes key,
+                              int64_t revision)
+{
+    for (size_t i = 0; i < t->compares_count; i++) {
+        const struct kv_compare *c = &t->compares[i];
+        if (keys_single(&c->keys) && bytes_equal(c->keys.key, key) &&
+            c->target == KV_COMPARE_MOD && c->result == KV_COMPARE_EQUAL &&
+            c->number == revision) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Makes the first put an append, if the request says so. */
+static enum status take_append(struct api_call *c)
+{
+    const struct kv_txn_spec *t = &c->txn.spec;
+    struct wire_reader r = wire_reader_of(c->message);
+    struct wire_field f;
+    struct kv_item now;
+    int64_t base = 0;
+    uint64_t size = 0;
+    while (wire_next(&r, &f)) {
+        if (f.type == WIRE_VARINT && f.number == EXTENSION_BEHIND) {
+            base = (int64_t)f.value;
+        } else if (f.type == WIRE_VARINT && f.number == EXTENSION_BEHIND_SIZE) {
+            size = f.value;
+        }
+    }
+    if (base == 0) {
+        return ST_OK;
+    }
+    if (base < 0 || t->success_count == 0 || t->success[0].type != KV_OP_PUT) {
+        return ST_INVALID;
+    }
+    /* The array is ours: kv_request_txn() made it. */
+    struct kv_put *put = &((struct kv_op *)(uintptr_t)t->success)->put;
+    if (put->ignore_value || !compares_revision(t, put->key, base) ||
+        (kv_peek(c->api->kv, put->key, &now) && now.mod_revision == base &&
+         now.value_size < size)) {
+        return ST_INVALID;
+    }
+    const uint64_t max = api_status(c->api)->value_bytes_max;
+    put->behind = base;
+    put->behind_size = size;
+    return api_status(c->api)->behind_min == 0          ? ST_OLD_MEMBER
+           : size > max || put->value.size > max - size ? ST_TOO_LARGE
+                                                        : ST_OK;
+}
+
+static void run_txn(struct api_call *c, struct bytes message, bool large)
 {
     struct fault fault;
     const uint32_t ops_max = c->api->options.txn_ops_max;
-    c->txn = (struct kv_txn){0};
+    c->txn = (struct kv_txn){.large = large};
     const enum status st = kv_request_txn(api_keep(c, message), ops_max,
                                           &c->txn.spec, &c->memory, &fault);
     if (st != ST_OK) {
@@ -151,8 +204,23 @@ void api_txn(struct api_call *c, struct bytes message)
         api_fail(c, e);
         return;
     }
+    const enum status refusal = large ? take_append(c) : ST_OK;
+    if (refusal != ST_OK) {
+        api_fail_status(c, refusal);
+        return;
+    }
     set_consistency(&c->txn.spec);
     submit_txn(c, true);
+}
+
+void api_txn(struct api_call *c, struct bytes message)
+{
+    run_txn(c, message, false);
+}
+
+void api_mount_txn(struct api_call *c, struct bytes message)
+{
+    run_txn(c, message, true);
 }
 
 static void compact_done(struct kv_call *call)

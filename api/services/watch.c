@@ -44,6 +44,7 @@ void watch_drop(struct watcher *w)
         kv_unwatch(a->kv, &w->watch);
     }
     hmap_remove(&s->watchers, &w->node);
+    s->feed = s->feed == w ? NULL : s->feed;
     a->counts.watchers--;
     api_identity_drop(&w->identity);
     free(w);
@@ -79,6 +80,9 @@ static struct watcher *watcher_new(struct watch_stream *s,
     w->fragment = q->fragment;
     w->extended = q->extended;
     w->authors = q->authors;
+    w->watch.no_values = q->no_values;
+    w->watch.with_locks = q->with_locks;
+    s->feed = q->feed ? w : s->feed;
     w->progress = w->progress_due = q->progress_notify;
     for (size_t i = 0; i < q->n_filters; i++) {
         w->no_put |= (int)q->filters[i] == 0;

@@ -25,6 +25,7 @@ struct watch_stream {
     struct api_early early;
     struct list parked;
     int64_t next_id;
+    struct watcher *feed;              /* a remote mount's; NULL: none */
     bool full;                         /* until on_writable */
     bool wants_leader;                 /* metadata hasleader */
     bool wants_progress;               /* a WatchProgressRequest to answer */

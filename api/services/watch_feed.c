@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "api/services/watch.h"
+#include "lib/kv/locks.h"
 
 /* How many watchers of one stream come back from parking in one turn: each
  * costs a look into history. */
@@ -67,7 +68,18 @@ static bool wanted(const struct watcher *w, const struct kv_event *e)
     return e->type == KV_EVENT_PUT ? !w->no_put : !w->no_delete;
 }
 
-/* Those that pass the filters; allocated when some do not. */
+static void leave_out(const struct watcher *w, struct kv_event *e)
+{
+    if (!kv_is_lock(e->item.key)) {
+        e->item.value = w->watch.no_values ? BYTES_NONE : e->item.value;
+    } else if (w->watch.with_locks) {
+        api_hide_lock_name(api_of(w->stream), &w->identity, &e->item);
+        e->prev = NULL;
+        e->moved_from = e->moved_to = BYTES_NONE;
+    }
+}
+
+/* A copy of those that pass the filters, with what the watcher gets of them. */
 static struct kv_event *filtered(const struct watcher *w,
                                  const struct kv_event *events, size_t count,
                                  size_t *ret_count)
@@ -76,7 +88,8 @@ static struct kv_event *filtered(const struct watcher *w,
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
         if (wanted(w, &events[i])) {
-            copy[kept++] = events[i];
+            copy[kept] = events[i];
+            leave_out(w, &copy[kept++]);
         }
     }
     *ret_count = kept;
@@ -182,7 +195,8 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
     }
     w->next_revision = events[count - 1].item.mod_revision + 1;
     struct kv_event *own = NULL;
-    if (w->no_put || w->no_delete) {
+    if (w->no_put || w->no_delete || w->watch.no_values ||
+        w->watch.with_locks) {
         own = filtered(w, events, count, &count);
         events = own;
     }
@@ -328,10 +342,12 @@ void watch_work(struct api_work *work)
     }
     if (s->wants_progress) {
         const int64_t revision = api_fresh_status(api_of(s))->header.revision;
-        const enum progress p = progress_of(s, revision);
+        const enum progress p = s->feed == NULL ? progress_of(s, revision)
+                                : is_synced(s->feed, revision) ? PROGRESS_NOW
+                                                               : PROGRESS_LATER;
         s->wants_progress = p == PROGRESS_LATER;
         if (p == PROGRESS_NOW) {
-            send_progress(s, -1, revision);
+            send_progress(s, s->feed == NULL ? -1 : s->feed->id, revision);
         }
     }
     if (!s->full && !list_is_empty(&s->parked)) {

@@ -9,14 +9,18 @@
  * server, reading that one key is enough (struct mirror_witness).  If the
  * cluster lacks the revision, the newest one is loaded.
  *
- * While it is loaded again the copy is brought up to date key by key, and each
- * difference is told as a change; nobody is answered from it until that is
- * complete.
+ * Nobody is answered until a load is complete; then the difference is told.
+ *
+ * A native member feeds only the copy's keys, without values.  Any other server
+ * is watched whole, so that every revision has an event; if the user may not do
+ * that, only the copy's keys are (progress.c).
  */
 
 #include "client/mirror/internal.h"
 
 #include "client/client.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/kv/locks.h"
 
 #define PAGE_KEYS_MIN 16
 #define PAGE_KEYS_MAX 4096
@@ -27,10 +31,10 @@ static const uint8_t zero[1];
 
 /* --- telling --- */
 
-static void tell(struct mirror *m, const struct kv_event *events, size_t count,
+void mirror_tell(struct mirror *m, const struct kv_event *events, size_t count,
                  const void *maker)
 {
-    struct kv_event *wanted = xcalloc(count, sizeof *wanted);
+    struct kv_event *wanted = xcalloc(count + 1, sizeof *wanted);
     list_each_safe (at, &m->watches) {
         struct kv_watch *w = container_of(at, struct kv_watch, link);
         size_t wanted_count = 0;
@@ -49,6 +53,9 @@ static void tell(struct mirror *m, const struct kv_event *events, size_t count,
 
 static bool is_kept(const struct mirror *m, struct bytes key)
 {
+    if (kv_is_lock(key)) {
+        return m->has_locks;
+    }
     for (size_t i = 0; i < m->options.keys_count; i++) {
         if (keys_contain(&m->options.keys[i], key)) {
             return true;
@@ -62,7 +69,8 @@ static bool is_kept(const struct mirror *m, struct bytes key)
 static void set_witness(struct mirror *m, const struct kv_item *item)
 {
     struct mirror_witness *w = &m->witness;
-    if (item->ino != 0 && item->mtime_ns != 0) {
+    if (item->ino != 0 && item->mtime_ns != 0 &&
+        keys_contain(&m->options.keys[0], item->key)) {
         buf_clear(&w->key);
         buf_append(&w->key, item->key);
         w->revision = item->mod_revision;
@@ -81,9 +89,7 @@ static bool is_witness(const struct mirror_witness *w,
 
 /* --- one change --- */
 
-/* `c`: what this mirror's own call did to the key; NULL: somebody else, who
- * leaves the attributes alone. */
-static struct kv_event put(struct mirror *m, const struct kv_item *item,
+struct kv_event mirror_put(struct mirror *m, const struct kv_item *item,
                            const struct mirror_change *c, int64_t now_ns)
 {
     const struct mirror_entry *old = mirror_find(&m->keys, item->key);
@@ -187,6 +193,26 @@ static void take_along(const struct mirror *m, struct kv_event *e)
 
 /* --- the watch --- */
 
+/* The feed has no values, but the writer need not fetch its own. */
+static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
+{
+    const bool holds = sent->success_count > 0;
+    const struct kv_op *ops = holds ? sent->success : sent->failure;
+    for (size_t i = 0; i < (holds ? sent->success_count : sent->failure_count);
+         i++) {
+        const struct kv_put *p = &ops[i].put;
+        struct mirror_entry *e =
+            ops[i].type == KV_OP_PUT ? mirror_find(&m->keys, p->key) : NULL;
+        if (ops[i].type == KV_OP_TXN && ops[i].txn->failure_count == 0) {
+            keep_written(m, ops[i].txn);
+        } else if (e != NULL && !mirror_has_value(e) && !p->ignore_value &&
+                   p->behind == 0 && e->mod_revision == m->revision &&
+                   e->size == p->value.size && e->sum == crc32c(0, p->value)) {
+            mirror_keep_value(&m->keys, e, p->value);
+        }
+    }
+}
+
 /* All events of one revision. */
 static void take(struct mirror *m, const struct kv_event *events, size_t count)
 {
@@ -222,7 +248,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
             mirror_doubt_groups(&m->keys, e.item.key);
         }
         if (e.type == KV_EVENT_PUT) {
-            *to = put(m, &e.item, c, now_ns);
+            *to = mirror_put(m, &e.item, c, now_ns);
             to->moved_from = c != NULL ? c->moved_from : e.moved_from;
             if (m->plain) {
                 take_along(m, to);
@@ -240,8 +266,12 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
     }
     m->revision = revision;
     m->header.revision = revision;
+    m->same_until = m->asked_revision = 0;
+    if (own != NULL && own->call != NULL && m->is_native) {
+        keep_written(m, &own->plan.sent);
+    }
     if (told_count > 0) {
-        tell(m, told, told_count, own == NULL ? NULL : own->maker);
+        mirror_tell(m, told, told_count, own == NULL ? NULL : own->maker);
     }
     buf_fini(&unused);
     free(told);
@@ -291,6 +321,12 @@ static void on_end(struct kv_watch *watch, enum status why,
         begin_load(m);
         return;
     }
+    if (why == ST_DENIED && !m->is_native && !m->is_narrow &&
+        m->options.keys_count == 1) {
+        m->is_narrow = true;
+        m->has_locks ? begin_load(m) : begin_watch(m);
+        return;
+    }
     if (m->options.on_state != NULL) {
         m->options.on_state(m->options.arg, why);
     }
@@ -299,23 +335,41 @@ static void on_end(struct kv_watch *watch, enum status why,
 
 static void begin_watch(struct mirror *m)
 {
-    /* Of everything: so each revision has an event, and the copy's revision is
-     * the cluster's. */
-    m->feed = (struct kv_watch){.keys = {{zero, 1}, {zero, 1}},
-                                .start_revision = m->revision + 1,
-                                .on_events = on_events,
-                                .on_end = on_end};
+    const bool is_part =
+        (m->is_native || m->is_narrow) && m->options.keys_count == 1;
+    m->feed = (struct kv_watch){
+        .keys = is_part ? m->options.keys[0]
+                        : (struct kv_keys){{zero, 1}, {zero, 1}},
+        .start_revision = m->revision + 1,
+        .no_values = m->is_native,
+        .with_locks = m->is_native && m->has_locks,
+        .on_events = on_events,
+        .on_end = on_end};
     m->feeds = true;
-    kv_watch(m->remote, &m->feed);
+    m->same_until = m->asked_revision = 0;
+    if (m->is_native) {
+        client_watch_feed(m->options.client, &m->feed, mirror_progress_came);
+    } else {
+        kv_watch(m->remote, &m->feed);
+    }
+    mirror_look(m);
 }
 
 /* --- the load --- */
+
+static bool loads_locks(const struct mirror *m)
+{
+    return m->page_range == m->options.keys_count;
+}
 
 /* A version that the copy does not have; what it has keeps its age. */
 static void take_item(struct mirror *m, const struct kv_item *item,
                       int64_t now_ns)
 {
     struct mirror_entry *old = mirror_find(&m->keys, item->key);
+    if (kv_is_lock(item->key) != loads_locks(m)) {
+        return;
+    }
     /* An intact copy must not get a witness before all of it is verified. */
     if (item->mod_revision == m->load_revision && !m->is_intact) {
         set_witness(m, item);
@@ -324,52 +378,21 @@ static void take_item(struct mirror *m, const struct kv_item *item,
         old->load = m->load;
         return;
     }
-    m->is_intact = false;
-    /* Etcd has no attributes: a mode that was set here outlives a restore. */
-    const bool keeps_attrs = old != NULL && item->ino == 0 &&
-                             old->create_revision == item->create_revision;
-    struct buf attrs = {0};
-    buf_append(&attrs, keeps_attrs ? payload_bytes(old->attrs) : BYTES_NONE);
-    const struct mirror_change change = {.attrs = buf_bytes(&attrs)};
-    /* Watchers rely on a key's revisions to grow for as long as it exists. */
-    if (old != NULL && (old->create_revision != item->create_revision ||
-                        old->mod_revision >= item->mod_revision)) {
-        struct buf key = {0};
-        const struct kv_event gone =
-            removal(m, old, item->mod_revision - 1, now_ns, &key);
-        tell(m, &gone, 1, NULL);
-        buf_fini(&key);
+    m->is_intact &= loads_locks(m); /* those differ with the server's version */
+    if (m->was_loaded || old != NULL) {
+        mirror_difference_add(&m->difference, item);
+        return;
     }
-    const bool is_replaced = mirror_find(&m->keys, item->key) == NULL;
-    const struct kv_event e =
-        put(m, item, keeps_attrs && is_replaced ? &change : NULL, now_ns);
-    buf_fini(&attrs);
+    const struct kv_event e = mirror_put(m, item, NULL, now_ns);
     mirror_find(&m->keys, item->key)->load = m->load;
-    tell(m, &e, 1, NULL);
-}
-
-static void remove_unseen(struct mirror *m)
-{
-    struct buf key = {0};
-    struct omap_node *node = omap_first(&m->keys.entries);
-    while (node != NULL) {
-        struct mirror_entry *entry =
-            container_of(node, struct mirror_entry, node);
-        node = omap_next(node);
-        if (entry->load != m->load) {
-            m->is_intact = false;
-            const struct kv_event e =
-                removal(m, entry, m->load_revision, mirror_wall_ns(), &key);
-            tell(m, &e, 1, NULL);
-        }
-    }
-    buf_fini(&key);
+    mirror_tell(m, &e, 1, NULL);
 }
 
 static void ask_page(struct mirror *m);
 
 static void loaded(struct mirror *m)
 {
+    mirror_difference_apply(m);
     const bool is_history_lost = m->was_loaded && !m->is_intact;
     if (is_history_lost && m->options.on_history_lost != NULL) {
         m->options.on_history_lost(m->revision, m->load_revision);
@@ -410,6 +433,11 @@ static bool accept_response(struct mirror *m)
         begin_load(m);
         return false;
     }
+    if (call->status == ST_DENIED && loads_locks(m)) {
+        m->has_locks = false;
+        loaded(m);
+        return false;
+    }
     if (call->status != ST_OK) {
         if (!is_missing && m->options.on_state != NULL) {
             m->options.on_state(m->options.arg, call->status);
@@ -420,12 +448,36 @@ static bool accept_response(struct mirror *m)
     struct kv_status status;
     kv_status(m->remote, &status);
     m->plain = status.plain;
+    m->is_native =
+        m->options.client != NULL && client_is_native(m->options.client);
     if (m->load_revision == 0) {
         m->load_revision = call->header.revision;
     }
     m->header = call->header;
     m->header.revision = m->load_revision;
     return true;
+}
+
+/* The next page, if there is one. */
+static void continue_load(struct mirror *m)
+{
+    if (loads_locks(m)) {
+        m->has_locks = m->wants_locks && !m->is_narrow;
+    }
+    if (m->page_range < m->options.keys_count ||
+        (loads_locks(m) && m->has_locks)) {
+        ask_page(m);
+    } else {
+        loaded(m);
+    }
+}
+
+/* All keys but the lock records are known to be right. */
+static void skip_keys(struct mirror *m)
+{
+    m->skips_keys = true;
+    m->page_range = m->options.keys_count;
+    continue_load(m);
 }
 
 static void witness_came(struct kv_call *call)
@@ -435,7 +487,7 @@ static void witness_came(struct kv_call *call)
         return;
     }
     if (is_witness(&m->witness, &m->page.result)) {
-        loaded(m);
+        skip_keys(m);
     } else {
         m->is_intact = false; /* another history */
         begin_load(m);
@@ -468,22 +520,18 @@ static void page_came(struct kv_call *call)
         buf_clear(&m->page_key);
         m->page_range++;
     }
-    if (m->page_range < m->options.keys_count) {
-        ask_page(m);
-    } else {
-        remove_unseen(m);
-        loaded(m);
-    }
+    continue_load(m);
 }
 
 static void ask_keys(struct mirror *m, struct kv_keys keys,
                      void (*done)(struct kv_call *call))
 {
-    m->page = (struct kv_range){.call = {.done = done},
-                                .spec = {.keys = keys,
-                                         .limit = m->page_limit,
-                                         .keys_only = !m->plain,
-                                         .revision = m->load_revision}};
+    m->page =
+        (struct kv_range){.call = {.done = done},
+                          .spec = {.keys = keys,
+                                   .limit = m->page_limit,
+                                   .keys_only = !m->plain && !loads_locks(m),
+                                   .revision = m->load_revision}};
     m->page_epoch = m->epoch;
     m->loads = true;
     kv_range(m->remote, &m->page);
@@ -491,15 +539,19 @@ static void ask_keys(struct mirror *m, struct kv_keys keys,
 
 static void ask_page(struct mirror *m)
 {
-    struct kv_keys keys = m->options.keys[m->page_range];
+    struct kv_keys keys =
+        loads_locks(m) ? KV_LOCKS : m->options.keys[m->page_range];
     if (m->page_key.size > 0) {
         keys.key = buf_bytes(&m->page_key);
     }
     ask_keys(m, keys, page_came);
 }
 
-static void begin_load(struct mirror *m)
+static void reset_load(struct mirror *m)
 {
+    mirror_difference_clear(&m->difference);
+    m->skips_keys = false;
+    m->same_until = 0;
     m->is_loaded = false;
     m->keys.loads = !m->was_loaded;
     m->load++;
@@ -508,6 +560,19 @@ static void begin_load(struct mirror *m)
     m->page_limit = PAGE_KEYS_MIN;
     m->again_ns = 0;
     buf_clear(&m->page_key);
+}
+
+void mirror_feed_locks(struct mirror *m)
+{
+    mirror_feed_stop(m);
+    m->wants_locks = true;
+    reset_load(m);
+    skip_keys(m);
+}
+
+static void begin_load(struct mirror *m)
+{
+    reset_load(m);
     if (m->load_revision > 0 && m->witness.revision == m->load_revision) {
         ask_keys(m, (struct kv_keys){.key = buf_bytes(&m->witness.key)},
                  witness_came);
@@ -529,7 +594,7 @@ void mirror_feed_attrs(struct mirror *m, struct mirror_ask *a)
             const struct kv_event e = {.type = KV_EVENT_PUT,
                                        .item = mirror_item(entry),
                                        .attrs_only = true};
-            tell(m, &e, 1, a->maker);
+            mirror_tell(m, &e, 1, a->maker);
         }
     }
 }

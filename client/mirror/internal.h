@@ -14,12 +14,16 @@
 
 #define NS_PER_MS INT64_C(1000000)
 
+#define MIRROR_VALUES_SIZE_MAX ((size_t)64 << 20) /* that the copy keeps */
+#define MIRROR_REFRESH_NS      (5000 * NS_PER_MS)
+
 /* --- keys.c: the copy --- */
 
 struct mirror_entry {
     struct omap_node node;
     struct list recent;    /* while its value is kept */
     struct payload *value; /* NULL: not kept, unless it is empty */
+    int64_t value_base;    /* not 0: `value` is that of this older revision */
     struct payload *attrs;
     int64_t create_revision, mod_revision, version, lease;
     int64_t mtime_ns, written_ns, changed_ns;
@@ -67,6 +71,11 @@ uint32_t mirror_remove(struct mirror_keys *k, struct mirror_entry *e,
                        int64_t now_ns);
 void mirror_keep_value(struct mirror_keys *k, struct mirror_entry *e,
                        struct bytes value);
+/* The same with bytes that follow the first `shared` ones of the older value.
+ * If the checksum differs, the entry has no value afterwards. */
+void mirror_extend_value(struct mirror_keys *k, struct mirror_entry *e,
+                         uint64_t shared, struct bytes rest);
+void mirror_drop_value(struct mirror_keys *k, struct mirror_entry *e);
 void mirror_set_attrs(struct mirror_entry *e, struct bytes attrs);
 /* The same version, and not one of another history with its revision. */
 bool mirror_is_version(const struct mirror_entry *e,
@@ -159,6 +168,8 @@ struct mirror_ask {
     bool plain; /* as the store was when the transaction was planned */
     bool synced;
     bool asked_times; /* of the directory that it is about */
+    bool fetched;     /* it has asked for values before */
+    bool holds;       /* events back, so that its fetch cannot be overtaken */
     bool done;        /* it changed nothing: only its results are missing */
     int64_t needs;    /* revision */
     uint64_t epoch;   /* of the mirror, when the cluster was last asked */
@@ -181,6 +192,13 @@ struct mirror_witness {
     uint32_t sum;
 };
 
+/* The versions that a reload has found, and that the copy lacks. */
+struct mirror_difference {
+    struct arena arena;
+    struct kv_item *items;
+    size_t count, capacity;
+};
+
 struct mirror {
     struct kv kv;
     struct kv *remote;
@@ -190,7 +208,13 @@ struct mirror {
     struct loop_timer *timer;
     int64_t timer_ns; /* 0: off */
     bool stopping;
-    bool plain; /* the store knows nothing of lib/proto/extension.h */
+    bool plain;     /* the store knows nothing of lib/proto/extension.h */
+    bool is_native; /* client_is_native(), as of the last load */
+    /* Not native, and the user may not read all keys: the feed has only the
+     * first range, and no lock records. */
+    bool is_narrow;
+    /* Lock records are loaded when they are first asked for. */
+    bool wants_locks, has_locks;
 
     struct mirror_keys keys;
     int64_t revision; /* everything up to here is in the copy, and told */
@@ -212,12 +236,31 @@ struct mirror {
     struct mirror_witness witness;
     uint64_t page_epoch;
     int64_t loaded_ns; /* when the last load ended */
-    size_t page_range; /* of options.keys */
+    size_t page_range; /* of options.keys; after those, the lock records */
+    bool skips_keys;   /* this load is of the lock records alone */
+    struct mirror_difference difference;
     int64_t page_limit;
     int64_t load_revision;
     uint32_t load;
     int64_t again_ns; /* 0: nothing is to be tried again */
+
+    /* See progress.c. */
+    int64_t same_until; /* the copy is also the state at this revision */
+    int64_t asked_revision, asked_ns;
+    struct kv_range check;
+    bool checks;
+    uint64_t check_epoch;
+    struct loop_timer *refresh_timer;
 };
+
+/* The newest revision whose state the copy is known to be. */
+static inline int64_t mirror_has(const struct mirror *m)
+{
+    return m->same_until > m->revision ? m->same_until : m->revision;
+}
+
+/* Requests are looked at at the end of the turn. */
+void mirror_look(struct mirror *m);
 
 /* The copy has moved on: who waits for that. */
 void mirror_moved_on(struct mirror *m);
@@ -232,7 +275,29 @@ void mirror_on_gap(void *mirror);
 void mirror_wake_at(struct mirror *m, int64_t at_ns);
 int64_t mirror_wall_ns(void);
 
+/* --- progress.c --- */
+/* Somebody waits for the copy to have that revision. */
+void mirror_progress_ask(struct mirror *m, int64_t revision);
+void mirror_progress_came(struct kv_watch *watch, int64_t revision);
+/* A timer: the feed must not resume from a revision that is long compacted. */
+void mirror_progress_refresh(void *mirror);
+
+/* --- difference.c --- */
+void mirror_difference_clear(struct mirror_difference *d);
+void mirror_difference_add(struct mirror_difference *d,
+                           const struct kv_item *item);
+/* Also removes the keys that the load has not seen, and tells the watchers. */
+void mirror_difference_apply(struct mirror *m);
+
 /* --- feed.c --- */
+void mirror_tell(struct mirror *m, const struct kv_event *events, size_t count,
+                 const void *maker);
+/* `c`: what this mirror's own call did to the key; NULL: somebody else, who
+ * leaves the attributes alone. */
+struct kv_event mirror_put(struct mirror *m, const struct kv_item *item,
+                           const struct mirror_change *c, int64_t now_ns);
+/* Loads the lock records, and feeds them from then on. */
+void mirror_feed_locks(struct mirror *m);
 void mirror_feed_begin(struct mirror *m);
 void mirror_feed_stop(struct mirror *m);
 void mirror_feed_on_time(struct mirror *m, int64_t now_ns);

@@ -3,7 +3,6 @@
 #include "client/mirror/internal.h"
 #include "lib/base/hash/crc32c.h"
 
-#define RECENT_SIZE_MAX ((size_t)64 << 20)
 /* Directories of one key that are looked at: one made of slashes has many. */
 #define LEVELS_MAX     512u
 #define GROUP_SIZE_MAX 4096u
@@ -139,11 +138,12 @@ static uint32_t groups_changed(struct mirror_keys *k, struct bytes key,
 
 bool mirror_has_value(const struct mirror_entry *e)
 {
-    return e->size == 0 || e->value != NULL;
+    return e->size == 0 || (e->value != NULL && e->value_base == 0);
 }
 
-static void drop_value(struct mirror_keys *k, struct mirror_entry *e)
+void mirror_drop_value(struct mirror_keys *k, struct mirror_entry *e)
 {
+    e->value_base = 0;
     if (e->value != NULL) {
         k->recent_size -= e->value->size;
         list_remove(&e->recent);
@@ -152,20 +152,46 @@ static void drop_value(struct mirror_keys *k, struct mirror_entry *e)
     }
 }
 
+static void keep(struct mirror_keys *k, struct mirror_entry *e,
+                 struct payload *value)
+{
+    e->value = value;
+    k->recent_size += value->size;
+    list_push(&k->recent, &e->recent);
+    while (k->recent_size > MIRROR_VALUES_SIZE_MAX &&
+           k->recent.next != &e->recent) {
+        mirror_drop_value(
+            k, container_of(k->recent.next, struct mirror_entry, recent));
+    }
+}
+
 void mirror_keep_value(struct mirror_keys *k, struct mirror_entry *e,
                        struct bytes value)
 {
     must(value.size == e->size);
-    drop_value(k, e);
-    if (value.size == 0) {
-        return;
+    mirror_drop_value(k, e);
+    if (value.size > 0) {
+        keep(k, e, payload_copy_of(value));
     }
-    e->value = payload_copy_of(value);
-    k->recent_size += value.size;
-    list_push(&k->recent, &e->recent);
-    while (k->recent_size > RECENT_SIZE_MAX && k->recent.next != &e->recent) {
-        drop_value(k,
-                   container_of(k->recent.next, struct mirror_entry, recent));
+}
+
+void mirror_extend_value(struct mirror_keys *k, struct mirror_entry *e,
+                         uint64_t shared, struct bytes rest)
+{
+    struct payload *value = NULL;
+    if (e->value != NULL && shared <= e->value->size) {
+        value = payload_new((size_t)shared + rest.size);
+        memcpy(value->data, e->value->data, (size_t)shared);
+        if (rest.size > 0) {
+            memcpy(value->data + shared, rest.data, rest.size);
+        }
+    }
+    mirror_drop_value(k, e);
+    if (value != NULL && value->size == e->size &&
+        crc32c(0, payload_bytes(value)) == e->sum) {
+        keep(k, e, value);
+    } else {
+        payload_drop(value);
     }
 }
 
@@ -218,7 +244,12 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
         e->attrs_older = e->attrs != NULL;
     }
     e->ino = item->ino;
-    drop_value(k, e);
+    if (e->value == NULL || item->value_size == 0 ||
+        e->create_revision != item->create_revision) {
+        mirror_drop_value(k, e);
+    } else if (e->value_base == 0) {
+        e->value_base = e->mod_revision; /* the new value may begin with it */
+    }
     e->create_revision = item->create_revision;
     e->mod_revision = item->mod_revision;
     e->version = item->version;
@@ -231,7 +262,7 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
 
 static void entry_free(struct mirror_keys *k, struct mirror_entry *e)
 {
-    drop_value(k, e);
+    mirror_drop_value(k, e);
     payload_drop(e->attrs);
     free(e);
 }

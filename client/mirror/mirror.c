@@ -14,6 +14,7 @@
 
 #include "client/client.h"
 #include "client/message.h"
+#include "lib/kv/locks.h"
 
 #define REQUEST_MS 7000
 #define TICK_MS    200 /* how late a request may end */
@@ -46,7 +47,7 @@ void mirror_wake_at(struct mirror *m, int64_t at_ns)
     }
 }
 
-static void look(struct mirror *m)
+void mirror_look(struct mirror *m)
 {
     m->looks = true;
     loop_hook_want(&m->hook);
@@ -56,8 +57,9 @@ void mirror_moved_on(struct mirror *m)
 {
     list_each (at, &m->asks) {
         const struct mirror_ask *a = container_of(at, struct mirror_ask, link);
-        if (a->stage == ASK_WAITING && a->needs <= m->revision) {
-            look(m);
+        if (a->stage == ASK_WAITING &&
+            (a->needs <= m->revision || m->is_narrow)) {
+            mirror_look(m);
             return;
         }
     }
@@ -65,8 +67,17 @@ void mirror_moved_on(struct mirror *m)
 
 /* --- the end of a request --- */
 
+static void hold_events(struct mirror_ask *a, bool hold)
+{
+    if (a->holds != hold && !a->mirror->stopping) {
+        client_hold_events(a->mirror->options.client, hold);
+    }
+    a->holds = hold;
+}
+
 static void ask_free(struct mirror_ask *a)
 {
+    hold_events(a, false);
     list_remove(&a->link);
     arena_fini(&a->arena);
     buf_fini(&a->from);
@@ -96,7 +107,7 @@ static void end_soon(struct mirror_ask *a, enum status st)
     a->call->state = NULL;
     list_push(&a->mirror->over, &a->call->link);
     a->call = NULL;
-    look(a->mirror);
+    mirror_look(a->mirror);
 }
 
 static bool end_calls(struct mirror *m)
@@ -134,9 +145,10 @@ static void wait_for(struct mirror_ask *a, int64_t revision)
 {
     a->needs = revision > a->needs ? revision : a->needs;
     a->stage = ASK_WAITING;
-    if (a->needs <= a->mirror->revision || a->epoch != a->mirror->epoch) {
-        look(a->mirror);
+    if (a->needs > a->mirror->revision || a->epoch != a->mirror->epoch) {
+        hold_events(a, false);
     }
+    mirror_look(a->mirror);
 }
 
 /* The cluster contradicts the copy, although no gap was seen. */
@@ -144,6 +156,27 @@ static void distrust(struct mirror *m)
 {
     m->is_intact = false;
     mirror_on_gap(m);
+}
+
+static void sync(struct mirror_ask *a);
+
+/* The request was made for the member before the gap. */
+static bool is_outdated(const struct mirror_ask *a, enum status st)
+{
+    return a->epoch != a->mirror->epoch &&
+           (st == ST_UNSUPPORTED || st == ST_FUTURE_REVISION || st == ST_IO);
+}
+
+static void take_value(struct mirror_ask *a, struct mirror_entry *e,
+                       const struct kv_item *item)
+{
+    struct mirror_keys *k = &a->mirror->keys;
+    const struct kv_range *r = &a->inner.range;
+    if (r->result.value_offset == 0) {
+        mirror_keep_value(k, e, item->value);
+    } else if (e->value_base == r->spec.value_base) {
+        mirror_extend_value(k, e, r->result.value_offset, item->value);
+    }
 }
 
 static void fetched(struct kv_call *call)
@@ -156,21 +189,32 @@ static void fetched(struct kv_call *call)
         ask_free(a);
         return;
     }
+    if (call->status == ST_COMPACTED || call->status == ST_FUTURE_REVISION ||
+        is_outdated(a, call->status)) {
+        sync(a);
+        return;
+    }
     if (call->status != ST_OK) {
         answer(a, call->status);
         return;
     }
+    bool is_same = r->items_count > 0;
     for (size_t i = 0; i < r->items_count; i++) {
         const struct kv_item *item = &r->items[i];
         struct mirror_entry *e = mirror_find(&m->keys, item->key);
         if (e != NULL && mirror_is_version(e, item)) {
-            mirror_keep_value(&m->keys, e, item->value);
-        } else if (e != NULL && e->mod_revision == item->mod_revision &&
-                   a->epoch == m->epoch) {
+            take_value(a, e, item);
+            continue;
+        }
+        is_same = false;
+        if (e != NULL && e->mod_revision == item->mod_revision &&
+            a->epoch == m->epoch && m->is_loaded && !kv_is_lock(item->key)) {
             distrust(m);
         }
     }
-    wait_for(a, call->header.revision); /* newer values come as events */
+    /* Otherwise events are to come. */
+    is_same &= a->holds || keys_single(&a->inner.range.spec.keys);
+    wait_for(a, is_same ? 0 : call->header.revision);
 }
 
 static void ask_range(struct mirror_ask *a, struct kv_range_spec spec,
@@ -187,10 +231,24 @@ static void ask_range(struct mirror_ask *a, struct kv_range_spec spec,
     kv_range(a->mirror->remote, &a->inner.range);
 }
 
-/* The values are somewhere else than in memory. */
+/* The values are somewhere else than in memory.  A native feed has none, so a
+ * key that changes often could overtake every fetch: from the second attempt on
+ * the copy stands still meanwhile. */
 static void fetch(struct mirror_ask *a, struct kv_keys keys, int64_t limit)
 {
-    ask_range(a, (struct kv_range_spec){.keys = keys, .limit = limit}, fetched);
+    struct mirror *m = a->mirror;
+    const struct mirror_entry *e =
+        keys_single(&keys) ? mirror_find(&m->keys, keys.key) : NULL;
+    hold_events(a, a->fetched && m->is_native && m->is_loaded);
+    a->fetched = true;
+    ask_range(
+        a,
+        (struct kv_range_spec){.keys = keys,
+                               .limit = limit,
+                               .revision = a->holds ? m->revision : 0,
+                               .serializable = m->is_native,
+                               .value_base = e == NULL ? 0 : e->value_base},
+        fetched);
 }
 
 /* --- the past: the cluster has it --- */
@@ -219,6 +277,10 @@ static void past_range_came(struct kv_call *call)
         container_of(call, struct mirror_ask, inner.range.call);
     if (a->call == NULL) {
         ask_free(a);
+        return;
+    }
+    if (is_outdated(a, call->status)) {
+        wait_for(a, 0);
         return;
     }
     range_of(a)->result = a->inner.range.result;
@@ -324,15 +386,31 @@ static bool fetches_times(struct mirror_ask *a)
     return true;
 }
 
+/* They are loaded at the copy's revision, which must not be compacted. */
+static void load_locks(struct mirror_ask *a)
+{
+    struct mirror *m = a->mirror;
+    if (a->fetched || m->is_narrow) {
+        answer(a, ST_DENIED);
+    } else if (a->needs == 0 || !m->is_loaded) {
+        sync(a);
+    } else {
+        a->fetched = true;
+        mirror_feed_locks(m);
+    }
+}
+
 static void read_range(struct mirror_ask *a)
 {
     struct mirror *m = a->mirror;
     struct kv_range *range = range_of(a);
     const int64_t revision = range->spec.revision;
-    if (revision > 0 && revision < m->revision) {
-        ask_past_range(a);
-    } else if (revision > m->revision) {
+    if (kv_are_locks(&range->spec.keys) && !m->has_locks) {
+        load_locks(a);
+    } else if (revision > mirror_has(m)) {
         answer(a, ST_FUTURE_REVISION);
+    } else if (revision > 0 && revision != m->revision) {
+        ask_past_range(a);
     } else if (fetches_times(a)) {
         return;
     } else if (mirror_query(&m->keys, &a->arena, &range->spec,
@@ -419,12 +497,21 @@ static void send(struct mirror_ask *a)
 {
     a->inner.txn =
         (struct kv_txn){.call = {.done = written, .timeout_ms = left_ms(a)},
+                        .large = txn_of(a)->large,
                         .spec = a->plan.sent};
     a->stage = ASK_SENT;
     kv_txn(a->mirror->remote, &a->inner.txn);
 }
 
-static void sync(struct mirror_ask *a);
+static bool compares_locks(const struct kv_txn_spec *spec)
+{
+    for (size_t i = 0; i < spec->compares_count; i++) {
+        if (kv_are_locks(&spec->compares[i].keys)) {
+            return true;
+        }
+    }
+    return false;
+}
 
 static void run_txn(struct mirror_ask *a)
 {
@@ -433,6 +520,14 @@ static void run_txn(struct mirror_ask *a)
     struct kv_keys missing = {.key = BYTES_NONE};
     if (is_past(a)) {
         ask_past_txn(a);
+        return;
+    }
+    if (!m->has_locks && compares_locks(&txn->spec)) {
+        answer(a, ST_DENIED); /* the caller has not seen the others' locks */
+        return;
+    }
+    if (!m->is_native && message_txn_append(&txn->spec) != NULL) {
+        answer(a, ST_OLD_MEMBER);
         return;
     }
     arena_fini(&a->arena);
@@ -470,6 +565,7 @@ void mirror_on_gap(void *mirror)
         return;
     }
     m->epoch++;
+    m->is_narrow = false;
     list_each (at, &m->asks) {
         struct mirror_ask *a = container_of(at, struct mirror_ask, link);
         /* It may carry values and revisions of a lost history. */
@@ -482,7 +578,7 @@ void mirror_on_gap(void *mirror)
     if (m->options.client != NULL) {
         client_suspend_watches(m->options.client); /* until it is verified */
     }
-    look(m);
+    mirror_look(m);
 }
 
 static void sync_done(struct kv_call *call)
@@ -550,9 +646,10 @@ static void send_syncs(struct mirror *m)
 
 static void sync(struct mirror_ask *a)
 {
+    hold_events(a, false);
     a->stage = ASK_SYNCING;
     a->needs = 0;
-    look(a->mirror);
+    mirror_look(a->mirror);
 }
 
 /* --- at the end of a turn --- */
@@ -560,6 +657,7 @@ static void sync(struct mirror_ask *a)
 static void run(struct mirror_ask *a)
 {
     a->epoch = a->mirror->epoch;
+    hold_events(a, false); /* they come after this hook */
     if (a->done) {
         mirror_write_is_over(a);
     } else if (a->is_txn) {
@@ -587,7 +685,7 @@ static bool can_run(const struct mirror_ask *a)
     const struct mirror *m = a->mirror;
     struct kv_status status;
     if (m->is_loaded) {
-        return a->needs <= m->revision;
+        return a->needs <= mirror_has(m);
     }
     kv_status(m->remote, &status);
     return m->is_intact && !status.writable && a->needs == 0 &&
@@ -619,6 +717,18 @@ static bool run_one(struct mirror *m)
     return false;
 }
 
+static int64_t most_needed(const struct mirror *m)
+{
+    int64_t revision = 0;
+    list_each (at, &m->asks) {
+        const struct mirror_ask *a = container_of(at, struct mirror_ask, link);
+        if (a->stage == ASK_WAITING && a->needs > revision) {
+            revision = a->needs;
+        }
+    }
+    return revision;
+}
+
 static bool end_of_turn(void *arg)
 {
     struct mirror *m = arg;
@@ -629,6 +739,7 @@ static bool end_of_turn(void *arg)
     while (end_calls(m) || run_one(m)) {
     }
     send_syncs(m);
+    mirror_progress_ask(m, most_needed(m));
     return true;
 }
 
@@ -669,7 +780,7 @@ static void on_time(void *arg)
         }
     }
     if (any) {
-        look(m); /* the leader may be gone: see can_run() */
+        mirror_look(m); /* the leader may be gone: see can_run() */
         mirror_wake_at(m, now_ns + TICK_MS * NS_PER_MS);
     }
     mirror_feed_on_time(m, now_ns);
@@ -690,7 +801,7 @@ static struct mirror_ask *ask_new(struct mirror *m, struct kv_call *call)
     call->state = a;
     list_push(&m->asks, &a->link);
     mirror_wake_at(m, loop_now_ns() + TICK_MS * NS_PER_MS);
-    look(m);
+    mirror_look(m);
     return a;
 }
 
@@ -782,6 +893,9 @@ static void status(struct kv *kv, struct kv_status *ret)
     ret->header.revision = m->revision;
     ret->role = KV_ROLE_UNKNOWN; /* a copy knows less than a leader */
     ret->plain = m->plain;
+    if (!m->is_native) {
+        ret->value_bytes_max = ret->behind_min = 0;
+    }
     ret->keys_count = m->keys.entries.count;
 }
 
@@ -816,8 +930,11 @@ struct mirror *mirror_new(struct loop *l, struct kv *remote,
     m->hook = (struct loop_hook){.run = end_of_turn, .arg = m};
     loop_hook_add(l, &m->hook);
     m->timer = loop_timer_new(l, on_time, m);
+    m->refresh_timer = loop_timer_new(l, mirror_progress_refresh, m);
+    m->wants_locks = keys_contain(&options->keys[0], KV_LOCKS_PREFIX);
     if (m->options.client != NULL) {
         client_on_gap(m->options.client, mirror_on_gap, m);
+        loop_timer_at(m->refresh_timer, loop_now_ns() + MIRROR_REFRESH_NS);
     }
     mirror_feed_begin(m);
     return m;
@@ -826,6 +943,7 @@ struct mirror *mirror_new(struct loop *l, struct kv *remote,
 void mirror_stop(struct mirror *m)
 {
     m->stopping = true;
+    loop_timer_clear(m->refresh_timer);
     if (m->options.client != NULL) {
         client_on_gap(m->options.client, NULL, NULL);
     }
@@ -844,6 +962,8 @@ void mirror_free(struct mirror *m)
     }
     loop_hook_remove(&m->hook);
     loop_timer_free(m->timer);
+    loop_timer_free(m->refresh_timer);
+    mirror_difference_clear(&m->difference);
     buf_fini(&m->page_key);
     buf_fini(&m->witness.key);
     mirror_keys_fini(&m->keys);

@@ -21,6 +21,10 @@
  * with their key; `ino` is a hash of key and create revision, `mtime_ns` when
  * this mirror first saw the value.
  *
+ * Lock records (lib/kv/locks.h) are copied too, once a range has asked for
+ * them. Where the user may not watch them, that range and transactions that
+ * compare them end with ST_DENIED.
+ *
  * Only ranges inside the copy may be asked for, and watched `first`.  The past,
  * and other watches, are the cluster's own affair.  After a gap those watches
  * wait for the verification, and end with ST_COMPACTED if it fails.
@@ -37,7 +41,8 @@ struct client;
 struct mirror;
 
 struct mirror_options {
-    /* What is copied; the ranges lie apart.  Borrowed for the mirror's life. */
+    /* What is copied; the ranges lie apart.  With more than one, the feed has
+     * all keys.  Borrowed for the mirror's life. */
     const struct kv_keys *keys;
     size_t keys_count;
     /* The client behind `remote`; NULL: a store that has no gaps. */

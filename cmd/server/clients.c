@@ -165,6 +165,7 @@ static struct api_options options_of(const struct server_options *o)
     a.cluster_version = ETCD_CLUSTER_VERSION;
     a.txn_ops_max = o->txn_ops_max;
     a.request_bytes_max = o->request_bytes_max;
+    a.value_bytes_max = o->value_bytes_max;
     a.progress_interval_ms = o->progress_interval_ms;
     a.election_ms = o->election_ms;
     a.streams_max = o->streams_max;

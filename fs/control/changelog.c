@@ -120,7 +120,7 @@ static void remove_sentinel(struct fs_log *l)
 }
 
 /* A remote cluster may be restored meanwhile, which only the end of a watch
- * reports.  So one stays, on a key that is never written. */
+ * reports.  So one stays, whose events are ignored. */
 static void pause_watch(struct fs_log *l)
 {
     struct kv_status status;
@@ -128,7 +128,8 @@ static void pause_watch(struct fs_log *l)
     l->state = RESTS;
     kv_status(l->fs->kv, &status);
     if (status.role == KV_ROLE_UNKNOWN) {
-        l->sentinel = (struct kv_watch){.keys = {.key = FS_RESERVED},
+        l->sentinel = (struct kv_watch){.keys = {.key = buf_bytes(&l->key)},
+                                        .no_values = true,
                                         .on_events = ignore_events,
                                         .on_end = on_sentinel_end};
         l->has_sentinel = true;

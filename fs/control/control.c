@@ -12,6 +12,7 @@
 #include "fs/control/history.h"
 #include "fs/control/txn.h"
 #include "fs/core/access/users.h"
+#include "fs/lock/lock.h"
 
 static int may(fuse_req_t req, const struct fs_vnode *v, int mask)
 {
@@ -42,6 +43,18 @@ static void locks_filtered(struct fs_call *c)
     fs_vfile_opened(c, FS_VFILE_TEXT, buf_bytes(&c->data));
 }
 
+static void locks_known(struct fs_call *c)
+{
+    const struct fs_asker who = fs_asker_of(c->req);
+    if (fs_sees_all(&who)) {
+        fs_control_text(c->fs, FS_V_LOCKS, &c->data);
+        locks_filtered(c);
+    } else { /* without the files whose names are hidden from the user */
+        fs_control_locks(c->fs, fs_filter_of_call(c));
+        fs_filter_finish(c, locks_filtered);
+    }
+}
+
 static void open_file(fuse_req_t req, const struct fs_vnode *v,
                       struct fuse_file_info *file)
 {
@@ -50,13 +63,12 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
     if (v->kind == FS_V_LOCKS &&
         !fs_users_may_list(&who, buf_bytes(&fs->prefix))) {
         (void)fuse_reply_err(req, EACCES); /* it names files */
-    } else if (v->kind == FS_V_LOCKS && !fs_sees_all(&who)) {
-        /* Without the files whose names are hidden from the user. */
+    } else if (v->kind == FS_V_LOCKS &&
+               (!fs_sees_all(&who) || fs->options.original != fs->store)) {
         struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
         if (c != NULL) {
             c->file = *file;
-            fs_control_locks(fs, fs_filter_of_call(c));
-            fs_filter_finish(c, locks_filtered);
+            fs_locks_await(c, locks_known);
         }
     } else {
         const bool txn = v->kind == FS_V_TXN;

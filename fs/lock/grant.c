@@ -191,6 +191,14 @@ static void conclude(struct fs_lock_ask *a, int error, struct list *over)
     list_push(over, &a->call->waiting);
 }
 
+void fs_lock_refuse(struct fs_locked *l, struct list *over)
+{
+    list_each_safe (at, &l->asks) {
+        struct fs_lock_ask *a = fs_lock_ask_at(at);
+        conclude(a, a->wish == FS_LOCK_GIVES ? 0 : EACCES, over);
+    }
+}
+
 bool fs_lock_look_for_circles(struct fs *fs)
 {
     list_each (f, &fs->locks->all) {
@@ -456,6 +464,9 @@ static void take_effect(struct fs_locked *l, int64_t revision,
 static void put_off(struct fs_locked *l, enum status st, struct list *over)
 {
     l->dirty = true;
+    if (st == ST_DENIED) {
+        fs_lock_refuse(l, over);
+    }
     list_each_safe (at, &l->asks) {
         struct fs_lock_ask *a = fs_lock_ask_at(at);
         const bool was = a->in_txn;

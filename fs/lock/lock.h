@@ -16,6 +16,9 @@ struct fs_locks;
 struct fs_locks *fs_locks_new(struct fs *fs);
 /* From now on it is known who has which locks. */
 void fs_locks_begin(struct fs *fs);
+/* Continues the call when that is known, or cannot be. */
+struct fs_call;
+void fs_locks_await(struct fs_call *c, void (*next)(struct fs_call *c));
 /* Gives everything up; requests for that may still be in flight. */
 void fs_locks_end(struct fs *fs);
 /* Whether no request of theirs is in flight. */

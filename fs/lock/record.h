@@ -13,11 +13,11 @@
 
 #include "fs/lock/table.h"
 #include "lib/base/buf.h"
+#include "lib/kv/locks.h"
 
-#define FS_LOCKS_PREFIX ((struct bytes){(const uint8_t *)"\0keelfs/locks/", 14})
-#define FS_LOCKS_PREFIX_END                                                    \
-    ((struct bytes){(const uint8_t *)"\0keelfs/locks0", 14})
-#define FS_LOCK_WAITS_MAX 1024 /* in one record */
+#define FS_LOCKS_PREFIX     KV_LOCKS_PREFIX
+#define FS_LOCKS_PREFIX_END KV_LOCKS_END
+#define FS_LOCK_WAITS_MAX   1024 /* in one record */
 
 struct fs_lock_record {
     bool all; /* the mount alone decides who has the file: its locks need not be

@@ -181,6 +181,16 @@ static void loaded(struct fs_request *r, enum status st)
 {
     struct fs *fs = r->fs;
     struct fs_locks *s = fs->locks;
+    if (st == ST_DENIED) { /* the next request for a lock tries again */
+        struct list over;
+        list_init(&over);
+        list_each (at, &s->all) {
+            fs_lock_refuse(container_of(at, struct fs_locked, link), &over);
+        }
+        list_splice(&over, &s->awaiting);
+        fs_call_wake(&over);
+        return;
+    }
     if (st != ST_OK || !s->watches) {
         fs_request_retry_in(r, FS_LOCK_AGAIN_NS);
         return;
@@ -193,6 +203,18 @@ static void loaded(struct fs_request *r, enum status st)
     }
     s->loaded = true;
     turn_all(fs);
+    fs_call_wake(&s->awaiting);
+}
+
+void fs_locks_await(struct fs_call *c, void (*next)(struct fs_call *c))
+{
+    struct fs_locks *s = c->fs->locks;
+    if (s->loaded || c->fs->options.original == c->fs->store) {
+        next(c);
+    } else {
+        fs_locks_begin(c->fs);
+        fs_call_wait(c, &s->awaiting, next);
+    }
 }
 
 void fs_locks_begin(struct fs *fs)
@@ -405,6 +427,7 @@ struct fs_locks *fs_locks_new(struct fs *fs)
     fs_request_init(&s->lease, fs, &lease);
     list_init(&s->all);
     list_init(&s->changed);
+    list_init(&s->awaiting);
     s->renew.fire = on_renew;
     s->tells.fire = on_tells;
     s->circles.fire = on_circles;

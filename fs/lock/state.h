@@ -123,8 +123,9 @@ struct fs_locks {
     struct kv_watch watch;
     struct fs_request load, lease;
     bool watches, loaded;
-    int64_t leases_ns; /* when the lease request was sent */
-    uint64_t session;  /* the lease; 0: none */
+    struct list awaiting; /* calls that wait for the load */
+    int64_t leases_ns;    /* when the lease request was sent */
+    uint64_t session;     /* the lease; 0: none */
     int64_t renewed_ns;
     int64_t lasts_ns;
     struct fs_timer renew, tells, circles;
@@ -182,6 +183,9 @@ void fs_locked_waiters(const struct fs_locked *l, struct fs_lock_table *to);
 /* Decides whatever can be decided, or asks the store to; it may free the file.
  * Calls that are decided go on with their ask's `error`. */
 void fs_lock_turn(struct fs_locked *l);
+/* The store denies access to the records: waiting calls end, and go to `over`.
+ */
+void fs_lock_refuse(struct fs_locked *l, struct list *over);
 /* An own waiter that closed a circle with others elsewhere is told so; false:
  * there is none. */
 bool fs_lock_look_for_circles(struct fs *fs);

@@ -27,7 +27,11 @@ static void init(void *userdata, struct fuse_conn_info *conn)
     fs->write_max = conn->max_write;
     fs->wants = conn->want;
     conn->time_gran = 1;
-    fs_locks_begin(fs);
+    /* A remote mount of a prefix is sent lock records once it needs them. */
+    if (fs->options.original == fs->store ||
+        bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"))) {
+        fs_locks_begin(fs);
+    }
 }
 
 const struct fuse_lowlevel_ops fs_tree_operations = {

@@ -132,6 +132,10 @@ struct kv_watch {
     int64_t start_revision; /* first wanted; 0: those after now */
     bool prev_kv;
     bool authors; /* as in kv_range_spec */
+    /* Extension: values may be left out, except those of lock records. */
+    bool no_values;
+    /* Extension, not for a single key: lock records (lib/kv/locks.h) too. */
+    bool with_locks;
     /* Extension: rule 4, for who shows a state.  Begins now (start_revision is
      * 0), or where a process before this one has ended: what came since is told
      * before anything more is answered.  When another member's state takes the

@@ -124,6 +124,14 @@ struct kv_range_spec {
     bool group_itself; /* extension, of a client: keys.key is a group's name,
                           and the server's own item for it is wanted.  A server
                           before 0.3.0 returns keys */
+
+    /* Extension, for a read of one key outside a transaction: its item has at
+     * most value_max bytes of the value, from value_offset on.  0: all. */
+    uint32_t value_max;
+    uint64_t value_offset;
+    /* With value_offset 0: the caller has the value of this mod_revision, so
+     * leading bytes that are the same in both may be left out.  0: none. */
+    int64_t value_base;
 };
 
 struct kv_range_result {
@@ -134,6 +142,7 @@ struct kv_range_result {
     /* Where a slice ended: perhaps the key of what comes then.  Empty: nothing
      * is left. */
     struct bytes next;
+    uint64_t value_offset; /* of the bytes that the only item has */
 };
 
 struct store_splice;

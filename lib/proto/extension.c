@@ -116,6 +116,20 @@ bool extension_read_scan(struct bytes message, struct bytes *ret_text)
     return scan;
 }
 
+void extension_read_part(struct bytes message, struct kv_range_spec *spec)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    spec->value_max = EXTENSION_PART_MAX;
+    while (wire_next(&r, &f)) {
+        if (f.type == WIRE_VARINT && f.number == EXTENSION_OFFSET) {
+            spec->value_offset = f.value;
+        } else if (f.type == WIRE_VARINT && f.number == EXTENSION_BASE) {
+            spec->value_base = (int64_t)f.value;
+        }
+    }
+}
+
 bool extension_read(struct bytes message, struct kv_event *ret)
 {
     struct wire_reader r = wire_reader_of(message);

@@ -23,6 +23,24 @@
  *   RangeResponse                      1020: the key at which a scan continues
  *   StatusResponse                     1001 = 1: the server knows all this
  *                                      1002, repeated: a warning, as text
+ *
+ * For remote mounts, from 0.3.0 on:
+ *
+ *   StatusResponse       1020 request_bytes_max: the server knows the following
+ *                        1021 value_bytes_max  1022 behind_min
+ *   WatchCreateRequest   1002 = 1: no values, except those of lock records
+ *                        1003 = 1: a feed.  The stream's progress requests are
+ *                                  about this watcher alone
+ *                        1004 = 1: lock records too
+ *   /keelfspb.Mount/Range, with KV.Range's messages: lock records, or a part of
+ *   one key's value
+ *       RangeRequest     1003 value_offset  1004 value_base
+ *       RangeResponse    1003 value_offset
+ *   /keelfspb.Mount/Txn, with KV.Txn's messages: kv_txn.large
+ *       TxnRequest       1004 behind  1005 behind_size, of the put that is the
+ *                        first operation of the success branch
+ *
+ * A lock record lacks its file's name if the user may not read that file.
  */
 #ifndef LIB_PROTO_EXTENSION_H
 #define LIB_PROTO_EXTENSION_H
@@ -40,6 +58,20 @@
 #define EXTENSION_SCAN       1020 /* of RangeRequest, RangeResponse */
 #define EXTENSION_CONTAINS   1021
 
+#define EXTENSION_BEHIND      1004 /* of TxnRequest */
+#define EXTENSION_BEHIND_SIZE 1005
+#define EXTENSION_OFFSET      1003 /* of RangeRequest, RangeResponse */
+#define EXTENSION_BASE        1004
+#define EXTENSION_NO_VALUES   1002 /* of WatchCreateRequest */
+#define EXTENSION_FEED        1003
+#define EXTENSION_LOCKS       1004
+#define EXTENSION_REQUEST_MAX 1020 /* of StatusResponse */
+#define EXTENSION_VALUE_MAX   1021
+#define EXTENSION_BEHIND_MIN  1022
+
+/* Bytes of a value in one response of Mount.Range. */
+#define EXTENSION_PART_MAX (256u << 10)
+
 /* Appended to a response: to RangeResponse, to WatchResponse. */
 void extension_add_items(struct buf *b, const struct kv_item *items,
                          size_t count);
@@ -56,6 +88,8 @@ bool extension_wants_authors(struct bytes message) MUST_USE;
 void extension_read_group(struct bytes message, struct kv_range_spec *spec);
 /* Whether the RangeRequest is a scan; *ret_text is its key_contains. */
 bool extension_read_scan(struct bytes message, struct bytes *ret_text) MUST_USE;
+/* Sets the part of the value that a request of Mount.Range asks for. */
+void extension_read_part(struct bytes message, struct kv_range_spec *spec);
 /* One of the extras: over what etcd's fields have said.  For a range only the
  * event's item counts.  False: not one. */
 bool extension_read(struct bytes message, struct kv_event *ret) MUST_USE;

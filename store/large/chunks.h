@@ -58,6 +58,12 @@ enum status value_whole(const struct store *s, struct arena *a,
                         struct bytes key, struct version *v,
                         struct fault *reterr) MUST_USE;
 
+/* part.c: the part of the value that `spec` asks for, and where it begins. */
+enum status value_part(const struct store *s, struct arena *a,
+                       const struct kv_range_spec *spec, struct version v,
+                       struct bytes *ret, uint64_t *ret_offset,
+                       struct fault *reterr) MUST_USE;
+
 /* All pieces in the file, each once. */
 enum status pieces_check(const struct store *s, const atomic_bool *stop,
                          struct fault *reterr) MUST_USE;

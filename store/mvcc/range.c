@@ -2,6 +2,7 @@
  * at the next '/'. */
 
 #include "lib/kv/prefix.h"
+#include "store/large/chunks.h"
 #include "store/mvcc/sort.h"
 #include "store/mvcc/steps.h"
 
@@ -73,6 +74,7 @@ struct ranging {
     bool more;
     uint64_t bytes;    /* of keys and values gathered */
     struct bytes next; /* where a slice ended */
+    uint64_t value_offset;
     struct fault *reterr;
 };
 
@@ -99,12 +101,18 @@ static enum status found_key(struct ranging *r, struct bytes key,
         return ST_OK;
     }
     const bool by_value = r->sorted && spec->sort_target == KV_SORT_VALUE;
+    const bool in_part = spec->value_max > 0 && keys_single(&spec->keys);
     struct kv_item item;
     enum status st = item_of_version(
         r->store, r->gather.arena, key, v,
-        (struct item_shape){.keys_only = spec->keys_only && !by_value,
+        (struct item_shape){.keys_only =
+                                in_part || (spec->keys_only && !by_value),
                             .copy = r->copy},
         &item, r->reterr);
+    if (st == ST_OK && in_part) {
+        st = value_part(r->store, r->gather.arena, spec, *v, &item.value,
+                        &r->value_offset, r->reterr);
+    }
     if (st == ST_OK) {
         *gather_add(r->store, &r->gather) = item;
         r->bytes += item.key.size + item.value.size;
@@ -328,6 +336,7 @@ enum status range_run(const struct store *s, const struct kv_range_spec *spec,
                                     .items_count = r.gather.count,
                                     .more = r.more,
                                     .count = r.count,
-                                    .next = r.next};
+                                    .next = r.next,
+                                    .value_offset = r.value_offset};
     return ST_OK;
 }

@@ -6,6 +6,7 @@
  */
 
 #include "lib/base/must.h"
+#include "lib/kv/locks.h"
 #include "store/watch/difference.h"
 #include "store/watch/events.h"
 #include "store/watch/prepared_events.h"
@@ -56,6 +57,7 @@ struct offer {
     struct change *change;
     bool bare; /* as for event_of_change() */
     bool known, prev_known;
+    bool lacks_value; /* the event was made for a watcher with no_values */
     struct kv_event event;
     const struct kv_item *prev;
     enum status st;
@@ -67,10 +69,12 @@ static void offer_to(struct offer *o, struct watcher *w)
     if (w->next_revision > o->change->version.mod_revision) {
         return;
     }
-    if (!o->known) {
+    const bool no_value = w->no_values && !kv_is_lock(o->change->key);
+    if (!o->known || (o->lacks_value && !no_value && o->st == ST_OK)) {
         o->known = true;
-        o->st = event_of_change(o->s, &o->s->hub.arena, o->change, o->bare,
-                                &o->event, NULL);
+        o->lacks_value = no_value && !o->bare;
+        o->st = event_of_change(o->s, &o->s->hub.arena, o->change,
+                                o->bare || no_value, &o->event, NULL);
     }
     struct kv_event e = o->event;
     if (w->prev_kv && !o->prev_known) {
@@ -113,8 +117,37 @@ static void offer_to_list(struct offer *o, struct list *watchers)
 {
     list_each (node, watchers) {
         struct watcher *w = container_of(node, struct watcher, link);
-        if (keys_contain(&w->keys, o->change->key)) {
+        if (keys_contain(&w->keys, o->change->key) ||
+            (w->with_locks && kv_is_lock(o->change->key))) {
             offer_to(o, w);
+        }
+    }
+}
+
+/* Watchers of unrelated prefixes cost nothing here. */
+static void offer_to_ranges(struct offer *o)
+{
+    struct hub *h = &o->s->hub;
+    const struct bytes key = o->change->key;
+    for (size_t size = 0; size <= key.size && size <= HUB_STEM_MAX; size++) {
+        struct hmap_node *n =
+            h->stem_counts[size] == 0
+                ? NULL
+                : hmap_first(&h->stems,
+                             watcher_hash((struct bytes){key.data, size}));
+        for (; n != NULL; n = hmap_next(n)) {
+            struct watcher *w = container_of(n, struct watcher, node);
+            if (w->stem_size == size && keys_contain(&w->keys, key)) {
+                offer_to(o, w);
+            }
+        }
+    }
+    if (kv_is_lock(key)) {
+        list_each (node, &h->lockers) {
+            struct watcher *w = container_of(node, struct watcher, lock_link);
+            if (!keys_contain(&w->keys, key)) {
+                offer_to(o, w);
+            }
         }
     }
 }
@@ -141,9 +174,10 @@ static void end_synced(struct hub *h, enum status why)
         watcher_leave(h, w);
         watcher_enter_ended(h, w, why);
     }
-    struct list *link;
-    while ((link = list_pop(&h->ranges)) != NULL) {
-        watcher_enter_ended(h, container_of(link, struct watcher, link), why);
+    while (!list_is_empty(&h->ranges)) {
+        struct watcher *w = container_of(h->ranges.next, struct watcher, link);
+        watcher_leave(h, w);
+        watcher_enter_ended(h, w, why);
     }
 }
 
@@ -251,7 +285,7 @@ static bool offer_ready(struct store *s, int64_t done, bool first,
             w->events = r->events;
             w->events_count = w->events_capacity = r->count;
             list_push(touched, &w->touched);
-        } else if (!wants_nothing(w, r)) {
+        } else if (w->with_locks || !wants_nothing(w, r)) {
             list_remove(node);
             list_push(&others, node);
         }
@@ -303,7 +337,7 @@ static enum status offer_changes(struct store *s, int64_t *done, bool first,
             offer_to_list(&o, &h->first);
         } else {
             offer_to_single(&o);
-            offer_to_list(&o, &h->ranges);
+            offer_to_ranges(&o);
         }
     }
     *done = st == ST_OK ? next - 1 : newest;
@@ -349,6 +383,8 @@ static void catch_up(struct store *s, struct watcher *w,
         st = changes_read(
             s, w->next_revision, h->delivered,
             (struct changes_bounds){.keys = &w->keys,
+                                    .with_locks = w->with_locks,
+                                    .lists = w->no_values,
                                     .seen_max = s->options.watch_changes_max,
                                     .bytes_max = SLICE_BYTES},
             &h->arena, &changes, &next, NULL);

@@ -5,6 +5,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "lib/kv/locks.h"
 #include "store/backend/record.h"
 #include "store/internal.h"
 
@@ -57,7 +58,8 @@ static bool is_full(const struct reading *r)
 static bool is_wanted(struct reading *r, struct bytes key)
 {
     r->to->seen++;
-    return r->bounds.keys == NULL || keys_contain(r->bounds.keys, key);
+    return r->bounds.keys == NULL || keys_contain(r->bounds.keys, key) ||
+           (r->bounds.with_locks && kv_is_lock(key));
 }
 
 static void count_bytes(struct reading *r, const struct change *c)

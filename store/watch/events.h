@@ -24,6 +24,7 @@ struct changes {
  * of a revision. */
 struct changes_bounds {
     const struct kv_keys *keys; /* only changes of these; NULL: all */
+    bool with_locks;            /* and of lock records */
     size_t seen_max;
     uint64_t bytes_max;
     bool

@@ -11,6 +11,7 @@ void hub_init(struct hub *h, int64_t revision)
 {
     *h = (struct hub){.delivered = revision, .told = revision};
     list_init(&h->ranges);
+    list_init(&h->lockers);
     list_init(&h->first);
     list_init(&h->catching);
     list_init(&h->parked);
@@ -55,6 +56,7 @@ void hub_fini(struct hub *h)
         watcher_free(container_of(node, struct watcher, node));
     }
     hmap_fini(&h->single);
+    hmap_fini(&h->stems);
     free_list(&h->ranges);
     free_list(&h->first);
     free_list(&h->catching);
@@ -80,8 +82,29 @@ static struct bytes own_copy(struct bytes b)
     return (struct bytes){copy, b.size};
 }
 
+/* A prefix of every key of the range, up to HUB_STEM_MAX bytes. */
+static struct bytes stem_of(const struct kv_keys *k)
+{
+    size_t size = 0;
+    while (!keys_unbounded(k) && size < k->key.size && size < k->end.size &&
+           k->key.data[size] == k->end.data[size]) {
+        size++;
+    }
+    if (size < k->key.size && size + 1 == k->end.size &&
+        k->key.data[size] + 1 == k->end.data[size]) {
+        size++; /* the range of a prefix */
+    }
+    return (struct bytes){k->key.data,
+                          size < HUB_STEM_MAX ? size : HUB_STEM_MAX};
+}
+
 void watcher_leave(struct hub *h, struct watcher *w)
 {
+    if (w->place == PLACE_RANGE) {
+        hmap_remove(&h->stems, &w->node);
+        h->stem_counts[w->stem_size]--;
+        list_remove(&w->lock_link);
+    }
     if (w->place == PLACE_SINGLE) {
         hmap_remove(&h->single, &w->node);
     } else {
@@ -95,8 +118,15 @@ void watcher_enter_synced(struct hub *h, struct watcher *w)
         w->place = PLACE_SINGLE;
         hmap_insert(&h->single, &w->node, watcher_hash(w->keys.key));
     } else {
+        const struct bytes stem = stem_of(&w->keys);
         w->place = PLACE_RANGE;
         list_push(&h->ranges, &w->link);
+        hmap_insert(&h->stems, &w->node, watcher_hash(stem));
+        w->stem_size = stem.size;
+        h->stem_counts[stem.size]++;
+        if (w->with_locks) {
+            list_push(&h->lockers, &w->lock_link);
+        }
     }
 }
 
@@ -144,6 +174,9 @@ void store_watch(struct store *s, struct kv_watch *watch)
     list_init(&w->touched);
     w->watch = watch;
     w->prev_kv = watch->prev_kv;
+    w->no_values = watch->no_values;
+    w->with_locks = watch->with_locks && !keys_single(&watch->keys);
+    list_init(&w->lock_link);
     w->keys.key =
         own_copy(watch->keys.key.size > 0 ? watch->keys.key
                                           : (struct bytes){zero, sizeof zero});
@@ -223,6 +256,7 @@ static void detach(struct store_watches *to, struct watcher *w)
     if (w->next_revision <= to->delivered) {
         w->next_revision = to->delivered + 1;
     }
+    w->place = PLACE_CATCHING;
     list_push(&to->all, &w->link);
 }
 
@@ -246,9 +280,10 @@ struct store_watches *store_take_watches(struct store *s,
         watcher_leave(h, w);
         detach(take, w);
     }
-    struct list *link;
-    while ((link = list_pop(&h->ranges)) != NULL) {
-        detach(take, container_of(link, struct watcher, link));
+    while (!list_is_empty(&h->ranges)) {
+        struct watcher *w = container_of(h->ranges.next, struct watcher, link);
+        watcher_leave(h, w);
+        detach(take, w);
     }
     hub_open(h);
     list_splice(&take->all, &h->catching);

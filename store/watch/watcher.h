@@ -19,7 +19,9 @@ struct watcher {
     enum watcher_place place;
     struct kv_watch *watch; /* NULL: unwatched */
     struct kv_keys keys;    /* copies */
-    bool prev_kv;
+    bool prev_kv, no_values, with_locks;
+    struct list lock_link; /* in hub.lockers */
+    size_t stem_size;      /* while it is in hub.stems */
     int64_t next_revision; /* first one wanted */
     enum status why;       /* when ended */
 

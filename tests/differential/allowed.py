@@ -14,7 +14,7 @@ TABLE = {
             "A directory has one link, and its size means nothing.",
     "refused": "Hard links, `O_TMPFILE` and opening a device are refused. Shared mappings need `data=pages` and a read-only "
                "descriptor. "
-               "`keelfs mount` and the API write no value over the request limit.",
+               "The API writes no value over the request limit.",
     "errors": "A forbidden call that fails for a second reason too may give that error, since the kernel finds it before it asks "
               "the mount: ENOTDIR, EISDIR or ENOENT for a removal or rename, ENOENT in a removed directory, "
               "EPERM for `O_NOATIME` and for making a device, EISDIR for creating `NAME/`. "

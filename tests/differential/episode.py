@@ -17,7 +17,6 @@ from model import Descriptor, Model
 from operations import OPERATIONS, Failed, data, flags, slot_of
 from sequence import API, MOUNTS, SPECIAL, Difference, call, line
 
-REQUEST_LIMIT = 1_400_000
 EPISODE_LIMIT = 300  # seconds
 OPENS = {"open", "save", "touch", "cat"}
 SYNCS = {"fsync", "fdatasync"}
@@ -189,12 +188,6 @@ class Episode:
             return False
         if c.operation in OPENS and inode and inode.type not in (stat.S_IFREG, stat.S_IFDIR):  # allowed: refused, per-mount
             return False
-        if c.mount == "remote" and (OPERATIONS[c.operation].effect == "data" or c.operation in ("open", "touch")):
-            size = os.fstat(self.local.fds[held[0].slot]).st_size if held else self.model.size(inode)
-            position = os.lseek(self.local.fds[held[0].slot], 0, os.SEEK_CUR) if held and held[0].writable else 0
-            if c.operation == "open" and not flags(c.arguments[2]) & (os.O_ACCMODE | os.O_TRUNC):
-                return True
-            return max(size, position) + sum(int(a) for a in c.arguments if a.isdigit()) < REQUEST_LIMIT  # allowed: refused
         return True
 
     def overlaps_beyond_end(self, c, held):

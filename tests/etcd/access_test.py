@@ -60,6 +60,8 @@ def rows() -> dict[str, tuple[str, Any]]:
         kv + "Put": ("w", pb.PutRequest(key=KEY, value=b"v")),
         kv + "DeleteRange": ("w", pb.DeleteRangeRequest(key=b"s/none", range_end=b"s/nonf")),
         kv + "Txn": ("r", pb.TxnRequest(compare=[pb.Compare(key=KEY)])),
+        "keelfspb.Mount/Range": ("r", pb.RangeRequest(key=KEY).SerializeToString()),
+        "keelfspb.Mount/Txn": ("r", pb.TxnRequest(compare=[pb.Compare(key=KEY)]).SerializeToString()),
         kv + "Compact": ("root", pb.CompactionRequest(revision=1 << 60)),
         "etcdserverpb.Watch/Watch": ("r", pb.WatchRequest(create_request=pb.WatchCreateRequest(key=KEY))),
         lease + "LeaseGrant": ("user", pb.LeaseGrantRequest(TTL=60)),

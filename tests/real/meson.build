@@ -37,6 +37,7 @@ real_tests = {
   'fs/events': [300, []],
   'fs/replay': [180, []],
   'fs/remote': [500, []],
+  'fs/remote_prefix': [600, []], # builds the released commit first
   'fs/remote_faults': [400, []],
   'ops/ctl': [900, []],
   'ops/login': [300, []],

@@ -307,8 +307,8 @@ class Tree:
         return hasattr(self.node, "kind")
 
     def largest(self):
-        """MiB that fit into a file: over the API a file is one request."""
-        return 1 if self.over_the_api() else 64
+        """MiB that fit into a file: on etcd a file is one request."""
+        return 1 if getattr(self.node, "kind", "keelfs") == "etcd" else 64
 
     def fresh(self, name):
         """A new directory for one test: its paths under both mounts."""

@@ -47,6 +47,8 @@ range(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t revision)
 
 struct history {
     Mvccpb__Event **events;
+    uint64_t *sizes; /* of their values */
+    bool no_values;  /* a keelfs member then sends only the sizes */
     size_t count;
     int64_t from; /* older ones are compacted; 0: none are */
 };
@@ -82,7 +84,12 @@ static bool read_all(struct stream *s, struct history *h, int64_t now)
                 r->n_events == 0 && !r->created && r->header->revision >= now;
             h->events = xrealloc(h->events, (h->count + r->n_events) *
                                                 sizeof h->events[0]);
+            h->sizes = xrealloc(h->sizes,
+                                (h->count + r->n_events) * sizeof h->sizes[0]);
             for (size_t i = 0; i < r->n_events; i++) {
+                h->sizes[h->count] = i < r->n_extras
+                                         ? r->extras[i]->value_size
+                                         : r->events[i]->kv->value.len;
                 h->events[h->count++] = r->events[i];
             }
         } while (!list_is_empty(&s->messages));
@@ -98,6 +105,7 @@ static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
     int64_t from = 1;
     create.key = key;
     create.range_end = end;
+    create.extended = create.no_values = h->no_values;
     do { /* once more from where there is something */
         struct stream s;
         create.start_revision = from;
@@ -113,7 +121,8 @@ static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
     h->from = create.start_revision > 1 ? create.start_revision : 0;
 }
 
-static void say_event(const struct args *a, const Mvccpb__Event *e)
+static void say_event(const struct args *a, const Mvccpb__Event *e,
+                      uint64_t size)
 {
     const Mvccpb__KeyValue *kv = e->kv;
     const bool put = e->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
@@ -128,8 +137,8 @@ static void say_event(const struct args *a, const Mvccpb__Event *e)
     (void)printf("%" PRId64 " %s ", kv->mod_revision, what);
     print_bytes(a, kv->key);
     if (put) {
-        (void)printf(" version %" PRId64 ", %zu bytes", kv->version,
-                     kv->value.len);
+        (void)printf(" version %" PRId64 ", %" PRIu64 " bytes", kv->version,
+                     size);
     }
     if (kv->lease != 0) {
         (void)printf(", lease %" PRIx64, kv->lease);
@@ -150,12 +159,18 @@ int ctl_log(const struct args *a)
     ProtobufCBinaryData key = keys_bytes(a->words[0]);
     const ProtobufCBinaryData end = end_of(a, &key);
     session_begin(a);
-    const int64_t now = session_revision(
-        range(keys_bytes("x"), (ProtobufCBinaryData){0, NULL}, 0)->header);
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = key;
+    request.count_only = true;
+    const Etcdserverpb__RangeResponse *response =
+        session_ask("/etcdserverpb.KV/Range", &request.base,
+                    &etcdserverpb__range_response__descriptor);
+    const int64_t now = session_revision(response->header);
+    h.no_values = !args_bool(a, "values") && print_form(a) != FORM_JSON;
     read_history(key, end, now, &h);
     const size_t limit = (size_t)args_int(a, "limit");
     for (size_t i = 0; i < h.count && (limit == 0 || i < limit); i++) {
-        say_event(a, h.events[h.count - 1 - i]);
+        say_event(a, h.events[h.count - 1 - i], h.sizes[h.count - 1 - i]);
     }
     if (h.from != 0 && print_form(a) == FORM_SIMPLE) {
         (void)fflush(stdout);

@@ -46,7 +46,7 @@ struct mounting {
     struct loop_timer *patience;
     struct expiry_log *expiry_log;
     struct loop_hook hook;
-    struct kv_keys kept[2]; /* locks and the tree; or everything */
+    struct kv_keys kept;
     struct buf prefix_end;
     struct fs_options options;
     struct fs_host host;
@@ -214,22 +214,16 @@ static bool turn_over(void *arg)
 
 /* --- beginning and end --- */
 
-/* Locks have keys beside those of the tree: fs/lock/record.h. */
-static size_t choose_keys(struct mounting *m)
+static struct kv_keys keys_of_prefix(struct mounting *m)
 {
     static const uint8_t zero[1];
-    static const uint8_t hidden[] = "\0keelfs/", hidden_end[] = "\0keelfs0";
     const struct bytes prefix = m->options.prefix;
     if (bytes_equal(prefix, bytes_of("/"))) {
-        m->kept[0] = (struct kv_keys){{zero, 1}, {zero, 1}};
-        return 1;
+        return (struct kv_keys){{zero, 1}, {zero, 1}};
     }
     buf_append(&m->prefix_end, prefix);
     m->prefix_end.data[prefix.size - 1]++; /* '/' */
-    m->kept[0] = (struct kv_keys){prefix, buf_bytes(&m->prefix_end)};
-    m->kept[1] = (struct kv_keys){{hidden, sizeof hidden - 1},
-                                  {hidden_end, sizeof hidden_end - 1}};
-    return 2;
+    return (struct kv_keys){prefix, buf_bytes(&m->prefix_end)};
 }
 
 static enum status begin(struct mounting *m, const struct args *a,
@@ -267,8 +261,9 @@ static enum status begin(struct mounting *m, const struct args *a,
     if (st != ST_OK) {
         return st;
     }
-    const struct mirror_options mo = {.keys = m->kept,
-                                      .keys_count = choose_keys(m),
+    m->kept = keys_of_prefix(m);
+    const struct mirror_options mo = {.keys = &m->kept,
+                                      .keys_count = 1,
                                       .client = m->client,
                                       .request_ms = m->options.timeout_ms,
                                       .on_state = copied,

@@ -75,6 +75,7 @@ struct grpc_method {
      * or finishes the call at once. */
     const struct grpc_handler *(*begin)(void *arg, struct grpc_call *c);
     void *arg;
+    size_t extra_bytes; /* an uncompressed request may exceed message_max by */
 };
 
 /* HTTP/1.1 on the same port, and what comes over HTTP/2 and is no gRPC by its

@@ -61,7 +61,8 @@ static void deliver(struct grpc_call *c, bool compressed, struct bytes message)
 /* False: the prefix is wrong, and the call over. */
 static bool check_prefix(struct grpc_call *c, uint8_t flag, size_t size)
 {
-    const size_t max = c->session->host->limits.message_max;
+    const size_t max =
+        c->session->host->limits.message_max + c->method->extra_bytes;
     if (flag > 1) {
         char text[64];
         (void)snprintf(text, sizeof text,

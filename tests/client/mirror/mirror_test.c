@@ -194,7 +194,7 @@ TEST(mirror, what_was_compacted_is_told_as_the_difference)
     (void)fake_delete(&w->fake, "/d/a");
     (void)fake_put(&w->fake, "/d/c", "new");
     EXPECT_TEXT(listing(w, "/d/"), "/d/c=@5,5,1(3) /d/sub/ 2");
-    EXPECT_TEXT(w->told, "put /d/c delete /d/a ");
+    EXPECT_TEXT(w->told, "delete /d/a put /d/c ");
     end(w);
 }
 
@@ -219,7 +219,7 @@ TEST(mirror, another_history_is_read_anew)
     EXPECT_INT(rig_range(&w->rig, &spec, w->text, sizeof w->text), ST_OK);
     EXPECT_TEXT(w->text, "/d/a=other@2,2,1 1");
     EXPECT_TEXT(w->told,
-                "put /long delete /d/a put /d/a delete /long put /long ");
+                "put /long delete /d/a delete /long put /d/a put /long ");
     end(w);
 }
 

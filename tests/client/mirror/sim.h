@@ -20,7 +20,9 @@
 
 #define MS INT64_C(1000000) /* in nanoseconds */
 
-#define SIM_KEYS          24 /* more than the first page of a load */
+#define SIM_KEYS         24 /* more than the first page of a load */
+#define SIM_KEYS_OF_PART 20 /* mirrored by seeds that do not mirror all keys   \
+                             */
 #define SIM_ENDPOINTS_MAX 3
 #define SIM_STATES_MAX    16384
 #define SIM_WRITES_MAX    4096
@@ -70,7 +72,8 @@ enum sim_method {
     SIM_KEEPALIVE,
     SIM_STATUS,
     SIM_MEMBERS,
-    SIM_AUTHENTICATE
+    SIM_AUTHENTICATE,
+    SIM_MOUNT_RANGE
 };
 
 struct sim_stream {
@@ -87,8 +90,10 @@ struct sim_stream {
     bool is_late, has_headers, has_end, is_closed;
     struct {
         int64_t id, next; /* next 0: an unused slot */
+        bool is_part, is_feed, no_values;
     } watchers[SIM_WATCHERS_MAX];
     int64_t watcher_ids;
+    bool wants_progress;
 };
 
 struct sim {
@@ -98,7 +103,9 @@ struct sim {
 
     /* What this seed has. */
     bool is_etcd, has_user, has_restores, has_compactions, has_garbage;
-    bool has_faults; /* at the moment */
+    bool denies_all;     /* a watch of all keys */
+    size_t native_count; /* the first so many endpoints run 0.3.0 */
+    bool has_faults;     /* at the moment */
     size_t endpoints_count;
 
     struct sim_endpoint endpoints[SIM_ENDPOINTS_MAX];

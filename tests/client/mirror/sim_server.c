@@ -17,7 +17,8 @@ static const char *const paths[] = {
     [SIM_KEEPALIVE] = "/etcdserverpb.Lease/LeaseKeepAlive",
     [SIM_STATUS] = "/etcdserverpb.Maintenance/Status",
     [SIM_MEMBERS] = "/etcdserverpb.Cluster/MemberList",
-    [SIM_AUTHENTICATE] = "/etcdserverpb.Auth/Authenticate"};
+    [SIM_AUTHENTICATE] = "/etcdserverpb.Auth/Authenticate",
+    [SIM_MOUNT_RANGE] = "/keelfspb.Mount/Range"};
 
 /* With a message that is well formed. */
 static bool lies(void)
@@ -36,6 +37,11 @@ static struct kv_header header_now(void)
 static bool has_leader(const struct sim_stream *s)
 {
     return s->conn->endpoint->leaderless_ns <= sim.now_ns;
+}
+
+static bool is_native(const struct sim_stream *s)
+{
+    return (size_t)(s->conn->endpoint - sim.endpoints) < sim.native_count;
 }
 
 /* --- responses --- */
@@ -125,7 +131,8 @@ static struct wire_field field_of(struct bytes message, uint32_t number)
     return (struct wire_field){0};
 }
 
-static enum status serve_range(struct bytes request, struct buf *to)
+static enum status serve_range(struct bytes request, bool in_parts,
+                               struct buf *to)
 {
     const struct kv_header header = header_now();
     struct kv_range_spec spec;
@@ -135,6 +142,13 @@ static enum status serve_range(struct bytes request, struct buf *to)
     must(kv_request_range(request, &spec, &fault) == ST_OK);
     const enum status st = sim_store_range(&spec, items, &result);
     if (st == ST_OK) {
+        if (in_parts && result.items_count > 0) {
+            extension_read_part(request, &spec);
+            items[0].value = bytes_after(items[0].value, spec.value_offset % 4);
+            items[0].value.size -=
+                (size_t)sim_below((int64_t)items[0].value.size);
+            wire_add_number(to, EXTENSION_OFFSET, spec.value_offset);
+        }
         if (result.items_count > 0 && lies()) {
             items[0].value.size /= 2; /* its extension has the true size */
         }
@@ -168,10 +182,24 @@ static void respond_watch(struct sim_stream *s, struct kv_watch_response r)
     respond(s, &message);
 }
 
-/* The workload watches all keys. */
+/* The workload watches all keys, or the first SIM_KEYS_OF_PART. */
 static void serve_watch(struct sim_stream *s, struct bytes request)
 {
     const struct wire_field create = field_of(request, 1);
+    if (field_of(request, 3).number != 0) {
+        sim_check(is_native(s) || sim.has_garbage,
+                  "an old server was asked for progress");
+        s->wants_progress = true;
+        return;
+    }
+    if (sim.denies_all && field_of(create.bytes, 1).bytes.size == 1) {
+        respond_watch(s, (struct kv_watch_response){
+                             .id = -1,
+                             .created = true,
+                             .canceled = true,
+                             .cancel_reason = status_text(ST_DENIED)});
+        return;
+    }
     if (create.number == 0) {
         const int64_t id =
             (int64_t)field_of(field_of(request, 2).bytes, 1).value;
@@ -194,13 +222,21 @@ static void serve_watch(struct sim_stream *s, struct bytes request)
     }
     const int64_t start = (int64_t)field_of(create.bytes, 3).value;
     s->watchers[i].id = s->watcher_ids++;
+    s->watchers[i].is_part =
+        bytes_equal(field_of(create.bytes, 2).bytes, sim_key(SIM_KEYS_OF_PART));
+    s->watchers[i].is_feed =
+        is_native(s) && field_of(create.bytes, EXTENSION_FEED).value != 0;
+    s->watchers[i].no_values =
+        is_native(s) && field_of(create.bytes, EXTENSION_NO_VALUES).value != 0;
     s->watchers[i].next = start > 0 ? start : sim.revision + 1;
     respond_watch(s, (struct kv_watch_response){.id = s->watchers[i].id,
                                                 .created = true});
 }
 
-static void feed_watcher(struct sim_stream *s, int64_t id, int64_t *next)
+static void feed_watcher(struct sim_stream *s, size_t slot)
 {
+    const int64_t id = s->watchers[slot].id;
+    int64_t *next = &s->watchers[slot].next;
     struct kv_event events[3 * SIM_KEYS];
     if (*next < sim.compact_revision) {
         *next = 0;
@@ -214,14 +250,25 @@ static void feed_watcher(struct sim_stream *s, int64_t id, int64_t *next)
         struct kv_watch_response r = {.id = id, .events = events};
         for (int64_t n = 1 + sim_below(3); n > 0 && *next <= sim.revision;
              n--) {
-            r.events_count +=
-                sim_store_events((*next)++, events + r.events_count);
+            struct kv_event all[SIM_KEYS];
+            const size_t count = sim_store_events((*next)++, all);
+            for (size_t i = 0; i < count; i++) {
+                if (s->watchers[slot].no_values) {
+                    all[i].item.value = BYTES_NONE;
+                }
+                if (!s->watchers[slot].is_part ||
+                    sim_key_index(all[i].item.key) < SIM_KEYS_OF_PART) {
+                    events[r.events_count++] = all[i];
+                }
+            }
         }
         if (r.events_count > 0) {
             respond_watch(s, r);
         }
     }
-    if (sim_one_in(10)) { /* a progress notification */
+    const bool is_asked = s->wants_progress && s->watchers[slot].is_feed;
+    s->wants_progress &= !is_asked;
+    if (is_asked || sim_one_in(10)) { /* a progress notification */
         respond_watch(s, (struct kv_watch_response){.id = id});
     }
 }
@@ -237,6 +284,7 @@ static void serve_other(const struct sim_stream *s, struct bytes request,
     } else if (s->method == SIM_STATUS) {
         wire_add_number(to, 4, has_leader(s));
         wire_add_number(to, EXTENSION, !sim.is_etcd);
+        wire_add_number(to, EXTENSION_REQUEST_MAX, is_native(s) ? 1 << 20 : 0);
     } else if (s->method == SIM_MEMBERS) {
         const size_t member = wire_begin(to, 2);
         wire_add_number(to, 1, 1);
@@ -254,7 +302,9 @@ static void serve(struct sim_stream *s, struct bytes request)
     struct buf response = {0};
     enum status st = ST_OK;
     const bool is_local = s->method == SIM_STATUS || s->method == SIM_MEMBERS;
-    if (!is_local && !has_leader(s)) {
+    if (s->method == SIM_MOUNT_RANGE && !is_native(s)) {
+        st = ST_UNSUPPORTED;
+    } else if (!is_local && !has_leader(s)) {
         st = ST_NO_LEADER;
     } else if (sim.has_user && s->token != sim.token &&
                (s->method == SIM_RANGE || s->method == SIM_TXN)) {
@@ -262,8 +312,8 @@ static void serve(struct sim_stream *s, struct bytes request)
     } else if (s->method == SIM_WATCH) {
         serve_watch(s, request);
         return;
-    } else if (s->method == SIM_RANGE) {
-        st = serve_range(request, &response);
+    } else if (s->method == SIM_RANGE || s->method == SIM_MOUNT_RANGE) {
+        st = serve_range(request, s->method == SIM_MOUNT_RANGE, &response);
     } else if (s->method == SIM_TXN) {
         st = serve_txn(s, request, &response);
     } else {
@@ -311,7 +361,7 @@ static void step(void *arg)
     }
     for (size_t i = 0; i < SIM_WATCHERS_MAX && s->code < 0; i++) {
         if (s->watchers[i].next != 0) {
-            feed_watcher(s, s->watchers[i].id, &s->watchers[i].next);
+            feed_watcher(s, i);
         }
     }
     sim_maybe_fault(s->conn);

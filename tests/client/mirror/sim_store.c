@@ -148,7 +148,10 @@ enum status sim_store_range(const struct kv_range_spec *spec,
             continue;
         }
         ret->count++;
-        ret->more = spec->limit > 0 && ret->count > spec->limit;
+        if (s->keys[i].mod_revision < spec->min_mod_revision) {
+            continue;
+        }
+        ret->more = spec->limit > 0 && (int64_t)ret->items_count == spec->limit;
         if (!ret->more && !spec->count_only) {
             items[ret->items_count] = sim_item(s, i);
             if (spec->keys_only) {

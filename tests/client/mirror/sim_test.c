@@ -13,13 +13,12 @@
 #include "sim.h"
 #include "tests/support/test.h"
 
-#define SEEDS        100
-#define CALLERS      4
-#define FAULTS_MS    30000
-#define RECOVERY_MS  60000 /* for a ping, a greeting and a back-off to end */
-#define LATE_MS      250   /* the mirror looks at deadlines every 200 ms */
-#define KEYS_OF_PART 20    /* mirrored by seeds that do not mirror all keys */
-#define FIRST_WRITE  2
+#define SEEDS       100
+#define CALLERS     4
+#define FAULTS_MS   30000
+#define RECOVERY_MS 60000 /* for a ping, a greeting and a back-off to end */
+#define LATE_MS     250   /* the mirror looks at deadlines every 200 ms */
+#define FIRST_WRITE 2
 
 struct sim sim;
 
@@ -109,7 +108,10 @@ static bool is_same(const struct kv_item *a, const struct kv_item *b)
 static bool is_result_of(const struct kv_range *r, const struct sim_state *s)
 {
     size_t count = 0;
-    if (s->revision != r->call.header.revision) {
+    /* Without progress notifications the header has the last event's revision.
+     */
+    if (sim.denies_all ? s->revision < r->call.header.revision
+                       : s->revision != r->call.header.revision) {
         return false;
     }
     for (size_t i = 0; i < SIM_KEYS; i++) {
@@ -311,7 +313,7 @@ static void done(struct kv_call *call)
 
 static size_t some_key(void)
 {
-    return (size_t)sim_below(sim_one_in(3) ? KEYS_OF_PART : 3);
+    return (size_t)sim_below(sim_one_in(3) ? SIM_KEYS_OF_PART : 3);
 }
 
 static void submit_read(struct caller *c)
@@ -331,10 +333,10 @@ static void submit_write(struct caller *c)
 {
     const size_t key = some_key();
     if (c->operation == MOVE) {
-        c->op =
-            (struct kv_op){.type = KV_OP_MOVE,
-                           .move = {.from = sim_key(key),
-                                    .to = sim_key((key + 1) % KEYS_OF_PART)}};
+        c->op = (struct kv_op){
+            .type = KV_OP_MOVE,
+            .move = {.from = sim_key(key),
+                     .to = sim_key((key + 1) % SIM_KEYS_OF_PART)}};
     } else {
         must(w.writes < SIM_WRITES_MAX);
         c->value = w.writes++;
@@ -417,6 +419,7 @@ static void begin_cluster(uint64_t seed)
     sim.has_garbage = sim_one_in(5);
     sim.has_faults = true;
     sim.endpoints_count = 1 + (size_t)sim_below(SIM_ENDPOINTS_MAX);
+    sim.native_count = sim.is_etcd ? 0 : (size_t)sim_below(5);
     list_init(&sim.conns);
     list_init(&sim.streams);
     sim_loop_begin();
@@ -432,9 +435,10 @@ static void begin_mount(void)
                        .request_ms = sim_one_in(2) ? 1500 : 7000,
                        .writes = FIRST_WRITE,
                        .is_running = true};
-    if (sim_one_in(3)) {
-        w.keys_count = KEYS_OF_PART;
-        w.mirrored = (struct kv_keys){sim_key(0), sim_key(KEYS_OF_PART)};
+    if (sim_one_in(2)) {
+        sim.denies_all = sim_one_in(2);
+        w.keys_count = SIM_KEYS_OF_PART;
+        w.mirrored = (struct kv_keys){sim_key(0), sim_key(SIM_KEYS_OF_PART)};
     }
     const struct client_options client = {.endpoints = endpoints,
                                           .endpoints_count =
@@ -454,7 +458,7 @@ static void begin_mount(void)
         .keys = everything, .first = true, .on_events = on_mount_events};
     kv_watch(mirror_kv(w.mirror), &w.mount);
     w.watch_next = sim.revision + 1;
-    w.watch = (struct kv_watch){.keys = everything,
+    w.watch = (struct kv_watch){.keys = {sim_key(0), everything.end},
                                 .start_revision = w.watch_next,
                                 .on_events = on_watch_events,
                                 .on_end = on_watch_end};

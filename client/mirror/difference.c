@@ -1,0 +1,125 @@
+/* What a reload finds.  The copy changes only when the load is complete, and
+ * watchers get the difference as a member's mount does after a snapshot
+ * (store/watch/difference.h): the deletions, then the puts by revision. */
+
+#include "client/mirror/internal.h"
+#include "lib/kv/locks.h"
+
+void mirror_difference_clear(struct mirror_difference *d)
+{
+    arena_fini(&d->arena);
+    *d = (struct mirror_difference){0};
+}
+
+void mirror_difference_add(struct mirror_difference *d,
+                           const struct kv_item *item)
+{
+    d->items = arena_grow(&d->arena, d->items, d->count, &d->capacity,
+                          sizeof d->items[0]);
+    struct kv_item *to = &d->items[d->count++];
+    *to = *item;
+    to->key = arena_copy(&d->arena, item->key);
+    to->attrs = arena_copy(&d->arena, item->attrs);
+    const bool keeps_value =
+        kv_is_lock(item->key) || d->arena.asked_bytes < MIRROR_VALUES_SIZE_MAX;
+    to->value = keeps_value ? arena_copy(&d->arena, item->value) : BYTES_NONE;
+}
+
+static int by_revision(const void *one, const void *other)
+{
+    const struct kv_item *a = one, *b = other;
+    return a->mod_revision != b->mod_revision
+               ? (a->mod_revision < b->mod_revision ? -1 : 1)
+               : bytes_compare(a->key, b->key);
+}
+
+struct deletions {
+    struct kv_event *all;
+    size_t count, capacity;
+};
+
+static struct kv_event *add_deletion(struct mirror *m, struct deletions *to,
+                                     const struct mirror_entry *e,
+                                     int64_t now_ns)
+{
+    struct arena *a = &m->difference.arena;
+    /* After a restore too, a deletion is newer than the version it removes. */
+    const int64_t revision =
+        (m->revision > e->mod_revision ? m->revision : e->mod_revision) + 1;
+    to->all = arena_grow(a, to->all, to->count, &to->capacity, sizeof *to->all);
+    to->all[to->count] =
+        (struct kv_event){.type = KV_EVENT_DELETE,
+                          .item = {.key = arena_copy(a, e->node.key),
+                                   .mod_revision = revision,
+                                   .ino = mirror_item(e).ino,
+                                   .mtime_ns = now_ns}};
+    return &to->all[to->count++];
+}
+
+/* Watchers rely on a key's revisions to grow for as long as it exists. */
+static bool is_replaced(const struct mirror_entry *old,
+                        const struct kv_item *item)
+{
+    return old->create_revision != item->create_revision ||
+           old->mod_revision >= item->mod_revision;
+}
+
+static void remove_unseen(struct mirror *m, struct deletions *gone,
+                          int64_t now_ns)
+{
+    struct omap_node *node = omap_from(
+        &m->keys.entries, m->skips_keys ? KV_LOCKS_PREFIX : BYTES_NONE);
+    while (node != NULL && (!m->skips_keys || kv_is_lock(node->key))) {
+        struct mirror_entry *e = container_of(node, struct mirror_entry, node);
+        node = omap_next(node);
+        if (e->load != m->load) {
+            m->is_intact &= kv_is_lock(e->node.key);
+            struct kv_event *event = add_deletion(m, gone, e, now_ns);
+            event->groups_changed = mirror_remove(&m->keys, e, now_ns);
+        }
+    }
+}
+
+void mirror_difference_apply(struct mirror *m)
+{
+    struct mirror_difference *d = &m->difference;
+    const int64_t now_ns = mirror_wall_ns();
+    struct kv_event *puts = xcalloc(d->count + 1, sizeof *puts);
+    struct deletions gone = {0};
+    if (d->count > 1) {
+        qsort(d->items, d->count, sizeof d->items[0], by_revision);
+    }
+    /* Puts first: a directory that has keys before and after must stay. */
+    for (size_t i = 0; i < d->count; i++) {
+        const struct kv_item *item = &d->items[i];
+        struct mirror_entry *old = mirror_find(&m->keys, item->key);
+        if (old != NULL && old->load == m->load) {
+            puts[i].type = KV_EVENT_DELETE; /* a server has repeated the key */
+            continue;
+        }
+        if (old != NULL && is_replaced(old, item)) {
+            (void)add_deletion(m, &gone, old, now_ns);
+        }
+        /* Etcd has no attributes: a mode set here outlives only a restore. */
+        if (old != NULL && old->create_revision != item->create_revision) {
+            mirror_set_attrs(old, BYTES_NONE);
+        }
+        if (old != NULL) {
+            mirror_drop_value(&m->keys, old);
+        }
+        puts[i] = mirror_put(m, item, NULL, now_ns);
+        puts[i].attrs_only = false;
+        mirror_find(&m->keys, item->key)->load = m->load;
+    }
+    remove_unseen(m, &gone, now_ns);
+    mirror_tell(m, gone.all, gone.count, NULL);
+    size_t count = 0;
+    for (size_t i = 0; i < d->count; i++) {
+        if (puts[i].type == KV_EVENT_PUT) {
+            puts[count++] = puts[i];
+        }
+    }
+    mirror_tell(m, puts, count, NULL);
+    free(puts);
+    mirror_difference_clear(d);
+}

@@ -1,0 +1,80 @@
+/* A feed of only some keys has no event for most revisions.  This file finds
+ * out that the copy is up to date all the same.
+ *
+ * A keelfs member says so in the watch stream when it is asked.  Older servers
+ * may answer that request early or never, so there a range request checks that
+ * no key is newer than the copy, and that none is missing. */
+
+#include "client/client.h"
+#include "client/mirror/internal.h"
+
+#define RETRY_NS (200 * NS_PER_MS)
+
+/* Its answer holds until the next event. */
+static void checked(struct kv_call *call)
+{
+    struct mirror *m = container_of(call, struct mirror, check.call);
+    const struct kv_range_result *r = &m->check.result;
+    m->checks = false;
+    if (m->stopping) {
+        return;
+    }
+    if (m->check_epoch != m->epoch || !m->is_loaded ||
+        m->check.spec.min_mod_revision != m->revision + 1) {
+        m->asked_revision = 0;
+    } else if (call->status == ST_OK && r->items_count == 0 &&
+               (uint64_t)r->count == m->keys.entries.count) {
+        m->same_until = call->header.revision;
+    }
+    mirror_look(m);
+}
+
+static void check(struct mirror *m)
+{
+    m->check = (struct kv_range){
+        .call = {.done = checked, .timeout_ms = m->options.request_ms},
+        .spec = {.keys = m->options.keys[0],
+                 .limit = 1,
+                 .keys_only = true,
+                 .serializable = true,
+                 .min_mod_revision = m->revision + 1}};
+    m->checks = true;
+    m->check_epoch = m->epoch;
+    kv_range(m->remote, &m->check);
+}
+
+void mirror_progress_ask(struct mirror *m, int64_t revision)
+{
+    const int64_t now_ns = loop_now_ns();
+    if (m->stopping || !m->feeds || m->checks || revision <= mirror_has(m) ||
+        (revision <= m->asked_revision && now_ns - m->asked_ns < RETRY_NS)) {
+        return;
+    }
+    m->asked_revision = revision;
+    m->asked_ns = now_ns;
+    if (m->is_native) {
+        client_ask_progress(m->options.client);
+    } else if (m->is_narrow) {
+        check(m);
+    }
+}
+
+void mirror_progress_came(struct kv_watch *watch, int64_t revision)
+{
+    struct mirror *m = container_of(watch, struct mirror, feed);
+    if (revision > m->revision) {
+        m->revision = m->header.revision = revision;
+        mirror_moved_on(m);
+    }
+}
+
+void mirror_progress_refresh(void *mirror)
+{
+    struct mirror *m = mirror;
+    struct kv_status status;
+    kv_status(m->remote, &status);
+    if (m->is_native) {
+        mirror_progress_ask(m, status.header.revision);
+    }
+    loop_timer_at(m->refresh_timer, loop_now_ns() + MIRROR_REFRESH_NS);
+}

@@ -1,0 +1,232 @@
+#!/usr/bin/env python3
+"""`keelfs mount`: the permissions and the bytes that a mount needs, large files, and other versions."""
+
+import contextlib
+import fcntl
+import os
+import random
+import re
+import subprocess
+import threading
+import urllib.request
+
+import harness  # noqa: F401
+import calls
+import release
+import remote
+import rig
+import tap
+from inotify import Watcher
+from remote import Remote, Server
+from tap import expect, expect_equal, test
+
+APP = ["--user", "app:a"]
+PREFIX = "prefix=/app/," + rig.PATIENT
+
+
+def released():
+    try:
+        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+    except release.Unavailable as reason:
+        raise tap.Skip(str(reason))
+
+
+class Site(contextlib.ExitStack):
+    """A server and its remote mounts.  A keelfs server has a mount of its own, at `own`."""
+
+    def __init__(self, base, kind="keelfs", binary=None):
+        super().__init__()
+        self.own = os.path.join(base, "own")
+        os.makedirs(self.own)
+        mounts = ["--mount", self.own, "--mount-options", rig.PATIENT] if kind == "keelfs" else []
+        self.server = Server(base=base, kind=kind, arguments=["--bcrypt-cost", "4", *mounts])
+        self.server.binary = binary
+        self.server.start()
+        self.callback(self.server.close)
+        self.callback(self.server.stop)
+        self.login = []
+        self.metrics_bytes = 0
+
+    def run(self, *words):
+        done = remote.run("--endpoints", self.server.endpoint, "--command-timeout=%ds" % (10 * tap.SLOW),
+                          *self.login, *words)
+        expect_equal(done.returncode, 0, "%s: %s" % (words, done.stderr))
+        return done.stdout
+
+    def add_users(self):
+        """app may read and write /app/."""
+        for line in ("user add root:r", "role add root", "user grant-role root root", "user add app:a", "role add app",
+                     "user grant-role app app", "role grant-permission app readwrite /app/ --prefix", "auth enable"):
+            self.run(*line.split())
+        self.login = ["--user", "root:r"]
+
+    def mount(self, name="m", options=PREFIX, arguments=(), binary=None):
+        mount = Remote(self.server.base, self.server.endpoint, name, options, arguments)
+        mount.binary = binary
+        mount.start()
+        self.callback(lambda: expect_equal(remote.end(mount), 0, "exit status of " + name))
+        return mount.root
+
+    def traffic(self):
+        """The bytes that the server has received from clients and sent to them."""
+        with urllib.request.urlopen("http://%s/metrics" % self.server.endpoint) as page:
+            text = page.read().decode()
+        total = sum(int(n) for n in re.findall(r"^etcd_network_client_grpc_\w+_bytes_total (\d+)", text, re.M))
+        self.metrics_bytes += len(text)
+        return total - (self.metrics_bytes - len(text))  # earlier pages count too
+
+    @contextlib.contextmanager
+    def costs_at_most(self, size, what):
+        before = self.traffic()
+        yield
+        cost = self.traffic() - before
+        expect(0 < cost <= size, "%s cost %d bytes" % (what, cost))
+
+
+@contextlib.contextmanager
+def locked(path):
+    with open(path, "rb") as f:
+        fcntl.flock(f, fcntl.LOCK_EX)
+        yield f
+
+
+def try_lock(path):
+    with open(path, "rb") as f:
+        return calls.errno_of(fcntl.flock, f, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def expect_exclusion(one, other):
+    for holder, waiter in ((one, other), (other, one)):
+        with locked(holder):
+            expect_equal(try_lock(waiter), "EAGAIN", "a lock on %s while %s is locked" % (waiter, holder))
+
+
+def append(path, more):
+    with open(path, "ab") as f:
+        f.write(more)
+
+
+@test(limit=120)
+def a_mount_is_sent_only_the_values_that_it_reads(base):
+    value = random.Random(1).randbytes(1_000_000)
+    with Site(base) as site:
+        for name in ("app", "other"):
+            os.mkdir(site.own + "/" + name)
+        root = site.mount()
+        with site.costs_at_most(5000, "writes and locks elsewhere"):
+            for number in range(100):
+                calls.put("%s/other/%d" % (site.own, number), b"v")
+                with locked("%s/other/%d" % (site.own, number)):
+                    pass
+            expect_equal(os.listdir(root), [])
+        with site.costs_at_most(20_000, "a file that is not read"):
+            calls.put(site.own + "/app/f", value)
+            expect_equal(os.stat(root + "/f").st_size, len(value))
+            expect("1000000 bytes" in site.run("log", "/app/f"), "the size in the log")
+        expect(calls.read(root + "/f") == value, "the value")
+        with site.costs_at_most(50_000, "appends from both sides"):
+            for writer, reader in ((site.own + "/app/f", root + "/f"), (root + "/f", site.own + "/app/f")) * 2:
+                append(writer, b"line\n")
+                value += b"line\n"
+                expect(calls.read(reader) == value, "the value after an append")
+            expect(calls.read(root + "/f") == value, "the writer's value")
+
+
+@test(limit=180)
+def files_are_as_large_as_on_a_member(base):
+    value = random.Random(2).randbytes(9_000_000)
+    with Site(base) as site:
+        one, other = site.mount("one"), site.mount("other")
+        calls.put(one + "/f", value)
+        revision = calls.revision(site.own)
+        for path in (other + "/f", site.own + "/app/f"):
+            expect(calls.read(path) == value, "the value at " + path)
+        edited = value[:5_000_000] + b"edit" + value[5_000_004:-7]
+        calls.put(site.own + "/app/f", edited)
+        expect(calls.read(other + "/f") == edited, "an edited value")
+        expect(calls.read("%s/.keelfs/at/%d/f" % (other, revision)) == value, "the old value")
+        expect_equal(calls.errno_of(os.truncate, one + "/f", (64 << 20) + 1), "EFBIG")
+
+
+@test(limit=120)
+def a_large_file_that_keeps_changing_can_be_read(base):
+    size, is_over = 1_000_000, threading.Event()
+    with Site(base) as site:
+        root = site.mount()
+        calls.put(root + "/f", bytes(size))
+
+        def rewrite():
+            while not is_over.is_set():
+                calls.put(site.own + "/app/f", random.randbytes(1) * size)
+        writer = threading.Thread(target=rewrite)
+        writer.start()
+        try:
+            for _ in range(20):
+                value = calls.read(root + "/f")
+                expect(value == value[:1] * size, "a value that was never written")
+        finally:
+            is_over.set()
+            writer.join()
+
+
+@test(limit=120)
+def a_user_of_one_prefix_shares_locks_with_a_member(base):
+    with Site(base) as site:
+        site.run("put", "/app/f", "1")
+        site.run("put", "/secret/name", "1")
+        site.add_users()
+        root = site.mount(arguments=APP)
+        with locked(site.own + "/app/f"):
+            expect(calls.read(root + "/.keelfs/locks").endswith(b"f\n"), "the list of locks")
+        expect_exclusion(root + "/f", site.own + "/app/f")
+        with locked(root + "/f"):
+            calls.put(root + "/f", b"fenced")
+        expect_equal(calls.read(site.own + "/app/f"), b"fenced")
+        with locked(site.own + "/secret/name"):  # its record keeps this name
+            os.rename(site.own + "/secret/name", site.own + "/app/moved")
+            expect_equal(try_lock(root + "/moved"), "EAGAIN", "a lock on a file that was moved in")
+
+
+def expect_prefix_is_enough(site):
+    site.run("put", "/app/a", "1")
+    site.add_users()
+    root = site.mount(arguments=APP)
+    watcher = Watcher()
+    watcher.add(root)
+    for words, names in ((("put", "/app/b", "2"), ["a", "b"]), (("del", "/app/a"), ["b"])):
+        site.run(*words)
+        site.run("put", "/other", "x")
+        expect_equal(sorted(os.listdir(root)), names)
+    expect(watcher.until(lambda e: (e.kind, e.name) == ("DELETE", "a"), 20), "no event among %r" % watcher.seen)
+    calls.put(root + "/b", b"3")
+    expect_equal(site.run("get", "/app/b", "--print-value-only"), "3\n")
+    with open(root + "/b") as f:
+        expect_equal(calls.errno_of(fcntl.flock, f, fcntl.LOCK_EX), "EACCES", "a lock")
+
+
+@test(limit=120, needs=["etcd"])
+def a_user_of_one_prefix_mounts_stock_etcd(base):
+    with Site(base, kind="etcd") as site:
+        expect_prefix_is_enough(site)
+
+
+@test(limit=600)
+def mounts_and_members_of_the_previous_release_work_with_new_ones(base):
+    old = released()
+    with Site(base + "/old member", binary=old) as site:
+        site.run("put", "/app/f", "1")
+        expect_exclusion(site.mount("all") + "/f", site.own + "/app/f")
+        site.run("del", "/app/f")
+    with Site(base + "/old member with users", binary=old) as site:
+        expect_prefix_is_enough(site)
+    with Site(base + "/old mount") as site:
+        site.add_users()
+        new_root, old_root = site.mount("new", arguments=APP), site.mount("old", arguments=site.login, binary=old)
+        calls.put(old_root + "/f", b"old")
+        expect_equal(calls.read(new_root + "/f"), b"old")
+        expect_exclusion(new_root + "/f", old_root + "/f")
+        expect_equal(subprocess.run(["flock", "-w", "60", new_root + "/f", "true"]).returncode, 0, "a free lock")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
