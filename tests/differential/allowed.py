@@ -19,7 +19,7 @@ TABLE = {
               "the mount: ENOTDIR, EISDIR or ENOENT for a removal or rename, ENOENT in a removed directory, "
               "EPERM for `O_NOATIME` and for making a device, EISDIR for creating `NAME/`. "
               "Opening another user's fifo or socket as a directory may give EACCES.",
-    "size": "`copy_file_range` within one file may give EINVAL if the ranges overlap only beyond the end that the descriptor shows: "
+    "size": "`copy_file_range` within one file may give EINVAL if the ranges overlap only beyond the descriptor's end of file: "
             "the kernel checks them against one size, which must cover what other readers see.",
     "dot-dot": "`DIR/..` needs no search permission for DIR: the kernel resolves it without asking the mount.",
     "per-mount": "Fifos, sockets and locks on directories work within one mount. "
