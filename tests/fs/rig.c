@@ -130,8 +130,11 @@ void rig_begin_as(struct rig *r, const char *options, struct auth *auth)
 
 static void prepare(struct fs *fs, void *arg)
 {
-    (void)arg;
+    const struct rig *r = arg;
     fs->system = rig_system;
+    if (r != NULL && r->on_take_over != NULL) {
+        r->on_take_over(fs);
+    }
 }
 
 void rig_hand_over(struct rig *r, void (*between)(struct rig *r))
@@ -145,7 +148,7 @@ void rig_hand_over(struct rig *r, void (*between)(struct rig *r))
         between(r);
     }
     if (fs_take_over_with(&r->kv.kv, fd, buf_bytes(&state), &r->options,
-                          r->now_ns, prepare, NULL, &r->fs, &fault) != ST_OK) {
+                          r->now_ns, prepare, r, &r->fs, &fault) != ST_OK) {
         fail_msg("%s", fault.text);
     }
     fs_resume(r->fs, r->now_ns);

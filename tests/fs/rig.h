@@ -18,7 +18,8 @@ struct rig {
     int fd;
     int64_t now_ns;
     uint64_t unique;
-    uint32_t pid, uid, gid; /* of the requests to come */
+    uint32_t pid, uid, gid;              /* of the requests to come */
+    void (*on_take_over)(struct fs *fs); /* in rig_hand_over(); or NULL */
 };
 
 struct rig_reply {

@@ -29,9 +29,10 @@ static void perform(struct fs_crew *crew, struct fs_helper *h)
     held[held_count++] = h;
 }
 
+static struct fs_crew crew = {.perform = perform};
+
 static void begin(const char *options)
 {
-    static struct fs_crew crew = {.perform = perform};
     rig_begin(&r, options);
     fs_replay_begin(r.fs, &crew);
     for (size_t i = 0; i < FS_HELPERS; i++) {
@@ -244,5 +245,34 @@ TEST(overtake, a_file_is_told_when_its_directory_is_forgotten)
     rig_run(&r);
     EXPECT_TEXT(rest(), "Ufrom");
     (void)rest();
+    end();
+}
+
+static void begin_full(struct fs *fs)
+{
+    fs_replay_begin(fs, &crew);
+    fs->ops_max = 3;
+}
+
+static void put_one_more(struct rig *rig)
+{
+    (void)fake_put(&rig->kv, "/c", "1");
+}
+
+TEST(overtake, a_notice_of_lost_events_is_given_once_across_a_reload)
+{
+    begin("");
+    r.fs->ops_max = 1;
+    r.fs->pauses = true;
+    (void)fake_put(&r.kv, "/a", "1");
+    (void)fake_put(&r.kv, "/b", "1");
+    rig_run(&r);
+    r.on_take_over = begin_full;
+    rig_hand_over(&r, put_one_more);
+    rig_run(&r);
+    EXPECT_TEXT(heard, "Ca");
+    EXPECT_TEXT(rest(), "C%=events-lost");
+    EXPECT_TEXT(rest(), "U%=events-lost");
+    EXPECT_TEXT(rest(), "");
     end();
 }
