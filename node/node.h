@@ -45,6 +45,7 @@ struct node_options {
     size_t learners_max;  /* at once; 1 */
     struct peer_tls peer_tls; /* borrowed until node_stop(); none */
     int bcrypt_cost;          /* of new passwords, 4 to 31; 10 */
+    bool keeps_last_known;    /* a mount reads without a quorum: lib/kv/kv.h */
     bool read_leases; /* as a follower it answers reads itself, when all members
                          say this */
     /* The state of a stopped etcd member is being taken over: bytes of its

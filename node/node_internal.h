@@ -19,6 +19,7 @@ struct save_job {
     size_t count, capacity;
     struct raft_hard_state hard_state; /* the newest */
     bool hard_state_waits;             /* to be written with the next entries */
+    bool syncs_commit;                 /* replica_syncs_commit() */
     struct raft_hard_state written; /* the log's; of commit nothing is said */
     bool unsynced;                  /* written, not yet durable */
     int64_t sync_ns;                /* what a sync takes, of late */

@@ -31,9 +31,15 @@ static bool is_vote_written(const struct save_job *j, uint64_t term,
     return term == j->written.term && vote == j->written.vote;
 }
 
+static bool is_commit_due(const struct save_job *j, uint64_t commit)
+{
+    return j->syncs_commit && commit > j->written.commit;
+}
+
 /* The commit index alone is a hint that a restart can do without: it waits for
  * the next entries, and costs no write of its own.  So a follower that is told
- * what is committed, and answers, touches no disk. */
+ * what is committed, and answers, touches no disk.  The exception is
+ * replica_syncs_commit(). */
 enum status save_append(struct save_job *j, const struct raft_message *m)
 {
     if (m->term != 0) {
@@ -44,7 +50,8 @@ enum status save_append(struct save_job *j, const struct raft_message *m)
     const bool is_promised =
         m->responses_count > 0 && j->hard_state_waits &&
         !is_vote_written(j, j->hard_state.term, j->hard_state.vote);
-    if (m->entries.count == 0 && m->snapshot == NULL && !is_promised) {
+    if (m->entries.count == 0 && m->snapshot == NULL && !is_promised &&
+        !is_commit_due(j, m->commit)) {
         return ST_OK;
     }
     const struct wal_batch batch = {
@@ -186,6 +193,7 @@ static void gather(struct node *n)
             j->count++;
         }
     }
+    j->syncs_commit = replica_syncs_commit(n->replica);
     j->trim = replica_trim_point(n->replica, &j->trim_index, &j->trim_term);
 }
 
@@ -197,7 +205,7 @@ static bool may_write(const struct save_job *j)
     }
     for (size_t i = 0; i < j->count; i++) {
         const struct raft_message *m = &j->messages[i];
-        if (m->entries.count > 0 ||
+        if (m->entries.count > 0 || is_commit_due(j, m->commit) ||
             (m->term != 0 && !is_vote_written(j, m->term, m->vote))) {
             return true;
         }

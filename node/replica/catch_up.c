@@ -105,6 +105,7 @@ void replica_note_received(struct replica *r, const struct raft_message *m)
     if (m->from != raft_leader(r->raft) || m->term != raft_term(r->raft)) {
         return;
     }
+    replica_note_leader_contact(r);
     if (m->type == RAFT_MSG_HEARTBEAT) {
         r->lag.compacted = m->log_term;
         r->lag.committed = m->reject_hint > 0 ? m->reject_hint : m->commit;

@@ -125,6 +125,7 @@ enum status replica_begin(struct replica *r,
         return fault_set(reterr, st, "cannot start consensus from the log: %s",
                          status_text(st));
     }
+    replica_begin_recovery(r);
     struct raft_conf_state conf;
     raft_conf(r->raft, &conf);
     if (conf.voters_count == 1 && conf.voters[0] == r->options.member_id) {
@@ -137,7 +138,9 @@ enum status replica_begin(struct replica *r,
 
 void replica_tick(struct replica *r)
 {
+    const bool was_leader = replica_leads(r);
     raft_tick(r->raft);
+    replica_tick_contact(r, was_leader);
     replica_hasten(r);
     r->alarms_due = true;
     lease_tick(r);
@@ -274,6 +277,9 @@ enum status replica_saved(struct replica *r, struct raft_message *done,
     st = raft_memory_storage_append(r->log, done->entries.list,
                                     done->entries.count);
     must(st == ST_OK); /* raft hands out consecutive entries */
+    if (done->term != 0) {
+        r->saved_commit = done->commit;
+    }
     replica_note_regained(r);
     st = deliver_responses(r, done, reterr);
     raft_message_fini(done);
@@ -319,6 +325,10 @@ static enum status report_part(struct replica *r, struct raft_message *m,
 static enum status apply(struct replica *r, struct raft_message *m,
                          bool *ret_done, struct fault *reterr)
 {
+    if (r->apply_began_ns == 0 && !replica_may_apply(r, m)) {
+        *ret_done = false;
+        return ST_OK;
+    }
     const int64_t now_ns = replica_is_at(r, REPLICA_APPLIES);
     if (r->apply_began_ns == 0) {
         r->apply_began_ns = now_ns;
@@ -437,6 +447,10 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
     if (st == ST_OK) {
         st = carry_out_all(r, reterr);
     }
+    replica_check_recovery(r);
+    if (replica_leads(r)) {
+        replica_note_leader_contact(r);
+    }
     if (st == ST_OK && !r->telling) {
         replica_begin_reads(r);
         st = carry_out_all(r, reterr);
@@ -457,7 +471,8 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
         return st;
     }
     more |= r->telling || replica_answer_reads(r);
-    more |= r->applies_count > 0;
+    more |= r->applies_count > 0 &&
+            (r->apply_began_ns != 0 || replica_may_apply(r, &r->applies[0]));
     more |= replica_answer_swept(r);
     more |= pending_deliver(&r->pending);
     if (r->telling) {

@@ -55,6 +55,8 @@ struct replica_options {
     uint64_t undone_adds;      /* replica_undone_adds() of the last run */
     bool strict;               /* no change of members may cost the quorum */
     size_t learners_max;       /* at once */
+    bool keeps_last_known;     /* kv_status.has_last_known, at the cost of a
+                                  sync of the commit index (last_known.c) */
     uint32_t election_ticks, heartbeat_ticks;
     int64_t tick_ns; /* between two ticks */
     uint64_t seed;   /* different on every member and at every start */
@@ -144,6 +146,8 @@ const struct raft_entry *replica_recovered(const struct replica *r,
 void replica_set_lost(struct replica *r, uint64_t index, uint64_t term);
 /* The only member there is: nobody has what it loses. */
 bool replica_is_alone(const struct replica *r);
+/* Whether a save that only moves the commit index must be synced too. */
+bool replica_syncs_commit(const struct replica *r);
 /* kv_status.not_joined */
 bool replica_has_not_joined(const struct replica *r);
 /* How many of the earliest removed members are known to have been added and

@@ -29,6 +29,21 @@ struct lag {
     bool is_slow;
 };
 
+/* This member's contact with a quorum (last_known.c). */
+struct contact {
+    uint64_t silent_ticks;      /* since it led, or heard from a leader */
+    uint64_t unconfirmed_ticks; /* that a read index has been asked for */
+    int64_t lost_wall_ns;       /* while the cluster is unreachable */
+};
+
+/* What the WAL held at the start, until that is applied again. */
+struct recovery {
+    uint64_t commit, last_index;
+    bool in_progress;
+    bool is_mending;        /* the WAL has lost entries, ... */
+    uint64_t mended_commit; /* ... and this was committed when they were back */
+};
+
 struct replica {
     struct kv kv; /* first: the vtable's self */
     struct replica_options options;
@@ -89,6 +104,9 @@ struct replica {
     struct catch_up catch_ups[MEMBERSHIP_MAX];
     size_t catch_ups_count;
     struct lag lag;
+    struct contact contact;
+    struct recovery recovery;
+    uint64_t saved_commit; /* the commit index of the last finished save */
     struct store_watches *watches; /* while there is no store */
     uint64_t ready_index;          /* committed when a leader was first known */
     bool leader_was_known;
@@ -171,6 +189,26 @@ void replica_tick_lag(struct replica *r);
 /* kv_status.behind, and the opposite of kv_status.no_state. */
 bool replica_is_behind(const struct replica *r);
 bool replica_has_state(const struct replica *r);
+
+/* last_known.c */
+bool replica_is_unreachable(const struct replica *r);
+void replica_note_leader_contact(struct replica *r);
+/* After raft's tick; was_leader: before it. */
+void replica_tick_contact(struct replica *r, bool was_leader);
+/* Adds the fields about the quorum; to->writable is set already. */
+void replica_contact_status(const struct replica *r, struct kv_status *to);
+/* False: the message's committed entries wait for a save. */
+bool replica_may_apply(const struct replica *r, const struct raft_message *m);
+void replica_begin_recovery(struct replica *r);
+void replica_check_recovery(struct replica *r);
+bool replica_has_last_known(const struct replica *r);
+/* Moves to the list the reads that the last known state answers now. */
+void replica_release_last_known(struct replica *r, struct list *reads);
+/* ST_NO_LEADER for a call that must not wait, and cannot be answered. */
+enum status replica_check_last_known(const struct replica *r,
+                                     const struct kv_call *call,
+                                     enum pending_kind kind,
+                                     bool is_write) MUST_USE;
 
 /* replica_kv.c */
 extern const struct kv_ops replica_kv_ops;

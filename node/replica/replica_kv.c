@@ -42,6 +42,9 @@ struct pending *replica_submit(struct replica *r, struct kv_call *call,
     want_turn(r);
     struct pending *p = pending_add(&r->pending, call, kind, is_write,
                                     replica_deadline_of(r, call));
+    if (refused == ST_OK) {
+        refused = replica_check_last_known(r, call, kind, is_write);
+    }
     const enum status st = r->stopped ? ST_STOPPED : refused;
     if (p->place != PENDING_FINISHED && st != ST_OK) {
         pending_finish(&r->pending, p, st);
@@ -221,6 +224,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .value_bytes_max = replica_value_max(r),
         .behind_min = behind_min(r),
     };
+    replica_contact_status(r, ret);
 }
 
 void replica_header_of(const struct replica *r, struct kv_header *ret)

@@ -166,8 +166,12 @@ void replica_begin_reads(struct replica *r)
     struct list local; /* done() may change any list but this one's order */
     list_init(&local);
     bool any = r->read_wanted && !r->read_in_flight;
+    replica_release_last_known(r, &local);
     list_each_safe (link, &r->pending.queued_reads) {
         struct pending *p = container_of(link, struct pending, link);
+        if (r->recovery.in_progress && is_serializable(r, p)) {
+            continue; /* the state is older than before the restart */
+        }
         if (r->read_leases != NULL && !is_serializable(r, p) &&
             replica_has_read_lease(r)) {
             p->confirmed = true;
@@ -213,6 +217,7 @@ void replica_on_read_state(struct replica *r,
         return; /* an answer that came too late */
     }
     r->read_confirmed = true;
+    r->contact.unconfirmed_ticks = 0;
     r->read_index = state->index;
 }
 
@@ -254,5 +259,7 @@ bool replica_answer_reads(struct replica *r)
     if (any) {
         (void)replica_is_at(r, REPLICA_AGREES);
     }
-    return any || r->read_wanted || !list_is_empty(&r->pending.queued_reads);
+    return any || r->read_wanted ||
+           (!list_is_empty(&r->pending.queued_reads) &&
+            !r->recovery.in_progress);
 }

@@ -1,0 +1,161 @@
+/* The last known state (lib/kv/kv.h, "Without a quorum"): when the cluster
+ * counts as unreachable, and how that state survives a crash.
+ *
+ * Time is counted in ticks, so that a pause of the process is not taken for
+ * silence.  Raft's own view of the leader is not enough: a learner never
+ * forgets its leader, and a follower may receive without being able to send.
+ *
+ * The WAL has every applied entry, but normally records the commit index only
+ * with the next one.  A member that restarts alone could then not tell whether
+ * its last entries were committed.  With replica_options.keeps_last_known an
+ * entry is therefore applied only after its commit index is synced. */
+
+#include "node/replica/replica_internal.h"
+
+/* In election timeouts.  An election begins within two. */
+#define SILENCE_MAX 3
+/* A leader that is cut off steps down within so many. */
+#define STEP_DOWN_MAX 2
+
+/* --- contact with a quorum --- */
+
+static uint64_t ticks_without_quorum(const struct contact *c)
+{
+    return c->silent_ticks > c->unconfirmed_ticks ? c->silent_ticks
+                                                  : c->unconfirmed_ticks;
+}
+
+bool replica_is_unreachable(const struct replica *r)
+{
+    return ticks_without_quorum(&r->contact) >=
+               (uint64_t)SILENCE_MAX * r->options.election_ticks &&
+           !replica_is_alone(r);
+}
+
+void replica_note_leader_contact(struct replica *r)
+{
+    if (r->contact.silent_ticks >= r->options.election_ticks) {
+        r->contact.unconfirmed_ticks = 0; /* there was no leader to ask */
+    }
+    r->contact.silent_ticks = 0;
+}
+
+void replica_tick_contact(struct replica *r, bool was_leader)
+{
+    struct contact *c = &r->contact;
+    if (!replica_leads(r)) {
+        /* A leader that steps down has missed its quorum for that long. */
+        c->silent_ticks += was_leader ? r->options.election_ticks : 1;
+    }
+    if (r->options.keeps_last_known && r->read_in_flight &&
+        !r->read_confirmed) {
+        c->unconfirmed_ticks++;
+        r->read_shared = true; /* retried even if all its reads have ended */
+    }
+    if (!replica_is_unreachable(r)) {
+        c->lost_wall_ns = 0;
+    } else if (c->lost_wall_ns == 0) {
+        c->lost_wall_ns = r->clock.wall_ns -
+                          (int64_t)ticks_without_quorum(c) * r->options.tick_ns;
+    }
+}
+
+void replica_contact_status(const struct replica *r, struct kv_status *to)
+{
+    const int64_t tick_ms = r->options.tick_ns / 1000000;
+    const int64_t election_ms = tick_ms * r->options.election_ticks;
+    if (replica_is_unreachable(r)) {
+        to->writable = false;
+        to->unreachable_since_ns =
+            r->contact.lost_wall_ns > 0 ? r->contact.lost_wall_ns : 1;
+    }
+    if (!to->writable) {
+        to->leaderless_ms =
+            (int64_t)ticks_without_quorum(&r->contact) * tick_ms;
+    }
+    to->detection_ms = (STEP_DOWN_MAX + SILENCE_MAX + 1) * election_ms;
+    to->has_last_known = replica_has_last_known(r);
+}
+
+/* --- the state --- */
+
+bool replica_syncs_commit(const struct replica *r)
+{
+    /* A single member commits its whole log when it starts. */
+    if (!r->options.keeps_last_known || replica_is_alone(r)) {
+        return false;
+    }
+    struct wal_stats log = {0};
+    if (r->options.log_stats != NULL) {
+        r->options.log_stats(r->options.host, &log);
+    }
+    return !log.is_full; /* the remaining space is promised to entries */
+}
+
+bool replica_may_apply(const struct replica *r, const struct raft_message *m)
+{
+    return m->entries.count == 0 ||
+           m->entries.list[m->entries.count - 1].index <= r->saved_commit ||
+           !replica_syncs_commit(r);
+}
+
+void replica_begin_recovery(struct replica *r)
+{
+    r->saved_commit = raft_commit(r->raft);
+    r->recovery.commit = r->saved_commit;
+    r->recovery.last_index = raft_last_index(r->raft);
+    r->recovery.is_mending = replica_has_lost(r);
+    r->recovery.in_progress = r->options.keeps_last_known;
+}
+
+void replica_check_recovery(struct replica *r)
+{
+    if (r->recovery.is_mending) {
+        r->recovery.mended_commit = raft_commit(r->raft);
+        r->recovery.is_mending = replica_has_lost(r);
+    }
+    if (r->recovery.in_progress) {
+        r->recovery.in_progress =
+            store_applied_index(r->store) <
+            (replica_is_alone(r) ? r->recovery.last_index : r->recovery.commit);
+    }
+}
+
+bool replica_has_last_known(const struct replica *r)
+{
+    /* A WAL that lost entries may have lost some that were shown. */
+    return r->options.keeps_last_known && !r->recovery.in_progress &&
+           replica_has_state(r) && !r->recovery.is_mending &&
+           store_applied_index(r->store) >= r->recovery.mended_commit;
+}
+
+void replica_release_last_known(struct replica *r, struct list *reads)
+{
+    if (!replica_is_unreachable(r) || !replica_has_last_known(r)) {
+        return;
+    }
+    struct list *const from[] = {&r->pending.reading, &r->pending.queued_reads};
+    for (size_t i = 0; i < count_of(from); i++) {
+        list_each_safe (link, from[i]) {
+            const struct pending *p = container_of(link, struct pending, link);
+            if (p->call->last_known &&
+                (p->kind == PENDING_RANGE || p->kind == PENDING_TXN)) {
+                list_remove(link);
+                list_push(reads, link);
+            }
+        }
+    }
+}
+
+enum status replica_check_last_known(const struct replica *r,
+                                     const struct kv_call *call,
+                                     enum pending_kind kind, bool is_write)
+{
+    if (!call->last_known || !replica_is_unreachable(r)) {
+        return ST_OK;
+    }
+    return !is_write && (kind == PENDING_RANGE || kind == PENDING_TXN) &&
+                   replica_has_last_known(r)
+               ? ST_OK
+               : ST_NO_LEADER;
+}
