@@ -54,6 +54,8 @@ struct fs_host {
 struct fs_options {
     struct bytes prefix; /* keys shown; "/" by default; ends in '/' */
     enum fs_consistency consistency;
+    bool available; /* FS_LINEARIZABLE, but without a quorum the last known
+                       state (lib/kv/kv.h) */
     enum fs_events events;
     uint32_t file_mode, directory_mode; /* permission bits: 0644, 0755 */
     uint32_t uid, gid;
@@ -89,6 +91,11 @@ struct fs_options {
      * its users ask in their own words.  NULL: it is none. */
     struct kv *original;
 };
+
+static inline bool fs_reads_without_quorum(const struct fs_options *o)
+{
+    return o->available || o->consistency == FS_SERIALIZABLE;
+}
 
 void fs_options_default(struct fs_options *ret);
 /* Parses mount options "a=b,c,…" over *ret.  ST_INVALID names the bad one and
@@ -142,6 +149,7 @@ const char *fs_usermap_trouble(const struct fs *fs);
 struct fs_figures {
     uint64_t revision;       /* that the mount shows */
     uint64_t has_leader;     /* 0 or 1 */
+    uint64_t stale_since_s;  /* Unix time; 0: it is not stale */
     uint64_t nodes;          /* names that somebody knows, in memory */
     uint64_t files;          /* open ones */
     uint64_t values_bytes;   /* that these show, whatever is written since */

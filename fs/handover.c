@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "fs/core/access/users.h"
+#include "fs/core/quorum.h"
 #include "fs/core/serialize.h"
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
@@ -106,9 +107,9 @@ static void carry_own(struct fs_carry *c)
 static void carry_all(struct fs_carry *c)
 {
     static void (*const parts[])(struct fs_carry *) = {
-        carry_own,       fs_nodes_carry,  fs_handles_carry, fs_listings_carry,
-        fs_behind_carry, fs_views_carry,  fs_locks_carry,   fs_control_carry,
-        fs_ops_carry,    fs_overlay_carry};
+        carry_own,       fs_nodes_carry,   fs_handles_carry, fs_listings_carry,
+        fs_behind_carry, fs_views_carry,   fs_locks_carry,   fs_control_carry,
+        fs_ops_carry,    fs_overlay_carry, fs_stale_carry};
     for (size_t i = 0; i < count_of(parts) && reader_ok(&c->from); i++) {
         parts[i](c);
     }
@@ -157,6 +158,9 @@ static uint32_t version_needed(const struct fs *fs)
     if (fs_overlay_is_used(fs)) {
         return FS_CARRY_OVERLAY;
     }
+    if (fs_is_stale(fs)) {
+        return FS_CARRY_STALE;
+    }
     return fs_nodes_outgrow_first_version(fs) ? FS_CARRY_WRITTEN_TIMES
                                               : FS_CARRY_VERSION_MIN;
 }
@@ -189,6 +193,9 @@ void fs_resume(struct fs *fs, int64_t now_ns)
 {
     fs->pauses = fs->paused = false;
     fs_on_time(fs, now_ns);
+    if (fs->mount_point != NULL) {
+        fs_poll_leader(fs);
+    }
     fs_replay_dispatch(fs);
 }
 

@@ -1,6 +1,7 @@
 /* Figures for who watches over a mount.  Asked now and then: some are added up
  * only here. */
 
+#include "fs/core/quorum.h"
 #include "fs/file/handle.h"
 #include "fs/notify/replay.h"
 
@@ -29,16 +30,17 @@ void fs_figures(const struct fs *fs, struct fs_figures *ret)
 {
     struct kv_status status;
     kv_status(fs->kv, &status);
-    *ret = (struct fs_figures){.revision = (uint64_t)status.header.revision,
-                               .has_leader = status.leader != 0,
-                               .nodes = fs->nodes_by_id.count,
-                               .files = length(&fs->handles),
-                               .values_bytes = fs_views_bytes(fs),
-                               .unsaved_bytes = unsaved_bytes(fs),
-                               .listings_bytes = fs->listings_bytes,
-                               .changes_bytes = fs->logs_bytes,
-                               .txns_bytes = fs->txns_bytes,
-                               .requests = fs->calls_count,
-                               .replays =
-                                   fs->replay != NULL ? fs->replay->queued : 0};
+    *ret = (struct fs_figures){
+        .revision = (uint64_t)status.header.revision,
+        .has_leader = status.leader != 0,
+        .stale_since_s = (uint64_t)fs_stale_since_s(fs, &status),
+        .nodes = fs->nodes_by_id.count,
+        .files = length(&fs->handles),
+        .values_bytes = fs_views_bytes(fs),
+        .unsaved_bytes = unsaved_bytes(fs),
+        .listings_bytes = fs->listings_bytes,
+        .changes_bytes = fs->logs_bytes,
+        .txns_bytes = fs->txns_bytes,
+        .requests = fs->calls_count,
+        .replays = fs->replay != NULL ? fs->replay->queued : 0};
 }

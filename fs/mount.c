@@ -115,6 +115,7 @@ enum status fs_mount(struct kv *kv, const char *path,
         goto out;
     }
     fs_feed_begin(fs, 0);
+    fs_poll_leader(fs);
     *ret = fs;
     return ST_OK;
 

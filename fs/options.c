@@ -9,7 +9,7 @@
 #include "lib/base/must.h"
 
 static const char good[] =
-    "prefix=, consistency=linearizable|serializable, "
+    "prefix=, consistency=linearizable|available|serializable, "
     "events=auto|write|rename|off, fmode=, dmode=, uid=, gid=, timeout=, "
     "publish_idle=, publish_max=, xattrs=shown|hidden, control=hidden|visible, "
     "lost_locks=error|kill, links=none|copy, data=direct|pages, "
@@ -109,7 +109,7 @@ static int word_of(const char *text, const char *const *words)
 static bool set_word(struct fs_options *o, const char *name, const char *value)
 {
     static const char *const consistencies[] = {"linearizable", "serializable",
-                                                NULL};
+                                                "available", NULL};
     static const char *const events[] = {"auto", "write", "rename", "off",
                                          NULL};
     static const char *const shown[] = {"shown", "hidden", NULL};
@@ -121,7 +121,8 @@ static bool set_word(struct fs_options *o, const char *name, const char *value)
     int word = -1;
     if (strcmp(name, "consistency") == 0) {
         word = word_of(value, consistencies);
-        o->consistency = word > 0 ? FS_SERIALIZABLE : FS_LINEARIZABLE;
+        o->consistency = word == 1 ? FS_SERIALIZABLE : FS_LINEARIZABLE;
+        o->available = word == 2;
     } else if (strcmp(name, "events") == 0) {
         static const enum fs_events kinds[] = {FS_EVENTS_AUTO, FS_EVENTS_WRITE,
                                                FS_EVENTS_RENAME, FS_EVENTS_OFF};

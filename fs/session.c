@@ -70,6 +70,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     struct kv_status status;
     kv_status(kv, &status);
     fs->plain = status.plain;
+    fs->detection_ms = status.detection_ms;
     fs->calls_max = FS_CALLS_MAX;
     fs->ops_max = FS_OPS_MAX;
     fs->write_max = FS_WRITE_MAX;

@@ -17,6 +17,8 @@ static const struct {
     }
     ROW("revision", revision, "Last revision that the mount knows."),
     ROW("has_leader", has_leader, "Whether a leader is known."),
+    ROW("stale_since_seconds", stale_since_s,
+        "Unix time since which the mount shows the last known state, or 0."),
     ROW("nodes", nodes, "Files and directories that the kernel knows."),
     ROW("open_files", files, "Open files."),
     ROW("open_files_bytes", values_bytes,

@@ -6,8 +6,10 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <time.h>
 
 #include "fs/core/path.h"
+#include "fs/core/quorum.h"
 #include "fs/lock/state.h"
 #include "lib/base/must.h"
 
@@ -74,7 +76,10 @@ static const char *trouble(const struct kv_status *s, size_t n)
         {s->leader == 0,
          "no leader is known: the quorum is lost, this member is cut "
          "off, or an election is under way"},
-        {s->leader != 0 && !s->writable,
+        {s->leader != 0 && s->unreachable_since_ns != 0,
+         "the leader does not respond: the quorum is lost, or this member is "
+         "cut off"},
+        {s->leader != 0 && !s->writable && s->unreachable_since_ns == 0,
          "this member takes no writes: it is stopping"},
         {s->disk_full, "the disk under the store is full"},
         {s->quota_bytes != 0 && s->used_bytes >= s->quota_bytes && !s->no_space,
@@ -125,7 +130,8 @@ static void add_status(const struct fs *fs, const struct kv_status *s,
     add(to, "members: %zu", s->members_count);
     /* A leader gives up when it does not hear from a majority, and a member
      * forgets the leader it does not hear from. */
-    add(to, "quorum: %s", s->leader != 0 ? "yes" : "no");
+    add(to, "quorum: %s",
+        s->leader != 0 && s->unreachable_since_ns == 0 ? "yes" : "no");
     add(to, "writable: %s%s", refusal == NULL ? "yes" : "no, ",
         refusal == NULL ? "" : refusal);
     add(to, "keys: %" PRIu64, s->keys_count);
@@ -149,10 +155,21 @@ static void add_members(const struct kv_status *s, struct buf *to)
     }
 }
 
-static void add_health(const struct kv_status *s, struct buf *to)
+static void add_health(const struct fs *fs, const struct kv_status *s,
+                       struct buf *to)
 {
     for (size_t i = 0; trouble(s, i) != NULL; i++) {
         add(to, "%s", trouble(s, i));
+    }
+    const time_t since = fs_stale_since_s(fs, s);
+    struct tm utc;
+    char text[32];
+    if (since != 0 && gmtime_r(&since, &utc) != NULL &&
+        strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &utc) > 0) {
+        add(to,
+            "stale since %s: this mount shows the last known state, "
+            "read-only",
+            text);
     }
     if (s->not_joined) {
         add(to, "%s", KV_NOT_JOINED_TEXT);
@@ -253,7 +270,7 @@ void fs_control_text(struct fs *fs, enum fs_vkind file, struct buf *to)
         add(to, "%" PRId64, s.header.revision);
         break;
     case FS_V_HEALTH:
-        add_health(&s, to);
+        add_health(fs, &s, to);
         if (fs->options.host != NULL && fs->options.host->warnings != NULL) {
             fs->options.host->warnings(fs->options.host->arg, to);
         }

@@ -17,6 +17,7 @@
 #include "fs/core/access/users.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/listing.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "lib/base/must.h"
 
@@ -73,6 +74,10 @@ static bool missed_directory(const struct fs_call *c)
 static void on_response(struct fs_request *r, enum status st)
 {
     struct fs_call *c = container_of(r, struct fs_call, request);
+    if ((st == ST_TIMEOUT || st == ST_NO_LEADER) && c->fallback != NULL &&
+        c->fallback(c)) {
+        return;
+    }
     if (st != ST_OK && (r->canceled != ST_OK || !c->sees_errors)) {
         fs_reply_status(c, st);
     } else if (r->guard.state == FS_GUARD_MISSED ||
@@ -138,8 +143,7 @@ struct fs_call *fs_call_begin(struct fs *fs, fuse_req_t req,
     c->kind = kind;
     c->who = fs_asker_of(req);
     fs_request_init(&c->request, fs, &request_ops);
-    fs_request_start(&c->request,
-                     fs->now_ns + fs->options.timeout_ms * 1000000);
+    fs_request_start(&c->request, fs_call_deadline_ns(fs, kind, c->who.thread));
     if (kind == FS_CALL_WAITS) {
         buf_append(&c->raw, (struct bytes){fs->input.mem, fs->input.size});
     }
@@ -236,6 +240,8 @@ static void prepare(struct fs_call *c, enum fs_request_type type)
 {
     fs_request_prepare(&c->request, type);
     c->request.call.maker = c->fs;
+    c->request.call.last_known =
+        c->fs->options.available && c->kind == FS_CALL_READS;
 }
 
 struct kv_lease *fs_call_lease(struct fs_call *c, enum kv_lease_op op,

@@ -36,6 +36,8 @@ enum fs_call_kind {
 
 /* The next step of a call. */
 typedef void fs_step(struct fs_call *c);
+/* Answers a call without the store.  False: it cannot, and the call fails. */
+typedef bool fs_fallback(struct fs_call *c);
 
 struct fs_call {
     struct fs *fs;
@@ -54,9 +56,10 @@ struct fs_call {
     };
     struct kv_compare compares[6];
     struct kv_op success[6], failure[6];
-    fs_step *next;    /* after the response */
-    bool sees_errors; /* `next` is called for failures too */
-    bool inner;       /* asks for the mount itself */
+    fs_step *next;         /* after the response */
+    fs_fallback *fallback; /* after a timeout, or without a leader; or NULL */
+    bool sees_errors;      /* `next` is called for failures too */
+    bool inner;            /* asks for the mount itself */
     bool verbatim; /* the transaction is the user's own: the original store gets
                       and judges it as it is */
 

@@ -56,9 +56,10 @@ struct fs_last_lookup {
     bool whole; /* it was told the attributes, too */
     uint64_t node;
     /* What the kernel may be about to ask for again (fs/ops/lookup.c). */
-    uint64_t moved;     /* a directory that it had to move */
-    uint64_t timed_out; /* the hash of a key */
-    int64_t at_ns;      /* of either */
+    uint64_t moved;           /* a directory that it had to move */
+    uint64_t timed_out;       /* the hash of a key */
+    int64_t kept_deadline_ns; /* of a look-up that was not confirmed */
+    int64_t at_ns;            /* of any of these */
 };
 
 struct fs_node;
@@ -155,7 +156,9 @@ struct fs {
     uint64_t device;                 /* of the mount, as stat shows it */
     int64_t leaderless_ns;      /* since when no leader is known; 0: one is */
     struct fs_timer leaderless; /* looks for one */
-    int64_t large_until_ns;     /* the latest end of large publications */
+    int64_t stale_since_s;  /* from before a reload, until a leader is seen */
+    int64_t detection_ms;   /* of kv_status */
+    int64_t large_until_ns; /* the latest end of large publications */
     struct list
         *closes;      /* while requests are read: judged together at the end */
     struct buf *seen; /* while they are: as in fs_file */
@@ -219,6 +222,9 @@ void fs_timer_stop(struct fs *fs, struct fs_timer *timer);
 /* True when a write begun now may succeed: there is a leader, or there will be
  * one soon, for which calls wait (fs/core/call.c); else it is EROFS at once. */
 bool fs_is_writable(struct fs *fs);
+/* Polls for a leader from now on, so that fs_is_writable() knows how long it
+ * has been gone even if the store does not say. */
+void fs_poll_leader(struct fs *fs);
 /* The largest value that one request can carry for this key. */
 uint64_t fs_value_size_max(struct fs *fs, struct bytes key);
 

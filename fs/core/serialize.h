@@ -20,6 +20,7 @@
 #define FS_CARRY_WRITTEN_TIMES 3 /* fs_node.written_ns */
 #define FS_CARRY_END_REASONS   3 /* fs_node.end, .last_value; fs_op.raises */
 #define FS_CARRY_OVERLAY       4 /* fs/overlay/overlay.h */
+#define FS_CARRY_STALE         4 /* fs.stale_since_s */
 #define FS_CARRY_VERSION_MAX   4
 
 struct fs_carry {

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "fs/core/path.h"
+#include "fs/core/quorum.h"
 #include "fs/lock/state.h"
 #include "lib/base/must.h"
 
@@ -560,7 +561,8 @@ void fs_lock_turn(struct fs_locked *l)
     }
     l->turns++;
     if (l->all && !l->rests && !is_to_be_marked(l) &&
-        list_is_empty(&l->others) && fs_lock_session_is_sure(fs)) {
+        list_is_empty(&l->others) && fs_lock_session_is_sure(fs) &&
+        !fs_is_stale(fs)) {
         decide(l, &over);
     } else if (needs_store(l) && fs_lock_session_is_ready(fs)) {
         share(l, &over);

@@ -10,6 +10,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/path.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/file/page_cache.h"
@@ -109,6 +110,14 @@ static void got_virtual(struct fs_call *c)
     reply(c);
 }
 
+static bool reply_unconfirmed(struct fs_call *c)
+{
+    struct stat attr;
+    fs_attr_of(c->fs, c->node, &attr);
+    fs_reply_own_attr(c, &attr);
+    return true;
+}
+
 static void ask(struct fs_call *c)
 {
     const bool is_virtual =
@@ -119,6 +128,10 @@ static void ask(struct fs_call *c)
         fs_call_stat(c);
     }
     c->range.spec.serializable = c->fs->options.consistency == FS_SERIALIZABLE;
+    if (c->node == c->fs->root) {
+        c->range.spec.serializable |= !fs_status(c->fs).writable;
+        fs_call_hurry(c, reply_unconfirmed);
+    }
     fs_call_ask_or_fail(c, is_virtual           ? got_virtual
                            : c->node->directory ? got_directory
                                                 : got_file);

@@ -12,11 +12,13 @@
  *
  * When the look-up of a name that the kernel has cached fails, the kernel drops
  * the name and asks again. A timeout is noted for that second request, so that
- * the system call waits only once.
+ * the system call waits only once. Without a leader most cached names are kept
+ * instead (fs/core/quorum.c).
  */
 
 #include <stdlib.h>
 
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/ops/handlers.h"
 #include "lib/base/must.h"
@@ -51,9 +53,16 @@ static void on_look(struct fs *fs, struct fs_timer *timer)
 {
     struct intent *i = container_of(timer, struct intent, timer);
     const uint32_t thread = i->call->who.thread;
-    if (thread != 0 && has_no_leader(fs) && fs->system.is_writing(thread)) {
-        fs_call_refuse(i->call);
-        return;
+    if (has_no_leader(fs) && !fs_is_stale(fs)) {
+        if (fs_name_to_keep(i->call) != NULL &&
+            fs_request_is_busy(&i->call->request)) {
+            (void)fs_request_cancel(&i->call->request, ST_TIMEOUT);
+            return;
+        }
+        if (thread != 0 && fs->system.is_writing(thread)) {
+            fs_call_refuse(i->call);
+            return;
+        }
     }
     i->looks++;
     fs_timer_set(fs, timer,
@@ -81,6 +90,7 @@ void fs_intent_begin(struct fs_call *c)
                          .timer = {.fire = on_look},
                          .cached = is_cached(c->fs, &c->target)};
     fs_call_keep(c, i, intent_free);
+    c->fallback = fs_keep_name;
     if (!i->cached) {
         fs_call_locks(c, c->target.parent); /* shared, in the kernel */
     }

@@ -361,8 +361,8 @@ static void create_look(struct fs_call *c)
     c->success[0].range.keys_only = (c->flags & O_TRUNC) != 0;
     /* Within the same system call the kernel has looked the name up, and was
      * told that it is not there, which was confirmed (fs/ops/lookup.c): what is
-     * applied here is at least as new. */
-    c->success[0].range.serializable = true;
+     * applied here is at least as new, unless the look-up was stale. */
+    c->success[0].range.serializable = !c->fs->options.available;
     fs_call_ask_or_fail(c, create_looked);
 }
 

@@ -12,10 +12,12 @@
 #include "fs/ops/readdir.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <unistd.h>
 
 #include "fs/core/attr.h"
 #include "fs/core/fh_table.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/ops/getattr.h"
@@ -163,6 +165,14 @@ static void opened(struct fs_call *c)
     fs_opendir_end(c);
 }
 
+/* The first READDIR asks again. */
+static bool open_unlisted(struct fs_call *c)
+{
+    listing_of(c)->there = true;
+    fs_opendir_end(c);
+    return true;
+}
+
 void fs_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
@@ -183,6 +193,11 @@ void fs_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     fs_opendir_begin(c, fs_listing_new(fs, n), file);
     fs_call_hold_node(c, n);
     c->after = opened;
+    /* As df opens it.  opendir(3) must fail: many of its callers take a failed
+     * readdir(3) for the end of the directory. */
+    if (n == fs->root && (file->flags & O_DIRECTORY) == 0) {
+        fs_call_hurry(c, open_unlisted);
+    }
     pass_ask(c);
 }
 
@@ -520,7 +535,7 @@ void fs_list(fuse_req_t req, size_t size, off_t offset,
     }
     fs_call_hold_node(c, l->node);
     fs_call_locks(c, l->node);
-    const bool begins = offset == 0 && !is_present(l);
+    const bool begins = (offset == 0 && !is_present(l)) || l->revision == 0;
     l->untouched = false;
     c->after = pass_begun;
     if (begins && !is_removed(l)) {

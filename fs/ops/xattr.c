@@ -14,6 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
@@ -35,6 +36,7 @@ enum attribute {
     MEMBER_ID,
     LEADER,
     RAFT_TERM,
+    STALE_SINCE,
     ATTRIBUTES_COUNT
 };
 #define ALL (-1) /* their names */
@@ -54,6 +56,7 @@ static const char *const names[ATTRIBUTES_COUNT] = {
     [MEMBER_ID] = OURS "member_id",
     [LEADER] = OURS "leader",
     [RAFT_TERM] = OURS "raft_term",
+    [STALE_SINCE] = OURS "stale_since",
 };
 
 static int attribute_of(const char *name)
@@ -71,6 +74,9 @@ static bool has(const struct fs *fs, const struct fs_node *n, int attribute)
 {
     if (attribute == KEY) {
         return !n->directory || !fs_directory_is_virtual(fs, n);
+    }
+    if (attribute == STALE_SINCE && !fs_reads_without_quorum(&fs->options)) {
+        return false;
     }
     return attribute <= LEASE ? !n->directory : n == fs->root;
 }
@@ -112,6 +118,7 @@ static bool add_value(const struct fs_call *c, int attribute,
         [MEMBER_ID] = {(int64_t)status.header.member_id, true},
         [LEADER] = {(int64_t)status.leader, true},
         [RAFT_TERM] = {(int64_t)status.header.raft_term, false},
+        [STALE_SINCE] = {fs_stale_since_s(c->fs, &status), false},
     };
     if (attribute == KEY) {
         buf_append(to, fs_node_key(c->node));
@@ -211,6 +218,12 @@ static void got(struct fs_call *c)
     }
 }
 
+static bool answer_unconfirmed(struct fs_call *c)
+{
+    answer(c, NULL);
+    return true;
+}
+
 /* flags: the attribute, ALL or GIVEN. */
 static void ask(struct fs_call *c)
 {
@@ -218,6 +231,9 @@ static void ask(struct fs_call *c)
         answer(c, NULL);
     } else {
         fs_call_stat(c);
+        if (c->node == c->fs->root && c->flags == STALE_SINCE) {
+            fs_call_hurry(c, answer_unconfirmed);
+        }
         fs_call_ask_or_fail(c, got);
     }
 }

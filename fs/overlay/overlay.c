@@ -133,6 +133,7 @@ static void prepare(struct overlay_job *j, void (*done)(struct kv_call *call))
     j->call = (struct kv_call){.caller = j->outer->caller,
                                .timeout_ms = j->outer->timeout_ms,
                                .essential = j->outer->essential,
+                               .last_known = j->outer->last_known,
                                .maker = j->outer->maker,
                                .done = done};
     list_remove(&j->link);

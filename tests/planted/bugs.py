@@ -142,6 +142,14 @@ BUGS = [
      "node/replica/replica_read.c", "        if (p->confirmed || is_serializable(r, p)) {",
      "        if (BUG || p->confirmed || is_serializable(r, p)) {"),
 
+    # --- the last known state ---
+    ("last-known-not-synced", "entries are applied before their commit index is synced",
+     "node/replica/last_known.c", "    return m->entries.count == 0 ||",
+     "    return BUG || m->entries.count == 0 ||"),
+    ("last-known-with-a-quorum", "an available mount reads locally although a quorum is reachable",
+     "node/replica/last_known.c", "    if (!replica_is_unreachable(r) || !replica_has_last_known(r)) {",
+     "    if ((!BUG && !replica_is_unreachable(r)) || !replica_has_last_known(r)) {"),
+
     # --- read leases ---
     ("lease-of-a-slow-clock", "a clock runs half as fast as it should",
      "node/replica/lease/read_lease_reader.c", "    return now_ns < r->until_ns &&",

@@ -65,6 +65,7 @@
     ROW(LEASE_EDGE, "renewal within milliseconds of the end of a lease")       \
     ROW(LOCK_FENCED, "write of a holder whose lock had gone, refused")         \
     ROW(LESSEE_SILENT, "lease left to end by its holder")                      \
+    ROW(STALE_READ, "read of the last known state, without a quorum")          \
     ROW(HANDED_OVER, "mount that goes on in another process")
 
 enum sim_fault {

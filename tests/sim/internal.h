@@ -82,6 +82,10 @@ struct member {
     size_t due_next;
     int64_t due_at;
 
+    int64_t shown; /* available.c: its highest revision, in any life */
+    bool is_stale;
+    uint64_t stale_changes;
+
     struct store_memory memory; /* pages.c */
     struct buf fetching;        /* numbers of reads that wait */
     struct event tick, saved, flushed, going_on, fetched, comparing, restart,
@@ -496,6 +500,15 @@ void stories_forget(struct sim *s, const struct member *m);
 /* Whether one more mount answers from its member's own state. */
 bool stories_draw_serializable(struct sim *s);
 void stories_check(struct sim *s);
+
+/* available.c: mounts with consistency=available */
+struct programs;
+bool available_is_on(const struct sim *s);
+/* NULL: not in this run. */
+struct available *available_new(struct sim *s, struct programs *programs);
+void available_free(struct available *all);
+/* After each turn of the replica. */
+void available_check(struct member *m);
 
 /* squalls.c: short runs about read leases */
 void squalls_draw_profile(struct sim *s);

@@ -223,6 +223,7 @@ static enum status open_member(struct member *m, struct fault *reterr)
         .client_urls = m->name,
         .strict = m->sim->profile.strict,
         .learners_max = MEMBERS_MAX,
+        .keeps_last_known = available_is_on(m->sim),
         .say = network_say,
         .connected_ms = network_connected_ms,
         .election_ticks = ELECTION_TICKS,
@@ -321,10 +322,12 @@ void member_start(struct member *m)
     for (size_t i = 0; i < mounts; i++) {
         /* The second one: processes whose calls are held against real time use
          * the first. */
-        const bool serializable = i > 0 && stories_draw_serializable(m->sim);
+        const bool available = i > 0 && available_is_on(m->sim);
+        const bool serializable =
+            i > 0 && !available && stories_draw_serializable(m->sim);
         m->mounts[i] =
             mount_new(m, serializable ? FS_SERIALIZABLE : FS_LINEARIZABLE,
-                      clock_of(m).now_ns);
+                      available, clock_of(m).now_ns);
     }
     sim_at(m->sim, &m->tick, m->sim->now_ns + m->tick_ns, tick);
     sim_note(m->sim, "%u starts applied %llu", member_number(m),
@@ -351,7 +354,8 @@ static void close_member(struct member *m)
     m->was_alone = replica_is_alone(m->replica);
     free_member(m);
     m->flushing = NULL;
-    m->up = m->watches = m->broken = false;
+    m->up = m->watches = m->broken = m->is_stale = false;
+    m->stale_changes++;
     heap_remove(&m->sim->events, &m->tick.at);
     heap_remove(&m->sim->events, &m->saved.at);
     heap_remove(&m->sim->events, &m->flushed.at);
@@ -397,6 +401,7 @@ void member_lose_data(struct member *m)
     m->losses = (struct disk_sim_losses){0};
     m->lost_index = m->lost_term = 0;
     m->harmed = false;
+    m->shown = 0;
     files_remove(m->directory);
 }
 
@@ -618,6 +623,7 @@ void member_turn(struct member *m)
             }
             return;
         }
+        available_check(m);
         for (size_t i = 0; i < MOUNTS; i++) {
             more |=
                 m->mounts[i] != NULL && mount_turn(m->mounts[i], clock.now_ns);

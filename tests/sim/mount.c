@@ -197,7 +197,7 @@ static enum fs_events draw_events(struct sim *s)
 }
 
 static struct fs *attach(struct member *member, enum fs_consistency consistency,
-                         int fd, struct fs_options *ret_options)
+                         bool available, int fd, struct fs_options *ret_options)
 {
     struct fs_options o;
     struct fault fault;
@@ -206,6 +206,7 @@ static struct fs *attach(struct member *member, enum fs_consistency consistency,
     o.uid = o.gid = 0;
     o.events = draw_events(member->sim);
     o.consistency = consistency;
+    o.available = available;
     o.publish_idle_ms = 0; /* a value is whole, however long its writer takes */
     must(fs_attach(replica_kv(member->replica), fd, &o, &fs, &fault) == ST_OK);
     set_system(fs);
@@ -214,14 +215,14 @@ static struct fs *attach(struct member *member, enum fs_consistency consistency,
 }
 
 struct mount *mount_new(struct member *member, enum fs_consistency consistency,
-                        int64_t now_ns)
+                        bool available, int64_t now_ns)
 {
     struct mount *m = xcalloc(1, sizeof *m);
     /* libfuse wants a descriptor; nothing goes through this one. */
     const int none = open("/dev/null", O_RDWR | O_CLOEXEC);
     must(none >= 0);
     m->member = member;
-    m->fs = attach(member, consistency, none, &m->options);
+    m->fs = attach(member, consistency, available, none, &m->options);
     m->hands_over_ns = member->sim->options.handovers ? now_ns : INT64_MAX;
     prng_init(&m->chance, member->sim->options.seed ^ (uint64_t)now_ns);
     m->wire = wire_new();
@@ -256,7 +257,7 @@ struct kernel *mount_kernel(struct mount *m)
 
 bool mount_is_linearizable(const struct mount *m)
 {
-    return m->options.consistency == FS_LINEARIZABLE;
+    return m->options.consistency == FS_LINEARIZABLE && !m->options.available;
 }
 
 void mount_check_end(struct mount *m)

@@ -26,7 +26,7 @@ struct fuse_asker {
 };
 
 struct mount *mount_new(struct member *m, enum fs_consistency consistency,
-                        int64_t now_ns);
+                        bool available, int64_t now_ns);
 /* The daemon dies: no reply comes any more. */
 void mount_free(struct mount *m);
 /* Requests are handled, timers fire, replies are given; true when there was

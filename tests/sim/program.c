@@ -735,6 +735,11 @@ bool program_is_linearizable(const struct program *p)
     return p->mount != NULL && mount_is_linearizable(p->mount);
 }
 
+const struct member *program_member(const struct program *p)
+{
+    return p->member;
+}
+
 bool program_is_there(const struct program *p)
 {
     return p->member != NULL;

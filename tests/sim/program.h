@@ -34,6 +34,8 @@ void programs_answer(struct fs_system *system);
 /* Waits until its member is there.  NULL: the run is over. */
 struct program *program_begin(struct programs *all, bool linearizable);
 bool program_is_linearizable(const struct program *p);
+/* NULL: its mount is gone. */
+const struct member *program_member(const struct program *p);
 /* Its mount lives. */
 bool program_is_there(const struct program *p);
 /* It lives on where the parent does, with the same descriptions. */

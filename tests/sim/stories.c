@@ -40,6 +40,7 @@ struct stories {
     struct sim *sim;
     struct prng prng; /* its own */
     struct programs *programs;
+    struct available *available;
     uint64_t told, numbers;
     uint64_t counted[COUNTERS]; /* steps that were acknowledged */
     uint64_t kept[KEPT_MAX];    /* what they wrote */
@@ -577,6 +578,7 @@ void stories_begin(struct sim *s)
     struct stories *all = xcalloc(1, sizeof *all);
     all->sim = s;
     all->programs = programs_new(s);
+    all->available = available_new(s, all->programs);
     prng_init(&all->prng, hash_u64(s->options.seed ^ 0x73746f72));
     s->stories = all;
     for (uint32_t i = 0; i < s->options.stories; i++) {
@@ -596,6 +598,7 @@ void stories_fini(struct sim *s)
         fiber_free(all->list[i].fiber);
     }
     if (all != NULL) {
+        available_free(all->available);
         programs_free(all->programs);
     }
     s->stories = NULL;

@@ -411,6 +411,12 @@ int ctl_mount(const struct args *a)
         (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
         return 2;
     }
+    if (m.options.available) {
+        (void)fputs("keelfs mount: consistency=available works only on a "
+                    "member's mount: use linearizable or serializable\n",
+                    stderr);
+        return 2;
+    }
     if (fs_mount_check(a->words[1], &fault) != ST_OK) {
         (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
         return 1;

@@ -1,0 +1,30 @@
+/* What a mount does without a quorum (docs/CONSISTENCY.md). */
+#ifndef FS_CORE_QUORUM_H
+#define FS_CORE_QUORUM_H
+
+#include "fs/core/call.h"
+
+/* The Unix time in seconds since which the mount shows the last known state;
+ * 0: it does not. */
+int64_t fs_stale_since_s(const struct fs *fs, const struct kv_status *status);
+/* Whether consistency=available has fallen back to the last known state. */
+bool fs_is_stale(const struct fs *fs);
+struct fs_carry;
+void fs_stale_carry(struct fs_carry *c);
+
+/* The deadline of a call that begins now.  Before fs_looked_up(). */
+int64_t fs_call_deadline_ns(struct fs *fs, enum fs_call_kind kind,
+                            uint32_t thread);
+
+/* For a call on the mount point that df or stat makes: it waits only briefly,
+ * and then goes to `fallback`. */
+void fs_call_hurry(struct fs_call *c, fs_fallback *fallback);
+
+/* The inode that may answer the look-up if the store cannot; NULL: none. */
+struct fs_node *fs_name_to_keep(struct fs_call *c);
+/* The fallback of a look-up. */
+bool fs_keep_name(struct fs_call *c);
+/* Whether the thread's last call was answered by fs_keep_name(). */
+bool fs_name_was_kept(struct fs *fs, uint32_t thread);
+
+#endif
