@@ -1,8 +1,11 @@
 /* One server: flags, then the node, then its mounts, until a signal or a
  * failure ends it.
  *
- *   starting --node is ready--> (checking) --> mounting --> serving
+ *   starting --> mounting --node is ready--> (checking) --> serving
  *      any of them --signal, failure--> stopping --> exit
+ *
+ * A start mounts at once, so that programs never find an empty directory.  A
+ * reload or an initial check first waits a few seconds for the node.
  *
  * Everything happens on the loop's thread.  Callbacks only note what happened;
  * the steps are taken in the hook at the end of the turn, outside of the node's
@@ -64,12 +67,14 @@ struct server {
     struct successor successor;  /* pid 0: none */
     struct loop_poll *speaks;
     struct loop_timer *successor_timeout;
-    struct loop_timer *leader_timeout; /* in a reload; else NULL */
-    bool leader_is_late;
-    bool hands_over; /* it is ready to take the mounts */
-    bool ready;      /* the node is; its mounts may be made */
-    bool serves;     /* they are */
-    bool stopping;   /* nothing new is begun */
+    struct loop_timer *leader_timeout; /* NULL: mounts wait for none */
+    bool mounts_early; /* the mounts no longer wait for the node */
+    bool may_reload;   /* the service manager knows that the start is over */
+    bool is_announced; /* as ready, or as stale */
+    bool hands_over;   /* it is ready to take the mounts */
+    bool ready;        /* the node is; its mounts may be made */
+    bool serves;       /* they are */
+    bool stopping;     /* nothing new is begun */
     int exit_status;
 };
 
@@ -213,7 +218,7 @@ static enum status start_successor(struct server *s, struct fault *reterr)
 static void begin_to_hand_over(struct server *s)
 {
     struct fault why;
-    if (!s->serves || s->stopping || s->successor.pid != 0) {
+    if (!s->serves || !s->may_reload || s->stopping || s->successor.pid != 0) {
         log_warn("SIGUSR2: not now");
     } else if (mounts_trouble(s->mounts) != NULL) {
         log_error("no other process could go on with the mounts: %s",
@@ -328,30 +333,45 @@ static void detach_dropped(const struct server *s)
     }
 }
 
-static void open_all(struct server *s)
+static void metrics(void *arg, struct buf *to)
+{
+    const struct server *s = arg;
+    if (s->clients != NULL) {
+        clients_metrics(s->clients, to);
+    } else if (s->mounts != NULL) {
+        mounts_metrics(s->mounts, to);
+    }
+}
+
+static void warnings(void *arg, struct buf *to)
+{
+    const struct server *s = arg;
+    if (s->clients != NULL) {
+        clients_warnings(s->clients, to);
+    }
+}
+
+static void open_mounts(struct server *s)
 {
     struct fault fault;
-    enum status st = ST_OK;
-    if (s->clients == NULL) {
-        st = open_clients(s, &fault);
-    }
-    if (st == ST_OK) {
-        s->fs_options.auth = node_auth(s->node);
-        s->host = host_of(clients_metrics, s->clients);
-        s->host.warnings = clients_warnings;
-        s->fs_options.host = &s->host;
-        st = s->mounts != NULL
-                 ? mounts_serve(s->mounts, &fault)
-                 : mounts_open(s->loop, node_kv(s->node), s->options->mounts,
-                               s->options->mounts_count, &s->fs_options,
-                               &s->mounts, &fault);
-    }
+    s->fs_options.auth = node_auth(s->node);
+    s->host = host_of(metrics, s);
+    s->host.warnings = warnings;
+    s->fs_options.host = &s->host;
+    const enum status st =
+        s->mounts != NULL
+            ? mounts_serve(s->mounts, &fault)
+            : mounts_open(s->loop, node_kv(s->node), s->options->mounts,
+                          s->options->mounts_count, &s->fs_options, &s->mounts,
+                          &fault);
     if (st != ST_OK) {
         log_error("%s", fault.text);
         stop(s, 1);
         return;
     }
-    clients_show_mounts(s->clients, s->mounts);
+    if (s->clients != NULL) {
+        clients_show_mounts(s->clients, s->mounts);
+    }
     s->serves = true;
     if (handover_is_offered() && !handover_done()) {
         _exit(1); /* a clean stop would unmount what the old process serves */
@@ -363,7 +383,59 @@ static void open_all(struct server *s)
 static void leader_timed_out(void *arg)
 {
     struct server *s = arg;
-    s->leader_is_late = true;
+    s->mounts_early = true;
+}
+
+static bool keeps_last_known(const struct server *s)
+{
+    return s->options->mounts_count > 0 &&
+           fs_reads_without_quorum(&s->fs_options);
+}
+
+static bool is_stale(const struct server *s)
+{
+    struct kv_status now;
+    kv_status(node_kv(s->node), &now);
+    return now.unreachable_since_ns != 0 && now.has_last_known;
+}
+
+/* While the node is not ready. */
+static void serve_early(struct server *s)
+{
+    const bool stale = keeps_last_known(s) && is_stale(s);
+    if (!s->serves && (stale || (s->mounts_early && s->check == NULL))) {
+        if (s->leader_timeout != NULL) {
+            log_warn("the member is not ready yet; serving the mounts "
+                     "meanwhile");
+        }
+        open_mounts(s);
+    }
+    if (s->serves && stale) {
+        log_warn("no quorum can be reached: the mounts serve the last known "
+                 "state, read-only");
+        notify_stale(s->notify);
+        s->is_announced = true;
+        s->may_reload = !s->options->initial_check; /* it would skip that */
+    }
+}
+
+static void serve_all(struct server *s)
+{
+    struct fault fault;
+    if (s->clients == NULL && open_clients(s, &fault) != ST_OK) {
+        log_error("%s", fault.text);
+        stop(s, 1);
+        return;
+    }
+    if (!s->serves) {
+        open_mounts(s);
+    }
+    if (s->serves) {
+        clients_show_mounts(s->clients, s->mounts);
+        s->is_announced = s->may_reload = true;
+        announce(s);
+        defragment(s);
+    }
 }
 
 static bool turn_over(void *arg)
@@ -375,9 +447,8 @@ static bool turn_over(void *arg)
                clients_idle(s->clients)) {
         loop_stop(s->loop);
     }
-    if (s->leader_is_late && !s->serves && !s->stopping) {
-        log_warn("the member is not ready yet; serving the mounts meanwhile");
-        open_all(s);
+    if (!s->is_announced && !s->ready && !s->stopping) {
+        serve_early(s);
     }
     if (!s->ready || s->stopping) {
         return false;
@@ -388,13 +459,7 @@ static bool turn_over(void *arg)
                                        s->tls->asking, checked, s);
         return false;
     }
-    if (!s->serves) {
-        open_all(s);
-    }
-    if (s->serves) {
-        announce(s);
-        defragment(s);
-    }
+    serve_all(s);
     return false;
 }
 
@@ -445,6 +510,7 @@ static enum status start_node(struct server *s, struct fault *reterr)
         (struct peer_tls){.here = s->tls->peers,
                           .there = s->tls->connected,
                           .from_anywhere = s->options->tls.any_peer_address};
+    options.keeps_last_known = keeps_last_known(s);
     options.taking_over = progress_moved;
     progress_begin("taking over from etcd", NULL);
     enum status st = node_start(s->loop, &options, node_is_ready,
@@ -516,6 +582,8 @@ static int serve(const struct server_options *given,
     struct server s = {.options = &o,
                        .fs_options = *fs_options,
                        .tls = tls,
+                       .mounts_early = !is_reload && !o.initial_check,
+                       .may_reload = is_reload,
                        .mounted = mounted};
     struct fault fault;
     const struct loop_options loop_options = {.spin_us = o.spin_us};
@@ -538,7 +606,7 @@ static int serve(const struct server_options *given,
     if (st == ST_OK) {
         signals_keep(SIGUSR2);
     }
-    if (st == ST_OK && is_reload) {
+    if (st == ST_OK && !s.mounts_early) {
         s.leader_timeout = loop_timer_new(s.loop, leader_timed_out, &s);
         loop_timer_at(s.leader_timeout, loop_now_ns() + LEADER_TIMEOUT_NS);
     }

@@ -26,6 +26,9 @@ struct notify {
     int64_t every_ns;
 };
 
+/* Of the process, which outlives a struct notify in a reload. */
+static bool has_status;
+
 static bool tell(const struct notify *n, const char *line)
 {
     const ssize_t size = (ssize_t)strlen(line);
@@ -128,15 +131,31 @@ void notify_successor(pid_t pid)
     /* The new process's first WATCHDOG=1 was ignored, and its next one is half
      * a period away. */
     notify_alive();
+    if (has_status) {
+        tell_once("STATUS=");
+    }
     tell_once(line);
+}
+
+static void tell_ready(const struct notify *n, const char *line)
+{
+    if (!tell(n, line)) {
+        log_warn("the service manager is not told that the server is ready: %s",
+                 strerror(errno));
+    }
 }
 
 void notify_ready(struct notify *n)
 {
-    if (!tell(n, "READY=1")) {
-        log_warn("the service manager is not told that the server is ready: %s",
-                 strerror(errno));
-    }
+    tell_ready(n, has_status ? "READY=1\nSTATUS=" : "READY=1");
+    has_status = false;
+}
+
+void notify_stale(struct notify *n)
+{
+    tell_ready(n, "READY=1\nSTATUS=Waiting for a quorum: serving the last "
+                  "known state");
+    has_status = true;
 }
 
 void notify_stopping(struct notify *n)

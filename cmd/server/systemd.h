@@ -13,7 +13,10 @@ struct notify;
 /* Reads NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID.  NULL: nobody listens.
  * Where the socket cannot be used a warning says so. */
 struct notify *notify_new(struct loop *l);
-void notify_ready(struct notify *n); /* NULL is fine for these three */
+void notify_ready(struct notify *n); /* NULL is fine for all of these */
+/* Ready, though the member has not rejoined.  The status text says so until
+ * notify_ready() or notify_successor(); the package's postinst waits on it. */
+void notify_stale(struct notify *n);
 void notify_stopping(struct notify *n);
 /* Without one of these: that this process is alive, or that another is the
  * service from now on. */

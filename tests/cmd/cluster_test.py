@@ -95,8 +95,9 @@ def one_of_three_is_not_ready_and_can_be_stopped(base):
     tap.wait_until(lambda: "waiting for a leader" in alone.output(), 10, "the start")
     tap.settle(3)
     expect(not alone.is_ready(), "one of three says it is ready:\n" + alone.output())
-    expect_equal(rig.mounts_at(alone.mounts[0]), [], "mounts of a member that is not ready")
+    tap.wait_until(lambda: rig.mounts_at(alone.mounts[0]), 10, "the mount of a member that is not ready")
     expect_equal(alone.stop(), 0, "exit status")
+    expect_equal(rig.mounts_at(alone.mounts[0]), [], "mounts after the stop")
 
 
 if __name__ == "__main__":

@@ -61,6 +61,7 @@ real_tests = {
   'cluster/read_lease': [400, []],
   'cluster/catch_up': [400, []],
   'cluster/links': [240, []],
+  'cluster/quorum': [240, []],
   'fs/lock': [500, []],
   'cluster/lock_cluster': [500, []],
   'cluster/members': [700, []],
