@@ -74,9 +74,11 @@ static bool missed_directory(const struct fs_call *c)
 static void on_response(struct fs_request *r, enum status st)
 {
     struct fs_call *c = container_of(r, struct fs_call, request);
-    if ((st == ST_TIMEOUT || st == ST_NO_LEADER) && c->fallback != NULL &&
-        c->fallback(c)) {
-        return;
+    if ((st == ST_TIMEOUT || st == ST_NO_LEADER) && c->fallback != NULL) {
+        c->fs->fallback_ns = c->fs->now_ns;
+        if (c->fallback(c)) {
+            return;
+        }
     }
     if (st != ST_OK && (r->canceled != ST_OK || !c->sees_errors)) {
         fs_reply_status(c, st);

@@ -157,6 +157,7 @@ struct fs {
     int64_t leaderless_ns;      /* since when no leader is known; 0: one is */
     struct fs_timer leaderless; /* looks for one */
     int64_t stale_since_s;  /* from before a reload, until a leader is seen */
+    int64_t fallback_ns;    /* when a call last went to its fallback; or 0 */
     int64_t detection_ms;   /* of kv_status */
     int64_t large_until_ns; /* the latest end of large publications */
     struct list

@@ -9,9 +9,10 @@
 
 #define SECOND_NS INT64_C(1000000000)
 
-/* How long the mount point waits for the store, with and without a leader. */
-#define HURRY_NS            SECOND_NS
-#define HURRY_LEADERLESS_NS (SECOND_NS / 10)
+/* How long the mount point waits for the store; and if that has no leader, or
+ * has just failed to respond. */
+#define HURRY_NS        (SECOND_NS / 2)
+#define HURRY_SILENT_NS (SECOND_NS / 10)
 /* The next request of a system call comes sooner than this. */
 #define SAME_CALL_NS SECOND_NS
 
@@ -49,29 +50,35 @@ void fs_stale_carry(struct fs_carry *c)
     CARRY(c, fs->stale_since_s);
 }
 
+int64_t fs_read_timeout_ms(const struct fs *fs)
+{
+    /* A read must outlast the time in which a loss goes unnoticed. */
+    return fs->options.available && fs->detection_ms > fs->options.timeout_ms
+               ? fs->detection_ms
+               : fs->options.timeout_ms;
+}
+
 int64_t fs_call_deadline_ns(struct fs *fs, enum fs_call_kind kind,
                             uint32_t thread)
 {
-    int64_t timeout_ms = fs->options.timeout_ms;
     if (kind != FS_CALL_READS) {
-        return fs->now_ns + timeout_ms * 1000000;
+        return fs->now_ns + fs->options.timeout_ms * 1000000;
     }
-    if (fs->options.available) {
-        /* A read must outlast the time in which a loss goes unnoticed. */
-        timeout_ms =
-            timeout_ms > fs->detection_ms ? timeout_ms : fs->detection_ms;
-    } else if (fs_name_was_kept(fs, thread) && !fs_status(fs).writable) {
+    if (!fs->options.available && fs_name_was_kept(fs, thread) &&
+        !fs_status(fs).writable) {
         /* One timeout for the whole system call. */
         return fs_last_lookup_of(fs, thread)->kept_deadline_ns;
     }
-    return fs->now_ns + timeout_ms * 1000000;
+    return fs->now_ns + fs_read_timeout_ms(fs) * 1000000;
 }
 
 void fs_call_hurry(struct fs_call *c, fs_fallback *fallback)
 {
-    const int64_t at_ns =
-        c->fs->now_ns +
-        (fs_status(c->fs).writable ? HURRY_NS : HURRY_LEADERLESS_NS);
+    const struct fs *fs = c->fs;
+    const bool responds =
+        fs_status(fs).writable &&
+        (fs->fallback_ns == 0 || fs->now_ns - fs->fallback_ns > SAME_CALL_NS);
+    const int64_t at_ns = fs->now_ns + (responds ? HURRY_NS : HURRY_SILENT_NS);
     c->fallback = fallback;
     if (at_ns < c->request.deadline_ns) {
         fs_request_start(&c->request, at_ns);

@@ -12,6 +12,7 @@ bool fs_is_stale(const struct fs *fs);
 struct fs_carry;
 void fs_stale_carry(struct fs_carry *c);
 
+int64_t fs_read_timeout_ms(const struct fs *fs);
 /* The deadline of a call that begins now.  Before fs_looked_up(). */
 int64_t fs_call_deadline_ns(struct fs *fs, enum fs_call_kind kind,
                             uint32_t thread);

@@ -129,6 +129,11 @@ bool replica_has_last_known(const struct replica *r)
            store_applied_index(r->store) >= r->recovery.mended_commit;
 }
 
+static bool reads_state(enum pending_kind kind)
+{
+    return kind == PENDING_RANGE || kind == PENDING_TXN || kind == PENDING_AUTH;
+}
+
 void replica_release_last_known(struct replica *r, struct list *reads)
 {
     if (!replica_is_unreachable(r) || !replica_has_last_known(r)) {
@@ -138,8 +143,7 @@ void replica_release_last_known(struct replica *r, struct list *reads)
     for (size_t i = 0; i < count_of(from); i++) {
         list_each_safe (link, from[i]) {
             const struct pending *p = container_of(link, struct pending, link);
-            if (p->call->last_known &&
-                (p->kind == PENDING_RANGE || p->kind == PENDING_TXN)) {
+            if (p->call->last_known && reads_state(p->kind)) {
                 list_remove(link);
                 list_push(reads, link);
             }
@@ -154,8 +158,7 @@ enum status replica_check_last_known(const struct replica *r,
     if (!call->last_known || !replica_is_unreachable(r)) {
         return ST_OK;
     }
-    return !is_write && (kind == PENDING_RANGE || kind == PENDING_TXN) &&
-                   replica_has_last_known(r)
+    return !is_write && reads_state(kind) && replica_has_last_known(r)
                ? ST_OK
                : ST_NO_LEADER;
 }

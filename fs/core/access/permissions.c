@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "fs/core/call.h"
+#include "fs/core/quorum.h"
 #include "lib/base/must.h"
 
 struct fs_span {
@@ -14,6 +15,7 @@ struct fs_roles_question {
     struct auth_call call;
     struct auth *auth;
     int64_t timeout_ms;
+    bool last_known;
     struct fs_permissions *for_whom; /* NULL: nobody wants to know any more */
     struct buf user;
     uint64_t revision;
@@ -110,8 +112,10 @@ static void ask_on(struct fs_roles_question *q)
             (struct auth_spec){.op = AUTH_ROLE_GET,
                                .role = buf_bytes(&q->roles[q->roles_asked++])};
     }
-    q->call = (struct auth_call){
-        .call = {.done = answered, .timeout_ms = q->timeout_ms}, .spec = spec};
+    q->call = (struct auth_call){.call = {.done = answered,
+                                          .timeout_ms = q->timeout_ms,
+                                          .last_known = q->last_known},
+                                 .spec = spec};
     auth_submit(q->auth, &q->call);
 }
 
@@ -134,7 +138,8 @@ void fs_permissions_await(struct fs_permissions *p, struct auth *auth,
     if (p->question == NULL) {
         struct fs_roles_question *q = xcalloc(1, sizeof *q);
         q->auth = auth;
-        q->timeout_ms = c->fs->options.timeout_ms;
+        q->timeout_ms = fs_read_timeout_ms(c->fs);
+        q->last_known = fs_reads_without_quorum(&c->fs->options);
         q->for_whom = p;
         q->revision = revision;
         buf_append(&q->user, user);

@@ -14,6 +14,7 @@ import handover
 import inotify
 import rig
 import tap
+from ports import free_ports
 from tap import expect, expect_equal, test
 
 QUICK = ["--heartbeat-interval=50", "--election-timeout=500"]
@@ -126,6 +127,30 @@ def members_that_start_alone_show_their_last_state_or_errors(base):
         del os.environ["NOTIFY_SOCKET"]
         c.start([linearizable])
         expect_equal(heard.recv(200), b"READY=1\nSTATUS=", "after it has rejoined")
+
+
+@test(limit=120)
+def the_last_known_permissions_apply(base):
+    c = three(base, ["timeout=60s", AVAILABLE + ",user=web", "timeout=60s"])
+    admin, m = c.members[:2]
+    url = "http://127.0.0.1:%d" % free_ports(1)[0]
+    admin.arguments += ["--listen-client-urls", url]
+    with c:
+        os.makedirs(admin.root + "/etc/web")
+        calls.put(admin.root + "/etc/web/port", b"80")
+        calls.put(admin.root + "/etc/secret", b"s")
+        for words in ("user add root:a", "user grant-role root root", "user add web:b", "role add web",
+                      "role grant-permission web read /etc/web/ --prefix", "user grant-role web web", "auth enable"):
+            subprocess.run([rig.keelfs(), "--endpoints", url, "--command-timeout=60s", *words.split()], check=True,
+                           stdout=subprocess.DEVNULL)
+        cluster.retry(os.getxattr, m.root + "/etc/web/port", "user.keelfs.key")
+        for member in c.members:
+            member.kill()
+        rig.unmount(m.root)
+        m.spawn()
+        wait_stale(m)
+        expect_equal(calls.read(m.root + "/etc/web/port"), b"80")
+        expect_equal(calls.errno_of(calls.read, m.root + "/etc/secret"), "EACCES")
 
 
 @test(limit=60)

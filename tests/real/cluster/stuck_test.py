@@ -28,7 +28,7 @@ SLACK = 1.5   # what a busy machine may add
 # what says nothing about keys.  (Python's access() knows no errors.)
 LOCAL = {"access", "statfs", "inotify_add_watch", "inotify_add_watch of a file", "chdir", "the control directory",
          "read of an open file", "fstat of an open file", "close of a file that was read", "seek to the end",
-         "write to an open file", "ftruncate", "exit with what was written", "fallocate"}
+         "write to an open file", "ftruncate", "exit with what was written", "fallocate", "stat of the root"}
 libc = ctypes.CDLL(None, use_errno=True)
 
 
