@@ -124,6 +124,14 @@ struct kv_op fs_op_key(struct kv_keys keys)
                           .range = {.keys = keys, .keys_only = true}};
 }
 
+struct kv_op fs_op_keys(struct kv_keys keys, int64_t limit)
+{
+    struct kv_op op = fs_op_key(keys);
+    op.range.limit = limit;
+    op.range.count_bounded = true;
+    return op;
+}
+
 struct kv_op fs_op_group(struct bytes below, struct bytes end)
 {
     return (struct kv_op){.type = KV_OP_RANGE,

@@ -36,6 +36,8 @@ bool fs_item_is_file(const struct kv_item *item);
 /* The key, without its value; and the group of an ordinary directory. */
 struct kv_op fs_op_key(struct kv_keys keys);
 struct kv_op fs_op_group(struct bytes below, struct bytes end);
+/* The first keys of a range, without their values. */
+struct kv_op fs_op_keys(struct kv_keys keys, int64_t limit);
 
 /* Fills in the operations that find out what is there; returns how many. */
 size_t fs_target_look(const struct fs_target *t, struct kv_op *ops);

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "fs/core/path.h"
 #include "fs/core/target.h"
 #include "fs/ops/names.h"
 #include "lib/base/must.h"
@@ -98,6 +99,26 @@ static void pair_up(struct fs_call *c, struct fs_exchange *x,
     }
 }
 
+/* A directory without a marker ends with its last key, even within a
+ * transaction. So the first move comes from the side whose parent has another
+ * key, and the second from the other side; then each parent has one to keep. */
+static void keep_parents(struct fs_exchange *x, const struct fs_target *first)
+{
+    for (size_t at = 0; at < 2; at++) {
+        for (size_t i = at; i < x->ops_count; i++) {
+            const struct kv_op op = x->ops[i];
+            const bool from_first =
+                bytes_equal(op.move.from, buf_bytes(&first->key)) ||
+                bytes_starts_with(op.move.from, buf_bytes(&first->below));
+            if (from_first == (at == 0)) {
+                memmove(&x->ops[at + 1], &x->ops[at], (i - at) * sizeof op);
+                x->ops[at] = op;
+                break;
+            }
+        }
+    }
+}
+
 static void swapped(struct fs_call *c)
 {
     struct fs_exchange *x = c->kept;
@@ -139,6 +160,13 @@ static void looked(struct fs_call *c)
         fs_reply_errno(c, EXDEV);
         return;
     }
+    /* A key that is exchanged keeps both parents by itself. */
+    if (x->ops_count == a.count + b.count &&
+        c->target.parent != c->other.parent) {
+        const bool alone = a.count == 1 && c->txn.result.results_count > 4 &&
+                           results[4].range.items_count == 1;
+        keep_parents(x, alone || a.count < b.count ? &c->other : &c->target);
+    }
     struct kv_txn_spec *txn = fs_call_txn(c);
     fs_call_if(c, fs_target_key(&c->target), KV_COMPARE_MOD, KV_COMPARE_EQUAL,
                a.mod_revision);
@@ -179,5 +207,17 @@ void fs_exchange_names(struct fs_call *c)
         c->success[2 * i + 1].range.limit = OPS_MAX;
     }
     txn->success_count = 4;
+    /* For keep_parents(). A user of the store may lack the right to ask. */
+    const struct fs_node *parent = c->target.parent;
+    if (c->fs->users == NULL && parent != c->fs->root &&
+        bytes_starts_with(buf_bytes(&c->target.key), fs_node_key(parent)) &&
+        !fs_directory_is_virtual(c->fs, parent)) {
+        buf_clear(&c->data);
+        fs_path_end(fs_node_key(parent), &c->data);
+        const struct kv_keys keys = {
+            .key = {c->target.key.data, fs_node_key(parent).size},
+            .end = buf_bytes(&c->data)};
+        fs_call_then(c, fs_op_keys(keys, 2));
+    }
     fs_call_ask_or_fail(c, looked);
 }

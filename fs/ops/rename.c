@@ -27,6 +27,9 @@
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
 
+/* In c->flags: the new name was seen to be an empty directory. */
+#define REPLACES_MARKER (1 << 30)
+
 static void rename_ask(struct fs_call *c);
 
 /* Moves need a store that has them; elsewhere programs copy. */
@@ -45,6 +48,19 @@ static void then_move(struct fs_call *c, struct kv_move move)
 
 static void move_directory(struct fs_call *c, bool whole);
 
+/* An empty directory is replaced by moving a marker over its own. Without one,
+ * the source would take over its attributes and inode number. */
+static void mark_source(struct fs_call *c)
+{
+    const struct bytes below = buf_bytes(&c->target.below);
+    const struct fs_record record = {.raises = FS_RAISES_NOTHING};
+    struct kv_txn_spec *txn = fs_call_txn(c);
+    fs_call_if_absent(c, (struct kv_keys){.key = below});
+    fs_call_then_create(c, below, BYTES_NONE, &record);
+    fs_guard_put(c->fs, &c->request.guard, below, txn);
+    fs_call_ask_or_fail(c, rename_ask);
+}
+
 static void directory_moved(struct fs_call *c)
 {
     const enum status st = fs_call_status(c);
@@ -59,13 +75,22 @@ static void directory_moved(struct fs_call *c)
     const struct kv_txn_result *r = &c->txn.result;
     const bool file = !r->succeeded && r->results[0].range.items_count > 0;
     const bool directory = !r->succeeded && r->results[1].range.items_count > 0;
-    if (file || directory) {
+    if (directory && !file && (c->flags & RENAME_NOREPLACE) == 0 &&
+        r->results[2].range.items_count == 0) {
+        c->flags |= REPLACES_MARKER;
+        if (r->results[3].range.items_count > 0) {
+            move_directory(c, false);
+        } else {
+            mark_source(c);
+        }
+    } else if (file || directory) {
         fs_reply_errno(c, (c->flags & RENAME_NOREPLACE) != 0 ? EEXIST
                           : directory                        ? ENOTEMPTY
                                                              : ENOTDIR);
     } else if (!r->succeeded || r->results[0].move.moved == 0) {
-        rename_ask(
-            c); /* the obstacle, or the directory, has gone: look again */
+        /* The obstacle, or the directory, has gone: look again. */
+        c->flags &= ~REPLACES_MARKER;
+        rename_ask(c);
     } else {
         fs_names_done(c);
     }
@@ -95,14 +120,18 @@ static void move_directory(struct fs_call *c, bool whole)
     }
     buf_clear(&c->data);
     buf_append(&c->data, to);
-    if (replaces) {
-        buf_append_byte(&c->data, 0);
-    }
+    buf_append_byte(&c->data, 0);
     const struct kv_keys rest = {.key = buf_bytes(&c->data),
                                  .end = buf_bytes(&c->other.end)};
     (void)fs_call_txn(c);
     fs_call_if_absent(c, fs_target_key(&c->other));
-    fs_call_if_absent(c, rest);
+    if ((c->flags & REPLACES_MARKER) != 0) {
+        fs_call_if_absent(c, rest);
+        fs_call_if(c, (struct kv_keys){.key = from}, KV_COMPARE_CREATE,
+                   KV_COMPARE_GREATER, 0);
+    } else {
+        fs_call_if_absent(c, fs_target_below(&c->other));
+    }
     then_move(c, (struct kv_move){
                      .from = from, .to = to, .prefix = true, .whole = whole});
     c->moves_directory = true;
@@ -111,6 +140,8 @@ static void move_directory(struct fs_call *c, bool whole)
                                       .to = buf_bytes(&c->other.key)});
     }
     fs_call_else_look(c, &c->other);
+    fs_call_else(c, fs_op_keys(rest, 1));
+    fs_call_else(c, fs_op_key((struct kv_keys){.key = from}));
     ask_with_new_parent(c, directory_moved);
 }
 

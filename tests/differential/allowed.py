@@ -30,7 +30,8 @@ TABLE = {
               "CLOSE_WRITE. Other mounts get no events for reading, or for opening without a change.",
     "exchange": "Other mounts may get the two moves of `RENAME_EXCHANGE` in the other order, unless it swaps two files or two "
                 "directories with markers. For two directories without, they get the moves of the files inside. "
-                "One without may get a new inode number.",
+                "One without may get a new inode number. If the two names are the only keys of two such directories, "
+                "one of those is removed and made again: a transaction empties it before it can fill it.",
     "overtaken": "Events of a mount's own call may overtake or replace queued events of earlier changes made elsewhere. "
                  "A copy kept by events still converges.",
 }

@@ -171,6 +171,9 @@ class Episode:
         other = inode and "EXCHANGE" in c.arguments and self.model.find(c.arguments[1], False)
         if other and (inode.implicit or other.implicit or self.watched and other.is_directory and not inode.is_directory):
             return False  # allowed: exchange
+        if other and inode.parent is not other.parent and all(
+                i.parent and i.parent.implicit and len(self.model.children(i.parent)) == 1 for i in (inode, other)):
+            return False  # allowed: exchange
         if c.operation == "chown" and c.user and c.arguments[1:] == ("-1", "-1"):  # allowed: stat
             return False
         if any(d.detached for d in held):  # allowed: revision
