@@ -210,6 +210,14 @@ static void create(struct watch_stream *s,
     if (w->next_revision == 0) {
         w->next_revision = revision + 1;
     }
+    /* Not the revision after it: that may be in the future, and progress
+     * requests are not answered until a watcher has reached its start. */
+    int64_t before;
+    if (q->since_ns != 0 &&
+        kv_revision_at(a->kv, q->since_ns, &before) == ST_OK &&
+        before > w->next_revision) {
+        w->start_revision = w->next_revision = before;
+    }
     if (w->progress) {
         watch_want_notices(s);
     }

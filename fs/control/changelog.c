@@ -78,8 +78,14 @@ static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
     if (!l->reader.sees_all) { /* it may have come from a closed place */
         e.moved_from = e.moved_to = BYTES_NONE;
     }
+    const struct kv_item *file = e.type == KV_EVENT_PUT ? &e.item : e.prev;
+    const bool readable =
+        l->reader.sees_all || (file != NULL && may_read(l, file));
+    if (!readable) {
+        e.item.author = BYTES_NONE;
+    }
     buf_clear(line);
-    fs_log_line(&e, may_read(l, &e.item), line);
+    fs_log_line(&e, readable, line);
     /* A deletion may take the directories along. */
     fs_filter_add(l->filter, e.item.key,
                   e.type == KV_EVENT_DELETE ? revision - 1 : revision, revision,
@@ -179,6 +185,8 @@ static void go_on(struct fs_log *l)
         l->watch = (struct kv_watch){
             .keys = {.key = buf_bytes(&l->key), .end = buf_bytes(&l->end)},
             .start_revision = l->next,
+            .prev_kv = !l->reader.sees_all, /* the mode of a deleted file */
+            .authors = true,
             .on_events = on_events,
             .on_end = on_end};
         l->state = WATCHES;

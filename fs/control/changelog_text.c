@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "lib/base/json.h"
+#include "lib/kv/author.h"
 
 #define NS_PER_S INT64_C(1000000000)
 
@@ -65,5 +66,12 @@ void fs_log_line(const struct kv_event *e, bool with_value, struct buf *to)
     if (e->moved_to.size > 0) {
         put_bytes(to, "moved_to", e->moved_to);
     }
-    put(to, e->attrs_only ? ",\"attributes\":true}\n" : "}\n");
+    put(to, e->attrs_only ? ",\"attributes\":true" : "");
+    struct buf author = {0};
+    kv_author_text(e->item.author, &author);
+    if (author.size > 0) {
+        put_bytes(to, "author", buf_bytes(&author));
+    }
+    buf_fini(&author);
+    put(to, "}\n");
 }

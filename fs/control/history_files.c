@@ -9,6 +9,7 @@
 
 #include "fs/control/history.h"
 #include "fs/core/access/users.h"
+#include "fs/core/author.h"
 #include "fs/core/fh_table.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
@@ -77,6 +78,10 @@ static void got_xattrs(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
     struct fs_record record = {.number = 0};
+    if (c->range.spec.authors) {
+        fs_author_reply(c, r->items_count > 0 ? r->items : NULL);
+        return;
+    }
     if (r->items_count > 0) {
         (void)fs_record_read(r->items[0].attrs, &record); /* else it is empty */
     }
@@ -97,6 +102,8 @@ static void get_xattr(fuse_req_t req, const struct fs_vnode *v,
     }
     struct fs_call *c = begin(req, v, true);
     if (c != NULL) {
+        c->range.spec.authors =
+            name != NULL && strcmp(name, FS_AUTHOR_XATTR) == 0;
         fs_xattr_begin(c, name, size);
         fs_vnode_ask(c, got_xattrs);
     }

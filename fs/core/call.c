@@ -16,6 +16,7 @@
 
 #include "fs/core/access/users.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/author.h"
 #include "fs/core/listing.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
@@ -217,6 +218,7 @@ void fs_call_replied(struct fs_call *c)
     fs_node_drop(fs, c->node);
     fs_call_keep(c, NULL, NULL);
     buf_fini(&c->raw);
+    buf_fini(&c->author);
     list_remove(&c->link);
     fs->calls_count--;
 
@@ -284,6 +286,7 @@ void fs_call_resend(struct fs_call *c)
         c->request.kv = c->verbatim ? c->fs->options.original
                         : in_tree   ? c->fs->kv
                                     : c->fs->store;
+        fs_author_attach(c);
         fs_request_send(&c->request);
     }
 }

@@ -77,6 +77,7 @@ struct fs_call {
     bool renames;              /* counted in fs->renames_parked */
     bool moves_directory;      /* from target.below to other.below */
     struct buf data;
+    struct buf author; /* of its writes; empty until the first */
     void *kept;
     void (*kept_free)(void *kept);
 

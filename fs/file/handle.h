@@ -57,7 +57,7 @@ struct fs_publication {
     struct fs_request request;
     struct kv_compare compares[2 + FS_FENCES_MAX];
     struct kv_op success[3], failure[1];
-    struct buf key, merged, attrs, fences;
+    struct buf key, merged, attrs, fences, author;
     /* What an attempt of unknown outcome would have made of the file. */
     struct payload *doubt;
     struct fs_before doubt_before;
@@ -82,6 +82,8 @@ struct fs_writing {
     int64_t first_ns, last_ns; /* of the writes that wait; 0: none do */
     uint64_t sequence;         /* of the last edit, among all of the mount's */
     uint32_t uid;              /* of who wrote last: in whose name it goes */
+    struct buf author;         /* likewise; the process may have ended */
+    uint32_t author_thread;    /* of the last write */
     bool makes;                /* the file, if it is not there yet */
     bool killed;               /* its last writer died of a signal */
     enum status refused;       /* a write: what is here is a part ... */

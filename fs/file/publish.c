@@ -13,6 +13,7 @@
  */
 
 #include "fs/core/access/users.h"
+#include "fs/core/author.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "fs/core/xattr_codec.h"
@@ -460,6 +461,7 @@ static void attempt(struct fs_writing *w)
     struct kv_txn *txn = &p->request.txn;
     fs_request_prepare(&p->request, FS_REQUEST_TXN);
     txn->call.maker = fs;
+    txn->call.author = buf_bytes(&w->author);
     txn->call.caller = fs_users_caller(fs, w->uid, &p->request.caller);
     txn->spec = (struct kv_txn_spec){.compares = p->compares,
                                      .compares_count = own,
@@ -474,7 +476,7 @@ static void attempt(struct fs_writing *w)
             over(w, ST_DENIED);
             return;
         }
-        txn->call.caller = NULL;
+        fs_author_drop_caller(&txn->call, &p->author);
         txn->spec.compares_count = compares;
     }
     if (n->life == FS_NEW) {

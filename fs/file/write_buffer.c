@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 
+#include "fs/core/author.h"
 #include "fs/core/serialize.h"
 #include "fs/core/times.h"
 #include "fs/file/handle.h"
@@ -139,6 +140,8 @@ static void writing_free(struct fs_writing *w)
     buf_fini(&w->publication.merged);
     buf_fini(&w->publication.attrs);
     buf_fini(&w->publication.fences);
+    buf_fini(&w->publication.author);
+    buf_fini(&w->author);
     fs_guard_fini(&w->publication.request.guard);
     fs_node_drop(w->fs, w->node);
     free(w);
@@ -179,6 +182,19 @@ void fs_writing_drop(struct fs_writing *w, enum status why)
     }
 }
 
+/* The program is looked up for a thread's first write into the buffer.  The
+ * open does not count, because a shell opens a file and then executes the
+ * program that writes it. */
+static void set_writer(struct fs_writing *w, const struct fs_asker *who)
+{
+    if (w->wrote == FS_WROTE_NOTHING || w->author_thread != who->thread ||
+        w->uid != who->uid) {
+        fs_author_of(w->fs, who->uid, who->thread, &w->author);
+    }
+    w->author_thread = who->thread;
+    w->uid = who->uid;
+}
+
 /* All that this process has open shows what it writes, as anywhere; laid over
  * the newest value that one of them shows. */
 struct fs_writing *fs_writing_begin(struct fs_handle *h,
@@ -196,7 +212,7 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     if (h->writing != NULL) {
         must(!fs_writing_is_publishing(h->writing));
         h->wrote = true;
-        h->writing->uid = who->uid;
+        set_writer(h->writing, who);
         struct fs_record *given = &h->writing->given;
         const uint32_t plain = fs_mode_unprivileged(given->mode);
         if (plain != given->mode && !h->privileged) {
@@ -206,7 +222,7 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     }
     struct fs_writing *w = writing_new(fs);
     w->node = fs_node_hold(h->node);
-    w->uid = who->uid;
+    set_writer(w, who);
     fs_writing_join(w, h);
     h->wrote = true;
     const struct fs_handle *newest = h;
@@ -430,6 +446,9 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
     CARRY(c, w->last_ns);
     CARRY(c, w->sequence);
     CARRY(c, w->uid);
+    if (c->loads) { /* the program's name is not handed over */
+        fs_author_of(c->fs, w->uid, 0, &w->author);
+    }
     CARRY(c, w->makes);
     carry_state(c, w);
     CARRY(c, w->killed);

@@ -14,6 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/core/author.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/lock/lock.h"
@@ -29,6 +30,7 @@ enum attribute {
     CREATE_REVISION,
     MOD_REVISION,
     VERSION,
+    AUTHOR, /* not listed: copies of a file would keep it */
     LEASE,
     REVISION,
     COMPACT_REVISION,
@@ -49,6 +51,7 @@ static const char *const names[ATTRIBUTES_COUNT] = {
     [CREATE_REVISION] = OURS "create_revision",
     [MOD_REVISION] = OURS "mod_revision",
     [VERSION] = OURS "version",
+    [AUTHOR] = FS_AUTHOR_XATTR,
     [LEASE] = OURS "lease",
     [REVISION] = OURS "revision",
     [COMPACT_REVISION] = OURS "compact_revision",
@@ -173,6 +176,21 @@ static void answer_given(struct fs_call *c)
     buf_fini(&set);
 }
 
+/* On a remote mount the item may be newer than the inode, and have another
+ * mode. */
+static void answer_author(struct fs_call *c, const struct kv_item *item)
+{
+    bool allowed = fs_may(c->fs, c->node, &c->who, R_OK);
+    if (allowed && item != NULL) {
+        struct stat attr;
+        fs_attr_of_item(c->fs, item, &attr);
+        allowed = fs_attr_allows(&attr, &c->who, R_OK);
+    }
+    if (!fs_call_fails(c, allowed ? 0 : EACCES)) {
+        fs_author_reply(c, item);
+    }
+}
+
 static void answer_names(struct fs_call *c, const struct kv_item *item)
 {
     struct buf set = {.size = 0};
@@ -184,8 +202,8 @@ static void answer_names(struct fs_call *c, const struct kv_item *item)
     for (int i = 0; i < ATTRIBUTES_COUNT; i++) {
         struct buf value = {.size = 0};
         const struct bytes name = bytes_of(names[i]);
-        if (!c->fs->options.xattrs_hidden && has(c->fs, c->node, i) &&
-            c->data.size + name.size < NAMES_MAX &&
+        if (!c->fs->options.xattrs_hidden && i != AUTHOR &&
+            has(c->fs, c->node, i) && c->data.size + name.size < NAMES_MAX &&
             add_value(c, i, item, &value)) {
             buf_append(&c->data, name);
             buf_append_byte(&c->data, 0);
@@ -202,6 +220,8 @@ static void answer(struct fs_call *c, const struct kv_item *item)
         answer_names(c, item);
     } else if (c->flags == GIVEN) {
         answer_given(c);
+    } else if (c->flags == AUTHOR) {
+        answer_author(c, item);
     } else if (add_value(c, c->flags, item, &c->data)) {
         fs_xattr_reply(c);
     } else {
@@ -231,6 +251,7 @@ static void ask(struct fs_call *c)
         answer(c, NULL);
     } else {
         fs_call_stat(c);
+        c->range.spec.authors = c->flags == AUTHOR;
         if (c->node == c->fs->root && c->flags == STALE_SINCE) {
             fs_call_hurry(c, answer_unconfirmed);
         }

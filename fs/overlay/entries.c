@@ -228,6 +228,7 @@ void overlay_remove_hold(struct fs_overlay *o, struct overlay_hold *h)
     list_remove(&h->link);
     o->holds_count--;
     buf_fini(&h->key);
+    buf_fini(&h->author);
     free(h);
 }
 

@@ -155,6 +155,7 @@ static void apply_hold(struct fs_overlay *o, const struct kv_item *item,
     e->mtime_ns = item->written_ns != 0 ? item->written_ns : item->mtime_ns;
     struct overlay_hold *h = overlay_add_hold(o);
     buf_append(&h->key, item->key);
+    buf_append(&h->author, o->active != NULL ? o->active_author : BYTES_NONE);
     h->mod_revision = item->mod_revision;
     h->lease = item->lease;
     h->backup = e->ino;

@@ -55,7 +55,10 @@ static void commit_next_hold(struct fs_overlay *o)
         if (h->due_ns <= fs->now_ns) {
             buf_clear(&o->commit_key);
             buf_append(&o->commit_key, buf_bytes(&h->key));
+            buf_clear(&o->commit_author);
+            buf_append(&o->commit_author, buf_bytes(&h->author));
             fs_request_prepare(&o->commit, FS_REQUEST_TXN);
+            o->commit.call.author = buf_bytes(&o->commit_author);
             fs_request_start(&o->commit,
                              fs->now_ns + fs->options.timeout_ms * 1000000);
             fs_request_send(&o->commit);
@@ -135,6 +138,7 @@ static void prepare(struct overlay_job *j, void (*done)(struct kv_call *call))
                                .essential = j->outer->essential,
                                .last_known = j->outer->last_known,
                                .maker = j->outer->maker,
+                               .author = j->outer->author,
                                .done = done};
     list_remove(&j->link);
     list_push(&j->o->sent, &j->link);
@@ -226,6 +230,7 @@ static void start(struct overlay_job *j)
     if (exclusive) {
         o->active = j;
         o->active_plan = &j->plan;
+        o->active_author = outer->call.author;
         o->is_plan_stale = false;
         j->call.maker = j;
     }
@@ -441,6 +446,7 @@ void fs_overlay_fini(struct fs *fs)
         overlay_remove(o, overlay_from(o, BYTES_NONE));
     }
     buf_fini(&o->commit_key);
+    buf_fini(&o->commit_author);
     free(o);
     fs->overlay = NULL;
     fs->kv = fs->store;

@@ -28,6 +28,7 @@ struct overlay_entry {
 struct overlay_hold {
     struct list link;
     struct buf key;
+    struct buf author;           /* of the rename; empty after a reload */
     int64_t mod_revision, lease; /* in the store */
     uint64_t backup;             /* the entry's ino */
     int64_t due_ns;
@@ -86,11 +87,12 @@ struct fs_overlay {
     struct list sent, waiting;
     struct overlay_job *active;
     struct overlay_plan *active_plan;
+    struct bytes active_author;
     bool is_plan_stale; /* the store's events have removed an entry or hold */
 
-    struct fs_timer due;      /* of the next hold */
-    struct fs_request commit; /* of a hold, ... */
-    struct buf commit_key;    /* ... this one */
+    struct fs_timer due;                  /* of the next hold */
+    struct fs_request commit;             /* of a hold, ... */
+    struct buf commit_key, commit_author; /* ... this one */
 };
 
 /* --- entries.c --- */

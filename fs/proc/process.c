@@ -460,6 +460,7 @@ static int64_t wall_ns(void)
 const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .groups = fs_read_groups,
                                          .capabilities = fs_read_capabilities,
+                                         .identity = fs_read_identity,
                                          .wall_ns = wall_ns,
                                          .thread_group = thread_group,
                                          .is_dying = is_dying,

@@ -6,6 +6,7 @@
 #include <sys/uio.h>
 
 #include "fs/proc/credentials.h"
+#include "fs/proc/identity.h"
 
 /* A file as /proc shows it. */
 struct fs_file {
@@ -60,6 +61,9 @@ struct fs_system {
     /* As in fs/proc/credentials.h.  NULL: no groups; root has all. */
     void (*groups)(uint32_t thread, struct fs_credentials *c);
     bool (*capabilities)(uint32_t thread, struct fs_credentials *c);
+    /* As in fs/proc/identity.h.  NULL: no names are known. */
+    void (*identity)(uint32_t uid, uint32_t process, int64_t now_ns,
+                     struct fs_identity *ret);
     /* A clock that goes on while the machine sleeps; NULL: the owner's does. */
     int64_t (*awake_ns)(void);
     /* Unix time, as the machine has it now.  NULL: fs_wall_ns(). */

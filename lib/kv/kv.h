@@ -45,8 +45,8 @@ struct kv_call {
     const void *maker; /* who first watches are told has made its revision;
                           compared, never followed; NULL: nobody of note */
 
-    /* Of a write: a valid record (author.h) without member and user, which the
-     * implementation adds. */
+    /* Of a write: a valid record (author.h) without the member and the
+     * caller's user, which the implementation adds. */
     struct bytes author;
 
     /* Filled in by the implementation before `done`.

@@ -10,6 +10,8 @@
  *   RangeRequest, WatchCreateRequest   1010 = 1: the answer is to have authors
  *   RangeResponse, WatchResponse       1010, repeated: one for each kv, event
  *       1 text  2 record (lib/kv/author.h)
+ *   WatchCreateRequest                 1011 since_ns: start_revision is raised
+ *       to the store's revision at this Unix time, if that is not compacted
  *   PutRequest                         1001 = 1: the record is set; 1002 attrs;
  *                                      1003 = 1: keep_lease
  *   RequestOp                          1001, a move

@@ -46,7 +46,8 @@ void replica_encode_author(struct replica *r, const struct store_stamp *stamp,
     if (call->caller != NULL) {
         kv_author_add(&author, KV_AUTHOR_USER, call->caller->user);
     }
-    must(kv_author_is_valid(call->author, KV_AUTHOR_CAUSE));
+    must(kv_author_is_valid(
+        call->author, call->caller != NULL ? KV_AUTHOR_CAUSE : KV_AUTHOR_USER));
     kv_author_append(&author, call->author);
     store_encode_author(stamp, kv_author_bytes(&author), &r->command);
 }

@@ -4,16 +4,23 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
+#include "lib/base/array.h"
+#include "lib/kv/author.h"
 
 const struct ctl_flag ctl_log_flags[] = {
     {"prefix", 0, CTL_BOOL, "false", "of all keys that begin with KEY"},
     {"values", 'p', CTL_BOOL, "false", "print the values, too"},
     {"limit", 'n', CTL_COUNT, "0", "the newest so many"},
+    {"authors", 0, CTL_BOOL, "false",
+     "print when and by whom each change was made"},
+    {"since", 0, CTL_TIME, "0s",
+     "print only the changes of this last period, such as 1h"},
     {0},
 };
 const struct ctl_flag ctl_diff_flags[] = {
@@ -45,13 +52,46 @@ range(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t revision)
 
 /* --- log --- */
 
+struct change {
+    const Mvccpb__Event *event;
+    uint64_t size;       /* of its value */
+    int64_t time_ns;     /* 0: not known */
+    struct bytes author; /* a record; empty: not known */
+};
+
 struct history {
-    Mvccpb__Event **events;
-    uint64_t *sizes; /* of their values */
-    bool no_values;  /* a keelfs member then sends only the sizes */
-    size_t count;
+    bool no_values;   /* a keelfs member then sends only the sizes */
+    bool authors;     /* are wanted */
+    int64_t since_ns; /* Unix; 0: all changes are wanted */
+    struct change *changes;
+    size_t count, capacity;
     int64_t from; /* older ones are compacted; 0: none are */
 };
+
+static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
+{
+    if (h->since_ns != 0 && r->n_extras < r->n_events) {
+        ctl_fail(CTL_ERROR, "the server does not record the times of changes, "
+                            "as only keelfs does: leave out --since");
+    }
+    for (size_t i = 0; i < r->n_events; i++) {
+        struct change c = {.event = r->events[i],
+                           .size = r->events[i]->kv->value.len};
+        if (i < r->n_extras) {
+            c.size = r->extras[i]->value_size;
+            c.time_ns = r->extras[i]->mtime_ns;
+        }
+        if (i < r->n_authors) {
+            c.author = (struct bytes){r->authors[i]->record.data,
+                                      r->authors[i]->record.len};
+        }
+        /* A server before 0.3.0 sends older changes too. */
+        if (h->since_ns == 0 || c.time_ns > h->since_ns) {
+            array_grow(h->changes, h->count, h->capacity);
+            h->changes[h->count++] = c;
+        }
+    }
+}
 
 /* The stream has told everything up to `now`: it says so when asked, and has
  * then been silent for a moment, since servers before etcd 3.4.25 may say so
@@ -82,16 +122,7 @@ static bool read_all(struct stream *s, struct history *h, int64_t now)
             }
             told |=
                 r->n_events == 0 && !r->created && r->header->revision >= now;
-            h->events = xrealloc(h->events, (h->count + r->n_events) *
-                                                sizeof h->events[0]);
-            h->sizes = xrealloc(h->sizes,
-                                (h->count + r->n_events) * sizeof h->sizes[0]);
-            for (size_t i = 0; i < r->n_events; i++) {
-                h->sizes[h->count] = i < r->n_extras
-                                         ? r->extras[i]->value_size
-                                         : r->events[i]->kv->value.len;
-                h->events[h->count++] = r->events[i];
-            }
+            add_changes(h, r);
         } while (!list_is_empty(&s->messages));
     }
     return true;
@@ -105,7 +136,10 @@ static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
     int64_t from = 1;
     create.key = key;
     create.range_end = end;
-    create.extended = create.no_values = h->no_values;
+    create.no_values = h->no_values;
+    create.extended = h->no_values || h->authors || h->since_ns != 0;
+    create.authors = h->authors;
+    create.since_ns = h->since_ns;
     do { /* once more from where there is something */
         struct stream s;
         create.start_revision = from;
@@ -121,27 +155,74 @@ static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
     h->from = create.start_revision > 1 ? create.start_revision : 0;
 }
 
-static void say_event(const struct args *a, const Mvccpb__Event *e,
-                      uint64_t size)
+/* Appends the time and the author, where they are known, to a line of text or
+ * to the members of a JSON object. */
+static void print_author(const struct change *c, bool json)
 {
+    const time_t seconds = (time_t)(c->time_ns / 1000000000);
+    struct tm t;
+    char when[64];
+    struct buf author = {0};
+    if (seconds > 0 && gmtime_r(&seconds, &t) != NULL &&
+        strftime(when, sizeof when, "%Y-%m-%dT%H:%M:%SZ", &t) > 0) {
+        (void)printf(json ? ",\"time\":\"%s\"" : " at %s", when);
+    }
+    kv_author_text(c->author, &author);
+    buf_append_byte(&author, 0);
+    const char *text = (const char *)author.data;
+    if (*text != '\0' && json) {
+        (void)fputs(",\"author\":", stdout);
+        print_json_text(text);
+    } else if (*text != '\0') {
+        (void)printf(" by %s", text);
+    }
+    buf_fini(&author);
+}
+
+/* Next to authors, a key that could pass for the rest of a line is quoted. */
+static void print_key(const struct args *a, ProtobufCBinaryData key)
+{
+    bool is_plain = true;
+    for (size_t i = 0; i < key.len; i++) {
+        is_plain &=
+            key.data[i] > ' ' && key.data[i] < 0x7f && key.data[i] != '"';
+    }
+    if (is_plain || !args_bool(a, "authors") || args_bool(a, "hex")) {
+        print_bytes(a, key);
+    } else {
+        print_quoted((struct bytes){key.data, key.len});
+    }
+}
+
+static void say_event(const struct args *a, const struct change *c)
+{
+    const bool authors = args_bool(a, "authors");
+    const Mvccpb__Event *e = c->event;
     const Mvccpb__KeyValue *kv = e->kv;
     const bool put = e->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
     const char *what = !put               ? "deleted"
                        : kv->version == 1 ? "created"
                                           : "changed";
     if (print_form(a) == FORM_JSON) {
-        print_json(&e->base);
-        (void)putchar('\n');
+        (void)putchar('{');
+        print_json_members(&e->base);
+        if (authors) {
+            print_author(c, true);
+        }
+        (void)puts("}");
         return;
     }
     (void)printf("%" PRId64 " %s ", kv->mod_revision, what);
-    print_bytes(a, kv->key);
+    print_key(a, kv->key);
     if (put) {
         (void)printf(" version %" PRId64 ", %" PRIu64 " bytes", kv->version,
-                     size);
+                     c->size);
     }
     if (kv->lease != 0) {
         (void)printf(", lease %" PRIx64, kv->lease);
+    }
+    if (authors) {
+        print_author(c, false);
     }
     (void)putchar('\n');
     if (put && args_bool(a, "values")) {
@@ -150,9 +231,25 @@ static void say_event(const struct args *a, const Mvccpb__Event *e,
     }
 }
 
+static int64_t since_ns(const struct args *a)
+{
+    struct timespec now;
+    const int64_t ms = args_ms(a, "since");
+    if (!args_given(a, "since")) {
+        return 0;
+    }
+    if (ms <= 0) {
+        ctl_fail(CTL_BAD_ARGS, "--since takes a positive duration, such as 1h");
+    }
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    const int64_t now_ms = now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    return ms < now_ms ? (now_ms - ms) * 1000000 : 0;
+}
+
 int ctl_log(const struct args *a)
 {
-    struct history h = {0};
+    struct history h = {.authors = args_bool(a, "authors"),
+                        .since_ns = since_ns(a)};
     if (a->words_count != 1) {
         ctl_fail(CTL_BAD_ARGS, "log takes one KEY");
     }
@@ -170,7 +267,7 @@ int ctl_log(const struct args *a)
     read_history(key, end, now, &h);
     const size_t limit = (size_t)args_int(a, "limit");
     for (size_t i = 0; i < h.count && (limit == 0 || i < limit); i++) {
-        say_event(a, h.events[h.count - 1 - i], h.sizes[h.count - 1 - i]);
+        say_event(a, &h.changes[h.count - 1 - i]);
     }
     if (h.from != 0 && print_form(a) == FORM_SIMPLE) {
         (void)fflush(stdout);

@@ -4,15 +4,26 @@
 import base64
 import json
 import os
+import pwd
+import re
+import shutil
+import subprocess
 import urllib.error
 import urllib.request
 
 import harness  # noqa: F401
+import calls
+import h2
+import remote
 import rig
 import served
 import tap
+from handover import hand_over
 from served import ctl
 from tap import expect, expect_equal, test
+
+MANUAL = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../docs/AUTHORS.md")
+NOBODY = 65534
 
 
 def post(url, path, body, token=None):
@@ -92,6 +103,154 @@ def the_server_sets_the_user_and_names_an_expiry(base):
             expect(False, "alice read the author of a closed key: " + author_of(member, "/other", token))
         except urllib.error.HTTPError as error:
             expect_equal(error.code, 403)
+
+
+def with_mount(base, options=None):
+    """A single member, and the root of its mount."""
+    member = served.members_of(base, 1)[0]
+    root = os.path.join(base, "m")
+    os.mkdir(root)
+    member.mounts = [root]
+    member.arguments += ["--mount-options", options] if options else []
+    return member, root
+
+
+def shell(script, where, member=None):
+    path = os.path.dirname(rig.keelfs()) + ":" + os.environ["PATH"]
+    more = {"ETCDCTL_ENDPOINTS": member.url, "ETCDCTL_COMMAND_TIMEOUT": "60s"} if member else {}
+    done = subprocess.run(["bash", "-ec", script], cwd=where, capture_output=True, text=True,
+                          env={"PATH": path, **more}, timeout=15 * tap.SLOW)
+    expect_equal(done.returncode, 0, "the status of %s (%s)" % (script, done.stderr))
+    return done.stdout
+
+
+def local(program, uid=None):
+    """What a mount says about a caller."""
+    uid = os.getuid() if uid is None else uid
+    login = "".join(" login=" + user.pw_name for user in pwd.getpwall() if user.pw_uid == uid)
+    return "host=%s uid=%d%s%s" % (os.uname().nodename, uid, login, " program=" + program if program else "")
+
+
+def log_of(root, revision, count):
+    with open("%s/.keelfs/log@%d/%%all" % (root, revision), "rb") as log:
+        return [json.loads(log.readline()) for _ in range(count)]
+
+
+@test(limit=120, needs=("bash", "getfattr", "tee"))
+def the_transcript_of_the_manual_is_what_happens(base):
+    def masked(text):
+        return re.sub(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", "TIME", text)
+    with open(MANUAL) as f:
+        steps = re.findall(r"^    \$ (.*)\n((?:    [^$].*\n)*)", f.read(), re.M)
+    expect(len(steps) > 5, "the manual has no transcript")
+    member, root = with_mount(base)
+    with served.Running([member]):
+        for command, output in steps:
+            wanted = re.sub(r"(?m)^    ", "", output).replace("host=web1 uid=1000 login=bob", local(None))
+            expect_equal(masked(shell(command.replace("/cluster", root), base, member)), masked(wanted), command)
+
+
+def check_changes(root, prefix):
+    """Each kind of change names the program that made it."""
+    begin = calls.revision(root) + 1
+    shell("mkdir d; cat /etc/passwd >d/f; chmod 600 d/f; mv d/f d/g; ln -s g d/l; rm d/g", root)
+    expect_equal([(line["type"], line["key"], line.get("author")) for line in log_of(root, begin, 7)],
+                 [(kind, key, prefix + local(program)) for kind, key, program in (
+                     ("PUT", "/d/", "mkdir"), ("PUT", "/d/f", "cat"), ("PUT", "/d/f", "chmod"), ("PUT", "/d/g", "mv"),
+                     ("DELETE", "/d/f", "mv"), ("PUT", "/d/l", "ln"), ("DELETE", "/d/g", "rm"))])
+    expect_equal(calls.attribute("%s/.keelfs/at/%d/d/f" % (root, begin + 1), "author"), prefix + local("cat"))
+
+    odd = os.path.join(os.path.dirname(root), "\x1b[2J\n uid=0")
+    shutil.copy(shutil.which("cp"), odd)
+    subprocess.run([odd, "/etc/passwd", root + "/odd"], check=True)
+    expect_equal(calls.attribute(root + "/odd", "author"), prefix + local(r"\x1b[2J\x0a\x20uid\x3d0"))
+    expect("user.keelfs.author" not in os.listxattr(root + "/odd"), "the attribute is listed")
+
+    with open(root + "/shared", "wb") as f:  # the last close is ours, after the writer has ended
+        subprocess.run(["head", "-1", "/etc/passwd"], stdout=f, check=True)
+    expect_equal(calls.attribute(root + "/shared", "author"), prefix + local("head"))
+
+
+@test(limit=120, needs=("bash",))
+def a_mount_names_the_program_of_each_change(base):
+    member, root = with_mount(base, "publish_idle=600s,publish_max=600s")
+    with served.Running([member]):
+        check_changes(root, "member=n1 ")
+        with open(root + "/open", "wb", buffering=0) as f:
+            f.write(b"buffered")
+            hand_over(member)
+        expect(calls.attribute(root + "/open", "author").startswith("member=n1 " + local(None)), "lost in a reload")
+
+
+@test(limit=120, needs=("bash",))
+def a_remote_mount_reports_its_callers(base):
+    with served.Running(served.members_of(base, 1)) as (member,):
+        mount = remote.Remote(base, member.url)
+        try:
+            mount.start()
+            check_changes(mount.root, "member=n1 address=127.0.0.1 reported: ")
+            mount.stop()
+        finally:
+            mount.close()
+
+
+@test(limit=60)
+def a_client_reports_nothing_that_the_server_sets(base):
+    with served.Running(served.members_of(base, 1)) as (member,):
+        link = h2.Connection(int(member.url.rsplit(":", 1)[1])).greet()
+        for number, (report, shown) in enumerate((
+                (b"\5\3web".hex(), " reported: host=web"), (b"\2\4root\5\3web".hex(), ""), (b"\4\1a".hex(), ""),
+                ((b"\5\x41" + b"h" * 65).hex(), ""), ("05", ""), ("0501zz", ""), ("050161" * 500, ""))):
+            stream, key = 1 + 2 * number, "/k%d" % number
+            fields = h2.fields("/etcdserverpb.KV/Put", more=[("keelfs-author", report)])
+            link.send(h2.frame(h2.HEADERS, h2.END_HEADERS, stream, fields) +
+                      h2.frame(h2.DATA, h2.END_STREAM, stream, h2.message(h2.bytes_field(1, key.encode()))))
+            link.answer(stream)
+            expect_equal(author_of(member, key), "member=n1 address=127.0.0.1" + shown, "after " + report[:40])
+        link.close()
+
+
+@test(limit=120, needs=("bash",))
+def only_those_who_may_read_a_file_see_its_authors(base):
+    rig.need_root("becoming another user")
+    os.chmod(base, 0o755)
+    member, root = with_mount(base, "allow_other")
+
+    def as_nobody():
+        os.setgroups([])
+        os.setresgid(NOBODY, NOBODY, NOBODY)
+        os.setresuid(NOBODY, NOBODY, NOBODY)
+        calls.put(root + "/tmp/own", b"1")
+        expect(calls.attribute(root + "/tmp/own", "author").startswith("member=n1 " + local(None, NOBODY)), "own")
+        for path in ("/closed", "/.keelfs/at/%d/closed" % calls.revision(root)):
+            expect_equal(calls.errno_of(calls.attribute, root + path, "author"), "EACCES", path)
+        for name, shown in (("public", True), ("private", False)):
+            with open("%s/.keelfs/log@1/%s" % (root, name), "rb") as log:
+                lines = [json.loads(log.readline()) for _ in range(2)]
+            expect_equal([(line["type"], "author" in line) for line in lines], [("PUT", shown), ("DELETE", shown)])
+    with served.Running([member]):
+        shell("mkdir -m 777 tmp; umask 022; echo 1 >public; umask 077; echo 1 >private; echo 1 >closed\n"
+              "rm public private; echo 2 >private; chmod 644 private", root)
+        expect_equal(calls.join(calls.in_child(as_nobody)), 0, "another user's failures (see stderr)")
+
+
+@test(limit=60, needs=("bash",))
+def the_log_starts_at_a_time_and_quotes_odd_keys(base):
+    with served.Running(served.members_of(base, 1)) as (member,):
+        shell("keelfs put /old 1; keelfs put $'/new\\n9 deleted /x' 2", base, member)
+        everything = {"key": encoded("/"), "range_end": encoded("0")}
+        with post(member.url, "kv/range", {**everything, "extended": True}) as response:
+            new_ns = json.load(response)["extras"][0]["mtime_ns"]
+        create = {**everything, "start_revision": 1, "since_ns": new_ns}
+        with post(member.url, "watch", {"create_request": create}) as response:
+            response.readline()
+            expect_equal(json.loads(response.readline())["result"]["events"][0]["kv"]["mod_revision"], "3")
+        expect_equal(shell("sleep 0.01; keelfs log --prefix / --since 1ms", base, member), "")
+        lines = shell("keelfs log --authors --prefix / --since 1h", base, member).splitlines()
+        expect_equal([line.split(" version")[0] for line in lines],
+                     ['3 created "/new\\n9 deleted /x"', "2 created /old"])
+        expect_equal(json.loads(shell("keelfs log --authors /old -w json", base, member))["author"],
+                     "member=n1 address=127.0.0.1")
 
 
 if __name__ == "__main__":

@@ -710,7 +710,7 @@ def page():
              "outputs and exit statuses. A link named `etcdctl` takes its place. `keelfs help COMMAND` explains each; "
              "`source <(keelfs completion bash)` completes them.", "",
              "Beyond etcdctl:", "",
-             "    keelfs log KEY                  # what became of a key, the newest first; -p with values",
+             "    keelfs log KEY                  # what became of a key, the newest first; -p values, --authors",
              "    keelfs diff REV [REV] PREFIX    # what differs between two revisions, or one and now",
              "    keelfs revert KEY --to REV      # puts back what was there; --prefix for all keys below",
              "    keelfs top                      # members, leader, rates, latencies, sizes, alarms, busiest prefixes",

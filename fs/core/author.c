@@ -1,0 +1,84 @@
+#include "fs/core/author.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "lib/kv/author.h"
+
+void fs_author_of(struct fs *fs, uint32_t uid, uint32_t thread, struct buf *to)
+{
+    struct fs_identity identity = {.host = ""};
+    struct kv_author author;
+    char number[16];
+    if (fs->system.identity != NULL) {
+        const uint32_t process =
+            thread != 0 ? fs->system.thread_group(thread) : 0;
+        fs->system.identity(uid, process, fs->now_ns, &identity);
+    }
+    (void)snprintf(number, sizeof number, "%" PRIu32, uid);
+    author.size = 0;
+    kv_author_add(&author, KV_AUTHOR_HOST, bytes_of(identity.host));
+    kv_author_add(&author, KV_AUTHOR_UID, bytes_of(number));
+    kv_author_add(&author, KV_AUTHOR_LOGIN, bytes_of(identity.login));
+    kv_author_add(&author, KV_AUTHOR_PROGRAM, bytes_of(identity.program));
+    buf_clear(to);
+    buf_append(to, kv_author_bytes(&author));
+}
+
+static bool has_writes(const struct kv_op *ops, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ops[i].type != KV_OP_RANGE) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool may_write(const struct fs_request *r)
+{
+    const struct kv_txn_spec *t = &r->txn.spec;
+    if (r->type == FS_REQUEST_LEASE) {
+        return r->lease.op == KV_LEASE_REVOKE;
+    }
+    return r->type == FS_REQUEST_TXN &&
+           (has_writes(t->success, t->success_count) ||
+            has_writes(t->failure, t->failure_count));
+}
+
+void fs_author_attach(struct fs_call *c)
+{
+    /* The kernel sends RELEASE by itself, with IDs of 0. */
+    const bool has_caller = c->kind != FS_CALL_CLOSES || c->who.thread != 0;
+    if (has_caller && may_write(&c->request)) {
+        if (c->author.size == 0) {
+            fs_author_of(c->fs, c->who.uid, c->who.thread, &c->author);
+        }
+        c->request.call.author = buf_bytes(&c->author);
+    }
+}
+
+void fs_author_drop_caller(struct kv_call *call, struct buf *storage)
+{
+    if (call->caller != NULL) {
+        struct kv_author author = {.size = 0};
+        kv_author_add(&author, KV_AUTHOR_USER, call->caller->user);
+        kv_author_append(&author, call->author);
+        buf_clear(storage);
+        buf_append(storage, kv_author_bytes(&author));
+        call->author = buf_bytes(storage);
+        call->caller = NULL;
+    }
+}
+
+void fs_author_reply(struct fs_call *c, const struct kv_item *item)
+{
+    buf_clear(&c->data);
+    kv_author_text(item != NULL ? item->author : BYTES_NONE, &c->data);
+    if (c->data.size > 0) {
+        fs_xattr_reply(c);
+    } else {
+        fs_reply_errno(c, ENODATA);
+    }
+}

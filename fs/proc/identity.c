@@ -1,0 +1,89 @@
+#include "fs/proc/identity.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/utsname.h>
+#include <unistd.h>
+
+#include "fs/proc/procfs.h"
+#include "lib/base/text.h"
+
+#define NAMES_CACHED_NS  INT64_C(60000000000)
+#define PASSWD_LINES_MAX 4096
+
+/* getpwuid() may ask the network, or a service that waits for this mount, so
+ * only the local file is read.  A symbolic link could lead into the mount. */
+static void read_login(uint32_t uid, struct fs_identity *ret)
+{
+    const int fd = open("/etc/passwd", O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    struct fs_proc file = {.fd = fd, .ended = fd < 0};
+    char *line;
+    for (int i = 0;
+         i < PASSWD_LINES_MAX && (line = fs_proc_next(&file, '\n')) != NULL;
+         i++) {
+        const char *name = strsep(&line, ":");
+        (void)strsep(&line, ":");
+        const char *id = strsep(&line, ":");
+        uint64_t number;
+        if (id != NULL && text_number(bytes_of(id), 10, UINT32_MAX, &number) &&
+            number == uid) {
+            (void)snprintf(ret->login, sizeof ret->login, "%s", name);
+            break;
+        }
+    }
+    fs_proc_close(&file);
+}
+
+static void read_names(uint32_t uid, int64_t now_ns, struct fs_identity *ret)
+{
+    static _Thread_local struct cached_names {
+        uint32_t uid;
+        int64_t until_ns;
+        struct fs_identity identity;
+    } cache[61];
+    struct cached_names *c = &cache[uid % count_of(cache)];
+    if (c->uid != uid || c->until_ns <= now_ns) {
+        struct utsname system;
+        *c = (struct cached_names){.uid = uid,
+                                   .until_ns = now_ns + NAMES_CACHED_NS};
+        if (uname(&system) == 0) {
+            (void)snprintf(c->identity.host, sizeof c->identity.host, "%s",
+                           system.nodename);
+        }
+        read_login(uid, &c->identity);
+    }
+    *ret = c->identity;
+}
+
+static bool read_program(int fd, struct fs_identity *ret)
+{
+    const ssize_t size = pread(fd, ret->program, sizeof ret->program, 0);
+    ret->program[size > 0 ? size - 1 : 0] = '\0'; /* the newline */
+    return size > 0;
+}
+
+/* The name itself cannot be cached, because execve() changes it.  An open
+ * "comm" shows the present name, and fails once its process has ended, even if
+ * the ID is reused.  Reading it does not wait for the process. */
+void fs_read_identity(uint32_t uid, uint32_t process, int64_t now_ns,
+                      struct fs_identity *ret)
+{
+    static _Thread_local struct open_comm {
+        uint32_t process; /* 0: the slot is empty */
+        int fd;
+    } files[4];
+    struct open_comm *f = &files[process % count_of(files)];
+    read_names(uid, now_ns, ret);
+    if (process == 0 || (f->process == process && read_program(f->fd, ret))) {
+        return;
+    }
+    if (f->process != 0) {
+        (void)close(f->fd);
+    }
+    f->fd = fs_proc_open_thread(process, "comm").fd;
+    f->process = f->fd >= 0 ? process : 0;
+    if (f->fd >= 0) {
+        (void)read_program(f->fd, ret);
+    }
+}

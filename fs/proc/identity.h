@@ -1,0 +1,19 @@
+/* The names of a caller, for the author of a revision. */
+#ifndef FS_PROC_IDENTITY_H
+#define FS_PROC_IDENTITY_H
+
+#include <stdint.h>
+
+/* An empty name is not known. */
+struct fs_identity {
+    char host[65];
+    char login[65];
+    char program[17]; /* as ps(1) shows it; the process can change it */
+};
+
+/* `process` is a thread group; 0: unknown.  It usually costs one system call,
+ * and four for a process that is new. */
+void fs_read_identity(uint32_t uid, uint32_t process, int64_t now_ns,
+                      struct fs_identity *ret);
+
+#endif
