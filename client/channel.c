@@ -15,6 +15,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/kv/author.h"
+
 #define BACKOFF_MS_MIN 50
 #define BACKOFF_MS_MAX 3000
 
@@ -225,6 +227,24 @@ void channel_start(struct channel *ch, struct grpc_client_call *call,
     const struct grpc_metadata all[] = {{"hasleader", bytes_of("true")},
                                         {"token", token}};
     const size_t skip = needs_leader ? 0 : 1;
+    grpc_client_start(grpc_conn_client(ch->conn->grpc), call, path, timeout_ms,
+                      all + skip, 1 - skip + (token.size > 0 ? 1 : 0));
+}
+
+void channel_start_as(struct channel *ch, struct grpc_client_call *call,
+                      const char *path, int64_t timeout_ms, struct bytes author)
+{
+    static const char digits[] = "0123456789abcdef";
+    uint8_t hex[2 * KV_AUTHOR_SIZE_MAX];
+    must(author.size <= KV_AUTHOR_SIZE_MAX);
+    for (size_t i = 0; i < author.size; i++) {
+        hex[2 * i] = (uint8_t)digits[author.data[i] >> 4];
+        hex[2 * i + 1] = (uint8_t)digits[author.data[i] & 15];
+    }
+    const struct bytes token = buf_bytes(&ch->credentials->token);
+    const struct grpc_metadata all[] = {
+        {KV_AUTHOR_METADATA, {hex, 2 * author.size}}, {"token", token}};
+    const size_t skip = author.size > 0 ? 0 : 1;
     grpc_client_start(grpc_conn_client(ch->conn->grpc), call, path, timeout_ms,
                       all + skip, 1 - skip + (token.size > 0 ? 1 : 0));
 }

@@ -99,6 +99,11 @@ bool channel_was_refused(const struct channel *ch);
  * call ends when its member has no leader. */
 void channel_start(struct channel *ch, struct grpc_client_call *call,
                    const char *path, int64_t timeout_ms, bool needs_leader);
+/* The same for a write, whose author (lib/kv/author.h) is reported to the
+ * server, unless it is empty. */
+void channel_start_as(struct channel *ch, struct grpc_client_call *call,
+                      const char *path, int64_t timeout_ms,
+                      struct bytes author);
 void channel_ask(struct channel *ch, struct channel_call *q, const char *path,
                  int64_t timeout_ms, struct bytes request);
 

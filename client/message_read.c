@@ -125,9 +125,14 @@ static MUST_USE enum status read_extras(struct bytes message,
 {
     struct wire_reader r = wire_reader_of(message);
     struct wire_field f;
-    size_t at = 0;
+    size_t at = 0, authors = 0;
     while (wire_next(&r, &f)) {
         struct kv_event e = {.type = KV_EVENT_PUT};
+        if (f.number == EXTENSION_AUTHORS && f.type == WIRE_BYTES &&
+            (authors == count ||
+             !extension_read_author(f.bytes, &items[authors++]))) {
+            return ST_IO;
+        }
         if (f.number != EXTENSION || f.type != WIRE_BYTES) {
             continue;
         }
@@ -479,7 +484,12 @@ static MUST_USE enum status read_events(struct arena *a, struct bytes answer,
         }
     }
     r = wire_reader_of(answer);
-    for (size_t at = 0; st == ST_OK && wire_next(&r, &f);) {
+    for (size_t at = 0, authors = 0; st == ST_OK && wire_next(&r, &f);) {
+        if (f.number == EXTENSION_AUTHORS && f.type == WIRE_BYTES &&
+            (authors == count ||
+             !extension_read_author(f.bytes, &events[authors++].item))) {
+            return ST_IO;
+        }
         if (f.number == EXTENSION && f.type == WIRE_BYTES) {
             const bool fits =
                 at < count && extension_read(f.bytes, &events[at++]);

@@ -27,6 +27,7 @@ void message_write_range(struct buf *to, const struct kv_range_spec *spec,
     wire_add_number(to, 13, bits(spec->max_create_revision));
     wire_add_number(to, EXTENSION, 1); /* a foreign store passes over it */
     wire_add_number(to, EXTENSION_GROUP, spec->group_itself);
+    wire_add_number(to, EXTENSION_AUTHORS, spec->authors);
 }
 
 static void write_put(struct buf *to, const struct kv_put *put,
@@ -251,6 +252,7 @@ void message_write_watch(struct buf *to, const struct kv_watch *watch,
     wire_add_number(to, 4,
                     1); /* progress: keeps what is asked for anew young */
     wire_add_number(to, 6, watch->prev_kv);
+    wire_add_number(to, EXTENSION_AUTHORS, watch->authors);
     wire_add_number(to, EXTENSION, 1);
     wire_add_number(to, EXTENSION_NO_VALUES, watch->no_values);
     wire_add_number(to, EXTENSION_FEED, is_feed);

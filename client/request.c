@@ -100,8 +100,9 @@ static void send_now(struct client_request *r)
         list_remove(&r->write_link);
         list_push(&c->writes, &r->write_link);
     }
-    channel_start(&c->channel, &r->call, r->step->path,
-                  left_ms > 0 ? left_ms : 1, false);
+    channel_start_as(&c->channel, &r->call, r->step->path,
+                     left_ms > 0 ? left_ms : 1,
+                     c->facts.plain ? BYTES_NONE : r->kv->author);
     r->step->write(r, grpc_client_begin_message(&r->call));
     grpc_client_end_message(&r->call);
     grpc_client_half_close(&r->call);

@@ -409,7 +409,8 @@ static void read_range(struct mirror_ask *a)
         load_locks(a);
     } else if (revision > mirror_has(m)) {
         answer(a, ST_FUTURE_REVISION);
-    } else if (revision > 0 && revision != m->revision) {
+    } else if ((revision > 0 && revision != m->revision) ||
+               (range->spec.authors && !m->plain)) { /* the copy has none */
         ask_past_range(a);
     } else if (fetches_times(a)) {
         return;
@@ -493,12 +494,19 @@ void mirror_write_is_over(struct mirror_ask *a)
     answer(a, st);
 }
 
+/* A request to the cluster may outlive the call that it was made for. */
+static struct bytes author_of(struct mirror_ask *a)
+{
+    return arena_copy(&a->arena, a->call->author);
+}
+
 static void send(struct mirror_ask *a)
 {
-    a->inner.txn =
-        (struct kv_txn){.call = {.done = written, .timeout_ms = left_ms(a)},
-                        .large = txn_of(a)->large,
-                        .spec = a->plan.sent};
+    a->inner.txn = (struct kv_txn){.call = {.done = written,
+                                            .timeout_ms = left_ms(a),
+                                            .author = author_of(a)},
+                                   .large = txn_of(a)->large,
+                                   .spec = a->plan.sent};
     a->stage = ASK_SENT;
     kv_txn(a->mirror->remote, &a->inner.txn);
 }
@@ -841,8 +849,9 @@ static void lease(struct kv *kv, struct kv_lease *l)
 {
     struct mirror_ask *a = ask_new(mirror_of(kv), &l->call);
     a->inner.lease = *l;
-    a->inner.lease.call =
-        (struct kv_call){.done = lease_done, .timeout_ms = l->call.timeout_ms};
+    a->inner.lease.call = (struct kv_call){.done = lease_done,
+                                           .timeout_ms = l->call.timeout_ms,
+                                           .author = author_of(a)};
     a->stage = ASK_SENT;
     kv_lease(a->mirror->remote, &a->inner.lease);
 }

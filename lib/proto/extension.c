@@ -168,6 +168,20 @@ bool extension_read(struct bytes message, struct kv_event *ret)
     return !r.failed;
 }
 
+bool extension_read_author(struct bytes message, struct kv_item *item)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    while (wire_next(&r, &f)) {
+        /* A later release may know more fields: then there is no author. */
+        if (f.number == 2 && f.type == WIRE_BYTES &&
+            kv_author_is_valid(f.bytes, KV_AUTHOR_MEMBER)) {
+            item->author = f.bytes;
+        }
+    }
+    return !r.failed;
+}
+
 bool extension_read_move(struct bytes message, struct kv_move *ret)
 {
     struct wire_reader r = wire_reader_of(message);

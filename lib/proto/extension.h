@@ -95,6 +95,8 @@ void extension_read_part(struct bytes message, struct kv_range_spec *spec);
 /* One of the extras: over what etcd's fields have said.  For a range only the
  * event's item counts.  False: not one. */
 bool extension_read(struct bytes message, struct kv_event *ret) MUST_USE;
+/* Sets the item's author from one of the authors.  False: not one. */
+bool extension_read_author(struct bytes message, struct kv_item *item) MUST_USE;
 bool extension_read_move(struct bytes message, struct kv_move *ret) MUST_USE;
 
 #endif
