@@ -59,6 +59,7 @@ const struct api_rpc api_rpcs[] = {
                         api_snapshot),
     UNARY(ROOT, "/etcdserverpb.Maintenance/MoveLeader", api_move_leader),
     UNARY(ROOT, "/etcdserverpb.Maintenance/Downgrade", api_downgrade),
+    UNARY(ROOT, "/keelfspb.Maintenance/HistoryBudget", api_history_budget),
 
     UNARY(CHECKED, "/etcdserverpb.Auth/AuthEnable", api_auth_enable),
     UNARY(CHECKED, "/etcdserverpb.Auth/AuthDisable", api_auth_disable),

@@ -547,6 +547,10 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
         if (f.type == WIRE_BYTES && f.number == 8) {
             ret->facts.disk_full |= has_text(f.bytes, "NOSPACE");
         }
+        if (f.type == WIRE_BYTES && f.number == EXTENSION_BUDGET) {
+            ret->facts.history.budget = bytes_equal(f.bytes, bytes_of("on"));
+        }
+        ret->facts.history.near_quota |= f.number == EXTENSION_QUOTA_WARNING;
         if (f.type != WIRE_VARINT) {
             continue;
         }
@@ -580,6 +584,12 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
             break;
         case EXTENSION_BEHIND_MIN:
             ret->facts.behind_min = f.value;
+            break;
+        case EXTENSION_MIN_AGE:
+            ret->facts.history.min_age_s = (int64_t)f.value;
+            break;
+        case EXTENSION_SINCE:
+            ret->facts.history.since_s = (int64_t)f.value;
             break;
         case EXTENSION:
             ret->facts.plain = f.value == 0;

@@ -34,6 +34,11 @@ struct node_options {
     uint64_t log_keep_entries;    /* kept behind the durable store for slow
                                      followers; 5000 */
     struct compactor_options auto_compaction; /* none */
+    bool budget_by_default; /* a new cluster gets a history budget; false */
+    struct kv_budget_change budget_flags; /* set for the cluster at the start */
+    const char *backup_dir;               /* NULL: no scheduled backups */
+    int64_t backup_interval_s;
+    size_t backups_kept;
     int64_t compare_ms; /* between comparisons of members' states, beside those
                            after compactions; 0: none */
     uint64_t proposals_max; /* waiting at once; beyond: ST_TOO_MANY */

@@ -109,6 +109,15 @@ enum status apply_command(struct store *s, const struct command *c,
         return apply_txn(s, c, &s->outcome_arena, ret, reterr);
     case COMMAND_COMPACT:
         ret->status = apply_compact(s, c->compact_revision);
+        if (ret->status == ST_COMPACTED && c->format >= STORE_BUDGET_FORMAT) {
+            ret->status = budget_apply_overtaken(s, c->compact_revision);
+        }
+        return ST_OK;
+    case COMMAND_BUDGET:
+        ret->status = budget_apply(s, &c->budget);
+        if (ret->status == ST_OK && c->budget.op == STORE_BUDGET_COMPACT) {
+            ret->status = apply_compact(s, c->budget.revision);
+        }
         return ST_OK;
     case COMMAND_STAGE:
     case COMMAND_UNSTAGE:

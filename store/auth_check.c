@@ -428,6 +428,7 @@ enum status auth_check_command(const struct store *s, const struct command *c)
     case COMMAND_AUTH:
         return store_allows_auth(s, caller, &c->auth);
     case COMMAND_COMPACT:
+    case COMMAND_BUDGET:
     case COMMAND_ALARM:
     case COMMAND_STAGE:
     case COMMAND_UNSTAGE:

@@ -249,6 +249,17 @@ void store_encode_alarm(const struct store_stamp *stamp,
     write_u64(to, change->alarm.member);
 }
 
+void store_encode_budget(const struct store_stamp *stamp,
+                         const struct store_budget_command *c, struct buf *to)
+{
+    write_head(to, STORE_BUDGET_FORMAT, COMMAND_BUDGET, stamp);
+    write_u8(to, (uint8_t)c->op);
+    write_u8(to, (uint8_t)c->change.mode);
+    write_u8(to, c->change.sets_min_age);
+    write_svarint(to, c->change.min_age_s);
+    write_svarint(to, c->revision);
+}
+
 void store_encode_lease_grant(const struct store_stamp *stamp, int64_t id,
                               int64_t ttl_s, struct buf *to)
 {
@@ -530,6 +541,17 @@ static void read_alarm(struct decoding *d, struct store_alarm_change *ret)
     ret->alarm.member = read_u64(&d->r);
 }
 
+static bool read_budget(struct decoding *d, struct store_budget_command *ret)
+{
+    ret->op = (enum store_budget_op)read_choice(d, STORE_BUDGET_COMPACT);
+    ret->change.mode = (enum kv_budget_mode)read_choice(d, KV_BUDGET_OFF);
+    ret->change.sets_min_age = read_flags(d, 1) != 0;
+    ret->change.min_age_s = read_svarint(&d->r);
+    ret->revision = read_svarint(&d->r);
+    return d->format >= STORE_BUDGET_FORMAT && ret->change.min_age_s >= 0 &&
+           ret->change.min_age_s <= KV_BUDGET_AGE_MAX_S;
+}
+
 static void read_auth(struct decoding *d, struct command *c)
 {
     struct auth_spec *to = &c->auth;
@@ -622,6 +644,8 @@ static bool read_command(struct decoding *d, uint8_t type, struct command *c)
     case COMMAND_STAGE:
     case COMMAND_UNSTAGE:
         return read_staging(d, c);
+    case COMMAND_BUDGET:
+        return read_budget(d, &c->budget);
     case COMMAND_ALARM:
         read_alarm(d, &c->alarm);
         return true;

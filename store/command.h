@@ -4,6 +4,7 @@
 
 #include "lib/base/arena.h"
 #include "store/auth.h"
+#include "store/budget.h"
 
 /* An append extends the last piece of the value (large/append.c). */
 #define FORMAT_APPENDS 3
@@ -18,6 +19,7 @@ enum command_type {
     COMMAND_LEASE_CHECKPOINT = 5,
     COMMAND_STAGE = 6,
     COMMAND_UNSTAGE = 7,
+    COMMAND_BUDGET = 15,
     COMMAND_ALARM = 16,
     COMMAND_AUTH = 17,
     COMMAND_CALLER = 18 /* comes before one of the others */
@@ -36,6 +38,7 @@ struct command {
     struct kv_txn_spec txn;
     int64_t compact_revision;
     struct store_alarm_change alarm;
+    struct store_budget_command budget;
     struct auth_spec auth;
     uint64_t auth_checked; /* see store_encode_auth() */
 

@@ -5,9 +5,6 @@
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 
-/* What a lease costs of the quota (etcd's figure). */
-#define ROOM_OF_LEASE 64u
-
 static void set_row(struct store *s, int64_t id, const struct lease_row *l)
 {
     uint8_t name[LEASE_NAME_SIZE];
@@ -230,8 +227,8 @@ enum status store_check_room_for_lease(const struct store *s)
 {
     struct store_stats stats;
     store_stats(s, &stats);
-    return stats.used_bytes + ROOM_OF_LEASE > stats.quota_bytes ? ST_NO_SPACE
-                                                                : ST_OK;
+    return stats.used_bytes + STORE_LEASE_ROOM > stats.quota_bytes ? ST_NO_SPACE
+                                                                   : ST_OK;
 }
 
 enum status store_lease(const struct store *s, int64_t id, bool *ret_found,

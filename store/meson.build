@@ -1,5 +1,6 @@
 store_lib = static_library('store',
   'alarms.c',
+  'budget.c',
   'apply.c',
   'auth_apply.c',
   'auth_check.c',

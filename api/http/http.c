@@ -133,8 +133,13 @@ static void answer_health(struct probe *p, const char *reason)
     const bool good = reason[0] == '\0';
     a->counts.health_success += good;
     a->counts.health_failures += !good;
-    (void)snprintf(text, sizeof text, "{\"health\":\"%s\",\"reason\":\"%s\"}%s",
-                   good ? "true" : "false", reason, good ? "" : "\n");
+    const char *warning =
+        good ? kv_quota_warning(&api_fresh_status(a)->history) : NULL;
+    (void)snprintf(text, sizeof text,
+                   "{\"health\":\"%s\",\"reason\":\"%s%s%s\"}%s",
+                   good ? "true" : "false", reason,
+                   warning != NULL ? "\",\"warning\":\"" : "",
+                   warning != NULL ? warning : "", good ? "" : "\n");
     struct grpc_http_request *r = p->request;
     probe_free(p);
     answer(r, good ? 200 : 503, TEXT, text);

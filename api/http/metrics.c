@@ -198,6 +198,19 @@ static void add_links(struct api *a, struct buf *b)
     }
 }
 
+static void add_backups(struct buf *b, const struct admin_backups *s)
+{
+    static const char age[] = "keelfs_backup_age_seconds";
+    head(b, age, "gauge", "Age of the last good backup; +Inf without one.");
+    if (s->last_s == 0) {
+        buf_printf(b, "%s +Inf\n", age);
+    } else {
+        buf_printf(b, "%s %" PRId64 "\n", age, s->age_s);
+    }
+    counter(b, "keelfs_backup_failures_total", s->failures,
+            "Scheduled backups that failed.");
+}
+
 static void add_upkeep(struct api *a, struct buf *b)
 {
     if (a->admin == NULL) {
@@ -217,6 +230,9 @@ static void add_upkeep(struct api *a, struct buf *b)
                                                            : "CORRUPT");
     }
     add_figures(b, &s.figures);
+    if (s.backups.scheduled) {
+        add_backups(b, &s.backups);
+    }
     add_durations(b, "etcd_disk_backend_snapshot_duration_seconds",
                   "How long snapshots took to be handed out.", &a->snapshots);
     add_links(a, b);
@@ -235,6 +251,8 @@ static void add_store(struct api *a, struct buf *b)
           "Size of the log's files.");
     gauge(b, "keelfs_log_entries", s->log_entries,
           "Entries that the log keeps.");
+    gauge(b, "keelfs_history_budget", s->history.budget,
+          "Whether the history budget is on.");
     gauge(b, "etcd_debugging_mvcc_keys_total", s->keys_count, "Live keys.");
     if (a->auth != NULL) {
         struct auth_facts facts;

@@ -59,6 +59,17 @@ static void add_warnings(struct buf *b, const struct api_options *o)
     buf_fini(&lines);
 }
 
+static void add_history(struct buf *b, const struct kv_history *h)
+{
+    wire_add_text(b, EXTENSION_BUDGET, h->budget ? "on" : "off");
+    wire_add_number(b, EXTENSION_MIN_AGE, (uint64_t)h->min_age_s);
+    wire_add_number(b, EXTENSION_SINCE, (uint64_t)h->since_s);
+    if (h->near_quota) {
+        wire_add_text(b, EXTENSION_WARNING, kv_quota_warning(h));
+        wire_add_text(b, EXTENSION_QUOTA_WARNING, kv_quota_warning(h));
+    }
+}
+
 /* etcdctl divides by it. */
 static uint64_t never_zero(uint64_t size)
 {
@@ -101,6 +112,7 @@ void api_status_rpc(struct api_call *c, struct bytes message)
         wire_add_number(b, EXTENSION_VALUE_MAX, s.kv.value_bytes_max);
         wire_add_number(b, EXTENSION_BEHIND_MIN, s.kv.behind_min);
     }
+    add_history(b, &s.kv.history);
     api_send_end(c);
 }
 
@@ -141,6 +153,46 @@ void api_alarm(struct api_call *c, struct bytes message)
                                     .type = (enum admin_alarm_type)q->alarm};
     if (api_submit_admin(c, &c->alarm.call, alarm_done)) {
         admin_alarm(c->api->admin, &c->alarm);
+    }
+}
+
+/* --- keelfspb.Maintenance/HistoryBudget ---
+ *
+ *   request   1 mode (0 unchanged, 1 on, 2 off)  2 set the minimum age
+ *             3 minimum age in seconds
+ *   response  1 header */
+
+static void budget_done(struct kv_call *call)
+{
+    struct api_call *c = container_of(call, struct api_call, history.call);
+    if (api_call_back(c)) {
+        kv_response_header(api_begin(c), &call->header);
+        api_send_end(c);
+    }
+}
+
+void api_history_budget(struct api_call *c, struct bytes message)
+{
+    uint64_t fields[4] = {0};
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    while (wire_next(&r, &f)) {
+        if (f.number < count_of(fields)) {
+            r.failed |= f.type != WIRE_VARINT;
+            fields[f.number] = f.value;
+        }
+    }
+    if (r.failed || fields[1] > KV_BUDGET_OFF ||
+        fields[3] > KV_BUDGET_AGE_MAX_S) {
+        api_fail(c, API_UNKNOWN_ACTION);
+        return;
+    }
+    c->history =
+        (struct admin_budget){.change = {.mode = (enum kv_budget_mode)fields[1],
+                                         .sets_min_age = fields[2] != 0,
+                                         .min_age_s = (int64_t)fields[3]}};
+    if (api_submit_admin(c, &c->history.call, budget_done)) {
+        admin_budget(c->api->admin, &c->history);
     }
 }
 

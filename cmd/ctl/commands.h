@@ -20,6 +20,9 @@ CTL_COMMAND(del);
 CTL_FLAGS(del);
 CTL_COMMAND(compaction);
 CTL_FLAGS(compaction);
+/* budget.c */
+CTL_COMMAND(history_budget);
+CTL_FLAGS(history_budget);
 /* txn.c */
 CTL_COMMAND(txn);
 CTL_FLAGS(txn);

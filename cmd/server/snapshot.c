@@ -13,6 +13,7 @@
 #include "cmd/flags/flag_value.h"
 #include "cmd/flags/flags.h"
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 #include "node/bootstrap/identity.h"
 #include "node/snapshot/restore.h"
 
@@ -173,9 +174,11 @@ static int run_status(const struct flags *f, const char *file)
 static const struct flag restore_flags[] = {
     ROW(TEXT, "data-dir", "", "", "",
         "the new data directory; without it, the name with '.etcd' behind it"),
-    ROW(TEXT, "name", "default", "", "", "name of the member"),
-    ROW(WORDS, "initial-cluster", "default=http://localhost:2380", "", "",
-        "the new cluster's members: name=URL, separated by commas"),
+    ROW(TEXT, "name", "default", "", "",
+        "name the member to restore; not needed if the snapshot has only one"),
+    ROW(WORDS, "initial-cluster", "", "", "",
+        "list the new cluster's members as name=URL, separated by commas; "
+        "without it, the snapshot's voting members"),
     ROW(TEXT, "initial-cluster-token", "etcd-cluster", "", "",
         "what tells this cluster from others with the same members"),
     ROW(URLS, "initial-advertise-peer-urls", "http://localhost:2380", "", "",
@@ -201,13 +204,12 @@ static bool has_all(const char *list, const char *parts)
     return true;
 }
 
-static enum status check_own_urls(const struct restore_options *o,
+static enum status check_own_urls(const char *name, const char *cluster,
                                   const char *own, struct fault *reterr)
 {
     char addresses[IDENTITY_ADDRESSES_MAX];
     struct identity *id = xcalloc(1, sizeof *id);
-    enum status st = identity_derive(o->name, o->cluster_token,
-                                     o->initial_cluster, id, reterr);
+    enum status st = identity_derive(name, "", cluster, id, reterr);
     if (st == ST_OK) {
         st = identity_strip_urls(own, addresses, sizeof addresses, reterr);
     }
@@ -219,15 +221,32 @@ static enum status check_own_urls(const struct restore_options *o,
                            "--initial-cluster '%s' and "
                            "--initial-advertise-peer-urls '%s' do not agree on "
                            "the addresses of '%s'",
-                           o->initial_cluster, own, o->name);
+                           cluster, own, name);
         }
     }
     free(id);
     return st;
 }
 
-static enum status restore(const struct flags *f,
-                           const struct restore_options *o,
+struct restoring {
+    const struct restore_options *options;
+    struct buf members; /* a line to print, if the list was not given */
+};
+
+static enum status check_members(void *arg, const char *name,
+                                 const char *cluster, struct fault *reterr)
+{
+    struct restoring *r = arg;
+    const struct restore_options *o = r->options;
+    if (o->initial_cluster == NULL) {
+        buf_printf(&r->members, "this is member '%s' of %s\n", name, cluster);
+    }
+    return o->peer_urls != NULL
+               ? check_own_urls(name, cluster, o->peer_urls, reterr)
+               : ST_OK;
+}
+
+static enum status restore(const struct restore_options *o,
                            struct restore_result *ret, struct fault *reterr)
 {
     if (o->mark_compacted != (o->bump_revision > 0)) {
@@ -236,9 +255,16 @@ static enum status restore(const struct flags *f,
             "--bump-revision and --mark-compacted belong together: "
             "give both or neither");
     }
-    const enum status st =
-        check_own_urls(o, flags_text(f, "initial-advertise-peer-urls"), reterr);
-    return st == ST_OK ? restore_snapshot(o, ret, reterr) : st;
+    return restore_snapshot(o, ret, reterr);
+}
+
+/* With a member list the defaults are etcd's; without one the snapshot decides.
+ */
+static const char *member_flag(const struct flags *f, const char *name)
+{
+    return flags_given(f, name) || flags_text(f, "initial-cluster")[0] != '\0'
+               ? flags_text(f, name)
+               : NULL;
 }
 
 static int run_restore(const struct flags *f, const char *file)
@@ -249,19 +275,29 @@ static int run_restore(const struct flags *f, const char *file)
     char own[512];
     (void)snprintf(own, sizeof own, "%s.etcd", name);
     const char *data_dir = flags_text(f, "data-dir");
+    const char *cluster = flags_text(f, "initial-cluster");
+    struct restoring restoring = {.options = NULL};
     const struct restore_options o = {
         .file = file,
         .data_dir = data_dir[0] != '\0' ? data_dir : own,
-        .name = name,
-        .initial_cluster = flags_text(f, "initial-cluster"),
+        .name = member_flag(f, "name"),
+        .initial_cluster = cluster[0] != '\0' ? cluster : NULL,
+        .peer_urls = member_flag(f, "initial-advertise-peer-urls"),
+        .check_members = check_members,
+        .arg = &restoring,
         .cluster_token = flags_text(f, "initial-cluster-token"),
         .skip_hash_check = flags_bool(f, "skip-hash-check"),
         .bump_revision = (uint64_t)flags_int(f, "bump-revision"),
         .mark_compacted = flags_bool(f, "mark-compacted"),
         .progress = {.moved = progress_moved}};
+    restoring.options = &o;
     progress_begin("restoring", NULL);
-    const enum status st = restore(f, &o, &result, &fault);
+    const enum status st = restore(&o, &result, &fault);
     progress_end();
+    if (st == ST_OK && restoring.members.size > 0) {
+        (void)fwrite(restoring.members.data, 1, restoring.members.size, stdout);
+    }
+    buf_fini(&restoring.members);
     if (st != ST_OK) {
         (void)fprintf(stderr, "keelfs snapshot restore: %s\n", fault.text);
         return 1;

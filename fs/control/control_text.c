@@ -111,6 +111,19 @@ static void add_leader(const struct kv_status *s, const char *label,
     }
 }
 
+static void add_history(const struct kv_history *h, struct buf *to)
+{
+    const time_t since_s = h->since_s;
+    char since[40] = "unknown";
+    struct tm utc;
+    if (since_s > 0 && gmtime_r(&since_s, &utc) != NULL) {
+        (void)strftime(since, sizeof since, "%Y-%m-%dT%H:%M:%SZ", &utc);
+    }
+    add(to, "history_since: %s", since);
+    add(to, "history_budget: %s", h->budget ? "on" : "off");
+    add(to, "history_min_age: %" PRId64 "s", h->min_age_s);
+}
+
 static void add_status(const struct fs *fs, const struct kv_status *s,
                        struct buf *to)
 {
@@ -140,6 +153,7 @@ static void add_status(const struct fs *fs, const struct kv_status *s,
     add(to, "store_quota_bytes: %" PRIu64, s->quota_bytes);
     add(to, "log_bytes: %" PRIu64, s->log_bytes);
     add(to, "log_entries: %" PRIu64, s->log_entries);
+    add_history(&s->history, to);
     if (fs->options.host != NULL) {
         add(to, "version: %s", fs->options.host->version);
     }
@@ -182,6 +196,9 @@ static void add_health(const struct fs *fs, const struct kv_status *s,
     }
     if (to->size == 0) {
         add(to, "ok");
+        if (s->history.near_quota) {
+            add(to, "warning: %s", kv_quota_warning(&s->history));
+        }
     }
 }
 

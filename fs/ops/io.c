@@ -101,6 +101,12 @@ static uint64_t stays_there(const struct fs_handle *h)
     return whole && fs_value_is_large(h->fs, had) ? had : 0;
 }
 
+/* What a question for room can carry. */
+static size_t asked_max(const struct fs *fs)
+{
+    return fs_status(fs).request_bytes_max / 2;
+}
+
 /* Whether the file may hold `size` bytes from there on, of which the store has
  * the first `there`, as far as can be told now. */
 static enum status may_grow(const struct fs_handle *h, off_t offset,
@@ -114,10 +120,18 @@ static enum status may_grow(const struct fs_handle *h, off_t offset,
     if (offset < 0 || size > max || (uint64_t)offset > max - size) {
         return ST_TOO_LARGE;
     }
-    return status.no_space ? ST_NO_SPACE
-           : status.quota_bytes != 0 &&
-                   status.used_bytes + (uint64_t)offset + size - there >
-                       status.quota_bytes
+    if (status.no_space) {
+        return status.history.ends_alarm ? ST_TOO_MANY : ST_NO_SPACE;
+    }
+    /* The history budget may free the space for a large file, so its close
+     * decides, unless it could never fit. */
+    uint64_t needs = (uint64_t)offset + size - there;
+    if (status.history.budget && needs > asked_max(h->fs) &&
+        needs < status.quota_bytes) {
+        needs = asked_max(h->fs);
+    }
+    return status.quota_bytes != 0 &&
+                   status.used_bytes + needs > status.quota_bytes
                ? ST_TOO_MANY /* as it seems */
                : ST_OK;
 }
@@ -155,12 +169,6 @@ static void asked_for_room(struct fs_call *c)
         fs_writing_refuse(h->writing, (uint64_t)c->offset, fs_call_status(c));
     }
     fs_reply_status(c, fs_call_status(c));
-}
-
-/* What a question for room can carry. */
-static size_t asked_max(const struct fs *fs)
-{
-    return fs_status(fs).request_bytes_max / 2;
 }
 
 /* What goes beyond the quota is refused at once, and not by the close.  The
@@ -203,7 +211,10 @@ static void write_step(struct fs_call *c)
         return;
     }
     if (st == ST_TOO_MANY) { /* a large one was asked for in part alone */
-        st = needs > asked_max(fs) ? ST_NO_SPACE : ST_OK;
+        const struct kv_status status = fs_status(fs);
+        const bool may_fit = status.history.budget ? needs < status.quota_bytes
+                                                   : needs <= asked_max(fs);
+        st = may_fit ? ST_OK : ST_NO_SPACE;
     }
     if (st != ST_OK && w != NULL) {
         fs_writing_refuse(w, (uint64_t)offset, st);

@@ -67,7 +67,7 @@ static int lack_of_room(const struct fs_call *c, const struct kv_item *item)
 {
     const bool cuts = (c->flags & O_TRUNC) != 0;
     if ((item == NULL || (cuts && item->value_size > 0)) &&
-        fs_status(c->fs).no_space) {
+        fs_status(c->fs).no_space && !fs_status(c->fs).history.ends_alarm) {
         return ENOSPC;
     }
     return item == NULL || fs_views_have_room(c->fs, item->value.size) ? 0

@@ -94,6 +94,12 @@ struct admin_alarm {
     size_t alarms_count;
 };
 
+/* Changes the cluster's history budget.  ST_INVALID, ST_OLD_MEMBER. */
+struct admin_budget {
+    struct kv_call call;
+    struct kv_budget_change change;
+};
+
 /* etcd's HashKV: CRC-32C over the kept versions up to `revision` (0: the
  * newest).  ST_COMPACTED, ST_FUTURE_REVISION. Runs beside the loop. */
 struct admin_hash {
@@ -153,6 +159,13 @@ struct admin_link {
     const struct times *round_trips;
 };
 
+/* Of this member's scheduled backups. */
+struct admin_backups {
+    bool scheduled;
+    int64_t last_s, age_s; /* of the newest good one; Unix time, 0: none */
+    uint64_t failures;
+};
+
 /* Beyond kv_status: what an operator asks one member. */
 struct admin_status {
     struct kv_status kv;
@@ -162,6 +175,7 @@ struct admin_status {
     const struct admin_alarm_member *alarms;
     size_t alarms_count;
     struct admin_figures figures;
+    struct admin_backups backups;
 };
 
 struct admin;
@@ -170,6 +184,7 @@ struct admin_ops {
     void (*members)(struct admin *a, struct admin_members *call);
     void (*move_leader)(struct admin *a, struct admin_move_leader *call);
     void (*alarm)(struct admin *a, struct admin_alarm *call);
+    void (*budget)(struct admin *a, struct admin_budget *call);
     void (*hash)(struct admin *a, struct admin_hash *call);
     void (*defragment)(struct admin *a, struct admin_defragment *call);
     void (*snapshot)(struct admin *a, struct admin_snapshot *call);
@@ -197,6 +212,11 @@ static inline void admin_move_leader(struct admin *a,
 static inline void admin_alarm(struct admin *a, struct admin_alarm *call)
 {
     a->ops->alarm(a, call);
+}
+
+static inline void admin_budget(struct admin *a, struct admin_budget *call)
+{
+    a->ops->budget(a, call);
 }
 
 static inline void admin_hash(struct admin *a, struct admin_hash *call)

@@ -23,6 +23,7 @@
 #define LIB_KV_KV_H
 
 #include "lib/base/list.h"
+#include "lib/kv/budget.h"
 #include "lib/kv/types.h"
 
 /* On whose behalf; borrowed for the length of the request. */
@@ -196,6 +197,7 @@ struct kv_member {
 struct kv_status {
     struct kv_header header;
     int64_t compact_revision;
+    struct kv_history history;
     uint64_t leader;   /* member id; 0: none known */
     enum kv_role role; /* of the member that answers */
     uint64_t applied;  /* index of the last log entry in the state */

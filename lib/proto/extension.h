@@ -25,6 +25,8 @@
  *   RangeResponse                      1020: the key at which a scan continues
  *   StatusResponse                     1001 = 1: the server knows all this
  *                                      1002, repeated: a warning, as text
+ *       1010 historyBudget  1011 historyMinAge  1012 historySince
+ *       1013 quotaWarning
  *
  * For remote mounts, from 0.3.0 on:
  *
@@ -73,6 +75,12 @@
 
 /* Bytes of a value in one response of Mount.Range. */
 #define EXTENSION_PART_MAX (256u << 10)
+
+/* Of StatusResponse. */
+#define EXTENSION_BUDGET        1010
+#define EXTENSION_MIN_AGE       1011
+#define EXTENSION_SINCE         1012
+#define EXTENSION_QUOTA_WARNING 1013
 
 /* Appended to a response: to RangeResponse, to WatchResponse. */
 void extension_add_items(struct buf *b, const struct kv_item *items,

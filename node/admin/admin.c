@@ -232,6 +232,11 @@ static void alarm(struct admin *a, struct admin_alarm *call)
     replica_alarm(upkeep_node(a)->replica, call);
 }
 
+static void budget(struct admin *a, struct admin_budget *call)
+{
+    replica_budget(upkeep_node(a)->replica, call);
+}
+
 static void status(struct admin *a, struct admin_status *ret)
 {
     const struct node *n = upkeep_node(a);
@@ -239,6 +244,7 @@ static void status(struct admin *a, struct admin_status *ret)
     ret->figures.log_syncs = n->log_syncs;
     ret->figures.store_commits = n->store_commits;
     ret->figures.late_heartbeats = n->late_heartbeats;
+    ret->backups = backup_schedule_status(upkeep_of(a)->backups);
     upkeep_defragmented(upkeep_of(a), &ret->figures.defragmented,
                         &ret->figures.to_defragment);
 }
@@ -253,6 +259,7 @@ static const struct admin_ops ops = {
     .members = upkeep_members,
     .move_leader = upkeep_move_leader,
     .alarm = alarm,
+    .budget = budget,
     .hash = upkeep_hash,
     .defragment = upkeep_defragment,
     .snapshot = upkeep_snapshot,
@@ -275,6 +282,7 @@ struct upkeep *upkeep_new(struct node *n, const struct node_options *o)
     lane_init(&u->pieces, n->loop, "keelfs-pieces");
     compactor_init(&u->compactor, &o->auto_compaction, loop_now_ns());
     u->check.every_ns = o->compare_ms * INT64_C(1000000);
+    u->backups = backup_schedule_new(u, o);
     return u;
 }
 
@@ -286,6 +294,7 @@ void upkeep_free(struct upkeep *u)
     must(list_is_empty(&u->finished));
     lane_fini(&u->slow);
     lane_fini(&u->pieces);
+    backup_schedule_free(u->backups);
     struct list *link;
     while ((link = list_pop(&u->ops)) != NULL) {
         struct upkeep_op *op = container_of(link, struct upkeep_op, link);
@@ -308,6 +317,7 @@ void upkeep_tick(struct upkeep *u)
         }
     }
     upkeep_auto_compact(u, now_ns);
+    backup_schedule_tick(u->backups, now_ns);
     check_tick(u, now_ns);
 }
 

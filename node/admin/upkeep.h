@@ -15,6 +15,7 @@
 #define NODE_ADMIN_UPKEEP_H
 
 #include "lib/kv/admin.h"
+#include "node/admin/backup_schedule.h"
 #include "node/admin/check.h"
 #include "node/admin/compactor.h"
 #include "node/lane.h"
@@ -70,6 +71,7 @@ struct upkeep {
     bool auto_compact_out;
 
     struct check check;
+    struct backup_schedule *backups; /* NULL: none */
 };
 
 struct upkeep *upkeep_new(struct node *n, const struct node_options *o);

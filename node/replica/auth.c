@@ -62,6 +62,7 @@ enum status replica_allows(const struct replica *r, const struct pending *p)
         }
         break;
     case PENDING_COMPACT:
+    case PENDING_BUDGET:
     case PENDING_MOVE:
     case PENDING_STAGE: /* what it is for was allowed: large_values.c */
     case PENDING_UNSTAGE:

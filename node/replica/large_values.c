@@ -246,7 +246,8 @@ bool replica_stages(struct replica *r, struct pending *p)
             r, &(struct kv_txn_spec){.success = &op, .success_count = 1});
     }
     if (st != ST_OK) {
-        pending_finish(&r->pending, p, st);
+        l->known = false; /* if it waits for space, it is checked again */
+        replica_refuse(r, p, st);
         return true;
     }
     if (!is_staged(r, fresh)) {
@@ -305,7 +306,14 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
                           const struct kv_txn_spec *txn)
 {
     struct fault fault;
-    enum status st = p->call->essential ? ST_OK : replica_check_room(r, txn);
+    /* A staged value has taken its space already, and refusing it now would
+     * leave the store full until the staging is dropped. */
+    const struct large *l = large_of(r, p);
+    const bool has_room =
+        p->call->essential ||
+        (l != NULL && l->splice.staged != 0 && !r->disk_full &&
+         !store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE));
+    enum status st = has_room ? ST_OK : replica_check_room(r, txn);
     if (st == ST_OK) {
         st = replica_may_use(r, store_txn_format(txn), &fault);
     }

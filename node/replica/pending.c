@@ -21,6 +21,7 @@ void pending_init(struct pending_table *t, uint64_t first_ticket,
     list_init(&t->moving);
     list_init(&t->staging);
     list_init(&t->fetching);
+    list_init(&t->waiting);
     list_init(&t->finished);
     list_init(&t->spare);
 }
@@ -183,6 +184,21 @@ void pending_set_fetched(struct pending_table *t, struct pending *p)
     must(p->place == PENDING_FETCHING);
     forget_ticket(t, p);
     move_to(p, &t->queued_reads, PENDING_QUEUED);
+}
+
+void pending_set_waiting(struct pending_table *t, struct pending *p)
+{
+    must(p->place == PENDING_QUEUED);
+    move_to(p, &t->waiting, PENDING_WAITING);
+}
+
+void pending_end_waiting(struct pending_table *t)
+{
+    list_each (link, &t->waiting) {
+        container_of(link, struct pending, link)->place = PENDING_QUEUED;
+    }
+    list_splice(&t->waiting, &t->queued_writes);
+    list_splice(&t->queued_writes, &t->waiting);
 }
 
 void pending_requeue(struct pending_table *t, struct pending *p)

@@ -9,6 +9,7 @@
  *   MOVING    waits for another leader
  *   STAGING   waits for a piece of its large value (large_values.c)
  *   FETCHING  a read waits for pages of the store's file
+ *   WAITING   a write waits until a compaction has freed space (budget.h)
  *   FINISHED  the answer is known and `done` is due
  *
  *   submit -> QUEUED -> PROPOSED -> (applied: done)
@@ -36,6 +37,7 @@ enum pending_kind {
     PENDING_TXN,
     PENDING_COMPACT,
     PENDING_ALARM,
+    PENDING_BUDGET,
     PENDING_LEASE,
     PENDING_MEMBERS,
     PENDING_MOVE,
@@ -52,6 +54,7 @@ enum pending_place {
     PENDING_MOVING,
     PENDING_STAGING,
     PENDING_FETCHING,
+    PENDING_WAITING,
     PENDING_FINISHED
 };
 
@@ -98,6 +101,7 @@ struct pending_table {
     struct list moving;
     struct list staging;
     struct list fetching;
+    struct list waiting;
     struct list finished;
     struct hmap tickets;
     struct heap deadlines; /* by ns */
@@ -144,6 +148,9 @@ void pending_set_reading(struct pending_table *t, struct pending *p);
 void pending_set_sweeping(struct pending_table *t, struct pending *p);
 void pending_set_moving(struct pending_table *t, struct pending *p);
 void pending_set_staging(struct pending_table *t, struct pending *p);
+void pending_set_waiting(struct pending_table *t, struct pending *p);
+/* All that wait return to the front of the queue, in order. */
+void pending_end_waiting(struct pending_table *t);
 /* Found again by its ticket, with which it goes back to the queue. */
 void pending_set_fetching(struct pending_table *t, struct pending *p);
 void pending_set_fetched(struct pending_table *t, struct pending *p);

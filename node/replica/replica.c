@@ -143,6 +143,7 @@ void replica_tick(struct replica *r)
     replica_tick_contact(r, was_leader);
     replica_hasten(r);
     r->alarms_due = true;
+    r->budget.due = true;
     lease_tick(r);
     replica_tick_read_leases(r);
     replica_tick_lag(r);
@@ -438,6 +439,7 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
     pending_expire(&r->pending, clock->now_ns);
     replica_send_again(r);
     replica_watch_staged(r);
+    replica_watch_budget(r);
     replica_propose_queued(r);
     questions_route(r);
     replica_lead_orders(r);

@@ -42,6 +42,8 @@ enum replica_work {
 };
 
 struct replica_options {
+    bool budget_by_default; /* a new cluster gets a history budget */
+    struct kv_budget_change budget_flags; /* proposed once after the start */
     uint64_t cluster_id, member_id;
     /* The members of a new cluster; of an old one the store knows them.  The
      * voters alone, or (copied) all that is to be known of them; a member that
@@ -291,6 +293,7 @@ void replica_move_leader(struct replica *r, struct admin_move_leader *call);
 /* What every answer carries; what an operator asks (lib/kv/admin.h). */
 void replica_header_of(const struct replica *r, struct kv_header *ret);
 void replica_alarm(struct replica *r, struct admin_alarm *call);
+void replica_budget(struct replica *r, struct admin_budget *call);
 void replica_admin_status(struct replica *r, struct admin_status *ret);
 
 #endif

@@ -102,7 +102,7 @@ static void step_aside(struct replica *r, const struct raft_status *s)
     }
 }
 
-static uint64_t enough_bytes(const struct store_stats *stats)
+uint64_t replica_alarm_ends_at(const struct store_stats *stats)
 {
     return stats->quota_bytes - stats->quota_bytes / 8;
 }
@@ -184,7 +184,7 @@ void replica_watch_alarms(struct replica *r)
     if (is_up || was_full) {
         struct store_stats stats;
         store_stats(r->store, &stats);
-        const bool enough = stats.used_bytes <= enough_bytes(&stats);
+        const bool enough = stats.used_bytes <= replica_alarm_ends_at(&stats);
         if (!is_up && !enough) {
             own_alarm(r, ADMIN_ALARM_RAISE, &alarm);
             return;

@@ -4,6 +4,7 @@
 
 #include "lib/base/codec.h"
 #include "node/peer/topic.h"
+#include "node/replica/budget.h"
 #include "node/replica/dedup.h"
 #include "node/replica/lease/lease.h"
 #include "node/replica/pending.h"
@@ -124,6 +125,8 @@ struct replica {
     struct store_staging idlest; /* is ended: */
     struct kv_call unstage;      /* under way when unstage_out */
     bool unstage_out;
+
+    struct budget budget;
 
     /* Alarms that this member raises and clears by its own judgement. */
     struct admin_alarm own_alarm; /* under way when own_alarm_out */
@@ -254,6 +257,8 @@ void replica_auth_applied(struct replica *r,
 void replica_watch_alarms(struct replica *r);
 /* A write was refused because the store has no room for it. */
 void replica_note_full(struct replica *r);
+/* The use at which a member clears its NOSPACE alarm. */
+uint64_t replica_alarm_ends_at(const struct store_stats *stats);
 void replica_answer_alarms(struct replica *r, struct admin_alarm *call);
 void replica_alarm_applied(struct replica *r,
                            const struct store_outcome *outcome);

@@ -199,6 +199,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
     *ret = (struct kv_status){
         .header = replica_header(r),
         .compact_revision = store_compact_revision(r->store),
+        .history = replica_history(r, &stats),
         .leader = s.soft.leader,
         .role = role_of(s.soft.role),
         .applied = s.applied,

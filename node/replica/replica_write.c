@@ -18,7 +18,7 @@ enum status replica_check_room(struct replica *r, const struct kv_txn_spec *txn)
     }
     const enum status st = store_check_room(r->store, txn);
     if (st == ST_NO_SPACE) {
-        replica_note_full(r);
+        replica_no_room(r, store_txn_room(txn));
     }
     return st;
 }
@@ -75,6 +75,9 @@ static enum status encode(struct replica *r, struct pending *p)
     if (p->kind == PENDING_ALARM) {
         encode_alarm(r, &stamp, p);
         return ST_OK;
+    }
+    if (p->kind == PENDING_BUDGET) {
+        return replica_encode_budget(r, &stamp, p);
     }
     if (p->kind == PENDING_LEASE) {
         return lease_encode(r, &stamp, p);
@@ -149,6 +152,10 @@ void replica_propose_queued(struct replica *r)
             replica_order(r, p);
             continue;
         }
+        if (p->kind == PENDING_TXN && !list_is_empty(&r->pending.waiting)) {
+            pending_set_waiting(&r->pending, p); /* keeps the order */
+            continue;
+        }
         if (replica_stages(r, p)) {
             continue;
         }
@@ -162,7 +169,7 @@ void replica_propose_queued(struct replica *r)
             st = ST_NO_SPACE;
         }
         if (st != ST_OK) {
-            pending_finish(&r->pending, p, st);
+            replica_refuse(r, p, st);
             continue;
         }
         replica_add_proposal(r, count++,
@@ -201,6 +208,7 @@ static void propose_lost_again(struct replica *r, uint64_t term)
 {
     if (term > r->applied_term) {
         r->applied_term = term;
+        replica_budget_term_began(r, term);
         r->submitted |= pending_requeue_before(&r->pending, term);
     }
 }

@@ -12,6 +12,7 @@
 #include "lib/base/must.h"
 #include "node/bootstrap/identity.h"
 #include "node/bootstrap/join.h"
+#include "node/snapshot/restore_members.h"
 #include "node/snapshot/snapshot_file.h"
 #include "node/snapshot/temp_data_dir.h"
 
@@ -21,6 +22,7 @@ struct restore {
     const struct restore_options *options;
     struct snapshot_file file;
     struct identity identity;
+    struct restore_members members;
     struct building building;
     bool is_inside; /* of the data directory, which exists */
     struct store_import *import;
@@ -120,11 +122,38 @@ static enum status give_name(struct restore *r, struct fault *reterr)
 
 /* --- the state --- */
 
+static enum status identify(struct restore *r, struct fault *reterr)
+{
+    const struct restore_options *o = r->options;
+    struct restore_members *m = &r->members;
+    enum status st = restore_members_choose(m, o, reterr);
+    if (st == ST_OK) {
+        st = identity_derive(m->name, o->cluster_token, m->cluster,
+                             &r->identity, reterr);
+    }
+    return st == ST_OK && o->check_members != NULL
+               ? o->check_members(o->arg, m->name, m->cluster, reterr)
+               : st;
+}
+
+static bool is_identified(const struct restore *r)
+{
+    return r->identity.member_id != 0;
+}
+
 static enum status take(void *arg, struct bytes piece, struct fault *reterr)
 {
     struct restore *r = arg;
     const struct restore_progress *p = &r->options->progress;
-    const enum status st = store_import_write(r->import, piece, reterr);
+    struct store_transfer_info info;
+    enum status st = store_import_write(r->import, piece, reterr);
+    if (st == ST_OK && !is_identified(r) &&
+        store_import_info(r->import, &info)) {
+        st = restore_members_of_record(
+            &r->members, store_import_record(r->import, MEMBERSHIP_RECORD),
+            reterr);
+        st = st == ST_OK ? identify(r, reterr) : st;
+    }
     r->done += piece.size;
     if (p->moved != NULL) {
         p->moved(p->arg, r->done, r->file.stream_size);
@@ -188,6 +217,7 @@ static enum status import_db(struct restore *r, struct restore_result *ret,
         .index = at->index,
         .term = at->term,
         .shares = true,
+        .with_budget = true,
         .bump_revision = o->bump_revision,
         .mark_compacted = o->mark_compacted,
         .progress = {.moved = o->progress.moved, .arg = o->progress.arg}};
@@ -221,7 +251,7 @@ static enum status import_db(struct restore *r, struct restore_result *ret,
 static enum status set_members(struct restore *r, struct fault *reterr)
 {
     struct membership *members =
-        join_first_members(&r->identity, r->options->initial_cluster);
+        join_first_members(&r->identity, r->members.cluster);
     const enum status st = building_set_members(&r->building, members, reterr);
     free(members);
     return st;
@@ -258,8 +288,7 @@ static enum status restore(struct restore *r, struct restore_result *ret,
                            struct fault *reterr)
 {
     const struct restore_options *o = r->options;
-    enum status st = identity_derive(o->name, o->cluster_token,
-                                     o->initial_cluster, &r->identity, reterr);
+    enum status st = o->initial_cluster != NULL ? identify(r, reterr) : ST_OK;
     if (st == ST_OK) {
         st = building_check_free(o->data_dir, reterr);
     }
@@ -269,12 +298,16 @@ static enum status restore(struct restore *r, struct restore_result *ret,
     if (st == ST_OK && !o->skip_hash_check) {
         st = snapshot_file_verify(&r->file, NULL, reterr);
     }
+    if (st == ST_OK && !is_identified(r) && r->file.info.is_db) {
+        st = restore_members_of_db(&r->members, &r->file.db, reterr);
+        st = st == ST_OK ? identify(r, reterr) : st;
+    }
     if (st != ST_OK) {
         return st;
     }
+    st = build(r, ret, reterr);
     ret->cluster_id = r->identity.cluster_id;
     ret->member_id = r->identity.member_id;
-    st = build(r, ret, reterr);
     building_end(&r->building, st != ST_OK);
     return st;
 }
@@ -288,6 +321,7 @@ enum status restore_snapshot(const struct restore_options *o,
     r->file.fd = -1;
     const enum status st = restore(r, ret, reterr);
     snapshot_file_close(&r->file);
+    restore_members_fini(&r->members);
     free(r);
     return st;
 }

@@ -42,7 +42,18 @@ enum status snapshot_file_check(const char *path,
 struct restore_options {
     const char *file;
     const char *data_dir;
-    const char *name, *initial_cluster, *cluster_token;
+    const char *cluster_token;
+    /* initial_cluster NULL: the snapshot's members (restore_members.h).  Then
+     * `name` may be NULL too, and peer_urls, if not NULL, may select the
+     * member.
+     */
+    const char *name, *initial_cluster, *peer_urls;
+    /* May be NULL.  Called with the name and the list that are used, before the
+     * data directory is made; a failure ends the restore. */
+    enum status (*check_members)(void *arg, const char *name,
+                                 const char *initial_cluster,
+                                 struct fault *reterr);
+    void *arg;
     bool skip_hash_check;   /* of the file's SHA-256; the stream in it has
                                checksums of its own, which are verified */
     uint64_t bump_revision; /* the next revision is so much higher */

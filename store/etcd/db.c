@@ -7,6 +7,7 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 #include "lib/proto/wire.h"
+#include "store/budget.h"
 #include "store/etcd/names.h"
 #include "store/etcd/users.h"
 #include "store/snapshot/load.h"
@@ -457,6 +458,14 @@ static enum status find_end(const struct loading *l,
     return ST_OK;
 }
 
+static enum status take_budget(void *arg, const struct bolt_item *row,
+                               struct fault *reterr)
+{
+    return bytes_equal(row->key, bytes_of(ETCD_META_BUDGET))
+               ? store_set_record(arg, STORE_BUDGET_RECORD, row->value, reterr)
+               : ST_OK;
+}
+
 enum status etcd_db_load(const struct etcd_db *db, struct store *s,
                          const struct etcd_db_how *how, struct fault *reterr)
 {
@@ -474,6 +483,9 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
     }
     if (st == ST_OK && how->with_alarms) {
         st = each(&db->file, "alarm", take_alarm, &l, reterr);
+    }
+    if (st == ST_OK && how->with_budget) {
+        st = each(&db->file, "meta", take_budget, s, reterr);
     }
     if (st == ST_OK) {
         st = load_users(&l, reterr);
@@ -605,4 +617,23 @@ enum status etcd_db_count(const struct etcd_db *db,
         ret->revision = db->info.revision;
     }
     return st;
+}
+
+static enum status pass_member(void *arg, const struct bolt_item *row,
+                               struct fault *reterr)
+{
+    const struct etcd_db_members *to = arg;
+    struct etcd_member one = {0};
+    const bool is_valid = etcd_member_read(row->value, &one);
+    if (is_valid) {
+        to->on_member(to->arg, &one);
+    }
+    etcd_member_fini(&one);
+    return is_valid ? ST_OK : damaged("a member", reterr);
+}
+
+enum status etcd_db_members(const struct etcd_db *db, struct etcd_db_members to,
+                            struct fault *reterr)
+{
+    return each(&db->file, "members", pass_member, &to, reterr);
 }

@@ -44,6 +44,7 @@ struct etcd_db_how {
     uint64_t bump_revision; /* added to the revision */
     bool mark_compacted;    /* the revision after that is the compact one */
     bool with_alarms;       /* it goes on as the same cluster */
+    bool with_budget;       /* the history budget, if keelfs saved one */
     bool shares;            /* as in store_load_start */
     int64_t time_ns;        /* of keys whose time is not known */
     struct etcd_db_progress progress;
@@ -61,6 +62,14 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
  *   ST_CORRUPT, and the source's */
 enum status etcd_db_member(const struct etcd_db *db, struct etcd_member *m,
                            struct fault *reterr) MUST_USE;
+
+/* Calls on_member for each member. */
+struct etcd_db_members {
+    void (*on_member)(void *arg, const struct etcd_member *m);
+    void *arg;
+};
+enum status etcd_db_members(const struct etcd_db *db, struct etcd_db_members to,
+                            struct fault *reterr) MUST_USE;
 
 /* Calls on_id for each member that was removed from the cluster. */
 struct etcd_db_ids {

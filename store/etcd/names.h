@@ -44,6 +44,10 @@ static inline bool etcd_revision_read(struct bytes from,
     return is_one && ret->main >= 0;
 }
 
+/* A row of "meta" that etcd ignores: the store's record of the history budget.
+ */
+#define ETCD_META_BUDGET "keelfsBudget"
+
 /* --- rows of "keelfs", which etcd leaves alone --- */
 
 #define KEPT_BUCKET "keelfs"

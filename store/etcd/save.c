@@ -10,6 +10,7 @@
 #include "lib/base/text.h"
 #include "lib/proto/wire.h"
 #include "store/auth_state.h"
+#include "store/budget.h"
 #include "store/etcd/bolt/write.h"
 #include "store/etcd/names.h"
 #include "store/etcd/users.h"
@@ -274,6 +275,11 @@ static void fill_meta(const struct etcd_save *s, struct rows *r)
     add_number(r, "consistent_index", s->info.index);
     add_number(r, "term", s->info.term);
     add_row(r, "storageVersion", bytes_of("3.6.0"));
+    const struct bytes budget =
+        store_record(store_scan_view(s->scan), STORE_BUDGET_RECORD);
+    if (budget.size > 0) {
+        add_row(r, ETCD_META_BUDGET, budget);
+    }
     if (compacted > 0) {
         uint8_t bytes[ETCD_REVISION_SIZE_MAX];
         const struct etcd_revision rev = {.main = compacted};

@@ -2,6 +2,7 @@
 
 #include "store/mvcc/cost.h"
 
+#include "store/budget.h"
 #include "store/internal.h"
 
 /* What a key costs beside its bytes (etcd's figure). */
@@ -64,6 +65,11 @@ uint64_t cost_txn_room(const struct kv_txn_spec *txn)
     const uint64_t success = ops_room(txn->success, txn->success_count);
     const uint64_t failure = ops_room(txn->failure, txn->failure_count);
     return success > failure ? success : failure;
+}
+
+uint64_t store_txn_room(const struct kv_txn_spec *txn)
+{
+    return cost_txn_room(txn);
 }
 
 enum status store_check_room(const struct store *s,

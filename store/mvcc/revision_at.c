@@ -3,6 +3,7 @@
  * so the one wanted is found by halving. */
 
 #include "lib/base/must.h"
+#include "store/budget.h"
 #include "store/internal.h"
 #include "store/watch/events.h"
 
@@ -19,6 +20,16 @@ static enum status time_of(const struct store *s, int64_t revision,
     *ret = st == ST_OK && changes.count > 0 ? changes.list[0].version.mtime_ns
                                             : INT64_MIN;
     return st;
+}
+
+int64_t store_revision_time_ns(const struct store *s, int64_t revision)
+{
+    struct arena a = {0};
+    struct fault fault; /* a read of that revision reports it */
+    int64_t at;
+    const enum status st = time_of(s, revision, &a, &at, &fault);
+    arena_fini(&a);
+    return st == ST_OK && at > 0 ? at : 0;
 }
 
 enum status store_revision_at(const struct store *s, int64_t time_ns,

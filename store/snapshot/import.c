@@ -153,6 +153,12 @@ uint64_t store_import_position(const struct store_import *i)
     return i->position;
 }
 
+struct bytes store_import_record(const struct store_import *i, const char *name)
+{
+    const struct buf *record = state_records_find(&i->state.records, name);
+    return record != NULL ? buf_bytes(record) : BYTES_NONE;
+}
+
 bool store_import_info(const struct store_import *i,
                        struct store_transfer_info *ret)
 {

@@ -116,6 +116,9 @@ uint64_t store_import_position(const struct store_import *i);
 /* False until the stream's beginning is there and verified. */
 bool store_import_info(const struct store_import *i,
                        struct store_transfer_info *ret);
+/* A record of the state, once store_import_info() is true; empty: none. */
+struct bytes store_import_record(const struct store_import *i,
+                                 const char *name);
 
 /* For a new cluster that begins with this state: after the last byte, before
  * finish.  The old cluster's records (its members, alarms) go; the index is at

@@ -75,6 +75,7 @@ def rows() -> dict[str, tuple[str, Any]]:
         cluster + "MemberPromote": ("root", pb.MemberPromoteRequest(ID=1)),
         cluster + "MemberList": ("user", pb.MemberListRequest()),
         "keelfspb.Cluster/MemberChange": ("root", b""),
+        "keelfspb.Maintenance/HistoryBudget": ("root", b""),
         upkeep + "Alarm": ("user", pb.AlarmRequest()),
         upkeep + "Status": ("user", pb.StatusRequest()),
         upkeep + "Defragment": ("root", pb.DefragmentRequest()),

@@ -24,7 +24,7 @@ from tap import expect, expect_equal  # noqa: E402
 # What differs between any two servers, and what only 3.6 says of itself.
 OWN = {"cluster_id", "member_id", "raft_term", "leader", "dbSize", "raftIndex", "raftTerm",
        "raftAppliedIndex", "dbSizeInUse", "storageVersion", "dbSizeQuota", "downgradeInfo", "peerURLs", "clientURLs",
-       "hash", "extensions"}
+       "hash", "extensions", "historyBudget", "historySince"}
 
 
 def b64(text: str) -> str:

@@ -151,7 +151,8 @@ def keeping_the_value_of_a_key_that_the_transaction_deletes(at):
 def a_full_store_takes_writes_again_when_there_is_space(at):
     from schema import pb
     import rpc
-    server = servers.Keelfs(arguments=["--quota-backend-bytes", str(16 << 20)])
+    server = servers.Keelfs(arguments=["--quota-backend-bytes", str(16 << 20),
+                                       "--auto-compaction-retention", "0"])
     server.start()
     server.wait()
     client = rpc.Client(server.address)

@@ -39,6 +39,19 @@ const struct flag server_flags[] = {
          "right ones"),
     USED(COUNT, "max-value-bytes", "67108864", "",
          "largest file that a mount can write"),
+    USED(CHOICE, "history-budget", "auto", "auto on off",
+         "set for the cluster whether the oldest history is compacted before "
+         "it fills the quota; auto keeps the setting, which is on in a new "
+         "cluster without auto-compaction-retention"),
+    USED(DURATION, "history-min-age", "0s", "",
+         "set for the cluster how long the history budget keeps history, even "
+         "if writes are refused"),
+    USED(TEXT, "backup-dir", "", "",
+         "save verified compact snapshots into this directory on a schedule"),
+    USED(DURATION, "backup-interval", "1h", "",
+         "wait this long between backups"),
+    USED(COUNT, "backup-keep", "24", "",
+         "keep this many of the member's backups"),
     USED(COUNT, "loop-spin", "50", "",
          "microseconds that the server looks for more work before it sleeps; "
          "0 where cores are scarce"),
@@ -171,7 +184,7 @@ const struct flag server_flags[] = {
          "ask before an election whether it could be won"),
     USED(TEXT, "auto-compaction-retention", "0", "",
          "history kept by compaction: a time or a number of revisions; 0 "
-         "keeps all"),
+         "for no such limit"),
     USED(CHOICE, "auto-compaction-mode", "periodic", "periodic revision",
          "what auto-compaction-retention counts"),
     MOOT(CHOICE, "v2-deprecation", "write-only",

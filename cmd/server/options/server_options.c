@@ -182,6 +182,72 @@ static enum status compaction_from(const struct flags *f,
     return ST_OK;
 }
 
+/* Rounded up to whole seconds. */
+static enum status seconds_from(const struct flags *f, const char *name,
+                                int64_t min_s, int64_t *ret,
+                                struct fault *reterr)
+{
+    const int64_t ns = flags_int(f, name); /* may be negative */
+    *ret = ns / 1000000000 + (ns % 1000000000 > 0);
+    return ns >= min_s * 1000000000 && *ret <= KV_BUDGET_AGE_MAX_S
+               ? ST_OK
+               : fault_set(reterr, ST_INVALID,
+                           "--%s must be from %llds to 100 years", name,
+                           (long long)min_s);
+}
+
+static enum status budget_from(const struct flags *f, struct server_options *o,
+                               struct fault *reterr)
+{
+    const char *mode = flags_text(f, "history-budget");
+    struct kv_budget_change *c = &o->budget_flags;
+    c->mode = strcmp(mode, "on") == 0    ? KV_BUDGET_ON
+              : strcmp(mode, "off") == 0 ? KV_BUDGET_OFF
+                                         : KV_BUDGET_UNSET;
+    c->sets_min_age = flags_given(f, "history-min-age");
+    o->budget_by_default = c->mode != KV_BUDGET_OFF &&
+                           !flags_given(f, "auto-compaction-retention");
+    return seconds_from(f, "history-min-age", 0, &c->min_age_s, reterr);
+}
+
+static bool is_within(const char *path, const char *directory)
+{
+    size_t size = strlen(directory);
+    while (size > 0 && directory[size - 1] == '/') {
+        size--;
+    }
+    return strncmp(path, directory, size) == 0 &&
+           (path[size] == '/' || path[size] == '\0');
+}
+
+static enum status backups_from(const struct flags *f, struct server_options *o,
+                                struct fault *reterr)
+{
+    const char *dir = flags_text(f, "backup-dir");
+    const struct flag_setting *mounts = flags_setting(f, "mount");
+    if (dir[0] == '\0') {
+        if (flags_given(f, "backup-interval") ||
+            flags_given(f, "backup-keep")) {
+            note(o, "--backup-dir is not set, so no backups are saved");
+        }
+        return ST_OK;
+    }
+    for (size_t i = 0; i < mounts->count; i++) {
+        if (is_within(dir, mounts->values[i])) {
+            return fault_set(reterr, ST_INVALID,
+                             "--backup-dir '%s' is inside the mount '%s': give "
+                             "a directory outside the store",
+                             dir, mounts->values[i]);
+        }
+    }
+    o->backup_dir = dir;
+    const enum status st =
+        seconds_from(f, "backup-interval", 1, &o->backup_interval_s, reterr);
+    return st == ST_OK ? check_range(f, "backup-keep", 1, 100000,
+                                     &o->backups_kept, reterr)
+                       : st;
+}
+
 /* --- the cluster --- */
 
 /* "<name>=<url>" for each URL of a list; owned by the caller. */
@@ -402,6 +468,12 @@ enum status server_options_from(const struct flags *f,
         st = compaction_from(f, &o, reterr);
     }
     if (st == ST_OK) {
+        st = budget_from(f, &o, reterr);
+    }
+    if (st == ST_OK) {
+        st = backups_from(f, &o, reterr);
+    }
+    if (st == ST_OK) {
         st = cluster_from(f, &o, reterr);
     }
     if (st == ST_OK) {
@@ -469,6 +541,11 @@ void server_options_to_node(const struct server_options *o,
     ret->value_bytes_max = o->value_bytes_max;
     ret->log_keep_entries = o->log_keep_entries;
     ret->auto_compaction = o->auto_compaction;
+    ret->budget_by_default = o->budget_by_default;
+    ret->budget_flags = o->budget_flags;
+    ret->backup_dir = o->backup_dir;
+    ret->backup_interval_s = o->backup_interval_s;
+    ret->backups_kept = (size_t)o->backups_kept;
     ret->compare_ms = o->compare_ms;
     ret->read_leases = o->read_leases;
 }

@@ -43,6 +43,10 @@ struct server_options {
     uint64_t value_bytes_max;
     uint64_t log_keep_entries;
     struct compactor_options auto_compaction;
+    bool budget_by_default;
+    struct kv_budget_change budget_flags;
+    const char *backup_dir; /* NULL: none */
+    int64_t backup_interval_s, backups_kept;
 
     /* Comma-separated URLs; "" for none. */
     const char *listen_client_urls;

@@ -150,7 +150,7 @@ enum status lease_encode(struct replica *r, const struct store_stamp *stamp,
     if (lease->op == KV_LEASE_GRANT) {
         const enum status st = encode_grant(r, stamp, lease);
         if (st == ST_NO_SPACE) {
-            replica_note_full(r);
+            replica_no_room(r, STORE_LEASE_ROOM);
         }
         return st;
     }

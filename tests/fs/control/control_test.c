@@ -68,7 +68,10 @@ TEST(control, status_says_everything_that_is_known)
                                "store_used_bytes: 524288\n"
                                "store_quota_bytes: 1073741824\n"
                                "log_bytes: 134217728\n"
-                               "log_entries: 5077\n");
+                               "log_entries: 5077\n"
+                               "history_since: unknown\n"
+                               "history_budget: off\n"
+                               "history_min_age: 0s\n");
     EXPECT_TEXT(cat("leader"), "south\n");
     EXPECT_TEXT(cat("members"), "a1 north self\n"
                                 "b2 south leader\n"

@@ -180,7 +180,7 @@ def an_append_costs_300_bytes_more_than_the_line_at_every_size(base):
         os.makedirs(c.members[0].root + "/var/log")
         for role, m in (("leader", c.leader()), ("follower", c.followers()[0])):
             for size in (0, 1000, 55000, 20 * MB):
-                name = "/var/log/%s-%d.log" % (role, size)
+                name = ("/var/log/%s-%d" % (role, size)).ljust(36, "_") + ".log"  # 40 bytes
                 calls.put(m.root + name, some(size))
                 before, index = stored(m), max(entry_sizes(m))
                 lines = append_lines(m.root + name, count)

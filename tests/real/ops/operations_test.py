@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/OPERATIONS.md and docs/TLS.md, command by command, on machines of their own.
+"""docs/OPERATIONS.md, BACKUP.md and TLS.md, command by command, on machines of their own.
 
 "n1$ COMMAND" on a page runs on the machine n1, "all$ COMMAND" on n1, n2 and n3 at once.  A
 comment "<!-- n1$ COMMAND -->" is an accident, or what would be long to read.  What the first
@@ -230,6 +230,11 @@ def follow(base, page):
 @test(limit=900, needs=("ip", "unshare", "curl", "mkfs.ext4"), soak="takes minutes")
 def the_tasks_of_an_operator_are_what_happens(base):
     follow(base, "OPERATIONS.md")
+
+
+@test(limit=300, needs=("ip", "unshare", "curl"))
+def the_backup_and_restore_recipes_work(base):
+    follow(base, "BACKUP.md")
 
 
 @test(limit=300, needs=("ip", "unshare", "openssl"))

@@ -1,0 +1,86 @@
+/* history-budget: shows or changes the cluster's setting. */
+
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/session.h"
+#include "lib/kv/budget.h"
+#include "lib/proto/wire.h"
+
+const struct ctl_flag ctl_history_budget_flags[] = {
+    {"min-age", 0, CTL_TIME, "0s",
+     "keep history that is younger than this, even if writes are refused"},
+    {0},
+};
+
+static struct kv_budget_change change_of(const struct args *a)
+{
+    struct kv_budget_change c = {.sets_min_age = args_given(a, "min-age")};
+    const int64_t ms = args_ms(a, "min-age");
+    if (a->words_count == 1 && strcmp(a->words[0], "on") == 0) {
+        c.mode = KV_BUDGET_ON;
+    } else if (a->words_count == 1 && strcmp(a->words[0], "off") == 0) {
+        c.mode = KV_BUDGET_OFF;
+    } else if (a->words_count > 0) {
+        ctl_fail(CTL_BAD_ARGS, "history-budget takes 'on', 'off' or nothing");
+    }
+    c.min_age_s = (ms + 999) / 1000;
+    if (ms < 0 || c.min_age_s > KV_BUDGET_AGE_MAX_S) {
+        ctl_fail(CTL_BAD_ARGS, "--min-age must be from 0s to 100 years");
+    }
+    return c;
+}
+
+static const Etcdserverpb__StatusResponse *ask_status(void)
+{
+    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
+    const Etcdserverpb__StatusResponse *r =
+        session_ask("/etcdserverpb.Maintenance/Status", &request.base,
+                    &etcdserverpb__status_response__descriptor);
+    if (r->historybudget[0] == '\0') {
+        ctl_fail(CTL_BAD_FEATURE,
+                 "%s has no history budget: it needs keelfs 0.3.0 or later",
+                 session_endpoint_now());
+    }
+    return r;
+}
+
+static void set(const struct kv_budget_change *c)
+{
+    struct buf request = {0};
+    wire_add_number(&request, 1, c->mode);
+    wire_add_number(&request, 2, c->sets_min_age);
+    wire_add_number(&request, 3, (uint64_t)c->min_age_s);
+    (void)ask_status();
+    (void)session_ask_bytes("/keelfspb.Maintenance/HistoryBudget",
+                            buf_bytes(&request),
+                            &etcdserverpb__compaction_response__descriptor);
+    buf_fini(&request);
+}
+
+int ctl_history_budget(const struct args *a)
+{
+    const struct kv_budget_change c = change_of(a);
+    const enum form form = print_form(a);
+    if (form != FORM_SIMPLE && form != FORM_JSON) {
+        print_unsupported(a);
+    }
+    session_begin(a);
+    if (c.mode != KV_BUDGET_UNSET || c.sets_min_age) {
+        set(&c);
+    } else {
+        (void)session_members(true); /* the member catches up first */
+    }
+    const Etcdserverpb__StatusResponse *r = ask_status();
+    if (form == FORM_JSON) {
+        (void)printf("{\"budget\":%s,\"minAge\":%lld,\"since\":%lld}\n",
+                     strcmp(r->historybudget, "on") == 0 ? "true" : "false",
+                     (long long)r->historyminage, (long long)r->historysince);
+    } else {
+        (void)printf("history budget: %s, minimum age %llds\n",
+                     r->historybudget, (long long)r->historyminage);
+    }
+    return 0;
+}

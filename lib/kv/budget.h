@@ -1,0 +1,47 @@
+/* The history budget: the cluster's setting that compacts the oldest history
+ * before it fills the quota (docs/HISTORY.md). */
+#ifndef LIB_KV_BUDGET_H
+#define LIB_KV_BUDGET_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#define KV_BUDGET_AGE_MAX_S (INT64_C(100) * 366 * 24 * 3600)
+
+/* The numbers are stored. */
+enum kv_budget_mode { KV_BUDGET_UNSET, KV_BUDGET_ON, KV_BUDGET_OFF };
+
+/* What is unset stays as it is. */
+struct kv_budget_change {
+    enum kv_budget_mode mode;
+    bool sets_min_age;
+    int64_t min_age_s; /* 0 to KV_BUDGET_AGE_MAX_S */
+};
+
+struct kv_history {
+    bool budget;
+    bool near_quota;   /* of the member that reports it: kv_quota_warning() */
+    bool ends_alarm;   /* the budget may be about to end the NOSPACE alarm */
+    int64_t min_age_s; /* the budget keeps younger history */
+    int64_t since_s;   /* Unix time of the oldest revision; 0: unknown */
+};
+
+/* NULL: there is nothing to warn of.  The text needs no escaping in JSON. */
+static inline const char *kv_quota_warning(const struct kv_history *h)
+{
+    if (!h->near_quota) {
+        return NULL;
+    }
+    return h->budget
+               ? "the store uses 80 % of its quota or more despite the history "
+                 "budget: delete data and compact, lower --history-min-age, or "
+                 "raise "
+                 "--quota-backend-bytes"
+               : "the store uses 80 % of its quota or more and the history "
+                 "budget is off: run 'keelfs history-budget on', start a "
+                 "member with --history-budget=on, or raise "
+                 "--quota-backend-bytes";
+}
+
+#endif

@@ -1,0 +1,335 @@
+/* IDLE -> scan -> IDLE, if the newest backup is recent enough
+ *              -> save -> scan -> IDLE
+ *
+ * A scan finds the newest backup and removes those beyond the number to keep.
+ * No backup is removed to make space for one that is not verified yet. */
+
+#include "node/admin/backup_schedule.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "lib/base/array.h"
+#include "lib/base/disk.h"
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/admin/backup_file.h"
+#include "node/admin/upkeep.h"
+
+#define SECOND_NS     INT64_C(1000000000)
+#define RETRY_S       60
+#define TIME_FORM     "%Y%m%dT%H%M%SZ"
+#define NAME_SIZE_MAX 96
+/* Left free on a disk that the member needs itself: a few log segments. */
+#define RESERVE_BYTES (UINT64_C(256) << 20)
+
+struct backup_schedule {
+    struct upkeep *upkeep;
+    char *dir;
+    int64_t interval_s;
+    size_t keep;
+
+    bool busy;      /* a scan or a save is in progress */
+    bool saved;     /* this scan follows a save */
+    int64_t due_ns; /* of the next scan */
+    int64_t last_s; /* Unix time of the newest backup; 0: none */
+    uint64_t failures;
+    struct backup_file save;
+    char path[PATH_MAX + NAME_SIZE_MAX];
+
+    /* The lane's thread owns these during a scan. */
+    struct lane_job job;
+    int64_t newest_s;
+    uint64_t spare_bytes;
+    enum status status;
+    struct fault fault;
+};
+
+static int64_t unix_now_s(void)
+{
+    struct timespec now;
+    must(clock_gettime(CLOCK_REALTIME, &now) == 0);
+    return now.tv_sec;
+}
+
+static void name_of(const struct backup_schedule *s, int64_t time_s,
+                    char ret[NAME_SIZE_MAX])
+{
+    const time_t t = time_s;
+    struct tm utc;
+    char text[40] = "";
+    if (gmtime_r(&t, &utc) != NULL) {
+        (void)strftime(text, sizeof text, TIME_FORM, &utc);
+    }
+    (void)snprintf(ret, NAME_SIZE_MAX, "keelfs-%016llx-%s.snapshot",
+                   (unsigned long long)s->upkeep->node->member_id, text);
+}
+
+/* What follows the name of a backup of this member; NULL: it is none. */
+static const char *read_name(const struct backup_schedule *s, const char *name,
+                             int64_t *ret_time_s)
+{
+    const char *dash = strrchr(name, '-');
+    struct tm utc = {0};
+    char own[NAME_SIZE_MAX];
+    if (dash == NULL || strptime(dash + 1, TIME_FORM, &utc) == NULL) {
+        return NULL;
+    }
+    *ret_time_s = timegm(&utc);
+    name_of(s, *ret_time_s, own);
+    return strncmp(name, own, strlen(own)) == 0 ? name + strlen(own) : NULL;
+}
+
+/* --- on the lane's thread --- */
+
+struct backup_times {
+    int64_t *list;
+    size_t count, capacity;
+};
+
+/* Also removes the partial files that a crash left.  Backups that are dated in
+ * the future (the clock was set back) do not count until their time comes. */
+static enum status list_backups(struct backup_schedule *s, DIR *dir,
+                                struct backup_times *to)
+{
+    const int64_t now_s = unix_now_s();
+    for (;;) {
+        errno = 0;
+        const struct dirent *entry = readdir(dir);
+        if (entry == NULL) {
+            return errno == 0 ? ST_OK
+                              : fault_sys(&s->fault, errno, "cannot list '%s'",
+                                          s->dir);
+        }
+        int64_t time_s;
+        const char *rest = read_name(s, entry->d_name, &time_s);
+        if (rest != NULL && strcmp(rest, ".part") == 0) {
+            (void)unlinkat(dirfd(dir), entry->d_name, 0);
+        } else if (rest != NULL && rest[0] == '\0' && time_s <= now_s) {
+            array_grow(to->list, to->count, to->capacity);
+            to->list[to->count++] = time_s;
+        }
+    }
+}
+
+static int newest_first(const void *a, const void *b)
+{
+    const int64_t *x = a;
+    const int64_t *y = b;
+    return (*x < *y) - (*x > *y);
+}
+
+static void prune(struct backup_schedule *s, DIR *dir, struct backup_times *t)
+{
+    if (t->count == 0) {
+        return;
+    }
+    qsort(t->list, t->count, sizeof *t->list, newest_first);
+    s->newest_s = t->list[0];
+    for (size_t i = s->keep; i < t->count; i++) {
+        char name[NAME_SIZE_MAX];
+        name_of(s, t->list[i], name);
+        if (unlinkat(dirfd(dir), name, 0) != 0 && errno != ENOENT) {
+            (void)!fault_sys(&s->fault, errno, "cannot remove '%s/%s'", s->dir,
+                             name);
+        }
+    }
+}
+
+static bool is_on_device(const char *path, dev_t device)
+{
+    struct stat there;
+    return stat(path, &there) == 0 && there.st_dev == device;
+}
+
+/* A backup must not fill a disk that the member writes to. */
+static uint64_t spare_bytes(const struct backup_schedule *s, DIR *dir)
+{
+    const struct data_dir *data = &s->upkeep->node->dir;
+    struct stat own;
+    struct statvfs disk;
+    if (fstat(dirfd(dir), &own) != 0 || fstatvfs(dirfd(dir), &disk) != 0 ||
+        !(is_on_device(data->store, own.st_dev) ||
+          is_on_device(data->wal, own.st_dev))) {
+        return UINT64_MAX;
+    }
+    const uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
+    return free_bytes > RESERVE_BYTES ? free_bytes - RESERVE_BYTES : 0;
+}
+
+/* A missing parent is not made: it may be a disk that is not mounted. */
+static void scan(struct lane_job *job)
+{
+    struct backup_schedule *s = container_of(job, struct backup_schedule, job);
+    struct backup_times times = {0};
+    s->newest_s = 0;
+    s->fault.text[0] = '\0';
+    if (mkdir(s->dir, 0700) == 0) {
+        (void)!disk_sync_parent(s->dir, &s->fault);
+    } else if (errno != EEXIST) {
+        s->status = fault_sys(&s->fault, errno, "cannot create '%s'", s->dir);
+        return;
+    }
+    DIR *dir = opendir(s->dir);
+    if (dir == NULL) {
+        s->status = fault_sys(&s->fault, errno, "cannot open '%s'", s->dir);
+        return;
+    }
+    s->status = list_backups(s, dir, &times);
+    if (s->status == ST_OK) {
+        prune(s, dir, &times);
+        s->spare_bytes = spare_bytes(s, dir);
+    }
+    free(times.list);
+    (void)closedir(dir);
+}
+
+/* --- on the loop --- */
+
+static void idle_for(struct backup_schedule *s, int64_t seconds)
+{
+    s->busy = false;
+    s->due_ns = loop_now_ns() + seconds * SECOND_NS;
+}
+
+static void fail(struct backup_schedule *s, const char *why)
+{
+    const int64_t retry_s = s->interval_s < RETRY_S ? s->interval_s : RETRY_S;
+    s->failures++;
+    log_error("the backup to --backup-dir failed, and is retried in %lld s: %s",
+              (long long)retry_s, why);
+    idle_for(s, retry_s);
+}
+
+static void save_done(struct kv_call *call)
+{
+    struct backup_schedule *s =
+        container_of(call, struct backup_schedule, save.call);
+    if (call->status == ST_OK) {
+        log_info("saved backup '%s': revision %lld, %llu bytes", s->path,
+                 (long long)s->save.info.head.revision,
+                 (unsigned long long)s->save.info.size);
+        s->saved = true;
+        idle_for(s, 0);
+    } else if (!s->upkeep->node->stopping) {
+        fail(s, s->save.fault.text);
+    }
+}
+
+/* A replica that may be old or wrong must not displace good backups. */
+static const char *why_not_now(const struct backup_schedule *s)
+{
+    struct kv_status status;
+    kv_status(node_kv(s->upkeep->node), &status);
+    if (status.corrupt) {
+        return "this member has the alarm CORRUPT";
+    }
+    if (status.leader == 0 || status.behind || status.no_state ||
+        status.not_joined) {
+        return "this member is not up to date with the cluster";
+    }
+    return status.used_bytes > s->spare_bytes
+               ? "the directory is on the member's own disk, which would have "
+                 "less than 256 MiB left; free space or use another disk"
+               : NULL;
+}
+
+static void begin_save(struct backup_schedule *s, int64_t now_s)
+{
+    char name[NAME_SIZE_MAX];
+    name_of(s, now_s, name);
+    (void)snprintf(s->path, sizeof s->path, "%s/%s", s->dir, name);
+    s->save =
+        (struct backup_file){.call = {.done = save_done}, .path = s->path};
+    backup_file_save(&s->upkeep->admin, &s->save);
+}
+
+static void scan_done(struct lane_job *job)
+{
+    struct backup_schedule *s = container_of(job, struct backup_schedule, job);
+    const struct node *n = s->upkeep->node;
+    const bool saved = s->saved;
+    s->saved = false;
+    if (n->broken || n->stopping) {
+        return;
+    }
+    if (s->status != ST_OK) {
+        fail(s, s->fault.text);
+        return;
+    }
+    if (s->fault.text[0] != '\0') {
+        log_warn("--backup-dir: %s", s->fault.text);
+    }
+    /* Files may be moved away as soon as they are saved. */
+    const int64_t now_s = unix_now_s();
+    const int64_t known_s = saved ? s->save.info.head.made_ns / SECOND_NS
+                            : s->last_s <= now_s ? s->last_s
+                                                 : 0;
+    s->last_s = s->newest_s > known_s ? s->newest_s : known_s;
+    const int64_t wait_s = s->last_s + s->interval_s - now_s;
+    const char *why;
+    if (s->last_s != 0 && wait_s > 0) {
+        idle_for(s, wait_s < s->interval_s ? wait_s : s->interval_s);
+    } else if ((why = why_not_now(s)) != NULL) {
+        fail(s, why);
+    } else {
+        begin_save(s, now_s);
+    }
+}
+
+void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns)
+{
+    struct fault fault;
+    if (s == NULL || s->busy || now_ns < s->due_ns ||
+        !s->upkeep->node->was_ready) {
+        return;
+    }
+    s->busy = true;
+    s->job = (struct lane_job){.run = scan, .done = scan_done};
+    if (lane_run(&s->upkeep->slow, &s->job, &fault) != ST_OK) {
+        fail(s, fault.text);
+    }
+}
+
+struct admin_backups backup_schedule_status(const struct backup_schedule *s)
+{
+    if (s == NULL) {
+        return (struct admin_backups){.scheduled = false};
+    }
+    const int64_t age_s = unix_now_s() - s->last_s;
+    return (struct admin_backups){.scheduled = true,
+                                  .last_s = s->last_s,
+                                  .age_s = age_s > 0 ? age_s : 0,
+                                  .failures = s->failures};
+}
+
+struct backup_schedule *backup_schedule_new(struct upkeep *u,
+                                            const struct node_options *o)
+{
+    if (o->backup_dir == NULL) {
+        return NULL;
+    }
+    must(o->backup_interval_s > 0 && o->backups_kept > 0);
+    struct backup_schedule *s = xcalloc(1, sizeof *s);
+    s->upkeep = u;
+    s->dir = strdup(o->backup_dir);
+    must(s->dir != NULL);
+    s->interval_s = o->backup_interval_s;
+    s->keep = o->backups_kept;
+    return s;
+}
+
+void backup_schedule_free(struct backup_schedule *s)
+{
+    if (s != NULL) {
+        free(s->dir);
+        free(s);
+    }
+}

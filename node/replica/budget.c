@@ -1,0 +1,396 @@
+#include "node/replica/budget.h"
+
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/replica/replica_internal.h"
+
+#define SECOND_NS INT64_C(1000000000)
+
+/* Percent of the quota.  Followers wait longer, so that usually one member
+ * compacts. */
+#define LEADER_STEP   70
+#define FOLLOWER_STEP 73
+#define STEP_GAIN     3 /* a step that frees this much is repeated at once */
+#define WARN_FROM     80
+#define WARN_RESET    75
+
+/* A write is refused once all history was compacted this often for it: members
+ * with a larger quota may add history without end. */
+#define WAIT_ROUNDS_MAX 8
+
+#define WARN_EVERY_NS (3600 * SECOND_NS)
+
+/* Set by a leader that finds the cluster empty.  It stands in for the setting
+ * until format 3 can start, which needs every member.  Members need not agree
+ * on it, and applying a command never reads it. */
+#define NEW_CLUSTER_RECORD "new-cluster"
+
+static uint64_t percent(const struct store_stats *stats, unsigned part)
+{
+    return stats->quota_bytes / 100 * part;
+}
+
+/* --- the setting --- */
+
+static bool is_new_cluster(const struct replica *r)
+{
+    return store_record(r->store, NEW_CLUSTER_RECORD).size > 0;
+}
+
+static void set_new_cluster(struct replica *r, bool is_new)
+{
+    struct fault fault;
+    if (store_set_record(r->store, NEW_CLUSTER_RECORD,
+                         bytes_of(is_new ? "1" : ""), &fault) != ST_OK) {
+        log_warn("%s", fault.text);
+    }
+}
+
+static bool is_on(const struct replica *r)
+{
+    const enum kv_budget_mode mode = store_budget(r->store).mode;
+    return mode == KV_BUDGET_UNSET ? is_new_cluster(r) : mode == KV_BUDGET_ON;
+}
+
+static bool has_unset_flags(const struct replica *r)
+{
+    const struct kv_budget_change *flags = &r->options.budget_flags;
+    return !r->budget.flags_set &&
+           (flags->mode != KV_BUDGET_UNSET || flags->sets_min_age);
+}
+
+static bool has_older_peer(const struct replica *r)
+{
+    for (size_t i = 0; i < r->membership->count; i++) {
+        const uint64_t id = r->membership->members[i].id;
+        const unsigned version =
+            id == r->options.member_id ? 0 : replica_peer_version(r, id);
+        if (version != 0 && version < STORE_BUDGET_FORMAT) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void replica_budget_term_began(struct replica *r, uint64_t term)
+{
+    if (r->options.budget_by_default && store_revision(r->store) == 1 &&
+        replica_leads(r) && term == raft_term(r->raft) &&
+        store_budget(r->store).mode == KV_BUDGET_UNSET && !has_older_peer(r)) {
+        set_new_cluster(r, true);
+        r->budget.due = true;
+        r->flush_wanted |= replica_format(r) < STORE_BUDGET_FORMAT;
+        r->submitted = true;
+    }
+}
+
+void replica_budget(struct replica *r, struct admin_budget *call)
+{
+    const int64_t age_s = call->change.min_age_s;
+    const bool is_valid = call->change.mode <= KV_BUDGET_OFF && age_s >= 0 &&
+                          age_s <= KV_BUDGET_AGE_MAX_S;
+    (void)replica_submit(r, &call->call, PENDING_BUDGET, true,
+                         is_valid ? replica_has_leader(r) : ST_INVALID);
+}
+
+enum status replica_encode_budget(struct replica *r,
+                                  const struct store_stamp *stamp,
+                                  const struct pending *p)
+{
+    const struct admin_budget *call =
+        container_of(p->call, struct admin_budget, call);
+    const struct store_budget_command c =
+        call == &r->budget.call
+            ? r->budget.command
+            : (struct store_budget_command){.change = call->change};
+    if (stamp->format >= STORE_BUDGET_FORMAT) {
+        store_encode_budget(stamp, &c, &r->command);
+    } else if (c.op == STORE_BUDGET_COMPACT) {
+        store_encode_compact(stamp, c.revision, &r->command);
+    } else {
+        return ST_OLD_MEMBER;
+    }
+    return ST_OK;
+}
+
+static void own_done(struct kv_call *call)
+{
+    struct replica *r = container_of(call, struct replica, budget.call.call);
+    struct budget *b = &r->budget;
+    b->out = false;
+    b->due = true;
+    r->submitted = true;
+    if (call->status != ST_OK) {
+        if (call->status != ST_COMPACTED) { /* else another member was first */
+            b->retry_ns = r->clock.now_ns + r->options.tick_ns;
+        }
+    } else if (b->command.op == STORE_BUDGET_COMPACT) {
+        log_info("history budget: compacted history before revision %lld",
+                 (long long)b->command.revision);
+    } else if (b->command.op == STORE_BUDGET_SET) {
+        b->flags_set = true;
+        log_info("history budget: set for the cluster from this member's "
+                 "flags");
+    }
+}
+
+static void propose(struct replica *r, const struct store_budget_command *c)
+{
+    struct budget *b = &r->budget;
+    if (b->out || r->clock.now_ns < b->retry_ns ||
+        replica_has_leader(r) != ST_OK) {
+        return;
+    }
+    b->out = true;
+    b->command = *c;
+    b->call = (struct admin_budget){.call = {.done = own_done}};
+    replica_budget(r, &b->call);
+}
+
+static void watch_setting(struct replica *r)
+{
+    const bool may_set = replica_format(r) >= STORE_BUDGET_FORMAT;
+    if (is_new_cluster(r) && !store_is_applying(r->store) &&
+        (store_budget(r->store).mode != KV_BUDGET_UNSET || has_older_peer(r))) {
+        set_new_cluster(r, false);
+    }
+    if (may_set && has_unset_flags(r)) {
+        propose(r, &(struct store_budget_command){.change =
+                                                      r->options.budget_flags});
+    } else if (may_set && is_new_cluster(r)) {
+        propose(r, &(struct store_budget_command){.op = STORE_BUDGET_DEFAULT,
+                                                  .change.mode = KV_BUDGET_ON});
+    } else if (has_unset_flags(r) && !r->budget.flags_warned &&
+               has_older_peer(r)) {
+        r->budget.flags_warned = true;
+        log_warn("--history-budget and --history-min-age take effect once "
+                 "every member runs 0.3.0 or later");
+    }
+}
+
+/* --- steps --- */
+
+static bool may_compact(const struct replica *r)
+{
+    return is_on(r) && !r->disk_full && replica_may_serve(r) == ST_OK &&
+           !(has_unset_flags(r) && replica_format(r) < STORE_BUDGET_FORMAT);
+}
+
+static bool is_sweeping(const struct replica *r)
+{
+    return store_swept_revision(r->store) < store_compact_revision(r->store);
+}
+
+/* The revision of the next step, at most `limit`; 0: there is none. */
+static int64_t next_step(const struct replica *r, int64_t limit)
+{
+    const int64_t compacted = store_compact_revision(r->store);
+    const int64_t oldest = compacted > 1 ? compacted : 1;
+    const int64_t age_s = store_budget(r->store).min_age_s;
+    int64_t to = oldest + (store_revision(r->store) - oldest + 3) / 4;
+    to = to < limit ? to : limit;
+    if (age_s > 0 && to > oldest) {
+        struct fault fault; /* a read of that revision reports it */
+        int64_t aged;
+        if (store_revision_at(r->store, r->clock.wall_ns - age_s * SECOND_NS,
+                              &aged, &fault) != ST_OK) {
+            return 0;
+        }
+        to = to < aged ? to : aged;
+    }
+    return to > oldest ? to : 0;
+}
+
+/* False: nothing may be compacted. */
+static bool step(struct replica *r, int64_t limit)
+{
+    const struct store_budget_command c = {.op = STORE_BUDGET_COMPACT,
+                                           .change.min_age_s =
+                                               store_budget(r->store).min_age_s,
+                                           .revision = next_step(r, limit)};
+    r->budget.stuck = c.revision == 0;
+    r->budget.stuck_revision = store_revision(r->store);
+    if (c.revision != 0 && !has_unset_flags(r)) {
+        propose(r, &c);
+    }
+    return c.revision != 0;
+}
+
+/* After a step that freed little, the store may be mostly live data.  The next
+ * step then waits until a quarter of the free space is used, which leaves
+ * history about half of what live data does not need. */
+static void settle(struct replica *r, const struct store_stats *stats)
+{
+    struct budget *b = &r->budget;
+    const uint64_t used = stats->used_bytes;
+    b->peak_bytes = used > b->peak_bytes ? used : b->peak_bytes;
+    if (is_sweeping(r) ||
+        b->settled_revision == store_compact_revision(r->store)) {
+        return;
+    }
+    const uint64_t left =
+        used < stats->quota_bytes ? stats->quota_bytes - used : 0;
+    b->step_bytes =
+        b->peak_bytes - used >= percent(stats, STEP_GAIN) ? 0 : used + left / 4;
+    b->settled_revision = store_compact_revision(r->store);
+    b->settled_ns = r->clock.now_ns;
+    b->settled_bytes = b->peak_bytes = used;
+    b->stuck = false;
+}
+
+static bool holds_alarm_up(const struct replica *r,
+                           const struct store_stats *stats)
+{
+    return store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE) &&
+           stats->used_bytes > replica_alarm_ends_at(stats);
+}
+
+static bool is_step_due(const struct replica *r,
+                        const struct store_stats *stats)
+{
+    const unsigned from = replica_leads(r) ? LEADER_STEP : FOLLOWER_STEP;
+    return holds_alarm_up(r, stats) ||
+           (stats->used_bytes > percent(stats, from) &&
+            stats->used_bytes > r->budget.step_bytes);
+}
+
+/* --- writes that wait --- */
+
+void replica_no_room(struct replica *r, uint64_t room)
+{
+    struct budget *b = &r->budget;
+    struct store_stats stats;
+    store_stats(r->store, &stats);
+    /* History is not given up for a write that could never fit. */
+    b->must_wait = may_compact(r) && !b->exhausted && room < stats.quota_bytes;
+    if (!b->must_wait) {
+        replica_note_full(r);
+    } else if (list_is_empty(&r->pending.waiting)) {
+        b->wait_room = room;
+        b->wait_revision = store_revision(r->store);
+        b->wait_rounds = 0;
+        r->submitted = true;
+    }
+}
+
+void replica_refuse(struct replica *r, struct pending *p, enum status st)
+{
+    if (r->budget.must_wait) {
+        r->budget.must_wait = false;
+        pending_set_waiting(&r->pending, p);
+    } else {
+        pending_finish(&r->pending, p, st);
+    }
+}
+
+/* Members clear their alarms within a few ticks. */
+static bool has_just_settled(const struct replica *r)
+{
+    return r->clock.now_ns - r->budget.settled_ns < 10 * r->options.tick_ns;
+}
+
+static void watch_waiting(struct replica *r, const struct store_stats *stats)
+{
+    struct budget *b = &r->budget;
+    const bool fits = stats->used_bytes + b->wait_room <= stats->quota_bytes;
+    const bool alarm = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE);
+    if ((!fits || alarm) && may_compact(r)) {
+        if (b->out || is_sweeping(r)) {
+            return;
+        }
+        if (b->wait_revision <= store_compact_revision(r->store) &&
+            b->wait_rounds < WAIT_ROUNDS_MAX) {
+            b->wait_rounds++;
+            b->wait_revision = store_revision(r->store);
+        }
+        if (!fits || holds_alarm_up(r, stats) ? step(r, b->wait_revision)
+                                              : has_just_settled(r)) {
+            return;
+        }
+        b->exhausted = true;
+    }
+    pending_end_waiting(&r->pending);
+}
+
+/* --- reports --- */
+
+static bool is_near_quota(const struct replica *r,
+                          const struct store_stats *stats)
+{
+    const uint64_t from = percent(stats, WARN_FROM);
+    return stats->used_bytes >= from && (!may_compact(r) || r->budget.stuck ||
+                                         r->budget.settled_bytes >= from);
+}
+
+static bool ends_alarm(const struct replica *r, const struct store_stats *stats)
+{
+    const struct budget *b = &r->budget;
+    const int64_t compacted = store_compact_revision(r->store);
+    if (!store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE) || !may_compact(r)) {
+        return false;
+    }
+    if (b->out || b->settled_revision != compacted) {
+        return true;
+    }
+    return holds_alarm_up(r, stats)
+               ? store_revision(r->store) > compacted &&
+                     !(b->stuck &&
+                       b->stuck_revision == store_revision(r->store))
+               : has_just_settled(r);
+}
+
+struct kv_history replica_history(struct replica *r,
+                                  const struct store_stats *stats)
+{
+    struct budget *b = &r->budget;
+    const int64_t compacted = store_compact_revision(r->store);
+    const int64_t oldest = compacted > 2 ? compacted : 2; /* the first write */
+    if (b->oldest_revision != oldest && oldest <= store_revision(r->store)) {
+        b->oldest_revision = oldest;
+        b->oldest_ns = store_revision_time_ns(r->store, oldest);
+    }
+    return (struct kv_history){.budget = is_on(r),
+                               .near_quota = is_near_quota(r, stats),
+                               .ends_alarm = ends_alarm(r, stats),
+                               .min_age_s = store_budget(r->store).min_age_s,
+                               .since_s = b->oldest_ns / SECOND_NS};
+}
+
+static void warn(struct replica *r, const struct store_stats *stats)
+{
+    struct budget *b = &r->budget;
+    if (stats->used_bytes < percent(stats, WARN_RESET)) {
+        b->warned_ns = 0;
+    } else if (is_near_quota(r, stats) &&
+               (b->warned_ns == 0 ||
+                r->clock.now_ns - b->warned_ns > WARN_EVERY_NS)) {
+        const struct kv_history h = {.budget = is_on(r), .near_quota = true};
+        b->warned_ns = r->clock.now_ns;
+        log_warn("%s", kv_quota_warning(&h));
+    }
+}
+
+void replica_watch_budget(struct replica *r)
+{
+    struct budget *b = &r->budget;
+    const bool waits = !list_is_empty(&r->pending.waiting);
+    b->exhausted = false;
+    if ((!b->due && !waits) || r->stopped) {
+        return;
+    }
+    b->due = false;
+    struct store_stats stats;
+    store_stats(r->store, &stats);
+    watch_setting(r);
+    settle(r, &stats);
+    if (!is_on(r)) { /* turned on, it begins with a step if one is due */
+        b->step_bytes = b->settled_bytes = 0;
+    }
+    if (waits) {
+        watch_waiting(r, &stats);
+    } else if (!b->out && !is_sweeping(r) && may_compact(r) &&
+               !replica_is_behind(r) && is_step_due(r, &stats)) {
+        (void)step(r, INT64_MAX);
+    }
+    warn(r, &stats);
+}

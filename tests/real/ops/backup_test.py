@@ -1,0 +1,121 @@
+#!/usr/bin/env python3
+"""Scheduled backups, and the members of a restored cluster (docs/BACKUP.md)."""
+
+import glob
+import os
+import subprocess
+import urllib.request
+
+import harness  # noqa: F401
+import calls
+import group
+import rig
+import served
+import tap
+from tap import expect, expect_equal, test
+
+
+def keelfs(*words):
+    code, out, err = served.keelfs(*words)
+    expect(code == 0, "keelfs %s: %s" % (" ".join(words), err))
+    return out
+
+
+def metric(m, name):
+    with urllib.request.urlopen(m.client_url + "/metrics") as answer:
+        return [float(line.split()[1]) for line in answer.read().decode().splitlines()
+                if line.startswith("keelfs_backup_" + name)][0]
+
+
+def backups(folder):
+    return sorted(glob.glob(folder + "/keelfs-*.snapshot"))
+
+
+@test(limit=120)
+def the_newest_backups_are_kept_and_a_restart_keeps_the_schedule(base):
+    folder = base + "/disk/backups"
+    with group.Group(base) as g:
+        m = g.first(arguments=["--backup-dir", folder, "--backup-keep", "2", "--backup-interval", "1s"])
+        calls.put(m.root + "/file", b"saved")
+        tap.wait_until(lambda: metric(m, "failures") > 0, 20, "a failure for the missing directory", pause=0.05)
+        expect(m.said("cannot create '%s'" % folder), m.output())
+        expect_equal(metric(m, "age"), float("inf"), "the age without a backup")
+
+        own = "%s/keelfs-%016x-" % (folder, int(calls.attribute(m.root, "member_id"), 16))
+        old = [own + "20200101T000000Z.snapshot", own + "20200102T000000Z.snapshot.part"]
+        foreign = [folder + "/keelfs-0000000000000001-20200101T000000Z.snapshot", old[0] + ".copy"]
+        os.makedirs(folder)
+        for path in old + foreign:
+            calls.put(path, b"")
+        tap.wait_until(lambda: m.output().count("saved backup") >= 3, 30, "three backups", pause=0.05)
+        m.stop()
+        m.arguments[m.arguments.index("--backup-interval") + 1] = "1h"
+        m.start()
+        tap.wait_until(lambda: metric(m, "age") < 3600, 20, "the age of the newest backup", pause=0.05)
+        expect("saved backup" not in m.output(), "the restart saved a backup early")
+        kept = glob.glob(own + "*.snapshot")
+        expect_equal(len(kept), 2, "the number of backups")
+        expect_equal([os.path.exists(path) for path in old + foreign], [False, False, True, True], "other files")
+
+        m.stop()
+        os.rename(m.data, m.data + ".old")
+        keelfs("snapshot", "restore", max(kept), "--data-dir", m.data)
+        m.start()
+        expect_equal(calls.read(m.root + "/file"), b"saved", "the restored file")
+        expect_equal(group.listed([m])["n1"]["peerURLs"], [m.peer_url], "the peer URL")
+
+
+@test(limit=120)
+def a_full_backup_directory_loses_no_backup_and_stops_no_write(base):
+    rig.need_root("mounting")
+    folder = base + "/small"
+    os.mkdir(folder)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "small", folder], check=True)
+    try:
+        with group.Group(base) as g:
+            m = g.first(arguments=["--backup-dir", folder, "--backup-keep", "1", "--backup-interval", "1s"])
+            tap.wait_until(lambda: backups(folder), 20, "a backup")
+            calls.put(m.root + "/file", os.urandom(2000000))
+            tap.wait_until(lambda: metric(m, "failures") > 0, 20, "a failure", pause=0.05)
+            expect(m.said("No space left"), m.output())
+            calls.put(m.root + "/other", b"written")
+            (last,) = backups(folder)
+            keelfs("snapshot", "status", last)
+            subprocess.run(["mount", "-o", "remount,size=16m", folder], check=True)
+            tap.wait_until(lambda: not os.path.exists(last), 20, "a new backup in its place")
+    finally:
+        subprocess.run(["umount", "-l", folder], check=True)
+
+
+@test(limit=60)
+def wrong_backup_flags_are_refused(base):
+    for flags, words in ((["--backup-keep=0"], "--backup-keep"), (["--backup-interval=0s"], "--backup-interval"),
+                         (["--history-min-age=-1s"], "history-min-age"), (["--mount", base + "/"], "inside the mount")):
+        code, _, err = served.keelfs("server", "--data-dir", base + "/data", "--backup-dir", base + "/b", *flags)
+        expect(code == 2 and words in err, "%s: %d, %s" % (flags, code, err))
+
+
+@test(limit=180, needs=("etcdctl",))
+def a_restore_takes_the_voting_members_from_either_format(base):
+    with group.Group(base) as g:
+        g.together(["n1", "n2"], ["--strict-reconfig-check=false"])
+        n1, n2 = g.now
+        group.etcdctl([n1], "member", "add", "n3", "--learner", "--peer-urls=http://127.0.0.1:1")
+        for number, flags in enumerate(([], ["--compact"])):
+            path = "%s/%d.db" % (base, number)
+            keelfs("--endpoints", n1.client_url, "--command-timeout=60s", "snapshot", "save", path, *flags)
+            restore = ["snapshot", "restore", path, "--data-dir"]
+            code, _, err = served.keelfs(*restore, path + ".none", "--name", "n3")
+            expect(code == 1 and "n2=" + n2.peer_url in err, "an unknown name: " + err)
+            expect_equal(glob.glob(path + ".*"), [], "what the refused restore left")
+            for n, (choice, name) in enumerate(((["--name", "n1"], "n1"),
+                                                (["--initial-advertise-peer-urls", n2.peer_url], "n2"))):
+                words = keelfs(*restore, "%s.%d" % (path, n), *choice).splitlines()[0].split()
+                expect_equal((words[3], sorted(words[5].split(","))),
+                             ("'%s'" % name, ["n1=" + n1.peer_url, "n2=" + n2.peer_url]), "name and members")
+        expect("default=http://localhost:2380" in keelfs(*restore, path + ".alone"), "a restore without a name")
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)

@@ -1,0 +1,260 @@
+#!/usr/bin/env python3
+"""The history budget (docs/HISTORY.md): history never fills the store.
+
+The demonstration at its full size:
+    WRITES=1000000 KEELFS=build/cmd/keelfs tests/real/ops/budget_test.py "logs and files"
+"""
+
+import errno
+import json
+import os
+import random
+import re
+import subprocess
+import urllib.request
+
+import harness  # noqa: F401
+import calls
+import cluster
+import release
+import rig
+import tap
+from ports import free_ports
+from tap import expect, expect_equal, test
+
+MB = 1000000
+DATA = random.Random(tap.SEED).randbytes(4 * MB)
+
+
+class Served(cluster.Cluster):
+    """Members with client URLs and a quota each."""
+
+    def __init__(self, base, quotas, arguments=()):
+        super().__init__(base, len(quotas), cluster.patient(), arguments)
+        for m, port, quota in zip(self.members, free_ports(len(quotas)), quotas):
+            m.url = "http://127.0.0.1:%d" % port
+            m.arguments += ["--listen-client-urls", m.url, "--quota-backend-bytes", str(quota)]
+
+
+def keelfs(m, *words, fails=False):
+    done = subprocess.run([rig.keelfs(), *words, *(["--endpoints", m.url, "--command-timeout=120s"] if m else [])],
+                          capture_output=True, text=True)
+    expect((done.returncode != 0) == fails, "keelfs %s: %s%s" % (" ".join(words), done.stdout, done.stderr))
+    return done.stdout + done.stderr
+
+
+def facts(m):
+    return dict(line.split(": ", 1) for line in calls.read(m.root + "/.keelfs/status").decode().splitlines())
+
+
+def health(m):
+    return calls.read(m.root + "/.keelfs/health").decode()
+
+
+def value(number, size=MB):
+    """Versions share no bytes at either end."""
+    return DATA[number * 101:][:size]
+
+
+def rewrite(m, count, size=MB):
+    for n in range(count):
+        calls.put(m.root + "/file", value(n, size))
+
+
+def is_refused(m, name, data):
+    try:
+        calls.put(m.root + name, data)
+    except OSError as e:
+        expect_equal(e.errno, errno.ENOSPC, "the error")
+        return True
+    return False
+
+
+def fill(m, name_of):
+    """Writes until the store refuses; returns the number of files written."""
+    for n in range(40):
+        if is_refused(m, name_of(n), value(n, MB // 2)):
+            return n
+    raise tap.Failure("20 MB were accepted")
+
+
+def wait_for(m, field, wanted):
+    tap.wait_until(lambda: facts(m)[field] == wanted, 20, "%s: %s on %s" % (field, wanted, m.name), pause=0.05)
+
+
+def stored(m):
+    keelfs(m, "endpoint", "hashkv")  # waits for a flush
+    return int(facts(m)["store_used_bytes"])
+
+
+def restore(c, snapshot):
+    m = c.members[0]
+    c.stop()
+    os.rename(m.data, m.data + ".before-" + os.path.basename(snapshot))
+    keelfs(None, "snapshot", "restore", snapshot, "--data-dir", m.data)
+    c.start()
+
+
+@test(limit=120)
+def a_burst_of_large_files_is_never_refused_but_live_data_is(base):
+    with Served(base, [8 * MB]) as c:
+        m = c.members[0]
+        calls.put(m.root + "/first", b"1")
+        expect_equal(facts(m)["history_budget"], "on", "the budget of a new cluster")
+        expect(re.fullmatch(r"20\d\d-.*T.*Z", facts(m)["history_since"]), facts(m)["history_since"])
+        expect(is_refused(m, "/huge", DATA * 3), "a file larger than the quota was accepted")
+        if os.path.exists(m.root + "/huge"):  # as on a disk, what fitted may stay
+            os.unlink(m.root + "/huge")
+        rewrite(m, 12, 3 * MB)
+        expect_equal(calls.read(m.root + "/file"), value(11, 3 * MB), "the file")
+        expect(not m.said("NOSPACE"), "an alarm was raised")
+
+        os.unlink(m.root + "/file")
+        count = fill(m, "/live{}".format)
+        expect(count >= 12, "only %d files of 0.5 MB fit into 8 MB" % count)
+        tap.wait_until(lambda: "NOSPACE" in health(m), 20, "the alarm")
+        for n in range(4):
+            os.unlink("%s/live%d" % (m.root, n))
+        expect(not is_refused(m, "/after", value(0)), "deleting made no space")
+        compacted = facts(m)["compact_revision"]
+        keelfs(m, "compaction", compacted)  # etcd's recipe works although the budget was first
+        expect("has been compacted" in keelfs(m, "compaction", compacted, fails=True), "a repeated compaction")
+
+
+@test(limit=180)
+def the_smallest_quota_decides_under_any_leader(base):
+    with Served(base, [8 * MB, 1000 * MB, 1000 * MB]) as c:
+        small, large, other = c.members
+        for m in c.members:
+            wait_for(m, "history_budget", "on")
+        for leader in (small, large):
+            if c.leader() is not leader:
+                keelfs(c.leader(), "move-leader", facts(leader)["member_id"])
+            rewrite(small, 10)
+        rewrite(large, 10)
+        tap.wait_until(lambda: int(facts(small)["store_used_bytes"]) < 8 * MB, 20, "the small member's compaction")
+        expect(not small.said("NOSPACE"), "an alarm was raised")
+        keelfs(other, "history-budget", "off")
+        wait_for(small, "history_budget", "off")
+
+
+@test(limit=120)
+def without_the_budget_everything_warns_and_the_flag_ends_the_alarm(base):
+    with Served(base, [8 * MB], ["--auto-compaction-retention", "72h"]) as c:
+        m = c.members[0]
+        rewrite(m, 4)
+        expect_equal((facts(m)["history_budget"], health(m)), ("off", "ok\n"), "at half of the quota")
+        while stored(m) < 6.5 * MB:
+            calls.put(m.root + "/file", os.urandom(MB // 2))
+        with urllib.request.urlopen(m.url + "/health") as answer:
+            web = json.load(answer)
+        with urllib.request.urlopen(m.url + "/v3/maintenance/status", b"{}") as answer:
+            status = json.load(answer)
+        expect_equal(web["health"], "true", "/health")
+        for text in (health(m), web["warning"], status["quotaWarning"], keelfs(m, "endpoint", "health")):
+            expect("--history-budget=on" in text, "no warning in %r" % text)
+        tap.wait_until(lambda: m.said("--history-budget=on"), 20, "the warning in the log")
+        fill(m, lambda _: "/file")
+        tap.wait_until(lambda: "NOSPACE" in health(m), 20, "the alarm")
+        expect_equal(facts(m)["compact_revision"], "0", "the compact revision")
+        c.stop()
+        m.arguments += ["--history-budget=on"]
+        c.start()
+        tap.wait_until(lambda: health(m) == "ok\n", 20, "the end of alarm and warning")
+        rewrite(m, 3)
+
+
+@test(limit=120)
+def the_minimum_age_holds_and_survives_both_snapshot_formats(base):
+    with Served(base, [8 * MB]) as c:
+        m = c.members[0]
+        for words in (["maybe"], ["on", "off"], ["--min-age=-1h"]):
+            keelfs(m, "history-budget", *words, fails=True)
+        setting = "history budget: on, minimum age 86400s\n"
+        expect_equal(keelfs(m, "history-budget", "--min-age", "24h"), setting, "the setting")
+        calls.put(m.root + "/file", b"1")
+        for name, flags in (("/default.db", []), ("/compact.db", ["--compact"])):
+            keelfs(m, "snapshot", "save", base + name, *flags)
+            restore(c, base + name)
+            expect_equal(keelfs(m, "history-budget"), setting, "the setting from " + name)
+        fill(m, lambda _: "/file")
+        tap.wait_until(lambda: "NOSPACE" in health(m), 20, "the alarm")
+        expect_equal(facts(m)["compact_revision"], "0", "the compact revision")
+        keelfs(m, "history-budget", "--min-age", "1s")
+        tap.wait_until(lambda: health(m) == "ok\n", 20, "history to age")
+
+
+@test(limit=900, soak="builds the previous release")
+def data_of_the_previous_release_keeps_its_history_until_the_budget_is_turned_on(base):
+    c = Served(base, [8 * MB] * 3)
+    try:
+        previous = release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+    except release.Unavailable as e:
+        raise tap.Skip(str(e))
+    for m in c.members:
+        m.binary = previous
+    with c:
+        rewrite(c.members[0], 3)
+        for m in c.members:
+            if m is c.members[2]:
+                expect("upgrade" in keelfs(c.members[0], "history-budget", "on", fails=True), "the error")
+                expect("0.3.0" in keelfs(m, "history-budget", fails=True), "the error of the old member")
+            m.stop()
+            m.binary = None
+            m.start()
+            c.leader()
+        m = c.members[0]
+        fill(m, lambda _: "/file")
+        expect_equal((facts(m)["history_budget"], facts(m)["compact_revision"]), ("off", "0"), "after the upgrade")
+        keelfs(m, "history-budget", "on")
+        tap.wait_until(lambda: all(health(m) == "ok\n" for m in c.members), 30, "the end of the alarm")
+        rewrite(m, 20)
+
+
+WRITES = int(os.environ.get("WRITES", 50000))
+
+
+def write_log_and_files(root, number, count, rotate_at):
+    """One of ten writers: a log and ten files, in turns."""
+    log, size = "%s/log/service-%d.log" % (root, number), 0
+    for n in range(count // 2):
+        with open(log, "ab") as f:
+            size += f.write(b"%099d\n" % n)
+        if size >= rotate_at:
+            os.replace(log, log + ".1")
+            size = 0
+        calls.put("%s/etc/file-%d-%d.conf" % (root, number, n % 10), value(n % 30000, 300))
+    expect_equal(calls.read("%s/etc/file-%d-%d.conf" % (root, number, n % 10)), value(n % 30000, 300), "a file")
+    if size:
+        expect_equal(calls.read(log), b"".join(b"%099d\n" % i for i in range(n + 1 - size // 100, n + 1)), log)
+
+
+@test(limit=600 + WRITES // 100, soak="50,000 writes")
+def logs_and_files_are_written_without_end(base):
+    """64 bytes of quota for each write; the logs and their predecessors take a sixth of it."""
+    quota = 64 * WRITES
+    with Served(base, [quota]) as c:
+        m = c.members[0]
+        os.mkdir(m.root + "/log")
+        os.mkdir(m.root + "/etc")
+        writers = [calls.in_child(lambda n=n: write_log_and_files(m.root, n, WRITES // 10, quota // 128))
+                   for n in range(10)]
+        expect_equal([calls.join(w) for w in writers], [0] * 10, "the writers' results")
+        expect(not m.said("NOSPACE"), "an alarm was raised")
+        keelfs(m, "history-budget", "off")  # so that all sizes are of one state
+        original, now = stored(m), facts(m)
+        tap.note("%d writes, none refused; quota %d; %d compactions; revisions %s to %s are kept" % (
+            WRITES, quota, m.output().count("budget: compacted"), now["compact_revision"], now["revision"]))
+        tap.note("store: %d bytes in use, file of %s" % (original, now["store_bytes"]))
+        keelfs(m, "snapshot", "save", base + "/default.db")
+        keelfs(m, "snapshot", "save", "--compact", base + "/compact.db")
+        for name in ("/default.db", "/compact.db"):
+            restore(c, base + name)
+            tap.note("%s: %d bytes; restored store: %d" % (name[1:], os.path.getsize(base + name), stored(m)))
+            expect(stored(m) < original * 1.2, "the restored store is larger")
+            expect_equal(facts(m)["revision"], now["revision"], "the revision")
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
