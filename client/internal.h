@@ -188,6 +188,8 @@ bool scan_restart(struct client_request *r);
 /* The first step of a read through keelfspb.Mount; NULL: it is not for that. */
 const struct client_step *value_step(const struct client *c,
                                      const struct kv_range_spec *spec);
+const struct client_step *value_txn_step(const struct client *c,
+                                         const struct kv_txn_spec *spec);
 
 /* --- lease.c --- */
 void client_lease(struct kv *kv, struct kv_lease *lease);

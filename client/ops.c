@@ -35,10 +35,10 @@ void client_range(struct kv *kv, struct kv_range *range)
 {
     struct client_request *r = request_new(client_of(kv), &range->call);
     range->result = (struct kv_range_result){0};
-    if (range->spec.grouped) {
+    r->first_step = value_step(r->client, &range->spec);
+    if (range->spec.grouped && r->first_step == NULL) {
         scan_begin_range(r, range);
     } else {
-        r->first_step = value_step(r->client, &range->spec);
         r->step = r->first_step != NULL ? r->first_step : &range_step;
         r->is_newest = !range->spec.serializable;
     }
@@ -87,6 +87,11 @@ void client_txn(struct kv *kv, struct kv_txn *txn)
 {
     struct client_request *r = request_new(client_of(kv), &txn->call);
     txn->result = (struct kv_txn_result){0};
+    r->step = value_txn_step(r->client, &txn->spec);
+    if (r->step != NULL) {
+        request_go(r);
+        return;
+    }
     if (message_txn_is_read(&txn->spec) &&
         scan_is_needed(txn->spec.success, txn->spec.success_count)) {
         scan_begin_txn(r, txn);

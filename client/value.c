@@ -1,5 +1,5 @@
-/* Reads through keelfspb.Mount: lock records, and one key's value in parts.  A
- * member then holds at most one part for each reader of a large value. */
+/* Reads through keelfspb.Mount.  One key's value comes in parts, so a member
+ * holds at most one part for each reader of a large value. */
 
 #include "client/internal.h"
 #include "client/message.h"
@@ -14,11 +14,18 @@ static struct kv_range *range_of(const struct client_request *r)
     return container_of(r->kv, struct kv_range, call);
 }
 
-static void write_first(struct client_request *r, struct buf *to)
+static void write_spec(struct buf *to, const struct kv_range_spec *spec)
 {
-    const struct kv_range_spec *spec = &range_of(r)->spec;
     message_write_range(to, spec, false);
     wire_add_number(to, EXTENSION_BASE, (uint64_t)spec->value_base);
+    wire_add_number(to, EXTENSION_GROUP_FROM,
+                    spec->grouped ? spec->group_from + UINT64_C(1) : 0);
+    wire_add_number(to, EXTENSION_TIME, (uint64_t)spec->time_ns);
+}
+
+static void write_first(struct client_request *r, struct buf *to)
+{
+    write_spec(to, &range_of(r)->spec);
 }
 
 static uint64_t received(const struct kv_range_result *result)
@@ -36,6 +43,18 @@ static void write_next(struct client_request *r, struct buf *to)
                                        .serializable = true};
     message_write_range(to, &spec, false);
     wire_add_number(to, EXTENSION_OFFSET, received(&range->result));
+}
+
+/* The deadline's timer fires early then, and is set again. */
+static void note_progress(struct client_request *r)
+{
+    struct client *c = r->client;
+    const int64_t at_ns = loop_now_ns() + c->options.request_ms * NS_PER_MS;
+    r->kv->progress++;
+    if (at_ns > r->expires.at) {
+        heap_remove(&c->deadlines, &r->expires);
+        heap_push(&c->deadlines, &r->expires, at_ns);
+    }
 }
 
 static enum status read_next(struct client_request *r)
@@ -60,6 +79,7 @@ static enum status read_next(struct client_request *r)
            part.items[0].value.data, part.items[0].value.size);
     item->value.size += part.items[0].value.size;
     r->goes_on = received(&range->result) < item->value_size;
+    note_progress(r);
     return ST_OK;
 }
 
@@ -97,30 +117,92 @@ static enum status read_first(struct client_request *r)
     r->step = &next_step;
     r->is_newest = false;
     r->goes_on = true;
+    note_progress(r);
     return ST_OK;
 }
 
-static enum status read_locks(struct client_request *r)
+static enum status read_whole(struct client_request *r)
 {
     struct kv_range *range = range_of(r);
     return message_read_range(&r->arena, buf_bytes(&r->reply), &range->spec,
                               &range->result);
 }
 
+/* It has no option that the service lacks. */
+static bool is_simple(const struct kv_range_spec *spec)
+{
+    return spec->keys.key.size > 0 && !spec->count_only && !spec->authors &&
+           !spec->group_itself && spec->sort_order == KV_SORT_NONE &&
+           spec->sort_target == KV_SORT_KEY &&
+           (spec->min_mod_revision | spec->max_mod_revision |
+            spec->min_create_revision | spec->max_create_revision) == 0;
+}
+
+static bool is_page(const struct kv_range_spec *spec)
+{
+    return is_simple(spec) && spec->keys_only && !kv_are_locks(&spec->keys) &&
+           (keys_single(&spec->keys) ||
+            (spec->count_bounded && spec->limit > 0 &&
+             spec->limit <= EXTENSION_PAGE_MAX));
+}
+
 const struct client_step *value_step(const struct client *c,
                                      const struct kv_range_spec *spec)
 {
-    static const struct client_step first = {PATH, write_first, read_first};
-    static const struct client_step locks = {PATH, write_first, read_locks};
-    const bool is_simple =
-        !spec->keys_only && !spec->authors && !spec->count_only &&
-        spec->sort_order == KV_SORT_NONE && spec->sort_target == KV_SORT_KEY &&
-        (spec->min_mod_revision | spec->max_mod_revision |
-         spec->min_create_revision | spec->max_create_revision) == 0;
-    if (!client_is_native(c) || !is_simple || spec->keys.key.size == 0) {
+    static const struct client_step parts = {PATH, write_first, read_first};
+    static const struct client_step whole = {PATH, write_first, read_whole};
+    if (spec->time_ns != 0 ||
+        (client_is_native(c) && spec->grouped && is_page(spec))) {
+        return &whole;
+    }
+    if (!client_is_native(c) || !is_simple(spec) || spec->keys_only ||
+        spec->grouped) {
         return NULL;
     }
-    return kv_are_locks(&spec->keys)  ? &locks
-           : keys_single(&spec->keys) ? &first
+    return kv_are_locks(&spec->keys)  ? &whole
+           : keys_single(&spec->keys) ? &parts
                                       : NULL;
+}
+
+/* --- a transaction that reads the past: one range after the other --- */
+
+static struct kv_txn *txn_of(const struct client_request *r)
+{
+    return container_of(r->kv, struct kv_txn, call);
+}
+
+static void write_op(struct client_request *r, struct buf *to)
+{
+    const struct kv_txn *txn = txn_of(r);
+    write_spec(to, &txn->spec.success[txn->result.results_count].range);
+}
+
+static enum status read_op(struct client_request *r)
+{
+    struct kv_txn *txn = txn_of(r);
+    struct kv_txn_result *result = &txn->result;
+    if (result->results == NULL) {
+        result->succeeded = true;
+        result->results = arena_new(&r->arena, txn->spec.success_count,
+                                    sizeof result->results[0]);
+    }
+    const size_t i = result->results_count++;
+    struct kv_op_result *to = (struct kv_op_result *)(uintptr_t)result->results;
+    to[i].type = KV_OP_RANGE;
+    r->goes_on = result->results_count < txn->spec.success_count;
+    return message_read_range(&r->arena,
+                              arena_copy(&r->arena, buf_bytes(&r->reply)),
+                              &txn->spec.success[i].range, &to[i].range);
+}
+
+const struct client_step *value_txn_step(const struct client *c,
+                                         const struct kv_txn_spec *spec)
+{
+    static const struct client_step step = {PATH, write_op, read_op};
+    bool fits = client_is_native(c) && message_txn_is_read(spec);
+    for (size_t i = 0; fits && i < spec->success_count; i++) {
+        const struct kv_range_spec *range = &spec->success[i].range;
+        fits = range->revision > 0 && is_page(range);
+    }
+    return fits ? &step : NULL;
 }

@@ -107,10 +107,10 @@ void api_status_rpc(struct api_call *c, struct bytes message)
     /* Such a caller may be etcd's grpc-proxy, which would pass this on to a
      * mount, and cannot carry what the mount would then send. */
     if (!grpc_call_is_from_go(c->grpc)) {
-        wire_add_number(b, EXTENSION, 1);
         wire_add_number(b, EXTENSION_REQUEST_MAX, s.kv.request_bytes_max);
         wire_add_number(b, EXTENSION_VALUE_MAX, s.kv.value_bytes_max);
         wire_add_number(b, EXTENSION_BEHIND_MIN, s.kv.behind_min);
+        wire_add_number(b, EXTENSION, 1);
     }
     add_history(b, &s.kv.history);
     api_send_end(c);

@@ -31,11 +31,28 @@ static void respond(struct api_call *c, const struct kv_range_result *r)
     api_send_end(c);
 }
 
-static void part_done(struct kv_call *call)
+static void read_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, range.call);
     if (api_call_back(c)) {
         respond(c, &c->range.result);
+    }
+}
+
+/* The read has checked the caller, and has brought this member up to date. */
+static void time_done(struct kv_call *call)
+{
+    struct api_call *c = container_of(call, struct api_call, range.call);
+    struct kv_range_result r = {.count = 0};
+    if (!api_call_back(c)) {
+        return;
+    }
+    const enum status st =
+        kv_revision_at(c->api->kv, c->range.spec.time_ns, &r.count);
+    if (st == ST_OK) {
+        respond(c, &r);
+    } else {
+        api_fail_status(c, st);
     }
 }
 
@@ -82,17 +99,22 @@ void api_mount_range(struct api_call *c, struct bytes message)
                                           .serializable = asked.serializable,
                                           .count_bounded = true}};
     struct kv_range_spec *spec = &c->range.spec;
+    const bool is_page =
+        asked.keys_only && asked.limit > 0 && asked.limit <= EXTENSION_PAGE_MAX;
     if (kv_are_locks(&spec->keys)) {
         api_slices_bound(spec, true);
         spec->slice_keys = 0; /* the client continues after the last item */
         c->is_authorized = is_user(c);
         api_submit_range(c, locks_done);
-    } else if (spec->keys.key.size > 0 && keys_single(&spec->keys)) {
-        extension_read_part(message, spec);
-        api_submit_range(c, part_done);
+    } else if (spec->keys.key.size > 0 &&
+               (keys_single(&spec->keys) || is_page)) {
+        spec->keys_only = asked.keys_only;
+        extension_read_mount(message, spec);
+        api_submit_range(c, spec->time_ns != 0 ? time_done : read_done);
     } else {
-        api_fail(c, (struct api_error){GRPC_INVALID_ARGUMENT,
-                                       "keelfs: Mount.Range reads one key or "
-                                       "lock records: use KV.Range"});
+        api_fail(c, (struct api_error){
+                        GRPC_INVALID_ARGUMENT,
+                        "keelfs: Mount.Range reads one key, a page of keys or "
+                        "lock records: use KV.Range"});
     }
 }

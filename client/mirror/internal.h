@@ -15,7 +15,7 @@
 #define NS_PER_MS INT64_C(1000000)
 
 #define MIRROR_VALUES_SIZE_MAX ((size_t)64 << 20) /* that the copy keeps */
-#define MIRROR_REFRESH_NS      (5000 * NS_PER_MS)
+#define MIRROR_REFRESH_NS      (30000 * NS_PER_MS)
 
 /* --- keys.c: the copy --- */
 

@@ -141,6 +141,17 @@ static int64_t left_ms(const struct mirror_ask *a)
     return ms > 0 ? ms : 1;
 }
 
+static void note_progress(struct mirror_ask *a)
+{
+    const int64_t at_ns =
+        loop_now_ns() + a->mirror->options.request_ms * NS_PER_MS;
+    if (a->stage == ASK_FETCHING && a->inner.range.call.progress > 0) {
+        a->inner.range.call.progress = 0;
+        a->call->progress++;
+        a->deadline_ns = at_ns > a->deadline_ns ? at_ns : a->deadline_ns;
+    }
+}
+
 static void wait_for(struct mirror_ask *a, int64_t revision)
 {
     a->needs = revision > a->needs ? revision : a->needs;
@@ -296,7 +307,20 @@ static void past_txn_came(struct kv_call *call)
         ask_free(a);
         return;
     }
+    if (is_outdated(a, call->status)) {
+        wait_for(a, 0);
+        return;
+    }
     txn_of(a)->result = a->inner.txn.result;
+    for (size_t i = 0;
+         call->status == ST_OK && i < txn_of(a)->result.results_count; i++) {
+        /* The client has allocated the results for this call. */
+        struct kv_op_result *r =
+            (struct kv_op_result *)(uintptr_t)&txn_of(a)->result.results[i];
+        if (r->type == KV_OP_RANGE) {
+            copy_items(a, &r->range);
+        }
+    }
     answer(a, call->status);
 }
 
@@ -407,6 +431,8 @@ static void read_range(struct mirror_ask *a)
     const int64_t revision = range->spec.revision;
     if (kv_are_locks(&range->spec.keys) && !m->has_locks) {
         load_locks(a);
+    } else if (range->spec.time_ns != 0) {
+        m->is_native ? ask_past_range(a) : answer(a, ST_UNSUPPORTED);
     } else if (revision > mirror_has(m)) {
         answer(a, ST_FUTURE_REVISION);
     } else if ((revision > 0 && revision != m->revision) ||
@@ -782,6 +808,7 @@ static void on_time(void *arg)
         struct mirror_ask *a = container_of(at, struct mirror_ask, link);
         if (a->call != NULL) {
             any = true;
+            note_progress(a);
             if (a->deadline_ns <= now_ns) {
                 give_up(a, a->synced || a->is_txn ? ST_TIMEOUT : ST_NO_LEADER);
             }

@@ -36,7 +36,6 @@ static void check(struct mirror *m)
         .spec = {.keys = m->options.keys[0],
                  .limit = 1,
                  .keys_only = true,
-                 .serializable = true,
                  .min_mod_revision = m->revision + 1}};
     m->checks = true;
     m->check_epoch = m->epoch;

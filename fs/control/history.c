@@ -80,8 +80,10 @@ static bool read_age(const char *text, int64_t *ret_ns)
 }
 
 /* The revision that a name in at/ stands for, in the local view.
- *   ST_NOT_FOUND  no such name;  ST_COMPACTED, ST_FUTURE_REVISION */
-static enum status revision_of(struct fs *fs, const char *name, int64_t *ret)
+ *   ST_NOT_FOUND  no such name;  ST_COMPACTED, ST_FUTURE_REVISION
+ *   ST_UNSUPPORTED  the store has to be asked about *ret_ns */
+static enum status revision_of(struct fs *fs, const char *name, int64_t *ret,
+                               int64_t *ret_ns)
 {
     const int64_t now_ns = fs_wall_ns(fs);
     const char *rest;
@@ -90,11 +92,11 @@ static enum status revision_of(struct fs *fs, const char *name, int64_t *ret)
         return *ret > 0 ? ST_OK : ST_NOT_FOUND;
     }
     if (read_age(name, &ns)) {
-        return kv_revision_at(fs->kv, now_ns - ns, ret);
-    }
-    if (!read_time(name, &ns)) {
+        ns = now_ns - ns;
+    } else if (!read_time(name, &ns)) {
         return ST_NOT_FOUND;
     }
+    *ret_ns = ns;
     return ns > now_ns ? ST_FUTURE_REVISION : kv_revision_at(fs->kv, ns, ret);
 }
 
@@ -151,22 +153,44 @@ static void moment_found(struct fs_call *c)
     fs_call_replied(c);
 }
 
+static void ask_moment(struct fs_call *c, int64_t revision)
+{
+    const struct bytes prefix = buf_bytes(&c->fs->prefix);
+    fs_path_end(prefix, &c->target.end);
+    struct kv_range_spec *range = fs_call_range(c);
+    *range = fs_op_group(prefix, buf_bytes(&c->target.end)).range;
+    range->revision = revision;
+    fs_call_ask(c, moment_found);
+}
+
+static void time_found(struct fs_call *c)
+{
+    if (fs_call_status(c) != ST_OK) {
+        fs_reply_errno(c, errno_of(fs_call_status(c)));
+    } else {
+        ask_moment(c, c->range.result.count);
+    }
+}
+
 static void lookup_moment(fuse_req_t req, struct fs *fs, const char *name)
 {
-    int64_t revision = 0;
-    const enum status st = revision_of(fs, name, &revision);
-    if (st != ST_OK) {
+    int64_t revision = 0, time_ns = 0;
+    const enum status st = revision_of(fs, name, &revision, &time_ns);
+    const bool asks = st == ST_UNSUPPORTED && fs->options.original != fs->store;
+    if (st != ST_OK && !asks) {
         (void)fuse_reply_err(req, errno_of(st));
         return;
     }
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
-    if (c != NULL) {
-        const struct bytes prefix = buf_bytes(&fs->prefix);
-        fs_path_end(prefix, &c->target.end);
-        struct kv_range_spec *range = fs_call_range(c);
-        *range = fs_op_group(prefix, buf_bytes(&c->target.end)).range;
-        range->revision = revision;
-        fs_call_ask(c, moment_found);
+    if (c != NULL && asks) {
+        *fs_call_range(c) =
+            (struct kv_range_spec){.keys = {.key = buf_bytes(&fs->prefix)},
+                                   .keys_only = true,
+                                   .count_only = true,
+                                   .time_ns = time_ns != 0 ? time_ns : 1};
+        fs_call_ask(c, time_found);
+    } else if (c != NULL) {
+        ask_moment(c, revision);
     }
 }
 

@@ -7,8 +7,11 @@
 static void on_deadline(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_request *r = container_of(timer, struct fs_request, deadline);
-    (void)fs;
-    if (r->ops->expired != NULL) {
+    if (r->sent && r->call.progress != r->progress) {
+        r->progress = r->call.progress;
+        r->deadline_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
+        fs_timer_set(fs, timer, r->deadline_ns);
+    } else if (r->ops->expired != NULL) {
         r->ops->expired(r);
     } else {
         (void)fs_request_cancel(r, ST_TIMEOUT);
@@ -107,6 +110,7 @@ void fs_request_send(struct fs_request *r)
         r->call.timeout_ms = left_ns > 1000000 ? left_ns / 1000000 : 1;
     }
     r->sent = true;
+    r->progress = r->call.progress;
     r->fs->requests_sent++;
     if (r->type == FS_REQUEST_RANGE) {
         kv_range(r->kv, &r->range);

@@ -48,6 +48,7 @@ struct fs_request {
     bool sent;
     enum status canceled; /* the reason; ST_OK: it is not */
     int64_t deadline_ns;  /* 0: only call.timeout_ms limits it */
+    uint32_t progress;    /* call.progress when that was set */
     struct fs_timer deadline, retry;
 };
 

@@ -56,6 +56,10 @@ struct kv_call {
     enum status status;
     struct kv_header header; /* header.revision: the store's after this */
 
+    /* Extension: grows while the parts of a large value arrive.  The timeout
+     * then starts over, and so may the caller's own. */
+    uint32_t progress;
+
     /* Private to the implementation. */
     struct list link;
     uint64_t ticket;

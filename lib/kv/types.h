@@ -132,6 +132,10 @@ struct kv_range_spec {
     /* With value_offset 0: the caller has the value of this mod_revision, so
      * leading bytes that are the same in both may be left out.  0: none. */
     int64_t value_base;
+
+    /* Extension of a client, which has no kv_revision_at(): with count_only,
+     * `count` is the revision at this Unix time instead.  0: none. */
+    int64_t time_ns;
 };
 
 struct kv_range_result {

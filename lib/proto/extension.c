@@ -116,16 +116,21 @@ bool extension_read_scan(struct bytes message, struct bytes *ret_text)
     return scan;
 }
 
-void extension_read_part(struct bytes message, struct kv_range_spec *spec)
+void extension_read_mount(struct bytes message, struct kv_range_spec *spec)
 {
     struct wire_reader r = wire_reader_of(message);
     struct wire_field f;
-    spec->value_max = EXTENSION_PART_MAX;
+    spec->value_max = spec->keys_only ? 0 : EXTENSION_PART_MAX;
     while (wire_next(&r, &f)) {
         if (f.type == WIRE_VARINT && f.number == EXTENSION_OFFSET) {
             spec->value_offset = f.value;
         } else if (f.type == WIRE_VARINT && f.number == EXTENSION_BASE) {
             spec->value_base = (int64_t)f.value;
+        } else if (f.type == WIRE_VARINT && f.number == EXTENSION_GROUP_FROM) {
+            spec->grouped = f.value != 0;
+            spec->group_from = (uint32_t)(f.value - 1);
+        } else if (f.type == WIRE_VARINT && f.number == EXTENSION_TIME) {
+            spec->time_ns = (int64_t)f.value;
         }
     }
 }

@@ -36,9 +36,10 @@
  *                        1003 = 1: a feed.  The stream's progress requests are
  *                                  about this watcher alone
  *                        1004 = 1: lock records too
- *   /keelfspb.Mount/Range, with KV.Range's messages: lock records, or a part of
- *   one key's value
+ *   /keelfspb.Mount/Range, with KV.Range's messages: lock records, a part of
+ * one key's value, a page of keys without values, or the revision at a time
  *       RangeRequest     1003 value_offset  1004 value_base
+ *                        1005 group_from + 1  1006 time_ns
  *       RangeResponse    1003 value_offset
  *   /keelfspb.Mount/Txn, with KV.Txn's messages: kv_txn.large
  *       TxnRequest       1004 behind  1005 behind_size, of the put that is the
@@ -66,6 +67,8 @@
 #define EXTENSION_BEHIND_SIZE 1005
 #define EXTENSION_OFFSET      1003 /* of RangeRequest, RangeResponse */
 #define EXTENSION_BASE        1004
+#define EXTENSION_GROUP_FROM  1005
+#define EXTENSION_TIME        1006
 #define EXTENSION_NO_VALUES   1002 /* of WatchCreateRequest */
 #define EXTENSION_FEED        1003
 #define EXTENSION_LOCKS       1004
@@ -75,6 +78,7 @@
 
 /* Bytes of a value in one response of Mount.Range. */
 #define EXTENSION_PART_MAX (256u << 10)
+#define EXTENSION_PAGE_MAX 4096 /* keys */
 
 /* Of StatusResponse. */
 #define EXTENSION_BUDGET        1010
@@ -98,8 +102,8 @@ bool extension_wants_authors(struct bytes message) MUST_USE;
 void extension_read_group(struct bytes message, struct kv_range_spec *spec);
 /* Whether the RangeRequest is a scan; *ret_text is its key_contains. */
 bool extension_read_scan(struct bytes message, struct bytes *ret_text) MUST_USE;
-/* Sets the part of the value that a request of Mount.Range asks for. */
-void extension_read_part(struct bytes message, struct kv_range_spec *spec);
+/* Adds the fields of a request of Mount.Range. */
+void extension_read_mount(struct bytes message, struct kv_range_spec *spec);
 /* One of the extras: over what etcd's fields have said.  For a range only the
  * event's item counts.  False: not one. */
 bool extension_read(struct bytes message, struct kv_event *ret) MUST_USE;

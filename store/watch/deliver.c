@@ -130,6 +130,10 @@ static void offer_to_ranges(struct offer *o)
     struct hub *h = &o->s->hub;
     const struct bytes key = o->change->key;
     for (size_t size = 0; size <= key.size && size <= HUB_STEM_MAX; size++) {
+        if (size > 0 && size <= HUB_HEAD_MAX &&
+            h->head_counts[size - 1][key.data[size - 1]] == 0) {
+            break;
+        }
         struct hmap_node *n =
             h->stem_counts[size] == 0
                 ? NULL

@@ -19,12 +19,15 @@
 #include "lib/base/list.h"
 
 #define HUB_STEM_MAX 128u
+#define HUB_HEAD_MAX 16u
 
 struct hub {
     struct hmap single; /* synced watchers of one key, by the key's hash */
     struct list ranges; /* synced watchers of ranges */
     struct hmap stems;  /* the same, by the prefix that all their keys have */
     uint32_t stem_counts[HUB_STEM_MAX + 1]; /* of those, by size */
+    /* Of those that have that byte at that offset: most keys need no lookup. */
+    uint32_t head_counts[HUB_HEAD_MAX][256];
     struct list lockers;  /* those of them that have with_locks */
     struct list first;    /* those that store_tell() feeds, ... */
     int64_t told;         /* ... up to here; more than `delivered` */

@@ -98,11 +98,19 @@ static struct bytes stem_of(const struct kv_keys *k)
                           size < HUB_STEM_MAX ? size : HUB_STEM_MAX};
 }
 
+static void count_stem(struct hub *h, const struct watcher *w, int change)
+{
+    h->stem_counts[w->stem_size] += (uint32_t)change;
+    for (size_t i = 0; i < w->stem_size && i < HUB_HEAD_MAX; i++) {
+        h->head_counts[i][w->keys.key.data[i]] += (uint32_t)change;
+    }
+}
+
 void watcher_leave(struct hub *h, struct watcher *w)
 {
     if (w->place == PLACE_RANGE) {
         hmap_remove(&h->stems, &w->node);
-        h->stem_counts[w->stem_size]--;
+        count_stem(h, w, -1);
         list_remove(&w->lock_link);
     }
     if (w->place == PLACE_SINGLE) {
@@ -123,7 +131,7 @@ void watcher_enter_synced(struct hub *h, struct watcher *w)
         list_push(&h->ranges, &w->link);
         hmap_insert(&h->stems, &w->node, watcher_hash(stem));
         w->stem_size = stem.size;
-        h->stem_counts[stem.size]++;
+        count_stem(h, w, 1);
         if (w->with_locks) {
             list_push(&h->lockers, &w->lock_link);
         }

@@ -1,6 +1,8 @@
 /* What does not depend on state: errors to the letter, methods, URLs. */
 
 #include "api/internal.h"
+#include "lib/proto/extension.h"
+#include "lib/proto/wire.h"
 #include "tests/api/rig.h"
 
 /* etcd-surface 1.3; clients match on the text. */
@@ -136,6 +138,64 @@ TEST(table, changes_of_members_that_are_none_are_refused)
         call_half_close(&c);
         EXPECT(c.finished);
         EXPECT_INT(c.code, cases[i].code);
+        call_fini(&c);
+        rig_end(&r);
+    }
+}
+
+static bool peek_ten_bytes(struct kv *kv, struct bytes key, struct kv_item *ret)
+{
+    (void)kv;
+    (void)key;
+    *ret = (struct kv_item){.mod_revision = 5, .value_size = 10};
+    return true;
+}
+
+/* The node trusts the caller of an append. */
+TEST(table, an_append_is_checked_before_the_store_gets_it)
+{
+#define COMPARE "\x0a\x07\x10\x02\x1a\x01k\x30\x05" /* mod(k) == 5 */
+#define PUT     "\x12\x08\x12\x06\x0a\x01k\x12\x01v"
+    static const struct {
+        const char *txn;
+        int64_t base;
+        uint64_t size, value_max;
+        enum status st;
+    } cases[] = {
+        {COMPARE PUT, 5, 10, 11, ST_OK},
+        {COMPARE PUT, 5, 10, 10, ST_TOO_LARGE},
+        {COMPARE PUT, 5, 11, 99, ST_INVALID},
+        {COMPARE PUT, 4, 10, 99, ST_INVALID},
+        {COMPARE PUT, -1, 10, 99, ST_INVALID},
+        {COMPARE, 5, 10, 99, ST_INVALID},
+        {PUT, 5, 10, 99, ST_INVALID},
+    };
+    for (size_t i = 0; i < count_of(cases); i++) {
+        struct rig r;
+        struct grpc_call c = {0};
+        struct buf request = {0};
+        rig_begin(&r);
+        struct kv_ops ops = *r.kv.ops;
+        ops.peek = peek_ten_bytes;
+        r.kv.ops = &ops;
+        r.status.behind_min = 1;
+        r.status.value_bytes_max = cases[i].value_max;
+        buf_append(&request, bytes_of(cases[i].txn));
+        wire_add_number(&request, EXTENSION_BEHIND, (uint64_t)cases[i].base);
+        wire_add_number(&request, EXTENSION_BEHIND_SIZE, cases[i].size);
+        call_begin(&c, "/keelfspb.Mount/Txn");
+        call_bytes(&c, buf_bytes(&request));
+        struct kv_call *call = rig_take(&r);
+        EXPECT_INT(call != NULL, cases[i].st == ST_OK);
+        if (call != NULL) {
+            const struct kv_txn *txn = container_of(call, struct kv_txn, call);
+            EXPECT_INT(txn->spec.success[0].put.behind, 5);
+            EXPECT_INT(txn->spec.success[0].put.behind_size, 10);
+            rig_done(&r, call, ST_DENIED);
+        } else {
+            EXPECT_TEXT(c.text, status_text(cases[i].st));
+        }
+        buf_fini(&request);
         call_fini(&c);
         rig_end(&r);
     }

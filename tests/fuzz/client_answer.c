@@ -26,6 +26,8 @@ static const struct kv_op ops[] = {
 static const struct kv_txn_spec txn = {
     .success = ops, .success_count = 4, .failure = ops, .failure_count = 1};
 static const struct kv_range_spec range = {.keys = ALL_KEYS, .limit = 100};
+static const struct kv_range_spec one_key = {
+    .keys.key = {(const uint8_t *)"/a", 2}};
 
 static void touch_items(const struct kv_item *items, size_t count)
 {
@@ -106,6 +108,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 0:
         if (message_read_range(&a, in.left, &range, &got) == ST_OK) {
             touch_items(got.items, got.items_count);
+        }
+        arena_fini(&a);
+        a = (struct arena){0};
+        if (message_read_part(&a, in.left, &one_key, &got) == ST_OK &&
+            got.items_count > 0) {
+            touch_items(got.items, got.items_count);
+            must(got.value_offset + got.items[0].value.size <=
+                 got.items[0].value_size);
         }
         break;
     case 1:

@@ -8,6 +8,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "lib/kv/locks.h"
 #include "store/auth_state.h"
 #include "store/internal.h"
 
@@ -370,5 +371,72 @@ TEST(auth, a_record_is_read_whole_or_not_at_all)
     buf_append_byte(&record, 0);
     EXPECT(!store_auth_is_valid(buf_bytes(&record)));
     buf_fini(&record);
+    rig_end(&r);
+}
+
+static enum status alice_may(struct rig *r, struct kv_op op)
+{
+    const struct kv_caller alice = caller_of(r, "alice");
+    const struct kv_compare unchanged = {.keys = KV_LOCKS,
+                                         .target = KV_COMPARE_MOD};
+    return store_allows_txn(r->store, &alice,
+                            &(struct kv_txn_spec){.compares = &unchanged,
+                                                  .compares_count = 1,
+                                                  .success = &op,
+                                                  .success_count = 1});
+}
+
+static struct kv_op lock_put(struct bytes key, const char *record,
+                             int64_t lease)
+{
+    return (struct kv_op){
+        .type = KV_OP_PUT,
+        .put = {.key = key, .value = bytes_of(record), .lease = lease}};
+}
+
+static struct kv_op lock_delete(struct kv_keys keys)
+{
+    return (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                          .delete_range.keys = keys};
+}
+
+TEST(auth, a_user_changes_only_the_lock_records_of_readable_files)
+{
+    const struct bytes own = {(const uint8_t *)"\0keelfs/locks/1/1", 17};
+    const struct bytes other = {(const uint8_t *)"\0keelfs/locks/2/2", 17};
+    const struct kv_op take = lock_put(own, "all\nname /app/f", 1);
+    const struct kv_op taken = lock_put(other, "all\nname /secret", 2);
+    struct rig r;
+    begin(&r);
+    EXPECT_INT(grant(&r, "app", AUTH_READ, "/app/", "+"), ST_OK);
+    EXPECT_INT(op(&r, AUTH_DISABLE, "", ""), ST_OK);
+    EXPECT_INT(rig_grant(&r, 1, 10), ST_OK);
+    EXPECT_INT(rig_grant(&r, 2, 10), ST_OK);
+    EXPECT_INT(op(&r, AUTH_ENABLE, "", ""), ST_OK);
+    EXPECT_INT(alice_may(&r, take), ST_DENIED); /* as a 0.2.0 member decides */
+
+    r.format = 3;
+    EXPECT_INT(op(&r, AUTH_DISABLE, "", ""), ST_OK);
+    EXPECT_INT(rig_op(&r, &take), ST_OK);
+    EXPECT_INT(rig_op(&r, &taken), ST_OK);
+    EXPECT_INT(op(&r, AUTH_ENABLE, "", ""), ST_OK);
+    EXPECT_INT(alice_may(&r, take), ST_OK);
+    EXPECT_INT(alice_may(&r, lock_delete((struct kv_keys){.key = own})), ST_OK);
+    const struct kv_op denied[] = {
+        lock_put(own, "name /secret", 1),
+        lock_put(own, "no name /app/f", 1),
+        lock_put(own, "name /app/f", 0),
+        lock_put(own, "name /app/f", 2),
+        lock_put(other, "name /app/f", 1),
+        lock_put(bytes_of("/app/f"), "name /app/f", 1),
+        lock_delete((struct kv_keys){.key = other}),
+        lock_delete(KV_LOCKS),
+        {.type = KV_OP_RANGE, .range.keys = KV_LOCKS}};
+    for (size_t i = 0; i < count_of(denied); i++) {
+        EXPECT_INT(alice_may(&r, denied[i]), ST_DENIED);
+    }
+    const struct kv_caller alice = caller_of(&r, "alice");
+    EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_WRITE, 1), ST_OK);
+    EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_WRITE, 2), ST_DENIED);
     rig_end(&r);
 }

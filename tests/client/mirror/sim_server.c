@@ -143,7 +143,7 @@ static enum status serve_range(struct bytes request, bool in_parts,
     const enum status st = sim_store_range(&spec, items, &result);
     if (st == ST_OK) {
         if (in_parts && result.items_count > 0) {
-            extension_read_part(request, &spec);
+            extension_read_mount(request, &spec);
             items[0].value = bytes_after(items[0].value, spec.value_offset % 4);
             items[0].value.size -=
                 (size_t)sim_below((int64_t)items[0].value.size);

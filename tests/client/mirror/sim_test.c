@@ -298,7 +298,8 @@ static void done(struct kv_call *call)
     struct caller *c = container_of(call, struct caller, call);
     sim_check(c->is_busy && !c->is_submitting,
               "a request ended twice, or inside its caller's call");
-    sim_check(sim.now_ns - c->began_ns <= (w.request_ms + LATE_MS) * MS,
+    sim_check(sim.now_ns - c->began_ns <=
+                  (w.request_ms + LATE_MS) * MS * (1 + call->progress),
               "a request outlasted its timeout");
     c->is_busy = false;
     c->status = call->status;

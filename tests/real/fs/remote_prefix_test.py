@@ -6,8 +6,10 @@ import fcntl
 import os
 import random
 import re
+import socket
 import subprocess
 import threading
+import time
 import urllib.request
 
 import harness  # noqa: F401
@@ -122,6 +124,9 @@ def a_mount_is_sent_only_the_values_that_it_reads(base):
         with site.costs_at_most(20_000, "a file that is not read"):
             calls.put(site.own + "/app/f", value)
             expect_equal(os.stat(root + "/f").st_size, len(value))
+            past = "%s/.keelfs/at/%d" % (root, calls.revision(site.own))
+            calls.put(site.own + "/other/0", b"later")
+            expect_equal((os.listdir(past), os.stat(past + "/f").st_size), (["f"], len(value)), "the past")
             expect("1000000 bytes" in site.run("log", "/app/f"), "the size in the log")
         expect(calls.read(root + "/f") == value, "the value")
         with site.costs_at_most(50_000, "appends from both sides"):
@@ -146,6 +151,28 @@ def files_are_as_large_as_on_a_member(base):
         expect(calls.read(other + "/f") == edited, "an edited value")
         expect(calls.read("%s/.keelfs/at/%d/f" % (other, revision)) == value, "the old value")
         expect_equal(calls.errno_of(os.truncate, one + "/f", (64 << 20) + 1), "EFBIG")
+
+
+@test(limit=120, soak="the link takes 8 s")
+def a_large_file_on_a_slow_link_outlasts_the_timeout(base):
+    value = bytes(16_000_000)
+    with Site(base) as site, socket.create_server(("127.0.0.1", 0)) as listener:
+        def pump(source, target):
+            with contextlib.suppress(OSError):
+                while data := source.recv(1 << 16):
+                    target.sendall(data)
+                    time.sleep(len(data) / 2e6)
+
+        def relay():
+            ends = listener.accept()[0], socket.create_connection(("127.0.0.1", site.server.port))
+            threading.Thread(target=pump, args=ends, daemon=True).start()
+            pump(*reversed(ends))
+        threading.Thread(target=relay, daemon=True).start()
+        calls.put(site.own + "/f", value)
+        mount = Remote(base, "127.0.0.1:%d" % listener.getsockname()[1], mount_options="timeout=3s")
+        mount.start()
+        site.callback(remote.end, mount)
+        expect(calls.read(mount.root + "/f") == value, "the value")
 
 
 @test(limit=120)
@@ -185,6 +212,22 @@ def a_user_of_one_prefix_shares_locks_with_a_member(base):
         with locked(site.own + "/secret/name"):  # its record keeps this name
             os.rename(site.own + "/secret/name", site.own + "/app/moved")
             expect_equal(try_lock(root + "/moved"), "EAGAIN", "a lock on a file that was moved in")
+
+
+@test(limit=120)
+def the_past_has_the_times_of_a_member(base):
+    with Site(base) as site:
+        for value in "12":
+            site.run("put", "/app/d/f", value)
+            if value == "1":
+                seconds, ns = divmod(os.stat(site.own + "/app/d/f").st_mtime_ns, 10 ** 9)
+        site.add_users()
+        root = site.mount(arguments=APP)
+        at = "/.keelfs/at/%s.%09dZ" % (time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)), ns)
+        expect_equal(calls.read(root + at + "/d/f"), b"1")
+        expect_equal(calls.read(root + "/.keelfs/at/@-0s/d/f"), b"2")
+        for path in ("/d", "/d/f"):
+            expect_equal(os.stat(root + at + path).st_mtime_ns, os.stat(site.own + at + "/app" + path).st_mtime_ns, path)
 
 
 def expect_prefix_is_enough(site):

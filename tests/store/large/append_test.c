@@ -402,3 +402,54 @@ TEST(append, format_2_commands_extend_no_piece)
     buf_fini(&value);
     rig_end(&r);
 }
+
+static struct kv_range_result read_part(struct rig *r, uint64_t offset,
+                                        int64_t base)
+{
+    struct kv_range_result got;
+    const struct kv_range_spec spec = {.keys.key = bytes_of("f"),
+                                       .value_max = 100000,
+                                       .value_offset = offset,
+                                       .value_base = base};
+    store_results_clear(r->results);
+    EXPECT_INT(store_range(r->store, &spec, r->results, &got, &r->fault),
+               ST_OK);
+    EXPECT_INT(got.items_count, 1);
+    return got;
+}
+
+TEST(append, a_value_is_read_in_parts_without_what_the_reader_has)
+{
+    static const size_t sizes[] = {5, 3000, 1, 200000, 70, 131008, 9};
+    struct rig r;
+    struct buf value = {0};
+    begin(&r);
+    grow(&value, 5000);
+    put(&r, "f", &value);
+    for (size_t i = 0; i < count_of(sizes); i++) {
+        const int64_t base = store_revision(r.store);
+        const size_t had = value.size;
+        append(&r, "f", &value, sizes[i]);
+        if (i % 2 == 0) {
+            rig_flush(&r);
+        }
+        EXPECT_INT(read_part(&r, 0, base).value_offset, had);
+        for (size_t at = 0; at <= value.size;
+             at += at < had ? 77777 : 1 << 30) {
+            const struct kv_range_result got = read_part(&r, at, 0);
+            struct bytes expected = bytes_after(buf_bytes(&value), at);
+            expected.size = expected.size < 100000 ? expected.size : 100000;
+            EXPECT_INT(got.value_offset, at);
+            EXPECT_INT(got.items[0].value_size, value.size);
+            EXPECT(bytes_equal(got.items[0].value, expected));
+        }
+    }
+    EXPECT_INT(read_part(&r, UINT64_MAX, 0).items[0].value.size, 0);
+    EXPECT_INT(read_part(&r, 0, INT64_MAX).value_offset, 0);
+    const int64_t base = store_revision(r.store);
+    value.data[0]++;
+    put(&r, "f", &value);
+    EXPECT_INT(read_part(&r, 0, base).value_offset, 0);
+    buf_fini(&value);
+    rig_end(&r);
+}

@@ -292,3 +292,41 @@ TEST(watch, a_large_revision_is_not_split)
     }
     rig_end(&r);
 }
+
+/* Range watchers are found by the prefix that their keys share. */
+TEST(watch, every_range_gets_exactly_its_keys)
+{
+    static const char *const keys[] = {"a",  "a/", "a/a", "a/b", "a/b/", "a/bb",
+                                       "a0", "a1", "ab",  "b",   "b/",   "c"};
+    enum { COUNT = count_of(keys) };
+    struct rig r;
+    struct rig_watch w[COUNT][COUNT];
+    rig_begin(&r);
+    for (size_t k = 0; k < COUNT; k++) {
+        (void)rig_do(&r, "put %s old", keys[k]);
+    }
+    rig_deliver(&r);
+    for (size_t i = 0; i < COUNT; i++) {
+        for (size_t j = i + 1; j < COUNT; j++) {
+            rig_watch(&r, &w[i][j], keys[i], keys[j], 0, false);
+        }
+    }
+    for (size_t k = 0; k < COUNT; k++) {
+        char text[64];
+        (void)snprintf(text, sizeof text, "%zu put %s=v\n--\n", k + 2 + COUNT,
+                       keys[k]);
+        (void)rig_do(&r, "put %s v", keys[k]);
+        rig_deliver(&r);
+        for (size_t i = 0; i < COUNT; i++) {
+            for (size_t j = i + 1; j < COUNT; j++) {
+                EXPECT_TEXT(rig_heard(&w[i][j]), i <= k && k < j ? text : "");
+            }
+        }
+    }
+    for (size_t i = 0; i < COUNT; i++) {
+        for (size_t j = i + 1; j < COUNT; j++) {
+            rig_unwatch(&r, &w[i][j]);
+        }
+    }
+    rig_end(&r);
+}
