@@ -310,6 +310,7 @@ static void retry(void *arg)
         if (has_leader || late) {
             a->held++;
             if (!late) {
+                api_identify(a, c->grpc, &c->identity);
                 c->again(c);
                 continue;
             }
@@ -327,7 +328,12 @@ static void retry(void *arg)
 bool api_call_hold(struct api_call *c, const struct kv_call *call)
 {
     struct api *a = c->api;
-    if (call->status != ST_NO_LEADER || c->again == NULL || c->grpc == NULL) {
+    /* Users or roles changed while it was in flight, and it did nothing.  A
+     * client with a certificate has no login that it could repeat. */
+    const bool is_outdated = call->status == ST_AUTH_OLD_REVISION &&
+                             api_identity_is_certificate(&c->identity);
+    if ((call->status != ST_NO_LEADER && !is_outdated) || c->again == NULL ||
+        c->grpc == NULL) {
         return false;
     }
     if (c->since_ns == 0) {

@@ -28,6 +28,7 @@ struct api_identity {
 void api_identify(struct api *a, const struct grpc_call *grpc,
                   struct api_identity *i);
 void api_identity_drop(struct api_identity *i);
+bool api_identity_is_certificate(const struct api_identity *i);
 
 /* Messages of a call whose token is not known here yet: the member that gave it
  * is ahead of this one.  Zeroed: there are none. */

@@ -235,6 +235,11 @@ void api_identity_drop(struct api_identity *i)
     *i = (struct api_identity){.session = NULL};
 }
 
+bool api_identity_is_certificate(const struct api_identity *i)
+{
+    return i->session != NULL && !i->session->is_token;
+}
+
 void api_identify(struct api *a, const struct grpc_call *grpc,
                   struct api_identity *i)
 {

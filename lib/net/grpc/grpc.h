@@ -113,6 +113,8 @@ struct bytes grpc_http_field(const struct grpc_http_request *r,
                              const char *name);
 /* It came over TLS. */
 bool grpc_http_is_secure(const struct grpc_http_request *r);
+/* As grpc_call_peer_name(). */
+const char *grpc_http_peer_name(const struct grpc_http_request *r);
 /* One more field for the answer, at most GRPC_HTTP_FIELDS_MAX.  The name is a
  * constant, in lower case. */
 #define GRPC_HTTP_FIELDS_MAX 8

@@ -315,6 +315,11 @@ bool grpc_http_is_secure(const struct grpc_http_request *r)
     return r->session->secure;
 }
 
+const char *grpc_http_peer_name(const struct grpc_http_request *r)
+{
+    return r->session->peer_name != NULL ? r->session->peer_name : "";
+}
+
 struct bytes grpc_http_field(const struct grpc_http_request *r,
                              const char *name)
 {

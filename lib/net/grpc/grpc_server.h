@@ -43,6 +43,7 @@ struct grpc_socket {
     struct buf unsent; /* what the socket did not take */
     size_t unsent_at;
     int64_t linger_ns; /* when our last byte was sent; 0: not yet */
+    bool is_stale;     /* the client was asked to reconnect */
     bool closing;      /* nothing more is read */
 };
 

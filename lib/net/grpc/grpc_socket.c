@@ -326,7 +326,13 @@ void grpc_socket_tick(struct grpc_socket *c, int64_t now_ns)
         }
         return;
     }
-    if (!grpc_session_tick(c->session, now_ns)) {
+    const enum tls_standing standing =
+        c->tls != NULL ? tls_session_standing(c->tls) : TLS_GOOD;
+    if (standing == TLS_STALE && !c->is_stale) {
+        c->is_stale = true;
+        grpc_session_drain(c->session);
+    }
+    if (standing == TLS_REVOKED || !grpc_session_tick(c->session, now_ns)) {
         grpc_socket_close(c);
         return;
     }

@@ -108,6 +108,7 @@ enum status tls_new(const struct tls_options *options, struct tls **ret,
     t->options.allowed_names = keep(t, options->allowed_names);
     t->options.allowed_hosts = keep(t, options->allowed_hosts);
     t->options.ciphers = keep(t, options->ciphers);
+    t->options.server_name = keep(t, options->server_name);
     must(pthread_mutex_init(&t->lock, NULL) == 0);
     (void)has_changed(t);
     const enum status st = tls_context_load(&t->options, &t->context, reterr);
@@ -147,6 +148,11 @@ void tls_free(struct tls *t)
         free(t->texts[i]);
     }
     free(t);
+}
+
+void tls_set_gate(struct tls *t, const struct tls_gate *gate)
+{
+    t->gate = gate;
 }
 
 const char *tls_shown(const struct tls *t)

@@ -45,6 +45,12 @@ struct tls_options {
     bool http; /* says so within the handshake (ALPN: h2, http/1.1) */
     /* The common name of whoever connects is tls_session_name(). */
     bool takes_names;
+    /* A server without `verify` accepts any certificate, or none.  The name of
+     * the session is then the public key that the client has proved to own
+     * (SubjectPublicKeyInfo in hex). */
+    bool takes_keys;
+    /* A client checks for this name, not for the host that it connects to. */
+    const char *server_name;
     /* For the log: the files were read again, or cannot be used. May be NULL.
      */
     void (*on_files)(void *arg, bool are_good, const char *text);
@@ -72,6 +78,22 @@ enum status tls_check_shown(const struct tls *t, const struct tls *lists,
 /* In how many handshakes the other side has refused that certificate for its
  * issuer, its dates or a revocation: reasons that hold for any use of it. */
 size_t tls_distrust_count(const struct tls *t);
+
+/* Ends sessions whose certificate was valid in the handshake. */
+struct tls_gate {
+    /* For a server, by the client's common name.  NULL admits all. */
+    bool (*admits)(void *arg, const char *name);
+    void *arg;
+    /* When a CA was last taken out of ca_file (loop_now_ns()).  Older sessions
+     * are stale for a few seconds, and then revoked. */
+    _Atomic int64_t distrust_ns;
+};
+/* Before the first session.  The gate is borrowed while there are sessions. */
+void tls_set_gate(struct tls *t, const struct tls_gate *gate);
+
+enum tls_standing { TLS_GOOD, TLS_STALE, TLS_REVOKED };
+/* A revoked session receives nothing more. */
+enum tls_standing tls_session_standing(const struct tls_session *s);
 
 /* host: a client's: the name or address that the server's certificate has to
  * be for. */

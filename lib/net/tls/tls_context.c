@@ -87,10 +87,21 @@ static enum status load_shown(struct tls_context *c,
 
 /* --- who is believed --- */
 
+static int accept_any(X509_STORE_CTX *store, void *unused)
+{
+    (void)store;
+    (void)unused;
+    return 1;
+}
+
 static enum status load_authorities(struct tls_context *c,
                                     const struct tls_options *o,
                                     struct fault *reterr)
 {
+    if (!o->verify && o->takes_keys) {
+        SSL_CTX_set_verify(c->ssl, SSL_VERIFY_PEER, NULL);
+        SSL_CTX_set_cert_verify_callback(c->ssl, accept_any, NULL);
+    }
     if (!o->verify) {
         return ST_OK;
     }
@@ -255,6 +266,7 @@ enum status tls_context_load(const struct tls_options *o,
     must(pthread_mutex_init(&c->lock, NULL) == 0);
     c->is_server = o->is_server;
     c->takes_names = o->takes_names;
+    c->takes_keys = o->takes_keys;
     c->ca_file = copy(c, 0, o->ca_file);
     c->crl_file = copy(c, 1, o->crl_file);
     c->allowed_names = copy(c, 2, o->allowed_names);

@@ -23,13 +23,14 @@ struct tls_resumed {
 struct tls_context {
     atomic_uint users; /* the struct tls, and sessions */
     SSL_CTX *ssl;
-    STACK_OF(X509_CRL) * revoked;           /* NULL: no list */
-    const char *ca_file;                    /* NULL: the system's */
-    const char *cert_file;                  /* NULL: none */
-    const char *crl_file;                   /* NULL: none */
-    const char *allowed_names;              /* NULL: all */
-    const char *allowed_hosts;              /* likewise */
-    char *texts[5];                         /* those */
+    STACK_OF(X509_CRL) * revoked; /* NULL: no list */
+    const char *ca_file;          /* NULL: the system's */
+    const char *cert_file;        /* NULL: none */
+    const char *crl_file;         /* NULL: none */
+    const char *allowed_names;    /* NULL: all */
+    const char *allowed_hosts;    /* likewise */
+    char *texts[5];               /* those */
+    bool takes_keys;
     bool is_server, takes_names, has_shown; /* a certificate */
     char shown[256];
     struct buf expiries;      /* an array of struct tls_expiry */
@@ -41,15 +42,18 @@ struct tls_context {
 
 struct tls {
     struct tls_options options;
-    char *texts[7 + TLS_FILES]; /* what its options point to */
+    char *texts[8 + TLS_FILES]; /* what its options point to */
     size_t texts_count;
     pthread_mutex_t lock;        /* of what follows */
     struct stat seen[TLS_FILES]; /* the files, before they were last read */
     struct tls_context *context;
+    const struct tls_gate *gate; /* NULL: none */
 };
 
 struct tls_session {
     struct tls_context *context;
+    const struct tls_gate *gate; /* NULL: none */
+    int64_t began_ns;
     SSL *ssl;
     struct bytes in; /* of the call under way */
     struct buf *to;  /* likewise; NULL: `out` */
@@ -101,6 +105,8 @@ bool tls_has_host(X509 *cert, const char *host);
 /* --- tls_verify.c --- */
 /* SSL_CTX_set_cert_verify_callback()'s. */
 int tls_verify(X509_STORE_CTX *store, void *unused);
+/* Whether the session's gate admits a client of that name. */
+bool tls_gate_admits(const struct tls_session *s, const char *name);
 /* The common name; "" when there is none, or it is too long. */
 void tls_name_of(X509 *cert, char *to, size_t size);
 /* "'CN=a,O=b' (serial 4F)" */

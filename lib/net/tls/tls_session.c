@@ -11,9 +11,13 @@
 #include <string.h>
 
 #include "lib/base/must.h"
+#include "lib/net/loop.h"
 #include "lib/net/tls/tls_internal.h"
 
 #define RECORD_SIZE_MAX 16384 /* of what was said, in one */
+
+/* For the requests in flight on a stale session. */
+#define STALE_NS INT64_C(5000000000)
 
 /* The first byte of what a side says (RFC 8446, 5.1). */
 #define ALERT     0x15
@@ -120,6 +124,8 @@ struct tls_session *tls_session_new(struct tls *t, const char *host)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     must(pthread_once(&once, make_method) == 0);
     struct tls_session *s = xcalloc(1, sizeof *s);
+    s->gate = t->gate;
+    s->began_ns = loop_now_ns(); /* before the files are checked */
     s->context = tls_context_now(t);
     s->ssl = SSL_new(s->context->ssl);
     BIO *bio = BIO_new(method);
@@ -134,7 +140,8 @@ struct tls_session *tls_session_new(struct tls *t, const char *host)
         return s;
     }
     SSL_set_connect_state(s->ssl);
-    expect_host(s, host);
+    expect_host(s,
+                t->options.server_name != NULL ? t->options.server_name : host);
     resume(s);
     (void)SSL_do_handshake(s->ssl); /* says hello, and wants an answer */
     return s;
@@ -241,11 +248,24 @@ static enum status check_first(struct tls_session *s, struct fault *reterr)
                            "served there?");
 }
 
+/* Leaves `to` as it is if the key is too large for it. */
+static void key_of(const X509 *cert, char *to, size_t size)
+{
+    unsigned char *der = NULL;
+    const int length = i2d_X509_PUBKEY(X509_get_X509_PUBKEY(cert), &der);
+    if (length > 0 && 2 * (size_t)length < size) {
+        (void)OPENSSL_buf2hexstr_ex(to, size, NULL, der, (size_t)length, '\0');
+    }
+    OPENSSL_free(der);
+}
+
 static void opened(struct tls_session *s)
 {
     s->open = true;
     X509 *cert = SSL_get0_peer_certificate(s->ssl);
-    if (s->context->takes_names && cert != NULL) {
+    if (s->context->takes_keys && cert != NULL) {
+        key_of(cert, s->name, sizeof s->name);
+    } else if ((s->context->takes_names || s->gate != NULL) && cert != NULL) {
         tls_name_of(cert, s->name, sizeof s->name);
     }
 }
@@ -315,6 +335,13 @@ enum status tls_session_receive(struct tls_session *s, struct bytes sealed,
     if (st == ST_OK && !s->open) {
         st = shake(s, reterr);
     }
+    if (st == ST_OK && tls_session_standing(s) == TLS_REVOKED) {
+        s->failed = true;
+        st = fault_set(reterr, ST_DENIED,
+                       "ended the session with '%s': its certificate was "
+                       "revoked, or the CA was replaced",
+                       s->name);
+    }
     if (st == ST_OK && s->open) {
         st = read_all(s, plain, reterr);
     }
@@ -325,6 +352,21 @@ enum status tls_session_receive(struct tls_session *s, struct bytes sealed,
 bool tls_session_is_open(const struct tls_session *s)
 {
     return s->open && !s->failed;
+}
+
+enum tls_standing tls_session_standing(const struct tls_session *s)
+{
+    if (s->gate == NULL || !s->open) {
+        return TLS_GOOD;
+    }
+    if (!tls_gate_admits(s, s->name)) {
+        return TLS_REVOKED;
+    }
+    const int64_t distrust_ns = s->gate->distrust_ns;
+    if (s->began_ns > distrust_ns) {
+        return TLS_GOOD;
+    }
+    return loop_now_ns() - distrust_ns < STALE_NS ? TLS_STALE : TLS_REVOKED;
 }
 
 bool tls_session_was_resumed(const struct tls_session *s)
@@ -339,7 +381,7 @@ bool tls_session_has_ended(const struct tls_session *s)
 
 const char *tls_session_name(const struct tls_session *s)
 {
-    return s->name;
+    return s->context->takes_names || s->context->takes_keys ? s->name : "";
 }
 
 bool tls_session_is_for(const struct tls_session *s, const char *address)

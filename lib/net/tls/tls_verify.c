@@ -82,7 +82,9 @@ static void why_not(const struct tls_context *c, const char *host,
         (void)snprintf(to, size, "it is not valid before %s", detail);
         return;
     case X509_V_ERR_CERT_REVOKED:
-        (void)snprintf(to, size, "it was revoked (%s)", c->crl_file);
+        (void)snprintf(to, size, "it was revoked (%s)",
+                       c->crl_file != NULL ? c->crl_file
+                                           : "its machine or user was removed");
         return;
     case X509_V_ERR_HOSTNAME_MISMATCH:
         (void)tls_hosts_of(cert, true, bytes_of(", "), &hosts);
@@ -141,12 +143,23 @@ static bool fits_one(X509 *cert, const char *list,
     return any;
 }
 
+bool tls_gate_admits(const struct tls_session *s, const char *name)
+{
+    return s->gate == NULL || !s->context->is_server ||
+           s->gate->admits == NULL || s->gate->admits(s->gate->arg, name);
+}
+
 /* Of a certificate whose chain is good. */
 static int check_leaf(const struct tls_session *s, X509 *cert)
 {
     const struct tls_context *c = s->context;
     if (!c->is_server && !tls_has_host(cert, s->host)) {
         return X509_V_ERR_HOSTNAME_MISMATCH;
+    }
+    char name[sizeof s->name];
+    tls_name_of(cert, name, sizeof name);
+    if (!tls_gate_admits(s, name)) {
+        return X509_V_ERR_CERT_REVOKED;
     }
     const int error = tls_check_usage(cert, !c->is_server);
     return error != X509_V_OK ||
