@@ -85,6 +85,9 @@ enum status client_new(struct loop *l, const struct client_options *options,
  * may be asked meanwhile. NULL is fine. */
 void client_free(struct client *c);
 
+/* Adds an endpoint, unless it is known, malformed or one too many. */
+void client_add_endpoint(struct client *c, const char *endpoint);
+
 struct kv *client_kv(struct client *c);
 
 /* Whether the cluster can be used.  *ret_why, unless ret_why is NULL, is the

@@ -9,6 +9,7 @@
 #include "cmd/common/bus_error.h"
 #include "cmd/ctl/commands/mount_helper.h"
 #include "cmd/ctl/help.h"
+#include "cmd/ctl/setup/defaults.h"
 #include "cmd/ctl/table.h"
 #include "cmd/flags/nearest.h"
 #include "cmd/server/mounts.h"
@@ -104,6 +105,7 @@ static int run(const struct ctl_command *c, int argc, char **argv)
                     stderr);
         exit_status = 1;
     } else {
+        defaults_apply(&a);
         exit_status = c->run(&a);
     }
     args_fini(&a);

@@ -25,6 +25,14 @@ cmd_lib = static_library('cmd',
   'server/snapshot.c',
   'server/systemd.c',
   'server/wal_dir.c',
+  'server/enroll/admission.c',
+  'server/enroll/enroll.c',
+  'server/enroll/identity.c',
+  'server/enroll/issuance.c',
+  'server/enroll/machines.c',
+  'server/enroll/operations.c',
+  'server/enroll/reconcile.c',
+  'server/enroll/registry.c',
   'server/options/help.c',
   'server/options/log_options.c',
   'server/options/paths.c',
@@ -32,9 +40,9 @@ cmd_lib = static_library('cmd',
   'server/options/server_flags.c',
   'server/options/server_options.c',
   c_args: '-DKEELFS_VERSION="' + meson.project_version() + '"',
-  include_directories: root, dependencies: [net_dep, kv_dep, yaml])
+  include_directories: root, dependencies: [net_dep, kv_dep, pki_dep, yaml])
 cmd_dep = declare_dependency(link_with: cmd_lib, include_directories: root,
-  dependencies: [net_dep, kv_dep, api_dep, yaml])
+  dependencies: [net_dep, kv_dep, api_dep, pki_dep, yaml])
 
 keelfs_exe = executable('keelfs', 'main.c', link_whole: ctl_lib,
   dependencies: [cmd_dep, node_dep, fs_dep, api_dep, client_dep, math], install: true,

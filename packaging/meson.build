@@ -1,8 +1,9 @@
 # What 'meson install' brings beside the program, which writes some of it itself.
 keelfs_paths = {'bindir': get_option('prefix') / get_option('bindir')}
-configure_file(input: 'keelfs.service.in', output: 'keelfs.service',
-  configuration: keelfs_paths,
-  install_dir: get_option('prefix') / 'lib/systemd/system')
+foreach unit : ['keelfs.service', 'keelfs-mount.service']
+  configure_file(input: unit + '.in', output: unit, configuration: keelfs_paths,
+    install_dir: get_option('prefix') / 'lib/systemd/system')
+endforeach
 install_data('keelfs.sysusers', rename: 'keelfs.conf',
   install_dir: get_option('prefix') / 'lib/sysusers.d')
 

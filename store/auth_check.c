@@ -461,7 +461,8 @@ void store_auth_facts(const struct store *s, struct bytes user,
                                .applied = s->state.numbers.index,
                                .is_known = u != NULL,
                                .is_root = u != NULL && auth_is_root(u),
-                               .since = a->ended};
+                               .since = a->ended,
+                               .secret = u != NULL ? u->secret : BYTES_NONE};
     if (u != NULL && u->since > a->ended) {
         ret->since = u->since;
     }

@@ -11,6 +11,24 @@
 CTL_COMMAND(mount);
 CTL_FLAGS(mount);
 
+/* setup/ */
+CTL_COMMAND(init);
+CTL_FLAGS(init);
+CTL_COMMAND(join);
+CTL_FLAGS(join);
+CTL_COMMAND(leave);
+CTL_FLAGS(leave);
+CTL_COMMAND(token_create);
+CTL_FLAGS(token_create);
+CTL_COMMAND(token_list);
+CTL_COMMAND(token_revoke);
+CTL_COMMAND(machine_list);
+CTL_COMMAND(machine_remove);
+CTL_COMMAND(cert_issue);
+CTL_FLAGS(cert_issue);
+CTL_COMMAND(ca_rotate);
+CTL_FLAGS(ca_rotate);
+
 /* keys.c */
 CTL_COMMAND(get);
 CTL_FLAGS(get);

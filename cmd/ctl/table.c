@@ -29,6 +29,65 @@ static const struct ctl_command serving[] = {
      .flags = ctl_mount_flags},
 };
 
+static const struct ctl_command setup[] = {
+    {.name = "init",
+     .words = "",
+     .help = "create a cluster with this machine as its first member",
+     .run = ctl_init,
+     .flags = ctl_init_flags,
+     .is_exact = true},
+    {.name = "join",
+     .words = "ADDRESS TOKEN",
+     .help = "make this machine a member, or one that only mounts",
+     .run = ctl_join,
+     .flags = ctl_join_flags,
+     .is_exact = true},
+    {.name = "leave",
+     .words = "",
+     .help = "take this machine out of its cluster",
+     .run = ctl_leave,
+     .flags = ctl_leave_flags,
+     .is_exact = true},
+    {.name = "token create",
+     .words = "",
+     .help = "print a token that admits one machine",
+     .run = ctl_token_create,
+     .flags = ctl_token_create_flags,
+     .is_exact = true},
+    {.name = "token list",
+     .words = "",
+     .help = "list the unused tokens",
+     .run = ctl_token_list,
+     .is_exact = true},
+    {.name = "token revoke",
+     .words = "ID",
+     .help = "revoke an unused token",
+     .run = ctl_token_revoke,
+     .is_exact = true},
+    {.name = "machine list",
+     .words = "",
+     .help = "list the members and the machines that only mount",
+     .run = ctl_machine_list,
+     .is_exact = true},
+    {.name = "machine remove",
+     .words = "NAME",
+     .help = "remove a machine and refuse its certificate",
+     .run = ctl_machine_remove,
+     .is_exact = true},
+    {.name = "cert issue",
+     .words = "USER DIR",
+     .help = "write a key and a certificate for an etcd client",
+     .run = ctl_cert_issue,
+     .flags = ctl_cert_issue_flags,
+     .is_exact = true},
+    {.name = "ca rotate",
+     .words = "",
+     .help = "replace the cluster's CA without downtime",
+     .run = ctl_ca_rotate,
+     .flags = ctl_ca_rotate_flags,
+     .is_exact = true},
+};
+
 static const struct ctl_command keys[] = {
     {.name = "put",
      .words = "KEY VALUE",
@@ -319,6 +378,7 @@ static const struct ctl_command others[] = {
 
 const struct ctl_group ctl_groups[] = {
     {"Serving", serving, count_of(serving)},
+    {"Setting up", setup, count_of(setup)},
     {"Keys", keys, count_of(keys)},
     {"Leases and locks", leases, count_of(leases)},
     {"The cluster", cluster, count_of(cluster)},
@@ -357,6 +417,9 @@ static const struct ctl_command *best(const char *first, const char *second)
         for (size_t i = 0; i < ctl_groups[g].count; i++) {
             const struct ctl_command *c = &ctl_groups[g].commands[i];
             const int r = rank(c, first, second);
+            if (r == 1 && c->is_exact) {
+                continue;
+            }
             if (r > found_rank) {
                 found = c;
                 found_rank = r;

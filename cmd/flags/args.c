@@ -95,6 +95,14 @@ enum status args_read(struct args *a, const struct ctl_command *command,
     return st == ST_OK ? read_environment(&a->flags, own, reterr) : st;
 }
 
+enum status args_set(struct args *a, const char *name, const char *value,
+                     const char *origin, struct fault *reterr)
+{
+    struct flags *f = &a->flags;
+    return flags_set(f, flags_row(f, name, strlen(name)), FLAG_FROM_ENVIRONMENT,
+                     origin, flags_keep(f, strdup(value)), reterr);
+}
+
 void args_fini(struct args *a)
 {
     const struct flag *table = a->flags.table;

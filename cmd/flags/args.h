@@ -34,6 +34,7 @@ struct ctl_command {
     int (*run)(const struct args *a); /* the exit status */
     /* Or: reads the words behind the name itself. */
     int (*main)(int argc, char *const *argv);
+    bool is_exact; /* its name cannot be abbreviated */
 };
 
 struct args {
@@ -54,6 +55,10 @@ enum status args_read(struct args *a, const struct ctl_command *command,
                       int argc, char *const *argv,
                       struct fault *reterr) MUST_USE;
 void args_fini(struct args *a);
+
+/* Sets a global flag as its variable would.  `origin` is for messages. */
+enum status args_set(struct args *a, const char *name, const char *value,
+                     const char *origin, struct fault *reterr) MUST_USE;
 
 /* The flag must exist and be of that kind. */
 const char *args_text(const struct args *a, const char *name);

@@ -28,6 +28,7 @@
 #include "cmd/common/signals.h"
 #include "cmd/server/capabilities.h"
 #include "cmd/server/clients.h"
+#include "cmd/server/enroll/enroll.h"
 #include "cmd/server/handover.h"
 #include "cmd/server/host.h"
 #include "cmd/server/initial_check.h"
@@ -52,9 +53,10 @@ struct server {
     struct fs_options fs_options;
     struct fs_host host; /* theirs */
     struct loop *loop;
-    const struct server_tls *tls;
+    struct server_tls *tls;
     struct expiry_log *expiry_log;
     struct node *node;
+    struct enroll *enroll;
     struct clients *clients;
     struct mounts *mounts;
     struct notify *notify; /* NULL: no service manager */
@@ -155,6 +157,12 @@ static void node_has_failed(void *arg, enum status why,
     log_error("the node has stopped: %s%s", fault->text, advice(why));
     /* Who was removed has done what it should: nobody shall start it again. */
     stop(s, why == ST_MEMBER_NOT_FOUND ? 0 : 1);
+}
+
+static void was_removed(void *arg)
+{
+    log_error("this member was removed from the cluster: run 'keelfs leave'");
+    stop(arg, 0);
 }
 
 /* --- another process goes on --- */
@@ -492,6 +500,9 @@ static enum status prepare(const struct server_options *o,
         st = wal_dir_place(o->data_dir, o->wal_dir, &why);
     }
     if (st == ST_OK) {
+        st = enroll_prepare(o, &why);
+    }
+    if (st == ST_OK) {
         st = server_tls_open(o, ret, &why);
     }
     if (st == ST_OK && handover_is_offered()) {
@@ -520,7 +531,9 @@ static enum status start_node(struct server *s, struct fault *reterr)
         s->node = NULL;
         return cannot_start(s->options, st, &why, reterr);
     }
-    if (s->mounted->count > 0) {
+    st = enroll_start(s->loop, s->node, s->options, s->tls, was_removed, s,
+                      &s->enroll, reterr);
+    if (st == ST_OK && s->mounted->count > 0) {
         s->fs_options.auth = node_auth(s->node);
         s->fs_options.host = &s->host; /* which knows its clients later */
         st = mounts_take(s->loop, node_kv(s->node), s->options->mounts,
@@ -545,7 +558,9 @@ static void finish(struct server *s)
     mounts_free(s->mounts);
     signals_unwatch();
     notify_free(s->notify);
+    enroll_stop(s->enroll);
     node_stop(s->node);
+    enroll_free(s->enroll);
     clients_free(s->clients);
     stop_waiting_for_successor(s);
     expiry_log_free(s->expiry_log);
@@ -569,10 +584,9 @@ static void keep_some_memory(void)
 /* is_reload: the member ran until just now, in this process or the previous
  * one. *ret_successor: who is to go on with *mounted; pid 0: nobody. */
 static int serve(const struct server_options *given,
-                 const struct fs_options *fs_options,
-                 const struct server_tls *tls, bool is_reload,
-                 struct log_files *log_files, struct handover *mounted,
-                 struct successor *ret_successor)
+                 const struct fs_options *fs_options, struct server_tls *tls,
+                 bool is_reload, struct log_files *log_files,
+                 struct handover *mounted, struct successor *ret_successor)
 {
     struct server_options o = *given;
     if (is_reload) { /* these apply to a start only */

@@ -27,6 +27,7 @@ enum status server_tls_options_from(const struct flags *f,
 
 struct server_tls {
     struct tls *clients, *peers, *connected, *asking; /* NULL: not needed */
+    struct tls_gate clients_gate, peers_gate; /* set only with --pki-dir */
     struct jwt *jwt; /* the key of --auth-token; NULL: simple tokens */
 };
 

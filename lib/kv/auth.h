@@ -86,6 +86,7 @@ struct auth_facts {
      * rises with each new password and each end of authentication, and what was
      * proved before counts no more. */
     uint64_t since;
+    struct bytes secret; /* as stored; borrowed until the loop continues */
 };
 
 struct auth;

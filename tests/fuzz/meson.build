@@ -10,6 +10,7 @@ fuzz_targets = {
   'http1': [[grpc_rig], [net_dep, test_dep, nghttp2]],
   'peer': [[], [net_dep]],
   'tls': [[], [net_dep]],
+  'enrollment': [[], [pki_dep]],
   'raft_codec': [[], [node_dep]],
   'request': [[], [proto_dep]],
   'json': [[], [api_dep]],
@@ -29,7 +30,7 @@ fuzz_targets = {
   'client_answer': [[], [proto_dep, client_dep]],
 }
 # Those that open a store each time replay fewer mutations in the fast ring.
-fuzz_rounds = {'tls': '200', 'member': '500', 'state': '500', 'etcd_db': '500', 'etcd_log': '500'}
+fuzz_rounds = {'tls': '200', 'enrollment': '100', 'member': '500', 'state': '500', 'etcd_db': '500', 'etcd_log': '500'}
 fuzz_programs = []
 foreach name, how : fuzz_targets
   replay = executable('fuzz-' + name, name + '.c', 'replay.c', how[0],

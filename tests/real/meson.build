@@ -40,6 +40,7 @@ real_tests = {
   'fs/remote_prefix': [600, []], # builds the released commit first
   'fs/remote_faults': [400, []],
   'ops/ctl': [900, []],
+  'ops/join': [500, []],
   'ops/login': [300, []],
   'fs/hops': [120, []],
   'fs/loops': [60, []],

@@ -20,6 +20,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/renewal.h"
 #include "cmd/ctl/tls.h"
 #include "cmd/server/expiry.h"
 #include "cmd/server/host.h"
@@ -35,6 +36,8 @@ const struct ctl_flag ctl_mount_flags[] = {
     {"log-file", 0, CTL_TEXT, "/dev/null",
      "where the process in the background logs"},
     {"patience", 0, CTL_TIME, "30s", "for a cluster that does not answer yet"},
+    {"pki-dir", 0, CTL_TEXT, "",
+     "use and renew the certificates of 'join --mount-only'; omit ENDPOINTS"},
     {0},
 };
 
@@ -43,6 +46,7 @@ struct mounting {
     struct client *client;
     struct mirror *mirror;
     struct mounts *mounts;
+    struct renewal *renewal;
     struct loop_timer *patience;
     struct expiry_log *expiry_log;
     struct loop_hook hook;
@@ -231,7 +235,7 @@ static enum status begin(struct mounting *m, const struct args *a,
 {
     const struct loop_options lo = {0};
     const char *endpoints[CLIENT_ENDPOINTS_MAX + 1]; /* one more is refused */
-    char *list = strdup(a->words[0]);
+    char *list = strdup(m->options.source);
     char *rest = list, *one;
     size_t count = 0;
     while ((one = strsep(&rest, ",")) != NULL) {
@@ -261,6 +265,9 @@ static enum status begin(struct mounting *m, const struct args *a,
     if (st != ST_OK) {
         return st;
     }
+    if (args_given(a, "pki-dir")) {
+        m->renewal = renewal_start(args_text(a, "pki-dir"), m->loop, m->client);
+    }
     m->kept = keys_of_prefix(m);
     const struct mirror_options mo = {.keys = &m->kept,
                                       .keys_count = 1,
@@ -281,6 +288,7 @@ static enum status begin(struct mounting *m, const struct args *a,
 static void end(struct mounting *m)
 {
     mounts_free(m->mounts);
+    renewal_stop(m->renewal);
     if (m->mirror != NULL) {
         mirror_stop(m->mirror);
         loop_hook_remove(&m->hook);
@@ -390,9 +398,13 @@ int ctl_mount(const struct args *a)
 {
     struct mounting m = {.ready = -1, .log = -1, .terminal = -1};
     struct fault fault;
-    if (a->words_count != 2) {
-        (void)fputs("keelfs mount: give the cluster's ENDPOINTS and one DIR\n",
-                    stderr);
+    const bool has_joined = args_given(a, "pki-dir");
+    if (a->words_count != (has_joined ? 1 : 2)) {
+        (void)fputs(
+            has_joined
+                ? "keelfs mount: give --pki-dir and one DIR\n"
+                : "keelfs mount: give the cluster's ENDPOINTS and one DIR\n",
+            stderr);
         return 2;
     }
     if (args_given(a, "auth-jwt-token")) { /* it would end, the mount not */
@@ -402,7 +414,6 @@ int ctl_mount(const struct args *a)
         return 2;
     }
     fs_options_default(&m.options);
-    m.options.source = a->words[0];
     m.host = host_of(metrics, &m);
     m.host.warnings = warnings;
     m.options.host = &m.host;
@@ -417,16 +428,20 @@ int ctl_mount(const struct args *a)
                     stderr);
         return 2;
     }
-    if (fs_mount_check(a->words[1], &fault) != ST_OK) {
+    if (fs_mount_check(a->words[a->words_count - 1], &fault) != ST_OK) {
         (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
         return 1;
     }
-    m.path = realpath(a->words[1], NULL);
-    m.tls = secure_from(a, "", a->words[0], true);
+    m.path = realpath(a->words[a->words_count - 1], NULL);
+    char *endpoints = has_joined ? renewal_prepare(args_text(a, "pki-dir"))
+                                 : strdup(a->words[0]);
+    m.options.source = endpoints;
+    m.tls = secure_from(a, "", endpoints, true);
     take_user(&m, a);
     const int exit_status =
         args_bool(a, "foreground") ? serve(&m, a) : serve_behind(&m, a);
     tls_free(m.tls);
+    free(endpoints);
     free(m.user);
     free(m.password);
     free((void *)(uintptr_t)m.path);

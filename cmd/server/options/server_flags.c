@@ -55,6 +55,11 @@ const struct flag server_flags[] = {
     USED(COUNT, "loop-spin", "50", "",
          "microseconds that the server looks for more work before it sleeps; "
          "0 where cores are scarce"),
+    USED(TEXT, "pki-dir", "", "",
+         "directory that 'keelfs init' or 'join' made: renew the certificates "
+         "in it, and enroll machines at the port after the peer port"),
+    USED(DURATION, "cert-lifetime", "2160h", "",
+         "lifetime of the machine certificates that this member issues"),
 #undef GROUP
 
 #define GROUP "Member"

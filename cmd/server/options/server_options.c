@@ -136,6 +136,8 @@ static enum status limits_from(const struct flags *f, struct server_options *o,
              (long long)bytes);
     }
     o->spin_us = (uint32_t)spin;
+    o->pki_dir = flags_text(f, "pki-dir");
+    o->cert_lifetime_s = flags_int(f, "cert-lifetime") / 1000000000;
     o->txn_ops_max = ops < UINT32_MAX ? (uint32_t)ops : UINT32_MAX;
     o->request_bytes_max = (uint64_t)bytes;
     o->value_bytes_max = (uint64_t)value;

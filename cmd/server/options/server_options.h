@@ -58,6 +58,8 @@ struct server_options {
     int64_t slow_ms;        /* a request that takes longer is logged */
     bool client_urls_given; /* by flag or variable */
     struct server_tls_options tls;
+    const char *pki_dir; /* "": certificates are managed by hand */
+    int64_t cert_lifetime_s;
     const char *cors, *host_whitelist; /* lists of who may ask over HTTP */
     int bcrypt_cost;
     const char *auth_token;

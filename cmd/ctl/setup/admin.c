@@ -1,0 +1,255 @@
+/* Root's commands for tokens, machines, client certificates and the CA. */
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/machine.h"
+#include "lib/base/text.h"
+
+#define BUSY_NS INT64_C(15000000000) /* of retries, as during an election */
+
+/* The response lives until the next request. */
+static const struct buf *ask(const char *operation, const struct buf *request)
+{
+    static struct buf response;
+    const int64_t until_ns = loop_now_ns() + BUSY_NS;
+    struct machine m;
+    struct fault why;
+    enum status st;
+    machine_open(&m);
+    while ((st = machine_ask(&m, operation, request, &response, &why)) ==
+               ST_BUSY &&
+           loop_now_ns() < until_ns) {
+        machine_sleep_ms(RETRY_MS);
+    }
+    if (st == ST_IO) {
+        ctl_fail(CTL_BAD_CONNECTION, "%s; is this member's server running?",
+                 why.text);
+    }
+    machine_check(st, &why);
+    return &response;
+}
+
+static void expect_words(const struct args *a, size_t count)
+{
+    if (a->words_count != count) {
+        ctl_fail(CTL_BAD_ARGS, "usage: keelfs %s %s", a->command->name,
+                 a->command->words);
+    }
+}
+
+static int print_list(const struct args *a, const char *operation)
+{
+    expect_words(a, 0);
+    (void)fputs(fields_get(ask(operation, &(struct buf){0}), "text"), stdout);
+    return 0;
+}
+
+/* --- tokens --- */
+
+const struct ctl_flag ctl_token_create_flags[] = {
+    {"ttl", 0, CTL_TIME, "24h", "let the token expire after this time"},
+    {"mount-only", 0, CTL_BOOL, "false", "admit a mount, not a member"},
+    {"prefix", 0, CTL_TEXT, "", "limit the mount to these keys"},
+    {"read-only", 0, CTL_BOOL, "false", "limit the mount to reading"},
+    {0},
+};
+
+int ctl_token_create(const struct args *a)
+{
+    const char *prefix = args_text(a, "prefix");
+    const bool is_read_only = args_bool(a, "read-only");
+    struct pki_token token = pki_token_new(!args_bool(a, "mount-only"));
+    struct buf request = {0}, text = {0};
+    char hash[PKI_HASH_SIZE];
+    expect_words(a, 0);
+    if (token.is_member && (args_given(a, "prefix") || is_read_only)) {
+        ctl_fail(CTL_BAD_ARGS, "--prefix and --read-only need --mount-only");
+    }
+    if (args_ms(a, "ttl") < 1000) {
+        ctl_fail(CTL_BAD_ARGS, "--ttl must be at least 1s");
+    }
+    machine_check_prefix(a);
+    pki_hash(bytes_of(token.secret), hash);
+    fields_set(&request, "token", token.id);
+    fields_set(&request, "hash", hash);
+    fields_set_number(&request, "expires",
+                      pki_now_s() + args_ms(a, "ttl") / 1000);
+    fields_set(&request, "kind",
+               token.is_member ? "member"
+               : is_read_only  ? "read-only mount"
+                               : "mount");
+    fields_set(&request, "prefix",
+               token.is_member || prefix[0] != '\0' ? prefix : "/");
+    const struct buf *r = ask("token-create", &request);
+    (void)snprintf(token.ca_hash, sizeof token.ca_hash, "%s",
+                   fields_get(r, "hash"));
+    pki_token_write(&token, &text);
+    (void)fprintf(stderr, "On the new machine, run: keelfs join %s%s TOKEN\n",
+                  token.is_member ? "" : "--mount-only ",
+                  fields_get(r, "address"));
+    (void)puts(fields_text(&text));
+    buf_fini(&request);
+    buf_fini(&text);
+    return 0;
+}
+
+int ctl_token_list(const struct args *a)
+{
+    return print_list(a, "token-list");
+}
+
+int ctl_token_revoke(const struct args *a)
+{
+    struct buf request = {0};
+    struct pki_token token;
+    expect_words(a, 1);
+    const char *id =
+        pki_token_parse(bytes_of(a->words[0]), &token) ? token.id : a->words[0];
+    if (!pki_is_id(id)) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "give a token, or an ID from 'keelfs token list'");
+    }
+    fields_set(&request, "token", id);
+    (void)ask("token-revoke", &request);
+    (void)printf("Token %s revoked\n", id);
+    buf_fini(&request);
+    return 0;
+}
+
+/* --- machines --- */
+
+int ctl_machine_list(const struct args *a)
+{
+    return print_list(a, "machine-list");
+}
+
+int ctl_machine_remove(const struct args *a)
+{
+    struct buf request = {0};
+    expect_words(a, 1);
+    fields_set(&request, "machine", a->words[0]);
+    const struct buf *r = ask("machine-remove", &request);
+    (void)printf("Machine %s removed\n%s", a->words[0],
+                 fields_has(r, "kind", "member")
+                     ? "It has seen the CA's key: unless you trust it, run "
+                       "'keelfs ca rotate'.\n"
+                     : "");
+    buf_fini(&request);
+    return 0;
+}
+
+/* --- certificates of clients --- */
+
+const struct ctl_flag ctl_cert_issue_flags[] = {
+    {"lifetime", 0, CTL_TIME, "8760h", "issue it for this long"},
+    {0},
+};
+
+int ctl_cert_issue(const struct args *a)
+{
+    struct buf key = {0}, request = {0};
+    char public_key[PKI_KEY_SIZE];
+    struct fault why;
+    expect_words(a, 2);
+    const char *user = a->words[0], *dir = a->words[1];
+    if (!pki_is_name(user)) {
+        ctl_fail(CTL_BAD_ARGS, "a certificate's user has at most 64 letters, "
+                               "digits and characters of ._-@");
+    }
+    if (dir[0] == '\0' || !machine_is_empty(dir)) {
+        ctl_fail(CTL_ERROR, "'%s' is not empty: give a new directory", dir);
+    }
+    machine_make_directory(dir, 0700);
+    pki_key_new(&key);
+    must(pki_key_public(buf_bytes(&key), public_key));
+    fields_set(&request, "user", user);
+    fields_set(&request, "key", public_key);
+    fields_set_number(&request, "lifetime", args_ms(a, "lifetime") / 1000);
+    const struct buf *r = ask("issue", &request);
+    machine_check(pki_write(dir, "client.key", 0600, buf_bytes(&key), &why),
+                  &why);
+    machine_write(dir, "client.crt", 0644, fields_get(r, PKI_CERT));
+    machine_write(dir, PKI_TRUSTED, 0644, fields_get(r, PKI_TRUSTED));
+    (void)printf(
+        "Wrote client.key, client.crt and ca.crt for the user '%s' to %s\n",
+        user, dir);
+    buf_fini(&key);
+    buf_fini(&request);
+    return 0;
+}
+
+/* --- the CA --- */
+
+const struct ctl_flag ctl_ca_rotate_flags[] = {
+    {"timeout", 0, CTL_TIME, "2m", "wait this long for the machines"},
+    {"force", 0, CTL_BOOL, "false",
+     "drop the old CA after the timeout, even if it is still in use"},
+    {0},
+};
+
+/* Until the field is empty.  It lists those that are waited for. */
+static const struct buf *wait_for(const struct buf *request, const char *field,
+                                  int64_t timeout_ms)
+{
+    const int64_t until_ns = loop_now_ns() + timeout_ms * 1000000;
+    struct buf shown = {0};
+    const struct buf *r;
+    while (!fields_has(r = ask("rotate-finish", request), field, "") &&
+           loop_now_ns() < until_ns) {
+        if (!fields_has(r, field, fields_get(&shown, field))) {
+            fields_set(&shown, field, fields_get(r, field));
+            (void)fprintf(stderr, "Waiting for%s\n", fields_get(r, field));
+        }
+        machine_sleep_ms(RETRY_MS);
+    }
+    buf_fini(&shown);
+    return r;
+}
+
+static void print_pending(const struct buf *r)
+{
+    if (!fields_has(r, "machines", "")) {
+        (void)printf("Machines that still use the old CA:%s\n",
+                     fields_get(r, "machines"));
+    }
+    if (!fields_has(r, "clients", "")) {
+        (void)printf(
+            "Users that need a new certificate (keelfs cert issue):%s\n",
+            fields_get(r, "clients"));
+    }
+}
+
+int ctl_ca_rotate(const struct args *a)
+{
+    const int64_t timeout_ms = args_ms(a, "timeout");
+    struct buf request = {0};
+    expect_words(a, 0);
+    const int64_t generation =
+        fields_number(ask("rotate-begin", &request), "generation");
+    (void)printf("CA %" PRId64 " issues certificates from now on.\n",
+                 generation);
+    (void)fflush(stdout);
+    fields_set_number(&request, "generation", generation);
+    const struct buf *r = wait_for(&request, "machines", timeout_ms);
+    print_pending(r);
+    if (!fields_has(r, "retired", "true") && !args_bool(a, "force")) {
+        ctl_fail(CTL_ERROR, "the old CA is still trusted: run this command "
+                            "again when nothing uses it, or give --force");
+    }
+    fields_set(&request, "force", "true");
+    r = wait_for(&request, "trusting", timeout_ms + BUSY_NS / 1000000);
+    if (!fields_has(r, "trusting", "")) {
+        ctl_fail(CTL_ERROR,
+                 "these members trust the old CA until they are "
+                 "connected again:%s",
+                 fields_get(r, "trusting"));
+    }
+    (void)printf("The old CA is no longer trusted.\n");
+    buf_fini(&request);
+    return 0;
+}

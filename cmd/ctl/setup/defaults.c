@@ -1,0 +1,68 @@
+#include "cmd/ctl/setup/defaults.h"
+
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/tls.h"
+
+static void apply(struct args *a, const char *flag, const struct buf *settings,
+                  const char *variable)
+{
+    struct fault why;
+    if (!args_given(a, flag) && !fields_has(settings, variable, "")) {
+        machine_check(
+            args_set(a, flag, fields_get(settings, variable), variable, &why),
+            &why);
+    }
+}
+
+static void use_pki_dir(struct args *a, const char *dir)
+{
+    static const char *const flags[][2] = {
+        {"cacert", PKI_TRUSTED}, {"cert", PKI_CERT}, {"key", PKI_KEY}};
+    char path[PATH_MAX];
+    struct fault why;
+    if (dir[0] != '/') {
+        ctl_fail(CTL_BAD_ARGS, "--pki-dir must be an absolute path");
+    }
+    for (size_t i = 0; i < count_of(flags); i++) {
+        machine_check(args_set(a, flags[i][0], pki_path(dir, flags[i][1], path),
+                               "--pki-dir", &why),
+                      &why);
+    }
+}
+
+void defaults_apply(struct args *a)
+{
+    struct buf settings = {0};
+    struct machine m;
+    machine_open(&m);
+    const bool is_mount = strcmp(a->command->name, "mount") == 0;
+    if (is_mount && args_given(a, "pki-dir")) {
+        use_pki_dir(a, args_text(a, "pki-dir"));
+        return;
+    }
+    const bool has_endpoints = is_mount || args_given(a, "endpoints");
+    const char *endpoints = is_mount && a->words_count > 0
+                                ? a->words[0]
+                                : args_text(a, "endpoints");
+    /* Other endpoints may be another cluster's. */
+    const bool is_other =
+        has_endpoints &&
+        (!tls_is_in(endpoints) || strstr(endpoints, "http://") != NULL ||
+         args_given(a, "cacert") || args_given(a, "insecure-skip-tls-verify"));
+    if (!is_other && settings_read(m.etc, CLIENT_SETTINGS, &settings)) {
+        struct buf listed = {0};
+        if (fields_has(&settings, "ETCDCTL_ENDPOINTS", "") &&
+            pki_read(m.pki, PKI_ENDPOINTS, &listed, NULL) == ST_OK) {
+            fields_set(&settings, "ETCDCTL_ENDPOINTS", fields_text(&listed));
+        }
+        buf_fini(&listed);
+        apply(a, "endpoints", &settings, "ETCDCTL_ENDPOINTS");
+        apply(a, "cacert", &settings, "ETCDCTL_CACERT");
+        if (!args_given(a, "cert") && !args_given(a, "key")) {
+            apply(a, "cert", &settings, "ETCDCTL_CERT");
+            apply(a, "key", &settings, "ETCDCTL_KEY");
+        }
+    }
+    buf_fini(&settings);
+}

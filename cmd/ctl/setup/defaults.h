@@ -1,0 +1,11 @@
+/* The endpoint and certificates that root's commands use without flags. */
+#ifndef CMD_CTL_SETUP_DEFAULTS_H
+#define CMD_CTL_SETUP_DEFAULTS_H
+
+#include "cmd/flags/args.h"
+
+/* Fills in from client.env what neither flags nor variables have set.  Does
+ * nothing if that file cannot be read. */
+void defaults_apply(struct args *a);
+
+#endif

@@ -1,0 +1,178 @@
+/* `keelfs init`: the first member.  It only writes files; the server registers
+ * the member and the tokens, and turns authentication on. */
+
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <netdb.h>
+#include <stdio.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/install.h"
+#include "lib/base/text.h"
+
+#define TOKENS_MAX 16
+
+const struct ctl_flag ctl_init_flags[] = {
+    INSTALL_FLAGS,
+    {"tokens", 0, CTL_COUNT, "2",
+     "print this many tokens, one for each member"},
+    {"ttl", 0, CTL_TIME, "24h", "let the tokens expire after this time"},
+    {"cert-lifetime", 0, CTL_TIME, "2160h",
+     "issue machine certificates for this long"},
+    {0},
+};
+
+static bool has_default_route(const char *interface)
+{
+    struct buf routes = {0}, line = {0};
+    buf_printf(&line, "\n%s\t00000000\t", interface);
+    const bool found = pki_read("/proc/net", "route", &routes, NULL) == ST_OK &&
+                       strstr(fields_text(&routes), fields_text(&line)) != NULL;
+    buf_fini(&routes);
+    buf_fini(&line);
+    return found;
+}
+
+/* The IPv4 address of the default route's interface, or else the only one. */
+static void detect_address(char ret[NI_MAXHOST])
+{
+    struct ifaddrs *all = NULL;
+    size_t count = 0;
+    (void)getifaddrs(&all); /* without any, the error below follows */
+    for (const struct ifaddrs *i = all; i != NULL; i = i->ifa_next) {
+        if (i->ifa_addr == NULL || i->ifa_addr->sa_family != AF_INET ||
+            (i->ifa_flags & (IFF_UP | IFF_LOOPBACK)) != IFF_UP ||
+            getnameinfo(i->ifa_addr, sizeof(struct sockaddr_in), ret,
+                        NI_MAXHOST, NULL, 0, NI_NUMERICHOST) != 0) {
+            continue;
+        }
+        count++;
+        if (has_default_route(i->ifa_name)) {
+            count = 1;
+            break;
+        }
+    }
+    freeifaddrs(all);
+    if (count != 1) {
+        ctl_fail(CTL_BAD_ARGS, "cannot tell at which address the others reach "
+                               "this machine: give --address");
+    }
+}
+
+static void create(const struct install *i, int64_t lifetime_s)
+{
+    char public_key[PKI_KEY_SIZE];
+    struct buf text = {0}, user = {0}, grant = {0};
+    struct fault why;
+    install_begin(i, &text);
+    install_check_ports(i);
+    if (!pki_key_public(buf_bytes(&text), public_key)) {
+        ctl_fail(CTL_ERROR, "'%s/%s' is damaged: delete it", i->machine.pki,
+                 PKI_KEY);
+    }
+    struct pki_ca *ca = pki_ca_new(NULL, 1);
+    buf_printf(&user, PKI_MACHINE_USER "%s", pki_token_new(true).id);
+    buf_clear(&text);
+    machine_check(pki_issue(ca,
+                            &(struct pki_subject){.name = fields_text(&user),
+                                                  .key = public_key,
+                                                  .hosts = i->host,
+                                                  .lifetime_s = lifetime_s},
+                            &text, &why),
+                  &why);
+    fields_set(&grant, PKI_CERT, fields_text(&text));
+    buf_clear(&text);
+    pki_ca_write(ca, &text);
+    fields_set(&grant, PKI_CA, fields_text(&text));
+    buf_clear(&text);
+    pki_ca_write_trusted(ca, &text);
+    fields_set(&grant, PKI_TRUSTED, fields_text(&text));
+    buf_clear(&text);
+    buf_printf(&text, "%s=https://", i->name);
+    pki_write_address(i->host, i->port + 1, &text);
+    fields_set(&grant, "cluster", fields_text(&text));
+    fields_set(&grant, "name", i->name);
+    fields_set_number(&grant, "lifetime", lifetime_s);
+    install_finish(i, &grant, true);
+    (void)printf("Created a cluster with the member '%s' at %s.\n", i->name,
+                 i->host);
+    pki_ca_free(ca);
+    buf_fini(&text);
+    buf_fini(&user);
+    buf_fini(&grant);
+}
+
+static void print_tokens(const struct machine *m, const struct args *a)
+{
+    struct buf text = {0}, address = {0}, record = {0};
+    struct fault why;
+    (void)settings_read(m->etc, MEMBER_SETTINGS, &text);
+    (void)pki_write_enrollment(
+        fields_get(&text, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &address);
+    machine_check(pki_read(m->pki, PKI_CA, &text, &why), &why);
+    struct pki_ca *ca = pki_ca_parse(buf_bytes(&text));
+    if (ca == NULL) {
+        ctl_fail(CTL_ERROR, "'%s/%s' is damaged", m->pki, PKI_CA);
+    }
+    for (int64_t n = 0; n < args_int(a, "tokens"); n++) {
+        char hash[PKI_HASH_SIZE];
+        struct pki_token token = pki_token_new(true);
+        memcpy(token.ca_hash, pki_ca_hash(ca), sizeof token.ca_hash);
+        pki_hash(bytes_of(token.secret), hash);
+        fields_set(&record, "hash", hash);
+        fields_set(&record, "kind", "member");
+        fields_set_number(&record, "expires",
+                          pki_now_s() + args_ms(a, "ttl") / 1000);
+        buf_clear(&text);
+        buf_printf(&text, PKI_TOKEN "%s", token.id);
+        machine_check(pki_write(m->pki, fields_text(&text), 0600,
+                                buf_bytes(&record), &why),
+                      &why);
+        buf_clear(&text);
+        pki_token_write(&token, &text);
+        (void)printf("%s  keelfs join %s %s\n",
+                     n > 0 ? "" : "\nRun one of these on each other member:\n",
+                     fields_text(&address), fields_text(&text));
+    }
+    (void)printf("\nEach token admits one machine. 'keelfs token create' makes "
+                 "more.\n");
+    pki_ca_free(ca);
+    buf_fini(&text);
+    buf_fini(&address);
+    buf_fini(&record);
+}
+
+int ctl_init(const struct args *a)
+{
+    char host[NI_MAXHOST];
+    struct install i;
+    struct buf settings = {0};
+    if (a->words_count > 0 || args_int(a, "tokens") > TOKENS_MAX ||
+        args_ms(a, "ttl") < 1000) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "init takes no arguments, at most %d --tokens, and a --ttl of "
+                 "at least 1s",
+                 TOKENS_MAX);
+    }
+    install_open(&i, a, true);
+    (void)settings_read(i.machine.etc, MEMBER_SETTINGS, &settings);
+    if (fields_has(&settings, "ETCD_INITIAL_CLUSTER_STATE", "new")) {
+        (void)printf("This machine has already created a cluster; its settings "
+                     "in %s/%s stay.\n",
+                     i.machine.etc, MEMBER_SETTINGS);
+    } else if (i.machine.is_member || i.machine.is_mount) {
+        ctl_fail(CTL_ERROR, "this machine already belongs to a cluster: run "
+                            "'keelfs leave' first");
+    } else {
+        if (i.host[0] == '\0') {
+            detect_address(host);
+            i.host = host;
+        }
+        create(&i, args_ms(a, "cert-lifetime") / 1000);
+    }
+    buf_fini(&settings);
+    install_start(&i, NULL);
+    print_tokens(&i.machine, a);
+    return 0;
+}

@@ -1,0 +1,367 @@
+#include "cmd/ctl/setup/install.h"
+
+#include <errno.h>
+#include <fnmatch.h>
+#include <inttypes.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "cmd/common/progress.h"
+#include "cmd/ctl/session.h"
+#include "lib/base/text.h"
+
+/* For a service that does not respond at all. */
+#define START_TIMEOUT_NS INT64_C(120000000000)
+
+void install_open(struct install *i, const struct args *a, bool is_member)
+{
+    const char *name = args_text(a, "name"), *mount = args_text(a, "mount");
+    *i = (struct install){.is_member = is_member,
+                          .host = args_text(a, "address"),
+                          .port = args_int(a, "port")};
+    machine_open(&i->machine);
+    i->starts = i->machine.has_systemd && !args_bool(a, "no-start");
+    if (name[0] == '\0') {
+        (void)gethostname(i->name, sizeof i->name - 1);
+        name = i->name;
+    }
+    if (!pki_is_name(name)) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "'%s' cannot be a machine's name: give --name with at most 64 "
+                 "letters, digits, dots, hyphens and underscores",
+                 name);
+    }
+    memmove(i->name, name, strlen(name) + 1);
+    if (i->host[0] != '\0' &&
+        (!pki_is_host(i->host) || strspn(i->host, "0.:") == strlen(i->host))) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "--address '%s' is not valid: give the address or host name "
+                 "at which the others reach this machine",
+                 i->host);
+    }
+    if (i->port < 1 || i->port > UINT16_MAX - 2) {
+        ctl_fail(CTL_BAD_ARGS, "--port must be from 1 to %d", UINT16_MAX - 2);
+    }
+    if (mount[0] == '\0' && is_member) {
+        return;
+    }
+    if (mount[0] != '/' || strpbrk(mount, ":'\r\n") != NULL ||
+        pki_path(i->machine.root, mount + 1, i->mount)[0] == '\0') {
+        ctl_fail(CTL_BAD_ARGS,
+                 "--mount must be an absolute path without colons and quotes");
+    }
+}
+
+/* --- before anything is written --- */
+
+/* The service reads that file after ours, so it would override these. */
+static void check_overrides(const struct machine *m)
+{
+    static const char *const ours[] = {
+        "ETCD_NAME=?*",          "ETCD_DATA_DIR=?*",    "ETCD_INITIAL_[AC]*=?*",
+        "ETCD_*_CLIENT_URLS=?*", "ETCD_*_PEER_URLS=?*", "ETCD_*_FILE=?*",
+        "ETCD_*_CERT_A*=?*"};
+    struct buf all = {0};
+    (void)settings_read(m->root, "etc/default/keelfs", &all);
+    for (size_t at = 0; at < all.size;) {
+        const char *setting = (const char *)all.data + at;
+        for (size_t k = 0; k < count_of(ours); k++) {
+            if (fnmatch(ours[k], setting, 0) == 0) {
+                ctl_fail(CTL_ERROR,
+                         "'%s/etc/default/keelfs' configures a cluster by hand "
+                         "(%s): remove those lines first",
+                         m->root, setting);
+            }
+        }
+        at += strlen(setting) + 1;
+    }
+    buf_fini(&all);
+}
+
+void install_begin(const struct install *i, struct buf *ret_key)
+{
+    const struct machine *m = &i->machine;
+    struct fault why;
+    if (i->is_member && !machine_is_empty(m->data)) {
+        ctl_fail(CTL_ERROR,
+                 "'%s' has data: stop the server and move that directory away "
+                 "first",
+                 m->data);
+    }
+    if (!machine_is_empty(m->pki) && !pki_exists(m->pki, UNFINISHED)) {
+        ctl_fail(CTL_ERROR, "'%s' has files: move that directory away first",
+                 m->pki);
+    }
+    if (i->is_member) {
+        check_overrides(m);
+    }
+    if (i->starts &&
+        !machine_systemctl("cat", "--no-pager", machine_unit(i->is_member))) {
+        ctl_fail(CTL_ERROR, "%s is not installed: install the package %s",
+                 machine_unit(i->is_member),
+                 i->is_member ? "keelfs-server" : "keelfs");
+    }
+    machine_make_directory(m->pki, 0755);
+    machine_write(m->pki, UNFINISHED, 0644, "");
+    if (i->mount[0] != '\0') {
+        machine_make_directory(i->mount, 0755);
+    }
+    if (!pki_exists(m->pki, PKI_KEY)) {
+        pki_key_new(ret_key);
+        machine_write(m->pki, PKI_KEY, 0600, fields_text(ret_key));
+    }
+    machine_check(pki_read(m->pki, PKI_KEY, ret_key, &why), &why);
+}
+
+/* Returns NULL, or why not. */
+static const char *try_port(const char *host, int64_t port)
+{
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    const int yes = 1;
+    struct addrinfo *at;
+    char service[24];
+    (void)snprintf(service, sizeof service, "%" PRId64, port);
+    const int error = getaddrinfo(host, service, &hints, &at);
+    if (error != 0) {
+        return gai_strerror(error);
+    }
+    const int fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    const bool ok =
+        fd >= 0 &&
+        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes) == 0 &&
+        bind(fd, at->ai_addr, at->ai_addrlen) == 0;
+    const char *why = ok ? NULL : strerror(errno);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    freeaddrinfo(at);
+    return why;
+}
+
+void install_check_ports(const struct install *i)
+{
+    for (int64_t port = i->port; port < i->port + 3; port++) {
+        const char *why = try_port(i->host, port);
+        if (why != NULL) {
+            ctl_fail(CTL_ERROR,
+                     "cannot listen at %s, port %" PRId64
+                     ": %s; give another --address or --port",
+                     i->host, port, why);
+        }
+    }
+}
+
+/* --- settings --- */
+
+static void add_path(struct buf *text, const char *name, const char *dir,
+                     const char *file)
+{
+    char path[PATH_MAX];
+    settings_add(text, name, pki_path(dir, file, path));
+}
+
+static void add_url(struct buf *text, const char *name, const char *host,
+                    int64_t port)
+{
+    struct buf url = {0};
+    buf_puts(&url, "https://");
+    pki_write_address(host, port, &url);
+    settings_add(text, name, fields_text(&url));
+    buf_fini(&url);
+}
+
+static void write_client_settings(const struct install *i)
+{
+    const char *pki = i->machine.pki;
+    struct buf text = {0};
+    buf_puts(&text, "# Defaults of keelfs commands, for those who can read "
+                    "this file.\n# For etcdctl: set -a; . THIS_FILE\n");
+    if (i->is_member) {
+        add_url(&text, "ETCDCTL_ENDPOINTS", i->host, i->port);
+    } else {
+        buf_puts(&text,
+                 "# Without ETCDCTL_ENDPOINTS, keelfs reads pki/endpoints.\n");
+    }
+    add_path(&text, "ETCDCTL_CACERT", pki, PKI_TRUSTED);
+    add_path(&text, "ETCDCTL_CERT", pki, PKI_CERT);
+    add_path(&text, "ETCDCTL_KEY", pki, PKI_KEY);
+    machine_write(i->machine.etc, CLIENT_SETTINGS, 0600, fields_text(&text));
+    buf_fini(&text);
+}
+
+static void member_settings(const struct install *i, const struct buf *grant,
+                            bool is_first, struct buf *text)
+{
+    const char *pki = i->machine.pki;
+    char id[PKI_ID_SIZE];
+    machine_id(pki, id);
+    buf_puts(text, "# Flags of 'keelfs server' (man keelfs-server). Restart it "
+                   "after a change.\n# /etc/default/keelfs overrides them.\n");
+    settings_add(text, "ETCD_NAME", fields_get(grant, "name"));
+    settings_add(text, "ETCD_DATA_DIR", i->machine.data);
+    settings_add(text, "KEELFS_MOUNT", i->mount);
+    add_url(text, "ETCD_LISTEN_CLIENT_URLS", i->host, i->port);
+    add_url(text, "ETCD_ADVERTISE_CLIENT_URLS", i->host, i->port);
+    add_url(text, "ETCD_LISTEN_PEER_URLS", i->host, i->port + 1);
+    add_url(text, "ETCD_INITIAL_ADVERTISE_PEER_URLS", i->host, i->port + 1);
+    settings_add(text, "ETCD_INITIAL_CLUSTER", fields_get(grant, "cluster"));
+    settings_add(text, "ETCD_INITIAL_CLUSTER_STATE",
+                 is_first ? "new" : "existing");
+    settings_add(text, "ETCD_INITIAL_CLUSTER_TOKEN", id);
+    settings_add(text, "KEELFS_PKI_DIR", pki);
+    buf_printf(text, "KEELFS_CERT_LIFETIME='%" PRId64 "s'\n",
+               fields_number(grant, "lifetime"));
+    add_path(text, "ETCD_CERT_FILE", pki, PKI_CERT);
+    add_path(text, "ETCD_KEY_FILE", pki, PKI_KEY);
+    add_path(text, "ETCD_TRUSTED_CA_FILE", pki, PKI_TRUSTED);
+    settings_add(text, "ETCD_CLIENT_CERT_AUTH", "true");
+    add_path(text, "ETCD_PEER_CERT_FILE", pki, PKI_CERT);
+    add_path(text, "ETCD_PEER_KEY_FILE", pki, PKI_KEY);
+    add_path(text, "ETCD_PEER_TRUSTED_CA_FILE", pki, PKI_TRUSTED);
+    settings_add(text, "ETCD_PEER_CLIENT_CERT_AUTH", "true");
+    buf_puts(text, "# Only members' certificates have this name. They may "
+                   "connect from any address.\n");
+    settings_add(text, "ETCD_PEER_CERT_ALLOWED_HOSTNAME", PKI_MEMBER_HOST);
+    settings_add(text, "ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true");
+}
+
+static void mount_settings(const struct install *i, const struct buf *grant,
+                           struct buf *text)
+{
+    struct buf options = {0};
+    buf_printf(&options, "prefix=%s%s", fields_get(grant, "prefix"),
+               fields_has(grant, "kind", "mount") ? "" : ",ro");
+    buf_puts(text,
+             "# Read by keelfs-mount.service. Restart it after a change.\n");
+    settings_add(text, "KEELFS_MOUNT", i->mount);
+    settings_add(text, "KEELFS_MOUNT_OPTIONS", fields_text(&options));
+    settings_add(text, "KEELFS_PKI_DIR", i->machine.pki);
+    buf_fini(&options);
+}
+
+void install_finish(const struct install *i, const struct buf *grant,
+                    bool is_first)
+{
+    const struct machine *m = &i->machine;
+    struct buf text = {0};
+    machine_write(m->pki, PKI_TRUSTED, 0644, fields_get(grant, PKI_TRUSTED));
+    machine_write(m->pki, PKI_CERT, 0644, fields_get(grant, PKI_CERT));
+    machine_write(m->pki, PKI_MEMBERS, 0644, fields_get(grant, PKI_MEMBERS));
+    if (i->is_member) {
+        machine_write(m->pki, PKI_CA, 0600, fields_get(grant, PKI_CA));
+        machine_write(m->pki, PKI_JOINING, 0644, "");
+        member_settings(i, grant, is_first, &text);
+    } else {
+        machine_delete(m->pki, PKI_CA); /* of an attempt to be a member */
+        machine_write(m->pki, PKI_ENDPOINTS, 0644,
+                      fields_get(grant, PKI_ENDPOINTS));
+        mount_settings(i, grant, &text);
+    }
+    write_client_settings(i);
+    machine_write(m->etc, i->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS, 0644,
+                  fields_text(&text));
+    buf_fini(&text);
+}
+
+/* --- the service --- */
+
+static void print_start(const struct install *i)
+{
+    char program[PATH_MAX] = "";
+    if (i->machine.has_systemd) {
+        (void)printf("Start it with:\n  systemctl enable --now %s\n",
+                     machine_unit(i->is_member));
+        return;
+    }
+    const bool is_known =
+        readlink("/proc/self/exe", program, sizeof program - 1) > 0;
+    (void)printf("There is no systemd. Start the %s with:\n"
+                 "  (set -a; . '%s/%s'; exec '%s' %s)\n",
+                 i->is_member ? "server" : "mount", i->machine.etc,
+                 i->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
+                 is_known ? program : "keelfs",
+                 i->is_member ? "server"
+                              : "mount -f --pki-dir \"$KEELFS_PKI_DIR\" -o "
+                                "\"$KEELFS_MOUNT_OPTIONS\" \"$KEELFS_MOUNT\"");
+}
+
+static int64_t applied_at(const struct machine *m, const char *contact)
+{
+    struct buf request = {0}, response = {0};
+    struct fault why;
+    char id[PKI_ID_SIZE];
+    machine_id(m->pki, id);
+    fields_set(&request, "id", id);
+    const enum status st =
+        pki_ask(contact,
+                &(struct pki_request){.dir = m->pki,
+                                      .operation = "status",
+                                      .body = buf_bytes(&request),
+                                      .timeout_ms = 2000},
+                &response, &why);
+    const int64_t applied =
+        st == ST_OK ? fields_number(&response, "applied") : 0;
+    buf_fini(&request);
+    buf_fini(&response);
+    return applied;
+}
+
+static void wait_for_member(const struct machine *m, const char *contact)
+{
+    struct buf response = {0};
+    struct fault why;
+    int64_t heard_ns = loop_now_ns();
+    progress_begin(contact != NULL ? "catching up" : "starting", "entries");
+    while (fields_number(&response, "ready") == 0) {
+        machine_sleep_ms(RETRY_MS);
+        if (machine_ask(m, "status", &(struct buf){0}, &response, &why) ==
+            ST_OK) {
+            heard_ns = loop_now_ns();
+        } else if (loop_now_ns() - heard_ns > START_TIMEOUT_NS) {
+            ctl_fail(CTL_ERROR,
+                     "the server does not respond (%s): see 'journalctl -u "
+                     "keelfs', then run this command again",
+                     why.text);
+        }
+        const int64_t done = fields_number(&response, "applied");
+        const int64_t all = contact != NULL && done > 0 && progress_is_seen()
+                                ? applied_at(m, contact)
+                                : 0;
+        progress_moved(NULL, (uint64_t)done, (uint64_t)all);
+    }
+    progress_end();
+    buf_fini(&response);
+}
+
+static void run_systemctl(const char *verb, const char *option,
+                          const char *unit)
+{
+    if (!machine_systemctl(verb, option, unit)) {
+        ctl_fail(CTL_ERROR,
+                 "cannot %s %s: see 'journalctl -u %s', then run this command "
+                 "again",
+                 verb, unit, unit);
+    }
+}
+
+void install_start(const struct install *i, const char *contact)
+{
+    const char *unit = machine_unit(i->is_member);
+    machine_delete(i->machine.pki, UNFINISHED);
+    if (!i->starts) {
+        print_start(i);
+        return;
+    }
+    (void)fflush(stdout);
+    run_systemctl("enable", NULL, unit);
+    if (i->is_member) {
+        run_systemctl("start", "--no-block", unit);
+        wait_for_member(&i->machine, contact);
+    }
+    run_systemctl("start", NULL, unit); /* returns once it has mounted */
+    (void)printf("%s is enabled and running%s.\n", unit,
+                 i->is_member ? ", as a voting member" : "");
+}

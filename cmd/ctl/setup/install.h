@@ -1,0 +1,42 @@
+/* The local steps that `init` and `join` share.  Failures end the process. */
+#ifndef CMD_CTL_SETUP_INSTALL_H
+#define CMD_CTL_SETUP_INSTALL_H
+
+#include "cmd/ctl/setup/machine.h"
+#include "cmd/flags/args.h"
+
+#define INSTALL_FLAGS                                                          \
+    {"name", 0, CTL_TEXT, "", "name this machine; default: its host name"},    \
+        {"address", 0, CTL_TEXT, "",                                           \
+         "listen at this address or host name; default: detect it"},           \
+        {"port", 0, CTL_COUNT, "2379",                                         \
+         "serve clients here, and peers and enrollment at the next two"},      \
+        {"mount", 0, CTL_TEXT, "/cluster", "mount here; empty: nowhere"},      \
+    {                                                                          \
+        "no-start", 0, CTL_BOOL, "false", "write the files, and start nothing" \
+    }
+
+struct install {
+    struct machine machine;
+    bool is_member, starts;
+    char name[HOST_NAME_MAX + 1], mount[PATH_MAX];
+    const char *host; /* "": not known yet */
+    int64_t port;
+};
+
+/* Reads and checks the flags. */
+void install_open(struct install *i, const struct args *a, bool is_member);
+/* Refuses a machine that has data or settings of another cluster.  Makes the
+ * PKI directory and the machine's key, or keeps those of an earlier attempt. */
+void install_begin(const struct install *i, struct buf *ret_key);
+/* Checks that the member's ports are free. */
+void install_check_ports(const struct install *i);
+/* Writes the certificates and settings.  `grant` has the fields of a response
+ * to the operation "join". */
+void install_finish(const struct install *i, const struct buf *grant,
+                    bool is_first);
+/* Starts the service and waits until it is ready, or prints how to start it.
+ * Progress is measured against the member at `contact`, unless that is NULL. */
+void install_start(const struct install *i, const char *contact);
+
+#endif

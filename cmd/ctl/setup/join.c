@@ -1,0 +1,229 @@
+/* `keelfs join`. */
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/install.h"
+#include "lib/base/file.h"
+#include "lib/base/text.h"
+
+#define ENROLLMENT_PORT 2381
+#define REQUEST_MS      30000
+#define TOKEN_SIZE_MAX  4096
+
+const struct ctl_flag ctl_join_flags[] = {
+    INSTALL_FLAGS,
+    {"token-file", 0, CTL_TEXT, "", "read the token from this file"},
+    {"mount-only", 0, CTL_BOOL, "false", "mount the cluster, and be no member"},
+    {"prefix", 0, CTL_TEXT, "",
+     "mount these keys; default: all that the token allows"},
+    {"read-only", 0, CTL_BOOL, "false", "mount without the right to write"},
+    {"timeout", 0, CTL_TIME, "2m",
+     "retry this long while the cluster is not ready"},
+    {0},
+};
+
+static struct pki_token read_token(const struct args *a)
+{
+    const char *path = args_text(a, "token-file");
+    struct pki_token token;
+    struct buf text = {0};
+    if (a->words_count != (path[0] != '\0' ? 1 : 2)) {
+        ctl_fail(CTL_BAD_ARGS, "give ADDRESS, and TOKEN, - for standard input, "
+                               "or --token-file");
+    }
+    path = path[0] != '\0' ? path : a->words[1];
+    if (a->words_count == 2 && strcmp(path, "-") != 0) {
+        char *hidden = args_hide((char *)a->words[1]);
+        buf_puts(&text, hidden);
+        free(hidden);
+    } else {
+        const int fd = strcmp(path, "-") == 0
+                           ? STDIN_FILENO
+                           : open(path, O_RDONLY | O_CLOEXEC);
+        const int error =
+            fd < 0 ? errno : file_read_rest(fd, &text, TOKEN_SIZE_MAX);
+        if (error != 0) {
+            ctl_fail(CTL_BAD_ARGS, "cannot read the token from '%s': %s", path,
+                     strerror(error));
+        }
+        if (fd != STDIN_FILENO) {
+            (void)close(fd);
+        }
+    }
+    if (!pki_token_parse(buf_bytes(&text), &token)) {
+        ctl_fail(CTL_BAD_ARGS, "the token is malformed: copy all of it, from "
+                               "'keelfs1-' to the end of the line");
+    }
+    buf_fini(&text);
+    return token;
+}
+
+static void read_address(const char *word, struct buf *to)
+{
+    word += strncmp(word, "https://", 8) == 0 ? 8 : 0;
+    const char *colon = strrchr(word, ':');
+    if (word[0] == '[' ? strstr(word, "]:") != NULL
+                       : colon != NULL && colon == strchr(word, ':')) {
+        buf_puts(to, word);
+    } else if (word[0] == '[') {
+        buf_printf(to, "%s:%d", word, ENROLLMENT_PORT);
+    } else {
+        pki_write_address(word, ENROLLMENT_PORT, to);
+    }
+}
+
+static void ask(const struct args *a, const char *address,
+                struct pki_request *q, struct buf *response)
+{
+    const int64_t until_ns = loop_now_ns() + args_ms(a, "timeout") * 1000000;
+    struct fault why, shown = {""};
+    enum status st;
+    q->timeout_ms = REQUEST_MS;
+    while (((st = pki_ask(address, q, response, &why)) == ST_BUSY ||
+            st == ST_IO) &&
+           loop_now_ns() < until_ns) {
+        if (strcmp(why.text, shown.text) != 0) {
+            (void)fprintf(stderr, "Waiting for the cluster: %s\n", why.text);
+            shown = why;
+        }
+        machine_sleep_ms(RETRY_MS);
+    }
+    machine_check(st, &why);
+}
+
+/* Nothing secret is sent, and nothing is trusted but the CA with that hash. */
+static void pin_ca(const struct args *a, const char *address,
+                   const struct pki_token *token, struct pki_request *q,
+                   struct buf *ret)
+{
+    struct buf response = {0};
+    ask(a, address, q, &response);
+    if (!pki_trusted_select(bytes_of(fields_get(&response, PKI_TRUSTED)),
+                            token->ca_hash, ret)) {
+        ctl_fail(CTL_ERROR,
+                 "%s does not have the CA that the token names, so the secret "
+                 "was not sent: check the address, or create a new token",
+                 address);
+    }
+    buf_fini(&response);
+}
+
+static void describe(const struct install *i, const struct args *a,
+                     const struct pki_token *token, struct buf *to)
+{
+    fields_set(to, "id", token->id);
+    fields_set(to, "secret", token->secret);
+    fields_set(to, "name", i->name);
+    fields_set(to, "kind",
+               i->is_member                ? "member"
+               : args_bool(a, "read-only") ? "read-only mount"
+                                           : "mount");
+    fields_set(to, "prefix", args_text(a, "prefix"));
+    fields_set(to, "host", i->host);
+    fields_set_number(to, "peer-port", i->port + 1);
+}
+
+/* An earlier attempt with this token may have registered another address. */
+static void check_grant(const struct install *i, const struct buf *grant)
+{
+    struct buf url = {0};
+    buf_puts(&url, "https://");
+    pki_write_address(i->host, i->port + 1, &url);
+    if (i->is_member && !fields_has(grant, "url", fields_text(&url))) {
+        ctl_fail(CTL_ERROR,
+                 "this token has registered the peer URL %s: give that "
+                 "--address and --port, or use a new token",
+                 fields_get(grant, "url"));
+    }
+    buf_fini(&url);
+}
+
+static void enroll(struct install i, const struct args *a, const char *address,
+                   const struct pki_token *token)
+{
+    const char *dir = i.machine.pki;
+    struct buf key = {0}, pem = {0}, request = {0}, grant = {0};
+    struct pki_request first = {.operation = "ca"};
+    install_begin(&i, &key);
+    pin_ca(a, address, token, &first, &pem);
+    machine_write(dir, PKI_PINNED, 0644, fields_text(&pem));
+    buf_clear(&pem);
+    if (!pki_key_self_sign(buf_bytes(&key), &pem)) {
+        ctl_fail(CTL_ERROR, "'%s/%s' is damaged: delete it", dir, PKI_KEY);
+    }
+    machine_write(dir, PKI_SELF_SIGNED, 0644, fields_text(&pem));
+    i.host = i.host[0] != '\0' ? i.host : first.local_host;
+    if (i.is_member) {
+        install_check_ports(&i);
+    }
+    describe(&i, a, token, &request);
+    ask(a, address,
+        &(struct pki_request){.dir = dir,
+                              .cert = PKI_SELF_SIGNED,
+                              .trusted = PKI_PINNED,
+                              .operation = "join",
+                              .body = buf_bytes(&request)},
+        &grant);
+    check_grant(&i, &grant);
+    machine_delete(dir, PKI_PINNED);
+    machine_delete(dir, PKI_SELF_SIGNED);
+    install_finish(&i, &grant, false);
+    if (i.is_member) {
+        (void)printf("Joined as the learner '%s' at %s. It is promoted when it "
+                     "has caught up.\n",
+                     fields_get(&grant, "name"), i.host);
+    } else {
+        (void)printf("Joined as '%s', with a %s of %s at %s.\n",
+                     fields_get(&grant, "name"), fields_get(&grant, "kind"),
+                     fields_get(&grant, "prefix"), i.mount);
+    }
+    buf_fini(&key);
+    buf_fini(&pem);
+    buf_fini(&request);
+    buf_fini(&grant);
+}
+
+static void check_kind(const struct args *a, const struct pki_token *token)
+{
+    const char *prefix = args_text(a, "prefix");
+    if (token->is_member == args_bool(a, "mount-only")) {
+        ctl_fail(CTL_BAD_ARGS, "%s",
+                 token->is_member
+                     ? "this token admits a member: for a mount, run 'keelfs "
+                       "token create --mount-only' on a member"
+                     : "this token admits a mount: add --mount-only");
+    }
+    if (token->is_member && (prefix[0] != '\0' || args_bool(a, "read-only"))) {
+        ctl_fail(CTL_BAD_ARGS, "--prefix and --read-only need --mount-only");
+    }
+    machine_check_prefix(a);
+}
+
+int ctl_join(const struct args *a)
+{
+    const struct pki_token token = read_token(a);
+    char id[PKI_ID_SIZE];
+    struct install i;
+    struct buf address = {0};
+    check_kind(a, &token);
+    install_open(&i, a, token.is_member);
+    read_address(a->words[0], &address);
+    machine_id(i.machine.pki, id);
+    if (!i.machine.is_member && !i.machine.is_mount) {
+        enroll(i, a, fields_text(&address), &token);
+    } else if (strcmp(id, token.id) == 0) {
+        (void)printf("This machine has already joined with this token.\n");
+    } else {
+        ctl_fail(CTL_ERROR, "this machine already belongs to a cluster: run "
+                            "'keelfs leave' first");
+    }
+    install_start(&i, fields_text(&address));
+    buf_fini(&address);
+    return 0;
+}

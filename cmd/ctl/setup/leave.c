@@ -1,0 +1,182 @@
+/* `keelfs leave`: first the cluster, then the service, then the files. */
+
+#include <dirent.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/machine.h"
+#include "cmd/server/enroll/enroll.h"
+#include "fs/fs.h"
+#include "lib/base/text.h"
+
+#define REQUEST_MS 15000
+
+const struct ctl_flag ctl_leave_flags[] = {
+    {"force", 0, CTL_BOOL, "false", "leave without telling the cluster"},
+    {"timeout", 0, CTL_TIME, "30s",
+     "retry this long while the cluster is not ready"},
+    {0},
+};
+
+/* Not this member: it stops when it is removed.  ST_NOT_FOUND: no others. */
+static enum status ask_others(const struct machine *m, const char *own,
+                              const struct buf *request, struct fault *reterr)
+{
+    struct buf list = {0}, response = {0};
+    machine_check(pki_read(m->pki, PKI_MEMBERS, &list, reterr), reterr);
+    enum status st = ST_NOT_FOUND;
+    char *rest = (char *)list.data, *address;
+    while (st != ST_OK && (address = strsep(&rest, ",\n")) != NULL) {
+        if (address[0] != '\0' && strcmp(address, own) != 0) {
+            st = pki_ask(address,
+                         &(struct pki_request){.dir = m->pki,
+                                               .operation = "leave",
+                                               .body = buf_bytes(request),
+                                               .timeout_ms = REQUEST_MS},
+                         &response, reterr);
+        }
+        if (st == ST_DENIED || st == ST_MEMBER_NOT_FOUND) {
+            st = ST_OK; /* it was removed before */
+        }
+    }
+    buf_fini(&list);
+    buf_fini(&response);
+    return st;
+}
+
+static void leave_cluster(const struct machine *m, const struct buf *settings,
+                          int64_t until_ns)
+{
+    char id[PKI_ID_SIZE];
+    struct buf request = {0}, own = {0};
+    struct fault why;
+    enum status st;
+    machine_id(m->pki, id);
+    fields_set(&request, "id", id);
+    (void)pki_write_enrollment(
+        fields_get(settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &own);
+    while ((st = ask_others(m, fields_text(&own), &request, &why)) != ST_OK) {
+        if (st == ST_NOT_FOUND) {
+            ctl_fail(CTL_ERROR, "this is the only member: 'keelfs leave "
+                                "--force' ends the cluster");
+        }
+        if (st == ST_INVALID || loop_now_ns() > until_ns) {
+            ctl_fail(CTL_ERROR,
+                     "cannot leave the cluster: %s; retry, or give --force and "
+                     "run 'keelfs machine remove' on a member",
+                     why.text);
+        }
+        machine_sleep_ms(RETRY_MS);
+    }
+    buf_fini(&request);
+    buf_fini(&own);
+}
+
+static void keep_data(const char *data, int64_t until_ns)
+{
+    struct buf aside = {0};
+    while (enroll_is_running(data)) { /* a removed member stops by itself */
+        if (loop_now_ns() > until_ns) {
+            ctl_fail(CTL_ERROR,
+                     "a server still uses '%s': stop it, and run this command "
+                     "again",
+                     data);
+        }
+        machine_sleep_ms(RETRY_MS);
+    }
+    if (machine_is_empty(data)) {
+        return;
+    }
+    buf_printf(&aside, "%s.left-%" PRId64, data, pki_now_s());
+    if (rename(data, fields_text(&aside)) == 0) {
+        (void)printf("The member's data is now in %s; delete it when you no "
+                     "longer need it.\n",
+                     fields_text(&aside));
+    } else {
+        (void)printf("The member's data stays in %s (%s); empty that directory "
+                     "before another join.\n",
+                     data, strerror(errno));
+    }
+    buf_fini(&aside);
+}
+
+static void delete_files(const struct machine *m)
+{
+    static const char *const settings[] = {MEMBER_SETTINGS, MOUNT_SETTINGS,
+                                           CLIENT_SETTINGS};
+    static const char *const ours[] = {
+        PKI_CA,      PKI_KEY,         PKI_CERT,    PKI_TRUSTED,
+        PKI_MEMBERS, PKI_ENDPOINTS,   PKI_JOINING, PKI_TOKEN,
+        PKI_PINNED,  PKI_SELF_SIGNED, ".new-"};
+    machine_make_directory(m->pki, 0755);
+    machine_write(m->pki, UNFINISHED, 0644, "");
+    for (size_t i = 0; i < count_of(settings); i++) {
+        machine_delete(m->etc, settings[i]);
+    }
+    DIR *dir = opendir(m->pki);
+    const struct dirent *entry;
+    while (dir != NULL && (entry = readdir(dir)) != NULL) {
+        for (size_t i = 0; i < count_of(ours); i++) {
+            const size_t size = strlen(ours[i]);
+            const bool is_prefix = strchr(".-", ours[i][size - 1]) != NULL;
+            if (strncmp(entry->d_name, ours[i], size + !is_prefix) == 0) {
+                machine_delete(m->pki, entry->d_name);
+            }
+        }
+    }
+    if (dir != NULL) {
+        (void)closedir(dir);
+    }
+    machine_delete(m->pki, UNFINISHED);
+    (void)rmdir(m->pki); /* unless the administrator keeps files there */
+}
+
+int ctl_leave(const struct args *a)
+{
+    const int64_t timeout_ns = args_ms(a, "timeout") * 1000000;
+    const bool is_forced = args_bool(a, "force");
+    struct buf settings = {0};
+    struct machine m;
+    if (a->words_count > 0) {
+        ctl_fail(CTL_BAD_ARGS, "leave takes no arguments: to remove another "
+                               "machine, run 'keelfs machine remove'");
+    }
+    machine_open(&m);
+    const bool has_joined = m.is_member || m.is_mount;
+    if (!has_joined && !pki_exists(m.pki, UNFINISHED)) {
+        ctl_fail(CTL_ERROR, "this machine was not set up by 'keelfs init' or "
+                            "'keelfs join'");
+    }
+    if (access(m.etc, W_OK) != 0) {
+        ctl_fail(CTL_ERROR, "cannot change '%s': %s; run as root", m.etc,
+                 strerror(errno));
+    }
+    (void)settings_read(m.etc, m.is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
+                        &settings);
+    if (has_joined && !is_forced) {
+        leave_cluster(&m, &settings, loop_now_ns() + timeout_ns);
+    }
+    const char *unit = machine_unit(m.is_member);
+    if (has_joined && m.has_systemd &&
+        !machine_systemctl("disable", "--now", unit)) {
+        ctl_fail(CTL_ERROR, "cannot stop %s: see 'systemctl status %s'", unit,
+                 unit);
+    }
+    if (m.is_member) {
+        keep_data(fields_get(&settings, "ETCD_DATA_DIR"),
+                  is_forced ? 0 : loop_now_ns() + timeout_ns);
+    } else if (m.is_mount && !m.has_systemd) {
+        fs_detach(fields_get(&settings, "KEELFS_MOUNT"));
+    }
+    delete_files(&m);
+    (void)printf("This machine has left the cluster.\n%s",
+                 m.is_member ? "It has seen the CA's key: unless you trust it, "
+                               "run 'keelfs ca rotate' on a member.\n"
+                             : "");
+    buf_fini(&settings);
+    return 0;
+}

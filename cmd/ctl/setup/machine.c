@@ -1,0 +1,208 @@
+#include "cmd/ctl/setup/machine.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "cmd/ctl/session.h"
+#include "lib/base/text.h"
+
+#define LOCAL_TIMEOUT_MS 30000
+
+void machine_open(struct machine *m)
+{
+    const char *root = getenv("KEELFS_ROOT");
+    *m = (struct machine){.root = ""};
+    if (root != NULL && root[0] != '\0' && realpath(root, m->root) == NULL) {
+        ctl_fail(CTL_BAD_ARGS, "cannot use KEELFS_ROOT '%s': %s", root,
+                 strerror(errno));
+    }
+    (void)pki_path(m->root, "etc/keelfs", m->etc);
+    (void)pki_path(m->root, "etc/keelfs/pki", m->pki);
+    (void)pki_path(m->root, "var/lib/keelfs", m->data);
+    m->is_member = pki_exists(m->etc, MEMBER_SETTINGS);
+    m->is_mount = pki_exists(m->etc, MOUNT_SETTINGS);
+    m->has_systemd = pki_exists(m->root, "run/systemd/system");
+}
+
+void machine_check(enum status st, const struct fault *why)
+{
+    if (st != ST_OK) {
+        ctl_fail(CTL_ERROR, "%s", why->text);
+    }
+}
+
+void machine_check_prefix(const struct args *a)
+{
+    if (args_given(a, "prefix") && !pki_is_prefix(args_text(a, "prefix"))) {
+        ctl_fail(CTL_BAD_ARGS, "--prefix must end with a slash, and have no "
+                               "comma, quote or control character");
+    }
+}
+
+/* --- files --- */
+
+void machine_write(const char *dir, const char *name, mode_t mode,
+                   const char *text)
+{
+    struct fault why;
+    machine_check(pki_write(dir, name, mode, bytes_of(text), &why), &why);
+}
+
+void machine_delete(const char *dir, const char *name)
+{
+    struct fault why;
+    machine_check(pki_delete(dir, name, &why), &why);
+}
+
+void machine_make_directory(const char *path, mode_t mode)
+{
+    char part[PATH_MAX];
+    const size_t size = strlen(path);
+    for (size_t end = 1; end <= size; end++) {
+        if (path[end] != '/' && end < size) {
+            continue;
+        }
+        (void)snprintf(part, sizeof part, "%.*s", (int)end, path);
+        if (mkdir(part, end == size ? mode : 0755) != 0 && errno != EEXIST) {
+            ctl_fail(CTL_ERROR, "cannot create '%s': %s%s", part,
+                     strerror(errno), errno == EACCES ? "; run as root" : "");
+        }
+    }
+}
+
+bool machine_is_empty(const char *dir)
+{
+    DIR *d = opendir(dir);
+    const struct dirent *entry;
+    if (d == NULL && errno != ENOENT) {
+        ctl_fail(CTL_ERROR, "cannot read '%s': %s%s", dir, strerror(errno),
+                 errno == EACCES ? "; run as root" : "");
+    }
+    bool is_empty = true;
+    while (d != NULL && (entry = readdir(d)) != NULL) {
+        const char *name = entry->d_name;
+        is_empty &= strcmp(name, ".") == 0 || strcmp(name, "..") == 0 ||
+                    strcmp(name, "lost+found") == 0 ||
+                    strncmp(name, ".new-", 5) == 0;
+    }
+    if (d != NULL) {
+        (void)closedir(d);
+    }
+    return is_empty;
+}
+
+void machine_sleep_ms(int64_t ms)
+{
+    (void)nanosleep(&(struct timespec){ms / 1000, ms % 1000 * 1000000}, NULL);
+}
+
+/* --- settings, in the syntax that sh and systemd share --- */
+
+bool settings_read(const char *dir, const char *name, struct buf *ret)
+{
+    struct buf file = {0};
+    const bool is_read = pki_read(dir, name, &file, NULL) == ST_OK;
+    char *rest = is_read ? (char *)file.data : NULL, *value;
+    while ((value = strsep(&rest, "\r\n")) != NULL) {
+        value += strspn(value, " \t");
+        const char *variable = strsep(&value, "=");
+        if (value == NULL || variable[0] == '#') {
+            continue;
+        }
+        const bool is_quoted = value[0] == '\'' || value[0] == '"';
+        const char *end = value[0] == '\'' ? "'" : is_quoted ? "\"" : " \t";
+        value += is_quoted;
+        value[strcspn(value, end)] = '\0';
+        fields_set(ret, variable, value);
+    }
+    buf_fini(&file);
+    return is_read;
+}
+
+void settings_add(struct buf *text, const char *name, const char *value)
+{
+    if (strpbrk(value, "'\r\n") != NULL) {
+        ctl_fail(CTL_BAD_ARGS, "%s cannot contain a quote or a newline: %s",
+                 name, value);
+    }
+    buf_printf(text, "%s='%s'\n", name, value);
+}
+
+/* --- the cluster --- */
+
+void machine_id(const char *pki, char ret[PKI_ID_SIZE])
+{
+    const size_t prefix = strlen(PKI_MACHINE_USER);
+    char name[PKI_NAME_SIZE];
+    struct buf cert = {0};
+    ret[0] = '\0';
+    if (pki_read(pki, PKI_CERT, &cert, NULL) == ST_OK &&
+        pki_cert_name(buf_bytes(&cert), name) &&
+        strncmp(name, PKI_MACHINE_USER, prefix) == 0 &&
+        pki_is_id(name + prefix)) {
+        memcpy(ret, name + prefix, PKI_ID_SIZE);
+    }
+    buf_fini(&cert);
+}
+
+enum status machine_ask(const struct machine *m, const char *operation,
+                        const struct buf *request, struct buf *response,
+                        struct fault *reterr)
+{
+    struct buf settings = {0}, address = {0};
+    if (!settings_read(m->etc, MEMBER_SETTINGS, &settings) ||
+        !pki_write_enrollment(
+            fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"),
+            &address)) {
+        ctl_fail(CTL_ERROR,
+                 "cannot read a peer URL from '%s/%s': run this as root on a "
+                 "member that 'keelfs init' or 'keelfs join' set up",
+                 m->etc, MEMBER_SETTINGS);
+    }
+    const enum status st =
+        pki_ask(fields_text(&address),
+                &(struct pki_request){.dir = m->pki,
+                                      .operation = operation,
+                                      .body = buf_bytes(request),
+                                      .timeout_ms = LOCAL_TIMEOUT_MS},
+                response, reterr);
+    buf_fini(&settings);
+    buf_fini(&address);
+    return st;
+}
+
+/* --- systemd --- */
+
+const char *machine_unit(bool is_member)
+{
+    return is_member ? "keelfs.service" : "keelfs-mount.service";
+}
+
+bool machine_systemctl(const char *verb, const char *option, const char *unit)
+{
+    const char *const words[] = {"systemctl", "--quiet", verb,
+                                 unit,        option,    NULL};
+    posix_spawn_file_actions_t actions;
+    int status = -1;
+    pid_t pid;
+    must(posix_spawn_file_actions_init(&actions) == 0);
+    must(posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, "/dev/null",
+                                          O_WRONLY, 0) == 0);
+    const int error = posix_spawnp(&pid, words[0], &actions, NULL,
+                                   (char *const *)words, environ);
+    (void)posix_spawn_file_actions_destroy(&actions);
+    if (error != 0) {
+        ctl_fail(CTL_ERROR, "cannot run systemctl: %s", strerror(error));
+    }
+    while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+    }
+    return status == 0;
+}

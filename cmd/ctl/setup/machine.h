@@ -1,0 +1,56 @@
+/* This machine as `keelfs init` or `join` sets it up: its paths, settings and
+ * service.  All paths are below $KEELFS_ROOT.  Failures end the process. */
+#ifndef CMD_CTL_SETUP_MACHINE_H
+#define CMD_CTL_SETUP_MACHINE_H
+
+#include "cmd/flags/args.h"
+#include "lib/pki/certificates.h"
+#include "lib/pki/fields.h"
+#include "lib/pki/files.h"
+#include "lib/pki/request.h"
+
+/* In etc/keelfs.  A join is complete once one of the first two exists. */
+#define MEMBER_SETTINGS "member.env"
+#define MOUNT_SETTINGS  "mount.env"
+#define CLIENT_SETTINGS "client.env"
+/* In the PKI directory: its files are ours, and may be replaced. */
+#define UNFINISHED "unfinished"
+
+#define RETRY_MS 250
+
+struct machine {
+    char root[PATH_MAX]; /* "" for / */
+    char etc[PATH_MAX], pki[PATH_MAX], data[PATH_MAX];
+    bool is_member, is_mount, has_systemd;
+};
+void machine_open(struct machine *m);
+
+/* Ends the process with the fault unless the status is ST_OK. */
+void machine_check(enum status st, const struct fault *why);
+void machine_check_prefix(const struct args *a); /* of --prefix */
+void machine_write(const char *dir, const char *name, mode_t mode,
+                   const char *text);
+void machine_delete(const char *dir, const char *name);
+void machine_make_directory(const char *path, mode_t mode);
+bool machine_is_empty(const char *dir); /* or missing */
+void machine_sleep_ms(int64_t ms);
+
+/* Reads NAME=VALUE lines as fields.  False: the file cannot be read. */
+bool settings_read(const char *dir, const char *name, struct buf *ret);
+void settings_add(struct buf *text, const char *name, const char *value);
+
+/* "" unless the machine has a certificate. */
+void machine_id(const char *pki, char ret[PKI_ID_SIZE]);
+
+/* An operation of this member's enrollment port. */
+enum status machine_ask(const struct machine *m, const char *operation,
+                        const struct buf *request, struct buf *response,
+                        struct fault *reterr) MUST_USE;
+
+/* --- systemd --- */
+
+const char *machine_unit(bool is_member);
+/* False if it fails.  option may be NULL. */
+bool machine_systemctl(const char *verb, const char *option, const char *unit);
+
+#endif

@@ -1,0 +1,211 @@
+#include "cmd/ctl/setup/renewal.h"
+
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+
+#include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/machine.h"
+#include "lib/base/log.h"
+
+#define SECOND_NS  INT64_C(1000000000)
+#define REQUEST_MS 3000
+/* Also how long a replacement of the CA waits for a mount. */
+#define INTERVAL_S_MAX 30
+#define RETRY_S        5
+
+struct renewal {
+    const char *dir;
+    struct loop *loop;
+    struct client *client;
+    struct loop_post post;
+    pthread_t thread;
+
+    pthread_mutex_t lock; /* of what follows */
+    pthread_cond_t wake;
+    struct buf endpoints;
+    bool is_stopped;
+};
+
+/* The certificate comes last: showing it tells the cluster that the rest is
+ * installed. */
+static enum status install(const char *dir, const struct buf *response,
+                           struct fault *reterr)
+{
+    static const char *const files[] = {PKI_TRUSTED, PKI_MEMBERS, PKI_ENDPOINTS,
+                                        PKI_CERT};
+    struct buf own = {0};
+    enum status st = pki_read(dir, PKI_TRUSTED, &own, reterr);
+    if (st == ST_OK &&
+        pki_trusted_generation(bytes_of(fields_get(response, PKI_TRUSTED))) <
+            pki_trusted_generation(buf_bytes(&own))) {
+        st = fault_set(reterr, ST_BUSY, "a member has an outdated CA");
+    }
+    buf_fini(&own);
+    for (size_t i = 0; st == ST_OK && i < count_of(files); i++) {
+        const char *text = fields_get(response, files[i]);
+        if (text[0] != '\0') {
+            st = pki_write(dir, files[i], 0644, bytes_of(text), reterr);
+        }
+    }
+    return st;
+}
+
+static bool is_stopped(struct renewal *r)
+{
+    must(pthread_mutex_lock(&r->lock) == 0);
+    const bool stopped = r->is_stopped;
+    must(pthread_mutex_unlock(&r->lock) == 0);
+    return stopped;
+}
+
+/* Asks the members in turn.  r is NULL before there is a thread. */
+static enum status renew(const char *dir, struct renewal *r,
+                         struct buf *response, struct fault *reterr)
+{
+    char id[PKI_ID_SIZE];
+    struct buf file = {0}, request = {0};
+    machine_id(dir, id);
+    fields_set(&request, "id", id);
+    enum status st = pki_read(dir, PKI_CERT, &file, reterr);
+    fields_set(&request, PKI_CERT, fields_text(&file));
+    if (st == ST_OK) {
+        st = pki_read(dir, PKI_MEMBERS, &file, reterr);
+    }
+    char *rest = st == ST_OK ? (char *)file.data : NULL, *address;
+    while ((address = strsep(&rest, ",")) != NULL) {
+        address[strcspn(address, "\n")] = '\0';
+        st = pki_ask(address,
+                     &(struct pki_request){.dir = dir,
+                                           .operation = "renew",
+                                           .body = buf_bytes(&request),
+                                           .timeout_ms = REQUEST_MS},
+                     response, reterr);
+        if (st == ST_OK) {
+            st = install(dir, response, reterr);
+        }
+        if (st == ST_OK || st == ST_DENIED || (r != NULL && is_stopped(r))) {
+            break;
+        }
+    }
+    buf_fini(&file);
+    buf_fini(&request);
+    return st;
+}
+
+char *renewal_prepare(const char *dir)
+{
+    struct buf text = {0};
+    struct fault why;
+    if (renew(dir, NULL, &text, &why) != ST_OK) {
+        log_warn("cannot renew the certificate: %s", why.text);
+    }
+    machine_check(pki_read(dir, PKI_ENDPOINTS, &text, &why), &why);
+    char *endpoints = (char *)text.data;
+    endpoints[strcspn(endpoints, "\n")] = '\0';
+    return endpoints;
+}
+
+/* --- the thread --- */
+
+static void give_endpoints(struct loop_post *p)
+{
+    struct renewal *r = container_of(p, struct renewal, post);
+    must(pthread_mutex_lock(&r->lock) == 0);
+    char *list = strdup(fields_text(&r->endpoints)), *rest = list, *one;
+    must(pthread_mutex_unlock(&r->lock) == 0);
+    while ((one = strsep(&rest, ",")) != NULL) {
+        client_add_endpoint(r->client, one);
+    }
+    free(list);
+}
+
+/* Returns the seconds until the next attempt. */
+static int64_t attempt(struct renewal *r, struct fault *logged,
+                       int64_t *interval_s)
+{
+    struct buf response = {0};
+    struct fault why = {""};
+    int64_t wait_s = *interval_s < RETRY_S ? *interval_s : RETRY_S;
+    if (renew(r->dir, r, &response, &why) == ST_OK) {
+        const int64_t tenth_s = fields_number(&response, "lifetime") / 10;
+        const bool is_renewed = !fields_has(&response, PKI_CERT, "");
+        *interval_s = tenth_s < 1                ? 1
+                      : tenth_s < INTERVAL_S_MAX ? tenth_s
+                                                 : INTERVAL_S_MAX;
+        wait_s = is_renewed ? 1 : *interval_s;
+        if (is_renewed) {
+            log_info("renewed the certificate '%s/%s'", r->dir, PKI_CERT);
+        }
+        must(pthread_mutex_lock(&r->lock) == 0);
+        buf_clear(&r->endpoints);
+        buf_append(&r->endpoints,
+                   bytes_of(fields_get(&response, PKI_ENDPOINTS)));
+        must(pthread_mutex_unlock(&r->lock) == 0);
+        loop_post(r->loop, &r->post);
+        logged->text[0] = '\0';
+    } else if (strcmp(why.text, logged->text) != 0) {
+        log_warn("cannot renew the certificate, and will retry: %s", why.text);
+        *logged = why;
+    }
+    buf_fini(&response);
+    return wait_s;
+}
+
+static void *work(void *arg)
+{
+    struct renewal *r = arg;
+    struct fault logged = {""};
+    int64_t interval_s = 1;
+    for (int64_t wait_s = 1;; wait_s = attempt(r, &logged, &interval_s)) {
+        const int64_t at_ns = loop_now_ns() + wait_s * SECOND_NS;
+        const struct timespec at = {at_ns / SECOND_NS, at_ns % SECOND_NS};
+        must(pthread_mutex_lock(&r->lock) == 0);
+        if (!r->is_stopped) {
+            (void)pthread_cond_clockwait(&r->wake, &r->lock, CLOCK_MONOTONIC,
+                                         &at);
+        }
+        must(pthread_mutex_unlock(&r->lock) == 0);
+        if (is_stopped(r)) {
+            return NULL;
+        }
+    }
+}
+
+struct renewal *renewal_start(const char *dir, struct loop *loop,
+                              struct client *client)
+{
+    struct renewal *r = xcalloc(1, sizeof *r);
+    sigset_t all, old;
+    r->dir = dir;
+    r->loop = loop;
+    r->client = client;
+    r->post.run = give_endpoints;
+    must(pthread_mutex_init(&r->lock, NULL) == 0);
+    must(pthread_cond_init(&r->wake, NULL) == 0);
+    (void)sigfillset(&all);
+    must(pthread_sigmask(SIG_SETMASK, &all, &old) == 0);
+    const int error = pthread_create(&r->thread, NULL, work, r);
+    must(pthread_sigmask(SIG_SETMASK, &old, NULL) == 0);
+    if (error != 0) {
+        ctl_fail(CTL_ERROR, "cannot start a thread: %s", strerror(error));
+    }
+    return r;
+}
+
+void renewal_stop(struct renewal *r)
+{
+    if (r == NULL) {
+        return;
+    }
+    must(pthread_mutex_lock(&r->lock) == 0);
+    r->is_stopped = true;
+    must(pthread_cond_signal(&r->wake) == 0);
+    must(pthread_mutex_unlock(&r->lock) == 0);
+    must(pthread_join(r->thread, NULL) == 0);
+    loop_post_cancel(r->loop, &r->post);
+    must(pthread_cond_destroy(&r->wake) == 0);
+    must(pthread_mutex_destroy(&r->lock) == 0);
+    buf_fini(&r->endpoints);
+    free(r);
+}

@@ -1,0 +1,341 @@
+/* Tokens, and the machines that join with them.
+ *
+ *   token --the machine's record is created--> claimed by one key
+ *         --role granted, learner added, token deleted--> joined
+ *
+ * The record has the token's ID, so only one machine can create it.  That
+ * machine can repeat its request at any step. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "cmd/server/enroll/agent.h"
+#include "lib/base/text.h"
+#include "lib/kv/prefix.h"
+#include "lib/pki/request.h"
+
+#define TOKENS_MAX 1000
+
+static enum status refuse_token(struct operation *op)
+{
+    return fault_set(&op->why, ST_DENIED,
+                     "the token is unknown, expired, revoked or already used: "
+                     "run 'keelfs token create' on a member");
+}
+
+/* --- what the machine is to be --- */
+
+static enum status describe_member(struct operation *op)
+{
+    const char *host = fields_get(&op->request, "host");
+    const int64_t port = fields_number(&op->request, "peer-port");
+    if (!pki_is_host(host) || port < 1 || port >= UINT16_MAX) {
+        return fault_set(&op->why, ST_INVALID,
+                         "the member's address or port is not valid");
+    }
+    struct buf url = {0};
+    buf_puts(&url, "https://");
+    pki_write_address(host, port, &url);
+    fields_set(&op->machine, "kind", "member");
+    fields_set(&op->machine, "url", fields_text(&url));
+    buf_fini(&url);
+    return ST_OK;
+}
+
+/* The request can ask for less than the token allows, never for more. */
+static enum status describe_mount(struct operation *op, const struct buf *token)
+{
+    const char *allowed = fields_get(token, "prefix");
+    const char *asked = fields_get(&op->request, "prefix");
+    const char *prefix = asked[0] != '\0' ? asked : allowed;
+    if (!pki_is_prefix(prefix) ||
+        (strcmp(allowed, "/") != 0 &&
+         !bytes_starts_with(bytes_of(prefix), bytes_of(allowed)))) {
+        return fault_set(&op->why, ST_DENIED,
+                         "the token admits a mount of '%s' or below, not of "
+                         "'%s'",
+                         allowed, prefix);
+    }
+    const bool writes = fields_has(token, "kind", "mount") &&
+                        fields_has(&op->request, "kind", "mount");
+    fields_set(&op->machine, "kind", writes ? "mount" : "read-only mount");
+    fields_set(&op->machine, "prefix", prefix);
+    return ST_OK;
+}
+
+static enum status describe(struct operation *op, const struct buf *token)
+{
+    const bool is_member = fields_has(token, "kind", "member");
+    if (is_member != fields_has(&op->request, "kind", "member")) {
+        return fault_set(&op->why, ST_DENIED, "the token admits a %s only",
+                         fields_get(token, "kind"));
+    }
+    if (!pki_is_name(fields_get(&op->request, "name")) ||
+        !pki_is_public_key(op->key)) {
+        return fault_set(&op->why, ST_INVALID,
+                         "a machine needs a valid name and a P-256 key");
+    }
+    fields_set(&op->machine, "name", fields_get(&op->request, "name"));
+    fields_set(&op->machine, "key", op->key);
+    return is_member ? describe_member(op) : describe_mount(op, token);
+}
+
+/* --- the steps --- */
+
+/* Removes what an earlier attempt with another token left of this machine, and
+ * refuses the name or address of another member. */
+static enum status check_unique(struct agent *a, struct operation *op)
+{
+    struct buf ids = {0}, other = {0};
+    struct registry_member member;
+    const bool is_member = fields_has(&op->machine, "kind", "member");
+    bool is_taken = false;
+    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        if (st != ST_OK || registry_get(a->registry, RECORD_MACHINE, id, &other,
+                                        NULL) != ST_OK) {
+            continue;
+        }
+        if (fields_has(&other, "key", op->key) && strcmp(id, a->id) != 0) {
+            st = machine_remove(a, id);
+        } else if (is_member && fields_has(&other, "kind", "member")) {
+            is_taken |=
+                fields_has(&other, "name", fields_get(&op->machine, "name")) ||
+                fields_has(&other, "url", fields_get(&op->machine, "url"));
+        }
+    }
+    buf_fini(&ids);
+    buf_fini(&other);
+    if (st == ST_OK) {
+        st = machine_member(a, &op->machine, &member);
+        if (st == ST_OK || (st == ST_NOT_FOUND && is_taken)) {
+            return fault_set(&op->why, ST_INVALID,
+                             "another member has the name '%s' or the URL %s: "
+                             "give --name or --address, or remove it with "
+                             "'keelfs machine remove'",
+                             fields_get(&op->machine, "name"),
+                             fields_get(&op->machine, "url"));
+        }
+    }
+    return st == ST_NOT_FOUND ? ST_OK : st;
+}
+
+static enum status claim(struct agent *a, struct operation *op, const char *id,
+                         struct buf *token)
+{
+    enum status st = describe(op, token);
+    fields_set_number(&op->machine, "generation", pki_ca_generation(a->ca));
+    if (st == ST_OK) {
+        st = reconcile_cluster(a);
+    }
+    if (st == ST_OK) {
+        st = check_unique(a, op);
+    }
+    if (st == ST_OK) {
+        st = registry_create(a->registry, RECORD_MACHINE, id, &op->machine);
+    }
+    if (st != ST_OK) {
+        return st == ST_USER_EXISTS ? refuse_token(op) : st;
+    }
+    st = registry_get(a->registry, RECORD_TOKEN, id, token, NULL);
+    if (st == ST_NOT_FOUND) { /* it was revoked meanwhile */
+        st = machine_remove(a, id);
+        return st == ST_OK ? refuse_token(op) : st;
+    }
+    return st;
+}
+
+static enum status add_member(struct agent *a, const struct buf *machine,
+                              struct bytes user)
+{
+    struct registry_member member;
+    enum status st = machine_member(a, machine, &member);
+    if (st == ST_NOT_FOUND) {
+        st = registry_change_member(a->registry, ADMIN_MEMBER_ADD, 0,
+                                    fields_get(machine, "url"));
+    }
+    return st == ST_OK
+               ? registry_ensure(a->registry,
+                                 &(struct auth_spec){.op = AUTH_USER_GRANT,
+                                                     .user = user,
+                                                     .role = bytes_of("root")})
+               : st;
+}
+
+static enum status add_mount(struct agent *a, const struct buf *machine,
+                             struct bytes user)
+{
+    static const uint8_t zero[1];
+    struct arena scratch = {0};
+    const struct bytes prefix = bytes_of(fields_get(machine, "prefix"));
+    /* A mount of "/" also shows the keys that do not begin with a slash. */
+    const struct kv_keys keys =
+        bytes_equal(prefix, bytes_of("/"))
+            ? (struct kv_keys){{zero, 1}, {zero, 1}}
+            : (struct kv_keys){prefix, prefix_end(&scratch, prefix)};
+    const bool writes = fields_has(machine, "kind", "mount");
+    const struct auth_spec steps[] = {
+        {.op = AUTH_ROLE_ADD, .role = user},
+        {.op = AUTH_ROLE_GRANT,
+         .role = user,
+         .permission = {writes ? AUTH_READWRITE : AUTH_READ, keys}},
+        {.op = AUTH_USER_GRANT, .user = user, .role = user}};
+    enum status st = ST_OK;
+    for (size_t i = 0; st == ST_OK && i < count_of(steps); i++) {
+        st = registry_ensure(a->registry, &steps[i]);
+    }
+    arena_fini(&scratch);
+    return st;
+}
+
+static enum status use_token(struct agent *a, struct operation *op,
+                             const char *id, struct buf *token)
+{
+    char name[RECORD_NAME_SIZE];
+    if (!pki_secret_matches(fields_get(&op->request, "secret"),
+                            fields_get(token, "hash")) ||
+        fields_number(token, "expires") <= pki_now_s()) {
+        return refuse_token(op);
+    }
+    enum status st = op->machine.size == 0 ? claim(a, op, id, token) : ST_OK;
+    const struct bytes user = bytes_of(record_name(RECORD_MACHINE, id, name));
+    if (st == ST_OK) {
+        st = fields_has(&op->machine, "kind", "member")
+                 ? add_member(a, &op->machine, user)
+                 : add_mount(a, &op->machine, user);
+    }
+    if (st == ST_OK) {
+        st = registry_delete(a->registry, RECORD_TOKEN, id);
+    }
+    if (st == ST_OK) {
+        log_info("machine '%s' (%s) joined as a %s",
+                 fields_get(&op->machine, "name"), id,
+                 fields_get(&op->machine, "kind"));
+    }
+    return st;
+}
+
+static enum status add_initial_cluster(struct agent *a, struct operation *op)
+{
+    const struct registry_member *all;
+    struct buf text = {0};
+    size_t count;
+    const enum status st = registry_members(a->registry, &all, &count);
+    for (size_t i = 0; i < count; i++) {
+        const char *name = fields_has(&op->machine, "url", all[i].peer_url)
+                               ? fields_get(&op->machine, "name")
+                           : all[i].name[0] != '\0' ? all[i].name
+                                                    : "unstarted";
+        buf_printf(&text, "%s%s=%s", i > 0 ? "," : "", name, all[i].peer_url);
+    }
+    fields_set(&op->response, "cluster", fields_text(&text));
+    buf_fini(&text);
+    return st;
+}
+
+enum status operation_join(struct agent *a, struct operation *op)
+{
+    const char *id = fields_get(&op->request, "id");
+    struct buf token = {0};
+    if (!pki_is_id(id) || op->key[0] == '\0') {
+        return refuse_token(op);
+    }
+    enum status st =
+        registry_get(a->registry, RECORD_MACHINE, id, &op->machine, NULL);
+    const bool is_known = st == ST_OK;
+    if (is_known && !fields_has(&op->machine, "key", op->key)) {
+        return refuse_token(op);
+    }
+    if (st == ST_OK || st == ST_NOT_FOUND) {
+        st = registry_get(a->registry, RECORD_TOKEN, id, &token, NULL);
+    }
+    if (st == ST_OK) {
+        st = use_token(a, op, id, &token);
+    } else if (st == ST_NOT_FOUND) {
+        st = is_known ? ST_OK : refuse_token(op);
+    }
+    buf_fini(&token);
+    if (st == ST_OK && fields_has(&op->machine, "kind", "member")) {
+        struct registry_member member;
+        st = machine_member(a, &op->machine, &member);
+        if (st == ST_NOT_FOUND) { /* it was removed a moment ago */
+            return refuse_token(op);
+        }
+        st = st == ST_OK ? add_initial_cluster(a, op) : st;
+    }
+    return st == ST_OK ? issuance_equip(a, op, id) : st;
+}
+
+/* --- tokens --- */
+
+enum status operation_token_create(struct agent *a, struct operation *op)
+{
+    static const char *const copied[] = {"hash", "expires", "kind", "prefix"};
+    const char *id = fields_get(&op->request, "token");
+    struct buf ids = {0}, record = {0};
+    enum status st = pki_is_id(id)
+                         ? registry_list(a->registry, RECORD_TOKEN, &ids)
+                         : ST_INVALID;
+    if (ids.size >= (size_t)TOKENS_MAX * PKI_ID_SIZE) {
+        st = fault_set(&op->why, ST_INVALID,
+                       "there are %d unused tokens: revoke some", TOKENS_MAX);
+    }
+    for (size_t i = 0; i < count_of(copied); i++) {
+        fields_set(&record, copied[i], fields_get(&op->request, copied[i]));
+    }
+    if (st == ST_OK) {
+        st = registry_create(a->registry, RECORD_TOKEN, id, &record);
+    }
+    struct buf address = {0};
+    (void)pki_write_enrollment(a->options->advertise_peer_urls, &address);
+    fields_set(&op->response, "address", fields_text(&address));
+    fields_set(&op->response, "hash", pki_ca_hash(a->ca));
+    buf_fini(&address);
+    buf_fini(&ids);
+    buf_fini(&record);
+    return st == ST_USER_EXISTS ? ST_OK : st; /* a retry */
+}
+
+enum status operation_token_list(struct agent *a, struct operation *op)
+{
+    struct buf ids = {0}, record = {0}, text = {0};
+    const enum status st = registry_list(a->registry, RECORD_TOKEN, &ids);
+    registry_each (id, &ids) {
+        char until[64] = "";
+        struct tm t;
+        if (registry_get(a->registry, RECORD_TOKEN, id, &record, NULL) !=
+            ST_OK) {
+            continue;
+        }
+        const time_t expires = (time_t)fields_number(&record, "expires");
+        if (expires > pki_now_s() && gmtime_r(&expires, &t) != NULL) {
+            (void)strftime(until, sizeof until, "%Y-%m-%d %H:%M:%S UTC", &t);
+            buf_printf(&text, "%s, %s%s%s, expires %s\n", id,
+                       fields_get(&record, "kind"),
+                       fields_has(&record, "prefix", "") ? "" : " of ",
+                       fields_get(&record, "prefix"), until);
+        }
+    }
+    fields_set(&op->response, "text", fields_text(&text));
+    buf_fini(&ids);
+    buf_fini(&record);
+    buf_fini(&text);
+    return st;
+}
+
+enum status operation_token_revoke(struct agent *a, struct operation *op)
+{
+    const char *id = fields_get(&op->request, "token");
+    struct buf record = {0};
+    const enum status st =
+        registry_get(a->registry, RECORD_TOKEN, id, &record, NULL);
+    buf_fini(&record);
+    if (st == ST_NOT_FOUND) {
+        return fault_set(&op->why, ST_INVALID,
+                         "no unused token has the ID %s: see 'keelfs token "
+                         "list' and 'keelfs machine list'",
+                         id);
+    }
+    return st == ST_OK ? machine_remove(a, id) : st;
+}

@@ -1,0 +1,415 @@
+/* The enrollment port and its thread.  The loop reads requests and sends
+ * responses; the thread runs them one at a time, between its periodic work. */
+
+#include "cmd/server/enroll/enroll.h"
+
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "cmd/server/enroll/agent.h"
+#include "lib/net/grpc/grpc.h"
+#include "lib/pki/request.h"
+#include "node/data_dir.h"
+
+#define SECOND_NS INT64_C(1000000000)
+#define TICK_NS   (SECOND_NS / 2)
+#define CHECK_NS  (60 * SECOND_NS) /* when nothing seems to have changed */
+/* Without a leader, between requests to the others for a newer CA. */
+#define FETCH_NS (3 * SECOND_NS)
+
+#define JOBS_MAX         64
+#define CONNECTIONS_MAX  256
+#define REQUEST_SIZE_MAX 16384
+
+struct job {
+    struct list link;
+    struct grpc_http_request *http; /* the loop's; NULL: the client is gone */
+    struct operation op;
+    enum status status;
+};
+
+struct enroll {
+    struct loop *loop;
+    struct auth *auth;
+    struct tls *tls;
+    struct grpc_http http;
+    struct grpc_server *server;
+    struct loop_post respond, removal;
+    void (*removed)(void *arg);
+    void *arg;
+    size_t jobs_count;
+    pthread_t thread;
+    bool has_thread;
+
+    /* The thread's. */
+    struct agent agent;
+    uint64_t version; /* that was last reconciled; 0: none */
+    struct timespec dir_changed;
+    int64_t check_ns, fetch_ns, warned_ns;
+
+    pthread_mutex_t lock; /* of what follows */
+    pthread_cond_t wake;
+    struct list waiting, finished;
+    bool is_stopped;
+};
+
+/* --- the thread --- */
+
+static void warn(struct enroll *e, const struct fault *why)
+{
+    const int64_t now_ns = loop_now_ns();
+    if (why->text[0] != '\0' &&
+        (e->warned_ns == 0 || now_ns - e->warned_ns > CHECK_NS)) {
+        e->warned_ns = now_ns;
+        log_warn("cannot update the certificates, and will retry: %s",
+                 why->text);
+    }
+}
+
+static void check_files(struct enroll *e, struct fault *why)
+{
+    const int64_t tenth_ns =
+        e->agent.options->cert_lifetime_s * (SECOND_NS / 10);
+    struct stat dir = {0};
+    (void)stat(e->agent.dir, &dir); /* the refresh reports an error */
+    if (loop_now_ns() < e->check_ns &&
+        dir.st_mtim.tv_sec == e->dir_changed.tv_sec &&
+        dir.st_mtim.tv_nsec == e->dir_changed.tv_nsec) {
+        return;
+    }
+    e->dir_changed = dir.st_mtim;
+    e->version = 0;
+    if (identity_refresh(&e->agent, why) == ST_OK) {
+        e->check_ns =
+            loop_now_ns() + (tenth_ns < CHECK_NS ? tenth_ns : CHECK_NS);
+    }
+}
+
+static void maintain(struct enroll *e)
+{
+    struct agent *a = &e->agent;
+    struct registry_status now;
+    struct fault why = {""};
+    check_files(e, &why);
+    enum status st = registry_status(a->registry, &now);
+    if (st == ST_OK && now.has_leader && now.version != e->version) {
+        st = reconcile_self(a, &why);
+        const enum status swept = now.is_leader ? reconcile_cluster(a) : ST_OK;
+        e->version = st == ST_OK && swept == ST_OK ? now.version : 0;
+    }
+    /* The others may refuse this member because it missed a new CA. */
+    const bool fetches = !now.has_leader && loop_now_ns() >= e->fetch_ns;
+    if (fetches && reconcile_fetch_ca(a, NULL, &why) == ST_MEMBER_NOT_FOUND) {
+        loop_post(e->loop, &e->removal);
+    }
+    if (fetches || now.has_leader) { /* with jitter: fetching blocks serving */
+        e->fetch_ns = loop_now_ns() + FETCH_NS + loop_now_ns() % 1000 * 1000000;
+    }
+    warn(e, &why);
+}
+
+/* Waits for at most a tick.  False: the thread is to end. */
+static bool next_job(struct enroll *e, struct job **ret)
+{
+    const int64_t until_ns = loop_now_ns() + TICK_NS;
+    const struct timespec until = {until_ns / SECOND_NS, until_ns % SECOND_NS};
+    must(pthread_mutex_lock(&e->lock) == 0);
+    if (!e->is_stopped && list_is_empty(&e->waiting)) {
+        (void)pthread_cond_clockwait(&e->wake, &e->lock, CLOCK_MONOTONIC,
+                                     &until);
+    }
+    const bool continues = !e->is_stopped;
+    struct list *link = continues ? list_pop(&e->waiting) : NULL;
+    must(pthread_mutex_unlock(&e->lock) == 0);
+    *ret = link != NULL ? container_of(link, struct job, link) : NULL;
+    return continues;
+}
+
+static void *work(void *arg)
+{
+    struct enroll *e = arg;
+    struct job *j;
+    while (next_job(e, &j)) {
+        maintain(e);
+        if (j != NULL) {
+            j->status = operation_run(&e->agent, &j->op);
+            must(pthread_mutex_lock(&e->lock) == 0);
+            list_push(&e->finished, &j->link);
+            must(pthread_mutex_unlock(&e->lock) == 0);
+            loop_post(e->loop, &e->respond);
+        }
+    }
+    return NULL;
+}
+
+/* --- the port --- */
+
+static void finish(struct enroll *e, struct job *j)
+{
+    struct operation *op = &j->op;
+    const bool has_text = op->why.text[0] != '\0';
+    if (j->status != ST_OK) {
+        buf_clear(&op->response);
+        fields_set(&op->response, "error",
+                   has_text ? op->why.text : status_text(j->status));
+    }
+    if (j->http != NULL) {
+        /* A status of the store is no verdict on the request. */
+        grpc_http_answer(j->http,
+                         pki_http_status(j->status == ST_OK || has_text
+                                             ? j->status
+                                             : ST_BUSY),
+                         "application/octet-stream", buf_bytes(&op->response));
+    }
+    buf_fini(&op->request);
+    buf_fini(&op->response);
+    buf_fini(&op->machine);
+    free(j);
+    e->jobs_count--;
+}
+
+static void finish_all(struct enroll *e, struct list *shared)
+{
+    struct list all, *link;
+    list_init(&all);
+    must(pthread_mutex_lock(&e->lock) == 0);
+    list_splice(&all, shared);
+    must(pthread_mutex_unlock(&e->lock) == 0);
+    while ((link = list_pop(&all)) != NULL) {
+        finish(e, container_of(link, struct job, link));
+    }
+}
+
+static void respond(struct loop_post *p)
+{
+    struct enroll *e = container_of(p, struct enroll, respond);
+    finish_all(e, &e->finished);
+}
+
+static void on_request(void *arg, struct grpc_http_request *r,
+                       struct bytes method, struct bytes target,
+                       struct bytes body)
+{
+    struct enroll *e = arg;
+    struct job *j = xcalloc(1, sizeof *j);
+    list_init(&j->link);
+    j->http = r;
+    grpc_http_set_state(r, j);
+    if (++e->jobs_count > JOBS_MAX) {
+        j->status = ST_TOO_MANY;
+        finish(e, j);
+        return;
+    }
+    if (bytes_equal(method, bytes_of("POST")) && target.size > 1 &&
+        target.size <= sizeof j->op.name) {
+        memcpy(j->op.name, target.data + 1, target.size - 1);
+    }
+    (void)snprintf(j->op.key, sizeof j->op.key, "%s", grpc_http_peer_name(r));
+    buf_append(&j->op.request, body);
+    must(pthread_mutex_lock(&e->lock) == 0);
+    list_push(&e->waiting, &j->link);
+    must(pthread_cond_signal(&e->wake) == 0);
+    must(pthread_mutex_unlock(&e->lock) == 0);
+}
+
+static void on_gone(void *arg, struct grpc_http_request *r)
+{
+    struct job *j = grpc_http_state(r);
+    (void)arg;
+    if (j != NULL) {
+        j->http = NULL;
+    }
+}
+
+static void report_removal(struct loop_post *p)
+{
+    const struct enroll *e = container_of(p, struct enroll, removal);
+    e->removed(e->arg);
+}
+
+static enum status open_port(struct enroll *e, const struct server_options *o,
+                             struct fault *reterr)
+{
+    char cert[PATH_MAX], key[PATH_MAX];
+    struct buf address = {0};
+    struct grpc_limits limits;
+    uint16_t port;
+    grpc_limits_default(&limits);
+    limits.connections_max = CONNECTIONS_MAX;
+    limits.http_body_max = REQUEST_SIZE_MAX;
+    limits.http_idle_ms = limits.handshake_ms;
+    e->http = (struct grpc_http){
+        .on_request = on_request, .on_gone = on_gone, .arg = e};
+    e->server = grpc_server_new(e->loop, &limits, NULL, 0, &e->http);
+    enum status st = tls_new(
+        &(struct tls_options){.is_server = true,
+                              .cert_file = pki_path(o->pki_dir, PKI_CERT, cert),
+                              .key_file = pki_path(o->pki_dir, PKI_KEY, key),
+                              .takes_keys = true,
+                              .version_min = TLS_1_3},
+        &e->tls, reterr);
+    must(pki_write_enrollment(o->listen_peer_urls, &address));
+    if (st == ST_OK) {
+        st = grpc_server_listen(e->server, fields_text(&address), e->tls, &port,
+                                reterr);
+    }
+    buf_fini(&address);
+    return st;
+}
+
+/* --- the other ports --- */
+
+static bool admits_client(void *arg, const char *name)
+{
+    struct auth_facts facts;
+    auth_facts(((struct enroll *)arg)->auth, bytes_of(name), &facts);
+    return facts.is_known || !facts.enabled;
+}
+
+static bool admits_peer(void *arg, const char *name)
+{
+    char removed[RECORD_NAME_SIZE];
+    struct auth_facts facts = {.is_known = false};
+    const size_t prefix = strlen(RECORD_MACHINE);
+    if (strncmp(name, RECORD_MACHINE, prefix) == 0) {
+        auth_facts(
+            ((struct enroll *)arg)->auth,
+            bytes_of(record_name(RECORD_REMOVED, name + prefix, removed)),
+            &facts);
+    }
+    return !facts.is_known;
+}
+
+static void set_gates(struct enroll *e, struct server_tls *t)
+{
+    t->clients_gate.admits = admits_client;
+    t->peers_gate.admits = admits_peer;
+    t->clients_gate.arg = t->peers_gate.arg = e;
+    if (t->clients != NULL) {
+        tls_set_gate(t->clients, &t->clients_gate);
+    }
+    tls_set_gate(t->peers, &t->peers_gate);
+    tls_set_gate(t->connected, &t->peers_gate);
+}
+
+/* --- start and end --- */
+
+enum status enroll_prepare(const struct server_options *o, struct fault *reterr)
+{
+    struct agent a = {.options = o, .dir = o->pki_dir};
+    struct buf address = {0};
+    if (o->pki_dir[0] == '\0') {
+        return ST_OK;
+    }
+    const bool has_port = pki_write_enrollment(o->listen_peer_urls, &address);
+    buf_fini(&address);
+    if (!has_port || o->cert_lifetime_s < PKI_LIFETIME_S_MIN ||
+        o->cert_lifetime_s > PKI_LIFETIME_S_MAX) {
+        return fault_set(reterr, ST_INVALID,
+                         "--pki-dir needs https://HOST:PORT first in "
+                         "--listen-peer-urls, and a --cert-lifetime from 10 "
+                         "seconds to 10 years");
+    }
+    const enum status st = identity_refresh(&a, reterr);
+    /* On a full disk the old certificate may still be valid. */
+    const bool is_usable = a.id[0] != '\0';
+    pki_ca_free(a.ca);
+    return is_usable ? ST_OK : st;
+}
+
+static enum status start_thread(struct enroll *e, struct fault *reterr)
+{
+    sigset_t all, old;
+    (void)sigfillset(&all);
+    must(pthread_sigmask(SIG_SETMASK, &all, &old) == 0);
+    const int error = pthread_create(&e->thread, NULL, work, e);
+    must(pthread_sigmask(SIG_SETMASK, &old, NULL) == 0);
+    if (error != 0) {
+        return fault_sys(reterr, error, "cannot start a thread");
+    }
+    e->has_thread = true;
+    (void)pthread_setname_np(e->thread, "keelfs-enroll");
+    return ST_OK;
+}
+
+enum status enroll_start(struct loop *loop, struct node *node,
+                         const struct server_options *o, struct server_tls *tls,
+                         void (*removed)(void *arg), void *arg,
+                         struct enroll **ret, struct fault *reterr)
+{
+    struct fault why;
+    *ret = NULL;
+    if (o->pki_dir[0] == '\0') {
+        return ST_OK;
+    }
+    struct enroll *e = *ret = xcalloc(1, sizeof *e);
+    e->loop = loop;
+    e->auth = node_auth(node);
+    e->removed = removed;
+    e->arg = arg;
+    e->respond.run = respond;
+    e->removal.run = report_removal;
+    e->fetch_ns = loop_now_ns() + FETCH_NS;
+    e->agent = (struct agent){.options = o,
+                              .dir = o->pki_dir,
+                              .registry = registry_new(loop, node),
+                              .tls = tls};
+    list_init(&e->waiting);
+    list_init(&e->finished);
+    must(pthread_mutex_init(&e->lock, NULL) == 0);
+    must(pthread_cond_init(&e->wake, NULL) == 0);
+    set_gates(e, tls);
+    enum status st = identity_refresh(&e->agent, &why);
+    if (e->agent.id[0] != '\0') { /* the thread retries a failed renewal */
+        st = open_port(e, o, &why);
+    }
+    if (st == ST_OK) {
+        st = start_thread(e, &why);
+    }
+    return st == ST_OK
+               ? ST_OK
+               : fault_set(reterr, st, "cannot serve enrollment: %s", why.text);
+}
+
+void enroll_stop(struct enroll *e)
+{
+    if (e == NULL) {
+        return;
+    }
+    grpc_server_free(e->server);
+    registry_stop(e->agent.registry);
+    must(pthread_mutex_lock(&e->lock) == 0);
+    e->is_stopped = true;
+    must(pthread_cond_signal(&e->wake) == 0);
+    must(pthread_mutex_unlock(&e->lock) == 0);
+    if (e->has_thread) {
+        must(pthread_join(e->thread, NULL) == 0);
+    }
+    loop_post_cancel(e->loop, &e->respond);
+    loop_post_cancel(e->loop, &e->removal);
+    finish_all(e, &e->waiting);
+    finish_all(e, &e->finished);
+}
+
+void enroll_free(struct enroll *e)
+{
+    if (e == NULL) {
+        return;
+    }
+    e->agent.tls->clients_gate.admits = NULL;
+    e->agent.tls->peers_gate.admits = NULL;
+    registry_free(e->agent.registry);
+    pki_ca_free(e->agent.ca);
+    tls_free(e->tls);
+    must(pthread_cond_destroy(&e->wake) == 0);
+    must(pthread_mutex_destroy(&e->lock) == 0);
+    free(e);
+}
+
+bool enroll_is_running(const char *data_dir)
+{
+    return data_dir_is_in_use(data_dir);
+}

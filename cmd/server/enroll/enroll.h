@@ -1,0 +1,29 @@
+/* What a member with --pki-dir does in addition: it renews its certificate,
+ * serves the enrollment port, and refuses removed machines. */
+#ifndef CMD_SERVER_ENROLL_ENROLL_H
+#define CMD_SERVER_ENROLL_ENROLL_H
+
+#include "cmd/server/server_tls.h"
+#include "lib/net/loop.h"
+
+struct enroll;
+struct node;
+
+/* Before the certificates are read: renews one that is due or has expired. */
+enum status enroll_prepare(const struct server_options *o,
+                           struct fault *reterr) MUST_USE;
+
+/* *ret is NULL without --pki-dir.  removed() is called on the loop when another
+ * member reports that this one was removed. */
+enum status enroll_start(struct loop *loop, struct node *node,
+                         const struct server_options *o, struct server_tls *tls,
+                         void (*removed)(void *arg), void *arg,
+                         struct enroll **ret, struct fault *reterr) MUST_USE;
+/* Before and after node_stop().  NULL is fine. */
+void enroll_stop(struct enroll *e);
+void enroll_free(struct enroll *e);
+
+/* Whether a server runs with that data directory. */
+bool enroll_is_running(const char *data_dir);
+
+#endif

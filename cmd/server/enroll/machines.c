@@ -1,0 +1,173 @@
+/* Machines in the registry: which member each is, listing and removal. */
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cmd/server/enroll/agent.h"
+#include "lib/base/text.h"
+#include "lib/pki/request.h"
+
+/* Not by member ID, which a restore changes.  A member has no name before its
+ * first start, and another URL after `member update`. */
+enum status machine_member(struct agent *a, const struct buf *record,
+                           struct registry_member *ret)
+{
+    const struct registry_member *all = NULL, *found = NULL;
+    size_t count = 0;
+    const enum status st = fields_has(record, "kind", "member")
+                               ? registry_members(a->registry, &all, &count)
+                               : ST_OK;
+    for (size_t i = 0; i < count; i++) {
+        if (fields_has(record, "name", all[i].name) ||
+            (found == NULL && fields_has(record, "url", all[i].peer_url))) {
+            found = &all[i];
+        }
+    }
+    if (found != NULL) {
+        *ret = *found;
+    }
+    return st == ST_OK && found == NULL ? ST_NOT_FOUND : st;
+}
+
+enum status machine_addresses(struct agent *a, struct buf *to)
+{
+    const struct registry_member *all;
+    struct buf members = {0}, endpoints = {0};
+    size_t count;
+    const enum status st = registry_members(a->registry, &all, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (pki_write_enrollment(all[i].peer_url, &members)) {
+            buf_append_byte(&members, ',');
+        }
+        if (all[i].client_url[0] != '\0') {
+            buf_printf(&endpoints, "%s,", all[i].client_url);
+        }
+    }
+    members.size -= members.size > 0;
+    endpoints.size -= endpoints.size > 0;
+    fields_set(to, PKI_MEMBERS, fields_text(&members));
+    fields_set(to, PKI_ENDPOINTS, fields_text(&endpoints));
+    buf_fini(&members);
+    buf_fini(&endpoints);
+    return st;
+}
+
+/* The peer port cannot refuse unknown machines: a lagging member has not heard
+ * of the newest.  It refuses those that have this record. */
+static enum status mark_removed(struct agent *a, const char *id)
+{
+    struct generations all;
+    struct buf record = {0};
+    enum status st = reconcile_generations(a, &all);
+    fields_set_number(&record, "generation", all.newest);
+    if (st == ST_OK) {
+        st = registry_create(a->registry, RECORD_REMOVED, id, &record);
+    }
+    buf_fini(&record);
+    return st == ST_USER_EXISTS ? ST_OK : st;
+}
+
+static enum status remove_record(struct agent *a, const char *id,
+                                 const struct buf *record)
+{
+    char name[RECORD_NAME_SIZE];
+    enum status st =
+        fields_has(record, "kind", "member")
+            ? mark_removed(a, id)
+            : registry_ensure(
+                  a->registry,
+                  &(struct auth_spec){
+                      .op = AUTH_ROLE_DELETE,
+                      .role = bytes_of(record_name(RECORD_MACHINE, id, name))});
+    if (st == ST_OK) {
+        st = registry_delete(a->registry, RECORD_MACHINE, id);
+    }
+    if (st == ST_OK) {
+        log_info(
+            "machine '%s' (%s) was removed, and its certificate is refused",
+            fields_get(record, "name"), id);
+    }
+    return st;
+}
+
+enum status machine_remove(struct agent *a, const char *id)
+{
+    struct buf record = {0};
+    struct registry_member member = {.id = 0};
+    /* First, or the token could admit a second machine. */
+    enum status st = registry_delete(a->registry, RECORD_TOKEN, id);
+    if (st == ST_OK) {
+        st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
+    }
+    if (st == ST_OK) {
+        st = machine_member(a, &record, &member);
+        /* After a restore, another machine's record can have our name. */
+        if (st == ST_OK && (!member.is_self || strcmp(id, a->id) == 0)) {
+            st = registry_change_member(a->registry, ADMIN_MEMBER_REMOVE,
+                                        member.id, "");
+        }
+        if (st == ST_OK || st == ST_NOT_FOUND || st == ST_MEMBER_NOT_FOUND) {
+            st = remove_record(a, id, &record);
+        }
+    }
+    buf_fini(&record);
+    return st == ST_NOT_FOUND ? ST_OK : st;
+}
+
+enum status operation_leave(struct agent *a, struct operation *op)
+{
+    return machine_remove(a, fields_get(&op->request, "id"));
+}
+
+enum status operation_machine_list(struct agent *a, struct operation *op)
+{
+    struct buf ids = {0}, record = {0}, text = {0};
+    const enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        if (registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) !=
+            ST_OK) {
+            continue;
+        }
+        const bool is_member = fields_has(&record, "kind", "member");
+        buf_printf(&text, "%s, %s, %s, %s, CA %" PRId64 "\n", id,
+                   fields_get(&record, "name"), fields_get(&record, "kind"),
+                   fields_get(&record, is_member ? "url" : "prefix"),
+                   fields_number(&record, "generation"));
+    }
+    fields_set(&op->response, "text", fields_text(&text));
+    buf_fini(&ids);
+    buf_fini(&record);
+    buf_fini(&text);
+    return st;
+}
+
+enum status operation_machine_remove(struct agent *a, struct operation *op)
+{
+    const char *wanted = fields_get(&op->request, "machine"), *found = NULL;
+    struct buf ids = {0}, record = {0};
+    size_t count = 0;
+    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        if (registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) ==
+                ST_OK &&
+            (strcmp(id, wanted) == 0 || fields_has(&record, "name", wanted))) {
+            fields_set(&op->response, "kind", fields_get(&record, "kind"));
+            found = id;
+            count++;
+        }
+    }
+    if (st == ST_OK && count != 1) {
+        st = fault_set(&op->why, ST_INVALID,
+                       "%s machine is called '%s': give an ID from 'keelfs "
+                       "machine list'",
+                       count == 0 ? "no" : "more than one", wanted);
+    } else if (st == ST_OK && strcmp(found, a->id) == 0) {
+        st = fault_set(&op->why, ST_INVALID,
+                       "'%s' is this machine: run 'keelfs leave'", wanted);
+    } else if (st == ST_OK) {
+        st = machine_remove(a, found);
+    }
+    buf_fini(&ids);
+    buf_fini(&record);
+    return st;
+}

@@ -1,0 +1,88 @@
+/* The replicated records of machines, tokens and CAs, for the enrollment
+ * thread.  Each function runs on the event loop, and blocks until it is done.
+ *
+ * A record is a user of the store that has fields (lib/pki/fields.h) in place
+ * of a password hash.  So only root can change it, it has no history, every
+ * kind of snapshot has it, and creating it is atomic. */
+#ifndef CMD_SERVER_ENROLL_REGISTRY_H
+#define CMD_SERVER_ENROLL_REGISTRY_H
+
+#include "lib/pki/certificates.h"
+#include "lib/pki/fields.h"
+#include "node/node.h"
+
+/* The names are a prefix and an ID.  README.md lists the fields. */
+#define RECORD_ANY     "keelfs."
+#define RECORD_MACHINE PKI_MACHINE_USER
+#define RECORD_TOKEN   "keelfs.token."
+#define RECORD_REMOVED "keelfs.removed."
+#define RECORD_CA      "keelfs.ca."
+#define RECORD_CLIENT  "keelfs.client."
+
+#define RECORD_NAME_SIZE 128
+/* Returns `ret`. */
+char *record_name(const char *prefix, const char *id,
+                  char ret[RECORD_NAME_SIZE]);
+
+struct registry;
+
+/* These three are for the loop's thread.  After the stop every call returns
+ * ST_STOPPED; the free comes after node_stop(). */
+struct registry *registry_new(struct loop *loop, struct node *node);
+void registry_stop(struct registry *r);
+void registry_free(struct registry *r);
+
+/* --- this member's state, which may lag --- */
+
+struct registry_status {
+    uint64_t version; /* changes with users, roles, members and the leader */
+    uint64_t applied;
+    bool has_leader, is_leader, is_learner, is_enabled;
+};
+enum status registry_status(struct registry *r,
+                            struct registry_status *ret) MUST_USE;
+
+/* ST_NOT_FOUND.  ret_is_root may be NULL. */
+enum status registry_get(struct registry *r, const char *prefix, const char *id,
+                         struct buf *ret, bool *ret_is_root) MUST_USE;
+
+struct registry_member {
+    uint64_t id;
+    char name[256], peer_url[300], client_url[300];
+    bool is_self, is_learner;
+};
+/* Valid until the next call of this function. */
+enum status registry_members(struct registry *r,
+                             const struct registry_member **ret,
+                             size_t *ret_count) MUST_USE;
+
+/* --- with a quorum --- */
+
+/* Afterwards this member's state has all earlier changes. */
+enum status registry_barrier(struct registry *r) MUST_USE;
+/* The IDs that follow the prefix, each ended by a NUL.  Also a barrier. */
+enum status registry_list(struct registry *r, const char *prefix,
+                          struct buf *ret) MUST_USE;
+#define registry_each(id, list)                                                \
+    for (const char *id = (const char *)(list)->data;                          \
+         id != NULL && id < (const char *)(list)->data + (list)->size;         \
+         id += strlen(id) + 1)
+
+/* ST_USER_EXISTS */
+enum status registry_create(struct registry *r, const char *prefix,
+                            const char *id, const struct buf *fields) MUST_USE;
+enum status registry_update(struct registry *r, const char *prefix,
+                            const char *id, const struct buf *fields) MUST_USE;
+/* A missing record is no error. */
+enum status registry_delete(struct registry *r, const char *prefix,
+                            const char *id) MUST_USE;
+
+/* Changes users or roles.  It is no error that what is added exists, or that
+ * what is deleted does not. */
+enum status registry_ensure(struct registry *r,
+                            const struct auth_spec *spec) MUST_USE;
+/* ADD (a learner with that URL), REMOVE or PROMOTE. */
+enum status registry_change_member(struct registry *r, enum admin_member_op op,
+                                   uint64_t id, const char *peer_url) MUST_USE;
+
+#endif

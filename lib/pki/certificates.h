@@ -1,0 +1,75 @@
+/* The cluster's CA and the certificates that it issues.  Keys are P-256.
+ * Private keys and certificates are passed as PEM, and public keys as
+ * SubjectPublicKeyInfo in hex (takes_keys in lib/net/tls/tls.h). */
+#ifndef LIB_PKI_CERTIFICATES_H
+#define LIB_PKI_CERTIFICATES_H
+
+#include "lib/base/fault.h"
+#include "lib/pki/token.h"
+
+/* Only members' certificates have this host name. */
+#define PKI_MEMBER_HOST "member.keelfs.invalid"
+
+#define PKI_NAME_SIZE 65
+#define PKI_KEY_SIZE  256
+
+#define PKI_LIFETIME_S_MIN 10
+#define PKI_LIFETIME_S_MAX (INT64_C(10) * 365 * 86400)
+
+int64_t pki_now_s(void);
+
+/* --- keys --- */
+
+void pki_key_new(struct buf *to);
+bool pki_key_public(struct bytes key, char ret[PKI_KEY_SIZE]) MUST_USE;
+bool pki_is_public_key(const char *text);
+/* A certificate that only carries the key into a handshake. */
+bool pki_key_self_sign(struct bytes key, struct buf *to) MUST_USE;
+
+/* --- the CA --- */
+
+/* The newest CA with its key, the older CAs that are still trusted, and for
+ * each recent CA a cross certificate from its predecessor.  Those let a machine
+ * that only knows an older CA verify the certificates of the newest. */
+struct pki_ca;
+
+/* previous: NULL for the first. */
+struct pki_ca *pki_ca_new(const struct pki_ca *previous, int64_t generation);
+/* NULL: it is not what pki_ca_write() writes. */
+struct pki_ca *pki_ca_parse(struct bytes pem);
+void pki_ca_free(struct pki_ca *ca); /* NULL is fine */
+/* Everything, including the key. */
+void pki_ca_write(const struct pki_ca *ca, struct buf *to);
+void pki_ca_write_trusted(const struct pki_ca *ca, struct buf *to);
+
+int64_t pki_ca_generation(const struct pki_ca *ca);
+int64_t pki_ca_oldest(const struct pki_ca *ca); /* that is trusted */
+const char *pki_ca_hash(const struct pki_ca *ca);
+/* Stops trusting the generations before this one, except the newest. */
+void pki_ca_retire(struct pki_ca *ca, int64_t generation);
+
+/* Of a list of trusted CAs: the newest generation, or 0; and the one CA that
+ * has this hash. */
+int64_t pki_trusted_generation(struct bytes trusted);
+bool pki_trusted_select(struct bytes trusted, const char *hash,
+                        struct buf *to) MUST_USE;
+
+/* --- certificates --- */
+
+struct pki_subject {
+    const char *name; /* the user */
+    const char *key;
+    const char *hosts; /* "a,b" for a member; NULL for a client */
+    int64_t lifetime_s;
+};
+
+/* Appends the certificate and the cross certificates.  ST_INVALID */
+enum status pki_issue(const struct pki_ca *ca, const struct pki_subject *s,
+                      struct buf *to, struct fault *reterr) MUST_USE;
+/* Whether the newest CA issued this certificate for that subject, and between
+ * half and all of the lifetime is left. */
+bool pki_is_current(const struct pki_ca *ca, const struct pki_subject *s,
+                    struct bytes cert);
+bool pki_cert_name(struct bytes cert, char ret[PKI_NAME_SIZE]) MUST_USE;
+
+#endif

@@ -1,0 +1,108 @@
+#include "lib/pki/files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/file.h"
+#include "lib/pki/fields.h"
+
+#define FILE_SIZE_MAX ((size_t)1 << 20)
+
+char *pki_path(const char *dir, const char *name, char ret[PATH_MAX])
+{
+    if (snprintf(ret, PATH_MAX, "%s/%s", dir, name) >= PATH_MAX) {
+        ret[0] = '\0';
+    }
+    return ret;
+}
+
+bool pki_exists(const char *dir, const char *name)
+{
+    char path[PATH_MAX];
+    return access(pki_path(dir, name, path), F_OK) == 0;
+}
+
+enum status pki_read(const char *dir, const char *name, struct buf *ret,
+                     struct fault *reterr)
+{
+    char path[PATH_MAX];
+    buf_clear(ret);
+    const int fd =
+        open(pki_path(dir, name, path), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    int error = fd < 0 ? errno : file_read_rest(fd, ret, FILE_SIZE_MAX);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    if (ret->size > FILE_SIZE_MAX) {
+        error = EFBIG;
+    }
+    (void)fields_text(ret);
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot read '%s'", path);
+}
+
+static int sync_directory(const char *dir)
+{
+    const int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const int error = fd >= 0 && fsync(fd) == 0 ? 0 : errno;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return error;
+}
+
+static int fill(int fd, mode_t mode, struct bytes contents)
+{
+    while (contents.size > 0) {
+        const ssize_t size = write(fd, contents.data, contents.size);
+        if (size < 0) {
+            return errno;
+        }
+        contents = bytes_after(contents, (size_t)size);
+    }
+    return fchmod(fd, mode) == 0 && fsync(fd) == 0 ? 0 : errno;
+}
+
+enum status pki_write(const char *dir, const char *name, mode_t mode,
+                      struct bytes contents, struct fault *reterr)
+{
+    char path[PATH_MAX], part[PATH_MAX];
+    struct buf old = {0};
+    const bool is_same = pki_read(dir, name, &old, NULL) == ST_OK &&
+                         bytes_equal(buf_bytes(&old), contents);
+    buf_fini(&old);
+    if (is_same) {
+        return ST_OK;
+    }
+    (void)pki_path(dir, name, path);
+    const int fd = mkostemp(pki_path(dir, ".new-XXXXXX", part), O_CLOEXEC);
+    if (fd < 0) {
+        return fault_sys(reterr, errno, "cannot write '%s'", path);
+    }
+    int error = fill(fd, mode, contents);
+    (void)close(fd); /* it was synced */
+    if (error == 0 && rename(part, path) != 0) {
+        error = errno;
+    }
+    if (error != 0) {
+        (void)unlink(part);
+    } else {
+        error = sync_directory(dir);
+    }
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot write '%s'", path);
+}
+
+enum status pki_delete(const char *dir, const char *name, struct fault *reterr)
+{
+    char path[PATH_MAX];
+    const int error =
+        unlink(pki_path(dir, name, path)) == 0 ? sync_directory(dir) : errno;
+    return error == 0 || error == ENOENT
+               ? ST_OK
+               : fault_sys(reterr, error, "cannot delete '%s'", path);
+}

@@ -1,0 +1,9 @@
+pki_lib = static_library('pki',
+  'certificates.c',
+  'fields.c',
+  'files.c',
+  'request.c',
+  'token.c',
+  include_directories: root, dependencies: [net_dep])
+pki_dep = declare_dependency(link_with: pki_lib, include_directories: root,
+  dependencies: [net_dep])

@@ -1,0 +1,40 @@
+/* Requests to a member's enrollment port: an HTTP POST over TLS whose bodies
+ * are fields (fields.h).  The handshake proves which key the caller has.
+ *
+ * These functions block, on a loop of their own. */
+#ifndef LIB_PKI_REQUEST_H
+#define LIB_PKI_REQUEST_H
+
+#include "lib/base/buf.h"
+#include "lib/base/fault.h"
+
+struct pki_request {
+    /* Has the key and certificate to show and the CAs to trust.  NULL: nothing
+     * is shown or verified. */
+    const char *dir;
+    const char *cert, *trusted; /* names in it; NULL: the usual ones */
+    const char *operation;
+    struct bytes body;
+    int64_t timeout_ms;
+    char local_host[64]; /* result: the address that it was sent from */
+};
+
+/* address: "host:port".
+ *   ST_DENIED            the member refuses the token or the machine
+ *   ST_MEMBER_NOT_FOUND  this machine was a member, and was removed
+ *   ST_INVALID           it refuses the request, or a file cannot be used
+ *   ST_IO                no member responds
+ *   ST_BUSY              the member cannot do it now                        */
+enum status pki_ask(const char *address, struct pki_request *q,
+                    struct buf *response, struct fault *reterr) MUST_USE;
+
+/* The HTTP status for the result of an operation. */
+int pki_http_status(enum status st);
+
+/* Writes "host:port", with brackets for IPv6. */
+void pki_write_address(const char *host, int64_t port, struct buf *to);
+/* Writes the enrollment address that belongs to a peer URL: the next port.
+ * False unless the URL is https://HOST:PORT. */
+bool pki_write_enrollment(const char *peer_url, struct buf *to);
+
+#endif

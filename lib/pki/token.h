@@ -1,0 +1,39 @@
+/* Join tokens: keelfs1-KIND-ID-SECRET-CAHASH.  The kind only improves error
+ * messages; the cluster goes by its own record of the token. */
+#ifndef LIB_PKI_TOKEN_H
+#define LIB_PKI_TOKEN_H
+
+#include "lib/base/buf.h"
+#include "lib/base/must.h"
+
+#define PKI_HASH_SIZE 65 /* with NUL */
+#define PKI_ID_SIZE   13 /* of a token and the machine that it admits, with NUL \
+                          */
+
+/* With the ID: a machine's user, and the name in its certificate. */
+#define PKI_MACHINE_USER "keelfs.machine."
+
+struct pki_token {
+    bool is_member;
+    char id[PKI_ID_SIZE];
+    char secret[33];
+    char ca_hash[PKI_HASH_SIZE];
+};
+
+/* With a random ID and secret, and without ca_hash. */
+struct pki_token pki_token_new(bool is_member);
+void pki_token_write(const struct pki_token *t, struct buf *to);
+/* White space around the token is ignored. */
+bool pki_token_parse(struct bytes text, struct pki_token *ret) MUST_USE;
+
+/* SHA-256 in hex. */
+void pki_hash(struct bytes data, char ret[PKI_HASH_SIZE]);
+bool pki_secret_matches(const char *secret, const char *hash);
+
+/* Checks of what goes into certificates, URLs and settings files. */
+bool pki_is_id(const char *text);
+bool pki_is_name(const char *text);
+bool pki_is_host(const char *text);
+bool pki_is_prefix(const char *text);
+
+#endif

@@ -1,0 +1,443 @@
+#!/usr/bin/env python3
+"""Clusters made by `keelfs init` and `keelfs join` (docs/CLUSTER.md)."""
+
+import errno
+import fcntl
+import glob
+import http.client
+import json
+import os
+import re
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import threading
+import time
+
+import harness  # noqa: F401
+import joined
+import rig
+import tap
+from joined import machines
+from tap import expect, expect_equal, test
+
+NOBODY = 65534
+REFUSED_TOKEN = "the token is unknown, expired, revoked or already used"
+SLOW = "it waits for several members to join, or for certificates to age"
+
+
+def contains(text, part):
+    expect(part in text, "%r is not in:\n%s" % (part, text))
+
+
+def eventually(condition, what, limit=30):
+    return tap.wait_until(condition, limit, what, pause=0.1)
+
+
+def three(*flags):
+    n1, n2, n3, other = machines("n1", "n2", "n3", "other")
+    tokens = n1.init(*flags)
+    n2.join(n1, tokens[0])
+    n3.join(n2, tokens[1])
+    return n1, n2, n3, other
+
+
+def member_names(member):
+    return sorted(line.split(", ")[2] for line in member.run("member", "list").splitlines())
+
+
+def refusal_at(port, member, machine):
+    """The TLS alert with which that port refuses the machine's certificate; None if it does not."""
+    with socket.create_connection(("127.0.0.1", port), 10 * tap.SLOW) as plain:
+        try:
+            with joined.context(member, machine).wrap_socket(plain, server_hostname="127.0.0.1") as s:
+                s.settimeout(2)
+                s.recv(1)
+        except ssl.SSLError as e:
+            return e.reason
+        except TimeoutError:
+            pass
+    return None
+
+
+def open_peer_port(member):
+    """A single-node cluster does not listen for peers."""
+    member.run("member", "add", "absent", "--learner", "--peer-urls", "https://127.0.0.1:%d" % joined.three_ports())
+
+
+def copy_of(machine):
+    """Keeps the machine's certificates as they are now."""
+    kept = joined.Machine(machine.root, "kept")
+    shutil.copytree(machine.pki, kept.pki)
+    return kept
+
+
+def fails_with(code, action):
+    try:
+        action()
+    except OSError as e:
+        expect_equal(errno.errorcode[e.errno], errno.errorcode[code], "error")
+    else:
+        raise tap.Failure("it did not fail with " + errno.errorcode[code])
+
+
+class Load:
+    """Writes and reads through mounts until the block ends. Any error fails the test."""
+
+    def __init__(self, *users):
+        self.users, self.errors, self.count, self.ends = users, [], 0, threading.Event()
+        self.thread = threading.Thread(target=self.work, daemon=True)
+
+    def work(self):
+        while not self.ends.wait(0.02):
+            self.count += 1
+            for i, machine in enumerate(self.users):
+                try:
+                    machine.write("cluster/load", str(self.count))
+                    expect_equal(self.users[i - 1].read("cluster/load"), str(self.count))
+                except (OSError, tap.Failure) as e:
+                    self.errors.append("%s: %s" % (machine.name, e))
+
+    def __enter__(self):
+        self.thread.start()
+
+    def __exit__(self, kind, *_):
+        self.ends.set()
+        self.thread.join()
+        expect(kind is not None or (self.count > 0 and not self.errors), "errors under load: %s" % self.errors)
+
+
+@test(limit=90, needs=["openssl"])
+def a_token_admits_one_member_and_leave_undoes_the_join(_):
+    n1, n2, late = machines("n1", "n2", "late")
+    token = n1.init()[0]
+    n1.write("cluster/a", "1")
+    n2.set_up("join", n1.address, "-", input=token + "\r\n")
+    contains(n1.run("member", "list"), ", true\n")  # a learner
+    contains(late.set_up("join", n1.address, token, status=1), REFUSED_TOKEN)
+    os.remove(n2.root + "/etc/keelfs/member.env")  # as if the command had been killed before its last step
+    n2.write(n2.pki + "/unfinished", "")
+    n2.join(n1, token)
+    contains(n2.set_up("join", n1.address, token), "already joined")
+    contains(n2.set_up("join", n1.address, n1.token(), status=1), "already belongs to a cluster")
+    expect_equal(n2.read("cluster/a"), "1")
+    expect_equal(re.findall(r"\w+$", n2.run("member", "list"), re.M), ["false", "false"], "learners")
+    expect_equal(len(n2.run("endpoint", "status", "--cluster").splitlines()), 2, "members that respond")
+    contains(n2.run("auth", "status"), "true")
+    expect_equal([oct(os.stat(n2.pki + name).st_mode & 0o777) for name in ("/ca.key", "/machine.key")], ["0o600"] * 2)
+
+    kept = copy_of(n2)
+    expect_equal(refusal_at(n1.port + 1, n1, kept), None, "the peer port's response to a member")
+    contains(n2.run("leave"), "keelfs ca rotate")
+    expect_equal(tap.ended(n2.process), 0, "the server's exit status")
+    expect_equal((os.listdir(n2.root + "/etc/keelfs"), len(glob.glob(n2.root + "/var/lib/keelfs.left-*/wal"))), ([], 1))
+    expect_equal(member_names(n1), ["n1"])
+    for port in (n1.port, n1.port + 1):
+        contains(refusal_at(port, n1, kept) or "", "CERTIFICATE_REVOKED")
+    expect_equal(n1.ask("ca-key", kept, id=kept.id())[0], 410, "a removed member's request for the CA's key")
+    contains(n1.run("leave", status=1), "the only member")
+
+
+@test(limit=60, needs=["openssl"])
+def an_expired_revoked_or_wrong_token_admits_nobody(_):
+    n1, stranger, new = machines("n1", "stranger", "new")
+    good = n1.init("--tokens", "1")[0]
+    expired, revoked = n1.token("--ttl", "1s"), n1.token()
+    n1.run("token", "revoke", revoked)
+    eventually(lambda: expired.split("-")[2] not in n1.run("token", "list"), "the token's expiry")
+    parts = good.split("-")
+    for token in (expired, revoked, "-".join(parts[:3] + ["0" * 32, parts[4]])):
+        contains(new.set_up("join", n1.address, token, status=1), REFUSED_TOKEN)
+    contains(new.set_up("join", n1.address, good[:-1], status=128), "malformed")
+    contains(new.set_up("join", n1.address, good, "--mount-only", status=128), "admits a member")
+    mount = n1.token("--mount-only")
+    contains(new.set_up("join", n1.address, mount.replace("-mount-", "-member-"), status=1), "admits a mount only")
+    stranger.init()
+    contains(new.set_up("join", stranger.address, good, status=1), "the secret was not sent")
+    expect_equal(member_names(n1), ["n1"])
+    expect_equal(list(n1.ask("ca")[1]), ["ca.crt"], "what the enrollment port gives to anyone")
+    for operation in ("join", "status", "renew", "ca-key", "leave", "token-create", "issue", "rotate-begin"):
+        expect_equal(n1.ask(operation, id=n1.id())[0], 403, operation + " without a key")
+        expect_equal(n1.ask(operation, stranger, id=n1.id())[0], 403, operation + " with an unknown key")
+
+    n1.run("snapshot", "save", n1.root + "/snapshot")
+    ca_key = n1.read(n1.pki + "/ca.key").splitlines()[2]
+    for path in [n1.root + "/snapshot", *glob.glob(n1.root + "/var/lib/keelfs/**", recursive=True)]:
+        if os.path.isfile(path):
+            found = subprocess.run(["grep", "-qF", "-e", ca_key, "-e", parts[3], path]).returncode
+            expect_equal(found, 1, "grep for the CA's key and a token's secret in " + path)
+    new.write("token", good + "\n")
+    new.set_up("join", n1.address, "--token-file", new.root + "/token")
+
+
+@test(limit=60, needs=["openssl"])
+def a_local_user_gets_only_what_the_modes_allow(_):
+    rig.need_root("another user")
+    n1, = machines("n1")
+    n1.init()
+    n1.write("cluster/open", "public")
+    n1.write("cluster/closed", "hunter2")
+    os.chmod(n1.mount + "/closed", 0o600)
+    program = shutil.copy(rig.keelfs(), n1.root + "/keelfs")
+
+    def as_nobody(*words):
+        done = subprocess.run(words, env=n1.environment, user=NOBODY, group=NOBODY, extra_groups=[], cwd="/",
+                              capture_output=True, text=True)
+        return done.returncode != 0, done.stdout + done.stderr
+
+    expect_equal(as_nobody("cat", n1.mount + "/open"), (False, "public"))
+    get = [program, "get", "/closed", "--dial-timeout=100ms", "--endpoints"]
+    for words, error in (
+            (["cat", n1.mount + "/closed"], "Permission denied"),
+            (["cat", n1.pki + "/ca.key"], "Permission denied"),
+            (["ls", n1.root + "/var/lib/keelfs"], "Permission denied"),
+            (get + [n1.url, "--cacert", n1.pki + "/ca.crt"], "demands a certificate"),
+            (get + [n1.url, *n1.credentials()], "Permission denied"),
+            (get + [n1.url.replace("https", "http")], "TLS"),
+            ([program, "token", "create"], "Permission denied"),
+            ([program, "leave", "--force"], "run as root")):
+        failed, output = as_nobody(*words)
+        expect(failed and "hunter2" not in output, "%s: %s" % (words, output))
+        contains(output, error)
+    open_peer_port(n1)
+    for port in (n1.port, n1.port + 1):
+        contains(refusal_at(port, n1, None) or "", "CERTIFICATE_REQUIRED")
+    expect_equal(n1.run("get", "/closed", "--print-value-only"), "hunter2\n")
+
+
+@test(limit=90, needs=["openssl"])
+def a_mount_only_machine_gets_its_prefix_until_it_is_removed(_):
+    n1, web, reader = machines("n1", "web", "reader")
+    n1.init()
+    os.makedirs(n1.mount + "/app/web")
+    n1.write("cluster/secret", "hunter2")
+    token = n1.token("--mount-only", "--prefix", "/app/")
+    contains(web.set_up("join", n1.address, token, "--mount-only", "--prefix", "/", status=1), "of '/app/' or below")
+    web.join(n1, token, "--mount-only", "--prefix", "/app/web/")
+    reader.join(n1, n1.token("--mount-only", "--read-only"), "--mount-only")
+    web.write("cluster/a", "1")
+    with open(web.mount + "/a") as f:
+        fcntl.flock(f, fcntl.LOCK_EX)
+    expect_equal((n1.read("cluster/app/web/a"), reader.read("cluster/app/web/a")), ("1", "1"))
+    fails_with(errno.EROFS, lambda: reader.write("cluster/b", "2"))
+    contains(reader.run("put", "/b", "2", status=1), "permission denied")
+    for words in (["get", "/secret"], ["put", "/app/b", "2"], ["user", "list"], ["auth", "disable"],
+                  ["member", "add", "x", "--peer-urls", reader.url], ["snapshot", "save", web.root + "/s"]):
+        done = web.attempt(*words)
+        expect(done.returncode != 0 and "permission denied" in done.stderr, "%s: %s" % (words, done))
+    expect(not os.path.exists(web.pki + "/ca.key"), "a mount-only machine has the CA's key")
+    open_peer_port(n1)
+    contains(refusal_at(n1.port + 1, n1, web) or "", "BAD_CERTIFICATE")
+    for operation in ("ca-key", "token-create", "issue", "machine-remove", "rotate-begin"):
+        expect_equal(n1.ask(operation, web, id=web.id())[0], 403, operation)
+    expect_equal(n1.ask("renew", web, id=n1.id())[0], 403, "renewal in another machine's name")
+    _, fields = n1.ask("renew", web, id=web.id(), kind="member", name="root", user="root", host="127.0.0.1")
+    text = subprocess.check_output(["openssl", "x509", "-noout", "-text"], input=fields["machine.crt"], text=True)
+    expect("ca.key" not in fields and "Server" not in text and "Alternative" not in text, text)
+    contains(text, "keelfs.machine." + web.id())
+
+    with socket.create_connection(("127.0.0.1", n1.port)) as plain:
+        connection = http.client.HTTPConnection("127.0.0.1")
+        connection.sock = joined.context(n1, web).wrap_socket(plain, server_hostname="127.0.0.1")
+        connection.request("GET", "/version")
+        contains(connection.getresponse().read().decode(), "etcdserver")
+        n1.run("machine", "remove", "web")
+        connection.sock.settimeout(10 * tap.SLOW)
+        expect_equal(connection.sock.recv(1), b"", "an open connection after the removal")
+    contains(refusal_at(n1.port, n1, web) or "", "CERTIFICATE_REVOKED")
+    expect_equal(n1.ask("renew", web, id=web.id())[0], 403, "renewal after the removal")
+    for machine in (web, reader):
+        machine.run("leave")
+        expect_equal((tap.ended(machine.process), rig.mounts_at(machine.mount)), (0, []))
+    expect_equal(len(n1.run("machine", "list").splitlines()), 1, "machines")
+
+
+@test(limit=30)
+def init_overwrites_nothing(_):
+    n1, = machines("n1")
+    init = ["init", "--address", "127.0.0.1"]
+    for path, text, error in (("var/lib/keelfs/wal", "x", "has data"), ("etc/keelfs/pki/ca.key", "x", "has files"),
+                              ("etc/default/keelfs", "ETCD_NAME=old\n", "by hand")):
+        os.makedirs(os.path.dirname(os.path.join(n1.root, path)))
+        n1.write(path, text)
+        contains(n1.set_up(*init, status=1), error)
+        expect_equal(n1.read(path), text)
+        os.remove(os.path.join(n1.root, path))
+    with socket.create_server(("127.0.0.1", n1.port + 2)):
+        contains(n1.set_up(*init, status=1), "Address already in use")
+    n1.set_up(*init)
+    before = [n1.read("etc/keelfs/" + name) for name in ("member.env", "pki/ca.key", "pki/machine.key")]
+    contains(n1.set_up(*init), "keelfs join " + n1.address)
+    expect_equal([n1.read("etc/keelfs/" + name) for name in ("member.env", "pki/ca.key", "pki/machine.key")], before)
+
+
+@test(limit=60)
+def with_systemd_the_command_enables_the_service_and_waits_for_it(_):
+    n1, = machines("n1")
+    n1.set_up("init", "--address", "127.0.0.1")
+    os.makedirs(n1.root + "/run/systemd/system")
+    n1.write("systemctl", '#!/bin/sh\necho "$@" >>"$KEELFS_ROOT/calls"\n')
+    n1.write("calls", "")
+    os.chmod(n1.root + "/systemctl", 0o755)
+    n1.environment["PATH"] = n1.root + ":" + os.environ["PATH"]
+    init = subprocess.Popen([rig.keelfs(), "init"], env=n1.environment, stdout=subprocess.PIPE, text=True)
+    eventually(lambda: "--no-block" in n1.read("calls"), "the start")
+    expect_equal(init.poll(), None, "init before the server runs")
+    n1.start()
+    contains(init.communicate()[0], "enabled and running")
+    n1.stop()
+    n1.run("leave", "--force")
+    expect_equal(n1.read("calls").replace("--quiet ", "").replace(" keelfs.service", "").splitlines(),
+                 ["enable", "start --no-block", "start", "disable --now"])
+
+
+@test(limit=90, needs=["etcdctl", "openssl"])
+def clients_and_the_web_page_use_issued_certificates_across_a_new_ca(_):
+    n1, = machines("n1")
+    unused = n1.init()[0]
+    contains(n1.run("cert", "issue", "app", n1.root + "/old", status=1), "there is no user")
+    for words in ("user add app:secret", "role add app", "role grant-permission app readwrite /app/ --prefix",
+                  "user grant-role app app"):
+        n1.run(*words.split())
+    n1.run("cert", "issue", "app", n1.root + "/old")
+
+    def put(name, key="/app/a"):
+        return subprocess.run(["etcdctl", "--endpoints", n1.url, *joined.credentials(n1.root + name, "client"), "put",
+                               key, "1"], env=dict(os.environ, ETCDCTL_API="3"), capture_output=True, text=True)
+
+    expect_equal(put("/old").stdout, "OK\n")
+    contains(put("/old", "/other").stderr, "permission denied")
+    browser = joined.context(n1, None)
+    browser.load_cert_chain(n1.root + "/old/client.crt", n1.root + "/old/client.key")
+    page = http.client.HTTPSConnection("127.0.0.1", n1.port, context=browser)
+    page.request("GET", "/ui/")
+    contains(page.getresponse().read().decode(), "<title>")
+    page.request("POST", "/v3/auth/authenticate", json.dumps({"name": "app", "password": "secret"}))
+    contains(page.getresponse().read().decode(), '"token"')
+
+    kept = copy_of(n1)
+    contains(n1.run("ca", "rotate", status=1), "(keelfs cert issue): app")
+    expect_equal(put("/old").stdout, "OK\n", "with only the old CA, while both are trusted")
+    n1.run("cert", "issue", "app", n1.root + "/new")
+    contains(n1.run("ca", "rotate"), "CA 2 issues")
+    expect_equal(put("/new").stdout, "OK\n")
+    contains(refusal_at(n1.port, n1, kept) or "", "UNKNOWN_CA")
+    page.sock.settimeout(20 * tap.SLOW)
+    expect_equal(page.sock.recv(1), b"", "a connection from before the new CA")
+    expect(unused.split("-")[2] not in n1.run("token", "list"), "a token of the old CA is left")
+
+
+@test(limit=240, soak=SLOW)
+def certificates_renew_under_load_without_the_first_machine_and_after_expiry(_):
+    n1, n4, web, n2, n3 = machines("n1", "n4", "web", "n2", "n3")
+    tokens = n1.init("--cert-lifetime", "16s")
+    web.join(n1, n1.token("--mount-only"), "--mount-only")  # it knows only n1
+    n2.join(n1, tokens[0])
+    n3.join(n1, tokens[1])
+    eventually(lambda: n3.url in web.read(web.pki + "/endpoints"), "the mount learning of n3")
+    n1.stop(signal.SIGKILL)
+    n2.run("machine", "remove", "n1")
+    n4.join(n3, n3.token())
+    expect_equal(member_names(n4), ["n2", "n3", "n4"])
+    eventually(lambda: web.attempt("get", "/", "--endpoints", n4.url).returncode == 0, "n4 serving")
+    with Load(web, n2, n3, n4):
+        for _ in range(2):
+            old = [(m, m.certificate()) for m in (web, n2, n3, n4)]
+            eventually(lambda: all(m.certificate() != before for m, before in old), "renewal")
+    for machine in (web, n2, n3, n4):
+        machine.stop()
+    time.sleep(17)
+    for machine in (n2, n3, n4):
+        machine.launch()
+    for machine in (n2, n3, n4):
+        machine.wait_until_ready()
+    web.start()
+    web.write("cluster/a", "1")
+    expect_equal(n4.read("cluster/a"), "1")
+
+
+@test(limit=240, needs=["openssl"], soak=SLOW)
+def the_ca_is_replaced_under_load_and_absent_machines_catch_up(_):
+    n1, n2, n3, web = three("--cert-lifetime", "60s")
+    web.join(n1, n1.token("--mount-only"), "--mount-only")
+    kept = copy_of(n3)
+    with Load(web, n1, n2, n3):
+        contains(n2.run("ca", "rotate"), "no longer trusted")
+        tap.settle(8)  # until the old connections are closed
+    for member in (n1, n2, n3):
+        contains(refusal_at(member.port + 1, member, kept) or "", "UNKNOWN_CA")
+    n3.stop()
+    web.stop()
+    contains(n1.run("ca", "rotate", "--timeout", "0s", status=1), "still use the old CA")
+    for _ in range(2):
+        n1.run("ca", "rotate", "--timeout", "3s", "--force")
+    n3.start()
+    web.start()
+    web.write("cluster/a", "1")
+    expect_equal(n3.read("cluster/a"), "1")
+    eventually(lambda: re.findall(r"CA \d+", n1.run("machine", "list")) == ["CA 4"] * 4, "all using CA 4")
+    expect_equal(len({m.read(m.pki + "/ca.crt") for m in (n1, n2, n3, web)}), 1, "different lists of CAs")
+
+
+@test(limit=240, needs=["openssl"], soak=SLOW)
+def a_member_that_is_removed_while_it_is_off_stops_and_can_join_again(_):
+    n1, n2, n3, twin = three()
+    twin.name = "n2"
+    contains(twin.set_up("join", n1.address, n1.token(), status=1), "another member has the name")
+    n3.stop()
+    member = re.search(r"^(\w+), started, n3,", n1.run("member", "list"), re.M)[1]
+    eventually(lambda: n1.attempt("member", "remove", member).returncode == 0, "the removal")
+    eventually(lambda: ", n3," not in n2.run("machine", "list"), "the end of n3's record")
+    n3.launch()
+    expect_equal(tap.ended(n3.process, 40), 0, "the exit status of the removed member")
+    n3.run("leave")
+    n3.join(n2, n2.token())
+    expect_equal(member_names(n3), ["n1", "n2", "n3"])
+    contains(n3.run("top", "--count", "1"), "n2")
+
+
+@test(limit=240, soak=SLOW)
+def reloads_and_restores_keep_the_cluster_closed_and_usable(_):
+    n1, n2, n3, new = three()
+    n1.write("cluster/a", "1")
+    n1.run("snapshot", "save", n1.root + "/snapshot")
+    n1.run("ca", "rotate")
+
+    def restore(machine):
+        subprocess.run(["sh", "-ec", """. $KEELFS_ROOT/etc/keelfs/member.env; rm -rf $ETCD_DATA_DIR
+            $0 snapshot restore $1 --data-dir $ETCD_DATA_DIR --name $ETCD_NAME \\
+                --initial-cluster $ETCD_NAME=$ETCD_INITIAL_ADVERTISE_PEER_URLS \\
+                --initial-advertise-peer-urls $ETCD_INITIAL_ADVERTISE_PEER_URLS""", rig.keelfs(),
+                        n1.root + "/snapshot"], env=machine.environment, check=True, capture_output=True)
+        machine.start()
+        eventually(lambda: len(machine.run("machine", "list").splitlines()) == 1, "the end of the old members")
+        expect_equal(machine.run("get", "/a", "--print-value-only"), "1\n")
+
+    for machine in (n1, n2, n3):
+        machine.stop()
+    restore(n2)  # with its own certificates
+    contains(n2.run("ca", "rotate"), "CA 3 issues")
+    n3.run("leave", "--force")
+    n3.join(n2, n2.token())
+    expect_equal(n3.read("cluster/a"), "1")
+
+    n3.process.send_signal(signal.SIGUSR2)
+    expect_equal(tap.ended(n3.process, 40), 0, "the exit status after a reload")
+    contains(n3.log(), "serves the mounts")
+    n3.write("cluster/b", "2")
+    contains(n3.token(), "keelfs1-member-")
+
+    new.name = "n1"  # every machine is lost: a new CA
+    new.set_up("init", "--address", "127.0.0.1", "--no-start", "--tokens", "0")
+    restore(new)
+    n1.run("leave", "--force")
+    n1.name = "again"
+    n1.join(new, new.token())
+    expect_equal(n1.read("cluster/a"), "1")
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
