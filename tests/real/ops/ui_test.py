@@ -420,6 +420,17 @@ def authors_are_shown_to_readers_and_filter_changes(b: Browser, s: Server) -> No
             expect_equal(rows(b, ".change .key"), wanted, "changes by " + author)
 
 
+@test(limit=120, soak=SLOW_BROWSER)
+def a_store_near_its_quota_gets_a_warning(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory(), "--quota-backend-bytes=%d" % (16 << 20), "--history-budget=off")) as own:
+        b.open(own.url + "/ui/")
+        b.sees("No keys")
+        expect("Quota warning" not in b.text(), "a warning about an empty store")
+        for n in range(55):  # 84 % of the quota
+            own.put("/large/%d" % n, os.urandom(250 << 10))
+        b.sees("Quota warning", "--history-budget", limit=20)
+
+
 @test(limit=180, soak=SLOW_BROWSER)
 def without_a_quorum_the_replica_is_shown(b: Browser, s: Server) -> None:
     urls = ["http://127.0.0.1:%d" % port for port in free_ports(2)]
