@@ -28,7 +28,7 @@ struct api_error api_error_of(enum status st);
     X(DISK_FULL, GRPC_RESOURCE_EXHAUSTED,                                      \
       "the member's disk is full: no space left on device")                    \
     X(TOKEN_UNCONFIRMED, GRPC_UNAVAILABLE,                                     \
-      "the member reaches no quorum to check the token: use a client "         \
+      "the member cannot reach a quorum to check the token: use a client "     \
       "certificate of a user with the role root, or for a backup stop the "    \
       "member and copy its data directory")                                    \
     X(UNKNOWN_SERVICE, GRPC_NOT_FOUND, "unknown service")                      \

@@ -288,12 +288,13 @@ static enum status address_of(const char *url, char *ret, size_t size,
                 snprintf(ret, size, "%s%s", forms[i].prefix, url + scheme);
             return length >= 0 && (size_t)length < size
                        ? ST_OK
-                       : fault_set(reterr, ST_INVALID, "'%s' is too long", url);
+                       : fault_set(reterr, ST_INVALID,
+                                   "the URL '%s' is too long", url);
         }
     }
     return fault_set(reterr, ST_INVALID,
-                     "cannot listen at '%s': it is none of http://HOST:PORT, "
-                     "https://HOST:PORT, unix://PATH and unixs://PATH",
+                     "cannot listen on '%s': the URL must be http://HOST:PORT, "
+                     "https://HOST:PORT, unix://PATH or unixs://PATH",
                      url);
 }
 

@@ -118,7 +118,7 @@ static MUST_USE enum status check_endpoints(const struct client_options *o,
 {
     if (o->endpoints_count == 0 || o->endpoints_count > CLIENT_ENDPOINTS_MAX) {
         return fault_set(reterr, ST_INVALID,
-                         "one to %d endpoints are needed, not %zu",
+                         "1 to %d endpoints are required, not %zu",
                          CLIENT_ENDPOINTS_MAX, o->endpoints_count);
     }
     enum status st = ST_OK;
@@ -126,9 +126,10 @@ static MUST_USE enum status check_endpoints(const struct client_options *o,
         char address[CHANNEL_ADDRESS_SIZE];
         channel_address(o->endpoints[i], o->tls != NULL, address);
         st = o->tls == NULL && strncmp(address, "https://", 8) == 0
-                 ? fault_set(reterr, ST_INVALID,
-                             "endpoint '%s' is for TLS, and there is none here",
-                             o->endpoints[i])
+                 ? fault_set(
+                       reterr, ST_INVALID,
+                       "endpoint '%s' requires TLS, but TLS is not configured",
+                       o->endpoints[i])
                  : grpc_address_check(address, reterr);
     }
     return st;

@@ -211,7 +211,8 @@ enum status fs_hand_over(struct fs *fs, struct buf *ret_state, int *ret_fd,
     must(fs_pause(fs) == FS_QUIET);
     *ret_fd = fcntl(fuse_session_fd(fs->session), F_DUPFD_CLOEXEC, 3);
     if (*ret_fd < 0) {
-        return fault_sys(reterr, errno, "cannot keep the mount's descriptor");
+        return fault_sys(reterr, errno,
+                         "cannot keep the mount's file descriptor");
     }
     save(fs, ret_state);
     fs_leave(fs);
@@ -238,10 +239,11 @@ static enum status check_head(struct bytes state, struct fault *reterr)
         get_u32(state.data + 4) < FS_CARRY_VERSION_MIN ||
         get_u32(state.data + 4) > FS_CARRY_VERSION_MAX) {
         return fault_set(reterr, ST_UNSUPPORTED,
-                         "this version does not know the mount's state");
+                         "this version cannot read the mount's handover state");
     }
     if (get_u32(state.data + 8) != crc32c(0, bytes_after(state, HEAD_SIZE))) {
-        return fault_set(reterr, ST_CORRUPT, "the mount's state is damaged");
+        return fault_set(reterr, ST_CORRUPT,
+                         "the mount's handover state is damaged");
     }
     return ST_OK;
 }
@@ -255,7 +257,8 @@ static enum status open_device(struct fs *fs, int fd, struct fault *reterr)
     (void)snprintf(path, sizeof path, "/dev/fd/%d", fd);
     return fuse_session_mount(fs->session, path) == 0
                ? ST_OK
-               : fault_set(reterr, ST_IO, "libfuse refuses descriptor %d", fd);
+               : fault_set(reterr, ST_IO, "libfuse rejected file descriptor %d",
+                           fd);
 }
 
 /* The kernel keeps to what it was told when it mounted.  It refuses the answer
@@ -283,7 +286,8 @@ static enum status begin_session(struct fs *fs, const struct terms *t, int fd,
         fs->kernel_checks != t->kernel_checks ||
         !bytes_equal(buf_bytes(&fs->prefix), buf_bytes(&t->prefix))) {
         return fault_set(reterr, ST_INVALID,
-                         "the mount has other options, or another libfuse");
+                         "the mount options or the libfuse version differ from "
+                         "the running process; restart instead of reloading");
     }
     return fs->mount_point != NULL ? fs_helpers_start(fs, reterr) : ST_OK;
 }
@@ -335,9 +339,10 @@ enum status fs_take_over_with(struct kv *kv, int fd, struct bytes state,
         carry_all(&c);
         fs_feed_begin(fs, t.revision);
         load_requests(&c);
-        st = reader_done(&c.from) ? ST_OK
-                                  : fault_set(reterr, ST_CORRUPT,
-                                              "the mount's state is damaged");
+        st = reader_done(&c.from)
+                 ? ST_OK
+                 : fault_set(reterr, ST_CORRUPT,
+                             "the mount's handover state is damaged");
     }
     fs_carry_fini(&c);
     free_terms(&t);

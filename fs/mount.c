@@ -97,8 +97,8 @@ enum status fs_mount(struct kv *kv, const char *path,
     }
     if (fuse_session_mount(fs->session, fs->mount_point) != 0) {
         st = fault_set(reterr, ST_DENIED,
-                       "cannot mount on '%s': the kernel refuses (is "
-                       "/dev/fuse there, and may this user mount?)",
+                       "cannot mount on '%s': the kernel refused; check that "
+                       "/dev/fuse exists and that this user may mount",
                        path);
         goto out;
     }

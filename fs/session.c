@@ -199,7 +199,7 @@ enum status fs_session_open(struct fs *fs, struct fault *reterr)
     fuse_opt_free_args(&args);
     buf_fini(&options);
     if (fs->session == NULL) {
-        return fault_set(reterr, ST_IO, "libfuse cannot begin a session");
+        return fault_set(reterr, ST_IO, "cannot create a libfuse session");
     }
     return ST_OK;
 }
@@ -280,7 +280,8 @@ enum status fs_session_attach(struct fs *fs, int fd, struct fault *reterr)
                                              .read = read_packet};
     return fuse_session_custom_io(fs->session, &io, fd) == 0
                ? ST_OK
-               : fault_set(reterr, ST_IO, "libfuse refuses descriptor %d", fd);
+               : fault_set(reterr, ST_IO, "libfuse rejected file descriptor %d",
+                           fd);
 }
 
 enum status fs_attach(struct kv *kv, int fd, const struct fs_options *options,

@@ -136,7 +136,7 @@ static void worked(struct lane_job *job)
     if (w->call == NULL || w->auth->node->broken) {
         finish(w, ST_STOPPED);
     } else if (w->is_login && !w->is_right) {
-        log_info("a wrong password, or an unknown user, was refused");
+        log_info("authentication failed: wrong password or unknown user");
         finish(w, ST_AUTH_FAILED);
     } else if (w->status != ST_OK) {
         finish(w, w->status);
@@ -155,7 +155,7 @@ static void begin(struct work *w)
     w->job = (struct lane_job){.run = run, .done = worked};
     const enum status st = lane_run(&a->lanes[a->lane_next], &w->job, &fault);
     if (st != ST_OK) {
-        log_error("a password cannot be looked at: %s", fault.text);
+        log_error("cannot check a password: %s", fault.text);
         finish(w, st);
     }
 }

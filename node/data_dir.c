@@ -50,8 +50,8 @@ static enum status refuse_strangers(const char *path, struct fault *reterr)
                            path);
         } else if (!is_ours(entry->d_name)) {
             st = fault_set(reterr, ST_INVALID,
-                           "'%s' is not a data directory of keelfs: it holds "
-                           "'%s'; give an empty or new one with --data-dir",
+                           "'%s' is not a keelfs data directory: it contains "
+                           "'%s'; set --data-dir to an empty or new directory",
                            path, entry->d_name);
         }
     }
@@ -64,8 +64,8 @@ static void warn_of_others(const char *path)
 {
     struct stat st;
     if (stat(path, &st) == 0 && (st.st_mode & 077) != 0) {
-        log_warn("other users of this machine may look into the data directory "
-                 "'%s' (mode %o): chmod 700 keeps them out",
+        log_warn("the data directory '%s' is accessible to other users (mode "
+                 "%o): run chmod 700 on it",
                  path, (unsigned)(st.st_mode & 0777));
     }
 }
@@ -75,7 +75,7 @@ static enum status close_to_others(const char *path, struct fault *reterr)
 {
     struct stat there;
     if (stat(path, &there) != 0) {
-        return fault_sys(reterr, errno, "cannot look at '%s'", path);
+        return fault_sys(reterr, errno, "cannot access '%s'", path);
     }
     const mode_t others = there.st_mode & (S_IWGRP | S_IWOTH);
     if (others == 0 || chmod(path, there.st_mode & 07777 & ~others) == 0) {
@@ -83,9 +83,8 @@ static enum status close_to_others(const char *path, struct fault *reterr)
     }
     return fault_sys(
         reterr, errno,
-        "others may write in the data directory '%s' (mode %03o), "
-        "and that cannot be changed: give one that belongs to this "
-        "user",
+        "the data directory '%s' is writable by other users (mode %03o), and "
+        "its mode cannot be changed: use a directory that this user owns",
         path, (unsigned)there.st_mode & 0777);
 }
 
@@ -99,7 +98,7 @@ enum status data_dir_open(const char *path, struct data_dir *ret,
                          path, path[0] == '\0' ? "empty" : "too long");
     }
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {
-        return fault_sys(reterr, errno, "cannot make the data directory '%s'",
+        return fault_sys(reterr, errno, "cannot create the data directory '%s'",
                          path);
     }
     enum status st = refuse_strangers(path, reterr);
@@ -133,7 +132,7 @@ static enum status write_mark(const char *path, uint64_t index, uint64_t term,
     put_u32(mark + 16, crc32c(0, (struct bytes){mark, 16}));
     const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0) {
-        return fault_sys(reterr, errno, "cannot make '%s'", path);
+        return fault_sys(reterr, errno, "cannot create '%s'", path);
     }
     int error = 0;
     errno = EIO; /* of a short write */
@@ -158,7 +157,8 @@ static enum status read_mark(const char *path, uint64_t *ret_index,
     (void)close(fd);
     if (size != sizeof mark ||
         get_u32(mark + 16) != crc32c(0, (struct bytes){mark, 16})) {
-        return fault_set(reterr, ST_CORRUPT, "'%s' is not whole", path);
+        return fault_set(reterr, ST_CORRUPT, "'%s' is truncated or damaged",
+                         path);
     }
     *ret_index = get_u64(mark);
     *ret_term = get_u64(mark + 8);
@@ -205,12 +205,12 @@ enum status data_dir_mending(const struct data_dir *d, uint64_t *ret_index,
     const enum status st = read_mark(d->mending, ret_index, ret_term, reterr);
     return st != ST_CORRUPT
                ? st
-               : fault_set(reterr, ST_CORRUPT,
-                           "'%s' is damaged, which says how much of its log "
-                           "this member lost and may have promised: replace "
-                           "this member from its peers (remove it, empty its "
-                           "data directory, add it again)",
-                           d->mending);
+               : fault_set(
+                     reterr, ST_CORRUPT,
+                     "'%s', which records the log entries that this member "
+                     "lost, is damaged: replace this member (remove it, empty "
+                     "its data directory, add it again)",
+                     d->mending);
 }
 
 enum status data_dir_set_mending(const struct data_dir *d, uint64_t index,
@@ -229,7 +229,7 @@ enum status data_dir_set_mending(const struct data_dir *d, uint64_t index,
     (void)snprintf(next, sizeof next, "%s.new", d->mending);
     st = write_mark(next, index, term, reterr);
     if (st == ST_OK && rename(next, d->mending) != 0) {
-        st = fault_sys(reterr, errno, "cannot make '%s'", d->mending);
+        st = fault_sys(reterr, errno, "cannot create '%s'", d->mending);
     }
     return st == ST_OK ? disk_sync_directory(d->path, reterr) : st;
 }

@@ -119,7 +119,7 @@ void node_flush_finish(struct node *n)
         struct fault fault;
         const enum status st = wal_trim(n->wal, index, term, &fault);
         if (st != ST_OK) {
-            log_warn("the log could not be trimmed: %s", fault.text);
+            log_warn("cannot trim the WAL: %s", fault.text);
         }
     }
 }

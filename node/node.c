@@ -85,7 +85,7 @@ static void end_mending(struct node *n)
         return;
     }
     n->mending = false;
-    log_info("all entries that the log had lost are back");
+    log_info("recovered all log entries that this member had lost");
 }
 
 /* Runs before the flush that makes the removal durable. A failure costs only
@@ -185,9 +185,9 @@ static void tick(void *arg)
 void node_was_removed(struct node *n)
 {
     const struct fault fault = {
-        "this member was removed from the cluster: its data directory is of no "
-        "more use; to take part again, add a new member and start it with an "
-        "empty one"};
+        "this member was removed from the cluster, and its data directory "
+        "cannot be reused; to rejoin, add a new member and start it with an "
+        "empty data directory"};
     node_fail(n, ST_MEMBER_NOT_FOUND, &fault);
 }
 

@@ -107,8 +107,8 @@ static enum status mend(struct node *n, const struct wal_options *wo,
     const uint64_t end = recovery->end_index;
     st = mend_log(disk, wo, n->replica, recovery, &n->wal, reterr);
     if (st == ST_OK) {
-        log_warn("the log is damaged: %s. It goes on behind entry %llu; those "
-                 "up to entry %llu are fetched from the other members again",
+        log_warn("the WAL is damaged: %s. It was truncated after entry %llu; "
+                 "entries up to %llu will be fetched from the other members",
                  recovery->damaged_text,
                  (unsigned long long)recovery->last_index,
                  (unsigned long long)end);
@@ -123,9 +123,9 @@ static enum status take_up_mending(struct node *n, struct fault *reterr)
     if (st == ST_OK) {
         n->mending = true;
         replica_set_lost(n->replica, index, term);
-        log_warn("this member lost log entries up to %llu of term %llu: until "
-                 "it has them again it does not lead, and votes only for who "
-                 "has them",
+        log_warn("this member lost log entries up to index %llu of term %llu: "
+                 "until it recovers them it cannot become leader, and votes "
+                 "only for candidates that have them",
                  (unsigned long long)index, (unsigned long long)term);
     }
     return st == ST_NOT_FOUND ? ST_OK : st;
@@ -135,12 +135,13 @@ static enum status force_new_cluster(struct node *n,
                                      const struct wal_recovery *recovery,
                                      struct fault *reterr)
 {
-    log_warn("--force-new-cluster: this member goes on alone; start it without "
-             "that flag from now on, and add new members");
+    log_warn("--force-new-cluster: continuing as a single-node cluster; omit "
+             "the flag from now on, and add new members");
     enum status st =
         replica_force_alone(n->replica, recovery->last_index, reterr);
     if (st == ST_OK && n->mending) { /* nobody is left who has it */
-        log_warn("what the log has lost is gone for good");
+        log_warn("the lost log entries cannot be recovered: no other member "
+                 "remains");
         replica_set_lost(n->replica, 0, 0);
         n->mending = false;
         st = data_dir_end_mending(&n->dir, reterr);
@@ -281,7 +282,8 @@ static enum status open_log(struct node *n, const struct node_options *o,
         return st;
     }
     if (recovery.torn) {
-        log_warn("the log's unsynced end was cut: %s", recovery.torn_text);
+        log_warn("truncated the unsynced tail of the WAL: %s",
+                 recovery.torn_text);
     }
     st = take_up_mending(n, reterr);
     if (st == ST_OK) {
@@ -303,11 +305,11 @@ static enum status check_log(const struct store_identity *stored, bool has_log,
     if (stored->member_id == 0 || has_log) {
         return ST_OK;
     }
-    return fault_set(reterr, ST_CORRUPT,
-                     "the log is gone: '%s' holds nothing, but the store "
-                     "beside it belongs to member %llx; put the log back, or "
-                     "start again from a backup in a new data directory",
-                     log_path, (unsigned long long)stored->member_id);
+    return fault_set(
+        reterr, ST_CORRUPT,
+        "the WAL is missing: '%s' is empty, but the store belongs to member "
+        "%llx; put the WAL back, or restore a backup into a new data directory",
+        log_path, (unsigned long long)stored->member_id);
 }
 
 /* The data says who this member is, whatever the flags of a first start say by
@@ -323,7 +325,7 @@ static enum status who_it_was(struct node *n,
                            ret->members) == ST_OK
                ? ST_OK
                : fault_set(reterr, ST_CORRUPT,
-                           "the store's record of the members cannot be read; "
+                           "cannot read the membership record in the store; "
                            "restore the member from a backup, or replace it");
 }
 

@@ -190,7 +190,9 @@ static bool start_threads(struct fetcher *f)
         struct reading *r = &f->readings[i];
         if (r->worker == NULL &&
             worker_new(f->loop, "keelfs-fetch", &r->worker, &fault) != ST_OK) {
-            log_warn("reads wait for the disk: %s", fault.text);
+            log_warn("cannot start a prefetch thread, so reads will block on "
+                     "the disk: %s",
+                     fault.text);
             return false;
         }
     }

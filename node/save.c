@@ -116,8 +116,9 @@ bool node_wait_for_room(void *arg, const struct fault *why)
         return false;
     }
     if (!atomic_exchange(&n->log_waits, true)) {
-        log_warn("the disk is full, writes are refused until there is room: %s",
-                 why->text);
+        log_warn(
+            "the disk is full, writes are refused until space is freed: %s",
+            why->text);
     }
     (void)nanosleep(&moment, NULL);
     return true;

@@ -153,8 +153,8 @@ static enum status begin(struct store *s, uint64_t index, uint64_t term,
     enum status st = command_decode(command, &s->outcome_arena, c);
     if (st != ST_OK) {
         return fault_set(reterr, st,
-                         "cannot apply entry %llu: it is not a command that "
-                         "this program knows",
+                         "cannot apply entry %llu: this version of keelfs does "
+                         "not know its command",
                          (unsigned long long)index);
     }
     ret->stamp = c->stamp;

@@ -36,7 +36,7 @@ static enum status lock_directory(struct store *s, const char *path,
 {
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {
         return fault_sys(reterr, errno,
-                         "cannot make the store's directory '%s'", path);
+                         "cannot create the store's directory '%s'", path);
     }
     char name[4096];
     const int size = snprintf(name, sizeof name, "%s/store.lock", path);
@@ -56,8 +56,8 @@ static enum status lock_directory(struct store *s, const char *path,
         const ssize_t got = pread(s->lock_fd, holder, sizeof holder - 1, 0);
         holder[got > 0 ? got : 1] = '\0';
         return fault_set(reterr, ST_BUSY,
-                         "the store in '%s' is in use by process %s; stop that "
-                         "one first, or give this one a directory of its own",
+                         "the store in '%s' is in use by process %s; stop it, "
+                         "or choose another directory",
                          path, holder);
     }
     char self[16];
@@ -89,8 +89,8 @@ static enum status is_new(struct store *s, bool *ret, struct fault *reterr)
     mdb_txn_abort(txn);
     if (st == ST_OK && !found && !empty) {
         st = fault_set(reterr, ST_CORRUPT,
-                       "the store is damaged: its state is missing; restore "
-                       "this member from a peer or a backup");
+                       "the store is damaged: its state record is missing; "
+                       "restore this member from a peer or a backup");
     }
     *ret = !found;
     return st;
@@ -255,7 +255,7 @@ enum status store_keep_record(struct store *s, const char *name,
         st = state_records_set(&state.records, name, value);
         st = st == ST_OK
                  ? save_state(s, &state, reterr)
-                 : fault_set(reterr, st, "cannot keep record '%s'", name);
+                 : fault_set(reterr, st, "cannot store record '%s'", name);
     }
     if (st == ST_OK) {
         st = store_set_record(s, name, value, reterr);

@@ -7,7 +7,7 @@ enum status store_set_record(struct store *s, const char *name,
 {
     const enum status st = state_records_set(&s->state.records, name, value);
     if (st != ST_OK) {
-        return fault_set(reterr, st, "cannot keep record '%s' (%zu bytes)",
+        return fault_set(reterr, st, "cannot store record '%s' (%zu bytes)",
                          name, value.size);
     }
     s->dirty = true;

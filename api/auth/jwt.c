@@ -121,12 +121,11 @@ static enum status read_options(char *text, struct options *ret,
         }
         char **place = place_of(ret, pair);
         if (value == NULL || place == NULL || *place != NULL) {
-            return fault_set(
-                reterr, ST_INVALID,
-                "--auth-token=jwt: '%s' is no option of it, has no "
-                "value, or is given twice: it takes sign-method, "
-                "priv-key, pub-key and ttl",
-                pair);
+            return fault_set(reterr, ST_INVALID,
+                             "--auth-token=jwt: option '%s' is unknown, has no "
+                             "value, or is given twice; the options are "
+                             "sign-method, priv-key, pub-key and ttl",
+                             pair);
         }
         *place = value;
     }
@@ -199,12 +198,11 @@ static enum status check_pair(const struct jwt *j, const struct options *o,
     const enum status st = tls_file_key(o->public_key, false, &key, reterr);
     const bool good = key != NULL && EVP_PKEY_eq(key, j->key) == 1;
     EVP_PKEY_free(key);
-    return st != ST_OK || good
-               ? st
-               : fault_set(reterr, ST_INVALID,
-                           "--auth-token=jwt: the keys '%s' and '%s' do not "
-                           "belong together",
-                           o->public_key, o->private_key);
+    return st != ST_OK || good ? st
+                               : fault_set(reterr, ST_INVALID,
+                                           "--auth-token=jwt: the keys '%s' "
+                                           "and '%s' are not a key pair",
+                                           o->public_key, o->private_key);
 }
 
 static const struct method *find_method(const char *name)
@@ -235,8 +233,8 @@ enum status jwt_new(const char *options, struct jwt **ret, struct fault *reterr)
     }
     if (st == ST_OK && o.ttl != NULL && !read_duration(o.ttl, &j->ttl_s)) {
         st = fault_set(reterr, ST_INVALID,
-                       "--auth-token=jwt: ttl is '%s': it must be a time as "
-                       "10m or 90s",
+                       "--auth-token=jwt: ttl is '%s': it must be a duration "
+                       "such as 10m or 90s",
                        o.ttl);
     }
     if (st == ST_OK) {

@@ -45,10 +45,9 @@ static void refuse_host(struct grpc_http_request *r, struct bytes name)
 {
     char text[512];
     (void)snprintf(text, sizeof text,
-                   "The host name '%.*s' is not accepted here: "
-                   "--host-whitelist names those that are.\n"
-                   "This keeps other people's web pages from asking in your "
-                   "browser's name.\n",
+                   "The host name '%.*s' is not accepted: add it to "
+                   "--host-whitelist.\nThis check protects against DNS "
+                   "rebinding attacks.\n",
                    name.size < 200 ? (int)name.size : 200,
                    (const char *)name.data);
     grpc_http_add_field(r, "x-content-type-options", bytes_of("nosniff"));

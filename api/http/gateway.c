@@ -481,8 +481,8 @@ bool api_gateway(struct api *a, struct grpc_http_request *r,
     if (route != NULL && bytes_equal(method, bytes_of("POST"))) {
         if (api_http_is_forged(a, r)) {
             answer_error(r, GRPC_PERMISSION_DENIED,
-                         "a page of another site has to send the content type "
-                         "application/json, or to be named in --cors");
+                         "cross-origin request refused: send the content type "
+                         "application/json, or add the origin to --cors");
         } else {
             read_and_call(a, r, route, body);
         }

@@ -46,7 +46,8 @@ static enum status measure(struct bytes text, size_t *ret_size,
             continue;
         }
         if (c == '\'') { /* json-c takes names in such quotes */
-            return fault_set(reterr, ST_INVALID, "json: a ' at byte %zu", at);
+            return fault_set(reterr, ST_INVALID,
+                             "json: unexpected single quote at byte %zu", at);
         }
         if (c == '{' || c == '[') {
             depth++;
@@ -55,7 +56,8 @@ static enum status measure(struct bytes text, size_t *ret_size,
         }
         parts += c == '{' || c == '[' || c == ',';
         if (depth > JSON_DEPTH_MAX || parts > JSON_PARTS_MAX) {
-            return fault_set(reterr, ST_TOO_LARGE, "JSON with too many parts");
+            return fault_set(reterr, ST_TOO_LARGE,
+                             "json: the request has too many elements");
         }
         at++;
     } while (at < text.size && (depth > 0 || !(is_blank(text.data[at]) ||
@@ -282,8 +284,8 @@ static enum status put_message(struct buf *to,
         for (size_t i = 0; i < seen_count; i++) {
             if (seen[i] == place_of(f)) {
                 return fault_set(reterr, ST_INVALID,
-                                 "json: %s is given twice, or beside another "
-                                 "of its kind",
+                                 "json: field %s is given twice, or with "
+                                 "another field of the same oneof",
                                  f->name);
             }
         }

@@ -30,28 +30,28 @@ static void add_server(struct api *a, struct buf *b)
 {
     const struct kv_status *s = api_fresh_status(a);
     const char *version = a->options.server_version;
-    head(b, "etcd_cluster_version", "gauge", "Which version is running.");
+    head(b, "etcd_cluster_version", "gauge", "Server version, as a label.");
     buf_printf(b, "etcd_cluster_version{cluster_version=\"%.3s\"} 1\n",
                a->options.cluster_version);
-    head(b, "etcd_server_version", "gauge", "Which version is running.");
+    head(b, "etcd_server_version", "gauge", "Server version, as a label.");
     buf_printf(b, "etcd_server_version{server_version=\"%s\"} 1\n", version);
-    head(b, "etcd_server_id", "gauge", "Identity of this member.");
+    head(b, "etcd_server_id", "gauge", "ID of this member, as a label.");
     buf_printf(b, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n",
                s->header.member_id);
     gauge(b, "etcd_server_has_leader", s->leader != 0,
-          "Whether a leader is known.");
+          "Whether this member knows of a leader (1 or 0).");
     gauge(b, "etcd_server_is_leader", s->role == KV_LEADER,
-          "Whether this member leads.");
+          "Whether this member is the leader (1 or 0).");
     gauge(b, "etcd_server_is_learner", a->is_learner,
-          "Whether this member is a learner.");
+          "Whether this member is a learner (1 or 0).");
     counter(b, "etcd_server_leader_changes_seen_total",
-            a->counts.leader_changes, "Changes of the leader seen.");
+            a->counts.leader_changes, "Leader changes seen by this member.");
     gauge(b, "etcd_server_proposals_applied_total", s->applied,
-          "Index of the last entry applied.");
+          "Raft index of the last applied entry.");
     counter(b, "etcd_server_proposals_failed_total", a->counts.writes_failed,
-            "Writes of clients that no leader took in time.");
+            "Client writes that no leader accepted before the timeout.");
     gauge(b, "etcd_server_quota_backend_bytes", s->quota_bytes,
-          "Size at which the store refuses writes.");
+          "Storage quota in bytes; above it the store refuses writes.");
     counter(b, "etcd_server_health_success", a->counts.health_success,
             "Health checks that passed.");
     counter(b, "etcd_server_health_failures", a->counts.health_failures,
@@ -92,38 +92,39 @@ static void add_durations(struct buf *b, const char *name, const char *help,
 
 static void add_figures(struct buf *b, const struct admin_figures *f)
 {
-    counter(b, "etcd_mvcc_range_total", f->ranges, "Ranges read.");
-    counter(b, "etcd_mvcc_put_total", f->puts, "Puts.");
-    counter(b, "etcd_mvcc_delete_total", f->deletes, "Deletes.");
+    counter(b, "etcd_mvcc_range_total", f->ranges, "Range requests served.");
+    counter(b, "etcd_mvcc_put_total", f->puts, "Puts applied.");
+    counter(b, "etcd_mvcc_delete_total", f->deletes, "Deletes applied.");
     counter(b, "etcd_mvcc_txn_total", f->txns,
-            "Transactions of several operations.");
+            "Transactions with several operations.");
     counter(b, "etcd_debugging_mvcc_db_compaction_keys_total", f->swept,
-            "Versions that went with compactions.");
+            "Key versions removed by compaction.");
     gauge(b, "keelfs_defragmented_bytes", f->defragmented,
-          "Copied by the defragmentation under way.");
+          "Bytes copied by the defragmentation in progress.");
     gauge(b, "keelfs_defragmented_bytes_of", f->to_defragment,
-          "What it has to copy, about.");
+          "Estimated total bytes that the defragmentation must copy.");
     counter(b, "etcd_server_slow_apply_total", f->slow_applies,
             "Entries that took over 100 ms to apply.");
     counter(b, "etcd_server_slow_read_indexes_total", f->slow_reads,
-            "Reads that the leader did not confirm in time.");
+            "Linearizable reads that the leader did not confirm in time.");
     if (f->lease_waits.rows > 0) { /* it takes part */
         counter(b, "keelfs_read_lease_reads_total", f->leased_reads,
-                "Linearizable reads answered by a lease, nobody was asked.");
+                "Linearizable reads served locally under a read lease.");
         gauge(b, "keelfs_read_lease_held", f->has_read_lease,
-              "Whether this member has a lease to answer reads itself.");
+              "Whether this member holds a read lease (1 or 0).");
         add_durations(b, "keelfs_read_lease_wait_seconds",
-                      "How long writes waited for a member with a lease when a "
-                      "quorum had them.",
+                      "Time that writes waited for read lease holders after "
+                      "reaching a quorum.",
                       &f->lease_waits);
     }
-    gauge(b, "etcd_server_proposals_pending", f->proposed, "Writes under way.");
+    gauge(b, "etcd_server_proposals_pending", f->proposed,
+          "Proposals in flight.");
     counter(b, "etcd_server_heartbeat_send_failures_total", f->late_heartbeats,
-            "Heartbeats that this leader sent too late.");
+            "Heartbeats that this leader sent late.");
     add_durations(b, "etcd_disk_wal_fsync_duration_seconds",
-                  "How long syncs of the log took.", &f->log_syncs);
+                  "Latency of WAL syncs.", &f->log_syncs);
     add_durations(b, "etcd_disk_backend_commit_duration_seconds",
-                  "How long commits to the store took, and what they wrote.",
+                  "Latency of store commits, including their writes.",
                   &f->store_commits);
 }
 
@@ -144,19 +145,18 @@ static const struct {
                           "Remote" */
 } link_rows[] = {
     [LINK_ACTIVE] = {"etcd_network_active_peers", "gauge",
-                     "Members that this one is connected to.", "Remote"},
+                     "Peers that this member is connected to.", "Remote"},
     [LINK_LOSSES] = {"etcd_network_disconnected_peers_total", "counter",
-                     "Connections to a member that were lost.", "Remote"},
+                     "Peer connections lost.", "Remote"},
     [LINK_SENT] = {"etcd_network_peer_sent_bytes_total", "counter",
-                   "Bytes sent to a member.", "To"},
+                   "Bytes sent to a peer.", "To"},
     [LINK_RECEIVED] = {"etcd_network_peer_received_bytes_total", "counter",
-                       "Bytes received from a member.", "From"},
+                       "Bytes received from a peer.", "From"},
     [LINK_FAILURES] = {"etcd_network_peer_sent_failures_total", "counter",
-                       "Messages that could not be sent to a member.", "To"},
+                       "Messages that could not be sent to a peer.", "To"},
     [LINK_ROUND_TRIPS] = {"etcd_network_peer_round_trip_time_seconds",
                           "histogram",
-                          "How long a member took to answer a heartbeat.",
-                          "To"},
+                          "Round-trip time of heartbeats to a peer.", "To"},
 };
 
 static void add_link(struct buf *b, enum link_figure what, uint64_t self,
@@ -219,8 +219,8 @@ static void add_upkeep(struct api *a, struct buf *b)
     struct admin_status s;
     admin_status(a->admin, &s);
     gauge(b, "etcd_server_proposals_committed_total", s.raft_index,
-          "Index of the last entry committed.");
-    head(b, "etcd_debugging_server_alarms", "gauge", "Alarms raised.");
+          "Raft index of the last committed entry.");
+    head(b, "etcd_debugging_server_alarms", "gauge", "Active alarms.");
     for (size_t i = 0; i < s.alarms_count; i++) {
         buf_printf(b,
                    "etcd_debugging_server_alarms{server_id=\"%" PRIx64
@@ -234,7 +234,7 @@ static void add_upkeep(struct api *a, struct buf *b)
         add_backups(b, &s.backups);
     }
     add_durations(b, "etcd_disk_backend_snapshot_duration_seconds",
-                  "How long snapshots took to be handed out.", &a->snapshots);
+                  "Time taken to send a snapshot to a client.", &a->snapshots);
     add_links(a, b);
 }
 
@@ -242,34 +242,36 @@ static void add_store(struct api *a, struct buf *b)
 {
     const struct kv_status *s = api_status(a);
     gauge(b, "etcd_mvcc_db_total_size_in_bytes", s->size_bytes,
-          "Size of the store's file.");
+          "Size of the store's file in bytes.");
     gauge(b, "etcd_mvcc_db_total_size_in_use_in_bytes", s->used_bytes,
           "Bytes of the store's file in use.");
     gauge(b, "etcd_disk_wal_write_bytes_total", s->log_written_bytes,
-          "Bytes written to the log.");
+          "Bytes written to the WAL.");
     gauge(b, "keelfs_log_size_in_bytes", s->log_bytes,
-          "Size of the log's files.");
+          "Size of the WAL files in bytes.");
     gauge(b, "keelfs_log_entries", s->log_entries,
-          "Entries that the log keeps.");
+          "Entries retained in the WAL.");
     gauge(b, "keelfs_history_budget", s->history.budget,
           "Whether the history budget is on.");
-    gauge(b, "etcd_debugging_mvcc_keys_total", s->keys_count, "Live keys.");
+    gauge(b, "etcd_debugging_mvcc_keys_total", s->keys_count,
+          "Keys in the store.");
     if (a->auth != NULL) {
         struct auth_facts facts;
         auth_facts(a->auth->auth, BYTES_NONE, &facts);
         gauge(b, "etcd_debugging_auth_revision", facts.revision,
-              "Changes of users and roles.");
+              "Revision of the users and roles.");
     }
     gauge(b, "etcd_debugging_mvcc_current_revision",
-          (uint64_t)s->header.revision, "Revision of the store.");
+          (uint64_t)s->header.revision, "Current revision of the store.");
     gauge(b, "etcd_debugging_mvcc_compact_revision",
           (uint64_t)s->compact_revision, "Revision of the last compaction.");
     gauge(b, "etcd_debugging_mvcc_watch_stream_total", a->counts.watch_streams,
-          "Streams of watches.");
+          "Open watch streams.");
     gauge(b, "etcd_debugging_mvcc_watcher_total", a->counts.watchers,
-          "Watchers.");
+          "Active watchers.");
     gauge(b, "etcd_debugging_mvcc_slow_watcher_total",
-          a->counts.watchers_parked, "Watchers whose clients do not keep up.");
+          a->counts.watchers_parked,
+          "Slow watchers, whose clients lag behind the events.");
     counter(b, "etcd_debugging_mvcc_events_total", a->counts.events,
             "Events sent to watchers.");
 }
@@ -316,7 +318,8 @@ static const char *const code_names[GRPC_CODES_COUNT] = {"OK",
 static void add_handled(struct api *a, struct buf *b)
 {
     static const char name[] = "grpc_server_handled_total";
-    head(b, name, "counter", "RPCs completed, whatever came of them.");
+    head(b, name, "counter",
+         "RPCs completed, whether they succeeded or failed.");
     for (size_t i = 0; i < api_rpcs_count; i++) {
         for (int code = 0; code < GRPC_CODES_COUNT; code++) {
             add_rpc(b, name, a->methods[i].rpc);
@@ -344,7 +347,7 @@ void api_times_note(struct api_times *t, int64_t took_ns)
 static void add_times(struct api *a, struct buf *b)
 {
     static const char name[] = "grpc_server_handling_seconds";
-    head(b, name, "histogram", "How long RPCs with one request took.");
+    head(b, name, "histogram", "Latency of unary RPCs.");
     for (size_t i = 0; i < api_rpcs_count; i++) {
         const struct api_times *t = &a->methods[i].times;
         uint64_t count = 0;
@@ -393,9 +396,10 @@ static void add_rpcs(struct api *a, struct buf *b)
     if (a->options.times) {
         add_times(a, b);
     }
-    add_messages(a, b, "grpc_server_msg_received_total", "Messages received.",
+    add_messages(a, b, "grpc_server_msg_received_total",
+                 "gRPC messages received.",
                  offsetof(struct api_method, received));
-    add_messages(a, b, "grpc_server_msg_sent_total", "Messages sent.",
+    add_messages(a, b, "grpc_server_msg_sent_total", "gRPC messages sent.",
                  offsetof(struct api_method, sent));
     if (a->server != NULL) {
         struct grpc_counts counts;
@@ -417,16 +421,16 @@ void api_metrics_process(struct buf *b)
          "User and system CPU time in seconds.");
     buf_printf(b, "process_cpu_seconds_total %.2f\n", p.cpu_s);
     head(b, "process_start_time_seconds", "gauge",
-         "When the process started, in seconds since 1970.");
+         "Start time of the process, in Unix time.");
     buf_printf(b, "process_start_time_seconds %.2f\n", p.start_s);
     gauge(b, "process_resident_memory_bytes", p.resident_bytes,
-          "Resident memory.");
+          "Resident memory in bytes.");
     gauge(b, "process_virtual_memory_bytes", p.virtual_bytes,
-          "Virtual memory.");
+          "Virtual memory in bytes.");
     gauge(b, "process_open_fds", p.open_fds, "Open file descriptors.");
-    gauge(b, "process_max_fds", p.max_fds, "Most that may be open.");
+    gauge(b, "process_max_fds", p.max_fds, "Limit on open file descriptors.");
     gauge(b, "os_fd_used", p.open_fds, "Open file descriptors.");
-    gauge(b, "os_fd_limit", p.max_fds, "Most that may be open.");
+    gauge(b, "os_fd_limit", p.max_fds, "Limit on open file descriptors.");
 }
 
 /* What a turn does keeps all others waiting. */
@@ -436,7 +440,7 @@ static void add_turns(struct api *a, struct buf *b)
     const char *part;
     const struct times *t;
     head(b, name, "histogram",
-         "How long turns of the event loop took, by what took most of each.");
+         "Duration of event loop iterations, labelled by their slowest part.");
     for (size_t i = 0; loop_turns(a->loop, i, &part, &t); i++) {
         add_rows(b, name, "part", part, t);
     }

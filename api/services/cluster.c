@@ -203,10 +203,11 @@ void api_member_change(struct api_call *c, struct bytes message)
                s->count < ADMIN_MEMBER_CHANGES_MAX && read_change(s, f.bytes);
     }
     if (!good || r.failed || s->count == 0) {
-        api_fail(c, (struct api_error){GRPC_INVALID_ARGUMENT,
-                                       "keelfs: these are no changes of "
-                                       "members: at most 16, each adds URLs, "
-                                       "or removes or promotes a member"});
+        api_fail(c, (struct api_error){
+                        GRPC_INVALID_ARGUMENT,
+                        "keelfs: invalid membership change: give 1 to 16 "
+                        "changes, each of which adds peer URLs, removes a "
+                        "member or promotes a learner"});
         return;
     }
     c->members = (struct admin_members){.op = ADMIN_MEMBER_CHANGE,

@@ -63,8 +63,8 @@ void ctl_help_command(FILE *to, const struct ctl_command *c)
         (void)fputs("\nFlags:\n", to);
         print_flags(to, c->flags);
     }
-    (void)fputs("\nFlags of all commands that speak to a cluster, or "
-                "variables: ETCDCTL_ENDPOINTS, ...\n",
+    (void)fputs("\nGlobal flags (also read from variables such as "
+                "ETCDCTL_ENDPOINTS):\n",
                 to);
     print_flags(to, ctl_global_flags);
 }

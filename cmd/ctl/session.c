@@ -315,7 +315,7 @@ void *session_unpack(const ProtobufCMessageDescriptor *type, struct bytes b)
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header)
 {
     if (header->revision <= 0) {
-        ctl_fail(CTL_ERROR, "the answer says no revision");
+        ctl_fail(CTL_ERROR, "the response has no revision");
     }
     return header->revision;
 }
@@ -395,7 +395,7 @@ static int prepare(char *ret_why, size_t size)
         return channel_is_ready(ch) ? GRPC_OK : prepare(ret_why, size);
     }
     (void)snprintf(ret_why, size, "%s",
-                   login->code == GRPC_OK ? "the answer is no such message"
+                   login->code == GRPC_OK ? "cannot decode the response"
                                           : login->why);
     if (!cluster->has_logged_in) {
         ctl_fail(CTL_BAD_CONNECTION, "%s", ret_why);
@@ -458,7 +458,7 @@ static void *ask(const char *path, struct bytes request,
     }
     void *message = session_unpack(answer, buf_bytes(&q->reply));
     if (message == NULL) {
-        *ret_why = "the answer is no such message";
+        *ret_why = "cannot decode the response";
     }
     return message;
 }
@@ -623,7 +623,7 @@ void *stream_next(struct stream *s, const ProtobufCMessageDescriptor *type,
     buf_fini(&m->bytes);
     free(m);
     if (message == NULL) {
-        ctl_fail(CTL_ERROR, "the answer is no such message");
+        ctl_fail(CTL_ERROR, "cannot decode the response");
     }
     if (end_with_token(s, message)) {
         protobuf_c_message_free_unpacked(message, NULL);
@@ -685,7 +685,7 @@ static void begin_cluster(struct cluster *c, const char *prefix,
         }
     }
     if (c->endpoints_count == 0) {
-        ctl_fail(CTL_BAD_ARGS, "no endpoint is given");
+        ctl_fail(CTL_BAD_ARGS, "no endpoint is given: set --endpoints");
     }
     session_channel(&c->channel);
 }
@@ -708,7 +708,7 @@ void session_begin(const struct args *a)
     const char *token = args_text(a, "auth-jwt-token");
     if (token[0] != '\0' && cluster->credentials.user != NULL) {
         ctl_fail(CTL_BAD_ARGS,
-                 "--auth-jwt-token and --user exclude each other");
+                 "--auth-jwt-token and --user are mutually exclusive");
     }
     buf_append(&cluster->credentials.token, bytes_of(token));
 }

@@ -38,9 +38,7 @@ struct tls *secure_from(const struct args *a, const char *prefix,
     struct tls *tls;
     struct fault fault;
     if ((o.cert_file[0] != '\0') != (o.key_file[0] != '\0')) {
-        ctl_fail(CTL_BAD_ARGS,
-                 "--%scert and --%skey belong together: give both "
-                 "or neither",
+        ctl_fail(CTL_BAD_ARGS, "--%scert and --%skey must be given together",
                  prefix, prefix);
     }
     if (!wanted && !tls_is_in(endpoints)) {

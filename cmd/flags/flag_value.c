@@ -194,12 +194,12 @@ static const char *check_host_port(const char *text, size_t size)
     unsigned port = 0;
     for (const char *p = colon + 1; p < text + size; p++) {
         if (*p < '0' || *p > '9' || port > 65535) {
-            return "has a port that is no number";
+            return "has a port that is not a number";
         }
         port = port * 10 + (unsigned)(*p - '0');
     }
     if (colon + 1 == text + size || port > 65535) {
-        return "has no port between 0 and 65535";
+        return "has a port outside the range 0 to 65535";
     }
     return NULL;
 }
@@ -219,7 +219,7 @@ static const char *check_url(const char *text, size_t size)
             continue;
         }
         if (schemes[i].is_path) {
-            return size > skip ? NULL : "names no socket";
+            return size > skip ? NULL : "has no socket path";
         }
         return check_host_port(text + skip, size - skip);
     }

@@ -78,7 +78,7 @@ static const struct {
     [FLAG_INT] = {" N", flag_value_int, "not a whole number"},
     [FLAG_COUNT] = {" N", flag_value_int, "not a whole number"},
     [FLAG_DURATION] = {" TIME", flag_value_duration,
-                       "not a length of time (write 500ms, 10s, 1h30m)"},
+                       "not a duration (such as 500ms, 10s or 1h30m)"},
     [FLAG_URLS] = {" URLS", NULL, NULL},
     [FLAG_WORDS] = {" WORDS", NULL, NULL},
     [FLAG_CHOICE] = {" WORD", NULL, NULL},
@@ -203,7 +203,7 @@ static enum status check_value(const struct flags *f, const struct flag *row,
         return fault_set(
             reterr, ST_INVALID, "invalid argument \"%s\" for \"--%s\" flag: %s",
             value, row->name,
-            row->kind == FLAG_COUNT ? "not a whole number from 0 on"
+            row->kind == FLAG_COUNT ? "not a whole number of 0 or more"
                                     : malformed);
     }
     if (malformed != NULL) {
@@ -256,8 +256,8 @@ static enum status set_gates(struct flags *f, enum flag_source source,
             row++;
         }
         if (row == f->count) {
-            return fault_set(reterr, ST_INVALID, "%s: there is no gate '%s'",
-                             origin, name);
+            return fault_set(reterr, ST_INVALID,
+                             "%s: unknown feature gate '%s'", origin, name);
         }
         char gate[160];
         (void)snprintf(gate, sizeof gate, "%s=%s", origin, name);
@@ -378,7 +378,7 @@ static enum status read_value(struct flags *f, size_t row, const char *name,
         value = l->argv[l->next++];
     } else if (value == NULL) {
         return f->syntax == FLAG_SYNTAX_ETCD
-                   ? fault_set(reterr, ST_INVALID, "%s: its value is missing",
+                   ? fault_set(reterr, ST_INVALID, "%s: a value is required",
                                origin)
                    : fault_set(reterr, ST_INVALID, "flag needs an argument: %s",
                                l->word);

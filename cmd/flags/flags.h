@@ -55,7 +55,7 @@ enum flag_fate {
 
 /* The group of flags that etcd does not have; their variables begin with
  * KEELFS_ and not with ETCD_. */
-#define FLAG_GROUP_OWN "Mounts and the loop"
+#define FLAG_GROUP_OWN "Mounts and event loop"
 /* Flags that only older versions of etcd have. */
 #define FLAG_GROUP_OLD "Old"
 /* Flags of the client commands; their variables begin with ETCDCTL_. */

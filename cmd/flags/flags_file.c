@@ -193,8 +193,7 @@ static enum status set(struct file *f, const yaml_node_t *node, const char *key,
     (void)snprintf(origin, sizeof origin, "%s, line %zu: %s", f->path,
                    node->start_mark.line + 1, key);
     if (row == f->flags->count) {
-        flags_note(f->flags, "%s: no flag has this name; it is ignored",
-                   origin);
+        flags_note(f->flags, "%s: unknown setting, ignored", origin);
         return ST_OK;
     }
     bool has_nul;
@@ -211,7 +210,7 @@ static enum status set(struct file *f, const yaml_node_t *node, const char *key,
     }
     char *value = value_of(f, node, size);
     if (value == NULL) {
-        return wrong(f, node, key, "must be a value, or a list of them",
+        return wrong(f, node, key, "must be a single value or a list of values",
                      reterr);
     }
     const char *text = flags_keep(f->flags, value);
@@ -235,7 +234,7 @@ static enum status read_map(struct file *f, const yaml_node_t *map,
             yaml_document_get_node(&f->document, p->value);
         char key[KEY_SIZE_MAX];
         if (name->type != YAML_SCALAR_NODE) {
-            return wrong(f, name, "a key", "must be a word", reterr);
+            return wrong(f, name, "a key", "must be a plain string", reterr);
         }
         (void)snprintf(key, sizeof key, "%s%s", prefix, text_of(name));
         const char *group = group_of(key);
@@ -256,7 +255,8 @@ static enum status read_map(struct file *f, const yaml_node_t *map,
         } else if (node->type == YAML_MAPPING_NODE && depth < DEPTH_MAX) {
             st = read_map(f, node, group, depth + 1, reterr);
         } else {
-            st = wrong(f, node, key, "must hold keys of its own", reterr);
+            st = wrong(f, node, key, "must be a mapping of keys to values",
+                       reterr);
         }
     }
     return st;
@@ -345,8 +345,9 @@ static void forget_others(struct flags *f)
         if (s->source != FLAG_FROM_DEFAULT &&
             strcmp(f->table[i].group, FLAG_GROUP_OWN) != 0 &&
             strcmp(f->table[i].name, "config-file") != 0) {
-            flags_note(f, "%s: ignored, since '%s' is read", s->origin,
-                       f->file);
+            flags_note(
+                f, "%s: ignored, because the configuration file '%s' is used",
+                s->origin, f->file);
             *s = (struct flag_setting){.value = f->table[i].normal};
         }
     }
@@ -372,7 +373,8 @@ enum status flags_read_file(struct flags *flags, const char *path,
     if (root != NULL && root->type == YAML_MAPPING_NODE) {
         st = read_map(&f, root, "", 0, reterr);
     } else if (root != NULL && !is_nothing(root)) {
-        st = wrong(&f, root, path, "holds no keys", reterr);
+        st =
+            wrong(&f, root, path, "is not a mapping of keys to values", reterr);
     }
     yaml_document_delete(&f.document);
     return st;

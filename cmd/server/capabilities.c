@@ -49,6 +49,6 @@ void capabilities_reduce(void)
         sets[i].inheritable &= keep[i];
     }
     if (syscall(SYS_capset, &head, sets) != 0) {
-        log_warn("root's other rights stay: %s", strerror(errno));
+        log_warn("cannot drop unneeded root capabilities: %s", strerror(errno));
     }
 }

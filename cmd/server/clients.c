@@ -86,7 +86,7 @@ static bool may_tell(struct told *t, char untold[64])
     }
     untold[0] = '\0';
     if (t->untold > 0) {
-        (void)snprintf(untold, 64, " (and %llu others before)",
+        (void)snprintf(untold, 64, " (%llu similar messages suppressed)",
                        (unsigned long long)t->untold);
     }
     *t = (struct told){.at_ns = now_ns};
@@ -98,8 +98,8 @@ static void slow(void *arg, const char *path, int64_t took_ms)
     struct clients *c = arg;
     char untold[64];
     if (may_tell(&c->slow, untold)) {
-        log_warn("a request took long: %s, %lld ms%s", path + 1,
-                 (long long)took_ms, untold);
+        log_warn("slow request: %s, %lld ms%s", path + 1, (long long)took_ms,
+                 untold);
     }
 }
 
@@ -208,9 +208,10 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
         listen_at_each(c, options->listen_client_urls, API_PORT_CLIENTS, &why);
     if (st != ST_OK && !options->client_urls_given &&
         options->mounts_count > 0) {
-        log_warn("no port for clients: %s; the mounts are served all the same "
-                 "(--listen-client-urls names another port, or '' for none)",
-                 why.text);
+        log_warn(
+            "cannot open the client port: %s; the mounts are still served (set "
+            "--listen-client-urls to another port, or to '' for none)",
+            why.text);
         st = ST_OK;
     }
     if (st == ST_OK) {

@@ -219,12 +219,13 @@ enum status handover_begin(const char *others, const char *own_urls,
     struct buf text = {.size = 0};
     posix_spawn_file_actions_t actions;
     if (getpid() == 1) {
-        return fault_set(reterr, ST_UNSUPPORTED,
-                         "the container ends with its process 1, which this "
-                         "is");
+        return fault_set(
+            reterr, ST_UNSUPPORTED,
+            "this is process 1, and its exit would stop the container; run it "
+            "under an init process, or restart instead");
     }
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
-        return fault_sys(reterr, errno, "no socket pair");
+        return fault_sys(reterr, errno, "cannot create a socket pair");
     }
     (void)snprintf(socket, sizeof socket, VARIABLE "=%d", THEIR_FD);
     char **words = own_words(&text);
@@ -426,14 +427,15 @@ enum status handover_receive(struct handover *ret, struct fault *reterr)
     if (!say(THEIR_FD, READY, NULL, 0) || hear(THEIR_FD, fds, &count) != TAKE ||
         count == 0) {
         return fault_set(reterr, ST_CANCELED,
-                         "the process that runs has changed its mind");
+                         "the running process canceled the handover");
     }
     const bool is_known = read_down(fds[0], ret, fds + 1, count - 1);
     (void)close(fds[0]);
-    return is_known ? ST_OK
-                    : fault_set(reterr, ST_UNSUPPORTED,
-                                "what the process that runs says is not "
-                                "understood");
+    return is_known
+               ? ST_OK
+               : fault_set(
+                     reterr, ST_UNSUPPORTED,
+                     "the running process sent an invalid handover message");
 }
 
 bool handover_done(void)

@@ -67,7 +67,8 @@ static void leave_out(struct other *o, const char *why)
     if (!o->over) {
         o->over = true;
         if (why != NULL) {
-            log_info("the initial check leaves out member %" PRIx64 ": %s",
+            log_info("the initial corruption check skips member %" PRIx64
+                     ": %s",
                      o->id, why);
         }
         if (--o->check->open_count == 0) {
@@ -89,12 +90,12 @@ static void answered(struct grpc_client_call *call, struct bytes message)
             f.number == 3 && f.type == WIRE_VARINT ? f.value : compacted;
     }
     if (r.failed || compacted != (uint64_t)c->own.compact_revision) {
-        leave_out(o, "it has compacted its history up to another revision");
+        leave_out(o, "its history is compacted at a different revision");
     } else if (hash != c->own.hash) {
-        c->status =
-            fault_set(&c->fault, ST_CORRUPT,
-                      "member %" PRIx64 " has something else at revision %lld",
-                      o->id, (long long)c->own.hash_revision);
+        c->status = fault_set(&c->fault, ST_CORRUPT,
+                              "member %" PRIx64
+                              " has a different KV hash at revision %lld",
+                              o->id, (long long)c->own.hash_revision);
         leave_out(o, NULL);
     } else {
         leave_out(o, NULL);
@@ -131,7 +132,7 @@ static void patience_is_over(void *arg)
 {
     struct initial_check *c = arg;
     for (size_t i = 0; i < c->others_count; i++) {
-        leave_out(&c->others[i], "it does not answer in time");
+        leave_out(&c->others[i], "it did not respond in time");
     }
 }
 
@@ -161,7 +162,7 @@ static void ask(struct initial_check *c, const struct admin_member *m)
     c->open_count++;
     if (grpc_conn_open(c->dialer, &options, &o->conn, &fault) != ST_OK) {
         o->conn = NULL;
-        leave_out(o, "it has not said where clients are served");
+        leave_out(o, "it has no usable client URL");
     }
 }
 
@@ -189,7 +190,7 @@ static void listed(struct kv_call *call)
 {
     struct admin_members *m = container_of(call, struct admin_members, call);
     struct initial_check *c = container_of(m, struct initial_check, members);
-    if (!back(c, call, "the members are not known")) {
+    if (!back(c, call, "cannot list the members")) {
         return;
     }
     c->open_count = 1; /* nothing ends before all are asked */
@@ -211,7 +212,7 @@ static void hashed(struct kv_call *call)
 {
     struct admin_hash *hash = container_of(call, struct admin_hash, call);
     struct initial_check *c = container_of(hash, struct initial_check, own);
-    if (back(c, call, "what is stored here cannot be read")) {
+    if (back(c, call, "cannot read the local store")) {
         c->members = (struct admin_members){.call.done = listed,
                                             .op = ADMIN_MEMBER_LIST};
         c->waiting = &c->members.call;

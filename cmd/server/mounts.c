@@ -126,16 +126,16 @@ static void say_trouble(struct mount *m)
 {
     const char *trouble = fs_watch_trouble(m->fs);
     if (trouble != NULL && m->trouble == NULL) {
-        log_warn("'%s' hears of no changes: %s; it asks again and again",
+        log_warn("mount '%s' is missing change notifications: %s; retrying",
                  m->path, trouble);
     } else if (trouble == NULL && m->trouble != NULL) {
-        log_info("'%s' hears of changes again", m->path);
+        log_info("mount '%s' receives change notifications again", m->path);
     }
     m->trouble = trouble;
     const size_t killed = fs_holders_killed(m->fs);
     if (killed != m->killed) {
-        log_warn("%zu processes were killed: their locks on files of '%s' "
-                 "could not be kept",
+        log_warn("killed %zu processes whose locks on files in '%s' could not "
+                 "be kept (lost_locks=kill)",
                  killed - m->killed, m->path);
     }
     m->killed = killed;
@@ -148,17 +148,17 @@ static void say_users(struct mount *m)
     const int64_t now_ns = refused != m->refused ? loop_now_ns() : 0;
     if (refused != m->refused &&
         (m->refused == 0 || now_ns - m->refused_ns >= REFUSED_NS)) {
-        log_warn("'%s' refused %zu times what the store does not permit, the "
-                 "last time because %s",
+        log_warn("mount '%s' denied %zu operations that the store's roles do "
+                 "not permit, most recently because %s",
                  m->path, refused - m->refused, last);
         m->refused = refused;
         m->refused_ns = now_ns;
     }
     const char *trouble = fs_usermap_trouble(m->fs);
     if (trouble != NULL && m->map_trouble == NULL) {
-        log_warn("'%s' keeps to the users that it had: %s", m->path, trouble);
+        log_warn("mount '%s' keeps its previous usermap: %s", m->path, trouble);
     } else if (trouble == NULL && m->map_trouble != NULL) {
-        log_info("'%s' has read its users again", m->path);
+        log_info("mount '%s' reloaded its usermap", m->path);
     }
     m->map_trouble = trouble;
 }
@@ -176,8 +176,8 @@ static bool turn_over(void *arg)
         }
         if (m->fs != NULL && fs_ended(m->fs)) {
             mount_close(m);
-            log_warn("'%s' was unmounted by somebody else; %s", m->path,
-                     all->alive > 0 ? "the other mounts go on"
+            log_warn("'%s' was unmounted by another process; %s", m->path,
+                     all->alive > 0 ? "the other mounts continue"
                                     : "no mount is left");
         }
         if (m->fs != NULL) {
@@ -203,8 +203,8 @@ static const char *advice(enum status st)
     }
     if (st == ST_DENIED) {
         return geteuid() == 0
-                   ? "; the container needs the right to mount (SYS_ADMIN)"
-                   : "; install fuse3, and mount at a directory of your own";
+                   ? "; the container needs the SYS_ADMIN capability to mount"
+                   : "; install fuse3, and mount on a directory that you own";
     }
     return "";
 }
@@ -214,7 +214,8 @@ static enum status take(struct mount *m, const struct handover_mount *from,
 {
     const int fd = fcntl(from->fd, F_DUPFD_CLOEXEC, 3);
     if (fd < 0) {
-        return fault_sys(reterr, errno, "cannot take '%s'", m->path);
+        return fault_sys(reterr, errno, "cannot take over the mount '%s'",
+                         m->path);
     }
     const enum status st =
         fs_take_over(m->all->kv, fd, buf_bytes(&from->state), m->all->options,
@@ -270,8 +271,8 @@ static void warn_of_request_timeouts(void)
         FILE *f = fopen(path, "re");
         if (f != NULL && fgets(text, sizeof text, f) != NULL &&
             strtoul(text, NULL, 10) != 0) {
-            log_warn("the kernel ends a mount when somebody waits longer for a "
-                     "lock than fs.fuse.%s=%lu seconds: sysctl -w fs.fuse.%s=0 "
+            log_warn("the kernel aborts a mount when a lock wait exceeds "
+                     "fs.fuse.%s=%lu seconds: run sysctl -w fs.fuse.%s=0 "
                      "before mounting",
                      names[i], strtoul(text, NULL, 10), names[i]);
         }

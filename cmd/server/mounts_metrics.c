@@ -15,21 +15,24 @@ static const struct {
     {                                                                          \
         "keelfs_mount_" name, help, offsetof(struct fs_figures, field)         \
     }
-    ROW("revision", revision, "Last revision that the mount knows."),
-    ROW("has_leader", has_leader, "Whether a leader is known."),
+    ROW("revision", revision, "Latest revision that the mount has seen."),
+    ROW("has_leader", has_leader,
+        "Whether the mount knows of a leader (1 or 0)."),
     ROW("stale_since_seconds", stale_since_s,
         "Unix time since which the mount shows the last known state, or 0."),
-    ROW("nodes", nodes, "Files and directories that the kernel knows."),
+    ROW("nodes", nodes, "Inodes that the kernel references."),
     ROW("open_files", files, "Open files."),
     ROW("open_files_bytes", values_bytes,
-        "Values that open files keep, whatever is written or compacted since."),
-    ROW("unsaved_bytes", unsaved_bytes, "Bytes written and not published."),
-    ROW("listings_bytes", listings_bytes, "Names that open directories keep."),
+        "Values pinned by open files, even if overwritten or compacted since."),
+    ROW("unsaved_bytes", unsaved_bytes,
+        "Bytes written but not yet committed to the store."),
+    ROW("listings_bytes", listings_bytes,
+        "Directory entries held by open directories."),
     ROW("changes_bytes", changes_bytes,
-        "Changes that nobody has read from .keelfs/log."),
-    ROW("txns_bytes", txns_bytes, "Transactions that .keelfs/txn keeps."),
-    ROW("requests", requests, "Requests of the kernel under way."),
-    ROW("replays", replays, "Changes that inotify is still to report."),
+        "Changes not yet read from .keelfs/log."),
+    ROW("txns_bytes", txns_bytes, "Transactions held by .keelfs/txn."),
+    ROW("requests", requests, "FUSE requests in flight."),
+    ROW("replays", replays, "Changes queued for delivery to inotify."),
 #undef ROW
 };
 

@@ -68,7 +68,7 @@ static enum status add_place(struct places *all, const struct place *place,
     for (size_t i = 0; i < all->count; i++) {
         if (clash(&all->list[i], place)) {
             return fault_set(reterr, ST_INVALID,
-                             "cannot listen at both %s and %s",
+                             "cannot listen on both %s and %s",
                              all->list[i].text, place->text);
         }
     }
@@ -166,17 +166,17 @@ static bool is_held_by_third(union peer_socket_address wanted)
 
 static enum status refuse_held(const char *text, struct fault *reterr)
 {
-    return fault_set(reterr, ST_BUSY,
-                     "cannot listen at %s: the address is "
-                     "already in use by another process",
-                     text);
+    return fault_set(
+        reterr, ST_BUSY,
+        "cannot listen on %s: the address is already in use by another process",
+        text);
 }
 
 static enum status check_path(const char *path, struct fault *reterr)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     if (strlen(path) >= sizeof address.sun_path) {
-        return fault_sys(reterr, ENAMETOOLONG, "cannot listen at %s", path);
+        return fault_sys(reterr, ENAMETOOLONG, "cannot listen on %s", path);
     }
     (void)stpcpy(address.sun_path, path);
     const struct sockaddr *any = (const struct sockaddr *)&address;
@@ -189,9 +189,9 @@ static enum status check_path(const char *path, struct fault *reterr)
     if (fd >= 0 && bind(fd, any, sizeof address) == 0) {
         (void)unlink(path);
     } else if (errno != EADDRINUSE) {
-        st = fault_sys(reterr, errno, "cannot listen at %s", path);
+        st = fault_sys(reterr, errno, "cannot listen on %s", path);
     } else if (lstat(path, &info) == 0 && !S_ISSOCK(info.st_mode)) {
-        st = fault_sys(reterr, EEXIST, "cannot listen at %s", path);
+        st = fault_sys(reterr, EEXIST, "cannot listen on %s", path);
     } else if (connect(fd, any, sizeof address) == 0 &&
                getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &holder, &size) == 0 &&
                holder.pid != handover_old_process()) {
@@ -232,7 +232,7 @@ static enum status check_address(struct loop *loop, struct place *place,
                    sizeof is_shared) != 0 ||
         bind(fd, &address.any, size) != 0) {
         st = errno != EADDRINUSE
-                 ? fault_sys(reterr, errno, "cannot listen at %s", text)
+                 ? fault_sys(reterr, errno, "cannot listen on %s", text)
              : is_held_by_third(address) ? refuse_held(text, reterr)
                                          : ST_OK;
     }
@@ -333,11 +333,11 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
     const bool has_peers =
         others != NULL ? others[0] != '\0' : o->named_cluster;
     if (has_peers && drops_peer_urls(o)) {
-        return fault_set(reterr, ST_INVALID,
-                         "the other members connect to %s, where "
-                         "--listen-peer-urls would no longer listen; listen at "
-                         "both, and run `member update` first",
-                         handover_own_urls());
+        return fault_set(
+            reterr, ST_INVALID,
+            "the other members connect to %s, where --listen-peer-urls would "
+            "no longer listen; listen on both, and run `member update` first",
+            handover_own_urls());
     }
     const char *const lists[] = {
         o->client_urls_given ? o->listen_client_urls : "", o->listen_http_urls,

@@ -85,12 +85,12 @@ struct server {
 static const char *advice(enum status why)
 {
     if (why == ST_NO_SPACE) {
-        return "; make room on that file system and start again: what was "
-               "acknowledged is kept";
+        return "; free some space on that file system and restart: "
+               "acknowledged writes are safe";
     }
     if (why == ST_IO) {
-        return "; look at the disk (dmesg), then start again: what was "
-               "acknowledged is kept";
+        return "; check the disk (dmesg), then restart: acknowledged writes "
+               "are safe";
     }
     if (why == ST_CORRUPT) {
         return "; do not delete anything: copy the data directory, then "
@@ -154,7 +154,7 @@ static void node_has_failed(void *arg, enum status why,
                             const struct fault *fault)
 {
     struct server *s = arg;
-    log_error("the node has stopped: %s%s", fault->text, advice(why));
+    log_error("the member has stopped: %s%s", fault->text, advice(why));
     /* Who was removed has done what it should: nobody shall start it again. */
     stop(s, why == ST_MEMBER_NOT_FOUND ? 0 : 1);
 }
@@ -184,8 +184,8 @@ static void stop_waiting_for_successor(struct server *s)
 static void successor_timed_out(void *arg)
 {
     struct server *s = arg;
-    log_error("the new process was not ready within %d s and is killed; this "
-              "one goes on",
+    log_error("reload failed: the new process was not ready within %d s and "
+              "was killed; this process continues",
               HANDOVER_TIMEOUT_S);
     stop_waiting_for_successor(s);
     handover_cancel(&s->successor);
@@ -201,11 +201,12 @@ static void successor_speaks(void *arg, int fd)
         return;
     }
     if (!handover_is_wanted(&s->successor)) {
-        log_error("the new process has ended before it was ready; this one "
-                  "goes on");
+        log_error("reload failed: the new process exited before it was ready; "
+                  "this process continues");
         return;
     }
-    log_info("process %ld goes on with the mounts", (long)s->successor.pid);
+    log_info("handover complete: process %ld goes on with the mounts",
+             (long)s->successor.pid);
     s->stopping = true;
     clients_drain(s->clients);
     s->patience = loop_timer_new(s->loop, begin_to_pause, s);
@@ -227,12 +228,14 @@ static void begin_to_hand_over(struct server *s)
 {
     struct fault why;
     if (!s->serves || !s->may_reload || s->stopping || s->successor.pid != 0) {
-        log_warn("SIGUSR2: not now");
+        log_warn("SIGUSR2 ignored: the server is starting, stopping or already "
+                 "reloading; retry later");
     } else if (mounts_trouble(s->mounts) != NULL) {
-        log_error("no other process could go on with the mounts: %s",
-                  mounts_trouble(s->mounts));
+        log_error(
+            "reload refused: a new process could not serve the mounts: %s",
+            mounts_trouble(s->mounts));
     } else if (start_successor(s, &why) != ST_OK) {
-        log_error("no other process can go on with the mounts: %s", why.text);
+        log_error("reload failed: %s", why.text);
         s->successor.pid = 0;
     } else {
         s->speaks =
@@ -263,8 +266,9 @@ static void signalled(void *arg, int signal)
         begin_to_hand_over(s);
         return;
     }
-    log_info("SIG%s: unmounting and stopping (once more: at once)",
-             sigabbrev_np(signal));
+    log_info(
+        "SIG%s: unmounting and stopping (send it again to exit immediately)",
+        sigabbrev_np(signal));
     if (s->successor.pid != 0) {
         stop_waiting_for_successor(s);
         handover_cancel(&s->successor);
@@ -293,12 +297,13 @@ static void checked(void *arg, enum status st, const struct fault *fault)
 {
     struct server *s = arg;
     if (st != ST_OK) {
-        log_error("the initial check failed, and nobody is served: %s%s",
+        log_error("the initial corruption check failed, so clients are not "
+                  "served: %s%s",
                   fault->text, advice(st));
         stop(s, 1);
         return;
     }
-    log_info("the initial check found nothing");
+    log_info("the initial corruption check passed");
     s->is_checked = s->ready = true;
 }
 
@@ -311,7 +316,7 @@ static enum status open_clients(struct server *s, struct fault *reterr)
 
 static void defragmented(struct kv_call *call)
 {
-    log_info("the store was defragmented: %s", status_text(call->status));
+    log_info("startup defragmentation finished: %s", status_text(call->status));
 }
 
 static void defragment(struct server *s)
@@ -477,7 +482,7 @@ static enum status cannot_start(const struct server_options *o, enum status st,
                                 const struct fault *why, struct fault *reterr)
 {
     return fault_set(reterr, st,
-                     "cannot start a node with its data in '%s': %s%s",
+                     "cannot start the member with its data in '%s': %s%s",
                      o->data_dir, why->text, advice(st));
 }
 
@@ -523,7 +528,7 @@ static enum status start_node(struct server *s, struct fault *reterr)
                           .from_anywhere = s->options->tls.any_peer_address};
     options.keeps_last_known = keeps_last_known(s);
     options.taking_over = progress_moved;
-    progress_begin("taking over from etcd", NULL);
+    progress_begin("migrating from etcd", NULL);
     enum status st = node_start(s->loop, &options, node_is_ready,
                                 node_has_failed, s, &s->node, &why);
     progress_end();
@@ -546,7 +551,7 @@ static enum status start_node(struct server *s, struct fault *reterr)
     if (st != ST_OK) {
         return st;
     }
-    log_info("member '%s' runs with its data in '%s'; waiting for a leader",
+    log_info("member '%s' started with its data in '%s'; waiting for a leader",
              options.name, options.data_dir);
     return ST_OK;
 }
@@ -716,9 +721,10 @@ static int serve_on(const struct server_options *o,
         } else if (signals_came()) {
             log_info("stopped");
         } else {
-            log_error("the new process has ended before it served the mounts, "
-                      "or was killed after %d s; this one goes on",
-                      HANDOVER_TIMEOUT_S);
+            log_error(
+                "reload failed: the new process exited before it served the "
+                "mounts, or was killed after %d s; this process continues",
+                HANDOVER_TIMEOUT_S);
             more = true;
         }
     }
@@ -741,7 +747,7 @@ static void warn_line(void *arg, const char *line)
 static void warn_unknown(void *arg, const char *name)
 {
     (void)arg;
-    log_warn("%s: no flag has this variable; it is ignored", name);
+    log_warn("%s: unknown environment variable, ignored", name);
 }
 
 static enum status check_places(const struct server_options *o,
@@ -752,14 +758,14 @@ static enum status check_places(const struct server_options *o,
     const size_t files_count = server_tls_files(o, files);
     size_t count = 0;
     for (size_t i = 0; i < files_count; i++) {
-        needed[count++] =
-            (struct path_needed){.what = "a certificate, key or list",
-                                 .path = files[i],
-                                 .advice = "put it elsewhere"};
+        needed[count++] = (struct path_needed){
+            .what = "a certificate, key or revocation list",
+            .path = files[i],
+            .advice = "put it elsewhere"};
     }
     if (o->wal_dir[0] != '\0') {
         needed[count++] =
-            (struct path_needed){.what = "the directory of the log",
+            (struct path_needed){.what = "the WAL directory",
                                  .path = o->wal_dir,
                                  .advice = "give another --wal-dir",
                                  .is_data = true};
@@ -767,7 +773,7 @@ static enum status check_places(const struct server_options *o,
     for (size_t i = 0; i < o->log_outputs_count; i++) {
         if (server_options_is_log_file(o->log_outputs[i])) {
             needed[count++] =
-                (struct path_needed){.what = "the log",
+                (struct path_needed){.what = "the log file",
                                      .path = o->log_outputs[i],
                                      .advice = "give another --log-outputs"};
         }
@@ -788,8 +794,7 @@ static enum status check_places(const struct server_options *o,
 static void warn_about_places(const struct server_options *o)
 {
     if (o->mounts_count == 0 && o->listen_client_urls[0] == '\0') {
-        log_warn("neither --mount nor --listen-client-urls names a place "
-                 "where the keystore is served");
+        log_warn("nothing to serve: set --mount or --listen-client-urls");
     }
     for (size_t i = 0; i < o->mounts_count; i++) {
         if (!handover_is_offered() && paths_hides_files(o->mounts[i])) {
@@ -799,8 +804,8 @@ static void warn_about_places(const struct server_options *o)
         }
     }
     if (o->quota_bytes > (UINT64_C(8) << 30) && o->quota_bytes != UINT64_MAX) {
-        log_warn("--quota-backend-bytes is more than the 8 GiB that etcd "
-                 "recommends at most");
+        log_warn("--quota-backend-bytes exceeds etcd's recommended maximum of "
+                 "8 GiB");
     }
 }
 
@@ -818,7 +823,7 @@ static enum status stay_in_memory(struct fault *reterr)
     }
     return mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) == 0
                ? ST_OK
-               : fault_sys(reterr, errno, "--memory-mlock cannot be done");
+               : fault_sys(reterr, errno, "--memory-mlock: cannot lock memory");
 }
 
 /* 2 for flags that are wrong, 1 for places that are. */

@@ -240,10 +240,10 @@ static void on_files(void *arg, bool are_good, const char *text)
 {
     const char *whose = arg;
     if (are_good) {
-        log_info("certificates for %s were read again: %s", whose, text);
+        log_info("reloaded the certificates for %s: %s", whose, text);
     } else {
-        log_warn("changed certificates for %s cannot be used, and the former "
-                 "ones stay: %s",
+        log_warn("cannot use the changed certificates for %s, so the previous "
+                 "ones stay in use: %s",
                  whose, text);
     }
 }
@@ -329,7 +329,7 @@ static enum status open_jwt(const char *token, struct jwt **ret,
                ? ST_OK
                : fault_set(reterr, ST_INVALID,
                            "--auth-token is '%s': it must be simple, or jwt "
-                           "and its options",
+                           "followed by its options",
                            token);
 }
 
@@ -358,7 +358,7 @@ enum status server_tls_open(const struct server_options *o,
         st = open_peers(o, ret, reterr);
     }
     if (st == ST_OK && o->initial_check && ret->clients != NULL) {
-        static char whose[] = "comparing members";
+        static char whose[] = "the initial corruption check";
         st = open_one(&o->tls.asking, whose, &ret->asking, reterr);
     }
     if (st == ST_OK) {
@@ -424,8 +424,8 @@ static void warn_idle(const char *urls, const char *cert_file, const char *flag)
     size_t size;
     const char *url = first_url(urls, false, &size);
     if (url != NULL && cert_file[0] != '\0') {
-        log_warn("%.*s is served without TLS, in spite of --%s: only https:// "
-                 "and unixs:// have it",
+        log_warn("%.*s is served without TLS despite --%s: use an https:// or "
+                 "unixs:// URL",
                  (int)size, url, flag);
     }
 }
@@ -450,12 +450,11 @@ static void warn_unjudged(const struct tls_options *t, bool is_auto,
     const bool makes_own = is_auto && t->cert_file[0] == '\0';
     if ((t->crl_file[0] != '\0' || wants_certificates(t)) &&
         (makes_own || !t->verify)) {
-        log_warn("the flags that say which certificates of %s are good have "
-                 "no effect: %s",
-                 whose,
-                 makes_own ? "where certificates are made here nobody is "
-                             "verified"
-                           : "nobody has to show one");
+        log_warn(
+            "the flags that restrict the certificates of %s have no effect: %s",
+            whose,
+            makes_own ? "certificates are not verified with automatic TLS"
+                      : "no certificate is required");
     }
 }
 
@@ -471,9 +470,9 @@ void server_tls_warn(const struct server_options *o)
         url = open_url(lists[i], &size);
     }
     if (url != NULL) {
-        log_warn("%.*s is open to others and served without TLS: whoever is on "
-                 "the way can read and change everything (https://, "
-                 "--cert-file, --peer-cert-file)",
+        log_warn("%.*s is reachable from the network and served without TLS: "
+                 "anyone on the network path can read and modify all traffic "
+                 "(use https:// with --cert-file or --peer-cert-file)",
                  (int)size, url);
         return;
     }

@@ -103,7 +103,7 @@ static int run_command(const struct command *c, int argc, char *const *argv)
         (void)fail(c, fault.text);
         exit_status = 2;
     } else if (file == NULL) {
-        (void)fail(c, "give the name of one file");
+        (void)fail(c, "exactly one snapshot file is required");
         exit_status = usage(c, stderr, 2);
     } else {
         exit_status = c->run(&f, file);
@@ -117,7 +117,7 @@ static int run_command(const struct command *c, int argc, char *const *argv)
 
 static const struct flag status_flags[] = {
     ROW(CHOICE, "write-out", "simple", "simple table json fields", "",
-        "form of the output"),
+        "Set the output format"),
 };
 
 static void print_status(const char *form, const struct snapshot_file_info *i)
@@ -173,23 +173,24 @@ static int run_status(const struct flags *f, const char *file)
 
 static const struct flag restore_flags[] = {
     ROW(TEXT, "data-dir", "", "", "",
-        "the new data directory; without it, the name with '.etcd' behind it"),
+        "Create this data directory; default NAME.etcd"),
     ROW(TEXT, "name", "default", "", "",
         "name the member to restore; not needed if the snapshot has only one"),
     ROW(WORDS, "initial-cluster", "", "", "",
         "list the new cluster's members as name=URL, separated by commas; "
         "without it, the snapshot's voting members"),
     ROW(TEXT, "initial-cluster-token", "etcd-cluster", "", "",
-        "what tells this cluster from others with the same members"),
+        "Distinguish this cluster from others with the same members"),
     ROW(URLS, "initial-advertise-peer-urls", "http://localhost:2380", "", "",
-        "this member's URLs for the others, as in initial-cluster"),
+        "Set this member's peer URLs, as listed in --initial-cluster"),
     ROW(BOOL, "skip-hash-check", "false", "", "",
-        "accept a file whose SHA-256 is wrong; its contents are verified "
-        "still"),
+        "Accept a file whose SHA-256 is missing or wrong; its contents are "
+        "still verified"),
     ROW(COUNT, "bump-revision", "0", "", "",
-        "how much higher the revision is to be than the snapshot's"),
+        "Increase the revision by this amount"),
     ROW(BOOL, "mark-compacted", "false", "", "",
-        "history up to there is compacted, so that watches and caches notice"),
+        "Mark history up to the new revision as compacted, so that watchers "
+        "and caches resynchronize"),
 };
 
 static bool has_all(const char *list, const char *parts)
@@ -252,8 +253,7 @@ static enum status restore(const struct restore_options *o,
     if (o->mark_compacted != (o->bump_revision > 0)) {
         return fault_set(
             reterr, ST_INVALID,
-            "--bump-revision and --mark-compacted belong together: "
-            "give both or neither");
+            "--bump-revision and --mark-compacted must be given together");
     }
     return restore_snapshot(o, ret, reterr);
 }

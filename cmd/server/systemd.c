@@ -91,7 +91,7 @@ static struct notify *connect_to_manager(void)
     struct notify *n = xcalloc(1, sizeof *n);
     n->fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (n->fd < 0 || !address_of(text, &n->to, &n->to_size)) {
-        log_warn("NOTIFY_SOCKET is '%s', which is no unix socket", text);
+        log_warn("NOTIFY_SOCKET is '%s', which is not a unix socket", text);
         notify_free(n);
         return NULL;
     }
@@ -140,8 +140,9 @@ void notify_successor(pid_t pid)
 static void tell_ready(const struct notify *n, const char *line)
 {
     if (!tell(n, line)) {
-        log_warn("the service manager is not told that the server is ready: %s",
-                 strerror(errno));
+        log_warn(
+            "cannot notify the service manager that the server is ready: %s",
+            strerror(errno));
     }
 }
 

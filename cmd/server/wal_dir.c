@@ -22,7 +22,7 @@ static enum status make(const char *path, struct fault *reterr)
     }
     return mkdir(path, 0700) == 0 || errno == EEXIST
                ? ST_OK
-               : fault_sys(reterr, errno, "cannot make the directory '%s'",
+               : fault_sys(reterr, errno, "cannot create the directory '%s'",
                            path);
 }
 
@@ -39,17 +39,17 @@ static enum status find(const char *link, const char *wanted, char *ret,
     const int error = errno;
     const ssize_t length = readlink(link, target, sizeof target - 1);
     if (error != ENOENT) {
-        return fault_sys(reterr, error, "cannot look at '%s'", link);
+        return fault_sys(reterr, error, "cannot access '%s'", link);
     }
     if (length < 0) {
         return ST_OK; /* a new member */
     }
     target[length] = '\0';
     if (strcmp(target, wanted) == 0) {
-        return fault_set(reterr, ST_NOT_FOUND,
-                         "the log of this member was in '%s', which is gone: "
-                         "is its disk mounted?",
-                         wanted);
+        return fault_set(
+            reterr, ST_NOT_FOUND,
+            "this member's WAL directory '%s' is missing: is its disk mounted?",
+            wanted);
     }
     return unlink(link) == 0
                ? ST_OK
@@ -89,9 +89,9 @@ static enum status beside_etcds(const char *data, const char *wanted,
     *ret_done = has_etcds_log(wanted);
     if (!*ret_done && is_new) {
         return fault_set(reterr, ST_INVALID,
-                         "'%s' has etcd's log, and --wal-dir '%s' has not: "
-                         "start without --wal-dir; to have the log there "
-                         "later, stop the member, and mv '%s/wal' '%s'",
+                         "'%s' holds etcd's WAL, but --wal-dir '%s' does not: "
+                         "start without --wal-dir; to move the WAL later, stop "
+                         "the member and run mv '%s/wal' '%s'",
                          member, wanted, data, wanted);
     }
     if (!*ret_done) {
@@ -99,22 +99,20 @@ static enum status beside_etcds(const char *data, const char *wanted,
     }
     if (is_new && symlink(wanted, link) != 0) {
         const enum status st =
-            errno != EEXIST ? fault_sys(reterr, errno,
-                                        "cannot make the link "
-                                        "'%s'",
-                                        link)
-                            : paths_resolve(link, now, sizeof now, reterr);
+            errno != EEXIST
+                ? fault_sys(reterr, errno, "cannot create the link '%s'", link)
+                : paths_resolve(link, now, sizeof now, reterr);
         if (st != ST_OK || strcmp(now, wanted) != 0) {
             return st != ST_OK
                        ? st
                        : fault_set(reterr, ST_INVALID,
-                                   "both '%s' and --wal-dir '%s' have a log of "
-                                   "etcd's: move the older one away",
+                                   "both '%s' and --wal-dir '%s' hold an etcd "
+                                   "WAL: move the older one away",
                                    link, wanted);
         }
     }
-    log_warn("--wal-dir '%s' has etcd's log, which stays as it is: the log of "
-             "this member is in '%s/wal'",
+    log_warn("--wal-dir '%s' holds etcd's WAL, which is left unchanged: this "
+             "member's WAL is in '%s/wal'",
              wanted, data);
     return ST_OK;
 }
@@ -134,8 +132,8 @@ enum status wal_dir_place(const char *data_dir, const char *wal_dir,
         return st;
     }
     if (paths_is_below(wanted, data)) {
-        log_warn("--wal-dir '%s' is in the data directory: the log is in "
-                 "'%s/wal' there",
+        log_warn("--wal-dir '%s' is inside the data directory: using '%s/wal' "
+                 "instead",
                  wal_dir, data_dir);
         return ST_OK;
     }
@@ -152,13 +150,13 @@ enum status wal_dir_place(const char *data_dir, const char *wal_dir,
     }
     if (now[0] != '\0') {
         return fault_set(reterr, ST_INVALID,
-                         "the log of this member is in '%s', and not in "
-                         "--wal-dir '%s': move it there first (mv '%s' '%s')",
+                         "this member's WAL is in '%s', not in --wal-dir '%s': "
+                         "move it there first (mv '%s' '%s')",
                          now, wal_dir, now, wal_dir);
     }
     st = make(wanted, reterr);
     if (st == ST_OK && symlink(wanted, link) != 0) {
-        st = fault_sys(reterr, errno, "cannot make the link '%s'", link);
+        st = fault_sys(reterr, errno, "cannot create the link '%s'", link);
     }
     return st == ST_OK ? disk_sync_directory(data, reterr) : st;
 }

@@ -69,24 +69,22 @@ static const char *trouble(const struct kv_status *s, size_t n)
         bool applies;
         const char *text;
     } troubles[] = {
-        {s->corrupt,
-         "alarm CORRUPT: the state of this member differs from the "
-         "others', it serves nothing; remove it from the cluster and "
-         "add it again with an empty data directory"},
-        {s->leader == 0,
-         "no leader is known: the quorum is lost, this member is cut "
-         "off, or an election is under way"},
+        {s->corrupt, "alarm CORRUPT: this member's data differs from the other "
+                     "members', so it serves no requests; remove it from the "
+                     "cluster and add it again with an empty data directory"},
+        {s->leader == 0, "no leader is known: the quorum is lost, this member "
+                         "is partitioned, or an election is in progress"},
         {s->leader != 0 && s->unreachable_since_ns != 0,
          "the leader does not respond: the quorum is lost, or this member is "
          "cut off"},
         {s->leader != 0 && !s->writable && s->unreachable_since_ns == 0,
-         "this member takes no writes: it is stopping"},
-        {s->disk_full, "the disk under the store is full"},
+         "this member accepts no writes: it is stopping"},
+        {s->disk_full, "the store's disk is full"},
         {s->quota_bytes != 0 && s->used_bytes >= s->quota_bytes && !s->no_space,
-         "the store has reached its quota: only deleting is possible"},
+         "the store has reached its quota: only deletes are accepted"},
         {s->no_space,
-         "alarm NOSPACE: a member's store has reached its quota: only "
-         "deleting is possible until there is room; delete, then compact"},
+         "alarm NOSPACE: a member's store has reached its quota: only deletes "
+         "are accepted until space is freed; delete keys, then compact"},
     };
     for (size_t i = 0; i < count_of(troubles); i++) {
         if (troubles[i].applies && n-- == 0) {
@@ -191,7 +189,7 @@ static void add_health(const struct fs *fs, const struct kv_status *s,
     if (s->no_state) {
         add(to, "this member has not received the cluster's data yet");
     } else if (s->behind) {
-        add(to, "this member is far behind the leader: reads are slow or old "
+        add(to, "this member is far behind the leader: reads are slow or stale "
                 "until it has caught up");
     }
     if (to->size == 0) {

@@ -156,7 +156,8 @@ static enum status read_json(struct fs_txn *t, struct bytes *data,
 {
     const struct fs_host *host = t->fs->options.host;
     if (host == NULL) {
-        return fault_set(reterr, ST_UNSUPPORTED, "this mount reads no JSON");
+        return fault_set(reterr, ST_UNSUPPORTED,
+                         "this mount does not support JSON transactions");
     }
     take_json(t, data);
     return t->state == WHOLE ? host->read_txn(buf_bytes(&t->rest), &t->spec,
@@ -224,8 +225,8 @@ static void take(struct fs_txn *t, struct bytes data)
     }
     if (t->fs->txns_bytes > FS_TXNS_BYTES_MAX) {
         fail(t, ENOMEM,
-             "answers that nobody has read, or whose files are "
-             "still open, take too much memory");
+             "transaction responses use too much memory: read them and close "
+             "their files");
         return;
     }
     if (t->state == GATHERS) {
@@ -235,8 +236,8 @@ static void take(struct fs_txn *t, struct bytes data)
     }
     if (st == ST_OK && t->state == WHOLE && !is_blank(data)) {
         st = fault_set(&fault, ST_INVALID,
-                       "behind the transaction there is more: read its answer "
-                       "before you write the next one");
+                       "unexpected data after the transaction: read its "
+                       "response before writing the next one");
     }
     if (st != ST_OK) {
         fail(t, errno_of(st), fault.text);
@@ -307,8 +308,8 @@ static void run_free(void *memory)
         const bool told = r->call->flags == FS_TXN_READS &&
                           r->call->request.canceled == ST_TIMEOUT;
         fail(r->txn, ETIMEDOUT,
-             "it was given up while it was under way: whether it was carried "
-             "out is not known");
+             "the transaction was interrupted or timed out in flight: it may "
+             "or may not have been applied");
         r->txn->error = told ? 0 : r->txn->error;
     }
     if (r->txn != NULL) {
@@ -410,7 +411,7 @@ static void linearize(const struct kv_txn_spec *spec)
 static void run(struct fs_call *c, struct fs_txn *t)
 {
     if (!is_inside(t->fs, &t->spec)) {
-        fail(t, EACCES, "a key is outside of what is mounted here");
+        fail(t, EACCES, "a key is outside the mounted prefix");
         reply(c);
         return;
     }
@@ -434,9 +435,9 @@ static void go_on(struct fs_call *c)
     }
     if (t->state == GATHERS && t->size > 0 && c->flags != FS_TXN_CLOSES) {
         fail(t, EINVAL,
-             t->json ? "the JSON value does not end"
-                     : "the text ends early: each of its three parts, also an "
-                       "empty one, ends with an empty line");
+             t->json ? "the JSON value is incomplete"
+                     : "the transaction is incomplete: each of its three "
+                       "parts, even an empty one, must end with an empty line");
     }
     if (t->state == WHOLE) {
         run(c, t);
@@ -472,8 +473,8 @@ void fs_txn_carry(struct fs_carry *c, struct fs_txn *t)
     CARRY(c, t->begin);
     if (c->loads && asks) {
         fail(t, EIO,
-             "the node goes on in another process, which has not got what was "
-             "written before: write the transaction again");
+             "the server was reloaded and lost the transaction written so far: "
+             "write it again");
     } else if (c->loads && t->answer.size > 0) {
         t->state = ANSWERED;
         count_bytes(t, t->answer.capacity);

@@ -64,11 +64,13 @@ static enum status start_worker(struct fs_helpers *all, struct fs_worker *w,
     w->results = all->results[1];
     if (pipe2(w->orders, O_CLOEXEC) != 0) {
         w->orders[0] = w->orders[1] = -1;
-        return fault_sys(reterr, errno, "cannot make a pipe for replays");
+        return fault_sys(reterr, errno,
+                         "cannot create a pipe for inotify events");
     }
     const int error = pthread_create(&w->thread, NULL, fs_worker_main, w);
     if (error != 0) {
-        return fault_sys(reterr, error, "cannot start a replay helper");
+        return fault_sys(reterr, error,
+                         "cannot start an inotify worker thread");
     }
     w->started = true;
     /* It says who it is, once it has let go of all descriptors. */
@@ -79,8 +81,9 @@ static enum status start_worker(struct fs_helpers *all, struct fs_worker *w,
     } while (size < 0 && errno == EINTR);
     must(size == sizeof self);
     if (!w->isolated) {
-        return fault_set(reterr, ST_DENIED,
-                         "a replay helper cannot get descriptors of its own");
+        return fault_set(
+            reterr, ST_DENIED,
+            "an inotify worker thread cannot unshare its file descriptors");
     }
     return ST_OK;
 }
@@ -103,7 +106,8 @@ enum status fs_helpers_start(struct fs *fs, struct fault *reterr)
     all->looker.orders[0] = all->looker.orders[1] = -1;
     fs->helpers = all;
     if (pipe2(all->results, O_CLOEXEC) != 0) {
-        return fault_sys(reterr, errno, "cannot make a pipe for replays");
+        return fault_sys(reterr, errno,
+                         "cannot create a pipe for inotify events");
     }
     for (size_t i = 0; i < FS_HELPERS; i++) {
         const enum status st = start_worker(all, &all->workers[i], reterr);
@@ -116,7 +120,8 @@ enum status fs_helpers_start(struct fs *fs, struct fault *reterr)
         return st;
     }
     if (fcntl(all->results[0], F_SETFL, O_NONBLOCK) != 0) {
-        return fault_sys(reterr, errno, "cannot set up a pipe for replays");
+        return fault_sys(reterr, errno,
+                         "cannot set up a pipe for inotify events");
     }
     return ST_OK;
 }

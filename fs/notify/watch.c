@@ -748,7 +748,8 @@ static void on_end(struct kv_watch *watch, enum status why,
 const char *fs_watch_trouble(const struct fs *fs)
 {
     if (fs->replay != NULL && fs->replay->overflowed) {
-        return "more changes than inotify can be told of: some are not told";
+        return "the inotify event queue overflowed, and some events were "
+               "dropped";
     }
     return fs->feed == NULL || fs->feed->watching ? NULL : fs->feed->trouble;
 }

@@ -111,8 +111,8 @@ static enum status refuse_failed(const struct posix_file *f,
                                  struct fault *reterr)
 {
     return fault_set(reterr, ST_IO,
-                     "an earlier sync of '%s/%s' failed: what the disk holds "
-                     "is unknown until the file is read again",
+                     "an earlier sync of '%s/%s' failed: its contents on disk "
+                     "are unknown until the file is read again",
                      path_of(f), f->name);
 }
 
@@ -426,7 +426,8 @@ static enum status open_directory(struct posix_disk *d, struct fault *reterr)
             return st;
         }
     } else if (errno != EEXIST) {
-        return fault_sys(reterr, errno, "cannot make directory '%s'", d->path);
+        return fault_sys(reterr, errno, "cannot create directory '%s'",
+                         d->path);
     }
     d->fd = open(d->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (d->fd < 0) {

@@ -415,14 +415,14 @@ static enum status read_line(struct txn_text *t, struct bytes line,
 {
     struct kv_op op = {.type = KV_OP_RANGE};
     if (line.size > 0 && memchr(line.data, 0, line.size) != NULL) {
-        return wrong(t, TXN_BAD_LINE, reterr, "a line has a zero byte", "");
+        return wrong(t, TXN_BAD_LINE, reterr, "a line contains a NUL byte", "");
     }
     const char *text = arena_text(&t->kept, line);
     const bool blank = text[strspn(text, " \t")] == '\0';
     if (t->part == TXN_WHOLE) {
         return blank ? ST_OK
                      : wrong(t, TXN_BAD_LINE, reterr,
-                             "behind the transaction there is more: ", text);
+                             "unexpected text after the transaction: ", text);
     }
     if (blank) {
         t->part++;

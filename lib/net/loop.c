@@ -33,13 +33,13 @@ enum status loop_new(const struct loop_options *options, struct loop **ret,
     int error = uv_loop_init(&l->uv);
     if (error < 0) {
         free(l);
-        return fault_sys(reterr, -error, "cannot make an event loop");
+        return fault_sys(reterr, -error, "cannot create an event loop");
     }
     error = uv_async_init(&l->uv, &l->wake, woken);
     if (error < 0) {
         must(uv_loop_close(&l->uv) == 0);
         free(l);
-        return fault_sys(reterr, -error, "cannot make an event loop");
+        return fault_sys(reterr, -error, "cannot create an event loop");
     }
     /* Neither of these can fail: they make no system call. */
     must(uv_timer_init(&l->uv, &l->alarm) == 0);

@@ -40,7 +40,7 @@ enum status proto_unpack(const ProtobufCMessageDescriptor *type,
     ProtobufCMessage *m =
         protobuf_c_message_unpack(type, &budget->allocator, from.size, data);
     if (m == NULL) {
-        return fault_set(reterr, ST_INVALID, "cannot unpack a %s of %zu bytes",
+        return fault_set(reterr, ST_INVALID, "cannot decode a %s of %zu bytes",
                          type->name, from.size);
     }
     *ret = m;

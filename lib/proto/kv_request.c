@@ -5,7 +5,7 @@
 
 static enum status invalid(struct fault *reterr, const char *message)
 {
-    return fault_set(reterr, ST_INVALID, "not a %s", message);
+    return fault_set(reterr, ST_INVALID, "not a valid %s", message);
 }
 
 bool kv_request_next(struct wire_reader *r, uint64_t bytes_fields,

@@ -39,7 +39,7 @@ void kv_request_memory_fini(struct kv_request_memory *m)
 
 static enum status invalid(const struct txn_decoder *d, const char *message)
 {
-    return fault_set(d->reterr, ST_INVALID, "not a %s", message);
+    return fault_set(d->reterr, ST_INVALID, "not a valid %s", message);
 }
 
 /* --- compares --- */
@@ -125,7 +125,8 @@ static enum status decode_nested(struct txn_decoder *d, struct bytes message,
 {
     if (depth == KV_TXN_DEPTH_MAX) {
         return fault_set(d->reterr, ST_TOO_MANY_OPS,
-                         "more than %d transactions in each other", depth);
+                         "transactions are nested more than %d levels deep",
+                         depth);
     }
     struct kv_txn_spec *txn = take(d->memory, 1, sizeof *txn);
     ret->type = KV_OP_TXN;

@@ -109,7 +109,7 @@ static MUST_USE enum status count_known(struct scan *s, struct level *l,
     const bool repeated = known->label == PROTOBUF_C_LABEL_REPEATED;
     const bool packed = repeated && f->type != wanted && f->type == WIRE_BYTES;
     if (f->type != wanted && !packed) {
-        return invalid(s, l, "a field of another type");
+        return invalid(s, l, "a field has the wrong wire type");
     }
     size_t *seen = &l->seen[known - l->type->fields];
     if (repeated) {
@@ -118,11 +118,11 @@ static MUST_USE enum status count_known(struct scan *s, struct level *l,
         s->memory += count * ELEMENT_SIZE;
         *seen += count;
         if (*seen > s->limits->repeats_max) {
-            return too_large(s, l, "elements of one field",
+            return too_large(s, l, "elements in one field",
                              s->limits->repeats_max);
         }
     } else if (++*seen > 1 && known->type == PROTOBUF_C_TYPE_MESSAGE) {
-        return invalid(s, l, "a singular message given twice");
+        return invalid(s, l, "a non-repeated message field occurs twice");
     }
     if (known->type == PROTOBUF_C_TYPE_STRING ||
         known->type == PROTOBUF_C_TYPE_BYTES) {
@@ -158,7 +158,7 @@ scan_field(struct scan *s, struct level *l,
 {
     struct wire_field f;
     if (!wire_next(&l->in, &f) || f.type == WIRE_GROUP) {
-        return invalid(s, l, "a field that is not well formed");
+        return invalid(s, l, "a field is malformed");
     }
     l->fields++;
     if (++s->fields > s->limits->fields_max) {
@@ -196,14 +196,13 @@ static MUST_USE enum status scan_levels(struct scan *s, struct level *stack)
         }
         if (inside != NULL) {
             if (depth == s->limits->depth_max) {
-                return too_large(s, l, "levels of messages", depth);
+                return too_large(s, l, "levels of nested messages", depth);
             }
             level_begin(s, &stack[depth], inside, content);
             depth++;
         }
         if (s->memory > s->limits->memory_max) {
-            return too_large(s, l, "bytes when unpacked",
-                             s->limits->memory_max);
+            return too_large(s, l, "bytes when decoded", s->limits->memory_max);
         }
     }
     return ST_OK;
@@ -220,8 +219,8 @@ enum status proto_scan(const ProtobufCMessageDescriptor *type,
     struct scan s = {.limits = limits, .reterr = reterr};
     if (message.size > limits->size_max) {
         return fault_set(reterr, ST_TOO_LARGE,
-                         "a %s of %zu bytes, more than %zu", type->name,
-                         message.size, limits->size_max);
+                         "a %s of %zu bytes exceeds the limit of %zu",
+                         type->name, message.size, limits->size_max);
     }
     level_begin(&s, &stack[0], type, message);
     const enum status st = scan_levels(&s, stack);

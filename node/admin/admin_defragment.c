@@ -70,7 +70,7 @@ static void worked(struct lane_job *job)
     if (d->leaves) {
         end(d, d->leaves_with);
     } else if (d->status != ST_OK) {
-        log_warn("the store is not defragmented: %s", d->fault.text);
+        log_warn("defragmentation failed: %s", d->fault.text);
         end(d, d->status);
     } else if (d->switched) {
         end(d, ST_OK);
@@ -89,7 +89,7 @@ static bool start(struct defragment_op *d, void (*run)(struct lane_job *job))
     d->job = (struct lane_job){.run = run, .done = worked};
     const enum status st = lane_run(&d->upkeep->slow, &d->job, &d->fault);
     if (st != ST_OK) {
-        log_warn("the store is not defragmented: %s", d->fault.text);
+        log_warn("defragmentation failed: %s", d->fault.text);
         end(d, st);
         return false;
     }
@@ -112,7 +112,7 @@ static bool try_begin(struct defragment_op *d)
         return false; /* after the flush, or the other one */
     }
     if (st != ST_OK) {
-        log_warn("the store is not defragmented: %s", d->fault.text);
+        log_warn("defragmentation failed: %s", d->fault.text);
         end(d, st);
         return true;
     }
@@ -135,7 +135,8 @@ static void switch_files(struct defragment_op *d)
         return;
     }
     const uint64_t size = file_size(u);
-    log_info("the store's file has %llu bytes instead of %llu, after %.1f s",
+    log_info("defragmentation finished: the store's file has %llu bytes "
+             "instead of %llu, after %.1f s",
              (unsigned long long)size, (unsigned long long)d->size_before,
              (double)(loop_now_ns() - d->began_ns) / 1e9);
     d->switched = true;
@@ -156,8 +157,8 @@ static bool turn(struct upkeep *u, struct upkeep_op *op)
         return try_begin(d);
     }
     if (store_defragment_is_outrun(d->defragment) && !d->copied) {
-        log_warn("the store is not defragmented: it is written to faster than "
-                 "it can be copied; try again when there is less to do");
+        log_warn("defragmentation failed: the store is written faster than it "
+                 "can be copied; retry under a lighter load");
         upkeep_give_up(u, op, ST_TOO_MANY);
         return true;
     }
@@ -205,7 +206,7 @@ static void leave(struct upkeep *u, struct upkeep_op *op)
 static void disk_full(struct upkeep *u, struct upkeep_op *op)
 {
     if (!defragment_of(op)->switched) {
-        log_warn("the store is not defragmented: the disk is full");
+        log_warn("defragmentation failed: the disk is full");
         upkeep_give_up(u, op, ST_NO_SPACE);
     }
 }

@@ -41,7 +41,7 @@ static void end(struct hash_op *h)
         call->hash_revision = h->hash.revision;
     }
     if (h->status == ST_CORRUPT || h->status == ST_IO) {
-        log_error("the store cannot be hashed: %s", h->fault.text);
+        log_error("cannot compute the KV hash: %s", h->fault.text);
     }
     upkeep_end(h->upkeep, &h->op, h->status);
 }

@@ -62,7 +62,7 @@ static void was_read(struct lane_job *job)
     if (s->leaves) {
         upkeep_end(s->upkeep, &s->op, ST_STOPPED);
     } else if (s->status != ST_OK) {
-        log_error("a snapshot ends: %s", s->fault.text);
+        log_error("snapshot aborted: %s", s->fault.text);
         upkeep_end(s->upkeep, &s->op, s->status);
     }
 }
@@ -73,7 +73,7 @@ static void begin_reading(struct snapshot_op *s)
     s->job = (struct lane_job){.run = read_next, .done = was_read};
     const enum status st = lane_run(&s->upkeep->pieces, &s->job, &fault);
     if (st != ST_OK) {
-        log_error("a snapshot cannot be read: %s", fault.text);
+        log_error("cannot read the snapshot: %s", fault.text);
         s->leaves = true;
         upkeep_end(s->upkeep, &s->op, st);
         return;
@@ -90,7 +90,7 @@ static enum status begin_saving(struct snapshot_op *s, struct store *store,
     if (st != ST_OK) {
         free(m);
         return fault_set(reterr, ST_CORRUPT,
-                         "the store's record of the members cannot be read");
+                         "cannot read the membership record in the store");
     }
     struct etcd_member *list = xcalloc(m->count + 1, sizeof *list);
     for (size_t i = 0; i < m->count; i++) {
@@ -138,7 +138,7 @@ static void begin(struct upkeep *u, struct upkeep_op *op)
         s->compact ? upkeep_begin_backup(u, op, &s->backup, &fault)
                    : begin_saving(s, u->node->store, unix_now_ns(), &fault);
     if (st != ST_OK) {
-        log_error("a snapshot cannot be taken: %s", fault.text);
+        log_error("cannot take a snapshot: %s", fault.text);
         upkeep_end(u, op, st);
         return;
     }
@@ -221,7 +221,7 @@ static void tick(struct upkeep *u, struct upkeep_op *op, int64_t now_ns)
 {
     struct snapshot_op *s = snapshot_of(op);
     if (!s->wanted && op->call != NULL && now_ns - s->moved_ns > IDLE_NS) {
-        log_warn("a snapshot ends: its reader has not moved for a minute");
+        log_warn("snapshot aborted: the client read nothing for a minute");
         upkeep_give_up(u, op, ST_TIMEOUT);
     }
 }

@@ -10,13 +10,13 @@ static void done(struct kv_call *call)
     struct upkeep *u = container_of(compact, struct upkeep, auto_compact);
     u->auto_compact_out = false;
     if (call->status == ST_OK) {
-        log_info("history before revision %lld is compacted",
+        log_info("compacted the history before revision %lld",
                  (long long)compact->revision);
     }
     if (call->status == ST_OK || call->status == ST_COMPACTED) {
         compactor_done(&u->compactor, loop_now_ns(), compact->revision);
     } else if (call->status != ST_STOPPED) {
-        log_warn("history before revision %lld was not compacted: %s",
+        log_warn("cannot compact the history before revision %lld: %s",
                  (long long)compact->revision, status_text(call->status));
     }
 }

@@ -60,22 +60,22 @@ static void tell(const struct check *c, enum verdict verdict)
 {
     switch (verdict) {
     case VERDICT_EQUAL:
-        log_debug("the members' states agree at revision %lld",
+        log_debug("the members' KV hashes match at revision %lld",
                   (long long)c->revision);
         return;
     case VERDICT_UNDECIDED:
-        log_warn("members' states differ at revision %lld; too few answered "
-                 "to tell who is wrong",
+        log_warn("the members' KV hashes differ at revision %lld; too few "
+                 "members responded to identify the corrupt one",
                  (long long)c->revision);
         return;
     case VERDICT_WRONG:
-        log_error("members' states differ at revision %lld",
+        log_error("the members' KV hashes differ at revision %lld",
                   (long long)c->revision);
         return;
     case VERDICT_NOBODY:
-        log_error("members' states differ at revision %lld, and no majority "
-                  "agrees: none of them is to be believed; stop them, compare "
-                  "their data, and restore the cluster from a snapshot",
+        log_error("the members' KV hashes differ at revision %lld, and no "
+                  "majority agrees, so no member can be trusted; stop them, "
+                  "compare their data, and restore the cluster from a snapshot",
                   (long long)c->revision);
         return;
     }

@@ -61,7 +61,7 @@ static enum status add_address(struct bytes url, char *to, size_t size,
         snprintf(to + used, size - used, "%s%.*s", used > 0 ? "," : "",
                  (int)address.size, (const char *)address.data);
     if (added < 0 || (size_t)added >= size - used) {
-        return fault_set(reterr, ST_INVALID, "too many addresses in one place");
+        return fault_set(reterr, ST_INVALID, "the list of URLs is too long");
     }
     return ST_OK;
 }
@@ -140,7 +140,7 @@ static enum status give_ids(struct members *m, const char *name,
         if (i > 0 && m->list[i].id == m->list[i - 1].id) {
             return fault_set(reterr, ST_INVALID,
                              "two members of the initial cluster have the same "
-                             "id: change a name");
+                             "ID: change a name");
         }
         ret->voters[i] = m->list[i].id;
         (void)snprintf(ret->names[i], sizeof ret->names[i], "%.*s",
@@ -162,8 +162,8 @@ enum status identity_derive(const char *name, const char *token,
     enum status st = parse(initial_cluster, m, reterr);
     if (st == ST_OK && member_named(m, bytes_of(name)) == NULL) {
         st = fault_set(reterr, ST_INVALID,
-                       "the initial cluster '%s' does not name this member, "
-                       "'%s': give --name one of its names",
+                       "the initial cluster '%s' does not list this member, "
+                       "'%s': set --name to one of its names",
                        initial_cluster, name);
     }
     if (st == ST_OK) {

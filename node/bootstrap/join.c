@@ -46,7 +46,7 @@ static enum status read_answer(const struct asked *a, struct join_result *ret,
                    membership_read(r.left, ret->members) == ST_OK
                ? ST_OK
                : fault_set(reterr, ST_INVALID,
-                           "%s does not say who its members are", a->addresses);
+                           "%s returned an invalid member list", a->addresses);
 }
 
 /* --- new --- */
@@ -99,7 +99,7 @@ static enum status check_answer(const struct identity *id,
                ? membership_check_newcomer(heard->members, id->member_id,
                                            reterr)
                : fault_set(reterr, ST_INVALID,
-                           "member %llx was in this cluster before, and was "
+                           "member %llx was in this cluster before and was "
                            "removed: add it again (member add), and start it "
                            "with --initial-cluster-state=existing",
                            (unsigned long long)id->member_id);
@@ -243,10 +243,10 @@ static enum status check_answers(const struct join_result *sum,
     return heard >= wanted
                ? ST_OK
                : fault_set(reterr, ST_NOT_FOUND,
-                           "cannot join: only %zu of the voting members "
-                           "answer, and %zu have to, to be sure that this one "
-                           "was never in the cluster before; name all of them "
-                           "in --initial-cluster, and start it when they run",
+                           "cannot join: only %zu voting members respond, and "
+                           "%zu are needed to confirm that this member was "
+                           "never in the cluster; list all of them in "
+                           "--initial-cluster, and retry when they are running",
                            heard, wanted);
 }
 
@@ -330,7 +330,7 @@ static enum status ask_others(const char *name, const char *initial_cluster,
     struct asked *list = xcalloc(ADDRESSES_MAX, sizeof *list);
     size_t count = 0;
     (void)!fault_set(reterr, ST_NOT_FOUND,
-                     "--initial-cluster names nobody but this member");
+                     "--initial-cluster lists no other member");
     for (const char *at = initial_cluster;
          *at != '\0' && count < ADDRESSES_MAX;) {
         const size_t part = strcspn(at, ",");
@@ -368,10 +368,10 @@ enum status join_existing(const char *name, const char *advertised,
     if (st == ST_OK && ret->answered_count > 0) {
         st = join_take_place(ret, advertised, reterr);
     } else {
-        st = fault_set(reterr, st != ST_OK ? st : ST_NOT_FOUND,
-                       "cannot join: no member of the cluster answers; the "
-                       "last attempt: %s",
-                       last.text);
+        st = fault_set(
+            reterr, st != ST_OK ? st : ST_NOT_FOUND,
+            "cannot join: no member of the cluster responds; last error: %s",
+            last.text);
     }
     if (st != ST_OK) {
         free(ret->members);

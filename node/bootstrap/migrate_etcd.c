@@ -61,7 +61,7 @@ static enum status read_db(void *arg, uint64_t at, uint8_t *to, size_t size,
     }
     return got == size
                ? ST_OK
-               : fault_set(reterr, ST_CORRUPT, "'%s' is cut", t->db_path);
+               : fault_set(reterr, ST_CORRUPT, "'%s' is truncated", t->db_path);
 }
 
 static enum status open_db(struct taking *t, struct fault *reterr)
@@ -72,14 +72,14 @@ static enum status open_db(struct taking *t, struct fault *reterr)
     t->db_fd = open(t->db_path, O_RDONLY | O_CLOEXEC);
     if (t->db_fd < 0 && errno == ENOENT) {
         return fault_set(reterr, ST_NOT_FOUND,
-                         "'%s' is etcd's, and has no '%s': bring it back, or "
-                         "give another --data-dir",
+                         "'%s' is an etcd directory, but '%s' is missing: "
+                         "restore it, or use another --data-dir",
                          t->member, t->db_path);
     }
     if (t->db_fd < 0 || fstat(t->db_fd, &info) != 0) {
         return fault_sys(reterr, errno,
-                         "cannot open '%s' of an etcd member (give another "
-                         "--data-dir, if this is none)",
+                         "cannot open etcd's '%s' (if this is not an etcd data "
+                         "directory, use another --data-dir)",
                          t->db_path);
     }
     /* etcd holds this lock for as long as it runs; so do we, as readers. */
@@ -239,8 +239,8 @@ static enum status fill_store(struct taking *t, struct fault *reterr)
     if (st == ST_OK) {
         struct store_stats stats;
         store_stats(store, &stats);
-        log_info("taken over from etcd: %llu keys at revision %lld, as member "
-                 "%llx of cluster %llx; etcd's files in '%s' stay as they are",
+        log_info("migrated from etcd: %llu keys at revision %lld, as member "
+                 "%llx of cluster %llx; etcd's files in '%s' are unchanged",
                  (unsigned long long)stats.keys_count,
                  (long long)store_revision(store),
                  (unsigned long long)identity.member_id,
@@ -258,7 +258,9 @@ static enum status give_names(const struct taking *t, struct fault *reterr)
     enum status st = disk_sync_directory(t->building.path, reterr);
     for (size_t i = 0; i < count_of(to) && st == ST_OK; i++) {
         if (rename(from[i], to[i]) != 0) {
-            return fault_sys(reterr, errno, "cannot give '%s' its name", to[i]);
+            return fault_sys(reterr, errno,
+                             "cannot rename the restored directory to '%s'",
+                             to[i]);
         }
         st = disk_sync_directory(t->dir->path, reterr);
     }
@@ -443,10 +445,9 @@ static enum status choose(const struct taking *t, bool *ret_joins,
             return st;
         }
         if (r.heard < others && rounds % TELL_ROUNDS == 1) {
-            log_info("taking over from etcd: %zu of the %zu other voting "
-                     "members have been started with keelfs, which all have "
-                     "to be (or give --force-new-cluster to one, to go on "
-                     "without the others)",
+            log_info("migrating from etcd: %zu of the %zu other voting members "
+                     "run keelfs; start all of them with keelfs, or give one "
+                     "--force-new-cluster to continue without the others",
                      r.heard, others);
         }
     }

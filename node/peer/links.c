@@ -190,7 +190,8 @@ void node_links_turn(struct node *n)
     }
     buf_clear(&n->refused);
     if (receiver_has_told(n->receiver) && !replica_snapshot_waits(n->replica)) {
-        log_info("the state that arrived is not needed: its entries came");
+        log_info(
+            "discarding the received snapshot: the log has already caught up");
         node_forget_state(n);
         receiver_drop(n->receiver);
     }
@@ -324,7 +325,7 @@ bool node_can_grow(void *arg)
     struct node *n = arg;
     struct fault fault;
     if (n->peers == NULL && start(n, &fault) != ST_OK) {
-        log_error("no member can be added: %s", fault.text);
+        log_error("cannot add a member: %s", fault.text);
         return false;
     }
     return true;

@@ -71,14 +71,14 @@ static void on_message(void *arg, uint64_t from, enum peer_stream stream,
         return;
     }
     if (raft_codec_decode(frame, &m, &fault) != ST_OK) {
-        log_warn("a message of member %llx is dropped: %s",
+        log_warn("dropped a message from member %llx: %s",
                  (unsigned long long)from, fault.text);
         return;
     }
     if (m.type == RAFT_MSG_SNAPSHOT) {
         /* It would have to be installed, and nothing came with it: a state and
          * its message come as a transfer (node/snapshot/transfer.h). */
-        log_warn("member %llx announces a state without sending one",
+        log_warn("member %llx announced a snapshot without sending it",
                  (unsigned long long)from);
     } else if (m.to == p->member_id) {
         p->options.receive(p->options.arg, &m);
@@ -201,7 +201,7 @@ static void send_now(struct peers *p, struct raft_message *take)
     const enum status st = raft_codec_encode(take, &frame, &fault);
     raft_message_fini(take);
     if (st != ST_OK) {
-        log_error("a message to member %llx cannot be sent: %s",
+        log_error("cannot send a message to member %llx: %s",
                   (unsigned long long)to, fault.text);
         buf_fini(&frame);
         return;
@@ -260,7 +260,7 @@ static enum status make_alarm(struct peers *p, struct loop *loop,
     p->alarm_ns = INT64_MAX;
     p->alarm_fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
     if (p->alarm_fd < 0) {
-        return fault_sys(reterr, errno, "cannot make a timer");
+        return fault_sys(reterr, errno, "cannot create a timer");
     }
     p->alarm = loop_poll_start(loop, p->alarm_fd, on_alarm, p);
     loop_poll_does(p->alarm, LOOP_PEERS);

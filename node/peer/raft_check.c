@@ -25,7 +25,7 @@ static MUST_USE enum status check_entries(const struct raft_message *m,
     const struct raft_entries *entries = &m->entries;
     if (entries->count > RAFT_CODEC_ENTRIES_MAX) {
         return fault_set(reterr, ST_TOO_LARGE,
-                         "%zu entries in one message, more than %zu",
+                         "a message has %zu entries; the limit is %zu",
                          entries->count, RAFT_CODEC_ENTRIES_MAX);
     }
     for (size_t i = 0; i < entries->count; i++) {
@@ -55,15 +55,16 @@ static MUST_USE enum status check_conf(const struct raft_conf_state *c,
         c->voters_outgoing_count > RAFT_MEMBERS_MAX ||
         c->learners_next_count > RAFT_MEMBERS_MAX) {
         return fault_set(reterr, ST_TOO_LARGE,
-                         "a configuration with more than %d members in a set",
+                         "a configuration has more than %d members in one set",
                          RAFT_MEMBERS_MAX);
     }
     if (!is_ascending(c->voters, c->voters_count) ||
         !is_ascending(c->learners, c->learners_count) ||
         !is_ascending(c->voters_outgoing, c->voters_outgoing_count) ||
         !is_ascending(c->learners_next, c->learners_next_count)) {
-        return fault_set(reterr, ST_INVALID,
-                         "a set of a configuration is not ascending");
+        return fault_set(
+            reterr, ST_INVALID,
+            "the member IDs of a configuration are not in ascending order");
     }
     return ST_OK;
 }
@@ -73,15 +74,15 @@ enum status raft_codec_check(const struct raft_message *m, struct fault *reterr)
     const unsigned type = (unsigned)m->type;
     if (type >= RAFT_MSG_TYPES || raft_message_type_is_local(m->type)) {
         return fault_set(reterr, ST_INVALID,
-                         "a message of type %u (%s) is not for the network",
+                         "message type %u (%s) is not valid between members",
                          type, raft_message_type_name(m->type));
     }
     if (m->responses_count > 0) {
-        return fault_set(reterr, ST_INVALID, "a message with responses");
+        return fault_set(reterr, ST_INVALID,
+                         "a message has local responses attached");
     }
     if (!is_member_id(m->to) || !is_member_id(m->from)) {
-        return fault_set(reterr, ST_INVALID,
-                         "no member has the id of a message's %s",
+        return fault_set(reterr, ST_INVALID, "a message has an invalid %s ID",
                          is_member_id(m->to) ? "sender" : "target");
     }
     if ((m->snapshot != NULL) != (m->type == RAFT_MSG_SNAPSHOT)) {
@@ -90,9 +91,10 @@ enum status raft_codec_check(const struct raft_message *m, struct fault *reterr)
                          m->snapshot != NULL ? "with" : "without");
     }
     if (payload_bytes(m->context).size > RAFT_CODEC_CONTEXT_SIZE_MAX) {
-        return fault_set(
-            reterr, ST_TOO_LARGE, "a context of %zu bytes, more than %zu",
-            payload_bytes(m->context).size, RAFT_CODEC_CONTEXT_SIZE_MAX);
+        return fault_set(reterr, ST_TOO_LARGE,
+                         "a message context has %zu bytes; the limit is %zu",
+                         payload_bytes(m->context).size,
+                         RAFT_CODEC_CONTEXT_SIZE_MAX);
     }
     if (m->snapshot != NULL) {
         const enum status st = check_conf(&m->snapshot->conf, reterr);

@@ -154,7 +154,7 @@ enum status raft_codec_encode(const struct raft_message *m, struct buf *to,
     const size_t size = size_message(m, snapshot.size);
     if (size > RAFT_CODEC_SIZE_MAX) {
         st = fault_set(reterr, ST_TOO_LARGE,
-                       "a message of %zu bytes, more than %zu", size,
+                       "a message has %zu bytes; the limit is %zu", size,
                        RAFT_CODEC_SIZE_MAX);
     } else {
         uint8_t *at = buf_extend(to, size);
@@ -168,7 +168,7 @@ enum status raft_codec_encode(const struct raft_message *m, struct buf *to,
 
 static MUST_USE enum status invalid(struct fault *reterr, const char *what)
 {
-    return fault_set(reterr, ST_INVALID, "%s that is not well formed", what);
+    return fault_set(reterr, ST_INVALID, "%s is malformed", what);
 }
 
 #define FIELD(n) (UINT64_C(1) << (n))
@@ -229,7 +229,7 @@ static MUST_USE enum status add_entry(struct raft_entries *to,
 {
     if (to->count == RAFT_CODEC_ENTRIES_MAX) {
         return fault_set(reterr, ST_INVALID,
-                         "a message with more than %zu entries",
+                         "a message has more than %zu entries",
                          RAFT_CODEC_ENTRIES_MAX);
     }
     if (to->count == to->capacity) {
@@ -252,7 +252,7 @@ static MUST_USE enum status add_id(struct ids *to, uint64_t id,
 {
     if (to->count == RAFT_MEMBERS_MAX) {
         return fault_set(reterr, ST_INVALID,
-                         "a configuration with more than %d members in a set",
+                         "a configuration has more than %d members in one set",
                          RAFT_MEMBERS_MAX);
     }
     to->list[to->count++] = id;
@@ -431,12 +431,12 @@ enum status raft_codec_decode(struct bytes from, struct raft_message *ret,
     struct raft_message m = {.type = RAFT_MSG_HUP};
     if (from.size > RAFT_CODEC_SIZE_MAX) {
         return fault_set(reterr, ST_INVALID,
-                         "a message of %zu bytes, more than %zu", from.size,
+                         "a message has %zu bytes; the limit is %zu", from.size,
                          RAFT_CODEC_SIZE_MAX);
     }
     enum status st = take_message(from, &m, reterr);
     if (st == ST_OK && (unsigned)m.type >= RAFT_MSG_TYPES) {
-        st = fault_set(reterr, ST_INVALID, "a message of unknown type %u",
+        st = fault_set(reterr, ST_INVALID, "unknown message type %u",
                        (unsigned)m.type);
     }
     if (st == ST_OK) {

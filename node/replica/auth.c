@@ -150,7 +150,7 @@ enum status replica_encode_auth(struct replica *r,
     struct fault fault;
     const enum status st = replica_may_use(r, 2, &fault);
     if (st != ST_OK) {
-        log_warn("users and roles cannot be changed: %s", fault.text);
+        log_warn("cannot change users or roles: %s", fault.text);
         return st;
     }
     store_encode_auth(stamp, &call->spec, call->result.revision, &r->command);

@@ -42,10 +42,11 @@ enum status replica_may_use(const struct replica *r, unsigned format,
                             struct fault *reterr)
 {
     const struct membership_member *m = held_back_by(r, format);
-    return m == NULL ? ST_OK
-                     : fault_set(reterr, ST_OLD_MEMBER,
-                                 "member %llx (%s) is not connected, or of a "
-                                 "version that does not know this: upgrade all "
-                                 "members first",
-                                 (unsigned long long)m->id, m->name);
+    return m == NULL
+               ? ST_OK
+               : fault_set(
+                     reterr, ST_OLD_MEMBER,
+                     "member %llx (%s) is not connected, or its version does "
+                     "not support this feature: upgrade all members first",
+                     (unsigned long long)m->id, m->name);
 }

@@ -122,7 +122,7 @@ enum status replica_begin(struct replica *r,
     };
     st = raft_new(&config, &r->raft);
     if (st != ST_OK) {
-        return fault_set(reterr, st, "cannot start consensus from the log: %s",
+        return fault_set(reterr, st, "cannot start Raft from the WAL: %s",
                          status_text(st));
     }
     replica_begin_recovery(r);
@@ -160,8 +160,8 @@ enum status replica_receive(struct replica *r, const struct raft_message *m,
                                : raft_step(r->raft, m);
     if (st == ST_CORRUPT) {
         return fault_set(reterr, st,
-                         "member %llx contradicts what is committed here: one "
-                         "of the two has lost data it had promised to keep",
+                         "member %llx contradicts this member's committed log: "
+                         "one of the two has lost acknowledged data",
                          (unsigned long long)m->from);
     }
     if (st == ST_OK) {
@@ -250,7 +250,7 @@ static enum status deliver_responses(struct replica *r,
         const enum status st = raft_step(r->raft, response);
         if (st != ST_OK) {
             return fault_set(reterr, st,
-                             "consensus refused its own storage's answer: %s",
+                             "Raft rejected a response from local storage: %s",
                              status_text(st));
         }
     }

@@ -66,17 +66,16 @@ void replica_alarm_applied(struct replica *r,
 {
     const struct admin_alarm_member *a = &outcome->alarm;
     if (!store_has_alarm(r->store, a->member, a->type)) {
-        log_info("the %s alarm of member %llx is over", name_of(a->type),
+        log_info("the %s alarm of member %llx was cleared", name_of(a->type),
                  (unsigned long long)a->member);
         return;
     }
     log_warn("member %llx: alarm %s", (unsigned long long)a->member,
              name_of(a->type));
     if (a->type == ADMIN_ALARM_CORRUPT && a->member == r->options.member_id) {
-        log_error(
-            "the state of this member differs from the others': it serves "
-            "nothing more; remove it from the cluster and add it again "
-            "with an empty data directory");
+        log_error("this member's data differs from the other members', so it "
+                  "has stopped serving requests; remove it from the cluster "
+                  "and add it again with an empty data directory");
     }
 }
 
@@ -97,7 +96,8 @@ static void step_aside(struct replica *r, const struct raft_status *s)
         }
     }
     if (best.id != RAFT_NONE && s->transfer_to == RAFT_NONE) {
-        log_warn("leadership goes to member %llx", (unsigned long long)best.id);
+        log_warn("transferring the leadership to member %llx",
+                 (unsigned long long)best.id);
         raft_transfer_leader(r->raft, best.id);
     }
 }

@@ -144,9 +144,9 @@ static enum status check_against_store(const struct replica *r,
         (applied > 0 && term != store_applied_term(r->store))) {
         return fault_set(
             reterr, ST_CORRUPT,
-            "the log and the store do not belong together: the store has "
-            "applied entry %llu of term %llu, the log has %llu of term %llu "
-            "there; restore both from the same copy",
+            "the WAL and the store do not match: the store has applied entry "
+            "%llu of term %llu, but the WAL has entry %llu of term %llu; "
+            "restore both from the same backup",
             (unsigned long long)applied,
             (unsigned long long)store_applied_term(r->store),
             (unsigned long long)index, (unsigned long long)term);
@@ -191,7 +191,7 @@ enum status replica_fill_log(struct replica *r,
     }
     if (st != ST_OK) {
         return fault_set(reterr, ST_CORRUPT,
-                         "the log has a gap behind entry %llu",
+                         "the WAL has a gap after entry %llu",
                          (unsigned long long)r->before_index);
     }
     raft_entries_fini(&r->recovered);

@@ -88,10 +88,11 @@ static enum status exchange(struct node *n, struct store_import *import,
         st = store_open(n->dir.store, &n->store_options, &n->store, reterr);
     }
     if (st == ST_OK && store_applied_index(n->store) != at->index) {
-        st = fault_set(reterr, ST_CORRUPT,
-                       "the state installed is of entry %llu, not %llu",
-                       (unsigned long long)store_applied_index(n->store),
-                       (unsigned long long)at->index);
+        st =
+            fault_set(reterr, ST_CORRUPT,
+                      "the installed snapshot is at index %llu instead of %llu",
+                      (unsigned long long)store_applied_index(n->store),
+                      (unsigned long long)at->index);
     }
     return st;
 }
@@ -103,8 +104,8 @@ static void reopen(struct node *n, const struct fault *why)
     struct fault fault;
     if (store_open(n->dir.store, &n->store_options, &n->store, &fault) !=
         ST_OK) {
-        log_error("cannot install another member's state: %s; nor open the "
-                  "store again: %s",
+        log_error("cannot install the snapshot: %s; cannot reopen the store "
+                  "either: %s",
                   why->text, fault.text);
         must_fail(__FILE__, __LINE__, "there is a store to stop with");
     }
@@ -182,7 +183,7 @@ bool node_install(struct node *n)
     enum status st = install(n, &m, &fault);
     if (st == ST_OK) {
         st = replica_saved(n->replica, &m, &fault);
-        log_info("the state of entry %llu is in place",
+        log_info("the snapshot at index %llu is in place",
                  (unsigned long long)index);
     } else {
         raft_message_fini(&m);
@@ -204,7 +205,8 @@ enum status node_finish_install(struct node *n, struct fault *reterr)
     }
     if (st == ST_OK && store_applied_index(n->store) == index &&
         store_applied_term(n->store) == term) {
-        log_info("ending the installation of the state of entry %llu",
+        log_info("finishing the interrupted installation of the snapshot at "
+                 "index %llu",
                  (unsigned long long)index);
         st = wal_restart_at(n->wal, index, term, reterr);
         replica_recover_at(n->replica, index, term);

@@ -86,7 +86,7 @@ static void give_up(struct receiver *r, const char *why)
     if (!r->taking || r->gave_up) {
         return;
     }
-    log_warn("the state from member %llx was not taken: %s",
+    log_warn("failed to receive snapshot from member %llx: %s",
              (unsigned long long)r->from, why);
     say(r, TOPIC_STATE_FAILED, r->from, r->id, 0);
     if (worker_is_busy(r->worker)) {
@@ -132,7 +132,7 @@ static void complete(struct receiver *r)
     r->arrived_index = r->message.snapshot->index;
     r->told = false;
     r->taking = false;
-    log_info("the state of entry %llu is complete",
+    log_info("the transfer of the snapshot at index %llu is complete",
              (unsigned long long)r->arrived_index);
     answer_nearly(r, r->received);
 }
@@ -197,7 +197,7 @@ static void worked(struct worker_job *job)
         return;
     }
     if (was_last && !is_as_announced(r)) {
-        give_up(r, "it is of another entry than was announced");
+        give_up(r, "its index differs from the announced one");
         return;
     }
     r->moved_ns = loop_now_ns();
@@ -248,7 +248,7 @@ static void begin(struct receiver *r, uint64_t from, uint64_t id,
         clear(r); /* the sender began again */
     }
     if (raft_codec_decode(encoded, &m, &fault) != ST_OK) {
-        log_warn("member %llx announces a state wrongly: %s",
+        log_warn("member %llx sent an invalid snapshot announcement: %s",
                  (unsigned long long)from, fault.text);
         return;
     }
@@ -264,7 +264,7 @@ static void begin(struct receiver *r, uint64_t from, uint64_t id,
     r->from = from;
     r->id = id;
     r->moved_ns = loop_now_ns();
-    log_info("taking the state of entry %llu from member %llx",
+    log_info("Raft snapshot: taking the state of entry %llu from member %llx",
              (unsigned long long)r->message.snapshot->index,
              (unsigned long long)from);
     start(r, NULL);
@@ -278,7 +278,7 @@ static void add_piece(struct receiver *r, struct bytes bytes, bool is_last)
     r->received += bytes.size;
     r->ended = is_last;
     if (r->waiting + bytes.size > 4 * TRANSFER_WINDOW) {
-        give_up(r, "the sender does not wait for it to be taken");
+        give_up(r, "the sender exceeded the flow control window");
         return;
     }
     struct piece *p = xcalloc(1, sizeof *p);
@@ -335,7 +335,7 @@ void receiver_on_tick(struct receiver *r, int64_t now_ns)
 {
     if (r->taking &&
         now_ns - r->moved_ns > TRANSFER_IDLE_MS * INT64_C(1000000)) {
-        give_up(r, "nothing came for half a minute");
+        give_up(r, "no data arrived for 30 seconds");
     } else if (r->arrived != NULL && !r->told &&
                now_ns - r->moved_ns > TRANSFER_SIGN_MS * INT64_C(1000000)) {
         r->moved_ns = now_ns;

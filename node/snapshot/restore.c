@@ -40,7 +40,7 @@ static enum status make_parents(char *path, struct fault *reterr)
         if (mkdir(path, 0700) == 0) {
             st = disk_sync_parent(path, reterr);
         } else if (errno != EEXIST) {
-            st = fault_sys(reterr, errno, "cannot make '%s'", path);
+            st = fault_sys(reterr, errno, "cannot create '%s'", path);
         }
         *slash = '/';
     }
@@ -83,7 +83,7 @@ static enum status move_up(struct restore *r, struct fault *reterr)
         if (rename(from[moved], to[moved]) == 0) {
             moved++;
         } else {
-            st = fault_sys(reterr, errno, "cannot make '%s'", to[moved]);
+            st = fault_sys(reterr, errno, "cannot create '%s'", to[moved]);
         }
     }
     if (st == ST_OK) {
@@ -112,10 +112,12 @@ static enum status give_name(struct restore *r, struct fault *reterr)
     if (rename(r->building.path, to) != 0) {
         return errno == ENOTEMPTY || errno == EEXIST || errno == ENOTDIR
                    ? fault_set(reterr, ST_EXISTS,
-                               "'%s' came to be while its state was restored; "
-                               "nothing was changed",
+                               "another process created '%s' during the "
+                               "restore; nothing was changed",
                                to)
-                   : fault_sys(reterr, errno, "cannot give '%s' its name", to);
+                   : fault_sys(reterr, errno,
+                               "cannot rename the restored directory to '%s'",
+                               to);
     }
     return disk_sync_parent(to, reterr);
 }
@@ -231,8 +233,8 @@ static enum status import_db(struct restore *r, struct restore_result *ret,
     }
     st = etcd_db_load(&r->file.db, store, &how, &why);
     if (st != ST_OK) {
-        st = fault_set(reterr, st, "'%s' cannot be restored: %s", o->file,
-                       why.text);
+        st =
+            fault_set(reterr, st, "cannot restore '%s': %s", o->file, why.text);
     } else {
         st = store_set_identity(store, &identity, reterr);
     }

@@ -64,7 +64,7 @@ static void give_up(struct sender *s, const char *why)
     if (s->export == NULL || s->gave_up) {
         return;
     }
-    log_warn("the state for member %llx did not get there: %s",
+    log_warn("failed to send snapshot to member %llx: %s",
              (unsigned long long)s->member, why);
     if (worker_is_busy(s->worker)) {
         s->gave_up = true;
@@ -138,7 +138,8 @@ static bool send_begin(struct sender *s, struct raft_message *m,
 {
     struct raft_conf_state conf;
     if (!s->options.conf_at(s->options.arg, info->index, &conf)) {
-        log_error("who were members at entry %llu is not known any more",
+        log_error("cannot send snapshot: the membership at index %llu is no "
+                  "longer known",
                   (unsigned long long)info->index);
         return false;
     }
@@ -151,7 +152,7 @@ static bool send_begin(struct sender *s, struct raft_message *m,
     write_u64(&frame, s->id);
     struct fault fault;
     if (raft_codec_encode(m, &frame, &fault) != ST_OK) {
-        log_error("a snapshot message cannot be sent: %s", fault.text);
+        log_error("cannot send a snapshot message: %s", fault.text);
         buf_fini(&frame);
         return false;
     }
@@ -169,7 +170,7 @@ bool sender_begin(struct sender *s, struct store *store,
     const enum status st =
         store_export_begin(store, STORE_EXPORT_BLOCK_BYTES, &s->export, &fault);
     if (st != ST_OK) {
-        log_error("the state cannot be sent: %s", fault.text);
+        log_error("cannot send snapshot: %s", fault.text);
         s->export = NULL;
         raft_message_fini(take);
         return false;
@@ -188,7 +189,7 @@ bool sender_begin(struct sender *s, struct store *store,
         s->export = NULL;
         return false;
     }
-    log_info("sending the state of entry %llu to member %llx",
+    log_info("Raft snapshot: sending the state of entry %llu to member %llx",
              (unsigned long long)info.index, (unsigned long long)s->member);
     go_on(s);
     return true;
@@ -203,7 +204,7 @@ void sender_on_frame(struct sender *s, uint64_t from, enum topic what,
         return; /* of an earlier one */
     }
     if (what == TOPIC_STATE_FAILED) {
-        give_up(s, "the receiver could not take it");
+        give_up(s, "the receiver rejected it");
         return;
     }
     const uint64_t taken = read_u64(&r);
@@ -212,13 +213,14 @@ void sender_on_frame(struct sender *s, uint64_t from, enum topic what,
         return;
     }
     if (!reader_done(&r) || taken < s->taken || taken > s->sent) {
-        give_up(s, "the receiver's answer makes no sense");
+        give_up(s, "the receiver's response is invalid");
         return;
     }
     s->taken = taken;
     s->moved_ns = loop_now_ns();
     if (s->ended && s->taken == s->sent) {
-        log_info("member %llx has the state", (unsigned long long)s->member);
+        log_info("member %llx received the snapshot",
+                 (unsigned long long)s->member);
         over(s, true);
     } else {
         go_on(s);
@@ -241,7 +243,7 @@ static void has_sought(struct worker_job *job)
     } else if (s->status != ST_OK) {
         give_up(s, s->fault.text);
     } else if (!s->broken) { /* else it was lost again meanwhile */
-        log_info("sending the state to member %llx goes on at byte %llu",
+        log_info("resuming snapshot transfer to member %llx at byte %llu",
                  (unsigned long long)s->member, (unsigned long long)s->at);
         s->sent = s->at;
         go_on(s);
@@ -256,7 +258,7 @@ static void on_at(struct sender *s, uint64_t at)
         return; /* of an earlier question: it is asked again */
     }
     if (at < s->taken || at > s->sent) {
-        give_up(s, "the receiver's answer makes no sense");
+        give_up(s, "the receiver's response is invalid");
         return;
     }
     s->broken = false;
@@ -297,7 +299,7 @@ void sender_on_tick(struct sender *s, int64_t now_ns)
         return;
     }
     if (now_ns - s->moved_ns > TRANSFER_IDLE_MS * INT64_C(1000000)) {
-        give_up(s, "nothing was taken for half a minute");
+        give_up(s, "the receiver accepted no data for 30 seconds");
     } else if (s->broken || (now_ns - s->moved_ns > probe_ns &&
                              now_ns - s->probed_ns > probe_ns)) {
         s->probed_ns = now_ns;
@@ -307,7 +309,7 @@ void sender_on_tick(struct sender *s, int64_t now_ns)
 
 bool sender_stop(struct sender *s)
 {
-    give_up(s, "this member takes another's state itself");
+    give_up(s, "this member is installing a snapshot itself");
     return s->export == NULL;
 }
 

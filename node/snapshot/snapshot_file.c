@@ -22,10 +22,10 @@ static enum status read_at(const struct snapshot_file *f, uint64_t at,
     if (error != 0) {
         return fault_sys(reterr, error, "cannot read '%s'", f->path);
     }
-    return got == size
-               ? ST_OK
-               : fault_set(reterr, ST_CORRUPT,
-                           "'%s' became shorter while it was read", f->path);
+    return got == size ? ST_OK
+                       : fault_set(reterr, ST_CORRUPT,
+                                   "'%s' was truncated while it was being read",
+                                   f->path);
 }
 
 static enum status too_small(const struct snapshot_file *f,
@@ -132,9 +132,9 @@ enum status snapshot_file_open(struct snapshot_file *f, const char *path,
     }
     enum status st = ST_OK;
     if (fstat(f->fd, &file) != 0) {
-        st = fault_sys(reterr, errno, "cannot look at '%s'", path);
+        st = fault_sys(reterr, errno, "cannot access '%s'", path);
     } else if (!S_ISREG(file.st_mode)) {
-        st = fault_set(reterr, ST_INVALID, "'%s' is not a file", path);
+        st = fault_set(reterr, ST_INVALID, "'%s' is not a regular file", path);
     } else {
         f->info.size = (uint64_t)file.st_size;
         st = open_kind(f, reterr);
@@ -198,9 +198,9 @@ enum status snapshot_file_verify(const struct snapshot_file *f,
     uint8_t digest[SHA256_SIZE];
     if (!f->has_digest) {
         return fault_set(reterr, ST_INVALID,
-                         "'%s' has no SHA-256 at its end: it was not made by "
-                         "'snapshot save'; if it is the file of a member that "
-                         "was stopped, use --skip-hash-check",
+                         "'%s' has no SHA-256 trailer, so it was not written "
+                         "by 'snapshot save'; if it is the db file of a "
+                         "stopped member, use --skip-hash-check",
                          f->path);
     }
     struct verifying v = {.progress = progress,
@@ -214,8 +214,8 @@ enum status snapshot_file_verify(const struct snapshot_file *f,
     return memcmp(digest, f->digest, sizeof digest) == 0
                ? ST_OK
                : fault_set(reterr, ST_CORRUPT,
-                           "'%s' is damaged: its SHA-256 is not the one at its "
-                           "end; take another snapshot",
+                           "'%s' is damaged: its SHA-256 does not match; take "
+                           "another snapshot",
                            f->path);
 }
 

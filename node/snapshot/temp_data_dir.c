@@ -32,10 +32,10 @@ enum status building_check_free(const char *path, struct fault *reterr)
         const int error = errno;
         return error == ENOTDIR
                    ? fault_set(reterr, ST_EXISTS,
-                               "'%s' exists and is not a directory: give "
-                               "another one with --data-dir",
+                               "'%s' exists and is not a directory: use "
+                               "another --data-dir",
                                path)
-                   : fault_sys(reterr, error, "cannot look into '%s'", path);
+                   : fault_sys(reterr, error, "cannot list '%s'", path);
     }
     size_t count = 0;
     const struct dirent *entry;
@@ -43,12 +43,12 @@ enum status building_check_free(const char *path, struct fault *reterr)
         count += is_content(entry->d_name);
     }
     (void)closedir(dir);
-    return count == 0 ? ST_OK
-                      : fault_set(reterr, ST_EXISTS,
-                                  "the data directory '%s' is not empty, and "
-                                  "nothing is ever overwritten: give a new one "
-                                  "with --data-dir",
-                                  path);
+    return count == 0
+               ? ST_OK
+               : fault_set(reterr, ST_EXISTS,
+                           "the data directory '%s' is not empty and will not "
+                           "be overwritten: use a new --data-dir",
+                           path);
 }
 
 static int remove_one(const char *path, const struct stat *stat, int type,
@@ -75,7 +75,7 @@ enum status building_begin(struct building *b, const char *path,
     }
     for (int tries = 0; tries < 2; tries++) {
         if (mkdir(b->path, 0700) != 0 && errno != EEXIST) {
-            return fault_sys(reterr, errno, "cannot make '%s'", b->path);
+            return fault_sys(reterr, errno, "cannot create '%s'", b->path);
         }
         b->lock_fd = open(b->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
         if (b->lock_fd < 0) {
@@ -84,8 +84,8 @@ enum status building_begin(struct building *b, const char *path,
         if (flock(b->lock_fd, LOCK_EX | LOCK_NB) != 0) {
             (void)close(b->lock_fd);
             b->lock_fd = -1;
-            return fault_set(reterr, ST_BUSY,
-                             "another process is at work in '%s'", b->path);
+            return fault_set(reterr, ST_BUSY, "another process is using '%s'",
+                             b->path);
         }
         if (building_check_free(b->path, reterr) == ST_OK) {
             return data_dir_open(b->path, &b->dir, reterr);
@@ -94,7 +94,8 @@ enum status building_begin(struct building *b, const char *path,
         (void)close(b->lock_fd);
         b->lock_fd = -1;
     }
-    return fault_set(reterr, ST_IO, "cannot remove what is in '%s'", b->path);
+    return fault_set(reterr, ST_IO, "cannot remove the contents of '%s'",
+                     b->path);
 }
 
 void building_end(struct building *b, bool remove)

@@ -39,7 +39,7 @@ static enum status look_at_spare(struct scan *s, struct found *f,
     st = scan_sector(s, 1, &sector, &v, reterr);
     if (st == ST_OK && v.state == SECTOR_GOOD) {
         f->kind = FOUND_DAMAGED;
-        f->why = "its first sector is gone";
+        f->why = "its first sector is missing";
     }
     return st;
 }
@@ -55,7 +55,7 @@ static enum status look_at_file(struct disk_file *file, struct found *f,
     if (size == 0 || size % SECTOR_SIZE != 0 ||
         size / SECTOR_SIZE > SECTOR_NUMBER_MAX) {
         f->kind = FOUND_DAMAGED;
-        f->why = "its size is not that of a segment";
+        f->why = "its size is not a valid segment size";
         return ST_OK;
     }
     struct scan s;
@@ -69,14 +69,14 @@ static enum status look_at_file(struct disk_file *file, struct found *f,
         f->head = s.head;
         if (s.head.file_sectors != f->sectors) {
             f->kind = FOUND_DAMAGED;
-            f->why = "the file has not the size that it was made with";
+            f->why = "the file's size has changed since it was created";
         }
     } else if (st == ST_OK && found == SCAN_NOTHING) {
         st = look_at_spare(&s, f, reterr);
     } else if (st == ST_OK && found == SCAN_TOO_NEW) {
         st = fault_set(reterr, ST_INVALID,
-                       "the log's segment %08x was written by a later version "
-                       "of this program",
+                       "WAL segment %08x was written by a later version of "
+                       "keelfs: run that version",
                        f->id);
     } else if (st == ST_OK) {
         f->kind = FOUND_DAMAGED;
@@ -107,8 +107,8 @@ enum status directory_read(struct disk *disk, struct directory *ret,
     enum status st = disk->ops->list(disk, take_name, &d, reterr);
     if (st == ST_OK && d.foreign[0] != '\0') {
         st = fault_set(reterr, ST_INVALID,
-                       "the log's directory holds '%s', which is no file of a "
-                       "log: give the log a directory of its own",
+                       "the WAL directory contains '%s', which is not a WAL "
+                       "file: give the WAL a directory of its own",
                        d.foreign);
     }
     for (size_t i = 0; i < d.count && st == ST_OK; i++) {

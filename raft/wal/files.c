@@ -49,7 +49,8 @@ enum status wal_fail(struct wal *w, enum status st, const struct fault *why,
 enum status wal_refuse(const struct wal *w, struct fault *reterr)
 {
     must(w->failed);
-    return fault_set(reterr, ST_IO, "the log stopped at an earlier failure: %s",
+    return fault_set(reterr, ST_IO,
+                     "the WAL is unusable after an earlier failure: %s",
                      w->fault.text);
 }
 

@@ -124,7 +124,7 @@ static enum status check_identity(const struct wal *w,
     if ((o->cluster_id != 0 && o->cluster_id != head->cluster_id) ||
         (o->member_id != 0 && o->member_id != head->member_id)) {
         return fault_set(reterr, ST_INVALID,
-                         "the log belongs to member %jx of cluster %jx, and "
+                         "the WAL belongs to member %jx of cluster %jx, but "
                          "this is member %jx of cluster %jx",
                          (uintmax_t)head->member_id,
                          (uintmax_t)head->cluster_id, (uintmax_t)o->member_id,
@@ -191,7 +191,7 @@ open_old(struct wal *w, const struct directory *d, const struct found *last,
     st = replay_log(w->disk, d, last, entry, arg, ret_recovery, &r, reterr);
     if (st == ST_OK && r.opening_max == UINT32_MAX) {
         st = replay_corrupt(reterr, last->id, 0,
-                            "it counts more openings than there can be");
+                            "its open counter is out of range");
     }
     if (st == ST_OK) {
         st = go_on(w, d, &r, ret_recovery->hard_state, reterr);

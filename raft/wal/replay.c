@@ -33,10 +33,10 @@ enum status replay_corrupt(struct fault *reterr, uint32_t segment,
 {
     return fault_set(
         reterr, ST_CORRUPT,
-        "the log is damaged: segment %08x at offset %ju, %s. Nothing was "
-        "changed. Check the disk; then replace this member from its peers "
-        "(remove it, empty its data directory, add it again), or restore a "
-        "snapshot if there are none",
+        "the WAL is damaged: segment %08x at offset %ju, %s. Nothing was "
+        "changed. Check the disk; then replace this member (remove it, empty "
+        "its data directory, add it again), or restore a snapshot if there are "
+        "no other members",
         segment, (uintmax_t)offset, what);
 }
 
@@ -92,8 +92,8 @@ static void tell_torn(struct wal_recovery *to, const struct scan *s)
 {
     to->torn = true;
     (void)snprintf(to->torn_text, sizeof to->torn_text,
-                   "segment %08x, offset %ju: what was written there was never "
-                   "synced and is not whole; the log ends after entry %ju",
+                   "segment %08x, offset %ju: found an incomplete write that "
+                   "was never synced; the WAL ends after entry %ju",
                    s->segment, (uintmax_t)s->next * SECTOR_SIZE,
                    (uintmax_t)s->last_index);
 }
@@ -118,12 +118,12 @@ static enum status judge_end(struct reading *r, struct scan *s,
         r->damaged = true;
         r->bad = named;
         describe(r->what, &named,
-                 rest.vouched_by > 0 ? "is damaged, below a synced point"
+                 rest.vouched_by > 0 ? "is damaged, although it was synced"
                                      : "is damaged");
     } else if (rest.vouched_by > 0) {
         r->damaged = true;
         r->bad = named;
-        describe(r->what, &named, "was synced and is gone");
+        describe(r->what, &named, "was synced but is missing");
     } else if (found == SCAN_TORN || rest.more) {
         tell_torn(r->recovery, s);
     }
@@ -184,7 +184,7 @@ static enum status find_end(struct reading *r, const struct found *last,
     }
     if (st == ST_OK && s.next == 0) { /* it was whole a moment ago */
         st = fault_set(reterr, ST_IO,
-                       "segment %08x reads differently the second time",
+                       "segment %08x returned different data when read again",
                        last->id);
     }
     if (st == ST_OK) {
@@ -230,14 +230,14 @@ static enum status find_run(struct reading *r, const struct found *last,
         r->recovery->damaged_index = r->start_index + 1;
         if (before == NULL || id >= f->id) {
             return is_corrupt(r, id, 0,
-                              "the file is missing, and entries that are "
-                              "still needed with it",
+                              "the file is missing, and it held entries that "
+                              "are still needed",
                               reterr);
         }
         if (before->kind != FOUND_LIVE) {
             return is_corrupt(r, id, 0,
                               before->why != NULL ? before->why
-                                                  : "its contents are gone",
+                                                  : "its contents are missing",
                               reterr);
         }
         r->recovery->damaged_index = 0;
@@ -245,8 +245,9 @@ static enum status find_run(struct reading *r, const struct found *last,
         f = before;
     }
     if (f->head.last_index > r->start_index) {
-        return is_corrupt(r, f->id, 0,
-                          "the log was started again behind its start", reterr);
+        return is_corrupt(
+            r, f->id, 0,
+            "the WAL was reset to an index after its recorded start", reterr);
     }
     return ST_OK;
 }
@@ -292,7 +293,7 @@ static enum status is_contradictory(struct reading *r, uint32_t segment,
 {
     r->recovery->damaged_index = r->recovery->last_index + 1;
     return is_corrupt(r, segment, 0,
-                      "entries are missing between whole records", reterr);
+                      "entries are missing between intact records", reterr);
 }
 
 /* Reads one segment of the run up to sector `end`, where the record with the
@@ -324,7 +325,7 @@ static enum status read_segment(struct reading *r, size_t place, uint32_t end,
         if (bad.index == 0) {
             bad.index = s.last_index + 1;
         }
-        describe(what, &bad, "is damaged, below a synced point");
+        describe(what, &bad, "is damaged, although it was synced");
         r->recovery->damaged_index = bad.index;
         r->recovery->damaged_term = bad.term;
         st = is_corrupt(r, segment->id, (uint64_t)bad.sector * SECTOR_SIZE,
@@ -387,8 +388,8 @@ enum status replay_log(struct disk *disk, const struct directory *d,
     ret_recovery->member_id = last->head.member_id;
     enum status st = find_end(&r, last, reterr);
     if (st == ST_OK && r.replay.last_index < r.start_index) {
-        st = is_corrupt(&r, last->id, 0, "the log ends before its start",
-                        reterr);
+        st = is_corrupt(&r, last->id, 0,
+                        "the WAL ends before its recorded start", reterr);
     }
     if (st == ST_OK) {
         tell_state(&r.replay, ret_recovery);

@@ -21,8 +21,8 @@ static enum status rewrite_chunk(struct wal *w, struct scan *s, uint32_t from,
         }
         if (v.state != SECTOR_GOOD) { /* it was, a moment ago */
             return fault_set(reterr, ST_IO,
-                             "segment %08x reads differently the second time, "
-                             "at offset %ju",
+                             "segment %08x returned different data when read "
+                             "again, at offset %ju",
                              s->segment, (uintmax_t)n * SECTOR_SIZE);
         }
         buf_append(chunk, (struct bytes){sector, SECTOR_SIZE});

@@ -93,8 +93,8 @@ static enum status begin_making(struct wal *w, struct fault *why)
     }
     if (space < size + size / 16) {
         return fault_set(why, ST_NO_SPACE,
-                         "the log needs %ju bytes for its next segment and the "
-                         "disk has %ju",
+                         "the WAL needs %ju bytes for its next segment, but "
+                         "the disk has %ju free",
                          (uintmax_t)(size + size / 16), (uintmax_t)space);
     }
     w->made = 0;
@@ -257,8 +257,9 @@ enum status wal_tend(struct wal *w, uint64_t bytes_max, bool *ret_more,
     if (st == ST_OK && !*ret_more) {
         wal_publish_room(w); /* somebody may have made some */
         st = wal_wants_tending(w)
-                 ? fault_set(reterr, ST_NO_SPACE,
-                             "the disk has no room to write the log anew")
+                 ? fault_set(
+                       reterr, ST_NO_SPACE,
+                       "the disk has too little free space to rewrite the WAL")
                  : ST_OK;
     }
     atomic_store(&w->lacks_room, st == ST_NO_SPACE);

@@ -199,7 +199,7 @@ static enum status look_up(struct author_counts *c, const struct tree *t,
     struct author_count *a = count_by_number(c, number);
     if (number == 0 || a->record.size > 0) {
         return tree_corrupt(t, key_of_record(&k, record),
-                            "an author's number is wrong", reterr);
+                            "an author's ID is wrong", reterr);
     }
     a->record = record; /* the frozen memtable outlives the run */
     a->is_new = !found;
@@ -239,7 +239,8 @@ static enum status add_stored(struct author_counts *c, const struct tree *t,
     a->is_unused = a->change == 0;
     return a->change >= 0
                ? ST_OK
-               : tree_corrupt(t, row.key, "an author's count is wrong", reterr);
+               : tree_corrupt(t, row.key,
+                              "an author's reference count is wrong", reterr);
 }
 
 static int by_falling_number(const void *a, const void *b)

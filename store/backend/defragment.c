@@ -35,7 +35,8 @@ enum status store_defragment_begin(struct store *s,
                                    struct fault *reterr)
 {
     if (s->flush != NULL || s->kept != NULL) {
-        return fault_set(reterr, ST_BUSY, "the store is being written");
+        return fault_set(reterr, ST_BUSY,
+                         "a write to the store is in progress");
     }
     struct store_defragment *d = xcalloc(1, sizeof *d);
     d->s = s;
@@ -87,7 +88,7 @@ static enum status copy_rows(struct store_defragment *d, struct fault *reterr)
             st = store_import_write(d->import, buf_bytes(&piece), reterr);
         }
         if (st == ST_OK && atomic_load(&d->stop)) {
-            st = fault_set(reterr, ST_CANCELED, "it is not wanted any more");
+            st = fault_set(reterr, ST_CANCELED, "it was canceled");
         }
         atomic_store(&d->done, store_export_position(d->export));
     }
@@ -108,9 +109,9 @@ static enum status load_local(struct store_defragment *d, struct fault *reterr)
     d->local = state.local;
     state_fini(&state);
     mdb_txn_abort(txn);
-    return st == ST_OK && !found
-               ? fault_set(reterr, ST_CORRUPT, "the new file has no state")
-               : st;
+    return st == ST_OK && !found ? fault_set(reterr, ST_CORRUPT,
+                                             "the new file has no state record")
+                                 : st;
 }
 
 enum status store_defragment_copy(struct store_defragment *d,

@@ -96,7 +96,7 @@ static enum status put_version(struct store_flush *f, struct tree_writer *w,
     buf_clear(head);
     record_write_version(head, &stored);
     if (v->pieced && !counted_add(f->counted, v->value, 1)) {
-        return tree_corrupt(w->tree, key, "a list of pieces cannot be read",
+        return tree_corrupt(w->tree, key, "a chunk list cannot be read",
                             reterr);
     }
     return tree_put(w, key, buf_bytes(head), v->value, v->value_crc, reterr);

@@ -151,15 +151,16 @@ static enum status check_size(const struct lmdb_env *e, struct fault *reterr)
         rc = errno;
     }
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "look at the store's file (data.mdb)");
+        return lmdb_fault(reterr, rc, "stat the store's file (data.mdb)");
     }
     const uint64_t size = (uint64_t)file.st_size;
     const uint64_t wanted = ((uint64_t)info.me_last_pgno + 1) * e->page_size;
     if (size < wanted / 2) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: data.mdb has %llu bytes of "
-                         "%llu; restore this member from a peer or a backup",
-                         (unsigned long long)size, (unsigned long long)wanted);
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: data.mdb has %llu bytes instead of %llu; "
+            "restore this member from a peer or a backup",
+            (unsigned long long)size, (unsigned long long)wanted);
     }
     if (size < wanted && ftruncate(fd, (off_t)wanted) != 0) {
         return lmdb_fault(reterr, errno, "extend the store's file (data.mdb)");
@@ -197,11 +198,11 @@ static enum status open_databases(struct lmdb_env *e, struct fault *reterr)
         return make_databases(e, reterr);
     }
     if (missing > 0 || stat.ms_entries != TREES_COUNT + 1) {
-        return fault_set(reterr, stat.ms_entries == 0 ? ST_CORRUPT : ST_INVALID,
-                         "the LMDB file in the store's directory is not a "
-                         "store of this program, or is damaged: %d of its %d "
-                         "databases are missing",
-                         missing, TREES_COUNT + 1);
+        return fault_set(
+            reterr, stat.ms_entries == 0 ? ST_CORRUPT : ST_INVALID,
+            "the LMDB file in the store's directory is not a keelfs store, or "
+            "is damaged: %d of its %d databases are missing",
+            missing, TREES_COUNT + 1);
     }
     return ST_OK;
 }

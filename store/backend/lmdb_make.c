@@ -49,7 +49,7 @@ static enum status give_name(const struct names *n, const char *directory,
                              struct fault *reterr)
 {
     if (rename(n->making, n->file) != 0) {
-        return fault_sys(reterr, errno, "cannot make '%s'", n->file);
+        return fault_sys(reterr, errno, "cannot create '%s'", n->file);
     }
     return disk_sync_directory(directory, reterr);
 }
@@ -67,7 +67,7 @@ enum status lmdb_env_make(const char *directory, uint64_t map_size,
         return clear_both(&n, reterr);
     }
     if (errno != ENOENT) {
-        return fault_sys(reterr, errno, "cannot look at '%s'", n.file);
+        return fault_sys(reterr, errno, "cannot access '%s'", n.file);
     }
     st = clear_both(&n, reterr);
     if (st == ST_OK) {

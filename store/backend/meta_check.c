@@ -27,10 +27,11 @@ static enum status read_meta(const struct lmdb_env *e, int fd, unsigned page,
     }
     if (got != (ssize_t)sizeof meta ||
         get_u32(meta + META_MAGIC_AT) != META_MAGIC) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: page %u of data.mdb is not "
-                         "LMDB's; restore this member from a peer or a backup",
-                         page);
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: page %u of data.mdb is not an LMDB meta "
+            "page; restore this member from a peer or a backup",
+            page);
     }
     *ret_txn = get_u64(meta + META_TXN_AT);
     return ST_OK;
@@ -43,7 +44,7 @@ enum status meta_check(const struct lmdb_env *e, struct fault *reterr)
     uint64_t odd = 0;
     const int rc = mdb_env_get_fd(e->env, &fd);
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "look at the store's file (data.mdb)");
+        return lmdb_fault(reterr, rc, "stat the store's file (data.mdb)");
     }
     enum status st = read_meta(e, fd, 0, &even, reterr);
     if (st == ST_OK) {
@@ -56,9 +57,9 @@ enum status meta_check(const struct lmdb_env *e, struct fault *reterr)
     if (!adjacent || even % 2 != 0) {
         return fault_set(
             reterr, ST_CORRUPT,
-            "the store is damaged: the meta pages of data.mdb are of "
-            "transactions %llu and %llu, which do not follow each other; "
-            "restore this member from a peer or a backup",
+            "the store is damaged: the meta pages of data.mdb belong to "
+            "transactions %llu and %llu, which are not consecutive; restore "
+            "this member from a peer or a backup",
             (unsigned long long)even, (unsigned long long)odd);
     }
     return ST_OK;

@@ -39,9 +39,10 @@ enum status shadow_open(struct store *s, bool unflushed, struct store **ret,
                         reterr);
     }
     if (st == ST_OK && shadow->state.numbers.index < s->durable.index) {
-        st = fault_set(reterr, ST_CORRUPT,
-                       "the store is damaged: its file is older than what was "
-                       "written; restore this member from a peer or a backup");
+        st = fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: its file lacks data that was committed to "
+            "it; restore this member from a peer or a backup");
     }
     shadow->durable = shadow->state.numbers;
     if (st != ST_OK) {

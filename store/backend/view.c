@@ -14,8 +14,8 @@ static enum status view_load(struct store *s, struct fault *reterr)
     enum status st = state_load(&s->env, s->view.txn, &state, &found, reterr);
     if (st == ST_OK && !found) {
         st = fault_set(reterr, ST_CORRUPT,
-                       "the store is damaged: its state is missing; restore "
-                       "this member from a peer or a backup");
+                       "the store is damaged: its state record is missing; "
+                       "restore this member from a peer or a backup");
     }
     if (st == ST_OK) {
         uint64_t roots[TREES_COUNT] = {0};
@@ -77,7 +77,7 @@ enum status view_renew(struct store *s, struct fault *reterr)
     mdb_txn_reset(s->view.txn);
     const int rc = mdb_txn_renew(s->view.txn);
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "renew the view of the store");
+        return lmdb_fault(reterr, rc, "renew the store's read transaction");
     }
     return view_load(s, reterr);
 }
@@ -86,7 +86,8 @@ enum status version_of_row(const struct tree *t, const struct row *row,
                            struct version *ret, struct fault *reterr)
 {
     if (!record_read_version(row->head, ret)) {
-        return tree_corrupt(t, row->key, "a version cannot be read", reterr);
+        return tree_corrupt(t, row->key, "a key version cannot be read",
+                            reterr);
     }
     ret->value = row->value;
     ret->value_size = ret->pieced ? ret->value_size : row->value.size;
@@ -201,7 +202,8 @@ enum status find_group(const struct store *s, struct bytes name,
     const enum status st = tree_get(t, name, &found, &row, reterr);
     *ret = (struct group){0};
     if (st == ST_OK && found && !record_read_group(row.head, ret)) {
-        return tree_corrupt(t, name, "a group cannot be read", reterr);
+        return tree_corrupt(t, name, "a directory index entry cannot be read",
+                            reterr);
     }
     return st;
 }

@@ -140,7 +140,7 @@ static enum status read_kept_head(const struct bolt_file *f, bool *ret_found,
         (row.key.size != 1 || row.key.data[0] != KEPT_HEAD ||
          !kept_head_read(row.value, ret))) {
         st = fault_set(reterr, ST_INVALID,
-                       "what keelfs keeps in it is of another format");
+                       "its keelfs metadata has an unsupported format");
     }
     bolt_cursor_end(&c);
     return st;
@@ -265,7 +265,7 @@ static enum status next_kept(struct loading *l, struct fault *reterr)
     const enum status st =
         bolt_cursor_next(&l->kept, &l->has_next, &l->next, reterr);
     return st == ST_OK && l->has_next && l->next.key.size == 0
-               ? damaged("a row of keelfs's own", reterr)
+               ? damaged("a keelfs metadata row", reterr)
                : st;
 }
 
@@ -442,10 +442,10 @@ static enum status find_end(const struct loading *l,
     const int64_t last = l->revision > compacted ? l->revision : compacted;
     if (how->bump_revision > (uint64_t)(INT64_MAX / 2) ||
         last > INT64_MAX / 2) {
-        return fault_set(reterr, ST_INVALID,
-                         "the revision cannot be raised by %llu: it is %lld",
-                         (unsigned long long)how->bump_revision,
-                         (long long)last);
+        return fault_set(
+            reterr, ST_INVALID,
+            "cannot increase the revision by %llu: it is already %lld",
+            (unsigned long long)how->bump_revision, (long long)last);
     }
     *ret =
         (struct store_load_end){.index = how->index,

@@ -229,9 +229,9 @@ enum status etcd_entry_apply(const struct etcd_entry *e, struct store *s,
     while (st == ST_OK && wire_next(&r, &f)) {
         if (needs_auth(f.number, auth)) {
             st = fault_set(&why, ST_INVALID,
-                           "users and roles have a say in it. Start etcd "
-                           "again, write any key, and stop it by SIGTERM: "
-                           "then nothing is left to be carried out");
+                           "it depends on users and roles. Start etcd again, "
+                           "write any key, and stop it with SIGTERM, so that "
+                           "no entries remain to be applied");
         } else if (f.type == WIRE_BYTES && command.size == 0) {
             st = encode(s, f.number, f.bytes, &command, &why);
         }
@@ -243,16 +243,16 @@ enum status etcd_entry_apply(const struct etcd_entry *e, struct store *s,
         st = store_apply(s, e->index, e->term, buf_bytes(&command), &outcome,
                          reterr);
     } else {
-        st = fault_set(reterr, st,
-                       "entry %llu of etcd's log cannot be carried out: %s",
+        st = fault_set(reterr, st, "cannot apply entry %llu of etcd's WAL: %s",
                        (unsigned long long)e->index, why.text);
     }
     if (st == ST_OK && outcome.status == ST_DUPLICATE_KEY) {
         /* etcd overlooks some of these. */
-        st = fault_set(reterr, ST_INVALID,
-                       "entry %llu of etcd's log changes a key twice at once; "
-                       "start etcd again, and stop it by SIGTERM",
-                       (unsigned long long)e->index);
+        st =
+            fault_set(reterr, ST_INVALID,
+                      "entry %llu of etcd's WAL changes a key twice in one "
+                      "transaction; start etcd again, and stop it with SIGTERM",
+                      (unsigned long long)e->index);
     }
     buf_fini(&command);
     return st;

@@ -55,7 +55,7 @@ struct etcd_log {
 static enum status damaged(const struct etcd_log *l, const char *file,
                            const char *why, struct fault *reterr)
 {
-    return fault_set(reterr, ST_CORRUPT, "etcd's log '%s/%s' is damaged: %s",
+    return fault_set(reterr, ST_CORRUPT, "etcd's WAL '%s/%s' is damaged: %s",
                      l->path, file, why);
 }
 
@@ -94,8 +94,8 @@ static enum status list_files(struct etcd_log *l, struct fault *reterr)
     const struct dirent *entry;
     if (dir == NULL) {
         return fault_sys(reterr, errno,
-                         "cannot read etcd's log '%s' (if etcd had a "
-                         "--wal-dir, make a link to that there)",
+                         "cannot read etcd's WAL '%s' (if etcd used --wal-dir, "
+                         "create a symlink to that directory at this path)",
                          l->path);
     }
     while ((entry = readdir(dir)) != NULL) {
@@ -110,7 +110,7 @@ static enum status list_files(struct etcd_log *l, struct fault *reterr)
     }
     (void)closedir(dir);
     if (l->files_count == 0) {
-        return fault_set(reterr, ST_NOT_FOUND, "etcd's log '%s' is empty",
+        return fault_set(reterr, ST_NOT_FOUND, "etcd's WAL '%s' is empty",
                          l->path);
     }
     qsort(l->files, l->files_count, sizeof *l->files, by_name);
@@ -131,7 +131,7 @@ static enum status read_at(const struct etcd_log *l, const struct file *f,
         return fault_sys(reterr, error, "cannot read '%s/%s'", l->path,
                          f->name);
     }
-    return got == size ? ST_OK : damaged(l, f->name, "it is cut", reterr);
+    return got == size ? ST_OK : damaged(l, f->name, "it is truncated", reterr);
 }
 
 /* --- records --- */
@@ -192,7 +192,8 @@ static enum status next_frame(struct reading *r, bool *ret_found)
     if (size > RECORD_MAX || size + padding > f->size - r->at) {
         return r->file + 1 == r->l->files_count && size <= RECORD_MAX
                    ? ST_OK /* it was being written */
-                   : bad_record(r, "a record has no room");
+                   : bad_record(r, "a record extends past the end of the file, "
+                                   "or is too large");
     }
     buf_clear(&r->bytes);
     st = read_at(r->l, f, r->at, buf_extend(&r->bytes, (size_t)size),
@@ -418,8 +419,8 @@ static enum status read_file(const char *path, struct buf *to,
     }
     if ((uint64_t)info.st_size > RECORD_MAX) {
         (void)close(fd);
-        return fault_set(reterr, ST_CORRUPT, "'%s' is no snapshot: too large",
-                         path);
+        return fault_set(reterr, ST_CORRUPT,
+                         "'%s' is too large to be a snapshot", path);
     }
     buf_clear(to);
     const int error = file_read_rest(fd, to, RECORD_MAX);
@@ -521,7 +522,7 @@ static enum status find_members(struct etcd_log *l, const char *member,
         if (st == ST_OK && e.is_conf && e.index > index &&
             change_members(l, e.data) != ST_OK) {
             st = damaged(l, l->files[l->places[i].file].name,
-                         "a change of the members cannot be read", reterr);
+                         "a membership change cannot be read", reterr);
         }
     }
     buf_fini(&bytes);
@@ -545,7 +546,7 @@ enum status etcd_log_open(const char *member, uint64_t index,
     }
     if (st == ST_OK && l->info.last_index < index) {
         st = damaged(l, l->files[l->files_count - 1].name,
-                     "it ends before what the db has", reterr);
+                     "it ends before the last entry applied to the db", reterr);
     }
     if (st == ST_OK) {
         st = find_members(l, member, reterr);

@@ -151,8 +151,8 @@ static enum status put(struct etcd_save *s, enum bucket b, struct bytes key,
     return bolt_writer_put(s->writer, b, key, value, to)
                ? ST_OK
                : fault_set(reterr, ST_CORRUPT,
-                           "the store is damaged: it has more in '%s' than it "
-                           "had when it was looked at first",
+                           "the store is damaged: bucket '%s' has more data "
+                           "than the first pass counted",
                            names[b]);
 }
 
@@ -381,10 +381,10 @@ static enum status begin_file(struct etcd_save *s, struct buf *to,
     fill_meta(s, &small[META]);
     for (size_t i = 0; i < count_of(plans); i++) {
         if (small[i].count > BOLT_ROWS_MAX && st == ST_OK) {
-            st = fault_set(reterr, ST_TOO_MANY,
-                           "'%s' would have %zu rows, more than a snapshot "
-                           "takes",
-                           names[i], small[i].count);
+            st = fault_set(
+                reterr, ST_TOO_MANY,
+                "bucket '%s' would have %zu rows, too many for a snapshot",
+                names[i], small[i].count);
         }
         settle(&small[i], &plans[i]);
     }
@@ -508,8 +508,8 @@ static enum status end_file(struct etcd_save *s, struct buf *to,
     bool done;
     if (!bolt_writer_end(s->writer, to, &done)) {
         return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: it has more than it had when "
-                         "it was looked at first");
+                         "the store is damaged: it has more data than the "
+                         "first pass counted");
     }
     s->step = done ? DONE : END;
     return ST_OK;

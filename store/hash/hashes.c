@@ -80,7 +80,8 @@ void store_hasher_free(struct store_hasher *h)
 enum status hasher_go_on(struct store_hasher *h, struct fault *reterr)
 {
     return atomic_load(&h->stop)
-               ? fault_set(reterr, ST_CANCELED, "the hash is not wanted")
+               ? fault_set(reterr, ST_CANCELED,
+                           "the hash computation was canceled")
                : ST_OK;
 }
 

@@ -74,7 +74,7 @@ static enum status bad_piece(const struct tree *t, uint64_t id,
     uint8_t key[PIECE_KEY_SIZE];
     piece_key_write(key, PIECE_DATA, id);
     return tree_corrupt(t, (struct bytes){key, sizeof key},
-                        "a piece of a value is missing", reterr);
+                        "a chunk of a value is missing", reterr);
 }
 
 enum status piece_row_find(const struct tree *t, uint64_t id, struct row *ret,
@@ -169,7 +169,7 @@ static enum status bad_list(const struct store *s, struct bytes key,
                             struct fault *reterr)
 {
     return tree_corrupt(&s->view.trees[TREE_CURRENT], key,
-                        "a list of pieces cannot be read", reterr);
+                        "a chunk list cannot be read", reterr);
 }
 
 enum status value_flatten(const struct store *s, struct arena *a,
@@ -250,9 +250,9 @@ enum status pieces_check(const struct store *s, const atomic_bool *stop,
     }
     while (st == ST_OK && !c.at_end && piece_key_read(c.row.key, &kind, &id) &&
            kind == PIECE_DATA) {
-        st = atomic_load(stop)
-                 ? fault_set(reterr, ST_CANCELED, "the hash is not wanted")
-                 : row_check_value(&c.row, reterr);
+        st = atomic_load(stop) ? fault_set(reterr, ST_CANCELED,
+                                           "the hash computation was canceled")
+                               : row_check_value(&c.row, reterr);
         if (st == ST_OK) {
             st = tree_cursor_next(&c, reterr);
         }

@@ -68,7 +68,7 @@ bool counted_add(struct counted *c, struct bytes list, int count)
 static enum status bad_list(const struct tree *t, struct bytes key,
                             struct fault *reterr)
 {
-    return tree_corrupt(t, key, "a list of pieces cannot be read", reterr);
+    return tree_corrupt(t, key, "a chunk list cannot be read", reterr);
 }
 
 enum status counted_forget(struct counted *c, const struct tree *t,
@@ -104,7 +104,7 @@ static enum status put_data(struct tree_writer *w, const struct mem_piece *m,
         return st;
     }
     if (!found || old.value.size != m->from) {
-        return tree_corrupt(w->tree, key, "a piece of a value is missing",
+        return tree_corrupt(w->tree, key, "a chunk of a value is missing",
                             reterr);
     }
     struct buf all = {0};
@@ -222,7 +222,8 @@ static enum status read_count(const struct tree *t,
                                     .is_there =
                                         found || (p->rows & PIECE_DATA) != 0};
     if (!reader_done(&r) || now < 0 || (now > 0 && !ret->is_there)) {
-        return tree_corrupt(t, key, "the count of a piece is wrong", reterr);
+        return tree_corrupt(t, key, "a chunk's reference count is wrong",
+                            reterr);
     }
     return ST_OK;
 }

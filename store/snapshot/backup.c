@@ -29,19 +29,19 @@ enum status store_backup_read_head(struct bytes head,
     struct reader r = reader_of(head);
     if (!bytes_equal(read_bytes(&r, sizeof magic),
                      (struct bytes){magic, sizeof magic})) {
-        return fault_set(reterr, ST_INVALID, "it is no snapshot of keelfs");
+        return fault_set(reterr, ST_INVALID, "it is not a keelfs snapshot");
     }
     const uint32_t format = read_u32(&r);
     const uint32_t crc = read_u32(&r);
     if (format < FORMAT_MIN || format > FORMAT) {
         return fault_set(
             reterr, ST_INVALID,
-            "it has format %u, this program reads formats %u to %u", format,
+            "it has format %u, but this version reads formats %u to %u", format,
             FORMAT_MIN, FORMAT);
     }
     if (crc32c(0, r.left) != crc) {
         return fault_set(reterr, ST_CORRUPT,
-                         "it is damaged: the checksum of its head is wrong");
+                         "it is damaged: its header checksum is wrong");
     }
     ret->identity.cluster_id = read_u64(&r);
     ret->identity.member_id = read_u64(&r);
@@ -66,8 +66,8 @@ enum status store_backup_read_end(struct bytes end, uint64_t file_size,
     if (file_size < around + SHA256_SIZE || body % ALIGN != 0 ||
         stream > body - around || body - around - stream >= ALIGN) {
         return fault_set(reterr, ST_CORRUPT,
-                         "it is cut or damaged: its size, %llu bytes, is not "
-                         "that of a snapshot",
+                         "it is truncated or damaged: %llu bytes is not a "
+                         "valid snapshot size",
                          (unsigned long long)file_size);
     }
     *ret_stream_size = stream;

@@ -74,14 +74,15 @@ static enum status open_view(struct store_export *e, const struct lmdb_env *env,
     const int rc = mdb_txn_begin(env->env, NULL, MDB_RDONLY, &e->txn);
     if (rc != MDB_SUCCESS) {
         e->txn = NULL;
-        return lmdb_fault(reterr, rc, "take a view of the store to send");
+        return lmdb_fault(reterr, rc,
+                          "begin a read transaction for the snapshot");
     }
     state_fini(&e->state);
     const enum status st = state_load(env, e->txn, &e->state, &found, reterr);
     if (st == ST_OK && !found) {
         return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: its state is missing; restore "
-                         "this member from a peer or a backup");
+                         "the store is damaged: its state record is missing; "
+                         "restore this member from a peer or a backup");
     }
     for (int id = 0; id < TREES_COUNT; id++) {
         e->trees[id] = (struct tree){.txn = e->txn,
@@ -107,9 +108,10 @@ enum status store_export_begin(struct store *s, size_t block_bytes,
     state_init(&e->state);
     enum status st = open_view(e, &s->env, reterr);
     if (st == ST_OK && e->state.numbers.index < s->durable.index) {
-        st = fault_set(reterr, ST_CORRUPT,
-                       "the store is damaged: its file is older than what was "
-                       "written; restore this member from a peer or a backup");
+        st = fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: its file lacks data that was committed to "
+            "it; restore this member from a peer or a backup");
     }
     if (st != ST_OK) {
         store_export_free(e);
@@ -267,8 +269,8 @@ static enum status put_row(struct store_export *e, struct buf *to, size_t begin,
     if (!*ret_fits) {
         return body > 0 ? ST_OK
                         : fault_set(reterr, ST_TOO_LARGE,
-                                    "cannot send the state: a row of %llu "
-                                    "bytes is larger than %zu",
+                                    "cannot send the snapshot: a row of %llu "
+                                    "bytes exceeds the limit of %zu",
                                     (unsigned long long)more, STREAM_BODY_MAX);
     }
     const enum status st = row_check_value(&e->cursor.row, reterr);
@@ -385,8 +387,8 @@ enum status store_export_seek(struct store_export *e, uint64_t position,
     must(!e->failed);
     if (position > e->produced) {
         return fault_set(reterr, ST_INVALID,
-                         "cannot go on sending the state at byte %llu: only "
-                         "%llu were sent before; send it anew",
+                         "cannot resume the snapshot at byte %llu: only %llu "
+                         "bytes were sent; restart the transfer",
                          (unsigned long long)position,
                          (unsigned long long)e->produced);
     }

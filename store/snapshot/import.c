@@ -61,9 +61,10 @@ static enum status settle(struct store_import *i, enum status st,
     /* A transaction takes about as many bytes as its rows. */
     if (st == ST_IO &&
         incoming_is_full(&i->incoming, 2 * (uint64_t)i->whole + SPARE_BYTES)) {
-        st = fault_set(reterr, ST_NO_SPACE,
-                       "cannot write a new state in '%s': the disk is full",
-                       i->incoming.path);
+        st = fault_set(
+            reterr, ST_NO_SPACE,
+            "cannot write the snapshot's data in '%s': the disk is full",
+            i->incoming.path);
     }
     i->failed = st;
     i->fault = *reterr;
@@ -225,7 +226,8 @@ static enum status apply_batch(struct store_import *i, struct fault *reterr)
     }
     int rc = mdb_txn_begin(i->env.env, NULL, 0, &txn);
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "begin a transaction for a new state");
+        return lmdb_fault(reterr, rc,
+                          "begin a transaction for the snapshot's data");
     }
     st = put_blocks(i, txn, reterr);
     if (st != ST_OK) {
@@ -236,7 +238,7 @@ static enum status apply_batch(struct store_import *i, struct fault *reterr)
     rc = mdb_txn_commit(txn);
     pace_end();
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "write a new state");
+        return lmdb_fault(reterr, rc, "write the snapshot's data");
     }
     const size_t left = i->in.size - i->whole;
     memmove(i->in.data, i->in.data + i->whole, left);
@@ -253,7 +255,8 @@ static enum status take_state(struct store_import *i,
                               struct fault *reterr)
 {
     if (b->kind != STREAM_STATE) {
-        return stream_corrupt(before, "it is not the first one", reterr);
+        return stream_corrupt(before, "it is not the expected first block",
+                              reterr);
     }
     const enum status st =
         stream_read_state(b->body, &i->state, &i->counts, reterr);
@@ -263,8 +266,8 @@ static enum status take_state(struct store_import *i,
     const uint64_t theirs = i->state.local.identity.cluster_id;
     if (i->cluster_id != 0 && theirs != i->cluster_id) {
         return fault_set(reterr, ST_INVALID,
-                         "the state that is sent is of cluster %llx, this "
-                         "member is of %llx; look at the peers' addresses",
+                         "the snapshot belongs to cluster %llx, but this "
+                         "member belongs to %llx; check the peer URLs",
                          (unsigned long long)theirs,
                          (unsigned long long)i->cluster_id);
     }
@@ -278,7 +281,8 @@ static enum status take_state(struct store_import *i,
                               reterr);
     }
     if (!import_rows_init(&i->rows, &i->state)) {
-        return stream_corrupt(before, "its stagings cannot be read", reterr);
+        return stream_corrupt(before, "its staged large values cannot be read",
+                              reterr);
     }
     i->in.size = 0;
     i->phase = ROWS;
@@ -322,10 +326,10 @@ static enum status take_block(struct store_import *i, struct fault *reterr)
         return take_end(i, &before, &b, reterr);
     }
     if (b.kind < STREAM_ROWS || b.kind >= STREAM_ROWS + TREES_COUNT) {
-        return stream_corrupt(&before, "it is of no known kind", reterr);
+        return stream_corrupt(&before, "its type is unknown", reterr);
     }
     if (!import_rows_count(&i->rows, (int)(b.kind - STREAM_ROWS), b.body)) {
-        return stream_corrupt(&before, "its rows cannot be told apart", reterr);
+        return stream_corrupt(&before, "its rows are malformed", reterr);
     }
     i->whole += bytes.size;
     return i->whole >= BATCH_BYTES ? apply_batch(i, reterr) : ST_OK;
@@ -378,8 +382,8 @@ static enum status take(struct store_import *i, struct bytes *more,
 {
     size_t size;
     if (i->phase == ENDED) {
-        return stream_corrupt(&i->at, "the stream goes on behind its end",
-                              reterr);
+        return stream_corrupt(
+            &i->at, "there is data after the end of the stream", reterr);
     }
     const enum status st = wanted(i, &size, reterr);
     if (st != ST_OK) {
@@ -422,7 +426,8 @@ static enum status save_state(struct store_import *i,
     i->state.local.identity = *identity;
     int rc = mdb_txn_begin(i->env.env, NULL, 0, &txn);
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "begin a transaction for a new state");
+        return lmdb_fault(reterr, rc,
+                          "begin a transaction for the snapshot's data");
     }
     const enum status st =
         state_save(&i->env, txn, &i->state.numbers, &i->state.local,
@@ -432,8 +437,9 @@ static enum status save_state(struct store_import *i,
         return st;
     }
     rc = mdb_txn_commit(txn);
-    return rc == MDB_SUCCESS ? ST_OK
-                             : lmdb_fault(reterr, rc, "write a new state");
+    return rc == MDB_SUCCESS
+               ? ST_OK
+               : lmdb_fault(reterr, rc, "write the snapshot's data");
 }
 
 /* As store_open() will, so that it cannot be refused then. */
@@ -442,14 +448,16 @@ static enum status read_state(struct store_import *i, struct fault *reterr)
     MDB_txn *txn = NULL;
     const int rc = mdb_txn_begin(i->env.env, NULL, MDB_RDONLY, &txn);
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "begin a transaction for a new state");
+        return lmdb_fault(reterr, rc,
+                          "begin a transaction for the snapshot's data");
     }
     struct state again;
     bool found = false;
     enum status st = state_load(&i->env, txn, &again, &found, reterr);
     if (st == ST_OK &&
         (!found || again.numbers.index != i->state.numbers.index)) {
-        st = fault_set(reterr, ST_CORRUPT, "a new state was not written");
+        st = fault_set(reterr, ST_CORRUPT,
+                       "the snapshot's state record was not written");
     }
     state_fini(&again);
     mdb_txn_abort(txn);
@@ -469,8 +477,8 @@ enum status store_import_restart(struct store_import *i,
         n->revision > INT64_MAX / 2) {
         return settle(i,
                       fault_set(reterr, ST_INVALID,
-                                "the revision cannot be raised by %llu: the "
-                                "snapshot's is %lld",
+                                "cannot increase the revision by %llu: the "
+                                "snapshot's is already %lld",
                                 (unsigned long long)restart->bump_revision,
                                 (long long)n->revision),
                       reterr);
@@ -498,8 +506,8 @@ static enum status finish(struct store_import *i,
 {
     if (i->phase != ENDED) {
         return fault_set(reterr, ST_CORRUPT,
-                         "the stream with the state ends early, after %llu "
-                         "bytes; have it sent again",
+                         "the snapshot stream is truncated after %llu bytes; "
+                         "retry the transfer",
                          (unsigned long long)i->position);
     }
     enum status st = save_state(i, identity, reterr);

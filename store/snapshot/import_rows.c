@@ -52,7 +52,8 @@ enum status import_rows_begin(struct import_rows *r, MDB_txn *txn,
         const int rc = mdb_cursor_open(txn, trees[id], &r->cursors[id]);
         if (rc != MDB_SUCCESS) {
             r->cursors[id] = NULL;
-            return lmdb_fault(reterr, rc, "open a cursor in a new state");
+            return lmdb_fault(reterr, rc,
+                              "open a cursor in the snapshot's data");
         }
     }
     return ST_OK;
@@ -72,9 +73,8 @@ static enum status refuse(const struct import_rows *r, int tree,
                           const char *why, struct fault *reterr)
 {
     return fault_set(reterr, ST_CORRUPT,
-                     "the stream with the state is damaged: row %llu of "
-                     "database %d: %s; have it sent again, or by another "
-                     "member",
+                     "the snapshot stream is damaged: row %llu of database %d: "
+                     "%s; retry the transfer, or use another member",
                      (unsigned long long)r->put[tree], tree, why);
 }
 
@@ -233,7 +233,7 @@ static enum status check_row(struct import_rows *r, int tree,
                          .mv_data = (void *)(uintptr_t)data.data};
     if (!place_is_good(place) ||
         row_decode(&t, &key, &val, ret, NULL) != ST_OK) {
-        return refuse(r, tree, "its checksum or shape is wrong", reterr);
+        return refuse(r, tree, "its checksum or layout is wrong", reterr);
     }
     if (row_check_value(ret, NULL) != ST_OK) {
         return refuse(r, tree, "its value's checksum is wrong", reterr);
@@ -247,7 +247,7 @@ static enum status check_row(struct import_rows *r, int tree,
     }
     return makes_sense(r, tree, ret)
                ? ST_OK
-               : refuse(r, tree, "its contents make no sense", reterr);
+               : refuse(r, tree, "its contents are invalid", reterr);
 }
 
 /* Trees have to be complete before the next one begins. */
@@ -281,7 +281,7 @@ static enum status put_row(struct import_rows *r, int tree, struct bytes place,
                    .mv_data = (void *)(uintptr_t)data.data};
     const int rc = mdb_cursor_put(r->cursors[tree], &key, &val, MDB_APPEND);
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "write a new state");
+        return lmdb_fault(reterr, rc, "write the snapshot's data");
     }
     r->put[tree]++;
     r->link = tree_link_of(row.key);
@@ -311,18 +311,18 @@ enum status import_rows_check_end(struct import_rows *r, struct fault *reterr)
 {
     const enum status st = to_tree(r, TREES_COUNT, reterr);
     if (st == ST_OK && r->leases != r->state->numbers.leases_count) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the stream with the state is damaged: it has %llu "
-                         "leases instead of %llu; have it sent again, or by "
-                         "another member",
-                         (unsigned long long)r->leases,
-                         (unsigned long long)r->state->numbers.leases_count);
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the snapshot stream is damaged: it has %llu leases instead of "
+            "%llu; retry the transfer, or use another member",
+            (unsigned long long)r->leases,
+            (unsigned long long)r->state->numbers.leases_count);
     }
     if (st == ST_OK && !has_all_pieces(r)) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the stream with the state is damaged: a piece of a "
-                         "large value is missing; have it sent again, or by "
-                         "another member");
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the snapshot stream is damaged: a chunk of a large value is "
+            "missing; retry the transfer, or use another member");
     }
     if (st == ST_OK && !authors_are_complete(&r->authors)) {
         return refuse(r, TREE_LEASES, "an author is missing", reterr);

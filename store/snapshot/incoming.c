@@ -46,10 +46,10 @@ enum status incoming_make(const struct incoming *in, struct fault *reterr)
     }
     if (mkdir(in->store, 0700) != 0 && errno != EEXIST) {
         return fault_sys(reterr, errno,
-                         "cannot make the store's directory '%s'", in->store);
+                         "cannot create the store's directory '%s'", in->store);
     }
     if (mkdir(in->path, 0700) != 0) {
-        return fault_sys(reterr, errno, "cannot make the directory '%s'",
+        return fault_sys(reterr, errno, "cannot create the directory '%s'",
                          in->path);
     }
     return ST_OK;
@@ -83,7 +83,7 @@ enum status incoming_sync(const struct incoming *in, struct fault *reterr)
     }
     const int fd = openat(directory, "data.mdb", O_RDWR | O_CLOEXEC, 0);
     if (fd < 0 || fsync(fd) != 0 || fsync(directory) != 0) {
-        st = fault_sys(reterr, errno, "cannot sync the new state in '%s'",
+        st = fault_sys(reterr, errno, "cannot sync the snapshot's data in '%s'",
                        in->path);
     }
     if (fd >= 0) {
@@ -110,8 +110,8 @@ static enum status lock_store(int directory, const struct incoming *in,
         (void)close(fd); /* nothing was written */
         return error == EWOULDBLOCK
                    ? fault_set(reterr, ST_BUSY,
-                               "the store in '%s' is in use: its state cannot "
-                               "be replaced now",
+                               "the store in '%s' is in use, so a snapshot "
+                               "cannot be installed now",
                                in->store)
                    : fault_sys(reterr, error, "cannot lock the store in '%s'",
                                in->store);
@@ -147,7 +147,7 @@ static enum status swap(const struct incoming *in, int from, int to,
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
         if (renameat(from, files[i], to, files[i]) != 0) {
             return fault_sys(reterr, errno,
-                             "cannot put the new %s in its place in '%s'",
+                             "cannot move the new %s into place in '%s'",
                              files[i], in->store);
         }
     }

@@ -34,7 +34,7 @@ enum status store_load_begin(struct store *s,
 {
     struct state_numbers *n = &s->state.numbers;
     if (n->index != 0 || n->keys_count != 0 || n->revision > 1) {
-        return fault_set(reterr, ST_EXISTS, "the store has a state already");
+        return fault_set(reterr, ST_EXISTS, "the store is not empty");
     }
     const enum status st = lmdb_env_defer_sync(&s->env, true, reterr);
     if (st != ST_OK) {
@@ -80,14 +80,15 @@ enum status store_load_lease(struct store_load *l,
     uint8_t name[LEASE_NAME_SIZE];
     struct lease_row row;
     if (lease->id == 0 || lease->deadline_ms < 0) {
-        return fault_set(reterr, ST_CORRUPT, "lease %llx cannot be",
+        return fault_set(reterr, ST_CORRUPT,
+                         "lease %llx has an invalid ID or deadline",
                          (unsigned long long)lease->id);
     }
     enum status st = lease_find(s, lease->id, &row, reterr);
     if (st != ST_OK || row.live) {
         return st != ST_OK
                    ? st
-                   : fault_set(reterr, ST_CORRUPT, "lease %llx is there twice",
+                   : fault_set(reterr, ST_CORRUPT, "lease %llx occurs twice",
                                (unsigned long long)lease->id);
     }
     row = (struct lease_row){.live = true,
@@ -178,7 +179,8 @@ static enum status check(const struct store_load *l,
     if (!v->tombstone &&
         (v->create_revision < 1 || v->create_revision > v->mod_revision ||
          v->version < 1)) {
-        return refuse(v, "a key's numbers contradict each other", reterr);
+        return refuse(v, "a key's revisions and version are inconsistent",
+                      reterr);
     }
     /* No flush comes between the changes of one revision. */
     k = memtable_find(l->s->active, v->key);
@@ -350,7 +352,7 @@ enum status store_load_group(struct store_load *l, struct bytes name,
     if (name.size == 0 || !record_read_group(kept, &then) ||
         then.ino >= l->start.ino_next) {
         return fault_set(reterr, ST_CORRUPT,
-                         "what is said of a directory cannot be read");
+                         "a directory's metadata cannot be read");
     }
     enum status st =
         find_group(s, name, s->state.numbers.revision, &now, reterr);
@@ -381,7 +383,7 @@ enum status store_load_end(struct store_load *l,
                                  ? end->compact_revision
                                  : end->revision;
     if (end->compact_revision < 0 || revision == INT64_MAX) {
-        return fault_set(reterr, ST_CORRUPT, "its revisions cannot be");
+        return fault_set(reterr, ST_CORRUPT, "its revisions are out of range");
     }
     enum status st = detach_strays(l->s, reterr);
     if (st != ST_OK) {

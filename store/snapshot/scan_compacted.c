@@ -71,7 +71,7 @@ static void note(struct older *o, struct bytes key, const struct version *v)
 static enum status go_on(const struct older *o, struct fault *reterr)
 {
     return o->stop != NULL && atomic_load(o->stop)
-               ? fault_set(reterr, ST_CANCELED, "the walk is not wanted")
+               ? fault_set(reterr, ST_CANCELED, "the scan was canceled")
                : ST_OK;
 }
 

@@ -100,8 +100,8 @@ enum status stream_corrupt(const struct stream_place *at, const char *why,
                            struct fault *reterr)
 {
     return fault_set(reterr, ST_CORRUPT,
-                     "the stream with the state is damaged in the block at "
-                     "byte %llu: %s; have it sent again",
+                     "the snapshot stream is damaged in the block at byte "
+                     "%llu: %s; retry the transfer",
                      (unsigned long long)at->position, why);
 }
 
@@ -114,13 +114,12 @@ enum status stream_read_preamble(struct bytes preamble, struct stream_place *at,
     if (!reader_done(&r) ||
         !bytes_equal(name, (struct bytes){magic, sizeof magic})) {
         return fault_set(reterr, ST_INVALID,
-                         "this is not a stream with a store's state");
+                         "the data is not a snapshot stream");
     }
     if (format != STREAM_FORMAT) {
         return fault_set(reterr, ST_INVALID,
-                         "the stream with the state has format %u, this "
-                         "program reads format %u; use the same version on "
-                         "both ends",
+                         "the snapshot stream has format %u, but this version "
+                         "reads format %u; use the same version on both ends",
                          format, STREAM_FORMAT);
     }
     begin(at, preamble);
@@ -132,7 +131,7 @@ enum status stream_read_head(struct bytes head, const struct stream_place *at,
 {
     must(head.size >= STREAM_HEAD_SIZE);
     if (get_u64(head.data + 8) != at->number) {
-        return stream_corrupt(at, "it is another block", reterr);
+        return stream_corrupt(at, "its block number is wrong", reterr);
     }
     const uint32_t size = get_u32(head.data + 4);
     if (size > STREAM_BODY_MAX) {
@@ -197,8 +196,8 @@ enum status stream_read_state(struct bytes body, struct state *ret,
     if (reader_ok(&r) && !state_format_is_known(format)) {
         return fault_set(
             reterr, ST_INVALID,
-            "the state that is sent has format %u, this program "
-            "reads formats %u to %d; use the same version on both ends",
+            "the snapshot has store format %u, but this version reads formats "
+            "%u to %d; use the same version on both ends",
             format, STATE_FORMAT_MIN, STORE_FORMAT_MAX);
     }
     ret->local.identity.cluster_id = read_u64(&r);
@@ -218,10 +217,11 @@ enum status stream_read_state(struct bytes body, struct state *ret,
     ret_counts->rows = read_u64(&r);
     ret_counts->bytes = read_u64(&r);
     if (!read_records(&r, &ret->records) || !reader_done(&r)) {
-        return stream_corrupt(&start, "the state cannot be read", reterr);
+        return stream_corrupt(&start, "the state record cannot be read",
+                              reterr);
     }
     if (!makes_sense(ret)) {
-        return stream_corrupt(&start, "its numbers make no sense", reterr);
+        return stream_corrupt(&start, "its counters are invalid", reterr);
     }
     return ST_OK;
 }

@@ -94,7 +94,7 @@ enum status changes_version(const struct store *s, struct bytes key,
         return st;
     }
     if (!found) {
-        return tree_corrupt(t, key, "a version is missing", reterr);
+        return tree_corrupt(t, key, "a key version is missing", reterr);
     }
     return version_of_row(t, &row, ret, reterr);
 }

@@ -96,9 +96,11 @@ TEST(json, is_read_in_every_way_and_written_in_one)
          "{\"create_request\":{\"filters\":[\"NODELETE\",\"NOPUT\"]}}"},
         {WATCH, "{\"progress_request\":{}}", "{\"progress_request\":{}}"},
         {WATCH, "{\"progress_request\":{},\"cancel_request\":{}}",
-         "json: cancel_request is given twice, or beside another of its kind"},
+         "json: field cancel_request is given twice, or with another field of "
+         "the same oneof"},
         {RANGE, "{\"range_end\":\"\",\"rangeEnd\":\"\"}",
-         "json: range_end is given twice, or beside another of its kind"},
+         "json: field range_end is given twice, or with another field of the "
+         "same oneof"},
         {TXN,
          "{\"compare\":[{\"version\":\"0\"},{}],\"success\":[{\"requestTxn\":{"
          "\"failure\":[{\"request_put\":{\"key\":\"YQ==\"}}]}}]}",

@@ -142,7 +142,7 @@ TEST(jwt, options_that_cannot_be_meant_are_refused)
     static const struct {
         const char *options, *why;
     } rows[] = {
-        {"", "is no option"},
+        {"", "is unknown"},
         {"ttl=5m", "needs sign-method"},
         {"sign-method=none", "needs sign-method"},
         {"sign-method=RS256", "needs priv-key=FILE or pub-key=FILE"},

@@ -67,7 +67,7 @@ def server_help_names_every_flag_with_its_default(base):
     expect_equal((code, err), (0, ""))
     for part in ("--data-dir", "--mount DIR", "--mount-options", "--listen-client-urls",
                  "--election-timeout", "default 1000", "--auto-compaction-retention",
-                 "no traces are sent", "KEELFS_MOUNT", "ETCD_DATA_DIR"):
+                 "tracing is not supported", "KEELFS_MOUNT", "ETCD_DATA_DIR"):
         expect(part in out, "%s is missing" % part)
 
 
@@ -101,15 +101,15 @@ def an_unknown_flag_is_refused_with_the_nearest_one(base):
 def a_wrong_value_is_refused_by_name(base):
     data = "--data-dir=" + os.path.join(base, "data")
     for words, part in (
-            (["--data-dir"], "--data-dir: its value is missing"),
+            (["--data-dir"], "--data-dir: a value is required"),
             (["--max-txn-ops=many"], "--max-txn-ops: 'many' is not a whole number"),
             (["--heartbeat-interval", "-5"], "--heartbeat-interval: -5 is negative"),
-            (["--feature-gates=CheckAll=true"], "there is no gate 'CheckAll'"),
-            (["--listen-client-urls=http://0.0.0.0:2379"], "give --advertise-client-urls"),
+            (["--feature-gates=CheckAll=true"], "unknown feature gate 'CheckAll'"),
+            (["--listen-client-urls=http://0.0.0.0:2379"], "set --advertise-client-urls"),
             (["--initial-cluster-state=old"], "'old' is not one of: new existing"),
             (["--listen-client-urls=localhost:2379"], "'localhost:2379' must begin with http://"),
             (["--log-level=loud"], "'loud' is not one of: debug info"),
-            (["--grpc-keepalive-interval=5"], "is not a length of time"),
+            (["--grpc-keepalive-interval=5"], "is not a duration"),
             (["--pre-vote=perhaps"], "is neither true nor false")):
         refused(2, "server", data, *words, says=[part])
     expect(not os.path.exists(os.path.join(base, "data")), "a refused start touched the disk")
@@ -121,8 +121,8 @@ def contradictions_and_what_is_not_there_are_refused(base):
     for words, part in (
             (["--heartbeat-interval=300"], "at least 5 times"),
             (["--config-file=/nowhere/etcd.yml"], "cannot read the configuration file '/nowhere/etcd.yml'"),
-            (["--discovery-srv=example.com"], "there is no discovery"),
-            (["--name=a", "--initial-cluster=b=http://localhost:2380"], "does not name this member"),
+            (["--discovery-srv=example.com"], "discovery is not supported"),
+            (["--name=a", "--initial-cluster=b=http://localhost:2380"], "does not list this member"),
             (["--cert-file=x"], "--cert-file is given without --key-file")):
         refused(2, "server", "--data-dir", data, *words, says=[part])
     expect(not os.path.exists(data), "a refused start touched the disk")
@@ -185,7 +185,7 @@ def data_inside_a_mount_is_refused(base):
     m, n, _ = places(base)
     for data in (m, m + "/inner", m + "/not/yet", base + "/to_m/x", m + "/../m/x"):
         refused(1, "server", "--data-dir", data, "--mount", n, "--mount", m,
-                says=["cannot mount at '%s'" % m, "the data directory", "put one of the two elsewhere"])
+                says=["cannot mount at '%s'" % m, "the data directory", "move one of them"])
     refused(1, "server", "--data-dir", "data", "--mount", base, cwd=base,
             says=["cannot mount at '%s'" % base])
     refused(1, "server", "--data-dir", m, "--mount", m + "/inner", says=["inside the data directory"])
@@ -228,16 +228,16 @@ def a_working_directory_inside_a_mount_is_refused(base):
 def a_log_inside_a_mount_is_refused(base):
     m, _, d = places(base)
     refused(1, "server", "--data-dir", d, "--mount", m, "--log-outputs", m + "/inner/log",
-            says=["the log", "another --log-outputs"])
+            says=["the log file", "another --log-outputs"])
     expect(not os.path.exists(m + "/inner/log"), "the log was made")
     with open(m + "/out", "wb") as out:
         refused(1, "server", "--data-dir", d, "--mount", m, stdout=out,
-                says=["the file of standard output"])
+                says=["the standard output file"])
     with open(m + "/err", "wb") as err:
         code, _, _ = keelfs("server", "--data-dir", d, "--mount", m, stderr=err)
     expect_equal(code, 1, "exit status")
     with open(m + "/err") as err:
-        expect("the file of standard error" in err.read(), "the message")
+        expect("the standard error file" in err.read(), "the message")
 
 
 @test()
@@ -245,7 +245,7 @@ def a_write_ahead_log_inside_a_mount_is_refused(base):
     m, _, d = places(base)
     for path in (m, m + "/inner/new", base + "/to_m/x"):
         refused(1, "server", "--data-dir", d, "--mount", m, "--wal-dir", path,
-                says=["the directory of the log", "another --wal-dir"])
+                says=["the WAL directory", "another --wal-dir"])
     expect_equal(os.listdir(d), [], "the data directory")
 
 
@@ -262,7 +262,7 @@ def a_data_directory_of_something_else_is_refused_and_left_alone(base):
     with open(d + "/letter.txt", "w") as f:
         f.write("dear")
     refused(1, "server", "--data-dir", d,
-            says=["cannot start a node with its data in '%s'" % d, "letter.txt", "--data-dir"])
+            says=["cannot start the member with its data in '%s'" % d, "letter.txt", "--data-dir"])
     expect_equal(os.listdir(d), ["letter.txt"], "the directory afterwards")
     os.unlink(d + "/letter.txt")
     os.makedirs(d + "/member/wal")
@@ -300,7 +300,7 @@ def joining_a_cluster_that_is_not_there_is_refused(base):
     """Nobody answers: nothing is begun that would look like a member later."""
     refused(1, "server", "--data-dir", base + "/new", "--initial-cluster-state=existing", "--name=a",
             "--initial-cluster=a=http://localhost:2380,b=http://127.0.0.1:1",
-            says=["cannot join", "no member of the cluster answers"])
+            says=["cannot join", "no member of the cluster responds"])
 
 
 @test()

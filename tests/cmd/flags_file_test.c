@@ -161,11 +161,10 @@ TEST(flags_file, what_is_unknown_or_not_done_is_told_with_its_line)
 {
     struct rig r;
     EXPECT_INT(read_text(&r, "nmae: x\n\nmax-wals: 3\n"), ST_OK);
-    EXPECT_TEXT(review(&r), ", line 1: nmae: no flag has this name; it is "
-                            "ignored\n"
-                            ", line 3: max-wals: has no effect: log files are "
-                            "recycled as soon as the store has what they "
-                            "hold\n");
+    EXPECT_TEXT(review(&r),
+                ", line 1: nmae: unknown setting, ignored\n, line 3: max-wals: "
+                "has no effect: WAL files are recycled as soon as the store "
+                "has their entries\n");
     flags_fini(&r.flags);
 }
 
@@ -188,8 +187,8 @@ TEST(flags_file, it_rules_alone_over_etcds_flags)
     EXPECT_TEXT(flags_text(&r.flags, "name"), "file");
     EXPECT_TEXT(flags_text(&r.flags, "mount"), "/line");
     EXPECT_INT(flags_int(&r.flags, "max-txn-ops"), 128);
-    EXPECT(strstr(review(&r), "--name: ignored, since") != NULL);
-    EXPECT(strstr(r.trace, "ETCD_MAX_TXN_OPS: ignored, since") != NULL);
+    EXPECT(strstr(review(&r), "--name: ignored, because") != NULL);
+    EXPECT(strstr(r.trace, "ETCD_MAX_TXN_OPS: ignored, because") != NULL);
     must(unlink(r.path) == 0);
     flags_fini(&r.flags);
 }
@@ -200,11 +199,12 @@ TEST(flags_file, what_is_wrong_is_told_with_its_line)
         const char *text, *part;
     } rows[] = {
         {"name: [", "line"},
-        {"- a\n", "holds no keys"},
-        {"name: {a: b}\n", "line 1: 'name' must be a value"},
-        {"\nname: [[a]]\n", "line 2: 'name' must be a value"},
-        {"socket-options: 5\n", "'socket-options' must hold keys of its own"},
-        {"[a]: b\n", "must be a word"},
+        {"- a\n", "is not a mapping of keys to values"},
+        {"name: {a: b}\n", "line 1: 'name' must be a single value"},
+        {"\nname: [[a]]\n", "line 2: 'name' must be a single value"},
+        {"socket-options: 5\n",
+         "'socket-options' must be a mapping of keys to values"},
+        {"[a]: b\n", "must be a plain string"},
         {"heartbeat-interval: ten\n",
          "line 1: heartbeat-interval: 'ten' is not a whole number"},
         {"peer-transport-security:\n  client-cert-auth: maybe\n",

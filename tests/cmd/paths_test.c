@@ -123,7 +123,7 @@ TEST(paths, a_mount_point_must_be_a_directory)
     struct rig r;
     rig_begin(&r);
     EXPECT_INT(check(&r, "data", "", "missing", ""), ST_NOT_FOUND);
-    EXPECT(strstr(r.fault.text, "make it first (mkdir -p '") != NULL);
+    EXPECT(strstr(r.fault.text, "create it first (mkdir -p '") != NULL);
     EXPECT_INT(check(&r, "data", "", "dangling", ""), ST_NOT_FOUND);
     EXPECT_INT(check(&r, "data", "", "file", ""), ST_INVALID);
     EXPECT(strstr(r.fault.text, "is not a directory") != NULL);
@@ -188,7 +188,7 @@ TEST(paths, missing_parents_are_made_and_the_last_part_is_not)
     EXPECT_INT(paths_make_parents("/", &r.fault), ST_OK);
     EXPECT_INT(paths_make_parents("just-a-name", &r.fault), ST_OK);
     EXPECT(paths_make_parents(at(&r, "file/x/y"), &r.fault) != ST_OK);
-    EXPECT(strstr(r.fault.text, "cannot make the directory") != NULL);
+    EXPECT(strstr(r.fault.text, "cannot create the directory") != NULL);
 }
 
 TEST(paths, a_mount_hides_files)

@@ -79,7 +79,7 @@ def a_static_pod_of_kubeadm_starts(base):
             "--peer-client-cert-auth=false",
             "--snapshot-count=10000"] + own)
         expect(" warn " not in node.output(), node.output())
-        expect("the initial check found nothing" in node.output(), node.output())
+        expect("the initial corruption check passed" in node.output(), node.output())
         for probe in ("livez", "readyz", "health?exclude=NOSPACE&serializable=true"):
             with urllib.request.urlopen("http://%s/%s" % (metrics, probe)) as answer:
                 expect_equal(answer.status, 200, probe)
@@ -91,7 +91,7 @@ def certificates_that_are_missing_are_refused(base):
     """A member that seems to be encrypted, and is not, is worse than none."""
     for flags, word in ((["--cert-file=/crt", "--key-file=/key"], "cannot read the certificate '/crt'"),
                         (["--listen-client-urls=https://127.0.0.1:1"], "give --cert-file and --key-file"),
-                        (["--auto-tls", "--cipher-suites=TLS_BEST"], "no cipher suite 'TLS_BEST'")):
+                        (["--auto-tls", "--cipher-suites=TLS_BEST"], "unknown cipher suite 'TLS_BEST'")):
         done = subprocess.run([rig.keelfs(), "server", "--data-dir", base + "/d"] + flags, cwd=base,
                               stdin=subprocess.DEVNULL, capture_output=True, text=True)
         expect(done.returncode in (1, 2), done.stderr)
@@ -103,7 +103,7 @@ def an_open_address_without_tls_is_warned_of_once(base):
     port = free_ports(1)[0]
     node = started(base, "open", mounts=(), arguments=["--listen-client-urls=http://0.0.0.0:%d" % port,
                                                        "--advertise-client-urls=http://127.0.0.1:%d" % port])
-    expect_equal(node.output().count("is open to others and served without TLS"), 1, node.output())
+    expect_equal(node.output().count("is reachable from the network and served without TLS"), 1, node.output())
     expect_equal(node.stop(), 0, "exit status")
 
 
@@ -120,7 +120,7 @@ def a_client_port_in_use_is_a_failure_when_asked_for(base):
         expect("cannot serve clients" in done.stderr, done.stderr)
     first = started(base, "first", mounts=("m",))
     second = started(base, "second", mounts=("m",))
-    expect("no port for clients" in second.output(), second.output())
+    expect("cannot open the client port" in second.output(), second.output())
     expect_equal((first.stop(), second.stop()), (0, 0))
 
 
@@ -138,7 +138,7 @@ def variables_configure_it_and_lose_against_flags(base):
     process.send_signal(signal.SIGINT)
     expect_equal(process.wait(), 0, "exit status")
     expect("ETCD_NAME: overridden by --name" in get(base + "/log"), get(base + "/log"))
-    expect("ETCD_NMAE: no flag has this variable" in get(base + "/log"), get(base + "/log"))
+    expect("ETCD_NMAE: unknown environment variable" in get(base + "/log"), get(base + "/log"))
 
 
 @test()
@@ -178,7 +178,7 @@ def a_second_process_on_the_same_data_is_refused(base):
     second.spawn()
     expect_equal(ends(second), 1, "exit status")
     text = second.output()
-    expect("cannot start a node with its data in '%s'" % first.data in text, text)
+    expect("cannot start the member with its data in '%s'" % first.data in text, text)
     expect("in use by process %d" % first.pid in text and "stop it" in text, text)
     expect_equal(rig.mounts_at(second.mounts[0]), [], "mounts of the refused one")
     put(first.mounts[0] + "/f", "still")
@@ -307,7 +307,7 @@ def a_reader_that_goes_away_does_not_end_it(base):
 @test()
 def a_node_that_serves_nothing_says_so(base):
     node = started(base, mounts=(), arguments=["--listen-client-urls="])
-    expect("neither --mount nor --listen-client-urls" in node.output(), node.output())
+    expect("set --mount or --listen-client-urls" in node.output(), node.output())
     expect_equal(node.stop(), 0, "exit status")
 
 
@@ -340,9 +340,9 @@ def a_store_with_much_free_space_is_defragmented_at_the_start(base):
     for threshold in (1000, 1):
         node.arguments = ["--experimental-bootstrap-defrag-threshold-megabytes=%d" % threshold]
         node.start()
-        expect(threshold == 1 or "defragmented" not in node.output(), node.output())
+        expect(threshold == 1 or "startup defragmentation finished" not in node.output(), node.output())
         if threshold == 1:
-            tap.wait_until(lambda: "defragmented" in node.output(), 20, "the defragmentation")
+            tap.wait_until(lambda: "startup defragmentation finished" in node.output(), 20, "the defragmentation")
         expect_equal(node.stop(), 0, "exit status")
 
 
@@ -435,7 +435,7 @@ def a_request_that_takes_long_is_logged(base):
     def attempt():  # on a busy machine etcdctl may give up before it has sent anything
         codes.append(subprocess.run(["etcdctl", "--endpoints", client, "--command-timeout=1s", "put", "a", "b"],
                                     env=dict(os.environ, ETCDCTL_API="3"), capture_output=True).returncode)
-        tap.wait_until(lambda: "a request took long: etcdserverpb.KV/Put" in node.output(), 20 if tap.SOAK else 1,
+        tap.wait_until(lambda: "slow request: etcdserverpb.KV/Put" in node.output(), 20 if tap.SOAK else 1,
                        "the line")
     waits.eventually(attempt, 20)
     expect(0 not in codes, "a put without a quorum succeeded")

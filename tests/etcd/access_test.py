@@ -361,7 +361,7 @@ def cve_2020_15113_an_open_data_directory_is_told(at: list[str]) -> None:
         os.chmod(node.node.data, mode)
         node.start()
         node.wait()
-        tap.expect_equal("chmod 700 keeps them out" in node.output(), told, "a warning with the mode %o" % mode)
+        tap.expect_equal("run chmod 700 on it" in node.output(), told, "a warning with the mode %o" % mode)
         node.node.stop()
     node.close()
 

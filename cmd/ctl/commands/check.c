@@ -17,20 +17,26 @@
 
 const struct ctl_flag ctl_check_perf_flags[] = {
     {"load", 0, CTL_TEXT, "s",
-     "s: 150 writes a second, m: 1000, l: 8000, xl: "
-     "15000"},
-    {"prefix", 0, CTL_TEXT, "/etcdctl-check-perf/", "where it writes"},
-    {"auto-compact", 0, CTL_BOOL, "false", "compact afterwards"},
-    {"auto-defrag", 0, CTL_BOOL, "false", "defragment afterwards"},
+     "Set the load in writes per second: s (150), m (1000), l (8000) or xl "
+     "(15000)"},
+    {"prefix", 0, CTL_TEXT, "/etcdctl-check-perf/",
+     "Write the test keys under this prefix"},
+    {"auto-compact", 0, CTL_BOOL, "false",
+     "Compact the history after the test"},
+    {"auto-defrag", 0, CTL_BOOL, "false",
+     "Defragment the store after the test"},
     {0},
 };
 const struct ctl_flag ctl_check_datascale_flags[] = {
     {"load", 0, CTL_TEXT, "s",
-     "s: 10,000 keys of 1 KiB, m: 100,000, l: "
-     "1,000,000, xl: 3,000,000"},
-    {"prefix", 0, CTL_TEXT, "/etcdctl-check-datascale/", "where it writes"},
-    {"auto-compact", 0, CTL_BOOL, "false", "compact afterwards"},
-    {"auto-defrag", 0, CTL_BOOL, "false", "defragment afterwards"},
+     "Set the number of 1 KiB keys: s (10,000), m (100,000), l (1,000,000) or "
+     "xl (3,000,000)"},
+    {"prefix", 0, CTL_TEXT, "/etcdctl-check-datascale/",
+     "Write the test keys under this prefix"},
+    {"auto-compact", 0, CTL_BOOL, "false",
+     "Compact the history after the test"},
+    {"auto-defrag", 0, CTL_BOOL, "false",
+     "Defragment the store after the test"},
     {0},
 };
 
@@ -283,7 +289,8 @@ static void metrics_came(void *arg, struct bytes page, const char *why)
     memory = page_number(page, "process_resident_memory_bytes", NULL) /
              (1024 * 1024);
     if (isnan(memory)) {
-        ctl_fail(CTL_ERROR, "'%s' does not tell its memory",
+        ctl_fail(CTL_ERROR,
+                 "the metrics of '%s' do not include its memory usage",
                  session_endpoint(0));
     }
     *(bool *)arg = true;

@@ -17,12 +17,14 @@
 #include "lib/proto/extension.h"
 
 const struct ctl_flag ctl_endpoint_flags[] = {
-    {"cluster", 0, CTL_BOOL, "false", "all members, as the cluster lists them"},
+    {"cluster", 0, CTL_BOOL, "false",
+     "Use all endpoints from the cluster's member list"},
     {0},
 };
 const struct ctl_flag ctl_hashkv_flags[] = {
-    {"cluster", 0, CTL_BOOL, "false", "all members, as the cluster lists them"},
-    {"rev", 0, CTL_INT, "0", "up to that revision; 0: the newest"},
+    {"cluster", 0, CTL_BOOL, "false",
+     "Use all endpoints from the cluster's member list"},
+    {"rev", 0, CTL_INT, "0", "Hash up to this revision; 0 means the latest"},
     {0},
 };
 

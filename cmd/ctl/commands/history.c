@@ -14,9 +14,10 @@
 #include "lib/kv/author.h"
 
 const struct ctl_flag ctl_log_flags[] = {
-    {"prefix", 0, CTL_BOOL, "false", "of all keys that begin with KEY"},
-    {"values", 'p', CTL_BOOL, "false", "print the values, too"},
-    {"limit", 'n', CTL_COUNT, "0", "the newest so many"},
+    {"prefix", 0, CTL_BOOL, "false",
+     "Show changes to all keys with the prefix KEY"},
+    {"values", 'p', CTL_BOOL, "false", "Print the values too"},
+    {"limit", 'n', CTL_COUNT, "0", "Show only this many of the latest changes"},
     {"authors", 0, CTL_BOOL, "false",
      "print when and by whom each change was made"},
     {"since", 0, CTL_TIME, "0s",
@@ -24,7 +25,8 @@ const struct ctl_flag ctl_log_flags[] = {
     {0},
 };
 const struct ctl_flag ctl_diff_flags[] = {
-    {"name-only", 0, CTL_BOOL, "false", "only which keys: A, D or M each"},
+    {"name-only", 0, CTL_BOOL, "false",
+     "Print only the keys, marked A (added), D (deleted) or M (modified)"},
     {0},
 };
 
@@ -272,7 +274,7 @@ int ctl_log(const struct args *a)
     if (h.from != 0 && print_form(a) == FORM_SIMPLE) {
         (void)fflush(stdout);
         (void)fprintf(stderr,
-                      "what was before revision %" PRId64 " is compacted\n",
+                      "history before revision %" PRId64 " is compacted\n",
                       h.from);
     }
     return 0;

@@ -93,21 +93,27 @@ static void set_range(const struct args *a, const char *usage,
 /* --- get --- */
 
 const struct ctl_flag ctl_get_flags[] = {
-    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
-    {"from-key", 0, CTL_BOOL, "false", "all keys from KEY on"},
-    {"limit", 0, CTL_INT, "0", "the most results"},
-    {"rev", 0, CTL_INT, "0", "as of that revision"},
-    {"keys-only", 0, CTL_BOOL, "false", "no values"},
-    {"count-only", 0, CTL_BOOL, "false", "only how many"},
-    {"print-value-only", 0, CTL_BOOL, "false", "no keys"},
-    {"order", 0, CTL_TEXT, "", "ASCEND or DESCEND"},
-    {"sort-by", 0, CTL_TEXT, "", "CREATE, KEY, MODIFY, VALUE or VERSION"},
+    {"prefix", 0, CTL_BOOL, "false", "Select all keys with the prefix KEY"},
+    {"from-key", 0, CTL_BOOL, "false",
+     "Select all keys greater than or equal to KEY"},
+    {"limit", 0, CTL_INT, "0", "Return at most this many keys"},
+    {"rev", 0, CTL_INT, "0", "Read at this revision"},
+    {"keys-only", 0, CTL_BOOL, "false", "Print only the keys"},
+    {"count-only", 0, CTL_BOOL, "false", "Print only the number of keys"},
+    {"print-value-only", 0, CTL_BOOL, "false", "Print only the values"},
+    {"order", 0, CTL_TEXT, "", "Sort in this order: ASCEND or DESCEND"},
+    {"sort-by", 0, CTL_TEXT, "",
+     "Sort by CREATE, KEY, MODIFY, VALUE or VERSION"},
     {"consistency", 0, CTL_TEXT, "l",
-     "l: the newest; s: what the asked member knows"},
-    {"min-create-rev", 0, CTL_INT, "0", "created at or behind that revision"},
-    {"max-create-rev", 0, CTL_INT, "0", "created up to that revision"},
-    {"min-mod-rev", 0, CTL_INT, "0", "changed at or behind that revision"},
-    {"max-mod-rev", 0, CTL_INT, "0", "changed up to that revision"},
+     "Set the consistency: l (linearizable) or s (serializable)"},
+    {"min-create-rev", 0, CTL_INT, "0",
+     "Select keys created at or after this revision"},
+    {"max-create-rev", 0, CTL_INT, "0",
+     "Select keys created at or before this revision"},
+    {"min-mod-rev", 0, CTL_INT, "0",
+     "Select keys modified at or after this revision"},
+    {"max-mod-rev", 0, CTL_INT, "0",
+     "Select keys modified at or before this revision"},
     {0},
 };
 
@@ -200,10 +206,10 @@ int ctl_get(const struct args *a)
 /* --- put --- */
 
 const struct ctl_flag ctl_put_flags[] = {
-    {"lease", 0, CTL_TEXT, "0", "id of the lease to attach, in hex"},
-    {"prev-kv", 0, CTL_BOOL, "false", "print what was there"},
-    {"ignore-value", 0, CTL_BOOL, "false", "keep the value"},
-    {"ignore-lease", 0, CTL_BOOL, "false", "keep the lease"},
+    {"lease", 0, CTL_TEXT, "0", "Attach the key to this lease ID, in hex"},
+    {"prev-kv", 0, CTL_BOOL, "false", "Print the previous key and value"},
+    {"ignore-value", 0, CTL_BOOL, "false", "Keep the key's current value"},
+    {"ignore-lease", 0, CTL_BOOL, "false", "Keep the key's current lease"},
     {0},
 };
 
@@ -301,11 +307,12 @@ int ctl_put(const struct args *a)
 /* --- del --- */
 
 const struct ctl_flag ctl_del_flags[] = {
-    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
-    {"from-key", 0, CTL_BOOL, "false", "all keys from KEY on"},
-    {"prev-kv", 0, CTL_BOOL, "false", "print what was there"},
+    {"prefix", 0, CTL_BOOL, "false", "Select all keys with the prefix KEY"},
+    {"from-key", 0, CTL_BOOL, "false",
+     "Select all keys greater than or equal to KEY"},
+    {"prev-kv", 0, CTL_BOOL, "false", "Print the previous key and value"},
     {"range", 0, CTL_BOOL, "false",
-     "two words are a range, as they always are"},
+     "Treat two arguments as a range, which is always the case"},
     {0},
 };
 
@@ -355,7 +362,8 @@ int ctl_del(const struct args *a)
 /* --- compaction --- */
 
 const struct ctl_flag ctl_compaction_flags[] = {
-    {"physical", 0, CTL_BOOL, "false", "wait until the history is gone"},
+    {"physical", 0, CTL_BOOL, "false",
+     "Wait until the compacted revisions are removed from disk"},
     {0},
 };
 

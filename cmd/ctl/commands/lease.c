@@ -13,11 +13,11 @@
 #include "lib/net/loop.h"
 
 const struct ctl_flag ctl_lease_ttl_flags[] = {
-    {"keys", 0, CTL_BOOL, "false", "the attached keys, too"},
+    {"keys", 0, CTL_BOOL, "false", "List the attached keys too"},
     {0},
 };
 const struct ctl_flag ctl_lease_keep_flags[] = {
-    {"once", 0, CTL_BOOL, "false", "renew it once, and end"},
+    {"once", 0, CTL_BOOL, "false", "Renew the lease once and exit"},
     {0},
 };
 

@@ -19,11 +19,12 @@
 
 const struct ctl_flag ctl_lock_flags[] = {
     {"ttl", 0, CTL_INT, "10",
-     "seconds after which the lock of a process that is dead is free"},
+     "Release the lock this many seconds after its holder dies"},
     {0},
 };
 const struct ctl_flag ctl_elect_flags[] = {
-    {"listen", 'l', CTL_BOOL, "false", "only say who leads"},
+    {"listen", 'l', CTL_BOOL, "false",
+     "Observe the election without campaigning"},
     {0},
 };
 
@@ -260,7 +261,8 @@ static int run_command(const struct args *a)
             session_wait(&over, 0);
         } else if (!hold(&over)) {
             is_lost = true;
-            (void)fputs("Error: session expired: others may have the lock\n",
+            (void)fputs("Error: session expired: another client may now hold "
+                        "the lock\n",
                         stderr);
         }
     }

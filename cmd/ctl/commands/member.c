@@ -18,21 +18,25 @@
 
 const struct ctl_flag ctl_member_list_flags[] = {
     {"consistency", 0, CTL_TEXT, "l",
-     "l: the newest; s: what the asked member knows"},
+     "Set the consistency: l (linearizable) or s (serializable)"},
     {0},
 };
 const struct ctl_flag ctl_member_add_flags[] = {
-    {"peer-urls", 0, CTL_TEXT, "", "where the others reach it"},
-    {"learner", 0, CTL_BOOL, "false", "without a vote"},
+    {"peer-urls", 0, CTL_TEXT, "",
+     "Set the member's peer URLs, separated by commas"},
+    {"learner", 0, CTL_BOOL, "false",
+     "Add the member as a learner, which does not vote"},
     {0},
 };
 const struct ctl_flag ctl_member_update_flags[] = {
-    {"peer-urls", 0, CTL_TEXT, "", "where the others reach it"},
+    {"peer-urls", 0, CTL_TEXT, "",
+     "Set the member's peer URLs, separated by commas"},
     {0},
 };
 
 const struct ctl_flag ctl_member_promote_flags[] = {
-    {"wait", 0, CTL_BOOL, "false", "until it has what the others have"},
+    {"wait", 0, CTL_BOOL, "false",
+     "Wait until the learner has caught up with the leader"},
     {0},
 };
 
@@ -284,11 +288,10 @@ int ctl_member_promote(const struct args *a)
 /* --- several at once: keelfspb.Cluster/MemberChange --- */
 
 const struct ctl_flag ctl_member_change_flags[] = {
-    {"add", 0, CTL_LIST, "", "NAME=URL[,URL] of a voter that is to join"},
-    {"add-learner", 0, CTL_LIST, "",
-     "NAME=URL[,URL] of a learner that is to join"},
-    {"promote", 0, CTL_LIST, "", "ID of a learner that is to vote"},
-    {"remove", 0, CTL_LIST, "", "ID of a member that is to go"},
+    {"add", 0, CTL_LIST, "", "Add a voting member, given as NAME=URL[,URL]"},
+    {"add-learner", 0, CTL_LIST, "", "Add a learner, given as NAME=URL[,URL]"},
+    {"promote", 0, CTL_LIST, "", "Promote the learner with this ID"},
+    {"remove", 0, CTL_LIST, "", "Remove the member with this ID"},
     {0},
 };
 
@@ -321,7 +324,7 @@ static void write_changes(const struct args *a, struct buf *to,
             char why[256];
             uint64_t id;
             if (!keys_number(word, 16, UINT64_MAX, &id, why)) {
-                ctl_fail(2, "'%s' is not a member's id, in hex", word);
+                ctl_fail(2, "'%s' is not a member ID in hex", word);
             }
             wire_add_number(to, 2, id);
         }
@@ -355,7 +358,8 @@ int ctl_member_change(const struct args *a)
     write_changes(a, &request, "promote", PROMOTE);
     write_changes(a, &request, "remove", REMOVE);
     if (request.size == 0 || a->words_count > 0) {
-        ctl_fail(2, "say what is to change");
+        ctl_fail(2, "member change takes no arguments, and needs --add, "
+                    "--add-learner, --promote or --remove");
     }
     session_begin(a);
     /* Its answer has the fields of a list. */

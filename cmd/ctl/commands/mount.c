@@ -29,12 +29,14 @@
 #include "lib/base/log.h"
 
 const struct ctl_flag ctl_mount_flags[] = {
-    {"options", 'o', CTL_TEXT, "", "mount options, separated by commas"},
-    {"foreground", 'f', CTL_BOOL, "false", "stay, and log to standard error"},
+    {"options", 'o', CTL_TEXT, "",
+     "Set mount options, separated by commas; see \"Mount options\""},
+    {"foreground", 'f', CTL_BOOL, "false",
+     "Stay in the foreground and log to standard error"},
     {"password-file", 0, CTL_TEXT, "",
-     "a file whose first line is the password of --user"},
+     "Read the password of --user from the first line of this file"},
     {"log-file", 0, CTL_TEXT, "/dev/null",
-     "where the process in the background logs"},
+     "Write the background process's log to this file"},
     {"patience", 0, CTL_TIME, "30s", "for a cluster that does not answer yet"},
     {"pki-dir", 0, CTL_TEXT, "",
      "use and renew the certificates of 'join --mount-only'; omit ENDPOINTS"},
@@ -370,7 +372,7 @@ static char *read_password(const char *path)
     FILE *f = fopen(path, "re");
     char *line = f != NULL ? password_read_from(f) : NULL;
     if (line == NULL) {
-        ctl_fail(CTL_BAD_ARGS, "no password can be read from %s", path);
+        ctl_fail(CTL_BAD_ARGS, "cannot read a password from %s", path);
     }
     (void)fclose(f);
     return line;
@@ -409,7 +411,7 @@ int ctl_mount(const struct args *a)
     }
     if (args_given(a, "auth-jwt-token")) { /* it would end, the mount not */
         (void)fputs(
-            "keelfs mount: --auth-jwt-token is not taken: give --user\n",
+            "keelfs mount: --auth-jwt-token is not supported: use --user\n",
             stderr);
         return 2;
     }

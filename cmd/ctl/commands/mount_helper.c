@@ -75,13 +75,13 @@ static bool take_option(struct words *w, const char *option, size_t size)
     char *whole = strndup(option, size);
     bool taken = true;
     if (strcmp(whole, "remount") == 0) {
-        (void)fputs("mount.keelfs: a mount cannot be changed: unmount it, and "
-                    "mount it anew\n",
+        (void)fputs("mount.keelfs: remount is not supported: unmount, then "
+                    "mount again\n",
                     stderr);
         taken = false;
     } else if (strncmp(whole, "password=", 9) == 0) {
-        (void)fputs("mount.keelfs: everybody could read the password: write it "
-                    "into a file, and give password-file=FILE\n",
+        (void)fputs("mount.keelfs: password= would be visible to all users: "
+                    "put the password in a file and use password-file=FILE\n",
                     stderr);
         taken = false;
     } else if (size == 0 || is_passed_over(whole)) {

@@ -18,8 +18,8 @@
 #define REVERTS_MAX 64 /* in one transaction */
 
 const struct ctl_flag ctl_revert_flags[] = {
-    {"to", 0, CTL_INT, "0", "the revision whose value is wanted"},
-    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
+    {"to", 0, CTL_INT, "0", "Restore the contents at this revision"},
+    {"prefix", 0, CTL_BOOL, "false", "Revert all keys with the prefix KEY"},
     {0},
 };
 
@@ -314,7 +314,7 @@ static void add_change(const struct version *old, const struct version *now)
         return; /* the former: locks of running mounts */
     }
     if (++plan.changes_count > REVERTS_MAX) {
-        ctl_fail(CTL_BAD_ARGS, "more than %d keys differ: take a longer prefix",
+        ctl_fail(CTL_BAD_ARGS, "more than %d keys differ: use a longer prefix",
                  REVERTS_MAX);
     }
     if (old->kv == NULL) {
@@ -407,10 +407,12 @@ int ctl_revert(const struct args *a)
     }
     const Etcdserverpb__TxnResponse *r = commit();
     if (!r->succeeded) {
-        ctl_fail(CTL_ERROR, "somebody has changed it meanwhile: look again");
+        ctl_fail(CTL_ERROR,
+                 "another client changed the keys during the revert, so "
+                 "nothing was reverted: check them and retry");
     }
-    (void)printf("%zu keys as at revision %" PRId64 ", in revision %" PRId64
-                 "\n",
+    (void)printf("reverted %zu keys to revision %" PRId64
+                 ", in revision %" PRId64 "\n",
                  plan.request.n_success, plan.to, session_revision(r->header));
     warn();
     return 0;

@@ -22,9 +22,9 @@
 
 const struct ctl_flag ctl_snapshot_save_flags[] = {
     {"force", 0, CTL_BOOL, "false",
-     "replace an existing file once the snapshot is complete"},
+     "Replace an existing file once the snapshot is complete"},
     {"compact", 0, CTL_BOOL, "false",
-     "use a format about the size of the store, which etcd cannot restore"},
+     "Use a format about the size of the store, which etcd cannot restore"},
     {0},
 };
 
@@ -113,11 +113,12 @@ static enum status begin_file(struct save *s, struct fault *reterr)
     const int size = snprintf(part, sizeof part, "%s.part", s->path);
     if (size < 0 || (size_t)size >= sizeof part) {
         part[0] = '\0';
-        return fault_set(reterr, ST_INVALID, "the file's name is too long");
+        return fault_set(reterr, ST_INVALID,
+                         "the snapshot's file name is too long");
     }
     s->fd = open(part, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (s->fd < 0) {
-        return fault_sys(reterr, errno, "cannot make '%s'", part);
+        return fault_sys(reterr, errno, "cannot create '%s'", part);
     }
     /* An overlapping save must not write into the file that is about to replace
      * the previous backup, or has just done so. */
@@ -141,17 +142,17 @@ static enum status verify(struct save *s, struct fault *reterr)
 {
     uint8_t digest[SHA256_SIZE];
     if (s->size < SNAPSHOT_SIZE_MIN || s->size % 512 != SHA256_SIZE) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "what came is no whole snapshot (%llu bytes)",
-                         (unsigned long long)s->size);
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the received snapshot is incomplete (%llu bytes); retry",
+            (unsigned long long)s->size);
     }
     sha256_end(&s->sha, digest);
     return memcmp(digest, s->last, sizeof digest) == 0
                ? ST_OK
-               : fault_set(
-                     reterr, ST_CORRUPT,
-                     "what came is damaged: its SHA-256 is not the one at "
-                     "its end; try again");
+               : fault_set(reterr, ST_CORRUPT,
+                           "the received snapshot is damaged: its SHA-256 does "
+                           "not match; retry");
 }
 
 static enum status give_name(struct save *s, struct fault *reterr)
@@ -163,16 +164,16 @@ static enum status give_name(struct save *s, struct fault *reterr)
                   s->replaces ? 0 : RENAME_NOREPLACE) != 0) {
         /* Not every file system can: then what check_name() saw has to do. */
         if (errno != EINVAL && errno != ENOSYS) {
-            return fault_sys(reterr, errno, "cannot name the file '%s'",
-                             s->path);
+            return fault_sys(reterr, errno,
+                             "cannot rename the snapshot to '%s'", s->path);
         }
         const enum status st = check_name(s, reterr);
         if (st != ST_OK) {
             return st;
         }
         if (rename(part, s->path) != 0) {
-            return fault_sys(reterr, errno, "cannot name the file '%s'",
-                             s->path);
+            return fault_sys(reterr, errno,
+                             "cannot rename the snapshot to '%s'", s->path);
         }
     }
     return disk_sync_parent(s->path, reterr);

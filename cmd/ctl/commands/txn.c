@@ -12,7 +12,8 @@
 #include "lib/kv/txn_text.h"
 
 const struct ctl_flag ctl_txn_flags[] = {
-    {"interactive", 'i', CTL_BOOL, "false", "say what is to be written next"},
+    {"interactive", 'i', CTL_BOOL, "false",
+     "Prompt for each part of the transaction"},
     {0},
 };
 

@@ -14,23 +14,26 @@
 
 const struct ctl_flag ctl_user_add_flags[] = {
     {"interactive", 0, CTL_BOOL, "true",
-     "ask for the password on the terminal; else read a line"},
-    {"new-user-password", 0, CTL_SECRET, "", "the password"},
-    {"no-password", 0, CTL_BOOL, "false", "known by a certificate only"},
+     "Prompt for the password; if false, read it from standard input"},
+    {"new-user-password", 0, CTL_SECRET, "", "Set the new user's password"},
+    {"no-password", 0, CTL_BOOL, "false",
+     "Create a user that authenticates only by client certificate"},
     {0},
 };
 const struct ctl_flag ctl_user_passwd_flags[] = {
     {"interactive", 0, CTL_BOOL, "true",
-     "ask for the password on the terminal; else read a line"},
+     "Prompt for the password; if false, read it from standard input"},
     {0},
 };
 const struct ctl_flag ctl_user_get_flags[] = {
-    {"detail", 0, CTL_BOOL, "false", "what its roles may do"},
+    {"detail", 0, CTL_BOOL, "false",
+     "Print the permissions of the user's roles too"},
     {0},
 };
 const struct ctl_flag ctl_permission_flags[] = {
-    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
-    {"from-key", 0, CTL_BOOL, "false", "all keys from KEY on"},
+    {"prefix", 0, CTL_BOOL, "false", "Apply to all keys with the prefix KEY"},
+    {"from-key", 0, CTL_BOOL, "false",
+     "Apply to all keys greater than or equal to KEY"},
     {0},
 };
 

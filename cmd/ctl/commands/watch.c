@@ -19,13 +19,14 @@
 #include "lib/net/loop.h"
 
 const struct ctl_flag ctl_watch_flags[] = {
-    {"prefix", 0, CTL_BOOL, "false", "all keys that begin with KEY"},
-    {"rev", 0, CTL_INT, "0", "from that revision on"},
-    {"prev-kv", 0, CTL_BOOL, "false", "print what was there, too"},
+    {"prefix", 0, CTL_BOOL, "false", "Watch all keys with the prefix KEY"},
+    {"rev", 0, CTL_INT, "0", "Start watching at this revision"},
+    {"prev-kv", 0, CTL_BOOL, "false", "Print the previous key and value too"},
     {"progress-notify", 0, CTL_BOOL, "false",
-     "say now and then up to where all is told"},
+     "Request periodic progress notifications with the current revision"},
     {"interactive", 'i', CTL_BOOL, "false",
-     "read lines: watch [flags] KEY [END] [-- COMMAND], progress"},
+     "Read requests from standard input: 'watch [flags] KEY [END] [-- "
+     "COMMAND]' or 'progress'"},
     {0},
 };
 

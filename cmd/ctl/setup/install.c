@@ -147,7 +147,7 @@ void install_check_ports(const struct install *i)
         const char *why = try_port(i->host, port);
         if (why != NULL) {
             ctl_fail(CTL_ERROR,
-                     "cannot listen at %s, port %" PRId64
+                     "cannot listen on %s, port %" PRId64
                      ": %s; give another --address or --port",
                      i->host, port, why);
         }

@@ -48,7 +48,7 @@ static void read_answer(struct page *p)
     const uint8_t *body = memmem(all.data, all.size, blank, 4);
     const bool is_http = bytes_starts_with(all, bytes_of("HTTP/1."));
     if (body == NULL || !is_http) {
-        end(p, BYTES_NONE, "there is no HTTP");
+        end(p, BYTES_NONE, "the response is not HTTP");
         return;
     }
     const struct bytes status = bytes_after(all, sizeof "HTTP/1.1" - 1);
@@ -75,7 +75,7 @@ static void received(void *arg, struct bytes data)
     struct page *p = arg;
     buf_append(&p->in, data);
     if (p->in.size > PAGE_SIZE_MAX) {
-        end(p, BYTES_NONE, "the page has no end");
+        end(p, BYTES_NONE, "the response is too large");
     }
 }
 
@@ -98,7 +98,7 @@ static void ended(void *arg, const char *why)
 static void timer_fired(void *arg)
 {
     struct page *p = arg;
-    end(p, BYTES_NONE, p->conn != NULL ? "it takes too long" : p->why.text);
+    end(p, BYTES_NONE, p->conn != NULL ? "timed out" : p->why.text);
 }
 
 struct page *page_get(struct loop *l, const struct page_options *options)
@@ -109,7 +109,8 @@ struct page *page_get(struct loop *l, const struct page_options *options)
     p->timer = loop_timer_new(l, timer_fired, p);
     enum status st = peer_address_parse(options->address, &to, &p->why);
     if (st == ST_OK && to.secure && options->tls == NULL) {
-        st = fault_set(&p->why, ST_INVALID, "there is no TLS here");
+        st = fault_set(&p->why, ST_INVALID,
+                       "the endpoint requires TLS, but TLS is not configured");
     }
     if (st != ST_OK) {
         loop_timer_at(p->timer, 0);

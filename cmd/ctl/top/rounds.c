@@ -149,7 +149,7 @@ static void status_ended(struct channel_call *call)
     p->seen.status = session_unpack(&etcdserverpb__status_response__descriptor,
                                     buf_bytes(&call->reply));
     if (p->seen.status == NULL) {
-        finish(p, "the answer is no such message");
+        finish(p, "cannot decode the response");
         return;
     }
     if (p->seen.member != p->seen.status->header->member_id) {
@@ -206,7 +206,7 @@ static void ask(struct place *p)
     p->refused = false;
     channel_connect(&p->channel);
     if (channel_is_ready(&p->channel)) {
-        (void)snprintf(p->why, sizeof p->why, "no answer");
+        (void)snprintf(p->why, sizeof p->why, "no response");
         ask_status(p);
     }
 }
@@ -239,7 +239,7 @@ static struct place *place_at(const char *endpoint)
     p->seen.endpoint = p->endpoint;
     p->seen.why = p->why;
     p->state = PLACE_OVER;
-    (void)snprintf(p->why, sizeof p->why, "no answer");
+    (void)snprintf(p->why, sizeof p->why, "no response");
     read_page(BYTES_NONE, p->counters);
     memcpy(p->seen.figures, p->counters, sizeof p->seen.figures);
     rounds.places = (struct place **)xrealloc(

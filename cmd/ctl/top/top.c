@@ -14,13 +14,14 @@
 #include "cmd/ctl/top/screen.h"
 
 const struct ctl_flag ctl_top_flags[] = {
-    {"interval", 'i', CTL_TIME, "2s", "between reports"},
+    {"interval", 'i', CTL_TIME, "2s", "Wait this long between reports"},
     {"count", 'n', CTL_COUNT, "0",
-     "so many reports; 0: until q or Ctrl-C on a terminal, else one"},
-    {"once", 0, CTL_BOOL, "false", "one report"},
+     "Exit after this many reports; with 0, run until q or Ctrl-C on a "
+     "terminal, and print one report otherwise"},
+    {"once", 0, CTL_BOOL, "false", "Print one report and exit"},
     {"prefixes", 0, CTL_COUNT, "10",
-     "busiest folders, counted by a watch of all keys, which this user must be "
-     "allowed to read; 0: no watch"},
+     "Show this many of the busiest prefixes, which requires permission to "
+     "watch all keys; 0 disables the watch"},
     {0},
 };
 
@@ -234,10 +235,10 @@ static void add_alarms(struct screen_text *to)
             const char *error = p->status->errors[e];
             if (sscanf(error, "memberID:%20[0-9] alarm:%31s", member, alarm) ==
                 2) {
-                (void)snprintf(text, sizeof text, "alarm %s of %s", alarm,
+                (void)snprintf(text, sizeof text, "alarm %s on %s", alarm,
                                name_of(strtoull(member, NULL, 10), id));
             } else {
-                (void)snprintf(text, sizeof text, "%s says: %s",
+                (void)snprintf(text, sizeof text, "%s reports: %s",
                                name_of(all->members[i]->id, id), error);
             }
             size_t same = first;
@@ -261,10 +262,10 @@ static void add_summary(struct screen_text *to, const struct cluster_view *v)
                  {ROUND_GETS, "gets"},
                  {ROUND_TXNS, "transactions"},
                  {ROUND_EVENTS, "watch events"}};
-    char id[24], text[32], line[256] = "a second:";
+    char id[24], text[32], line[256] = "per second:";
     const Etcdserverpb__StatusResponse *s = v->newest;
     if (s == NULL) {
-        screen_add(to, SCREEN_ALARM, "no member answers");
+        screen_add(to, SCREEN_ALARM, "no member responds");
         return;
     }
     screen_add(
@@ -287,7 +288,7 @@ static void add_prefixes(struct screen_text *to, const struct busy *b)
     screen_add(to, SCREEN_PLAIN, "%s", "");
     screen_add(to, SCREEN_TITLE, "CHANGES/S  PREFIX");
     if (prefixes_why() != NULL) {
-        screen_add(to, SCREEN_PLAIN, "not known: %s", prefixes_why());
+        screen_add(to, SCREEN_PLAIN, "unavailable: %s", prefixes_why());
     }
     for (size_t i = 0; i < b->count; i++) {
         const struct prefix *p = &b->list[i];
@@ -483,8 +484,8 @@ int ctl_top(const struct args *a)
     }
     if (interval_ms < 100 || most > PREFIXES_MAX) {
         ctl_fail(CTL_BAD_ARGS, interval_ms < 100
-                                   ? "--interval is 100ms at least"
-                                   : "--prefixes is 1000 at most");
+                                   ? "--interval must be at least 100ms"
+                                   : "--prefixes must be at most 1000");
     }
     left = left == 0 && isatty(STDOUT_FILENO) == 0 ? 1 : left;
     session_begin(a);

@@ -53,7 +53,7 @@ static enum status outputs_from(const struct flags *f, struct server_options *o,
     while ((part = flag_value_part(&list, &size)) != NULL) {
         if (o->log_outputs_count == LOG_OUTPUTS_MAX) {
             return fault_set(reterr, ST_INVALID,
-                             "--log-outputs has more than %d places",
+                             "--log-outputs has more than %d outputs",
                              LOG_OUTPUTS_MAX);
         }
         char *place = server_options_own(o, strndup(part, size));
@@ -115,7 +115,7 @@ static enum status rotation_from(const struct flags *f,
     }
     if (files != 1) {
         return fault_set(reterr, ST_INVALID,
-                         "--enable-log-rotation needs one file among "
+                         "--enable-log-rotation needs exactly one file in "
                          "--log-outputs, which has %zu",
                          files);
     }
@@ -129,11 +129,12 @@ static enum status rotation_from(const struct flags *f,
     }
     yaml_parser_delete(&parser);
     if (!good) {
-        return fault_set(reterr, ST_INVALID,
-                         "--log-rotation-config-json is '%s': it must be like "
-                         "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, "
-                         "\"localtime\": false, \"compress\": false}",
-                         text);
+        return fault_set(
+            reterr, ST_INVALID,
+            "--log-rotation-config-json is '%s': it must have the form "
+            "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, "
+            "\"localtime\": false, \"compress\": false}",
+            text);
     }
     r->is_on = true;
     r->bytes_max = (r->bytes_max > 0 ? r->bytes_max : MEGABYTES) * MEGABYTE;

@@ -66,7 +66,7 @@ enum status paths_resolve(const char *path, char *ret, size_t size,
     }
     enum status st;
     if (real == NULL) {
-        st = fault_sys(reterr, error, "cannot look at '%s'", path);
+        st = fault_sys(reterr, error, "cannot access '%s'", path);
     } else {
         size_t rest = kept;
         while (rest < end && path[rest] == '/') {
@@ -144,7 +144,7 @@ static enum status look_at_mount(const char *given, struct place *ret,
         if (errno == ENOENT) {
             return fault_set(reterr, ST_NOT_FOUND,
                              "cannot mount at '%s': there is no such "
-                             "directory; make it first (mkdir -p '%s')",
+                             "directory; create it first (mkdir -p '%s')",
                              given, given);
         }
         if (errno != ENOTCONN) {
@@ -168,8 +168,8 @@ static enum status refuse_inside(const struct place *mount, const char *what,
         return ST_OK;
     }
     return fault_set(reterr, ST_INVALID,
-                     "cannot mount at '%s': %s, '%s', is inside, and the "
-                     "server would wait for itself; %s",
+                     "cannot mount at '%s': %s, '%s', is inside it, and the "
+                     "server would deadlock; %s",
                      mount->given, what, inner, advice);
 }
 
@@ -185,11 +185,10 @@ static enum status refuse_output_inside(const struct place *mount,
             continue; /* a pipe, a socket, or no /proc */
         }
         target[size] = '\0';
-        const enum status st =
-            refuse_inside(mount,
-                          i == 0 ? "the file of standard output"
-                                 : "the file of standard error",
-                          target, "write it elsewhere", reterr);
+        const enum status st = refuse_inside(
+            mount,
+            i == 0 ? "the standard output file" : "the standard error file",
+            target, "redirect it elsewhere", reterr);
         if (st != ST_OK) {
             return st;
         }
@@ -202,11 +201,11 @@ static enum status check_mount(const struct paths *p, const struct place *mount,
 {
     char path[PATH_MAX];
     enum status st = refuse_inside(mount, "the data directory", data_dir,
-                                   "put one of the two elsewhere", reterr);
+                                   "move one of them", reterr);
     if (st == ST_OK && paths_is_below(mount->resolved, data_dir)) {
         st = fault_set(reterr, ST_INVALID,
                        "cannot mount at '%s': it is inside the data directory, "
-                       "'%s'; put one of the two elsewhere",
+                       "'%s'; move one of them",
                        mount->given, data_dir);
     }
     for (size_t i = 0; st == ST_OK && i < p->needed_count; i++) {
@@ -243,7 +242,7 @@ static enum status check_pair(const struct place *a, const struct place *b,
     if (b_inside || paths_is_below(a->resolved, b->resolved)) {
         return fault_set(reterr, ST_INVALID,
                          "cannot mount at '%s': it is inside another mount, "
-                         "'%s'; put one of the two elsewhere",
+                         "'%s'; move one of them",
                          b_inside ? b->given : a->given,
                          b_inside ? a->given : b->given);
     }
@@ -305,10 +304,10 @@ static enum status refuse_in_keystore(const char *what, const char *path,
         !keelfs_is_mounted(above.st_dev, point, sizeof point)) {
         return ST_OK; /* opening it says what is wrong, if anything is */
     }
-    return fault_set(reterr, ST_INVALID,
-                     "%s '%s' is inside a mounted keystore, '%s', which cannot "
-                     "hold it; put it on a disk",
-                     what, path, point);
+    return fault_set(
+        reterr, ST_INVALID,
+        "%s '%s' is inside a keelfs mount, '%s'; put it on a local disk", what,
+        path, point);
 }
 
 enum status paths_check(const struct paths *p, struct fault *reterr)
@@ -351,7 +350,7 @@ enum status paths_make_parents(const char *path, struct fault *reterr)
         const bool last = slash[strspn(slash, "/")] == '\0';
         *slash = '\0';
         if (!last && mkdir(copy, 0700) != 0 && errno != EEXIST) {
-            st = fault_sys(reterr, errno, "cannot make the directory '%s'",
+            st = fault_sys(reterr, errno, "cannot create the directory '%s'",
                            copy);
         }
         *slash = '/';

@@ -34,7 +34,7 @@ static enum status check_tls(const struct flags *f, struct fault *reterr)
     if (strcmp(flags_text(f, "tls-min-version"), "TLS1.3") == 0 &&
         strcmp(flags_text(f, "tls-max-version"), "TLS1.2") == 0) {
         return fault_set(reterr, ST_INVALID,
-                         "--tls-min-version is above --tls-max-version");
+                         "--tls-min-version is higher than --tls-max-version");
     }
     static const char *const lists[][2] = {
         {"client-cert-allowed-cn", "client-cert-allowed-hostname"},
@@ -42,15 +42,15 @@ static enum status check_tls(const struct flags *f, struct fault *reterr)
     for (size_t i = 0; i < count_of(lists); i++) {
         if (is_set(f, lists[i][0]) && is_set(f, lists[i][1])) {
             return fault_set(reterr, ST_INVALID,
-                             "--%s and --%s exclude each other", lists[i][0],
-                             lists[i][1]);
+                             "--%s and --%s are mutually exclusive",
+                             lists[i][0], lists[i][1]);
         }
     }
     if (strcmp(flags_text(f, "tls-min-version"), "TLS1.3") == 0 &&
         is_set(f, "cipher-suites")) {
         return fault_set(reterr, ST_INVALID,
-                         "--cipher-suites are those of TLS 1.2, which "
-                         "--tls-min-version excludes");
+                         "--cipher-suites applies only to TLS 1.2, which "
+                         "--tls-min-version disables");
     }
     return ST_OK;
 }
@@ -61,8 +61,8 @@ static enum status check_auth(const struct flags *f, struct fault *reterr)
     if (token[0] != '\0' && strcmp(token, "simple") != 0 &&
         strcmp(token, "jwt") != 0 && strncmp(token, "jwt,", 4) != 0) {
         return fault_set(reterr, ST_INVALID,
-                         "--auth-token is '%s': it must be simple, or jwt and "
-                         "its options",
+                         "--auth-token is '%s': it must be simple, or jwt "
+                         "followed by its options",
                          token);
     }
     return ST_OK;

@@ -4,13 +4,12 @@
 #include "cmd/server/options/server_flags.h"
 
 #define NO_TRACES                                                              \
-    "no traces are sent: /metrics with --metrics=extensive tells how long "    \
-    "requests take, and the log names slow ones"
-#define OWN_LIMITS                                                             \
-    "has no effect: links between members have limits of their own"
+    "has no effect: tracing is not supported; --metrics=extensive reports "    \
+    "request latency, and slow requests are logged"
+#define OWN_LIMITS "has no effect: peer connections have their own timeouts"
 #define NO_DISCOVERY                                                           \
-    "there is no discovery: name the members with --initial-cluster"
-#define MOOT_DISCOVERY "has no effect without discovery"
+    "discovery is not supported: list the members in --initial-cluster"
+#define MOOT_DISCOVERY "has no effect: discovery is not supported"
 
 #define USED(kind, name, normal, choices, help)                                \
     {                                                                          \
@@ -32,13 +31,12 @@
 const struct flag server_flags[] = {
 #define GROUP FLAG_GROUP_OWN
     USED(LIST, "mount", "", "",
-         "directory at which the keystore is mounted; may be given several "
-         "times"),
+         "Mount the keystore on this directory; may be repeated"),
     USED(TEXT, "mount-options", "", "",
-         "options of the mounts, separated by commas; a wrong one lists the "
-         "right ones"),
+         "Set options for all mounts, separated by commas; see \"Mount "
+         "options\""),
     USED(COUNT, "max-value-bytes", "67108864", "",
-         "largest file that a mount can write"),
+         "Limit the size of a file written through a mount"),
     USED(CHOICE, "history-budget", "auto", "auto on off",
          "set for the cluster whether the oldest history is compacted before "
          "it fills the quota; auto keeps the setting, which is on in a new "
@@ -53,8 +51,8 @@ const struct flag server_flags[] = {
     USED(COUNT, "backup-keep", "24", "",
          "keep this many of the member's backups"),
     USED(COUNT, "loop-spin", "50", "",
-         "microseconds that the server looks for more work before it sleeps; "
-         "0 where cores are scarce"),
+         "Poll for work for this many microseconds before sleeping; use 0 if "
+         "cores are scarce"),
     USED(TEXT, "pki-dir", "", "",
          "directory that 'keelfs init' or 'join' made: renew the certificates "
          "in it, and enroll machines at the port after the peer port"),
@@ -64,340 +62,358 @@ const struct flag server_flags[] = {
 
 #define GROUP "Member"
     USED(TEXT, "config-file", "", "",
-         "YAML file of flags; those of etcd that are given otherwise are "
-         "ignored"),
-    USED(TEXT, "name", "default", "", "name of this member"),
+         "Read flags from this YAML file, and ignore etcd flags given on the "
+         "command line or in the environment"),
+    USED(TEXT, "name", "default", "", "Set this member's name"),
     USED(TEXT, "data-dir", "", "",
-         "directory of the log and the store; ${name}.etcd when not given"),
+         "Keep the WAL and the store in this directory; default NAME.etcd"),
     USED(TEXT, "wal-dir", "", "",
-         "directory of the log, on a disk of its own; in the data directory "
-         "when not given"),
+         "Keep the WAL in this directory instead of the data directory"),
     MOOT(COUNT, "snapshot-count", "10000", "",
-         "has no effect: the store is moved to disk by size, continuously",
-         "applied entries between snapshots"),
+         "has no effect: the store is flushed to disk continuously",
+         "Set the number of applied entries between snapshots"),
     USED(COUNT, "heartbeat-interval", "100", "",
-         "milliseconds between the heartbeats of a leader"),
+         "Set the leader's heartbeat interval, in milliseconds"),
     USED(COUNT, "election-timeout", "1000", "",
-         "milliseconds without a heartbeat until an election; at least 5 "
-         "heartbeats"),
+         "Start an election after this many milliseconds without a heartbeat; "
+         "must be at least 5 heartbeat intervals"),
     MOOT(BOOL, "initial-election-tick-advance", "true", "",
-         "has no effect: an only member elects itself at once",
-         "shorten the first election after a start"),
+         "has no effect: a single-node cluster elects its leader immediately",
+         "Shorten the first election after a start"),
     USED(URLS, "listen-peer-urls", "http://localhost:2380", "",
-         "where other members connect; not listened on by a cluster of one"),
+         "Listen for peers on these URLs; a single-node cluster does not "
+         "listen"),
     USED(URLS, "listen-client-urls", "http://localhost:2379", "",
-         "where clients connect"),
+         "Listen for clients on these URLs"),
     USED(URLS, "listen-client-http-urls", "", "",
-         "where plain HTTP is served, and then no longer at the former"),
+         "Serve non-gRPC HTTP requests on these URLs instead of the client "
+         "URLs"),
     MOOT(COUNT, "max-snapshots", "5", "",
-         "has no effect: there are no snapshot files", "snapshot files kept"),
+         "has no effect: there are no snapshot files",
+         "Limit the snapshot files retained"),
     MOOT(COUNT, "max-wals", "5", "",
-         "has no effect: log files are recycled as soon as the store has what "
-         "they hold",
-         "log files kept"),
+         "has no effect: WAL files are recycled as soon as the store has their "
+         "entries",
+         "Limit the WAL files retained"),
     USED(BOOL, "memory-mlock", "false", "",
-         "keep the process, and what it has read of the store, in memory"),
-    USED(
-        INT, "quota-backend-bytes", "0", "",
-        "size at which the store refuses writes; 0 is 2 GiB, negative is none"),
+         "Lock the process, and the store pages it has read, in memory"),
+    USED(INT, "quota-backend-bytes", "0", "",
+         "Refuse writes when the store exceeds this size; 0 means 2 GiB, and a "
+         "negative value means no limit"),
     MOOT(CHOICE, "backend-bbolt-freelist-type", "map", "map array",
-         "has no effect: the store is not bbolt", "kind of free list"),
+         "has no effect: the store is not bbolt",
+         "Set the bbolt freelist type"),
     MOOT(DURATION, "backend-batch-interval", "100ms", "",
          "has no effect: the store is committed by size",
-         "time between commits of the store"),
+         "Set the time between store commits"),
     MOOT(INT, "backend-batch-limit", "10000", "",
          "has no effect: the store is committed by size",
-         "operations between commits of the store"),
+         "Set the number of operations between store commits"),
     USED(COUNT, "max-txn-ops", "128", "",
-         "operations allowed in one transaction"),
+         "Limit the operations in one transaction"),
     USED(COUNT, "max-request-bytes", "1572864", "",
-         "bytes allowed in one request"),
+         "Limit the size of one request"),
     USED(COUNT, "max-concurrent-streams", "4294967295", "",
-         "streams allowed in one connection"),
+         "Limit the concurrent streams on one client connection"),
     USED(DURATION, "grpc-keepalive-min-time", "5s", "",
-         "shortest time between pings of a client"),
+         "Require at least this time between a client's pings"),
     USED(DURATION, "grpc-keepalive-interval", "2h", "",
-         "time between pings to a client; 0 for none"),
+         "Ping clients at this interval; 0 disables pings"),
     USED(DURATION, "grpc-keepalive-timeout", "20s", "",
-         "wait for the answer to a ping"),
+         "Limit the time to wait for a ping response"),
     USED(BOOL, "socket-reuse-port", "false", "",
-         "let others listen at the same client ports (SO_REUSEPORT)"),
+         "Let other processes listen on the same client ports (SO_REUSEPORT)"),
     MOOT(BOOL, "socket-reuse-address", "false", "",
-         "always done: a port that was just left is taken",
-         "listen with SO_REUSEADDR"),
-    USED(BOOL, "enable-grpc-gateway", "true", "", "serve JSON under /v3/"),
+         "has no effect: SO_REUSEADDR is always set",
+         "Listen with SO_REUSEADDR"),
+    USED(BOOL, "enable-grpc-gateway", "true", "",
+         "Serve the JSON gateway under /v3/"),
     USED(BOOL, "enable-ui", "true", "",
-         "serve a web page under /ui/, which needs the former"),
+         "Serve the web UI under /ui/; requires --enable-grpc-gateway"),
     MOOT(DURATION, "raft-read-timeout", "5s", "", OWN_LIMITS,
-         "time a peer connection may be silent"),
+         "Set the read timeout of peer connections"),
     MOOT(DURATION, "raft-write-timeout", "5s", "", OWN_LIMITS,
-         "time a peer connection may be stuck"),
+         "Set the write timeout of peer connections"),
     USED(GATES, "feature-gates", "", "",
-         "checks and features as Name=true,...; the names stand below"),
+         "Set feature gates, as Name=true,...; each gate is named beside its "
+         "flag below"),
 #undef GROUP
 
 #define GROUP "Clustering"
     USED(URLS, "initial-advertise-peer-urls", "http://localhost:2380", "",
-         "peer URLs of this member, as told to the cluster"),
+         "Advertise these peer URLs to the other members"),
     USED(WORDS, "initial-cluster", "default=http://localhost:2380", "",
-         "first members as NAME=URL,..."),
+         "List the initial members, as NAME=URL,..."),
     USED(CHOICE, "initial-cluster-state", "new", "new existing",
-         "whether the first start makes a cluster or joins one"),
+         "Create a new cluster or join an existing one at the first start"),
     USED(TEXT, "initial-cluster-token", "etcd-cluster", "",
-         "tells clusters with the same members apart"),
+         "Distinguish this cluster from others with the same members"),
     USED(URLS, "advertise-client-urls", "http://localhost:2379", "",
-         "client URLs of this member, as told to clients"),
+         "Advertise these URLs to clients"),
     REFUSED(TEXT, "discovery", "", "", NO_DISCOVERY,
-            "URL of a version 2 discovery service"),
+            "Use this v2 discovery service"),
     REFUSED(TEXT, "discovery-token", "", "", NO_DISCOVERY,
-            "token of the cluster to discover"),
+            "Set the token of the cluster to discover"),
     REFUSED(TEXT, "discovery-endpoints", "", "", NO_DISCOVERY,
-            "endpoints of the discovery service"),
+            "Set the endpoints of the discovery service"),
     MOOT(DURATION, "discovery-dial-timeout", "2s", "", MOOT_DISCOVERY,
-         "limit on connecting to it"),
+         "Limit the time to connect to the discovery service"),
     MOOT(DURATION, "discovery-request-timeout", "5s", "", MOOT_DISCOVERY,
-         "limit on a request to it"),
+         "Limit the time of a discovery request"),
     MOOT(DURATION, "discovery-keepalive-time", "2s", "", MOOT_DISCOVERY,
-         "time between pings to it"),
+         "Ping the discovery service at this interval"),
     MOOT(DURATION, "discovery-keepalive-timeout", "6s", "", MOOT_DISCOVERY,
-         "wait for the answer to a ping"),
+         "Limit the time to wait for a ping response"),
     MOOT(BOOL, "discovery-insecure-transport", "true", "", MOOT_DISCOVERY,
-         "speak to it without TLS"),
+         "Connect to the discovery service without TLS"),
     MOOT(BOOL, "discovery-insecure-skip-tls-verify", "false", "",
-         MOOT_DISCOVERY, "do not verify its certificate"),
+         MOOT_DISCOVERY, "Accept any certificate from the discovery service"),
     MOOT(TEXT, "discovery-cert", "", "", MOOT_DISCOVERY,
-         "certificate shown to it"),
+         "Present this certificate to the discovery service"),
     MOOT(TEXT, "discovery-key", "", "", MOOT_DISCOVERY,
-         "key of that certificate"),
+         "Read the private key of --discovery-cert from this file"),
     MOOT(TEXT, "discovery-cacert", "", "", MOOT_DISCOVERY,
-         "certificates that verify it"),
+         "Verify the discovery service with this CA bundle"),
     MOOT(TEXT, "discovery-user", "", "", MOOT_DISCOVERY,
-         "user, or user:password"),
-    MOOT(TEXT, "discovery-password", "", "", MOOT_DISCOVERY, "password"),
+         "Authenticate to the discovery service as USER[:PASSWORD]"),
+    MOOT(TEXT, "discovery-password", "", "", MOOT_DISCOVERY,
+         "Set the password of --discovery-user"),
     MOOT(CHOICE, "discovery-fallback", "exit", "exit proxy", MOOT_DISCOVERY,
-         "what to do when discovery fails"),
+         "Choose the action when discovery fails"),
     MOOT(TEXT, "discovery-proxy", "", "", MOOT_DISCOVERY,
-         "HTTP proxy on the way to it"),
+         "Reach the discovery service through this HTTP proxy"),
     REFUSED(TEXT, "discovery-srv", "", "", NO_DISCOVERY,
-            "DNS domain whose SRV records name the members"),
+            "Discover the members from this domain's SRV records"),
     MOOT(TEXT, "discovery-srv-name", "", "", MOOT_DISCOVERY,
-         "suffix of the SRV records"),
+         "Set the suffix of the SRV records"),
     USED(BOOL, "strict-reconfig-check", "true", "",
-         "refuse member changes that would cost the quorum"),
+         "Refuse membership changes that would lose the quorum"),
     MOOT(BOOL, "pre-vote", "true", "",
-         "has no effect: members always ask first",
-         "ask before an election whether it could be won"),
+         "has no effect: pre-vote is always enabled",
+         "Run Raft's pre-vote phase before an election"),
     USED(TEXT, "auto-compaction-retention", "0", "",
          "history kept by compaction: a time or a number of revisions; 0 "
          "for no such limit"),
     USED(CHOICE, "auto-compaction-mode", "periodic", "periodic revision",
-         "what auto-compaction-retention counts"),
+         "Interpret --auto-compaction-retention as a duration or as revisions"),
     MOOT(CHOICE, "v2-deprecation", "write-only",
          "not-yet write-only write-only-skip-check write-only-drop-data gone",
-         "has no effect: there is no version 2 store",
-         "phase of the end of the version 2 store"),
+         "has no effect: there is no v2 store",
+         "Set the deprecation phase of the v2 store"),
 #undef GROUP
 
 #define GROUP "Security"
     USED(TEXT, "cert-file", "", "",
-         "certificate shown to clients at https:// and unixs:// URLs; read "
-         "again when it changes, as all these files"),
-    USED(TEXT, "key-file", "", "", "key of that certificate"),
+         "Present this certificate to clients on https:// and unixs:// URLs; "
+         "all TLS files are reloaded when they change"),
+    USED(TEXT, "key-file", "", "",
+         "Read the private key of --cert-file from this file"),
     USED(BOOL, "client-cert-auth", "false", "",
-         "clients must show a certificate; its common name is the user when "
-         "they give no other"),
+         "Require client certificates; the common name is the user unless the "
+         "client logs in"),
     USED(TEXT, "client-cert-file", "", "",
-         "certificate shown at the client ports of other members "
-         "(InitialCorruptCheck), instead of --cert-file"),
-    USED(TEXT, "client-key-file", "", "", "key of that certificate"),
-    USED(TEXT, "client-crl-file", "", "", "revoked client certificates"),
+         "Present this certificate instead of --cert-file to other members' "
+         "client ports (InitialCorruptCheck)"),
+    USED(TEXT, "client-key-file", "", "",
+         "Read the private key of --client-cert-file from this file"),
+    USED(TEXT, "client-crl-file", "", "",
+         "Reject client certificates in this revocation list"),
     USED(WORDS, "client-cert-allowed-cn", "", "",
-         "common names allowed in client certificates; in etcd only a file "
-         "can say so"),
+         "Accept only client certificates with these common names"),
     USED(WORDS, "client-cert-allowed-hostname", "", "",
-         "host names and addresses allowed in client certificates"),
+         "Accept only client certificates for these host names or addresses"),
     USED(TEXT, "trusted-ca-file", "", "",
-         "authorities that verify clients, who must show a certificate then; "
-         "those of the system when not given"),
+         "Require client certificates and verify them with this CA bundle; "
+         "--client-cert-auth alone uses the system's CAs"),
     USED(BOOL, "auto-tls", "false", "",
-         "make a certificate for clients when --cert-file is not given"),
+         "Generate a self-signed certificate for client connections if "
+         "--cert-file is not set"),
     USED(TEXT, "peer-cert-file", "", "",
-         "certificate shown to other members, at https:// URLs and when "
-         "connecting to them"),
-    USED(TEXT, "peer-key-file", "", "", "key of that certificate"),
+         "Present this certificate to peers, on https:// URLs and when "
+         "connecting"),
+    USED(TEXT, "peer-key-file", "", "",
+         "Read the private key of --peer-cert-file from this file"),
     USED(BOOL, "peer-client-cert-auth", "false", "",
-         "members that connect must show a certificate"),
+         "Require a certificate from peers that connect"),
     USED(TEXT, "peer-client-cert-file", "", "",
-         "certificate shown when connecting, instead of --peer-cert-file"),
-    USED(TEXT, "peer-client-key-file", "", "", "key of that certificate"),
+         "Present this certificate instead of --peer-cert-file when connecting "
+         "to peers"),
+    USED(TEXT, "peer-client-key-file", "", "",
+         "Read the private key of --peer-client-cert-file from this file"),
     USED(TEXT, "peer-trusted-ca-file", "", "",
-         "authorities that verify members, who must show a certificate then; "
-         "those of the system when not given"),
+         "Require peer certificates and verify them with this CA bundle; "
+         "without it, the system's CAs are used"),
     USED(WORDS, "peer-cert-allowed-cn", "", "",
-         "common names allowed in certificates of members"),
+         "Accept only peer certificates with these common names"),
     USED(WORDS, "peer-cert-allowed-hostname", "", "",
-         "host names and addresses allowed in certificates of members"),
+         "Accept only peer certificates for these host names or addresses"),
     USED(BOOL, "peer-auto-tls", "false", "",
-         "make a certificate for members when --peer-cert-file is not given: "
-         "encrypted, but nobody is verified"),
+         "Generate a self-signed peer certificate if --peer-cert-file is not "
+         "set; traffic is encrypted, but peers are not verified"),
     USED(COUNT, "self-signed-cert-validity", "1", "",
-         "years that certificates made here are valid"),
-    USED(TEXT, "peer-crl-file", "", "", "revoked certificates of members"),
-    USED(BOOL, "peer-skip-client-san-verification", "false", "",
-         "let members connect from addresses that their certificate does not "
-         "name"),
+         "Make self-signed certificates valid for this many years"),
+    USED(TEXT, "peer-crl-file", "", "",
+         "Reject peer certificates in this revocation list"),
+    USED(
+        BOOL, "peer-skip-client-san-verification", "false", "",
+        "Let peers connect from addresses that their certificates do not list"),
     USED(WORDS, "cipher-suites", "", "",
-         "TLS 1.2 cipher suites allowed; good ones when not given"),
+         "Allow only these TLS 1.2 cipher suites instead of the secure "
+         "defaults"),
     USED(WORDS, "cors", "*", "",
-         "origins whose scripts may read what browsers get; * for all"),
+         "Allow cross-origin (CORS) requests from these origins; * allows all"),
     USED(WORDS, "host-whitelist", "*", "",
-         "host names accepted in plain HTTP requests; * for all"),
+         "Accept these host names in HTTP requests without TLS; * accepts all"),
     USED(CHOICE, "tls-min-version", "TLS1.2", "TLS1.2 TLS1.3",
-         "lowest TLS version allowed"),
+         "Set the lowest TLS version allowed"),
     USED(CHOICE, "tls-max-version", "", "TLS1.2 TLS1.3",
-         "highest TLS version allowed"),
+         "Set the highest TLS version allowed"),
 #undef GROUP
 
 #define GROUP "Auth"
     USED(TEXT, "auth-token", "simple", "",
-         "kind of token: simple, or jwt,sign-method=RS256,priv-key=FILE,"
-         "pub-key=FILE,ttl=5m"),
+         "Set the token type: simple, or "
+         "jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m"),
     USED(COUNT, "bcrypt-cost", "10", "",
-         "work to hash a new password; 4 to 31, each one doubles it"),
+         "Set the bcrypt cost for new passwords, from 4 to 31; each step "
+         "doubles the work"),
     USED(COUNT, "auth-token-ttl", "300", "",
-         "seconds that a simple token lives without being used"),
+         "Expire a simple token after this many idle seconds"),
 #undef GROUP
 
 #define GROUP "Metrics"
     MOOT(BOOL, "enable-pprof", "false", "",
-         "has no effect: these are profiles of Go's runtime, and this is a C "
-         "program: use perf",
-         "serve profiles over HTTP"),
+         "has no effect: pprof profiles Go programs, and keelfs is written in "
+         "C; use perf",
+         "Serve profiles over HTTP"),
     USED(CHOICE, "metrics", "basic", "basic extensive",
-         "detail of the metrics; extensive: how long requests take, too"),
+         "Set the level of detail; extensive adds request latency histograms"),
     USED(URLS, "listen-metrics-urls", "", "",
-         "where /metrics and /health are served too"),
+         "Serve /metrics and /health on these additional URLs"),
     LATER(BOOL, "enable-distributed-tracing", "false", "", NO_TRACES,
-          "send traces"),
+          "Send traces"),
     LATER(TEXT, "distributed-tracing-address", "localhost:4317", "", NO_TRACES,
-          "collector of traces"),
+          "Send traces to this collector"),
     LATER(TEXT, "distributed-tracing-service-name", "etcd", "", NO_TRACES,
-          "name of this service in traces"),
+          "Set the service name in traces"),
     LATER(TEXT, "distributed-tracing-instance-id", "", "", NO_TRACES,
-          "name of this member in traces"),
+          "Set the instance ID in traces"),
     LATER(COUNT, "distributed-tracing-sampling-rate", "0", "", NO_TRACES,
-          "traces kept of a million"),
+          "Sample this many traces per million"),
 #undef GROUP
 
 #define GROUP "Logging"
     MOOT(CHOICE, "logger", "zap", "zap capnslog", "has no effect",
-         "kept for old command lines"),
+         "Select the logging library"),
     USED(WORDS, "log-outputs", "default", "",
-         "where lines are written, separated by commas: default (stderr), "
-         "stdout, systemd/journal, or files"),
+         "Write the log to these outputs, separated by commas: default "
+         "(stderr), stdout, systemd/journal, or file paths"),
     USED(CHOICE, "log-level", "info",
          "debug info warn error dpanic panic fatal",
-         "least important lines written"),
+         "Log messages of this level and above"),
     USED(CHOICE, "log-format", "console", "json console",
-         "form of the lines (in etcd json is the default)"),
+         "Set the log format; etcd's default is json"),
     USED(BOOL, "enable-log-rotation", "false", "",
-         "begin the log's file anew when it is large"),
+         "Rotate the log file when it reaches its size limit"),
     USED(TEXT, "log-rotation-config-json",
          "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": "
          "false, \"compress\": false}",
          "",
-         "how large it gets (MB), how long (days) and how many old ones are "
-         "kept"),
+         "Configure log rotation: size limit in MB, and the age in days and "
+         "number of old files to keep"),
     USED(DURATION, "warning-unary-request-duration", "300ms", "",
-         "log requests that take longer, at most one in a second"),
+         "Log requests that take longer than this, at most one per second"),
 #undef GROUP
 
 #define GROUP "Checks and tuning"
     USED(GATE, "initial-corrupt-check", "false", "InitialCorruptCheck",
-         "read everything, and compare it with the other members, before "
-         "anybody is served"),
+         "Verify the whole store and compare its hash with the other members "
+         "before serving clients"),
     MOOT(GATE, "compact-hash-check-enabled", "false", "CompactHashCheck",
-         "always done: members' states are compared after compactions",
-         "compare compacted history"),
+         "has no effect: KV hashes are always compared after compactions",
+         "Compare KV hashes after compactions"),
     MOOT(GATE, "enable-lease-checkpoint", "false", "LeaseCheckpoint",
-         "always done: a new leader knows how long leases have left",
-         "tell members how long leases have left"),
+         "has no effect: a new leader always knows the remaining TTL of leases",
+         "Replicate the remaining TTL of leases"),
     MOOT(GATE, "enable-lease-checkpoint-persist", "false",
          "LeaseCheckpointPersist",
-         "always done: a new leader knows how long leases have left",
-         "keep on disk how long leases have left"),
+         "has no effect: a new leader always knows the remaining TTL of leases",
+         "Persist the remaining TTL of leases"),
     MOOT(GATE, "stop-grpc-service-on-defrag", "false",
          "StopGRPCServiceOnDefrag",
          "has no effect: requests are served while a member defragments",
-         "serve nothing meanwhile"),
+         "Stop serving requests during defragmentation"),
     MOOT(GATE, "txn-mode-write-with-shared-buffer", "true",
          "TxnModeWriteWithSharedBuffer",
          "has no effect: the store is not bbolt",
-         "share a buffer between reads and writes"),
+         "Share a buffer between reads and writes"),
     LATER(GATE, "set-member-local-addr", "false", "SetMemberLocalAddr",
-          "not done: the system's routes choose the address",
-          "connect to peers from the advertised address"),
+          "has no effect: the routing table selects the source address",
+          "Connect to peers from the advertised address"),
     MOOT(GATE, "fast-lease-keep-alive", "true", "FastLeaseKeepAlive",
-         "has no effect: keepalives wait for nothing that they need not",
-         "answer keepalives sooner"),
+         "has no effect: keepalives always take the fast path",
+         "Respond to lease keepalives sooner"),
     MOOT(GATE, "priority-request", "false", "PriorityRequest",
-         "has no effect: no request waits for a queue of others",
-         "let urgent requests pass"),
+         "has no effect: requests are not queued behind others",
+         "Prioritize urgent requests"),
     USED(GATE, "read-leases", "false", "ReadLeases",
-         "let followers answer linearizable reads themselves, with writes that "
-         "wait for them; trusts clocks, see docs/OPERATIONS.md; takes "
-         "effect once every member has it"),
+         "Let followers serve linearizable reads locally, while writes wait "
+         "for them; relies on clocks (see docs/OPERATIONS.md) and takes effect "
+         "once every member enables it"),
     USED(DURATION, "corrupt-check-time", "0s", "",
-         "time between comparisons of the members' states, a minute at least, "
-         "beside those after compactions; 0 for none"),
+         "Compare the members' KV hashes at this interval (at least 1m) as "
+         "well as after compactions; 0 disables the periodic check"),
     MOOT(DURATION, "compact-hash-check-time", "1m", "",
-         "has no effect: states are compared after compactions, at most once "
-         "a minute",
-         "time between comparisons of compacted history"),
+         "has no effect: KV hashes are compared after compactions, at most "
+         "once a minute",
+         "Set the interval between hash checks of compacted history"),
     MOOT(INT, "compaction-batch-limit", "1000", "",
-         "has no effect: what was compacted is swept beside the writes to disk",
-         "revisions compacted in one step"),
+         "has no effect: compacted revisions are removed in the background",
+         "Limit the revisions compacted in one batch"),
     MOOT(DURATION, "compaction-sleep-interval", "10ms", "",
-         "has no effect: what was compacted is swept beside the writes to disk",
-         "rest between steps of a compaction"),
+         "has no effect: compacted revisions are removed in the background",
+         "Pause this long between compaction batches"),
     USED(DURATION, "watch-progress-notify-interval", "10m", "",
-         "time between progress notices to watchers"),
+         "Send progress notifications to watchers at this interval"),
     MOOT(DURATION, "warning-apply-duration", "100ms", "",
-         "has no effect: --warning-unary-request-duration is for the whole "
-         "request",
-         "log requests whose application takes longer"),
+         "has no effect: use --warning-unary-request-duration, which covers "
+         "the whole request",
+         "Log requests that take longer than this to apply"),
     USED(COUNT, "bootstrap-defrag-threshold-megabytes", "0", "",
-         "defragment after the start when this much is gained; 0 for never"),
+         "Defragment at startup if that frees at least this many megabytes; 0 "
+         "disables it"),
     USED(COUNT, "max-learners", "1", "",
-         "learners allowed in the cluster at once"),
+         "Limit the number of learners in the cluster"),
     MOOT(DURATION, "downgrade-check-time", "5s", "",
-         "has no effect: nothing can be downgraded to",
-         "time between looks at a downgrade"),
+         "has no effect: downgrades are not supported",
+         "Set the interval between downgrade status checks"),
     USED(COUNT, "snapshot-catchup-entries", "5000", "",
-         "log entries kept for slow followers"),
+         "Retain this many log entries so that slow followers can catch up "
+         "without a snapshot"),
 #undef GROUP
 
 #define GROUP "Unsafe"
     USED(BOOL, "force-new-cluster", "false", "",
-         "continue as a single-node cluster with this member's data; refused "
-         "while enough other members respond to form a quorum, ignored by a "
-         "reload"),
+         "Continue as a single-node cluster with this member's data; refused "
+         "while enough other members respond to form a quorum, and ignored by "
+         "a reload"),
     MOOT(BOOL, "unsafe-no-fsync", "false", "",
-         "has no effect: what is acknowledged is on disk",
-         "do not sync the log to disk"),
+         "has no effect: acknowledged writes are always synced to disk",
+         "Skip syncing the WAL to disk"),
 #undef GROUP
 
 #define GROUP   FLAG_GROUP_OLD
-#define NO_V2   "has no effect: there is no version 2 API"
+#define NO_V2   "has no effect: there is no v2 API"
 #define NO_MORE "has no effect"
     USED(BOOL, "debug", "false", "", "--log-level=debug of 3.4"),
     USED(WORDS, "log-output", "", "", "--log-outputs of 3.4"),
     MOOT(TEXT, "log-package-levels", "", "",
-         "has no effect: --log-level is for all", "levels by package"),
+         "has no effect: --log-level applies to all messages",
+         "levels by package"),
     MOOT(BOOL, "enable-v2", "false", "", NO_V2, "serve version 2"),
     MOOT(TEXT, "enable-v2v3", "", "", NO_V2, "serve version 2 from a prefix"),
     REFUSED(CHOICE, "proxy", "off", "off readonly on",
-            "there is no version 2 proxy", "be a proxy"),
+            "the v2 proxy is not supported", "be a proxy"),
     MOOT(COUNT, "proxy-failure-wait", "5000", "", NO_MORE, "of the proxy"),
     MOOT(COUNT, "proxy-refresh-interval", "30000", "", NO_MORE, "of the proxy"),
     MOOT(COUNT, "proxy-dial-timeout", "1000", "", NO_MORE, "of the proxy"),

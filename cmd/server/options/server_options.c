@@ -95,7 +95,8 @@ static enum status read_auth(const struct flags *f, struct server_options *o,
     o->bcrypt_cost = (int)cost;
     if (cost < 4 || cost > 31) {
         o->bcrypt_cost = 10;
-        note(o, "--bcrypt-cost: %lld is none: it is 10", (long long)cost);
+        note(o, "--bcrypt-cost: %lld is outside the range 4 to 31; using 10",
+             (long long)cost);
     }
     return st;
 }
@@ -132,7 +133,7 @@ static enum status limits_from(const struct flags *f, struct server_options *o,
     }
     if (bytes > REQUEST_BYTES_MAX) {
         bytes = REQUEST_BYTES_MAX;
-        note(o, "--max-request-bytes: %lld is the most that is taken",
+        note(o, "--max-request-bytes: lowered to the maximum, %lld",
              (long long)bytes);
     }
     o->spin_us = (uint32_t)spin;
@@ -167,14 +168,14 @@ static enum status compaction_from(const struct flags *f,
         value = -1;
     }
     if (value < 0) {
-        return fault_set(reterr, ST_INVALID,
-                         "--%s is '%s': it must be a number of %s, or a time "
-                         "(30m)",
-                         name, retention, by_time ? "hours" : "revisions");
+        return fault_set(
+            reterr, ST_INVALID,
+            "--%s is '%s': it must be a number of %s, or a duration (30m)",
+            name, retention, by_time ? "hours" : "revisions");
     }
     if (by_time && value > 0 && value < RETENTION_NS_MIN) {
         value = RETENTION_NS_MIN;
-        note(o, "--%s: 1s is the least that is taken", name);
+        note(o, "--%s: raised to the minimum, 1s", name);
     }
     if (by_time && value > HOURS_MAX * HOUR_NS) {
         value = HOURS_MAX * HOUR_NS;
@@ -308,8 +309,8 @@ static enum status check_own_urls(const struct flags *f,
     }
     return any ? ST_OK
                : fault_set(reterr, ST_INVALID,
-                           "--initial-cluster '%s' does not name this member, "
-                           "'%s': give --name one of its names",
+                           "--initial-cluster '%s' does not list this member, "
+                           "'%s': set --name to one of its names",
                            o->initial_cluster, o->name);
 }
 
@@ -321,10 +322,10 @@ static enum status cluster_from(const struct flags *f, struct server_options *o,
     o->listen_peer_urls = flags_text(f, "listen-peer-urls");
     o->join = strcmp(flags_text(f, "initial-cluster-state"), "existing") == 0;
     if (o->name[0] == '\0' || strpbrk(o->name, ",=") != NULL) {
-        return fault_set(reterr, ST_INVALID,
-                         "--name is '%s': it must not be empty, nor hold ',' "
-                         "or '='",
-                         o->name);
+        return fault_set(
+            reterr, ST_INVALID,
+            "--name is '%s': it must not be empty or contain ',' or '='",
+            o->name);
     }
     o->data_dir = flags_text(f, "data-dir");
     if (o->data_dir[0] == '\0') {
@@ -382,8 +383,7 @@ static void times_from(const struct flags *f, struct server_options *o)
         o->progress_interval_ms = PROGRESS_MS_DEFAULT;
     } else if (o->progress_interval_ms < PROGRESS_MS_MIN) {
         o->progress_interval_ms = PROGRESS_MS_MIN;
-        note(o, "--%s: %dms is the least that is taken", progress,
-             PROGRESS_MS_MIN);
+        note(o, "--%s: raised to the minimum, %dms", progress, PROGRESS_MS_MIN);
     }
 }
 
@@ -416,15 +416,18 @@ static enum status advertised_from(const struct flags *f,
     size_t size;
     while ((url = flag_value_part(&urls, &size)) != NULL) {
         if (!is_destination(url, size) && f->file != NULL) {
-            note(o, "clients are told to go to %s: give advertise-client-urls",
+            note(o,
+                 "advertising %s to clients, which cannot connect to it: set "
+                 "advertise-client-urls",
                  o->advertise_client_urls);
             return ST_OK; /* as etcd, with a file */
         }
         if (!is_destination(url, size)) {
-            return fault_set(reterr, ST_INVALID,
-                             "--listen-client-urls has '%.*s', where no client "
-                             "can go: give --advertise-client-urls, too",
-                             (int)size, url);
+            return fault_set(
+                reterr, ST_INVALID,
+                "--listen-client-urls has '%.*s', which cannot be advertised "
+                "to clients: set --advertise-client-urls too",
+                (int)size, url);
         }
     }
     o->advertise_client_urls = o->listen_client_urls;

@@ -49,7 +49,7 @@ static const char *take_line(struct fs_usermap *m, struct bytes line,
         return "the local user's name is too long";
     }
     if (!has_name || take_word(&line, more)) {
-        return "it must be LOCALUSER STOREUSER";
+        return "the line must have the form LOCALUSER STOREUSER";
     }
     if (strstr(name, "\xc2\xa0") != NULL) {
         return "it has a no-break space";
@@ -98,7 +98,7 @@ enum status fs_usermap_parse(struct bytes text,
         const struct bytes line = next_line(&text);
         const size_t size = line.size;
         const char *why = memchr(line.data, 0, size) != NULL
-                              ? "it is no text"
+                              ? "the line is not text"
                               : take_line(ret, line, uid_of);
         if (why != NULL) {
             fs_usermap_fini(ret);

@@ -76,8 +76,8 @@ static enum status read_text(struct fs_users *us, int fd, struct buf *ret,
     if (!S_ISREG(us->seen.st_mode) || (us->seen.st_mode & S_IWOTH) != 0 ||
         us->seen.st_size > MAP_SIZE_MAX) {
         return fault_set(reterr, ST_INVALID,
-                         "usermap '%s' must be a file that not everybody may "
-                         "write, of 1 MiB at most",
+                         "usermap '%s' must be a regular file of at most 1 MiB "
+                         "that is not world-writable",
                          us->path);
     }
     ssize_t got;
@@ -440,8 +440,8 @@ enum status fs_users_begin(struct fs *fs, struct fault *reterr)
     }
     if (o->auth == NULL) {
         return fault_set(reterr, ST_INVALID,
-                         "user= and usermap= are for the mounts of a member: "
-                         "elsewhere a mount is who has logged in");
+                         "user= and usermap= apply only to a member's own "
+                         "mounts: for a remote mount, log in with --user");
     }
     struct fs_users *us = fs->users = xcalloc(1, sizeof *us);
     us->auth = o->auth;

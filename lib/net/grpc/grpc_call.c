@@ -306,7 +306,8 @@ static void closed(struct http2_stream *stream, uint32_t code)
 static void limited(void *owner, const char *text)
 {
     const struct grpc_session *s = owner;
-    grpc_host_report_limit(s->host, "limit on a client's connection: %s", text);
+    grpc_host_report_limit(s->host, "a client connection reached a limit: %s",
+                           text);
 }
 
 const struct http2_ops grpc_call_ops = {

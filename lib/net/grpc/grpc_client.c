@@ -128,13 +128,16 @@ static void finish_answered(struct grpc_client_call *c)
     if (c->code == GRPC_OK && c->in.size > 0) {
         finish(c, (struct grpc_outcome){
                       .code = GRPC_INTERNAL,
-                      .text = bytes_of("the response ends within a message")});
+                      .text = bytes_of(
+                          "the response ends in the middle of a message")});
     } else if (c->code >= 0) {
         finish(c, (struct grpc_outcome){.code = c->code, .answered = true});
     } else if (c->http_status != 200) {
-        finish(c, (struct grpc_outcome){
-                      .code = code_of_http(c->http_status),
-                      .text = bytes_of("an HTTP error in place of gRPC")});
+        finish(c,
+               (struct grpc_outcome){
+                   .code = code_of_http(c->http_status),
+                   .text = bytes_of(
+                       "received an HTTP error instead of a gRPC response")});
     } else {
         finish(c, (struct grpc_outcome){
                       .code = GRPC_UNKNOWN,
@@ -235,11 +238,14 @@ static bool read_prefix(struct grpc_client_call *c, const uint8_t *at,
     const size_t size =
         (size_t)at[1] << 24 | (size_t)at[2] << 16 | (size_t)at[3] << 8 | at[4];
     if (at[0] != 0) {
-        refuse(c, GRPC_INTERNAL, "a compressed message that was not asked for");
+        refuse(
+            c, GRPC_INTERNAL,
+            "received a compressed message, but compression was not requested");
         return false;
     }
     if (size > c->client->options.message_size_max) {
-        refuse(c, GRPC_RESOURCE_EXHAUSTED, "a message beyond the limit");
+        refuse(c, GRPC_RESOURCE_EXHAUSTED,
+               "the received message exceeds the size limit");
         return false;
     }
     *ret_size = size;
@@ -335,10 +341,11 @@ static void end_untaken(struct grpc_client *client, int32_t last)
         if (c->stream > last || !c->begun_sending) {
             must(nghttp2_submit_rst_stream(client->session, NGHTTP2_FLAG_NONE,
                                            c->stream, NGHTTP2_CANCEL) == 0);
-            finish(c, (struct grpc_outcome){
-                          .code = GRPC_UNAVAILABLE,
-                          .text = bytes_of("the server is leaving"),
-                          .unprocessed = true});
+            finish(c,
+                   (struct grpc_outcome){
+                       .code = GRPC_UNAVAILABLE,
+                       .text = bytes_of("the server is closing the connection"),
+                       .unprocessed = true});
         }
     }
 }
@@ -515,13 +522,13 @@ enum status grpc_client_receive(struct grpc_client *client, struct bytes data,
         nghttp2_session_mem_recv(client->session, data.data, data.size);
     if (taken < 0) {
         client->closed = true;
-        return fault_set(reterr, ST_IO, "no HTTP/2: %s",
+        return fault_set(reterr, ST_IO, "HTTP/2 protocol error: %s",
                          nghttp2_strerror((int)taken));
     }
     const bool wants = nghttp2_session_want_write(client->session) != 0;
     if (!wants && nghttp2_session_want_read(client->session) == 0) {
         client->closed = true;
-        return fault_set(reterr, ST_IO, "the server has ended the session");
+        return fault_set(reterr, ST_IO, "the server closed the HTTP/2 session");
     }
     if (wants) {
         wake(client);

@@ -163,7 +163,7 @@ static void look_at_silence(struct grpc_conn *c)
     const int64_t now_ns = loop_now_ns();
     const int64_t silent_ms = (now_ns - c->heard_ns) / NS_PER_MS;
     if (c->heard_ns <= c->pinged_ns) {
-        down(c, "no answer to a keepalive ping");
+        down(c, "no response to a keepalive ping");
     } else if (silent_ms >= c->options.keepalive_ms &&
                grpc_client_calls(c->client) > 0) {
         c->pinged_ns = now_ns;
@@ -183,8 +183,8 @@ static void timer_fired(void *arg)
         look_at_silence(c);
     } else {
         down(c, c->stream->dial.state == DIAL_RESOLVING
-                    ? "looking the name up takes too long"
-                    : "connecting takes too long");
+                    ? "the DNS lookup timed out"
+                    : "the connection attempt timed out");
     }
 }
 
@@ -227,7 +227,7 @@ enum status grpc_conn_open(struct grpc_dialer *d,
     }
     if (to.secure && options->tls == NULL) {
         return fault_set(reterr, ST_INVALID,
-                         "'%s' is for TLS, and there is none here",
+                         "'%s' requires TLS, but TLS is not configured",
                          options->address);
     }
     struct grpc_conn *c = xcalloc(1, sizeof *c);

@@ -173,7 +173,7 @@ static void settle(struct grpc_call *c)
     count(c);
     if (!grpc_receive_make_room(c->session)) {
         grpc_call_abort(c, GRPC_RESOURCE_EXHAUSTED,
-                        "grpc: too many messages are half received");
+                        "grpc: too many partially received messages");
         return;
     }
     const bool wait = must_wait(c);

@@ -138,7 +138,7 @@ enum status grpc_server_listen(struct grpc_server *s, const char *address,
                           ? listener_open(s->loop, &o, &s->listeners, ret_port)
                           : ENAMETOOLONG;
     return error == 0 ? ST_OK
-                      : fault_sys(reterr, error, "cannot listen at %s",
+                      : fault_sys(reterr, error, "cannot listen on %s",
                                   path != NULL ? path : address);
 }
 

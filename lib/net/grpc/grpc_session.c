@@ -221,7 +221,8 @@ void grpc_session_shed(struct grpc_session *s)
         grpc_http_shed(s);
         return;
     }
-    http2_fail(s->h2, HTTP2_ENHANCE_YOUR_CALM, "holds too much memory");
+    http2_fail(s->h2, HTTP2_ENHANCE_YOUR_CALM,
+               "the connection uses too much memory");
     (void)http2_pull(s->h2, &s->out, LAST_WORDS_MAX); /* it is over anyhow */
     grpc_session_receive_end(s);
     grpc_session_wake(s);

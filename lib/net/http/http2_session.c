@@ -52,7 +52,7 @@ static int begin_headers(nghttp2_session *session, const nghttp2_frame *frame,
     list_push(&h->streams, &s->link);
     h->streams_count++;
     if (h->streams_count == h->options.streams_max) {
-        h->ops->limited(h->owner, "it has all the streams that it may have "
+        h->ops->limited(h->owner, "it has the maximum number of open streams "
                                   "(--max-concurrent-streams)");
     }
     must(nghttp2_session_set_stream_user_data(session, s->id, s) == 0);

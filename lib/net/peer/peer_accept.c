@@ -62,13 +62,13 @@ static void timer_fired(void *arg)
 {
     struct peer_incoming *i = arg;
     if (!i->welcomed) {
-        end(i, PEER_EVENT_REFUSED, "no greeting in time");
+        end(i, PEER_EVENT_REFUSED, "the handshake timed out");
         return;
     }
     const int64_t silent_ns = i->hub->options.silent_ms * 1000000;
     const int64_t at_ns = i->conn->heard_ns + silent_ns;
     if (loop_now_ns() >= at_ns) {
-        end(i, PEER_EVENT_CLOSED, "no sign of life");
+        end(i, PEER_EVENT_CLOSED, "heartbeat timeout");
         return;
     }
     loop_timer_at(i->timer, at_ns);
@@ -101,14 +101,16 @@ static unsigned judge(const struct peer_hub *h, const struct peer_hello *hello,
     const struct peer_hub_options *o = &h->options;
     if (hello->cluster_id != o->cluster_id) {
         peer_why(why,
-                 "cluster %016llx was asked for, this is cluster "
-                 "%016llx",
+                 "cluster ID mismatch: the peer expects cluster %016llx, this "
+                 "is cluster %016llx",
                  (unsigned long long)hello->cluster_id,
                  (unsigned long long)o->cluster_id);
         return PEER_REASON_CLUSTER;
     }
     if (hello->to != o->member_id) {
-        peer_why(why, "member %016llx was asked for, this is member %016llx",
+        peer_why(why,
+                 "member ID mismatch: the peer expects member %016llx, this is "
+                 "member %016llx",
                  (unsigned long long)hello->to,
                  (unsigned long long)o->member_id);
         return PEER_REASON_TARGET;
@@ -191,7 +193,7 @@ static void asked(struct peer_incoming *i, struct bytes question)
     struct peer_hub *h = i->hub;
     struct buf answer = {0};
     if (i->asked || h->callbacks.on_query == NULL) {
-        end(i, PEER_EVENT_MALFORMED, "a question out of turn");
+        end(i, PEER_EVENT_MALFORMED, "unexpected request");
         return;
     }
     i->asked = true;
@@ -232,7 +234,7 @@ static bool check_place(struct peer_incoming *i, enum peer_frame_type type,
         return false;
     }
     if (i->place != NULL) {
-        end(i, PEER_EVENT_MALFORMED, "a frame out of turn");
+        end(i, PEER_EVENT_MALFORMED, "unexpected frame");
         return true;
     }
     i->place = peer_place_check(h->loop, i->conn->tls, &i->from_address.any,
@@ -260,7 +262,7 @@ static void greeted(struct peer_incoming *i, enum peer_frame_type type,
         return;
     }
     if (type != PEER_FRAME_HELLO) {
-        end(i, PEER_EVENT_MALFORMED, "no greeting");
+        end(i, PEER_EVENT_MALFORMED, "the first frame is not a handshake");
         return;
     }
     const enum status st = peer_hello_read(body, &hello, &fault);
@@ -307,7 +309,8 @@ static void pinged(struct peer_incoming *i, struct bytes body)
         return;
     }
     if (i->conn->out.count >= ANSWERS_MAX) {
-        end(i, PEER_EVENT_MALFORMED, "heartbeats, and no answer is read");
+        end(i, PEER_EVENT_MALFORMED,
+            "the peer sends heartbeats but does not read the responses");
         return;
     }
     struct buf answer = {0};
@@ -330,7 +333,7 @@ static void conn_frame(void *owner, enum peer_frame_type type,
     } else if (type == PEER_FRAME_PING) {
         pinged(i, body);
     } else {
-        end(i, PEER_EVENT_MALFORMED, "a frame out of turn");
+        end(i, PEER_EVENT_MALFORMED, "unexpected frame");
     }
     h->in_event = false;
 }

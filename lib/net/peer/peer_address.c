@@ -80,8 +80,8 @@ static enum status parse_path(struct bytes path, bool secure,
     *ret = (struct peer_address){.host = "localhost", .secure = secure};
     if (!copy_part(path, ret->path, sizeof ret->path)) {
         return fault_set(reterr, ST_INVALID,
-                         "'%.*s' is no path for a socket: too %s",
-                         (int)path.size, (const char *)path.data,
+                         "invalid socket path '%.*s': too %s", (int)path.size,
+                         (const char *)path.data,
                          path.size > 0 ? "long" : "short");
     }
     memcpy(ret->text, ret->path, sizeof ret->path);
@@ -139,7 +139,8 @@ enum status peer_addresses_parse(const char *text, struct peer_addresses *ret,
 {
     ret->count = 0;
     if (strlen(text) > PEER_ADDRESSES_SIZE_MAX) {
-        return fault_set(reterr, ST_INVALID, "addresses longer than %d bytes",
+        return fault_set(reterr, ST_INVALID,
+                         "the address list is longer than %d bytes",
                          PEER_ADDRESSES_SIZE_MAX);
     }
     for (const char *at = text;;) {
@@ -246,7 +247,7 @@ size_t peer_lookup_result(const char *host, int error, struct addrinfo *list,
     }
     uv_freeaddrinfo(list);
     if (count == 0 && reterr != NULL) {
-        peer_why(reterr, "cannot look up '%s': %s", host,
+        peer_why(reterr, "cannot resolve '%s': %s", host,
                  uv_strerror(error != 0 ? error : UV_EAI_NODATA));
     }
     return count;

@@ -30,7 +30,7 @@ static void finish_by_error(struct asking *a, int error)
 {
     const char *doing = a->conn->state == CONNECTION_DIALING ? "connect to"
                         : a->conn->unsent.size > 0           ? "ask"
-                                                   : "get an answer from";
+                                                   : "get a response from";
     const enum status st =
         fault_sys(a->why, error, "cannot %s %s", doing, a->whom->text);
     finish(a, st == ST_DENIED ? ST_IO : st); /* a firewall is no refusal */
@@ -72,7 +72,7 @@ static void received(void *arg, struct bytes data)
         buf_append(a->answer, body);
         finish(a, ST_OK);
     } else {
-        finish(a, fault_set(a->why, ST_INVALID, "%s gives no answer",
+        finish(a, fault_set(a->why, ST_INVALID, "%s does not respond",
                             a->whom->text));
     }
 }
@@ -84,7 +84,7 @@ static void ended(void *arg, const char *why)
         return;
     }
     if (why == NULL) {
-        finish(a, fault_set(a->why, ST_INVALID, "%s answers no questions",
+        finish(a, fault_set(a->why, ST_INVALID, "%s does not accept queries",
                             a->whom->text));
     } else if (a->conn->tls_status != ST_OK) {
         finish(a, fault_set(a->why, a->conn->tls_status, "%s: %s",
@@ -210,7 +210,7 @@ static enum status ask_one(const struct peer_address *whom,
     struct addrinfo *list = NULL;
     const int unknown = getaddrinfo(whom->host, whom->port, &hints, &list);
     if (unknown != 0) {
-        return fault_set(reterr, ST_NOT_FOUND, "cannot look up %s: %s",
+        return fault_set(reterr, ST_NOT_FOUND, "cannot resolve %s: %s",
                          whom->host, gai_strerror(unknown));
     }
     enum status st = ST_NOT_FOUND;

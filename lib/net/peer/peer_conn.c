@@ -137,7 +137,7 @@ static void end_by_error(struct peer_conn *c, const char *what, int error)
 {
     struct fault fault;
     if (error == UV_EOF) {
-        peer_why(&fault, "closed by the other side");
+        peer_why(&fault, "closed by the peer");
     } else {
         peer_why(&fault, "%s%s", what, uv_strerror(error));
     }
@@ -166,7 +166,7 @@ static size_t take_frame(struct peer_conn *c, size_t at)
     }
     const struct bytes body = {left.data + PEER_HEADER_SIZE, header.size};
     if (!peer_header_matches(left.data, body)) {
-        peer_why(&fault, "a frame with a wrong checksum");
+        peer_why(&fault, "frame checksum mismatch");
         end(c, PEER_END_MALFORMED, &fault);
         return SIZE_MAX;
     }
@@ -212,7 +212,7 @@ static void watch_fired(void *arg)
         return;
     }
     struct fault fault;
-    peer_why(&fault, "a frame that does not go on");
+    peer_why(&fault, "received an incomplete frame");
     end(c, PEER_END_MALFORMED, &fault);
 }
 
@@ -331,7 +331,7 @@ enum status peer_conn_begin(struct peer_conn *c, int fd,
         error = uv_read_start((uv_stream_t *)&c->tcp, make_room, arrived);
     }
     if (error < 0) {
-        return fault_sys(reterr, -error, "cannot use a connection");
+        return fault_sys(reterr, -error, "cannot set up a connection");
     }
     c->open = true;
     c->heard_ns = loop_now_ns();

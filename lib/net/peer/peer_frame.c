@@ -34,7 +34,7 @@ enum status peer_header_read(const uint8_t header[PEER_HEADER_SIZE],
     const unsigned type = header[4];
     if (type < PEER_FRAME_HELLO || type > PEER_FRAME_INFO || header[5] != 0 ||
         header[6] != 0 || header[7] != 0) {
-        return fault_set(reterr, ST_INVALID, "a frame of no known type");
+        return fault_set(reterr, ST_INVALID, "unknown frame type");
     }
     if (type != PEER_FRAME_MESSAGE && type != PEER_FRAME_INFO &&
         size_max > PEER_CONTROL_SIZE_MAX) {
@@ -42,7 +42,8 @@ enum status peer_header_read(const uint8_t header[PEER_HEADER_SIZE],
     }
     if (size > size_max) {
         return fault_set(reterr, ST_INVALID,
-                         "a frame of %zu bytes, more than %zu", size, size_max);
+                         "frame size %zu exceeds the limit of %zu bytes", size,
+                         size_max);
     }
     *ret = (struct peer_header){.type = (enum peer_frame_type)type,
                                 .size = size,
@@ -100,20 +101,23 @@ enum status peer_hello_read(struct bytes body, struct peer_hello *ret,
 {
     struct reader r = reader_of(body);
     if (!read_magic(&r)) {
-        return fault_set(reterr, ST_INVALID, "a greeting in another protocol");
+        return fault_set(reterr, ST_INVALID,
+                         "the handshake is not in the keelfs peer protocol");
     }
     ret->version_min = read_u16(&r);
     ret->version_max = read_u16(&r);
     if (!reader_ok(&r) || ret->version_min > ret->version_max) {
-        return fault_set(reterr, ST_INVALID, "a greeting without a version");
+        return fault_set(reterr, ST_INVALID,
+                         "the handshake has no protocol version");
     }
     if (ret->version_min > PEER_VERSION_MAX ||
         ret->version_max < PEER_VERSION_MIN) {
-        return fault_set(reterr, ST_UNSUPPORTED,
-                         "peer protocol versions %u to %u are spoken there, "
-                         "%u to %u here",
-                         ret->version_min, ret->version_max, PEER_VERSION_MIN,
-                         PEER_VERSION_MAX);
+        return fault_set(
+            reterr, ST_UNSUPPORTED,
+            "incompatible peer protocol: the connecting member supports "
+            "versions %u to %u, the listening member %u to %u",
+            ret->version_min, ret->version_max, PEER_VERSION_MIN,
+            PEER_VERSION_MAX);
     }
     ret->cluster_id = read_u64(&r);
     ret->from = read_u64(&r);
@@ -122,7 +126,7 @@ enum status peer_hello_read(struct bytes body, struct peer_hello *ret,
     /* A later version may say more behind the addresses. */
     if (!read_text(&r, PEER_ADDRESSES_SIZE_MAX, ret->addresses) ||
         stream >= PEER_STREAMS) {
-        return fault_set(reterr, ST_INVALID, "a greeting not well formed");
+        return fault_set(reterr, ST_INVALID, "malformed handshake");
     }
     ret->stream = (enum peer_stream)stream;
     return ST_OK;
@@ -142,14 +146,16 @@ enum status peer_welcome_read(struct bytes body, struct peer_welcome *ret,
 {
     struct reader r = reader_of(body);
     if (!read_magic(&r)) {
-        return fault_set(reterr, ST_INVALID, "a welcome in another protocol");
+        return fault_set(
+            reterr, ST_INVALID,
+            "the handshake response is not in the keelfs peer protocol");
     }
     ret->version = read_u16(&r);
     ret->cluster_id = read_u64(&r);
     ret->from = read_u64(&r);
     ret->to = read_u64(&r);
     if (!reader_ok(&r)) {
-        return fault_set(reterr, ST_INVALID, "a welcome not well formed");
+        return fault_set(reterr, ST_INVALID, "malformed handshake response");
     }
     return ST_OK;
 }
@@ -166,7 +172,7 @@ enum status peer_reject_read(struct bytes body, struct peer_reject *ret,
     struct reader r = reader_of(body);
     ret->reason = read_u16(&r);
     if (!read_text(&r, sizeof ret->text - 1, ret->text)) {
-        return fault_set(reterr, ST_INVALID, "a refusal not well formed");
+        return fault_set(reterr, ST_INVALID, "malformed handshake refusal");
     }
     return ST_OK;
 }
@@ -182,7 +188,7 @@ enum status peer_ping_read(struct bytes body, uint64_t *ret_number,
     struct reader r = reader_of(body);
     const uint64_t number = read_u64(&r);
     if (!reader_done(&r)) {
-        return fault_set(reterr, ST_INVALID, "a heartbeat not well formed");
+        return fault_set(reterr, ST_INVALID, "malformed heartbeat");
     }
     *ret_number = number;
     return ST_OK;

@@ -127,13 +127,15 @@ enum status peer_hub_listen(struct peer_hub *h, const char *address,
         return st;
     }
     if (list.count != 1) {
-        return fault_set(reterr, ST_INVALID, "'%s' is not one address",
+        return fault_set(reterr, ST_INVALID, "'%s' must be a single address",
                          address);
     }
     struct tls *tls = list.list[0].secure ? h->options.tls.here : NULL;
     if (list.list[0].secure && tls == NULL) {
         return fault_set(reterr, ST_INVALID,
-                         "%s needs a certificate, and there is none", address);
+                         "%s requires a certificate: set --peer-cert-file and "
+                         "--peer-key-file",
+                         address);
     }
     struct listener_options o = {
         .tls = tls, .on_accept = peer_incoming_accept, .arg = h};
@@ -145,7 +147,7 @@ enum status peer_hub_listen(struct peer_hub *h, const char *address,
     peer_address_text(&o.at.any, text);
     const int error = listener_open(h->loop, &o, &h->listeners, ret_port);
     return error == 0 ? ST_OK
-                      : fault_sys(reterr, error, "cannot listen at %s", text);
+                      : fault_sys(reterr, error, "cannot listen on %s", text);
 }
 
 enum status peer_hub_listen_all(struct peer_hub *h, const char *addresses,
@@ -190,7 +192,7 @@ enum status peer_hub_set(struct peer_hub *h, uint64_t id, const char *addresses,
                          struct fault *reterr)
 {
     if (id == 0 || id == h->options.member_id) {
-        return fault_set(reterr, ST_INVALID, "%016llx is no other member",
+        return fault_set(reterr, ST_INVALID, "%016llx is not a valid peer ID",
                          (unsigned long long)id);
     }
     struct peer_addresses parsed;

@@ -203,10 +203,10 @@ static void dial(struct peer_link *l)
     if (l->dialed.secure && o->tls.there == NULL) {
         (void)snprintf(l->dial.tried, sizeof l->dial.tried, "%.40s",
                        l->dialed.host);
-        peer_link_fail(l, PEER_EVENT_REJECTED, "cannot connect to",
-                       "TLS is served there, and this member has no "
-                       "certificates (--peer-cert-file, "
-                       "--peer-trusted-ca-file)");
+        peer_link_fail(
+            l, PEER_EVENT_REJECTED, "cannot connect to",
+            "the peer serves TLS, and this member has no certificates "
+            "(--peer-cert-file, --peer-trusted-ca-file)");
         return;
     }
     l->dial.connect_ms = o->handshake_ms;
@@ -231,7 +231,7 @@ static void welcomed(struct peer_link *l, struct bytes body)
     struct peer_welcome w;
     struct fault fault;
     if (peer_welcome_read(body, &w, &fault) != ST_OK) {
-        peer_link_fail(l, PEER_EVENT_MALFORMED, "cannot understand",
+        peer_link_fail(l, PEER_EVENT_MALFORMED, "protocol error from",
                        fault.text);
         return;
     }
@@ -240,11 +240,11 @@ static void welcomed(struct peer_link *l, struct bytes body)
         w.cluster_id != o->cluster_id || w.from != l->peer->id ||
         w.to != o->member_id) {
         peer_why(&fault,
-                 "welcomed by member %016llx of cluster %016llx, "
-                 "version %u",
+                 "the handshake response came from member %016llx of cluster "
+                 "%016llx, version %u",
                  (unsigned long long)w.from, (unsigned long long)w.cluster_id,
                  w.version);
-        peer_link_fail(l, PEER_EVENT_REJECTED, "somebody else is at",
+        peer_link_fail(l, PEER_EVENT_REJECTED, "unexpected member at",
                        fault.text);
         return;
     }
@@ -264,7 +264,7 @@ static void rejected(struct peer_link *l, struct bytes body)
     struct peer_reject r;
     struct fault fault;
     if (peer_reject_read(body, &r, &fault) != ST_OK) {
-        peer_link_fail(l, PEER_EVENT_MALFORMED, "cannot understand",
+        peer_link_fail(l, PEER_EVENT_MALFORMED, "protocol error from",
                        fault.text);
         return;
     }
@@ -279,7 +279,7 @@ static void answered(struct peer_link *l, struct bytes body)
     uint64_t number;
     struct fault fault;
     if (peer_ping_read(body, &number, &fault) != ST_OK) {
-        peer_link_fail(l, PEER_EVENT_MALFORMED, "cannot understand",
+        peer_link_fail(l, PEER_EVENT_MALFORMED, "protocol error from",
                        fault.text);
         return;
     }
@@ -303,8 +303,8 @@ static void conn_frame(void *owner, enum peer_frame_type type,
     } else if (l->state == LINK_UP && type == PEER_FRAME_PONG) {
         answered(l, body);
     } else {
-        peer_link_fail(l, PEER_EVENT_MALFORMED, "cannot understand",
-                       "a frame out of turn");
+        peer_link_fail(l, PEER_EVENT_MALFORMED, "protocol error from",
+                       "unexpected frame");
     }
 }
 
@@ -334,7 +334,8 @@ static void conn_end(void *owner, enum peer_end how, const struct fault *why)
                    how == PEER_END_MALFORMED ? PEER_EVENT_MALFORMED
                    : how == PEER_END_REFUSED ? PEER_EVENT_REJECTED
                                              : PEER_EVENT_FAILED,
-                   l->state == LINK_UP ? "lost" : "not welcomed by", why->text);
+                   l->state == LINK_UP ? "lost" : "handshake failed with",
+                   why->text);
 }
 
 static const struct peer_conn_ops conn_ops = {
@@ -350,7 +351,7 @@ static void beat(struct peer_link *l)
         l->alive_ns = now_ns;
     }
     if (now_ns - l->alive_ns > o->dead_ms * 1000000) {
-        peer_link_fail(l, PEER_EVENT_FAILED, "lost", "no sign of life");
+        peer_link_fail(l, PEER_EVENT_FAILED, "lost", "heartbeat timeout");
         return;
     }
     if (!l->ping_waits) {
@@ -368,7 +369,8 @@ static void timer_fired(void *arg)
         return;
     case LINK_GREETING:
         l->unanswered++;
-        peer_link_fail(l, PEER_EVENT_FAILED, "not welcomed by", "timed out");
+        peer_link_fail(l, PEER_EVENT_FAILED, "handshake failed with",
+                       "timed out");
         return;
     case LINK_DIALING: /* the dial has its own timer */
         return;

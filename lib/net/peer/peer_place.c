@@ -148,8 +148,9 @@ static void looked(uv_work_t *uv, int status)
         struct fault why;
         loop_count_event(p->loop);
         peer_why(&why,
-                 "refused the certificate %s: it does not name the address %s, "
-                 "nor a host that has it (--peer-skip-client-san-verification)",
+                 "refused the certificate %s: it lists neither the address %s "
+                 "nor a host name that resolves to it "
+                 "(--peer-skip-client-san-verification disables this check)",
                  p->whose, p->address);
         p->done(p->arg, p->known ? NULL : &why);
     }

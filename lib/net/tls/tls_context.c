@@ -45,7 +45,7 @@ static enum status use_pair(struct tls_context *c, const struct tls_options *o,
     enum status st = ST_OK;
     if (X509_check_private_key(cert, key) != 1) {
         st = fault_set(reterr, ST_INVALID,
-                       "the key '%s' is not that of the certificate '%s'%s",
+                       "the key '%s' does not match the certificate '%s'%s",
                        o->key_file, o->cert_file,
                        sk_X509_num(chain) > 0
                            ? ", which must come first in its file"
@@ -54,7 +54,7 @@ static enum status use_pair(struct tls_context *c, const struct tls_options *o,
         const char *why = ERR_reason_error_string(ERR_peek_last_error());
         st = fault_set(reterr, ST_INVALID,
                        "the certificate '%s' cannot be used: %s", o->cert_file,
-                       why != NULL ? why : "OpenSSL refuses it");
+                       why != NULL ? why : "OpenSSL rejects it");
     } else {
         note_shown(c);
     }
@@ -114,7 +114,7 @@ static enum status load_authorities(struct tls_context *c,
     }
     STACK_OF(X509) *all = NULL;
     const enum status st =
-        tls_file_certificates(o->ca_file, "list of authorities", &all, reterr);
+        tls_file_certificates(o->ca_file, "CA bundle", &all, reterr);
     tls_expiry_record(c, c->ca_file, true, all);
     for (int i = 0; i < sk_X509_num(all); i++) {
         X509 *one = sk_X509_value(all, i);
@@ -149,7 +149,7 @@ static enum status set_ciphers(struct tls_context *c, const char *names,
         if (strcmp(known, "(NONE)") == 0) {
             buf_fini(&list);
             return fault_set(reterr, ST_UNSUPPORTED,
-                             "there is no cipher suite '%.*s'", (int)size, at);
+                             "unknown cipher suite '%.*s'", (int)size, at);
         }
         if (strncmp(known, "TLS_", 4) != 0) {
             buf_append(&list, bytes_of(known));

@@ -31,8 +31,8 @@ struct reading {
 static enum status refuse(const struct reading *r, const char *why,
                           struct fault *reterr)
 {
-    return fault_set(reterr, ST_INVALID, "'%s' is no %s: %s", r->path, r->what,
-                     why);
+    return fault_set(reterr, ST_INVALID, "'%s' is not a valid %s: %s", r->path,
+                     r->what, why);
 }
 
 static bool wants_more(const struct reading *r)
@@ -128,7 +128,7 @@ static const char *read_block(struct reading *r, struct bytes body)
                                      base64.data, (int)base64.size);
     const uint8_t *at = der.data;
     const char *why =
-        contains(buf_bytes(&base64), "\\n") ? "has \\n in place of line ends"
+        contains(buf_bytes(&base64), "\\n") ? "has \\n in place of line breaks"
         : size < 0 ? "is not base64: characters were lost or added"
         : !r->decode(r, &at, size) ? "is damaged, or of an unsupported type"
                                    : NULL;
@@ -173,10 +173,10 @@ static enum status read_pem(struct reading *r, struct bytes text,
                       reterr);
     }
     return fault_set(
-        reterr, ST_INVALID, "'%s' is no %s: PEM block %zu (%.*s) %s", r->path,
-        r->what, number,
+        reterr, ST_INVALID, "'%s' is not a valid %s: PEM block %zu (%.*s) %s",
+        r->path, r->what, number,
         label.size < LABEL_SHOWN ? (int)label.size : LABEL_SHOWN,
-        (const char *)label.data, why != NULL ? why : "is of another kind");
+        (const char *)label.data, why != NULL ? why : "has the wrong type");
 }
 
 /* --- files --- */
@@ -189,7 +189,7 @@ static enum status read_der(struct reading *r, struct bytes der,
         if (!r->decode(r, &at, (long)der.size)) {
             return refuse(r,
                           "it is DER, but truncated, encrypted or of another "
-                          "kind, such as PKCS#12; convert it to PEM",
+                          "type, such as PKCS#12; convert it to PEM",
                           reterr);
         }
         r->count++;

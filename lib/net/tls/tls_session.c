@@ -174,13 +174,14 @@ static const char *alert_about_ours(int reason)
     case SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED:
         return "it was revoked";
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
-        return "it is signed by no authority that is believed there";
+        return "it is not signed by a CA that the other side trusts";
     case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE:
-        return "it is not made for this (extended key usage)";
+        return "its extended key usage does not permit this use";
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
     case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
     case SSL_R_TLSV1_ALERT_ACCESS_DENIED:
-        return "it is not for this host, or not one of those allowed there";
+        return "it does not match this host, or is not among the names that "
+               "the other side allows";
     default:
         return NULL;
     }
@@ -208,18 +209,19 @@ static enum status explain(const struct tls_session *s, struct fault *reterr)
     }
     if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) {
         return fault_set(reterr, ST_DENIED,
-                         "refused a client that shows no certificate");
+                         "refused a client that presented no certificate");
     }
     if (reason == SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED ||
         ((reason == SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE || ours != NULL) &&
          !c->has_shown)) {
         return fault_set(reterr, ST_DENIED,
-                         "the other side demands a certificate, and there is "
-                         "none to show");
+                         "the other side requires a client certificate, and "
+                         "none is configured");
     }
     const char *text = ERR_reason_error_string(error);
-    return fault_set(reterr, ST_INVALID, "no TLS session: %s",
-                     text != NULL ? text : "the other side ended it");
+    return fault_set(reterr, ST_INVALID, "TLS session failed: %s",
+                     text != NULL ? text
+                                  : "the other side closed the connection");
 }
 
 static enum status fail(struct tls_session *s, struct fault *reterr)
@@ -242,10 +244,10 @@ static enum status check_first(struct tls_session *s, struct fault *reterr)
     s->failed = true;
     return fault_set(reterr, ST_INVALID,
                      s->context->is_server
-                         ? "what comes is no TLS: is it http:// that is used "
-                           "where https:// is served?"
-                         : "what answers speaks no TLS: is it http:// that is "
-                           "served there?");
+                         ? "received data that is not TLS: does the client use "
+                           "http:// for this https:// URL?"
+                         : "the server's response is not TLS: does it serve "
+                           "http:// instead of https://?");
 }
 
 /* Leaves `to` as it is if the key is too large for it. */
@@ -285,7 +287,7 @@ static enum status shake(struct tls_session *s, struct fault *reterr)
         if (has_outlived(s)) {
             s->failed = true;
             return fault_set(reterr, ST_DENIED,
-                             "refused to go on with a session whose "
+                             "refused to resume a TLS session whose "
                              "certificate has expired");
         }
         opened(s);
@@ -327,8 +329,7 @@ enum status tls_session_receive(struct tls_session *s, struct bytes sealed,
     }
     if (s->failed) {
         return fault_set(reterr, ST_INVALID,
-                         "no TLS session: what was to be said could not be "
-                         "sealed");
+                         "TLS session failed: cannot encrypt outgoing data");
     }
     s->in = sealed;
     enum status st = s->begun ? ST_OK : check_first(s, reterr);

@@ -88,14 +88,14 @@ static void why_not(const struct tls_context *c, const char *host,
         return;
     case X509_V_ERR_HOSTNAME_MISMATCH:
         (void)tls_hosts_of(cert, true, bytes_of(", "), &hosts);
-        (void)snprintf(to, size, "it is for %.120s%s, not for %.120s",
+        (void)snprintf(to, size, "it is valid for %.120s%s, not for %.120s",
                        hosts.size > 1 ? (const char *)hosts.data : "nobody",
                        hosts.size > 121 ? "..." : "", host);
         buf_fini(&hosts);
         return;
     case X509_V_ERR_APPLICATION_VERIFICATION:
         (void)snprintf(
-            to, size, "only those of %s are allowed%s",
+            to, size, "only certificates for %s are allowed%s",
             c->allowed_names != NULL ? c->allowed_names : c->allowed_hosts,
             c->allowed_names != NULL ? "" : " (as subject alternative names)");
         return;
@@ -106,11 +106,12 @@ static void why_not(const struct tls_context *c, const char *host,
         (void)snprintf(to, size, "it is signed with a weak hash (MD5, SHA-1)");
         return;
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
-        (void)snprintf(to, size, "it is signed by no authority of %s",
+        (void)snprintf(to, size, "it is not signed by a CA of %s",
                        c->ca_file != NULL ? c->ca_file : "this system");
         return;
     case X509_V_ERR_INVALID_PURPOSE:
-        (void)snprintf(to, size, "it is not made for a %s (extended key usage)",
+        (void)snprintf(to, size,
+                       "its extended key usage does not permit use by a %s",
                        of_server ? "server" : "client");
         return;
     default:

@@ -114,7 +114,7 @@ static enum status choose_id(struct replica *r, int64_t *ret)
             const enum status st =
                 store_lease(r->store, *ret, &found, &stored, &fault);
             if (st != ST_OK) {
-                log_error("a lease cannot be looked up: %s", fault.text);
+                log_error("cannot look up a lease: %s", fault.text);
                 return st;
             }
         }
@@ -186,7 +186,7 @@ void lease_complete(struct replica *r, struct question *q)
                               &lease->result.keys, &lease->result.keys_count,
                               &fault);
         if (st != ST_OK) {
-            log_error("a lease's keys cannot be read: %s", fault.text);
+            log_error("cannot read the keys of a lease: %s", fault.text);
         }
     }
     p->call->header = replica_header(r);

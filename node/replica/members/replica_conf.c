@@ -144,11 +144,11 @@ static enum status read_record(struct replica *r, struct fault *reterr)
     /* Releases up to 0.2.0 stored etcd's members in the order of its log. */
     struct membership_conf *conf = &r->membership->conf;
     qsort(conf->learners, conf->learners_count, sizeof *conf->learners, by_id);
-    return st == ST_OK ? ST_OK
-                       : fault_set(reterr, ST_CORRUPT,
-                                   "the store's record of the members cannot "
-                                   "be read; restore the member from a backup, "
-                                   "or replace it");
+    return st == ST_OK
+               ? ST_OK
+               : fault_set(reterr, ST_CORRUPT,
+                           "cannot read the membership record in the store; "
+                           "restore the member from a backup, or replace it");
 }
 
 enum status replica_check_state(const struct replica *r,
@@ -160,11 +160,12 @@ enum status replica_check_state(const struct replica *r,
     }
     struct membership *m = xmalloc(sizeof *m);
     enum status st = membership_read(record, m);
-    st = st == ST_OK
-             ? membership_check_newcomer(m, r->options.member_id, reterr)
-             : fault_set(reterr, ST_CORRUPT,
-                         "the record of the members in a state that was sent "
-                         "cannot be read");
+    st =
+        st == ST_OK
+            ? membership_check_newcomer(m, r->options.member_id, reterr)
+            : fault_set(
+                  reterr, ST_CORRUPT,
+                  "cannot read the membership record in the received snapshot");
     free(m);
     return st;
 }
@@ -210,10 +211,11 @@ enum status replica_force_alone(struct replica *r, uint64_t last_index,
     struct membership *m = r->membership;
     const uint64_t self = r->options.member_id;
     if (membership_find(m, self) == NULL) {
-        return fault_set(reterr, ST_INVALID,
-                         "this member, %llx, is not in the cluster whose data "
-                         "it has: it cannot go on alone",
-                         (unsigned long long)self);
+        return fault_set(
+            reterr, ST_INVALID,
+            "this member, %llx, is not in the cluster that its data belongs "
+            "to, so it cannot form a single-node cluster",
+            (unsigned long long)self);
     }
     size_t count;
     const struct raft_entry *unapplied = replica_recovered(r, &count);
@@ -257,13 +259,13 @@ void replica_membership_from_first(struct replica *r)
 static void say(const struct membership_change *c)
 {
     static const char *const what[] = {
-        [MEMBERSHIP_ADD] = "is added",
-        [MEMBERSHIP_REMOVE] = "is removed",
-        [MEMBERSHIP_PROMOTE] = "votes from now on",
-        [MEMBERSHIP_UPDATE] = "has other peer URLs",
-        [MEMBERSHIP_PUBLISH] = "has said its name"};
+        [MEMBERSHIP_ADD] = "was added",
+        [MEMBERSHIP_REMOVE] = "was removed",
+        [MEMBERSHIP_PROMOTE] = "was promoted to a voting member",
+        [MEMBERSHIP_UPDATE] = "changed its peer URLs",
+        [MEMBERSHIP_PUBLISH] = "published its name and client URLs"};
     if (c->op == MEMBERSHIP_ADD) {
-        log_info("member %llx is added%s, at %.*s", (unsigned long long)c->id,
+        log_info("member %llx was added%s, at %.*s", (unsigned long long)c->id,
                  c->is_learner ? " as a learner" : "", (int)c->peer_urls.size,
                  (const char *)c->peer_urls.data);
     } else {
@@ -406,7 +408,7 @@ enum status replica_apply_conf(struct replica *r, const struct raft_entry *e,
         raft_conf_change_decode(e->type, payload_bytes(e->payload), &cc);
     if (st != ST_OK) {
         return fault_set(reterr, ST_CORRUPT,
-                         "entry %llu is no change of the membership",
+                         "entry %llu is not a valid membership change",
                          (unsigned long long)e->index);
     }
     if (cc.changes_count == 0) {
@@ -437,7 +439,7 @@ enum status replica_apply_members(struct replica *r, const struct raft_entry *e,
         membership_decode(payload_bytes(e->payload), &stamp, changes, &count);
     if (st != ST_OK) {
         return fault_set(reterr, ST_CORRUPT,
-                         "entry %llu is no change of members",
+                         "entry %llu is not a valid configuration change",
                          (unsigned long long)e->index);
     }
     for (size_t i = 0; i < count && st == ST_OK; i++) {

@@ -77,7 +77,8 @@ enum status bolt_open(struct bolt_file *ret, const struct bolt_source *source,
     ret->source = *source;
     if (ret->pages_count > source->size / ret->page_size) {
         return fault_set(reterr, ST_CORRUPT,
-                         "it is cut: it has %llu bytes, and %llu pages of %u",
+                         "it is truncated: it has %llu bytes, but needs %llu "
+                         "pages of %u bytes",
                          (unsigned long long)source->size,
                          (unsigned long long)ret->pages_count, ret->page_size);
     }
@@ -92,18 +93,18 @@ static enum status enter(struct bolt_level *l, uint64_t number,
 {
     const struct bytes page = buf_bytes(&l->page);
     if (page.size < BOLT_HEAD_SIZE || get_u64(page.data) != number) {
-        return corrupt(number, "it has another number", reterr);
+        return corrupt(number, "its page number is wrong", reterr);
     }
     const unsigned type = (unsigned)page.data[8] | (unsigned)page.data[9] << 8;
     l->count = (uint32_t)page.data[10] | (uint32_t)page.data[11] << 8;
     l->next = 0;
     l->is_leaf = type == BOLT_LEAF;
     if (type != BOLT_LEAF && type != BOLT_BRANCH) {
-        return corrupt(number, "it is of another type", reterr);
+        return corrupt(number, "its page type is wrong", reterr);
     }
     return (uint64_t)l->count * BOLT_ELEMENT_SIZE <= page.size - BOLT_HEAD_SIZE
                ? ST_OK
-               : corrupt(number, "its elements have no room", reterr);
+               : corrupt(number, "its elements do not fit in it", reterr);
 }
 
 static enum status read_page(struct bolt_cursor *c, uint64_t number,
@@ -112,7 +113,8 @@ static enum status read_page(struct bolt_cursor *c, uint64_t number,
     const struct bolt_file *f = c->file;
     uint8_t head[BOLT_HEAD_SIZE];
     if (c->depth == BOLT_DEPTH_MAX || number < 2 || number >= f->pages_count) {
-        return corrupt(number, "it has no place in the tree", reterr);
+        return corrupt(number, "its page number or depth is out of range",
+                       reterr);
     }
     const struct bolt_source *s = &f->source;
     const uint64_t at = number * f->page_size;
@@ -184,7 +186,7 @@ enum status bolt_cursor_begin(struct bolt_cursor *c, const struct bolt_file *f,
     c->depth = 1;
     const enum status st = enter(&c->levels[0], 0, reterr);
     return st == ST_OK && !c->levels[0].is_leaf
-               ? corrupt(0, "a bucket within a page is no leaf", reterr)
+               ? corrupt(0, "an inline bucket is not a leaf", reterr)
                : st;
 }
 
@@ -226,7 +228,7 @@ enum status bolt_cursor_next(struct bolt_cursor *c, bool *ret_found,
         }
         const uint64_t page = get_u64(l->page.data);
         if (!take_leaf(l, ret)) {
-            return corrupt(page, "an element is outside of it", reterr);
+            return corrupt(page, "an element lies outside the page", reterr);
         }
         if (!comes_next(c, ret->key)) {
             return corrupt(page, "its keys are out of order", reterr);
@@ -243,7 +245,7 @@ static enum status bucket_of(const struct bolt_item *i, struct bolt_bucket *ret,
                              struct fault *reterr)
 {
     if (!i->is_bucket || i->value.size < BOLT_BUCKET_SIZE) {
-        return fault_set(reterr, ST_CORRUPT, "the bucket '%.*s' is none",
+        return fault_set(reterr, ST_CORRUPT, "'%.*s' is not a valid bucket",
                          (int)(i->key.size < 64 ? i->key.size : 64),
                          (const char *)i->key.data);
     }

@@ -170,7 +170,7 @@ static void on_timer(void *arg)
     if (c->session == NULL) {
         try_connect(c);
     } else if (c->was_pinged && !c->was_heard) {
-        down(c, "no answer to a keepalive ping");
+        down(c, "no response to a keepalive ping");
     } else {
         c->was_pinged = !c->was_heard && grpc_client_calls(c->client) > 0;
         c->was_heard = false;

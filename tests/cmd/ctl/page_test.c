@@ -128,19 +128,19 @@ TEST(page, what_is_no_page_says_why)
     const unsigned port = begin(&w);
     (void)snprintf(address, sizeof address, "127.0.0.1:%u", port);
     ask(&w, address, 50); /* nobody accepts it */
-    EXPECT_TEXT(w.text, "it takes too long");
+    EXPECT_TEXT(w.text, "timed out");
     (void)close(accept(w.listener, NULL, NULL));
     w.poll = loop_poll_start(w.loop, w.listener, connected, &w);
     ask(&w, address, 5000);
     EXPECT_TEXT(w.text, "HTTP 404");
     w.answer = "SSH-2.0\r\n\r\n";
     ask(&w, address, 5000);
-    EXPECT_TEXT(w.text, "there is no HTTP");
+    EXPECT_TEXT(w.text, "the response is not HTTP");
     ask(&w, "nonsense", 5000);
     EXPECT_TEXT(w.text, "'nonsense' is not an address (host:port)");
     (void)snprintf(address, sizeof address, "https://127.0.0.1:%u", port);
     ask(&w, address, 5000);
-    EXPECT_TEXT(w.text, "there is no TLS here");
+    EXPECT_TEXT(w.text, "the endpoint requires TLS, but TLS is not configured");
     loop_poll_stop(w.poll);
     w.poll = NULL;
     (void)close(w.listener);

@@ -78,7 +78,7 @@ def a_snapshot_says_how_much_is_left(base):
                 r"saving: \d.\d MB of 4.0 MB, [\d.]+ [kM]B/s, \d s left")
     done = subprocess.run([rig.keelfs(), "--endpoints", server.endpoint, "snapshot", "save", base + "/a"],
                           capture_output=True, text=True, env=ENVIRONMENT)
-    expect_equal(done.stderr, "Error: what came is no whole snapshot (4000000 bytes)\n", "in a pipe")
+    expect_equal(done.stderr, "Error: the received snapshot is incomplete (4000000 bytes); retry\n", "in a pipe")
     server.close()
 
 

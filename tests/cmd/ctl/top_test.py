@@ -114,7 +114,7 @@ def who_is_down_holds_up_nobody(base):
     lines = [line.split() for line in done.stdout.splitlines()]
     expect_equal([line[:2] for line in lines if line and re.match(r"m\d$", line[0]) and line[1] != "is"],
                  [["m1", "leader"], ["m2", "down"], ["m3", "down"]], done.stdout)
-    for part in ("m2 is down: cannot connect: connection refused", "m3 is down: no answer", "alarm NOSPACE of m1"):
+    for part in ("m2 is down: cannot connect: connection refused", "m3 is down: no response", "alarm NOSPACE on m1"):
         expect(part + "\n" in done.stdout, "%r is missing:\n%s" % (part, done.stdout))
     expect("\x1b" not in done.stdout, "what keys hold is for no terminal")
 
@@ -127,7 +127,7 @@ def who_may_not_read_all_keys_is_told_so(base):
         why = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
         yield message((3, True), (4, True), (6, why))
     out = Cluster(watch=refuse).top("--interval=300ms").stdout
-    expect("not known: etcdserver: permission denied\n" in out, out)
+    expect("unavailable: etcdserver: permission denied\n" in out, out)
     quiet = Cluster(watch=refuse)
     out = quiet.top("--interval=300ms", "--prefixes=0").stdout
     expect("CHANGES" not in out and not quiet.one.requests("Watch"), "a watch that nobody wants")

@@ -110,11 +110,11 @@ TEST(control, each_reason_for_refusing_writes_is_told)
 {
     begin("");
     r.kv.status.disk_full = true;
-    EXPECT_TEXT(cat("health"), "the disk under the store is full\n");
+    EXPECT_TEXT(cat("health"), "the store's disk is full\n");
     r.kv.status.disk_full = false;
     r.kv.status.used_bytes = r.kv.status.quota_bytes;
     EXPECT_TEXT(cat("health"),
-                "the store has reached its quota: only deleting is possible\n");
+                "the store has reached its quota: only deletes are accepted\n");
     EXPECT(strstr(cat("status"), "\nwritable: no, the store has reached its "
                                  "quota") != NULL);
     r.kv.status.no_space = true; /* what scripts look for */
@@ -132,7 +132,8 @@ TEST(control, each_reason_for_refusing_writes_is_told)
     EXPECT(strstr(cat("status"), "\nwritable: yes\n") != NULL);
     r.kv.status.behind = false;
     r.kv.status.writable = false;
-    EXPECT_TEXT(cat("health"), "this member takes no writes: it is stopping\n");
+    EXPECT_TEXT(cat("health"),
+                "this member accepts no writes: it is stopping\n");
     rig_end(&r);
     begin("ro");
     EXPECT_TEXT(cat("health"), "ok\n");

@@ -121,8 +121,9 @@ TEST(txn, a_mistake_fails_the_write_and_the_read_and_is_explained)
     EXPECT_TEXT(rig_value(&r, "/b"), "-");
     EXPECT_INT(put("\nput /b 1\n"), 0);
     EXPECT_TEXT(get(), "errno 22");
-    EXPECT_TEXT(get(), "the text ends early: each of its three parts, also an "
-                       "empty one, ends with an empty line\n");
+    EXPECT_TEXT(get(),
+                "the transaction is incomplete: each of its three parts, even "
+                "an empty one, must end with an empty line\n");
     EXPECT_INT(put("\nput /b 1\n\n\n\nput /c 1\n\n\n"), EINVAL);
     EXPECT_TEXT(get(), "errno 22");
     EXPECT_TEXT(rig_value(&r, "/b"), "-");
@@ -162,7 +163,7 @@ TEST(txn, it_is_for_who_stands_above_modes_and_for_what_is_mounted)
     for (size_t i = 0; i < count_of(outside); i++) {
         EXPECT_INT(put(outside[i]), 0);
         EXPECT_TEXT(get(), "errno 13");
-        EXPECT_TEXT(get(), "a key is outside of what is mounted here\n");
+        EXPECT_TEXT(get(), "a key is outside the mounted prefix\n");
     }
     EXPECT_INT(put("\nput /app/b 1\nget --prefix /app/\n\n\n"), 0);
     EXPECT_TEXT(get(), "SUCCESS\n\nOK\n\n/app/b\n1\n");
@@ -210,8 +211,8 @@ TEST(txn, what_the_store_does_not_answer_ends_in_time_for_all_who_read)
     }
     r.kv.hold = false;
     rig_run(&r);
-    EXPECT_TEXT(get(), "it was given up while it was under way: whether it was "
-                       "carried out is not known\n");
+    EXPECT_TEXT(get(), "the transaction was interrupted or timed out in "
+                       "flight: it may or may not have been applied\n");
     end();
 }
 
@@ -272,7 +273,7 @@ TEST(txn, a_json_value_is_one_too)
     EXPECT_TEXT(get(), "another value\n");
     EXPECT_INT(put("{\"a\""), 0);
     EXPECT_TEXT(get(), "errno 22");
-    EXPECT_TEXT(get(), "the JSON value does not end\n");
+    EXPECT_TEXT(get(), "the JSON value is incomplete\n");
     EXPECT_INT(put("{\"a\": [\"}\\\"\"]}"), 0); /* never read */
     end();
 }

@@ -269,7 +269,7 @@ TEST(disk, opening_says_what_is_wrong_with_the_path)
     memset(&calls, 0, sizeof calls);
     (void)snprintf(path, sizeof path, "%s/none/data", test_directory());
     EXPECT_INT(disk_open(path, &d, &why), ST_NOT_FOUND);
-    EXPECT(holds(&why, "cannot make directory") && holds(&why, path));
+    EXPECT(holds(&why, "cannot create directory") && holds(&why, path));
 
     (void)snprintf(path, sizeof path, "%s/file", test_directory());
     const int fd = open(path, O_CREAT | O_WRONLY, 0600);

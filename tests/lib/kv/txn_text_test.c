@@ -182,7 +182,8 @@ TEST(txn_text, what_is_wrong_is_said_as_etcdctl_says_it)
          "`--from-key` is set"},
         {"\nget a --order up\n", "2: bad sort order up"},
         {"\nget a --consistency x\n", "2: unknown consistency flag \"x\""},
-        {"\n\n\nput a b\n", "0: behind the transaction there is more: put a b"},
+        {"\n\n\nput a b\n",
+         "0: unexpected text after the transaction: put a b"},
     };
     for (size_t i = 0; i < count_of(cases); i++) {
         EXPECT_TEXT(read_all(cases[i][0]), cases[i][1]);

@@ -55,19 +55,23 @@ TEST(hostile, what_is_no_greeting_ends_the_connection)
     scene_begin(&s, member_options(1));
     struct buf b = {0};
     buf_append(&b, bytes_of("GET / HTTP/1.1\r\nHost: node\r\n\r\n"));
-    expect_end(&s, &b, "malformed 0: a frame of no known type\n");
+    expect_end(&s, &b, "malformed 0: unknown frame type\n");
     raw_frame(&b, PEER_FRAME_MESSAGE, bytes_of("no greeting before"));
-    expect_end(&s, &b, "malformed 0: no greeting\n");
+    expect_end(&s, &b, "malformed 0: the first frame is not a handshake\n");
     raw_frame(&b, PEER_FRAME_HELLO, bytes_of("keelpier"));
-    expect_end(&s, &b, "malformed 0: a greeting in another protocol\n");
+    expect_end(
+        &s, &b,
+        "malformed 0: the handshake is not in the keelfs peer protocol\n");
     raw_frame(&b, PEER_FRAME_HELLO, BYTES_NONE);
-    expect_end(&s, &b, "malformed 0: a greeting in another protocol\n");
+    expect_end(
+        &s, &b,
+        "malformed 0: the handshake is not in the keelfs peer protocol\n");
     raw_frame(&b, PEER_FRAME_HELLO, bytes_of("keelpeer\x01"));
-    expect_end(&s, &b, "malformed 0: a greeting without a version\n");
+    expect_end(&s, &b, "malformed 0: the handshake has no protocol version\n");
     struct peer_hello hello = raw_hello(7, 1);
     hello.stream = (enum peer_stream)PEER_STREAMS;
     raw_greet(&b, &hello);
-    expect_end(&s, &b, "malformed 0: a greeting not well formed\n");
+    expect_end(&s, &b, "malformed 0: malformed handshake\n");
     buf_fini(&b);
     struct peer_hub_stats stats;
     peer_hub_stats(s.a.hub, &stats);
@@ -89,8 +93,8 @@ TEST(hostile, another_version_is_told_which_are_spoken)
     struct raw_ending e = {.fd = raw_connect(s.a.port)};
     raw_send(e.fd, buf_bytes(&b));
     EXPECT(rig_run_ticking(&s.rig, is_closed, &e));
-    const char *why = "peer protocol versions 4 to 9 are spoken there, 1 to 3 "
-                      "here";
+    const char *why = "incompatible peer protocol: the connecting member "
+                      "supports versions 4 to 9, the listening member 1 to 3";
     struct peer_header header;
     struct peer_reject reject;
     EXPECT(e.said.size > PEER_HEADER_SIZE);
@@ -138,25 +142,26 @@ TEST(hostile, a_member_that_breaks_the_frames_is_cut_off)
     greet(&b);
     raw_frame(&b, PEER_FRAME_MESSAGE, bytes_of("flipped"));
     b.data[b.size - 1] ^= 0x10;
-    expect_end(&s, &b, "malformed 7: a frame with a wrong checksum\n");
+    expect_end(&s, &b, "malformed 7: frame checksum mismatch\n");
 
     greet(&b);
     raw_frame(&b, PEER_FRAME_MESSAGE, bytes_of("x"));
     put_u32(b.data + b.size - PEER_HEADER_SIZE - 1, 100001);
-    expect_end(&s, &b,
-               "malformed 7: a frame of 100001 bytes, more than 100000\n");
+    expect_end(
+        &s, &b,
+        "malformed 7: frame size 100001 exceeds the limit of 100000 bytes\n");
 
     greet(&b);
     raw_frame(&b, PEER_FRAME_WELCOME, BYTES_NONE);
-    expect_end(&s, &b, "malformed 7: a frame out of turn\n");
+    expect_end(&s, &b, "malformed 7: unexpected frame\n");
 
     greet(&b);
     greet(&b);
-    expect_end(&s, &b, "malformed 7: a frame out of turn\n");
+    expect_end(&s, &b, "malformed 7: unexpected frame\n");
 
     greet(&b);
     raw_frame(&b, PEER_FRAME_PING, bytes_of("1234567"));
-    expect_end(&s, &b, "malformed 7: a heartbeat not well formed\n");
+    expect_end(&s, &b, "malformed 7: malformed heartbeat\n");
     buf_fini(&b);
     EXPECT_INT(s.a.messages[PEER_MESSAGES], 0);
     scene_end(&s);
@@ -170,7 +175,9 @@ TEST(hostile, a_stranger_may_not_send_long_frames)
     struct buf b = {0}, body = {0};
     buf_resize(&body, PEER_CONTROL_SIZE_MAX + 1);
     raw_frame(&b, PEER_FRAME_MESSAGE, buf_bytes(&body));
-    expect_end(&s, &b, "malformed 0: a frame of 2049 bytes, more than 2048\n");
+    expect_end(
+        &s, &b,
+        "malformed 0: frame size 2049 exceeds the limit of 2048 bytes\n");
     buf_fini(&b);
     buf_fini(&body);
     scene_end(&s);
@@ -225,7 +232,7 @@ TEST(hostile, memory_follows_the_bytes_and_not_the_promise)
     }
     /* Half a frame and then nothing: closed and forgotten. */
     (void)close(fd);
-    member_until(&s.a, "closed 7: closed by the other side\n");
+    member_until(&s.a, "closed 7: closed by the peer\n");
     EXPECT_INT(s.a.messages[PEER_MESSAGES], 0);
     buf_fini(&b);
     scene_end(&s);
@@ -273,8 +280,8 @@ TEST(hostile, heartbeats_without_reading_the_answers_end)
         raw_frame(&b, PEER_FRAME_PING, buf_bytes(&ping));
     }
     const int fd = raw_connect(s.a.port);
-    struct wanted w = {&s.a,
-                       "malformed 7: heartbeats, and no answer is read\n"};
+    struct wanted w = {&s.a, "malformed 7: the peer sends heartbeats but does "
+                             "not read the responses\n"};
     for (int i = 0; i < 200 && strstr(s.a.trace, w.text) == NULL; i++) {
         const ssize_t n = send(fd, b.data, b.size, MSG_NOSIGNAL | MSG_DONTWAIT);
         if (n > 0) {
@@ -445,13 +452,14 @@ TEST(hostile, answers_are_not_believed_either)
     scene_begin(&s, member_options(1));
     struct buf b = {0}, body = {0};
     raw_frame(&b, PEER_FRAME_PONG, bytes_of("12345678"));
-    expect_answer_refused(&s, &b, "malformed 9: a frame out of turn\n");
+    expect_answer_refused(&s, &b, "malformed 9: unexpected frame\n");
     raw_frame(&b, PEER_FRAME_WELCOME, bytes_of("keelpeer"));
-    expect_answer_refused(&s, &b, "malformed 9: a welcome not well formed\n");
+    expect_answer_refused(&s, &b,
+                          "malformed 9: malformed handshake response\n");
     raw_frame(&b, PEER_FRAME_REJECT, bytes_of("\x01"));
-    expect_answer_refused(&s, &b, "malformed 9: a refusal not well formed\n");
+    expect_answer_refused(&s, &b, "malformed 9: malformed handshake refusal\n");
     buf_append(&b, bytes_of("220 smtp.example ESMTP\r\n"));
-    expect_answer_refused(&s, &b, "malformed 9: a frame of no known type\n");
+    expect_answer_refused(&s, &b, "malformed 9: unknown frame type\n");
     const struct peer_welcome wrong[] = {
         {.version = 1, .cluster_id = 0xbad, .from = 9, .to = 1},
         {.version = 1, .cluster_id = CLUSTER, .from = 8, .to = 1},
@@ -465,7 +473,8 @@ TEST(hostile, answers_are_not_believed_either)
         buf_clear(&body);
         peer_welcome_put(&body, &wrong[i]);
         raw_frame(&b, PEER_FRAME_WELCOME, buf_bytes(&body));
-        expect_answer_refused(&s, &b, "rejected 9: welcomed by member");
+        expect_answer_refused(
+            &s, &b, "rejected 9: the handshake response came from member");
     }
     /* What ends up in our log is printable. */
     const struct peer_reject reject = {.reason = 5, .text = "\x1b[31mgo\naway"};

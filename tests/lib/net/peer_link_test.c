@@ -489,7 +489,7 @@ TEST(peer, refuses_addresses_and_ids_that_make_no_sense)
     char taken[32];
     (void)snprintf(taken, sizeof taken, "127.0.0.1:%u", a.port);
     EXPECT(peer_hub_listen(a.hub, taken, &port, &fault) != ST_OK);
-    EXPECT(strstr(fault.text, "cannot listen at 127.0.0.1") != NULL);
+    EXPECT(strstr(fault.text, "cannot listen on 127.0.0.1") != NULL);
     member_end(&a);
     rig_end(&r);
 }
@@ -525,14 +525,16 @@ TEST(handshake, refuses_another_cluster_with_a_reason)
 {
     struct peer_hub_options one = member_options(1), two = member_options(2);
     two.cluster_id = 0xc2;
-    const char *why = "cluster 00000000000000c1 was asked for, this is "
+    const char *why = "cluster ID mismatch: the peer expects cluster "
+                      "00000000000000c1, this is "
                       "cluster 00000000000000c2";
     expect_refusal(one, two, 2, "", why, why);
 }
 
 TEST(handshake, refuses_when_another_member_is_meant)
 {
-    const char *why = "member 0000000000000003 was asked for, this is member "
+    const char *why = "member ID mismatch: the peer expects member "
+                      "0000000000000003, this is member "
                       "0000000000000002";
     expect_refusal(member_options(1), member_options(2), 3, "", why, why);
 }
@@ -546,7 +548,8 @@ TEST(handshake, refuses_itself)
     struct member a;
     member_begin(&a, &r, &one, 0);
     member_knows_port(&a, 3, a.port); /* its own address for another's */
-    member_until(&a, "rejected 3: member 0000000000000003 was asked for");
+    member_until(&a, "rejected 3: member ID mismatch: the peer expects member "
+                     "0000000000000003");
     member_end(&a);
     rig_end(&r);
 }

@@ -105,7 +105,7 @@ TEST(names, what_was_never_known_fails_with_a_reason)
     member_begin(&a, &r, &one, 0);
     names = FAILS;
     set_by_name(&a, 2, 1);
-    member_until(&a, "failed 2: cannot look up 'localhost': ");
+    member_until(&a, "failed 2: cannot resolve 'localhost': ");
     names = ANSWERS;
     member_end(&a);
     rig_end(&r);

@@ -189,7 +189,7 @@ TEST(slow, a_silent_peer_is_given_up)
     deaf_begin(&deaf, &r, 3);
     member_knows_port(&a, 3, deaf.port);
     member_until(&a, "connected 3 messages\n");
-    member_until(&a, "lost 3 messages: no sign of life\n");
+    member_until(&a, "lost 3 messages: heartbeat timeout\n");
     deaf_end(&deaf);
     member_end(&a);
     rig_end(&r);
@@ -219,7 +219,7 @@ TEST(slow, a_peer_that_reads_and_never_answers_is_given_up)
         int64_t until_ns = peer_ms_from_now(2);
         EXPECT(rig_run_ticking(&r, is_later, &until_ns));
     }
-    member_until(&a, "lost 3 messages: no sign of life\n");
+    member_until(&a, "lost 3 messages: heartbeat timeout\n");
     deaf_end(&deaf);
     member_end(&a);
     rig_end(&r);
@@ -275,12 +275,12 @@ TEST(slow, a_frame_that_does_not_go_on_ends_the_connection)
         int64_t until_ns = peer_ms_from_now(2);
         EXPECT(rig_run_ticking(&r, is_later, &until_ns));
     }
-    member_until(&a, "malformed 7: a frame that does not go on\n");
+    member_until(&a, "malformed 7: received an incomplete frame\n");
     raw_until_closed(&r, fd);
     /* Likewise of a stranger who begins to say something. */
     const int other = raw_connect(a.port);
     raw_send(other, bytes_of("GET /"));
-    member_until(&a, "malformed 0: a frame that does not go on\n");
+    member_until(&a, "malformed 0: received an incomplete frame\n");
     raw_until_closed(&r, other);
     buf_fini(&b);
     buf_fini(&ping);
@@ -357,14 +357,14 @@ TEST(slow, an_incoming_connection_that_falls_silent_is_closed)
     struct member a;
     member_begin(&a, &r, &one, 0);
     const int mute = raw_connect(a.port);
-    member_until(&a, "refused 0: no greeting in time\n");
+    member_until(&a, "refused 0: the handshake timed out\n");
     raw_until_closed(&r, mute);
     const int fd = raw_connect(a.port);
     struct buf b = {0};
     const struct peer_hello hello = raw_hello(7, 1);
     raw_greet(&b, &hello);
     raw_send(fd, buf_bytes(&b));
-    member_until(&a, "closed 7: no sign of life\n");
+    member_until(&a, "closed 7: heartbeat timeout\n");
     raw_until_closed(&r, fd);
     buf_fini(&b);
     struct peer_hub_stats stats;

@@ -221,7 +221,7 @@ TEST(tls, half_a_message_ends_the_session_and_nothing_else)
     t.client.status = tls_session_receive(t.client.session,
                                           bytes_after(buf_bytes(&wire), first),
                                           &said, &t.client.fault);
-    expect_words(&t.client, ST_INVALID, "could not be sealed");
+    expect_words(&t.client, ST_INVALID, "cannot encrypt outgoing data");
     buf_fini(&wire);
     buf_fini(&said);
     end(&t);
@@ -242,11 +242,12 @@ TEST(tls, nothing_is_read_of_who_has_no_certificate)
     /* In TLS 1.3 a client may talk before it knows. */
     EXPECT(tls_session_is_open(t.client.session));
     EXPECT(carry(&t, &t.client, &t.server, "let me in"));
-    expect_words(&t.server, ST_DENIED, "a client that shows no certificate");
+    expect_words(&t.server, ST_DENIED,
+                 "a client that presented no certificate");
     EXPECT_INT(t.server.said.size, 0);
     EXPECT(!tls_session_is_open(t.server.session));
     EXPECT(carry(&t, &t.server, &t.client, ""));
-    expect_words(&t.client, ST_DENIED, "demands a certificate");
+    expect_words(&t.client, ST_DENIED, "requires a client certificate");
     end(&t);
 }
 
@@ -262,11 +263,11 @@ TEST(tls, each_refusal_says_which_and_why_on_both_sides)
         const char *hosts, *here, *there;
     } rows[] = {
         {&old, &old, "", "it expired on ", "it has expired"},
-        {&stranger, &good, "", "it is signed by no authority of ",
-         "signed by no authority that is believed there"},
+        {&stranger, &good, "", "it is not signed by a CA of ",
+         "not signed by a CA that the other side trusts"},
         {&good, &good, "b.example,10.0.0.1",
-         "only those of b.example,10.0.0.1 are allowed",
-         "not one of those allowed there"},
+         "only certificates for b.example,10.0.0.1 are allowed",
+         "not among the names that the other side allows"},
     };
     for (size_t i = 0; i < count_of(rows); i++) {
         struct tls_options server = server_of(&p), client = client_of(&p);
@@ -298,7 +299,8 @@ TEST(tls, a_certificate_for_another_host_is_refused)
         begin(&t, &server, &client, hosts[i]);
         shake(&t);
         (void)snprintf(words, sizeof words,
-                       "it is for far.example, 10.0.0.9, not for %s", hosts[i]);
+                       "it is valid for far.example, 10.0.0.9, not for %s",
+                       hosts[i]);
         expect_words(&t.client, ST_DENIED, words);
         expect_words(&t.server, ST_DENIED,
                      "refuses the certificate 'O=keelfs'");
@@ -363,11 +365,11 @@ TEST(tls, who_speaks_none_is_told_apart)
     t.server.status = tls_session_receive(t.server.session,
                                           bytes_of("GET / HTTP/1.1\r\n\r\n"),
                                           &t.server.said, &t.server.fault);
-    expect_words(&t.server, ST_INVALID, "is it http://");
+    expect_words(&t.server, ST_INVALID, "does the client use http://");
     t.client.status =
         tls_session_receive(t.client.session, bytes_of("HTTP/1.1 400 Bad"),
                             &t.client.said, &t.client.fault);
-    expect_words(&t.client, ST_INVALID, "is it http://");
+    expect_words(&t.client, ST_INVALID, "does it serve http://");
     end(&t);
 }
 
@@ -440,7 +442,7 @@ TEST(tls, sessions_are_taken_up_again_while_the_files_stay)
         EXPECT_INT(tls_session_was_resumed(t.client.session), wanted[i]);
         EXPECT_INT(tls_session_is_open(t.server.session), wanted[i]);
     }
-    expect_words(&t.server, ST_DENIED, "signed by no authority");
+    expect_words(&t.server, ST_DENIED, "not signed by a CA");
     end(&t);
 }
 
@@ -527,12 +529,12 @@ TEST(tls, files_that_are_no_good_are_named)
     } rows[] = {
         {"/nowhere/a.crt", p.key, "", "",
          "cannot read the certificate '/nowhere/a.crt': No such file"},
-        {p.key, p.key, "", "", "is no certificate"},
+        {p.key, p.key, "", "", "is not a valid certificate"},
         {p.cert, p.cert, "", "",
-         "is no private key: PEM block 1 (CERTIFICATE)"},
-        {p.cert, other.key, "", "", "is not that of the certificate"},
-        {p.cert, p.key, p.key, "", "is no list of authorities"},
-        {p.cert, p.key, "", "TLS_GOOD", "there is no cipher suite 'TLS_GOOD'"},
+         "is not a valid private key: PEM block 1 (CERTIFICATE)"},
+        {p.cert, other.key, "", "", "does not match the certificate"},
+        {p.cert, p.key, p.key, "", "is not a valid CA bundle"},
+        {p.cert, p.key, "", "TLS_GOOD", "unknown cipher suite 'TLS_GOOD'"},
     };
     for (size_t i = 0; i < count_of(rows); i++) {
         const struct tls_options o = {.is_server = true,

@@ -153,7 +153,7 @@ TEST(decode, refuses_what_never_comes_from_the_network)
         struct buf b = {0};
         wire_envelope(&b, type);
         if (raft_message_type_is_local((enum raft_message_type)type)) {
-            expect_refused(&b, "not for the network");
+            expect_refused(&b, "not valid between members");
         } else {
             buf_fini(&b);
         }
@@ -162,7 +162,7 @@ TEST(decode, refuses_what_never_comes_from_the_network)
     for (size_t i = 0; i < count_of(unknown); i++) {
         struct buf b = {0};
         wire_envelope(&b, unknown[i]);
-        expect_refused(&b, "unknown type");
+        expect_refused(&b, "unknown message type");
     }
     struct buf b = {0};
     expect_refused(&b, "type 0"); /* no bytes: all fields zero */
@@ -215,10 +215,10 @@ TEST(decode, refuses_sets_of_members_too_large_or_out_of_order)
         {RAFT_MEMBERS_MAX, 1, 1, NULL},
         {RAFT_MEMBERS_MAX + 1, 1, 1, "more than 64 members"},
         {100000, 1, 1, "more than 64 members"},
-        {2, 5, 0, "not ascending"},
-        {2, 5, UINT64_MAX, "not ascending"},
-        {2, 0, 1, "not ascending"},
-        {1, RAFT_APPLY_THREAD, 1, "not ascending"},
+        {2, 5, 0, "not in ascending order"},
+        {2, 5, UINT64_MAX, "not in ascending order"},
+        {2, 0, 1, "not in ascending order"},
+        {1, RAFT_APPLY_THREAD, 1, "not in ascending order"},
     };
     for (size_t i = 0; i < count_of(cases); i++) {
         for (uint32_t set = 1; set <= 4; set++) {
@@ -315,7 +315,7 @@ TEST(codec, holds_as_many_bytes_as_it_says)
             EXPECT_INT(back.entries.list[0].payload->size, e.payload->size);
             raft_message_fini(&back);
             buf_append_byte(&b, 0);
-            expect_refused(&b, "more than 67108864");
+            expect_refused(&b, "the limit is 67108864");
         } else {
             EXPECT_INT(st, ST_TOO_LARGE);
         }

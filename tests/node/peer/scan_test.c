@@ -128,7 +128,7 @@ TEST(scan, a_flood_of_empty_messages_stays_within_the_memory)
     EXPECT_INT(proto_scan(&keelfs__raft__message__descriptor, buf_bytes(&b), &l,
                           &memory, &fault),
                ST_TOO_LARGE);
-    EXPECT(strstr(fault.text, "bytes when unpacked") != NULL);
+    EXPECT(strstr(fault.text, "bytes when decoded") != NULL);
     buf_fini(&b);
 }
 

@@ -545,7 +545,7 @@ TEST(replica, a_log_that_does_not_match_the_store_is_refused)
     rig_crash(&r);
     payload_drop(r.disk.list[--r.disk.count].payload);
     EXPECT_INT(rig_try_start(&r, &fault), ST_CORRUPT);
-    EXPECT(strstr(fault.text, "do not belong together") != NULL);
+    EXPECT(strstr(fault.text, "do not match") != NULL);
     rig_end(&r);
 }
 

@@ -55,7 +55,7 @@ static void expect_damage(struct disk_sim *sim, const struct wal_options *o,
         print_error("%s: %s\n", status_name(st), f.text);
         fail();
     }
-    EXPECT(strstr(f.text, "replace this member from its peers") != NULL);
+    EXPECT(strstr(f.text, "replace this member (remove it") != NULL);
     EXPECT(w == NULL);
     EXPECT(!r.garbage);
     EXPECT_INT(r.wal.damaged_index, entry.index);
@@ -75,7 +75,7 @@ TEST(damage, of_an_entry_names_it)
     disk_sim_flip(sim, "00000001.wal", 7 * SECTOR + 100, 0x10);
     expect_damage(sim, &o, (struct rig_entry){.index = 3, .term = 13}, 2,
                   "segment 00000001 at offset 3584, entry 3 of term 13 is "
-                  "damaged, below a synced point");
+                  "damaged, although it was synced");
     rig_log_fini(&log);
     disk_sim_free(sim);
 }
@@ -105,7 +105,7 @@ TEST(damage, of_identifiers_tells_the_index)
     disk_sim_flip(sim, "00000001.wal", 6 * SECTOR + 130, 0x01);
     expect_damage(sim, &o, (struct rig_entry){.index = 3}, 2,
                   "segment 00000001 at offset 3072, a record that may hold "
-                  "entry 3 and later ones is damaged, below a synced point");
+                  "entry 3 and later ones is damaged, although it was synced");
     rig_log_fini(&log);
     disk_sim_free(sim);
 }
@@ -123,7 +123,7 @@ TEST(damage, a_lost_sector_below_a_synced_point_is_no_torn_tail)
         expect_damage(sim, &o,
                       (struct rig_entry){.index = index,
                                          .term = sector % 2 ? 10 + index : 0},
-                      index - 1, "was synced and is gone");
+                      index - 1, "was synced but is missing");
         rig_log_fini(&log);
         disk_sim_free(sim);
     }
@@ -143,15 +143,15 @@ TEST(damage, a_lost_sector_of_the_last_batch_is_the_limit)
     EXPECT_INT(rig_open_sim(sim, &o, &r, &w, &f), ST_OK);
     EXPECT(r.wal.torn);
     EXPECT_TEXT(r.wal.torn_text,
-                "segment 00000001, offset 5120: what was written there was "
-                "never synced and is not whole; the log ends after entry 4");
+                "segment 00000001, offset 5120: found an incomplete write that "
+                "was never synced; the WAL ends after entry 4");
     EXPECT_INT(r.log.count, 4);
     rig_recovery_fini(&r);
     wal_close(w);
     /* An opening vouches for what it found: from then on it is no limit. */
     wipe(sim, "00000001.wal", 9);
     expect_damage(sim, &o, (struct rig_entry){.index = 4, .term = 14}, 3,
-                  "was synced and is gone");
+                  "was synced but is missing");
     rig_log_fini(&log);
     disk_sim_free(sim);
 }
@@ -166,7 +166,7 @@ TEST(damage, a_segment_without_its_head_is_no_spare)
     EXPECT(disk_sim_contents(sim, "00000002.wal").data != NULL);
     wipe(sim, "00000002.wal", 0);
     expect_damage(sim, &o, (struct rig_entry){0}, 0,
-                  "segment 00000002 at offset 0, its first sector is gone");
+                  "segment 00000002 at offset 0, its first sector is missing");
     rig_log_fini(&log);
     disk_sim_free(sim);
 }
@@ -233,7 +233,7 @@ TEST(damage, a_record_of_another_history_does_not_chain)
     overwrite(sims[0], "00000001.wal", 4, other.data + (size_t)4 * SECTOR);
     overwrite(sims[0], "00000001.wal", 5, other.data + (size_t)5 * SECTOR);
     expect_damage(sims[0], &o, (struct rig_entry){.index = 2}, 1,
-                  "was synced and is gone");
+                  "was synced but is missing");
     disk_sim_free(sims[0]);
     disk_sim_free(sims[1]);
 }

@@ -222,7 +222,7 @@ static enum status open_two(uint64_t start, uint64_t last, uint64_t first)
     head.start_term = start > 0;
     put_segment(sim, 2, &head, first);
     const enum status st = rig_open_sim(sim, &o, &r, &w, &f);
-    EXPECT(st == ST_OK || strstr(f.text, "the log is damaged") != NULL);
+    EXPECT(st == ST_OK || strstr(f.text, "the WAL is damaged") != NULL);
     rig_recovery_fini(&r);
     wal_close(w);
     disk_sim_free(sim);

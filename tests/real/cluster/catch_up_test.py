@@ -103,7 +103,7 @@ def expect_recovery(members):
     tap.wait_until(lambda: http(members[2], "/readyz")[0] == 200, LIMIT, "the late member to be ready")
     expect('"kvs"' in http(members[2], "/v3/kv/range", {"key": KEY, "serializable": True})[1], "the key")
     for m in members:
-        expect("half a minute" not in m.output(), "%s waited for a transfer's timeout" % m.name)
+        expect("for 30 seconds" not in m.output(), "%s waited for a transfer's timeout" % m.name)
 
 
 @test(limit=120)

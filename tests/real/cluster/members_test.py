@@ -190,7 +190,7 @@ def a_wiped_node_cannot_come_back_as_itself_but_as_a_new_member(base):
         c.agree()
         _, (victim, _) = c.followers()
         expect_equal(calls.read(victim.root + "/kept"), b"1", "the value")
-        tap.wait_until(lambda: all(m.output().count("has said its name") >= 3 for m in c.members), 20, "all names")
+        tap.wait_until(lambda: all(m.output().count("published its name") >= 3 for m in c.members), 20, "all names")
         victim.kill()
         shutil.rmtree(victim.data)
         victim.spawn()

@@ -50,7 +50,7 @@ KEPT = {
 QUICK = ("put", "transaction")  # the workloads of the default run
 VISIT_LIMIT = 90
 # What a process says that stops because of an error.
-WORDS = {"EIO": ("input/output error", "i/o", "eio"), "ENOSPC": ("space", "make room", "full")}
+WORDS = {"EIO": ("input/output error", "i/o", "eio"), "ENOSPC": ("space", "free some space", "full")}
 
 
 def more(parser):

@@ -61,7 +61,7 @@ def a_line_of_fstab_is_a_mount(base):
 def what_mount_cannot_mount_is_said(base):
     sbin(base)
     os.mkdir(base + "/tree")
-    for options, says in (("remount,ro", "mount it anew"), ("password=secret", "password-file=FILE"),
+    for options, says in (("remount,ro", "then mount again"), ("password=secret", "password-file=FILE"),
                           ("colour=red", "colour=red"), ("patience=1s", "the cluster does not answer")):
         done = subprocess.run([base + "/sbin/mount.fuse.keelfs", "127.0.0.1:1", base + "/tree", "-o", "rw," + options],
                               capture_output=True, text=True)

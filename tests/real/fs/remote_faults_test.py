@@ -94,7 +94,7 @@ def a_refused_certificate_is_named(base):
         with contextlib.closing(tls_server(base, *flags, kind=kind)) as server:
             server.data += kind
             server.start()
-            expect_refused(base, server.endpoint, "demands a certificate", "--cacert", "ca.crt")
+            expect_refused(base, server.endpoint, "requires a client certificate", "--cacert", "ca.crt")
             expect_refused(base, server.endpoint, "refuses the certificate", "--cacert", "ca.crt",
                            "--cert", "other/client.crt", "--key", "other/client.key")
             expect_refused(base, server.endpoint, "refused the server's certificate", "--cacert", "other/ca.crt")

@@ -242,7 +242,7 @@ def a_certificate_serves_as_a_jwt_public_key_as_in_etcd(base):
             pass
     done = subprocess.run([*program, "--data-dir", base + "/data", *flags, token + other.file],
                           capture_output=True, text=True, preexec_fn=rig.die_with_parent)
-    expect("do not belong together" in done.stderr, "keelfs with another key's certificate: " + done.stderr)
+    expect("are not a key pair" in done.stderr, "keelfs with another key's certificate: " + done.stderr)
 
 
 if __name__ == "__main__":

@@ -693,7 +693,7 @@ def commands_of(program):
 
     def ask(*words):
         return subprocess.run(help_of(*words), capture_output=True, text=True, env=ENVIRONMENT).stdout
-    own = {flag for flag in flags_in(ask("get").split("GLOBAL OPTIONS")[-1].split("Flags of all")[-1])}
+    own = {flag for flag in flags_in(ask("get").split("GLOBAL OPTIONS")[-1].split("Global flags")[-1])}
     for line in ask().split("\n"):
         match = re.match(r"^(?:\t|  )([a-z][a-z-]+(?: [a-z-]+)?)(?:\t| {2,})", line)
         if match and match.group(1) not in ("help",):

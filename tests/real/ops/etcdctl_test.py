@@ -197,7 +197,7 @@ def write_while_away(c, leader, late, turn, compact=False):
     if compact:
         compacted = calls.revision(leader.root) - 20
         run(c.endpoints(leader), "compaction", "--physical", str(compacted))  # so that the snapshot has it
-    tap.wait_until(lambda: leader.output().count("no sign of life") > turn, 20, "the end of the connection")
+    tap.wait_until(lambda: leader.output().count("heartbeat timeout") > turn, 20, "the end of the connection")
     late.thaw()
     calls.put(leader.root + "/after", b"%d" % turn)  # moves on what waits for it
     tap.wait_until(lambda: late.output().count("is in place") > states, 40, "the state's installation")

@@ -111,9 +111,9 @@ def unusable_certificates_keys_and_lists_are_refused_with_the_cause(base):
         rows += [(kind, data, cause) for data, cause in (
             (utf16(pem), "UTF-16"), (b" \r\n", "is empty"), (pem[:100], "truncated"), (pkcs12, "PKCS#12"),
             (pem[:60] + pem[61:], "not base64"), (b"".join(lines[:2] + lines[-1:]), "damaged"),
-            (pem.replace(b"\n", b"\\n"), "in place of line ends"), (b"".join(lines[1:-1]), "neither PEM"),
+            (pem.replace(b"\n", b"\\n"), "in place of line breaks"), (b"".join(lines[1:-1]), "neither PEM"),
             (b"".join(b"# " + line for line in lines), "no line starts with"),
-            (files["pkey" if kind == "crl" else "crl"], "of another kind"))]
+            (files["pkey" if kind == "crl" else "crl"], "has the wrong type"))]
     rows += [(kind, files[kind] + files[kind][:100], "PEM block 2") for kind in ("x509", "crl")]
     for kind, data, cause in rows:
         refused(cause, "server", "--data-dir", base + "/data", "--listen-client-urls=",

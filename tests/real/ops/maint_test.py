@@ -53,7 +53,7 @@ def etcdctl_saves_a_snapshot_and_keelfs_restores_it(base):
     code, out, err = keelfs(*command)
     expect_equal(code, 0, "restore: %s" % err)
     code, _, err = keelfs(*command)
-    expect(code == 1 and "nothing is ever overwritten" in err, "restoring twice: %s" % err)
+    expect(code == 1 and "will not be overwritten" in err, "restoring twice: %s" % err)
     with Running([two]):
         expect_equal(hash_of(two, revision), before, "HashKV before and after")
         expect_equal(ctl(two, "get", "k00007"), "", "the deleted key")
@@ -332,9 +332,9 @@ def a_member_that_cannot_say_its_hash_is_not_asked_time_and_again(base):
                 f.seek(found.start())
                 f.write(b"T")
         ctl(bad, "compaction", str(status(bad)["header"]["revision"]))
-        tap.wait_until(lambda: "cannot be hashed" in bad.output(), 30, "the comparison")
+        tap.wait_until(lambda: "cannot compute the KV hash" in bad.output(), 30, "the comparison")
         time.sleep(22)
-        expect_equal(bad.output().count("cannot be hashed"), 1, "times that it tried")
+        expect_equal(bad.output().count("cannot compute the KV hash"), 1, "times that it tried")
 
 
 @test(limit=180)
@@ -441,7 +441,7 @@ def a_states_transfer_goes_on_after_a_broken_connection(base):
             expect_equal(proxy.cuts, [], "cuts that were not made")
             said = "".join(m.output() for m in early)
             if tap.SOAK or status(early[0])["raftTerm"] == term:  # a new leader rightly starts over
-                expect(said.count("goes on at byte") >= 1, "nothing went on:\n" + said[-2000:])
+                expect(said.count("resuming snapshot transfer") >= 1, "nothing went on:\n" + said[-2000:])
                 expect_equal(said.count("sending the state of entry"), 1, "how often it began")
             expect_equal(hash_of(late), hash_of(early[0]), "the hash there")
         finally:

@@ -55,7 +55,7 @@ def failed_reload(node):
     """Returns what was logged. The old process serves the mount afterwards."""
     before = len(node.output())
     os.kill(node.pid, signal.SIGUSR2)
-    tap.wait_until(lambda: "this one goes on" in node.output()[before:] or not node.alive(), 50, "the failure")
+    tap.wait_until(lambda: "this process continues" in node.output()[before:] or not node.alive(), 50, "the failure")
     expect(node.alive(), "the old process has exited:\n" + node.output()[before:])
     try:
         calls.put(node.mounts[0] + "/after", b"written")
@@ -255,7 +255,7 @@ def a_reload_with_a_bad_key_keeps_the_previous_keys(base):
         calls.put(path[name], calls.read(path["rsa"]))
         refused_reload(m, path[name])
     install(m, FAILS_LATE)
-    expect("ended before it served" in failed_reload(m), m.output())
+    expect("exited before it served" in failed_reload(m), m.output())
     finish(m)
 
 
@@ -272,9 +272,9 @@ def a_reload_checks_the_configuration_file_first(base):
     node = rig.Node(base=base, mounts=("m",), arguments=["--config-file", file])
     node.start()
     for change, reason in (({"data": "other"}, "cannot change the data directory"),
-                           ({"host": "192.0.2.1"}, "cannot listen at"),  # reserved for documentation: never local
-                           ({"more": "listen-metrics-urls: http://127.0.0.1:%d\n" % ports[0]}, "at both"),
-                           ({"more": "listen-client-http-urls: http://0.0.0.0:%d\n" % ports[0]}, "at both"),
+                           ({"host": "192.0.2.1"}, "cannot listen on"),  # reserved for documentation: never local
+                           ({"more": "listen-metrics-urls: http://127.0.0.1:%d\n" % ports[0]}, "on both"),
+                           ({"more": "listen-client-http-urls: http://0.0.0.0:%d\n" % ports[0]}, "on both"),
                            ({"more": "heartbeat-interval: 900\n"}, "at least 5 times"),
                            ({"more": "auth-token: jwt\n"}, "--auth-token")):
         configure(**change)
@@ -283,7 +283,7 @@ def a_reload_checks_the_configuration_file_first(base):
     configure(port=ports[1], more="force-new-cluster: true\n")
     hand_over(node)
     socket.create_connection(("127.0.0.1", ports[1])).close()
-    expect("goes on alone" not in node.output(), node.output())
+    expect("continuing as a single-node cluster" not in node.output(), node.output())
     finish(node)
 
 
@@ -317,9 +317,9 @@ def a_reload_refuses_a_peer_certificate_that_the_others_would_refuse(base):
         first, _ = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"), flags=["--peer-crl-file=%s/crl" % base])
         revoke(base, "n1")
         refused_reload(first, "it was revoked")
-        for how, reason in (({"days": -1}, "it expired on"), ({"authority": "other"}, "signed by no authority"),
-                            ({"host": "127.0.0.9"}, "it is for 127.0.0.9, not for 127.0.0.1"),
-                            ({"usage": "clientAuth"}, "not made for a server"),
+        for how, reason in (({"days": -1}, "it expired on"), ({"authority": "other"}, "not signed by a CA"),
+                            ({"host": "127.0.0.9"}, "it is valid for 127.0.0.9, not for 127.0.0.1"),
+                            ({"usage": "clientAuth"}, "does not permit use by a server"),
                             ({"usage": "serverAuth"}, "extended key usage")):
             sign(base, "n1", **how)
             refused_reload(first, reason)
@@ -348,7 +348,8 @@ def a_reload_asks_the_others_about_separate_peer_certificates(base):
         second.stop()
         first.log_from = os.path.getsize(first.log)
         os.kill(first.pid, signal.SIGUSR2)
-        tap.wait_until(lambda: "goes on" in first.output(), 30, "the decision")
+        tap.wait_until(lambda: "goes on with the mounts" in first.output() or "reload failed" in first.output(), 30,
+                       "the decision")
         expect("goes on with the mounts" in first.output(), "refused while the peer is down:\n" + first.output())
         second.start(30)
         adopt(first)

@@ -102,14 +102,14 @@ def clients_that_are_refused_are_named_with_the_reason(base):
                 (ca.pair("old", hosts=(), valid=-certs.DAY), r"it expired on \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC"),
                 (ca.pair("early", hosts=(), since=certs.DAY), r"it is not valid before \d{4}-"),
                 (revoked, r"it was revoked \(%s\)" % re.escape(list_file)),
-                (stranger, r"it is signed by no authority of %s" % re.escape(ca.file)),
-                (ca.pair("c", hosts=("c.example",)), r"only those of a\.example,b\.example are allowed"),
-                (ca.pair("serves", usage=certs.SERVER), r"it is not made for a client")):
+                (stranger, r"it is not signed by a CA of %s" % re.escape(ca.file)),
+                (ca.pair("c", hosts=("c.example",)), r"only certificates for a\.example,b\.example are allowed"),
+                (ca.pair("serves", usage=certs.SERVER), r"its extended key usage does not permit use by a client")):
             time.sleep(1)  # one line of a kind in a second
             s.refuses(ca, pair, r"client 127\.0\.0\.1:\d+: refused the client's certificate '%s' \(serial %s\): %s" % (
                 pair.certificate.subject.rfc4514_string(), pair.serial, why))
         time.sleep(1)
-        s.refuses(ca, None, "refused a client that shows no certificate")
+        s.refuses(ca, None, "refused a client that presented no certificate")
 
 
 @test(limit=60, needs=("etcdctl",))
@@ -118,7 +118,7 @@ def clients_can_be_allowed_by_name(base):
     with Server(base, "--trusted-ca-file", ca.file, "--client-cert-allowed-cn", "alice,bob", pair=ca.pair("server")) as s:
         expect_equal(etcdctl(s.url, ca, ca.pair("bob", hosts=()), "put", "a", "b"), "OK\n")
         s.refuses(ca, ca.pair("carol", hosts=()),
-                  r"refused the client's certificate 'CN=carol'.*only those of alice,bob are allowed")
+                  r"refused the client's certificate 'CN=carol'.*only certificates for alice,bob are allowed")
 
 
 @test(limit=60, needs=("etcdctl",))
@@ -169,7 +169,7 @@ def replaced_certificates_count_at_once_and_cut_nobody_off(base):
             for n in range(6):
                 ca.renew(server)
                 etcdctl(s.url, ca, alice, "put", "w/%d" % n, "v")
-                s.says(r"certificates for clients were read again: 'CN=server' \(serial %s\)" % server.serial)
+                s.says(r"reloaded the certificates for clients: 'CN=server' \(serial %s\)" % server.serial)
             tap.wait_until(lambda: busy.seen.count("PUT") == 6, 10, "all events")
             expect(before <= connections(s.port), "the watcher's connection stays")
             # Authorities count, too.
@@ -178,7 +178,7 @@ def replaced_certificates_count_at_once_and_cut_nobody_off(base):
             expect_equal(etcdctl(s.url, ca, other.pair("bob", hosts=()), "put", "w/7", "v"), "OK\n")
             certs.write(server.key_file, b"no key")
             expect_equal(etcdctl(s.url, ca, alice, "put", "w/8", "v"), "OK\n")
-            s.says("changed certificates for clients cannot be used, and the former ones stay: .* is no private key")
+            s.says("cannot use the changed certificates for clients, so the previous ones stay in use: .* is not a valid private key")
         finally:
             busy.close()
 
@@ -367,7 +367,7 @@ def members_know_each_other_by_certificate(base):
         victim.start()
         calls.put(victim.root + "/c", b"d")
         trio.agree()
-        says(trio.members[0], "certificates for members were read again")
+        says(trio.members[0], "reloaded the certificates for members")
         trio.stop()
 
 
@@ -388,7 +388,7 @@ def members_compare_themselves_behind_tls(base):
         first.stop()
         first.start()
         said = first.output().split("stopped")[-1]
-        expect("the initial check found nothing" in said and "leaves out" not in said, said)
+        expect("the initial corruption check passed" in said and "check skips" not in said, said)
         trio.stop()
 
 
@@ -422,8 +422,8 @@ def a_member_with_a_wrong_certificate_is_refused_on_both_sides(base):
     for pair, why, heard in (
             (ca.pair("old", valid=-certs.DAY), "it expired on ", "it has expired"),
             (ca.pair("revoked"), "it was revoked", "it was revoked"),
-            (stranger, "it is signed by no authority of ", "it is signed by no authority that is believed there"),
-            (ca.pair("far", hosts=("10.9.9.9",)), "it is for 10.9.9.9, not for 127.0.0.1", "")):
+            (stranger, "it is not signed by a CA of ", "it is not signed by a CA that the other side trusts"),
+            (ca.pair("far", hosts=("10.9.9.9",)), "it is valid for 10.9.9.9, not for 127.0.0.1", "")):
         name = re.escape("'%s' (serial %s)" % (pair.certificate.subject.rfc4514_string(), pair.serial))
         refused_member(rig.directory(base), ca, pair, "refused the (client|server)'s certificate %s: %s" % (name, why),
                        "the other side refuses the certificate %s.*: %s" % (name, heard))
@@ -460,7 +460,7 @@ def a_cluster_goes_to_https_member_by_member(base):
             m.arguments += trio.flags(pair)
             m.stop()
             m.start()
-            expect("in spite of --peer-cert-file" in m.output(), "a warning: %s" % m.output())
+            expect("despite --peer-cert-file" in m.output(), "a warning: %s" % m.output())
         for m in trio.members:
             url = m.arguments[m.arguments.index("--listen-peer-urls") + 1]
             number = calls.attribute(m.root, "member_id")

@@ -756,7 +756,7 @@ def a_form_of_another_site_changes_nothing(b: Browser, s: Server) -> None:
         fields = {"Content_Type": kind} if kind else {}
         for origin in ("http://evil.example", "null"):
             status, _, answer = s.http("POST", "/v3/kv/put", body, Origin=origin, **fields)
-            expect(status == 403 and b"another site" in answer, "%s from %s: %d" % (kind, origin, status))
+            expect(status == 403 and b"cross-origin request refused" in answer, "%s from %s: %d" % (kind, origin, status))
     expect_equal(s.get("/forged"), None, "the key")
     expect_equal(s.http("POST", "/v3/kv/put", body, Origin=s.url)[0], 200, "from its own page")
     named = Server(rig.directory(), "--cors=http://good.example,%s" % s.url, "--host-whitelist=127.0.0.1")

@@ -386,15 +386,15 @@ TEST(transfer, strangers_are_refused_by_name)
     small_stream(&from, &stream);
     transfer_rig_begin(&to);
     EXPECT_TEXT(refusal(&to, 0xc2, buf_bytes(&stream), ST_INVALID),
-                "the state that is sent is of cluster c1, this member is of "
-                "c2; look at the peers' addresses");
+                "the snapshot belongs to cluster c1, but this member belongs "
+                "to c2; check the peer URLs");
     stream.data[8] = 9;
     EXPECT_TEXT(refusal(&to, 0, buf_bytes(&stream), ST_INVALID),
-                "the stream with the state has format 9, this program reads "
+                "the snapshot stream has format 9, but this version reads "
                 "format 1; use the same version on both ends");
     stream.data[0] = 'x';
     EXPECT_TEXT(refusal(&to, 0, buf_bytes(&stream), ST_INVALID),
-                "this is not a stream with a store's state");
+                "the data is not a snapshot stream");
     rig_end(&from);
     rig_end(&to);
     buf_fini(&stream);
