@@ -240,7 +240,7 @@ enum status fs_options_parse(const char *text, struct fs_options *ret,
         }
         if (!known) {
             return fault_set(reterr, ST_INVALID,
-                             "bad mount option '%.*s'; known are: %s",
+                             "bad mount option '%.*s'; the options are: %s",
                              (int)size, text, good);
         }
         text += size;

@@ -15,20 +15,20 @@ SEE_ALSO = r"""
 .BR etcdctl (1),
 and the manual in /usr/share/doc/keelfs:
 .I FILESYSTEM.md
-(what files, watches, locks and leases do, and the options of mounts),
+(the behavior of files, watches, locks and leases),
 .I INSTALL.md
 and
 .I OPERATIONS.md
-(members, upgrades, backups, accidents).
+(members, upgrades, backups, recovery).
 """
 
 ENVIRONMENT = r"""
 .SH ENVIRONMENT
-Each flag of all commands has a variable, as etcdctl has it:
+Each global flag has an environment variable, as in etcdctl:
 .BR \-\-endpoints " is " ETCDCTL_ENDPOINTS .
-A flag wins over its variable.
+A flag overrides its variable.
 .SH EXIT STATUS
-0 when all went well, as etcdctl has it otherwise; 2 for a command that does not exist.
+0 on success, 2 for an unknown command, and otherwise the same as etcdctl.
 """
 
 
@@ -44,9 +44,12 @@ def entry(name: str, text: str) -> str:
 
 
 def entries(lines: list[str]) -> str:
-    """Of lines "  name   what it does"."""
-    found = (re.match(r" +(\S.*?)  +(\S.*)", line) for line in lines)
-    return "".join(entry(*line.groups()) for line in found if line)
+    """Converts a list in the layout of cmd/flags/help_text.h."""
+    text = ""
+    for item in re.split(r"\n(?! {8})", "\n".join(lines)):
+        name, *about = re.split(r"\s{2,}", item.strip())
+        text += entry(name, " ".join(about))
+    return text
 
 
 def blocks(text: str) -> list[list[str]]:
@@ -80,11 +83,14 @@ class Program:
         flags = ""
         for title, *lines in groups:
             text += f".SS {roff(title.rstrip(':'))}\n{entries(lines)}"
-            for line in lines:
-                flags += self.flags_of(re.split("  +", line.strip())[0])
-        text += ".SH FLAGS OF ALL COMMANDS THAT SPEAK TO A CLUSTER\n"
+            for name in re.findall(r"^  (\S+(?: \S+)?)", "\n".join(lines), re.M):
+                flags += self.flags_of(name)
+        for title, *lines in blocks(self.says("help", "mount")):
+            if title == "Mount options:":
+                text += ".SH MOUNT OPTIONS\n" + entries(lines)
+        text += ".SH GLOBAL FLAGS\n"
         text += entries(self.says("options").splitlines())
-        return (text + ".SH FLAGS OF ONE COMMAND\n" + flags + ENVIRONMENT +
+        return (text + ".SH COMMAND FLAGS\n" + flags + ENVIRONMENT +
                 SEE_ALSO % "keelfs\\-server (8)")
 
     def flags_of(self, command: str) -> str:
@@ -102,14 +108,11 @@ class Program:
                     "run a member of a keelfs cluster and mount its keystore")
         text += roff(usage[0].removeprefix("Usage: ")) + "\n.SH DESCRIPTION\n"
         for title, *lines in groups:
-            if not lines or not lines[0].startswith("  --"):
+            if not lines or not lines[0].startswith("  "):
                 text += ".PP\n" + roff("\n".join([title, *lines])) + "\n"
                 continue
             text += f".SH {roff(title.rstrip(':').upper())}\n"
-            for part in re.split(r"\n(?=  --)", "\n".join(lines)):
-                name, *about = part.splitlines()
-                text += entry(name.strip(),
-                              "\n".join(line.strip() for line in about))
+            text += entries(lines)
         return text + SEE_ALSO % "keelfs (1)"
 
 

@@ -15,6 +15,20 @@ static void say_flags(const struct ctl_flag *flags)
     }
 }
 
+/* Offers only the flags that have an effect. */
+static void print_main_flags(const struct ctl_command *c)
+{
+    size_t count;
+    const struct flag *table = c->main_flags(&count);
+    for (size_t i = 0; i < count; i++) {
+        const struct flag *row = &table[i];
+        if (row->fate == FLAG_USED && strcmp(row->group, FLAG_GROUP_OLD) != 0) {
+            (void)printf(" --%s%s", row->name,
+                         flag_placeholder(row->kind)[0] == '\0' ? "" : "=");
+        }
+    }
+}
+
 int ctl_completion(const struct args *a)
 {
     const bool zsh = a->words_count == 1 && strcmp(a->words[0], "zsh") == 0;
@@ -54,6 +68,8 @@ int ctl_completion(const struct args *a)
             say_flags(c->flags);
             if (c->main == NULL) {
                 say_flags(ctl_global_flags);
+            } else if (c->main_flags != NULL) {
+                print_main_flags(c);
             }
             (void)putchar('\n');
         }

@@ -3,7 +3,12 @@
 #include <string.h>
 
 #include "cmd/ctl/table.h"
+#include "cmd/flags/help_text.h"
 #include "cmd/server/options/help.h"
+#include "cmd/server/options/mount_help.h"
+
+#define COMMAND_COLUMN 26
+#define FLAG_COLUMN    34
 
 void ctl_help_program(FILE *to)
 {
@@ -15,7 +20,7 @@ void ctl_help_program(FILE *to)
         (void)fprintf(to, "\n%s:\n", ctl_groups[g].title);
         for (size_t i = 0; i < ctl_groups[g].count; i++) {
             const struct ctl_command *c = &ctl_groups[g].commands[i];
-            (void)fprintf(to, "  %-23s %s\n", c->name, c->help);
+            help_entry(to, c->name, COMMAND_COLUMN, c->help);
         }
     }
     (void)fputs("\n'keelfs help COMMAND' lists a command's flags.\n", to);
@@ -29,8 +34,8 @@ bool ctl_help_group(FILE *to, const char *word)
         for (size_t i = 0; i < ctl_groups[g].count; i++) {
             const struct ctl_command *c = &ctl_groups[g].commands[i];
             if (strncmp(c->name, word, size) == 0 && c->name[size] == ' ') {
-                (void)fprintf(to, "%s  %-23s %s\n", any ? "" : "Commands:\n",
-                              c->name, c->help);
+                (void)fputs(any ? "" : "Commands:\n", to);
+                help_entry(to, c->name, COMMAND_COLUMN, c->help);
                 any = true;
             }
         }
@@ -45,13 +50,14 @@ static void print_flags(FILE *to, const struct ctl_flag *flags)
         const bool plain = f->normal[0] == '\0' ||
                            strcmp(f->normal, "0") == 0 ||
                            strcmp(f->normal, "false") == 0;
-        char name[48];
-        (void)snprintf(name, sizeof name, "--%s%s", f->name,
+        const char letter[] = {'-', f->letter, ',', '\0'};
+        char name[64], text[512];
+        (void)snprintf(name, sizeof name, "%3s --%s%s",
+                       f->letter != 0 ? letter : "", f->name,
                        flag_placeholder(f->kind));
-        (void)fprintf(to, "  %c%c%s%-28s %s%s%s\n", f->letter != 0 ? '-' : ' ',
-                      f->letter != 0 ? f->letter : ' ',
-                      f->letter != 0 ? ", " : "  ", name, f->help,
-                      plain ? "" : "; default ", plain ? "" : f->normal);
+        (void)snprintf(text, sizeof text, "%s%s%s", f->help,
+                       plain ? "" : "; default ", plain ? "" : f->normal);
+        help_entry(to, name, FLAG_COLUMN, text);
     }
 }
 
@@ -62,6 +68,9 @@ void ctl_help_command(FILE *to, const struct ctl_command *c)
     if (c->flags != NULL) {
         (void)fputs("\nFlags:\n", to);
         print_flags(to, c->flags);
+    }
+    if (strcmp(c->name, "mount") == 0) {
+        help_mount_options(to);
     }
     (void)fputs("\nGlobal flags (also read from variables such as "
                 "ETCDCTL_ENDPOINTS):\n",

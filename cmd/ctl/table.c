@@ -9,6 +9,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/help.h"
 #include "cmd/server/options/help.h"
+#include "cmd/server/options/server_flags.h"
 #include "cmd/server/server.h"
 #include "cmd/server/snapshot.h"
 
@@ -17,11 +18,18 @@ static int run_server(int argc, char *const *argv)
     return server_main(argc, argv, environ);
 }
 
+static const struct flag *flags_of_server(size_t *ret_count)
+{
+    *ret_count = server_flags_count;
+    return server_flags;
+}
+
 static const struct ctl_command serving[] = {
     {.name = "server",
      .words = "--data-dir DIR --mount DIR",
      .help = "Run a cluster member and mount its keystore",
-     .main = run_server},
+     .main = run_server,
+     .main_flags = flags_of_server},
     {.name = "mount",
      .words = "ENDPOINTS DIR",
      .help = "Mount a remote keelfs or etcd cluster",
@@ -256,11 +264,13 @@ static const struct ctl_command cluster[] = {
     {.name = "snapshot status",
      .words = "FILE",
      .help = "Verify a snapshot file and print its summary",
-     .main = snapshot_status_main},
+     .main = snapshot_status_main,
+     .main_flags = snapshot_status_flags},
     {.name = "snapshot restore",
      .words = "FILE --data-dir DIR",
      .help = "Create a new cluster's data directory from a snapshot",
-     .main = snapshot_restore_main},
+     .main = snapshot_restore_main,
+     .main_flags = snapshot_restore_flags},
     {.name = "downgrade validate",
      .words = "VERSION",
      .help = "Check whether the cluster can downgrade to VERSION",

@@ -35,6 +35,7 @@ struct ctl_command {
     /* Or: reads the words behind the name itself. */
     int (*main)(int argc, char *const *argv);
     bool is_exact; /* its name cannot be abbreviated */
+    const struct flag *(*main_flags)(size_t *ret_count); /* for completion */
 };
 
 struct args {

@@ -12,6 +12,7 @@
 #include "cmd/common/progress.h"
 #include "cmd/flags/flag_value.h"
 #include "cmd/flags/flags.h"
+#include "cmd/flags/help_text.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
 #include "node/bootstrap/identity.h"
@@ -76,11 +77,11 @@ static int fail(const struct command *c, const char *text)
 static int usage(const struct command *c, FILE *to, int exit_status)
 {
     (void)fprintf(to, "Usage: keelfs snapshot %s\n", c->usage);
-    for (size_t i = 0; to == stdout && i < c->count; i++) {
-        const struct flag *row = &c->table[i];
-        (void)fprintf(to, "  --%s\n      %s%s%s%s%s\n", row->name, row->help,
-                      row->choices[0] != '\0' ? ": " : "", row->choices,
-                      row->normal[0] != '\0' ? "; default " : "", row->normal);
+    if (to == stdout) {
+        (void)fputs("\nFlags:\n", to);
+        for (size_t i = 0; i < c->count; i++) {
+            help_flag(to, &c->table[i]);
+        }
     }
     return exit_status;
 }
@@ -312,6 +313,18 @@ static int run_restore(const struct flags *f, const char *file)
 }
 
 /* --- which one --- */
+
+const struct flag *snapshot_status_flags(size_t *ret_count)
+{
+    *ret_count = count_of(status_flags);
+    return status_flags;
+}
+
+const struct flag *snapshot_restore_flags(size_t *ret_count)
+{
+    *ret_count = count_of(restore_flags);
+    return restore_flags;
+}
 
 int snapshot_status_main(int argc, char *const *argv)
 {

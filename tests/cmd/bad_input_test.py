@@ -68,7 +68,36 @@ def server_help_names_every_flag_with_its_default(base):
     for part in ("--data-dir", "--mount DIR", "--mount-options", "--listen-client-urls",
                  "--election-timeout", "default 1000", "--auto-compaction-retention",
                  "tracing is not supported", "KEELFS_MOUNT", "ETCD_DATA_DIR"):
-        expect(part in out, "%s is missing" % part)
+        expect(part in " ".join(out.split()), "%s is missing" % part)
+
+
+@test()
+def server_help_lists_ignored_flags_apart(base):
+    used, ignored = keelfs("server", "--help")[1].split("Flags of etcd that are accepted but ignored:")
+    ignored, rejected = ignored.split("Flags of etcd that are refused:")
+    expect("no effect" not in " ".join(used.split()) and "\n  --max-learners " in used, used)
+    for entry in ignored.split("\n  --")[1:]:
+        expect("[has no effect" in " ".join(entry.split()), entry)
+    expect("\n  --snapshot-count " in ignored and "\n  --discovery-srv " in rejected, ignored + rejected)
+
+
+@test()
+def help_fits_80_columns(base):
+    for words in ([], ["server"], ["mount"], ["top"], ["watch"], ["snapshot", "restore"]):
+        expect_equal([line for line in keelfs("help", *words)[1].splitlines() if len(line) > 80], [], str(words))
+
+
+@test()
+def help_and_man_pages_describe_every_mount_option(base):
+    error = keelfs("mount", "-o", "colour=red", "127.0.0.1:1", base)[2]
+    options = error.partition("the options are: ")[2].splitlines()[0].split(", ")
+    expect("noexec" in options, error)
+    man = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "packaging", "man.py")
+    texts = [("\n  ", keelfs("help", command)[1]) for command in ("server", "mount")]
+    texts += [("\n.B ", subprocess.check_output([sys.executable, man, rig.keelfs(), page], text=True))
+              for page in ("keelfs.1", "keelfs-server.8")]
+    for start, text in texts:
+        expect_equal([option for option in options if start + option not in text], [], "options without help")
 
 
 @test()

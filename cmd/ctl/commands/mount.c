@@ -37,9 +37,11 @@ const struct ctl_flag ctl_mount_flags[] = {
      "Read the password of --user from the first line of this file"},
     {"log-file", 0, CTL_TEXT, "/dev/null",
      "Write the background process's log to this file"},
-    {"patience", 0, CTL_TIME, "30s", "for a cluster that does not answer yet"},
     {"pki-dir", 0, CTL_TEXT, "",
      "use and renew the certificates of 'join --mount-only'; omit ENDPOINTS"},
+    {"startup-timeout", 0, CTL_TIME, "30s",
+     "Wait this long for the cluster before mounting fails"},
+    {"patience", 0, CTL_TIME, "30s", "Set --startup-timeout by its older name"},
     {0},
 };
 
@@ -282,8 +284,9 @@ static enum status begin(struct mounting *m, const struct args *a,
     m->hook = (struct loop_hook){.run = turn_over, .arg = m};
     loop_hook_add(m->loop, &m->hook);
     m->patience = loop_timer_new(m->loop, waited, m);
-    loop_timer_at(m->patience,
-                  loop_now_ns() + args_ms(a, "patience") * 1000000);
+    const char *timeout =
+        args_given(a, "startup-timeout") ? "startup-timeout" : "patience";
+    loop_timer_at(m->patience, loop_now_ns() + args_ms(a, timeout) * 1000000);
     return ST_OK;
 }
 

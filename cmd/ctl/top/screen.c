@@ -106,21 +106,31 @@ static size_t cut(const char *text, size_t columns)
     return i;
 }
 
+static struct winsize screen_size(void)
+{
+    struct winsize size = {0};
+    (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
+    if (size.ws_row == 0 || size.ws_col == 0) { /* a serial line's is unknown */
+        size = (struct winsize){.ws_row = 24, .ws_col = 80};
+    }
+    return size;
+}
+
+size_t screen_columns(void)
+{
+    return screen_size().ws_col;
+}
+
 void screen_draw(const struct screen_text *t)
 {
     static const char *const styles[] = {[SCREEN_PLAIN] = "",
                                          [SCREEN_TITLE] = "\033[1m",
                                          [SCREEN_ALARM] = "\033[1;31m"};
     const bool colours = !is_set("NO_COLOR");
-    static const struct winsize usual = {.ws_row = 24, .ws_col = 80};
-    struct winsize size = usual;
+    const struct winsize size = screen_size();
     screen.shown = t;
     if (!screen.open) {
         return;
-    }
-    (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
-    if (size.ws_row == 0 || size.ws_col == 0) { /* a serial line's is unknown */
-        size = usual;
     }
     (void)fputs("\033[H", stdout);
     for (size_t i = 0; i < t->count && i < size.ws_row; i++) {

@@ -23,6 +23,9 @@ void screen_clear(struct screen_text *t);
 /* On standard output, line after line. */
 void screen_print(const struct screen_text *t);
 
+/* The width of the terminal, or 80 if standard output is not one. */
+size_t screen_columns(void);
+
 /* Standard output is a terminal that can be drawn on. */
 bool screen_is_there(void);
 /* key(): somebody typed; Ctrl-C is 3.  The text is drawn again when the size

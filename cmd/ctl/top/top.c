@@ -27,6 +27,7 @@ const struct ctl_flag ctl_top_flags[] = {
 
 #define ANSWER_MS_MAX 1000 /* for those who are late */
 #define PREFIXES_MAX  1000
+#define NAME_WIDTH_MIN 10
 
 /* The busiest prefixes of one report. */
 struct busy {
@@ -154,59 +155,95 @@ static void add_size(struct table *t, double bytes)
     table_add(t, "%s", text);
 }
 
-static void add_member(struct table *t, const struct cluster_view *v,
-                       const Etcdserverpb__Member *m)
+static void add_activity(struct table *t, const struct cluster_view *v,
+                         const Etcdserverpb__Member *m)
 {
     const struct round_place *p = round_place_of(m);
     char id[24], text[32];
     table_add(t, "%s", name_of(m->id, id));
     table_add(t, "%s", state_of(v, m, p));
     if (p == NULL || p->status == NULL) {
-        while (t->cells_count % t->columns != t->columns - 1) {
+        while (t->cells_count % t->columns != 0) {
             table_add(t, "-");
         }
-    } else {
-        table_add(t, "%" PRIu64, lag_of(v, p->status));
-        table_add(t, "%s", rate_text(p->figures[ROUND_GETS], text));
-        table_add(t, "%s", rate_text(p->figures[ROUND_EVENTS], text));
-        add_time(t, p->took_s);
-        add_time(t, p->figures[ROUND_CALL_S]);
-        add_time(t, p->figures[ROUND_FSYNC_S]);
-        add_size(t, (double)p->status->dbsize);
-        add_size(t, (double)p->status->dbsizeinuse);
-        add_size(t, quota_of(p));
+        return;
     }
-    table_add(t, "%s", p != NULL ? p->endpoint : "-");
+    table_add(t, "%" PRIu64, lag_of(v, p->status));
+    table_add(t, "%s", rate_text(p->figures[ROUND_GETS], text));
+    table_add(t, "%s", rate_text(p->figures[ROUND_EVENTS], text));
+    add_time(t, p->took_s);
+    add_time(t, p->figures[ROUND_CALL_S]);
+    add_time(t, p->figures[ROUND_FSYNC_S]);
 }
 
-/* Names on the left, numbers on the right. */
+static void add_storage(struct table *t, const Etcdserverpb__Member *m)
+{
+    const struct round_place *p = round_place_of(m);
+    const bool is_up = p != NULL && p->status != NULL;
+    char id[24];
+    table_add(t, "%s", name_of(m->id, id));
+    table_add(t, "%s", p != NULL ? p->endpoint : "-");
+    add_size(t, is_up ? (double)p->status->dbsize : 0);
+    add_size(t, is_up ? (double)p->status->dbsizeinuse : 0);
+    add_size(t, is_up ? quota_of(p) : 0);
+}
+
+/* Replaces the middle of a text that is too wide with "..": the names of
+ * members tend to differ at either end. */
+static void add_shortened(struct buf *line, const char *text, size_t width)
+{
+    const size_t size = strlen(text);
+    if (size <= width) {
+        buf_append(line, bytes_of(text));
+        return;
+    }
+    size_t head = (width - 2) / 2, tail = size - (width - 2 - head);
+    while (head > 0 && ((uint8_t)text[head] & 0xc0) == 0x80) {
+        head--; /* keep UTF-8 sequences whole */
+    }
+    while (((uint8_t)text[tail] & 0xc0) == 0x80) {
+        tail++;
+    }
+    buf_append(line, (struct bytes){(const uint8_t *)text, head});
+    buf_append(line, bytes_of(".."));
+    buf_append(line, bytes_of(text + tail));
+}
+
+/* Two columns of names, which shrink to fit the screen, then numbers. */
 static void add_table(struct screen_text *to, const struct table *t)
 {
     size_t widths[TABLE_COLUMNS_MAX] = {0};
+    size_t total = 2 * (t->columns - 1);
     struct buf line = {0};
     const size_t cells = t->columns + t->cells_count;
     for (size_t i = 0; i < cells; i++) {
         const size_t size =
             strlen(i < t->columns ? t->titles[i] : t->cells[i - t->columns]);
         size_t *width = &widths[i % t->columns];
-        *width = size > *width ? size : *width;
+        if (size > *width) {
+            total += size - *width;
+            *width = size;
+        }
     }
+    for (const size_t columns = screen_columns(); total > columns; total--) {
+        size_t *wider = &widths[widths[1] > widths[0] ? 1 : 0];
+        *wider -= *wider > NAME_WIDTH_MIN ? 1 : 0;
+    }
+    screen_add(to, SCREEN_PLAIN, "%s", "");
     for (size_t i = 0; i < cells; i++) {
         const size_t column = i % t->columns;
         const char *cell =
             i < t->columns ? t->titles[i] : t->cells[i - t->columns];
-        const bool is_last = column == t->columns - 1;
-        const bool is_name = column < 2 || is_last;
-        const size_t pad = is_last ? 0 : widths[column] - strlen(cell);
         buf_append(&line, bytes_of(column > 0 ? "  " : ""));
-        for (size_t j = 0; !is_name && j < pad; j++) {
+        const size_t end = line.size + widths[column];
+        while (column >= 2 && line.size + strlen(cell) < end) {
             buf_append_byte(&line, ' ');
         }
-        buf_append(&line, bytes_of(cell));
-        for (size_t j = 0; is_name && j < pad; j++) {
+        add_shortened(&line, cell, widths[column]);
+        while (line.size < end) {
             buf_append_byte(&line, ' ');
         }
-        if (is_last) {
+        if (column == t->columns - 1) {
             screen_add(to, i < t->columns ? SCREEN_TITLE : SCREEN_PLAIN, "%.*s",
                        (int)line.size, (const char *)line.data);
             buf_clear(&line);
@@ -300,24 +337,30 @@ static void add_prefixes(struct screen_text *to, const struct busy *b)
     }
 }
 
-static const char *const titles[] = {"MEMBER",   "STATE",  "LAG",   "GETS/S",
-                                     "EVENTS/S", "ANSWER", "CALL",  "FSYNC",
-                                     "DB SIZE",  "IN USE", "QUOTA", "ENDPOINT"};
-
 static void write_report(struct screen_text *to, const struct busy *b)
 {
+    static const char *const activity_titles[] = {"MEMBER",  "STATE",    "LAG",
+                                                  "GETS/S",  "EVENTS/S", "RTT",
+                                                  "REQUEST", "FSYNC"};
+    static const char *const storage_titles[] = {"MEMBER", "ENDPOINT",
+                                                 "DB SIZE", "IN USE", "QUOTA"};
     const struct cluster_view v = view();
-    struct table t = {.titles = titles, .columns = count_of(titles)};
+    struct table activity = {.titles = activity_titles,
+                             .columns = count_of(activity_titles)};
+    struct table storage = {.titles = storage_titles,
+                            .columns = count_of(storage_titles)};
     const Etcdserverpb__MemberListResponse *all = round_members();
     screen_clear(to);
     add_summary(to, &v);
     add_alarms(to);
-    screen_add(to, SCREEN_PLAIN, "%s", "");
     for (size_t i = 0; i < all->n_members; i++) {
-        add_member(&t, &v, all->members[i]);
+        add_activity(&activity, &v, all->members[i]);
+        add_storage(&storage, all->members[i]);
     }
-    add_table(to, &t);
-    table_clear(&t);
+    add_table(to, &activity);
+    add_table(to, &storage);
+    table_clear(&activity);
+    table_clear(&storage);
     if (b != NULL) {
         add_prefixes(to, b);
     }

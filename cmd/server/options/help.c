@@ -6,6 +6,8 @@
 #include <string.h>
 
 #include "cmd/common/version.h"
+#include "cmd/flags/help_text.h"
+#include "cmd/server/options/mount_help.h"
 
 void help_version(void)
 {
@@ -14,52 +16,52 @@ void help_version(void)
                  KEELFS_VERSION, ETCD_VERSION);
 }
 
-static void help_flag(const struct flag *row)
+/* Lists the flags of one fate under `title`, or under their groups if it is
+ * NULL. FLAG_LATER counts as FLAG_MOOT: both are ignored. */
+static void list_flags(const char *title, enum flag_fate fate,
+                       const struct flag *table, size_t count)
 {
-    (void)printf("  --%s%s\n      %s", row->name, flag_placeholder(row->kind),
-                 row->help);
-    if (row->choices[0] != '\0') {
-        (void)printf(row->kind == FLAG_GATE ? " (gate %s)" : " (%s)",
-                     row->choices);
+    const char *last_title = "";
+    for (size_t i = 0; i < count; i++) {
+        const struct flag *row = &table[i];
+        const char *row_title = title != NULL ? title : row->group;
+        if ((row->fate == FLAG_LATER ? FLAG_MOOT : row->fate) != fate ||
+            strcmp(row->group, FLAG_GROUP_OLD) == 0) {
+            continue;
+        }
+        if (strcmp(row_title, last_title) != 0) {
+            last_title = row_title;
+            (void)printf("\n%s:\n", row_title);
+        }
+        help_flag(stdout, row);
     }
-    if (row->normal[0] != '\0') {
-        (void)printf("; default %s", row->normal);
-    }
-    if (row->fate != FLAG_USED) {
-        (void)printf("\n      [%s]", row->note);
-    }
-    (void)putchar('\n');
 }
 
 void help_server(const struct flag *table, size_t count)
 {
-    (void)fputs(
-        "Usage: keelfs server --data-dir DIR --mount DIR [--mount DIR ...] "
-        "[flags]\n"
-        "\n"
-        "Runs a node with its data in one directory and mounts the keystore at "
-        "the others.\n"
-        "SIGINT, SIGTERM or SIGHUP unmounts and stops; another one, a second "
-        "later or more,\n"
-        "ends the process at once.\n"
-        "\n"
-        "Flags are written --flag=value or --flag value. Each can be given as "
-        "a variable\n"
-        "too: --data-dir is ETCD_DATA_DIR, --mount is KEELFS_MOUNT (several: "
-        "with ':').\n"
-        "A flag wins over its variable. Command lines of etcd 3.4 to 3.6 are "
-        "taken, those\n"
-        "with --experimental- in front of a name too.\n",
-        stdout);
-    const char *group = "";
-    for (size_t i = 0; i < count; i++) {
-        if (strcmp(table[i].group, FLAG_GROUP_OLD) == 0) {
-            continue;
-        }
-        if (strcmp(table[i].group, group) != 0) {
-            group = table[i].group;
-            (void)printf("\n%s:\n", group);
-        }
-        help_flag(&table[i]);
-    }
+    (void)fputs("Usage: keelfs server --data-dir DIR --mount DIR [--mount DIR "
+                "...] [flags]\n"
+                "\n"
+                "Run a cluster member with its data in --data-dir, and mount "
+                "the keystore on each\n"
+                "--mount directory. SIGINT, SIGTERM or SIGHUP unmounts and "
+                "stops the server; a\n"
+                "second signal, at least a second later, ends it immediately. "
+                "SIGUSR2 reloads it.\n"
+                "\n"
+                "Write flags as --flag=value or --flag value, or set "
+                "environment variables:\n"
+                "ETCD_DATA_DIR for --data-dir, KEELFS_MOUNT for --mount "
+                "(separate directories\n"
+                "with ':'). A flag overrides its variable. The flags of etcd "
+                "3.4 to 3.6 are\n"
+                "accepted, including their --experimental- forms, and the word "
+                "'server' may be\n"
+                "omitted.\n",
+                stdout);
+    list_flags(NULL, FLAG_USED, table, count);
+    help_mount_options(stdout);
+    list_flags("Flags of etcd that are accepted but ignored", FLAG_MOOT, table,
+               count);
+    list_flags("Flags of etcd that are refused", FLAG_REFUSED, table, count);
 }

@@ -106,17 +106,33 @@ def rates_are_between_two_looks(base):
 def who_is_down_holds_up_nobody(base):
     with socket.socket() as dead, socket.create_server(("127.0.0.1", 0)) as silent:
         dead.bind(("127.0.0.1", 0))
-        cluster = Cluster(port_of(dead), port_of(silent))
+        others = port_of(dead), port_of(silent)
+        cluster = Cluster(*others)
         began = tap.clock()
         done = cluster.top("--interval=1s")
         took = tap.clock() - began
     tap.expect_timely(took < 5 * tap.SLOW, "%.1f s" % took)
     lines = [line.split() for line in done.stdout.splitlines()]
     expect_equal([line[:2] for line in lines if line and re.match(r"m\d$", line[0]) and line[1] != "is"],
-                 [["m1", "leader"], ["m2", "down"], ["m3", "down"]], done.stdout)
+                 [["m1", "leader"], ["m2", "down"], ["m3", "down"],
+                  ["m1", cluster.endpoint], ["m2", others[0]], ["m3", others[1]]], done.stdout)
     for part in ("m2 is down: cannot connect: connection refused", "m3 is down: no response", "alarm NOSPACE on m1"):
         expect(part + "\n" in done.stdout, "%r is missing:\n%s" % (part, done.stdout))
     expect("\x1b" not in done.stdout, "what keys hold is for no terminal")
+
+
+@test()
+@repeated
+def a_report_fits_80_columns(base):
+    cluster = Cluster()
+    for name, shown in (("m1", "m1  "), ("control-plane-" + "é" * 12 + "-07", "control")):
+        cluster.one.answers["MemberList"] = message(
+            (1, header(1)), (2, message((1, 1), (2, name), (4, "http://" + cluster.endpoint))))
+        lines = cluster.top("--interval=300ms").stdout.splitlines()
+        expect(all(len(line) <= 80 for line in lines), "\n".join(lines))
+        activity, storage = (line for line in lines if line.startswith(shown))
+        expect(name[-2:] + " " in activity and "leader" in activity and activity.endswith("s"), activity)
+        expect(cluster.endpoint in storage and storage.endswith("2.1 GB"), storage)
 
 
 @test()

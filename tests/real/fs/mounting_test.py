@@ -62,7 +62,8 @@ def what_mount_cannot_mount_is_said(base):
     sbin(base)
     os.mkdir(base + "/tree")
     for options, says in (("remount,ro", "then mount again"), ("password=secret", "password-file=FILE"),
-                          ("colour=red", "colour=red"), ("patience=1s", "the cluster does not answer")):
+                          ("colour=red", "colour=red"), ("patience=1s", "the cluster does not answer"),
+                          ("startup-timeout=1s", "the cluster does not answer")):
         done = subprocess.run([base + "/sbin/mount.fuse.keelfs", "127.0.0.1:1", base + "/tree", "-o", "rw," + options],
                               capture_output=True, text=True)
         expect(done.returncode != 0 and says in done.stderr, "%s: %d, %s" % (options, done.returncode, done.stderr))

@@ -76,7 +76,7 @@ def what_cannot_be_mounted_is_said(base):
     point = os.path.join(base, "tree")
     os.mkdir(point)
     started = tap.clock()
-    done = remote.run("mount", "--patience", "1s", "127.0.0.1:1", point)
+    done = remote.run("mount", "--startup-timeout", "1s", "127.0.0.1:1", point)
     expect_equal(done.returncode, 1, "status without a cluster")
     expect("the cluster does not answer" in done.stderr, done.stderr)
     tap.expect_timely(tap.clock() - started < 8 * tap.SLOW, "it took %g s" % (tap.clock() - started))

@@ -672,17 +672,22 @@ def a_shell_completes_commands_and_flags(base):
         complete_line keelfs get --pre
         complete_line keelfs lease timetolive --k
         complete_line keelfs put --endp
+        complete_line keelfs server --data-dir d --mou
+        complete_line keelfs server --enable-
+        complete_line keelfs snapshot restore --skip
     """
     done = subprocess.run(["bash", "-c", script], capture_output=True, text=True,
                           env=dict(os.environ, KEELFS=rig.keelfs()))
     expect_equal(done.stdout.split("\n"), ["endpoint", "health", "--prefix", "--keepalive-time= --keepalive-timeout= "
-                                           "--key= --keys", "--endpoints=", ""], done.stderr)
+                                           "--key= --keys", "--endpoints=", "--mount-options= --mount=",
+                                           "--enable-grpc-gateway --enable-log-rotation --enable-ui",
+                                           "--skip-hash-check", ""], done.stderr)
 
 
 # --- docs/COMMANDS.md ---
 
 def flags_in(text):
-    return re.findall(r"^ {2,}(?:-\w, )? *--([\w-]+)", text, re.M)
+    return re.findall(r"^ {2,6}(?:-\w, )?--([\w-]+)", text, re.M)
 
 
 def commands_of(program):
@@ -716,8 +721,8 @@ def page():
              "    keelfs top                      # members, leader, rates, latencies, sizes, alarms, busiest prefixes",
              "",
              "The first three know what is not compacted. `top` works with stock etcd, too, as far as its `Status` "
-             "and `/metrics` say; its columns: LAG, entries of the log that a member has yet to apply; ANSWER, how "
-             "long it took to answer `top`; CALL and FSYNC, the mean of clients' calls (of servers with "
+             "and `/metrics` say; its columns: LAG, entries of the log that a member has yet to apply; RTT, how "
+             "long it took to answer `top`; REQUEST and FSYNC, the mean of clients' calls (of servers with "
              "`--metrics=extensive`) and of syncs of the log since the last report. The busiest prefixes come from a "
              "watch of all keys: its user must be allowed to read them, it brings here all that is written, and its "
              "events are among those counted. In a pipe `top` prints one report.", "",

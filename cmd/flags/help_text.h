@@ -1,0 +1,17 @@
+/* The layout of help texts. packaging/man.py parses it. */
+#ifndef CMD_FLAGS_HELP_TEXT_H
+#define CMD_FLAGS_HELP_TEXT_H
+
+#include <stddef.h>
+#include <stdio.h>
+
+#include "cmd/flags/flags.h"
+
+/* Prints a name and its description, which starts at `column` (8 or more) and
+ * is wrapped at 80 columns. After a long name it starts on the next line. */
+void help_entry(FILE *to, const char *name, size_t column, const char *text);
+
+/* Prints a flag with its choices, its default and, if it is ignored, why. */
+void help_flag(FILE *to, const struct flag *row);
+
+#endif
