@@ -113,7 +113,7 @@ TEST(grpc_dial, who_answers_pings_may_say_nothing_else)
     struct fault fault;
     struct grpc_limits limits;
     char directory[] = "/tmp/grpc-dial-XXXXXX", address[64];
-    const struct grpc_method method = {"/a/b", true, true, begin, NULL};
+    const struct grpc_method method = {"/a/b", true, true, begin, NULL, 0};
     const struct grpc_http http = {.on_request = NULL};
     uint16_t port;
     world_begin(&w);

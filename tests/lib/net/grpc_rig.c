@@ -119,10 +119,10 @@ static const struct grpc_handler *hold_begin(void *arg, struct grpc_call *c)
 }
 
 static const struct grpc_method methods[] = {
-    {"/test.Echo/Say", false, false, echo_begin, NULL},
-    {"/test.Echo/Stream", true, true, stream_begin, NULL},
-    {"/test.Echo/Hold", true, true, hold_begin, NULL},
-    {"/test.Echo/HoldOne", false, true, hold_begin, NULL},
+    {"/test.Echo/Say", false, false, echo_begin, NULL, 0},
+    {"/test.Echo/Stream", true, true, stream_begin, NULL, 0},
+    {"/test.Echo/Hold", true, true, hold_begin, NULL, 0},
+    {"/test.Echo/HoldOne", false, true, hold_begin, NULL, 0},
 };
 
 static void http_request(void *arg, struct grpc_http_request *r,

@@ -96,7 +96,7 @@ static void run(struct server_rig *r, uint32_t connections_max,
                 void (*client)(struct server_rig *r))
 {
     static const struct grpc_method methods[] = {
-        {"/test.Echo/Stream", true, true, hold_begin, NULL}};
+        {"/test.Echo/Stream", true, true, hold_begin, NULL, 0}};
     static const struct grpc_http http = {.on_request = http_request};
     *r = (struct server_rig){
         .client = client, .done = {.run = stop}, .drain = {.run = drain}};

@@ -85,10 +85,10 @@ int main(void)
         void *out;
     } e = {&empty}, o = {&echo}, f = {&flooding};
     const struct grpc_method methods[] = {
-        {"/etcdserverpb.KV/Range", false, false, begin, e.out},
-        {"/etcdserverpb.KV/Put", false, false, begin, e.out},
-        {"/toy.Toy/Echo", false, false, begin, o.out},
-        {"/toy.Toy/Flood", false, true, begin, f.out},
+        {"/etcdserverpb.KV/Range", false, false, begin, e.out, 0},
+        {"/etcdserverpb.KV/Put", false, false, begin, e.out, 0},
+        {"/toy.Toy/Echo", false, false, begin, o.out, 0},
+        {"/toy.Toy/Flood", false, true, begin, f.out, 0},
     };
     const struct grpc_http http = {.on_request = http_request};
     struct grpc_limits limits;
