@@ -176,9 +176,9 @@ static const struct flag restore_flags[] = {
     ROW(TEXT, "data-dir", "", "", "",
         "Create this data directory; default NAME.etcd"),
     ROW(TEXT, "name", "default", "", "",
-        "name the member to restore; not needed if the snapshot has only one"),
+        "Name the member to restore; not needed if the snapshot has only one"),
     ROW(WORDS, "initial-cluster", "", "", "",
-        "list the new cluster's members as name=URL, separated by commas; "
+        "List the new cluster's members as name=URL, separated by commas; "
         "without it, the snapshot's voting members"),
     ROW(TEXT, "initial-cluster-token", "etcd-cluster", "", "",
         "Distinguish this cluster from others with the same members"),

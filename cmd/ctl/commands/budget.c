@@ -11,7 +11,7 @@
 
 const struct ctl_flag ctl_history_budget_flags[] = {
     {"min-age", 0, CTL_TIME, "0s",
-     "keep history that is younger than this, even if writes are refused"},
+     "Keep history that is younger than this, even if writes are refused"},
     {0},
 };
 

@@ -19,9 +19,9 @@ const struct ctl_flag ctl_log_flags[] = {
     {"values", 'p', CTL_BOOL, "false", "Print the values too"},
     {"limit", 'n', CTL_COUNT, "0", "Show only this many of the latest changes"},
     {"authors", 0, CTL_BOOL, "false",
-     "print when and by whom each change was made"},
+     "Print when and by whom each change was made"},
     {"since", 0, CTL_TIME, "0s",
-     "print only the changes of this last period, such as 1h"},
+     "Print only the changes of this last period, such as 1h"},
     {0},
 };
 const struct ctl_flag ctl_diff_flags[] = {

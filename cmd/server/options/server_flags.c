@@ -38,18 +38,18 @@ const struct flag server_flags[] = {
     USED(COUNT, "max-value-bytes", "67108864", "",
          "Limit the size of a file written through a mount"),
     USED(CHOICE, "history-budget", "auto", "auto on off",
-         "set for the cluster whether the oldest history is compacted before "
-         "it fills the quota; auto keeps the setting, which is on in a new "
-         "cluster without auto-compaction-retention"),
+         "Compact the oldest history before it fills the quota, on the whole "
+         "cluster; auto keeps the current setting, which is on in a new "
+         "cluster without --auto-compaction-retention"),
     USED(DURATION, "history-min-age", "0s", "",
-         "set for the cluster how long the history budget keeps history, even "
-         "if writes are refused"),
+         "Make the history budget retain history at least this long on the "
+         "whole cluster, even if writes are refused"),
     USED(TEXT, "backup-dir", "", "",
-         "save verified compact snapshots into this directory on a schedule"),
+         "Save verified compact snapshots into this directory on a schedule"),
     USED(DURATION, "backup-interval", "1h", "",
-         "wait this long between backups"),
+         "Wait this long between backups"),
     USED(COUNT, "backup-keep", "24", "",
-         "keep this many of the member's backups"),
+         "Keep this many of the member's backups"),
     USED(COUNT, "loop-spin", "50", "",
          "Poll for work for this many microseconds before sleeping; use 0 if "
          "cores are scarce"),
@@ -192,8 +192,8 @@ const struct flag server_flags[] = {
          "has no effect: pre-vote is always enabled",
          "Run Raft's pre-vote phase before an election"),
     USED(TEXT, "auto-compaction-retention", "0", "",
-         "history kept by compaction: a time or a number of revisions; 0 "
-         "for no such limit"),
+         "Compact automatically, retaining this duration or number of "
+         "revisions; 0 sets no such limit"),
     USED(CHOICE, "auto-compaction-mode", "periodic", "periodic revision",
          "Interpret --auto-compaction-retention as a duration or as revisions"),
     MOOT(CHOICE, "v2-deprecation", "write-only",

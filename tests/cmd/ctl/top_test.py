@@ -115,7 +115,7 @@ def who_is_down_holds_up_nobody(base):
     lines = [line.split() for line in done.stdout.splitlines()]
     expect_equal([line[:2] for line in lines if line and re.match(r"m\d$", line[0]) and line[1] != "is"],
                  [["m1", "leader"], ["m2", "down"], ["m3", "down"],
-                  ["m1", cluster.endpoint], ["m2", others[0]], ["m3", others[1]]], done.stdout)
+                  ["m1", cluster.endpoint], ["m2", "http://" + others[0]], ["m3", "http://" + others[1]]], done.stdout)
     for part in ("m2 is down: cannot connect: connection refused", "m3 is down: no response", "alarm NOSPACE on m1"):
         expect(part + "\n" in done.stdout, "%r is missing:\n%s" % (part, done.stdout))
     expect("\x1b" not in done.stdout, "what keys hold is for no terminal")

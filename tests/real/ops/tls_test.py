@@ -178,7 +178,8 @@ def replaced_certificates_count_at_once_and_cut_nobody_off(base):
             expect_equal(etcdctl(s.url, ca, other.pair("bob", hosts=()), "put", "w/7", "v"), "OK\n")
             certs.write(server.key_file, b"no key")
             expect_equal(etcdctl(s.url, ca, alice, "put", "w/8", "v"), "OK\n")
-            s.says("cannot use the changed certificates for clients, so the previous ones stay in use: .* is not a valid private key")
+            s.says("cannot use the changed certificates for clients, so the previous ones stay in use: "
+                   ".* is not a valid private key")
         finally:
             busy.close()
 
