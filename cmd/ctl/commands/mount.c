@@ -38,7 +38,7 @@ const struct ctl_flag ctl_mount_flags[] = {
     {"log-file", 0, CTL_TEXT, "/dev/null",
      "Write the background process's log to this file"},
     {"pki-dir", 0, CTL_TEXT, "",
-     "use and renew the certificates of 'join --mount-only'; omit ENDPOINTS"},
+     "Use and renew the certificates of 'join --mount-only'; omit ENDPOINTS"},
     {"startup-timeout", 0, CTL_TIME, "30s",
      "Wait this long for the cluster before mounting fails"},
     {"patience", 0, CTL_TIME, "30s", "Set --startup-timeout by its older name"},

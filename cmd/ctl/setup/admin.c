@@ -52,10 +52,10 @@ static int print_list(const struct args *a, const char *operation)
 /* --- tokens --- */
 
 const struct ctl_flag ctl_token_create_flags[] = {
-    {"ttl", 0, CTL_TIME, "24h", "let the token expire after this time"},
-    {"mount-only", 0, CTL_BOOL, "false", "admit a mount, not a member"},
-    {"prefix", 0, CTL_TEXT, "", "limit the mount to these keys"},
-    {"read-only", 0, CTL_BOOL, "false", "limit the mount to reading"},
+    {"ttl", 0, CTL_TIME, "24h", "Let the token expire after this time"},
+    {"mount-only", 0, CTL_BOOL, "false", "Admit a mount, not a member"},
+    {"prefix", 0, CTL_TEXT, "", "Limit the mount to these keys"},
+    {"read-only", 0, CTL_BOOL, "false", "Limit the mount to reading"},
     {0},
 };
 
@@ -146,7 +146,8 @@ int ctl_machine_remove(const struct args *a)
 /* --- certificates of clients --- */
 
 const struct ctl_flag ctl_cert_issue_flags[] = {
-    {"lifetime", 0, CTL_TIME, "8760h", "issue it for this long"},
+    {"lifetime", 0, CTL_TIME, "8760h",
+     "Make the certificate valid for this long"},
     {0},
 };
 
@@ -186,9 +187,9 @@ int ctl_cert_issue(const struct args *a)
 /* --- the CA --- */
 
 const struct ctl_flag ctl_ca_rotate_flags[] = {
-    {"timeout", 0, CTL_TIME, "2m", "wait this long for the machines"},
+    {"timeout", 0, CTL_TIME, "2m", "Wait this long for the machines"},
     {"force", 0, CTL_BOOL, "false",
-     "drop the old CA after the timeout, even if it is still in use"},
+     "Drop the old CA after the timeout, even if it is still in use"},
     {0},
 };
 

@@ -16,10 +16,10 @@
 const struct ctl_flag ctl_init_flags[] = {
     INSTALL_FLAGS,
     {"tokens", 0, CTL_COUNT, "2",
-     "print this many tokens, one for each member"},
-    {"ttl", 0, CTL_TIME, "24h", "let the tokens expire after this time"},
+     "Print this many tokens, one for each member"},
+    {"ttl", 0, CTL_TIME, "24h", "Let the tokens expire after this time"},
     {"cert-lifetime", 0, CTL_TIME, "2160h",
-     "issue machine certificates for this long"},
+     "Issue machine certificates for this long"},
     {0},
 };
 

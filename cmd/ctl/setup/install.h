@@ -6,14 +6,16 @@
 #include "cmd/flags/args.h"
 
 #define INSTALL_FLAGS                                                          \
-    {"name", 0, CTL_TEXT, "", "name this machine; default: its host name"},    \
+    {"name", 0, CTL_TEXT, "", "Name this machine; default: its host name"},    \
         {"address", 0, CTL_TEXT, "",                                           \
-         "listen at this address or host name; default: detect it"},           \
+         "Listen on this address or host name; default: detect it"},           \
         {"port", 0, CTL_COUNT, "2379",                                         \
-         "serve clients here, and peers and enrollment at the next two"},      \
-        {"mount", 0, CTL_TEXT, "/cluster", "mount here; empty: nowhere"},      \
+         "Serve clients on this port, and peers and enrollment on the next "   \
+         "two"},                                                               \
+        {"mount", 0, CTL_TEXT, "/cluster",                                     \
+         "Mount on this directory; empty for no mount"},                       \
     {                                                                          \
-        "no-start", 0, CTL_BOOL, "false", "write the files, and start nothing" \
+        "no-start", 0, CTL_BOOL, "false", "Write the files, but start nothing" \
     }
 
 struct install {

@@ -18,13 +18,14 @@
 
 const struct ctl_flag ctl_join_flags[] = {
     INSTALL_FLAGS,
-    {"token-file", 0, CTL_TEXT, "", "read the token from this file"},
-    {"mount-only", 0, CTL_BOOL, "false", "mount the cluster, and be no member"},
+    {"token-file", 0, CTL_TEXT, "", "Read the token from this file"},
+    {"mount-only", 0, CTL_BOOL, "false",
+     "Mount the cluster without becoming a member"},
     {"prefix", 0, CTL_TEXT, "",
-     "mount these keys; default: all that the token allows"},
-    {"read-only", 0, CTL_BOOL, "false", "mount without the right to write"},
+     "Mount these keys; default: all that the token allows"},
+    {"read-only", 0, CTL_BOOL, "false", "Mount without the right to write"},
     {"timeout", 0, CTL_TIME, "2m",
-     "retry this long while the cluster is not ready"},
+     "Retry this long while the cluster is not ready"},
     {0},
 };
 

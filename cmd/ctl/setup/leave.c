@@ -16,9 +16,9 @@
 #define REQUEST_MS 15000
 
 const struct ctl_flag ctl_leave_flags[] = {
-    {"force", 0, CTL_BOOL, "false", "leave without telling the cluster"},
+    {"force", 0, CTL_BOOL, "false", "Leave without notifying the cluster"},
     {"timeout", 0, CTL_TIME, "30s",
-     "retry this long while the cluster is not ready"},
+     "Retry this long while the cluster is not ready"},
     {0},
 };
 

@@ -54,10 +54,10 @@ const struct flag server_flags[] = {
          "Poll for work for this many microseconds before sleeping; use 0 if "
          "cores are scarce"),
     USED(TEXT, "pki-dir", "", "",
-         "directory that 'keelfs init' or 'join' made: renew the certificates "
-         "in it, and enroll machines at the port after the peer port"),
+         "Renew the certificates in this directory, which 'keelfs init' or "
+         "'join' created, and enroll machines on the port after the peer port"),
     USED(DURATION, "cert-lifetime", "2160h", "",
-         "lifetime of the machine certificates that this member issues"),
+         "Issue machine certificates that are valid for this long"),
 #undef GROUP
 
 #define GROUP "Member"
