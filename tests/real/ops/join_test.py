@@ -193,7 +193,7 @@ def a_local_user_gets_only_what_the_modes_allow(_):
             (["cat", n1.mount + "/closed"], "Permission denied"),
             (["cat", n1.pki + "/ca.key"], "Permission denied"),
             (["ls", n1.root + "/var/lib/keelfs"], "Permission denied"),
-            (get + [n1.url, "--cacert", n1.pki + "/ca.crt"], "demands a certificate"),
+            (get + [n1.url, "--cacert", n1.pki + "/ca.crt"], "requires a client certificate"),
             (get + [n1.url, *n1.credentials()], "Permission denied"),
             (get + [n1.url.replace("https", "http")], "TLS"),
             ([program, "token", "create"], "Permission denied"),
