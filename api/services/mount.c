@@ -16,6 +16,7 @@ void api_hide_lock_name(struct api *a, const struct api_identity *who,
 {
     const struct kv_keys name = {.key = kv_lock_name(item->value)};
     if (name.key.size > 0 && api_auth_may_read(a, who, &name) != ST_OK) {
+        item->author = BYTES_NONE;
         item->value.size -= name.key.size;
         item->value_size = item->value.size;
         item->value_sum = crc32c(0, item->value);

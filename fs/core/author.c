@@ -12,9 +12,7 @@ void fs_author_of(struct fs *fs, uint32_t uid, uint32_t thread, struct buf *to)
     struct kv_author author;
     char number[16];
     if (fs->system.identity != NULL) {
-        const uint32_t process =
-            thread != 0 ? fs->system.thread_group(thread) : 0;
-        fs->system.identity(uid, process, fs->now_ns, &identity);
+        fs->system.identity(uid, thread, fs->now_ns, &identity);
     }
     (void)snprintf(number, sizeof number, "%" PRIu32, uid);
     author.size = 0;

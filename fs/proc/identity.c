@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "fs/proc/procfs.h"
+#include "fs/proc/system.h"
 #include "lib/base/text.h"
 
 #define NAMES_CACHED_NS  INT64_C(60000000000)
@@ -56,34 +57,46 @@ static void read_names(uint32_t uid, int64_t now_ns, struct fs_identity *ret)
     *ret = c->identity;
 }
 
-static bool read_program(int fd, struct fs_identity *ret)
+/* The name itself cannot be cached, because execve() changes it.  An open
+ * "comm" shows the present name, and fails once its process has ended, even if
+ * the ID is reused.  Reading it does not wait for the process. */
+static _Thread_local struct comm_file {
+    uint32_t process; /* 0: the slot is empty */
+    int fd;
+} comm_files[4];
+
+/* False: its file is not open, or it has ended. */
+static bool read_program(uint32_t process, struct fs_identity *ret)
 {
-    const ssize_t size = pread(fd, ret->program, sizeof ret->program, 0);
+    const struct comm_file *f = &comm_files[process % count_of(comm_files)];
+    const ssize_t size = f->process == process ? pread(f->fd, ret->program,
+                                                       sizeof ret->program, 0)
+                                               : 0;
     ret->program[size > 0 ? size - 1 : 0] = '\0'; /* the newline */
     return size > 0;
 }
 
-/* The name itself cannot be cached, because execve() changes it.  An open
- * "comm" shows the present name, and fails once its process has ended, even if
- * the ID is reused.  Reading it does not wait for the process. */
-void fs_read_identity(uint32_t uid, uint32_t process, int64_t now_ns,
-                      struct fs_identity *ret)
+static void open_comm(uint32_t process)
 {
-    static _Thread_local struct open_comm {
-        uint32_t process; /* 0: the slot is empty */
-        int fd;
-    } files[4];
-    struct open_comm *f = &files[process % count_of(files)];
-    read_names(uid, now_ns, ret);
-    if (process == 0 || (f->process == process && read_program(f->fd, ret))) {
-        return;
-    }
+    struct comm_file *f = &comm_files[process % count_of(comm_files)];
     if (f->process != 0) {
         (void)close(f->fd);
     }
     f->fd = fs_proc_open_thread(process, "comm").fd;
     f->process = f->fd >= 0 ? process : 0;
-    if (f->fd >= 0) {
-        (void)read_program(f->fd, ret);
+}
+
+void fs_read_identity(uint32_t uid, uint32_t thread, int64_t now_ns,
+                      struct fs_identity *ret)
+{
+    read_names(uid, now_ns, ret);
+    if (thread == 0 || read_program(thread, ret)) {
+        return;
+    }
+    /* Other threads have names of their own, such as "worker-3". */
+    const uint32_t process = fs_system_real.thread_group(thread);
+    if (process == thread || !read_program(process, ret)) {
+        open_comm(process);
+        (void)read_program(process, ret);
     }
 }

@@ -11,9 +11,9 @@ struct fs_identity {
     char program[17]; /* as ps(1) shows it; the process can change it */
 };
 
-/* `process` is a thread group; 0: unknown.  It usually costs one system call,
- * and four for a process that is new. */
-void fs_read_identity(uint32_t uid, uint32_t process, int64_t now_ns,
+/* Thread 0 is unknown.  It costs one system call for the main thread of a
+ * process that called recently, and a few for any other. */
+void fs_read_identity(uint32_t uid, uint32_t thread, int64_t now_ns,
                       struct fs_identity *ret);
 
 #endif

@@ -62,7 +62,7 @@ struct fs_system {
     void (*groups)(uint32_t thread, struct fs_credentials *c);
     bool (*capabilities)(uint32_t thread, struct fs_credentials *c);
     /* As in fs/proc/identity.h.  NULL: no names are known. */
-    void (*identity)(uint32_t uid, uint32_t process, int64_t now_ns,
+    void (*identity)(uint32_t uid, uint32_t thread, int64_t now_ns,
                      struct fs_identity *ret);
     /* A clock that goes on while the machine sleeps; NULL: the owner's does. */
     int64_t (*awake_ns)(void);

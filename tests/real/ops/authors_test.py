@@ -2,12 +2,14 @@
 """docs/AUTHORS.md: every revision records its author."""
 
 import base64
+import fcntl
 import json
 import os
 import pwd
 import re
 import shutil
 import subprocess
+import threading
 import urllib.error
 import urllib.request
 
@@ -166,6 +168,16 @@ def check_changes(root, prefix):
     expect_equal(calls.attribute(root + "/odd", "author"), prefix + local(r"\x1b[2J\x0a\x20uid\x3d0"))
     expect("user.keelfs.author" not in os.listxattr(root + "/odd"), "the attribute is listed")
 
+    def as_worker():
+        with open("/proc/thread-self/comm", "w") as comm:
+            comm.write("worker")
+        calls.put(root + "/threaded", b"1")
+    thread = threading.Thread(target=as_worker)
+    thread.start()
+    thread.join()
+    with open("/proc/self/comm") as comm:
+        expect_equal(calls.attribute(root + "/threaded", "author"), prefix + local(comm.read().strip()))
+
     with open(root + "/shared", "wb") as f:  # the last close is ours, after the writer has ended
         subprocess.run(["head", "-1", "/etc/passwd"], stdout=f, check=True)
     expect_equal(calls.attribute(root + "/shared", "author"), prefix + local("head"))
@@ -180,6 +192,34 @@ def a_mount_names_the_program_of_each_change(base):
             f.write(b"buffered")
             hand_over(member)
         expect(calls.attribute(root + "/open", "author").startswith("member=n1 " + local(None)), "lost in a reload")
+
+
+@test(limit=120, needs=("etcdctl",))
+def a_write_under_a_lock_keeps_its_store_user(base):
+    member, root = with_mount(base, "user=root")
+    member.arguments += ["--bcrypt-cost", "4"]
+    with served.Running([member]):
+        for words in ("user add root:pw", "user grant-role root root", "auth enable"):
+            ctl(member, *words.split())
+        calls.put(root + "/f", b"1")
+        unlocked = calls.attribute(root + "/f", "author")
+        expect(unlocked.startswith("member=n1 user=root host="), unlocked)
+        with open(root + "/f", "ab") as f:
+            fcntl.flock(f, fcntl.LOCK_EX)
+            f.write(b"2")
+        ctl(member, "--user", "root:pw", "defrag")
+        expect_equal(calls.attribute(root + "/f", "author"), unlocked)
+
+
+@test(limit=120, needs=("bash",))
+def a_delayed_rename_of_plain_keys_names_its_program(base):
+    member, root = with_mount(base, "keys=plain")
+    with served.Running([member]):
+        calls.put(root + "/f", b"1")
+        begin = calls.revision(root) + 1
+        shell("mv f f~", root)
+        expect_equal([(line["key"], line["author"]) for line in log_of(root, begin, 2)],
+                     [(key, "member=n1 " + local("mv")) for key in ("/f~", "/f")])
 
 
 @test(limit=120, needs=("bash",))
