@@ -37,8 +37,6 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     }
     h->appends =
         (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) == (O_WRONLY | O_APPEND);
-    h->privileged = (h->writes || (c->flags & O_TRUNC) != 0) &&
-                    fs_keeps_setid(&c->who, n->record.mode);
     list_push(&n->handles, &h->node_link);
     if (h->writes) { /* no sooner: a mount that nobody uses is never busy */
         fs_replay_first_poll(c->fs);

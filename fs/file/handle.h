@@ -85,6 +85,7 @@ struct fs_writing {
     struct buf author;         /* likewise; the process may have ended */
     uint32_t author_thread;    /* of the last write */
     bool makes;                /* the file, if it is not there yet */
+    bool unprivileged;         /* a process without CAP_FSETID has edited it */
     bool killed;               /* its last writer died of a signal */
     enum status refused;       /* a write: what is here is a part ... */
     uint64_t refused_at;       /* ... as long as nobody writes there */
@@ -108,7 +109,9 @@ struct fs_handle {
     int flags; /* of the open */
     bool writes;
     bool appends;    /* and does not read */
-    bool privileged; /* opened with CAP_FSETID: writes take no bits off */
+    bool has_writer; /* the next two are known */
+    uint32_t writer; /* the user who wrote last ... */
+    bool privileged; /* ... and whether that process had CAP_FSETID */
     bool released;   /* the kernel has closed it */
     bool killed;     /* its last closer so far died of a signal */
     int64_t opened_ns;
@@ -295,6 +298,8 @@ static inline uint64_t fs_writing_size(const struct fs_writing *w)
 /* Whether it takes setuid and setgid off the file: a process without CAP_FSETID
  * has written to it. */
 bool fs_writing_takes_bits(const struct fs_writing *w);
+/* Such a process edits it. */
+void fs_writing_drop_setid(struct fs_writing *w);
 /* The view leaves it, and it is freed when it was the last. */
 void fs_writing_leave(struct fs_handle *h);
 /* It, and who its views are; NULL is made when it is read. */

@@ -92,17 +92,29 @@ struct fs_writing *fs_writing_waiting(const struct fs_node *n)
 
 bool fs_writing_takes_bits(const struct fs_writing *w)
 {
-    if (!fs_draft_is_dirty(&w->draft) || w->node->life == FS_NEW ||
-        (w->given.given & FS_GIVEN_MODE) != 0) {
-        return false;
+    return w->unprivileged && fs_draft_is_dirty(&w->draft) &&
+           w->node->life != FS_NEW && (w->given.given & FS_GIVEN_MODE) == 0;
+}
+
+void fs_writing_drop_setid(struct fs_writing *w)
+{
+    w->unprivileged = true;
+    w->given.mode = fs_mode_unprivileged(w->given.mode); /* an earlier chmod */
+}
+
+/* What counts is who writes, not who opened the file. */
+static void note_privilege(struct fs_handle *h, const struct fs_asker *who)
+{
+    struct fs_writing *w = h->writing;
+    if (!h->has_writer || h->writer != who->uid) {
+        h->privileged =
+            fs_keeps_setid(who, h->node->record.mode | w->given.mode);
+        h->has_writer = true;
+        h->writer = who->uid;
     }
-    list_each (at, &w->views) {
-        const struct fs_handle *h = container_of(at, struct fs_handle, shown);
-        if (h->wrote && !h->privileged) {
-            return true;
-        }
+    if (!h->privileged) {
+        fs_writing_drop_setid(w);
     }
-    return false;
 }
 
 /* --- its life --- */
@@ -213,11 +225,7 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
         must(!fs_writing_is_publishing(h->writing));
         h->wrote = true;
         set_writer(h->writing, who);
-        struct fs_record *given = &h->writing->given;
-        const uint32_t plain = fs_mode_unprivileged(given->mode);
-        if (plain != given->mode && !h->privileged) {
-            given->mode = plain; /* the chmod came before this write */
-        }
+        note_privilege(h, who);
         return h->writing;
     }
     struct fs_writing *w = writing_new(fs);
@@ -225,6 +233,7 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     set_writer(w, who);
     fs_writing_join(w, h);
     h->wrote = true;
+    note_privilege(h, who);
     const struct fs_handle *newest = h;
     list_each (at, &h->node->handles) {
         struct fs_handle *other = container_of(at, struct fs_handle, node_link);
@@ -397,6 +406,7 @@ static void carry_views(struct fs_carry *c, struct fs_writing *w)
             h = fs_opened(c->fs, number);
             fs_writing_join(w, h);
             h->wrote = wrote;
+            w->unprivileged |= wrote && !h->privileged;
             at = &h->shown;
         }
     }

@@ -76,7 +76,6 @@ static void truncate_item(struct fs_call *c, const struct kv_item *item)
     }
     struct fs_handle *h = fs_handle_inner(fs, n);
     h->writes = true;
-    h->privileged = fs_keeps_setid(&c->who, n->record.mode);
     if (item != NULL) {
         fs_handle_pin(h, item);
     }
@@ -123,6 +122,9 @@ static void truncate_path(struct fs_call *c)
                 c, container_of(w->views.next, struct fs_handle, shown),
                 truncate_fetched);
             return;
+        }
+        if (!fs_keeps_setid(&c->who, n->record.mode | w->given.mode)) {
+            fs_writing_drop_setid(w);
         }
         fs_writing_truncate(w, c->size); /* goes out with the rest */
         fs_getattr_reply(c);
