@@ -282,6 +282,17 @@ static int64_t due_ns(const struct fs_writing *w)
     return w->last_ns + idle < last ? w->last_ns + idle : last;
 }
 
+/* Whether an open handle of the file shows something else. */
+static bool has_other_view(const struct fs_writing *w)
+{
+    list_each (at, &w->node->handles) {
+        if (container_of(at, struct fs_handle, node_link)->writing != w) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Some of it waits by now. */
 void fs_writing_edited(struct fs_writing *w)
 {
@@ -299,7 +310,11 @@ void fs_writing_edited(struct fs_writing *w)
     if (fs->options.publish_idle_ms > 0 && fs_writing_is_dirty(w)) {
         fs_timer_set(fs, &w->due, due_ns(w));
     }
-    fs_feed_refresh(fs, w->node);
+    /* The kernel's size is right for those that show the buffer, and a refresh
+     * could change it between two steps of their lseek(SEEK_END). */
+    if (has_other_view(w)) {
+        fs_feed_refresh(fs, w->node);
+    }
 }
 
 /* --- edits --- */
