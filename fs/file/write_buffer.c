@@ -356,7 +356,9 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
 {
     const bool empties = size == 0 && w->had > 0;
     const bool emptied = w->edits == FS_EDITS_EMPTY;
-    if (size == fs_writing_size(w) && (!empties || emptied)) {
+    /* The file may have another size than an outdated buffer shows. */
+    if (size == fs_writing_size(w) && (!empties || emptied) &&
+        w->base_revision >= w->node->mod_revision) {
         if (size == 0 && !fs_draft_is_dirty(&w->draft)) {
             w->draft.fresh = true; /* what is written will be all of it */
         }

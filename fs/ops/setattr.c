@@ -42,6 +42,18 @@ static void truncate_handle(struct fs_call *c)
     fs_getattr_reply(c);
 }
 
+/* Whether a truncation to the handle's own size changes the file depends on
+ * changes that the mount may not have seen yet. */
+static void truncate_handle_begin(struct fs_call *c)
+{
+    if (c->node->life == FS_THERE && c->size == fs_handle_size(c->handle)) {
+        fs_call_stat(c);
+        fs_call_ask_or_fail(c, truncate_handle);
+    } else {
+        truncate_handle(c);
+    }
+}
+
 /* --- by path --- */
 
 static void truncated(struct fs_call *c)
@@ -467,7 +479,7 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
         fs_call_locks(c, n); /* the kernel keeps the inode's lock */
         if (file != NULL) {
             c->handle = fs_handle_of(fs, file);
-            truncate_handle(c);
+            truncate_handle_begin(c);
         } else {
             truncate_path(c);
         }
