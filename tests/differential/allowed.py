@@ -17,7 +17,8 @@ TABLE = {
                "The API writes no value over the request limit.",
     "errors": "A forbidden call that fails for a second reason too may give that error, since the kernel finds it before it asks "
               "the mount: ENOTDIR, EISDIR or ENOENT for a removal or rename, ENOENT in a removed directory, "
-              "EPERM for `O_NOATIME` and for making a device, EISDIR for creating `NAME/`. "
+              "EPERM for `O_NOATIME` and for making a device, EISDIR for creating `NAME/`, "
+              "ELOOP for `O_CREAT|O_NOFOLLOW` on a link in a sticky directory. "
               "Opening another user's fifo or socket as a directory may give EACCES.",
     "size": "`copy_file_range` within one file may give EINVAL if the ranges overlap only beyond the descriptor's end of file: "
             "the kernel checks them against one size, which must cover what other readers see.",

@@ -281,6 +281,11 @@ class Episode:
         if c.operation in OPENS and (wanted, got) == (Failed("EACCES"), Failed("EISDIR")):
             creates = c.operation == "touch" or any("O_CREAT" in a for a in c.arguments)
             return creates and c.arguments[OPERATIONS[c.operation].targets[0]].endswith("/")  # allowed: errors
+        if c.operation == "open" and c.user and (wanted, got) == (Failed("EACCES"), Failed("ELOOP")):
+            link = self.model.find(c.arguments[1], False)
+            how = os.O_CREAT | os.O_NOFOLLOW
+            return link and link.type == stat.S_IFLNK and flags(c.arguments[2]) & how == how and bool(
+                os.lstat(self.local.path(link.parent.path)).st_mode & stat.S_ISVTX)  # allowed: errors
         if c.operation == "mknod" and c.user and c.arguments[1] == "CHR":
             if (wanted, got) == (Failed("EACCES"), Failed("EPERM")):
                 return True  # allowed: errors
