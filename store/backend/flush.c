@@ -24,6 +24,8 @@
 
 /* A row of `events` is closed when its keys take this much. */
 #define EVENT_ROW_BYTES ((size_t)64 << 10)
+/* Likewise for the earlier revisions in it; small, so that pages fill up. */
+#define EVENT_EARLIER_BYTES 384
 
 /* What the hub has not handed out yet must stay. */
 static int64_t garbage_revision(const struct store *s)
@@ -227,14 +229,48 @@ static enum status flush_keys(struct store_flush *f, struct fault *reterr)
     return st;
 }
 
-/* The row with changes from the i-th on; *ret_next is the first that is in
+/* Begins a row with the revisions from the i-th change on that have one change
+ * each and a successor.  Returns the change that follows them. */
+static size_t earlier_events(const struct memtable *m, size_t i,
+                             struct buf *head)
+{
+    const size_t first = i;
+    const size_t count = memtable_changes_count(m);
+    if (i > 0 && memtable_change(m, i - 1)->v.mod_revision ==
+                     memtable_change(m, i)->v.mod_revision) {
+        return i; /* the rest of a large revision */
+    }
+    size_t size = 0;
+    for (; i + 1 < count && size < EVENT_EARLIER_BYTES; i++) {
+        const struct mem_version *mv = memtable_change(m, i);
+        memtable_warm_changes(m, i);
+        if (memtable_change(m, i + 1)->v.mod_revision - 1 !=
+            mv->v.mod_revision) {
+            break;
+        }
+        const bool repeats =
+            i > first && memtable_change(m, i - 1)->key == mv->key;
+        size += 4 + (repeats ? 0 : mv->key->key.size);
+    }
+    if (i > first) {
+        write_u8(head, 0);
+        write_varint(head, i - first);
+    }
+    for (size_t k = first; k < i; k++) {
+        const struct mem_key *key = memtable_change(m, k)->key;
+        const bool repeats = k > first && memtable_change(m, k - 1)->key == key;
+        write_sized(head, repeats ? BYTES_NONE : key->key);
+    }
+    return i;
+}
+
+/* Completes a row with changes from the i-th on; returns the first that is in
  * another row. */
 static size_t event_row(const struct memtable *m, size_t i, uint8_t *ret_key,
                         struct buf *head)
 {
     const struct version *first = &memtable_change(m, i)->v;
     event_key_write(ret_key, first->mod_revision, first->sub);
-    buf_clear(head);
     const size_t count = memtable_changes_count(m);
     do {
         memtable_warm_changes(m, i);
@@ -251,9 +287,13 @@ static enum status flush_events(struct store_flush *f, struct fault *reterr)
     struct buf head = {0};
     enum status st = tree_writer_begin(&w, &f->trees[TREE_EVENTS], reterr);
     const size_t count = memtable_changes_count(f->frozen);
+    const bool shares =
+        state_command_format(&f->records) >= FORMAT_SHARED_EVENTS;
     size_t i = 0;
     while (i < count && st == ST_OK) {
         uint8_t key[EVENT_KEY_SIZE];
+        buf_clear(&head);
+        i = shares ? earlier_events(f->frozen, i, &head) : i;
         i = event_row(f->frozen, i, key, &head);
         st = tree_put(&w, (struct bytes){key, sizeof key}, buf_bytes(&head),
                       BYTES_NONE, 0, reterr);

@@ -34,22 +34,6 @@ struct slice {
     int64_t next; /* where the next slice begins */
 };
 
-static enum status slice_add_row(struct slice *sl, const struct tree *t,
-                                 const struct row *row, struct fault *reterr)
-{
-    struct reader keys = reader_of(row->head);
-    while (keys.left.size > 0) {
-        const struct bytes key = read_sized(&keys);
-        if (!reader_ok(&keys) || key.size == 0) {
-            return tree_corrupt(t, row->key, "a list of changes cannot be read",
-                                reterr);
-        }
-        array_grow(sl->keys, sl->count, sl->capacity);
-        sl->keys[sl->count++] = arena_copy(&sl->arena, key);
-    }
-    return ST_OK;
-}
-
 static int by_key(const void *a, const void *b)
 {
     const struct bytes *x = a;
@@ -81,27 +65,30 @@ static enum status slice_read(struct store_flush *f, struct tree_cursor *c,
     event_key_write(from, at, 0);
     enum status st =
         tree_cursor_seek(c, (struct bytes){from, sizeof from}, reterr);
-    while (st == ST_OK && !c->at_end) {
-        int64_t revision;
-        uint32_t sub;
-        if (!event_key_read(c->row.key, &revision, &sub)) {
-            return tree_corrupt(c->tree, c->row.key, "a row cannot be read",
-                                reterr);
-        }
-        if (revision > f->garbage_revision) {
-            break;
-        }
-        if (revision > at && sl->count >= (sweep_rows(f) + 1) / 2) {
-            sl->next = revision;
-            return ST_OK;
-        }
-        at = revision;
-        st = slice_add_row(sl, c->tree, &c->row, reterr);
-        if (st == ST_OK) {
-            st = tree_cursor_next(c, reterr);
-        }
-    }
     sl->next = f->garbage_revision + 1;
+    while (st == ST_OK && !c->at_end) {
+        struct event_row e = event_row_of(c->row.key, c->row.head);
+        int64_t revision;
+        struct bytes key;
+        while (event_row_next(&e, &revision, &key)) {
+            if (revision > f->garbage_revision) {
+                return ST_OK;
+            }
+            if (revision > at && sl->count >= (sweep_rows(f) + 1) / 2) {
+                sl->next = revision;
+                return ST_OK;
+            }
+            if (revision >= at) {
+                at = revision;
+                array_grow(sl->keys, sl->count, sl->capacity);
+                sl->keys[sl->count++] = arena_copy(&sl->arena, key);
+            }
+        }
+        st = e.is_damaged
+                 ? tree_corrupt(c->tree, c->row.key,
+                                "a list of changes cannot be read", reterr)
+                 : tree_cursor_next(c, reterr);
+    }
     return st;
 }
 

@@ -104,20 +104,17 @@ static bool is_history(struct import_rows *r, const struct row *row)
 
 static bool is_event(const struct state *s, const struct row *row)
 {
+    struct event_row e = event_row_of(row->key, row->head);
     int64_t revision;
-    uint32_t sub;
-    struct reader keys = reader_of(row->head);
-    if (!event_key_read(row->key, &revision, &sub) ||
-        revision > s->numbers.revision || row->value.size > 0 ||
-        row->head.size == 0) {
+    struct bytes key;
+    if (e.revision > s->numbers.revision || row->value.size > 0 ||
+        (e.earlier > 0 &&
+         state_command_format(&s->records) < FORMAT_SHARED_EVENTS)) {
         return false;
     }
-    while (keys.left.size > 0 && reader_ok(&keys)) {
-        if (read_sized(&keys).size == 0) {
-            return false;
-        }
+    while (event_row_next(&e, &revision, &key)) {
     }
-    return reader_ok(&keys);
+    return !e.is_damaged;
 }
 
 /* A list names only older pieces, so lists form no cycle. */

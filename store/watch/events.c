@@ -30,6 +30,38 @@ bool event_key_read(struct bytes from, int64_t *ret_revision, uint32_t *ret_sub)
     return revision > 0 && revision <= INT64_MAX;
 }
 
+struct event_row event_row_of(struct bytes key, struct bytes head)
+{
+    struct event_row e = {.rest = reader_of(head)};
+    uint32_t sub;
+    e.is_damaged = !event_key_read(key, &e.revision, &sub);
+    if (!e.is_damaged && head.size > 0 && head.data[0] == 0) {
+        (void)read_u8(&e.rest);
+        e.earlier = read_varint(&e.rest);
+        e.is_damaged = e.earlier == 0 || e.earlier >= (uint64_t)e.revision;
+    }
+    e.is_damaged |= !reader_ok(&e.rest) || e.rest.left.size == 0;
+    return e;
+}
+
+bool event_row_next(struct event_row *e, int64_t *ret_revision,
+                    struct bytes *ret_key)
+{
+    if (e->is_damaged || e->rest.left.size == 0) {
+        return false;
+    }
+    const struct bytes key = read_sized(&e->rest);
+    if (key.size > 0 || e->earlier == 0) { /* else the same key again */
+        e->key = key;
+    }
+    e->is_damaged = !reader_ok(&e->rest) || e->key.size == 0 ||
+                    (e->earlier > 0 && e->rest.left.size == 0);
+    *ret_revision = e->revision - (int64_t)e->earlier;
+    *ret_key = e->key;
+    e->earlier -= e->earlier > 0;
+    return !e->is_damaged;
+}
+
 /* One read under way. */
 struct reading {
     const struct store *s;
@@ -99,16 +131,24 @@ enum status changes_version(const struct store *s, struct bytes key,
     return version_of_row(t, &row, ret, reterr);
 }
 
+/* Revisions from .. last of the row; *ret_more: the next row is wanted too. */
 static enum status read_row(struct reading *r, const struct row *row,
-                            int64_t revision)
+                            int64_t from, int64_t last, bool *ret_more)
 {
-    struct reader keys = reader_of(row->head);
-    while (keys.left.size > 0) {
-        const struct bytes key = read_sized(&keys);
-        if (!reader_ok(&keys) || key.size == 0) {
-            return tree_corrupt(&r->s->view.trees[TREE_EVENTS], row->key,
-                                "a list of changes cannot be read", r->reterr);
+    struct event_row e = event_row_of(row->key, row->head);
+    int64_t revision;
+    struct bytes key;
+    *ret_more = false;
+    while (event_row_next(&e, &revision, &key)) {
+        if (revision < from) {
+            continue;
         }
+        if (revision > last || (revision >= r->next && is_full(r))) {
+            /* Nothing before it was left out. */
+            r->next = revision > last ? last + 1 : revision;
+            return ST_OK;
+        }
+        r->next = revision + 1;
         if (!is_wanted(r, key)) {
             continue;
         }
@@ -121,36 +161,29 @@ static enum status read_row(struct reading *r, const struct row *row,
         }
         count_bytes(r, c);
     }
-    return ST_OK;
+    *ret_more = true;
+    return e.is_damaged
+               ? tree_corrupt(&r->s->view.trees[TREE_EVENTS], row->key,
+                              "a list of changes cannot be read", r->reterr)
+               : ST_OK;
 }
 
 static enum status read_rows(struct reading *r, struct tree_cursor *c)
 {
+    const int64_t from = r->next;
     const int64_t last =
         r->last < r->s->view.revision ? r->last : r->s->view.revision;
-    uint8_t from[EVENT_KEY_SIZE];
-    event_key_write(from, r->next, 0);
+    uint8_t key[EVENT_KEY_SIZE];
+    event_key_write(key, from, 0);
     enum status st =
-        tree_cursor_seek(c, (struct bytes){from, sizeof from}, r->reterr);
+        tree_cursor_seek(c, (struct bytes){key, sizeof key}, r->reterr);
     while (st == ST_OK && !c->at_end) {
-        int64_t revision;
-        uint32_t sub;
-        if (!event_key_read(c->row.key, &revision, &sub)) {
-            return tree_corrupt(c->tree, c->row.key, "a row cannot be read",
-                                r->reterr);
+        bool more;
+        st = read_row(r, &c->row, from, last, &more);
+        if (st != ST_OK || !more) {
+            return st;
         }
-        if (revision > last) {
-            break;
-        }
-        if (revision >= r->next && is_full(r)) {
-            r->next = revision; /* nothing before it was left out */
-            return ST_OK;
-        }
-        st = read_row(r, &c->row, revision);
-        r->next = revision + 1;
-        if (st == ST_OK) {
-            st = tree_cursor_next(c, r->reterr);
-        }
+        st = tree_cursor_next(c, r->reterr);
     }
     if (st == ST_OK) {
         r->next = last + 1;

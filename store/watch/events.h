@@ -4,6 +4,7 @@
 #define STORE_WATCH_EVENTS_H
 
 #include "lib/base/arena.h"
+#include "lib/base/codec.h"
 #include "store/backend/version.h"
 #include "store/store.h"
 
@@ -51,5 +52,24 @@ enum status changes_version(const struct store *s, struct bytes key,
 void event_key_write(uint8_t *to, int64_t revision, uint32_t sub);
 bool event_key_read(struct bytes from, int64_t *ret_revision,
                     uint32_t *ret_sub);
+
+/* From this format on, a row may also list the revisions just before its own,
+ * if each changed one key.  That saves a row for most revisions.  The row stays
+ * until its own revision is swept, so readers skip what is before their start.
+ */
+#define FORMAT_SHARED_EVENTS 3
+
+/* The changes in one row of `events`, in order. */
+struct event_row {
+    struct reader rest;
+    int64_t revision; /* the row's own */
+    uint64_t earlier; /* revisions before it that are still to be read */
+    struct bytes key; /* the last one read */
+    bool is_damaged;
+};
+struct event_row event_row_of(struct bytes key, struct bytes head);
+/* False at the end, or if the row is damaged. */
+bool event_row_next(struct event_row *e, int64_t *ret_revision,
+                    struct bytes *ret_key);
 
 #endif

@@ -187,7 +187,7 @@ def an_append_costs_300_bytes_more_than_the_line_at_every_size(base):
                 in_store = (stored(m) - before) // count - 100
                 in_log = max(n for i, n in entry_sizes(m).items() if i > index) - 100
                 tap.note("%s, %d bytes: %d more in the store, %d in the log" % (role, size, in_store, in_log))
-                expect(in_store <= 300 and 0 < in_log <= 300, "an append to %s costs too much" % name)
+                expect(in_store <= 280 and 0 < in_log <= 280, "an append to %s costs too much" % name)
                 expect(calls.read(c.others(m)[0].root + name) == some(size) + lines, "other bytes")
 
 

@@ -142,7 +142,7 @@ TEST(append, costs_the_line_at_every_key_length)
             append(&r, key, &value, 1);
         }
         const uint64_t each = (used(&r) - before) / 1000;
-        if (each > 180 + 2 * length) {
+        if (each > 110 + 3 * length / 2) {
             fail_msg("%llu bytes for a key of %zu", (unsigned long long)each,
                      length);
         }
