@@ -67,9 +67,9 @@ groups:
         annotations: {summary: "the disk under the store of {{ $labels.instance }} takes {{ $value }} s for a commit"}
 
       - alert: QuotaNear
-        expr: etcd_mvcc_db_total_size_in_bytes{job="etcd"} > 0.95 * etcd_server_quota_backend_bytes{job="etcd"}
+        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"} > 0.95 * etcd_server_quota_backend_bytes{job="etcd"}
         for: 10m
-        annotations: {summary: "the store of {{ $labels.instance }} is nearly full: compact, defragment, or raise the quota"}
+        annotations: {summary: "the store of {{ $labels.instance }} is nearly full: delete, compact, or raise the quota"}
 
       - alert: QuotaSoon
         expr: |
