@@ -47,6 +47,7 @@ static void locks_known(struct fs_call *c)
 {
     const struct fs_asker who = fs_asker_of(c->req);
     if (fs_sees_all(&who)) {
+        buf_clear(&c->data); /* calls are reused */
         fs_control_text(c->fs, FS_V_LOCKS, &c->data);
         locks_filtered(c);
     } else { /* without the files whose names are hidden from the user */
