@@ -104,6 +104,7 @@ void api_status_rpc(struct api_call *c, struct bytes message)
     wire_add_number(b, 12, s.kv.quota_bytes);
     wire_add_element(b, 13, BYTES_NONE); /* no downgrade is under way */
     add_warnings(b, &a->options);
+    add_history(b, &s.kv.history);
     /* Such a caller may be etcd's grpc-proxy, which would pass this on to a
      * mount, and cannot carry what the mount would then send. */
     if (!grpc_call_is_from_go(c->grpc)) {
@@ -112,7 +113,6 @@ void api_status_rpc(struct api_call *c, struct bytes message)
         wire_add_number(b, EXTENSION_BEHIND_MIN, s.kv.behind_min);
         wire_add_number(b, EXTENSION, 1);
     }
-    add_history(b, &s.kv.history);
     api_send_end(c);
 }
 
