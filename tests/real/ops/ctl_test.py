@@ -718,6 +718,7 @@ def page():
              "    keelfs log KEY                  # what became of a key, the newest first; -p values, --authors",
              "    keelfs diff REV [REV] PREFIX    # what differs between two revisions, or one and now",
              "    keelfs revert KEY --to REV      # puts back what was there; --prefix for all keys below",
+             "    keelfs history-budget [on|off]  # shows or sets automatic compaction; --min-age (HISTORY.md)",
              "    keelfs top                      # members, leader, rates, latencies, sizes, alarms, busiest prefixes",
              "",
              "The first three know what is not compacted. `top` works with stock etcd, too, as far as its `Status` "
