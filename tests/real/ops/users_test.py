@@ -314,7 +314,7 @@ def a_member_without_a_quorum_trusts_no_token_for_administration(base: str) -> N
         with concurrent.futures.ThreadPoolExecutor(len(paths)) as pool:
             answers = pool.map(lambda path: ask(late, path, {}, old), paths)
         for path, answer in zip(paths, answers):
-            expect(re.search("no quorum to check the token|timed out", str(answer.get("error"))),
+            expect(re.search("cannot reach a quorum to check the token|timed out", str(answer.get("error"))),
                    "%s: %s" % (path, tap.short(answer)))
         c.start([leader])
         expect("invalid auth token" in str(ask(late, "maintenance/snapshot", {}, old)), "with a quorum")
