@@ -2,7 +2,7 @@
 """The history budget (docs/HISTORY.md): history never fills the store.
 
 The demonstration at its full size:
-    WRITES=1000000 KEELFS=build/cmd/keelfs tests/real/ops/budget_test.py "logs and files"
+    KEELFS_SOAK=1 WRITES=1000000 KEELFS=build/cmd/keelfs tests/real/ops/budget_test.py "logs and files"
 """
 
 import errno
