@@ -348,6 +348,10 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
     if (offset_in >= 0) {
         fs_handle_was_read(from, (uint64_t)offset_in, size, b.size);
     }
+    if (b.size == 0) { /* the kernel's size may be beyond this handle's end */
+        (void)fuse_reply_write(req, 0); /* or aborted */
+        return;
+    }
     write_begin(req, fs_handle_of(from->fs, out), b, offset_out,
                 out->flags & ~O_APPEND);
 }
