@@ -14,6 +14,7 @@
 
 #define ENROLLMENT_PORT 2381
 #define REQUEST_MS      30000
+#define ABSENT_MS       15000 /* of retries while no member responds */
 #define TOKEN_SIZE_MAX  4096
 
 const struct ctl_flag ctl_join_flags[] = {
@@ -82,13 +83,17 @@ static void read_address(const char *word, struct buf *to)
 static void ask(const struct args *a, const char *address,
                 struct pki_request *q, struct buf *response)
 {
-    const int64_t until_ns = loop_now_ns() + args_ms(a, "timeout") * 1000000;
+    const int64_t began_ns = loop_now_ns(), busy_ms = args_ms(a, "timeout");
+    const int64_t absent_ms = busy_ms < ABSENT_MS ? busy_ms : ABSENT_MS;
     struct fault why, shown = {""};
     enum status st;
     q->timeout_ms = REQUEST_MS;
-    while (((st = pki_ask(address, q, response, &why)) == ST_BUSY ||
-            st == ST_IO) &&
-           loop_now_ns() < until_ns) {
+    while ((st = pki_ask(address, q, response, &why)) == ST_BUSY ||
+           st == ST_IO) {
+        if ((loop_now_ns() - began_ns) / 1000000 >=
+            (st == ST_BUSY ? busy_ms : absent_ms)) {
+            break;
+        }
         if (strcmp(why.text, shown.text) != 0) {
             (void)fprintf(stderr, "Waiting for the cluster: %s\n", why.text);
             shown = why;

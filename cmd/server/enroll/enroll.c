@@ -100,8 +100,10 @@ static void maintain(struct enroll *e)
         const enum status swept = now.is_leader ? reconcile_cluster(a) : ST_OK;
         e->version = st == ST_OK && swept == ST_OK ? now.version : 0;
     }
-    /* The others may refuse this member because it missed a new CA. */
-    const bool fetches = !now.has_leader && loop_now_ns() >= e->fetch_ns;
+    /* The others may refuse this member because it missed a new CA, or was
+     * removed. */
+    const bool fetches =
+        now.is_unlisted || (!now.has_leader && loop_now_ns() >= e->fetch_ns);
     if (fetches && reconcile_fetch_ca(a, NULL, &why) == ST_MEMBER_NOT_FOUND) {
         loop_post(e->loop, &e->removal);
     }

@@ -121,16 +121,20 @@ static void read_status(struct loop_post *p)
     auth_facts(node_auth(r->node), BYTES_NONE, &facts);
     admin_status(node_admin(r->node), &s);
     uint64_t version = facts.revision * 31 + s.kv.leader;
+    bool is_unlisted = s.kv.members_count > 0;
     for (size_t i = 0; i < s.kv.members_count; i++) {
         const struct kv_member *m = &s.kv.members[i];
         version = version * 31 + m->id + strlen(m->name) * 2 + m->is_learner;
+        is_unlisted &= !m->is_self;
     }
-    r->status = (struct registry_status){.version = version,
-                                         .applied = s.raft_applied,
-                                         .has_leader = s.kv.leader != 0,
-                                         .is_leader = s.kv.role == KV_LEADER,
-                                         .is_learner = s.is_learner,
-                                         .is_enabled = facts.enabled};
+    r->status =
+        (struct registry_status){.version = version,
+                                 .applied = s.raft_applied,
+                                 .is_unlisted = is_unlisted,
+                                 .has_leader = s.kv.leader != 0 && !is_unlisted,
+                                 .is_leader = s.kv.role == KV_LEADER,
+                                 .is_learner = s.is_learner,
+                                 .is_enabled = facts.enabled};
     finish(r, ST_OK);
 }
 

@@ -37,6 +37,8 @@ void registry_free(struct registry *r);
 struct registry_status {
     uint64_t version; /* changes with users, roles, members and the leader */
     uint64_t applied;
+    bool
+        is_unlisted; /* it has applied its own removal; then it has no leader */
     bool has_leader, is_leader, is_learner, is_enabled;
 };
 enum status registry_status(struct registry *r,

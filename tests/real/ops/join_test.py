@@ -15,6 +15,7 @@ import ssl
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import harness  # noqa: F401
 import joined
@@ -396,6 +397,34 @@ def a_member_that_is_removed_while_it_is_off_stops_and_can_join_again(_):
     n3.join(n2, n2.token())
     expect_equal(member_names(n3), ["n1", "n2", "n3"])
     contains(n3.run("top", "--count", "1"), "n2")
+    for left in ([n2, n3], [n3]):  # the leader leaves each time
+        first = (n1, n2)[2 - len(left)]
+        own = re.search(r"^(\w+), started, %s," % first.name, n3.run("member", "list"), re.M)[1]
+        eventually(lambda: any(m.attempt("move-leader", own).returncode == 0 for m in (first, *left)), "the move")
+        first.run("leave")
+        expect_equal(member_names(n3), [m.name for m in left])
+
+
+@test(limit=240, soak=SLOW)
+def of_machines_that_race_with_one_token_one_joins(_):
+    n1, n2, n3, _ = three()
+    for attempt in range(5):
+        token, racers = n1.token("--mount-only"), machines(*"abcdef")
+        with ThreadPoolExecutor(6) as pool:
+            done = list(pool.map(lambda m, at: m.attempt("join", "--mount-only", at.address, token), racers,
+                                 [n1, n2, n3] * 2))
+        expect_equal(sorted(d.returncode for d in done), [0] + [1] * 5, "exit statuses")
+        expect_equal(sum(REFUSED_TOKEN in d.stderr for d in done), 5, "refusals")
+        expect_equal(len(n1.run("machine", "list").splitlines()), 4 + attempt, "machines")
+
+
+@test(limit=240, soak=SLOW)
+def new_tokens_fail_no_request_of_a_certificate_user(_):
+    n1, n2, n3, _ = three()
+    with ThreadPoolExecutor(8) as pool:
+        done = list(pool.map(lambda i: n1.attempt("token", "create") if i % 2 else
+                             (n2, n3)[i // 2 % 2].attempt("put", "/a", "1"), range(300)))
+    expect_equal([d.stderr for d in done if d.returncode != 0], [], "errors")
 
 
 @test(limit=240, soak=SLOW)
