@@ -7,8 +7,8 @@
 #include "lib/base/must.h"
 
 #define PKI_HASH_SIZE 65 /* with NUL */
-#define PKI_ID_SIZE   13 /* of a token and the machine that it admits, with NUL \
-                          */
+/* Of a token and the machine that it admits, with NUL. */
+#define PKI_ID_SIZE 13
 
 /* With the ID: a machine's user, and the name in its certificate. */
 #define PKI_MACHINE_USER "keelfs.machine."

@@ -242,8 +242,8 @@ def a_mount_only_machine_gets_its_prefix_until_it_is_removed(_):
     with socket.create_connection(("127.0.0.1", n1.port)) as plain:
         connection = http.client.HTTPConnection("127.0.0.1")
         connection.sock = joined.context(n1, web).wrap_socket(plain, server_hostname="127.0.0.1")
-        connection.request("GET", "/version")
-        contains(connection.getresponse().read().decode(), "etcdserver")
+        connection.request("GET", "/metrics")
+        contains(connection.getresponse().read().decode(), "etcd_server_has_leader")
         n1.run("machine", "remove", "web")
         connection.sock.settimeout(10 * tap.SLOW)
         expect_equal(connection.sock.recv(1), b"", "an open connection after the removal")
@@ -328,6 +328,9 @@ def clients_and_the_web_page_use_issued_certificates_across_a_new_ca(_):
     page.sock.settimeout(20 * tap.SLOW)
     expect_equal(page.sock.recv(1), b"", "a connection from before the new CA")
     expect(unused.split("-")[2] not in n1.run("token", "list"), "a token of the old CA is left")
+    n1.run("user", "delete", "app")
+    contains(n1.run("get", "/app/a", "--dial-timeout=100ms", *joined.credentials(n1.root + "/new", "client"), status=1),
+             "revoked")
 
 
 @test(limit=240, soak=SLOW)
@@ -446,6 +449,11 @@ def reloads_and_restores_keep_the_cluster_closed_and_usable(_):
 
     for machine in (n1, n2, n3):
         machine.stop()
+    n1.environment["ETCD_FORCE_NEW_CLUSTER"] = "true"
+    n1.start()
+    del n1.environment["ETCD_FORCE_NEW_CLUSTER"]
+    eventually(lambda: len(n1.run("machine", "list").splitlines()) == 1, "the end of the lost members")
+    n1.stop()
     restore(n2)  # with its own certificates
     contains(n2.run("ca", "rotate"), "CA 3 issues")
     n3.run("leave", "--force")
