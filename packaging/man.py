@@ -15,7 +15,8 @@ SEE_ALSO = r"""
 .BR etcdctl (1),
 and the manual in /usr/share/doc/keelfs:
 .I FILESYSTEM.md
-(the behavior of files, watches, locks and leases),
+(the behavior of files),
+.IR MOUNT\-OPTIONS.md ,
 .I INSTALL.md
 and
 .I OPERATIONS.md

@@ -1,4 +1,4 @@
-"""The allowed differences from a local disk. docs/FILESYSTEM.md shows the same table.
+"""The allowed differences from a local disk. README.md shows the same table.
 
 Code that makes an exception names its row in a comment: `# allowed: ID`."""
 

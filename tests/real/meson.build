@@ -75,6 +75,7 @@ real_tests = {
   'ops/ui': [600, []],
   'fs/txn': [240, []],
   'fs/control': [120, []],
+  'fs/manual': [180, []],
   'fs/mounting': [400, []],
   'ops/users': [300, []],
   'fs/mount_users': [120, []],

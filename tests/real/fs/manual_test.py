@@ -1,0 +1,83 @@
+#!/usr/bin/env python3
+"""The manual's pages about the filesystem match the product.
+
+An example is an indented line `$ COMMAND` followed by its output, in which `…` matches any text.
+Each page's examples run in one shell, in the root of a new member's mount."""
+
+import os
+import re
+import subprocess
+
+import harness  # noqa: F401
+import rig
+import served
+import tap
+from tap import expect, expect_equal, test
+
+ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..")
+PAGES = ("FILESYSTEM", "MOUNT-OPTIONS", "INOTIFY", "ATTRIBUTES", "CONTROL", "LOCKS", "PROGRAMS")
+END = "<end of output>"
+
+
+def text_of(path):
+    with open(os.path.join(ROOT, path)) as f:
+        return f.read()
+
+
+def run_examples(base, steps):
+    member = served.members_of(base, 1)[0]
+    member.mounts = [os.path.join(base, "m")]
+    os.mkdir(member.mounts[0])
+    env = {"PATH": os.path.dirname(rig.keelfs()) + ":" + os.environ["PATH"],
+           "ETCDCTL_ENDPOINTS": member.url, "ETCDCTL_COMMAND_TIMEOUT": "60s"}
+    script = "".join("%s\necho '%s'\n" % (command, END) for command, _ in steps)
+    with served.Running([member]):
+        tap.wait_until(lambda: has_authors(member.mounts[0]), 30, "the newest format")
+        done = subprocess.run(["bash", "-ec", script], cwd=member.mounts[0], env=env, stdin=subprocess.DEVNULL,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    for (command, shown), printed in zip(steps, done.stdout.split(END + "\n")):
+        pattern = ".*".join(map(re.escape, re.sub(r"(?m)^    ", "", shown).rstrip("\n").split("…")))
+        expect(re.fullmatch(pattern, printed.rstrip("\n")), "%s\nprints\n%s\ninstead of\n%s" % (command, printed, shown))
+    expect_equal(done.returncode, 0, "the status after\n" + done.stdout)
+
+
+def has_authors(root):
+    with open(root + "/probe", "w") as f:
+        f.write("x")
+    try:
+        return os.getxattr(root + "/probe", "user.keelfs.author")
+    except OSError:
+        return False
+    finally:
+        os.unlink(root + "/probe")
+
+
+@test(limit=120, needs=("getfattr", "flock", "inotifywait", "sqlite3"))
+def the_examples_print_what_the_pages_show(base):
+    count = 0
+    for page in PAGES:
+        steps = re.findall(r"^    \$ (.*)\n((?:    [^$].*\n)*)", text_of("docs/%s.md" % page), re.M)
+        if steps:
+            run_examples(os.path.join(base, page), steps)
+        count += len(steps)
+    expect(count > 0, "the pages have no examples")
+
+
+@test()
+def every_mount_option_of_the_help_is_on_the_page(_base):
+    section = served.keelfs("help", "mount")[1].split("Mount options:\n")[1].split("\n\n")[0]
+    names = set(re.findall(r"^  ([a-z_]+)", section, re.M))
+    cells = " ".join(re.findall(r"^\| (`.*?) \|", text_of("docs/MOUNT-OPTIONS.md"), re.M))
+    expect(names, "the help lists no options")
+    expect_equal(names - set(re.findall(r"`([a-z_]+)", cells)), set(), "options that the table lacks")
+
+
+@test()
+def the_page_has_the_default_temporary_names(_base):
+    shown = " ".join(re.findall(r"^    (\S.*)", text_of("docs/MOUNT-OPTIONS.md"), re.M)).split()
+    source = re.search(r'defaults\[\] =.*?";', text_of("fs/core/temp_names.c"), re.S).group()
+    expect_equal(sorted(shown), sorted("".join(re.findall(r'"(.*?)"', source)).split(":")))
+
+
+if __name__ == "__main__":
+    raise SystemExit(1 if tap.run(tap.parse(__doc__), rig.NoNode()) else 0)
