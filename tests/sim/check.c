@@ -350,7 +350,7 @@ static bool as_operation(const struct record *r, uint32_t key,
         to->kind = LINEAR_READ;
         to->value = r->listed[key];
         return r->answered && !r->serializable && r->asked == 0 &&
-               to->value != VALUE_EMPTY &&
+               to->value != VALUE_EMPTY && !r->vanished &&
                (r->kind == CALL_LIST ? !r->by_file : is_own);
     case CALL_COMPACT:
     case CALL_APPEND:

@@ -40,6 +40,44 @@ static bool is_being_made(const struct sim *s, const struct record *r,
     return false;
 }
 
+/* Whether a process renamed another file over it meanwhile. */
+static bool was_replaced(const struct sim *s, uint32_t key, int64_t since,
+                         int64_t until)
+{
+    for (size_t i = 0; i < s->history.count; i++) {
+        const struct record *r = &s->history.records[i];
+        const struct change *c = r->renames && r->key == key
+                                     ? changes_find(&s->all, key, r->value)
+                                     : NULL;
+        if (c != NULL && c->revision > since && c->revision <= until) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* As on a local disk, a file that loses its name during an open shows what
+ * another process on that mount then writes to it. */
+static bool read_removed_file(const struct sim *s, const struct record *r,
+                              int64_t since, int64_t until)
+{
+    const struct changes *all = &s->all;
+    bool removed = was_replaced(s, r->key, since, until);
+    for (size_t i = changes_at(all, since + 1);
+         i < all->count && all->list[i].revision <= until && !removed; i++) {
+        removed = all->list[i].key == r->key && all->list[i].value == 0;
+    }
+    const struct history *h = &s->history;
+    for (size_t i = 0; i < h->file_puts_count && removed; i++) {
+        const struct record *write = &h->records[h->file_puts[i]];
+        if (write->value == r->value) {
+            return write->key == r->key && write->at_mount == r->at_mount &&
+                   write->begin_ns <= r->end_ns && write->end_ns >= r->begin_ns;
+        }
+    }
+    return false;
+}
+
 static void check_read(struct sim *s, struct record *r, int64_t since,
                        int64_t until)
 {
@@ -53,6 +91,10 @@ static void check_read(struct sim *s, struct record *r, int64_t since,
         return;
     }
     const struct change *c = changes_find(all, r->key, r->value);
+    if (c == NULL && read_removed_file(s, r, since, until)) {
+        r->vanished = true;
+        return;
+    }
     if (c == NULL || c->revision > until) {
         sim_fail(s, "a process read %llu from key %u, which was not there yet",
                  (unsigned long long)r->value, r->key);
@@ -71,22 +113,6 @@ static void check_read(struct sim *s, struct record *r, int64_t since,
             return;
         }
     }
-}
-
-/* Whether a process renamed another file over it meanwhile. */
-static bool was_replaced(const struct sim *s, uint32_t key, int64_t since,
-                         int64_t until)
-{
-    for (size_t i = 0; i < s->history.count; i++) {
-        const struct record *r = &s->history.records[i];
-        const struct change *c = r->renames && r->key == key
-                                     ? changes_find(&s->all, key, r->value)
-                                     : NULL;
-        if (c != NULL && c->revision > since && c->revision <= until) {
-            return true;
-        }
-    }
-    return false;
 }
 
 /* What is written to a file that somebody unlinked meanwhile, or replaced, goes
