@@ -26,6 +26,7 @@ endif
 
 root = include_directories('.')
 threads = dependency('threads')
+math = meson.get_compiler('c').find_library('m')
 # Other people's headers ('system') are not ours to warn about.
 fuse = dependency('fuse3', version: '>=3.14', include_type: 'system')
 lmdb = dependency('lmdb', include_type: 'system')

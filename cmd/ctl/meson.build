@@ -1,4 +1,3 @@
-math = meson.get_compiler('c').find_library('m')
 # cmd/ links it into the binary: the objects here call some of cmd's.
 ctl_lib = static_library('ctl',
   'completion.c',

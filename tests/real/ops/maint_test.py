@@ -21,7 +21,7 @@ import rig
 import tap
 import waits
 from ports import free_ports
-from served import Member, Running, ctl, fill, hash_of, keelfs, members_of, status
+from served import Running, ctl, fill, hash_of, keelfs, members_of, status
 from tap import expect, expect_equal, test
 
 COUNT = 200
