@@ -299,7 +299,7 @@ class Episode:
             paths = c.arguments[0], os.path.join(os.path.dirname(c.arguments[1].rstrip("/")), ".")
             if any(got == self.local.run(call(c.mount, "lstat", path)) for path in paths):  # as root
                 return isinstance(got, Failed)
-        inodes = [self.model.find(c.arguments[i], False) for i in OPERATIONS[c.operation].targets]
+        inodes = [self.model.find(c.arguments[i].rstrip("/"), False) for i in OPERATIONS[c.operation].targets]
         if None in inodes or "EXCHANGE" in c.arguments:
             return False
         needs_directory = inodes[0].is_directory if c.operation == "rename" else c.operation == "rmdir"
