@@ -7,6 +7,8 @@
 #define GREETING_MS 3000
 /* A member is not left again so soon: the others may be no better. */
 #define SUSPECT_MS 500
+/* Writes are refused until a status names a leader. */
+#define LEADERLESS_MS 500
 
 static void set_timer(struct client *c, int64_t ms)
 {
@@ -46,7 +48,9 @@ void member_renew(struct client *c)
 
 static void member_known(struct client *c)
 {
-    set_timer(c, c->options.status_ms);
+    const bool hurries =
+        c->facts.leader == 0 && c->options.status_ms > LEADERLESS_MS;
+    set_timer(c, hurries ? LEADERLESS_MS : c->options.status_ms);
     if (c->channel.state != CHANNEL_GREETING) {
         return;
     }

@@ -14,6 +14,13 @@ client_lib = static_library('client',
   'stall.c',
   'value.c',
   'watch.c',
+  'cache/batch.c',
+  'cache/cache.c',
+  'cache/contact.c',
+  'cache/database.c',
+  'cache/directory.c',
+  'cache/record.c',
+  'cache/writer.c',
   'mirror/difference.c',
   'mirror/feed.c',
   'mirror/keys.c',
@@ -21,7 +28,7 @@ client_lib = static_library('client',
   'mirror/plan.c',
   'mirror/progress.c',
   include_directories: root,
-  dependencies: [base_dep, kv_dep, net_dep, proto_dep])
+  dependencies: [base_dep, kv_dep, net_dep, proto_dep, lmdb])
 client_dep = declare_dependency(link_with: client_lib,
   include_directories: root,
-  dependencies: [base_dep, kv_dep, net_dep, proto_dep])
+  dependencies: [base_dep, kv_dep, net_dep, proto_dep, lmdb])

@@ -281,10 +281,9 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
     mirror_moved_on(m);
 }
 
-static void on_events(struct kv_watch *watch, const struct kv_event *events,
-                      size_t count, struct kv_header header)
+void mirror_apply_events(struct mirror *m, const struct kv_event *events,
+                         size_t count, struct kv_header header)
 {
-    struct mirror *m = container_of(watch, struct mirror, feed);
     m->header.cluster_id = header.cluster_id;
     m->header.member_id = header.member_id;
     m->header.raft_term = header.raft_term;
@@ -295,6 +294,27 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
             i++;
         }
         take(m, events + first, i - first);
+    }
+}
+
+static void on_events(struct kv_watch *watch, const struct kv_event *events,
+                      size_t count, struct kv_header header)
+{
+    struct mirror *m = container_of(watch, struct mirror, feed);
+    if (m->gate != NULL) {
+        m->gate->on_events(m->gate, events, count, header);
+    } else {
+        mirror_apply_events(m, events, count, header);
+    }
+}
+
+static void report_failure(struct mirror *m, enum status st)
+{
+    if (m->gate != NULL) {
+        m->gate->on_response(m->gate, st);
+    }
+    if (m->options.on_state != NULL) {
+        m->options.on_state(m->options.arg, st);
     }
 }
 
@@ -313,6 +333,7 @@ static void on_end(struct kv_watch *watch, enum status why,
     struct mirror *m = container_of(watch, struct mirror, feed);
     (void)compact_revision;
     m->feeds = false;
+    mirror_feed_stop(m);
     if (m->stopping) {
         return;
     }
@@ -327,9 +348,7 @@ static void on_end(struct kv_watch *watch, enum status why,
         m->has_locks ? begin_load(m) : begin_watch(m);
         return;
     }
-    if (m->options.on_state != NULL) {
-        m->options.on_state(m->options.arg, why);
-    }
+    report_failure(m, why);
     retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
 }
 
@@ -379,7 +398,7 @@ static void take_item(struct mirror *m, const struct kv_item *item,
         return;
     }
     m->is_intact &= loads_locks(m); /* those differ with the server's version */
-    if (m->was_loaded || old != NULL) {
+    if (m->was_loaded || old != NULL || m->gate != NULL) {
         mirror_difference_add(&m->difference, item);
         return;
     }
@@ -390,7 +409,7 @@ static void take_item(struct mirror *m, const struct kv_item *item,
 
 static void ask_page(struct mirror *m);
 
-static void loaded(struct mirror *m)
+void mirror_apply_load(struct mirror *m)
 {
     mirror_difference_apply(m);
     const bool is_history_lost = m->was_loaded && !m->is_intact;
@@ -412,6 +431,15 @@ static void loaded(struct mirror *m)
         m->options.on_state(m->options.arg, ST_OK);
     }
     mirror_moved_on(m);
+}
+
+static void loaded(struct mirror *m)
+{
+    if (m->gate != NULL) {
+        m->gate->on_load(m->gate);
+    } else {
+        mirror_apply_load(m);
+    }
 }
 
 /* Ends a request of the load.  False: the load starts over, now or later. */
@@ -439,8 +467,8 @@ static bool accept_response(struct mirror *m)
         return false;
     }
     if (call->status != ST_OK) {
-        if (!is_missing && m->options.on_state != NULL) {
-            m->options.on_state(m->options.arg, call->status);
+        if (!is_missing) {
+            report_failure(m, call->status);
         }
         retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
         return false;
@@ -549,6 +577,9 @@ static void ask_page(struct mirror *m)
 
 static void reset_load(struct mirror *m)
 {
+    if (m->gate != NULL) {
+        (void)m->gate->drop(m->gate);
+    }
     mirror_difference_clear(&m->difference);
     m->skips_keys = false;
     m->same_until = 0;
@@ -635,8 +666,18 @@ void mirror_feed_begin(struct mirror *m)
     begin_load(m);
 }
 
+void mirror_resume_from(struct mirror *m, int64_t revision)
+{
+    m->revision = m->header.revision = revision;
+    m->was_loaded = m->is_intact = true;
+    mirror_on_gap(m);
+}
+
 void mirror_feed_stop(struct mirror *m)
 {
+    if (m->gate != NULL && m->gate->drop(m->gate) && !m->stopping) {
+        retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
+    }
     if (m->feeds) {
         kv_unwatch(m->remote, &m->feed);
         m->feeds = false;

@@ -50,6 +50,7 @@ struct mirror_keys {
     struct hmap groups;
     struct list recent; /* the one used last at the end */
     size_t recent_size;
+    bool keeps_all;   /* values, however many */
     bool loads;       /* what comes was there before */
     int64_t revision; /* of the change that is being made to the copy */
 };
@@ -167,6 +168,7 @@ struct mirror_ask {
     bool is_txn;
     bool plain; /* as the store was when the transaction was planned */
     bool synced;
+    bool is_recalled; /* its fetch was cancelled for the last known state */
     bool asked_times; /* of the directory that it is about */
     bool fetched;     /* it has asked for values before */
     bool holds;       /* events back, so that its fetch cannot be overtaken */
@@ -199,7 +201,25 @@ struct mirror_difference {
     size_t count, capacity;
 };
 
+#define MIRROR_UNREACHABLE_MS 5000
+
+/* A cache (client/cache/).  The feed hands it what arrives, and it calls the
+ * mirror_apply_...() functions later, in the same order. */
+struct mirror_gate {
+    void (*on_events)(struct mirror_gate *gate, const struct kv_event *events,
+                      size_t count, struct kv_header header);
+    void (*on_progress)(struct mirror_gate *gate, int64_t revision);
+    void (*on_load)(struct mirror_gate *gate);
+    /* Forgets what is not applied yet.  True: that was a load. */
+    bool (*drop)(struct mirror_gate *gate);
+    /* The outcome of a linearizable read, or a failure of the feed. */
+    void (*on_response)(struct mirror_gate *gate, enum status st);
+    int64_t unreachable_since_ns; /* as in kv_status */
+    bool is_refused;              /* there is no last known state meanwhile */
+};
+
 struct mirror {
+    struct mirror_gate *gate; /* NULL: none */
     struct kv kv;
     struct kv *remote;
     struct mirror_options options;
@@ -259,6 +279,16 @@ static inline int64_t mirror_has(const struct mirror *m)
     return m->same_until > m->revision ? m->same_until : m->revision;
 }
 
+static inline bool mirror_has_last_known(const struct mirror *m)
+{
+    return m->gate != NULL && m->was_loaded && !m->gate->is_refused;
+}
+
+static inline bool mirror_is_stale(const struct mirror *m)
+{
+    return mirror_has_last_known(m) && m->gate->unreachable_since_ns != 0;
+}
+
 /* Requests are looked at at the end of the turn. */
 void mirror_look(struct mirror *m);
 
@@ -279,6 +309,7 @@ int64_t mirror_wall_ns(void);
 /* Somebody waits for the copy to have that revision. */
 void mirror_progress_ask(struct mirror *m, int64_t revision);
 void mirror_progress_came(struct kv_watch *watch, int64_t revision);
+void mirror_apply_progress(struct mirror *m, int64_t revision);
 /* A timer: the feed must not resume from a revision that is long compacted. */
 void mirror_progress_refresh(void *mirror);
 
@@ -296,6 +327,11 @@ void mirror_tell(struct mirror *m, const struct kv_event *events, size_t count,
  * leaves the attributes alone. */
 struct kv_event mirror_put(struct mirror *m, const struct kv_item *item,
                            const struct mirror_change *c, int64_t now_ns);
+void mirror_apply_events(struct mirror *m, const struct kv_event *events,
+                         size_t count, struct kv_header header);
+void mirror_apply_load(struct mirror *m);
+/* The copy of a new mirror has been filled with the state at that revision. */
+void mirror_resume_from(struct mirror *m, int64_t revision);
 /* Loads the lock records, and feeds them from then on. */
 void mirror_feed_locks(struct mirror *m);
 void mirror_feed_begin(struct mirror *m);

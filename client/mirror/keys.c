@@ -158,7 +158,7 @@ static void keep(struct mirror_keys *k, struct mirror_entry *e,
     e->value = value;
     k->recent_size += value->size;
     list_push(&k->recent, &e->recent);
-    while (k->recent_size > MIRROR_VALUES_SIZE_MAX &&
+    while (!k->keeps_all && k->recent_size > MIRROR_VALUES_SIZE_MAX &&
            k->recent.next != &e->recent) {
         mirror_drop_value(
             k, container_of(k->recent.next, struct mirror_entry, recent));

@@ -85,14 +85,36 @@ static void ask_free(struct mirror_ask *a)
     free(a);
 }
 
+/* A read that may get the last known state outlasts its failed attempts. */
+static bool retries(const struct mirror_ask *a, enum status st)
+{
+    const struct mirror *m = a->mirror;
+    return (st == ST_NO_LEADER || st == ST_TIMEOUT ||
+            (st == ST_CANCELED && a->is_recalled)) &&
+           (a->stage == ASK_SYNCING || a->stage == ASK_FETCHING) &&
+           a->call != NULL && a->call->last_known && !m->stopping &&
+           mirror_has_last_known(m) && loop_now_ns() < a->deadline_ns;
+}
+
 /* `done` may begin others, and free the call. */
 static void answer(struct mirror_ask *a, enum status st)
 {
     struct kv_call *call = a->call;
+    if (retries(a, st)) {
+        hold_events(a, false);
+        a->stage = ASK_NEW;
+        a->needs = 0;
+        a->is_recalled = false;
+        mirror_look(a->mirror);
+        return;
+    }
     list_remove(&a->link); /* nobody finds it while `done` runs */
     if (call != NULL) {
         call->status = st;
         call->header = a->mirror->header;
+        if (mirror_is_stale(a->mirror)) { /* a load may be half done */
+            call->header.revision = a->mirror->revision;
+        }
         call->state = NULL;
         call->done(call);
     }
@@ -627,6 +649,9 @@ static void sync_done(struct kv_call *call)
           call->header.cluster_id != m->header.cluster_id))) {
         distrust(m);
     }
+    if (m->gate != NULL) {
+        m->gate->on_response(m->gate, st);
+    }
     bool more = true;
     while (more) { /* `done` may do anything to the list */
         more = false;
@@ -703,6 +728,9 @@ static void run(struct mirror_ask *a)
 
 static bool is_serializable(const struct mirror_ask *a)
 {
+    if (a->mirror->gate != NULL && a->mirror->gate->is_refused) {
+        return false; /* the cluster decides */
+    }
     if (!a->is_txn) {
         return range_of(a)->spec.serializable;
     }
@@ -727,11 +755,53 @@ static bool can_run(const struct mirror_ask *a)
            (!a->is_txn || message_txn_is_read(&txn_of(a)->spec));
 }
 
+/* From the copy as it is, or not at all. */
+static bool read_last_known(struct mirror_ask *a)
+{
+    struct mirror *m = a->mirror;
+    struct kv_keys missing;
+    if (!a->is_txn) {
+        struct kv_range *r = range_of(a);
+        return !kv_are_locks(&r->spec.keys) && r->spec.time_ns == 0 &&
+               (r->spec.revision <= 0 || r->spec.revision == m->revision) &&
+               mirror_query(&m->keys, &a->arena, &r->spec, &r->result);
+    }
+    struct kv_txn *t = txn_of(a);
+    return !is_past(a) && !compares_locks(&t->spec) &&
+           (m->plain ? mirror_plan : mirror_plan_whole)(
+               &m->keys, &a->arena, &t->spec, &a->plan) == ST_OK &&
+           !a->plan.writes && a->plan.changes_count == 0 &&
+           mirror_plan_results(&m->keys, &a->arena, &a->plan, &t->result,
+                               &missing);
+}
+
+/* True: the request has been answered. */
+static bool run_stale(struct mirror_ask *a)
+{
+    if (a->call == NULL || a->stage >= ASK_SENT || a->done ||
+        !(a->call->last_known || is_serializable(a))) {
+        return false;
+    }
+    if (a->stage == ASK_FETCHING) {
+        if (a->call->last_known) {
+            a->is_recalled = true;
+            kv_cancel(a->mirror->remote, &a->inner.range.call);
+        }
+        return false;
+    }
+    a->stage = ASK_WAITING;
+    answer(a, read_last_known(a) ? ST_OK : ST_TIMEOUT);
+    return true;
+}
+
 /* Whatever can go on does; one at a time, since `done` may end others. */
 static bool run_one(struct mirror *m)
 {
     list_each (at, &m->asks) {
         struct mirror_ask *a = container_of(at, struct mirror_ask, link);
+        if (mirror_is_stale(m) && run_stale(a)) {
+            return true;
+        }
         if (a->stage == ASK_NEW) {
             a->synced = is_serializable(a);
             if (!a->is_txn && !a->synced) {
@@ -875,6 +945,10 @@ static void lease_done(struct kv_call *call)
 static void lease(struct kv *kv, struct kv_lease *l)
 {
     struct mirror_ask *a = ask_new(mirror_of(kv), &l->call);
+    if (l->call.last_known && mirror_is_stale(a->mirror)) {
+        give_up(a, ST_NO_LEADER);
+        return;
+    }
     a->inner.lease = *l;
     a->inner.lease.call = (struct kv_call){.done = lease_done,
                                            .timeout_ms = l->call.timeout_ms,
@@ -933,6 +1007,15 @@ static void status(struct kv *kv, struct kv_status *ret)
         ret->value_bytes_max = ret->behind_min = 0;
     }
     ret->keys_count = m->keys.entries.count;
+    if (m->gate != NULL) {
+        ret->unreachable_since_ns = m->gate->unreachable_since_ns;
+        ret->has_last_known = mirror_has_last_known(m);
+        ret->detection_ms = MIRROR_UNREACHABLE_MS + 2000; /* timers are late */
+        ret->writable &= ret->unreachable_since_ns == 0;
+        if (ret->header.cluster_id == 0) {
+            ret->header.cluster_id = m->header.cluster_id;
+        }
+    }
 }
 
 static const struct kv_ops ops = {.range = range,

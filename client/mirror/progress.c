@@ -61,6 +61,15 @@ void mirror_progress_ask(struct mirror *m, int64_t revision)
 void mirror_progress_came(struct kv_watch *watch, int64_t revision)
 {
     struct mirror *m = container_of(watch, struct mirror, feed);
+    if (m->gate != NULL) {
+        m->gate->on_progress(m->gate, revision);
+    } else {
+        mirror_apply_progress(m, revision);
+    }
+}
+
+void mirror_apply_progress(struct mirror *m, int64_t revision)
+{
     if (revision > m->revision) {
         m->revision = m->header.revision = revision;
         mirror_moved_on(m);

@@ -27,6 +27,7 @@ fuzz_targets = {
   'membership': [[], [node_dep]],
   'member': ['directory.c', [node_dep]],
   'kv_request': [[], [proto_dep, client_dep]],
+  'cache_record': [[], [client_dep]],
   'client_answer': [[], [proto_dep, client_dep]],
 }
 # Those that open a store each time replay fewer mutations in the fast ring.

@@ -14,10 +14,12 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "client/cache/cache.h"
 #include "client/client.h"
 #include "client/mirror/mirror.h"
 #include "cmd/common/signals.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/mount_options.h"
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/renewal.h"
@@ -26,7 +28,12 @@
 #include "cmd/server/host.h"
 #include "cmd/server/mounts.h"
 #include "lib/base/buf.h"
+#include "lib/base/codec.h"
 #include "lib/base/log.h"
+#include "lib/net/tls/tls_expiry.h"
+
+/* How long a mount with a saved state waits for the cluster's verdict. */
+#define CACHED_START_NS INT64_C(1000000000)
 
 const struct ctl_flag ctl_mount_flags[] = {
     {"options", 'o', CTL_TEXT, "",
@@ -49,6 +56,11 @@ struct mounting {
     struct loop *loop;
     struct client *client;
     struct mirror *mirror;
+    struct cache *cache; /* NULL: none */
+    struct mount_options own;
+    int cache_directory; /* -1: none */
+    struct buf cache_owner;
+    int64_t cached_start_ns;
     struct mounts *mounts;
     struct renewal *renewal;
     struct loop_timer *patience;
@@ -87,8 +99,12 @@ static struct expiry_set certificates_of(const struct mounting *m)
 
 static void warnings(void *arg, struct buf *to)
 {
-    const struct expiry_set certificates = certificates_of(arg);
+    const struct mounting *m = arg;
+    const struct expiry_set certificates = certificates_of(m);
     expiry_warnings(&certificates, to);
+    if (m->cache != NULL) {
+        cache_warnings(m->cache, to);
+    }
 }
 
 static void metrics(void *arg, struct buf *to)
@@ -119,10 +135,22 @@ static void log_history_lost(int64_t old_revision, int64_t new_revision)
              (long long)old_revision, (long long)new_revision);
 }
 
+static void log_cache(bool is_warning, const char *text)
+{
+    if (is_warning) {
+        log_warn("%s", text);
+    } else {
+        log_info("%s", text);
+    }
+}
+
 /* Only a mount that is starting gives up: credentials can be repaired. */
 static void refused(void *arg, const char *why)
 {
     struct mounting *m = arg;
+    if (m->cache != NULL) {
+        cache_refuse(m->cache);
+    }
     if (m->mounts == NULL && !m->stopping) {
         log_error("access to the cluster was refused: %s; check --user and its "
                   "password and roles, --cert and --cacert",
@@ -137,7 +165,8 @@ static void copied(void *arg, enum status st)
     m->loaded |= st == ST_OK;
     if (m->mounts == NULL && (st == ST_DENIED || st == ST_USER_EMPTY)) {
         refused(m, status_text(st));
-    } else if (st != ST_OK && !m->stopping) {
+    } else if (st != ST_OK && !m->stopping &&
+               (m->cache == NULL || !cache_is_stale(m->cache))) {
         log_warn("cannot read the cluster's keys: %s",
                  m->error[0] != '\0' ? m->error : status_text(st));
     }
@@ -149,10 +178,15 @@ static void signalled(void *arg, int signal)
     stop(arg, 0);
 }
 
+static bool has_cached_state(const struct mounting *m)
+{
+    return m->cache != NULL && cache_has_state(m->cache);
+}
+
 static void waited(void *arg)
 {
     struct mounting *m = arg;
-    if (m->mounts == NULL) {
+    if (m->mounts == NULL && !has_cached_state(m)) {
         log_error("the cluster does not answer%s%s",
                   m->error[0] != '\0' ? ": " : "",
                   m->error[0] != '\0' ? m->error : "");
@@ -199,7 +233,9 @@ static bool turn_over(void *arg)
         }
         return false;
     }
-    if (!m->loaded) {
+    if (!m->loaded &&
+        !(has_cached_state(m) &&
+          (cache_is_stale(m->cache) || loop_now_ns() >= m->cached_start_ns))) {
         return false;
     }
     leave_terminal(m);
@@ -232,6 +268,30 @@ static struct kv_keys keys_of_prefix(struct mounting *m)
     buf_append(&m->prefix_end, prefix);
     m->prefix_end.data[prefix.size - 1]++; /* '/' */
     return (struct kv_keys){prefix, buf_bytes(&m->prefix_end)};
+}
+
+/* Without a login the client certificate names the user. */
+static void add_subject(void *owner, const struct tls_expiry *e)
+{
+    if (e->kind == TLS_LEAF) {
+        write_sized(owner, bytes_of(e->subject));
+    }
+}
+
+static void begin_cache(struct mounting *m, const struct args *a)
+{
+    write_sized(&m->cache_owner, m->options.prefix);
+    write_sized(&m->cache_owner, bytes_of(m->user != NULL ? m->user : ""));
+    if (m->user == NULL && m->tls != NULL) {
+        tls_expiry_each(m->tls, add_subject, &m->cache_owner);
+    }
+    const struct cache_options options = {.directory = m->cache_directory,
+                                          .size_max = m->own.cache_max,
+                                          .owner = buf_bytes(&m->cache_owner),
+                                          .endpoints = bytes_of(a->words[0]),
+                                          .log = log_cache};
+    m->cache = cache_new(m->mirror, &options);
+    m->cached_start_ns = loop_now_ns() + CACHED_START_NS;
 }
 
 static enum status begin(struct mounting *m, const struct args *a,
@@ -281,6 +341,9 @@ static enum status begin(struct mounting *m, const struct args *a,
                                       .on_history_lost = log_history_lost,
                                       .arg = m};
     m->mirror = mirror_new(m->loop, client_kv(m->client), &mo);
+    if (m->options.available || m->cache_directory >= 0) {
+        begin_cache(m, a);
+    }
     m->hook = (struct loop_hook){.run = turn_over, .arg = m};
     loop_hook_add(m->loop, &m->hook);
     m->patience = loop_timer_new(m->loop, waited, m);
@@ -299,6 +362,8 @@ static void end(struct mounting *m)
         loop_hook_remove(&m->hook);
     }
     client_free(m->client);
+    cache_free(m->cache);
+    buf_fini(&m->cache_owner);
     mirror_free(m->mirror);
     expiry_log_free(m->expiry_log);
     loop_timer_free(m->patience);
@@ -401,7 +466,8 @@ static void take_user(struct mounting *m, const struct args *a)
 
 int ctl_mount(const struct args *a)
 {
-    struct mounting m = {.ready = -1, .log = -1, .terminal = -1};
+    struct mounting m = {
+        .cache_directory = -1, .ready = -1, .log = -1, .terminal = -1};
     struct fault fault;
     const bool has_joined = args_given(a, "pki-dir");
     if (a->words_count != (has_joined ? 1 : 2)) {
@@ -422,18 +488,17 @@ int ctl_mount(const struct args *a)
     m.host = host_of(metrics, &m);
     m.host.warnings = warnings;
     m.options.host = &m.host;
-    if (fs_options_parse(args_text(a, "options"), &m.options, &fault) !=
-        ST_OK) {
+    if (mount_options_parse(args_text(a, "options"), &m.own, &m.options,
+                            &fault) != ST_OK) {
+        mount_options_fini(&m.own);
         (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
         return 2;
     }
-    if (m.options.available) {
-        (void)fputs("keelfs mount: consistency=available works only on a "
-                    "member's mount: use linearizable or serializable\n",
-                    stderr);
-        return 2;
-    }
-    if (fs_mount_check(a->words[a->words_count - 1], &fault) != ST_OK) {
+    if (fs_mount_check(a->words[a->words_count - 1], &fault) != ST_OK ||
+        (m.own.cache_dir != NULL &&
+         cache_open_directory(m.own.cache_dir, &m.cache_directory, &fault) !=
+             ST_OK)) {
+        mount_options_fini(&m.own);
         (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
         return 1;
     }
@@ -445,6 +510,7 @@ int ctl_mount(const struct args *a)
     take_user(&m, a);
     const int exit_status =
         args_bool(a, "foreground") ? serve(&m, a) : serve_behind(&m, a);
+    mount_options_fini(&m.own);
     tls_free(m.tls);
     free(endpoints);
     free(m.user);

@@ -1,0 +1,97 @@
+/* Decides when the cluster is unreachable: every endpoint has failed, or no
+ * linearizable read has succeeded for MIRROR_UNREACHABLE_MS of trying. */
+
+#include "client/cache/internal.h"
+#include "client/client.h"
+
+#define TICK_NS (250 * NS_PER_MS)
+#define IDLE_NS (5000 * NS_PER_MS)
+/* The client leaves a member that lets a request time out, which leaves time to
+ * try another one. */
+#define PROBE_MS 2000
+
+/* Only once the client knows the leader, so that writes work too. */
+static void end_staleness(struct cache *c)
+{
+    if (client_reach(c->mirror->options.client, NULL) == CLIENT_CONNECTED) {
+        c->gate.unreachable_since_ns = 0;
+        cache_log(c, false, "the cluster is reachable");
+    }
+}
+
+void cache_on_response(struct mirror_gate *gate, enum status st)
+{
+    struct cache *c = container_of(gate, struct cache, gate);
+    if (st == ST_DENIED || st == ST_USER_EMPTY || st == ST_AUTH_FAILED) {
+        cache_refuse(c);
+    } else if (st == ST_OK) {
+        c->doubt_ns = 0;
+        c->contact_ns = mirror_wall_ns();
+        if (gate->unreachable_since_ns != 0) {
+            end_staleness(c);
+        }
+    }
+}
+
+static void probed(struct kv_call *call)
+{
+    struct cache *c = container_of(call, struct cache, probe.call);
+    c->is_probing = false;
+    c->gate.is_refused &= call->status != ST_OK;
+    cache_on_response(&c->gate, call->status);
+}
+
+/* It covers the whole range, so it also checks the permission. */
+static void probe(struct cache *c, int64_t now_ns)
+{
+    const struct mirror *m = c->mirror;
+    c->probe =
+        (struct kv_range){.call = {.done = probed, .timeout_ms = PROBE_MS},
+                          .spec = {.keys = m->options.keys[0],
+                                   .limit = 1,
+                                   .keys_only = !m->plain,
+                                   .count_only = m->plain,
+                                   .count_bounded = true}};
+    c->is_probing = true;
+    c->probed_ns = now_ns;
+    c->doubt_ns = c->doubt_ns != 0 ? c->doubt_ns : now_ns;
+    kv_range(m->remote, &c->probe);
+}
+
+void cache_check_contact(void *cache)
+{
+    struct cache *c = cache;
+    struct mirror *m = c->mirror;
+    if (m->stopping) {
+        return;
+    }
+    const int64_t now_ns = loop_now_ns();
+    const enum client_reach reach = client_reach(m->options.client, NULL);
+    const bool is_calm = reach == CLIENT_CONNECTED && c->doubt_ns == 0 &&
+                         c->gate.unreachable_since_ns == 0 &&
+                         !c->gate.is_refused && list_is_empty(&m->asks);
+    /* A process that was stopped has not been trying meanwhile. */
+    if (c->doubt_ns != 0 && now_ns - c->ticked_ns > 4 * TICK_NS) {
+        c->doubt_ns += now_ns - c->ticked_ns;
+    }
+    c->ticked_ns = now_ns;
+    if (!c->is_probing && (!is_calm || now_ns - c->probed_ns >= IDLE_NS)) {
+        probe(c, now_ns);
+    }
+    if (client_is_refused(m->options.client)) {
+        c->gate.unreachable_since_ns = 0;
+    } else if (c->gate.unreachable_since_ns == 0 && !c->gate.is_refused &&
+               (reach == CLIENT_UNREACHABLE ||
+                (c->doubt_ns != 0 &&
+                 now_ns - c->doubt_ns >= MIRROR_UNREACHABLE_MS * NS_PER_MS))) {
+        c->gate.unreachable_since_ns = c->contact_ns;
+        if (cache_has_state(c)) {
+            cache_log(c, true,
+                      "the cluster is unreachable: serving the last known "
+                      "state (revision %lld), read-only",
+                      (long long)m->revision);
+        }
+        mirror_look(m);
+    }
+    loop_timer_at(c->timer, now_ns + TICK_NS); /* also wakes cache_advance() */
+}

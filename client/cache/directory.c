@@ -1,0 +1,92 @@
+/* The directory of a cache: private, and used by one mount at a time. */
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/cache/cache.h"
+
+/* The process of a mount ends a moment after umount has returned. */
+#define LOCK_ATTEMPTS 150
+#define LOCK_PAUSE_US 20000
+
+static void make_directories(const char *path)
+{
+    char *parent = strdup(path);
+    for (char *at = parent; (at = strchr(at + 1, '/')) != NULL;) {
+        *at = '\0';
+        (void)mkdir(parent, at[1] == '\0' ? 0700 : 0755);
+        *at = '/';
+    }
+    free(parent);
+}
+
+static bool has_other_files(const char *path)
+{
+    DIR *dir = opendir(path);
+    bool found = dir == NULL;
+    const struct dirent *e;
+    while (!found && (e = readdir(dir)) != NULL) {
+        found = strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 &&
+                strcmp(e->d_name, "lost+found") != 0;
+    }
+    if (dir != NULL) {
+        (void)closedir(dir);
+    }
+    return found;
+}
+
+static enum status claim(const char *path, int fd, struct fault *reterr)
+{
+    struct stat dir;
+    if (fstat(fd, &dir) != 0 || dir.st_uid != geteuid()) {
+        return fault_set(reterr, ST_DENIED,
+                         "cache_dir '%s' belongs to another user: choose "
+                         "another directory",
+                         path);
+    }
+    if ((dir.st_mode & 0777) != 0700 &&
+        (has_other_files(path) || fchmod(fd, 0700) != 0)) {
+        return fault_set(reterr, ST_DENIED,
+                         "cache_dir '%s' is not empty and does not have mode "
+                         "0700: choose a new directory, or change its mode",
+                         path);
+    }
+    for (int i = 0; flock(fd, LOCK_EX | LOCK_NB) != 0; i++) {
+        if (errno != EWOULDBLOCK) {
+            return fault_sys(reterr, errno, "cannot lock cache_dir '%s'", path);
+        }
+        if (i == LOCK_ATTEMPTS) {
+            return fault_set(reterr, ST_BUSY,
+                             "cache_dir '%s' is in use by another mount: give "
+                             "each mount its own directory",
+                             path);
+        }
+        (void)usleep(LOCK_PAUSE_US);
+    }
+    return ST_OK;
+}
+
+enum status cache_open_directory(const char *path, int *ret,
+                                 struct fault *reterr)
+{
+    must(path[0] != '\0');
+    make_directories(path);
+    const int fd = mkdir(path, 0700) == 0 || errno == EEXIST
+                       ? open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+                       : -1;
+    if (fd < 0) {
+        return fault_sys(reterr, errno, "cannot open cache_dir '%s'", path);
+    }
+    const enum status st = claim(path, fd, reterr);
+    if (st == ST_OK) {
+        *ret = fd;
+    } else {
+        (void)close(fd);
+    }
+    return st;
+}

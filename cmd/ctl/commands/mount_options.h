@@ -1,0 +1,20 @@
+/* The options of `keelfs mount -o`: the filesystem's, and those of its cache.
+ */
+#ifndef CMD_CTL_COMMANDS_MOUNT_OPTIONS_H
+#define CMD_CTL_COMMANDS_MOUNT_OPTIONS_H
+
+#include "fs/fs.h"
+
+struct mount_options {
+    char *cache_dir; /* NULL: none */
+    uint64_t cache_max;
+    struct buf others; /* fs_options borrows from it */
+};
+
+/* Parses over *ret_fs.  *ret needs mount_options_fini() even after an error. */
+enum status mount_options_parse(const char *text, struct mount_options *ret,
+                                struct fs_options *ret_fs,
+                                struct fault *reterr) MUST_USE;
+void mount_options_fini(struct mount_options *o);
+
+#endif
