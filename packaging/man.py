@@ -17,10 +17,11 @@ and the manual in /usr/share/doc/keelfs:
 .I FILESYSTEM.md
 (the behavior of files),
 .IR MOUNT\-OPTIONS.md ,
-.I INSTALL.md
+.I TUTORIAL.md
 and
-.I OPERATIONS.md
-(members, upgrades, backups, recovery).
+.IR TROUBLESHOOTING.md .
+.I README.md
+lists all pages.
 """
 
 ENVIRONMENT = r"""

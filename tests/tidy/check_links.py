@@ -32,7 +32,7 @@ def links(root: str, pages: list[str]) -> list[str]:
 def main() -> None:
     root, table = sys.argv[1], tidy.Table(sys.argv[2])
     folders = list(table.folders) + ["tests", "bench", "examples", "docs"]
-    pages = ["README.md"] + tidy.sources(root, folders, (".md",))
+    pages = sorted(name for name in os.listdir(root) if name.endswith(".md")) + tidy.sources(root, folders, (".md",))
     tap = tidy.Tap()
     tap.rule("pages lead to what is there", links(root, pages))
     tap.end()

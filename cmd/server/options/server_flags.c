@@ -358,8 +358,8 @@ const struct flag server_flags[] = {
          "Prioritize urgent requests"),
     USED(GATE, "read-leases", "false", "ReadLeases",
          "Let followers serve linearizable reads locally, while writes wait "
-         "for them; relies on clocks (see docs/OPERATIONS.md) and takes effect "
-         "once every member enables it"),
+         "for them; relies on clocks (see docs/CONSISTENCY.md) and takes "
+         "effect once every member enables it"),
     USED(DURATION, "corrupt-check-time", "0s", "",
          "Compare the members' KV hashes at this interval (at least 1m) as "
          "well as after compactions; 0 disables the periodic check"),

@@ -2,8 +2,7 @@
 """The commands beside stock etcdctl: each line is run by both, on two servers with
 the same history, and must say the same and end with the same status.
 
-docs/COMMANDS.md has etcdctl's commands and flags with ours beside them;
-`ctl_test.py --write-table` makes it anew."""
+docs/COMMANDS.md lists the commands and flags that only one of them has."""
 
 import json
 import os
@@ -11,7 +10,6 @@ import re
 import shlex
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 import urllib.request
@@ -707,73 +705,22 @@ def commands_of(program):
     return found, sorted(own - {"help"})
 
 
-def page():
-    """Commands of both, flags of both."""
-    (theirs, their_own), (ours, our_own) = commands_of("etcdctl"), commands_of("keelfs")
-    lines = ["# Commands", "",
-             "`keelfs` speaks to any etcd v3 cluster as etcdctl does: the same commands, flags, `ETCDCTL_` variables, "
-             "outputs and exit statuses. A link named `etcdctl` takes its place. `keelfs help COMMAND` explains each; "
-             "`source <(keelfs completion bash)` completes them.", "",
-             "Beyond etcdctl:", "",
-             "    keelfs log KEY                  # what became of a key, the newest first; -p values, --authors",
-             "    keelfs diff REV [REV] PREFIX    # what differs between two revisions, or one and now",
-             "    keelfs revert KEY --to REV      # puts back what was there; --prefix for all keys below",
-             "    keelfs history-budget [on|off]  # shows or sets automatic compaction; --min-age (HISTORY.md)",
-             "    keelfs top                      # members, leader, rates, latencies, sizes, alarms, busiest prefixes",
-             "",
-             "The first three know what is not compacted. `top` works with stock etcd, too, as far as its `Status` "
-             "and `/metrics` say; its columns: LAG, entries of the log that a member has yet to apply; RTT, how "
-             "long it took to answer `top`; REQUEST and FSYNC, the mean of clients' calls (of servers with "
-             "`--metrics=extensive`) and of syncs of the log since the last report. The busiest prefixes come from a "
-             "watch of all keys: its user must be allowed to read them, it brings here all that is written, and its "
-             "events are among those counted. In a pipe `top` prints one report.", "",
-             "`revert` is one transaction of up to 64 keys. It restores modes, owners, links and extended attributes"
-             " with the values, and the directories above them that are gone. It refuses to put a file that only its"
-             " directory kept private into a directory that is open to more users now. A file that exists is changed"
-             " in place, so a process that has it open can read the restored value. `revert` warns where it cannot "
-             "know modes: on stock etcd, and for directories that its user may not read. The values must fit in "
-             "one request (`--max-request-bytes`, 1.5 MiB); copy larger files back on a member's own mount: "
-             "`cp -a MOUNT/.keelfs/at/REV/PATH MOUNT/DIRECTORY/`, which is not atomic.", "",
-             "An endpoint without a host, such as `:2379`, is on this machine. With `--user`, a command logs in again "
-             "when its token expires or users change: `lock`, `elect` and `lease keep-alive` keep their lease, and "
-             "`watch` and `make-mirror` miss no event.", "",
-             "What differs from etcdctl on purpose:", "",
-             "- a flag wins over its variable, where etcdctl refuses both;",
-             "- `get --count-only` prints the number in every form;",
-             "- `endpoint status`, `endpoint hashkv` and `defrag` print the columns of etcdctl 3.6;",
-             "- `snapshot save` replaces a file only with `--force`, or when called as `etcdctl`;",
-             "- `snapshot status` and `restore` take etcd's files and ours (`docs/ETCD.md`);",
-             "- `lock` says so when its lease has run out while its command was running;",
-             "- `top` and `endpoint health --cluster` show a member whose TLS handshake fails as `unknown` "
-             "(`\"health\":null` in JSON), and name the flags to check;",
-             "- `--discovery-srv` is refused: the members are given as `--endpoints`;",
-             "- a cluster that cannot be reached is given up after `--dial-timeout`, and the message says why.", "",
-             "The table is made from the help of both programs (etcdctl 3.4) by "
-             "`tests/real/ops/ctl_test.py --write-table`, whose tests compare what they print.", "",
-             "| command | flags of both | only etcdctl | only keelfs |", "|---|---|---|---|"]
-
-    def cell(flags):
-        return " ".join("`--%s`" % flag for flag in flags)
-
-    def row(name, a, b):
-        cells = ([f for f in a if f in b], [f for f in a if f not in b], [f for f in b if f not in a])
-        lines.append("| %s | %s |" % (name, " | ".join(cell(flags) for flags in cells)))
-    row("all", their_own, our_own)
-    for name in sorted({*theirs, *ours} - {"server"}):  # it has etcd's flags: `keelfs server --help`
-        only = "" if name in theirs and name in ours else " (etcdctl's)" if name in theirs else " (ours)"
-        row("`%s`%s" % (name, only), theirs.get(name, []), ours.get(name, []))
-    return "\n".join(lines) + "\n"
-
-
 @test(limit=60, needs=["etcdctl"])
 def the_page_of_commands_is_what_both_programs_say(base):
+    """The page names what only etcdctl has, and every command that only keelfs has."""
+    (theirs, their_own), (ours, our_own) = commands_of("etcdctl"), commands_of("keelfs")
     with open(PAGE) as f:
-        expect_equal(f.read(), page(), "docs/COMMANDS.md; made anew by ctl_test.py --write-table")
+        text = f.read()
+    missing = {"--" + flag for flag in their_own if flag not in our_own}
+    for name, flags in theirs.items():
+        name = "completion" if name.startswith("completion ") else name  # ours takes the shell as an argument
+        missing |= {"%s --%s" % (name, flag) for flag in flags if flag not in ours[name]} if name in ours else {name}
+    listed = re.search(r"^These parts of etcdctl 3.4 are missing: (.*)", text, re.M).group(1)
+    expect_equal(re.findall(r"`(.*?)`", listed), sorted(missing), "what only etcdctl has")
+    newer = {"auth status", "downgrade cancel", "downgrade enable", "downgrade validate"}  # etcdctl 3.6 has these
+    for name in sorted(set(ours) - set(theirs) - newer - {"server", "completion", "options"}):
+        expect("`%s`" % name in text or "`%s`" % name.split()[0] in text, "docs/COMMANDS.md lacks '%s'" % name)
 
 
 if __name__ == "__main__":
-    if sys.argv[1:] == ["--write-table"]:
-        with open(PAGE, "w") as out:
-            out.write(page())
-        sys.exit(0)
     tap.main(__doc__, lambda options: rig.NoNode())

@@ -1,17 +1,18 @@
 #!/usr/bin/env python3
-"""docs/OPERATIONS.md, BACKUP.md and TLS.md, command by command, on machines of their own.
+"""The transcripts of the README and the manual, command by command, on machines of their own.
 
 "n1$ COMMAND" on a page runs on the machine n1, "all$ COMMAND" on n1, n2 and n3 at once.  A
-comment "<!-- n1$ COMMAND -->" is an accident, or what would be long to read.  What the first
-`cat` of a file in /etc shows is put there before.  A machine is namespaces on a bridge, with
-a copy of this machine's files, and ends with all its processes; a small `systemctl` starts and
-stops its member as the unit does.
+comment "<!-- test: NAME -->" runs the commands under that name in hidden_steps.txt.  A file
+in /etc is created with the contents that its first `cat` shows.  A machine is a set of
+namespaces on a bridge, with a copy of this machine's files; a small `systemctl` starts and
+stops its service as the unit does.
 
 What a command prints must be what is written below it, but for numbers and ids; "…" stands
 for anything.  With GUIDE=write the page gets what was printed.
 """
 
 import os
+import pathlib
 import re
 import shlex
 import shutil
@@ -25,28 +26,38 @@ import tap
 from tap import expect, test
 
 DOCS = os.path.join(os.path.dirname(os.path.abspath(__file__)), os.pardir, os.pardir, os.pardir, "docs")
+HIDDEN_STEPS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "hidden_steps.txt")
 MACHINES = 4
+TOKEN = re.compile(r"keelfs1-\S+")
 ID = re.compile(r"\b[0-9a-f]{13,16}\b")
 END = "--- end of what it prints ---"
 
 SYSTEMCTL = r"""#!/bin/bash
-# systemctl start|stop|restart|kill keelfs: as the unit does
+# systemctl [OPTION...] start|stop|restart|kill|disable UNIT [OPTION]: as the unit does
+while [[ $1 == -* ]]; do shift; done
 log=/var/log/keelfs.log pid=/run/keelfs.pid
 stop() {
     kill -"$1" "$(cat $pid)" && while kill -0 "$(cat $pid)"; do sleep 0.1; done
 } 2>/dev/null
 case $1 in
-stop) stop TERM ;;
+stop | disable) stop TERM ;;
 kill) stop KILL ;;
 start | restart)
     [[ $1 == start ]] || stop TERM
-    : >$log
     mkdir -p /cluster 2>/dev/null
-    (set -a; ETCD_DATA_DIR=/var/lib/keelfs KEELFS_MOUNT=/cluster; . /etc/default/keelfs
-        exec setsid keelfs server </dev/null >$log 2>&1) &
-    echo $! >$pid
+    if ! kill -0 "$(cat $pid)" 2>/dev/null; then
+        : >$log
+        (set -a; ETCD_DATA_DIR=/var/lib/keelfs KEELFS_MOUNT=/cluster
+            for file in /etc/keelfs/{member,mount}.env /etc/default/keelfs; do [[ ! -e $file ]] || . $file; done
+            [[ $2 != keelfs-mount* ]] ||
+                exec setsid keelfs mount -f --pki-dir $KEELFS_PKI_DIR -o $KEELFS_MOUNT_OPTIONS $KEELFS_MOUNT
+            exec setsid keelfs server) </dev/null >$log 2>&1 &
+        echo $! >$pid
+    fi 2>/dev/null
+    [[ $3 != --no-block ]] || exit 0
     for _ in $(seq $START_POLLS); do
         kill -0 "$(cat $pid)" 2>/dev/null && ! grep -q 'ready to serve' $log || break
+        [[ $2 != keelfs-mount* || ! -d /cluster/.keelfs ]] || break
         sleep 0.1
     done
     ;;
@@ -68,6 +79,7 @@ mount --rbind /dev "$1/root/dev"
 mount --rbind /sys "$1/root/sys"
 mount -t proc proc "$1/root/proc"
 mount -t tmpfs run "$1/root/run"
+mkdir -p "$1/root/run/systemd/system"
 hostname "$2"
 ip link set lo up
 exec chroot "$1/root" /bin/bash --noprofile --norc
@@ -84,6 +96,8 @@ class Machine:
         for folder in ("root", "work", "files/usr/local/bin", "files/root"):
             os.makedirs(os.path.join(here, folder))
         shutil.copy(rig.keelfs(), os.path.join(here, "files/usr/local/bin/keelfs"))
+        if shutil.which("nginx"):
+            shutil.copy(shutil.which("nginx"), os.path.join(here, "files/usr/local/bin"))
         with open(os.path.join(here, "files/usr/local/bin/systemctl"), "w") as f:
             f.write(SYSTEMCTL)
         os.chmod(f.name, 0o755)
@@ -100,7 +114,7 @@ class Machine:
         self.run("cd")
         ip("link", "add", "to%d" % number, "type", "veth", "peer", "name", "eth", "netns", str(self.shell.pid))
         ip("link", "set", "to%d" % number, "master", "hub", "up")
-        self.run("ip address add 10.0.0.%d/24 dev eth; ip link set eth up" % number)
+        self.run("ip address add 10.0.0.%d/24 dev eth; ip link set eth up; ip route add default dev eth" % number)
 
     def put(self, command, lines):
         """A file that is shown and is not there yet: with this machine's name and address."""
@@ -142,13 +156,31 @@ class Step:
         self.printed = []
 
 
+def hidden_steps(name):
+    with open(HIDDEN_STEPS) as f:
+        block = re.search(r"^\[%s\]\n((?:.+\n)+)" % re.escape(name), f.read(), re.M)
+    expect(block, "hidden_steps.txt has no [%s]" % name)
+    return [line.split("$ ", 1) for line in block.group(1).splitlines()]
+
+
+def is_unfinished(command):
+    return command.endswith("\\") or ("<<'EOF'" in command and not command.endswith("\nEOF"))
+
+
 def steps_of(text):
     found, inside = [], False
     for number, line in enumerate(text.split("\n")):
-        shown = re.match(r"(    |<!-- )(n\d|all)\$ (.*?)(?: -->)?$", line)
+        shown = re.match(r"    (n\d|all)\$ (.*)", line)
+        hidden = re.fullmatch(r"<!-- test: (.*) -->", line)
         if shown:
-            inside = shown.group(1).isspace()
-            found.append(Step(shown.group(2), shown.group(3), number, not inside))
+            inside = True
+            found.append(Step(shown.group(1), shown.group(2), number, False))
+        elif hidden:
+            inside = False
+            found += [Step(where, command, number, True) for where, command in hidden_steps(hidden.group(1))]
+        elif inside and is_unfinished(found[-1].command):
+            found[-1].command += "\n" + line[4:]
+            found[-1].line = found[-1].last = number
         elif inside and line.startswith("    "):
             found[-1].printed.append(line[4:])
             found[-1].last = number
@@ -187,49 +219,74 @@ def changed(ids, line):
     return ID.sub(lambda m: ids.get(m.group(), m.group()), line)
 
 
-def follow(base, page):
-    """Does what the page says."""
-    rig.need_root("making machines")
+def run_page(machines, page, ids):
+    """Runs the page's commands; returns a report for each that printed something else."""
     with open(os.path.join(DOCS, page)) as f:
         text = f.read()
-    ports.own_network()
-    ip("link", "add", "hub", "type", "bridge")
-    ip("link", "set", "hub", "up")
-    machines = {"n%d" % number: Machine(base, number) for number in range(1, MACHINES + 1)}
-    steps, ids, wrong = steps_of(text), {}, []
-    try:
-        for step in steps:
-            command = changed(ids, step.command)
-            chosen = [machines[n] for n in (("n1", "n2", "n3") if step.where == "all" else (step.where,))]
+    steps, tokens, wrong = steps_of(text), [], []
+    expect(steps, "%s shows no command" % page)
+    for step in steps:
+        command = TOKEN.sub(lambda _: tokens.pop(0), changed(ids, step.command))
+        chosen = [machines[n] for n in (("n1", "n2", "n3") if step.where == "all" else (step.where,))]
+        for machine in chosen:
+            machine.put(command, step.printed)
+            machine.begin(command)
+        printed = [machine.end() for machine in chosen][0]
+        if command.startswith("inotifywait") and command.endswith("&"):
             for machine in chosen:
-                machine.put(command, step.printed)
-                machine.begin(command)
-            printed = [machine.end() for machine in chosen][0]
-            if os.environ.get("GUIDE"):
-                sys.stderr.write("%s$ %s\n%s\n" % (step.where, command, "\n".join(printed)))
-            if step.hidden:
-                continue
-            learn(ids, step.printed, printed)
-            if not is_so(step.printed, printed):
-                wrong.append("%s$ %s\n  is written to print\n%s\n  and prints\n%s" % (
-                    step.where, command, "\n".join(step.printed), "\n".join(printed)))
-                back = {now: written for written, now in ids.items()}
-                step.printed = [changed(back, line) for line in printed]
-    finally:
-        for machine in machines.values():
-            machine.close()
+                machine.run("until grep -qs '^inotify wd' /proc/[0-9]*/fdinfo/*; do sleep 0.05; done")
+        if os.environ.get("GUIDE"):
+            sys.stderr.write("%s$ %s\n%s\n" % (step.where, command, "\n".join(printed)))
+        if step.hidden:
+            continue
+        tokens += dict.fromkeys(TOKEN.findall("\n".join(printed)))
+        learn(ids, step.printed, printed)
+        if not is_so(step.printed, printed):
+            wrong.append("%s: %s$ %s\n  is written to print\n%s\n  and prints\n%s" % (
+                page, step.where, command, "\n".join(step.printed), "\n".join(printed)))
+            back = {now: written for written, now in ids.items()}
+            step.printed = [changed(back, line) for line in printed]
     if os.environ.get("GUIDE") == "write":
         lines = text.split("\n")
         for step in reversed(steps):
             lines[step.line + 1:step.last + 1] = [("    " + line).rstrip() for line in step.printed]
         with open(os.path.join(DOCS, page), "w") as f:
             f.write("\n".join(lines))
+    return wrong
+
+
+def follow(base, *pages, setup=None):
+    """Runs the pages one after the other, on the same machines."""
+    rig.need_root("making machines")
+    ports.own_network()
+    ip("link", "add", "hub", "type", "bridge")
+    ip("link", "set", "hub", "up")
+    machines = {"n%d" % number: Machine(base, number) for number in range(1, MACHINES + 1)}
+    ids, wrong = {}, []
+    try:
+        for where, command in hidden_steps(setup) if setup else ():
+            machines[where].run(command)
+        for page in pages:
+            wrong += run_page(machines, page, ids)
+    finally:
+        for machine in machines.values():
+            machine.close()
     expect(not wrong, "\n".join(wrong))
+
+
+@test(limit=300, needs=("ip", "unshare", "curl", "inotifywait", "nginx"))
+def the_tutorial_and_the_readme_work(base):
+    follow(base, "TUTORIAL.md", "../README.md")
+
+
+@test(limit=300, needs=("ip", "unshare", "curl"))
+def the_examples_of_the_reference_pages_work(base):
+    follow(base, "OPERATIONS.md", "MONITORING.md", "API.md", "USERS.md", "HISTORY.md")
 
 
 @test(limit=900, needs=("ip", "unshare", "curl", "mkfs.ext4"), soak="takes minutes")
 def the_tasks_of_an_operator_are_what_happens(base):
-    follow(base, "OPERATIONS.md")
+    follow(base, "OPERATIONS.md", "MEMBERS.md", "UPGRADE.md", "RECOVERY.md", setup="small disk on n2")
 
 
 @test(limit=300, needs=("ip", "unshare", "curl"))
@@ -240,6 +297,19 @@ def the_backup_and_restore_recipes_work(base):
 @test(limit=300, needs=("ip", "unshare", "openssl"))
 def the_way_to_tls_is_what_happens(base):
     follow(base, "TLS.md")
+
+
+@test()
+def the_messages_on_the_troubleshooting_page_exist(base):
+    sources = []
+    for folder in ("api", "client", "cmd", "fs", "lib", "node", "raft", "store"):
+        for path in pathlib.Path(DOCS, os.pardir, folder).rglob("*.[ch]"):
+            sources.append(re.sub(r'"\s+"', "", path.read_text()))
+    cells = re.findall(r"^\| (`.*?) \|", pathlib.Path(DOCS, "TROUBLESHOOTING.md").read_text(), re.M)
+    expect(cells, "the page quotes no message")
+    unknown = [message for message in re.findall(r"`(.*?)`", " ".join(cells))
+               if not any(message in source for source in sources)]
+    expect(not unknown, "no source file has %s" % unknown)
 
 
 if __name__ == "__main__":
