@@ -12,9 +12,14 @@ static const struct {
      "Mount the keys with this prefix, which must end with a slash; default /"},
     {"consistency=linearizable|available|serializable",
      "Make reads reflect every acknowledged write (linearizable, the default); "
-     "do the same, but serve the last known state without a quorum (available, "
-     "on a member's own mounts); or always read the local replica "
-     "(serializable)"},
+     "do the same, but serve the last known state without a quorum "
+     "(available); or always read the local replica (serializable)"},
+    {"cache_dir=DIR",
+     "Keep every value in this directory, and mount from it when no member "
+     "answers; implies consistency=available (on remote mounts)"},
+    {"cache_max=SIZE",
+     "Limit the keys and values that are kept for consistency=available or "
+     "cache_dir; default 256M (on remote mounts)"},
     {"events=auto|write|rename|off",
      "Report remote changes to inotify as they happened (auto, the default), "
      "never as a rename (write), as a rename over the file (rename), or not at "

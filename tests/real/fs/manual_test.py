@@ -64,12 +64,13 @@ def the_examples_print_what_the_pages_show(base):
 
 
 @test()
-def every_mount_option_of_the_help_is_on_the_page(_base):
+def the_help_and_the_page_have_the_same_mount_options(_base):
     section = served.keelfs("help", "mount")[1].split("Mount options:\n")[1].split("\n\n")[0]
     names = set(re.findall(r"^  ([a-z_]+)", section, re.M))
     cells = " ".join(re.findall(r"^\| (`.*?) \|", text_of("docs/MOUNT-OPTIONS.md"), re.M))
     expect(names, "the help lists no options")
     expect_equal(names - set(re.findall(r"`([a-z_]+)", cells)), set(), "options that the table lacks")
+    expect_equal(set(re.findall(r"`([a-z_]+)=", cells)) - names, set(), "options that the help lacks")
 
 
 @test()
