@@ -71,10 +71,15 @@ groups:
         for: 10m
         annotations: {summary: "the store of {{ $labels.instance }} is nearly full: delete, compact, or raise the quota"}
 
+      # The history budget lets the store grow to 70 % of the quota, and then compacts.
       - alert: QuotaSoon
         expr: |
-          predict_linear(etcd_mvcc_db_total_size_in_bytes{job="etcd"}[4h], 4 * 3600)
+          predict_linear(etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}[4h], 4 * 3600)
           > etcd_server_quota_backend_bytes{job="etcd"}
+          unless (
+            keelfs_history_budget{job="etcd"} == 1
+            and etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"} < 0.8 * etcd_server_quota_backend_bytes{job="etcd"}
+          )
         for: 10m
         annotations: {summary: "the store of {{ $labels.instance }} will be full in four hours"}
 

@@ -207,8 +207,8 @@ def always(value: float) -> Change:
     return lambda line: with_values(line, [value for _ in points(line)])
 
 
-def growing(step: float) -> Change:
-    return lambda line: with_values(line, [step * i for i in range(len(points(line)))])
+def growing(step: float, start: float = 0) -> Change:
+    return lambda line: with_values(line, [start + step * i for i in range(len(points(line)))])
 
 
 def slow(line: dict[str, str]) -> dict[str, str]:
@@ -235,7 +235,7 @@ BAD: dict[str, tuple[str, Change]] = {
     "LogSyncsSlow": ("etcd_disk_wal_fsync_duration_seconds_bucket", slow),
     "StoreCommitsSlow": ("etcd_disk_backend_commit_duration_seconds_bucket", slow),
     "QuotaNear": ("etcd_mvcc_db_total_size_in_use_in_bytes", always((2 << 30) - 1)),
-    "QuotaSoon": ("etcd_mvcc_db_total_size_in_bytes", growing(10 << 20)),
+    "QuotaSoon": ("etcd_mvcc_db_total_size_in_use_in_bytes", growing(10 << 20, 1700 << 20)),
     "StoreHalfEmpty": ("etcd_mvcc_db_total_size_in_", lambda line: always(
         200 << 20 if "in_use" in line["series"] else 1 << 30)(line)),
 }
@@ -267,6 +267,21 @@ def alert_rules_are_silent_until_something_is_wrong(addresses: list[str]) -> Non
                   "exp_samples": [{"labels": "{}", "value": 1}]}
         promtool([line for line in rest if line["series"] not in bad] + list(bad.values()),
                  {"promql_expr_test": [speaks]}, path)
+
+
+@tap.test(limit=200)
+def growth_is_no_alert_while_the_history_budget_limits_it(addresses: list[str]) -> None:
+    rig.need_program("promtool")
+    path = os.path.join(os.path.dirname(os.path.abspath(__file__)), "alerts.yaml")
+    inputs = []
+    for instance, budget, start in (("limited", 1, 0), ("off", 0, 0), ("live", 1, 1700 << 20)):
+        for name, change in (("keelfs_history_budget", always(budget)), ("etcd_server_quota_backend_bytes", always(2 << 30)),
+                             ("etcd_mvcc_db_total_size_in_use_in_bytes", growing(10 << 20, start)),
+                             ("etcd_mvcc_db_total_size_in_bytes", growing(10 << 20, start))):
+            inputs.append(change({"series": '%s{job="etcd",instance="%s"}' % (name, instance), "values": "0 " * 12}))
+    promtool(inputs, {"promql_expr_test": [{
+        "expr": 'count by (instance) (ALERTS{alertname="QuotaSoon"})', "eval_time": times_of(12),
+        "exp_samples": [{"labels": '{instance="%s"}' % instance, "value": 1} for instance in ("off", "live")]}]}, path)
 
 
 @tap.test(limit=120)
