@@ -185,7 +185,8 @@ static void compact(struct client *c, struct record *r)
         least = c->member->seen;
         within = 3;
     }
-    if (least < 2) {
+    /* Where the budget is on, history is mostly left to it. */
+    if (least < 2 || (budget_is_on(s) && prng_chance(&s->prng, 31, 32))) {
         get(c, r);
         return;
     }

@@ -52,6 +52,7 @@
     ROW(SLOW_SNAPSHOT,                                                         \
         "snapshot that takes over 1 s, under continuous writes")               \
     ROW(COMPACTION, "compaction")                                              \
+    ROW(BUDGET_STEP, "compaction by the history budget")                       \
     ROW(MEMBER_ADDED, "voter added")                                           \
     ROW(LEARNER_ADDED, "learner added")                                        \
     ROW(LEARNER_PROMOTED, "learner promoted")                                  \

@@ -510,6 +510,11 @@ void available_free(struct available *all);
 /* After each turn of the replica. */
 void available_check(struct member *m);
 
+/* budget.c: the history budget */
+bool budget_is_on(const struct sim *s);
+/* After each turn of the replica. */
+void budget_check(struct member *m);
+
 /* squalls.c: short runs about read leases */
 void squalls_draw_profile(struct sim *s);
 void squalls_begin(struct sim *s);

@@ -195,6 +195,9 @@ struct store_options member_store_options(const struct sim *s)
     if (s->options.squalls) {
         so.memtable_bytes_max = 1024 * 1024;
     }
+    if (budget_is_on(s)) {
+        so.quota_bytes = 200 * 1024;
+    }
     return so;
 }
 
@@ -224,6 +227,8 @@ static enum status open_member(struct member *m, struct fault *reterr)
         .strict = m->sim->profile.strict,
         .learners_max = MEMBERS_MAX,
         .keeps_last_known = available_is_on(m->sim),
+        .budget_flags.mode =
+            budget_is_on(m->sim) ? KV_BUDGET_ON : KV_BUDGET_UNSET,
         .say = network_say,
         .connected_ms = network_connected_ms,
         .election_ticks = ELECTION_TICKS,
@@ -624,6 +629,7 @@ void member_turn(struct member *m)
             return;
         }
         available_check(m);
+        budget_check(m);
         for (size_t i = 0; i < MOUNTS; i++) {
             more |=
                 m->mounts[i] != NULL && mount_turn(m->mounts[i], clock.now_ns);

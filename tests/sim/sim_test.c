@@ -55,6 +55,13 @@ TEST(sim, mounts_go_on_in_other_processes)
     }
 }
 
+TEST(sim, promises_hold_while_the_history_budget_compacts)
+{
+    struct sim_report r;
+    run(22, 3, &r);
+    EXPECT(r.faults[SIM_FAULT_BUDGET_STEP] > 0);
+}
+
 /* A seed that does not repeat is a failure nobody can look at. */
 TEST(sim, the_same_seed_gives_the_same_trace)
 {
