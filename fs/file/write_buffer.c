@@ -375,8 +375,21 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
     fs_writing_edited(w);
 }
 
+/* Whether it adds about as much as one step of the history budget frees. */
+static bool displaces_history(const struct fs_writing *w)
+{
+    const struct kv_status status = fs_status(w->fs);
+    const uint64_t had = w->edits == FS_EDITS_EMPTY ? 0 : w->had;
+    return status.history.budget && status.quota_bytes != 0 &&
+           fs_writing_size(w) > had + status.quota_bytes / 4;
+}
+
 enum status fs_writing_spoils(const struct fs_writing *w)
 {
+    if ((w->refused == ST_NO_SPACE || w->refused == ST_TOO_LARGE) &&
+        displaces_history(w)) {
+        return w->refused;
+    }
     if (w->edits != FS_EDITS_EMPTY || w->wrote == FS_WROTE_LINES) {
         return ST_OK;
     }

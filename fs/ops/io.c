@@ -120,14 +120,17 @@ static enum status may_grow(const struct fs_handle *h, off_t offset,
     if (offset < 0 || size > max || (uint64_t)offset > max - size) {
         return ST_TOO_LARGE;
     }
+    uint64_t needs = (uint64_t)offset + size - there;
+    if (status.history.budget && status.quota_bytes != 0 &&
+        needs >= status.quota_bytes) {
+        return ST_NO_SPACE; /* no compaction could help */
+    }
     if (status.no_space) {
         return status.history.ends_alarm ? ST_TOO_MANY : ST_NO_SPACE;
     }
     /* The history budget may free the space for a large file, so its close
-     * decides, unless it could never fit. */
-    uint64_t needs = (uint64_t)offset + size - there;
-    if (status.history.budget && needs > asked_max(h->fs) &&
-        needs < status.quota_bytes) {
+     * decides. */
+    if (status.history.budget && needs > asked_max(h->fs)) {
         needs = asked_max(h->fs);
     }
     return status.quota_bytes != 0 &&
@@ -211,9 +214,8 @@ static void write_step(struct fs_call *c)
         return;
     }
     if (st == ST_TOO_MANY) { /* a large one was asked for in part alone */
-        const struct kv_status status = fs_status(fs);
-        const bool may_fit = status.history.budget ? needs < status.quota_bytes
-                                                   : needs <= asked_max(fs);
+        const bool may_fit =
+            fs_status(fs).history.budget || needs <= asked_max(fs);
         st = may_fit ? ST_OK : ST_NO_SPACE;
     }
     if (st != ST_OK && w != NULL) {
