@@ -192,11 +192,13 @@ static void add_health(const struct fs *fs, const struct kv_status *s,
         add(to, "this member is far behind the leader: reads are slow or stale "
                 "until it has caught up");
     }
-    if (to->size == 0) {
+    const bool is_ok = to->size == 0;
+    if (is_ok) {
         add(to, "ok");
-        if (s->history.near_quota) {
-            add(to, "warning: %s", kv_quota_warning(&s->history));
-        }
+    }
+    /* The text of the alarm does not mention that the budget is off. */
+    if (s->history.near_quota && (is_ok || !s->history.budget)) {
+        add(to, "warning: %s", kv_quota_warning(&s->history));
     }
 }
 

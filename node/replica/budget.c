@@ -317,9 +317,11 @@ static void watch_waiting(struct replica *r, const struct store_stats *stats)
 static bool is_near_quota(const struct replica *r,
                           const struct store_stats *stats)
 {
+    const struct budget *b = &r->budget;
     const uint64_t from = percent(stats, WARN_FROM);
-    return stats->used_bytes >= from && (!may_compact(r) || r->budget.stuck ||
-                                         r->budget.settled_bytes >= from);
+    /* While steps free space, the next one follows at once. */
+    const bool stays = b->settled_bytes >= from && b->step_bytes != 0;
+    return stats->used_bytes >= from && (!may_compact(r) || b->stuck || stays);
 }
 
 static bool ends_alarm(const struct replica *r, const struct store_stats *stats)
