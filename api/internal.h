@@ -90,9 +90,10 @@ struct api {
 
     struct kv_status status; /* of this turn */
     bool status_known, is_learner;
-    uint64_t leader_seen; /* the last one that was known */
-    uint64_t auth_seen;   /* api_auth_revision() */
-    unsigned leaderless;  /* timer periods without a leader */
+    uint64_t leader_seen;    /* the last one that was known */
+    uint64_t auth_seen;      /* api_auth_revision() */
+    int64_t compaction_seen; /* by watch_note_compaction() */
+    unsigned leaderless;     /* timer periods without a leader */
 
     struct api_counts counts;
     struct times snapshots; /* from asking to the last piece */

@@ -112,6 +112,7 @@ static void leader_period(void *arg)
         api_watch_leader_lost(a);
         api_lease_leader_lost(a);
     }
+    watch_note_compaction(a);
     if (has_streams(a)) {
         arm(a);
     } else {

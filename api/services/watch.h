@@ -72,5 +72,8 @@ void watch_send(struct watch_stream *s, const struct kv_watch_response *r);
 struct kv_header watch_header(const struct watch_stream *s, int64_t revision);
 /* The timer of notices begins as soon as somebody wants them, and goes on. */
 void watch_want_notices(struct watch_stream *s);
+/* Sends progress notifications if there was a compaction since the last call.
+ */
+void watch_note_compaction(struct api *a);
 
 #endif

@@ -1,8 +1,9 @@
 /* Events on their way to clients: filters, fragments, parking, progress. */
 
-#include <stdlib.h>
+#include <string.h>
 
 #include "api/services/watch.h"
+#include "lib/base/arena.h"
 #include "lib/kv/locks.h"
 
 /* How many watchers of one stream come back from parking in one turn: each
@@ -68,8 +69,31 @@ static bool wanted(const struct watcher *w, const struct kv_event *e)
     return e->type == KV_EVENT_PUT ? !w->no_put : !w->no_delete;
 }
 
-static void leave_out(const struct watcher *w, struct kv_event *e)
+/* The other key of a move, if the watcher may read it.  Otherwise a stand-in
+ * (lib/proto/extension.h), so that a mount still reports a move. */
+static struct bytes shown_key(const struct watcher *w, struct bytes other,
+                              struct bytes own, struct arena *arena)
 {
+    static const char prefix[] = "\0keelfs/hidden";
+    const struct kv_keys keys = {.key = other};
+    if (other.size == 0 || keys_contain(&w->watch.keys, other) ||
+        api_auth_may_read(api_of(w->stream), &w->identity, &keys) == ST_OK) {
+        return other;
+    }
+    const size_t size = sizeof prefix - 1 + own.size;
+    uint8_t *key = arena_get(arena, size);
+    memcpy(key, prefix, sizeof prefix - 1);
+    memcpy(key + sizeof prefix - 1, own.data, own.size);
+    return (struct bytes){key, size};
+}
+
+static void leave_out(const struct watcher *w, struct kv_event *e,
+                      struct arena *arena)
+{
+    if (w->extended) {
+        e->moved_from = shown_key(w, e->moved_from, e->item.key, arena);
+        e->moved_to = shown_key(w, e->moved_to, e->item.key, arena);
+    }
     if (!kv_is_lock(e->item.key)) {
         e->item.value = w->watch.no_values ? BYTES_NONE : e->item.value;
     } else if (w->watch.with_locks) {
@@ -82,14 +106,14 @@ static void leave_out(const struct watcher *w, struct kv_event *e)
 /* A copy of those that pass the filters, with what the watcher gets of them. */
 static struct kv_event *filtered(const struct watcher *w,
                                  const struct kv_event *events, size_t count,
-                                 size_t *ret_count)
+                                 struct arena *arena, size_t *ret_count)
 {
-    struct kv_event *copy = xmalloc(count * sizeof *copy);
+    struct kv_event *copy = arena_get(arena, count * sizeof *copy);
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
         if (wanted(w, &events[i])) {
             copy[kept] = events[i];
-            leave_out(w, &copy[kept++]);
+            leave_out(w, &copy[kept++], arena);
         }
     }
     *ret_count = kept;
@@ -194,11 +218,10 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
         return;
     }
     w->next_revision = events[count - 1].item.mod_revision + 1;
-    struct kv_event *own = NULL;
+    struct arena arena = {0};
     if (w->no_put || w->no_delete || w->watch.no_values ||
-        w->watch.with_locks) {
-        own = filtered(w, events, count, &count);
-        events = own;
+        w->watch.with_locks || w->extended) {
+        events = filtered(w, events, count, &arena, &count);
     }
     if (count > 0) {
         a->counts.events += count;
@@ -210,7 +233,7 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
                                                   .events = events,
                                                   .events_count = count});
     }
-    free(own);
+    arena_fini(&arena);
 }
 
 static void on_end(struct kv_watch *watch, enum status why,
@@ -324,6 +347,37 @@ void watch_want_notices(struct watch_stream *s)
     if (s->progress_timer == NULL) {
         s->progress_timer = loop_timer_new(api_of(s)->loop, notices_are_due, s);
         loop_timer_at(s->progress_timer, loop_now_ns() + notice_after_ns(s));
+    }
+}
+
+/* A client resumes after the last revision that it was sent, and the history
+ * budget can compact that long before the next periodic notification.  Until
+ * the store has grown that far, etcd's clients get only what etcd sends. */
+void watch_note_compaction(struct api *a)
+{
+    const struct kv_status *status = api_status(a);
+    if (status->compact_revision == a->compaction_seen) {
+        return;
+    }
+    a->compaction_seen = status->compact_revision;
+    const bool by_budget =
+        status->history.budget && status->size_bytes > status->quota_bytes / 2;
+    list_each (link, &a->watch_streams) {
+        struct watch_stream *s = container_of(link, struct watch_stream, link);
+        bool is_due = false;
+        for (size_t i = 0; i < s->watchers.buckets_count; i++) {
+            for (struct hmap_node *n = s->watchers.buckets[i]; n != NULL;
+                 n = n->next) {
+                struct watcher *w = container_of(n, struct watcher, node);
+                if (w->progress && (by_budget || w->extended)) {
+                    is_due = w->progress_due = true;
+                }
+            }
+        }
+        if (is_due) {
+            s->owes_notices = true;
+            watch_make_busy(s);
+        }
     }
 }
 

@@ -75,7 +75,9 @@ static void on_text(void *arg)
 static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
 {
     const int64_t revision = e.item.mod_revision;
-    if (!l->reader.sees_all) { /* it may have come from a closed place */
+    /* It may have come from a closed place, or the server has hidden that. */
+    if (!l->reader.sees_all || bytes_starts_with(e.moved_from, FS_RESERVED) ||
+        bytes_starts_with(e.moved_to, FS_RESERVED)) {
         e.moved_from = e.moved_to = BYTES_NONE;
     }
     const struct kv_item *file = e.type == KV_EVENT_PUT ? &e.item : e.prev;
@@ -150,6 +152,7 @@ static void on_events(struct kv_watch *w, const struct kv_event *events,
     struct buf line = {.size = 0};
     (void)header;
     if (l->fs->logs_bytes > FS_LOGS_BYTES_MAX && list_is_empty(&l->readers)) {
+        l->next = events[0].item.mod_revision;
         pause_watch(l); /* they are told when somebody asks */
         return;
     }
@@ -418,6 +421,11 @@ void fs_log_free(struct fs_log *l)
 void fs_log_carry(struct fs_carry *c, struct fs_vfile *f)
 {
     struct fs_log *l = f->log = c->loads ? log_new(c->fs, f) : f->log;
+    if (!c->loads && l->state == WATCHES) {
+        /* The last change may be so old that it is compacted. */
+        const int64_t watched = kv_watched(l->fs->kv, &l->watch);
+        l->next = watched < l->next ? l->next : watched + 1;
+    }
     CARRY(c, l->key);
     CARRY(c, l->end);
     CARRY(c, l->id);

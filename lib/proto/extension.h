@@ -45,7 +45,9 @@
  *       TxnRequest       1004 behind  1005 behind_size, of the put that is the
  *                        first operation of the success branch
  *
- * A lock record lacks its file's name if the user may not read that file.
+ * A lock record lacks its file's name and its author if the user may not read
+ * that file.  A moved_from or moved_to that the user may not read is replaced
+ * by "\0keelfs/hidden" followed by the event's own key.
  */
 #ifndef LIB_PROTO_EXTENSION_H
 #define LIB_PROTO_EXTENSION_H

@@ -211,6 +211,57 @@ def a_write_under_a_lock_keeps_its_store_user(base):
         expect_equal(calls.attribute(root + "/f", "author"), unlocked)
 
 
+@test(limit=120, needs=("etcdctl",))
+def locks_and_moves_reveal_nothing_of_files_that_a_user_may_not_read(base):
+    member, root = with_mount(base, "user=root")
+    member.arguments += ["--bcrypt-cost", "4"]
+    far = remote.Remote(base, member.url, "far", "prefix=/app/," + rig.PATIENT, ["--user", "alice:pw"])
+
+    def events(token, count):
+        create = {"key": encoded("/app/"), "range_end": encoded("/app0"), "start_revision": 1,
+                  "authors": True, "extended": True, "with_locks": True}
+        found = []
+        with post(member.url, "watch", {"create_request": create}, token) as response:
+            while sum(event["lock"] for event in found) < count:
+                result = json.loads(response.readline())["result"]
+                found += [{"lock": base64.b64decode(event["kv"]["key"]).startswith(b"\0keelfs/locks/"),
+                           "value": base64.b64decode(event["kv"].get("value", "")), "author": author.get("text", "")}
+                          for event, author in zip(result.get("events", []), result.get("authors", []))]
+        return [event for event in found if event["lock"]]
+
+    with served.Running([member]):
+        for words in ("user add root:pw", "user grant-role root root", "user add alice:pw", "role add app",
+                      "role grant-permission --prefix app readwrite /app/", "user grant-role alice app", "auth enable"):
+            ctl(member, *words.split())
+        for directory in ("/app", "/secret", "/secret/d"):
+            os.mkdir(root + directory)
+        for name in ("/app/open", "/secret/closed", "/secret/d/f"):
+            calls.put(root + name, b"1")
+        with post(member.url, "auth/authenticate", {"name": "alice", "password": "pw"}) as response:
+            token = json.load(response)["token"]
+        with open(root + "/app/open") as shown, open(root + "/secret/closed") as hidden:
+            fcntl.flock(shown, fcntl.LOCK_EX)
+            fcntl.flock(hidden, fcntl.LOCK_EX)
+            first, second = events(token, 2)
+        expect(first["value"].endswith(b"/app/open") and first["author"].startswith("member=n1"), first)
+        expect(b"secret" not in second["value"] and second["author"] == "", second)
+
+        try:
+            far.start()
+            begin = calls.revision(root) + 1
+            for old, new in (("/secret/closed", "/app/a"), ("/app/a", "/app/b"), ("/app/b", "/secret/b"),
+                             ("/secret/d", "/app/d")):
+                os.rename(root + old, root + new)
+            expect_equal(calls.read(far.root + "/d/f"), b"1", "a file of the moved directory")
+            expect_equal([(line["key"], line.get("moved_from") or line.get("moved_to"))
+                          for line in log_of(far.root, begin, 6)],
+                         [("/app/a", None), ("/app/b", "/app/a"), ("/app/a", "/app/b"), ("/app/b", None),
+                          ("/app/d/", None), ("/app/d/f", None)])
+            far.stop()
+        finally:
+            far.close()
+
+
 @test(limit=120, needs=("bash",))
 def a_delayed_rename_of_plain_keys_names_its_program(base):
     member, root = with_mount(base, "keys=plain")

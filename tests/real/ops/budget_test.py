@@ -17,8 +17,10 @@ import harness  # noqa: F401
 import calls
 import cluster
 import release
+import remote
 import rig
 import tap
+from handover import hand_over
 from ports import free_ports
 from tap import expect, expect_equal, test
 
@@ -102,9 +104,6 @@ def a_burst_of_large_files_is_never_refused_but_live_data_is(base):
         calls.put(m.root + "/first", b"1")
         expect_equal(facts(m)["history_budget"], "on", "the budget of a new cluster")
         expect(re.fullmatch(r"20\d\d-.*T.*Z", facts(m)["history_since"]), facts(m)["history_since"])
-        expect(is_refused(m, "/huge", DATA * 3), "a file larger than the quota was accepted")
-        if os.path.exists(m.root + "/huge"):  # as on a disk, what fitted may stay
-            os.unlink(m.root + "/huge")
         rewrite(m, 12, 3 * MB)
         expect_equal(calls.read(m.root + "/file"), value(11, 3 * MB), "the file")
         expect(not m.said("NOSPACE"), "an alarm was raised")
@@ -119,6 +118,59 @@ def a_burst_of_large_files_is_never_refused_but_live_data_is(base):
         compacted = facts(m)["compact_revision"]
         keelfs(m, "compaction", compacted)  # etcd's recipe works although the budget was first
         expect("has been compacted" in keelfs(m, "compaction", compacted, fails=True), "a repeated compaction")
+
+
+def copy(path, data):
+    """Writes as cp does; returns the error."""
+    def write():
+        with open(path, "wb", buffering=0) as f:
+            for at in range(0, len(data), 1 << 17):
+                f.write(data[at:at + (1 << 17)])
+    return calls.errno_of(write)
+
+
+@test(limit=120)
+def a_file_that_can_never_fit_displaces_no_history(base):
+    with Served(base, [8 * MB], ["--mount-options", "publish_idle=1h,publish_max=1h"]) as c:
+        m = c.members[0]
+        rewrite(m, 4)
+        expect_equal(copy(m.root + "/huge", DATA * 3), "ENOSPC", "a copy")
+        with open(m.root + "/allocated", "wb") as f:
+            expect_equal(calls.errno_of(os.posix_fallocate, f.fileno(), 0, 9 * MB), "ENOSPC", "fallocate")
+        c.stop()
+        m.arguments += ["--max-value-bytes", str(7 * MB)]
+        c.start()
+        expect_equal(copy(m.root + "/long", DATA * 3), "EFBIG", "a copy beyond the size limit")
+        calls.put(m.root + "/after", b"1")
+        expect_equal((facts(m)["compact_revision"], health(m)), ("0", "ok\n"), "the compact revision and the health")
+
+
+@test(limit=120)
+def idle_readers_resume_after_compactions_and_a_reload(base):
+    with Served(base, [8 * MB]) as c:
+        m = c.members[0]
+        calls.put(m.root + "/idle", b"1")
+        far = remote.Remote(base, m.url, "far", rig.PATIENT)
+        try:
+            far.start()
+            start = "/.keelfs/log@%d/idle" % calls.revision(m.root)
+            watch = {"create_request": {"key": "L2lkbGU=", "progress_notify": True}}
+            with open(m.root + start, "rb") as own, open(far.root + start, "rb") as other:
+                expect_equal([json.loads(log.readline())["value"] for log in (own, other)], ["1", "1"], "first lines")
+                with urllib.request.urlopen(m.url + "/v3/watch", json.dumps(watch).encode(), 20 * tap.SLOW) as stream:
+                    stream.readline()
+                    rewrite(m, 12)
+                    keelfs(m, "history-budget", "--min-age", "1h")  # no more compactions
+                    compacted = int(facts(m)["compact_revision"])
+                    expect(compacted > 3, "the compact revision is %d" % compacted)
+                    while int(json.loads(stream.readline())["result"]["header"]["revision"]) < compacted:
+                        pass
+                hand_over(m)
+                calls.put(m.root + "/idle", b"2")
+                expect_equal([json.loads(log.readline())["value"] for log in (own, other)], ["2", "2"], "next lines")
+            far.stop()
+        finally:
+            far.close()
 
 
 @test(limit=180)
@@ -156,6 +208,7 @@ def without_the_budget_everything_warns_and_the_flag_ends_the_alarm(base):
         tap.wait_until(lambda: m.said("--history-budget=on"), 20, "the warning in the log")
         fill(m, lambda _: "/file")
         tap.wait_until(lambda: "NOSPACE" in health(m), 20, "the alarm")
+        expect("--history-budget=on" in health(m), "the alarm comes without the remedy")
         expect_equal(facts(m)["compact_revision"], "0", "the compact revision")
         c.stop()
         m.arguments += ["--history-budget=on"]
