@@ -228,7 +228,10 @@ static struct grpc_limits limits_of(const struct api_options *o)
     struct grpc_limits l;
     grpc_limits_default(&l);
     l.message_max = (size_t)o->request_bytes_max + REQUEST_OVERHEAD;
-    l.receiving_max += (size_t)o->value_bytes_max;
+    const size_t largest = l.message_max + (size_t)o->value_bytes_max;
+    if (l.receiving_max < 2 * largest) {
+        l.receiving_max = 2 * largest;
+    }
     l.http_body_max = 2 * l.message_max; /* base64 takes a third more */
     if (o->streams_max < l.streams_max) {
         l.streams_max = o->streams_max;
