@@ -124,8 +124,13 @@ static enum status read_first(struct client_request *r)
 static enum status read_whole(struct client_request *r)
 {
     struct kv_range *range = range_of(r);
-    return message_read_range(&r->arena, buf_bytes(&r->reply), &range->spec,
-                              &range->result);
+    const enum status st = message_read_range(&r->arena, buf_bytes(&r->reply),
+                                              &range->spec, &range->result);
+    if (st == ST_OK && range->spec.count_bounded && range->result.more) {
+        /* As scan.c counts; the server includes the item that set `more`. */
+        range->result.count = (int64_t)range->result.items_count;
+    }
+    return st;
 }
 
 /* It has no option that the service lacks. */
