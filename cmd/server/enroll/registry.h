@@ -67,8 +67,8 @@ enum status registry_list(struct registry *r, const char *prefix,
                           struct buf *ret) MUST_USE;
 #define registry_each(id, list)                                                \
     for (const char *id = (const char *)(list)->data;                          \
-         id != NULL && id < (const char *)(list)->data + (list)->size;         \
-         id += strlen(id) + 1)
+         (id) != NULL && (id) < (const char *)(list)->data + (list)->size;     \
+         (id) += strlen(id) + 1)
 
 /* ST_USER_EXISTS */
 enum status registry_create(struct registry *r, const char *prefix,
