@@ -14,7 +14,7 @@ endforeach
 
 pure_libs = [base_lib]
 pure_args = ['base=' + base_lib.full_path()]
-foreach name : ['raft', 'wal', 'store', 'bolt', 'node']
+foreach name : ['kv', 'raft', 'wal', 'store', 'bolt', 'node']
   path = ''
   if is_variable(name + '_lib')
     lib = get_variable(name + '_lib')
