@@ -95,6 +95,8 @@ struct api {
     int64_t compaction_seen; /* by watch_note_compaction() */
     unsigned leaderless;     /* timer periods without a leader */
 
+    int64_t timed_revision, timed_ns; /* the last api_revision_time() */
+
     struct api_counts counts;
     struct times snapshots; /* from asking to the last piece */
     int64_t started_ns;
@@ -245,9 +247,10 @@ struct api_error api_check_txn(const struct kv_txn_spec *t, uint32_t ops_max);
 bool api_long_txn(struct api_call *c);
 /* It lost its revision to a compaction: again, without slices. */
 void api_txn_at_once(struct api_call *c, const struct kv_txn_spec *txn);
-/* Cuts the file's name from a lock record unless the user may read the file. */
-void api_hide_lock_name(struct api *a, const struct api_identity *who,
-                        struct kv_item *item);
+/* Cuts the file's name from a lock record unless it is in the scope. */
+void api_hide_lock_name(const struct kv_keys *scope, struct kv_item *item);
+/* kv_revision_time(), for many mounts in a row. */
+int64_t api_revision_time(struct api *a, int64_t revision);
 void api_watch_leader_lost(struct api *a);
 void api_lease_leader_lost(struct api *a);
 

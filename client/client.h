@@ -107,11 +107,17 @@ void client_on_gap(struct client *c, void (*on_gap)(void *arg), void *arg);
 /* The member has the service and the fields for remote mounts, from 0.3.0 on
  * (lib/proto/extension.h). */
 bool client_is_native(const struct client *c);
+/* A revision and its commit time, which identify the history up to it. */
+struct client_stamp {
+    int64_t revision, time_ns; /* time_ns 0: there is none */
+};
 /* kv_watch() for the mirror's feed.  on_progress() gets a revision up to which
- * all of its events have been delivered. */
+ * all of its events have been delivered.  *stamp follows the newest revision
+ * that the feed has reached. */
 void client_watch_feed(struct client *c, struct kv_watch *watch,
                        void (*on_progress)(struct kv_watch *watch,
-                                           int64_t revision));
+                                           int64_t revision),
+                       struct client_stamp *stamp);
 /* Asks a native member for the feed's progress.  The request may get lost. */
 void client_ask_progress(struct client *c);
 /* Holds back all events until as many calls with false have followed. */

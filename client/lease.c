@@ -3,6 +3,7 @@
 
 #include "client/internal.h"
 #include "client/message.h"
+#include "lib/proto/extension.h"
 
 static struct kv_lease *lease_of(const struct client_request *r)
 {
@@ -15,6 +16,7 @@ static void write_grant(struct client_request *r, struct buf *to)
 {
     wire_add_number(to, 1, (uint64_t)lease_of(r)->ttl_s);
     wire_add_number(to, 2, (uint64_t)lease_of(r)->id);
+    wire_add_number(to, EXTENSION, r->kv->essential);
 }
 
 static void write_id(struct client_request *r, struct buf *to)

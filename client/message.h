@@ -53,6 +53,7 @@ enum status message_read_lease(struct arena *a, struct bytes answer,
 
 struct message_watch {
     int64_t id, compact_revision;
+    int64_t stamp_revision, stamp_ns; /* of a feed */
     bool created, canceled;
     struct bytes reason;
     struct kv_header header;

@@ -524,6 +524,10 @@ enum status message_read_watch(struct arena *a, struct bytes answer,
             ret->canceled = f.value != 0;
         } else if (f.number == 5) {
             ret->compact_revision = number(&f);
+        } else if (f.number == EXTENSION_STAMP) {
+            ret->stamp_revision = number(&f);
+        } else if (f.number == EXTENSION_STAMP_TIME) {
+            ret->stamp_ns = number(&f);
         }
     }
     return r.failed ? ST_IO : read_events(a, answer, ret);

@@ -21,6 +21,8 @@ static void write_spec(struct buf *to, const struct kv_range_spec *spec)
     wire_add_number(to, EXTENSION_GROUP_FROM,
                     spec->grouped ? spec->group_from + UINT64_C(1) : 0);
     wire_add_number(to, EXTENSION_TIME, (uint64_t)spec->time_ns);
+    wire_add_bytes(to, EXTENSION_SCOPE, spec->lock_scope.key);
+    wire_add_bytes(to, EXTENSION_SCOPE_END, spec->lock_scope.end);
 }
 
 static void write_first(struct client_request *r, struct buf *to)
@@ -164,9 +166,9 @@ const struct client_step *value_step(const struct client *c,
         spec->grouped) {
         return NULL;
     }
-    return kv_are_locks(&spec->keys)  ? &whole
-           : keys_single(&spec->keys) ? &parts
-                                      : NULL;
+    return spec->lock_scope.key.size > 0 ? &whole
+           : keys_single(&spec->keys)    ? &parts
+                                         : NULL;
 }
 
 /* --- a transaction that reads the past: one range after the other --- */

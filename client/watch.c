@@ -34,6 +34,7 @@ struct watch_entry {
     int64_t compact_revision;
     /* Of the feed; otherwise NULL. */
     void (*on_progress)(struct kv_watch *watch, int64_t revision);
+    struct client_stamp *stamp;
 };
 
 /* A message that waits. */
@@ -217,6 +218,13 @@ static bool token_is_old(const struct client *c, const struct message_watch *m)
                                    channel_reason(m->reason));
 }
 
+static void take_stamp(struct watch_entry *e, const struct message_watch *m)
+{
+    if (e->stamp != NULL && m->stamp_ns > 0) {
+        *e->stamp = (struct client_stamp){m->stamp_revision, m->stamp_ns};
+    }
+}
+
 static void created(struct client *c, const struct message_watch *m)
 {
     struct list *link = list_pop(&c->watches_creating);
@@ -238,6 +246,7 @@ static void created(struct client *c, const struct message_watch *m)
     } else {
         e->id = m->id;
         e->state = ENTRY_ACTIVE;
+        take_stamp(e, m);
         hmap_insert(&c->watches, &e->node, hash_u64((uint64_t)e->id));
         if (e->next == 0) {
             e->next = m->header.revision + 1;
@@ -307,6 +316,7 @@ static void take(struct client *c, const struct message_watch *m)
     if (e == NULL) {
         return; /* unwatched meanwhile */
     }
+    take_stamp(e, m);
     if (m->events_count > 0) {
         take_events(e, m);
     } else if (m->canceled) {
@@ -390,12 +400,14 @@ static bool is_empty(const struct kv_keys *keys)
 
 void client_watch_feed(struct client *c, struct kv_watch *watch,
                        void (*on_progress)(struct kv_watch *watch,
-                                           int64_t revision))
+                                           int64_t revision),
+                       struct client_stamp *stamp)
 {
     must(!c->stopping);
     struct watch_entry *e = xcalloc(1, sizeof *e);
     e->watch = watch;
     e->on_progress = on_progress;
+    e->stamp = stamp;
     watch->state = e;
     list_init(&e->link);
     e->next = watch->start_revision;
@@ -413,7 +425,7 @@ void client_watch_feed(struct client *c, struct kv_watch *watch,
 
 void client_watch(struct kv *kv, struct kv_watch *watch)
 {
-    client_watch_feed(client_of(kv), watch, NULL);
+    client_watch_feed(client_of(kv), watch, NULL, NULL);
 }
 
 void client_ask_progress(struct client *c)

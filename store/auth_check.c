@@ -5,8 +5,10 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "lib/kv/author.h"
 #include "lib/kv/locks.h"
 #include "lib/kv/prefix.h"
+#include "store/backend/authors.h"
 #include "store/command.h"
 #include "store/internal.h"
 #include "store/large/chunks.h"
@@ -184,46 +186,136 @@ enum status store_allows(const struct store *s, const struct kv_caller *caller,
 
 #define FORMAT_USER_LOCKS 3
 
-static bool are_user_locks(const struct store *s, const struct kv_keys *keys)
+static enum status allows_lease(const struct store *s, const struct checked *c,
+                                enum auth_access access, int64_t id);
+
+/* The key of a lock record, and what the store has there. */
+struct lock {
+    uint64_t file;
+    int64_t lease;
+    bool exists;
+    struct version version; /* without the pieces of a large value */
+};
+
+/* ST_DENIED: the key is not one that users may use for locks. */
+static enum status find_lock(const struct store *s, struct bytes key,
+                             struct lock *ret)
 {
-    return kv_are_locks(keys) && store_format(s) >= FORMAT_USER_LOCKS;
+    if (store_format(s) < FORMAT_USER_LOCKS ||
+        !kv_lock_key_read(key, &ret->file, &ret->lease)) {
+        return ST_DENIED;
+    }
+    return find_live(s, key, s->state.numbers.revision, &ret->exists,
+                     &ret->version, NULL);
 }
 
-static enum status allows_record(const struct checked *c, struct bytes record)
+static enum status allows_name(const struct checked *c, struct bytes name)
 {
-    const struct bytes name = kv_lock_name(record);
     return name.size == 0 ? ST_DENIED : allows_key(c, AUTH_READ, name);
 }
 
-/* For a key that the user's roles do not cover: whether it is a lock record
- * that the user may replace or delete. */
-static enum status allows_lock(const struct store *s, const struct checked *c,
-                               struct bytes key)
+/* ST_DENIED unless that key was that file at that revision. */
+static enum status is_file(const struct store *s, struct bytes name,
+                           int64_t revision, uint64_t file)
 {
-    struct arena scratch = {0};
     struct version v;
     bool found;
-    if (!are_user_locks(s, &(struct kv_keys){.key = key})) {
-        return ST_DENIED;
-    }
-    enum status st =
-        find_live(s, key, s->state.numbers.revision, &found, &v, NULL);
-    if (st == ST_OK && found) {
-        st = value_whole(s, &scratch, key, &v, NULL);
-        st = st == ST_OK ? allows_record(c, v.value) : st;
+    const enum status st = find_live(s, name, revision, &found, &v, NULL);
+    return st != ST_OK || (found && kv_lock_file_number(v.ino, v.attrs) == file)
+               ? st
+               : ST_DENIED;
+}
+
+/* A user may replace or delete a record that the user wrote, or whose file the
+ * user can still read under the recorded name. */
+static enum status allows_record(const struct store *s, const struct checked *c,
+                                 struct bytes key, struct lock *l)
+{
+    struct arena scratch = {0};
+    struct version *v = &l->version;
+    enum status st = version_find_author(s, v, NULL);
+    st = st == ST_OK ? value_whole(s, &scratch, key, v, NULL) : st;
+    const struct bytes name = st == ST_OK ? kv_lock_name(v->value) : BYTES_NONE;
+    st = st == ST_OK ? allows_name(c, name) : st;
+    if (st == ST_OK && !kv_author_is_user(v->author, c->user->name)) {
+        st = is_file(s, name, s->state.numbers.revision, l->file);
     }
     arena_fini(&scratch);
     return st;
+}
+
+/* For a key of a lease that the user's roles do not cover. */
+static enum status allows_leased_lock(const struct store *s,
+                                      const struct checked *c, struct bytes key)
+{
+    struct lock l;
+    const enum status st = find_lock(s, key, &l);
+    return st == ST_OK && l.exists ? allows_record(s, c, key, &l) : st;
+}
+
+/* Whether the user may compare or delete the record.  A missing one is judged
+ * by its lease, so that the refusal does not show which files are locked. */
+static enum status allows_lock(const struct store *s, const struct checked *c,
+                               struct bytes key)
+{
+    struct lock l;
+    const enum status st = find_lock(s, key, &l);
+    return st != ST_OK ? st
+           : l.exists  ? allows_record(s, c, key, &l)
+                       : allows_lease(s, c, AUTH_WRITE, l.lease);
+}
+
+/* An open file may be locked after it was renamed or removed, so a new record
+ * may give a revision at which the file had its name. */
+static enum status allows_new_record(const struct store *s, uint64_t file,
+                                     struct bytes record)
+{
+    const struct state_numbers *n = &s->state.numbers;
+    const struct bytes name = kv_lock_name(record);
+    const int64_t seen = kv_lock_revision(record);
+    const enum status st = is_file(s, name, n->revision, file);
+    if (st != ST_DENIED || seen == 0 || seen >= n->revision) {
+        return st;
+    }
+    return is_file(
+        s, name, seen > n->compact_revision ? seen : n->compact_revision, file);
 }
 
 static enum status allows_lock_put(const struct store *s,
                                    const struct checked *c,
                                    const struct kv_put *p)
 {
+    struct lock l;
     const bool is_plain = p->lease != 0 && !p->prev_kv && !p->set_attrs &&
                           !p->keep_lease && p->behind == 0 && p->splice == NULL;
-    const enum status st = is_plain ? allows_lock(s, c, p->key) : ST_DENIED;
-    return st == ST_OK ? allows_record(c, p->value) : st;
+    enum status st = is_plain ? find_lock(s, p->key, &l) : ST_DENIED;
+    st = st == ST_OK ? allows_name(c, kv_lock_name(p->value)) : st;
+    if (st != ST_OK || l.lease != p->lease) {
+        return st != ST_OK ? st : ST_DENIED;
+    }
+    return l.exists ? allows_record(s, c, p->key, &l)
+                    : allows_new_record(s, l.file, p->value);
+}
+
+/* A user may compare one record, or all records of the file whose record the
+ * transaction puts.  That put is checked like any other. */
+static enum status allows_lock_compare(const struct store *s,
+                                       const struct checked *c,
+                                       const struct kv_txn_spec *txn,
+                                       const struct kv_keys *keys)
+{
+    uint8_t end[KV_LOCK_FILE_SIZE];
+    if (keys_single(keys)) {
+        return allows_lock(s, c, keys->key);
+    }
+    if (txn->success_count == 0 || txn->success[0].type != KV_OP_PUT) {
+        return ST_DENIED;
+    }
+    const struct kv_put *p = &txn->success[0].put;
+    const struct kv_keys file = kv_lock_file_keys(p->key, end);
+    return bytes_equal(keys->key, file.key) && bytes_equal(keys->end, file.end)
+               ? allows_lock_put(s, c, p)
+               : ST_DENIED;
 }
 
 /* --- leases --- */
@@ -241,7 +333,7 @@ static enum status allows_lease(const struct store *s, const struct checked *c,
     for (size_t i = 0; i < count && st == ST_OK; i++) {
         st = allows_key(c, access, keys[i]);
         if (st == ST_DENIED && access == AUTH_WRITE) {
-            st = allows_lock(s, c, keys[i]);
+            st = allows_leased_lock(s, c, keys[i]);
         }
     }
     arena_fini(&results.arena);
@@ -352,9 +444,9 @@ static enum status allows_txn(const struct store *s, const struct checked *c,
     enum status st = ST_OK;
     for (size_t i = 0; i < txn->compares_count && st == ST_OK; i++) {
         const struct kv_compare *compare = &txn->compares[i];
-        if (compare->target == KV_COMPARE_VALUE ||
-            !are_user_locks(s, &compare->keys)) {
-            st = allows(c, AUTH_READ, &txn->compares[i].keys);
+        st = allows(c, AUTH_READ, &compare->keys);
+        if (st == ST_DENIED && compare->target != KV_COMPARE_VALUE) {
+            st = allows_lock_compare(s, c, txn, &compare->keys);
         }
     }
     for (size_t i = 0; i < txn->success_count && st == ST_OK; i++) {

@@ -48,7 +48,7 @@ enum status budget_apply_overtaken(struct store *s, int64_t revision) MUST_USE;
 uint64_t store_txn_room(const struct kv_txn_spec *txn);
 /* Likewise for a lease. */
 #define STORE_LEASE_ROOM 64u
-/* The commit time of a revision that is not compacted, Unix; 0: unknown. */
+/* The commit time of a revision, Unix; 0: unknown, or compacted. */
 int64_t store_revision_time_ns(const struct store *s, int64_t revision);
 
 #endif

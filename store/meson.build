@@ -68,6 +68,7 @@ store_lib = static_library('store',
   'watch/deliver.c',
   'watch/difference.c',
   'watch/events.c',
+  'watch/lock_events.c',
   'watch/prepared_events.c',
   'watch/watch.c',
   include_directories: root, dependencies: [base_dep, kv_dep, lmdb])

@@ -1,6 +1,7 @@
 /* etcdserverpb.KV: what changes something. */
 
 #include "api/services/slices.h"
+#include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
 #include "lib/proto/kv_response.h"
 #include "lib/proto/wire.h"
@@ -188,6 +189,21 @@ static enum status take_append(struct api_call *c)
                                                         : ST_OK;
 }
 
+/* A remote mount's lock is accepted in a full store, like a member's. */
+static bool is_lock_record(const struct kv_txn_spec *t)
+{
+    const struct kv_put *put =
+        t->success_count == 1 && t->success[0].type == KV_OP_PUT
+            ? &t->success[0].put
+            : NULL;
+    uint64_t file;
+    int64_t lease;
+    return put != NULL && t->failure_count == 0 &&
+           kv_lock_key_read(put->key, &file, &lease) && lease != 0 &&
+           put->lease == lease && !put->set_attrs && put->behind == 0 &&
+           put->value.size <= KV_LOCK_ESSENTIAL_MAX;
+}
+
 static void run_txn(struct api_call *c, struct bytes message, bool large)
 {
     struct fault fault;
@@ -210,6 +226,7 @@ static void run_txn(struct api_call *c, struct bytes message, bool large)
         return;
     }
     set_consistency(&c->txn.spec);
+    c->txn.call.essential = is_lock_record(&c->txn.spec);
     submit_txn(c, true);
 }
 

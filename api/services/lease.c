@@ -1,6 +1,8 @@
 /* etcdserverpb.Lease, all but LeaseKeepAlive. */
 
 #include "api/internal.h"
+#include "lib/kv/locks.h"
+#include "lib/proto/extension.h"
 #include "lib/proto/kv_response.h"
 #include "lib/proto/rpc.pb-c.h"
 #include "lib/proto/wire.h"
@@ -24,6 +26,8 @@ void api_lease_grant(struct api_call *c, struct bytes message)
     if (q != NULL) {
         c->lease = (struct kv_lease){
             .op = KV_LEASE_GRANT, .id = q->id, .ttl_s = q->ttl};
+        c->lease.call.essential =
+            q->ttl <= KV_LOCK_TTL_S && extension_is_wanted(message);
         api_submit_lease(c, grant_done);
     }
 }

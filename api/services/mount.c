@@ -3,21 +3,28 @@
 
 #include <stdlib.h>
 
-#include "api/auth/internal.h"
-#include "api/services/slices.h"
+#include "api/internal.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
 #include "lib/proto/kv_response.h"
 #include "lib/proto/wire.h"
 
-void api_hide_lock_name(struct api *a, const struct api_identity *who,
-                        struct kv_item *item)
+int64_t api_revision_time(struct api *a, int64_t revision)
 {
-    const struct kv_keys name = {.key = kv_lock_name(item->value)};
-    if (name.key.size > 0 && api_auth_may_read(a, who, &name) != ST_OK) {
+    if (a->timed_revision != revision || a->timed_ns == 0) {
+        a->timed_revision = revision;
+        a->timed_ns = kv_revision_time(a->kv, revision);
+    }
+    return a->timed_ns;
+}
+
+void api_hide_lock_name(const struct kv_keys *scope, struct kv_item *item)
+{
+    const struct bytes name = kv_lock_name(item->value);
+    if (!kv_lock_is_in(item->value, scope)) {
         item->author = BYTES_NONE;
-        item->value.size -= name.key.size;
+        item->value.size -= name.size;
         item->value_size = item->value.size;
         item->value_sum = crc32c(0, item->value);
     }
@@ -48,13 +55,39 @@ static void time_done(struct kv_call *call)
     if (!api_call_back(c)) {
         return;
     }
-    const enum status st =
-        kv_revision_at(c->api->kv, c->range.spec.time_ns, &r.count);
+    const struct kv_range_spec *spec = &c->range.spec;
+    enum status st = ST_OK;
+    if (spec->revision > 0) {
+        r.count = api_revision_time(c->api, spec->revision) == spec->time_ns;
+    } else {
+        st = kv_revision_at(c->api->kv, spec->time_ns, &r.count);
+    }
     if (st == ST_OK) {
         respond(c, &r);
     } else {
         api_fail_status(c, st);
     }
+}
+
+/* What a request for lock records asks for; the store is asked for all. */
+struct lock_page {
+    struct kv_keys keys;
+    int64_t limit;
+};
+
+/* How many of the records, from the first on, are of one file.  *ret_is_in:
+ * one of those names a key in the scope. */
+static size_t count_file(const struct kv_item *records, size_t count,
+                         const struct kv_keys *scope, bool *ret_is_in)
+{
+    uint8_t end[KV_LOCK_FILE_SIZE];
+    const struct kv_keys file = kv_lock_file_keys(records[0].key, end);
+    size_t i = 0;
+    *ret_is_in = false;
+    for (; i < count && keys_contain(&file, records[i].key); i++) {
+        *ret_is_in |= kv_lock_is_in(records[i].value, scope);
+    }
+    return i;
 }
 
 static void locks_done(struct kv_call *call)
@@ -63,26 +96,52 @@ static void locks_done(struct kv_call *call)
     if (!api_call_back(c)) {
         return;
     }
-    struct kv_range_result r = c->range.result;
-    struct kv_item *items = xcalloc(r.items_count + 1, sizeof *items);
-    for (size_t i = 0; i < r.items_count; i++) {
-        items[i] = r.items[i];
-        api_hide_lock_name(c->api, &c->identity, &items[i]);
+    const struct lock_page *page = c->own;
+    const struct kv_keys *scope = &c->range.spec.lock_scope;
+    const struct kv_range_result *all = &c->range.result;
+    const enum status st = api_auth_may_read(c->api, &c->identity, scope);
+    if (st != ST_OK) { /* the roles have changed meanwhile */
+        api_fail_status(c, st);
+        return;
     }
-    r.items = items;
-    r.more |= r.next.size > 0;
+    struct kv_item *items = xcalloc(all->items_count + 1, sizeof *items);
+    struct kv_range_result r = {.items = items};
+    bool is_in = false;
+    for (size_t i = 0, end = 0; i < all->items_count && !r.more; i++) {
+        if (i == end) {
+            end +=
+                count_file(&all->items[i], all->items_count - i, scope, &is_in);
+        }
+        if (!is_in || !keys_contain(&page->keys, all->items[i].key)) {
+            continue;
+        }
+        r.more = page->limit > 0 && r.count == page->limit;
+        if (!r.more) {
+            items[r.count] = all->items[i];
+            api_hide_lock_name(scope, &items[r.count++]);
+        }
+    }
+    r.items_count = (size_t)r.count;
     respond(c, &r);
     free(items);
 }
 
-/* Every user may read lock records: one that is hidden could not exclude. */
-static bool is_user(const struct api_call *c)
+/* A user who may read the scope may read its lock records.  Otherwise the
+ * store checks the range of all records, which reports the refusal. */
+static void read_locks(struct api_call *c)
 {
-    struct auth_facts facts = {.is_known = false};
-    if (api_auth_may_read(c->api, &c->identity, &KV_LOCKS) == ST_DENIED) {
-        auth_facts(c->api->auth->auth, c->identity.caller.user, &facts);
-    }
-    return facts.is_known;
+    struct kv_range_spec *spec = &c->range.spec;
+    struct lock_page *page = xmalloc(sizeof *page);
+    *page = (struct lock_page){spec->keys, spec->limit};
+    c->own = page;
+    c->free_own = free;
+    *spec = (struct kv_range_spec){.keys = KV_LOCKS,
+                                   .revision = spec->revision,
+                                   .serializable = spec->serializable,
+                                   .lock_scope = spec->lock_scope};
+    c->is_authorized =
+        api_auth_may_read(c->api, &c->identity, &spec->lock_scope) == ST_OK;
+    api_submit_range(c, locks_done);
 }
 
 void api_mount_range(struct api_call *c, struct bytes message)
@@ -102,15 +161,12 @@ void api_mount_range(struct api_call *c, struct bytes message)
     struct kv_range_spec *spec = &c->range.spec;
     const bool is_page =
         asked.keys_only && asked.limit > 0 && asked.limit <= EXTENSION_PAGE_MAX;
-    if (kv_are_locks(&spec->keys)) {
-        api_slices_bound(spec, true);
-        spec->slice_keys = 0; /* the client continues after the last item */
-        c->is_authorized = is_user(c);
-        api_submit_range(c, locks_done);
+    spec->keys_only = asked.keys_only;
+    extension_read_mount(c->message, spec);
+    if (kv_are_locks(&spec->keys) && spec->lock_scope.key.size > 0) {
+        read_locks(c);
     } else if (spec->keys.key.size > 0 &&
                (keys_single(&spec->keys) || is_page)) {
-        spec->keys_only = asked.keys_only;
-        extension_read_mount(message, spec);
         api_submit_range(c, spec->time_ns != 0 ? time_done : read_done);
     } else {
         api_fail(c, (struct api_error){

@@ -5,6 +5,8 @@
 #include "api/services/watch.h"
 #include "lib/base/arena.h"
 #include "lib/kv/locks.h"
+#include "lib/proto/extension.h"
+#include "lib/proto/wire.h"
 
 /* How many watchers of one stream come back from parking in one turn: each
  * costs a look into history. */
@@ -28,9 +30,28 @@ struct kv_header watch_header(const struct watch_stream *s, int64_t revision)
     return h;
 }
 
+/* With this a mount can verify after a reconnection that the history is still
+ * the same, without reading its keys. */
+static void add_stamp(struct buf *to, const struct watcher *feed,
+                      const struct kv_watch_response *r)
+{
+    const int64_t revision =
+        r->created            ? feed->next_revision - 1
+        : r->events_count > 0 ? r->events[r->events_count - 1].item.mod_revision
+                              : r->header.revision;
+    wire_add_number(to, EXTENSION_STAMP, (uint64_t)revision);
+    wire_add_number(
+        to, EXTENSION_STAMP_TIME,
+        (uint64_t)api_revision_time(api_of(feed->stream), revision));
+}
+
 void watch_send(struct watch_stream *s, const struct kv_watch_response *r)
 {
-    kv_response_watch(grpc_begin_message(s->grpc), r);
+    struct buf *message = grpc_begin_message(s->grpc);
+    kv_response_watch(message, r);
+    if (s->feed != NULL && s->feed->id == r->id && !r->canceled) {
+        add_stamp(message, s->feed, r);
+    }
     s->method->sent++;
     if (!grpc_end_message(s->grpc) && !s->full) {
         /* What it asks for next would be answered: not before it has read. */
@@ -96,8 +117,8 @@ static void leave_out(const struct watcher *w, struct kv_event *e,
     }
     if (!kv_is_lock(e->item.key)) {
         e->item.value = w->watch.no_values ? BYTES_NONE : e->item.value;
-    } else if (w->watch.with_locks) {
-        api_hide_lock_name(api_of(w->stream), &w->identity, &e->item);
+    } else if (!keys_contain(&w->watch.keys, e->item.key)) {
+        api_hide_lock_name(&w->watch.keys, &e->item);
         e->prev = NULL;
         e->moved_from = e->moved_to = BYTES_NONE;
     }

@@ -5,9 +5,10 @@
  * After a gap the cluster may have been restored, and may have reached the same
  * revisions with other contents.  So the keys are loaded at the copy's own
  * revision: whatever the history, the watch then resumes from a true state, and
- * without a restore it misses no event.  If that revision is a put on a keelfs
- * server, reading that one key is enough (struct mirror_witness).  If the
- * cluster lacks the revision, the newest one is loaded.
+ * without a restore it misses no event.  No key is read if a native member
+ * confirms the revision's commit time (struct client_stamp).  With a member of
+ * 0.2.0, one key is enough if the revision is a put (struct mirror_witness).
+ * If the cluster lacks the revision, the newest one is loaded.
  *
  * Nobody is answered until a load is complete; then the difference is told.
  *
@@ -360,14 +361,16 @@ static void begin_watch(struct mirror *m)
         .keys = is_part ? m->options.keys[0]
                         : (struct kv_keys){{zero, 1}, {zero, 1}},
         .start_revision = m->revision + 1,
-        .no_values = m->is_native,
+        .no_values =
+            m->is_native && (!m->options.follows_values || m->gate != NULL),
         .with_locks = m->is_native && m->has_locks,
         .on_events = on_events,
         .on_end = on_end};
     m->feeds = true;
     m->same_until = m->asked_revision = 0;
     if (m->is_native) {
-        client_watch_feed(m->options.client, &m->feed, mirror_progress_came);
+        client_watch_feed(m->options.client, &m->feed, mirror_progress_came,
+                          &m->stamp);
     } else {
         kv_watch(m->remote, &m->feed);
     }
@@ -522,6 +525,23 @@ static void witness_came(struct kv_call *call)
     }
 }
 
+/* Anything but a confirmation leads to the comparison of the keys. */
+static void stamp_came(struct kv_call *call)
+{
+    struct mirror *m = container_of(call, struct mirror, page.call);
+    const enum status st = call->status;
+    if (!m->stopping && m->page_epoch == m->epoch &&
+        (st == ST_OK ? m->page.result.count != 1
+                     : st == ST_UNSUPPORTED || st == ST_COMPACTED ||
+                           st == ST_FUTURE_REVISION || st == ST_IO)) {
+        m->loads = false;
+        m->stamp.time_ns = 0;
+        begin_load(m);
+    } else if (accept_response(m)) {
+        skip_keys(m);
+    }
+}
+
 static void page_came(struct kv_call *call)
 {
     struct mirror *m = container_of(call, struct mirror, page.call);
@@ -551,18 +571,34 @@ static void page_came(struct kv_call *call)
     continue_load(m);
 }
 
-static void ask_keys(struct mirror *m, struct kv_keys keys,
+static void ask_load(struct mirror *m, struct kv_range_spec spec,
                      void (*done)(struct kv_call *call))
 {
-    m->page =
-        (struct kv_range){.call = {.done = done},
-                          .spec = {.keys = keys,
-                                   .limit = m->page_limit,
-                                   .keys_only = !m->plain && !loads_locks(m),
-                                   .revision = m->load_revision}};
+    m->page = (struct kv_range){.call = {.done = done}, .spec = spec};
     m->page_epoch = m->epoch;
     m->loads = true;
     kv_range(m->remote, &m->page);
+}
+
+struct kv_keys mirror_lock_scope(const struct mirror *m, struct kv_keys keys)
+{
+    const struct kv_keys *own = &m->options.keys[0];
+    return kv_are_locks(&keys) && m->options.keys_count == 1 &&
+                   !keys_contain(own, KV_LOCKS_PREFIX)
+               ? *own
+               : (struct kv_keys){.key = BYTES_NONE};
+}
+
+static void ask_keys(struct mirror *m, struct kv_keys keys,
+                     void (*done)(struct kv_call *call))
+{
+    ask_load(m,
+             (struct kv_range_spec){.keys = keys,
+                                    .limit = m->page_limit,
+                                    .keys_only = !m->plain && !loads_locks(m),
+                                    .revision = m->load_revision,
+                                    .lock_scope = mirror_lock_scope(m, keys)},
+             done);
 }
 
 static void ask_page(struct mirror *m)
@@ -604,6 +640,18 @@ void mirror_feed_locks(struct mirror *m)
 static void begin_load(struct mirror *m)
 {
     reset_load(m);
+    if (m->load_revision > 0 && m->stamp.time_ns != 0 &&
+        m->stamp.revision >= m->load_revision) {
+        ask_load(m,
+                 (struct kv_range_spec){.keys = {.key = m->options.keys[0].key},
+                                        .keys_only = true,
+                                        .count_only = true,
+                                        .revision = m->stamp.revision,
+                                        .time_ns = m->stamp.time_ns},
+                 stamp_came);
+        return;
+    }
+    m->stamp.time_ns = 0;
     if (m->load_revision > 0 && m->witness.revision == m->load_revision) {
         ask_keys(m, (struct kv_keys){.key = buf_bytes(&m->witness.key)},
                  witness_came);

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "client/client.h"
 #include "client/mirror/mirror.h"
 #include "lib/base/arena.h"
 #include "lib/base/buf.h"
@@ -169,6 +170,7 @@ struct mirror_ask {
     bool plain; /* as the store was when the transaction was planned */
     bool synced;
     bool is_recalled; /* its fetch was cancelled for the last known state */
+    bool has_failed;  /* the cluster found a compare of lock records false */
     bool asked_times; /* of the directory that it is about */
     bool fetched;     /* it has asked for values before */
     bool holds;       /* events back, so that its fetch cannot be overtaken */
@@ -254,6 +256,7 @@ struct mirror {
     bool feeds, loads, is_loaded, was_loaded;
     bool is_intact; /* the copy is the state at `revision`, in some history */
     struct mirror_witness witness;
+    struct client_stamp stamp;
     uint64_t page_epoch;
     int64_t loaded_ns; /* when the last load ended */
     size_t page_range; /* of options.keys; after those, the lock records */
@@ -263,6 +266,8 @@ struct mirror {
     int64_t load_revision;
     uint32_t load;
     int64_t again_ns; /* 0: nothing is to be tried again */
+
+    int64_t times_ns; /* serializable reads fetch no times before this */
 
     /* See progress.c. */
     int64_t same_until; /* the copy is also the state at this revision */
@@ -332,6 +337,8 @@ void mirror_apply_events(struct mirror *m, const struct kv_event *events,
 void mirror_apply_load(struct mirror *m);
 /* The copy of a new mirror has been filled with the state at that revision. */
 void mirror_resume_from(struct mirror *m, int64_t revision);
+/* For kv_range_spec.lock_scope of a request for these keys. */
+struct kv_keys mirror_lock_scope(const struct mirror *m, struct kv_keys keys);
 /* Loads the lock records, and feeds them from then on. */
 void mirror_feed_locks(struct mirror *m);
 void mirror_feed_begin(struct mirror *m);

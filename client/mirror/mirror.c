@@ -15,9 +15,14 @@
 #include "client/client.h"
 #include "client/message.h"
 #include "lib/kv/locks.h"
+#include "lib/proto/extension.h"
 
 #define REQUEST_MS 7000
-#define TICK_MS    200 /* how late a request may end */
+/* How long a serializable read waits for a directory's times, and how long such
+ * reads use the estimate after a failure. */
+#define TIMES_MS       1000
+#define TIMES_PAUSE_MS 5000
+#define TICK_MS        200 /* how late a request may end */
 
 /* One question for the cluster's revision, for all that were asked before. */
 struct sync {
@@ -258,8 +263,14 @@ static void ask_range(struct mirror_ask *a, struct kv_range_spec spec,
     buf_clear(&a->end);
     buf_append(&a->end, spec.keys.end);
     spec.keys = (struct kv_keys){buf_bytes(&a->from), buf_bytes(&a->end)};
-    a->inner.range = (struct kv_range){
-        .call = {.done = done, .timeout_ms = left_ms(a)}, .spec = spec};
+    spec.lock_scope = mirror_lock_scope(a->mirror, spec.keys);
+    int64_t ms = left_ms(a);
+    if ((spec.group_itself || spec.grouped) &&
+        spec.serializable) { /* the estimate will do */
+        ms = ms / 2 < TIMES_MS ? (ms + 1) / 2 : TIMES_MS;
+    }
+    a->inner.range = (struct kv_range){.call = {.done = done, .timeout_ms = ms},
+                                       .spec = spec};
     a->stage = ASK_FETCHING;
     kv_range(a->mirror->remote, &a->inner.range);
 }
@@ -379,57 +390,104 @@ static void ask_past_txn(struct mirror_ask *a)
 
 /* --- the present --- */
 
+/* `item`: NULL if the server does not know the times. */
+static void take_times(struct mirror *m, struct bytes name,
+                       const struct kv_item *item, int64_t revision)
+{
+    struct mirror_group *g = mirror_group_find(&m->keys, name);
+    if (g == NULL || g->revision > revision) {
+        return;
+    }
+    g->exact = true;
+    if (item != NULL && item->mtime_ns != 0) {
+        g->mtime_ns = item->mtime_ns;
+        g->written_ns = item->written_ns;
+        g->changed_ns = item->changed_ns;
+    }
+}
+
 /* If the server does not know the times, or refuses, the estimate stays. */
 static void times_came(struct kv_call *call)
 {
     struct mirror_ask *a =
         container_of(call, struct mirror_ask, inner.range.call);
     struct mirror *m = a->mirror;
+    const struct kv_range_spec *spec = &a->inner.range.spec;
     const struct kv_range_result *r = &a->inner.range.result;
     if (a->call == NULL) {
         ask_free(a);
         return;
     }
-    if (call->status != ST_OK && call->status != ST_DENIED) {
+    if (spec->serializable && call->status != ST_OK &&
+        call->status != ST_CANCELED && !m->stopping) {
+        m->times_ns = loop_now_ns() + TIMES_PAUSE_MS * NS_PER_MS;
+    } else if (call->status != ST_OK && call->status != ST_DENIED) {
         answer(a, call->status);
         return;
-    }
-    struct mirror_group *g = mirror_group_find(&m->keys, buf_bytes(&a->from));
-    if (g != NULL && call->status == ST_OK && a->epoch == m->epoch &&
-        g->revision <= call->header.revision) {
-        g->exact = true;
-        if (r->items_count == 1 && r->items[0].group &&
-            r->items[0].mtime_ns != 0) {
-            g->mtime_ns = r->items[0].mtime_ns;
-            g->written_ns = r->items[0].written_ns;
-            g->changed_ns = r->items[0].changed_ns;
+    } else if (call->status == ST_OK && a->epoch == m->epoch) {
+        if (spec->group_itself) {
+            take_times(m, spec->keys.key, NULL, call->header.revision);
+        }
+        for (size_t i = 0; i < r->items_count; i++) {
+            const struct kv_item *item = &r->items[i];
+            if (item->group) {
+                take_times(m, item->key, item, call->header.revision);
+            }
         }
     }
     wait_for(a, 0);
 }
 
-/* Events do not carry the times of directories.  They are fetched when a
- * linearizable read is about one directory alone.  True: the request waits. */
-static bool fetches_times(struct mirror_ask *a)
+static bool is_estimate(const struct mirror *m, struct bytes name)
+{
+    const struct mirror_group *g = mirror_group_find(&m->keys, name);
+    return g != NULL && !g->exact;
+}
+
+static bool lists_estimate(struct mirror *m, const struct kv_range_spec *page)
+{
+    struct arena arena = {0};
+    struct kv_range_result r;
+    bool found = false;
+    must(mirror_query(&m->keys, &arena, page, &r));
+    for (size_t i = 0; i < r.items_count && !found; i++) {
+        found = r.items[i].group && is_estimate(m, r.items[i].key);
+    }
+    arena_fini(&arena);
+    return found;
+}
+
+/* Events do not carry the times of directories.  They are fetched when a read
+ * is about one directory alone.  The kernel caches what serializable reads
+ * return, so those fetch them for listings too, while a server responds.
+ * True: the request waits. */
+static bool fetches_times(struct mirror_ask *a,
+                          const struct kv_range_spec *spec, bool serializable)
 {
     struct mirror *m = a->mirror;
-    const struct kv_range_spec *spec = &range_of(a)->spec;
-    if (m->plain || a->asked_times || spec->serializable || !spec->grouped ||
-        spec->group_from + 1 != spec->keys.key.size) {
+    if (m->plain || a->asked_times || !spec->grouped ||
+        (serializable &&
+         (!m->is_loaded || !m->is_native || loop_now_ns() < m->times_ns ||
+          client_reach(m->options.client, NULL) != CLIENT_CONNECTED))) {
         return false;
     }
-    const struct mirror_group *g = mirror_group_find(&m->keys, spec->keys.key);
-    if (g == NULL || g->exact) {
-        return false;
+    struct kv_range_spec page = {
+        .keys = spec->keys, .keys_only = true, .serializable = serializable};
+    if (spec->group_from + 1 == spec->keys.key.size &&
+        is_estimate(m, spec->keys.key)) {
+        page.limit = 1;
+        page.group_itself = a->asked_times = true;
+    } else if (serializable && spec->limit > 0 &&
+               spec->limit <= EXTENSION_PAGE_MAX) {
+        page.limit = spec->limit;
+        page.grouped = page.count_bounded = true;
+        page.group_from = spec->group_from;
+        a->asked_times = lists_estimate(m, &page);
     }
-    a->asked_times = true;
-    ask_range(a,
-              (struct kv_range_spec){.keys = spec->keys,
-                                     .limit = 1,
-                                     .keys_only = true,
-                                     .group_itself = true},
-              times_came);
-    return true;
+    if (a->asked_times) {
+        ask_range(a, page, times_came);
+    }
+    return a->asked_times;
 }
 
 /* They are loaded at the copy's revision, which must not be compacted. */
@@ -460,7 +518,7 @@ static void read_range(struct mirror_ask *a)
     } else if ((revision > 0 && revision != m->revision) ||
                (range->spec.authors && !m->plain)) { /* the copy has none */
         ask_past_range(a);
-    } else if (fetches_times(a)) {
+    } else if (fetches_times(a, &range->spec, range->spec.serializable)) {
         return;
     } else if (mirror_query(&m->keys, &a->arena, &range->spec,
                             &range->result)) {
@@ -471,6 +529,17 @@ static void read_range(struct mirror_ask *a)
 }
 
 /* --- transactions --- */
+
+static bool compares_lock_range(const struct kv_txn_spec *spec)
+{
+    for (size_t i = 0; i < spec->compares_count; i++) {
+        const struct kv_keys *keys = &spec->compares[i].keys;
+        if (kv_are_locks(keys) && !keys_single(keys)) {
+            return true;
+        }
+    }
+    return false;
+}
 
 static void written(struct kv_call *call)
 {
@@ -495,6 +564,9 @@ static void written(struct kv_call *call)
         wait_for(a, 0); /* to be planned again, on the verified copy */
     } else if (st == ST_OK) {
         a->done = taken;
+        a->has_failed = !taken && !r->succeeded &&
+                        txn_of(a)->spec.failure_count == 0 &&
+                        compares_lock_range(&txn_of(a)->spec);
         wait_for(a, call->header.revision);
     } else {
         /* What is moved is sent, and may be too much at once. */
@@ -577,6 +649,15 @@ static void run_txn(struct mirror_ask *a)
     if (is_past(a)) {
         ask_past_txn(a);
         return;
+    }
+    const struct kv_op *ops = txn->spec.success;
+    const bool is_lookup = txn->spec.success_count > 0 &&
+                           message_txn_is_read(&txn->spec) &&
+                           ops[0].range.serializable;
+    for (size_t i = 0; is_lookup && i < txn->spec.success_count; i++) {
+        if (fetches_times(a, &ops[i].range, true)) {
+            return;
+        }
     }
     if (!m->has_locks && compares_locks(&txn->spec)) {
         answer(a, ST_DENIED); /* the caller has not seen the others' locks */
@@ -719,6 +800,10 @@ static void run(struct mirror_ask *a)
     hold_events(a, false); /* they come after this hook */
     if (a->done) {
         mirror_write_is_over(a);
+    } else if (a->has_failed) {
+        /* The cause may be a record that the copy is not sent. */
+        txn_of(a)->result = (struct kv_txn_result){.succeeded = false};
+        answer(a, ST_OK);
     } else if (a->is_txn) {
         run_txn(a);
     } else {
@@ -952,6 +1037,7 @@ static void lease(struct kv *kv, struct kv_lease *l)
     a->inner.lease = *l;
     a->inner.lease.call = (struct kv_call){.done = lease_done,
                                            .timeout_ms = l->call.timeout_ms,
+                                           .essential = l->call.essential,
                                            .author = author_of(a)};
     a->stage = ASK_SENT;
     kv_lease(a->mirror->remote, &a->inner.lease);

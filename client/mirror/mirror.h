@@ -22,8 +22,9 @@
  * this mirror first saw the value.
  *
  * Lock records (lib/kv/locks.h) are copied too, once a range has asked for
- * them. Where the user may not watch them, that range and transactions that
- * compare them end with ST_DENIED.
+ * them: from a native member, only those of the copy's files.  Where the user
+ * may not watch them, that range and transactions that compare them end with
+ * ST_DENIED.
  *
  * Only ranges inside the copy may be asked for, and watched `first`.  The past,
  * and other watches, are the cluster's own affair.  After a gap those watches
@@ -47,6 +48,9 @@ struct mirror_options {
     size_t keys_count;
     /* The client behind `remote`; NULL: a store that has no gaps. */
     struct client *client;
+    /* Changes come with their values, which can then be read without a server.
+     * A cache fetches them instead. */
+    bool follows_values;
     int64_t request_ms; /* of requests that say nothing */
     /* The copy is complete for the first time; or why it is not yet, which is
      * tried again (ST_OK: complete).  May be NULL. */

@@ -142,9 +142,27 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_ask *a,
     return false;
 }
 
+/* No record of the file is known. */
+static bool is_blank(const struct fs_locked *l)
+{
+    return l->mod_revision == 0 && list_is_empty(&l->others);
+}
+
+/* A file that was moved here may have records under its old name only.  They
+ * are sent once this mount has a record too, so it writes one as a waiter: when
+ * taking a lock has failed for no visible reason, and for every test. */
+static bool must_probe(const struct fs_locked *l, const struct fs_lock_ask *a)
+{
+    return is_blank(l) && fs_locks_are_scoped(l->fs) &&
+           (l->probes || a->wish == FS_LOCK_TESTS);
+}
+
 static enum way way_of(struct fs_locked *l, struct fs_lock_ask *a,
                        const struct fs_lock_table *own)
 {
+    if (must_probe(l, a)) {
+        return WAY_UNKNOWN;
+    }
     list_each (at, &l->others) {
         if (fs_lock_other_at(at)->record.all) {
             return WAY_UNKNOWN;
@@ -332,9 +350,14 @@ static void note_waiter(struct fs_lock_record *r, const struct fs_lock_ask *a)
 static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
                  struct list *over)
 {
-    const bool alone = list_is_empty(&l->others);
     bool writes = false;
     *ret_takes = false;
+    list_each (at, &l->asks) {
+        const struct fs_lock_ask *a = fs_lock_ask_at(at);
+        l->probes |= must_probe(l, a);
+        writes |= a->wish != FS_LOCK_GIVES && must_probe(l, a);
+    }
+    const bool alone = list_is_empty(&l->others) && !writes;
     for (size_t i = 0; i < l->own.count; i++) {
         fs_lock_table_add(&r->held, &l->own.locks[i]);
     }
@@ -388,10 +411,13 @@ static void propose(struct fs_locked *l, const struct fs_lock_record *r,
             .keys = {buf_bytes(&l->range), buf_bytes(&l->range_end)},
             .target = KV_COMPARE_MOD,
             .result = KV_COMPARE_LESS,
-            .number = kv_watched(fs->kv, &fs->locks->watch) + 1};
+            .number = is_blank(l) && fs_locks_are_scoped(fs)
+                          ? 1
+                          : kv_watched(fs->kv, &fs->locks->watch) + 1};
     }
     buf_clear(&l->value);
     if (r->held.count == 0 && r->waits.count == 0) {
+        spec.compares_count = 1; /* leaving depends on nobody else */
         l->writes_all = false;
         l->change = (struct kv_op){.type = KV_OP_DELETE_RANGE,
                                    .delete_range = {.keys = key}};
@@ -416,6 +442,7 @@ static void propose(struct fs_locked *l, const struct fs_lock_record *r,
 static void share(struct fs_locked *l, struct list *over)
 {
     struct fs_lock_record r = {.member = fs_status(l->fs).header.member_id,
+                               .seen = l->seen,
                                .name = buf_bytes(&l->name)};
     bool takes;
     const bool writes = plan(l, &r, &takes, over);
@@ -441,7 +468,7 @@ static void take_effect(struct fs_locked *l, int64_t revision,
     const bool there = l->value.size > 0;
     l->all = l->writes_all;
     l->dirty |= l->unwritten && !l->all; /* given up meanwhile */
-    l->rests = false;
+    l->rests = l->probes = false;
     l->mod_revision = there ? revision : 0;
     list_each_safe (at, &l->asks) {
         struct fs_lock_ask *a = fs_lock_ask_at(at);
@@ -499,6 +526,7 @@ static void written(struct fs_request *r, enum status st)
         take_effect(l, r->call.header.revision, &over);
     } else {
         l->dirty = true; /* others were faster: the watch has told how */
+        l->probes = is_blank(l);
         list_each (at, &l->asks) {
             fs_lock_ask_at(at)->in_txn = false;
         }

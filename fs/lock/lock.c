@@ -138,6 +138,7 @@ void fs_lock_enqueue(struct fs_call *c)
     struct fs_locked *l = fs_locked_of(fs, fs_lock_number(n));
     buf_clear(&l->name);
     buf_append(&l->name, fs_node_key(c->node));
+    l->seen = fs_locks_are_scoped(fs) ? n->mod_revision : 0;
     l->used_ns = fs->now_ns;
     a->file = l;
     a->number = l->number;

@@ -52,19 +52,10 @@ void fs_lock_key(uint64_t file, uint64_t session, struct buf *ret)
 bool fs_lock_key_parse(struct bytes key, uint64_t *ret_file,
                        uint64_t *ret_session)
 {
-    char copy[2 * DIGITS + 2];
-    if (!bytes_starts_with(key, FS_LOCKS_PREFIX)) {
-        return false;
-    }
-    const struct bytes rest = bytes_after(key, FS_LOCKS_PREFIX.size);
-    if (rest.size != sizeof copy - 1) {
-        return false;
-    }
-    memcpy(copy, rest.data, rest.size);
-    copy[rest.size] = '\n';
-    struct bytes at = {(const uint8_t *)copy, sizeof copy};
-    return take_number(&at, '/', ret_file) &&
-           take_number(&at, '\n', ret_session);
+    int64_t lease;
+    const bool is_valid = kv_lock_key_read(key, ret_file, &lease);
+    *ret_session = (uint64_t)lease;
+    return is_valid;
 }
 
 static void write_lock(struct buf *to, const char *what,
@@ -83,6 +74,10 @@ static void write_lock(struct buf *to, const char *what,
 void fs_lock_record_write(const struct fs_lock_record *r, struct buf *ret)
 {
     buf_clear(ret);
+    if (r->seen > 0) {
+        buf_append(ret, bytes_of("seen "));
+        add_number(ret, "%016" PRIx64 "\n", (uint64_t)r->seen);
+    }
     if (r->all) {
         buf_append(ret, bytes_of("all\n"));
     }

@@ -23,6 +23,7 @@ struct fs_lock_record {
     bool all; /* the mount alone decides who has the file: its locks need not be
                  here, until somebody else waits */
     uint64_t member; /* through which it is mounted */
+    int64_t seen;    /* kv_lock_revision(); only written */
     struct fs_lock_table held;
     struct fs_lock_table waits; /* in order */
     struct bytes name;          /* the file's key; in `read`, borrowed */

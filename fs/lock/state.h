@@ -14,7 +14,7 @@
 #include "fs/lock/lock.h"
 #include "fs/lock/record.h"
 
-#define FS_LOCK_TTL_S       10
+#define FS_LOCK_TTL_S       KV_LOCK_TTL_S
 #define FS_LOCK_RENEW_NS    3000000000LL
 #define FS_LOCK_DOOM_NS     1500000000LL /* before the lease can end */
 #define FS_LOCK_AGAIN_NS    250000000LL  /* after what the store has refused */
@@ -79,6 +79,7 @@ struct fs_locked {
     struct fs *fs;
     uint64_t number; /* the file's: st_ino */
     struct buf name; /* its key, when it was locked last */
+    int64_t seen;    /* a revision at which it had that key */
 
     struct fs_lock_table own;  /* what this mount's processes have */
     struct fs_lock_table lost; /* had, until the lease ended */
@@ -99,6 +100,7 @@ struct fs_locked {
     struct fs_request request; /* a retry is another turn */
     bool writes_all;
     bool voided; /* whatever comes of it */
+    bool probes; /* there may be records that this mount is not sent */
     struct kv_compare compares[2];
     struct kv_op change;
     struct buf key, range, range_end, value;
@@ -139,6 +141,13 @@ static inline uint64_t fs_lock_number(const struct fs_node *n)
     return n->locked_as != 0 ? n->locked_as
            : n->number != 0  ? n->number
                              : n->id;
+}
+
+/* A remote mount of a prefix is sent only some records (lib/kv/locks.h). */
+static inline bool fs_locks_are_scoped(const struct fs *fs)
+{
+    return fs->options.original != fs->store && !fs->plain &&
+           !bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"));
 }
 
 static inline struct fs_lock_ask *fs_lock_ask_at(struct list *at)

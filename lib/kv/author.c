@@ -52,6 +52,18 @@ bool kv_author_is_valid(struct bytes record, enum kv_author_tag first)
     return at == record.size;
 }
 
+bool kv_author_is_user(struct bytes record, struct bytes user)
+{
+    struct kv_author field;
+    field.size = 0;
+    kv_author_add(&field, KV_AUTHOR_USER, user);
+    if (record.size >= 2 && record.data[0] == KV_AUTHOR_MEMBER &&
+        record.size >= 2u + record.data[1]) {
+        record = bytes_after(record, 2u + record.data[1]);
+    }
+    return user.size > 0 && bytes_starts_with(record, kv_author_bytes(&field));
+}
+
 static void write_value(struct buf *to, struct bytes value)
 {
     for (size_t i = 0; i < value.size; i++) {

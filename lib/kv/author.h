@@ -51,6 +51,9 @@ void kv_author_append(struct kv_author *a, struct bytes record);
 /* Whether this is a record, possibly empty, with no tag below `first`. */
 bool kv_author_is_valid(struct bytes record, enum kv_author_tag first) MUST_USE;
 
+/* Whether the record names this user of the store. */
+bool kv_author_is_user(struct bytes record, struct bytes user);
+
 /* Appends the author as one line of printable ASCII, without a newline:
  *     member=n1 user=alice address=10.0.0.7 reported: host=web uid=0 program=vi
  * In values, the backslash, the space, '=' and bytes that are not printable

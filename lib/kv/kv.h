@@ -139,7 +139,8 @@ struct kv_watch {
     bool authors; /* as in kv_range_spec */
     /* Extension: values may be left out, except those of lock records. */
     bool no_values;
-    /* Extension, not for a single key: lock records (lib/kv/locks.h) too. */
+    /* Extension, not for a single key: also the lock records of files in
+     * `keys` (lib/kv/locks.h). */
     bool with_locks;
     /* Extension: rule 4, for who shows a state.  Begins now (start_revision is
      * 0), or where a process before this one has ended: what came since is told
@@ -256,6 +257,7 @@ struct kv_ops {
     int64_t (*watched)(struct kv *kv, const struct kv_watch *watch);
     bool (*peek)(struct kv *kv, struct bytes key, struct kv_item *ret);
     enum status (*revision_at)(struct kv *kv, int64_t time_ns, int64_t *ret);
+    int64_t (*revision_time)(struct kv *kv, int64_t revision);
     void (*status)(struct kv *kv, struct kv_status *ret);
 };
 
@@ -328,6 +330,15 @@ static inline MUST_USE enum status kv_revision_at(struct kv *kv,
     return kv->ops->revision_at == NULL
                ? ST_UNSUPPORTED
                : kv->ops->revision_at(kv, time_ns, ret);
+}
+
+/* The commit time (Unix) of a revision in the local view.  0: unknown, or
+ * compacted. */
+static inline int64_t kv_revision_time(struct kv *kv, int64_t revision)
+{
+    return kv->ops->revision_time == NULL
+               ? 0
+               : kv->ops->revision_time(kv, revision);
 }
 
 static inline void kv_status(struct kv *kv, struct kv_status *ret)

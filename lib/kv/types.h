@@ -134,8 +134,12 @@ struct kv_range_spec {
     int64_t value_base;
 
     /* Extension of a client, which has no kv_revision_at(): with count_only,
-     * `count` is the revision at this Unix time instead.  0: none. */
+     * `count` is the revision at this Unix time instead.  With `revision`, it
+     * is 1 if that revision was committed at this time.  0: none. */
     int64_t time_ns;
+    /* Extension of a client, for lock records: only those of files in this
+     * range (lib/kv/locks.h).  An empty key: all. */
+    struct kv_keys lock_scope;
 };
 
 struct kv_range_result {

@@ -35,18 +35,22 @@
  *   WatchCreateRequest   1002 = 1: no values, except those of lock records
  *                        1003 = 1: a feed.  The stream's progress requests are
  *                                  about this watcher alone
- *                        1004 = 1: lock records too
+ *                        1004 = 1: lock records of its keys (lib/kv/locks.h)
+ *   WatchResponse        of a feed: 1020 a revision up to which it is complete
+ *                        1021 that revision's commit time
+ *   LeaseGrantRequest    1001 = 1: for locks; granted even in a full store
  *   /keelfspb.Mount/Range, with KV.Range's messages: lock records, a part of
  * one key's value, a page of keys without values, or the revision at a time
  *       RangeRequest     1003 value_offset  1004 value_base
  *                        1005 group_from + 1  1006 time_ns
+ *                        1007, 1008 key and end of lock_scope
  *       RangeResponse    1003 value_offset
  *   /keelfspb.Mount/Txn, with KV.Txn's messages: kv_txn.large
  *       TxnRequest       1004 behind  1005 behind_size, of the put that is the
  *                        first operation of the success branch
  *
- * A lock record lacks its file's name and its author if the user may not read
- * that file.  A moved_from or moved_to that the user may not read is replaced
+ * A lock record lacks its file's name and its author if the name is outside
+ * the scope.  A moved_from or moved_to that the user may not read is replaced
  * by "\0keelfs/hidden" followed by the event's own key.
  */
 #ifndef LIB_PROTO_EXTENSION_H
@@ -71,6 +75,10 @@
 #define EXTENSION_BASE        1004
 #define EXTENSION_GROUP_FROM  1005
 #define EXTENSION_TIME        1006
+#define EXTENSION_SCOPE       1007
+#define EXTENSION_SCOPE_END   1008
+#define EXTENSION_STAMP       1020 /* of WatchResponse */
+#define EXTENSION_STAMP_TIME  1021
 #define EXTENSION_NO_VALUES   1002 /* of WatchCreateRequest */
 #define EXTENSION_FEED        1003
 #define EXTENSION_LOCKS       1004

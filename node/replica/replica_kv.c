@@ -156,6 +156,11 @@ static enum status replica_revision_at(struct kv *kv, int64_t time_ns,
     return store_revision_at(replica_of(kv)->store, time_ns, ret, &fault);
 }
 
+static int64_t replica_revision_time(struct kv *kv, int64_t revision)
+{
+    return store_revision_time_ns(replica_of(kv)->store, revision);
+}
+
 /* The members in force; returns how many. */
 static size_t list_members(struct replica *r)
 {
@@ -273,5 +278,6 @@ const struct kv_ops replica_kv_ops = {
     .watched = replica_watched,
     .peek = replica_peek,
     .revision_at = replica_revision_at,
+    .revision_time = replica_revision_time,
     .status = replica_status,
 };

@@ -27,6 +27,10 @@ int64_t store_revision_time_ns(const struct store *s, int64_t revision)
     struct arena a = {0};
     struct fault fault; /* a read of that revision reports it */
     int64_t at;
+    if (revision < 1 || revision < s->state.numbers.compact_revision ||
+        revision > s->state.numbers.revision) {
+        return 0;
+    }
     const enum status st = time_of(s, revision, &a, &at, &fault);
     arena_fini(&a);
     return st == ST_OK && at > 0 ? at : 0;

@@ -9,6 +9,7 @@
 #include "lib/kv/locks.h"
 #include "store/watch/difference.h"
 #include "store/watch/events.h"
+#include "store/watch/lock_events.h"
 #include "store/watch/prepared_events.h"
 #include "store/watch/watcher.h"
 
@@ -60,9 +61,43 @@ struct offer {
     bool lacks_value; /* the event was made for a watcher with no_values */
     struct kv_event event;
     const struct kv_item *prev;
+    struct lock_change locks;
     enum status st;
     struct list *touched;
 };
+
+/* Offers a change of a lock record that is outside the watcher's keys. */
+static void offer_lock(struct offer *o, struct watcher *w)
+{
+    struct hub *h = &o->s->hub;
+    const int64_t revision = o->change->version.mod_revision;
+    if (!o->locks.is_read && o->st == ST_OK) {
+        o->st = lock_change_read(o->s, &h->arena, o->change->key, revision,
+                                 &o->locks);
+    }
+    if (o->st != ST_OK) {
+        batch_add(h, w, &o->event, o->touched);
+        w->why = o->st; /* it gets that instead of the events */
+        return;
+    }
+    const struct kv_range_result *after = &o->locks.after;
+    const bool was_visible = lock_records_are_in(&o->locks.before, &w->keys);
+    const bool is_visible = lock_records_are_in(after, &w->keys);
+    if (was_visible || is_visible) {
+        const struct kv_event e =
+            is_visible ? o->event
+                       : lock_event_of(&o->event.item, revision, false);
+        batch_add(h, w, &e, o->touched);
+    }
+    for (size_t i = 0; was_visible != is_visible && i < after->items_count;
+         i++) {
+        if (after->items[i].mod_revision < revision) {
+            const struct kv_event e =
+                lock_event_of(&after->items[i], revision, is_visible);
+            batch_add(h, w, &e, o->touched);
+        }
+    }
+}
 
 static void offer_to(struct offer *o, struct watcher *w)
 {
@@ -75,6 +110,10 @@ static void offer_to(struct offer *o, struct watcher *w)
         o->lacks_value = no_value && !o->bare;
         o->st = event_of_change(o->s, &o->s->hub.arena, o->change,
                                 o->bare || no_value, &o->event, NULL);
+    }
+    if (w->with_locks && !keys_contain(&w->keys, o->change->key)) {
+        offer_lock(o, w);
+        return;
     }
     struct kv_event e = o->event;
     if (w->prev_kv && !o->prev_known) {
@@ -383,7 +422,8 @@ static void catch_up(struct store *s, struct watcher *w,
     struct changes changes = {0};
     int64_t next = h->delivered + 1;
     enum status st = ST_COMPACTED;
-    if (w->next_revision >= s->state.numbers.compact_revision) {
+    /* Lock events depend on the revision before them too. */
+    if (w->next_revision - w->with_locks >= s->state.numbers.compact_revision) {
         st = changes_read(
             s, w->next_revision, h->delivered,
             (struct changes_bounds){.keys = &w->keys,

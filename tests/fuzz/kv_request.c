@@ -5,6 +5,7 @@
 #include "lib/proto/kv_request.h"
 #include "client/message.h"
 #include "lib/base/must.h"
+#include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -89,6 +90,19 @@ static void read_txn(struct bytes message)
     kv_request_memory_fini(&memory);
 }
 
+static void read_lock(const struct kv_put *put)
+{
+    uint8_t end[KV_LOCK_FILE_SIZE];
+    uint64_t file;
+    int64_t lease;
+    const struct kv_keys keys = kv_lock_file_keys(put->key, end);
+    must(!kv_lock_key_read(put->key, &file, &lease) ||
+         keys_contain(&keys, put->key));
+    must(kv_lock_revision(put->value) >= 0);
+    must(kv_lock_file_number(1, put->attrs) != 0);
+    fuzz_touch(kv_lock_name(put->value));
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct fuzz_input in = {{data, size}};
@@ -103,6 +117,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 0:
         if (kv_request_range(in.left, &range, &fault) == ST_OK) {
             touch_keys(&range.keys);
+            extension_read_mount(in.left, &range);
+            touch_keys(&range.lock_scope);
         }
         if (extension_read_scan(in.left, &text)) {
             fuzz_touch(text);
@@ -112,6 +128,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (kv_request_put(in.left, &put, &fault) == ST_OK) {
             fuzz_touch(put.key);
             fuzz_touch(put.value);
+            read_lock(&put);
         }
         break;
     case 2:

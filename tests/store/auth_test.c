@@ -4,10 +4,13 @@
 #include "rig.h"
 #include "store/auth.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "lib/kv/author.h"
 #include "lib/kv/locks.h"
 #include "store/auth_state.h"
 #include "store/internal.h"
@@ -374,16 +377,57 @@ TEST(auth, a_record_is_read_whole_or_not_at_all)
     rig_end(&r);
 }
 
-static enum status alice_may(struct rig *r, struct kv_op op)
+/* `compared`: a key or a range; an empty key: nothing. */
+static enum status alice_may_compare(struct rig *r, struct kv_keys compared,
+                                     struct kv_op op)
 {
     const struct kv_caller alice = caller_of(r, "alice");
-    const struct kv_compare unchanged = {.keys = KV_LOCKS,
+    const struct kv_compare unchanged = {.keys = compared,
                                          .target = KV_COMPARE_MOD};
-    return store_allows_txn(r->store, &alice,
-                            &(struct kv_txn_spec){.compares = &unchanged,
-                                                  .compares_count = 1,
-                                                  .success = &op,
-                                                  .success_count = 1});
+    return store_allows_txn(
+        r->store, &alice,
+        &(struct kv_txn_spec){.compares = &unchanged,
+                              .compares_count = compared.key.size > 0,
+                              .success = &op,
+                              .success_count = 1});
+}
+
+static enum status alice_may(struct rig *r, struct kv_op op)
+{
+    return alice_may_compare(r, (struct kv_keys){.key = BYTES_NONE}, op);
+}
+
+static void apply_as(struct rig *r, const char *user, struct kv_op op)
+{
+    const struct kv_caller caller = caller_of(r, user);
+    const struct store_stamp at = {.ticket = 1, .member = 7, .format = 3};
+    struct kv_author author = {.size = 0};
+    struct buf command = {0};
+    kv_author_add(&author, KV_AUTHOR_MEMBER, bytes_of("n1"));
+    kv_author_add(&author, KV_AUTHOR_USER, caller.user);
+    store_encode_caller(&caller, &command);
+    store_encode_txn(&at,
+                     &(struct kv_txn_spec){.success = &op, .success_count = 1},
+                     &command);
+    store_encode_author(&at, kv_author_bytes(&author), &command);
+    EXPECT_INT(apply(r, &command), ST_OK);
+    buf_fini(&command);
+}
+
+static struct bytes lock_key(struct rig *r, struct arena *a, const char *name,
+                             int64_t lease)
+{
+    struct kv_item file;
+    char text[40];
+    EXPECT(store_peek(r->store, bytes_of(name), &file));
+    (void)snprintf(text, sizeof text, "%016" PRIx64 "/%016" PRIx64, file.ino,
+                   (uint64_t)lease);
+    struct buf key = {0};
+    buf_append(&key, KV_LOCKS_PREFIX);
+    buf_append(&key, bytes_of(text));
+    const struct bytes copy = arena_copy(a, buf_bytes(&key));
+    buf_fini(&key);
+    return copy;
 }
 
 static struct kv_op lock_put(struct bytes key, const char *record,
@@ -402,41 +446,74 @@ static struct kv_op lock_delete(struct kv_keys keys)
 
 TEST(auth, a_user_changes_only_the_lock_records_of_readable_files)
 {
-    const struct bytes own = {(const uint8_t *)"\0keelfs/locks/1/1", 17};
-    const struct bytes other = {(const uint8_t *)"\0keelfs/locks/2/2", 17};
-    const struct kv_op take = lock_put(own, "all\nname /app/f", 1);
-    const struct kv_op taken = lock_put(other, "all\nname /secret", 2);
+    static const char *const files[] = {"/app/f", "/secret", "/unlocked"};
+    struct arena a = {0};
     struct rig r;
     begin(&r);
     EXPECT_INT(grant(&r, "app", AUTH_READ, "/app/", "+"), ST_OK);
     EXPECT_INT(op(&r, AUTH_DISABLE, "", ""), ST_OK);
-    EXPECT_INT(rig_grant(&r, 1, 10), ST_OK);
-    EXPECT_INT(rig_grant(&r, 2, 10), ST_OK);
+    for (size_t i = 0; i < count_of(files); i++) { /* revisions 2 to 4 */
+        const struct kv_op put = lock_put(bytes_of(files[i]), "", 0);
+        EXPECT_INT(rig_op(&r, &put), ST_OK);
+        EXPECT_INT(rig_grant(&r, (int64_t)i + 1, 10), ST_OK);
+    }
+    EXPECT_INT(rig_grant(&r, 4, 10), ST_OK);
     EXPECT_INT(op(&r, AUTH_ENABLE, "", ""), ST_OK);
+    const struct bytes own = lock_key(&r, &a, "/app/f", 1),
+                       other = lock_key(&r, &a, "/secret", 2),
+                       beside = lock_key(&r, &a, "/app/f", 3),
+                       late = lock_key(&r, &a, "/app/f", 4);
+    const struct kv_op take = lock_put(own, "all\nname /app/f", 1);
     EXPECT_INT(alice_may(&r, take), ST_DENIED); /* as a 0.2.0 member decides */
 
-    r.format = 3;
-    EXPECT_INT(op(&r, AUTH_DISABLE, "", ""), ST_OK);
-    EXPECT_INT(rig_op(&r, &take), ST_OK);
-    EXPECT_INT(rig_op(&r, &taken), ST_OK);
-    EXPECT_INT(op(&r, AUTH_ENABLE, "", ""), ST_OK);
-    EXPECT_INT(alice_may(&r, take), ST_OK);
-    EXPECT_INT(alice_may(&r, lock_delete((struct kv_keys){.key = own})), ST_OK);
+    apply_as(&r, "root", lock_put(other, "all\nname /secret", 2));
+    apply_as(&r, "root", lock_put(beside, "name /app/f", 3));
+    apply_as(&r, "alice", take);
     const struct kv_op denied[] = {
         lock_put(own, "name /secret", 1),
         lock_put(own, "no name /app/f", 1),
         lock_put(own, "name /app/f", 0),
         lock_put(own, "name /app/f", 2),
-        lock_put(other, "name /app/f", 1),
+        lock_put(other, "name /app/f", 2),
+        lock_put(lock_key(&r, &a, "/secret", 1), "name /app/f", 1),
+        lock_put(lock_key(&r, &a, "/unlocked", 1), "name /app/f", 1),
+        lock_put(lock_key(&r, &a, "/unlocked", 1), "name /app/none", 1),
+        lock_put(lock_key(&r, &a, "/unlocked", 1),
+                 "seen 0000000000000004\nname /app/f", 1),
         lock_put(bytes_of("/app/f"), "name /app/f", 1),
         lock_delete((struct kv_keys){.key = other}),
+        /* The refusal is the same whether a file is locked or not. */
+        lock_delete((struct kv_keys){.key = lock_key(&r, &a, "/unlocked", 2)}),
         lock_delete(KV_LOCKS),
         {.type = KV_OP_RANGE, .range.keys = KV_LOCKS}};
     for (size_t i = 0; i < count_of(denied); i++) {
         EXPECT_INT(alice_may(&r, denied[i]), ST_DENIED);
     }
+    uint8_t end[KV_LOCK_FILE_SIZE];
+    EXPECT_INT(alice_may_compare(&r, kv_lock_file_keys(own, end), take), ST_OK);
+    EXPECT_INT(alice_may_compare(&r, kv_lock_file_keys(other, end), take),
+               ST_DENIED);
+    EXPECT_INT(alice_may_compare(&r, (struct kv_keys){.key = other}, take),
+               ST_DENIED);
+    EXPECT_INT(alice_may_compare(&r, KV_LOCKS, take), ST_DENIED);
+
+    /* The records keep the old name of a file that is moved out of reach. */
+    apply_as(&r, "root",
+             (struct kv_op){.type = KV_OP_MOVE,
+                            .move = {bytes_of("/app/f"), bytes_of("/moved")}});
+    rig_flush(&r);
+    EXPECT_INT(alice_may(&r, take), ST_OK);
+    EXPECT_INT(alice_may(&r, lock_delete((struct kv_keys){.key = own})), ST_OK);
+    EXPECT_INT(alice_may(&r, lock_delete((struct kv_keys){.key = beside})),
+               ST_DENIED);
+    EXPECT_INT(alice_may(&r, lock_put(late, "name /app/f", 4)), ST_DENIED);
+    EXPECT_INT(
+        alice_may(&r, lock_put(late, "seen 0000000000000002\nname /app/f", 4)),
+        ST_OK);
     const struct kv_caller alice = caller_of(&r, "alice");
     EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_WRITE, 1), ST_OK);
     EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_WRITE, 2), ST_DENIED);
+    EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_WRITE, 3), ST_DENIED);
+    arena_fini(&a);
     rig_end(&r);
 }

@@ -333,13 +333,15 @@ static enum status begin(struct mounting *m, const struct args *a,
         m->renewal = renewal_start(args_text(a, "pki-dir"), m->loop, m->client);
     }
     m->kept = keys_of_prefix(m);
-    const struct mirror_options mo = {.keys = &m->kept,
-                                      .keys_count = 1,
-                                      .client = m->client,
-                                      .request_ms = m->options.timeout_ms,
-                                      .on_state = copied,
-                                      .on_history_lost = log_history_lost,
-                                      .arg = m};
+    const struct mirror_options mo = {
+        .keys = &m->kept,
+        .keys_count = 1,
+        .client = m->client,
+        .follows_values = m->options.consistency == FS_SERIALIZABLE,
+        .request_ms = m->options.timeout_ms,
+        .on_state = copied,
+        .on_history_lost = log_history_lost,
+        .arg = m};
     m->mirror = mirror_new(m->loop, client_kv(m->client), &mo);
     if (m->options.available || m->cache_directory >= 0) {
         begin_cache(m, a);

@@ -7,6 +7,7 @@ import os
 import random
 import re
 import socket
+import struct
 import subprocess
 import threading
 import time
@@ -36,12 +37,12 @@ def released():
 class Site(contextlib.ExitStack):
     """A server and its remote mounts.  A keelfs server has a mount of its own, at `own`."""
 
-    def __init__(self, base, kind="keelfs", binary=None):
+    def __init__(self, base, kind="keelfs", binary=None, arguments=()):
         super().__init__()
         self.own = os.path.join(base, "own")
         os.makedirs(self.own)
         mounts = ["--mount", self.own, "--mount-options", rig.PATIENT] if kind == "keelfs" else []
-        self.server = Server(base=base, kind=kind, arguments=["--bcrypt-cost", "4", *mounts])
+        self.server = Server(base=base, kind=kind, arguments=["--bcrypt-cost", "4", *mounts, *arguments])
         self.server.binary = binary
         self.server.start()
         self.callback(self.server.close)
@@ -212,6 +213,124 @@ def a_user_of_one_prefix_shares_locks_with_a_member(base):
         with locked(site.own + "/secret/name"):  # its record keeps this name
             os.rename(site.own + "/secret/name", site.own + "/app/moved")
             expect_equal(try_lock(root + "/moved"), "EAGAIN", "a lock on a file that was moved in")
+
+
+def is_locked(path):
+    """Whether F_GETLK finds a lock."""
+    with open(path, "rb") as f:
+        found = fcntl.fcntl(f, fcntl.F_OFD_GETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0))
+    return struct.unpack_from("h", found)[0] != fcntl.F_UNLCK
+
+
+@test(limit=120)
+def a_mount_is_sent_only_the_locks_of_its_files(base):
+    with Site(base) as site, contextlib.ExitStack() as held:
+        site.run("put", "/app/f", "1")
+        os.mkdir(site.own + "/other")
+        for number in range(100):
+            calls.put("%s/other/%d" % (site.own, number), b"v")
+        for number in range(50):
+            held.enter_context(locked("%s/other/%d" % (site.own, number)))
+        root = site.mount()
+        with site.costs_at_most(5000, "a lock, and 100 locks elsewhere"), locked(root + "/f"):
+            for number in range(50, 100):
+                held.enter_context(locked("%s/other/%d" % (site.own, number)))
+            expect_equal(os.listdir(root), ["f"])
+
+
+@test(limit=120)
+def locks_follow_a_file_across_the_prefix(base):
+    with Site(base) as site:
+        for key in ("/app/out", "/app/removed", "/secret/tested", "/secret/waited"):
+            site.run("put", key, "1")
+        site.add_users()
+        site.run("role", "grant-permission", "app", "read", "/app/", "--prefix")  # replaces readwrite
+        root = site.mount(arguments=APP)
+        with open(site.own + "/secret/tested", "r+b") as f:
+            fcntl.lockf(f, fcntl.LOCK_EX)
+            os.rename(site.own + "/secret/tested", site.own + "/app/tested")
+            expect(is_locked(root + "/tested"), "a lock that was taken under another name")
+        expect(not is_locked(root + "/tested"), "a lock that was released")
+        with locked(site.own + "/secret/waited"):
+            os.rename(site.own + "/secret/waited", site.own + "/app/waited")
+            waiter = subprocess.Popen(["flock", root + "/waited", "true"])
+            tap.wait_until(lambda: b"waits" in calls.read(site.own + "/.keelfs/locks"), 20, "the waiter")
+        expect_equal(waiter.wait(60), 0, "the waiter's exit status")
+        with locked(root + "/out") as f:
+            os.rename(site.own + "/app/out", site.own + "/secret/in")
+            expect_equal(try_lock(site.own + "/secret/in"), "EAGAIN", "a lock on a file that was moved out")
+            fcntl.flock(f, fcntl.LOCK_UN)
+            expect_equal(try_lock(site.own + "/secret/in"), "ok", "the same after the unlock")
+        with open(root + "/removed", "rb") as f, open(site.own + "/app/removed", "rb") as other:
+            os.unlink(site.own + "/app/removed")
+            expect("removed" not in os.listdir(root), "the removal")
+            fcntl.flock(f, fcntl.LOCK_EX)
+            expect_equal(calls.errno_of(fcntl.flock, other, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN", "a removed file")
+
+
+@test(limit=120)
+def a_user_of_one_prefix_locks_files_however_they_were_made(base):
+    with Site(base) as site:
+        site.add_users()
+        for name, options in (("m", PREFIX), ("plain", PREFIX + ",keys=plain")):
+            root = site.mount(name, options, APP)
+            site.run("put", "/app/%s-put" % name, "1")
+            for made in ("-made", "-target", "-source"):
+                calls.put("%s/%s%s" % (root, name, made), b"1")
+            os.rename("%s/%s-source" % (root, name), "%s/%s-target" % (root, name))
+            for made in ("-put", "-made", "-target"):
+                expect_equal(try_lock("%s/%s%s" % (root, name, made)), "ok", name + made)
+
+
+@test(limit=120)
+def a_remote_mount_locks_in_a_full_store(base):
+    with Site(base, arguments=["--quota-backend-bytes", "1000000"]) as site:
+        site.run("put", "/app/f", "1")
+        root = site.mount()
+        for size in (100_000, 1000, 1):
+            number = 0
+            while calls.errno_of(calls.put, "%s/%d-%d" % (site.own, size, number), bytes(size)) == "ok":
+                number += 1
+        expect_equal(calls.errno_of(calls.put, root + "/g", b"1"), "ENOSPC", "a write")
+        expect_exclusion(root + "/f", site.own + "/app/f")
+
+
+@test(limit=120)
+def a_reconnection_reads_no_keys(base):
+    with Site(base) as site:
+        os.mkdir(site.own + "/app")
+        for number in range(200):
+            calls.put("%s/app/%d" % (site.own, number), b"v")
+        root = site.mount()
+        for change in (("put", "/other", "x"), ("del", "/app/0")):
+            site.run(*change)
+            names = sorted(os.listdir(root))
+            site.server.stop()
+            site.server.start()
+            site.metrics_bytes = 0
+            calls.put(site.own + "/app/" + change[0], b"v")
+            expect_equal(sorted(os.listdir(root)), sorted(names + [change[0]]))
+            cost = site.traffic()
+            expect(cost < 5000, "a reconnection after %s cost %d bytes" % (change[0], cost))
+
+
+@test(limit=120)
+def a_serializable_mount_has_exact_times_and_the_changed_values(base):
+    with Site(base) as site:
+        for key in ("/app/d/a", "/app/d/b", "/app/listed/a", "/app/listed/b", "/app/read"):
+            site.run("put", key, "old")
+        for key in ("/app/d/b", "/app/listed/b"):
+            site.run("del", key)
+        root = site.mount(options=PREFIX + ",consistency=serializable")
+        for name in ("/d", "/listed"):
+            expect_equal(os.stat(root + name).st_mtime_ns, os.stat(site.own + "/app" + name).st_mtime_ns, name)
+            os.listdir(root)
+        expect_equal(calls.read(root + "/read"), b"old")
+        site.run("put", "/app/e/changed", "new")
+        tap.wait_until(lambda: "e" in os.listdir(root), 20, "the change")
+        site.server.stop()
+        expect_equal((calls.read(root + "/read"), calls.read(root + "/e/changed")), (b"old", b"new"))
+        expect_equal(os.stat(root + "/e").st_mtime_ns, os.stat(root + "/e/changed").st_mtime_ns, "the estimate")
 
 
 @test(limit=120)
