@@ -9,3 +9,4 @@ executable('bench-events', 'events.c', dependencies: [bench_dep])
 executable('bench-bare-fuse', 'bare_fuse.c', dependencies: [bench_dep, fuse])
 executable('bench-load', 'load.c', 'load_wire.c', 'load_work.c',
   dependencies: [bench_dep, net_dep])
+executable('bench-fleet', 'fleet.c', dependencies: [bench_dep, client_dep])
