@@ -235,19 +235,25 @@ def locks_and_moves_reveal_nothing_of_files_that_a_user_may_not_read(base):
             ctl(member, *words.split())
         for directory in ("/app", "/secret", "/secret/d"):
             os.mkdir(root + directory)
-        for name in ("/app/open", "/secret/closed", "/secret/d/f"):
+        for name in ("/app/open", "/secret/closed", "/secret/moved", "/secret/d/f"):
             calls.put(root + name, b"1")
         with post(member.url, "auth/authenticate", {"name": "alice", "password": "pw"}) as response:
             token = json.load(response)["token"]
-        with open(root + "/app/open") as shown, open(root + "/secret/closed") as hidden:
-            fcntl.flock(shown, fcntl.LOCK_EX)
-            fcntl.flock(hidden, fcntl.LOCK_EX)
-            first, second = events(token, 2)
-        expect(first["value"].endswith(b"/app/open") and first["author"].startswith("member=n1"), first)
-        expect(b"secret" not in second["value"] and second["author"] == "", second)
-
         try:
             far.start()
+            with open(root + "/app/open") as shown, open(root + "/secret/closed") as hidden, \
+                    open(root + "/secret/moved") as moved:
+                for f in (hidden, moved, shown):
+                    fcntl.flock(f, fcntl.LOCK_EX)
+                os.rename(root + "/secret/moved", root + "/app/moved")
+                with open(far.root + "/moved") as f:  # this reveals the record with the old name
+                    expect_equal(calls.errno_of(fcntl.flock, f, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
+                found = events(token, 3)
+            first, rest = found[0], [event for event in found if b"name /app/" not in event["value"]]
+            expect(first["value"].endswith(b"/app/open") and first["author"].startswith("member=n1"), first)
+            expect(any(b"has flock" in event["value"] for event in rest), found)
+            expect(all(b"secret" not in event["value"] and event["author"] == "" for event in rest), rest)
+
             begin = calls.revision(root) + 1
             for old, new in (("/secret/closed", "/app/a"), ("/app/a", "/app/b"), ("/app/b", "/secret/b"),
                              ("/secret/d", "/app/d")):
