@@ -67,12 +67,25 @@ static EVP_PKEY *only_p256(EVP_PKEY *key)
     return key;
 }
 
+/* OpenSSL reads a key whose two halves do not match; it would sign wrongly. */
+static EVP_PKEY *only_intact(EVP_PKEY *key)
+{
+    EVP_PKEY_CTX *check = key == NULL ? NULL : EVP_PKEY_CTX_new(key, NULL);
+    const bool is_intact = check != NULL && EVP_PKEY_pairwise_check(check) == 1;
+    EVP_PKEY_CTX_free(check);
+    if (!is_intact) {
+        EVP_PKEY_free(key);
+        return NULL;
+    }
+    return key;
+}
+
 static EVP_PKEY *read_key(struct bytes pem)
 {
     BIO *bio = input_of(pem);
     EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, NULL, no_password);
     (void)BIO_free(bio);
-    return only_p256(key);
+    return only_intact(only_p256(key));
 }
 
 /* Writes whichever is not NULL. */
