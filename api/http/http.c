@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "api/internal.h"
+#include "lib/base/json.h"
 #include "lib/base/text.h"
 
 #define JSON "application/json"
@@ -126,23 +127,41 @@ static void probe_free(struct probe *p)
     free(p);
 }
 
+/* A line for each warning, or no field. */
+static void add_warnings(struct api *a, bool good, struct buf *to)
+{
+    struct buf lines = {0};
+    const char *quota =
+        good ? kv_quota_warning(&api_fresh_status(a)->history) : NULL;
+    if (quota != NULL) {
+        buf_printf(&lines, "%s\n", quota);
+    }
+    if (a->options.warnings != NULL) {
+        a->options.warnings(a->options.slow_arg, &lines);
+    }
+    if (lines.size > 0) {
+        buf_puts(to, ",\"warning\":");
+        json_put_text(to, (struct bytes){lines.data, lines.size - 1});
+    }
+    buf_fini(&lines);
+}
+
 static void answer_health(struct probe *p, const char *reason)
 {
-    char text[512];
+    struct buf text = {0};
     struct api *a = p->api;
     const bool good = reason[0] == '\0';
     a->counts.health_success += good;
     a->counts.health_failures += !good;
-    const char *warning =
-        good ? kv_quota_warning(&api_fresh_status(a)->history) : NULL;
-    (void)snprintf(text, sizeof text,
-                   "{\"health\":\"%s\",\"reason\":\"%s%s%s\"}%s",
-                   good ? "true" : "false", reason,
-                   warning != NULL ? "\",\"warning\":\"" : "",
-                   warning != NULL ? warning : "", good ? "" : "\n");
+    buf_printf(&text, "{\"health\":\"%s\",\"reason\":\"%s\"",
+               good ? "true" : "false", reason);
+    add_warnings(a, good, &text);
+    buf_puts(&text, good ? "}" : "}\n");
+    buf_append_byte(&text, 0);
     struct grpc_http_request *r = p->request;
     probe_free(p);
-    answer(r, good ? 200 : 503, TEXT, text);
+    answer(r, good ? 200 : 503, TEXT, (const char *)text.data);
+    buf_fini(&text);
 }
 
 static void health_read(struct kv_call *call)

@@ -1,4 +1,4 @@
-// Polls the member's status, and shows a banner while it has no quorum, does not respond or is near its quota.
+// Polls the member's status, and shows a banner while it has no quorum, does not respond or has warnings.
 import { call, cluster, setQuorum } from "./api.js";
 import { el, fill } from "./dom.js";
 
@@ -17,7 +17,8 @@ function warning() {
     return ["No quorum.", `This page shows the member's own replica${status ? ` at revision ${status.header.revision}` : ""}, ` +
       "which may be out of date. Editing is disabled until the quorum returns."];
   }
-  return status?.quotaWarning ? ["Quota warning:", status.quotaWarning] : [];
+  const text = (status?.warnings ?? []).map(line => line.replace(/^warning: /, "")).join("; ");
+  return text ? [text === status.quotaWarning ? "Quota warning:" : "Warning:", text] : [];
 }
 
 function draw() {

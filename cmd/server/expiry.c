@@ -5,6 +5,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "lib/base/json.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
@@ -116,6 +117,11 @@ static void add_warning(void *arg, const struct tls_expiry *e)
                e->kind == TLS_LEAF
                    ? "renew it"
                    : "replace it, or remove it if it is unused");
+    if (!utf8_is_valid(buf_bytes(&line))) { /* a path; JSON needs text */
+        for (size_t i = 0; i < line.size; i++) {
+            line.data[i] = line.data[i] < 0x80 ? line.data[i] : '?';
+        }
+    }
     if (!contains(r->to, buf_bytes(&line))) { /* one file may have many uses */
         buf_append(r->to, buf_bytes(&line));
         r->ca_warnings += e->kind == TLS_CA;

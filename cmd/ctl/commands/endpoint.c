@@ -14,7 +14,6 @@
 #include "cmd/ctl/wait_progress.h"
 #include "lib/kv/kv.h"
 #include "lib/net/loop.h"
-#include "lib/proto/extension.h"
 
 const struct ctl_flag ctl_endpoint_flags[] = {
     {"cluster", 0, CTL_BOOL, "false",
@@ -75,18 +74,10 @@ static bool has_not_joined(const Etcdserverpb__StatusResponse *r)
 static void print_warnings(const char *endpoint,
                            const Etcdserverpb__StatusResponse *r)
 {
-    for (size_t i = 0; r != NULL && i < r->base.n_unknown_fields; i++) {
-        const ProtobufCMessageUnknownField *f = &r->base.unknown_fields[i];
-        if (f->tag != EXTENSION_WARNING ||
-            f->wire_type != PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED) {
-            continue;
-        }
-        size_t at = 0;
-        while (at < f->len && f->data[at++] >= 0x80) { /* the length */
-        }
+    for (size_t i = 0; r != NULL && i < r->n_warnings; i++) {
         (void)fprintf(stderr, "%s: ", endpoint);
-        for (; at < f->len; at++) {
-            (void)fputc(iscntrl(f->data[at]) ? '?' : f->data[at], stderr);
+        for (const char *c = r->warnings[i]; *c != '\0'; c++) {
+            (void)fputc(iscntrl((unsigned char)*c) ? '?' : *c, stderr);
         }
         (void)fputc('\n', stderr);
     }

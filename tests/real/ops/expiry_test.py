@@ -4,9 +4,12 @@
 import calendar
 import contextlib
 import datetime
+import json
 import re
 import shutil
+import ssl
 import subprocess
+import urllib.request
 
 import harness  # noqa: F401
 import calls
@@ -83,7 +86,14 @@ def every_certificate_in_use_has_a_metric_and_a_warning(base):
                           "endpoint", "health")
         expect(done.returncode == 0 and "is healthy" in done.stdout, done.stderr)
         expect(health(root).startswith("ok\nwarning: "), health(root))
-        for text in (health(root), done.stderr, node.output()):
+        user, context = ca.pair("user"), ssl.create_default_context(cafile=ca.file)
+        context.load_cert_chain(user.cert_file, user.key_file)
+        with urllib.request.urlopen(node.url + "/health", context=context) as response:
+            web = json.load(response)
+        with urllib.request.urlopen(node.url + "/v3/maintenance/status", b"{}", context=context) as response:
+            status = json.load(response)
+        expect_equal(web["health"], "true", "/health")
+        for text in (health(root), done.stderr, node.output(), web["warning"], "\n".join(status["warnings"])):
             expect_equal(warned(text), [("client", "expires"), ("old", "expired"), ("out", "expires")], text)
 
 

@@ -431,6 +431,20 @@ def a_store_near_its_quota_gets_a_warning(b: Browser, s: Server) -> None:
         b.sees("Quota warning", "--history-budget", limit=20)
 
 
+@test(limit=120, soak=SLOW_BROWSER, needs=["openssl"])
+def an_expiring_certificate_gets_a_warning(b: Browser, s: Server) -> None:
+    base = rig.directory()
+    key, request, cert = base + "/key", base + "/request", base + "/cert"
+    subprocess.run(["openssl", "req", "-new", "-newkey", "ed25519", "-nodes", "-subj", "/CN=old", "-keyout", key,
+                    "-out", request], check=True, capture_output=True)
+    subprocess.run(["openssl", "x509", "-req", "-in", request, "-key", key, "-days", "0", "-out", cert],
+                   check=True, capture_output=True)
+    urls = "https://127.0.0.1:0,http://127.0.0.1:0"
+    with contextlib.closing(Server(base, "--listen-client-urls", urls, "--cert-file", cert, "--key-file", key)) as own:
+        b.open(own.url + "/ui/")
+        b.sees("Warning: the certificate 'CN=old'", "renew it", limit=20)
+
+
 @test(limit=180, soak=SLOW_BROWSER)
 def without_a_quorum_the_replica_is_shown(b: Browser, s: Server) -> None:
     urls = ["http://127.0.0.1:%d" % port for port in free_ports(2)]
