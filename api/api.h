@@ -43,7 +43,8 @@ struct api_options {
     bool times; /* --metrics=extensive: how long calls take */
     /* Appends more of them, with slow_arg.  NULL: there are none. */
     void (*metrics)(void *arg, struct buf *to);
-    /* Appends warnings for Status, a line each, with slow_arg.  May be NULL. */
+    /* Appends warnings for Status and /health, a line of UTF-8 each, with
+     * slow_arg.  May be NULL. */
     void (*warnings)(void *arg, struct buf *to);
     /* Told of each call with one request that took longer than slow_ms; not of
      * those that wait for somebody else, as locks do.  NULL: nobody. */
@@ -63,6 +64,9 @@ struct jwt;
 struct api_auth_options {
     const struct jwt *jwt; /* api/auth/auth.h; NULL: simple tokens */
     int64_t ttl_s; /* --auth-token-ttl: how long a simple one may rest */
+    /* Clients cannot add or delete users with this prefix, or change their
+     * passwords.  Borrowed; may be NULL. */
+    const char *reserved;
 };
 /* Before the first api_listen(), once: there are users and roles.  Without it
  * Auth's calls end with UNIMPLEMENTED.  auth and jwt are borrowed until

@@ -13,6 +13,10 @@ struct api_error {
 struct api_error api_error_of(enum status st);
 
 #define API_ERROR_TABLE(X)                                                     \
+    X(RESERVED_USER, GRPC_INVALID_ARGUMENT,                                    \
+      "keelfs: this user name is reserved for the records of machines, "       \
+      "tokens and CAs: use 'keelfs machine remove', 'keelfs token revoke' or " \
+      "another name")                                                          \
     X(INVALID_SORT, GRPC_INVALID_ARGUMENT, "etcdserver: invalid sort option")  \
     X(INVALID_VERSION, GRPC_INVALID_ARGUMENT,                                  \
       "etcdserver: invalid client api version")                                \

@@ -16,6 +16,13 @@
 static void submit(struct api_call *c, const struct auth_spec *spec,
                    void (*done)(struct kv_call *))
 {
+    const char *reserved = c->api->auth->reserved;
+    if (reserved != NULL && bytes_starts_with(spec->user, bytes_of(reserved)) &&
+        (spec->op == AUTH_USER_ADD || spec->op == AUTH_USER_DELETE ||
+         spec->op == AUTH_USER_PASSWORD)) {
+        api_fail(c, API_RESERVED_USER);
+        return;
+    }
     c->auth = (struct auth_call){.spec = *spec};
     api_submit_auth(c, done);
 }

@@ -464,6 +464,7 @@ void api_use_auth(struct api *a, struct auth *auth,
     struct api_auth *u = xcalloc(1, sizeof *u);
     must(a->auth == NULL);
     u->jwt = options->jwt;
+    u->reserved = options->reserved;
     u->auth = auth;
     u->ttl_ns = options->ttl_s * 1000 * NS_PER_MS;
     u->listener.on_login = on_login;

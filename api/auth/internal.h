@@ -10,6 +10,7 @@ struct api_auth {
     struct auth_listener listener;
     const struct jwt *jwt; /* NULL: simple tokens */
     int64_t ttl_ns;        /* of simple ones */
+    const char *reserved;  /* api_auth_options */
     struct hmap sessions;  /* by the token's digest */
     struct list by_use;
     struct list early; /* struct api_early */

@@ -8,6 +8,7 @@
 
 #include "api/api.h"
 #include "cmd/common/version.h"
+#include "cmd/server/enroll/registry.h"
 #include "lib/base/log.h"
 
 #define PLACES_MAX     32
@@ -202,7 +203,9 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
     struct fault why;
     c->api = api_new(loop, kv, admin, &api_options);
     const struct api_auth_options auth_options = {
-        .jwt = tls->jwt, .ttl_s = options->auth_token_ttl_s};
+        .jwt = tls->jwt,
+        .ttl_s = options->auth_token_ttl_s,
+        .reserved = options->pki_dir[0] != '\0' ? RECORD_ANY : NULL};
     api_use_auth(c->api, auth, &auth_options);
     enum status st =
         listen_at_each(c, options->listen_client_urls, API_PORT_CLIENTS, &why);

@@ -100,6 +100,12 @@ static void ask(const struct args *a, const char *address,
         }
         machine_sleep_ms(RETRY_MS);
     }
+    if (st == ST_IO) {
+        ctl_fail(CTL_ERROR,
+                 "%s; check that the member runs, and that this is its "
+                 "enrollment port (%d by default)",
+                 why.text, ENROLLMENT_PORT);
+    }
     machine_check(st, &why);
 }
 

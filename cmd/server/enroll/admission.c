@@ -146,14 +146,22 @@ static enum status claim(struct agent *a, struct operation *op, const char *id,
     return st;
 }
 
-static enum status add_member(struct agent *a, const struct buf *machine,
+static enum status add_member(struct agent *a, struct operation *op,
                               struct bytes user)
 {
+    const struct buf *machine = &op->machine;
     struct registry_member member;
     enum status st = machine_member(a, machine, &member);
     if (st == ST_NOT_FOUND) {
         st = registry_change_member(a->registry, ADMIN_MEMBER_ADD, 0,
                                     fields_get(machine, "url"));
+    }
+    if (st == ST_UNHEALTHY || st == ST_TOO_MANY_LEARNERS) {
+        return fault_set(&op->why, ST_BUSY,
+                         "another member has just started or is down (%s); if "
+                         "it stays down, remove it with 'keelfs machine "
+                         "remove'",
+                         status_text(st));
     }
     return st == ST_OK
                ? registry_ensure(a->registry,
@@ -202,7 +210,7 @@ static enum status use_token(struct agent *a, struct operation *op,
     const struct bytes user = bytes_of(record_name(RECORD_MACHINE, id, name));
     if (st == ST_OK) {
         st = fields_has(&op->machine, "kind", "member")
-                 ? add_member(a, &op->machine, user)
+                 ? add_member(a, op, user)
                  : add_mount(a, &op->machine, user);
     }
     if (st == ST_OK) {

@@ -50,7 +50,8 @@ enum status reconcile_publish_ca(struct agent *a,
 /* Makes this member's files and its record agree with the registry.  The fault
  * is set only for errors in files. */
 enum status reconcile_self(struct agent *a, struct fault *reterr) MUST_USE;
-/* Deletes expired tokens, and the records of removed members. */
+/* Deletes expired tokens, and the records of removed members that are no longer
+ * needed. */
 enum status reconcile_cluster(struct agent *a) MUST_USE;
 /* Asks the other members for the CA with that hash or, if it is NULL, for any
  * newer one.  ST_MEMBER_NOT_FOUND: this member was removed. */

@@ -34,6 +34,7 @@ struct job {
 struct enroll {
     struct loop *loop;
     struct auth *auth;
+    char user[RECORD_NAME_SIZE]; /* this member's */
     struct tls *tls;
     struct grpc_http http;
     struct grpc_server *server;
@@ -134,6 +135,7 @@ static void *work(void *arg)
 {
     struct enroll *e = arg;
     struct job *j;
+    maintain(e);
     while (next_job(e, &j)) {
         maintain(e);
         if (j != NULL) {
@@ -264,11 +266,15 @@ static enum status open_port(struct enroll *e, const struct server_options *o,
 
 /* --- the other ports --- */
 
+/* Only users, even while authentication is disabled.  A member that has no data
+ * yet knows no users, and cannot tell who was removed. */
 static bool admits_client(void *arg, const char *name)
 {
-    struct auth_facts facts;
-    auth_facts(((struct enroll *)arg)->auth, bytes_of(name), &facts);
-    return facts.is_known || !facts.enabled;
+    const struct enroll *e = arg;
+    struct auth_facts facts, own;
+    auth_facts(e->auth, bytes_of(name), &facts);
+    auth_facts(e->auth, bytes_of(e->user), &own);
+    return facts.is_known || (!facts.enabled && !own.is_known);
 }
 
 static bool admits_peer(void *arg, const char *name)
@@ -299,6 +305,19 @@ static void set_gates(struct enroll *e, struct server_tls *t)
 
 /* --- start and end --- */
 
+/* The first member's settings say "new cluster" for ever.  Without its data it
+ * would start a second, empty cluster that has the same CA. */
+static bool has_lost_data(const struct server_options *o)
+{
+    struct buf members = {0};
+    const bool has_others =
+        pki_read(o->pki_dir, PKI_MEMBERS, &members, NULL) == ST_OK &&
+        strchr(fields_text(&members), ',') != NULL;
+    buf_fini(&members);
+    return has_others && !o->join && !pki_exists(o->data_dir, "store") &&
+           (o->wal_dir[0] != '\0' || !pki_exists(o->data_dir, "wal"));
+}
+
 enum status enroll_prepare(const struct server_options *o, struct fault *reterr)
 {
     struct agent a = {.options = o, .dir = o->pki_dir};
@@ -314,6 +333,13 @@ enum status enroll_prepare(const struct server_options *o, struct fault *reterr)
                          "--pki-dir needs https://HOST:PORT first in "
                          "--listen-peer-urls, and a --cert-lifetime from 10 "
                          "seconds to 10 years");
+    }
+    if (has_lost_data(o)) {
+        return fault_set(reterr, ST_INVALID,
+                         "'%s' has no data, but this member belongs to a "
+                         "cluster with others: put the data back, or run "
+                         "'keelfs leave' and join again",
+                         o->data_dir);
     }
     const enum status st = identity_refresh(&a, reterr);
     /* On a full disk the old certificate may still be valid. */
@@ -363,8 +389,9 @@ enum status enroll_start(struct loop *loop, struct node *node,
     list_init(&e->finished);
     must(pthread_mutex_init(&e->lock, NULL) == 0);
     must(pthread_cond_init(&e->wake, NULL) == 0);
-    set_gates(e, tls);
     enum status st = identity_refresh(&e->agent, &why);
+    (void)record_name(RECORD_MACHINE, e->agent.id, e->user);
+    set_gates(e, tls);
     if (e->agent.id[0] != '\0') { /* the thread retries a failed renewal */
         st = open_port(e, o, &why);
     }

@@ -85,7 +85,6 @@ enum status operation_issue(struct agent *a, struct operation *op)
         .lifetime_s = fields_number(&op->request, "lifetime")};
     struct buf record = {0};
     enum status st = registry_get(a->registry, "", subject.name, &record, NULL);
-    buf_clear(&record);
     if (st == ST_NOT_FOUND) {
         st = fault_set(&op->why, ST_INVALID,
                        "there is no user '%s': run 'keelfs user add %s "
@@ -101,8 +100,17 @@ enum status operation_issue(struct agent *a, struct operation *op)
         st = add_cert(a, &subject, op);
     }
     add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
+    /* An earlier certificate of this CA may outlast the new one. */
+    int64_t expires = pki_now_s() + subject.lifetime_s;
+    if (registry_get(a->registry, RECORD_CLIENT, subject.name, &record, NULL) ==
+            ST_OK &&
+        fields_number(&record, "generation") == pki_ca_generation(a->ca) &&
+        fields_number(&record, "expires") > expires) {
+        expires = fields_number(&record, "expires");
+    }
+    buf_clear(&record);
     fields_set_number(&record, "generation", pki_ca_generation(a->ca));
-    fields_set_number(&record, "expires", pki_now_s() + subject.lifetime_s);
+    fields_set_number(&record, "expires", expires);
     if (st == ST_OK) {
         st = registry_create(a->registry, RECORD_CLIENT, subject.name, &record);
     }
@@ -154,6 +162,7 @@ static enum status is_exposed(struct agent *a, int64_t generation, bool *ret)
     registry_each (id, &ids) {
         if (st == ST_OK) {
             st = registry_get(a->registry, RECORD_REMOVED, id, &record, NULL);
+            st = st == ST_NOT_FOUND ? ST_OK : st; /* purged meanwhile */
             *ret |= fields_number(&record, "generation") >= generation;
         }
     }

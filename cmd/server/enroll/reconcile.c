@@ -50,7 +50,8 @@ enum status reconcile_publish_ca(struct agent *a, const struct pki_ca *ca)
 
 /* NULL unless that member has the wanted CA. */
 static struct pki_ca *fetch_from(struct agent *a, const char *address,
-                                 const char *hash, enum status *ret)
+                                 const char *hash, enum status *ret,
+                                 struct fault *reterr)
 {
     struct buf request = {0}, response = {0};
     struct fault why;
@@ -62,6 +63,9 @@ static struct pki_ca *fetch_from(struct agent *a, const char *address,
                                          .body = buf_bytes(&request),
                                          .timeout_ms = FETCH_MS},
                    &response, &why);
+    if (*ret == ST_DENIED) { /* such as a removed member whose record is gone */
+        *reterr = why;
+    }
     struct pki_ca *ca = pki_ca_parse(bytes_of(fields_get(&response, PKI_CA)));
     if (ca != NULL && (pki_ca_generation(ca) <= pki_ca_generation(a->ca) ||
                        (hash != NULL && strcmp(pki_ca_hash(ca), hash) != 0))) {
@@ -88,7 +92,7 @@ enum status reconcile_fetch_ca(struct agent *a, const char *hash,
            (hash != NULL || !now.has_leader) &&
            (address = strsep(&rest, ",\n")) != NULL) {
         if (address[0] != '\0' && strcmp(address, fields_text(&own)) != 0) {
-            ca = fetch_from(a, address, hash, &st);
+            ca = fetch_from(a, address, hash, &st, reterr);
         }
     }
     buf_fini(&own);
@@ -317,6 +321,39 @@ static bool is_gone(struct agent *a, const char *id, struct buf *record)
     return st == ST_NOT_FOUND || (st == ST_OK && member.is_self);
 }
 
+/* A removed member can sign certificates with every CA that it has seen, so its
+ * record stays until no member trusts any of them. */
+static enum status purge_removed(struct agent *a)
+{
+    struct buf ids = {0}, record = {0};
+    int64_t oldest = pki_ca_oldest(a->ca);
+    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        if (st == ST_OK) {
+            st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
+        }
+        if (fields_has(&record, "kind", "member") &&
+            fields_number(&record, "oldest") < oldest) {
+            oldest = fields_number(&record, "oldest");
+        }
+    }
+    if (st == ST_OK) {
+        st = registry_list(a->registry, RECORD_REMOVED, &ids);
+    }
+    registry_each (id, &ids) {
+        if (st == ST_OK &&
+            registry_get(a->registry, RECORD_REMOVED, id, &record, NULL) ==
+                ST_OK &&
+            fields_number(&record, "generation") < oldest) {
+            st = registry_delete(a->registry, RECORD_REMOVED, id);
+        }
+    }
+    buf_fini(&ids);
+    buf_fini(&record);
+    return st == ST_NOT_FOUND ? ST_OK
+                              : st; /* the removal starts another pass */
+}
+
 enum status reconcile_cluster(struct agent *a)
 {
     struct buf ids = {0}, record = {0};
@@ -339,5 +376,5 @@ enum status reconcile_cluster(struct agent *a)
     }
     buf_fini(&ids);
     buf_fini(&record);
-    return st;
+    return st == ST_OK ? purge_removed(a) : st;
 }

@@ -27,6 +27,7 @@ from tap import expect, expect_equal, test
 NOBODY = 65534
 REFUSED_TOKEN = "the token is unknown, expired, revoked or already used"
 SLOW = "it waits for several members to join, or for certificates to age"
+UNPROMISED = "it starts a cluster of its own, and no guarantee depends on it"
 
 
 def contains(text, part):
@@ -130,7 +131,8 @@ def a_token_admits_one_member_and_leave_undoes_the_join(_):
     expect_equal([oct(os.stat(n2.pki + name).st_mode & 0o777) for name in ("/ca.key", "/machine.key")], ["0o600"] * 2)
 
     kept = copy_of(n2)
-    expect_equal(refusal_at(n1.port + 1, n1, kept), None, "the peer port's response to a member")
+    if tap.SOAK:  # it waits for a timeout
+        expect_equal(refusal_at(n1.port + 1, n1, kept), None, "the peer port's response to a member")
     contains(n2.run("leave"), "keelfs ca rotate")
     expect_equal(tap.ended(n2.process), 0, "the server's exit status")
     expect_equal((os.listdir(n2.root + "/etc/keelfs"), len(glob.glob(n2.root + "/var/lib/keelfs.left-*/wal"))), ([], 1))
@@ -143,7 +145,7 @@ def a_token_admits_one_member_and_leave_undoes_the_join(_):
 
 @test(limit=60, needs=["openssl"])
 def an_expired_revoked_or_wrong_token_admits_nobody(_):
-    n1, stranger, new = machines("n1", "stranger", "new")
+    n1, new = machines("n1", "new")
     good = n1.init("--tokens", "1")[0]
     expired, revoked = n1.token("--ttl", "1s"), n1.token()
     n1.run("token", "revoke", revoked)
@@ -155,13 +157,7 @@ def an_expired_revoked_or_wrong_token_admits_nobody(_):
     contains(new.set_up("join", n1.address, good, "--mount-only", status=128), "admits a member")
     mount = n1.token("--mount-only")
     contains(new.set_up("join", n1.address, mount.replace("-mount-", "-member-"), status=1), "admits a mount only")
-    stranger.init()
-    contains(new.set_up("join", stranger.address, good, status=1), "the secret was not sent")
     expect_equal(member_names(n1), ["n1"])
-    expect_equal(list(n1.ask("ca")[1]), ["ca.crt"], "what the enrollment port gives to anyone")
-    for operation in ("join", "status", "renew", "ca-key", "leave", "token-create", "issue", "rotate-begin"):
-        expect_equal(n1.ask(operation, id=n1.id())[0], 403, operation + " without a key")
-        expect_equal(n1.ask(operation, stranger, id=n1.id())[0], 403, operation + " with an unknown key")
 
     n1.run("snapshot", "save", n1.root + "/snapshot")
     ca_key = n1.read(n1.pki + "/ca.key").splitlines()[2]
@@ -171,6 +167,18 @@ def an_expired_revoked_or_wrong_token_admits_nobody(_):
             expect_equal(found, 1, "grep for the CA's key and a token's secret in " + path)
     new.write("token", good + "\n")
     new.set_up("join", n1.address, "--token-file", new.root + "/token")
+
+
+@test(limit=60, needs=["openssl"], soak=UNPROMISED)
+def another_cluster_gets_no_secret_and_no_operation(_):
+    n1, stranger, new = machines("n1", "stranger", "new")
+    good = n1.init()[0]
+    stranger.init()
+    contains(new.set_up("join", stranger.address, good, status=1), "the secret was not sent")
+    expect_equal(list(n1.ask("ca")[1]), ["ca.crt"], "what the enrollment port gives to anyone")
+    for operation in ("join", "status", "renew", "ca-key", "leave", "token-create", "issue", "rotate-begin"):
+        expect_equal(n1.ask(operation, id=n1.id())[0], 403, operation + " without a key")
+        expect_equal(n1.ask(operation, stranger, id=n1.id())[0], 403, operation + " with an unknown key")
 
 
 @test(limit=60, needs=["openssl"])
@@ -249,6 +257,9 @@ def a_mount_only_machine_gets_its_prefix_until_it_is_removed(_):
         expect_equal(connection.sock.recv(1), b"", "an open connection after the removal")
     contains(refusal_at(n1.port, n1, web) or "", "CERTIFICATE_REVOKED")
     expect_equal(n1.ask("renew", web, id=web.id())[0], 403, "renewal after the removal")
+    n1.run("auth", "disable")
+    contains(refusal_at(n1.port, n1, web) or "", "CERTIFICATE_REVOKED")
+    n1.run("auth", "enable")
     for machine in (web, reader):
         machine.run("leave")
         expect_equal((tap.ended(machine.process), rig.mounts_at(machine.mount)), (0, []))
@@ -275,6 +286,57 @@ def init_overwrites_nothing(_):
 
 
 @test(limit=60)
+def the_first_member_starts_no_second_cluster_after_losing_its_data(_):
+    n1, n2 = machines("n1", "n2")
+    n2.set_up("join", n1.address, n1.init()[0])
+    eventually(lambda: n2.address in n1.read(n1.pki + "/members"), "n1 recording the new member")
+    n1.write("cluster/a", "1")
+    n1.stop()
+    data = n1.root + "/var/lib/keelfs"
+    os.rename(data, data + ".away")
+    os.mkdir(data)
+    n1.launch()
+    expect_equal(tap.ended(n1.process), 1, "the server's exit status")
+    contains(n1.log(), "has no data, but this member belongs to a cluster")
+    os.rename(data + ".away", data)
+    n1.start()
+    expect_equal(n1.read("cluster/a"), "1")
+
+
+@test(limit=60, needs=["openssl"], soak=UNPROMISED)
+def user_commands_cannot_damage_the_records(_):
+    n1, = machines("n1")
+    n1.init()
+    before = n1.run("user", "list")
+    for words in (["add", "keelfs.ca.2", "--no-password"], ["delete", "keelfs.ca.1"],
+                  ["passwd", "keelfs.machine." + n1.id(), "--interactive=false"]):
+        contains(n1.run("user", *words, input="secret\n", status=1), "reserved")
+    expect_equal(n1.run("user", "list"), before)
+    n1.run("user", "add", "keelfs", "--no-password")
+
+
+@test(limit=120, needs=["openssl"], soak=SLOW)
+def a_removed_member_is_recorded_until_its_ca_is_dropped(_):
+    n1, n2, n3 = machines("n1", "n2", "n3")
+    tokens = n1.init()
+    n2.set_up("join", n1.address, tokens[0])  # it never starts
+    contains(n3.set_up("join", n1.address, tokens[1], "--timeout", "0s", status=1), "keelfs machine remove")
+    contains(n3.set_up("join", n1.url, tokens[1], "--timeout", "0s", status=1), "its enrollment port")
+    n1.run("machine", "remove", "n2")
+    for name, lifetime in (("long", "1h"), ("short", "10s")):
+        n1.run("cert", "issue", "root", n1.root + "/" + name, "--lifetime", lifetime)
+    time.sleep(11)
+    contains(n1.run("ca", "rotate", status=1), "(keelfs cert issue): root")
+    contains(n1.run("user", "list"), "keelfs.removed." + n2.id())
+    n1.run("ca", "rotate", "--force", "--timeout", "0s")
+    eventually(lambda: "keelfs.removed." not in n1.run("user", "list"), "the end of the record")
+    open_peer_port(n1)
+    contains(refusal_at(n1.port + 1, n1, n2) or "", "UNKNOWN_CA")
+    expect_equal(n1.ask("ca-key", n2, id=n2.id())[0], 403, "its request for the CA's key")
+    n2.run("leave")
+
+
+@test(limit=60, soak=UNPROMISED)
 def with_systemd_the_command_enables_the_service_and_waits_for_it(_):
     n1, = machines("n1")
     n1.set_up("init", "--address", "127.0.0.1")
