@@ -67,7 +67,7 @@ real_tests = {
   'fs/lock': [500, []],
   'cluster/lock_cluster': [500, []],
   'cluster/members': [700, []],
-  'ops/operations': [2450, []],
+  'ops/operations': [2750, []],
   'ops/space': [500, []],
   'ops/backup': [500, []],
   'ops/budget': [1800, []],

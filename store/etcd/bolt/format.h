@@ -1,4 +1,4 @@
-/* The layout of bbolt's pages (docs/FORMATS.md, "etcd's files"), as bbolt has
+/* The layout of bbolt's pages (docs/FORMATS.md, "Snapshot files"), as bbolt has
  * it on machines that are little-endian. */
 #ifndef STORE_ETCD_BOLT_FORMAT_H
 #define STORE_ETCD_BOLT_FORMAT_H

@@ -129,7 +129,7 @@ TEST(damage, a_lost_sector_below_a_synced_point_is_no_torn_tail)
     }
 }
 
-/* The stated limit (FORMATS, "What vouches for what"): whole sectors of the
+/* The stated limit (FORMATS, "Limits of detection"): whole sectors of the
  * last batch that read as never written are a torn tail. It is cut and told. */
 TEST(damage, a_lost_sector_of_the_last_batch_is_the_limit)
 {

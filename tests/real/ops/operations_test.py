@@ -281,7 +281,7 @@ def the_tutorial_and_the_readme_work(base):
 
 @test(limit=300, needs=("ip", "unshare", "curl"))
 def the_examples_of_the_reference_pages_work(base):
-    follow(base, "OPERATIONS.md", "MONITORING.md", "API.md", "USERS.md", "HISTORY.md")
+    follow(base, "OPERATIONS.md", "MONITORING.md", "API.md", "USERS.md", "HISTORY.md", "REMOTE.md")
 
 
 @test(limit=900, needs=("ip", "unshare", "curl", "mkfs.ext4"), soak="takes minutes")
@@ -292,6 +292,11 @@ def the_tasks_of_an_operator_are_what_happens(base):
 @test(limit=300, needs=("ip", "unshare", "curl"))
 def the_backup_and_restore_recipes_work(base):
     follow(base, "BACKUP.md")
+
+
+@test(limit=300, needs=("ip", "unshare", "curl"), soak="join_test.py covers the same commands")
+def the_secure_cluster_recipes_work(base):
+    follow(base, "CLUSTER.md")
 
 
 @test(limit=300, needs=("ip", "unshare", "openssl"))

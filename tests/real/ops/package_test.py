@@ -89,8 +89,8 @@ def mounted_for_all(m):
 
 
 def only_mounts(m):
-    """With the line of /etc/fstab that docs/INSTALL.md has for it."""
-    with open(os.path.join(TOP, "docs", "INSTALL.md")) as f:
+    """With the line of /etc/fstab that docs/REMOTE.md has for it."""
+    with open(os.path.join(TOP, "docs", "REMOTE.md")) as f:
         line = re.search(r"^    (.* fuse\.keelfs .*\n)", f.read(), re.M).group(1)
     m.put("/etc/fstab", line.replace("10.0.0.", "10.77.0."))
     m.run("mkdir /cluster && mount /cluster", say=True)
