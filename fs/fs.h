@@ -161,6 +161,8 @@ struct fs_figures {
     uint64_t replays;        /* changes that watchers are still to be told */
 };
 void fs_figures(const struct fs *fs, struct fs_figures *ret);
+/* It was handed over while it showed the last known state. */
+bool fs_was_stale(const struct fs *fs);
 
 /* How many processes were killed so far, since their locks could not be kept
  * (the option lost_locks=kill). */

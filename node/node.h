@@ -75,6 +75,10 @@ enum status node_start(struct loop *loop, const struct node_options *options,
                        void *arg, struct node **ret,
                        struct fault *reterr) MUST_USE;
 
+/* Before the loop runs: the member ran until just now.  If the cluster was
+ * unreachable then (lib/kv/kv.h), it stays so until a leader is heard. */
+void node_note_reload(struct node *n, bool was_unreachable);
+
 /* Appends "id=url,…" for the peer URLs of the other members, and a NUL. */
 void node_write_others(const struct node *n, struct buf *to);
 /* Its own, "url,…", until the membership changes. */

@@ -64,6 +64,7 @@ struct node {
     struct loop_timer *tick; /* one heartbeat interval passed */
     struct loop_timer *wake; /* a call's deadline */
     int64_t heartbeat_ns, election_ms, wake_at;
+    bool is_reloaded; /* see node_note_reload() */
 
     struct data_dir dir;
     struct store_options store_options;

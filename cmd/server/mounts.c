@@ -363,6 +363,16 @@ enum status mounts_take(struct loop *loop, struct kv *kv,
     return ST_OK;
 }
 
+bool mounts_were_stale(const struct mounts *m)
+{
+    for (size_t i = 0; i < m->count; i++) {
+        if (m->mounts[i].fs != NULL && fs_was_stale(m->mounts[i].fs)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 enum status mounts_serve(struct mounts *m, struct fault *reterr)
 {
     for (size_t i = 0; i < m->count; i++) {

@@ -28,6 +28,8 @@ enum status mounts_take(struct loop *loop, struct kv *kv,
                         const struct handover *from, struct mounts **ret,
                         struct fault *reterr) MUST_USE;
 enum status mounts_serve(struct mounts *m, struct fault *reterr) MUST_USE;
+/* Between the two: one of them showed the last known state. */
+bool mounts_were_stale(const struct mounts *m);
 
 /* Why nobody else could take them now; NULL: he could. */
 const char *mounts_trouble(const struct mounts *m);

@@ -544,6 +544,7 @@ static enum status start_node(struct server *s, struct fault *reterr)
         st = mounts_take(s->loop, node_kv(s->node), s->options->mounts,
                          s->options->mounts_count, &s->fs_options, s->mounted,
                          &s->mounts, reterr);
+        node_note_reload(s->node, st == ST_OK && mounts_were_stale(s->mounts));
     }
     if (st == ST_OK && !s->options->initial_check) {
         st = open_clients(s, reterr);

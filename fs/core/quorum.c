@@ -37,6 +37,11 @@ bool fs_is_stale(const struct fs *fs)
     return fs_stale_since_s(fs, &status) != 0;
 }
 
+bool fs_was_stale(const struct fs *fs)
+{
+    return fs->stale_since_s != 0;
+}
+
 void fs_stale_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;

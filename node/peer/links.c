@@ -68,6 +68,23 @@ static void lost_touch(void *arg, uint64_t member)
     }
 }
 
+/* In a reload the others may be reloading too, which programs must not see. */
+static void connect_failed(void *arg, uint64_t member)
+{
+    struct node *n = arg;
+    if (!n->broken && !n->is_reloaded) {
+        replica_connect_failed(n->replica, member);
+    }
+}
+
+void node_note_reload(struct node *n, bool was_unreachable)
+{
+    n->is_reloaded = true;
+    if (was_unreachable) {
+        replica_assume_unreachable(n->replica);
+    }
+}
+
 /* --- a join that the leader's full disk blocks --- */
 
 #define JOIN_WARNING_NS (30 * INT64_C(1000000000))
@@ -297,6 +314,7 @@ static enum status start(struct node *n, struct fault *reterr)
                                      .election_ms = n->election_ms,
                                      .receive = receive,
                                      .lost_touch = lost_touch,
+                                     .connect_failed = connect_failed,
                                      .hear = hear,
                                      .bulk_lost = bulk_lost,
                                      .bulk_ready = bulk_ready,

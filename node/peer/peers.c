@@ -175,6 +175,11 @@ static void on_event(void *arg, enum peer_event what, uint64_t member,
         p->options.removed(p->options.arg);
         break;
     case PEER_EVENT_FAILED: /* tried again and again while a peer is down */
+        log_debug("member %llx: %s", (unsigned long long)member, why->text);
+        if (p->options.connect_failed != NULL) {
+            p->options.connect_failed(p->options.arg, member);
+        }
+        break;
     case PEER_EVENT_ACCEPTED:
     case PEER_EVENT_CLOSED:
         log_debug("member %llx: %s", (unsigned long long)member, why->text);

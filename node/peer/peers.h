@@ -26,6 +26,7 @@ struct peers_options {
     /* A message from a peer; borrowed for the call. */
     void (*receive)(void *arg, const struct raft_message *m);
     void (*lost_touch)(void *arg, uint64_t member);
+    void (*connect_failed)(void *arg, uint64_t member); /* may be NULL */
     /* A frame with a topic (node/peer/topic.h), borrowed. */
     void (*hear)(void *arg, uint64_t from, enum topic t, struct bytes frame);
     /* The bulk stream may have dropped frames; it takes frames again. */

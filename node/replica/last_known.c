@@ -27,9 +27,44 @@ static uint64_t ticks_without_quorum(const struct contact *c)
 
 bool replica_is_unreachable(const struct replica *r)
 {
-    return ticks_without_quorum(&r->contact) >=
-               (uint64_t)SILENCE_MAX * r->options.election_ticks &&
+    return (ticks_without_quorum(&r->contact) >=
+                (uint64_t)SILENCE_MAX * r->options.election_ticks ||
+            (r->contact.is_cut_off && replica_has_last_known(r))) &&
            !replica_is_alone(r);
+}
+
+void replica_assume_unreachable(struct replica *r)
+{
+    r->contact.is_cut_off = !r->contact.had_contact;
+}
+
+static bool has_failed(const struct contact *c, uint64_t member)
+{
+    for (size_t i = 0; i < c->failed_count; i++) {
+        if (c->failed[i] == member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void replica_connect_failed(struct replica *r, uint64_t member)
+{
+    struct contact *c = &r->contact;
+    if (!has_failed(c, member) && c->failed_count < count_of(c->failed)) {
+        c->failed[c->failed_count++] = member;
+    }
+}
+
+static bool too_many_have_failed(const struct replica *r)
+{
+    const struct membership_conf *conf = &r->membership->conf;
+    size_t left = 0;
+    for (size_t i = 0; i < conf->voters_count; i++) {
+        left += !has_failed(&r->contact, conf->voters[i]) ||
+                replica_peer_version(r, conf->voters[i]) != 0;
+    }
+    return left <= conf->voters_count / 2;
 }
 
 void replica_note_leader_contact(struct replica *r)
@@ -38,6 +73,8 @@ void replica_note_leader_contact(struct replica *r)
         r->contact.unconfirmed_ticks = 0; /* there was no leader to ask */
     }
     r->contact.silent_ticks = 0;
+    r->contact.had_contact = true;
+    r->contact.is_cut_off = false;
 }
 
 void replica_tick_contact(struct replica *r, bool was_leader)
@@ -52,7 +89,10 @@ void replica_tick_contact(struct replica *r, bool was_leader)
         c->unconfirmed_ticks++;
         r->read_shared = true; /* retried even if all its reads have ended */
     }
-    if (!replica_is_unreachable(r)) {
+    if (!c->had_contact && c->failed_count > 0 && replica_has_last_known(r)) {
+        c->is_cut_off |= too_many_have_failed(r);
+    }
+    if (!replica_is_unreachable(r) && !c->is_cut_off) {
         c->lost_wall_ns = 0;
     } else if (c->lost_wall_ns == 0) {
         c->lost_wall_ns = r->clock.wall_ns -

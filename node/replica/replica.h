@@ -181,6 +181,10 @@ void replica_hear(struct replica *r, uint64_t from, struct bytes frame);
 void replica_fetched(struct replica *r, uint64_t number);
 /* Nothing can be sent to that member at present. */
 void replica_unreachable(struct replica *r, uint64_t member);
+/* Before the first contact with a leader, these make the cluster unreachable
+ * (lib/kv/kv.h) without a wait: at once, or when no quorum is left. */
+void replica_assume_unreachable(struct replica *r);
+void replica_connect_failed(struct replica *r, uint64_t member);
 /* Called in each turn before a stop: a leader transfers its leadership. False
  * once another member leads, or if none could. */
 bool replica_step_down(struct replica *r);

@@ -35,6 +35,12 @@ struct contact {
     uint64_t silent_ticks;      /* since it led, or heard from a leader */
     uint64_t unconfirmed_ticks; /* that a read index has been asked for */
     int64_t lost_wall_ns;       /* while the cluster is unreachable */
+    /* Until the first contact, there are quicker signs than silence. */
+    bool had_contact;
+    bool is_cut_off;
+    uint64_t
+        failed[MEMBERSHIP_MAX]; /* members that could not be connected to */
+    size_t failed_count;
 };
 
 /* What the WAL held at the start, until that is applied again. */

@@ -130,6 +130,24 @@ def members_that_start_alone_show_their_last_state_or_errors(base):
 
 
 @test(limit=120)
+def a_member_that_starts_or_reloads_alone_does_not_wait_for_an_election(base):
+    """Three election timeouts exceed the limit of the test."""
+    with three(base, [AVAILABLE] * 3) as c:
+        m = c.members[0]
+        cluster.retry(calls.put, m.root + "/timeout", b"30s")
+        for member in c.members:
+            member.kill()
+        rig.unmount(m.root)
+        m.arguments += ["--election-timeout=50000"]
+        began = time.time()
+        m.spawn()
+        wait_stale(m)
+        expect(stale_since(m) > began - 60, "stale since %d" % stale_since(m))
+        handover.hand_over(m)
+        expect_equal(calls.read(m.root + "/timeout"), b"30s")
+
+
+@test(limit=120)
 def the_last_known_permissions_apply(base):
     c = three(base, ["timeout=60s", AVAILABLE + ",user=web", "timeout=60s"])
     admin, m = c.members[:2]
