@@ -15,6 +15,7 @@
 #include <sys/file.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/quorum.h"
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
 #include "lib/base/must.h"
@@ -297,8 +298,13 @@ static struct fs_lock lock_of(const struct flock *f)
 static void ask(fuse_req_t req, const struct fuse_file_info *file,
                 struct fs_lock lock, enum fs_lock_wish wish, bool sleeps)
 {
-    struct fs_call *c =
-        begin(req, file, lock, wish, sleeps && wish == FS_LOCK_TAKES);
+    sleeps = sleeps && wish == FS_LOCK_TAKES;
+    if (!sleeps && wish != FS_LOCK_GIVES &&
+        fs_is_stale(fuse_req_userdata(req))) {
+        (void)fuse_reply_err(req, ETIMEDOUT);
+        return;
+    }
+    struct fs_call *c = begin(req, file, lock, wish, sleeps);
     if (c != NULL && wish == FS_LOCK_TESTS) {
         fs_lock_enqueue(c);
     } else if (c != NULL) {

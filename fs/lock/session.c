@@ -4,8 +4,10 @@
  * as long as the mount has a record.  When it has ended its locks are others';
  * only the store can say so: as long as it is silent, nobody else gets them. */
 
+#include <errno.h>
 #include <stdlib.h>
 
+#include "fs/core/quorum.h"
 #include "fs/core/serialize.h"
 #include "fs/lock/lock.h"
 #include "fs/lock/state.h"
@@ -209,8 +211,11 @@ static void loaded(struct fs_request *r, enum status st)
 void fs_locks_await(struct fs_call *c, void (*next)(struct fs_call *c))
 {
     struct fs_locks *s = c->fs->locks;
+    const struct kv_status status = fs_status(c->fs);
     if (s->loaded || c->fs->options.original == c->fs->store) {
         next(c);
+    } else if (fs_stale_since_s(c->fs, &status) != 0) {
+        fs_reply_errno(c, ETIMEDOUT);
     } else {
         fs_locks_begin(c->fs);
         fs_call_wait(c, &s->awaiting, next);
