@@ -66,9 +66,15 @@ bool channel_is_ready(const struct channel *ch)
     return ch->state == CHANNEL_READY && channel_is_open(ch);
 }
 
-bool channel_was_refused(const struct channel *ch)
+enum tls_refusal channel_refusal(const struct channel *ch)
 {
-    return ch->conn != NULL && grpc_conn_was_refused(ch->conn->grpc);
+    return ch->conn != NULL ? grpc_conn_refusal(ch->conn->grpc)
+                            : TLS_REFUSED_NONE;
+}
+
+size_t channel_untried(const struct channel *ch)
+{
+    return ch->endpoints_count - 1 - ch->failures % ch->endpoints_count;
 }
 
 /* --- leaving a connection --- */
@@ -187,6 +193,9 @@ static void open_next(void *arg)
     }
     ch->conn = n;
     ch->state = CHANNEL_OPENING;
+    if (ch->on_attempt != NULL) {
+        ch->on_attempt(ch);
+    }
 }
 
 void channel_accept(struct channel *ch)

@@ -47,6 +47,8 @@ struct channel {
     /* For the first endpoint and the back-off.  NULL: the channel connects
      * only in channel_connect(). */
     struct prng *chance;
+    /* An attempt to connect has begun.  May be NULL. */
+    void (*on_attempt)(struct channel *ch);
     /* Connected.  The owner calls channel_accept() or channel_next(), now or
      * after requests of its own. */
     void (*on_up)(struct channel *ch);
@@ -87,13 +89,15 @@ void channel_use(struct channel *ch, char *const *endpoints, size_t count);
 void channel_accept(struct channel *ch);
 /* Leaves the connection for the next endpoint. */
 void channel_next(struct channel *ch);
+/* How many endpoints follow the present one in this round. */
+size_t channel_untried(const struct channel *ch);
 /* Closes connections that were left and have no calls. */
 void channel_sweep(struct channel *ch);
 /* The connection takes calls; and the owner has accepted it. */
 bool channel_is_open(const struct channel *ch);
 bool channel_is_ready(const struct channel *ch);
-/* The connection has just failed because a certificate was refused. */
-bool channel_was_refused(const struct channel *ch);
+/* Which certificate was refused, if the connection has just failed for that. */
+enum tls_refusal channel_refusal(const struct channel *ch);
 
 /* grpc_client_start() with the token, on an open channel.  needs_leader: the
  * call ends when its member has no leader. */

@@ -211,6 +211,7 @@ void client_free(struct client *c)
     loop_timer_free(c->again_timer);
     loop_timer_free(c->timer);
     loop_timer_free(c->stall_timer);
+    loop_timer_free(c->scouting.timer);
     buf_fini(&c->stall_probe.reply);
     grpc_dialer_free(c->channel.dialer);
     heap_fini(&c->deadlines);

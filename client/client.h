@@ -68,10 +68,13 @@ enum client_reach {
     CLIENT_CONNECTING,  /* not every endpoint has been tried yet */
     CLIENT_UNREACHABLE, /* every endpoint has failed */
     CLIENT_NO_QUORUM,   /* the member's last status named no leader */
+    /* The client has refused a server's certificate, in this round or the last.
+     * Requests end as after a refusal, but the user's rights are unknown. */
+    CLIENT_UNTRUSTED_SERVER,
     /* A refusal lasts until a member accepts the client, even if the cluster
      * becomes unreachable meanwhile. */
     CLIENT_REFUSED_LOGIN,       /* a wrong password, or a missing user */
-    CLIENT_REFUSED_CERTIFICATE, /* the client's or the server's */
+    CLIENT_REFUSED_CERTIFICATE, /* the client's */
     CLIENT_REFUSED_PERMISSION   /* even for the member's status */
 };
 

@@ -70,6 +70,7 @@ struct client {
     /* Why the cluster cannot be used; see reach.c. */
     enum client_reach failure; /* CLIENT_CONNECTED: there is none */
     enum status refusal;       /* for requests; ST_OK: not refused */
+    bool met_untrusted;        /* a server's certificate, in this round */
     char failure_text[CHANNEL_ADDRESS_SIZE + 804];
 
     /* Detection of a member that hangs; see stall.c. */
@@ -77,6 +78,14 @@ struct client {
     struct loop_timer *stall_timer;
     bool stall_timer_is_set;
     unsigned stall_strikes; /* probes in a row that found no leader */
+
+    /* Detection of endpoints that hang while connecting; see scout.c. */
+    struct {
+        struct list scouts;
+        size_t count; /* of endpoints that were sent one */
+        struct loop_timer *timer;
+        bool has_found; /* the next endpoint, which therefore gets its time */
+    } scouting;
 
     struct list waiting, sent; /* of client_request.link */
     struct list ended;         /* their `done` comes at the end of the turn */
@@ -134,6 +143,8 @@ void member_begin(struct client *c);
 void member_suspect(struct client *c);
 /* The connection's user is no longer known: another connection. */
 void member_renew(struct client *c);
+/* Leaves an endpoint that is not accepted yet, and does not respond. */
+void member_give_up(struct client *c);
 
 /* --- reach.c --- */
 /* Records why an endpoint failed; q is the call that did, or NULL. */
@@ -143,6 +154,11 @@ void reach_refused(struct client *c, enum client_reach cause, enum status st,
                    struct bytes why);
 void reach_accepted(struct client *c);
 void reach_round_failed(struct channel *ch);
+
+/* --- scout.c --- */
+void scouts_begin(struct channel *ch); /* an attempt to connect begins */
+void scouts_tick(void *client);        /* the timer's callback */
+void scouts_end(struct client *c);     /* the attempt is over */
 
 /* --- stall.c --- */
 /* A request is being sent. */

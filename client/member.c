@@ -46,6 +46,14 @@ void member_renew(struct client *c)
     }
 }
 
+void member_give_up(struct client *c)
+{
+    static const char why[] = "the member does not respond";
+    reach_failed(c, NULL, why);
+    report(c, false, why);
+    channel_next(&c->channel);
+}
+
 static void member_known(struct client *c)
 {
     const bool hurries =
@@ -55,6 +63,7 @@ static void member_known(struct client *c)
         return;
     }
     channel_accept(&c->channel);
+    scouts_end(c);
     reach_accepted(c);
     c->ready_ns = loop_now_ns();
     client_gap(c);
@@ -143,8 +152,7 @@ static void timer_fired(void *arg)
 {
     struct client *c = arg;
     if (c->channel.state == CHANNEL_GREETING) {
-        reach_failed(c, NULL, "the member does not respond");
-        channel_next(&c->channel);
+        member_give_up(c);
         return;
     }
     set_timer(c, c->options.status_ms); /* the response may never come */
@@ -188,6 +196,7 @@ static void left(struct channel *ch)
     struct client *c = container_of(ch, struct client, channel);
     loop_timer_clear(c->timer);
     grpc_client_cancel(&c->probe.call);
+    scouts_end(c);
     stall_reset(c);
     watches_leave(c);
     keepalives_end(c);
@@ -197,6 +206,8 @@ static void left(struct channel *ch)
 void member_begin(struct client *c)
 {
     c->timer = loop_timer_new(c->loop, timer_fired, c);
+    c->scouting.timer = loop_timer_new(c->loop, scouts_tick, c);
+    list_init(&c->scouting.scouts);
     c->channel = (struct channel){
         .endpoints = c->endpoints,
         .endpoints_count = c->options.endpoints_count,
@@ -207,6 +218,7 @@ void member_begin(struct client *c)
                    .keepalive_timeout_ms = c->options.keepalive_timeout_ms},
         .credentials = &c->credentials,
         .chance = &c->chance,
+        .on_attempt = scouts_begin,
         .on_up = came_up,
         .on_down = went_down,
         .on_leave = left,

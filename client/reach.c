@@ -45,7 +45,13 @@ void reach_failed(struct client *c, const struct channel_call *q,
                   const char *why)
 {
     const enum status st = refusal_of(c, q);
-    if (channel_was_refused(&c->channel)) {
+    const enum tls_refusal certificate = channel_refusal(&c->channel);
+    if (certificate == TLS_REFUSED_THEIRS) {
+        c->met_untrusted = true;
+        if (c->refusal == ST_OK || c->failure == CLIENT_UNTRUSTED_SERVER) {
+            reach_refused(c, CLIENT_UNTRUSTED_SERVER, ST_DENIED, bytes_of(why));
+        }
+    } else if (certificate == TLS_REFUSED_OURS) {
         reach_refused(c, CLIENT_REFUSED_CERTIFICATE, ST_DENIED, bytes_of(why));
     } else if (st != ST_OK) {
         reach_refused(c,
@@ -61,12 +67,17 @@ void reach_accepted(struct client *c)
 {
     c->failure = CLIENT_CONNECTED;
     c->refusal = ST_OK;
+    c->met_untrusted = false;
     c->failure_text[0] = '\0';
 }
 
 void reach_round_failed(struct channel *ch)
 {
     struct client *c = container_of(ch, struct client, channel);
+    if (c->failure == CLIENT_UNTRUSTED_SERVER && !c->met_untrusted) {
+        c->refusal = ST_OK; /* that server is gone */
+    }
+    c->met_untrusted = false;
     if (c->refusal == ST_OK) {
         c->failure = CLIENT_UNREACHABLE;
         return;

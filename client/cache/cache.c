@@ -7,6 +7,7 @@
 
 #include "client/cache/internal.h"
 #include "client/cache/record.h"
+#include "client/client.h"
 #include "lib/base/codec.h"
 #include "lib/kv/locks.h"
 
@@ -125,6 +126,10 @@ bool cache_save(struct cache *c, const struct cache_batch *b)
 
 void cache_refuse(struct cache *c)
 {
+    if (client_reach(c->mirror->options.client, NULL) ==
+        CLIENT_UNTRUSTED_SERVER) {
+        return; /* any host can present a bad certificate */
+    }
     if (cache_has_state(c)) {
         cache_log(c, true,
                   "the cluster has refused this user: the cached state is "

@@ -90,6 +90,9 @@ static void decrypt(struct connection *c, struct bytes data)
     buf_clear(&c->plain);
     c->tls_status = tls_session_receive(c->tls, data, &c->plain, &why);
     connection_write(c, BYTES_NONE); /* the handshake's bytes, or an alert */
+    if (c->tls_status == ST_DENIED) {
+        c->tls_refusal = tls_session_refusal(c->tls);
+    }
     if (c->tls_status != ST_OK) {
         end(c, why.text);
         return;

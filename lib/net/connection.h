@@ -36,6 +36,7 @@ struct connection {
     int first_byte;         /* that arrived, before TLS; -1: none */
     int error;              /* errno that ended it; 0: none */
     enum status tls_status; /* that ended it; ST_OK: none */
+    enum tls_refusal tls_refusal;
 
     /* Private. */
     struct connection_options options;

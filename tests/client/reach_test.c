@@ -72,6 +72,55 @@ TEST(reach, a_refusal_lasts_until_a_member_accepts_the_client)
     end(&rig, &fake);
 }
 
+/* A request has less time than one endpoint that hangs would cost. */
+TEST(reach, endpoints_that_hang_are_skipped_together)
+{
+    fake_answer *const answers[] = {fake_hold, fake_hold, no_leader, fake_hold,
+                                    NULL};
+    for (uint64_t seed = 0; seed < 8; seed++) {
+        struct rig rig;
+        struct fake fakes[5];
+        const char *endpoints[5];
+        rig_begin(&rig);
+        for (size_t i = 0; i < 5; i++) {
+            fake_begin(&fakes[i], rig.loop);
+            fakes[i].on_status = answers[i];
+            endpoints[i] = fakes[i].address;
+        }
+        rig_connect(&rig, endpoints, 5,
+                    &(struct client_options){.seed = seed, .request_ms = 2000});
+        EXPECT_INT(rig_range(&rig, &one, NULL, 0), ST_OK);
+        /* A member without a leader is used only if it comes first. */
+        EXPECT_INT(fakes[4].ranges, rig.downs > 0 || fakes[2].ranges == 0);
+        rig_disconnect(&rig);
+        for (size_t i = 0; i < 5; i++) {
+            fake_end(&fakes[i]);
+        }
+        rig_end(&rig);
+    }
+}
+
+/* Otherwise a fleet that reconnects would log in twice. */
+TEST(reach, a_slow_member_that_responds_is_not_skipped)
+{
+    struct rig rig;
+    struct fake fakes[2];
+    const char *endpoints[] = {fakes[0].address, fakes[1].address};
+    rig_begin(&rig);
+    for (size_t i = 0; i < 2; i++) {
+        fake_begin(&fakes[i], rig.loop);
+        fakes[i].on_members = fake_hold;
+    }
+    rig_connect(&rig, endpoints, 2, NULL);
+    rig_for_ms(&rig, 2000);
+    EXPECT_INT(rig.downs, 0);
+    EXPECT_INT((fakes[0].held != NULL) + (fakes[1].held != NULL), 1);
+    rig_disconnect(&rig);
+    fake_end(&fakes[0]);
+    fake_end(&fakes[1]);
+    rig_end(&rig);
+}
+
 static void keelfs_status(struct fake *f, struct grpc_call *c,
                           struct bytes message)
 {

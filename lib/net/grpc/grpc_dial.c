@@ -33,7 +33,7 @@ struct grpc_conn {
     struct grpc_client *client;
     struct connection *stream; /* NULL: down */
     bool closing;              /* by the owner */
-    bool was_refused;
+    enum tls_refusal refusal;
     struct loop_timer *timer;
     int64_t heard_ns, pinged_ns;
 };
@@ -82,7 +82,7 @@ static void down(void *arg, const char *why)
     const char *hint = hint_of(c, why == NULL || c->stream->error != 0);
     peer_why(&copy, "%.400s%s", why != NULL ? why : "closed by the server",
              hint != NULL ? hint : "");
-    c->was_refused = c->stream->tls_status == ST_DENIED;
+    c->refusal = c->stream->tls_refusal;
     disconnect(c);
     grpc_client_fail(c->client, copy.text);
     if (!c->closing) {
@@ -269,9 +269,9 @@ struct grpc_client *grpc_conn_client(struct grpc_conn *c)
     return c->client;
 }
 
-bool grpc_conn_was_refused(const struct grpc_conn *c)
+enum tls_refusal grpc_conn_refusal(const struct grpc_conn *c)
 {
-    return c->was_refused;
+    return c->refusal;
 }
 
 /* --- the dialer --- */

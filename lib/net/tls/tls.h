@@ -108,6 +108,13 @@ void tls_session_free(struct tls_session *s); /* NULL is fine */
 enum status tls_session_receive(struct tls_session *s, struct bytes sealed,
                                 struct buf *plain,
                                 struct fault *reterr) MUST_USE;
+enum tls_refusal {
+    TLS_REFUSED_NONE,
+    TLS_REFUSED_OURS,  /* or its absence, by a peer that this side trusts */
+    TLS_REFUSED_THEIRS /* or the peer gave up before it was verified */
+};
+/* After ST_DENIED: which certificate. */
+enum tls_refusal tls_session_refusal(const struct tls_session *s);
 /* The handshake is over. */
 bool tls_session_is_open(const struct tls_session *s);
 /* It went on from an earlier one between the same two, whose certificates were

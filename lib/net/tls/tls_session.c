@@ -280,6 +280,14 @@ static bool has_outlived(const struct tls_session *s)
            X509_cmp_current_time(X509_get0_notAfter(cert)) < 0;
 }
 
+enum tls_refusal tls_session_refusal(const struct tls_session *s)
+{
+    return s->refused[0] != '\0' || SSL_get0_peer_certificate(s->ssl) == NULL ||
+                   has_outlived(s) || tls_session_standing(s) == TLS_REVOKED
+               ? TLS_REFUSED_THEIRS
+               : TLS_REFUSED_OURS;
+}
+
 static enum status shake(struct tls_session *s, struct fault *reterr)
 {
     const int done = SSL_do_handshake(s->ssl);

@@ -220,10 +220,10 @@ struct grpc_client *grpc_conn_client(struct grpc_conn *c)
     return c->client;
 }
 
-bool grpc_conn_was_refused(const struct grpc_conn *c)
+enum tls_refusal grpc_conn_refusal(const struct grpc_conn *c)
 {
     (void)c;
-    return false;
+    return TLS_REFUSED_NONE;
 }
 
 void grpc_conn_close(struct grpc_conn *c)

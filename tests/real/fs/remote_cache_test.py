@@ -3,6 +3,7 @@
 
 import contextlib
 import fcntl
+import functools
 import os
 import random
 import shutil
@@ -345,12 +346,76 @@ def a_crash_leaves_one_revision_that_is_not_older_than_any_shown(base):
             writer.wait()
 
 
+def make_certificate(base, name, subject, *more):
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=" + subject, "-keyout", name + ".key", "-out", name + ".crt", "-addext",
+                    "subjectAltName=IP:127.0.0.1", *more], cwd=base, check=True, capture_output=True)
+
+
+@test(limit=120, needs=("openssl",))
+def an_untrusted_server_does_not_erase_the_cache(base):
+    make_certificate(base, "server", "server")
+    shutil.copy(base + "/server.crt", base + "/ca.crt")
+    server = Server(base=base, scheme="https",
+                    arguments=["--cert-file", base + "/server.crt", "--key-file", base + "/server.key"])
+    mount = Remote(base, server.endpoint, mount_options="cache_dir=%s/cache,%s" % (base, rig.PATIENT),
+                   arguments=["--cacert", base + "/ca.crt"])
+    with contextlib.closing(server), contextlib.closing(mount):
+        server.start()
+        mount.start()
+        calls.put(mount.root + "/f", b"1")
+        server.kill()
+        make_certificate(base, "server", "impostor")
+        server.start()
+        tap.wait_until(lambda: calls.errno_of(calls.read, mount.root + "/f") == "EACCES", 30, "the refusal")
+        expect("stale" not in health(mount), health(mount))
+        server.kill()
+        wait_stale(mount)
+        expect_equal(tree(mount.root), {"f": b"1"}, "when that server is gone")
+        mount.kill()
+        server.start()
+        mount.spawn()
+        tap.wait_until(lambda: "refused the server's certificate" in mount.output(), 30, "the cause")
+        mount.kill()
+        server.kill()
+        mount.start()
+        expect_equal(tree(mount.root), {"f": b"1"}, "after a restart")
+
+
+@test(limit=120)
+def a_stale_mount_does_not_wait_for_locks(base):
+    """With this timeout, a call that waits exceeds the limit of the test."""
+    with Site(base, options="timeout=600s") as site:
+        site.run("put /app/f 1")
+        site.mount.start()
+        site.server.kill()
+        wait_stale(site.mount)
+        expect_equal(calls.errno_of(calls.read, site.root + "/.keelfs/locks"), "ETIMEDOUT")
+        with open(site.root + "/f", "rb") as f:
+            expect_equal(calls.errno_of(fcntl.flock, f, fcntl.LOCK_EX | fcntl.LOCK_NB), "ETIMEDOUT")
+
+
+@test(limit=120, soak="waits for timeouts")
+def endpoints_that_hang_do_not_make_a_mount_stale(base):
+    group, endpoints = three_members(base)
+    with group, contextlib.ExitStack() as stack:
+        def hung():
+            return "127.0.0.1:%d" % stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        listed = ",".join(",".join((endpoint, hung(), hung())) for endpoint in endpoints)
+        mount = stack.enter_context(contextlib.closing(Remote(base, listed, mount_options="consistency=available")))
+        mount.start()
+        cluster.retry(calls.put, mount.root + "/f", b"1")
+        used = group.members[endpoints.index(mount.output().split("connected to ")[-1].split()[0])]
+        used.freeze()
+        stack.callback(used.thaw)
+        cluster.retry(calls.put, group.others(used)[0].root + "/f", b"2")
+        expect_equal(calls.read(mount.root + "/f"), b"2")
+        expect("unreachable" not in mount.output(), mount.output())
+
+
 @test(limit=120, soak="makes certificates")
 def the_cache_belongs_to_the_subject_of_the_certificate(base):
-    def make(name, subject, *more):
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                        "-subj", "/CN=" + subject, "-keyout", name + ".key", "-out", name + ".crt", "-addext",
-                        "subjectAltName=IP:127.0.0.1", *more], cwd=base, check=True, capture_output=True)
+    make = functools.partial(make_certificate, base)
     signed = ("-CA", "ca.crt", "-CAkey", "ca.key")
     make("ca", "ca")
     make("server", "server", *signed)

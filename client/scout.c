@@ -1,0 +1,162 @@
+/* Finds a working endpoint while the present one is slow to connect, so that
+ * endpoints that hang do not each cost a timeout.
+ *
+ * A scout is a connection that only asks for the member's status.  The first
+ * goes to the present endpoint, which may just be slow to check a password.
+ * More follow at each tick, to the endpoints that this round has not tried.
+ * The first endpoint that knows a leader is moved up to be the channel's next,
+ * so a round still tries each endpoint once. */
+
+#include "client/internal.h"
+#include "client/message.h"
+
+#define TICK_MS    250
+#define SCOUTS_MAX 32
+
+struct scout {
+    struct list link; /* in client.scouting.scouts */
+    struct client *client;
+    size_t endpoint;
+    struct grpc_conn *conn;
+    struct grpc_client_call call;
+    bool is_up;
+    bool is_usable; /* by the last status */
+};
+
+static void tick_in(struct client *c, int64_t ms)
+{
+    loop_timer_at(c->scouting.timer, loop_now_ns() + ms * NS_PER_MS);
+}
+
+static void status_came(struct grpc_client_call *call, struct bytes message)
+{
+    struct scout *s = container_of(call, struct scout, call);
+    struct message_status status;
+    s->is_usable = message_read_status(message, &status) == ST_OK &&
+                   status.facts.leader != 0 && !status.is_learner;
+}
+
+static void call_ended(struct grpc_client_call *call,
+                       const struct grpc_outcome *how)
+{
+    struct scout *s = container_of(call, struct scout, call);
+    if (how->code != GRPC_OK) { /* a member may require a login for this */
+        s->is_usable = how->answered && how->code != GRPC_UNAVAILABLE;
+    }
+    if (s->is_usable) {
+        tick_in(s->client, 0);
+    }
+}
+
+static void ask(struct scout *s)
+{
+    if (!s->is_up || s->call.client != NULL ||
+        !grpc_client_is_open(grpc_conn_client(s->conn))) {
+        return;
+    }
+    const struct grpc_metadata needs_leader = {"hasleader", bytes_of("true")};
+    s->call = (struct grpc_client_call){.on_message = status_came,
+                                        .on_end = call_ended};
+    grpc_client_start(grpc_conn_client(s->conn), &s->call,
+                      "/etcdserverpb.Maintenance/Status", 0, &needs_leader, 1);
+    (void)grpc_client_begin_message(&s->call);
+    grpc_client_end_message(&s->call);
+    grpc_client_half_close(&s->call);
+}
+
+static void came_up(void *scout)
+{
+    struct scout *s = scout;
+    s->is_up = true;
+    ask(s);
+}
+
+static void went_down(void *scout, const char *why)
+{
+    struct scout *s = scout;
+    (void)why; /* the channel reports it when it gets there */
+    s->is_up = false;
+}
+
+static void got_goaway(void *scout)
+{
+    went_down(scout, "");
+}
+
+static void send_scout(struct client *c)
+{
+    const struct channel *ch = &c->channel;
+    struct scout *s = xcalloc(1, sizeof *s);
+    struct grpc_conn_options options = ch->limits;
+    char address[CHANNEL_ADDRESS_SIZE];
+    struct fault unused;
+    s->client = c;
+    s->endpoint = (ch->endpoint + c->scouting.count++) % ch->endpoints_count;
+    channel_address(c->endpoints[s->endpoint], options.tls != NULL, address);
+    options.address = address;
+    options.on_up = came_up;
+    options.on_down = went_down;
+    options.on_draining = got_goaway;
+    options.arg = s;
+    if (grpc_conn_open(ch->dialer, &options, &s->conn, &unused) == ST_OK) {
+        list_push(&c->scouting.scouts, &s->link);
+    } else {
+        free(s);
+    }
+}
+
+static void follow(struct client *c, size_t endpoint)
+{
+    struct channel *ch = &c->channel;
+    scouts_end(c);
+    if (endpoint == ch->endpoint) {
+        return;
+    }
+    const size_t next = (ch->endpoint + 1) % ch->endpoints_count;
+    char *found = c->endpoints[endpoint];
+    c->endpoints[endpoint] = c->endpoints[next];
+    c->endpoints[next] = found;
+    c->scouting.has_found = true;
+    member_give_up(c);
+}
+
+void scouts_tick(void *client)
+{
+    struct client *c = client;
+    list_each (link, &c->scouting.scouts) {
+        struct scout *s = container_of(link, struct scout, link);
+        if (s->is_usable) {
+            follow(c, s->endpoint);
+            return;
+        }
+        ask(s); /* an election may have ended */
+    }
+    /* 1, 5 and 21 in all: the second tick covers a cluster of five. */
+    const size_t wanted = 4 * c->scouting.count + 1;
+    while (c->scouting.count < wanted && c->scouting.count < SCOUTS_MAX &&
+           c->scouting.count <= channel_untried(&c->channel)) {
+        send_scout(c);
+    }
+    tick_in(c, TICK_MS);
+}
+
+void scouts_begin(struct channel *ch)
+{
+    struct client *c = container_of(ch, struct client, channel);
+    if (!c->scouting.has_found && channel_untried(ch) > 0) {
+        tick_in(c, TICK_MS);
+    }
+    c->scouting.has_found = false;
+}
+
+void scouts_end(struct client *c)
+{
+    struct list *link;
+    while ((link = list_pop(&c->scouting.scouts)) != NULL) {
+        struct scout *s = container_of(link, struct scout, link);
+        grpc_conn_close(s->conn);
+        free(s);
+    }
+    c->scouting.count = 0;
+    loop_timer_clear(c->scouting.timer);
+}
