@@ -153,12 +153,11 @@ struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
     if (!target) {
         place_away(fs, op, &op->other);
     }
-    const bool directory = fs_key_is_marker(from);
     if (node == NULL || (!target && !is_seen(fs, node))) {
-        set_node(fs, &op->node, fs_node_ghost(fs, directory));
+        set_node(fs, &op->node, fs_node_ghost(fs, fs_key_is_marker(from)));
     }
     if (exchange && (replaced == NULL || (!source && !is_seen(fs, replaced)))) {
-        set_node(fs, &op->other_node, fs_node_ghost(fs, directory));
+        set_node(fs, &op->other_node, fs_node_ghost(fs, fs_key_is_marker(to)));
     }
     return op;
 }

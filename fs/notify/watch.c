@@ -38,9 +38,10 @@ struct told {
     const struct kv_event *events;
     size_t count;
     int64_t revision;
-    bool own;               /* a call of this mount made it */
-    struct bytes from, to;  /* a directory moved in one piece; empty: none */
-    bool swaps;             /* and the one that was there to its old place */
+    bool own;              /* a call of this mount made it */
+    struct bytes from, to; /* a directory moved in one piece; empty: none */
+    bool swaps;            /* and the one that was there to its old place */
+    const struct kv_event *partner; /* or this file did; NULL: none */
     struct fs_node **moved; /* by event: the file that a move brought; held */
     struct bytes in;        /* the directory that was asked about last, ... */
     bool
@@ -304,6 +305,58 @@ static bool find_moved_directory(struct told *t, const struct kv_event *e)
     return false;
 }
 
+/* The other half of an exchange; NULL if the move is none. */
+static const struct kv_event *move_back(const struct told *t,
+                                        const struct kv_event *e)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *o = &t->events[i];
+        if (o->type == KV_EVENT_PUT &&
+            bytes_equal(o->item.key, e->moved_from) &&
+            bytes_equal(o->moved_from, e->item.key)) {
+            return o;
+        }
+    }
+    return NULL;
+}
+
+/* The move of a file that was exchanged with the directory; NULL: none. */
+static const struct kv_event *find_partner(const struct told *t)
+{
+    const struct bytes from = {t->from.data, t->from.size - 1};
+    const struct bytes to = {t->to.data, t->to.size - 1};
+    for (size_t i = 0; i < t->count && !t->swaps && to.size > 0; i++) {
+        const struct kv_event *e = &t->events[i];
+        if (e->type == KV_EVENT_PUT && bytes_equal(e->item.key, from) &&
+            bytes_equal(e->moved_from, to) && !fs_key_is_marker(from) &&
+            !fs_key_is_marker(to)) {
+            return move_back(t, e) == NULL ? e : NULL;
+        }
+    }
+    return NULL;
+}
+
+/* An exchange is one operation even with a file: the first of two renames would
+ * take the name from the file's open descriptors. `there` had the new name. */
+static void replay_directory_move(struct told *t, struct fs_node *there)
+{
+    struct fs *fs = t->fs;
+    struct kv_item item;
+    const bool known = kv_peek(fs->kv, t->to, &item);
+    struct fs_node *n =
+        fs_node_hold(fs_node_of_directory(fs, t->to, known ? &item : NULL));
+    if (fs->options.events != FS_EVENTS_WRITE) {
+        t->partner = find_partner(t);
+    }
+    const struct bytes to = t->partner != NULL ? t->partner->moved_from : t->to;
+    const bool exchange = t->swaps || t->partner != NULL;
+    replay(t, fs_op_new_move(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME,
+                             t->from, to, false, n,
+                             t->partner != NULL ? fs_node_find(fs, false, to)
+                                                : there));
+    fs_node_drop(fs, n);
+}
+
 static void directory_moves(struct told *t)
 {
     struct fs *fs = t->fs;
@@ -330,14 +383,8 @@ static void directory_moves(struct told *t)
             n->moved_ns = fs->now_ns;
         }
     }
-    struct kv_item item;
     if (!t->own && fs->replay != NULL) {
-        const bool known = kv_peek(fs->kv, t->to, &item);
-        struct fs_node *n =
-            fs_node_hold(fs_node_of_directory(fs, t->to, known ? &item : NULL));
-        replay(t, fs_op_new_move(fs, t->swaps ? FS_OP_EXCHANGE : FS_OP_RENAME,
-                                 t->from, t->to, false, n, there));
-        fs_node_drop(fs, n);
+        replay_directory_move(t, there);
     }
     fs_node_drop(fs, there);
 }
@@ -384,21 +431,6 @@ static void marker_changed(struct told *t, const struct kv_event *e)
 
 /* --- files --- */
 
-/* The other half of an exchange; NULL if the move is none. */
-static const struct kv_event *move_back(const struct told *t,
-                                        const struct kv_event *e)
-{
-    for (size_t i = 0; i < t->count; i++) {
-        const struct kv_event *o = &t->events[i];
-        if (o->type == KV_EVENT_PUT &&
-            bytes_equal(o->item.key, e->moved_from) &&
-            bytes_equal(o->moved_from, e->item.key)) {
-            return o;
-        }
-    }
-    return NULL;
-}
-
 /* How a new value is told.  Nobody can write into a link: it is replaced. */
 static enum fs_op_type modification(const struct told *t,
                                     const struct kv_item *item)
@@ -418,7 +450,7 @@ static void replay_move(struct told *t, const struct kv_event *e,
     struct fs *fs = t->fs;
     const struct kv_event *back = move_back(t, e);
     const bool exchange = back != NULL;
-    if (exchange && back < e) {
+    if ((exchange && back < e) || e == t->partner) {
         return; /* the first half names the call's source, and tells both */
     }
     struct fs_node *moved = fs_node_hold(fs_node_of_item(fs, &e->item));
