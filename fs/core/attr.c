@@ -100,7 +100,7 @@ bool fs_attr_is_due(const struct fs *fs, const struct fs_node *n)
            fs_has_pending_below(fs, fs_node_key(n));
 }
 
-void fs_entry_of(const struct fs *fs, struct fs_node *n,
+void fs_entry_of(const struct fs *fs, struct fs_node *n, uint32_t thread,
                  struct fuse_entry_param *ret)
 {
     const bool virtual = n->directory && fs_directory_is_virtual(fs, n);
@@ -112,7 +112,7 @@ void fs_entry_of(const struct fs *fs, struct fs_node *n,
         .entry_timeout = fs_names_cache_s(fs),
     };
     fs_attr_of(fs, n, &ret->attr);
-    if (fs->hooks->adjust_attr(n, &ret->attr)) {
+    if (fs->hooks->adjust_attr(n, thread, &ret->attr)) {
         ret->attr_timeout = 0;
     }
 }

@@ -29,7 +29,9 @@ static inline uint32_t fs_mode_unprivileged(uint32_t mode)
     return mode & ~(uint32_t)(S_ISUID | ((mode & S_IXGRP) != 0 ? S_ISGID : 0));
 }
 void fs_attr_set_size(struct stat *attr, uint64_t size);
-void fs_entry_of(const struct fs *fs, struct fs_node *n,
+/* In place of a thread ID: a replay, which no program's open follows. */
+#define FS_WORKER_THREAD UINT32_MAX
+void fs_entry_of(const struct fs *fs, struct fs_node *n, uint32_t thread,
                  struct fuse_entry_param *ret);
 
 struct fs_writing;

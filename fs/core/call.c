@@ -432,7 +432,8 @@ void fs_reply_status(struct fs_call *c, enum status st)
 void fs_reply_entry(struct fs_call *c, struct fs_node *n)
 {
     struct fuse_entry_param entry;
-    fs_entry_of(c->fs, n->joined != NULL ? n->joined : n, &entry);
+    fs_entry_of(c->fs, n->joined != NULL ? n->joined : n, c->who.thread,
+                &entry);
     if (n->joined != NULL) { /* a second number, for this system call */
         entry.ino = n->id;
         entry.entry_timeout = 0;

@@ -83,7 +83,7 @@ struct fs_hooks {
     /* fs_node_is_starting() of fs/file/handle.h. */
     bool (*is_starting)(const struct fs_node *n, int64_t run_ns);
     /* fs_page_cache_adjust() of fs/file/page_cache.h. */
-    bool (*adjust_attr)(struct fs_node *n, struct stat *attr);
+    bool (*adjust_attr)(struct fs_node *n, uint32_t thread, struct stat *attr);
     /* A file has lost its name. */
     void (*file_ended)(struct fs *fs, struct fs_node *n);
     /* The new file and its handles become the other file. */

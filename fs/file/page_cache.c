@@ -41,20 +41,34 @@ static uint64_t written_size(const struct fs_node *n)
     return size;
 }
 
-bool fs_page_cache_adjust(struct fs_node *n, struct stat *attr)
+/* Whether a handle shows a committed value, or the thread's next one would. */
+static bool shows_committed(const struct fs_node *n, uint32_t thread)
+{
+    list_each (at, &n->handles) {
+        if (container_of(at, struct fs_handle, node_link)->writing == NULL) {
+            return true;
+        }
+    }
+    return list_is_empty(&n->handles) ||
+           (thread != FS_WORKER_THREAD && fs_writing_found(n, thread) == NULL);
+}
+
+bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread, struct stat *attr)
 {
     const uint64_t size = written_size(n);
-    const bool grows = size > (uint64_t)attr->st_size;
+    const bool resizes =
+        size > (uint64_t)attr->st_size ||
+        (size < (uint64_t)attr->st_size && !shows_committed(n, thread));
     /* The next open drops the pages of a file that nobody has open. */
     const bool stale = n->stale_pages && !list_is_empty(&n->handles);
     n->stale_pages = false;
-    if (grows) {
+    if (resizes) {
         fs_attr_set_size(attr, size);
     }
     if (stale) {
         attr->st_mtim.tv_nsec ^= 1;
     }
-    return grows || stale;
+    return resizes || stale;
 }
 
 /* The kernel hands a reply to its caller, but does not store it, if the inode

@@ -15,7 +15,7 @@ static struct fs_op *op_of(fuse_req_t req)
 static void reply_entry(struct fs *fs, fuse_req_t req, struct fs_node *n)
 {
     struct fuse_entry_param entry;
-    fs_entry_of(fs, n, &entry);
+    fs_entry_of(fs, n, FS_WORKER_THREAD, &entry);
     entry.entry_timeout = 0; /* who looks next is to be seen */
     /* When a directory has changed last, only the store knows. */
     entry.attr_timeout = n->directory ? 0 : entry.attr_timeout;
@@ -107,7 +107,8 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         return;
     }
     fs_attr_of(fs, n, &attr);
-    const bool exact = !n->directory && !fs->hooks->adjust_attr(n, &attr);
+    const bool exact =
+        !n->directory && !fs->hooks->adjust_attr(n, FS_WORKER_THREAD, &attr);
     /* or aborted */
     (void)fuse_reply_attr(req, &attr, exact ? fs_cache_s(fs) : 0);
 }
@@ -160,7 +161,7 @@ static void create(fuse_req_t req, fuse_ino_t parent, const char *name,
         return;
     }
     op->told = true;
-    fs_entry_of(fuse_req_userdata(req), op->node, &entry);
+    fs_entry_of(fuse_req_userdata(req), op->node, FS_WORKER_THREAD, &entry);
     entry.entry_timeout = 0;
     fill(file);
     op->node->lookups++;

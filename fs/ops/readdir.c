@@ -271,7 +271,7 @@ static void describe_present(struct fs_call *c, const struct fs_listing *l,
                             : fs_node_of_item(c->fs, item);
     ret->attr.st_ino = e != NULL ? e->number : l->node->id;
     if (n != NULL) {
-        fs_entry_of(c->fs, n, ret);
+        fs_entry_of(c->fs, n, c->who.thread, ret);
         n->lookups++;
         n->seen = true;
     }
