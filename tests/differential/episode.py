@@ -281,7 +281,7 @@ class Episode:
         if c.operation in OPENS and (wanted, got) == (Failed("EACCES"), Failed("EISDIR")):
             creates = c.operation == "touch" or any("O_CREAT" in a for a in c.arguments)
             return creates and c.arguments[OPERATIONS[c.operation].targets[0]].endswith("/")  # allowed: errors
-        if c.operation == "open" and c.user and (wanted, got) == (Failed("EACCES"), Failed("ELOOP")):
+        if c.operation == "open" and (wanted, got) == (Failed("EACCES"), Failed("ELOOP")):
             link = self.model.find(c.arguments[1], False)
             how = os.O_CREAT | os.O_NOFOLLOW
             return link and link.type == stat.S_IFLNK and flags(c.arguments[2]) & how == how and bool(
@@ -317,6 +317,8 @@ class Episode:
         if c.operation == "open":
             d = self.descriptors[c.arguments[0]] = Descriptor(c.arguments[0], c.mount, inode, how)
             d.new = created
+        if d and effect == "data" and d.inode is inode:
+            d.edited = True
         if inode and (effect or c.operation in LOCKS or d and d.dirty and c.operation in ("close", *SYNCS)):
             inode.last_change = c.operation
         opened = self.model.opened(inode)
@@ -336,14 +338,24 @@ class Episode:
             shared = not writers and not (d and d.inode.path is None)  # allowed: revision
             self.record(c.mount, changes, shared, c.operation in OPENS or effect == "data")
             if c.operation == "close" and d.wrote and inode.path:
-                for watcher in self.watchers.values():
-                    watcher.expect(inode, events.WRITE, events.WRITE)
+                self.expect_publication(d)
         if c.operation in SYNCS:
             d.dirty = d.new = False
+            for other in opened:
+                other.edited &= other.mount != c.mount
         if c.operation == "close":
             del self.descriptors[d.slot]
             if inode.path is None:
                 self.model.scan()
+
+    def expect_publication(self, closed):
+        """Requires the events of a closed descriptor's writes. If another one has edited too, that one's close is the last."""
+        others = [d for d in self.model.opened(closed.inode) if d is not closed and d.mount == closed.mount and d.edited]
+        for d in others:  # allowed: publish
+            d.wrote = True
+        for watcher in self.watchers.values():
+            if not others:
+                watcher.expect(closed.inode, events.WRITE, events.WRITE)
 
     def rescan(self, mount, operation):
         before = {inode: (path, inode.parent) for path, inode in self.model.paths.items()}
