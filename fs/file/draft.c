@@ -132,14 +132,14 @@ void fs_draft_truncate(struct fs_draft *d, uint64_t size)
 void fs_draft_extend(struct fs_draft *d, uint64_t size)
 {
     must(d->begun);
-    if (size <= d->content.size) {
-        return;
-    }
-    buf_resize(&d->content, size);
-    if (!d->appended) {
+    /* The value that it is published over may be shorter than the content. */
+    if (!d->appended && size > d->size_min) {
         d->size_min = size;
     }
-    touch(d);
+    if (size > d->content.size) {
+        buf_resize(&d->content, size);
+        touch(d);
+    }
 }
 
 void fs_draft_zero(struct fs_draft *d, uint64_t offset, uint64_t size)
