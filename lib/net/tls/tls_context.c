@@ -223,6 +223,9 @@ static enum status set_protocol(struct tls_context *c,
         (void)SSL_CTX_set_session_cache_mode(
             c->ssl, SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL);
         SSL_CTX_sess_set_new_cb(c->ssl, tls_keep_resumed);
+    } else {
+        must(SSL_CTX_set_session_ticket_cb(c->ssl, NULL, tls_check_ticket,
+                                           NULL));
     }
     must(SSL_CTX_set_ciphersuites(c->ssl, CIPHERS_1_3));
     if (o->http && o->is_server) {

@@ -105,6 +105,10 @@ bool tls_has_host(X509 *cert, const char *host);
 /* --- tls_verify.c --- */
 /* SSL_CTX_set_cert_verify_callback()'s. */
 int tls_verify(X509_STORE_CTX *store, void *unused);
+/* SSL_CTX_set_session_ticket_cb()'s, for a server. */
+SSL_TICKET_RETURN tls_check_ticket(SSL *ssl, SSL_SESSION *session,
+                                   const unsigned char *key_name, size_t size,
+                                   SSL_TICKET_STATUS status, void *unused);
 /* Whether the session's gate admits a client of that name. */
 bool tls_gate_admits(const struct tls_session *s, const char *name);
 /* The common name; "" when there is none, or it is too long. */

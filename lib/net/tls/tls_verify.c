@@ -208,6 +208,32 @@ int tls_verify(X509_STORE_CTX *store, void *unused)
     return error == X509_V_OK;
 }
 
+/* A client whose certificate no longer counts gets a full handshake.  Its alert
+ * names the cause; a closed connection would look like an outage. */
+SSL_TICKET_RETURN tls_check_ticket(SSL *ssl, SSL_SESSION *session,
+                                   const unsigned char *key_name, size_t size,
+                                   SSL_TICKET_STATUS status, void *unused)
+{
+    (void)key_name;
+    (void)size;
+    (void)unused;
+    if (status != SSL_TICKET_SUCCESS && status != SSL_TICKET_SUCCESS_RENEW) {
+        return SSL_TICKET_RETURN_IGNORE_RENEW;
+    }
+    const struct tls_session *s = SSL_get_app_data(ssl);
+    X509 *cert = SSL_SESSION_get0_peer(session);
+    if (cert != NULL) {
+        char name[sizeof s->name];
+        tls_name_of(cert, name, sizeof name);
+        if (X509_cmp_current_time(X509_get0_notAfter(cert)) < 0 ||
+            !tls_gate_admits(s, name)) {
+            return SSL_TICKET_RETURN_IGNORE_RENEW;
+        }
+    }
+    return status == SSL_TICKET_SUCCESS ? SSL_TICKET_RETURN_USE
+                                        : SSL_TICKET_RETURN_USE_RENEW;
+}
+
 /* --- our own certificate --- */
 
 enum status tls_check_shown(const struct tls *t, const struct tls *lists,

@@ -50,11 +50,12 @@ def member_names(member):
     return sorted(line.split(", ")[2] for line in member.run("member", "list").splitlines())
 
 
-def refusal_at(port, member, machine):
+def refusal_at(port, member, machine, context=None, session=None):
     """The TLS alert with which that port refuses the machine's certificate; None if it does not."""
     with socket.create_connection(("127.0.0.1", port), 10 * tap.SLOW) as plain:
         try:
-            with joined.context(member, machine).wrap_socket(plain, server_hostname="127.0.0.1") as s:
+            context = context or joined.context(member, machine)
+            with context.wrap_socket(plain, server_hostname="127.0.0.1", session=session) as s:
                 s.settimeout(2)
                 s.recv(1)
         except ssl.SSLError as e:
@@ -252,9 +253,11 @@ def a_mount_only_machine_gets_its_prefix_until_it_is_removed(_):
         connection.sock = joined.context(n1, web).wrap_socket(plain, server_hostname="127.0.0.1")
         connection.request("GET", "/metrics")
         contains(connection.getresponse().read().decode(), "etcd_server_has_leader")
+        context, session = connection.sock.context, connection.sock.session
         n1.run("machine", "remove", "web")
         connection.sock.settimeout(10 * tap.SLOW)
         expect_equal(connection.sock.recv(1), b"", "an open connection after the removal")
+    contains(refusal_at(n1.port, n1, web, context, session) or "", "CERTIFICATE_REVOKED")
     contains(refusal_at(n1.port, n1, web) or "", "CERTIFICATE_REVOKED")
     expect_equal(n1.ask("renew", web, id=web.id())[0], 403, "renewal after the removal")
     n1.run("auth", "disable")
