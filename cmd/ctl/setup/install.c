@@ -4,23 +4,59 @@
 #include <fnmatch.h>
 #include <inttypes.h>
 #include <netdb.h>
+#include <netinet/in.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "cmd/common/progress.h"
+#include "cmd/ctl/commands/mount_options.h"
 #include "cmd/ctl/session.h"
+#include "fs/fs.h"
 #include "lib/base/text.h"
 
 /* For a service that does not respond at all. */
 #define START_TIMEOUT_NS INT64_C(120000000000)
+#define MOUNT_TIMEOUT_NS INT64_C(60000000000)
+
+/* Now, because a service that cannot start would leave a dead member behind. */
+static void check_mount_options(const struct install *i)
+{
+    const char *text = i->mount_options;
+    struct mount_options own = {0};
+    struct fs_options options;
+    struct fault why;
+    fs_options_default(&options);
+    if ((i->is_member
+             ? fs_options_parse(text, &options, &why)
+             : mount_options_parse(text, &own, &options, &why)) != ST_OK) {
+        ctl_fail(CTL_BAD_ARGS, "--mount-options: %s", why.text);
+    }
+    if (own.cache_dir != NULL && own.cache_dir[0] != '/') {
+        ctl_fail(CTL_BAD_ARGS,
+                 "--mount-options: cache_dir must be an absolute path");
+    }
+    mount_options_fini(&own);
+    if (strpbrk(text, "'\r\n") != NULL) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "--mount-options cannot contain a quote or a newline");
+    }
+    if (!i->is_member && (strncmp(text, "prefix=", 7) == 0 ||
+                          strstr(text, ",prefix=") != NULL)) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "--mount-options cannot set the prefix: give --prefix");
+    }
+}
 
 void install_open(struct install *i, const struct args *a, bool is_member)
 {
     const char *name = args_text(a, "name"), *mount = args_text(a, "mount");
     *i = (struct install){.is_member = is_member,
                           .host = args_text(a, "address"),
+                          .mount_options = args_text(a, "mount-options"),
                           .port = args_int(a, "port")};
     machine_open(&i->machine);
     i->starts = i->machine.has_systemd && !args_bool(a, "no-start");
@@ -45,6 +81,7 @@ void install_open(struct install *i, const struct args *a, bool is_member)
     if (i->port < 1 || i->port > UINT16_MAX - 2) {
         ctl_fail(CTL_BAD_ARGS, "--port must be from 1 to %d", UINT16_MAX - 2);
     }
+    check_mount_options(i);
     if (mount[0] == '\0' && is_member) {
         return;
     }
@@ -104,11 +141,12 @@ void install_begin(const struct install *i, struct buf *ret_key)
                  machine_unit(i->is_member),
                  i->is_member ? "keelfs-server" : "keelfs");
     }
-    machine_make_directory(m->pki, 0755);
-    machine_write(m->pki, UNFINISHED, 0644, "");
     if (i->mount[0] != '\0') {
         machine_make_directory(i->mount, 0755);
+        machine_check(fs_mount_check(i->mount, &why), &why);
     }
+    machine_make_directory(m->pki, 0755);
+    machine_write(m->pki, UNFINISHED, 0644, "");
     if (!pki_exists(m->pki, PKI_KEY)) {
         pki_key_new(ret_key);
         machine_write(m->pki, PKI_KEY, 0600, fields_text(ret_key));
@@ -127,6 +165,14 @@ static const char *try_port(const char *host, int64_t port)
     const int error = getaddrinfo(host, service, &hints, &at);
     if (error != 0) {
         return gai_strerror(error);
+    }
+    /* Debian's /etc/hosts gives the machine's own name this address. */
+    if (at->ai_family == AF_INET && strcmp(host, "127.0.1.1") != 0 &&
+        ((const struct sockaddr_in *)at->ai_addr)->sin_addr.s_addr ==
+            htonl(0x7f000101)) {
+        freeaddrinfo(at);
+        return "that name resolves to 127.0.1.1, which no other machine can "
+               "reach (see /etc/hosts)";
     }
     const int fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     const bool ok =
@@ -203,6 +249,7 @@ static void member_settings(const struct install *i, const struct buf *grant,
     settings_add(text, "ETCD_NAME", fields_get(grant, "name"));
     settings_add(text, "ETCD_DATA_DIR", i->machine.data);
     settings_add(text, "KEELFS_MOUNT", i->mount);
+    settings_add(text, "KEELFS_MOUNT_OPTIONS", i->mount_options);
     add_url(text, "ETCD_LISTEN_CLIENT_URLS", i->host, i->port);
     add_url(text, "ETCD_ADVERTISE_CLIENT_URLS", i->host, i->port);
     add_url(text, "ETCD_LISTEN_PEER_URLS", i->host, i->port + 1);
@@ -234,6 +281,9 @@ static void mount_settings(const struct install *i, const struct buf *grant,
     struct buf options = {0};
     buf_printf(&options, "prefix=%s%s", fields_get(grant, "prefix"),
                fields_has(grant, "kind", "mount") ? "" : ",ro");
+    if (i->mount_options[0] != '\0') {
+        buf_printf(&options, ",%s", i->mount_options);
+    }
     buf_puts(text,
              "# Read by keelfs-mount.service. Restart it after a change.\n");
     settings_add(text, "KEELFS_MOUNT", i->mount);
@@ -309,18 +359,69 @@ static int64_t applied_at(const struct machine *m, const char *contact)
     return applied;
 }
 
-static void wait_for_member(const struct machine *m, const char *contact)
+static void fail_to(const char *verb, const char *unit)
+{
+    ctl_fail(CTL_ERROR,
+             "cannot %s %s: see 'journalctl -u %s', then run this command "
+             "again",
+             verb, unit, unit);
+}
+
+/* Reaps `systemctl start`, which ends when the service is ready or has failed.
+ * *start is 0 from then on. */
+static bool has_started(pid_t *start, const char *unit)
+{
+    int status = -1;
+    if (*start != 0 && waitpid(*start, &status, WNOHANG) != 0) {
+        *start = 0;
+        if (status != 0) {
+            progress_end();
+            fail_to("start", unit);
+        }
+    }
+    return *start == 0;
+}
+
+/* The service keeps trying. */
+static void stop_waiting(pid_t start)
+{
+    if (start != 0) {
+        (void)kill(start, SIGTERM);
+    }
+    progress_end();
+}
+
+static void wait_for_mount(const char *unit, pid_t start)
+{
+    const int64_t until_ns = loop_now_ns() + MOUNT_TIMEOUT_NS;
+    while (!has_started(&start, unit)) {
+        if (loop_now_ns() > until_ns) {
+            stop_waiting(start);
+            ctl_fail(CTL_ERROR,
+                     "%s has not mounted yet, and keeps trying: see "
+                     "'journalctl -u %s', and check that the members' client "
+                     "ports can be reached",
+                     unit, unit);
+        }
+        machine_sleep_ms(RETRY_MS);
+    }
+}
+
+static void wait_for_member(const struct machine *m, const char *contact,
+                            pid_t start)
 {
     struct buf response = {0};
     struct fault why;
     int64_t heard_ns = loop_now_ns();
     progress_begin(contact != NULL ? "catching up" : "starting", "entries");
-    while (fields_number(&response, "ready") == 0) {
+    while (!has_started(&start, machine_unit(true)) ||
+           fields_number(&response, "ready") == 0) {
         machine_sleep_ms(RETRY_MS);
         if (machine_ask(m, "status", &(struct buf){0}, &response, &why) ==
             ST_OK) {
             heard_ns = loop_now_ns();
         } else if (loop_now_ns() - heard_ns > START_TIMEOUT_NS) {
+            stop_waiting(start);
             ctl_fail(CTL_ERROR,
                      "the server does not respond (%s): see 'journalctl -u "
                      "keelfs', then run this command again",
@@ -336,17 +437,6 @@ static void wait_for_member(const struct machine *m, const char *contact)
     buf_fini(&response);
 }
 
-static void run_systemctl(const char *verb, const char *option,
-                          const char *unit)
-{
-    if (!machine_systemctl(verb, option, unit)) {
-        ctl_fail(CTL_ERROR,
-                 "cannot %s %s: see 'journalctl -u %s', then run this command "
-                 "again",
-                 verb, unit, unit);
-    }
-}
-
 void install_start(const struct install *i, const char *contact)
 {
     const char *unit = machine_unit(i->is_member);
@@ -356,12 +446,15 @@ void install_start(const struct install *i, const char *contact)
         return;
     }
     (void)fflush(stdout);
-    run_systemctl("enable", NULL, unit);
-    if (i->is_member) {
-        run_systemctl("start", "--no-block", unit);
-        wait_for_member(&i->machine, contact);
+    if (!machine_systemctl("enable", NULL, unit)) {
+        fail_to("enable", unit);
     }
-    run_systemctl("start", NULL, unit); /* returns once it has mounted */
+    const pid_t start = machine_spawn_systemctl("start", NULL, unit);
+    if (i->is_member) {
+        wait_for_member(&i->machine, contact, start);
+    } else {
+        wait_for_mount(unit, start);
+    }
     (void)printf("%s is enabled and running%s.\n", unit,
                  i->is_member ? ", as a voting member" : "");
 }

@@ -14,6 +14,8 @@
          "two"},                                                               \
         {"mount", 0, CTL_TEXT, "/cluster",                                     \
          "Mount on this directory; empty for no mount"},                       \
+        {"mount-options", 0, CTL_TEXT, "",                                     \
+         "Set mount options, such as consistency=available"},                  \
     {                                                                          \
         "no-start", 0, CTL_BOOL, "false", "Write the files, but start nothing" \
     }
@@ -23,6 +25,7 @@ struct install {
     bool is_member, starts;
     char name[HOST_NAME_MAX + 1], mount[PATH_MAX];
     const char *host; /* "": not known yet */
+    const char *mount_options;
     int64_t port;
 };
 

@@ -6,7 +6,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "client/cache/database.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/mount_options.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/server/enroll/enroll.h"
@@ -104,6 +106,20 @@ static void keep_data(const char *data, int64_t until_ns)
     buf_fini(&aside);
 }
 
+/* It has the prefix's values, unencrypted. */
+static void delete_cache(const char *mount_options)
+{
+    struct mount_options own;
+    struct fs_options options;
+    struct fault why;
+    fs_options_default(&options);
+    if (mount_options_parse(mount_options, &own, &options, &why) == ST_OK &&
+        own.cache_dir != NULL) {
+        machine_delete(own.cache_dir, CACHE_FILE);
+    }
+    mount_options_fini(&own);
+}
+
 static void delete_files(const struct machine *m)
 {
     static const char *const settings[] = {MEMBER_SETTINGS, MOUNT_SETTINGS,
@@ -169,8 +185,11 @@ int ctl_leave(const struct args *a)
     if (m.is_member) {
         keep_data(fields_get(&settings, "ETCD_DATA_DIR"),
                   is_forced ? 0 : loop_now_ns() + timeout_ns);
-    } else if (m.is_mount && !m.has_systemd) {
-        fs_detach(fields_get(&settings, "KEELFS_MOUNT"));
+    } else if (m.is_mount) {
+        if (!m.has_systemd) {
+            fs_detach(fields_get(&settings, "KEELFS_MOUNT"));
+        }
+        delete_cache(fields_get(&settings, "KEELFS_MOUNT_OPTIONS"));
     }
     delete_files(&m);
     (void)printf("This machine has left the cluster.\n%s",

@@ -66,6 +66,7 @@ void machine_make_directory(const char *path, mode_t mode)
 {
     char part[PATH_MAX];
     const size_t size = strlen(path);
+    const mode_t mask = umask(0); /* the service may run as another user */
     for (size_t end = 1; end <= size; end++) {
         if (path[end] != '/' && end < size) {
             continue;
@@ -76,6 +77,7 @@ void machine_make_directory(const char *path, mode_t mode)
                      strerror(errno), errno == EACCES ? "; run as root" : "");
         }
     }
+    (void)umask(mask);
 }
 
 bool machine_is_empty(const char *dir)
@@ -186,12 +188,12 @@ const char *machine_unit(bool is_member)
     return is_member ? "keelfs.service" : "keelfs-mount.service";
 }
 
-bool machine_systemctl(const char *verb, const char *option, const char *unit)
+pid_t machine_spawn_systemctl(const char *verb, const char *option,
+                              const char *unit)
 {
     const char *const words[] = {"systemctl", "--quiet", verb,
                                  unit,        option,    NULL};
     posix_spawn_file_actions_t actions;
-    int status = -1;
     pid_t pid;
     must(posix_spawn_file_actions_init(&actions) == 0);
     must(posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, "/dev/null",
@@ -202,6 +204,13 @@ bool machine_systemctl(const char *verb, const char *option, const char *unit)
     if (error != 0) {
         ctl_fail(CTL_ERROR, "cannot run systemctl: %s", strerror(error));
     }
+    return pid;
+}
+
+bool machine_systemctl(const char *verb, const char *option, const char *unit)
+{
+    const pid_t pid = machine_spawn_systemctl(verb, option, unit);
+    int status = -1;
     while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
     }
     return status == 0;

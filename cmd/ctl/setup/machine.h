@@ -52,5 +52,8 @@ enum status machine_ask(const struct machine *m, const char *operation,
 const char *machine_unit(bool is_member);
 /* False if it fails.  option may be NULL. */
 bool machine_systemctl(const char *verb, const char *option, const char *unit);
+/* The same without waiting: the caller reaps the process. */
+pid_t machine_spawn_systemctl(const char *verb, const char *option,
+                              const char *unit);
 
 #endif

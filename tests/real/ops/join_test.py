@@ -349,14 +349,29 @@ def with_systemd_the_command_enables_the_service_and_waits_for_it(_):
     os.chmod(n1.root + "/systemctl", 0o755)
     n1.environment["PATH"] = n1.root + ":" + os.environ["PATH"]
     init = subprocess.Popen([rig.keelfs(), "init"], env=n1.environment, stdout=subprocess.PIPE, text=True)
-    eventually(lambda: "--no-block" in n1.read("calls"), "the start")
+    eventually(lambda: "start" in n1.read("calls"), "the start")
     expect_equal(init.poll(), None, "init before the server runs")
     n1.start()
     contains(init.communicate()[0], "enabled and running")
     n1.stop()
     n1.run("leave", "--force")
     expect_equal(n1.read("calls").replace("--quiet ", "").replace(" keelfs.service", "").splitlines(),
-                 ["enable", "start --no-block", "start", "disable --now"])
+                 ["enable", "start", "disable --now"])
+
+
+@test()
+def a_wrong_mount_option_or_a_failing_service_is_reported_by_its_cause(_):
+    n1, = machines("n1")
+    init = ("init", "--address", "127.0.0.1", "--mount-options")
+    contains(n1.run(*init, "cache_dir=/cache", status=128), "bad mount option")
+    expect(not os.path.exists(n1.root + "/etc/keelfs"), "a refused command wrote files")
+    n1.set_up(*init, "consistency=available")
+    contains(n1.read("etc/keelfs/member.env"), "KEELFS_MOUNT_OPTIONS='consistency=available'")
+    os.makedirs(n1.root + "/run/systemd/system")
+    n1.write("systemctl", '#!/bin/sh\n[ "$2" != start ]\n')
+    os.chmod(n1.root + "/systemctl", 0o755)
+    n1.environment["PATH"] = n1.root + ":" + os.environ["PATH"]
+    contains(n1.run("init", status=1), "cannot start keelfs.service")
 
 
 @test(limit=90, needs=["etcdctl", "openssl"])
