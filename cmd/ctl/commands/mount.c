@@ -27,6 +27,7 @@
 #include "cmd/server/expiry.h"
 #include "cmd/server/host.h"
 #include "cmd/server/mounts.h"
+#include "cmd/server/systemd.h"
 #include "lib/base/buf.h"
 #include "lib/base/codec.h"
 #include "lib/base/log.h"
@@ -217,6 +218,10 @@ static void tell_parent(struct mounting *m)
         (void)close(m->ready);
         (void)close(m->terminal);
         m->ready = m->terminal = -1;
+    } else { /* in the foreground, perhaps as a service with Type=notify */
+        struct notify *manager = notify_new(m->loop);
+        notify_ready(manager);
+        notify_free(manager);
     }
 }
 
