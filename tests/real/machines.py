@@ -2,6 +2,7 @@
 folders that all share) and an address on the wires, and reaches nobody else."""
 
 import os
+import signal
 import subprocess
 import time
 
@@ -30,9 +31,9 @@ cd "$at"
 pivot_root . mnt
 umount -l /mnt
 mount --make-rshared /
-hostname "$3"
+echo "$3" >/etc/hostname
 exec env -i container=keelfs PATH=/usr/sbin:/usr/bin:/sbin:/bin \
-    setpriv --bounding-set=-sys_boot,-sys_module,-sys_rawio,-sys_time /lib/systemd/systemd --unit=basic.target
+    setpriv --bounding-set=-sys_boot,-sys_module,-sys_rawio,-sys_time /lib/systemd/systemd --unit=multi-user.target
 """
 
 # As Debian's installer writes it.
@@ -53,26 +54,36 @@ class Machine:
     """lower: folders with a Debian, separated by ':'.  wrap: puts a command on the wires."""
 
     def __init__(self, base, lower, name, wrap):
-        self.name = name
+        self.name, self.lower, self.wrap = name, lower, wrap
         self.place = os.path.join(base, name)
         for part in ("upper", "work", "root"):
             os.makedirs(os.path.join(self.place, part))
         self.group = os.path.join(cgroups(), "keelfs-%d-%s" % (os.getpid(), name))
+        self.boot()
+        self.put("/etc/hosts", HOSTS)
+
+    def boot(self):
+        """Returns before the enabled services have started."""
         os.makedirs(self.group)
         enter = 'echo $$ >"$0/cgroup.procs" && exec "$@"'
         with open(os.path.join(self.place, "console"), "w") as console:
             self.process = subprocess.Popen(
-                [*wrap, "bash", "-c", enter, self.group, "unshare", "--mount", "--pid", "--uts", "--ipc", "--cgroup",
-                 "--propagation", "private", "--fork", "--kill-child", "bash", "-ec", BOOT, "boot", self.place, lower,
-                 name], stdin=subprocess.DEVNULL, stdout=console, stderr=console)
+                [*self.wrap, "bash", "-c", enter, self.group, "unshare", "--mount", "--pid", "--uts", "--ipc", "--cgroup",
+                 "--propagation", "private", "--fork", "--kill-child", "bash", "-ec", BOOT, "boot", self.place,
+                 self.lower, self.name], stdin=subprocess.DEVNULL, stdout=console, stderr=console)
         try:
-            self.first = tap.wait_until(self._first, 30, "the start of %s" % name)
+            self.first = tap.wait_until(self._first, 30, "the start of %s" % self.name)
             tap.wait_until(lambda: self.run("systemctl is-active basic.target", any_status=True).strip() == "active",
-                           60, "%s to be up" % name, pause=0.3)
+                           60, "%s to be up" % self.name, pause=0.3)
         except BaseException:
             self.close()
             raise
-        self.put("/etc/hosts", HOSTS)
+
+    def shut_down(self):
+        """Stops the services in order, as `poweroff` does. close() cuts the power instead."""
+        os.kill(int(self.first), signal.SIGRTMIN + 4)
+        tap.expect(tap.ended(self.process, 30) is not None, "%s did not shut down" % self.name)
+        self.close()
 
     def _first(self):
         """Its process 1, seen from here, once it is systemd."""

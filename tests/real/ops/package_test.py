@@ -28,12 +28,16 @@ KEYS = "ETCD_%sCERT_FILE=/etc/keelfs/member.crt\nETCD_%sKEY_FILE=/etc/keelfs/mem
 TLS = KEYS % (("",) * 3) + KEYS % (("PEER_",) * 3)
 
 
-def install(m, *patterns):
+def copy_packages(m, *patterns):
     for pattern in patterns:
         for path in glob.glob(os.path.join(PACKAGES, pattern)):
             with open(path, "rb") as f:
                 m.put("/tmp/new/" + os.path.basename(path), f.read())
-    m.run("dpkg -i /tmp/new/*.deb && rm -r /tmp/new", say=True)
+
+
+def install(m, *patterns):
+    copy_packages(m, *patterns)
+    return m.run("dpkg -i /tmp/new/*.deb && rm -r /tmp/new", say=True)
 
 
 def client_urls(number, scheme):
