@@ -230,7 +230,10 @@ int ctl_join(const struct args *a)
     if (!i.machine.is_member && !i.machine.is_mount) {
         enroll(i, a, fields_text(&address), &token);
     } else if (strcmp(id, token.id) == 0) {
-        (void)printf("This machine has already joined with this token.\n");
+        (void)printf("This machine has already joined with this token; its "
+                     "settings in %s/%s stay.\n",
+                     i.machine.etc,
+                     i.machine.is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS);
     } else {
         ctl_fail(CTL_ERROR, "this machine already belongs to a cluster: run "
                             "'keelfs leave' first");
