@@ -67,12 +67,14 @@ static EVP_PKEY *only_p256(EVP_PKEY *key)
     return key;
 }
 
-/* OpenSSL reads a key whose two halves do not match; it would sign wrongly. */
-static EVP_PKEY *only_intact(EVP_PKEY *key)
+/* OpenSSL reads keys that it cannot use: a pair whose halves do not match, or
+ * the point at infinity. */
+static EVP_PKEY *only_intact(EVP_PKEY *key, int (*validate)(EVP_PKEY_CTX *))
 {
     EVP_PKEY_CTX *check = key == NULL ? NULL : EVP_PKEY_CTX_new(key, NULL);
-    const bool is_intact = check != NULL && EVP_PKEY_pairwise_check(check) == 1;
+    const bool is_intact = check != NULL && validate(check) == 1;
     EVP_PKEY_CTX_free(check);
+    ERR_clear_error();
     if (!is_intact) {
         EVP_PKEY_free(key);
         return NULL;
@@ -85,7 +87,7 @@ static EVP_PKEY *read_key(struct bytes pem)
     BIO *bio = input_of(pem);
     EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, NULL, no_password);
     (void)BIO_free(bio);
-    return only_intact(only_p256(key));
+    return only_intact(only_p256(key), EVP_PKEY_pairwise_check);
 }
 
 /* Writes whichever is not NULL. */
@@ -202,10 +204,11 @@ static EVP_PKEY *read_public_key(const char *text)
     unsigned char der[PKI_KEY_SIZE / 2];
     const unsigned char *at = der;
     size_t size = 0;
-    return only_p256(
+    EVP_PKEY *key =
         OPENSSL_hexstr2buf_ex(der, sizeof der, &size, text, '\0') == 1
             ? d2i_PUBKEY(NULL, &at, (long)size)
-            : NULL);
+            : NULL;
+    return only_intact(only_p256(key), EVP_PKEY_public_check_quick);
 }
 
 bool pki_is_public_key(const char *text)
