@@ -226,8 +226,15 @@ static enum status is_file(const struct store *s, struct bytes name,
                : ST_DENIED;
 }
 
-/* A user may replace or delete a record that the user wrote, or whose file the
- * user can still read under the recorded name. */
+/* The author is unknown, or is a client from before authentication was on. */
+static bool is_anonymous(struct bytes author)
+{
+    return author.size == 0 || (kv_author_has(author, KV_AUTHOR_ADDRESS) &&
+                                !kv_author_has(author, KV_AUTHOR_USER));
+}
+
+/* A user may replace or delete a record that the user wrote, or an anonymous
+ * one whose file the user can still read under the recorded name. */
 static enum status allows_record(const struct store *s, const struct checked *c,
                                  struct bytes key, struct lock *l)
 {
@@ -238,7 +245,9 @@ static enum status allows_record(const struct store *s, const struct checked *c,
     const struct bytes name = st == ST_OK ? kv_lock_name(v->value) : BYTES_NONE;
     st = st == ST_OK ? allows_name(c, name) : st;
     if (st == ST_OK && !kv_author_is_user(v->author, c->user->name)) {
-        st = is_file(s, name, s->state.numbers.revision, l->file);
+        st = is_anonymous(v->author)
+                 ? is_file(s, name, s->state.numbers.revision, l->file)
+                 : ST_DENIED;
     }
     arena_fini(&scratch);
     return st;

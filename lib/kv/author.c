@@ -52,6 +52,16 @@ bool kv_author_is_valid(struct bytes record, enum kv_author_tag first)
     return at == record.size;
 }
 
+bool kv_author_has(struct bytes record, enum kv_author_tag tag)
+{
+    for (size_t at = 0; at < record.size; at += 2U + record.data[at + 1]) {
+        if (record.data[at] == tag) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool kv_author_is_user(struct bytes record, struct bytes user)
 {
     struct kv_author field;

@@ -51,6 +51,8 @@ void kv_author_append(struct kv_author *a, struct bytes record);
 /* Whether this is a record, possibly empty, with no tag below `first`. */
 bool kv_author_is_valid(struct bytes record, enum kv_author_tag first) MUST_USE;
 
+/* Whether a valid record has this field. */
+bool kv_author_has(struct bytes record, enum kv_author_tag tag);
 /* Whether the record names this user of the store. */
 bool kv_author_is_user(struct bytes record, struct bytes user);
 

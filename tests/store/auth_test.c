@@ -414,6 +414,23 @@ static void apply_as(struct rig *r, const char *user, struct kv_op op)
     buf_fini(&command);
 }
 
+/* With the author of a write that the member's mount or a client made. */
+static void apply_without_user(struct rig *r, enum kv_author_tag tag,
+                               struct kv_op op)
+{
+    const struct store_stamp at = {.format = STORE_FORMAT_MAX};
+    struct kv_author author = {.size = 0};
+    struct buf command = {0};
+    kv_author_add(&author, KV_AUTHOR_MEMBER, bytes_of("n1"));
+    kv_author_add(&author, tag, bytes_of("1"));
+    store_encode_txn(&at,
+                     &(struct kv_txn_spec){.success = &op, .success_count = 1},
+                     &command);
+    store_encode_author(&at, kv_author_bytes(&author), &command);
+    EXPECT_INT(apply(r, &command), ST_OK);
+    buf_fini(&command);
+}
+
 static struct bytes lock_key(struct rig *r, struct arena *a, const char *name,
                              int64_t lease)
 {
@@ -442,6 +459,28 @@ static struct kv_op lock_delete(struct kv_keys keys)
 {
     return (struct kv_op){.type = KV_OP_DELETE_RANGE,
                           .delete_range.keys = keys};
+}
+
+TEST(auth, a_client_keeps_a_lock_that_it_took_before_auth_was_enabled)
+{
+    struct arena a = {0};
+    struct rig r;
+    begin(&r);
+    EXPECT_INT(grant(&r, "app", AUTH_READ, "/app/", "+"), ST_OK);
+    EXPECT_INT(op(&r, AUTH_DISABLE, "", ""), ST_OK);
+    apply_without_user(&r, KV_AUTHOR_UID, lock_put(bytes_of("/app/f"), "", 0));
+    for (int64_t lease = 1; lease <= 2; lease++) {
+        EXPECT_INT(rig_grant(&r, lease, 10), ST_OK);
+        apply_without_user(
+            &r, lease == 1 ? KV_AUTHOR_ADDRESS : KV_AUTHOR_UID,
+            lock_put(lock_key(&r, &a, "/app/f", lease), "name /app/f", lease));
+    }
+    EXPECT_INT(op(&r, AUTH_ENABLE, "", ""), ST_OK);
+    const struct kv_caller alice = caller_of(&r, "alice");
+    EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_WRITE, 1), ST_OK);
+    EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_WRITE, 2), ST_DENIED);
+    arena_fini(&a);
+    rig_end(&r);
 }
 
 TEST(auth, a_user_changes_only_the_lock_records_of_readable_files)
@@ -496,6 +535,11 @@ TEST(auth, a_user_changes_only_the_lock_records_of_readable_files)
     EXPECT_INT(alice_may_compare(&r, (struct kv_keys){.key = other}, take),
                ST_DENIED);
     EXPECT_INT(alice_may_compare(&r, KV_LOCKS, take), ST_DENIED);
+
+    /* Another user's lock on a readable file is out of reach too. */
+    EXPECT_INT(alice_may(&r, lock_delete((struct kv_keys){.key = beside})),
+               ST_DENIED);
+    EXPECT_INT(alice_may(&r, lock_put(beside, "name /app/f", 3)), ST_DENIED);
 
     /* The records keep the old name of a file that is moved out of reach. */
     apply_as(&r, "root",
