@@ -250,7 +250,7 @@ def data_of_the_previous_release_keeps_its_history_until_the_budget_is_turned_on
         rewrite(c.members[0], 3)
         for m in c.members:
             if m is c.members[2]:
-                keelfs(c.members[0], "history-budget", "on", fails=True)
+                expect("0.3.0" in keelfs(c.members[0], "history-budget", "on", fails=True), "the error of a new member")
                 expect("0.3.0" in keelfs(m, "history-budget", fails=True), "the error of the old member")
             m.stop()
             m.binary = None
