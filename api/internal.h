@@ -249,6 +249,8 @@ bool api_long_txn(struct api_call *c);
 void api_txn_at_once(struct api_call *c, const struct kv_txn_spec *txn);
 /* Cuts the file's name from a lock record unless it is in the scope. */
 void api_hide_lock_name(const struct kv_keys *scope, struct kv_item *item);
+/* Whether clients' locks may still exceed the quota. */
+bool api_has_lock_reserve(struct api *a);
 /* kv_revision_time(), for many mounts in a row. */
 int64_t api_revision_time(struct api *a, int64_t revision);
 void api_watch_leader_lost(struct api *a);

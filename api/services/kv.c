@@ -176,9 +176,13 @@ static enum status take_append(struct api_call *c)
     }
     /* The array is ours: kv_request_txn() made it. */
     struct kv_put *put = &((struct kv_op *)(uintptr_t)t->success)->put;
+    /* The keystore refuses other callers, who must not learn the size here. */
+    const bool may_peek =
+        api_auth_may_read(c->api, &c->identity,
+                          &(struct kv_keys){.key = put->key}) == ST_OK;
     if (put->ignore_value || !compares_revision(t, put->key, base) ||
-        (kv_peek(c->api->kv, put->key, &now) && now.mod_revision == base &&
-         now.value_size < size)) {
+        (may_peek && kv_peek(c->api->kv, put->key, &now) &&
+         now.mod_revision == base && now.value_size < size)) {
         return ST_INVALID;
     }
     const uint64_t max = api_status(c->api)->value_bytes_max;
@@ -226,7 +230,8 @@ static void run_txn(struct api_call *c, struct bytes message, bool large)
         return;
     }
     set_consistency(&c->txn.spec);
-    c->txn.call.essential = is_lock_record(&c->txn.spec);
+    c->txn.call.essential =
+        is_lock_record(&c->txn.spec) && api_has_lock_reserve(c->api);
     submit_txn(c, true);
 }
 

@@ -26,8 +26,9 @@ void api_lease_grant(struct api_call *c, struct bytes message)
     if (q != NULL) {
         c->lease = (struct kv_lease){
             .op = KV_LEASE_GRANT, .id = q->id, .ttl_s = q->ttl};
-        c->lease.call.essential =
-            q->ttl <= KV_LOCK_TTL_S && extension_is_wanted(message);
+        c->lease.call.essential = q->ttl <= KV_LOCK_TTL_S &&
+                                  extension_is_wanted(message) &&
+                                  api_has_lock_reserve(c->api);
         api_submit_lease(c, grant_done);
     }
 }

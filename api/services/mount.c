@@ -10,6 +10,18 @@
 #include "lib/proto/kv_response.h"
 #include "lib/proto/wire.h"
 
+/* Any user who may read a file may write lock records, so the space that they
+ * take beyond the quota is limited: this much, plus an eighth of the quota. */
+#define LOCK_RESERVE_BYTES (UINT64_C(16) << 20)
+
+bool api_has_lock_reserve(struct api *a)
+{
+    const struct kv_status *s = api_status(a);
+    return s->used_bytes <= s->quota_bytes ||
+           s->used_bytes - s->quota_bytes <
+               LOCK_RESERVE_BYTES + s->quota_bytes / 8;
+}
+
 int64_t api_revision_time(struct api *a, int64_t revision)
 {
     if (a->timed_revision != revision || a->timed_ns == 0) {
@@ -144,6 +156,21 @@ static void read_locks(struct api_call *c)
     api_submit_range(c, locks_done);
 }
 
+/* The keystore checks only the range, but the group of the range's first key
+ * can be a directory above it. */
+static enum status may_read_first_group(struct api_call *c)
+{
+    const struct kv_range_spec *spec = &c->range.spec;
+    const struct bytes key = spec->keys.key;
+    for (size_t i = spec->group_from; spec->grouped && i + 1 < key.size; i++) {
+        if (key.data[i] == '/') {
+            const struct kv_keys group = {.key = {key.data, i + 1}};
+            return api_auth_may_read(c->api, &c->identity, &group);
+        }
+    }
+    return ST_OK;
+}
+
 void api_mount_range(struct api_call *c, struct bytes message)
 {
     struct fault fault;
@@ -163,7 +190,10 @@ void api_mount_range(struct api_call *c, struct bytes message)
         asked.keys_only && asked.limit > 0 && asked.limit <= EXTENSION_PAGE_MAX;
     spec->keys_only = asked.keys_only;
     extension_read_mount(c->message, spec);
-    if (kv_are_locks(&spec->keys) && spec->lock_scope.key.size > 0) {
+    st = may_read_first_group(c);
+    if (st != ST_OK) {
+        api_fail_status(c, st);
+    } else if (kv_are_locks(&spec->keys) && spec->lock_scope.key.size > 0) {
         read_locks(c);
     } else if (spec->keys.key.size > 0 &&
                (keys_single(&spec->keys) || is_page)) {

@@ -239,7 +239,7 @@ bool replica_stages(struct replica *r, struct pending *p)
     }
     st = st == ST_OK ? know(r, l, put) : st;
     const struct bytes fresh = st == ST_OK ? fresh_of(l, put) : BYTES_NONE;
-    if (st == ST_OK && begins) {
+    if (st == ST_OK && begins && !p->call->essential) {
         struct kv_op op = {.type = KV_OP_PUT, .put = *put};
         op.put.value = fresh;
         st = replica_check_room(

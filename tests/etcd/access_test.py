@@ -253,6 +253,58 @@ def every_place_in_a_transaction_is_checked(at: list[str]) -> None:
     tap.note("%d transactions" % count)
 
 
+# Danger: the error for a wrong append shows a key's revision and size to anybody.
+@tap.test(limit=60)
+def an_append_is_authorized_before_it_is_validated(at: list[str]) -> None:
+    from schema import pb
+    side = begin(at[0])
+    revision = side.must("etcdserverpb.KV/Range", pb.RangeRequest(key=KEY), "root").kvs[0].mod_revision
+    txn = pb.TxnRequest(compare=[pb.Compare(key=KEY, target=2, mod_revision=revision)],
+                        success=[pb.RequestOp(request_put=pb.PutRequest(key=KEY, value=b"v"))])
+    # Fields 1004 and 1005: append to the first 100 bytes of that revision, which has fewer.
+    request = txn.SerializeToString() + b"\xe0\x3e" + bytes([revision]) + b"\xe8\x3e\x64"
+    for who in CALLERS:
+        answer = ask(side, "keelfspb.Mount/Txn", request, who)
+        tap.expect(is_refused(answer) or may(who, "r"), "%s got %r" % (who, answer))
+    tap.expect_equal(ask(side, "keelfspb.Mount/Txn", request, "owner").code, "INVALID_ARGUMENT", "the owner's error")
+
+
+# Danger: a grouped read shows the attributes of a directory above the user's keys.
+@tap.test(limit=60)
+def a_grouped_read_needs_the_permission_for_its_first_group(at: list[str]) -> None:
+    from schema import pb
+    side = begin(at[0])
+    side.must("etcdserverpb.Auth/RoleGrantPermission", pb.AuthRoleGrantPermissionRequest(
+        name="other", perm=pb.Permission(permType=READ, key=KEY, range_end=END)), "root")
+    for end in (b"", END):
+        plain = pb.RangeRequest(key=KEY, range_end=end, keys_only=True, limit=1).SerializeToString()
+        # Field 1005: group_from + 1.  From 0 on, the key is in the group "s/".
+        for who, group_from, allowed in (("other", 0, False), ("other", 2, True), ("reader", 0, True)):
+            answer = ask(side, "keelfspb.Mount/Range", plain + b"\xe8\x3e" + bytes([group_from + 1]), who)
+            tap.expect_equal(is_refused(answer), not allowed, "%s is refused from %d" % (who, group_from))
+
+
+# Danger: a full store accepts lock records, so they could fill the disk.
+@tap.test(limit=120)
+def lock_records_exceed_the_quota_only_by_a_reserve(at: list[str]) -> None:
+    import rpc
+    from schema import pb
+    node = servers.Keelfs(["--quota-backend-bytes", "1000000"])
+    node.start()
+    try:
+        node.wait()
+        side = begin(node.address)
+        for accepted in range(200):
+            put = pb.PutRequest(key=b"\0keelfs/locks/%016x/%016x" % (accepted, 7), value=bytes(120_000), lease=7)
+            answer = ask(side, "etcdserverpb.KV/Txn", pb.TxnRequest(success=[pb.RequestOp(request_put=put)]), "root")
+            if isinstance(answer, rpc.Error):
+                break
+        tap.expect(20 < accepted < 199, "%d records were accepted" % accepted)
+        tap.expect_equal(answer.text, "etcdserver: mvcc: database space exceeded", "the error")
+    finally:
+        node.close()
+
+
 # --- advisories ---
 
 # Danger (GHSA-xg4h-6gfc-h4m8, CVE-2026-73499): "all keys from here on" is taken
