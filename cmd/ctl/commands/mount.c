@@ -175,6 +175,11 @@ static void copied(void *arg, enum status st)
 
 static void signalled(void *arg, int signal)
 {
+    if (signal == SIGUSR2) {
+        log_warn("SIGUSR2 ignored: 'keelfs mount' cannot reload; unmount and "
+                 "mount again to use a new program");
+        return;
+    }
     log_info("SIG%s: unmounting", sigabbrev_np(signal));
     stop(arg, 0);
 }
@@ -328,6 +333,7 @@ static enum status begin(struct mounting *m, const struct args *a,
         st = signals_watch(m->loop, signalled, m, mounts_detach, reterr);
     }
     if (st == ST_OK) {
+        signals_keep(SIGUSR2);
         st = client_new(m->loop, &co, &m->client, reterr);
     }
     free(list);

@@ -100,6 +100,9 @@ def signals_unmount(base):
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         mount = Remote(base, server.endpoint)
         mount.start()
+        os.kill(mount.pid, signal.SIGUSR2)  # reloads a member, and may be sent to every keelfs process
+        tap.wait_until(lambda: "SIGUSR2 ignored" in mount.output(), 20, "the log line")
+        expect_equal(os.listdir(mount.root), [], "the mount after SIGUSR2")
         os.kill(mount.pid, number)
         expect_equal(mount.reap(), 0, "exit status after signal %d" % number)
         expect_equal(rig.mounts_at(mount.root), [], "mounts after signal %d" % number)
