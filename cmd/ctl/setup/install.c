@@ -132,6 +132,12 @@ void install_begin(const struct install *i, struct buf *ret_key)
         ctl_fail(CTL_ERROR, "'%s' has files: move that directory away first",
                  m->pki);
     }
+    if (i->mount[0] != '\0' && !machine_is_empty(i->mount)) {
+        ctl_fail(CTL_ERROR,
+                 "'%s' has files, which the mount would hide: move them away, "
+                 "or give another --mount",
+                 i->mount);
+    }
     if (i->is_member) {
         check_overrides(m);
     }

@@ -274,7 +274,7 @@ def init_overwrites_nothing(_):
     n1, = machines("n1")
     init = ["init", "--address", "127.0.0.1"]
     for path, text, error in (("var/lib/keelfs/wal", "x", "has data"), ("etc/keelfs/pki/ca.key", "x", "has files"),
-                              ("etc/default/keelfs", "ETCD_NAME=old\n", "by hand")):
+                              ("etc/default/keelfs", "ETCD_NAME=old\n", "by hand"), ("cluster/f", "x", "would hide")):
         os.makedirs(os.path.dirname(os.path.join(n1.root, path)))
         n1.write(path, text)
         contains(n1.set_up(*init, status=1), error)
