@@ -24,6 +24,7 @@ struct fs_target {
     struct buf below; /* beginning of the keys of the directory; for KEY and
                          DIRECTORY */
     struct buf end;   /* of that range */
+    bool in_alias;    /* the kernel named the parent by a second number */
 };
 
 /* How a call may end early. */

@@ -561,6 +561,13 @@ struct fs_node *fs_node_ghost(struct fs *fs, bool directory)
     return n;
 }
 
+struct fs_node *fs_node_alias(struct fs *fs, struct fs_node *directory)
+{
+    struct fs_node *n = fs_node_ghost(fs, true);
+    fs_node_joins(fs, n, directory);
+    return n;
+}
+
 struct bytes fs_node_parent_key(const struct fs *fs, const struct fs_node *n)
 {
     const struct bytes key = fs_node_key(n);

@@ -182,6 +182,8 @@ struct fs_node *fs_node_of_directory(struct fs *fs, struct bytes beginning,
 struct fs_node *fs_node_create(struct fs *fs, struct bytes key);
 /* Something that is not there any more: for replays. */
 struct fs_node *fs_node_ghost(struct fs *fs, bool directory);
+/* A second number for the directory, so that the kernel need not move it. */
+struct fs_node *fs_node_alias(struct fs *fs, struct fs_node *directory);
 /* The beginning of the directory in which the file or directory is shown. */
 struct bytes fs_node_parent_key(const struct fs *fs, const struct fs_node *n);
 /* The directory of this name in another, by applied state; NULL: none. */

@@ -57,6 +57,7 @@ int fs_target_resolve(struct fs_call *c, struct fs_target *t, fuse_ino_t parent,
     if (error == 0) {
         must(t->parent == NULL);
         t->parent = fs_node_hold(n);
+        t->in_alias = n->id != parent;
     }
     return error;
 }

@@ -676,6 +676,18 @@ bool fs_replay_holds_locks(const struct fs *fs)
     return fs_replay_works(fs);
 }
 
+bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n)
+{
+    list_each (at, &in->ops) {
+        const struct fs_op *op = container_of(at, struct fs_place, turn)->op;
+        if (op->other.in != NULL && !op->told &&
+            (op->node == n || op->other_node == n)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* --- to another process --- */
 
 static int by_order(const void *a, const void *b)

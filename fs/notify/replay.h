@@ -151,6 +151,8 @@ bool fs_replay_works(const struct fs *fs);
 /* Whether a helper, or a call that changes names, may hold a directory's lock.
  */
 bool fs_replay_holds_locks(const struct fs *fs);
+/* Whether a replay has yet to move `n` into or within the directory. */
+bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n);
 /* Starts no operation for that long; a pause that has begun is not prolonged.
  */
 void fs_replay_yield(struct fs *fs, int64_t for_ns);

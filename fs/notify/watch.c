@@ -377,14 +377,15 @@ static void directory_moves(struct told *t)
         }
         fs_nodes_move_below(fs, t->from, t->to);
     }
+    if (!t->own && fs->replay != NULL) {
+        replay_directory_move(t, there);
+    }
+    /* After the replay, which may have made the inode. */
     for (int i = 0; i < (t->swaps ? 2 : 1) && !t->own; i++) {
         struct fs_node *n = fs_node_find(fs, true, i == 0 ? t->to : t->from);
         if (n != NULL) {
             n->moved_ns = fs->now_ns;
         }
-    }
-    if (!t->own && fs->replay != NULL) {
-        replay_directory_move(t, there);
     }
     fs_node_drop(fs, there);
 }

@@ -24,7 +24,8 @@ static void made(struct fs_call *c)
     must(r->items_count == 1); /* put by this very transaction */
     const struct bytes below = buf_bytes(&c->target.below);
     fs_replay_overtake(fs, &c->target, fs_call_revision(c));
-    fs_reply_entry(c, fs_node_of_directory(fs, below, &r->items[0]));
+    struct fs_node *n = fs_node_of_directory(fs, below, &r->items[0]);
+    fs_reply_entry(c, c->target.in_alias ? fs_node_alias(fs, n) : n);
 }
 
 void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
@@ -54,6 +55,7 @@ void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
     fs_call_then_create(c, below, BYTES_NONE, &record);
     fs_call_then(c, fs_op_group(below, buf_bytes(&c->target.end)));
     fs_call_within(c, c->target.parent);
+    fs_call_replay_if_alias(c);
     fs_call_ask_or_fail(c, made);
 }
 

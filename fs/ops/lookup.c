@@ -25,6 +25,30 @@
 /* How long a repeated walk waits for the locks that failed the first. */
 #define YIELD_NS 100000000LL
 
+/* mkdir, mknod, symlink and link are not repeated if the look-up of their last
+ * name fails, and they hold a lock that the replay of a move needs. Until that
+ * replay is done they get aliases, for the directory and for those below it.
+ * True: the call has ended, or is asked again. */
+static bool replies_alias(struct fs_call *c, struct fs_node *n)
+{
+    struct fs *fs = c->fs;
+    if (fs->system.makes_name == NULL || c->who.thread == 0 ||
+        !(c->target.in_alias ||
+          (n->moved_ns != 0 && fs_replay_will_move(c->target.parent, n)))) {
+        return false;
+    }
+    const int makes = fs->system.makes_name(c->who.thread);
+    if (makes == FS_OPENS_UNSEEN && c->op.lookup.sights++ < SIGHTS_MAX) {
+        fs_request_retry_in(&c->request, SIGHT_NS);
+        fs_node_drop(fs, fs_node_hold(n)); /* nobody else may want it */
+        return true;
+    }
+    if (makes == 1) {
+        fs_reply_entry(c, fs_node_alias(fs, n));
+    }
+    return makes == 1;
+}
+
 /* The kernel keeps one name for a directory. Told another, it moves the old
  * one, for which it only tries the rename mutex and the old parent's lock. If a
  * replay or another call has either, the walk fails with ESTALE and is repeated
@@ -37,6 +61,9 @@ static void reply_directory(struct fs_call *c, struct fs_node *n)
     const uint32_t thread = c->who.thread;
     uint64_t moved = c->op.lookup.moved;
     int64_t moved_ns = c->op.lookup.moved_ns;
+    if (replies_alias(c, n)) {
+        return;
+    }
     if (moved != 0) {
         fs_replay_yield(fs, YIELD_NS);
     }
@@ -48,11 +75,7 @@ static void reply_directory(struct fs_call *c, struct fs_node *n)
     }
     if (moved == n->id) {
         moved = 0;
-        if (contended) {
-            struct fs_node *second = fs_node_ghost(fs, true);
-            fs_node_joins(fs, second, n);
-            n = second;
-        }
+        n = contended ? fs_node_alias(fs, n) : n;
     } else if (n->moved_ns != 0) {
         moved = n->id;
         moved_ns = fs->now_ns;

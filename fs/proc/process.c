@@ -443,6 +443,12 @@ static int opens(uint32_t thread)
     return fs_syscall_opens(syscall_of(thread, text));
 }
 
+static int makes_name(uint32_t thread)
+{
+    char text[SYSCALL_SIZE];
+    return fs_syscall_makes_name(syscall_of(thread, text));
+}
+
 static int64_t awake_ns(void)
 {
     struct timespec now;
@@ -466,6 +472,7 @@ const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .is_dying = is_dying,
                                          .is_writing = is_writing,
                                          .opens = opens,
+                                         .makes_name = makes_name,
                                          .parent = parent,
                                          .children = children,
                                          .newest = newest,

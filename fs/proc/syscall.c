@@ -144,3 +144,18 @@ int fs_syscall_opens(const char *text)
                ? 0
                : FS_OPENS_UNSEEN;
 }
+
+static const long making[] = {
+#ifdef SYS_mkdir
+    SYS_mkdir,   SYS_mknod,   SYS_symlink,   SYS_link,
+#endif
+    SYS_mkdirat, SYS_mknodat, SYS_symlinkat, SYS_linkat, SYS_bind};
+
+int fs_syscall_makes_name(const char *text)
+{
+    struct call c = {0};
+    if (!read_call(text, &c)) {
+        return strncmp(text, "running", 7) == 0 ? FS_OPENS_UNSEEN : 0;
+    }
+    return c.stack != 0 && is_in(c.number, making, count_of(making));
+}

@@ -58,6 +58,9 @@ struct fs_system {
     /* How it opens what it names, as access(2) has it: 0: it does not;
      * FS_OPENS_UNSEEN: that cannot be seen, perhaps not yet.  NULL: never. */
     int (*opens)(uint32_t thread);
+    /* 1 if it is in mkdir, mknod, symlink, link or bind; 0 if not, or if it is
+     * hidden; FS_OPENS_UNSEEN if it is not asleep yet.  NULL: always 0. */
+    int (*makes_name)(uint32_t thread);
     /* As in fs/proc/credentials.h.  NULL: no groups; root has all. */
     void (*groups)(uint32_t thread, struct fs_credentials *c);
     bool (*capabilities)(uint32_t thread, struct fs_credentials *c);
@@ -83,6 +86,7 @@ mode_t fs_rights_of(int flags);
 /* fs/proc/syscall.c: of what /proc/THREAD/syscall says. */
 bool fs_syscall_writes(const char *text);
 int fs_syscall_opens(const char *text);
+int fs_syscall_makes_name(const char *text);
 
 /* Whether the process is seen to have run for that long, so that its ID has not
  * been reused since. */
