@@ -214,6 +214,40 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
     }
 }
 
+/* A directory keeps its mtime when it moves. One that is removed before a stat
+ * has fetched its times shows this estimate. By event: the mtime of a directory
+ * whose marker it moves, or 0. */
+static int64_t *moved_times(struct mirror *m, const struct kv_event *events,
+                            size_t count)
+{
+    int64_t *times = xcalloc(count + 1, sizeof *times);
+    for (size_t i = 0; i < count && !m->plain; i++) {
+        const struct kv_event *e = &events[i];
+        const struct mirror_group *g =
+            is_marker(e->moved_from) && is_marker(e->item.key)
+                ? mirror_group_find(&m->keys, e->moved_from)
+                : NULL;
+        if (g != NULL) {
+            times[i] = g->written_ns != 0 ? g->written_ns : g->mtime_ns;
+        }
+    }
+    return times;
+}
+
+static void keep_moved_times(struct mirror *m, const struct kv_event *events,
+                             size_t count, int64_t *times)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct mirror_group *g =
+            times[i] != 0 ? mirror_group_find(&m->keys, events[i].item.key)
+                          : NULL;
+        if (g != NULL) {
+            g->written_ns = times[i];
+        }
+    }
+    free(times);
+}
+
 /* All events of one revision. */
 static void take(struct mirror *m, const struct kv_event *events, size_t count)
 {
@@ -223,6 +257,8 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
     struct kv_event *told = xcalloc(count, sizeof *told);
     struct buf unused = {0};
     size_t told_count = 0;
+    const size_t events_count = count;
+    int64_t *times = moved_times(m, events, count);
     m->keys.revision = revision;
     for (size_t i = 0; i < count; i++) {
         if (events[i].type == KV_EVENT_PUT && m->witness.revision != revision) {
@@ -265,6 +301,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
             told_count++;
         }
     }
+    keep_moved_times(m, events, events_count, times);
     m->revision = revision;
     m->header.revision = revision;
     m->same_until = m->asked_revision = 0;
