@@ -14,7 +14,7 @@ import tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, os.pardir, os.pardir)
-PAGES = [os.path.join(ROOT, "docs", name) for name in ("GUARANTEES.md", "CLUSTER-GUARANTEES.md")]
+PAGES = sorted(glob.glob(os.path.join(ROOT, "docs", "*GUARANTEES.md")))
 TABLE = os.path.join(ROOT, "tests", "guarantees.txt")
 
 
