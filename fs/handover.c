@@ -239,11 +239,13 @@ static enum status check_head(struct bytes state, struct fault *reterr)
         get_u32(state.data + 4) < FS_CARRY_VERSION_MIN ||
         get_u32(state.data + 4) > FS_CARRY_VERSION_MAX) {
         return fault_set(reterr, ST_UNSUPPORTED,
-                         "this version cannot read the mount's handover state");
+                         "this version cannot read the mount's handover state; "
+                         "restart instead of reloading");
     }
     if (get_u32(state.data + 8) != crc32c(0, bytes_after(state, HEAD_SIZE))) {
         return fault_set(reterr, ST_CORRUPT,
-                         "the mount's handover state is damaged");
+                         "the mount's handover state is damaged; restart "
+                         "instead of reloading");
     }
     return ST_OK;
 }
@@ -342,7 +344,8 @@ enum status fs_take_over_with(struct kv *kv, int fd, struct bytes state,
         st = reader_done(&c.from)
                  ? ST_OK
                  : fault_set(reterr, ST_CORRUPT,
-                             "the mount's handover state is damaged");
+                             "the mount's handover state is damaged; restart "
+                             "instead of reloading");
     }
     fs_carry_fini(&c);
     free_terms(&t);

@@ -42,7 +42,8 @@ static enum status lock_directory(struct store *s, const char *path,
     const int size = snprintf(name, sizeof name, "%s/store.lock", path);
     if (size < 0 || (size_t)size >= sizeof name) {
         return fault_set(reterr, ST_INVALID,
-                         "the path of the store's directory is too long");
+                         "the path of the store's directory is too long; use a "
+                         "shorter --data-dir");
     }
     s->lock_fd = open(name, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (s->lock_fd < 0) {

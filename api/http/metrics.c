@@ -30,12 +30,14 @@ static void add_server(struct api *a, struct buf *b)
 {
     const struct kv_status *s = api_fresh_status(a);
     const char *version = a->options.server_version;
-    head(b, "etcd_cluster_version", "gauge", "Server version, as a label.");
+    head(b, "etcd_cluster_version", "gauge",
+         "Version of the server, given in a label.");
     buf_printf(b, "etcd_cluster_version{cluster_version=\"%.3s\"} 1\n",
                a->options.cluster_version);
-    head(b, "etcd_server_version", "gauge", "Server version, as a label.");
+    head(b, "etcd_server_version", "gauge",
+         "Version of the server, given in a label.");
     buf_printf(b, "etcd_server_version{server_version=\"%s\"} 1\n", version);
-    head(b, "etcd_server_id", "gauge", "ID of this member, as a label.");
+    head(b, "etcd_server_id", "gauge", "ID of this member, given in a label.");
     buf_printf(b, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n",
                s->header.member_id);
     gauge(b, "etcd_server_has_leader", s->leader != 0,
@@ -201,7 +203,8 @@ static void add_links(struct api *a, struct buf *b)
 static void add_backups(struct buf *b, const struct admin_backups *s)
 {
     static const char age[] = "keelfs_backup_age_seconds";
-    head(b, age, "gauge", "Age of the last good backup; +Inf without one.");
+    head(b, age, "gauge",
+         "Age of the last successful backup; +Inf if there is none.");
     if (s->last_s == 0) {
         buf_printf(b, "%s +Inf\n", age);
     } else {
@@ -259,7 +262,7 @@ static void add_store(struct api *a, struct buf *b)
         struct auth_facts facts;
         auth_facts(a->auth->auth, BYTES_NONE, &facts);
         gauge(b, "etcd_debugging_auth_revision", facts.revision,
-              "Revision of the users and roles.");
+              "Revision number that increases when users or roles change.");
     }
     gauge(b, "etcd_debugging_mvcc_current_revision",
           (uint64_t)s->header.revision, "Current revision of the store.");
@@ -440,7 +443,8 @@ static void add_turns(struct api *a, struct buf *b)
     const char *part;
     const struct times *t;
     head(b, name, "histogram",
-         "Duration of event loop iterations, labelled by their slowest part.");
+         "Duration of event loop iterations, labelled by the subsystem that "
+         "took longest.");
     for (size_t i = 0; loop_turns(a->loop, i, &part, &t); i++) {
         add_rows(b, name, "part", part, t);
     }

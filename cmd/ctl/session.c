@@ -148,7 +148,9 @@ const char *session_endpoint_now(void)
 static void add_endpoint(char *endpoint)
 {
     if (cluster->endpoints_count == ENDPOINTS_MAX) {
-        ctl_fail(CTL_BAD_ARGS, "more than %d endpoints", ENDPOINTS_MAX);
+        ctl_fail(CTL_BAD_ARGS,
+                 "more than %d endpoints are given: list fewer in --endpoints",
+                 ENDPOINTS_MAX);
     }
     cluster->endpoints[cluster->endpoints_count++] = endpoint;
     channel_use(&cluster->channel, cluster->endpoints,
@@ -315,7 +317,7 @@ void *session_unpack(const ProtobufCMessageDescriptor *type, struct bytes b)
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header)
 {
     if (header->revision <= 0) {
-        ctl_fail(CTL_ERROR, "the response has no revision");
+        ctl_fail(CTL_ERROR, "the server's response has no revision");
     }
     return header->revision;
 }
@@ -395,8 +397,9 @@ static int prepare(char *ret_why, size_t size)
         return channel_is_ready(ch) ? GRPC_OK : prepare(ret_why, size);
     }
     (void)snprintf(ret_why, size, "%s",
-                   login->code == GRPC_OK ? "cannot decode the response"
-                                          : login->why);
+                   login->code == GRPC_OK
+                       ? "cannot decode the server's response"
+                       : login->why);
     if (!cluster->has_logged_in) {
         ctl_fail(CTL_BAD_CONNECTION, "%s", ret_why);
     }
@@ -458,7 +461,7 @@ static void *ask(const char *path, struct bytes request,
     }
     void *message = session_unpack(answer, buf_bytes(&q->reply));
     if (message == NULL) {
-        *ret_why = "cannot decode the response";
+        *ret_why = "cannot decode the server's response";
     }
     return message;
 }
@@ -623,7 +626,7 @@ void *stream_next(struct stream *s, const ProtobufCMessageDescriptor *type,
     buf_fini(&m->bytes);
     free(m);
     if (message == NULL) {
-        ctl_fail(CTL_ERROR, "cannot decode the response");
+        ctl_fail(CTL_ERROR, "cannot decode the server's response");
     }
     if (end_with_token(s, message)) {
         protobuf_c_message_free_unpacked(message, NULL);

@@ -336,7 +336,8 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
         return fault_set(
             reterr, ST_INVALID,
             "the other members connect to %s, where --listen-peer-urls would "
-            "no longer listen; listen on both, and run `member update` first",
+            "no longer listen; listen on both the old and the new address, and "
+            "run `member update` first",
             handover_own_urls());
     }
     const char *const lists[] = {

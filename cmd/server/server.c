@@ -243,9 +243,9 @@ static void begin_to_hand_over(struct server *s)
         s->successor_timeout = loop_timer_new(s->loop, successor_timed_out, s);
         loop_timer_at(s->successor_timeout,
                       loop_now_ns() + HANDOVER_TIMEOUT_S * SECOND_NS);
-        log_info("SIGUSR2: reloading with the same command line and "
-                 "environment; changes to those, as in /etc/default/keelfs, "
-                 "need a restart");
+        log_info(
+            "SIGUSR2: reloading with the same command line and environment; "
+            "changes to them (such as in /etc/default/keelfs) need a restart");
     }
 }
 

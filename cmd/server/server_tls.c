@@ -223,9 +223,9 @@ static enum status make_own(const struct server_options *o, const char *whose,
     const int length =
         snprintf(cert, size, "%s/fixtures/%s/cert.pem", o->data_dir, whose);
     if (length < 0 || (size_t)length >= size) {
-        return fault_set(reterr, ST_INVALID,
-                         "the data directory's path is too "
-                         "long");
+        return fault_set(
+            reterr, ST_INVALID,
+            "the data directory's path is too long; use a shorter --data-dir");
     }
     (void)snprintf(key, size, "%s/fixtures/%s/key.pem", o->data_dir, whose);
     const enum status st = paths_make_parents(cert, reterr);

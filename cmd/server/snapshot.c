@@ -176,12 +176,14 @@ static const struct flag restore_flags[] = {
     ROW(TEXT, "data-dir", "", "", "",
         "Create this data directory; default NAME.etcd"),
     ROW(TEXT, "name", "default", "", "",
-        "Name the member to restore; not needed if the snapshot has only one"),
+        "Name the member to restore; not needed if the snapshot has only one "
+        "member"),
     ROW(WORDS, "initial-cluster", "", "", "",
         "List the new cluster's members as name=URL, separated by commas; "
-        "without it, the snapshot's voting members"),
+        "default: the snapshot's voting members"),
     ROW(TEXT, "initial-cluster-token", "etcd-cluster", "", "",
-        "Distinguish this cluster from others with the same members"),
+        "Set a unique token that distinguishes this cluster from others with "
+        "the same member list"),
     ROW(URLS, "initial-advertise-peer-urls", "http://localhost:2380", "", "",
         "Set this member's peer URLs, as listed in --initial-cluster"),
     ROW(BOOL, "skip-hash-check", "false", "", "",

@@ -157,7 +157,8 @@ static enum status read_json(struct fs_txn *t, struct bytes *data,
     const struct fs_host *host = t->fs->options.host;
     if (host == NULL) {
         return fault_set(reterr, ST_UNSUPPORTED,
-                         "this mount does not support JSON transactions");
+                         "this mount does not support JSON transactions: use "
+                         "the text format of 'etcdctl txn'");
     }
     take_json(t, data);
     return t->state == WHOLE ? host->read_txn(buf_bytes(&t->rest), &t->spec,

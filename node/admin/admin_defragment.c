@@ -157,7 +157,7 @@ static bool turn(struct upkeep *u, struct upkeep_op *op)
         return try_begin(d);
     }
     if (store_defragment_is_outrun(d->defragment) && !d->copied) {
-        log_warn("defragmentation failed: the store is written faster than it "
+        log_warn("defragmentation failed: writes arrive faster than the store "
                  "can be copied; retry under a lighter load");
         upkeep_give_up(u, op, ST_TOO_MANY);
         return true;

@@ -90,7 +90,8 @@ static enum status begin_saving(struct snapshot_op *s, struct store *store,
     if (st != ST_OK) {
         free(m);
         return fault_set(reterr, ST_CORRUPT,
-                         "cannot read the membership record in the store");
+                         "cannot read the membership record in the store; "
+                         "restore the member from a backup, or replace it");
     }
     struct etcd_member *list = xcalloc(m->count + 1, sizeof *list);
     for (size_t i = 0; i < m->count; i++) {

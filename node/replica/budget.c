@@ -129,8 +129,8 @@ static void own_done(struct kv_call *call)
                  (long long)b->command.revision);
     } else if (b->command.op == STORE_BUDGET_SET) {
         b->flags_set = true;
-        log_info("history budget: set for the cluster from this member's "
-                 "flags");
+        log_info("history budget: this member's flags have changed the setting "
+                 "for the whole cluster");
     }
 }
 

@@ -220,7 +220,8 @@ static enum status allocate_lock_file(const char *path, unsigned flags,
                  (flags & MDB_NOSUBDIR) != 0 ? "-lock" : "/lock.mdb");
     if (size < 0 || (size_t)size >= sizeof name) {
         return fault_set(reterr, ST_INVALID,
-                         "the path of the store's directory is too long");
+                         "the path of the store's directory is too long; use a "
+                         "shorter --data-dir");
     }
     const int fd = open(name, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0) {

@@ -25,7 +25,8 @@ static enum status name_all(struct names *n, const char *directory,
                               directory); /* the longest */
     if (size < 0 || (size_t)size >= sizeof n->lock) {
         return fault_set(reterr, ST_INVALID,
-                         "the path of the store's directory is too long");
+                         "the path of the store's directory is too long; use a "
+                         "shorter --data-dir");
     }
     (void)snprintf(n->making, sizeof n->making, "%s/" MAKING, directory);
     (void)snprintf(n->file, sizeof n->file, "%s/data.mdb", directory);

@@ -322,7 +322,8 @@ enum status import_rows_check_end(struct import_rows *r, struct fault *reterr)
             "missing; retry the transfer, or use another member");
     }
     if (st == ST_OK && !authors_are_complete(&r->authors)) {
-        return refuse(r, TREE_LEASES, "an author is missing", reterr);
+        return refuse(r, TREE_LEASES,
+                      "the record of a revision's author is missing", reterr);
     }
     for (int id = 0; id < TREES_COUNT && st == ST_OK; id++) {
         must(r->put[id] == r->given[id]);

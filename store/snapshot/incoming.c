@@ -17,7 +17,8 @@ enum status incoming_of(const char *store, const char *name,
     /* Room for the names of files too. */
     if (strlen(store) + strlen(name) + 33 > INCOMING_PATH_MAX) {
         return fault_set(reterr, ST_INVALID,
-                         "the path of the store's directory is too long");
+                         "the path of the store's directory is too long; use a "
+                         "shorter --data-dir");
     }
     (void)snprintf(ret->store, sizeof ret->store, "%s", store);
     (void)snprintf(ret->path, sizeof ret->path, "%.*s/%.32s",

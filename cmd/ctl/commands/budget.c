@@ -11,7 +11,8 @@
 
 const struct ctl_flag ctl_history_budget_flags[] = {
     {"min-age", 0, CTL_TIME, "0s",
-     "Keep history that is younger than this, even if writes are refused"},
+     "Never compact history younger than this, even if the store then fills "
+     "up"},
     {0},
 };
 
@@ -24,7 +25,8 @@ static struct kv_budget_change change_of(const struct args *a)
     } else if (a->words_count == 1 && strcmp(a->words[0], "off") == 0) {
         c.mode = KV_BUDGET_OFF;
     } else if (a->words_count > 0) {
-        ctl_fail(CTL_BAD_ARGS, "history-budget takes 'on', 'off' or nothing");
+        ctl_fail(CTL_BAD_ARGS,
+                 "history-budget takes 'on', 'off' or no argument");
     }
     c.min_age_s = (ms + 999) / 1000;
     if (ms < 0 || c.min_age_s > KV_BUDGET_AGE_MAX_S) {

@@ -23,7 +23,8 @@ const struct ctl_flag ctl_endpoint_flags[] = {
 const struct ctl_flag ctl_hashkv_flags[] = {
     {"cluster", 0, CTL_BOOL, "false",
      "Use all endpoints from the cluster's member list"},
-    {"rev", 0, CTL_INT, "0", "Hash up to this revision; 0 means the latest"},
+    {"rev", 0, CTL_INT, "0",
+     "Hash the keys up to this revision; 0 means the latest"},
     {0},
 };
 

@@ -21,7 +21,7 @@ const struct ctl_flag ctl_log_flags[] = {
     {"authors", 0, CTL_BOOL, "false",
      "Print when and by whom each change was made"},
     {"since", 0, CTL_TIME, "0s",
-     "Print only the changes of this last period, such as 1h"},
+     "Print only changes newer than this duration, such as 1h"},
     {0},
 };
 const struct ctl_flag ctl_diff_flags[] = {
@@ -73,8 +73,9 @@ struct history {
 static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
 {
     if (h->since_ns != 0 && r->n_extras < r->n_events) {
-        ctl_fail(CTL_ERROR, "the server does not record the times of changes, "
-                            "as only keelfs does: leave out --since");
+        ctl_fail(CTL_ERROR,
+                 "--since needs a keelfs server, and this server does not "
+                 "record the times of changes: leave out --since");
     }
     for (size_t i = 0; i < r->n_events; i++) {
         struct change c = {.event = r->events[i],

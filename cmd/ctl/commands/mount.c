@@ -46,10 +46,12 @@ const struct ctl_flag ctl_mount_flags[] = {
     {"log-file", 0, CTL_TEXT, "/dev/null",
      "Write the background process's log to this file"},
     {"pki-dir", 0, CTL_TEXT, "",
-     "Use and renew the certificates of 'join --mount-only'; omit ENDPOINTS"},
+     "Use and renew the certificates that 'keelfs join --mount-only' put in "
+     "this directory; ENDPOINTS is then omitted"},
     {"startup-timeout", 0, CTL_TIME, "30s",
      "Wait this long for the cluster before mounting fails"},
-    {"patience", 0, CTL_TIME, "30s", "Set --startup-timeout by its older name"},
+    {"patience", 0, CTL_TIME, "30s",
+     "Use --startup-timeout instead; this is its older name"},
     {0},
 };
 

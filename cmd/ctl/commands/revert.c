@@ -100,8 +100,8 @@ static struct version version_of(const Etcdserverpb__RangeResponse *r, size_t i)
     plan.has_records |= has_record;
     plan.lacks_records |= !has_record;
     if (plan.has_records && plan.lacks_records) {
-        ctl_fail(CTL_ERROR, "only some endpoints report the modes of files: "
-                            "upgrade the others, or leave them out");
+        ctl_fail(CTL_ERROR, "some endpoints do not report file modes: upgrade "
+                            "them, or remove them from --endpoints");
     }
     if (has_record) { /* a damaged one is empty, as on a mount */
         (void)fs_record_read(bytes_in(r->extras[i]->attrs), &v.record);
@@ -339,8 +339,9 @@ static void warn(void)
 {
     (void)fflush(stdout);
     if (plan.lacks_records && plan.created_count > 0) {
-        (void)fprintf(stderr, "Warning: this server stores no modes or owners: "
-                              "on a mount, recreated keys have the defaults\n");
+        (void)fprintf(
+            stderr, "Warning: this server stores no modes or owners, so "
+                    "recreated files get the mount's default mode and owner\n");
     }
     for (size_t i = 0; i < plan.directories_count; i++) {
         const struct directory *d = &plan.directories[i];

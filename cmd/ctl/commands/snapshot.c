@@ -24,7 +24,8 @@ const struct ctl_flag ctl_snapshot_save_flags[] = {
     {"force", 0, CTL_BOOL, "false",
      "Replace an existing file once the snapshot is complete"},
     {"compact", 0, CTL_BOOL, "false",
-     "Use a format about the size of the store, which etcd cannot restore"},
+     "Save in keelfs's own format, which is about as large as the store; etcd "
+     "cannot restore it"},
     {0},
 };
 
@@ -113,8 +114,9 @@ static enum status begin_file(struct save *s, struct fault *reterr)
     const int size = snprintf(part, sizeof part, "%s.part", s->path);
     if (size < 0 || (size_t)size >= sizeof part) {
         part[0] = '\0';
-        return fault_set(reterr, ST_INVALID,
-                         "the snapshot's file name is too long");
+        return fault_set(
+            reterr, ST_INVALID,
+            "the snapshot's file name is too long; give a shorter one");
     }
     s->fd = open(part, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (s->fd < 0) {

@@ -53,9 +53,10 @@ static int print_list(const struct args *a, const char *operation)
 
 const struct ctl_flag ctl_token_create_flags[] = {
     {"ttl", 0, CTL_TIME, "24h", "Let the token expire after this time"},
-    {"mount-only", 0, CTL_BOOL, "false", "Admit a mount, not a member"},
-    {"prefix", 0, CTL_TEXT, "", "Limit the mount to these keys"},
-    {"read-only", 0, CTL_BOOL, "false", "Limit the mount to reading"},
+    {"mount-only", 0, CTL_BOOL, "false",
+     "Admit a machine that only mounts, instead of a member"},
+    {"prefix", 0, CTL_TEXT, "", "Limit the mount to keys with this prefix"},
+    {"read-only", 0, CTL_BOOL, "false", "Give the mount read-only access"},
     {0},
 };
 
@@ -136,8 +137,8 @@ int ctl_machine_remove(const struct args *a)
     const struct buf *r = ask("machine-remove", &request);
     (void)printf("Machine %s removed\n%s", a->words[0],
                  fields_has(r, "kind", "member")
-                     ? "It has seen the CA's key: unless you trust it, run "
-                       "'keelfs ca rotate'.\n"
+                     ? "The removed machine has seen the CA's key: unless you "
+                       "trust it, run 'keelfs ca rotate'.\n"
                      : "");
     buf_fini(&request);
     return 0;
@@ -159,8 +160,9 @@ int ctl_cert_issue(const struct args *a)
     expect_words(a, 2);
     const char *user = a->words[0], *dir = a->words[1];
     if (!pki_is_name(user)) {
-        ctl_fail(CTL_BAD_ARGS, "a certificate's user has at most 64 letters, "
-                               "digits and characters of ._-@");
+        ctl_fail(CTL_BAD_ARGS,
+                 "the user name for a certificate must have at most 64 "
+                 "characters, each a letter, a digit or one of ._-@");
     }
     if (dir[0] == '\0' || !machine_is_empty(dir)) {
         ctl_fail(CTL_ERROR, "'%s' is not empty: give a new directory", dir);
@@ -187,9 +189,10 @@ int ctl_cert_issue(const struct args *a)
 /* --- the CA --- */
 
 const struct ctl_flag ctl_ca_rotate_flags[] = {
-    {"timeout", 0, CTL_TIME, "2m", "Wait this long for the machines"},
+    {"timeout", 0, CTL_TIME, "2m",
+     "Wait this long for all machines to switch to the new CA"},
     {"force", 0, CTL_BOOL, "false",
-     "Drop the old CA after the timeout, even if it is still in use"},
+     "Stop trusting the old CA after the timeout, even if it is still in use"},
     {0},
 };
 
@@ -239,8 +242,9 @@ int ctl_ca_rotate(const struct args *a)
     const struct buf *r = wait_for(&request, "machines", timeout_ms);
     print_pending(r);
     if (!fields_has(r, "retired", "true") && !args_bool(a, "force")) {
-        ctl_fail(CTL_ERROR, "the old CA is still trusted: run this command "
-                            "again when nothing uses it, or give --force");
+        ctl_fail(CTL_ERROR,
+                 "the old CA is still trusted: run this command again when no "
+                 "machine or client uses the old CA, or give --force");
     }
     fields_set(&request, "force", "true");
     r = wait_for(&request, "trusting", timeout_ms + BUSY_NS / 1000000);

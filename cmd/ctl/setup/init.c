@@ -19,7 +19,7 @@ const struct ctl_flag ctl_init_flags[] = {
      "Print this many tokens, one for each member"},
     {"ttl", 0, CTL_TIME, "24h", "Let the tokens expire after this time"},
     {"cert-lifetime", 0, CTL_TIME, "2160h",
-     "Issue machine certificates for this long"},
+     "Issue machine certificates that are valid for this long"},
     {0},
 };
 
@@ -55,8 +55,8 @@ static void detect_address(char ret[NI_MAXHOST])
     }
     freeifaddrs(all);
     if (count != 1) {
-        ctl_fail(CTL_BAD_ARGS, "cannot tell at which address the others reach "
-                               "this machine: give --address");
+        ctl_fail(CTL_BAD_ARGS, "cannot determine the address at which other "
+                               "machines reach this one: give --address");
     }
 }
 
@@ -151,8 +151,8 @@ int ctl_init(const struct args *a)
     if (a->words_count > 0 || args_int(a, "tokens") > TOKENS_MAX ||
         args_ms(a, "ttl") < 1000) {
         ctl_fail(CTL_BAD_ARGS,
-                 "init takes no arguments, at most %d --tokens, and a --ttl of "
-                 "at least 1s",
+                 "init takes no arguments; --tokens must be at most %d, and "
+                 "--ttl at least 1s",
                  TOKENS_MAX);
     }
     install_open(&i, a, true);

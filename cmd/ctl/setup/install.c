@@ -229,8 +229,8 @@ static void write_client_settings(const struct install *i)
 {
     const char *pki = i->machine.pki;
     struct buf text = {0};
-    buf_puts(&text, "# Defaults of keelfs commands, for those who can read "
-                    "this file.\n# For etcdctl: set -a; . THIS_FILE\n");
+    buf_puts(&text, "# Default flags of keelfs commands, for users who can "
+                    "read this file.\n# For etcdctl: set -a; . THIS_FILE\n");
     if (i->is_member) {
         add_url(&text, "ETCDCTL_ENDPOINTS", i->host, i->port);
     } else {
@@ -250,8 +250,10 @@ static void member_settings(const struct install *i, const struct buf *grant,
     const char *pki = i->machine.pki;
     char id[PKI_ID_SIZE];
     machine_id(pki, id);
-    buf_puts(text, "# Flags of 'keelfs server' (man keelfs-server). Restart it "
-                   "after a change.\n# /etc/default/keelfs overrides them.\n");
+    buf_puts(
+        text,
+        "# Flags of 'keelfs server' (man keelfs-server). Restart the server "
+        "after a change.\n# /etc/default/keelfs overrides these flags.\n");
     settings_add(text, "ETCD_NAME", fields_get(grant, "name"));
     settings_add(text, "ETCD_DATA_DIR", i->machine.data);
     settings_add(text, "KEELFS_MOUNT", i->mount);
@@ -275,7 +277,7 @@ static void member_settings(const struct install *i, const struct buf *grant,
     add_path(text, "ETCD_PEER_KEY_FILE", pki, PKI_KEY);
     add_path(text, "ETCD_PEER_TRUSTED_CA_FILE", pki, PKI_TRUSTED);
     settings_add(text, "ETCD_PEER_CLIENT_CERT_AUTH", "true");
-    buf_puts(text, "# Only members' certificates have this name. They may "
+    buf_puts(text, "# Only members' certificates have this name. Members may "
                    "connect from any address.\n");
     settings_add(text, "ETCD_PEER_CERT_ALLOWED_HOSTNAME", PKI_MEMBER_HOST);
     settings_add(text, "ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true");

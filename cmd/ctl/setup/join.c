@@ -23,7 +23,8 @@ const struct ctl_flag ctl_join_flags[] = {
     {"mount-only", 0, CTL_BOOL, "false",
      "Mount the cluster without becoming a member"},
     {"prefix", 0, CTL_TEXT, "",
-     "Mount these keys; default: all that the token allows"},
+     "Mount the keys with this prefix; default: all keys that the token "
+     "allows"},
     {"read-only", 0, CTL_BOOL, "false", "Mount without the right to write"},
     {"timeout", 0, CTL_TIME, "2m",
      "Retry this long while the cluster is not ready"},
@@ -36,8 +37,9 @@ static struct pki_token read_token(const struct args *a)
     struct pki_token token;
     struct buf text = {0};
     if (a->words_count != (path[0] != '\0' ? 1 : 2)) {
-        ctl_fail(CTL_BAD_ARGS, "give ADDRESS, and TOKEN, - for standard input, "
-                               "or --token-file");
+        ctl_fail(CTL_BAD_ARGS,
+                 "give ADDRESS and TOKEN; to read the token from elsewhere, "
+                 "write - (standard input) or use --token-file");
     }
     path = path[0] != '\0' ? path : a->words[1];
     if (a->words_count == 2 && strcmp(path, "-") != 0) {
@@ -149,8 +151,8 @@ static void check_grant(const struct install *i, const struct buf *grant)
     pki_write_address(i->host, i->port + 1, &url);
     if (i->is_member && !fields_has(grant, "url", fields_text(&url))) {
         ctl_fail(CTL_ERROR,
-                 "this token has registered the peer URL %s: give that "
-                 "--address and --port, or use a new token",
+                 "this token was already used with the peer URL %s: give the "
+                 "same --address and --port, or use a new token",
                  fields_get(grant, "url"));
     }
     buf_fini(&url);

@@ -193,8 +193,8 @@ int ctl_leave(const struct args *a)
     }
     delete_files(&m);
     (void)printf("This machine has left the cluster.\n%s",
-                 m.is_member ? "It has seen the CA's key: unless you trust it, "
-                               "run 'keelfs ca rotate' on a member.\n"
+                 m.is_member ? "This machine has seen the CA's key: unless you "
+                               "trust it, run 'keelfs ca rotate' on a member.\n"
                              : "");
     buf_fini(&settings);
     return 0;

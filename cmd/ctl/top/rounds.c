@@ -149,7 +149,7 @@ static void status_ended(struct channel_call *call)
     p->seen.status = session_unpack(&etcdserverpb__status_response__descriptor,
                                     buf_bytes(&call->reply));
     if (p->seen.status == NULL) {
-        finish(p, "cannot decode the response");
+        finish(p, "cannot decode the server's response");
         return;
     }
     if (p->seen.member != p->seen.status->header->member_id) {

@@ -16,17 +16,17 @@
 const struct ctl_flag ctl_top_flags[] = {
     {"interval", 'i', CTL_TIME, "2s", "Wait this long between reports"},
     {"count", 'n', CTL_COUNT, "0",
-     "Exit after this many reports; with 0, run until q or Ctrl-C on a "
-     "terminal, and print one report otherwise"},
+     "Exit after this many reports. With 0, top runs until q or Ctrl-C on a "
+     "terminal, and prints one report if the output is not a terminal"},
     {"once", 0, CTL_BOOL, "false", "Print one report and exit"},
     {"prefixes", 0, CTL_COUNT, "10",
-     "Show this many of the busiest prefixes, which requires permission to "
-     "watch all keys; 0 disables the watch"},
+     "Show this many of the busiest prefixes, or none with 0; requires "
+     "permission to watch all keys"},
     {0},
 };
 
-#define ANSWER_MS_MAX 1000 /* for those who are late */
-#define PREFIXES_MAX  1000
+#define ANSWER_MS_MAX  1000 /* for those who are late */
+#define PREFIXES_MAX   1000
 #define NAME_WIDTH_MIN 10
 
 /* The busiest prefixes of one report. */

@@ -73,8 +73,9 @@ static enum status describe(struct operation *op, const struct buf *token)
     }
     if (!pki_is_name(fields_get(&op->request, "name")) ||
         !pki_is_public_key(op->key)) {
-        return fault_set(&op->why, ST_INVALID,
-                         "a machine needs a valid name and a P-256 key");
+        return fault_set(
+            &op->why, ST_INVALID,
+            "the machine's name is not valid, or its key is not a P-256 key");
     }
     fields_set(&op->machine, "name", fields_get(&op->request, "name"));
     fields_set(&op->machine, "key", op->key);
@@ -287,7 +288,9 @@ enum status operation_token_create(struct agent *a, struct operation *op)
                          : ST_INVALID;
     if (ids.size >= (size_t)TOKENS_MAX * PKI_ID_SIZE) {
         st = fault_set(&op->why, ST_INVALID,
-                       "there are %d unused tokens: revoke some", TOKENS_MAX);
+                       "there are %d unused tokens: revoke some with 'keelfs "
+                       "token revoke'",
+                       TOKENS_MAX);
     }
     for (size_t i = 0; i < count_of(copied); i++) {
         fields_set(&record, copied[i], fields_get(&op->request, copied[i]));

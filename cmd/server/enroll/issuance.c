@@ -65,7 +65,8 @@ enum status operation_renew(struct agent *a, struct operation *op)
     const int64_t generation = pki_ca_generation(a->ca);
     if (fields_has(&op->machine, "kind", "member")) {
         return fault_set(&op->why, ST_INVALID,
-                         "a member renews its certificate itself");
+                         "only mounts can request a renewal: a member renews "
+                         "its certificate itself");
     }
     const enum status st = issuance_equip(a, op, id);
     if (st != ST_OK || !fields_has(&op->response, PKI_CERT, "") ||

@@ -91,7 +91,7 @@ static enum status admit(struct agent *a, struct operation *op,
     struct registry_status now;
     if (row->access == LOCAL && !is_local) {
         return fault_set(&op->why, ST_DENIED,
-                         "only root on this member may do that");
+                         "only root on this member may run this command");
     }
     enum status st = registry_status(a->registry, &now);
     if (st == ST_OK && row->needs_quorum) {
@@ -118,7 +118,7 @@ enum status operation_run(struct agent *a, struct operation *op)
             return st == ST_OK ? rows[i].run(a, op) : st;
         }
     }
-    return fault_set(&op->why, ST_INVALID,
-                     "this is the enrollment port, and it has no such "
-                     "operation");
+    return fault_set(
+        &op->why, ST_INVALID,
+        "unknown operation: this is the enrollment port, not the client port");
 }

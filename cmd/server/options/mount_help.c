@@ -11,19 +11,20 @@ static const struct {
     {"prefix=PREFIX",
      "Mount the keys with this prefix, which must end with a slash; default /"},
     {"consistency=linearizable|available|serializable",
-     "Make reads reflect every acknowledged write (linearizable, the default); "
-     "do the same, but serve the last known state without a quorum "
-     "(available); or always read the local replica (serializable)"},
+     "Choose what reads return. With linearizable (the default), they reflect "
+     "every acknowledged write. With available, they also fall back to the "
+     "last known state if there is no quorum. With serializable, they always "
+     "use the local replica"},
     {"cache_dir=DIR",
-     "Keep every value in this directory, and mount from it when no member "
-     "answers; implies consistency=available (on remote mounts)"},
-    {"cache_max=SIZE",
-     "Limit the keys and values that are kept for consistency=available or "
-     "cache_dir; default 256M (on remote mounts)"},
+     "Cache a remote mount's values in this directory, so that it can start "
+     "while no member responds; implies consistency=available"},
+    {"cache_max=SIZE", "Limit the size of the cache that a remote mount keeps "
+                       "for consistency=available or cache_dir; default 256M"},
     {"events=auto|write|rename|off",
-     "Report remote changes to inotify as they happened (auto, the default), "
-     "never as a rename (write), as a rename over the file (rename), or not at "
-     "all (off)"},
+     "Choose the inotify events for remote changes. auto (the default) reports "
+     "them like local changes, write reports a rename as a new file and a "
+     "removal, rename reports each new value as a rename, and off reports "
+     "nothing"},
     {"fmode=MODE",
      "Set the mode of files that have no stored mode; default 0644"},
     {"dmode=MODE",
@@ -36,7 +37,7 @@ static const struct {
      "Limit the time that a system call waits for the cluster; default 5s"},
     {"publish_idle=DURATION",
      "Commit an open file's buffered writes after this time without a write; 0 "
-     "disables it; default 1s"},
+     "disables this timer; default 1s"},
     {"publish_max=DURATION", "Commit buffered writes after this time, even if "
                              "writing continues; default 10s"},
     {"xattrs=shown|hidden",
@@ -48,19 +49,21 @@ static const struct {
      "its children before another process can acquire the lock"},
     {"links=none|copy",
      "Refuse hard links (the default), or make link() copy the file"},
-    {"data=direct|pages", "Give readers whole values (the default), or use the "
-                          "page cache, which allows shared mappings"},
+    {"data=direct|pages",
+     "Bypass the page cache, so that readers always see whole values (the "
+     "default), or use it, which allows read-only shared mappings"},
     {"keys=full|plain", "Store directories and temporary files as keys (the "
-                        "default), or keep them on this mount"},
+                        "default), or keep them in this mount's memory"},
     {"temp_names=PATTERNS",
-     "Treat names that match these patterns as temporary with keys=plain; "
-     "separate patterns with ':', and begin with '+' to keep the default ones"},
+     "Set the name patterns of temporary files for keys=plain, separated by "
+     "':'; a leading '+' adds them to the default patterns"},
     {"temp_max=SIZE", "Limit the memory for temporary files and directories "
                       "with keys=plain; default 64M"},
-    {"user=NAME", "Access the store as this user (on a member's own mounts)"},
+    {"user=NAME",
+     "Access the store with this user's roles; not available on remote mounts"},
     {"usermap=FILE",
      "Map local users to users of the store, with one 'LOCALUSER STOREUSER' "
-     "per line (on a member's own mounts)"},
+     "per line; not available on remote mounts"},
     {"ro", "Refuse writes"},
     {"rw", "Allow writes (the default)"},
     {"allow_other",

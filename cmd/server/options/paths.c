@@ -38,7 +38,9 @@ enum status paths_resolve(const char *path, char *ret, size_t size,
                           struct fault *reterr)
 {
     if (path[0] == '\0') {
-        return fault_set(reterr, ST_NOT_FOUND, "a path is empty");
+        return fault_set(
+            reterr, ST_NOT_FOUND,
+            "a directory or file flag has an empty path: give a path");
     }
     char *beginning = strdup(path);
     must(beginning != NULL);

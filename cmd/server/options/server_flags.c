@@ -37,15 +37,16 @@ const struct flag server_flags[] = {
          "options\""),
     USED(COUNT, "max-value-bytes", "67108864", "",
          "Limit the size of a file written through a mount"),
-    USED(CHOICE, "history-budget", "auto", "auto on off",
-         "Compact the oldest history before it fills the quota, on the whole "
-         "cluster; auto keeps the current setting, which is on in a new "
-         "cluster without --auto-compaction-retention"),
+    USED(
+        CHOICE, "history-budget", "auto", "auto on off",
+        "Compact the oldest history before it fills the quota. The setting "
+        "applies to the whole cluster, and auto leaves it unchanged. A new "
+        "cluster starts with it on, unless --auto-compaction-retention is set"),
     USED(DURATION, "history-min-age", "0s", "",
-         "Make the history budget retain history at least this long on the "
-         "whole cluster, even if writes are refused"),
+         "Protect history younger than this from --history-budget, even if the "
+         "store then fills up; applies to the whole cluster"),
     USED(TEXT, "backup-dir", "", "",
-         "Save verified compact snapshots into this directory on a schedule"),
+         "Save a verified backup in this directory every --backup-interval"),
     USED(DURATION, "backup-interval", "1h", "",
          "Wait this long between backups"),
     USED(COUNT, "backup-keep", "24", "",
@@ -53,9 +54,10 @@ const struct flag server_flags[] = {
     USED(COUNT, "loop-spin", "50", "",
          "Poll for work for this many microseconds before sleeping; use 0 if "
          "cores are scarce"),
-    USED(TEXT, "pki-dir", "", "",
-         "Renew the certificates in this directory, which 'keelfs init' or "
-         "'join' created, and enroll machines on the port after the peer port"),
+    USED(
+        TEXT, "pki-dir", "", "",
+        "Use and renew the certificates that 'keelfs init' or 'join' put in "
+        "this directory. New machines can then join on the peer port plus one"),
     USED(DURATION, "cert-lifetime", "2160h", "",
          "Issue machine certificates that are valid for this long"),
 #undef GROUP
@@ -135,8 +137,8 @@ const struct flag server_flags[] = {
     MOOT(DURATION, "raft-write-timeout", "5s", "", OWN_LIMITS,
          "Set the write timeout of peer connections"),
     USED(GATES, "feature-gates", "", "",
-         "Set feature gates, as Name=true,...; each gate is named beside its "
-         "flag below"),
+         "Set feature gates, as Name=true,...; the flags below name their "
+         "equivalent gates"),
 #undef GROUP
 
 #define GROUP "Clustering"
@@ -147,11 +149,12 @@ const struct flag server_flags[] = {
     USED(CHOICE, "initial-cluster-state", "new", "new existing",
          "Create a new cluster or join an existing one at the first start"),
     USED(TEXT, "initial-cluster-token", "etcd-cluster", "",
-         "Distinguish this cluster from others with the same members"),
+         "Set a unique token that distinguishes this cluster from others with "
+         "the same member list"),
     USED(URLS, "advertise-client-urls", "http://localhost:2379", "",
          "Advertise these URLs to clients"),
     REFUSED(TEXT, "discovery", "", "", NO_DISCOVERY,
-            "Use this v2 discovery service"),
+            "Find the other members through this etcd v2 discovery URL"),
     REFUSED(TEXT, "discovery-token", "", "", NO_DISCOVERY,
             "Set the token of the cluster to discover"),
     REFUSED(TEXT, "discovery-endpoints", "", "", NO_DISCOVERY,
@@ -192,8 +195,8 @@ const struct flag server_flags[] = {
          "has no effect: pre-vote is always enabled",
          "Run Raft's pre-vote phase before an election"),
     USED(TEXT, "auto-compaction-retention", "0", "",
-         "Compact automatically, retaining this duration or number of "
-         "revisions; 0 sets no such limit"),
+         "Compact automatically, keeping the history of this duration or this "
+         "many revisions; 0 turns this compaction off"),
     USED(CHOICE, "auto-compaction-mode", "periodic", "periodic revision",
          "Interpret --auto-compaction-retention as a duration or as revisions"),
     MOOT(CHOICE, "v2-deprecation", "write-only",
@@ -209,11 +212,11 @@ const struct flag server_flags[] = {
     USED(TEXT, "key-file", "", "",
          "Read the private key of --cert-file from this file"),
     USED(BOOL, "client-cert-auth", "false", "",
-         "Require client certificates; the common name is the user unless the "
-         "client logs in"),
+         "Require client certificates, and use their common name as the user "
+         "name unless the client logs in"),
     USED(TEXT, "client-cert-file", "", "",
-         "Present this certificate instead of --cert-file to other members' "
-         "client ports (InitialCorruptCheck)"),
+         "Present this certificate instead of --cert-file when the initial "
+         "corruption check connects to other members"),
     USED(TEXT, "client-key-file", "", "",
          "Read the private key of --client-cert-file from this file"),
     USED(TEXT, "client-crl-file", "", "",
@@ -224,13 +227,13 @@ const struct flag server_flags[] = {
          "Accept only client certificates for these host names or addresses"),
     USED(TEXT, "trusted-ca-file", "", "",
          "Require client certificates and verify them with this CA bundle; "
-         "--client-cert-auth alone uses the system's CAs"),
+         "without this flag, --client-cert-auth uses the system's CAs"),
     USED(BOOL, "auto-tls", "false", "",
          "Generate a self-signed certificate for client connections if "
          "--cert-file is not set"),
     USED(TEXT, "peer-cert-file", "", "",
-         "Present this certificate to peers, on https:// URLs and when "
-         "connecting"),
+         "Present this certificate to other members on incoming and outgoing "
+         "TLS connections"),
     USED(TEXT, "peer-key-file", "", "",
          "Read the private key of --peer-cert-file from this file"),
     USED(BOOL, "peer-client-cert-auth", "false", "",
@@ -319,10 +322,11 @@ const struct flag server_flags[] = {
          "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": "
          "false, \"compress\": false}",
          "",
-         "Configure log rotation: size limit in MB, and the age in days and "
-         "number of old files to keep"),
+         "Configure log rotation with JSON: maxsize limits a file (MB), maxage "
+         "limits the age of old files (days), and maxbackups their number"),
     USED(DURATION, "warning-unary-request-duration", "300ms", "",
-         "Log requests that take longer than this, at most one per second"),
+         "Log requests that take longer than this; at most one is logged per "
+         "second"),
 #undef GROUP
 
 #define GROUP "Checks and tuning"
@@ -346,7 +350,7 @@ const struct flag server_flags[] = {
     MOOT(GATE, "txn-mode-write-with-shared-buffer", "true",
          "TxnModeWriteWithSharedBuffer",
          "has no effect: the store is not bbolt",
-         "Share a buffer between reads and writes"),
+         "Share one buffer between read and write transactions"),
     LATER(GATE, "set-member-local-addr", "false", "SetMemberLocalAddr",
           "has no effect: the routing table selects the source address",
           "Connect to peers from the advertised address"),
@@ -357,9 +361,9 @@ const struct flag server_flags[] = {
          "has no effect: requests are not queued behind others",
          "Prioritize urgent requests"),
     USED(GATE, "read-leases", "false", "ReadLeases",
-         "Let followers serve linearizable reads locally, while writes wait "
-         "for them; relies on clocks (see docs/CONSISTENCY.md) and takes "
-         "effect once every member enables it"),
+         "Let followers serve linearizable reads without asking the leader; "
+         "writes then wait for those followers. Set it on every member. It "
+         "relies on clocks (see docs/CONSISTENCY.md)"),
     USED(DURATION, "corrupt-check-time", "0s", "",
          "Compare the members' KV hashes at this interval (at least 1m) as "
          "well as after compactions; 0 disables the periodic check"),
@@ -394,9 +398,9 @@ const struct flag server_flags[] = {
 
 #define GROUP "Unsafe"
     USED(BOOL, "force-new-cluster", "false", "",
-         "Continue as a single-node cluster with this member's data; refused "
-         "while enough other members respond to form a quorum, and ignored by "
-         "a reload"),
+         "Start a single-node cluster from this member's data. The flag is "
+         "refused if enough members respond to form a quorum, and ignored "
+         "during a reload"),
     MOOT(BOOL, "unsafe-no-fsync", "false", "",
          "has no effect: acknowledged writes are always synced to disk",
          "Skip syncing the WAL to disk"),

@@ -417,8 +417,8 @@ static enum status advertised_from(const struct flags *f,
     while ((url = flag_value_part(&urls, &size)) != NULL) {
         if (!is_destination(url, size) && f->file != NULL) {
             note(o,
-                 "advertising %s to clients, which cannot connect to it: set "
-                 "advertise-client-urls",
+                 "advertising %s to clients, but they cannot connect to that "
+                 "address: set advertise-client-urls",
                  o->advertise_client_urls);
             return ST_OK; /* as etcd, with a file */
         }

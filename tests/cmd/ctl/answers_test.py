@@ -120,7 +120,7 @@ def a_lock_is_nobodys_whose_revision_is_not_known(base):
     """Whoever waits before us could not be found."""
     server = Mock({"LeaseGrant": message((2, 9), (3, 60)), "LeaseKeepAlive": message((2, 9), (3, 60))})
     done = run("--endpoints", server.endpoint, "lock", "l", "echo", "mine")
-    expect_equal((done.returncode, done.stdout, done.stderr), (1, "", "Error: the response has no revision\n"))
+    expect_equal((done.returncode, done.stdout, done.stderr), (1, "", "Error: the server's response has no revision\n"))
     server.close()
 
 
