@@ -214,38 +214,50 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
     }
 }
 
-/* A directory keeps its mtime when it moves. One that is removed before a stat
- * has fetched its times shows this estimate. By event: the mtime of a directory
- * whose marker it moves, or 0. */
-static int64_t *moved_times(struct mirror *m, const struct kv_event *events,
-                            size_t count)
+/* What a directory keeps when its marker moves; 0: nothing. One that is removed
+ * before a stat has fetched its times shows this estimate. */
+struct moved_group {
+    int64_t mtime_ns;
+    uint64_t ino;
+};
+
+/* By event, before the revision is applied. */
+static struct moved_group *
+moved_groups(struct mirror *m, const struct kv_event *events, size_t count)
 {
-    int64_t *times = xcalloc(count + 1, sizeof *times);
+    struct moved_group *all = xcalloc(count, sizeof *all);
     for (size_t i = 0; i < count && !m->plain; i++) {
         const struct kv_event *e = &events[i];
+        if (!is_marker(e->moved_from) || !is_marker(e->item.key)) {
+            continue;
+        }
         const struct mirror_group *g =
-            is_marker(e->moved_from) && is_marker(e->item.key)
-                ? mirror_group_find(&m->keys, e->moved_from)
-                : NULL;
-        if (g != NULL) {
-            times[i] = g->written_ns != 0 ? g->written_ns : g->mtime_ns;
+            mirror_group_find(&m->keys, e->moved_from);
+        const struct mirror_entry *marker =
+            mirror_find(&m->keys, e->moved_from);
+        /* A marker that leaves its directory behind gets another number. */
+        if (g != NULL && marker != NULL && marker->ino == e->item.ino) {
+            all[i].mtime_ns = g->written_ns != 0 ? g->written_ns : g->mtime_ns;
+            all[i].ino = g->ino;
         }
     }
-    return times;
+    return all;
 }
 
-static void keep_moved_times(struct mirror *m, const struct kv_event *events,
-                             size_t count, int64_t *times)
+static void finish_moved_groups(struct mirror *m, const struct kv_event *events,
+                                size_t count, struct moved_group *all)
 {
     for (size_t i = 0; i < count; i++) {
         struct mirror_group *g =
-            times[i] != 0 ? mirror_group_find(&m->keys, events[i].item.key)
-                          : NULL;
+            all[i].mtime_ns != 0
+                ? mirror_group_find(&m->keys, events[i].item.key)
+                : NULL;
         if (g != NULL) {
-            g->written_ns = times[i];
+            g->written_ns = all[i].mtime_ns;
+            g->ino = all[i].ino;
         }
     }
-    free(times);
+    free(all);
 }
 
 /* All events of one revision. */
@@ -258,7 +270,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
     struct buf unused = {0};
     size_t told_count = 0;
     const size_t events_count = count;
-    int64_t *times = moved_times(m, events, count);
+    struct moved_group *moved = moved_groups(m, events, count);
     m->keys.revision = revision;
     for (size_t i = 0; i < count; i++) {
         if (events[i].type == KV_EVENT_PUT && m->witness.revision != revision) {
@@ -301,7 +313,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
             told_count++;
         }
     }
-    keep_moved_times(m, events, events_count, times);
+    finish_moved_groups(m, events, events_count, moved);
     m->revision = revision;
     m->header.revision = revision;
     m->same_until = m->asked_revision = 0;

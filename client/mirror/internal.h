@@ -42,6 +42,7 @@ struct mirror_group {
     int64_t mtime_ns, written_ns, changed_ns;
     int64_t revision; /* of the last event that may have changed them */
     bool exact;       /* the server has been asked since */
+    uint64_t ino;     /* see number_groups(); 0: its marker's, or none */
     size_t size;
     uint8_t name[];
 };

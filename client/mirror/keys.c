@@ -224,6 +224,26 @@ static struct mirror_entry *entry_new(struct mirror_keys *k, struct bytes key)
     return e;
 }
 
+/* Events do not carry the store's number of a directory without a marker. Each
+ * of the `made` new ones above the key gets a number here, which it keeps when
+ * a marker comes or goes. A load gives the same numbers every time. */
+static void number_groups(struct mirror_keys *k, const struct kv_item *item,
+                          uint32_t made)
+{
+    const uint64_t seed = k->loads ? UINT64_MAX : (uint64_t)item->mod_revision;
+    const struct bytes key = item->key;
+    for (size_t size = key.size; size > 0 && made > 0; size--) {
+        const struct bytes name = {key.data, size};
+        struct mirror_group *g =
+            key.data[size - 1] == '/' ? mirror_group_find(k, name) : NULL;
+        if (g != NULL) {
+            g->ino =
+                size == key.size ? item->ino : hash_bytes(name, seed) >> 12;
+            made--;
+        }
+    }
+}
+
 uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
                     int64_t now_ns, bool same_bytes, struct mirror_entry **ret)
 {
@@ -234,6 +254,10 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
         e = entry_new(k, item->key);
     }
     if (item->ino != 0) { /* the store knows better */
+        /* Another marker in the place of one brings its number too. */
+        const bool replaced = e->ino != 0 && e->ino != item->ino &&
+                              mirror_group_find(k, item->key) != NULL;
+        number_groups(k, item, replaced ? 1 : made);
         e->mtime_ns = item->mtime_ns;
         e->written_ns = item->written_ns;
         e->changed_ns = item->changed_ns;
@@ -321,7 +345,9 @@ static struct kv_item item_of_group(const struct mirror_keys *k,
     return (struct kv_item){
         .key = name,
         .group = true,
-        .ino = marker == NULL ? 0 : marker->ino, /* the directory's */
+        .ino = g != NULL && g->ino != 0 ? g->ino
+               : marker != NULL         ? marker->ino
+                                        : 0,
         .mtime_ns = g == NULL ? 0 : g->mtime_ns,
         .written_ns = g == NULL ? 0 : g->written_ns,
         .changed_ns = g == NULL ? 0 : g->changed_ns,
