@@ -16,7 +16,7 @@ double fs_cache_s(const struct fs *fs)
 {
     /* What is cached is brought up to date by replaying changes; how many links
      * there are is no change, nor is who may know. */
-    return fs->options.consistency == FS_SERIALIZABLE && fs->replay != NULL &&
+    return fs->options.consistency == FS_SERIALIZABLE && fs_replays(fs) &&
                    !fs->options.copies_links && fs->users == NULL
                ? FS_CACHE_S
                : 0.0;

@@ -178,11 +178,17 @@ struct fs {
     struct fs_feed *feed;
     struct fs_linger *linger;
     struct fs_orphans *orphans; /* fs/file/orphans.h; NULL until needed */
-    struct fs_replay *replay;   /* NULL when there is none */
+    struct fs_replay *replay;   /* NULL: no workers; see fs_replays() */
     size_t ops_max; /* queued replays; FS_OPS_MAX outside of tests */
     struct fs_helpers *helpers; /* threads that do it; NULL: none */
     uint32_t renames_parked;    /* across directories */
 };
+
+/* Whether changes are replayed. With events=off a worker only polls, once. */
+static inline bool fs_replays(const struct fs *fs)
+{
+    return fs->replay != NULL && fs->options.events != FS_EVENTS_OFF;
+}
 
 /* What a read of that size at that offset gets. */
 static inline struct bytes fs_slice(struct bytes b, uint64_t offset,

@@ -88,14 +88,12 @@ static enum status start_worker(struct fs_helpers *all, struct fs_worker *w,
     return ST_OK;
 }
 
-enum status fs_helpers_start(struct fs *fs, struct fault *reterr)
+static enum status start_all(struct fs *fs, struct fault *reterr)
 {
-    if (fs->options.events == FS_EVENTS_OFF) {
-        return ST_OK;
-    }
+    const bool only_polls = fs->options.events == FS_EVENTS_OFF;
     struct fs_helpers *all = xcalloc(1, sizeof *all);
     all->crew.perform = perform;
-    all->crew.look = begin_look;
+    all->crew.look = only_polls ? NULL : begin_look;
     all->results[0] = all->results[1] = -1;
     fs_replay_begin(fs, &all->crew);
     all->replay = fs->replay;
@@ -109,19 +107,32 @@ enum status fs_helpers_start(struct fs *fs, struct fault *reterr)
         return fault_sys(reterr, errno,
                          "cannot create a pipe for inotify events");
     }
-    for (size_t i = 0; i < FS_HELPERS; i++) {
+    for (size_t i = 0; i < (only_polls ? 1 : FS_HELPERS); i++) {
         const enum status st = start_worker(all, &all->workers[i], reterr);
         if (st != ST_OK) {
             return st;
         }
     }
-    const enum status st = start_worker(all, &all->looker, reterr);
+    const enum status st =
+        only_polls ? ST_OK : start_worker(all, &all->looker, reterr);
     if (st != ST_OK) {
         return st;
     }
     if (fcntl(all->results[0], F_SETFL, O_NONBLOCK) != 0) {
         return fault_sys(reterr, errno,
                          "cannot set up a pipe for inotify events");
+    }
+    return ST_OK;
+}
+
+enum status fs_helpers_start(struct fs *fs, struct fault *reterr)
+{
+    if (fs->options.events != FS_EVENTS_OFF) {
+        return start_all(fs, reterr);
+    }
+    /* Such a mount also works where threads cannot unshare descriptors. */
+    if (start_all(fs, NULL) != ST_OK) {
+        fs_helpers_stop(fs);
     }
     return ST_OK;
 }

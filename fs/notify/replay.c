@@ -108,7 +108,7 @@ static struct fs_op *op_alloc(void)
 struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
                         bool value, struct fs_node *node)
 {
-    if (fs->replay == NULL) {
+    if (!fs_replays(fs)) {
         return NULL;
     }
     struct fs_op *op = op_alloc();
@@ -130,7 +130,7 @@ struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
                              struct bytes from, struct bytes to, bool value,
                              struct fs_node *node, struct fs_node *replaced)
 {
-    if (fs->replay == NULL) {
+    if (!fs_replays(fs)) {
         return NULL;
     }
     const bool exchange = type == FS_OP_EXCHANGE;
@@ -435,8 +435,7 @@ static void add_notice(struct fs *fs, struct fs_op *op)
 void fs_replay_lost(struct fs *fs, struct fs_node *directory)
 {
     static const enum fs_op_type types[] = {FS_OP_CREATE, FS_OP_UNLINK};
-    if (fs->replay == NULL || !is_seen(fs, directory) ||
-        directory->events_lost) {
+    if (!fs_replays(fs) || !is_seen(fs, directory) || directory->events_lost) {
         return;
     }
     struct fs_node *notice = fs_node_ghost(fs, false);
@@ -759,7 +758,7 @@ void fs_ops_carry(struct fs_carry *c)
         }
     }
     for (size_t i = 0; c->loads && i < count; i++) {
-        if (fs->replay == NULL || !reader_ok(&c->from)) {
+        if (!fs_replays(fs) || !reader_ok(&c->from)) {
             fs_op_free(fs, all[i]);
             continue;
         }

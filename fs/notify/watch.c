@@ -62,7 +62,7 @@ static void replay(struct told *t, struct fs_op *op)
 static bool is_value(struct told *t, struct bytes key)
 {
     struct buf below = {.size = 0};
-    if (t->fs->replay == NULL || fs_key_is_marker(key)) {
+    if (!fs_replays(t->fs) || fs_key_is_marker(key)) {
         return false;
     }
     buf_append(&below, key);
@@ -114,7 +114,7 @@ static void replay_own_value(struct told *t, enum fs_op_type type,
 {
     const struct bytes name = {group.data, group.size - 1};
     struct kv_item item;
-    if (t->fs->replay == NULL || name.size == 0 ||
+    if (!fs_replays(t->fs) || name.size == 0 ||
         !kv_peek(t->fs->kv, name, &item)) {
         return;
     }
@@ -377,7 +377,7 @@ static void directory_moves(struct told *t)
         }
         fs_nodes_move_below(fs, t->from, t->to);
     }
-    if (!t->own && fs->replay != NULL) {
+    if (!t->own && fs_replays(fs)) {
         replay_directory_move(t, there);
     }
     /* After the replay, which may have made the inode. */
@@ -824,7 +824,7 @@ static struct fs_op *op_on(struct fs *fs, enum fs_op_type type,
                            struct fs_node *n)
 {
     struct buf below = {.size = 0};
-    if (fs->replay == NULL || n->life == FS_GONE) {
+    if (!fs_replays(fs) || n->life == FS_GONE) {
         return NULL;
     }
     buf_append(&below, fs_node_key(n));

@@ -359,7 +359,11 @@ def who_passes_through_execve_holds_no_directory(base):
 @test()
 def no_poll_waits_for_the_node(base):
     """Who polls holds its epoll meanwhile, and the node may be waiting for that in /proc."""
-    node = rig.Node(base=base)
+    for events in "auto", "off":
+        check_first_poll(rig.Node(base=f"{base}/{events}", mount_options=f"events={events}"))
+
+
+def check_first_poll(node):
     try:
         node.start()
         calls.put(node.mounts[0] + "/f", b"1")
