@@ -399,7 +399,8 @@ static void take_times(struct mirror *m, struct bytes name,
         return;
     }
     g->exact = true;
-    if (item != NULL && item->mtime_ns != 0) {
+    /* A group that was deleted since has no number, and only a rough time. */
+    if (item != NULL && item->mtime_ns != 0 && item->ino != 0) {
         g->mtime_ns = item->mtime_ns;
         g->written_ns = item->written_ns;
         g->changed_ns = item->changed_ns;

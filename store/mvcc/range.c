@@ -2,6 +2,7 @@
  * at the next '/'. */
 
 #include "lib/kv/prefix.h"
+#include "store/budget.h"
 #include "store/large/chunks.h"
 #include "store/mvcc/sort.h"
 #include "store/mvcc/steps.h"
@@ -75,6 +76,7 @@ struct ranging {
     uint64_t bytes;    /* of keys and values gathered */
     struct bytes next; /* where a slice ended */
     uint64_t value_offset;
+    int64_t revision_ns; /* its commit time; 0: not looked up */
     struct fault *reterr;
 };
 
@@ -150,10 +152,15 @@ static enum status found_group(struct ranging *r, struct bytes name,
         }
         marker.attrs = found ? marker.attrs : BYTES_NONE;
     }
+    /* The index has no history.  The revision's time is the latest that a
+     * group deleted since can have had. */
+    if (!g->live && !r->at_newest && r->revision_ns == 0) {
+        r->revision_ns = store_revision_time_ns(r->store, r->revision);
+    }
     *gather_add(r->store, &r->gather) = (struct kv_item){
         .key = r->copy ? arena_copy(r->gather.arena, name) : name,
         .ino = g->live ? g->ino : 0,
-        .mtime_ns = g->live ? g->mtime_ns : 0,
+        .mtime_ns = g->live ? g->mtime_ns : r->revision_ns,
         .written_ns = g->live ? g->written_ns : 0,
         .changed_ns = g->live ? g->changed_ns : 0,
         .attrs =

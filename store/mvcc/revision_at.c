@@ -13,10 +13,10 @@ static enum status time_of(const struct store *s, int64_t revision,
     struct changes changes;
     int64_t next;
     arena_clear(a);
-    const enum status st =
-        changes_read(s, revision, revision,
-                     (struct changes_bounds){.seen_max = 1, .bytes_max = 1}, a,
-                     &changes, &next, reterr);
+    const enum status st = changes_read(
+        s, revision, revision,
+        (struct changes_bounds){.cuts = true, .seen_max = 1, .bytes_max = 1}, a,
+        &changes, &next, reterr);
     *ret = st == ST_OK && changes.count > 0 ? changes.list[0].version.mtime_ns
                                             : INT64_MIN;
     return st;

@@ -87,6 +87,11 @@ static bool is_full(const struct reading *r)
            r->to->bytes >= r->bounds.bytes_max;
 }
 
+static bool ends_before(const struct reading *r, int64_t revision)
+{
+    return (revision >= r->next || r->bounds.cuts) && is_full(r);
+}
+
 static bool is_wanted(struct reading *r, struct bytes key)
 {
     r->to->seen++;
@@ -143,7 +148,7 @@ static enum status read_row(struct reading *r, const struct row *row,
         if (revision < from) {
             continue;
         }
-        if (revision > last || (revision >= r->next && is_full(r))) {
+        if (revision > last || ends_before(r, revision)) {
             /* Nothing before it was left out. */
             r->next = revision > last ? last + 1 : revision;
             return ST_OK;
@@ -215,7 +220,7 @@ static void read_memtable(struct reading *r, const struct memtable *m)
         if (revision > r->last) {
             break;
         }
-        if (revision >= r->next && is_full(r)) {
+        if (ends_before(r, revision)) {
             break;
         }
         r->next = revision + 1;

@@ -26,6 +26,7 @@ struct changes {
 struct changes_bounds {
     const struct kv_keys *keys; /* only changes of these; NULL: all */
     bool with_locks;            /* and of lock records */
+    bool cuts; /* the bounds hold within a revision; *ret_next is of no use */
     size_t seen_max;
     uint64_t bytes_max;
     bool

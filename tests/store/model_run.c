@@ -15,6 +15,7 @@
 #include "lib/base/prng.h"
 #include "model.h"
 #include "rig.h"
+#include "store/budget.h"
 #include "store/snapshot/transfer.h"
 
 #define WATCHES 4
@@ -214,7 +215,11 @@ static void compare_range(struct run *r, const struct kv_range_spec *spec,
         const struct model_group *g = model_group(&r->model, wanted[i].key);
         AGREE(r, item->group);
         AGREE(r, item->ino == (g == NULL ? 0 : g->ino));
-        AGREE(r, item->mtime_ns == (g == NULL ? 0 : g->mtime));
+        const bool is_old = spec->revision > 0 && spec->revision != newest;
+        AGREE(r, item->mtime_ns == (g != NULL ? g->mtime
+                                    : is_old  ? store_revision_time_ns(
+                                                    r->rig.store, spec->revision)
+                                             : 0));
         const struct model_version *marker =
             model_get(&r->model, wanted[i].key,
                       spec->revision > 0 ? spec->revision : newest);

@@ -48,13 +48,17 @@ def a_revision_is_a_directory(tree):
     revision = calls.revision(tree.a)
     moment = datetime.datetime.now(datetime.timezone.utc).isoformat()
     shell("cp -a '%s/.' ." % a, local)
+    emptied = os.stat(a + "/empty").st_mtime_ns
     shell(CHANGES, a)
+    removed = os.stat(a).st_mtime_ns
     expect(shell("diff -r '%s' . || true" % a, local) != "", "nothing has changed")
     for root in (tree.a, tree.b):
         for name in (str(revision), moment):
             old = "%s/.keelfs/at/%s/at" % (root, name)
             expect_equal(shell("diff -r --no-dereference '%s' . || true" % old, local), "", "differences at " + name)
             expect_equal(attributes(old), attributes(local), "attributes at " + name)
+            shown = os.stat(old + "/empty").st_mtime_ns
+            expect(emptied <= shown < removed, "the time of a directory that was removed: %d" % shown)
             expect_equal(len(os.listdir(old + "/with space")), 300, "names in a directory")
             expect_equal(shell("./run", old), "ran\n", "a program that is not executable any more")
             expect_equal(calls.errno_of(calls.put, old + "/timeout", b"x"), "EROFS", "writing")
