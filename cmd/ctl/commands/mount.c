@@ -55,6 +55,8 @@ const struct ctl_flag ctl_mount_flags[] = {
     {0},
 };
 
+#define OUTAGE_SIZE_MAX 16384
+
 struct mounting {
     struct loop *loop;
     struct client *client;
@@ -81,7 +83,10 @@ struct mounting {
     int terminal;          /* what it was; -1: it is */
     bool loaded, stopping;
     int exit_status;
-    char error[256]; /* of the last connection; "": it is there */
+    char error[256];         /* of the last connection; "": it is there */
+    char endpoint[256];      /* connected, but not logged as usable yet */
+    struct buf outage;       /* the lines logged since the cluster was usable */
+    enum status load_status; /* of the last attempt to read the keys */
 };
 
 static void stop(struct mounting *m, int exit_status)
@@ -118,17 +123,44 @@ static void metrics(void *arg, struct buf *to)
     expiry_metrics(&certificates, to);
 }
 
+/* An outage repeats the same attempts, so each line is logged once in it. */
+static void log_once(struct mounting *m, const char *first, const char *rest)
+{
+    char line[512];
+    (void)snprintf(line, sizeof line, "\n%s%s\n", first, rest);
+    if (m->outage.size == 0 ||
+        (m->outage.size < OUTAGE_SIZE_MAX &&
+         memmem(m->outage.data, m->outage.size, line, strlen(line)) == NULL)) {
+        buf_append(&m->outage, bytes_of(line));
+        log_info("%s%s", first, rest);
+    }
+}
+
+static void end_outage(struct mounting *m)
+{
+    if (m->endpoint[0] != '\0' &&
+        client_reach(m->client, NULL) == CLIENT_CONNECTED) {
+        log_info("connected to %s", m->endpoint);
+        m->endpoint[0] = '\0';
+        buf_clear(&m->outage);
+    }
+}
+
 static void connection(void *arg, bool up, const char *endpoint,
                        const char *why)
 {
     struct mounting *m = arg;
-    if (up) {
-        log_info("connected to %s", endpoint);
-        m->error[0] = '\0';
-    } else {
+    if (!up) {
         (void)snprintf(m->error, sizeof m->error, "%s: %s", endpoint, why);
-        log_info("%s", m->error);
+        log_once(m, m->error, "");
+        return;
     }
+    m->error[0] = '\0';
+    (void)snprintf(m->endpoint, sizeof m->endpoint, "%s", endpoint);
+    if (client_reach(m->client, NULL) == CLIENT_NO_QUORUM) {
+        log_once(m, endpoint, ": the member has no leader");
+    }
+    end_outage(m);
 }
 
 static void log_history_lost(int64_t old_revision, int64_t new_revision)
@@ -168,11 +200,12 @@ static void copied(void *arg, enum status st)
     m->loaded |= st == ST_OK;
     if (m->mounts == NULL && (st == ST_DENIED || st == ST_USER_EMPTY)) {
         refused(m, status_text(st));
-    } else if (st != ST_OK && !m->stopping &&
+    } else if (st != ST_OK && st != m->load_status && !m->stopping &&
                (m->cache == NULL || !cache_is_stale(m->cache))) {
         log_warn("cannot read the cluster's keys: %s",
                  m->error[0] != '\0' ? m->error : status_text(st));
     }
+    m->load_status = st;
 }
 
 static void signalled(void *arg, int signal)
@@ -239,6 +272,7 @@ static bool turn_over(void *arg)
     if (m->stopping) {
         return false;
     }
+    end_outage(m);
     if (m->mounts != NULL) {
         if (mounts_alive(m->mounts) == 0) {
             stop(m, 0);
@@ -385,6 +419,7 @@ static void end(struct mounting *m)
     signals_unwatch();
     loop_free(m->loop);
     buf_fini(&m->prefix_end);
+    buf_fini(&m->outage);
 }
 
 static int serve(struct mounting *m, const struct args *a)

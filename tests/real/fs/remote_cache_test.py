@@ -413,6 +413,26 @@ def endpoints_that_hang_do_not_make_a_mount_stale(base):
         expect("unreachable" not in mount.output(), mount.output())
 
 
+@test(limit=120, soak="waits for many attempts to connect")
+def an_outage_is_logged_once(base):
+    group, endpoints = three_members(base)
+    with group, contextlib.closing(Remote(base, ",".join(endpoints), mount_options="consistency=available")) as mount:
+        mount.start()
+        cluster.retry(calls.put, mount.root + "/f", b"1")
+        for member in group.members[1:]:
+            member.kill()
+        wait_stale(mount)
+        time.sleep(5)
+        before = mount.output()
+        time.sleep(15)
+        lines = mount.output()[len(before):].splitlines()
+        expect(len(lines) <= 3, "%d more lines: %s" % (len(lines), lines))
+        before = mount.output()
+        group.members[1].spawn()
+        wait_stale(mount, False)
+        tap.wait_until(lambda: "connected to " in mount.output()[len(before):], 30, "the recovery in the log")
+
+
 @test(limit=120, soak="makes certificates")
 def the_cache_belongs_to_the_subject_of_the_certificate(base):
     make = functools.partial(make_certificate, base)
