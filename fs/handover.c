@@ -158,7 +158,7 @@ static uint32_t version_needed(const struct fs *fs)
     if (fs_overlay_is_used(fs)) {
         return FS_CARRY_OVERLAY;
     }
-    if (fs_is_stale(fs)) {
+    if (fs_is_cut_off(fs)) {
         return FS_CARRY_STALE;
     }
     return fs_nodes_outgrow_first_version(fs) ? FS_CARRY_WRITTEN_TIMES

@@ -30,7 +30,12 @@ int64_t fs_stale_since_s(const struct fs *fs, const struct kv_status *status)
 
 bool fs_is_stale(const struct fs *fs)
 {
-    if (!fs->options.available) {
+    return fs->options.available && fs_is_cut_off(fs);
+}
+
+bool fs_is_cut_off(const struct fs *fs)
+{
+    if (!fs_reads_without_quorum(&fs->options)) {
         return false;
     }
     const struct kv_status status = fs_status(fs);

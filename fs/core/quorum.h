@@ -9,6 +9,8 @@
 int64_t fs_stale_since_s(const struct fs *fs, const struct kv_status *status);
 /* Whether consistency=available has fallen back to the last known state. */
 bool fs_is_stale(const struct fs *fs);
+/* The same, for consistency=serializable too. */
+bool fs_is_cut_off(const struct fs *fs);
 struct fs_carry;
 void fs_stale_carry(struct fs_carry *c);
 

@@ -590,7 +590,7 @@ void fs_lock_turn(struct fs_locked *l)
     l->turns++;
     if (l->all && !l->rests && !is_to_be_marked(l) &&
         list_is_empty(&l->others) && fs_lock_session_is_sure(fs) &&
-        !fs_is_stale(fs)) {
+        !fs_is_cut_off(fs)) {
         decide(l, &over);
     } else if (needs_store(l) && fs_lock_session_is_ready(fs)) {
         share(l, &over);

@@ -300,7 +300,7 @@ static void ask(fuse_req_t req, const struct fuse_file_info *file,
 {
     sleeps = sleeps && wish == FS_LOCK_TAKES;
     if (!sleeps && wish != FS_LOCK_GIVES &&
-        fs_is_stale(fuse_req_userdata(req))) {
+        fs_is_cut_off(fuse_req_userdata(req))) {
         (void)fuse_reply_err(req, ETIMEDOUT);
         return;
     }

@@ -211,10 +211,9 @@ static void loaded(struct fs_request *r, enum status st)
 void fs_locks_await(struct fs_call *c, void (*next)(struct fs_call *c))
 {
     struct fs_locks *s = c->fs->locks;
-    const struct kv_status status = fs_status(c->fs);
     if (s->loaded || c->fs->options.original == c->fs->store) {
         next(c);
-    } else if (fs_stale_since_s(c->fs, &status) != 0) {
+    } else if (fs_is_cut_off(c->fs)) {
         fs_reply_errno(c, ETIMEDOUT);
     } else {
         fs_locks_begin(c->fs);

@@ -147,6 +147,26 @@ def a_member_that_starts_or_reloads_alone_does_not_wait_for_an_election(base):
         expect_equal(calls.read(m.root + "/timeout"), b"30s")
 
 
+@test(limit=60)
+def a_serializable_mount_without_a_quorum_neither_waits_for_a_lock_nor_in_a_reload(base):
+    """The mount's timeout, and three election timeouts, exceed the limit of the test."""
+    with three(base, ["consistency=serializable,timeout=600s"] * 3) as c:
+        m = c.members[0]
+        cluster.retry(calls.put, m.root + "/timeout", b"30s")
+        for member in c.members:
+            member.kill()
+        rig.unmount(m.root)
+        m.arguments += ["--election-timeout=50000"]
+        m.spawn()
+        wait_stale(m)
+        for _ in range(2):
+            with open(m.root + "/timeout") as f:
+                expect_equal(calls.errno_of(fcntl.flock, f, fcntl.LOCK_EX | fcntl.LOCK_NB), "ETIMEDOUT")
+            handover.hand_over(m)
+            expect_equal(calls.read(m.root + "/timeout"), b"30s")
+            expect("stale since " in health(m), health(m))
+
+
 @test(limit=120)
 def the_last_known_permissions_apply(base):
     c = three(base, ["timeout=60s", AVAILABLE + ",user=web", "timeout=60s"])
