@@ -130,6 +130,10 @@ void cache_refuse(struct cache *c)
         CLIENT_UNTRUSTED_SERVER) {
         return; /* any host can present a bad certificate */
     }
+    if (c->options.awaits_renewal != NULL &&
+        c->options.awaits_renewal(c->options.arg)) {
+        return;
+    }
     if (cache_has_state(c)) {
         cache_log(c, true,
                   "the cluster has refused this user: the cached state is "

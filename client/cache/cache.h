@@ -20,6 +20,10 @@ struct cache_options {
      * and if the comma-separated endpoints have one in common.  Borrowed. */
     struct bytes owner, endpoints;
     void (*log)(bool is_warning, const char *text);
+    /* True: the client's refusal may end by itself, so it erases nothing.
+     * May be NULL. */
+    bool (*awaits_renewal)(void *arg);
+    void *arg;
 };
 
 /* Creates the directory with mode 0700, and locks it until *ret is closed. */

@@ -179,10 +179,26 @@ static void log_cache(bool is_warning, const char *text)
     }
 }
 
+/* A refused certificate, such as one that expired during an outage, says
+ * nothing about the machine's rights while a renewal may replace it. */
+static bool awaits_renewal(void *arg)
+{
+    const struct mounting *m = arg;
+    const char *why;
+    return m->renewal != NULL &&
+           client_reach(m->client, &why) == CLIENT_REFUSED_CERTIFICATE &&
+           strstr(why, "it was revoked") == NULL &&
+           !renewal_is_denied(m->renewal);
+}
+
 /* Only a mount that is starting gives up: credentials can be repaired. */
 static void refused(void *arg, const char *why)
 {
     struct mounting *m = arg;
+    if (awaits_renewal(m)) {
+        renewal_hurry(m->renewal);
+        return;
+    }
     if (m->cache != NULL) {
         cache_refuse(m->cache);
     }
@@ -335,7 +351,9 @@ static void begin_cache(struct mounting *m, const struct args *a)
                                           .size_max = m->own.cache_max,
                                           .owner = buf_bytes(&m->cache_owner),
                                           .endpoints = bytes_of(a->words[0]),
-                                          .log = log_cache};
+                                          .log = log_cache,
+                                          .awaits_renewal = awaits_renewal,
+                                          .arg = m};
     m->cache = cache_new(m->mirror, &options);
     m->cached_start_ns = loop_now_ns() + CACHED_START_NS;
 }
@@ -553,7 +571,8 @@ int ctl_mount(const struct args *a)
         return 1;
     }
     m.path = realpath(a->words[a->words_count - 1], NULL);
-    char *endpoints = has_joined ? renewal_prepare(args_text(a, "pki-dir"))
+    char *endpoints = has_joined ? renewal_prepare(args_text(a, "pki-dir"),
+                                                   m.cache_directory < 0)
                                  : strdup(a->words[0]);
     m.options.source = endpoints;
     m.tls = secure_from(a, "", endpoints, true);

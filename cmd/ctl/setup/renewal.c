@@ -25,6 +25,7 @@ struct renewal {
     pthread_cond_t wake;
     struct buf endpoints;
     bool is_stopped;
+    bool is_denied; /* the last attempt was */
 };
 
 /* The certificate comes last: showing it tells the cluster that the rest is
@@ -93,11 +94,11 @@ static enum status renew(const char *dir, struct renewal *r,
     return st;
 }
 
-char *renewal_prepare(const char *dir)
+char *renewal_prepare(const char *dir, bool renews)
 {
     struct buf text = {0};
     struct fault why;
-    if (renew(dir, NULL, &text, &why) != ST_OK) {
+    if (renews && renew(dir, NULL, &text, &why) != ST_OK) {
         log_warn("cannot renew the certificate: %s", why.text);
     }
     machine_check(pki_read(dir, PKI_ENDPOINTS, &text, &why), &why);
@@ -127,7 +128,11 @@ static int64_t attempt(struct renewal *r, struct fault *logged,
     struct buf response = {0};
     struct fault why = {""};
     int64_t wait_s = *interval_s < RETRY_S ? *interval_s : RETRY_S;
-    if (renew(r->dir, r, &response, &why) == ST_OK) {
+    const enum status st = renew(r->dir, r, &response, &why);
+    must(pthread_mutex_lock(&r->lock) == 0);
+    r->is_denied = st == ST_DENIED;
+    must(pthread_mutex_unlock(&r->lock) == 0);
+    if (st == ST_OK) {
         const int64_t tenth_s = fields_number(&response, "lifetime") / 10;
         const bool is_renewed = !fields_has(&response, PKI_CERT, "");
         *interval_s = tenth_s < 1                ? 1
@@ -191,6 +196,19 @@ struct renewal *renewal_start(const char *dir, struct loop *loop,
         ctl_fail(CTL_ERROR, "cannot start a thread: %s", strerror(error));
     }
     return r;
+}
+
+bool renewal_is_denied(struct renewal *r)
+{
+    must(pthread_mutex_lock(&r->lock) == 0);
+    const bool denied = r->is_denied;
+    must(pthread_mutex_unlock(&r->lock) == 0);
+    return denied;
+}
+
+void renewal_hurry(struct renewal *r)
+{
+    must(pthread_cond_signal(&r->wake) == 0);
 }
 
 void renewal_stop(struct renewal *r)

@@ -269,6 +269,60 @@ def a_mount_only_machine_gets_its_prefix_until_it_is_removed(_):
     expect_equal(len(n1.run("machine", "list").splitlines()), 1, "machines")
 
 
+def with_a_cache(*flags):
+    n1, web = machines("n1", "web")
+    n1.init(*flags)
+    n1.write("cluster/a", "1")
+    web.set_up("join", n1.address, n1.token("--mount-only"), "--mount-only")
+    web.command = web.command.replace('"$KEELFS_MOUNT_OPTIONS"', "cache_dir=%s/cache" % web.root)
+    web.start()
+    expect_equal(web.read("cluster/a"), "1")
+    return n1, web
+
+
+@test(limit=60, soak=UNPROMISED)
+def silent_members_do_not_delay_a_start_from_the_cache(_):
+    n1, web = with_a_cache()
+    web.stop()
+    n1.stop()
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        # To wait for each of them would exceed the limit of the test.
+        web.write(web.pki + "/members", ",".join(["127.0.0.1:%d" % silent.getsockname()[1]] * 200))
+        web.start()
+        expect_equal(web.read("cluster/a"), "1")
+    web.write(web.pki + "/members", "127.0.0.1:%d" % joined.three_ports())
+    n1.start()
+    n1.run("machine", "remove", "web")
+    eventually(lambda: "discarded" in web.log(), "the revocation erasing the cache, without the enrollment port")
+
+
+@test(limit=120, soak=SLOW)
+def a_certificate_that_expires_in_an_outage_erases_the_cache_only_if_it_is_not_renewed(_):
+    n1, web = with_a_cache("--cert-lifetime", "10s")
+
+    def outage():
+        web.write(web.pki + "/members", "127.0.0.1:%d" % joined.three_ports())  # the refusal comes first
+        time.sleep(11)
+        seen = len(web.log())
+        if web.process.poll() is not None:
+            web.start()
+        n1.start()
+        eventually(lambda: "it has expired" in web.log()[seen:], "the refusal")
+        time.sleep(2)
+        expect("discarded" not in web.log(), web.log())
+        web.write(web.pki + "/members", n1.address)
+
+    n1.stop()
+    outage()
+    eventually(lambda: os.path.exists(web.mount + "/a"), "access after the renewal")
+    expect("discarded" not in web.log(), web.log())
+    web.stop()
+    n1.run("machine", "remove", "web")
+    n1.stop()
+    outage()
+    eventually(lambda: "discarded" in web.log(), "the removal erasing the cache")
+
+
 @test(limit=30)
 def init_overwrites_nothing(_):
     n1, = machines("n1")
