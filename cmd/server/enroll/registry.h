@@ -66,7 +66,7 @@ enum status registry_barrier(struct registry *r) MUST_USE;
 enum status registry_list(struct registry *r, const char *prefix,
                           struct buf *ret) MUST_USE;
 #define registry_each(id, list)                                                \
-    for (const char *id = (const char *)(list)->data;                          \
+    for (const char *(id) = (const char *)(list)->data;                        \
          (id) != NULL && (id) < (const char *)(list)->data + (list)->size;     \
          (id) += strlen(id) + 1)
 
