@@ -86,8 +86,10 @@ def cluster(base):
 
 def outgrow_log(members):
     """More entries than are kept, and more bytes than a transfer's window."""
+    source = random.Random(tap.SEED)  # equal values would share their chunks
+
     def put(size):
-        value = base64.b64encode(random.Random(tap.SEED).randbytes(size)).decode()
+        value = base64.b64encode(source.randbytes(size)).decode()
         tap.wait_until(lambda: http(members[0], "/v3/kv/put", {"key": KEY, "value": value})[0] == 200, LIMIT, "a put")
 
     for size in [1000000] * 6 + [1] * 90:
