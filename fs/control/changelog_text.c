@@ -49,6 +49,12 @@ void fs_log_line(const struct kv_event *e, bool with_value, struct buf *to)
                    e->item.mod_revision);
     put(to, text);
     put_time(to, e->item.mtime_ns);
+    struct buf author = {0};
+    kv_author_text(e->item.author, &author);
+    if (author.size > 0) {
+        put_bytes(to, "author", buf_bytes(&author));
+    }
+    buf_fini(&author);
     put(to,
         e->type == KV_EVENT_PUT ? ",\"type\":\"PUT\"" : ",\"type\":\"DELETE\"");
     put_bytes(to, "key", e->item.key);
@@ -67,11 +73,5 @@ void fs_log_line(const struct kv_event *e, bool with_value, struct buf *to)
         put_bytes(to, "moved_to", e->moved_to);
     }
     put(to, e->attrs_only ? ",\"attributes\":true" : "");
-    struct buf author = {0};
-    kv_author_text(e->item.author, &author);
-    if (author.size > 0) {
-        put_bytes(to, "author", buf_bytes(&author));
-    }
-    buf_fini(&author);
     put(to, "}\n");
 }

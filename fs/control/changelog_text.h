@@ -6,8 +6,8 @@
  * type is PUT or DELETE, which has no value.  What is no UTF-8 is named
  * key_base64, value_base64.  Where it applies: "lease" (hex, as
  * user.keelfs.lease), "moved_from", "moved_to", and "attributes":true when
- * nothing but attributes or the lease has changed.  "author" comes last, where
- * the event has one.  Pure. */
+ * nothing but attributes or the lease has changed.  "author" follows "time",
+ * because scripts take the rest of the line as the value.  Pure. */
 #ifndef FS_CONTROL_CHANGELOG_TEXT_H
 #define FS_CONTROL_CHANGELOG_TEXT_H
 
