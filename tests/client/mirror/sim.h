@@ -20,9 +20,9 @@
 
 #define MS INT64_C(1000000) /* in nanoseconds */
 
-#define SIM_KEYS         24 /* more than the first page of a load */
-#define SIM_KEYS_OF_PART 20 /* mirrored by seeds that do not mirror all keys   \
-                             */
+#define SIM_KEYS 24 /* more than the first page of a load */
+/* Mirrored by seeds that do not mirror all keys. */
+#define SIM_KEYS_OF_PART  20
 #define SIM_ENDPOINTS_MAX 3
 #define SIM_STATES_MAX    16384
 #define SIM_WRITES_MAX    4096
