@@ -326,7 +326,12 @@ static void attempt_done(struct fs_request *request, enum status st)
         refused(w, fs_first(&r->results[0].range));
     } else {
         must(r->results[1].range.items_count > 0); /* this has put it */
-        committed(w, &r->results[1].range.items[0]);
+        const struct kv_item *item = &r->results[1].range.items[0];
+        if (w->node->life == FS_GONE &&
+            w->node->create_revision != item->create_revision) {
+            fs_feed_recreated(w->fs, item);
+        }
+        committed(w, item);
     }
 }
 

@@ -844,6 +844,21 @@ void fs_feed_published(struct fs *fs, struct fs_node *n,
     fs_replay_add(fs, op_on(fs, type, n));
 }
 
+void fs_feed_recreated(struct fs *fs, const struct kv_item *created)
+{
+    struct kv_item item;
+    if (!kv_peek(fs->kv, created->key, &item) ||
+        item.create_revision != created->create_revision) {
+        return; /* its removal was reported too */
+    }
+    item.key = created->key;
+    struct told t = {.fs = fs, .revision = item.mod_revision};
+    struct fs_op *op = fs_op_new(fs, FS_OP_CREATE, created->key,
+                                 is_value(&t, created->key), NULL);
+    set_node(&t, op, &item);
+    replay(&t, op);
+}
+
 void fs_feed_unmade(struct fs *fs, struct fs_node *n)
 {
     fs_replay_add(fs, op_on(fs, FS_OP_UNLINK, n));

@@ -18,6 +18,9 @@ void fs_feed_end(struct fs *fs);
  * kernel. */
 void fs_feed_published(struct fs *fs, struct fs_node *n,
                        enum fs_publish_cause cause);
+/* A commit of this mount created the key after its inode had ended: another
+ * mount created and removed the name meanwhile. Reports the new file. */
+void fs_feed_recreated(struct fs *fs, const struct kv_item *created);
 /* A file that was made here, and will never be published, is about to end. */
 void fs_feed_unmade(struct fs *fs, struct fs_node *n);
 /* The kernel's idea of the file's size may be an unpublished one, and there
