@@ -212,8 +212,12 @@ static void got(struct fs_call *c)
         return;
     }
     const bool is_last = c->range.spec.revision != 0;
-    if (!is_last && fs_call_status(c) == ST_OK && lacks_last_value(h)) {
-        fs_handle_move(c, h, c->op.use, c->after); /* removed meanwhile */
+    const bool renamed =
+        h->node->life == FS_THERE &&
+        !bytes_equal(c->range.spec.keys.key, fs_node_key(h->node));
+    if (!is_last && fs_call_status(c) == ST_OK &&
+        (renamed || lacks_last_value(h))) {
+        fs_handle_move(c, h, c->op.use, c->after); /* the key was outdated */
         return;
     }
     /* Who waits at the end of a log waits on while there is no leader. */
