@@ -146,7 +146,7 @@ struct fs_call *fs_call_begin(struct fs *fs, fuse_req_t req,
     c->kind = kind;
     c->who = fs_asker_of(req);
     fs_request_init(&c->request, fs, &request_ops);
-    fs_request_start(&c->request, fs_call_deadline_ns(fs, kind, c->who.thread));
+    fs_request_start(&c->request, fs_call_deadline_ns(fs, kind));
     if (kind == FS_CALL_WAITS) {
         buf_append(&c->raw, (struct bytes){fs->input.mem, fs->input.size});
     }

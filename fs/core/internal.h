@@ -56,10 +56,9 @@ struct fs_last_lookup {
     bool whole; /* it was told the attributes, too */
     uint64_t node;
     /* What the kernel may be about to ask for again (fs/ops/lookup.c). */
-    uint64_t moved;           /* a directory that it had to move */
-    uint64_t timed_out;       /* the hash of a key */
-    int64_t kept_deadline_ns; /* of a look-up that was not confirmed */
-    int64_t at_ns;            /* of any of these */
+    uint64_t moved;     /* a directory that it had to move */
+    uint64_t timed_out; /* the hash of a key */
+    int64_t at_ns;      /* of any of these */
 };
 
 struct fs_node;

@@ -15,19 +15,11 @@ struct fs_carry;
 void fs_stale_carry(struct fs_carry *c);
 
 int64_t fs_read_timeout_ms(const struct fs *fs);
-/* The deadline of a call that begins now.  Before fs_looked_up(). */
-int64_t fs_call_deadline_ns(struct fs *fs, enum fs_call_kind kind,
-                            uint32_t thread);
+/* The deadline of a call that begins now. */
+int64_t fs_call_deadline_ns(struct fs *fs, enum fs_call_kind kind);
 
 /* For a call on the mount point that df or stat makes: it waits only briefly,
  * and then goes to `fallback`. */
 void fs_call_hurry(struct fs_call *c, fs_fallback *fallback);
-
-/* The inode that may answer the look-up if the store cannot; NULL: none. */
-struct fs_node *fs_name_to_keep(struct fs_call *c);
-/* The fallback of a look-up. */
-bool fs_keep_name(struct fs_call *c);
-/* Whether the thread's last call was answered by fs_keep_name(). */
-bool fs_name_was_kept(struct fs *fs, uint32_t thread);
 
 #endif

@@ -54,11 +54,6 @@ static void on_look(struct fs *fs, struct fs_timer *timer)
     struct intent *i = container_of(timer, struct intent, timer);
     const uint32_t thread = i->call->who.thread;
     if (has_no_leader(fs) && !fs_is_stale(fs)) {
-        if (fs_name_to_keep(i->call) != NULL &&
-            fs_request_is_busy(&i->call->request)) {
-            (void)fs_request_cancel(&i->call->request, ST_TIMEOUT);
-            return;
-        }
         if (thread != 0 && fs->system.is_writing(thread)) {
             fs_call_refuse(i->call);
             return;
@@ -90,7 +85,6 @@ void fs_intent_begin(struct fs_call *c)
                          .timer = {.fire = on_look},
                          .cached = is_cached(c->fs, &c->target)};
     fs_call_keep(c, i, intent_free);
-    c->fallback = fs_keep_name;
     if (!i->cached) {
         fs_call_locks(c, c->target.parent); /* shared, in the kernel */
     }

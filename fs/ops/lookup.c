@@ -231,7 +231,10 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         fs_reply_errno(c, error == EINVAL ? ENOENT : error);
         return;
     }
-    if (recent && last.timed_out == hash_bytes(buf_bytes(&c->target.key), 0)) {
+    /* A write without a leader is refused below, with its own error. */
+    if (recent && last.timed_out == hash_bytes(buf_bytes(&c->target.key), 0) &&
+        (fs_status(c->fs).writable || c->who.thread == 0 ||
+         !c->fs->system.is_writing(c->who.thread))) {
         fs_reply_errno(c, ETIMEDOUT); /* see fs/ops/intent.c */
         return;
     }

@@ -45,10 +45,9 @@ void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
     struct fs *fs = fuse_req_userdata(req);
     struct fs_node *n = fs_node_of(fs, id);
     const struct fs_asker who = fs_asker_of(req);
-    const bool unconfirmed = fs_name_was_kept(fs, who.thread);
-    if (n == NULL || n->life != FS_THERE || (n->directory && !unconfirmed) ||
+    fs_looked_up(fs, who.thread, NULL, false);
+    if (n == NULL || n->life != FS_THERE || n->directory ||
         fs->options.consistency == FS_SERIALIZABLE) {
-        fs_looked_up(fs, who.thread, NULL, false);
         const int error = n == NULL                        ? ESTALE
                           : !fs_may(fs, n, &who, mask & 7) ? EACCES
                                                            : 0;

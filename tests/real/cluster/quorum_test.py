@@ -210,34 +210,22 @@ def a_member_without_state_gives_errors(base):
 
 
 @test(limit=120)
-def the_host_keeps_its_mounts_and_working_directories_without_a_quorum(base):
+def df_and_stat_of_the_mount_point_work_without_a_quorum(base):
     rig.need_root("mounting")
     with three(base, ["timeout=1s"] * 3) as c:
         m = c.members[0]
-        inner, covered = m.root + "/a/b", m.root + "/a/file"
-        cluster.retry(os.makedirs, inner + "/on", 0o755, True)
-        cluster.retry(calls.put, covered, b"below")
-        calls.put(base + "/local", b"above")
-        subprocess.run(["mount", "-t", "tmpfs", "none", inner + "/on"], check=True)
-        subprocess.run(["mount", "--bind", base + "/local", covered], check=True)
-        os.chdir(inner)
-        try:
-            for other in c.others(m):
-                other.kill()
-            tap.wait_until(lambda: "ok" not in health(m).split(), 30, "the loss of the leader")
-            began = tap.clock()
-            subprocess.run(["df", m.root], check=True, stdout=subprocess.DEVNULL)
-            os.stat(m.root)
-            tap.expect_timely(tap.clock() - began < 1, "df and stat waited")
-            for call in os.stat, os.listdir, os.chdir:
-                expect_equal(calls.errno_of(call, inner), "ETIMEDOUT", call.__name__)
-            expect_equal(calls.errno_of(calls.put, inner + "/new", b""), "EROFS")
-            expect_equal(os.getcwd(), inner)
-            expect_equal(os.listdir(inner + "/on"), [], "the tmpfs")
-            expect_equal(calls.read(covered), b"above")
-        finally:
-            os.chdir("/")
-            subprocess.run(["umount", "-l", inner + "/on", covered], check=False, stderr=subprocess.DEVNULL)
+        inner = m.root + "/a/b"
+        cluster.retry(os.makedirs, inner, 0o755, True)
+        for other in c.others(m):
+            other.kill()
+        tap.wait_until(lambda: "ok" not in health(m).split(), 30, "the loss of the leader")
+        began = tap.clock()
+        subprocess.run(["df", m.root], check=True, stdout=subprocess.DEVNULL)
+        os.stat(m.root)
+        tap.expect_timely(tap.clock() - began < 1, "df and stat waited")
+        for call in os.stat, os.listdir, os.chdir:
+            expect_equal(calls.errno_of(call, inner), "ETIMEDOUT", call.__name__)
+        expect_equal(calls.errno_of(calls.put, inner + "/new", b""), "EROFS")
 
 
 if __name__ == "__main__":
