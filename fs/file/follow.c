@@ -39,25 +39,6 @@ static bool is_written(const struct fs_handle *h)
     return w != NULL && (fs_writing_is_publishing(w) || fs_writing_is_dirty(w));
 }
 
-/* Whether the write buffer shows parts of a committed value, and can show those
- * of a later one instead.  A later value may already contain an append whose
- * outcome is unknown. */
-static bool can_rebase(const struct fs_writing *w)
-{
-    return !fs_draft_replaces(&w->draft) && w->before.size == 0 &&
-           w->publication.doubt == NULL;
-}
-
-static void rebase(struct fs_writing *w, const struct kv_item *item)
-{
-    fs_draft_rebase(&w->draft, item->value);
-    payload_drop(w->base);
-    w->base = item->value.size > 0 ? payload_copy_of(item->value) : NULL;
-    w->base_revision = item->mod_revision;
-    w->had = item->value.size;
-    w->rebased = false;
-}
-
 /* Whether this use must see what the previous holder of a lock wrote. */
 static bool is_renewing(const struct fs_handle *h, enum fs_use use)
 {
@@ -94,7 +75,7 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
     }
     if (is_written(h)) {
         return is_renewing(h, use) && h->node->life == FS_THERE &&
-               can_rebase(h->writing);
+               !fs_draft_replaces(&h->writing->draft);
     }
     if (fs_handle_is_cached(h)) {
         return use != FS_USE_NAME && (use != FS_USE_PAGES || outdated);
@@ -230,9 +211,14 @@ static void finish_move(struct fs_call *c, enum status st,
         if (fs_publish_waits(c, NULL, w, move_again)) {
             return;
         }
+        if (item != NULL && item->value.size < item->value_size &&
+            fs_writing_needs_value(w)) {
+            move_again(c); /* the buffer has changed since the request */
+            return;
+        }
         if (item != NULL && item->mod_revision > w->base_revision &&
-            item->value.size == item->value_size && can_rebase(w)) {
-            rebase(w, item);
+            !fs_draft_replaces(&w->draft)) {
+            fs_writing_rebase(w, item);
         }
     } else if (item != NULL && !is_written(h) &&
                item->mod_revision > h->pinned_revision && takes(c, item)) {
@@ -293,7 +279,8 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
         return;
     }
     struct kv_range_spec *range = fs_call_read(c, h->node);
-    range->keys_only = h->appends && h->before.size > 0;
+    range->keys_only = is_written(h) ? !fs_writing_needs_value(h->writing)
+                                     : h->appends && h->before.size > 0;
     /* Who follows a log asks often, and it may be large. */
     range->min_mod_revision =
         (is_written(h) ? h->writing->base_revision : h->pinned_revision) + 1;

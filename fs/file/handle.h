@@ -340,6 +340,11 @@ void fs_publish_or_fail(struct fs_call *c, struct fs_writing *w, fs_step *next);
  * for that of `w`, and continues with `next`.  Either may be NULL. */
 bool fs_publish_waits(struct fs_call *c, struct fs_node *n,
                       struct fs_writing *w, fs_step *next);
+/* Shows the unpublished edits over this later value, without repeating an
+ * append that it already contains.  No publication may be in flight. */
+void fs_writing_rebase(struct fs_writing *w, const struct kv_item *item);
+/* Whether that takes the value's bytes; else its size and checksum suffice. */
+bool fs_writing_needs_value(const struct fs_writing *w);
 extern const struct fs_request_ops fs_publish_ops;
 
 /* Gives the file attributes without a revision of their own, and moves its

@@ -197,6 +197,13 @@ static size_t took_place(const struct fs_writing *w, struct bytes value)
     return bytes_starts_with(own, theirs) ? theirs.size : 0;
 }
 
+/* An attempt of unknown outcome can no longer succeed over a later value. */
+static void end_doubt(struct fs_writing *w)
+{
+    payload_drop(w->publication.doubt);
+    w->publication.doubt = NULL;
+}
+
 /* The file has so many bytes of what it is to become: the rest is appended. */
 static void go_on_behind(struct fs_writing *w, const struct kv_item *item,
                          size_t size)
@@ -209,8 +216,49 @@ static void go_on_behind(struct fs_writing *w, const struct kv_item *item,
     buf_fini(&rest);
     fs_writing_fill(w, item);
     w->rebased = false;
-    payload_drop(w->publication.doubt);
-    w->publication.doubt = NULL;
+    end_doubt(w);
+}
+
+/* Changes the value that the draft is published over. */
+static void set_base(struct fs_writing *w, const struct kv_item *item)
+{
+    if (item->mod_revision != w->base_revision) {
+        end_doubt(w);
+    }
+    if (w->before.size == 0) {
+        payload_drop(w->base);
+        w->base = item->value.size > 0 ? payload_copy_of(item->value) : NULL;
+        w->rebased = true;
+    } else if (item->value.size == item->value_size) {
+        fs_writing_fill(w, item);
+    } else {
+        w->before = (struct fs_before){item->value_size, item->value_sum};
+    }
+    w->base_revision = item->mod_revision;
+}
+
+bool fs_writing_needs_value(const struct fs_writing *w)
+{
+    return w->before.size == 0 || w->publication.doubt != NULL;
+}
+
+void fs_writing_rebase(struct fs_writing *w, const struct kv_item *item)
+{
+    if (w->rebased && w->publication.doubt != NULL) { /* for took_place() */
+        fs_draft_merge(&w->draft, payload_bytes(w->base),
+                       &w->publication.merged);
+    }
+    const size_t has = took_place(w, item->value);
+    if (has > 0) {
+        go_on_behind(w, item, has);
+    } else {
+        set_base(w, item);
+    }
+    if (w->rebased) {
+        fs_draft_rebase(&w->draft, item->value);
+        w->rebased = false;
+    }
+    w->had = item->value_size;
 }
 
 /* The compares did not hold: the file has another name by now, none, or another
@@ -238,24 +286,7 @@ static void refused(struct fs_writing *w, const struct kv_item *item)
         }
         return;
     }
-    if (item->mod_revision != w->base_revision) {
-        payload_drop(p->doubt); /* it never will */
-        p->doubt = NULL;
-    }
-    if (w->before.size > 0) {
-        if (item->value.size == item->value_size) {
-            fs_writing_fill(w, item);
-        } else {
-            w->before = (struct fs_before){item->value_size, item->value_sum};
-            w->base_revision = item->mod_revision;
-        }
-        attempt(w);
-        return;
-    }
-    payload_drop(w->base);
-    w->base = item->value.size > 0 ? payload_copy_of(item->value) : NULL;
-    w->base_revision = item->mod_revision;
-    w->rebased = true;
+    set_base(w, item);
     attempt(w);
 }
 
@@ -452,11 +483,10 @@ static void attempt(struct fs_writing *w)
         n->life != FS_NEW
             ? 2
             : 2 + fs_behind_give(n->behind, &p->success[0].put, &p->success[2]);
-    p->failure[0] =
-        (struct kv_op){.type = KV_OP_RANGE,
-                       .range = {.keys = key,
-                                 .keys_only = w->before.size > 0 && knows &&
-                                              p->doubt == NULL}};
+    p->failure[0] = (struct kv_op){
+        .type = KV_OP_RANGE,
+        .range = {.keys = key,
+                  .keys_only = knows && !fs_writing_needs_value(w)}};
     size_t compares = n->life == FS_NEW || (replaces && !set_attrs) ? 1 : 2;
     const size_t own = compares;
     if (!fs->hooks->fence(w, &p->fences, p->compares, &compares)) {

@@ -272,6 +272,49 @@ TEST(lock, a_holder_with_earlier_edits_reads_what_the_last_holder_wrote)
     end();
 }
 
+/* A process has appended "+1" to "1" without publishing it, or without learning
+ * the outcome. Then the key gets the value `theirs`, and the process locks it.
+ */
+static void read_after_append(bool large, bool doubtful, const char *theirs,
+                              const char *wanted)
+{
+    const int flags = O_WRONLY | O_APPEND;
+    uint64_t log;
+    begin();
+    r.kv.status.behind_min = large ? 1 : 0;
+    r.pid = PID_A;
+    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "k", NULL), 0);
+    EXPECT_INT(rig_open(&r, node, flags, &log), 0);
+    EXPECT_INT(rig_write(&r, node, log, 0, "+1", flags), 0);
+    if (doubtful) {
+        r.kv.lie = ST_TIMEOUT;
+        r.kv.lies = 1;
+        EXPECT_INT(rig_fsync(&r, node, log), ETIMEDOUT);
+    }
+    (void)fake_put(&r.kv, "/k", theirs);
+    rig_run(&r);
+    answer(ask(0, F_WRLCK, 0, 5, FLOCK), 0);
+    EXPECT_TEXT(rig_read_text(&r, node, handles[0]), wanted);
+    EXPECT_INT(rig_fsync(&r, node, log), 0);
+    EXPECT_TEXT(rig_value(&r, "/k"), wanted);
+    EXPECT_INT(rig_release(&r, node, log), 0);
+    end();
+}
+
+TEST(lock, a_holder_that_appended_to_a_large_file_reads_the_newest_value)
+{
+    read_after_append(true, false, "1 theirs", "1 theirs+1");
+    read_after_append(true, false, "other", "other+1");
+}
+
+TEST(lock, a_holder_whose_append_timed_out_reads_the_newest_value)
+{
+    for (int large = 0; large < 2; large++) {
+        read_after_append(large, true, "1+1 theirs", "1+1 theirs");
+        read_after_append(large, true, "1 theirs", "1 theirs+1");
+    }
+}
+
 TEST(lock, a_holder_reads_after_its_earlier_publication)
 {
     begin();
