@@ -29,14 +29,18 @@
 
 /* mkdir, mknod, symlink and link are not repeated if the look-up of their last
  * name fails, and they hold a lock that the replay of a move needs. Until that
- * replay is done they get aliases, for the directory and for those below it.
- * True: the call has ended, or is asked again. */
+ * replay is done they get an alias. So does every directory in an alias: the
+ * kernel would have to move it there. True: the call has ended, or is asked
+ * again. */
 static bool replies_alias(struct fs_call *c, struct fs_node *n)
 {
     struct fs *fs = c->fs;
+    if (c->target.in_alias) {
+        fs_reply_entry(c, fs_node_alias(fs, n));
+        return true;
+    }
     if (fs->system.makes_name == NULL || c->who.thread == 0 ||
-        !(c->target.in_alias ||
-          (n->moved_ns != 0 && fs_replay_will_move(c->target.parent, n)))) {
+        n->moved_ns == 0 || !fs_replay_will_move(c->target.parent, n)) {
         return false;
     }
     const int makes = fs->system.makes_name(c->who.thread);

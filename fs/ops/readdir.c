@@ -277,6 +277,15 @@ static void describe_present(struct fs_call *c, const struct fs_listing *l,
     }
 }
 
+/* The kernel would move the directories that it knows into the alias. */
+static void describe_in_alias(struct fs_call *c, const struct fs_listing *l,
+                              const struct fs_listing_entry *e,
+                              const struct kv_item *item,
+                              struct fuse_entry_param *ret)
+{
+    describe_present(c, l, e, item != NULL && item->group ? NULL : item, ret);
+}
+
 size_t fs_dirent_size(fuse_req_t req, bool plus, const char *name)
 {
     return plus ? fuse_add_direntry_plus(req, NULL, 0, name, NULL, 0)
@@ -555,6 +564,7 @@ void fs_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
 void fs_readdirplus(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
                     struct fuse_file_info *file)
 {
-    (void)id;
-    fs_list(req, size, offset, file, true, describe_present);
+    const struct fs_node *n = fs_node_of(fuse_req_userdata(req), id);
+    fs_list(req, size, offset, file, true,
+            n != NULL && n->id != id ? describe_in_alias : describe_present);
 }

@@ -318,3 +318,24 @@ TEST(lookup, permissions_by_mode)
     EXPECT_INT(rig_mkdir(&r, FUSE_ROOT_ID, "e", NULL), 0);
     rig_end(&r);
 }
+
+/* The kernel would have to move a directory that it knows below the alias, and
+ * cannot: the locks that made the alias necessary are still taken. */
+TEST(lookup, directories_in_an_alias_get_aliases)
+{
+    static struct rig r;
+    struct fuse_entry_out e;
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/d/sub/f", "1");
+    const uint64_t sub = rig_walk(&r, "d/sub");
+    struct fs_node *alias =
+        fs_node_alias(r.fs, fs_node_of(r.fs, rig_walk(&r, "d")));
+    alias->lookups++;
+    EXPECT_INT(rig_lookup(&r, alias->id, "sub", &e), 0);
+    EXPECT(e.nodeid != sub);
+    EXPECT_INT(e.attr.ino, sub);
+    EXPECT_INT(rig_lookup(&r, e.nodeid, "f", NULL), 0);
+    EXPECT_TEXT(rig_list(&r, alias->id, 4096, true), "./ ../ sub/");
+    EXPECT_INT(fs_node_of(r.fs, sub)->lookups, 1);
+    rig_end(&r);
+}
