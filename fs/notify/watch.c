@@ -463,14 +463,16 @@ static void end_displaced_below(const struct told *t)
     }
 }
 
-/* What it has been given is in its marker's record. */
-static void marker_changed(struct told *t, const struct kv_event *e)
+/* What it has been given is in its marker's record. `was_shown`: the mount
+ * showed the directory before this event. */
+static void marker_changed(struct told *t, const struct kv_event *e,
+                           bool was_shown)
 {
     struct fs *fs = t->fs;
     struct fs_node *n = fs_node_find(fs, true, e->item.key);
     struct kv_item item;
-    const bool tells = !t->own && e->type == KV_EVENT_PUT &&
-                       e->groups_changed == 0 && e->moved_from.size == 0;
+    const bool tells = !t->own && e->type == KV_EVENT_PUT && was_shown &&
+                       e->moved_from.size == 0;
     if ((n != NULL ? n->life != FS_THERE : !tells) ||
         !kv_peek(fs->kv, e->item.key, &item)) {
         return;
@@ -593,8 +595,11 @@ static void put(struct told *t, size_t at)
         if (n != NULL && n->life == FS_THERE) {
             fs_node_end(fs, n); /* only the marker is left */
         }
+        const struct fs_node *directory = fs_node_find(fs, true, e->item.key);
+        const bool was_shown =
+            e->groups_changed == 0 || (directory != NULL && directory->empty);
         directories_made(t, e);
-        marker_changed(t, e);
+        marker_changed(t, e, was_shown);
         return;
     }
     if ((e->moved_from.size == 0 || came_along(t, e)) && retires(t, e, n)) {
@@ -702,7 +707,7 @@ static void deleted(struct told *t, const struct kv_event *e)
     directories_removed(t, e);
     entry_deleted(t, e);
     if (fs_key_is_marker(e->item.key)) {
-        marker_changed(t, e);
+        marker_changed(t, e, true);
     }
 }
 

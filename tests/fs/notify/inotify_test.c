@@ -184,6 +184,19 @@ TEST(inotify, attributes_of_a_directory_that_was_never_looked_up)
     end();
 }
 
+TEST(inotify, a_watched_empty_directory_gets_a_marker)
+{
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/f", "1"));
+    EXPECT_EVENTS(&w, "CREATE sub/\n");
+    const int held = open(live_path(&l, 0, "d/sub"), O_PATH);
+    ELSEWHERE(fake_delete(&l.kv, "/d/sub/f"));
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/", ""));
+    EXPECT_EVENTS(&w, "ATTRIB sub/\n");
+    EXPECT_INT(close(held), 0);
+    end();
+}
+
 TEST(inotify, directory_renamed_elsewhere)
 {
     begin("");
