@@ -296,6 +296,7 @@ void fs_reply_create(struct fs_call *c, struct fs_handle *h)
     struct fuse_entry_param entry;
     fs_entry_of(c->fs, h->node, c->who.thread, &entry);
     h->node->lookups++;
+    h->node->seen = true;
     if (fuse_reply_create(c->req, &entry, file_of(c, h)) != 0) {
         h->node->lookups--; /* the handle still holds the node */
         fs_handle_free(h);
