@@ -46,7 +46,8 @@ def compare(model, mount, local, got):
         if other is not inode and inode.path and other.numbers.get(mount) == got.st_ino:
             yield Difference(f"attributes: a {what} has the st_ino of another", f"{inode.path} and {other.path}")
     yield from _times(inode, what, local, got)
-    inode.last_stat, inode.last_change, inode.may_keep_mtime = (local, got), "", False
+    inode.last_stat, inode.last_change = (local, got), ""
+    inode.may_keep_mtime = inode.may_move_ctime = False
 
 
 def _times(inode, what, local, got):
@@ -64,6 +65,8 @@ def _times(inode, what, local, got):
     for name in ("mtime", "ctime") if inode.last_stat else ():
         field = f"st_{name}_ns"
         wanted, step = (getattr(now, field) - getattr(then, field) for now, then in zip((local, got), inode.last_stat))
+        if name == "ctime" and inode.may_move_ctime and step > 0:  # allowed: stat
+            return
         if bool(wanted) != bool(step) or step < 0 < wanted:
             problem = "did not move" if not step else "moved back" if wanted else "moved"
             yield Difference(f"times: {name} of a {what} {problem} {after}", f"by {step} ns; locally by {wanted} ns")

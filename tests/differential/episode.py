@@ -149,6 +149,9 @@ class Episode:
         if c.operation == "stat" and held and held[0].behind and not held[0].inode.is_directory:  # allowed: fstat
             held[0].behind = False
             os.stat(self.sides[c.mount].root)  # any call by path brings the mount up to date
+        if c.operation == "setxattr" and inodes[0] and self.local.run(
+                call(c.mount, "getxattr", *c.arguments[:2])) == data(*c.arguments[2:4]):
+            inodes[0].may_move_ctime = True  # allowed: stat
         if isinstance(self.perform(c), Failed):
             self.failed.add(len(self.calls) - 1)
             return True
@@ -435,6 +438,14 @@ class Episode:
                     self.change_keys("delete", lambda store: store.drop_implicit(f"{self.name}/{path}"))
                 else:
                     self.perform(call(mount, "rmdir", path))
+                self.wait_for_removal(inode.parent, os.path.basename(path))
+
+    def wait_for_removal(self, parent, name):
+        """Other mounts report an emptied directory only after they have searched for processes that hold it."""
+        def missing():  # allowed: keys
+            return [Difference("events: no DELETE|ISDIR", f"{name} in {parent.path} on {w.mount}")
+                    for w in self.watchers.values() if w.awaits_removal(parent, name)]
+        self.wait(missing, self.judge.patience, 0.01)
 
     # --- events ---
 
@@ -484,9 +495,6 @@ class Episode:
         self.publish(list(self.descriptors.values()))
         if self.changed:
             self.pass_markers([(w, inode) for w in self.watchers.values() for inode in w.watches])
-            # A directory that lost its last key is reported only after the search for its holders, which no marker awaits.
-            self.wait(lambda: [d for w in self.watchers.values() for d in w.differences(self.model)
-                               if d.kind == "events: no DELETE|ISDIR"], self.judge.patience, 0.01)
         self.changed = False
         for watcher in self.watchers.values():
             watcher.behind = False

@@ -136,6 +136,14 @@ class Watcher:
                 period.permitted |= permitted
                 period.soft |= required
 
+    def awaits_removal(self, parent, name):
+        """Whether the local events of the name, which end with its removal, have yet to arrive."""
+        key = self.watches.get(parent), name
+        if not key[0]:
+            return False
+        wanted, got = self.local.streams[key], self.actual.streams[key]
+        return exists(*key, got) if self.overtaken else len(got) < len(wanted)
+
     def receive(self):
         for period, event in self.actual.read():
             if event in SOFT:

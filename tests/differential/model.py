@@ -14,6 +14,7 @@ class Inode:
         self.numbers = {}       # mount -> st_ino
         self.last_stat = None   # (local, mount) of the last comparison
         self.may_keep_mtime = False  # since then, a file in it was removed before it was published
+        self.may_move_ctime = False  # since then, an extended attribute was set to the value that it had
         self.last_change = ""   # the last operation that concerned it since then
 
 
