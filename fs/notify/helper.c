@@ -26,7 +26,8 @@
 #include "fs/proc/watchers.h"
 #include "lib/base/must.h"
 
-#define STEP_MAX 3000 /* bytes of a path that are walked in one call */
+#define STEP_MAX      3000 /* bytes of a path that are walked in one call */
+#define OPEN_ATTEMPTS 20   /* see close_with_name() */
 
 /* --- own descriptors --- */
 
@@ -124,56 +125,68 @@ static void attrib(int at, const char *name)
     (void)utimensat(at, name, NULL, AT_SYMLINK_NOFOLLOW);
 }
 
-/* The kernel raises MODIFY for mtime alone, ACCESS for atime alone. */
-static void set_times(int at, const char *name, uint32_t raises)
-{
-    const struct timespec times[] = {
-        {.tv_nsec = raises == FS_RAISES_MODIFY ? UTIME_OMIT : UTIME_NOW},
-        {.tv_nsec = raises == FS_RAISES_ACCESS ? UTIME_OMIT : UTIME_NOW}};
-    if (raises == FS_RAISES_NOTHING) {
-        return;
-    }
-    const int fd =
-        (raises & FS_RAISES_CLOSE_WRITE) != 0
-            ? openat(at, name, O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
-            : -1;
-    (void)utimensat(at, name, times, AT_SYMLINK_NOFOLLOW);
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-}
-
-/* A look-up that runs beside the creation makes the kernel drop the new name.
- * Watches with IN_EXCL_UNLINK then get no events from this descriptor. */
-static bool has_lost_name(int fd)
+/* Closes the descriptor. False: its name was dropped, as a program's look-up
+ * beside the replay can make the kernel do. Watches with IN_EXCL_UNLINK then
+ * get no events from it. That is known only after the close. */
+static bool close_with_name(int fd)
 {
     static const char mark[] = " (deleted)";
     const ssize_t mark_size = sizeof mark - 1;
     char link[64];
     char path[PATH_MAX];
     (void)snprintf(link, sizeof link, "/proc/thread-self/fd/%d", fd);
+    const int name = open(link, O_PATH | O_CLOEXEC);
+    (void)close(fd);
+    if (name < 0) {
+        return true;
+    }
+    (void)snprintf(link, sizeof link, "/proc/thread-self/fd/%d", name);
     const ssize_t size = readlink(link, path, sizeof path);
-    return size >= mark_size &&
-           memcmp(path + size - mark_size, mark, (size_t)mark_size) == 0;
+    (void)close(name);
+    return size < mark_size ||
+           memcmp(path + size - mark_size, mark, (size_t)mark_size) != 0;
+}
+
+/* Raises OPEN, then ATTRIB or else MODIFY, then CLOSE_WRITE. False: the file
+ * could not be opened, and errno says why. */
+static bool open_and_close(int at, const char *name, int flags, bool touches)
+{
+    flags |= O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
+    for (int i = 0; i < OPEN_ATTEMPTS; i++, flags &= ~(O_CREAT | O_EXCL)) {
+        const int fd = openat(at, name, flags, 0644);
+        if (fd < 0) {
+            return i > 0;
+        }
+        (void)(touches ? futimens(fd, NULL)
+                       : fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1));
+        if (close_with_name(fd)) {
+            break;
+        }
+    }
+    return true;
+}
+
+/* The kernel raises MODIFY for mtime alone, ACCESS for atime alone. */
+static void set_times(int at, const char *name, uint32_t raises)
+{
+    const struct timespec times[] = {
+        {.tv_nsec = raises == FS_RAISES_MODIFY ? UTIME_OMIT : UTIME_NOW},
+        {.tv_nsec = raises == FS_RAISES_ACCESS ? UTIME_OMIT : UTIME_NOW}};
+    if (raises != FS_RAISES_NOTHING && ((raises & FS_RAISES_CLOSE_WRITE) == 0 ||
+                                        !open_and_close(at, name, 0, true))) {
+        (void)utimensat(at, name, times, AT_SYMLINK_NOFOLLOW);
+    }
 }
 
 static void write_into(int at, const char *name, int flags)
 {
-    const int fd = openat(
-        at, name, O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC | flags, 0644);
-    if (fd < 0) {
-        if (errno == ETXTBSY || errno == ELOOP) {
-            attrib(at, name); /* it runs, or is a link: nobody can write */
-        } else if (errno == EEXIST) {
-            write_into(at, name, 0); /* somebody has looked it up already */
-        }
+    if (open_and_close(at, name, flags, false)) {
         return;
     }
-    (void)fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1);
-    const bool again = (flags & O_CREAT) != 0 && has_lost_name(fd);
-    (void)close(fd);
-    if (again) {
-        write_into(at, name, 0);
+    if (errno == ETXTBSY || errno == ELOOP) {
+        attrib(at, name); /* it runs, or is a link: nobody can write */
+    } else if (errno == EEXIST) {
+        write_into(at, name, 0); /* somebody has looked it up already */
     }
 }
 

@@ -547,8 +547,9 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
         const bool first = fs_place_is(&op->place, t->parent, name);
         const bool second =
             op->other.in != NULL && fs_place_is(&op->other, t->parent, name);
-        /* A creation may open its name once more: see has_lost_name(). */
-        const bool over = op->told && op->type != FS_OP_CREATE;
+        /* The worker may open the name once more: see close_with_name(). */
+        const bool over =
+            op->told && !opens_for_writing(op) && op->type != FS_OP_ATTRIB;
         if ((!first && !second) || over || op->revision >= revision ||
             op->type == FS_OP_STAT) {
             continue;

@@ -71,6 +71,34 @@ TEST(inotify, key_created_while_its_name_is_looked_up)
     end();
 }
 
+/* The look-ups make the kernel drop the name that the replay has opened. */
+TEST(inotify, key_changed_and_deleted_while_its_name_is_looked_up)
+{
+    begin("");
+    struct pollfd p = {.fd = inotify_init1(IN_CLOEXEC), .events = POLLIN};
+    EXPECT(inotify_add_watch(p.fd, live_path(&l, 0, "d"),
+                             IN_CLOSE_WRITE | IN_EXCL_UNLINK) >= 0);
+    for (int i = 0; i < 200; i++) {
+        char key[32];
+        char events[4096];
+        struct stat st;
+        (void)snprintf(key, sizeof key, "/d/k%d", i / 2);
+        live_lock(&l);
+        (void)fake_put(&l.kv, key, "1");
+        if (i % 2 == 1) {
+            (void)fake_delete(&l.kv, key);
+        }
+        live_unlock(&l);
+        for (int j = 0; j < 10 && i % 2 == 1; j++) {
+            EXPECT_INT(stat(live_path(&l, 0, key + 1), &st), -1);
+        }
+        EXPECT_INT(poll(&p, 1, 30000), 1);
+        EXPECT(read(p.fd, events, sizeof events) > 0);
+    }
+    (void)close(p.fd);
+    end();
+}
+
 TEST(inotify, value_changed)
 {
     begin("");
