@@ -1,8 +1,9 @@
 /* Reading on: when an open file shows a later revision (filesystem.md V2).
  *
  * A view is one revision while it is read.  It moves between passes:
- *   - after a read that returned less than was asked: at the next fstat, and at
- *     the next read of the beginning if it had been read in order from there;
+ *   - after a read that returned less than was asked: at the next fstat, and,
+ * if it had been read in order, at the next read of the beginning or seek to
+ *     the end;
  *   - after a read to the exact end: likewise, and at its process's next stat
  *     of the name.  Such a reader may still rely on the old size: see fits();
  *   - at a read past the end, if the later value only adds to what was read or
@@ -100,8 +101,10 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
         return (h->told || pinned_size(h) == 0 || h->read_ns == 0) &&
                offset >= pinned_size(h) &&
                (h->waited_ns != 0 || (h->told && paused) || outdated);
-    case FS_USE_PAGES:
     case FS_USE_SEEK:
+        return !h->mapped &&
+               (pinned_size(h) == 0 || (h->at_end && h->in_order));
+    case FS_USE_PAGES:
         break;
     }
     return false;

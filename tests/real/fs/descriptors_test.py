@@ -94,6 +94,18 @@ def a_descriptor_read_to_its_exact_end_moves_on(tree):
                     expect_equal(read(fd, size), value, "%s, by name: %s" % (read.__name__, by_name))
 
 
+@test(plain=True)
+def a_reader_that_seeks_to_the_end_for_the_size_moves_on(tree):
+    a, b = tree.fresh("seek")
+    calls.put(a + "/f", b"")
+    with opened(b + "/f") as fd:
+        for value in (b"", b"aaaa", b"bbbb", b"c" * 9000, b"dd"):
+            calls.put(a + "/f", value)
+            size = os.lseek(fd, 0, os.SEEK_END)
+            os.lseek(fd, 0, os.SEEK_SET)
+            expect_equal(os.read(fd, size), value)
+
+
 @test()
 def a_reader_that_relies_on_the_old_size_gets_a_whole_value(tree):
     a, b = tree.fresh("whole")
