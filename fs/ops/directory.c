@@ -30,7 +30,7 @@ static void made(struct fs_call *c)
 
 void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
 {
-    struct fs_call *c = fs_names_begin(req, parent, name, 0, NULL);
+    struct fs_call *c = fs_names_begin(req, parent, name);
     if (c == NULL) {
         return;
     }
@@ -82,7 +82,7 @@ static void removed(struct fs_call *c)
 
 void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    struct fs_call *c = fs_names_begin(req, parent, name, 0, NULL);
+    struct fs_call *c = fs_names_begin(req, parent, name);
     if (c == NULL) {
         return;
     }

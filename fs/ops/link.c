@@ -118,7 +118,7 @@ void fs_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
         (void)fuse_reply_err(req, EPERM); /* or aborted */
         return;
     }
-    struct fs_call *c = fs_names_begin(req, parent, name, 0, NULL);
+    struct fs_call *c = fs_names_begin(req, parent, name);
     if (c == NULL) {
         return;
     }

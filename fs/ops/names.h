@@ -4,12 +4,16 @@
 
 #include "fs/core/call.h"
 
-/* Resolves the names into c->target and, unless other_name is NULL, c->other;
- * checks that the asker may write to the directories and that the store can be
- * written to, and keeps the directories' locks.  NULL: answered. */
+/* Begins a call and resolves the name into c->target.  NULL: answered. */
+struct fs_call *fs_names_resolve(fuse_req_t req, fuse_ino_t parent,
+                                 const char *name);
+/* Checks that the asker may write to the directories of c->target and, if it is
+ * resolved, c->other, and that the store can be written to.  Keeps the
+ * directories' locks.  True: answered. */
+bool fs_names_refused(struct fs_call *c);
+/* Both of those, for a call with one name.  NULL: answered. */
 struct fs_call *fs_names_begin(fuse_req_t req, fuse_ino_t parent,
-                               const char *name, fuse_ino_t other_parent,
-                               const char *other_name);
+                               const char *name);
 /* Whether the name may not be taken from what has it: only its owner, the
  * directory's, and root take anything from a sticky one.  True: EPERM has been
  * replied. */

@@ -422,13 +422,37 @@ static bool cannot_take(const struct fs_call *c, const struct fs_target *from,
            fs_key_is_marker(buf_bytes(&to->key));
 }
 
+static bool contains(const struct fs_target *outer, const struct fs_target *t)
+{
+    return outer->kind == FS_TARGET_KEY && outer->parent->life != FS_GONE &&
+           t->parent->life != FS_GONE &&
+           bytes_starts_with(fs_node_key(t->parent), buf_bytes(&outer->below));
+}
+
+/* 0, or the errno if one name is inside the other. The kernel checks that too,
+ * but may not know yet that another mount has moved a directory. */
+static int loop_error(const struct fs_call *c, unsigned int flags)
+{
+    if (contains(&c->other, &c->target)) {
+        return (flags & RENAME_EXCHANGE) != 0 ? EINVAL : ENOTEMPTY;
+    }
+    return contains(&c->target, &c->other) ? EINVAL : 0;
+}
+
 void fs_rename(fuse_req_t req, fuse_ino_t parent, const char *name,
                fuse_ino_t other_parent, const char *other_name,
                unsigned int flags)
 {
-    struct fs_call *c =
-        fs_names_begin(req, parent, name, other_parent, other_name);
-    if (c == NULL) {
+    struct fs_call *c = fs_names_resolve(req, parent, name);
+    if (c == NULL ||
+        fs_call_fails(
+            c, fs_target_resolve(c, &c->other, other_parent, other_name)) ||
+        fs_call_fails(c, loop_error(c, flags))) {
+        return;
+    }
+    c->renames = parent != other_parent;
+    c->fs->renames_parked += c->renames ? 1 : 0;
+    if (fs_names_refused(c)) {
         return;
     }
     if ((flags & ~(unsigned)(RENAME_NOREPLACE | RENAME_EXCHANGE)) != 0 ||

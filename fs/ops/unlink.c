@@ -11,13 +11,8 @@
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
 
-static int may_change(struct fs_call *c, struct fs_target *t, fuse_ino_t parent,
-                      const char *name)
+static int may_change(struct fs_call *c, const struct fs_target *t)
 {
-    const int error = fs_target_resolve(c, t, parent, name);
-    if (error != 0) {
-        return error;
-    }
     if (t->parent->life == FS_GONE) {
         return fs_gone_errno(c->fs, t->parent);
     }
@@ -28,29 +23,36 @@ static int may_change(struct fs_call *c, struct fs_target *t, fuse_ino_t parent,
     return 0;
 }
 
-struct fs_call *fs_names_begin(fuse_req_t req, fuse_ino_t parent,
-                               const char *name, fuse_ino_t other_parent,
-                               const char *other_name)
+struct fs_call *fs_names_resolve(fuse_req_t req, fuse_ino_t parent,
+                                 const char *name)
 {
-    struct fs *fs = fuse_req_userdata(req);
-    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_WRITES);
-    if (c == NULL) {
-        return NULL;
-    }
-    int error = may_change(c, &c->target, parent, name);
-    if (error == 0 && other_name != NULL) {
-        error = may_change(c, &c->other, other_parent, other_name);
-        c->renames = parent != other_parent;
-        fs->renames_parked += c->renames ? 1 : 0;
+    struct fs_call *c =
+        fs_call_begin(fuse_req_userdata(req), req, FS_CALL_WRITES);
+    return c == NULL || fs_call_fails(
+                            c, fs_target_resolve(c, &c->target, parent, name))
+               ? NULL
+               : c;
+}
+
+bool fs_names_refused(struct fs_call *c)
+{
+    int error = may_change(c, &c->target);
+    if (error == 0 && c->other.parent != NULL) {
+        error = may_change(c, &c->other);
         /* The kernel checks the old name completely before the new one. */
         if (error == EACCES && fs_names_stick(c, &c->target)) {
-            return NULL;
+            return true;
         }
     }
-    if (error == 0 && !fs_is_writable(fs)) {
-        error = EROFS;
-    }
-    return fs_call_fails(c, error) ? NULL : c;
+    return fs_call_fails(c,
+                         error == 0 && !fs_is_writable(c->fs) ? EROFS : error);
+}
+
+struct fs_call *fs_names_begin(fuse_req_t req, fuse_ino_t parent,
+                               const char *name)
+{
+    struct fs_call *c = fs_names_resolve(req, parent, name);
+    return c == NULL || fs_names_refused(c) ? NULL : c;
 }
 
 bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
@@ -142,7 +144,7 @@ static void unlink_ask(struct fs_call *c)
 
 void fs_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    struct fs_call *c = fs_names_begin(req, parent, name, 0, NULL);
+    struct fs_call *c = fs_names_begin(req, parent, name);
     if (c == NULL) {
         return;
     }

@@ -919,3 +919,22 @@ TEST(listing, plus_counts_lookups)
     EXPECT_INT(rig_getattr(&r, x, &attr), ESTALE);
     rig_end(&r);
 }
+
+/* The kernel refuses these itself, and before it checks permissions, unless it
+ * has yet to learn that another mount moved one directory into the other. */
+TEST(rename, a_directory_cannot_move_into_itself_or_onto_one_above_it)
+{
+    rig_begin(&r, "dmode=0755");
+    (void)fake_put(&r.kv, "/a/b/f", "1");
+    const uint64_t a = rig_walk(&r, "a");
+    const uint64_t b = rig_walk(&r, "a/b");
+    for (r.uid = 0; r.uid <= 4242; r.uid += 4242) {
+        EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "a", a, "c", 0), EINVAL);
+        EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "a", b, "f", 0), EINVAL);
+        EXPECT_INT(rig_rename(&r, b, "f", FUSE_ROOT_ID, "a", 0), ENOTEMPTY);
+        EXPECT_INT(rig_rename(&r, b, "f", FUSE_ROOT_ID, "a", RENAME_EXCHANGE),
+                   EINVAL);
+    }
+    EXPECT_TEXT(rig_value(&r, "/a/b/f"), "1");
+    rig_end(&r);
+}
