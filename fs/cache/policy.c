@@ -136,12 +136,14 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
                          int64_t *ret_limit_ns)
 {
     const struct fs *fs = cache->fs;
-    /* The modes of fifos and sockets are checked by LOOKUP. */
+    /* The modes of fifos and sockets are checked by LOOKUP, and so is a watch
+     * on a private directory. */
     if (fs->pauses || n->life != FS_THERE || n->empty ||
         (n->special != 0 && !S_ISLNK(n->special)) || !is_quiet(fs, n) ||
         awaits_replay(parent, name, n) ||
         (!n->directory && has_special_handle(fs, n)) ||
-        !all_may_search(fs, parent)) {
+        !all_may_search(fs, parent) ||
+        (n->directory && !all_may_search(fs, n))) {
         return 0;
     }
     *ret_limit_ns = store_limit_ns(cache, parent, n);

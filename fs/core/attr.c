@@ -94,10 +94,13 @@ void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret)
     fs_attr_give(ret, &n->record);
 }
 
-bool fs_attr_is_due(const struct fs *fs, const struct fs_node *n)
+double fs_attr_cache_s(const struct fs *fs, const struct fs_node *n)
 {
-    return n->directory && fs_cache_s(fs) > 0 &&
-           fs_has_pending_below(fs, fs_node_key(n));
+    const double cache_s = fs_cache_s(fs);
+    const bool changes =
+        cache_s > 0 && (n->directory ? fs_has_pending_below(fs, fs_node_key(n))
+                                     : !list_is_empty(&n->handles));
+    return changes ? 0 : cache_s;
 }
 
 void fs_entry_of(const struct fs *fs, struct fs_node *n, uint32_t thread,
@@ -108,7 +111,7 @@ void fs_entry_of(const struct fs *fs, struct fs_node *n, uint32_t thread,
         .ino = n->id,
         .generation = FS_GENERATION,
         /* GETATTR knows more. */
-        .attr_timeout = virtual || fs_attr_is_due(fs, n) ? 0 : fs_cache_s(fs),
+        .attr_timeout = virtual ? 0 : fs_attr_cache_s(fs, n),
         .entry_timeout = fs_names_cache_s(fs),
     };
     fs_attr_of(fs, n, &ret->attr);

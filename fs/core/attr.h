@@ -17,9 +17,11 @@ double fs_names_cache_s(const struct fs *fs);
  * search its directory. */
 bool fs_names_may_stay(const struct fs *fs);
 
-/* Whether a directory is about to change: it has files that are not published.
- * The kernel, which knows them, is not told when they are. */
-bool fs_attr_is_due(const struct fs *fs, const struct fs_node *n);
+/* For how long the kernel may keep these attributes. Not at all while a
+ * directory has unpublished files, because the kernel is not told of their
+ * publication; nor while a file is open, because a stat may move its handles.
+ */
+double fs_attr_cache_s(const struct fs *fs, const struct fs_node *n);
 void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret);
 /* What is given there takes the place of what *attr says. */
 void fs_attr_give(struct stat *attr, const struct fs_record *r);

@@ -385,10 +385,12 @@ bool fs_call_moved(struct fs_call *c, void (*again)(struct fs_call *c))
 bool fs_call_was_there(const struct fs_call *c)
 {
     const struct fs_node *n = c->node;
-    /* Where the kernel caches names, it may have found it by an old one. */
+    /* Where the kernel caches names, it may have found it by an old one. If it
+     * comes back after ESTALE, a bind mount or a descriptor leads here. */
     return fs_node_is_removed(n) && (n->directory || n->mod_revision > 0) &&
            (c->fs->options.consistency == FS_LINEARIZABLE || c->by_path ||
-            c->fs->options.no_open);
+            c->fs->options.no_open ||
+            (n->told_stale && c->kind == FS_CALL_READS));
 }
 
 bool fs_call_is_stale(const struct fs_call *c)
@@ -409,6 +411,10 @@ int fs_gone_errno(const struct fs *fs, const struct fs_node *directory)
 
 void fs_reply_errno(struct fs_call *c, int error)
 {
+    struct fs_node *n = c->node;
+    if (error == ESTALE && n != NULL && !n->directory && n->life == FS_GONE) {
+        n->told_stale = true;
+    }
     (void)fuse_reply_err(c->req, error); /* it may have been aborted */
     fs_call_replied(c);
 }
@@ -475,7 +481,7 @@ void fs_reply_missing(struct fs_call *c)
 
 void fs_reply_attr(struct fs_call *c, const struct stat *attr)
 {
-    (void)fuse_reply_attr(c->req, attr, fs_cache_s(c->fs));
+    (void)fuse_reply_attr(c->req, attr, fs_attr_cache_s(c->fs, c->node));
     fs_call_replied(c);
 }
 

@@ -105,6 +105,7 @@ struct fs_node {
     uint32_t mutations_parked; /* that hold its lock in the kernel */
     uint32_t closing;          /* publications after the last close */
     bool refresh_queued;       /* a stat by a helper is under way */
+    bool told_stale;  /* a call got ESTALE: the kernel has checked its name */
     bool stale_pages; /* the kernel has cached pages of another value */
     struct payload *last_value; /* fs/file/orphans.h; or NULL */
     bool fetching;              /* a READ of a noopen mount fetches that */

@@ -183,6 +183,18 @@ bool fs_handle_is_used_by(const struct fs_handle *h, uint32_t thread)
            fs_handle_has_user(h, h->fs->system.thread_group(thread));
 }
 
+bool fs_handle_may_be_held_by(const struct fs_handle *h, uint32_t thread)
+{
+    if (fs_handle_is_used_by(h, thread)) {
+        return true;
+    }
+    uint32_t group = fs_group_of(h->fs, thread);
+    while (group > 1 && !fs_handle_has_user(h, group)) {
+        group = h->fs->system.parent(group);
+    }
+    return group > 1;
+}
+
 void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write)
 {
     h->used = ++h->fs->uses;

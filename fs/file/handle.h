@@ -219,6 +219,8 @@ static inline bool fs_handle_has_user(const struct fs_handle *h, uint32_t group)
 }
 /* Whether that thread's process is one of them; 0: it may be. */
 bool fs_handle_is_used_by(const struct fs_handle *h, uint32_t thread);
+/* Whether the thread's process or one of its ancestors has used the handle. */
+bool fs_handle_may_be_held_by(const struct fs_handle *h, uint32_t thread);
 /* Whether anybody but the closing thread has the description still
  * (fs/file/last_close.c). */
 enum fs_held { FS_HELD_NOT, FS_HELD, FS_HELD_UNKNOWN };

@@ -111,7 +111,7 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     const bool exact =
         !n->directory && !fs->hooks->adjust_attr(n, FS_WORKER_THREAD, &attr);
     /* or aborted */
-    (void)fuse_reply_attr(req, &attr, exact ? fs_cache_s(fs) : 0);
+    (void)fuse_reply_attr(req, &attr, exact ? fs_attr_cache_s(fs, n) : 0);
 }
 
 static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,

@@ -348,6 +348,9 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
     if (fs->options.no_open) {
         order_no_open(fs, op);
     }
+    if (op->type == FS_OP_STAT && op->node->directory) {
+        op->node->refresh_queued = false; /* the name may be dropped again */
+    }
     if (is_notice(op) && op->type == FS_OP_CREATE) {
         op->place.in->events_lost = false; /* later losses need a new notice */
     }
@@ -486,6 +489,21 @@ void fs_replay_add(struct fs *fs, struct fs_op *op)
     fs_replay_dispatch(fs);
 }
 
+void fs_replay_relink(struct fs *fs, struct fs_node *n)
+{
+    if (!n->directory || n->life != FS_THERE || !n->seen || n == fs->root ||
+        n->refresh_queued) {
+        return;
+    }
+    struct fs_op *op = fs_op_new(fs, FS_OP_STAT, fs_node_key(n), false, n);
+    if (op != NULL && fs_node_is_away(op->place.in)) {
+        fs_op_free(fs, op);
+    } else if (op != NULL) {
+        n->refresh_queued = true;
+        fs_replay_add(fs, op);
+    }
+}
+
 void fs_replay_first_poll(struct fs *fs)
 {
     if (fs->helpers != NULL && !fs->replay->has_polled) {
@@ -551,7 +569,7 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
         const bool over =
             op->told && !opens_for_writing(op) && op->type != FS_OP_ATTRIB;
         if ((!first && !second) || over || op->revision >= revision ||
-            op->type == FS_OP_STAT) {
+            (op->type == FS_OP_STAT && !op->node->directory)) {
             continue;
         }
         if (op->running) {
@@ -602,11 +620,18 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
             ? !op->told && reduce(fs, op, op->overtaken[0], op->overtaken[1])
             : retries(fs, op);
     op->overtaken[0] = op->overtaken[1] = false;
-    if (!remains && !op->told && !overtaken) {
+    const bool failed = !remains && !op->told && !overtaken;
+    struct fs_node *unmoved =
+        failed && op->other.in != NULL ? fs_node_hold(op->node) : NULL;
+    if (failed) {
         fs_invalidate_for_failure(fs, op);
     }
     if (!remains) {
         fs_op_finish(fs, op);
+    }
+    if (unmoved != NULL) {
+        fs_replay_relink(fs, unmoved);
+        fs_node_drop(fs, unmoved);
     }
     fs_call_wake(&fs->replay->execs);
     fs_replay_dispatch(fs);

@@ -188,6 +188,9 @@ void fs_op_free(struct fs *fs, struct fs_op *op); /* NULL is fine */
 void fs_op_finish(struct fs *fs, struct fs_op *op);
 /* Takes the operation; runs it when its turn has come. NULL is fine. */
 void fs_replay_add(struct fs *fs, struct fs_op *op);
+/* Has a worker look a directory up, so that the kernel knows it by its present
+ * name.  Raises no event, and does nothing for a file. */
+void fs_replay_relink(struct fs *fs, struct fs_node *n);
 /* The kernel asks a mount once whether its files can be polled.  A program
  * whose epoll is the first holds that meanwhile, and the loop may be waiting
  * for it (process.c): so a helper is the first.  Real mounts alone, once. */

@@ -27,11 +27,7 @@ static void reply(struct fs_call *c)
     struct stat attr;
     fs_attr_of(c->fs, c->node, &attr);
     fs_page_cache_keep_size(c->fs, c->node);
-    if (fs_attr_is_due(c->fs, c->node)) {
-        fs_reply_own_attr(c, &attr);
-    } else {
-        fs_reply_attr(c, &attr);
-    }
+    fs_reply_attr(c, &attr);
 }
 
 /* The process's descriptors that are between two passes move to the value
@@ -189,19 +185,6 @@ void fs_getattr_reply(struct fs_call *c)
     fs_reply_own_attr(c, &attr);
 }
 
-/* Whether the thread's process or one of its ancestors has used the handle. */
-static bool may_have_handle(const struct fs_handle *h, uint32_t thread)
-{
-    if (fs_handle_is_used_by(h, thread)) {
-        return true;
-    }
-    uint32_t group = fs_group_of(h->fs, thread);
-    while (group > 1 && !fs_handle_has_user(h, group)) {
-        group = h->fs->system.parent(group);
-    }
-    return group > 1;
-}
-
 void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
@@ -222,8 +205,9 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         h = fs_handle_of(fs, file);
     } else if (!n->directory && !by_path) {
         h = fs_handle_meant(fs, n, thread);
-        if (h != NULL && fs_cache_hides_lookups(fs, n) &&
-            !may_have_handle(h, thread)) {
+        if (h != NULL &&
+            (fs_names_cache_s(fs) > 0 || fs_cache_hides_lookups(fs, n)) &&
+            !fs_handle_may_be_held_by(h, thread)) {
             h = NULL;
         }
     }

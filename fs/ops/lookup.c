@@ -27,6 +27,44 @@
 /* How long a repeated walk waits for the locks that failed the first. */
 #define YIELD_NS 100000000LL
 
+/* Older kernels drop a name whose look-up fails, also for those who may use it.
+ * A directory gets it back, so that getcwd() keeps working there. */
+static void deny(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_node *n =
+        c->target.kind == FS_TARGET_VALUE || c->target.in_alias
+            ? NULL
+            : fs_node_find(fs, true, buf_bytes(&c->target.below));
+    if (n != NULL) {
+        fs_replay_relink(fs, n);
+        fs_node_drop(fs, fs_node_hold(n)); /* nobody else may want it */
+    }
+    fs_reply_errno(c, EACCES);
+}
+
+/* A watch shows the names in a directory, and the kernel adds one without
+ * asking. True: the call has ended, or is asked again. */
+static bool refuses_watch(struct fs_call *c, struct fs_node *n)
+{
+    struct fs *fs = c->fs;
+    if (fs->kernel_checks || fs->system.adds_watch == NULL ||
+        c->who.thread == 0 || fs_may(fs, n, &c->who, X_OK) ||
+        fs_may(fs, n, &c->who, R_OK)) {
+        return false;
+    }
+    const int adds = fs->system.adds_watch(c->who.thread);
+    if (adds == FS_OPENS_UNSEEN && c->op.lookup.sights++ < SIGHTS_MAX) {
+        fs_request_retry_in(&c->request, SIGHT_NS);
+        fs_node_drop(fs, fs_node_hold(n)); /* nobody else may want it */
+        return true;
+    }
+    if (adds == 1) {
+        deny(c);
+    }
+    return adds == 1;
+}
+
 /* mkdir, mknod, symlink and link are not repeated if the look-up of their last
  * name fails, and they hold a lock that the replay of a move needs. Until that
  * replay is done they get an alias. So does every directory in an alias: the
@@ -67,7 +105,7 @@ static void reply_directory(struct fs_call *c, struct fs_node *n)
     const uint32_t thread = c->who.thread;
     uint64_t moved = c->op.lookup.moved;
     int64_t moved_ns = c->op.lookup.moved_ns;
-    if (replies_alias(c, n)) {
+    if (refuses_watch(c, n) || replies_alias(c, n)) {
         return;
     }
     if (moved != 0) {
@@ -177,7 +215,7 @@ static void looked(struct fs_call *c)
         return;
     }
     if (!fs_may(fs, c->target.parent, &c->who, X_OK)) {
-        fs_reply_errno(c, EACCES);
+        deny(c);
         return;
     }
     c->uncached = fs->options.no_open && !fs_name_is_settled(&c->target);

@@ -227,6 +227,27 @@ static struct fs_record given_by(const struct fs_call *c,
     return r;
 }
 
+/* Before fallocate and copy_file_range the kernel clears the setuid and setgid
+ * bits, with a request that looks like the writer's chmod. */
+static bool clears_setid_for_write(const struct fs_call *c,
+                                   const struct stat *now)
+{
+    const mode_t cleared = (now->st_mode ^ c->op.attr.st_mode) & 07777;
+    if ((c->flags & ~FUSE_SET_ATTR_CTIME) != FUSE_SET_ATTR_MODE || c->by_path ||
+        cleared == 0 ||
+        (cleared & ~(now->st_mode & (S_ISUID | S_ISGID))) != 0) {
+        return false;
+    }
+    list_each (at, &c->node->handles) {
+        const struct fs_handle *h =
+            container_of(at, struct fs_handle, node_link);
+        if (h->writes && fs_handle_may_be_held_by(h, c->who.thread)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* 0, or the errno: the rules of any local disk. */
 static int may_set(const struct fs_call *c, const struct stat *now)
 {
@@ -246,7 +267,8 @@ static int may_set(const struct fs_call *c, const struct stat *now)
     const bool chmods = (to_set & FUSE_SET_ATTR_MODE) != 0 ||
                         (chowns && !S_ISDIR(now->st_mode) &&
                          fs_mode_unprivileged(now->st_mode) != now->st_mode);
-    if (chmods && !fs_acts_as_owner(&c->who, now)) {
+    if (chmods && !fs_acts_as_owner(&c->who, now) &&
+        !clears_setid_for_write(c, now)) {
         return EPERM;
     }
     if ((to_set & TIMES & ~FUSE_SET_ATTR_CTIME) != 0 &&

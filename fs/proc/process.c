@@ -457,6 +457,12 @@ static int makes_name(uint32_t thread)
     return fs_syscall_makes_name(syscall_of(thread, text));
 }
 
+static int adds_watch(uint32_t thread)
+{
+    char text[SYSCALL_SIZE];
+    return fs_syscall_adds_watch(syscall_of(thread, text));
+}
+
 static int64_t awake_ns(void)
 {
     struct timespec now;
@@ -481,6 +487,7 @@ const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .is_writing = is_writing,
                                          .opens = opens,
                                          .makes_name = makes_name,
+                                         .adds_watch = adds_watch,
                                          .parent = parent,
                                          .children = children,
                                          .newest = newest,

@@ -151,11 +151,22 @@ static const long making[] = {
 #endif
     SYS_mkdirat, SYS_mknodat, SYS_symlinkat, SYS_linkat, SYS_bind};
 
-int fs_syscall_makes_name(const char *text)
+static int is_one_of(const char *text, const long *list, size_t count)
 {
     struct call c = {0};
     if (!read_call(text, &c)) {
         return strncmp(text, "running", 7) == 0 ? FS_OPENS_UNSEEN : 0;
     }
-    return c.stack != 0 && is_in(c.number, making, count_of(making));
+    return c.stack != 0 && is_in(c.number, list, count);
+}
+
+int fs_syscall_makes_name(const char *text)
+{
+    return is_one_of(text, making, count_of(making));
+}
+
+int fs_syscall_adds_watch(const char *text)
+{
+    static const long watching[] = {SYS_inotify_add_watch, SYS_fanotify_mark};
+    return is_one_of(text, watching, count_of(watching));
 }

@@ -61,6 +61,8 @@ struct fs_system {
     /* 1 if it is in mkdir, mknod, symlink, link or bind; 0 if not, or if it is
      * hidden; FS_OPENS_UNSEEN if it is not asleep yet.  NULL: always 0. */
     int (*makes_name)(uint32_t thread);
+    /* The same for inotify_add_watch and fanotify_mark. */
+    int (*adds_watch)(uint32_t thread);
     /* As in fs/proc/credentials.h.  NULL: no groups; root has all. */
     void (*groups)(uint32_t thread, struct fs_credentials *c);
     bool (*capabilities)(uint32_t thread, struct fs_credentials *c);
@@ -87,6 +89,7 @@ mode_t fs_rights_of(int flags);
 bool fs_syscall_writes(const char *text);
 int fs_syscall_opens(const char *text);
 int fs_syscall_makes_name(const char *text);
+int fs_syscall_adds_watch(const char *text);
 
 /* Whether the process is seen to have run for that long, so that its ID has not
  * been reused since. */

@@ -131,6 +131,53 @@ CALLERS = {
     "fowner-fsetid": [user_with("+fowner,+fsetid")]}
 
 
+def on_disk_and_mount(base, attempt):
+    with served(base) as (_, mount):
+        os.mkdir(base + "/disk")
+        expect_equal(attempt(mount), attempt(base + "/disk"), attempt.__name__)
+
+
+@test(limit=120, needs=("setpriv", "fallocate"))
+def a_writer_clears_the_setid_bits_of_a_file_that_it_does_not_own(base):
+    copy = "import os; os.copy_file_range(os.open('%s', os.O_RDONLY), os.open('%s', os.O_WRONLY), 1, 0, 3)"
+
+    def attempt(root):
+        path, results = root + "/f", []
+        for command in (["fallocate", "-l", "100", path], ["/usr/bin/python3", "-ISc", copy % (path, path)],
+                        ["chmod", "g-s", path]):
+            make(path, 0o6770, 1, 1000)
+            results.append((run(PLAIN_USER, *command).replace(root, ""), oct(os.stat(path).st_mode), calls.read(path)))
+        return results
+    on_disk_and_mount(base, attempt)
+
+
+@test(limit=120, needs=("setpriv",))
+def a_private_directory_cannot_be_watched(base):
+    watch = ("import ctypes, sys; c = ctypes.CDLL(None, use_errno=True); "
+             "print(c.inotify_add_watch(c.inotify_init(), sys.argv[1].encode(), 0x100) > 0 or ctypes.get_errno())")
+
+    def attempt(root):
+        results = []
+        for mode in (0o700, 0o744, 0o755):
+            path = "%s/%o/" % (root, mode)
+            make(path, mode, 1, 1)
+            for _ in range(200):  # the kernel may cache a name that is in use
+                os.stat(path)
+            results.append(run(PLAIN_USER, "/usr/bin/python3", "-ISc", watch, path))
+        return results
+    on_disk_and_mount(base, attempt)
+
+
+@test(limit=120, needs=("setpriv",))
+def a_refused_lookup_leaves_other_processes_their_paths(base):
+    with served(base) as (_, mount):
+        make(mount + "/closed/", 0o700, 1, 1)
+        os.mkdir(mount + "/closed/work")
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE, cwd=mount + "/closed/work") as worker:
+            expect("Permission denied" in run(PLAIN_USER, "stat", mount + "/closed/work"), "the lookup was granted")
+            tap.wait_until(lambda: os.readlink("/proc/%d/cwd" % worker.pid) == mount + "/closed/work", 10, "the path")
+
+
 @test(limit=120, needs=("setpriv", "unshare"))
 def capabilities_groups_and_user_namespaces_count_as_on_a_local_disk(base):
     with served(base) as (_, mount):

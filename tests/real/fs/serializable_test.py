@@ -3,16 +3,18 @@
 
 import contextlib
 import os
+import select
 import stat
 import subprocess
 
 import harness  # noqa: F401
 import calls
+import inotify
 import remote
 import rig
 import tap
 from remote import Remote, Server
-from tap import expect_equal, test
+from tap import expect, expect_equal, test
 
 SERIALIZABLE = "consistency=serializable," + rig.PATIENT
 
@@ -76,6 +78,63 @@ def a_failed_replay_leaves_no_old_file(base):
         for name in names:
             rig.unmount(r + name)
         converge(w, r, names + ["/new"])
+
+
+@test(limit=120)
+def a_failed_replay_leaves_no_old_directory(base):
+    rig.need_root("a bind mount")
+    with two_mounts(base) as (_, w, mount):
+        r = mount.root
+        os.mkdir(w + "/old")
+        converge(w, r, ["/old"] * 2)
+        subprocess.run(["mount", "-t", "tmpfs", "tmpfs", r + "/old"], check=True)  # its replay gets EBUSY
+        os.rename(w + "/old", w + "/new")
+        try:
+            converge(w, r, ["/old"])
+        finally:
+            rig.unmount(r + ("/old" if os.path.ismount(r + "/old") else "/new"))
+        converge(w, r, ["/new"])
+
+
+@test(limit=120)
+def a_descriptor_that_sendfile_has_read_moves_on_after_a_stat(base):
+    with two_mounts(base) as (_, w, mount), open(base + "/out", "w+b") as out:
+        def send():
+            out.seek(0)
+            return os.pread(out.fileno(), os.sendfile(out.fileno(), f.fileno(), 0, os.stat(f.name).st_size), 0)
+        calls.put(w + "/f", b"aaaa")
+        converge(w, mount.root, ["/f"])
+        with open(mount.root + "/f", "rb") as f:
+            expect_equal(send(), b"aaaa")
+            for number, value in enumerate((b"bbbb", b"cccccccc", b"dd") * 2):
+                with contextlib.closing(inotify.Watcher()) as watcher:
+                    watcher.add(mount.root, mask=inotify.MASKS["CREATE"])
+                    subprocess.run(["tee", f.name if number < 3 else w + "/f"], input=value, stdout=subprocess.DEVNULL, check=True)
+                    os.mkdir("%s/%d" % (w, number))  # a directory's replays run in order
+                    expect(select.select([watcher.fd], [], [], 60)[0], "no event")
+                size = subprocess.run(["stat", "-c%s", f.name], capture_output=True, check=True).stdout
+                expect_equal(int(size), len(value), "the size that another process sees")
+                expect_equal(send(), value)
+
+
+@test(limit=120)
+def a_bind_mounted_file_stays_readable_after_a_rename_over_it(base):
+    rig.need_root("a bind mount")
+    with two_mounts(base) as (_, w, mount):
+        inside = base + "/inside"
+        calls.put(inside, b"")
+        for root in (w, mount.root):
+            calls.put(w + "/f", b"old")
+            converge(w, mount.root, ["/f"])
+            subprocess.run(["mount", "--bind", mount.root + "/f", inside], check=True)
+            try:
+                calls.put(root + "/new", b"newer")
+                os.rename(root + "/new", root + "/f")
+                converge(w, mount.root, ["/f"])
+                expect_equal((calls.read(inside), os.stat(inside).st_size, calls.read(mount.root + "/f")), (b"old", 3, b"newer"))
+                expect_equal(calls.errno_of(os.open, inside, os.O_WRONLY), "ESTALE", "a write would be lost")
+            finally:
+                rig.unmount(inside)
 
 
 if __name__ == "__main__":
