@@ -366,6 +366,13 @@ uint64_t fs_number_of(const struct kv_item *item)
     return number != 0 ? number : fs_ino_of(item);
 }
 
+bool fs_item_has_other_number(const struct kv_item *item,
+                              const struct fs_node *n)
+{
+    const uint64_t number = recorded_number(item);
+    return number != 0 && number != (n->numbered ? n->record.number : n->ino);
+}
+
 uint64_t fs_number_of_directory(struct bytes beginning,
                                 const struct kv_item *item)
 {

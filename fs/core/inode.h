@@ -103,8 +103,9 @@ struct fs_node {
     bool kept;        /* the kernel may have attributes that it kept, ... */
     bool kept_late;   /* ... which were old before it knew the file */
     uint32_t mutations_parked; /* that hold its lock in the kernel */
-    uint32_t closing;          /* publications after the last close */
-    bool refresh_queued;       /* a stat by a helper is under way */
+    uint64_t rewritten;  /* fs->uses when this mount last replaced its value */
+    uint32_t closing;    /* publications after the last close */
+    bool refresh_queued; /* a stat by a helper is under way */
     bool told_stale;  /* a call got ESTALE: the kernel has checked its name */
     bool stale_pages; /* the kernel has cached pages of another value */
     struct payload *last_value; /* fs/file/orphans.h; or NULL */
@@ -257,6 +258,9 @@ mode_t fs_item_special(const struct kv_item *item);
 /* What the record beside it says and still holds: its times are those of one
  * value.  Borrows from the item. */
 void fs_record_of_item(const struct kv_item *item, struct fs_record *ret);
+/* Whether its record has the number of another file than that one. */
+bool fs_item_has_other_number(const struct kv_item *item,
+                              const struct fs_node *n);
 /* The numbers that stat shows. */
 uint64_t fs_number_of(const struct kv_item *item);
 uint64_t fs_number_of_directory(struct bytes beginning,

@@ -130,7 +130,8 @@ struct fs {
     bool taken;      /* libfuse did not mount it */
     bool plain;      /* of kv_status */
     bool lost_modes; /* plain, and a private mode was set: history lacks it */
-    bool kernel_checks; /* modes, too, by the attributes that it keeps */
+    bool has_hidden_users; /* a process that /proc hides has looked a name up */
+    bool kernel_checks;    /* modes, too, by the attributes that it keeps */
     bool stopping;
     bool pauses;  /* fs/handover.c: no replay begins, ... */
     bool paused;  /* ... and no request is read any more */

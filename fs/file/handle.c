@@ -54,6 +54,9 @@ void fs_handle_free(struct fs_handle *h)
         return;
     }
     struct fs *fs = h->fs;
+    if (h->writing != NULL && h->node->stale_pages) {
+        fs_feed_refresh(fs, h->node); /* mappings may show discarded writes */
+    }
     fs_writing_leave(h);
     fs_opened_remove(fs, h->number);
     list_remove(&h->link);
@@ -329,6 +332,25 @@ static bool has_heir(const struct fs_handle *h)
     return false;
 }
 
+/* Where opens cannot be told apart by process, `>f 2>f` makes two buffers. One
+ * that only empties the file must not replace what the other has written. */
+static bool is_superseded(const struct fs_handle *h)
+{
+    const struct fs_writing *w = h->writing;
+    if (!fs_handle_has_user(h, 0) || w->wrote != FS_WROTE_NOTHING ||
+        !fs_draft_replaces(&w->draft) || w->draft.content.size > 0) {
+        return false;
+    }
+    list_each (at, &h->node->handles) {
+        const struct fs_writing *other =
+            container_of(at, struct fs_handle, node_link)->writing;
+        if (other != NULL && other != w && fs_draft_replaces(&other->draft)) {
+            return true;
+        }
+    }
+    return h->node->rewritten > w->sequence;
+}
+
 void fs_handle_release(struct fs_handle *h)
 {
     must(!h->released);
@@ -336,7 +358,8 @@ void fs_handle_release(struct fs_handle *h)
     struct fs_writing *w = h->writing;
     if (fs_writing_is_publishing(w)) {
         h->node->closing++;
-    } else if (w != NULL && fs_writing_is_ready(w) && !has_heir(h)) {
+    } else if (w != NULL && fs_writing_is_ready(w) && !has_heir(h) &&
+               !is_superseded(h)) {
         h->node->closing++;
         /* Only truncate(2) has a handle without a number, and it waits. */
         fs_publish(w, h->number != 0 ? FS_PUBLISH_LATE : FS_PUBLISH_SYNC);

@@ -54,6 +54,7 @@ enum fs_writing_state {
 
 struct fs_publication {
     enum fs_publish_cause cause;
+    bool clears_setid; /* the attempt takes the setuid or setgid bit off */
     struct fs_request request;
     struct kv_compare compares[2 + FS_FENCES_MAX];
     struct kv_op success[3], failure[1];
@@ -269,6 +270,8 @@ bool fs_writing_is_ready(const struct fs_writing *w);
  * go on with; NULL: none. */
 struct fs_writing *fs_writing_of(const struct fs_handle *h, uint32_t thread);
 struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread);
+/* One that a process outside the pid namespace has emptied; or NULL. */
+struct fs_writing *fs_writing_hidden_rewrite(const struct fs_node *n);
 /* One that is being published; NULL: none. */
 struct fs_writing *fs_writing_published(const struct fs_node *n);
 /* One that makes the pending file, or is being published; NULL: none. */

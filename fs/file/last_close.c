@@ -4,7 +4,9 @@
  * waits for what comes after.  So the descriptors of those who may have a copy
  * are looked at: who opened it, wrote it or closes it now, and what they have
  * forked since it was opened.  The one that is being closed is out of its
- * table.
+ * table.  A process whose parent has exited is in nobody's list of children: it
+ * is found as an ancestor of the closer, or among the processes that are newer
+ * than the open.
  *
  * Descriptions of one file are told apart by their access mode and position,
  * which copies share.  (kcmp(2) would tell them apart for certain, but waits
@@ -24,6 +26,7 @@
 #define DESCRIPTORS_MAX 32
 #define BUDGET          1500 /* system calls, about: a few milliseconds */
 #define CHEAP           64   /* of them, for the first try to find children */
+#define ORPHANS_BUDGET  300  /* at most, to look at unrelated processes */
 
 struct search {
     const struct fs *fs;
@@ -114,6 +117,20 @@ static size_t count_views(const struct search *s)
     return count;
 }
 
+/* Whether no other view of the file was opened the same way. */
+static bool is_only_view(const struct fs_handle *of)
+{
+    list_each (at, &of->node->handles) {
+        const struct fs_handle *h =
+            container_of(at, struct fs_handle, node_link);
+        if (h != of && !h->released &&
+            (h->flags & O_ACCMODE) == (of->flags & O_ACCMODE)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Asks all threads that began since the open for their parents.  False: that
  * would take more than `limit`. */
 static bool add_newer(struct search *s, size_t limit)
@@ -157,6 +174,48 @@ static bool add_forked(struct search *s, uint32_t group, bool threaded)
            add_children(s, group, s->budget);
 }
 
+/* Whether the process began after the open, by its number. */
+static bool is_newer(const struct search *s, uint32_t group, uint32_t closer)
+{
+    const uint32_t from = s->of->newest;
+    return from != 0 && (closer > from ? group > from && group < closer
+                                       : group > from || group < closer);
+}
+
+/* The closer has inherited its descriptor from these. */
+static void add_ancestors(struct search *s, uint32_t closer)
+{
+    uint32_t up = closer;
+    while (!s->blind && !fs_handle_has_user(s->of, up) &&
+           (up = s->fs->system.parent(up)) > 1 && is_newer(s, up, closer)) {
+        add_group(s, up);
+    }
+}
+
+/* Whether a process that no list of children has led to has the description.
+ * Unrelated processes are most of those, so what cannot be seen does not count.
+ */
+static bool is_held_by_orphan(struct search *s)
+{
+    const struct fs_system *system = &s->fs->system;
+    const uint32_t from = s->of->newest;
+    if (from == 0 || !is_only_view(s->of)) {
+        return false;
+    }
+    const uint32_t newest = system->newest();
+    s->budget = s->budget < ORPHANS_BUDGET ? s->budget : ORPHANS_BUDGET;
+    for (uint32_t id = from + 1;
+         id <= newest && s->found_count == 0 && s->budget >= FS_FILE_COST;
+         id++) {
+        s->budget -= FS_FILE_COST;
+        if (!has(s, id) && system->parent(id) != 0 &&
+            system->thread_group(id) == id) {
+            look_at(s, id, 0);
+        }
+    }
+    return s->found_count > 0;
+}
+
 enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
 {
     const struct fs *fs = h->fs;
@@ -167,6 +226,7 @@ enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
     for (size_t i = 0; i < h->users_count; i++) {
         add_group(&s, h->users[i]);
     }
+    add_ancestors(&s, closer);
     for (size_t i = 0; i < s.groups_count && !s.blind; i++) {
         look_at(&s, s.groups[i], s.groups[i] == closer ? thread : 0);
         if (s.found_count > 0 && s.found_count >= count_views(&s)) {
@@ -176,5 +236,8 @@ enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
             s.blind = true;
         }
     }
-    return s.blind ? FS_HELD_UNKNOWN : FS_HELD_NOT;
+    if (s.blind) {
+        return FS_HELD_UNKNOWN;
+    }
+    return is_held_by_orphan(&s) ? FS_HELD : FS_HELD_NOT;
 }

@@ -19,6 +19,7 @@
 #include "fs/core/xattr_codec.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
+#include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
@@ -173,6 +174,12 @@ static void committed(struct fs_writing *w, const struct kv_item *item)
     settle(w, w->rebased ? &p->merged : &w->draft.content, item->mod_revision,
            (struct fs_before){item->value_size, item->value_sum},
            fs_value_is_large(fs, item->value_size));
+    if (fs_draft_replaces(&w->draft)) {
+        w->node->rewritten = ++fs->uses;
+    }
+    if (p->clears_setid) { /* the kernel does not know */
+        fs_replay_add(fs, fs_op_on(fs, FS_OP_ATTRIB, w->node));
+    }
     fs_feed_published(fs, w->node, p->cause);
     over(w, ST_OK);
 }
@@ -401,8 +408,9 @@ static bool take_record(struct fs_writing *w)
     r.kind = 0; /* a value that was no target may become one */
     if (fs_writing_takes_bits(w)) {
         r.mode = fs_mode_unprivileged(mode);
-        r.raises |= r.mode != mode ? FS_RAISES_ATTRIB : 0;
     }
+    p->clears_setid = r.mode != mode;
+    r.raises |= p->clears_setid ? FS_RAISES_ATTRIB : 0;
     if ((r.given & FS_GIVEN_TIMES) != 0) {
         r.sum = whole_of(w).sum;
     }

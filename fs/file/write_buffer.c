@@ -74,6 +74,16 @@ struct fs_writing *fs_writing_published(const struct fs_node *n)
     return first_of(n, fs_writing_is_publishing);
 }
 
+static bool is_hidden_rewrite(const struct fs_writing *w)
+{
+    return w->edits == FS_EDITS_EMPTY && has_user(w, 0);
+}
+
+struct fs_writing *fs_writing_hidden_rewrite(const struct fs_node *n)
+{
+    return first_of(n, is_hidden_rewrite);
+}
+
 static bool is_making(const struct fs_writing *w)
 {
     return fs_writing_is_publishing(w) ||

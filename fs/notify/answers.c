@@ -73,7 +73,9 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         reply_errno(req, EIO); /* whatever it is doing, it fails */
         return;
     }
-    if (op->told && op->order.evicts) {
+    if (op->unlinks && fs_place_is(&op->place, d, name)) {
+        n = op->node->empty ? NULL : op->node;
+    } else if (op->told && op->order.evicts) {
         n = find_seen(fs, d, name);
     } else if (fs_place_is(&op->place, d, name)) {
         n = find_name(fs, op);
@@ -102,7 +104,8 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     struct fs_node *n = fs_node_of(fs, id);
     struct stat attr;
     (void)file;
-    if (n == NULL ||
+    /* After ESTALE the kernel looks a cached name up again. */
+    if (n == NULL || (op_of(req)->unlinks && n == op_of(req)->node) ||
         (fs->options.no_open && fs_node_is_lost(n) && !n->directory)) {
         reply_errno(req, ESTALE);
         return;

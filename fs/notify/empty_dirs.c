@@ -155,6 +155,14 @@ static void show(struct fs *fs, struct fs_node *n)
 static void take_answers(struct fs *fs, struct fs_look *look)
 {
     bool any = true;
+    /* /proc does not show all holders, but the kernel knows them. */
+    for (size_t i = 0; fs->has_hidden_users && i < look->count; i++) {
+        struct fs_looked_at *at = &look->at[i];
+        if (!at->held && at->node->seen && can_look(fs)) {
+            at->held = true;
+            fs_replay_unlink(fs, at->node);
+        }
+    }
     while (any) { /* those below first */
         any = false;
         for (size_t i = 0; i < look->count; i++) {

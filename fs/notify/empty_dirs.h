@@ -9,6 +9,9 @@
  *                      |  +-------+ somebody does: looked at again later
  *                      +-> a key is back, or somebody removes it
  *
+ * Once a hidden process has used the mount, the kernel is made to drop the name
+ * instead, and the directory is removed when the kernel forgets it.
+ *
  * What this mount's own call has emptied is kept, held or not, and so are the
  * directories above it: a script may fill it again at any time. Beyond
  * FS_EMPTY_KEPT_MAX the oldest are treated like the others.

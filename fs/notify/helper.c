@@ -147,9 +147,10 @@ static bool close_with_name(int fd)
            memcmp(path + size - mark_size, mark, (size_t)mark_size) != 0;
 }
 
-/* Raises OPEN, then ATTRIB or else MODIFY, then CLOSE_WRITE. False: the file
- * could not be opened, and errno says why. */
-static bool open_and_close(int at, const char *name, int flags, bool touches)
+/* Raises OPEN, the event of setting these times (NULL: MODIFY) and CLOSE_WRITE.
+ * False: the file could not be opened, and errno says why. */
+static bool open_and_close(int at, const char *name, int flags,
+                           const struct timespec *times)
 {
     flags |= O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
     for (int i = 0; i < OPEN_ATTEMPTS; i++, flags &= ~(O_CREAT | O_EXCL)) {
@@ -157,8 +158,8 @@ static bool open_and_close(int at, const char *name, int flags, bool touches)
         if (fd < 0) {
             return i > 0;
         }
-        (void)(touches ? futimens(fd, NULL)
-                       : fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1));
+        (void)(times != NULL ? futimens(fd, times)
+                             : fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1));
         if (close_with_name(fd)) {
             break;
         }
@@ -169,18 +170,19 @@ static bool open_and_close(int at, const char *name, int flags, bool touches)
 /* The kernel raises MODIFY for mtime alone, ACCESS for atime alone. */
 static void set_times(int at, const char *name, uint32_t raises)
 {
+    const uint32_t event = raises & ~(uint32_t)FS_RAISES_CLOSE_WRITE;
     const struct timespec times[] = {
-        {.tv_nsec = raises == FS_RAISES_MODIFY ? UTIME_OMIT : UTIME_NOW},
-        {.tv_nsec = raises == FS_RAISES_ACCESS ? UTIME_OMIT : UTIME_NOW}};
+        {.tv_nsec = event == FS_RAISES_MODIFY ? UTIME_OMIT : UTIME_NOW},
+        {.tv_nsec = event == FS_RAISES_ACCESS ? UTIME_OMIT : UTIME_NOW}};
     if (raises != FS_RAISES_NOTHING && ((raises & FS_RAISES_CLOSE_WRITE) == 0 ||
-                                        !open_and_close(at, name, 0, true))) {
+                                        !open_and_close(at, name, 0, times))) {
         (void)utimensat(at, name, times, AT_SYMLINK_NOFOLLOW);
     }
 }
 
 static void write_into(int at, const char *name, int flags)
 {
-    if (open_and_close(at, name, flags, false)) {
+    if (open_and_close(at, name, flags, NULL)) {
         return;
     }
     if (errno == ETXTBSY || errno == ELOOP) {

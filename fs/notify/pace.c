@@ -103,8 +103,7 @@ static void set_alarm(struct fs *fs)
     }
 }
 
-/* False when a local call has renamed or removed the file meanwhile. That call
- * came after the commit, so its own events have announced the value. */
+/* False when a local call has renamed or removed the file meanwhile. */
 static bool has_its_name(struct fs *fs, const struct fs_op *op)
 {
     const struct bytes in = fs_node_key(op->place.in);
@@ -130,7 +129,14 @@ static void on_alarm(struct fs *fs, struct fs_timer *timer)
         if (has_its_name(fs, first)) {
             awake(fs, first);
         } else {
+            struct fs_op *follows = fs_op_follow(fs, first);
             fs_op_finish(fs, first);
+            if (follows != NULL) {
+                r->queued++;
+                follows->added = ++r->added;
+                let_go(fs, follows);
+                fs_op_enter(fs, follows);
+            }
         }
     }
     set_alarm(fs);

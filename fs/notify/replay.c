@@ -127,6 +127,19 @@ struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
     return NULL;
 }
 
+struct fs_op *fs_op_on(struct fs *fs, enum fs_op_type type, struct fs_node *n)
+{
+    struct buf below = {.size = 0};
+    if (!fs_replays(fs) || n->life == FS_GONE) {
+        return NULL;
+    }
+    buf_append(&below, fs_node_key(n));
+    buf_append_byte(&below, '/');
+    const bool value = fs_node_find(fs, true, buf_bytes(&below)) != NULL;
+    buf_fini(&below);
+    return fs_op_new(fs, type, fs_node_key(n), value, n);
+}
+
 struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
                              struct bytes from, struct bytes to, bool value,
                              struct fs_node *node, struct fs_node *replaced)
@@ -294,7 +307,8 @@ static bool is_wanted(const struct fs_op *op)
 {
     return op->type != FS_OP_STAT && op->type != FS_OP_TRUNCATE
                ? true
-               : op->node->lookups > 0 && op->node->life != FS_GONE;
+               : op->node->lookups > 0 && op->node->life != FS_GONE &&
+                     (!op->unlinks || op->node->empty);
 }
 
 /* --- running --- */
@@ -489,19 +503,29 @@ void fs_replay_add(struct fs *fs, struct fs_op *op)
     fs_replay_dispatch(fs);
 }
 
-void fs_replay_relink(struct fs *fs, struct fs_node *n)
+static void add_lookup(struct fs *fs, struct fs_node *n, bool unlinks)
 {
-    if (!n->directory || n->life != FS_THERE || !n->seen || n == fs->root ||
-        n->refresh_queued) {
+    if (!n->directory || !n->seen || n == fs->root || n->refresh_queued) {
         return;
     }
-    struct fs_op *op = fs_op_new(fs, FS_OP_STAT, fs_node_key(n), false, n);
+    struct fs_op *op = fs_op_on(fs, FS_OP_STAT, n);
     if (op != NULL && fs_node_is_away(op->place.in)) {
         fs_op_free(fs, op);
     } else if (op != NULL) {
+        op->unlinks = unlinks;
         n->refresh_queued = true;
         fs_replay_add(fs, op);
     }
+}
+
+void fs_replay_relink(struct fs *fs, struct fs_node *n)
+{
+    add_lookup(fs, n, false);
+}
+
+void fs_replay_unlink(struct fs *fs, struct fs_node *n)
+{
+    add_lookup(fs, n, true);
 }
 
 void fs_replay_first_poll(struct fs *fs)
@@ -553,6 +577,26 @@ static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
     return true;
 }
 
+struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
+{
+    const bool writes = op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY ||
+                        op->type == FS_OP_REPLACE;
+    if ((!writes && op->type != FS_OP_ATTRIB) || op->told ||
+        op->revision == 0 || op->node == NULL) {
+        return NULL;
+    }
+    struct fs_op *next = fs_op_on(
+        fs, writes && op->node->special == 0 ? FS_OP_MODIFY : FS_OP_ATTRIB,
+        op->node);
+    if (next != NULL) {
+        struct kv_status status;
+        kv_status(fs->kv, &status);
+        next->revision = status.header.revision; /* not older than the rename */
+        next->raises = writes ? 0 : op->raises;
+    }
+    return next;
+}
+
 void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
                         int64_t revision)
 {
@@ -560,6 +604,7 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
         return;
     }
     const char *name = (const char *)t->name.data;
+    struct fs_op *follows[2] = {NULL, NULL}; /* a modification; attributes */
     list_each_safe (at, &t->parent->ops) {
         struct fs_op *op = container_of(at, struct fs_place, turn)->op;
         const bool first = fs_place_is(&op->place, t->parent, name);
@@ -576,9 +621,13 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
             op->overtaken[0] |= first;
             op->overtaken[1] |= second;
         } else if (!reduce(fs, op, first, second)) {
+            struct fs_op **next = &follows[op->type == FS_OP_ATTRIB];
+            *next = *next != NULL ? *next : fs_op_follow(fs, op);
             fs_op_finish(fs, op);
         }
     }
+    fs_replay_add(fs, follows[0]);
+    fs_replay_add(fs, follows[1]);
 }
 
 /* A rename fails if a local look-up has moved the directory to its new name
@@ -623,12 +672,14 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
     const bool failed = !remains && !op->told && !overtaken;
     struct fs_node *unmoved =
         failed && op->other.in != NULL ? fs_node_hold(op->node) : NULL;
+    struct fs_op *follows = overtaken ? fs_op_follow(fs, op) : NULL;
     if (failed) {
         fs_invalidate_for_failure(fs, op);
     }
     if (!remains) {
         fs_op_finish(fs, op);
     }
+    fs_replay_add(fs, follows);
     if (unmoved != NULL) {
         fs_replay_relink(fs, unmoved);
         fs_node_drop(fs, unmoved);

@@ -80,6 +80,7 @@ struct fs_op {
     enum fs_op_type type;
     struct fs_place place, other; /* other: the new name of renames */
     bool running;
+    bool unlinks; /* FS_OP_STAT: the kernel is to drop the name, not learn it */
     unsigned failures;          /* of a rename */
     bool told;                  /* the request that tells it was answered */
     bool overtaken[2];          /* while it runs: its name, the other one */
@@ -171,6 +172,8 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h);
  * it: no replay, or nobody has looked at the directory or the node. */
 struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
                         bool value, struct fs_node *node);
+/* The same for an inode under its present name; NULL also if it has none. */
+struct fs_op *fs_op_on(struct fs *fs, enum fs_op_type type, struct fs_node *n);
 /* The same for a rename or an exchange; `value` is about `to`, and `replaced`
  * is what had that name. NULL when nothing involved can be watched. */
 struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
@@ -191,6 +194,12 @@ void fs_replay_add(struct fs *fs, struct fs_op *op);
 /* Has a worker look a directory up, so that the kernel knows it by its present
  * name.  Raises no event, and does nothing for a file. */
 void fs_replay_relink(struct fs *fs, struct fs_node *n);
+/* Has the kernel drop the name of an empty directory, without an event.  It
+ * then forgets the inode as soon as no process holds or watches it. */
+void fs_replay_unlink(struct fs *fs, struct fs_node *n);
+/* For a remote change that a local rename has overtaken: the operation that
+ * reports it under the file's new name.  NULL: none is needed. */
+struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op);
 /* The kernel asks a mount once whether its files can be polled.  A program
  * whose epoll is the first holds that meanwhile, and the loop may be waiting
  * for it (process.c): so a helper is the first.  Real mounts alone, once. */

@@ -14,6 +14,7 @@
 
 #include <stdlib.h>
 
+#include "fs/core/attr.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
@@ -618,8 +619,12 @@ static void put(struct told *t, size_t at)
     directories_made(t, e);
     const bool is_move = e->moved_from.size > 0;
     const bool alike = n == NULL || n->special == fs_item_special(&e->item);
+    /* A rename over the file, of which the mount hears only the result. */
+    const bool replaced =
+        !t->own && !is_move && n != NULL && n->life == FS_THERE &&
+        n->ino == fs_ino_of(&e->item) && fs_item_has_other_number(&e->item, n);
     if (n != NULL && n != moved &&
-        (!alike ||
+        (!alike || replaced ||
          (n->life == FS_NEW ? moved != NULL
                             : is_move || n->ino != fs_ino_of(&e->item)))) {
         old = fs_node_hold(n);
@@ -648,6 +653,11 @@ static void put(struct told *t, size_t at)
     if (!t->own && is_move && fs->options.events != FS_EVENTS_WRITE) {
         replay_move(t, e, old);
     } else if (!t->own) {
+        /* A modification would reach the old inode by its cached name. */
+        if (old != NULL && old->seen && (replaced || fs_cache_s(fs) > 0)) {
+            replay(t, fs_op_new(fs, FS_OP_REPLACE, e->item.key,
+                                is_value(t, e->item.key), old));
+        }
         replay_put(t, e, n);
     }
     fs_node_drop(fs, old);
@@ -920,20 +930,6 @@ void fs_feed_end(struct fs *fs)
 
 /* --- what this mount did --- */
 
-static struct fs_op *op_on(struct fs *fs, enum fs_op_type type,
-                           struct fs_node *n)
-{
-    struct buf below = {.size = 0};
-    if (!fs_replays(fs) || n->life == FS_GONE) {
-        return NULL;
-    }
-    buf_append(&below, fs_node_key(n));
-    buf_append_byte(&below, '/');
-    const bool value = fs_node_find(fs, true, buf_bytes(&below)) != NULL;
-    buf_fini(&below);
-    return fs_op_new(fs, type, fs_node_key(n), value, n);
-}
-
 void fs_feed_published(struct fs *fs, struct fs_node *n,
                        enum fs_publish_cause cause)
 {
@@ -941,7 +937,7 @@ void fs_feed_published(struct fs *fs, struct fs_node *n,
                                  : fs->options.events == FS_EVENTS_RENAME
                                      ? FS_OP_REPLACE
                                      : FS_OP_MODIFY;
-    fs_replay_add(fs, op_on(fs, type, n));
+    fs_replay_add(fs, fs_op_on(fs, type, n));
 }
 
 void fs_feed_recreated(struct fs *fs, const struct kv_item *created)
@@ -961,14 +957,14 @@ void fs_feed_recreated(struct fs *fs, const struct kv_item *created)
 
 void fs_feed_unmade(struct fs *fs, struct fs_node *n)
 {
-    fs_replay_add(fs, op_on(fs, FS_OP_UNLINK, n));
+    fs_replay_add(fs, fs_op_on(fs, FS_OP_UNLINK, n));
 }
 
 void fs_feed_refresh(struct fs *fs, struct fs_node *n)
 {
     const bool shared = n->handles.next != n->handles.prev;
     struct fs_op *op =
-        n->refresh_queued || !shared ? NULL : op_on(fs, FS_OP_STAT, n);
+        n->refresh_queued || !shared ? NULL : fs_op_on(fs, FS_OP_STAT, n);
     if (op != NULL) {
         n->refresh_queued = true;
         fs_replay_add(fs, op);

@@ -273,6 +273,8 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     if (c == NULL) {
         return;
     }
+    fs->has_hidden_users |= fs->system.is_hidden != NULL &&
+                            fs->system.is_hidden(c->who.uid, c->who.thread);
     const int error = fs_target_resolve(c, &c->target, parent, name);
     if (error != 0) {
         fs_reply_errno(c, error == EINVAL ? ENOENT : error);

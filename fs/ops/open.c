@@ -32,12 +32,26 @@ static bool is_for_writing(int flags)
     return (flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC) != 0;
 }
 
+/* The write buffer that the open joins; or NULL. An append from outside the pid
+ * namespace may be the rewriter's own, as to /dev/stderr. Published by itself,
+ * it would extend the old value and then be lost. */
+static struct fs_writing *writing_for(const struct fs_call *c,
+                                      const struct fs_node *n)
+{
+    const bool appends =
+        (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) == (O_WRONLY | O_APPEND);
+    struct fs_writing *w = fs_writing_found(n, c->who.thread);
+    return w == NULL && c->who.thread == 0 && appends
+               ? fs_writing_hidden_rewrite(n)
+               : w;
+}
+
 /* A view of the file, which has this value (NULL: none yet); or of what its own
  * process has written to it. */
 static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
                                      const struct kv_item *item)
 {
-    struct fs_writing *w = fs_writing_found(n, c->who.thread);
+    struct fs_writing *w = writing_for(c, n);
     struct fs_handle *h = fs_handle_new(c, n);
     if (item != NULL) {
         fs_handle_pin(h, item);
@@ -60,7 +74,7 @@ static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
  * waits. */
 static bool waits(struct fs_call *c, struct fs_node *n, fs_step *next)
 {
-    return fs_publish_waits(c, n, fs_writing_found(n, c->who.thread), next) ||
+    return fs_publish_waits(c, n, writing_for(c, n), next) ||
            (is_for_writing(c->flags) && fs_cache_waits(c, n, next));
 }
 

@@ -166,19 +166,18 @@ static uint32_t raises(const struct fs_call *c)
 {
     const bool mtime = (c->flags & FUSE_SET_ATTR_MTIME) != 0;
     const bool atime = (c->flags & FUSE_SET_ATTR_ATIME) != 0;
-    if (mtime != atime) {
-        return mtime ? FS_RAISES_MODIFY : FS_RAISES_ACCESS;
+    if (!mtime && !atime) { /* chown(-1, -1) moves ctime and raises nothing */
+        return (c->flags & OWNERSHIP) != 0 ? FS_RAISES_ATTRIB
+                                           : FS_RAISES_NOTHING;
     }
     const struct fs_handle *h =
-        mtime && !c->by_path && !c->node->directory
+        !c->by_path && !c->node->directory
             ? fs_handle_meant(c->fs, c->node, c->who.thread)
             : NULL;
-    if (h != NULL && h->writes) {
-        return FS_RAISES_ATTRIB | FS_RAISES_CLOSE_WRITE;
-    }
-    /* chown(-1, -1) moves ctime and raises nothing. */
-    return mtime || (c->flags & OWNERSHIP) != 0 ? FS_RAISES_ATTRIB
-                                                : FS_RAISES_NOTHING;
+    return (h != NULL && h->writes ? FS_RAISES_CLOSE_WRITE : 0) |
+           (!atime   ? FS_RAISES_MODIFY
+            : !mtime ? FS_RAISES_ACCESS
+                     : FS_RAISES_ATTRIB);
 }
 
 /* What the call gives the file or directory, which is `now`. */

@@ -108,3 +108,21 @@ bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c)
     c->capabilities = set;
     return true;
 }
+
+bool fs_caller_is_hidden(uint32_t uid, uint32_t thread)
+{
+    static _Thread_local struct {
+        bool known, traces;
+        uint32_t uid;
+    } own;
+    if (!own.known) {
+        struct __user_cap_header_struct head = {
+            .version = _LINUX_CAPABILITY_VERSION_3};
+        struct __user_cap_data_struct sets[_LINUX_CAPABILITY_U32S_3];
+        own.traces = syscall(SYS_capget, &head, sets) == 0 &&
+                     (sets[0].effective & CAP_TO_MASK(CAP_SYS_PTRACE)) != 0;
+        own.uid = geteuid();
+        own.known = true;
+    }
+    return thread == 0 || (!own.traces && uid != own.uid);
+}

@@ -24,5 +24,8 @@ void fs_credentials_fini(struct fs_credentials *c);
  * stays as it is; false then. */
 void fs_read_groups(uint32_t thread, struct fs_credentials *c);
 bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c);
+/* Whether /proc hides the caller's descriptors for certain: it is outside the
+ * pid namespace, or is another user and this process may not trace it. */
+bool fs_caller_is_hidden(uint32_t uid, uint32_t thread);
 
 #endif

@@ -63,6 +63,9 @@ struct fs_system {
     int (*makes_name)(uint32_t thread);
     /* The same for inotify_add_watch and fanotify_mark. */
     int (*adds_watch)(uint32_t thread);
+    /* Whether /proc is known to hide its descriptors.  Makes no system call
+     * after the first time.  NULL: never. */
+    bool (*is_hidden)(uint32_t uid, uint32_t thread);
     /* As in fs/proc/credentials.h.  NULL: no groups; root has all. */
     void (*groups)(uint32_t thread, struct fs_credentials *c);
     bool (*capabilities)(uint32_t thread, struct fs_credentials *c);

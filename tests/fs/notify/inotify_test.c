@@ -287,6 +287,46 @@ TEST(inotify, moved_directory_that_is_looked_up_before_its_events)
     end();
 }
 
+/* A copy that follows the move would else keep the old contents. */
+TEST(inotify, a_change_that_a_local_rename_overtakes_is_told_under_the_new_name)
+{
+    char from[400];
+    begin("");
+    (void)snprintf(from, sizeof from, "%s", live_path(&l, 0, "d/old"));
+    pause_replays(true);
+    ELSEWHERE(fake_put(&l.kv, "/d/old", "2"));
+    EXPECT_INT(rename(from, live_path(&l, 0, "d/new")), 0);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "MOVED_FROM old=1\nMOVED_TO new=1\n"
+                      "OPEN new\nMODIFY new\nCLOSE_WRITE new\n");
+    end();
+}
+
+/* After a snapshot or a compaction, a rename over a file arrives as a put. */
+TEST(inotify, a_put_with_another_inode_number_replaces_the_file)
+{
+    struct buf attrs = {.size = 0};
+    struct stat st;
+    char text[8] = "";
+    begin("");
+    const int held = open(live_path(&l, 0, "d/old"), O_RDONLY);
+    EXPECT_EVENTS(&w, "OPEN old\n");
+    fs_record_write(&(struct fs_record){.number = 4242}, &attrs);
+    live_lock(&l);
+    (void)fake_put_attrs(&l.kv, "/d/old", buf_bytes(&attrs));
+    (void)fake_put(&l.kv, "/d/old", "22");
+    live_unlock(&l);
+    buf_fini(&attrs);
+    EXPECT_INT(stat(live_path(&l, 0, "d/old"), &st), 0);
+    EXPECT_INT(st.st_ino, 4242);
+    for (int pass = 0; pass < 2; pass++) {
+        EXPECT_INT(pread(held, text, sizeof text - 1, 0), 1);
+    }
+    EXPECT_TEXT(text, "1");
+    EXPECT_INT(close(held), 0);
+    end();
+}
+
 TEST(inotify, dropped_events_are_announced)
 {
     struct stat st;

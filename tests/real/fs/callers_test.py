@@ -13,6 +13,8 @@ import time
 
 import harness  # noqa: F401
 import calls
+import ports
+import remote
 import rig
 import tap
 from tap import expect, expect_equal, test
@@ -261,6 +263,85 @@ def a_writer_that_cannot_be_seen_publishes_no_part(base):
         with served(base, wrap, "publish_idle=0") as (node, _):
             for command, wanted in cases:
                 expect_equal(published(node, PLAIN_USER, *command), wanted, "%s, %s" % (name, command[-1]))
+
+
+@test(limit=120, needs=("setpriv", "unshare", "nsenter"))
+def a_hidden_writer_that_opens_its_output_again_loses_nothing(base):
+    with served(base, PID_NAMESPACE, "publish_idle=0") as (node, _):
+        for script, wanted in (('{ echo a; echo b >>/dev/stderr; echo c >>/dev/stderr; } >"$0" 2>&1', "a\nb\nc\n"),
+                               ('{ echo a; echo b; } >"$0" 2>"$0"', "a\nb\n"),
+                               ('exec 3>"$0" 4>"$0"; echo a >&3; exec 4>&-; echo b >&3', "a\nb\n"),
+                               ('exec 3>"$0" 4>"$0"; echo a >&3; exec 3>&-; cat "$0"', "a\n"),
+                               ('exec 3>"$0" 4>"$0"', "")):
+            expect_equal(published(node, PLAIN_USER, "bash", "-c", script), [wanted], script)
+
+
+# A grandchild keeps the descriptor and writes last. argv[1] says whether the opener lives on.
+ORPHAN = """
+import os, sys
+go, done = os.pipe(), os.pipe()
+def open_and_fork():
+    fd = os.open(sys.argv[2], os.O_WRONLY | os.O_TRUNC)
+    if os.fork() == 0:
+        if os.fork() == 0:
+            os.read(go[0], 1)
+            if os.fork():
+                os.wait()
+                os.write(fd, b"new")
+                os.close(fd)
+                os.write(done[1], b"x")
+        os._exit(0)
+    os.wait()
+    os.close(fd)
+if sys.argv[1] == "lives":
+    open_and_fork()
+elif os.fork() == 0:
+    os._exit(open_and_fork() or 0)
+else:
+    os.wait()
+os.write(go[1], b"x")
+os.read(done[0], 1)
+"""
+
+
+@test(limit=120)
+def a_writer_whose_parent_has_exited_publishes_no_part(base):
+    with served(base, options="publish_idle=0") as (node, _):
+        for opener in ("lives", "exits"):
+            expect_equal(published(node, [], "/usr/bin/python3", "-ISc", ORPHAN, opener), ["new"], opener)
+
+
+# Watches a directory that has no marker key, while the other mount empties it and fills it again.
+WATCHER = """
+import ctypes, os, sys, time
+watched, other = (path + "/d" for path in sys.argv[1:])
+libc = ctypes.CDLL(None)
+fd = libc.inotify_init()
+libc.inotify_add_watch(fd, watched.encode(), 0x500)  # CREATE and DELETE_SELF
+os.unlink(other + "/old")
+print(os.listdir(watched))  # waits until the mount has searched for processes that hold it
+open(other + "/new", "w").close()
+print(os.read(fd, 100)[16:].rstrip(b"\\0"))
+os.close(fd)
+os.unlink(other + "/new")
+while os.path.exists(watched):
+    time.sleep(0.1)
+"""
+
+
+@test(limit=120, needs=("setpriv", "unshare"))
+def an_emptied_directory_stays_while_a_hidden_process_watches_it(base):
+    rig.need_root("becoming another user")
+    for name, wrap in (("ptrace", NO_PTRACE), ("namespace", PID_NAMESPACE)):
+        os.mkdir(base + "/" + name)
+        for path in (base, base + "/" + name):
+            os.chmod(path, 0o755)
+        url = "http://127.0.0.1:%d" % ports.free_ports(1)[0]
+        with contextlib.closing(rig.Node(base + "/" + name, wrap=wrap, mount_options="dmode=0777",
+                                         arguments=["--listen-client-urls", url, "--advertise-client-urls", url])) as node:
+            node.start()
+            remote.run("--endpoints", url, "--command-timeout=60s", "put", "/d/old", "value")
+            expect_equal(run(PLAIN_USER, "/usr/bin/python3", "-ISc", WATCHER, *node.mounts), "[]\nb'new'\n", name)
 
 
 # The first child keeps the descriptor and writes last.  argv[1] says what else the parent has.

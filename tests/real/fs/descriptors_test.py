@@ -4,6 +4,7 @@
 import contextlib
 import mmap
 import os
+import signal
 import sqlite3
 import subprocess
 import tempfile
@@ -202,6 +203,21 @@ def read_only_shared_mappings_work_with_data_pages(_tree):
             os.read(fd, 100)
             calls.put(a + "/f", b"c" * 10 + b"more")
             expect_equal(os.read(fd, 100), b"more", "reading on, as tail does")
+
+
+@test(limit=60)
+def discarded_writes_leave_other_processes_mappings(_tree):
+    with own_node(mount_options="data=pages") as node:
+        path = node.mounts[0] + "/f"
+        calls.put(path, b"committed")
+        with opened(path) as fd, mmap.mmap(fd, 0, access=mmap.ACCESS_READ) as mapped:
+            expect_equal(mapped[:], b"committed")
+            if os.fork() == 0:
+                os.write(os.open(path, os.O_WRONLY | os.O_TRUNC), b"discarded")
+                os.read(os.open(path, os.O_RDONLY), 100)
+                os.kill(os.getpid(), signal.SIGKILL)
+            os.wait()
+            tap.wait_until(lambda: mapped[:] == b"committed", 10, "the committed value")
 
 
 @test(limit=60)

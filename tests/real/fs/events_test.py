@@ -6,8 +6,10 @@ way round.  The watching side is never read meanwhile, so every event there
 comes from the replay."""
 
 import collections
+import contextlib
 import os
 import random
+import subprocess
 import time
 
 import harness  # noqa: F401
@@ -724,6 +726,17 @@ def a_watcher_that_walks_new_directories_misses_nothing_it_can_see(tree):
         take()
         return made <= known
     tap.wait_until(all_known, ARRIVES, "every file known; missing: %r" % sorted(made - known)[:5])
+
+
+@test(needs=("touch",))
+def touch_raises_close_write_also_for_one_of_the_times(tree):
+    a, b = tree.fresh("touch")
+    for option in ("-m", "-a"):
+        calls.put(a + "/f", b"1")
+        with contextlib.closing(watched(b)) as watcher:
+            collect(watcher, a)
+            subprocess.run(["touch", option, a + "/f"], check=True)
+            expect("CLOSE_WRITE f" in shown(collect(watcher, a), "directory"), "no CLOSE_WRITE for touch " + option)
 
 
 if __name__ == "__main__":

@@ -137,5 +137,15 @@ def a_bind_mounted_file_stays_readable_after_a_rename_over_it(base):
                 rig.unmount(inside)
 
 
+@test(limit=120)
+def a_put_turns_a_cached_fifo_into_a_file(base):
+    with two_mounts(base) as (server, w, mount):
+        os.mkfifo(w + "/f")
+        converge(w, mount.root, ["/f"] * 2)
+        remote.run("--endpoints", server.endpoint, "--command-timeout=60s", "put", "/f", "value")
+        expect(os.path.isfile(w + "/f"), "the put failed")
+        converge(w, mount.root, ["/f"])
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())
