@@ -43,54 +43,57 @@ static void deny(struct fs_call *c)
     fs_reply_errno(c, EACCES);
 }
 
+/* Asks whether the caller is in certain system calls: 1, 0, or FS_OPENS_UNSEEN
+ * if it is not asleep yet. The look-up is then repeated. */
+static int is_in_call(struct fs_call *c, struct fs_node *n,
+                      int (*ask)(uint32_t thread))
+{
+    const int answer =
+        ask != NULL && c->who.thread != 0 ? ask(c->who.thread) : 0;
+    if (answer != FS_OPENS_UNSEEN || c->op.lookup.sights++ >= SIGHTS_MAX) {
+        return answer == 1;
+    }
+    fs_request_retry_in(&c->request, SIGHT_NS);
+    fs_node_drop(c->fs, fs_node_hold(n)); /* nobody else may want it */
+    return FS_OPENS_UNSEEN;
+}
+
 /* A watch shows the names in a directory, and the kernel adds one without
  * asking. True: the call has ended, or is asked again. */
 static bool refuses_watch(struct fs_call *c, struct fs_node *n)
 {
-    struct fs *fs = c->fs;
-    if (fs->kernel_checks || fs->system.adds_watch == NULL ||
-        c->who.thread == 0 || fs_may(fs, n, &c->who, X_OK) ||
+    const struct fs *fs = c->fs;
+    if (fs->kernel_checks || fs_may(fs, n, &c->who, X_OK) ||
         fs_may(fs, n, &c->who, R_OK)) {
         return false;
     }
-    const int adds = fs->system.adds_watch(c->who.thread);
-    if (adds == FS_OPENS_UNSEEN && c->op.lookup.sights++ < SIGHTS_MAX) {
-        fs_request_retry_in(&c->request, SIGHT_NS);
-        fs_node_drop(fs, fs_node_hold(n)); /* nobody else may want it */
-        return true;
-    }
+    const int adds = is_in_call(c, n, fs->system.adds_watch);
     if (adds == 1) {
         deny(c);
     }
-    return adds == 1;
+    return adds != 0;
 }
 
-/* mkdir, mknod, symlink and link are not repeated if the look-up of their last
- * name fails, and they hold a lock that the replay of a move needs. Until that
- * replay is done they get an alias. So does every directory in an alias: the
- * kernel would have to move it there. True: the call has ended, or is asked
- * again. */
+/* Some system calls hold a lock that a directory's move needs. Until the replay
+ * of the move is done they get an alias: mkdir, mknod, symlink and link at
+ * once, because they are not repeated, and rename at its second walk. So does
+ * every directory in an alias, because the kernel would have to move it there.
+ * True: the call has ended, or is asked again. */
 static bool replies_alias(struct fs_call *c, struct fs_node *n)
 {
     struct fs *fs = c->fs;
-    if (c->target.in_alias) {
-        fs_reply_entry(c, fs_node_alias(fs, n));
-        return true;
+    int needs = c->target.in_alias;
+    if (!needs && n->moved_ns != 0 &&
+        fs_replay_will_move(c->target.parent, n)) {
+        needs = is_in_call(c, n, fs->system.makes_name);
+        if (needs == 0 && c->op.lookup.moved == n->id) {
+            needs = is_in_call(c, n, fs->system.renames);
+        }
     }
-    if (fs->system.makes_name == NULL || c->who.thread == 0 ||
-        n->moved_ns == 0 || !fs_replay_will_move(c->target.parent, n)) {
-        return false;
-    }
-    const int makes = fs->system.makes_name(c->who.thread);
-    if (makes == FS_OPENS_UNSEEN && c->op.lookup.sights++ < SIGHTS_MAX) {
-        fs_request_retry_in(&c->request, SIGHT_NS);
-        fs_node_drop(fs, fs_node_hold(n)); /* nobody else may want it */
-        return true;
-    }
-    if (makes == 1) {
+    if (needs == 1) {
         fs_reply_entry(c, fs_node_alias(fs, n));
     }
-    return makes == 1;
+    return needs != 0;
 }
 
 /* The kernel keeps one name for a directory. Told another, it moves the old

@@ -463,6 +463,12 @@ static int adds_watch(uint32_t thread)
     return fs_syscall_adds_watch(syscall_of(thread, text));
 }
 
+static int renames(uint32_t thread)
+{
+    char text[SYSCALL_SIZE];
+    return fs_syscall_renames(syscall_of(thread, text));
+}
+
 static int64_t awake_ns(void)
 {
     struct timespec now;
@@ -487,6 +493,7 @@ const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .is_writing = is_writing,
                                          .opens = opens,
                                          .makes_name = makes_name,
+                                         .renames = renames,
                                          .is_hidden = fs_caller_is_hidden,
                                          .adds_watch = adds_watch,
                                          .parent = parent,

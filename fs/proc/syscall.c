@@ -170,3 +170,17 @@ int fs_syscall_adds_watch(const char *text)
     static const long watching[] = {SYS_inotify_add_watch, SYS_fanotify_mark};
     return is_one_of(text, watching, count_of(watching));
 }
+
+static const long renaming[] = {
+#ifdef SYS_rename
+    SYS_rename,
+#endif
+#ifdef SYS_renameat
+    SYS_renameat,
+#endif
+    SYS_renameat2};
+
+int fs_syscall_renames(const char *text)
+{
+    return is_one_of(text, renaming, count_of(renaming));
+}

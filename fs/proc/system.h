@@ -63,6 +63,8 @@ struct fs_system {
     int (*makes_name)(uint32_t thread);
     /* The same for inotify_add_watch and fanotify_mark. */
     int (*adds_watch)(uint32_t thread);
+    /* The same for rename. */
+    int (*renames)(uint32_t thread);
     /* Whether /proc is known to hide its descriptors.  Makes no system call
      * after the first time.  NULL: never. */
     bool (*is_hidden)(uint32_t uid, uint32_t thread);
@@ -93,6 +95,7 @@ bool fs_syscall_writes(const char *text);
 int fs_syscall_opens(const char *text);
 int fs_syscall_makes_name(const char *text);
 int fs_syscall_adds_watch(const char *text);
+int fs_syscall_renames(const char *text);
 
 /* Whether the process is seen to have run for that long, so that its ID has not
  * been reused since. */

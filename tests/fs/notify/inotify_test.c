@@ -287,6 +287,25 @@ TEST(inotify, moved_directory_that_is_looked_up_before_its_events)
     end();
 }
 
+/* The caller holds the lock that the kernel needs to move the directory. */
+TEST(inotify, moved_directory_that_is_moved_on_before_its_events)
+{
+    char from[400];
+    struct stat st;
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/f", "1"));
+    EXPECT_EVENTS(&w, "CREATE sub/\n");
+    EXPECT_INT(stat(live_path(&l, 0, "d/sub/f"), &st), 0);
+    (void)snprintf(from, sizeof from, "%s", live_path(&l, 0, "e/sub"));
+    pause_replays(true);
+    ELSEWHERE(fake_move(&l.kv, "/d/sub/", "/e/sub/", true, false));
+    EXPECT_INT(rename(from, live_path(&l, 0, "top")), 0);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "MOVED_FROM sub/=1\n");
+    EXPECT_TEXT(live_read(live_path(&l, 0, "top/f")), "1");
+    end();
+}
+
 /* A copy that follows the move would else keep the old contents. */
 TEST(inotify, a_change_that_a_local_rename_overtakes_is_told_under_the_new_name)
 {
