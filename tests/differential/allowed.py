@@ -4,7 +4,7 @@ Code that makes an exception names its row in a comment: `# allowed: ID`. That c
 
 TABLE = {
     "publish": ("writes", "Other processes see writes and new files only once they are [published](#writing). "
-                "Removing a file that was never published leaves its directory's times unchanged."),
+                "A new file changes its directory's times only then."),
     "revision": ("open files", "A descriptor may keep an old value until it is [read to the end](#reading). "
                  "Writes to a removed file do not reach other mounts."),
     "fstat": ("`fstat`", "`fstat` may briefly miss a change of attributes made on another mount."),
