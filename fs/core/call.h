@@ -97,6 +97,7 @@ struct fs_call {
             uint32_t sights; /* attempts to see its system call */
             uint64_t moved;  /* as in fs_last_lookup, with its time */
             int64_t moved_ns;
+            bool detoured;
         } lookup;
         struct {
             mode_t mode;

@@ -58,6 +58,7 @@ struct fs_last_lookup {
     uint64_t node;
     /* What the kernel may be about to ask for again (fs/ops/lookup.c). */
     uint64_t moved;     /* a directory that it had to move */
+    bool detoured;      /* it has followed a link to wait for that move */
     uint64_t timed_out; /* the hash of a key */
     int64_t at_ns;      /* of any of these */
 };

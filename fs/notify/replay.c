@@ -12,6 +12,7 @@
 
 #include <stdlib.h>
 
+#include "fs/core/attr.h"
 #include "fs/core/serialize.h"
 #include "fs/core/target.h"
 #include "fs/notify/invalidation.h"
@@ -633,8 +634,10 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
 /* A rename fails if a local look-up has moved the directory to its new name
  * already: the kernel does not move it back while it holds the rename's locks.
  * The helper does that first at the next attempt. It also fails if one of its
- * directories cannot be opened any more; then the other half is told. */
-static bool retries(struct fs *fs, struct fs_op *op)
+ * directories cannot be opened any more; then the other half is told.
+ * *ret_unmoved gets a held directory that this replay will no longer move. */
+static bool retries(struct fs *fs, struct fs_op *op,
+                    struct fs_node **ret_unmoved)
 {
     if (op->told || op->other.in == NULL) {
         return false;
@@ -643,6 +646,13 @@ static bool retries(struct fs *fs, struct fs_op *op)
         fs_replay_lost(fs, op->place.in);
         fs_replay_lost(fs, op->other.in);
         return false;
+    }
+    /* Local calls may have moved the old parent into the directory. A stand-in
+     * makes no loop; a cached name would have it replace the real one. */
+    if (op->failures == RENAME_ATTEMPTS / 2 && op->type == FS_OP_RENAME &&
+        op->node->directory && fs_names_cache_s(fs) == 0) {
+        *ret_unmoved = fs_node_hold(op->node);
+        set_node(fs, &op->node, fs_node_ghost(fs, true));
     }
     const struct fs_node *from = op->place.in;
     const struct fs_node *to = op->other.in;
@@ -664,14 +674,16 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
         fs_pace_saw(fs, h->watched);
     }
     const bool overtaken = fs_op_is_overtaken(op);
+    struct fs_node *unmoved = NULL;
     const bool remains =
         overtaken
             ? !op->told && reduce(fs, op, op->overtaken[0], op->overtaken[1])
-            : retries(fs, op);
+            : retries(fs, op, &unmoved);
     op->overtaken[0] = op->overtaken[1] = false;
     const bool failed = !remains && !op->told && !overtaken;
-    struct fs_node *unmoved =
-        failed && op->other.in != NULL ? fs_node_hold(op->node) : NULL;
+    if (failed && op->other.in != NULL && unmoved == NULL) {
+        unmoved = fs_node_hold(op->node);
+    }
     struct fs_op *follows = overtaken ? fs_op_follow(fs, op) : NULL;
     if (failed) {
         fs_invalidate_for_failure(fs, op);

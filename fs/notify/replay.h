@@ -138,7 +138,7 @@ struct fs_replay {
     bool yields; /* no operation begins, until `resume` */
     struct fs_timer resume;
     struct fs_node *away;  /* FS_AWAY_NAME; held, or NULL until it is needed */
-    struct list execs;     /* calls that wait for a helper to close a file */
+    struct list execs;     /* calls that wait for a helper to finish */
     struct fs_timer retry; /* for operations that programs delay */
     struct fs_pace pace;
     struct fs_crew *crew;

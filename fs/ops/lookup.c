@@ -14,127 +14,12 @@
 #include "fs/core/target.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/invalidation.h"
-#include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/lookup_directory.h"
 #include "fs/ops/names.h"
-
-/* How often, and how long, a thread's system call is waited for. */
-#define SIGHTS_MAX 5
-#define SIGHT_NS   1000000
 
 /* The kernel repeats a failed system call sooner than that. */
 #define REPEAT_NS 1000000000LL
-/* How long a repeated walk waits for the locks that failed the first. */
-#define YIELD_NS 100000000LL
-
-/* Older kernels drop a name whose look-up fails, also for those who may use it.
- * A directory gets it back, so that getcwd() keeps working there. */
-static void deny(struct fs_call *c)
-{
-    struct fs *fs = c->fs;
-    struct fs_node *n =
-        c->target.kind == FS_TARGET_VALUE || c->target.in_alias
-            ? NULL
-            : fs_node_find(fs, true, buf_bytes(&c->target.below));
-    if (n != NULL) {
-        fs_replay_relink(fs, n);
-        fs_node_drop(fs, fs_node_hold(n)); /* nobody else may want it */
-    }
-    fs_reply_errno(c, EACCES);
-}
-
-/* Asks whether the caller is in certain system calls: 1, 0, or FS_OPENS_UNSEEN
- * if it is not asleep yet. The look-up is then repeated. */
-static int is_in_call(struct fs_call *c, struct fs_node *n,
-                      int (*ask)(uint32_t thread))
-{
-    const int answer =
-        ask != NULL && c->who.thread != 0 ? ask(c->who.thread) : 0;
-    if (answer != FS_OPENS_UNSEEN || c->op.lookup.sights++ >= SIGHTS_MAX) {
-        return answer == 1;
-    }
-    fs_request_retry_in(&c->request, SIGHT_NS);
-    fs_node_drop(c->fs, fs_node_hold(n)); /* nobody else may want it */
-    return FS_OPENS_UNSEEN;
-}
-
-/* A watch shows the names in a directory, and the kernel adds one without
- * asking. True: the call has ended, or is asked again. */
-static bool refuses_watch(struct fs_call *c, struct fs_node *n)
-{
-    const struct fs *fs = c->fs;
-    if (fs->kernel_checks || fs_may(fs, n, &c->who, X_OK) ||
-        fs_may(fs, n, &c->who, R_OK)) {
-        return false;
-    }
-    const int adds = is_in_call(c, n, fs->system.adds_watch);
-    if (adds == 1) {
-        deny(c);
-    }
-    return adds != 0;
-}
-
-/* Some system calls hold a lock that a directory's move needs. Until the replay
- * of the move is done they get an alias: mkdir, mknod, symlink and link at
- * once, because they are not repeated, and rename at its second walk. So does
- * every directory in an alias, because the kernel would have to move it there.
- * True: the call has ended, or is asked again. */
-static bool replies_alias(struct fs_call *c, struct fs_node *n)
-{
-    struct fs *fs = c->fs;
-    int needs = c->target.in_alias;
-    if (!needs && n->moved_ns != 0 &&
-        fs_replay_will_move(c->target.parent, n)) {
-        needs = is_in_call(c, n, fs->system.makes_name);
-        if (needs == 0 && c->op.lookup.moved == n->id) {
-            needs = is_in_call(c, n, fs->system.renames);
-        }
-    }
-    if (needs == 1) {
-        fs_reply_entry(c, fs_node_alias(fs, n));
-    }
-    return needs != 0;
-}
-
-/* The kernel keeps one name for a directory. Told another, it moves the old
- * one, for which it only tries the rename mutex and the old parent's lock. If a
- * replay or another call has either, the walk fails with ESTALE and is repeated
- * once. So the repeated walk keeps replays from starting and waits for the
- * locks. Their holder may in turn wait for a lock of this very look-up: then
- * the directory is given a second number, which needs no move. */
-static void reply_directory(struct fs_call *c, struct fs_node *n)
-{
-    struct fs *fs = c->fs;
-    const uint32_t thread = c->who.thread;
-    uint64_t moved = c->op.lookup.moved;
-    int64_t moved_ns = c->op.lookup.moved_ns;
-    if (refuses_watch(c, n) || replies_alias(c, n)) {
-        return;
-    }
-    if (moved != 0) {
-        fs_replay_yield(fs, YIELD_NS);
-    }
-    const bool contended = moved != 0 && fs_replay_holds_locks(fs);
-    if (contended && fs->now_ns - moved_ns < YIELD_NS) {
-        fs_request_retry_in(&c->request, SIGHT_NS);
-        fs_node_drop(fs, fs_node_hold(n)); /* nobody else may want it */
-        return;
-    }
-    if (moved == n->id) {
-        moved = 0;
-        n = contended ? fs_node_alias(fs, n) : n;
-    } else if (n->moved_ns != 0) {
-        moved = n->id;
-        moved_ns = fs->now_ns;
-        if (fs->replay == NULL || fs->replay->queued == 0) {
-            n->moved_ns = 0; /* no replay will move it back */
-        }
-    }
-    fs_cache_note_lookup(c, n);
-    fs_reply_entry(c, n);
-    fs_last_lookup_of(fs, thread)->moved = moved;
-    fs_last_lookup_of(fs, thread)->at_ns = moved_ns;
-}
 
 /* A directory whose last key has gone, if somebody holds it. */
 static bool finds_empty(struct fs_call *c)
@@ -144,7 +29,7 @@ static bool finds_empty(struct fs_call *c)
         return false;
     }
     if (fs_linger_is_sure(c->fs, n)) {
-        reply_directory(c, n);
+        fs_lookup_reply_directory(c, n);
         return true;
     }
     fs_call_hold_node(c, n);
@@ -172,9 +57,9 @@ static bool is_closed(struct fs_call *c, const struct fs_node *n)
                           : fs->system.opens(c->who.thread);
     fs_attr_of(fs, n, &attr);
     if (opens == FS_OPENS_UNSEEN && c->who.uid != attr.st_uid &&
-        c->op.lookup.sights < SIGHTS_MAX && fs->system.opens != NULL) {
+        c->op.lookup.sights < FS_SIGHTS_MAX && fs->system.opens != NULL) {
         c->op.lookup.sights++; /* the thread is not asleep yet */
-        fs_request_retry_in(&c->request, SIGHT_NS);
+        fs_request_retry_in(&c->request, FS_SIGHT_NS);
         return true;
     }
     const bool may =
@@ -218,15 +103,16 @@ static void looked(struct fs_call *c)
         return;
     }
     if (!fs_may(fs, c->target.parent, &c->who, X_OK)) {
-        deny(c);
+        fs_lookup_deny(c);
         return;
     }
     c->uncached = fs->options.no_open && !fs_name_is_settled(&c->target);
     const struct fs_found found =
         fs_target_found(&c->target, c->txn.result.results);
     if (found.directory != NULL) {
-        reply_directory(c, fs_node_of_directory(fs, buf_bytes(&c->target.below),
-                                                found.directory));
+        fs_lookup_reply_directory(
+            c, fs_node_of_directory(fs, buf_bytes(&c->target.below),
+                                    found.directory));
         return;
     }
     if (found.file != NULL) {
@@ -293,6 +179,7 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     if (recent && last.moved != c->target.parent->id) {
         c->op.lookup.moved = last.moved; /* it did not get in there */
         c->op.lookup.moved_ns = last.at_ns;
+        c->op.lookup.detoured = last.detoured;
     }
     if (fs->options.consistency == FS_LINEARIZABLE) {
         fs_intent_begin(c);

@@ -7,6 +7,7 @@
 #include "fs/core/path.h"
 #include "fs/core/target.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/lookup_directory.h"
 
 #define BLOCK_SIZE 4096
 /* Nothing limits how many there are. */
@@ -101,6 +102,9 @@ void fs_readlink(fuse_req_t req, fuse_ino_t id)
     struct fs_node *n = fs_node_of(fs, id);
     if (n == NULL || !S_ISLNK(n->special)) {
         (void)fuse_reply_err(req, n == NULL ? ESTALE : EINVAL); /* or aborted */
+        return;
+    }
+    if (fs_lookup_reads_detour(req, n)) {
         return;
     }
     struct fs_call *c = fs_call_begin_on(req, FS_CALL_READS, id);

@@ -451,22 +451,10 @@ static int opens(uint32_t thread)
     return fs_syscall_opens(syscall_of(thread, text));
 }
 
-static int makes_name(uint32_t thread)
+static int doing(uint32_t thread)
 {
     char text[SYSCALL_SIZE];
-    return fs_syscall_makes_name(syscall_of(thread, text));
-}
-
-static int adds_watch(uint32_t thread)
-{
-    char text[SYSCALL_SIZE];
-    return fs_syscall_adds_watch(syscall_of(thread, text));
-}
-
-static int renames(uint32_t thread)
-{
-    char text[SYSCALL_SIZE];
-    return fs_syscall_renames(syscall_of(thread, text));
+    return fs_syscall_does(syscall_of(thread, text));
 }
 
 static int64_t awake_ns(void)
@@ -492,10 +480,8 @@ const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .is_dying = is_dying,
                                          .is_writing = is_writing,
                                          .opens = opens,
-                                         .makes_name = makes_name,
-                                         .renames = renames,
+                                         .doing = doing,
                                          .is_hidden = fs_caller_is_hidden,
-                                         .adds_watch = adds_watch,
                                          .parent = parent,
                                          .children = children,
                                          .newest = newest,

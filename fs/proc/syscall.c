@@ -4,6 +4,8 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/fanotify.h>
+#include <sys/inotify.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -151,26 +153,6 @@ static const long making[] = {
 #endif
     SYS_mkdirat, SYS_mknodat, SYS_symlinkat, SYS_linkat, SYS_bind};
 
-static int is_one_of(const char *text, const long *list, size_t count)
-{
-    struct call c = {0};
-    if (!read_call(text, &c)) {
-        return strncmp(text, "running", 7) == 0 ? FS_OPENS_UNSEEN : 0;
-    }
-    return c.stack != 0 && is_in(c.number, list, count);
-}
-
-int fs_syscall_makes_name(const char *text)
-{
-    return is_one_of(text, making, count_of(making));
-}
-
-int fs_syscall_adds_watch(const char *text)
-{
-    static const long watching[] = {SYS_inotify_add_watch, SYS_fanotify_mark};
-    return is_one_of(text, watching, count_of(watching));
-}
-
 static const long renaming[] = {
 #ifdef SYS_rename
     SYS_rename,
@@ -180,7 +162,33 @@ static const long renaming[] = {
 #endif
     SYS_renameat2};
 
-int fs_syscall_renames(const char *text)
+static int holds_unless(unsigned long flags, unsigned long no_follow)
 {
-    return is_one_of(text, renaming, count_of(renaming));
+    return (flags & no_follow) == 0 ? FS_DOES_HOLD : 0;
+}
+
+int fs_syscall_does(const char *text)
+{
+    struct call c = {0};
+    if (!read_call(text, &c)) {
+        return strncmp(text, "running", 7) == 0 ? FS_OPENS_UNSEEN : 0;
+    }
+    if (c.stack == 0) {
+        return 0; /* io_uring */
+    }
+    switch (c.number) {
+    case SYS_inotify_add_watch:
+        return FS_DOES_WATCH | holds_unless(c.arguments[2], IN_DONT_FOLLOW);
+    case SYS_fanotify_mark:
+        return FS_DOES_WATCH |
+               holds_unless(c.arguments[1], FAN_MARK_DONT_FOLLOW);
+    case SYS_openat:
+        return holds_unless(c.arguments[2], O_NOFOLLOW | O_CREAT);
+    case SYS_chdir:
+        return FS_DOES_HOLD;
+    default:
+        return is_in(c.number, making, count_of(making))       ? FS_DOES_MAKE
+               : is_in(c.number, renaming, count_of(renaming)) ? FS_DOES_RENAME
+                                                               : 0;
+    }
 }

@@ -27,6 +27,13 @@ struct fs_descriptor {
 #define FS_OPENS_UNSEEN (-1)
 #define FS_FILE_COST    4 /* system calls to read a file of /proc */
 
+enum {
+    FS_DOES_MAKE = 1, /* mkdir, mknod, symlink, link or bind */
+    FS_DOES_RENAME = 2,
+    FS_DOES_WATCH = 4, /* inotify or fanotify */
+    FS_DOES_HOLD = 8   /* opens, enters or watches it, and follows links */
+};
+
 /* What the kernel's numbers stand for outside of it; replaced by tests. */
 struct fs_system {
     uint32_t (*thread_group)(uint32_t thread);
@@ -58,13 +65,10 @@ struct fs_system {
     /* How it opens what it names, as access(2) has it: 0: it does not;
      * FS_OPENS_UNSEEN: that cannot be seen, perhaps not yet.  NULL: never. */
     int (*opens)(uint32_t thread);
-    /* 1 if it is in mkdir, mknod, symlink, link or bind; 0 if not, or if it is
-     * hidden; FS_OPENS_UNSEEN if it is not asleep yet.  NULL: always 0. */
-    int (*makes_name)(uint32_t thread);
-    /* The same for inotify_add_watch and fanotify_mark. */
-    int (*adds_watch)(uint32_t thread);
-    /* The same for rename. */
-    int (*renames)(uint32_t thread);
+    /* What its system call does with a directory that it names: FS_DOES_...; 0
+     * also if it is hidden; FS_OPENS_UNSEEN if it is not asleep yet.  NULL:
+     * always 0. */
+    int (*doing)(uint32_t thread);
     /* Whether /proc is known to hide its descriptors.  Makes no system call
      * after the first time.  NULL: never. */
     bool (*is_hidden)(uint32_t uid, uint32_t thread);
@@ -93,9 +97,7 @@ mode_t fs_rights_of(int flags);
 /* fs/proc/syscall.c: of what /proc/THREAD/syscall says. */
 bool fs_syscall_writes(const char *text);
 int fs_syscall_opens(const char *text);
-int fs_syscall_makes_name(const char *text);
-int fs_syscall_adds_watch(const char *text);
-int fs_syscall_renames(const char *text);
+int fs_syscall_does(const char *text);
 
 /* Whether the process is seen to have run for that long, so that its ID has not
  * been reused since. */

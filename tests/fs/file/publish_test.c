@@ -239,7 +239,16 @@ TEST(open, gone_is_stale)
     r.pid = PID_B; /* has looked nothing up */
     EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), ESTALE);
     (void)fake_put(&r.kv, "/k", "2");
+    node = rig_walk(&r, "k");
+    (void)fake_delete(&r.kv, "/k");
+    (void)fake_put(&r.kv, "/k", "3");
+    r.pid = PID_A;
     EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), ESTALE); /* another life */
+    /* If that walk ends here again, it went through a bind mount. */
+    EXPECT_INT(rig_open(&r, node, O_WRONLY, &h), ESTALE);
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), 0);
+    EXPECT_TEXT(rig_read_text(&r, node, h), "2");
+    EXPECT_INT(rig_release(&r, node, h), 0);
     rig_end(&r);
 }
 

@@ -306,6 +306,24 @@ TEST(inotify, moved_directory_that_is_moved_on_before_its_events)
     end();
 }
 
+/* The replay cannot move the directory out of one that is inside it by now. */
+TEST(inotify, moved_directory_that_gets_its_old_parent_before_its_events)
+{
+    char from[400];
+    struct stat st;
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/e/sub/f", "1"));
+    EXPECT_INT(stat(live_path(&l, 0, "e/sub/f"), &st), 0);
+    (void)snprintf(from, sizeof from, "%s", live_path(&l, 0, "e"));
+    pause_replays(true);
+    ELSEWHERE(fake_move(&l.kv, "/e/sub/", "/d/sub/", true, false));
+    EXPECT_INT(rename(from, live_path(&l, 0, "d/sub/e")), 0);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "MOVED_TO sub/=1\n");
+    EXPECT_INT(stat(live_path(&l, 0, "d/sub/e"), &st), 0);
+    end();
+}
+
 /* A copy that follows the move would else keep the old contents. */
 TEST(inotify, a_change_that_a_local_rename_overtakes_is_told_under_the_new_name)
 {

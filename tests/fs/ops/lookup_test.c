@@ -339,3 +339,38 @@ TEST(lookup, directories_in_an_alias_get_aliases)
     EXPECT_INT(fs_node_of(r.fs, sub)->lookups, 1);
     rig_end(&r);
 }
+
+static int holds(uint32_t thread)
+{
+    (void)thread;
+    return FS_DOES_WATCH | FS_DOES_HOLD;
+}
+
+/* The replay waits for the lock that both walks hold. An alias would end the
+ * wait too, but its watchers would get no events. */
+TEST(lookup, a_watcher_waits_for_a_move_by_way_of_a_link)
+{
+    static struct rig r;
+    static struct fs_crew crew = {.perform = stay_busy};
+    struct fuse_entry_out e;
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/d/f", "1");
+    const uint64_t d = rig_walk(&r, "d");
+    r.fs->system.doing = holds;
+    fs_replay_begin(r.fs, &crew);
+    move_d(&r.kv);
+    rig_run(&r);
+    EXPECT_INT(rig_walk(&r, "e"), d); /* the kernel fails to move it */
+    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "e", &e), 0);
+    EXPECT(S_ISLNK(e.attr.mode));
+    (void)rig_ask(&r, FUSE_READLINK, e.nodeid, NULL, 0, NULL, 0);
+    rig_run(&r);
+    EXPECT(!rig_reply(&r)->there);
+    r.fs->replay->helpers[0].op->told = true;
+    fs_replay_done(r.fs, &r.fs->replay->helpers[0]);
+    const struct rig_reply *reply = rig_reply(&r);
+    EXPECT(reply->there && reply->size == 1 && reply->body[0] == 'e');
+    EXPECT_INT(rig_walk(&r, "e"), d);
+    fs_replay_end(r.fs);
+    rig_end(&r);
+}

@@ -76,6 +76,8 @@ TEST(overtake, a_rename_here_is_the_last_to_tell_of_both_names)
     (void)fake_delete(&r.kv, "/b");
     rig_run(&r);
     EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "a", FUSE_ROOT_ID, "b", 0), 0);
+    EXPECT_TEXT(rest(),
+                "Mb"); /* the contents of a, whose creation is dropped */
     EXPECT_TEXT(rest(), "");
     end();
 }

@@ -109,7 +109,8 @@ def a_descriptor_that_sendfile_has_read_moves_on_after_a_stat(base):
             for number, value in enumerate((b"bbbb", b"cccccccc", b"dd") * 2):
                 with contextlib.closing(inotify.Watcher()) as watcher:
                     watcher.add(mount.root, mask=inotify.MASKS["CREATE"])
-                    subprocess.run(["tee", f.name if number < 3 else w + "/f"], input=value, stdout=subprocess.DEVNULL, check=True)
+                    path = f.name if number < 3 else w + "/f"
+                    subprocess.run(["tee", path], input=value, stdout=subprocess.DEVNULL, check=True)
                     os.mkdir("%s/%d" % (w, number))  # a directory's replays run in order
                     expect(select.select([watcher.fd], [], [], 60)[0], "no event")
                 size = subprocess.run(["stat", "-c%s", f.name], capture_output=True, check=True).stdout

@@ -1,0 +1,180 @@
+/* The kernel keeps one name for a directory. Told another, it moves the old
+ * one, for which it only tries the rename mutex and the old parent's lock. If a
+ * replay or another call has either, the walk fails with ESTALE and is repeated
+ * once. So the repeated walk keeps replays from starting and waits for the
+ * locks. Their holder may in turn wait for a lock of this very look-up. There
+ * are two ways out:
+ *
+ *   a detour  a symbolic link to the same name. The kernel releases the lock to
+ *             read it, and that reply waits for the replays.
+ *   an alias  a second inode, which needs no move. It gets no events, so it is
+ *             for calls that keep nothing, or follow no link.
+ */
+
+#include "fs/ops/lookup_directory.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "fs/cache/cache.h"
+#include "fs/core/attr.h"
+#include "fs/core/target.h"
+#include "fs/notify/replay.h"
+#include "lib/base/payload.h"
+
+/* How long a repeated walk waits for the locks that failed the first. */
+#define YIELD_NS 100000000LL
+
+/* Older kernels drop a name whose look-up fails, also for those who may use it.
+ * A directory gets it back, so that getcwd() keeps working there. */
+void fs_lookup_deny(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_node *n =
+        c->target.kind == FS_TARGET_VALUE || c->target.in_alias
+            ? NULL
+            : fs_node_find(fs, true, buf_bytes(&c->target.below));
+    if (n != NULL) {
+        fs_replay_relink(fs, fs_node_hold(n));
+        fs_node_drop(fs, n); /* nobody else may want it */
+    }
+    fs_reply_errno(c, EACCES);
+}
+
+/* --- detours --- */
+
+/* What the thread's next request is to remember. */
+static struct fs_last_lookup after_detour(const struct fs_call *c)
+{
+    return (struct fs_last_lookup){.thread = c->who.thread,
+                                   .moved = c->op.lookup.moved,
+                                   .detoured = true,
+                                   .at_ns = c->fs->now_ns};
+}
+
+/* The link has no key, and its last value is its target. */
+static void reply_detour(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    const struct fs_last_lookup next = after_detour(c);
+    const struct bytes name = {c->target.name.data, c->target.name.size - 1};
+    struct fs_node *link = fs_node_ghost(fs, false);
+    link->special = S_IFLNK;
+    link->size = name.size;
+    /* In a sticky directory, only a link's owner may follow it. */
+    link->record = (struct fs_record){.given = FS_GIVEN_UID, .uid = c->who.uid};
+    fs_node_set_last_value(fs, link, payload_copy_of(name));
+    c->uncached = true;
+    fs_reply_entry(c, link);
+    *fs_last_lookup_of(fs, next.thread) = next;
+}
+
+static void read_detour(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    const struct fs_last_lookup next = after_detour(c);
+    if (fs_replay_works(fs) && fs->now_ns - c->op.lookup.moved_ns < YIELD_NS) {
+        fs_call_wait(c, &fs->replay->execs, read_detour);
+        return;
+    }
+    fs_reply_bytes(c, payload_bytes(c->node->last_value));
+    *fs_last_lookup_of(fs, next.thread) = next;
+}
+
+bool fs_lookup_reads_detour(fuse_req_t req, struct fs_node *link)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    if (link->mod_revision != 0 || link->last_value == NULL) {
+        return false;
+    }
+    const uint64_t moved =
+        fs_last_lookup_of(fs, fs_asker_of(req).thread)->moved;
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    if (c != NULL) {
+        fs_call_hold_node(c, link);
+        c->op.lookup.moved = moved;
+        c->op.lookup.moved_ns = fs->now_ns;
+        read_detour(c);
+    }
+    return true;
+}
+
+/* --- the reply --- */
+
+static void look_again(struct fs_call *c, struct fs_node *n)
+{
+    fs_request_retry_in(&c->request, FS_SIGHT_NS);
+    fs_node_drop(c->fs, fs_node_hold(n)); /* nobody else may want it */
+}
+
+/* `does`: FS_DOES_... of the caller. `due`: the move's replay is queued. */
+static void reply(struct fs_call *c, struct fs_node *n, int does, bool due)
+{
+    struct fs *fs = c->fs;
+    const uint32_t thread = c->who.thread;
+    uint64_t moved = c->op.lookup.moved;
+    int64_t moved_ns = c->op.lookup.moved_ns;
+    const bool detoured = c->op.lookup.detoured;
+    /* A rename may hold the mutex itself, so only the replay can move it. */
+    const bool renames = (does & FS_DOES_RENAME) != 0;
+    if (moved != 0 && !renames) {
+        fs_replay_yield(fs, YIELD_NS);
+    }
+    const bool contended =
+        moved != 0 && (fs_replay_holds_locks(fs) || (renames && due));
+    if (contended && moved == n->id && (does & FS_DOES_HOLD) != 0 &&
+        !detoured && fs->options.consistency == FS_LINEARIZABLE) {
+        reply_detour(c);
+        return;
+    }
+    if (contended && fs->now_ns - moved_ns < YIELD_NS) {
+        look_again(c, n);
+        return;
+    }
+    if (moved == n->id) {
+        moved = 0;
+        /* An error is better than a watch that gets no events. */
+        n = contended && (does & FS_DOES_WATCH) == 0 ? fs_node_alias(fs, n) : n;
+    } else if (n->moved_ns != 0) {
+        moved = n->id;
+        moved_ns = fs->now_ns;
+        if (fs->replay == NULL || fs->replay->queued == 0) {
+            n->moved_ns = 0; /* no replay will move it back */
+        }
+    }
+    fs_cache_note_lookup(c, n);
+    fs_reply_entry(c, n);
+    fs_last_lookup_of(fs, thread)->moved = moved;
+    fs_last_lookup_of(fs, thread)->at_ns = moved_ns;
+}
+
+void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
+{
+    struct fs *fs = c->fs;
+    /* A watch shows the names in it, and the kernel adds one without asking. */
+    const bool private = !fs->kernel_checks && !fs_may(fs, n, &c->who, X_OK) &&
+                         !fs_may(fs, n, &c->who, R_OK);
+    const bool due =
+        n->moved_ns != 0 && fs_replay_will_move(c->target.parent, n);
+    const bool matters =
+        private || due || c->target.in_alias || c->op.lookup.moved != 0;
+    int does = matters && fs->system.doing != NULL && c->who.thread != 0
+                   ? fs->system.doing(c->who.thread)
+                   : 0;
+    if (does == FS_OPENS_UNSEEN && c->op.lookup.sights++ < FS_SIGHTS_MAX) {
+        look_again(c, n); /* the thread is not asleep yet */
+        return;
+    }
+    does = does == FS_OPENS_UNSEEN ? 0 : does;
+    if (private && (does & FS_DOES_WATCH) != 0) {
+        fs_lookup_deny(c);
+    } else if (c->target.in_alias ? (does & FS_DOES_WATCH) == 0
+                                  : due && (does & FS_DOES_MAKE) != 0) {
+        /* The kernel would have to move it into the alias; or the call holds a
+         * lock that the replay needs, and is not repeated. */
+        fs_reply_entry(c, fs_node_alias(fs, n));
+    } else {
+        reply(c, n, does, due);
+    }
+}
