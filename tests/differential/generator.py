@@ -35,6 +35,9 @@ class Generator:
         self.users = self.is_root and rng.random() < 0.15
         self.large = rng.random() < 0.04
         self.by_name = {name: weight * rng.choice((0.2, 1, 1, 3)) for name, weight in BY_NAME.items()}
+        # Directories that move in quick succession race with the replays of their moves.
+        if rng.random() < 0.1:
+            self.by_name.update(mkdir=80, rename=160, lstat=40, readdir=20, rmdir=10)
         if not self.watched:
             del self.by_name["watch"]
         if self.writer:
