@@ -233,7 +233,7 @@ static bool clears_setid_for_write(const struct fs_call *c,
 {
     const mode_t cleared = (now->st_mode ^ c->op.attr.st_mode) & 07777;
     if ((c->flags & ~FUSE_SET_ATTR_CTIME) != FUSE_SET_ATTR_MODE || c->by_path ||
-        cleared == 0 ||
+        !fs_may(c->fs, c->node, &c->who, W_OK) || cleared == 0 ||
         (cleared & ~(now->st_mode & (S_ISUID | S_ISGID))) != 0) {
         return false;
     }
