@@ -23,7 +23,9 @@ TABLE = {
              "If it returns at once, watchers on other mounts may not see it go."),
     "merged": ("inotify", "MODIFY, ATTRIB and CLOSE_WRITE may be merged or repeated. "
                "Reading a file raises no events on other mounts."),
-    "overtaken": ("order of events", "Events of local calls may precede or replace events of earlier remote changes."),
+    "overtaken": ("order of events", "Events of local calls may precede or replace events of earlier remote changes. "
+                  "If a file is opened before those events and then moved, "
+                  "calls on the descriptor may be reported under the old name."),
     "exchange": ("RENAME_EXCHANGE", "Other mounts may report the two moves in either order. "
                  "A swapped directory without a marker key may change its inode number, "
                  "and appear to be recreated or moved file by file."),

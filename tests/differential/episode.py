@@ -322,6 +322,10 @@ class Episode:
         if c.operation == "open":
             d = self.descriptors[c.arguments[0]] = Descriptor(c.arguments[0], c.mount, inode, how)
             d.new = created
+            if self.watchers[c.mount].behind and not inode.is_directory and inode.path:
+                d.early_name = inode.parent, os.path.basename(inode.path)
+        if d and effect == "attributes" and d.early_name not in (None, (inode.parent, os.path.basename(inode.path or ""))):
+            self.watchers[c.mount].overtaken = True  # allowed: overtaken
         if d and effect == "data" and d.inode is inode:
             d.edited = True
         if inode and (effect or c.operation in LOCKS or d and d.dirty and c.operation in ("close", *SYNCS)):

@@ -30,6 +30,7 @@ class Descriptor:
         self.wrote = False      # it changed the data under the file's present name
         self.stale = False      # the data was changed through another mount
         self.behind = False     # the attributes or the name were changed through another mount
+        self.early_name = None  # (parent, name) at the open, if events of earlier changes may have been queued then
         self.detached = False   # the file is removed, and other mounts have another version of it
 
 
