@@ -9,7 +9,7 @@ TABLE = {
                  "Writes to a removed file do not reach other mounts."),
     "fstat": ("`fstat`", "`fstat` may briefly miss a change of attributes made on another mount."),
     "stat": ("`stat`", "Reading does not update atime. A directory has one link, and its size is meaningless. "
-             "Setting an extended attribute to its present value updates ctime, as on tmpfs but not on ext4."),
+             "Setting an extended attribute to its present value updates ctime, unlike on ext4."),
     "refused": ("missing features", "Hard links, O_TMPFILE, opening devices and shared mappings are [refused](LIMITS.md)."),
     "errors": ("error codes", "If a call is both forbidden and invalid, it may report either error. "
                "Opening another user's fifo or socket as a directory may fail with EACCES."),
@@ -20,12 +20,12 @@ TABLE = {
                   "A process's `fcntl` locks on two mounts conflict with each other."),
     "keys": ("API puts", "A put ignores file types, and does not inherit a setgid directory's group. "
              "A directory without a [marker key](#names) disappears with its last key. "
-             "If it returns at once, watchers on other mounts may not see it go."),
+             "If it returns at once, other mounts may not report that."),
     "merged": ("inotify", "MODIFY, ATTRIB and CLOSE_WRITE may be merged or repeated. "
                "Reading a file raises no events on other mounts."),
     "overtaken": ("order of events", "Events of local calls may precede or replace events of earlier remote changes. "
                   "If a file is opened before those events and then moved, "
-                  "calls on the descriptor may be reported under the old name."),
+                  "its events may keep the old name."),
     "exchange": ("RENAME_EXCHANGE", "Other mounts may report the two moves in either order. "
                  "A swapped directory without a marker key may change its inode number, "
                  "and appear to be recreated or moved file by file."),
