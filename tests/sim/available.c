@@ -36,6 +36,20 @@ bool available_is_on(const struct sim *s)
            !s->options.squalls;
 }
 
+/* Weak links go on breaking after the other faults have ended. */
+static int64_t calm_since_ns(const struct sim *s)
+{
+    int64_t since =
+        s->healed_ns > s->late_until_ns ? s->healed_ns : s->late_until_ns;
+    for (uint32_t from = 0; from < s->members_count; from++) {
+        for (uint32_t to = 0; to < s->members_count; to++) {
+            const int64_t linked_ns = s->linked_ns[from][to];
+            since = linked_ns > since ? linked_ns : since;
+        }
+    }
+    return since;
+}
+
 void available_check(struct member *m)
 {
     if (!available_is_on(m->sim)) {
@@ -57,8 +71,7 @@ void available_check(struct member *m)
     m->stale_changes += stale != m->is_stale;
     m->is_stale = stale;
     if (stale && m->sim->healed &&
-        m->sim->now_ns > m->sim->healed_ns + 9000 * MS &&
-        m->sim->now_ns > m->sim->late_until_ns + 9000 * MS &&
+        m->sim->now_ns > calm_since_ns(m->sim) + 9000 * MS &&
         membership_find(replica_membership(m->replica), m->id) != NULL &&
         now.leader != 0) {
         sim_fail(m->sim, "member %u is stale long after healing",
