@@ -100,10 +100,12 @@ static void carry_own(struct fs_carry *c)
         CARRY(c, fs->looked[i].node);
     }
     for (size_t i = 0; i < UNUSED_SLOTS; i++) {
-        uint32_t thread = 0;
+        /* No thread has this number, so 0.2.0 can take the state too. */
+        uint32_t thread = fs->has_hidden_users ? UINT32_MAX : 0;
         int64_t until_ns = 0;
         CARRY(c, thread);
         CARRY(c, until_ns);
+        fs->has_hidden_users |= thread == UINT32_MAX;
     }
 }
 

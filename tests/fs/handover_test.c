@@ -294,6 +294,18 @@ TEST(handover, what_was_asked_is_answered_first)
     rig_end(&r);
 }
 
+/* Otherwise a hidden process loses its watch on a directory that is emptied. */
+TEST(handover, hidden_users_are_remembered)
+{
+    rig_begin(&r, "");
+    hand_over(NULL);
+    EXPECT(!r.fs->has_hidden_users);
+    r.fs->has_hidden_users = true;
+    hand_over(NULL);
+    EXPECT(r.fs->has_hidden_users);
+    rig_end(&r);
+}
+
 /* What is no state of this version is refused, and who has the mount keeps it.
  */
 TEST(handover, damaged_and_unknown_state_is_refused)
