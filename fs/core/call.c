@@ -243,7 +243,9 @@ void fs_call_replied(struct fs_call *c)
 static void prepare(struct fs_call *c, enum fs_request_type type)
 {
     fs_request_prepare(&c->request, type);
-    c->request.call.maker = c->fs;
+    c->request.call.maker =
+        fs_maker(c->fs, c->target.in_alias || c->other.in_alias ||
+                            (c->node != NULL && c->node->stray));
     c->request.call.last_known =
         c->fs->options.available && c->kind == FS_CALL_READS;
 }
@@ -437,6 +439,14 @@ void fs_reply_status(struct fs_call *c, enum status st)
     fs_reply_errno(c, status_errno(st));
 }
 
+void fs_call_shows(const struct fs_call *c, struct fs_node *n)
+{
+    const bool alias = n->directory && n->joined != NULL;
+    struct fs_node *real = alias ? n->joined : n;
+    n->seen = true;
+    real->stray = alias || c->target.in_alias || c->is_early;
+}
+
 void fs_reply_entry(struct fs_call *c, struct fs_node *n)
 {
     struct fuse_entry_param entry;
@@ -456,7 +466,7 @@ void fs_reply_entry(struct fs_call *c, struct fs_node *n)
         whole = entry.attr_timeout > 0;
     }
     n->lookups++;
-    n->seen = true;
+    fs_call_shows(c, n);
     (void)fs_node_hold(n);
     if (reads) {
         fs_looked_up(c->fs, c->who.thread, n, whole);

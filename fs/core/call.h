@@ -84,6 +84,7 @@ struct fs_call {
 
     /* Arguments that many operations have. */
     bool uncached; /* the kernel may not keep the entry of the reply */
+    bool is_early; /* a replay is yet to create the name of the reply */
     bool by_path;  /* its thread has just looked up the node */
     struct fs_handle *handle;
     struct fuse_file_info file;
@@ -180,6 +181,9 @@ void fs_reply_status(struct fs_call *c, enum status st);
 void fs_reply_errno(struct fs_call *c, int error);
 /* Replies only if it is an error; true: it was. */
 bool fs_call_fails(struct fs_call *c, int error);
+/* Notes that the reply gives the node to a program, and by what kind of name.
+ */
+void fs_call_shows(const struct fs_call *c, struct fs_node *n);
 void fs_reply_entry(struct fs_call *c, struct fs_node *n);
 /* ENOENT to a look-up; a noopen mount lets the kernel cache that. */
 void fs_reply_missing(struct fs_call *c);

@@ -96,12 +96,14 @@ struct fs_node {
     bool timed; /* the key's has times that a program set, or a kind; perhaps
  of another value */
 
-    bool seen;        /* somebody other than a replay has looked it up */
-    int64_t moved_ns; /* when a directory was renamed elsewhere; 0 once the
-                         kernel has the new name */
-    int64_t unmarked; /* the revision that deleted a directory's marker */
-    bool kept;        /* the kernel may have attributes that it kept, ... */
-    bool kept_late;   /* ... which were old before it knew the file */
+    bool seen;         /* somebody other than a replay has looked it up */
+    int64_t moved_ns;  /* when a directory was renamed elsewhere; 0 once the
+                          kernel has the new name */
+    uint64_t named_by; /* fs_op.added of the last replay that gives it a name */
+    bool stray;        /* the last lookup found it by a stray name (F46) */
+    int64_t unmarked;  /* the revision that deleted a directory's marker */
+    bool kept;         /* the kernel may have attributes that it kept, ... */
+    bool kept_late;    /* ... which were old before it knew the file */
     uint32_t mutations_parked; /* that hold its lock in the kernel */
     uint64_t rewritten;  /* fs->uses when this mount last replaced its value */
     uint32_t closing;    /* publications after the last close */

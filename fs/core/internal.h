@@ -133,6 +133,7 @@ struct fs {
     bool lost_modes; /* plain, and a private mode was set: history lacks it */
     bool has_hidden_users; /* a process that /proc hides has looked a name up */
     bool kernel_checks;    /* modes, too, by the attributes that it keeps */
+    char stray_maker;      /* only its address is used: fs_maker() */
     bool stopping;
     bool pauses;  /* fs/handover.c: no replay begins, ... */
     bool paused;  /* ... and no request is read any more */
@@ -227,6 +228,18 @@ static inline struct kv_status fs_status(const struct fs *fs)
     struct kv_status status;
     kv_status(fs->kv, &status);
     return status;
+}
+
+/* The kv_call.maker of this mount's calls. `stray`: the kernel's events for the
+ * call may miss watchers, so its revision is replayed (F46). */
+static inline const void *fs_maker(const struct fs *fs, bool stray)
+{
+    return stray ? &fs->stray_maker : (const void *)fs;
+}
+
+static inline bool fs_is_maker(const struct fs *fs, const void *maker)
+{
+    return maker == fs_maker(fs, false) || maker == fs_maker(fs, true);
 }
 
 /* The thread's process; 0 for a thread of another pid namespace. */

@@ -85,6 +85,7 @@ void fs_target_clear(struct fs *fs, struct fs_target *t)
 {
     fs_node_drop(fs, t->parent);
     t->parent = NULL;
+    t->in_alias = false;
 }
 
 void fs_target_fini(struct fs_target *t)

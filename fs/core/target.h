@@ -22,14 +22,6 @@ static inline struct fs_node *fs_target_file(struct fs *fs,
 }
 /* Whether that file was created here and is not published yet. */
 bool fs_target_is_pending(struct fs *fs, const struct fs_target *t);
-/* For a transaction that creates c->target. The kernel raises no event for the
- * watchers of a directory that it knows by an alias, so a replay does. */
-static inline void fs_call_replay_if_alias(struct fs_call *c)
-{
-    if (c->target.in_alias) {
-        c->txn.call.maker = NULL;
-    }
-}
 void fs_target_clear(struct fs *fs, struct fs_target *t);
 void fs_target_fini(struct fs_target *t);
 

@@ -30,6 +30,7 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     struct fs_handle *h = fs_handle_inner(c->fs, n);
     h->number = fs_opened_add(c->fs, h);
     h->flags = c->flags;
+    h->stray = n->stray || c->target.in_alias;
     h->writes = (c->flags & O_ACCMODE) != O_RDONLY;
     if ((h->writes || (h->flags & O_TRUNC) != 0) &&
         c->fs->system.newest != NULL) {
@@ -311,7 +312,7 @@ void fs_reply_create(struct fs_call *c, struct fs_handle *h)
     struct fuse_entry_param entry;
     fs_entry_of(c->fs, h->node, c->who.thread, &entry);
     h->node->lookups++;
-    h->node->seen = true;
+    fs_call_shows(c, h->node);
     if (fuse_reply_create(c->req, &entry, file_of(c, h)) != 0) {
         h->node->lookups--; /* the handle still holds the node */
         fs_handle_free(h);
@@ -356,6 +357,9 @@ void fs_handle_release(struct fs_handle *h)
     must(!h->released);
     h->released = true;
     struct fs_writing *w = h->writing;
+    if (h->writes && h->stray && h->node->life == FS_THERE) {
+        fs_replay_add(h->fs, fs_op_on(h->fs, FS_OP_MODIFY, h->node));
+    }
     if (fs_writing_is_publishing(w)) {
         h->node->closing++;
     } else if (w != NULL && fs_writing_is_ready(w) && !has_heir(h) &&

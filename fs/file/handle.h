@@ -113,6 +113,7 @@ struct fs_handle {
     bool has_writer; /* the next two are known */
     uint32_t writer; /* the user who wrote last ... */
     bool privileged; /* ... and whether that process had CAP_FSETID */
+    bool stray;      /* it was opened by a stray name (F46) */
     bool released;   /* the kernel has closed it */
     bool killed;     /* its last closer so far died of a signal */
     int64_t opened_ns;

@@ -167,6 +167,16 @@ static void publish_to_inode(struct fs_writing *w)
     over(w, ST_OK);
 }
 
+static bool has_stray_view(const struct fs_writing *w)
+{
+    list_each (at, &w->views) {
+        if (container_of(at, struct fs_handle, shown)->stray) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void committed(struct fs_writing *w, const struct kv_item *item)
 {
     struct fs *fs = w->fs;
@@ -504,7 +514,7 @@ static void attempt(struct fs_writing *w)
     }
     struct kv_txn *txn = &p->request.txn;
     fs_request_prepare(&p->request, FS_REQUEST_TXN);
-    txn->call.maker = fs;
+    txn->call.maker = fs_maker(fs, has_stray_view(w));
     txn->call.author = buf_bytes(&w->author);
     txn->call.caller = fs_users_caller(fs, w->uid, &p->request.caller);
     txn->spec = (struct kv_txn_spec){.compares = p->compares,

@@ -12,10 +12,18 @@ static struct fs_op *op_of(fuse_req_t req)
     return fs_helper_of(fuse_req_userdata(req), req)->op;
 }
 
+/* A removed inode keeps its link until its removal is replayed. Without one,
+ * the kernel would end its watches as soon as a lookup drops its name. */
+static void keep_link(struct stat *attr)
+{
+    attr->st_nlink = attr->st_nlink > 0 ? attr->st_nlink : 1;
+}
+
 static void reply_entry(struct fs *fs, fuse_req_t req, struct fs_node *n)
 {
     struct fuse_entry_param entry;
     fs_entry_of(fs, n, FS_WORKER_THREAD, &entry);
+    keep_link(&entry.attr);
     entry.entry_timeout = 0; /* who looks next is to be seen */
     /* When a directory has changed last, only the store knows. */
     entry.attr_timeout = n->directory ? 0 : entry.attr_timeout;
@@ -111,6 +119,7 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         return;
     }
     fs_attr_of(fs, n, &attr);
+    keep_link(&attr);
     const bool exact =
         !n->directory && !fs->hooks->adjust_attr(n, FS_WORKER_THREAD, &attr);
     /* or aborted */
@@ -166,6 +175,7 @@ static void create(fuse_req_t req, fuse_ino_t parent, const char *name,
     }
     op->told = true;
     fs_entry_of(fuse_req_userdata(req), op->node, FS_WORKER_THREAD, &entry);
+    keep_link(&entry.attr);
     entry.entry_timeout = 0;
     fill(file);
     op->node->lookups++;

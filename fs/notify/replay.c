@@ -454,7 +454,7 @@ void fs_replay_yield(struct fs *fs, int64_t for_ns)
     }
 }
 
-/* A notice is queued even if the queues are full. */
+/* Queues it even if the queues are full, and starts nothing. */
 static void add_notice(struct fs *fs, struct fs_op *op)
 {
     op->place.in->events_lost |= op->type == FS_OP_CREATE;
@@ -479,6 +479,13 @@ void fs_replay_lost(struct fs *fs, struct fs_node *directory)
     }
 }
 
+static void note_naming(const struct fs_op *op, struct fs_node *n)
+{
+    if (n != NULL) {
+        n->named_by = op->added;
+    }
+}
+
 void fs_replay_add(struct fs *fs, struct fs_op *op)
 {
     struct fs_replay *r = fs->replay;
@@ -495,6 +502,10 @@ void fs_replay_add(struct fs *fs, struct fs_op *op)
         return;
     }
     op->added = ++r->added;
+    if (op->type == FS_OP_CREATE || op->other.in != NULL) {
+        note_naming(op, op->node);
+        note_naming(op, op->other_node);
+    }
     if (fs_pace_take(fs, op)) {
         return;
     }
@@ -578,6 +589,26 @@ static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
     return true;
 }
 
+/* If the overtaken operation was to remove an inode, its own watchers must
+ * still learn that. `second`: the new name of a rename was overtaken. */
+static void remove_away(struct fs *fs, const struct fs_op *op, bool second)
+{
+    const bool removes = op->type == FS_OP_UNLINK || op->type == FS_OP_RMDIR ||
+                         op->type == FS_OP_REPLACE;
+    struct fs_node *n = removes                              ? op->node
+                        : op->type == FS_OP_RENAME && second ? op->other_node
+                                                             : NULL;
+    if (op->told || !is_seen(fs, n) || n->lookups == 0 ||
+        !fs_node_is_removed(n)) {
+        return;
+    }
+    struct fs_op *removal = op_alloc();
+    removal->type = n->directory ? FS_OP_RMDIR : FS_OP_UNLINK;
+    removal->node = fs_node_hold(n);
+    place_away(fs, removal, &removal->place);
+    add_notice(fs, removal);
+}
+
 struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
 {
     const bool writes = op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY ||
@@ -621,7 +652,10 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
         if (op->running) {
             op->overtaken[0] |= first;
             op->overtaken[1] |= second;
-        } else if (!reduce(fs, op, first, second)) {
+            continue;
+        }
+        remove_away(fs, op, second);
+        if (!reduce(fs, op, first, second)) {
             struct fs_op **next = &follows[op->type == FS_OP_ATTRIB];
             *next = *next != NULL ? *next : fs_op_follow(fs, op);
             fs_op_finish(fs, op);
@@ -629,6 +663,7 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
     }
     fs_replay_add(fs, follows[0]);
     fs_replay_add(fs, follows[1]);
+    fs_replay_dispatch(fs);
 }
 
 /* A rename fails if a local look-up has moved the directory to its new name
@@ -675,6 +710,9 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
     }
     const bool overtaken = fs_op_is_overtaken(op);
     struct fs_node *unmoved = NULL;
+    if (overtaken) {
+        remove_away(fs, op, op->overtaken[1]);
+    }
     const bool remains =
         overtaken
             ? !op->told && reduce(fs, op, op->overtaken[0], op->overtaken[1])
@@ -792,6 +830,19 @@ bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n)
         }
     }
     return false;
+}
+
+bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
+                         const struct fs_node *n)
+{
+    /* A replay does not drop a name that the kernel may cache. */
+    if (list_is_empty(&in->ops) || fs_names_cache_s(fs) > 0) {
+        return false;
+    }
+    const struct fs_op *first =
+        container_of(in->ops.next, struct fs_place, turn)->op;
+    return first->added < n->named_by ||
+           (first->added == n->named_by && !first->told);
 }
 
 /* --- to another process --- */

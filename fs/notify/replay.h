@@ -157,6 +157,9 @@ bool fs_replay_works(const struct fs *fs);
 bool fs_replay_holds_locks(const struct fs *fs);
 /* Whether a replay has yet to move `n` into or within the directory. */
 bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n);
+/* Whether a replay may yet drop the file's name in order to create it. */
+bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
+                         const struct fs_node *n);
 /* Starts no operation for that long; a pause that has begun is not prolonged.
  */
 void fs_replay_yield(struct fs *fs, int64_t for_ns);

@@ -41,6 +41,7 @@ struct told {
     size_t count;
     int64_t revision;
     bool own;              /* a call of this mount made it */
+    bool raised;           /* and the kernel has raised its events */
     struct bytes from, to; /* a directory moved in one piece; empty: none */
     bool swaps;            /* and the one that was there to its old place */
     const struct kv_event *partner; /* or this file did; NULL: none */
@@ -119,7 +120,7 @@ static struct bytes group_of(struct bytes key, size_t i)
 static bool is_told(const struct told *t, const struct kv_event *e,
                     struct bytes group)
 {
-    return (t->own && bytes_equal(group, e->item.key)) ||
+    return (t->raised && bytes_equal(group, e->item.key)) ||
            (t->to.size > 0 && (bytes_starts_with(group, t->to) ||
                                bytes_starts_with(group, t->from)));
 }
@@ -395,11 +396,11 @@ static void directory_moves(struct told *t)
         }
         fs_nodes_move_below(fs, t->from, t->to);
     }
-    if (!t->own && fs_replays(fs)) {
+    if (!t->raised && fs_replays(fs)) {
         replay_directory_move(t, there);
     }
     /* After the replay, which may have made the inode. */
-    for (int i = 0; i < (t->swaps ? 2 : 1) && !t->own; i++) {
+    for (int i = 0; i < (t->swaps ? 2 : 1) && !t->raised; i++) {
         struct fs_node *n = fs_node_find(fs, true, i == 0 ? t->to : t->from);
         if (n != NULL) {
             n->moved_ns = fs->now_ns;
@@ -423,7 +424,7 @@ static bool came_along(const struct told *t, const struct kv_event *e)
 /* What our own calls change the kernel knows. */
 static void attributes_end(const struct told *t, struct fs_node *n)
 {
-    if (!t->own && n != NULL) {
+    if (!t->raised && n != NULL) {
         fs_kept_attr_end(t->fs, n);
     }
 }
@@ -472,7 +473,7 @@ static void marker_changed(struct told *t, const struct kv_event *e,
     struct fs *fs = t->fs;
     struct fs_node *n = fs_node_find(fs, true, e->item.key);
     struct kv_item item;
-    const bool tells = !t->own && e->type == KV_EVENT_PUT && was_shown &&
+    const bool tells = !t->raised && e->type == KV_EVENT_PUT && was_shown &&
                        e->moved_from.size == 0;
     if ((n != NULL ? n->life != FS_THERE : !tells) ||
         !kv_peek(fs->kv, e->item.key, &item)) {
@@ -650,9 +651,9 @@ static void put(struct told *t, size_t at)
     } else if (n != NULL) {
         fs_node_update(fs, n, &e->item);
     }
-    if (!t->own && is_move && fs->options.events != FS_EVENTS_WRITE) {
+    if (!t->raised && is_move && fs->options.events != FS_EVENTS_WRITE) {
         replay_move(t, e, old);
-    } else if (!t->own) {
+    } else if (!t->raised) {
         /* A modification would reach the old inode by its cached name. */
         if (old != NULL && old->seen && (replaced || fs_cache_s(fs) > 0)) {
             replay(t, fs_op_new(fs, FS_OP_REPLACE, e->item.key,
@@ -697,7 +698,7 @@ static void deleted(struct told *t, const struct kv_event *e)
     const bool leaves = is_outside(fs, e->moved_to); /* then no put follows */
     const bool moved = e->moved_to.size > 0 && !leaves;
     attributes_end(t, n);
-    const bool told = t->own ||
+    const bool told = t->raised ||
                       (moved && fs->options.events != FS_EVENTS_WRITE) ||
                       came_along(t, e);
     if (!told && (n != NULL || !fs_key_is_marker(e->item.key))) {
@@ -818,7 +819,8 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
         struct told t = {.fs = feed->fs,
                          .events = events + i,
                          .revision = events[i].item.mod_revision,
-                         .own = watch->maker == feed->fs};
+                         .own = fs_is_maker(feed->fs, watch->maker),
+                         .raised = watch->maker == fs_maker(feed->fs, false)};
         while (i < count && events[i].item.mod_revision == t.revision) {
             note_mode(feed->fs, &events[i].item);
             i++;

@@ -55,7 +55,6 @@ void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
     fs_call_then_create(c, below, BYTES_NONE, &record);
     fs_call_then(c, fs_op_group(below, buf_bytes(&c->target.end)));
     fs_call_within(c, c->target.parent);
-    fs_call_replay_if_alias(c);
     fs_call_ask_or_fail(c, made);
 }
 

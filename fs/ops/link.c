@@ -68,7 +68,6 @@ static void copy(struct fs_call *c, const struct kv_item *item)
     fs_call_then(c, fs_op_key(to));
     fs_call_else_look(c, &c->target);
     fs_call_within(c, c->target.parent);
-    fs_call_replay_if_alias(c);
     fs_call_ask_or_fail(c, linked);
 }
 

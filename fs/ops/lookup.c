@@ -14,6 +14,7 @@
 #include "fs/core/target.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/invalidation.h"
+#include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lookup_directory.h"
 #include "fs/ops/names.h"
@@ -118,6 +119,7 @@ static void looked(struct fs_call *c)
     if (found.file != NULL) {
         struct fs_node *n = fs_node_hold(fs_node_of_item(fs, found.file));
         if (!is_closed(c, n)) {
+            c->is_early = fs_replay_will_name(fs, c->target.parent, n);
             fs_cache_note_lookup(c, n);
             fs_reply_entry(c, n);
         }

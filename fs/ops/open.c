@@ -315,7 +315,6 @@ static void create_exclusively(struct fs_call *c)
     txn->success_count +=
         fs_behind_give(c->kept, &c->success[0].put, &c->success[2]);
     fs_call_within(c, c->target.parent);
-    fs_call_replay_if_alias(c);
     fs_call_ask(c, created_exclusively);
 }
 

@@ -347,7 +347,7 @@ static void take_revision(struct fs_overlay *o, const struct kv_event *stored,
 {
     const struct overlay_plan *p =
         maker != NULL && maker == o->active ? o->active_plan : NULL;
-    const bool own = p != NULL || maker == o->fs;
+    const bool own = p != NULL || fs_is_maker(o->fs, maker);
     const bool with_prefix = p != NULL && p->effects_count > 0 &&
                              p->effects[0].type == OVERLAY_MOVE_PREFIX;
     struct kv_event *events =
@@ -375,7 +375,7 @@ static void take_revision(struct fs_overlay *o, const struct kv_event *stored,
             events[kept++] = e;
         }
     }
-    notify(o, events, kept, own ? o->fs : maker);
+    notify(o, events, kept, p != NULL ? o->fs : maker);
     for (size_t i = 0; !own && o->entries.count > 0 && i < kept; i++) {
         if (events[i].type == KV_EVENT_PUT &&
             !fs_key_is_marker(events[i].item.key)) {

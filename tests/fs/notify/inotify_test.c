@@ -324,6 +324,37 @@ TEST(inotify, moved_directory_that_gets_its_old_parent_before_its_events)
     end();
 }
 
+/* The replay of the move drops the name that the program has opened. */
+TEST(inotify, file_that_is_opened_before_its_events)
+{
+    begin("");
+    struct watcher closes = {.fd = inotify_init1(IN_CLOEXEC | IN_NONBLOCK)};
+    EXPECT(inotify_add_watch(closes.fd, live_path(&l, 0, "d"),
+                             IN_CLOSE_WRITE | IN_EXCL_UNLINK) >= 0);
+    pause_replays(true);
+    ELSEWHERE(fake_move(&l.kv, "/d/old", "/d/new", false, false));
+    const int fd = open(live_path(&l, 0, "d/new"), O_RDWR | O_CLOEXEC);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "OPEN new\nMOVED_FROM old=1\nMOVED_TO new=1\n");
+    EXPECT_INT(close(fd), 0);
+    EXPECT_EVENTS(&closes, "CLOSE_WRITE new\n");
+    watcher_end(&closes);
+    end();
+}
+
+TEST(inotify, watched_file_that_is_recreated_before_its_events)
+{
+    begin("");
+    watcher_end(&w);
+    watcher_begin(&w, live_path(&l, 0, "d/old"));
+    pause_replays(true);
+    ELSEWHERE(fake_delete(&l.kv, "/d/old"));
+    EXPECT_INT(live_write(live_path(&l, 0, "d/old"), "2"), 0);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "ATTRIB\nDELETE_SELF\nIGNORED\n");
+    end();
+}
+
 /* A copy that follows the move would else keep the old contents. */
 TEST(inotify, a_change_that_a_local_rename_overtakes_is_told_under_the_new_name)
 {

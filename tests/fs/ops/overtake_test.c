@@ -146,6 +146,7 @@ TEST(overtake, a_helper_under_way_is_stopped)
     r.pid = PID_HELPER;
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "a", &entry), EIO);
     r.pid = PID_A;
+    EXPECT_TEXT(rest(), "Ufrom"); /* for the watchers of the old file itself */
     EXPECT_TEXT(rest(), "");
     end();
 }
@@ -191,6 +192,7 @@ TEST(overtake, what_was_never_published_is_told_to_be_gone)
     r.pid = PID_HELPER;
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "a", &entry), EIO);
     r.pid = PID_A;
+    EXPECT_TEXT(rest(), "Ufrom");
     EXPECT_TEXT(rest(), "");
     end();
 }
@@ -276,5 +278,68 @@ TEST(overtake, a_notice_of_lost_events_is_given_once_across_a_reload)
     EXPECT_TEXT(rest(), "C%=events-lost");
     EXPECT_TEXT(rest(), "U%=events-lost");
     EXPECT_TEXT(rest(), "");
+    end();
+}
+
+/* The kernel ends the watch of a file without links as soon as a lookup drops
+ * its name, which would be before the removal is reported. */
+TEST(overtake, a_file_has_a_link_until_its_removal_is_replayed)
+{
+    struct fuse_entry_out entry;
+    begin("");
+    (void)fake_put(&r.kv, "/a", "1");
+    (void)rig_walk(&r, "a");
+    (void)rest();
+    (void)fake_put(&r.kv, "/a", "2");
+    (void)fake_delete(&r.kv, "/a");
+    rig_run(&r);
+    EXPECT_TEXT(heard, "Ma");
+    r.pid = PID_HELPER;
+    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "a", &entry), 0);
+    EXPECT_INT(entry.attr.nlink, 1);
+    r.pid = PID_A;
+    end();
+}
+
+static int set_mode(uint64_t node)
+{
+    const struct fuse_setattr_in in = {.valid = FATTR_MODE, .mode = 0600};
+    return rig_call(&r, FUSE_SETATTR, node, &in, sizeof in, NULL, 0)->error;
+}
+
+/* The kernel raises no events for the watchers of the real directory. */
+TEST(overtake, calls_in_an_alias_are_replayed)
+{
+    uint64_t node, handle;
+    struct fuse_entry_out entry;
+    begin("");
+    (void)fake_put(&r.kv, "/d/f", "1");
+    struct fs_node *d = fs_node_of(r.fs, rig_walk(&r, "d"));
+    struct fs_node *alias = fs_node_hold(fs_node_alias(r.fs, d));
+    (void)rest();
+    EXPECT_INT(rig_mkdir(&r, alias->id, "sub", &node), 0);
+    EXPECT_TEXT(heard, "Dsub");
+    EXPECT_INT(rig_rmdir(&r, alias->id, "sub"), 0);
+    EXPECT_TEXT(rest(), "dsub");
+    EXPECT_INT(rig_create(&r, alias->id, "g", O_WRONLY, &node, &handle), 0);
+    EXPECT_INT(rig_flush(&r, node, handle), 0);
+    EXPECT_INT(rig_release(&r, node, handle), 0);
+    EXPECT_TEXT(rest(), "Cg");
+    while (strcmp(rest(), "") != 0) {
+    }
+    EXPECT_INT(rig_rename(&r, alias->id, "g", alias->id, "h", 0), 0);
+    EXPECT_TEXT(heard, "Ng>h");
+    (void)rest();
+    EXPECT_INT(rig_lookup(&r, alias->id, "h", &entry), 0);
+    EXPECT_INT(set_mode(entry.nodeid), 0);
+    EXPECT_TEXT(heard, "Ah");
+    (void)rest();
+    EXPECT_INT(rig_unlink(&r, alias->id, "h"), 0);
+    EXPECT_TEXT(heard, "Uh");
+    (void)rest();
+    EXPECT_INT(rig_lookup(&r, d->id, "f", &entry), 0);
+    EXPECT_INT(set_mode(entry.nodeid), 0);
+    EXPECT_TEXT(heard, "");
+    fs_node_drop(r.fs, alias);
     end();
 }
