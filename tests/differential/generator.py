@@ -17,6 +17,7 @@ BY_DESCRIPTOR = {"close": 6, "read": 4, "pread": 5, "write": 8, "pwrite": 4, "ls
                  "getxattr": 0.5, "listxattr": 0.5, "removexattr": 0.3, "readdir": 1, "copy_file_range": 2, "sendfile": 1,
                  "mmap": 2, "flock": 1, "ofd_lock": 1, "ofd_test": 0.7, "posix_lock": 0.5, "close_copy": 2}
 CREATING = {"save": 0.5, "touch": 0.4, "open": 0.3, "mkdir": 0.85, "symlink": 0.85, "mknod": 0.85, "put": 0.5}
+BURST = {"rename": 6, "save": 3, "unlink": 3, "mkdir": 2, "rmdir": 2, "chmod": 2, "open": 1}
 FOR_FILES = {"save", "cat", "touch", "truncate", "unlink", "put", "delete"}
 FOR_DIRECTORIES = {"rmdir", "readdir"}
 
@@ -40,13 +41,52 @@ class Generator:
             self.by_name.update(mkdir=80, rename=160, lstat=40, readdir=20, rmdir=10)
         if not self.watched:
             del self.by_name["watch"]
+        self.races = self.watched and rng.random() < 0.3
+        self.focus = []  # paths that calls prefer
         if self.writer:
             del self.by_name["put"], self.by_name["delete"]
 
     def __iter__(self):
-        rng, last = self.rng, None
         if self.watched:
             yield from (call(mount, "watch", ".") for mount in MOUNTS)
+        yield from self.racing_calls() if self.races else self.mixed_calls()
+        for d in list(self.model.descriptors.values()):
+            if self.paced and d.writable:
+                yield call(API, "barrier")
+            yield call(d.mount, "close", d.slot)
+        yield call(API, "barrier")
+        yield call(self.rng.choice(MOUNTS), "tree")
+
+    def racing_calls(self):
+        """One mount watches a whole tree, and uses what another has just changed while the replays are still queued."""
+        rng = self.rng
+        watcher, other = rng.sample(MOUNTS, 2)
+        self.users, self.writer = False, None
+        for operation in ("mkdir", "mkdir", *rng.choices(("mkdir", "save"), k=5)):
+            yield call(other, operation, self.free_path(), *(("777",) if operation == "mkdir" else ("O_CREAT", 9, self.fill())))
+        for _ in range(rng.randint(1, 3)):
+            start = dict(self.model.paths)
+            yield from (call(watcher, "watch", path) for path in sorted(start) if path != "." and rng.random() < 0.85)
+            moving = self.pick({i: 1 if i.path == "." else 1 + 3 * len(self.model.children(i)) for i in start.values()})
+            for _ in range(rng.randint(1, 5)):
+                if moving.path not in (None, ".") and rng.random() < 0.65:
+                    yield call(other, "rename", moving.path, self.free_path(moving.path), "0")
+                else:
+                    yield self.call_by_name(self.pick(BURST), other)
+                self.focus = sorted({path for path, _ in start.items() ^ self.model.paths.items()})
+            for _ in range(rng.randint(1, 3)):
+                yield self.call_by_name(self.pick(BURST), watcher) if rng.random() < 0.5 else self.any_call(watcher)
+            self.focus = []
+            yield call(API, "barrier")
+
+    def free_path(self, outside=None):
+        paths = self.model.paths
+        names = [os.path.normpath(f"{path}/{name}") for path, inode in paths.items() for name in NAMES
+                 if inode.is_directory and not f"{path}/".startswith(f"{outside}/")]
+        return self.rng.choice([name for name in names if name not in paths] or names)
+
+    def mixed_calls(self):
+        rng, last = self.rng, None
         if self.users:
             last = self.writer or "leader"
             yield call(last, "chmod", ".", rng.choice(("777", "1777", "2777")))
@@ -66,12 +106,6 @@ class Generator:
                 yield call(c.mount, "close_copy", c.arguments[0])
             if witness and witness.path:
                 yield call(rng.choice(MOUNTS), "lstat", witness.path)
-        for d in list(self.model.descriptors.values()):
-            if self.paced and d.writable:
-                yield call(API, "barrier")
-            yield call(d.mount, "close", d.slot)
-        yield call(API, "barrier")
-        yield call(rng.choice(MOUNTS), "tree")
 
     def is_change(self, c):
         if c.operation == "open":
@@ -94,7 +128,10 @@ class Generator:
         if held and rng.random() < 0.15 + 0.09 * len(held):
             d, operation = rng.choice(held), self.pick(BY_DESCRIPTOR)
             return call(d.mount, operation, d.slot, *self.arguments(operation, d.mount))
-        operation = self.pick(self.by_name)
+        return self.call_by_name(self.pick(self.by_name), mount)
+
+    def call_by_name(self, operation, mount):
+        rng = self.rng
         if operation in ("put", "delete", "watch"):
             path = self.path(operation) + (f"/{rng.choice(NAMES)}" if operation == "put" and rng.random() < 0.25 else "")
             more = (min(self.size(), 1_200_000), self.fill()) if operation == "put" else ()
@@ -105,6 +142,10 @@ class Generator:
 
     def path(self, operation):
         rng, paths = self.rng, self.model.paths
+        if self.focus and rng.random() < 0.8:
+            paths = {path: paths[path] for path in self.focus if path in paths} or paths
+            if rng.random() < 0.2 or not any(i.is_directory and path.count("/") < 2 for path, i in paths.items()):
+                return rng.choice(self.focus)
         if rng.random() > CREATING.get(operation, 0.1):
             types = (stat.S_IFREG,) if operation in FOR_FILES else (stat.S_IFDIR,) if operation in FOR_DIRECTORIES else ()
             fitting = [path for path, inode in paths.items() if (not types or inode.type in types or rng.random() < 0.15) and (
