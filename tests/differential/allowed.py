@@ -11,7 +11,7 @@ TABLE = {
     "stat": ("`stat`", "Reading does not update atime. A directory has one link, and its size is meaningless. "
              "Setting an extended attribute to its present value updates ctime, unlike on ext4."),
     "refused": ("missing features", "Hard links, O_TMPFILE, opening devices and shared mappings are [refused](LIMITS.md)."),
-    "errors": ("error codes", "If a call is both forbidden and invalid, it may report either error. "
+    "errors": ("error codes", "If a call is wrong in two ways, it may report either error. "
                "Opening another user's fifo or socket as a directory may fail with EACCES."),
     "size": ("file size", "If two processes see different sizes of a file, an O_APPEND write may leave a wrong file offset, "
              "and `copy_file_range` within the file may fail with EINVAL. No data is harmed."),

@@ -277,7 +277,7 @@ class Episode:
         return wanted
 
     def has_both_errors(self, c, wanted, got):
-        """Whether a forbidden call deserves `got` too. The kernel makes its own checks before it asks the mount."""
+        """Whether a failing call deserves `got` too. The kernel makes its own checks before it asks the mount."""
         if c.operation == "open" and "O_NOATIME" in c.arguments[2] and (wanted, got) == (Failed("EACCES"), Failed("EPERM")):
             found = self.local.run(call(c.mount, "stat", c.arguments[1]))
             return not isinstance(found, Failed) and found.st_uid != c.user  # allowed: errors
@@ -298,9 +298,11 @@ class Episode:
             bases = [self.descriptors.get(slot_of(c.arguments[i])) for i in OPERATIONS[c.operation].targets]
             if any(d and d.inode.is_directory and d.inode.path is None for d in bases):
                 return True  # allowed: errors
-        if c.operation not in ("unlink", "rmdir", "rename") or wanted not in (Failed("EACCES"), Failed("EPERM")):
+        forbidden = wanted in (Failed("EACCES"), Failed("EPERM"))
+        loops = c.operation == "rename" and wanted in (Failed("EINVAL"), Failed("ENOTEMPTY"))
+        if c.operation not in ("unlink", "rmdir", "rename") or not forbidden and not loops:
             return False
-        if c.operation == "rename":
+        if c.operation == "rename" and forbidden:
             paths = c.arguments[0], os.path.join(os.path.dirname(c.arguments[1].rstrip("/")), ".")
             if any(got == self.local.run(call(c.mount, "lstat", path)) for path in paths):  # as root
                 return isinstance(got, Failed)
