@@ -589,24 +589,29 @@ static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
     return true;
 }
 
+void fs_replay_remove_away(struct fs *fs, struct fs_node *n)
+{
+    if (fs_replays(fs) && n->seen && n->lookups > 0) {
+        struct fs_op *op = op_alloc();
+        op->type = n->directory ? FS_OP_RMDIR : FS_OP_UNLINK;
+        op->node = fs_node_hold(n);
+        place_away(fs, op, &op->place);
+        add_notice(fs, op);
+    }
+}
+
 /* If the overtaken operation was to remove an inode, its own watchers must
  * still learn that. `second`: the new name of a rename was overtaken. */
-static void remove_away(struct fs *fs, const struct fs_op *op, bool second)
+static void keep_removal(struct fs *fs, const struct fs_op *op, bool second)
 {
     const bool removes = op->type == FS_OP_UNLINK || op->type == FS_OP_RMDIR ||
                          op->type == FS_OP_REPLACE;
     struct fs_node *n = removes                              ? op->node
                         : op->type == FS_OP_RENAME && second ? op->other_node
                                                              : NULL;
-    if (op->told || !is_seen(fs, n) || n->lookups == 0 ||
-        !fs_node_is_removed(n)) {
-        return;
+    if (n != NULL && !op->told && fs_node_is_removed(n)) {
+        fs_replay_remove_away(fs, n);
     }
-    struct fs_op *removal = op_alloc();
-    removal->type = n->directory ? FS_OP_RMDIR : FS_OP_UNLINK;
-    removal->node = fs_node_hold(n);
-    place_away(fs, removal, &removal->place);
-    add_notice(fs, removal);
 }
 
 struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
@@ -654,7 +659,7 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
             op->overtaken[1] |= second;
             continue;
         }
-        remove_away(fs, op, second);
+        keep_removal(fs, op, second);
         if (!reduce(fs, op, first, second)) {
             struct fs_op **next = &follows[op->type == FS_OP_ATTRIB];
             *next = *next != NULL ? *next : fs_op_follow(fs, op);
@@ -711,7 +716,7 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
     const bool overtaken = fs_op_is_overtaken(op);
     struct fs_node *unmoved = NULL;
     if (overtaken) {
-        remove_away(fs, op, op->overtaken[1]);
+        keep_removal(fs, op, op->overtaken[1]);
     }
     const bool remains =
         overtaken

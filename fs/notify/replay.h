@@ -200,6 +200,9 @@ void fs_replay_relink(struct fs *fs, struct fs_node *n);
 /* Has the kernel drop the name of an empty directory, without an event.  It
  * then forgets the inode as soon as no process holds or watches it. */
 void fs_replay_unlink(struct fs *fs, struct fs_node *n);
+/* Queues the inode's removal from the stand-in directory, so that only its own
+ * watchers get events. fs_replay_dispatch() must follow. */
+void fs_replay_remove_away(struct fs *fs, struct fs_node *n);
 /* For a remote change that a local rename has overtaken: the operation that
  * reports it under the file's new name.  NULL: none is needed. */
 struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op);

@@ -212,6 +212,8 @@ static void directories_removed(struct told *t, const struct kv_event *e)
             replay_own_value(t, FS_OP_UNLINK, group, true);
             replay(t, fs_op_new(t->fs, FS_OP_RMDIR, group, false, n));
             replay_own_value(t, FS_OP_CREATE, group, false);
+        } else if (t->raised && n != NULL && n->stray) {
+            fs_replay_remove_away(t->fs, n); /* the kernel removes its alias */
         }
         if (n != NULL) {
             fs_node_end(t->fs, n);
@@ -399,10 +401,13 @@ static void directory_moves(struct told *t)
     if (!t->raised && fs_replays(fs)) {
         replay_directory_move(t, there);
     }
+    if (t->raised && !t->swaps && there != NULL && there->stray) {
+        fs_replay_remove_away(fs, there); /* the kernel replaces its alias */
+    }
     /* After the replay, which may have made the inode. */
-    for (int i = 0; i < (t->swaps ? 2 : 1) && !t->raised; i++) {
+    for (int i = 0; i < (t->swaps ? 2 : 1); i++) {
         struct fs_node *n = fs_node_find(fs, true, i == 0 ? t->to : t->from);
-        if (n != NULL) {
+        if (n != NULL && (!t->raised || n->stray)) {
             n->moved_ns = fs->now_ns;
         }
     }

@@ -464,7 +464,12 @@ void fs_rename(fuse_req_t req, fuse_ino_t parent, const char *name,
         return;
     }
     if (bytes_equal(buf_bytes(&c->target.key), buf_bytes(&c->other.key))) {
-        fs_reply_errno(c, 0);
+        /* The kernel asks only if it has two inodes for the name. After a
+         * success it would take one for removed, and refuse new files in it. */
+        const bool directory =
+            c->target.kind == FS_TARGET_KEY &&
+            fs_node_find(c->fs, true, buf_bytes(&c->target.below)) != NULL;
+        fs_reply_errno(c, directory ? ESTALE : 0);
         return;
     }
     if (fs_names_stick(c, &c->target) || fs_names_stick(c, &c->other)) {

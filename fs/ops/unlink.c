@@ -78,11 +78,22 @@ bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
                                 : EPERM);
 }
 
+static void name_done(struct fs_call *c, const struct fs_target *t)
+{
+    fs_replay_overtake(c->fs, t, fs_call_revision(c));
+    struct fs_node *n = t->kind == FS_TARGET_KEY
+                            ? fs_node_find(c->fs, true, buf_bytes(&t->below))
+                            : NULL;
+    if (n != NULL && n->stray) {
+        fs_replay_relink(c->fs, n); /* the kernel moves only its alias */
+    }
+}
+
 void fs_names_done(struct fs_call *c)
 {
-    fs_replay_overtake(c->fs, &c->target, fs_call_revision(c));
+    name_done(c, &c->target);
     if (c->other.parent != NULL) {
-        fs_replay_overtake(c->fs, &c->other, fs_call_revision(c));
+        name_done(c, &c->other);
     }
     fs_reply_errno(c, 0);
 }

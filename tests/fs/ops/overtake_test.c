@@ -343,3 +343,23 @@ TEST(overtake, calls_in_an_alias_are_replayed)
     fs_node_drop(r.fs, alias);
     end();
 }
+
+/* The kernel applies the call to the alias, and not to the real directory. */
+TEST(overtake, calls_on_an_alias_reach_the_real_directory)
+{
+    begin("");
+    (void)fake_put(&r.kv, "/d/", "");
+    (void)fake_put(&r.kv, "/e/", "");
+    fs_node_of(r.fs, rig_walk(&r, "d"))->stray = true;
+    fs_node_of(r.fs, rig_walk(&r, "e"))->stray = true;
+    while (strcmp(rest(), "") != 0) {
+    }
+    /* Success would make it remove the real one as the target. */
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "d", FUSE_ROOT_ID, "d", 0), ESTALE);
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "d", FUSE_ROOT_ID, "e", 0), 0);
+    EXPECT_TEXT(heard, "dfrom Se");
+    (void)rest();
+    EXPECT_INT(rig_rmdir(&r, FUSE_ROOT_ID, "e"), 0);
+    EXPECT_TEXT(heard, "dfrom");
+    end();
+}
