@@ -18,7 +18,8 @@
  * of a removed file moves to the last value that the file had.
  *
  * sendfile shows only as reads of pages, which count as a pass when they reach
- * the end.  With data=pages a cached view always shows the newest revision.
+ * the end or add up to the size.  With data=pages a cached view always shows
+ * the newest revision.
  */
 
 #include "fs/core/target.h"
@@ -133,7 +134,9 @@ void fs_handle_pages_were_read(struct fs_handle *h, uint64_t offset, size_t got)
     h->pages_ns = h->fs->now_ns;
     if (got > 0) {
         h->pages_to = offset == 0 || offset == h->pages_to ? offset + got : 0;
-        h->pages_done = offset + got >= size;
+        h->pages_sum = (h->pages_sum < size ? h->pages_sum : 0) + got;
+        h->pages_to = h->pages_sum >= size ? size : h->pages_to;
+        h->pages_done = offset + got >= size || h->pages_sum >= size;
     }
     h->node->stale_pages |=
         is_written(h) || h->node->mod_revision > h->pinned_revision;
@@ -229,6 +232,7 @@ static void finish_move(struct fs_call *c, enum status st,
                  (h->cut || !fs_starts_with(item->value, &h->before,
                                             payload_bytes(h->pinned)));
         h->pages_to = h->pages_to >= pinned_size(h) ? UINT64_MAX : 0;
+        h->pages_sum = 0;
         fs_writing_leave(h);
         fs_handle_pin(h, item);
     }
