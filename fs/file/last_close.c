@@ -193,19 +193,19 @@ static void add_ancestors(struct search *s, uint32_t closer)
 }
 
 /* Whether a process that no list of children has led to has the description.
- * Unrelated processes are most of those, so what cannot be seen does not count.
- */
-static bool is_held_by_orphan(struct search *s)
+ * Most of those are unrelated, and on a busy machine no close would publish if
+ * each counted. So an unfinished search holds back only an empty value. */
+static enum fs_held held_by_orphan(struct search *s)
 {
     const struct fs_system *system = &s->fs->system;
     const uint32_t from = s->of->newest;
     if (from == 0 || !is_only_view(s->of)) {
-        return false;
+        return FS_HELD_NOT;
     }
     const uint32_t newest = system->newest();
     s->budget = s->budget < ORPHANS_BUDGET ? s->budget : ORPHANS_BUDGET;
-    for (uint32_t id = from + 1;
-         id <= newest && s->found_count == 0 && s->budget >= FS_FILE_COST;
+    uint32_t id = from + 1;
+    for (; id <= newest && s->found_count == 0 && s->budget >= FS_FILE_COST;
          id++) {
         s->budget -= FS_FILE_COST;
         if (!has(s, id) && system->parent(id) != 0 &&
@@ -213,7 +213,11 @@ static bool is_held_by_orphan(struct search *s)
             look_at(s, id, 0);
         }
     }
-    return s->found_count > 0;
+    const struct fs_writing *w = s->of->writing;
+    const bool empties = w != NULL && w->had > 0 && fs_writing_size(w) == 0;
+    return s->found_count > 0            ? FS_HELD
+           : id != newest + 1 && empties ? FS_HELD_UNKNOWN
+                                         : FS_HELD_NOT;
 }
 
 enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
@@ -239,5 +243,5 @@ enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
     if (s.blind) {
         return FS_HELD_UNKNOWN;
     }
-    return is_held_by_orphan(&s) ? FS_HELD : FS_HELD_NOT;
+    return held_by_orphan(&s);
 }

@@ -282,6 +282,8 @@ import os, sys
 go, done = os.pipe(), os.pipe()
 def open_and_fork():
     fd = os.open(sys.argv[2], os.O_WRONLY | os.O_TRUNC)
+    for _ in range(100 if sys.argv[1] == "busy" else 0):
+        os.waitpid(os.fork() or os._exit(0), 0)
     if os.fork() == 0:
         if os.fork() == 0:
             os.read(go[0], 1)
@@ -293,7 +295,7 @@ def open_and_fork():
         os._exit(0)
     os.wait()
     os.close(fd)
-if sys.argv[1] == "lives":
+if sys.argv[1] != "exits":
     open_and_fork()
 elif os.fork() == 0:
     os._exit(open_and_fork() or 0)
@@ -307,7 +309,7 @@ os.read(done[0], 1)
 @test(limit=120)
 def a_writer_whose_parent_has_exited_publishes_no_part(base):
     with served(base, options="publish_idle=0") as (node, _):
-        for opener in ("lives", "exits"):
+        for opener in ("lives", "exits", "busy"):
             expect_equal(published(node, [], "/usr/bin/python3", "-ISc", ORPHAN, opener), ["new"], opener)
 
 
