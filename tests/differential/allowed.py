@@ -15,7 +15,7 @@ TABLE = {
                "Opening another user's fifo or socket as a directory may fail with EACCES."),
     "size": ("file size", "If two processes see different sizes of a file, an O_APPEND write may leave a wrong file offset, "
              "and `copy_file_range` within the file may fail with EINVAL. No data is harmed."),
-    "dot-dot": ("`DIR/..`", "This path works without execute permission on DIR."),
+    "dot-dot": ("`DIR/.`, `DIR/..`", "These work without execute permission on DIR."),
     "per-mount": ("one mount only", "Fifos, sockets and locks on directories work within one mount. "
                   "A process's `fcntl` locks on two mounts conflict with each other."),
     "keys": ("API puts", "A put ignores file types, and does not inherit a setgid directory's group. "
