@@ -176,10 +176,9 @@ class Watcher:
                 return "extra " + min(b.soft - a.soft - a.permitted)
         return None
 
-    @staticmethod
-    def _divergence(model, watch, name, wanted, got):
-        if not name:
-            return None
+    def _divergence(self, model, watch, name, wanted, got):
+        if not name or self.actual.streams.get((watch, ""), [Period("")])[-1].start == "DELETE_SELF":
+            return None  # a copy drops a removed directory as a whole
         present = any(os.path.basename(child.path) == name for child in model.children(watch.inode))
         # The local events of RENAME_EXCHANGE mislead a copy, too.
         if exists(watch, name, got) not in (present, exists(watch, name, wanted)):
