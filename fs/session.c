@@ -52,6 +52,7 @@ static const struct fs_hooks hooks = {
     .free_behind = fs_behind_free,
     .forget_empty = fs_linger_forgotten,
     .resume_empty = fs_linger_go_on,
+    .alias_used = fs_replay_prune,
     .call_unlocked = fs_replay_dispatch,
     .fence = fs_lock_fence,
     .writer_has_lock = fs_views_lock,

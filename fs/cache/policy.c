@@ -182,7 +182,7 @@ void fs_cache_note_lookup(const struct fs_call *c, struct fs_node *n)
     struct fs_cache *cache = c->fs->cache;
     const struct fs_target *t = &c->target;
     int64_t limit_ns = 0;
-    if (cache == NULL || t->kind != FS_TARGET_KEY || t->in_alias ||
+    if (cache == NULL || t->kind != FS_TARGET_KEY || t->alias != 0 ||
         t->key.size > PATH_MAX || cache->unmounted) {
         return;
     }

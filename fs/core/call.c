@@ -193,6 +193,14 @@ void fs_call_keep(struct fs_call *c, void *memory, void (*release)(void *))
 }
 
 /* Gives back all that the call held; the reply has been sent. */
+static void leave_target(struct fs *fs, struct fs_target *t)
+{
+    if (t->alias != 0) {
+        fs->hooks->alias_used(fs, t);
+    }
+    fs_target_clear(fs, t);
+}
+
 void fs_call_replied(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -213,8 +221,8 @@ void fs_call_replied(struct fs_call *c)
         fs->renames_parked--;
         unlocked = true;
     }
-    fs_target_clear(fs, &c->target);
-    fs_target_clear(fs, &c->other);
+    leave_target(fs, &c->target);
+    leave_target(fs, &c->other);
     fs_node_drop(fs, c->node);
     fs_call_keep(c, NULL, NULL);
     buf_fini(&c->raw);
@@ -244,7 +252,7 @@ static void prepare(struct fs_call *c, enum fs_request_type type)
 {
     fs_request_prepare(&c->request, type);
     c->request.call.maker =
-        fs_maker(c->fs, c->target.in_alias || c->other.in_alias ||
+        fs_maker(c->fs, c->target.alias != 0 || c->other.alias != 0 ||
                             (c->node != NULL && c->node->stray));
     c->request.call.last_known =
         c->fs->options.available && c->kind == FS_CALL_READS;
@@ -444,7 +452,7 @@ void fs_call_shows(const struct fs_call *c, struct fs_node *n)
     const bool alias = n->directory && n->joined != NULL;
     struct fs_node *real = alias ? n->joined : n;
     n->seen = true;
-    real->stray = alias || c->target.in_alias || c->is_early;
+    real->stray = alias || c->target.alias != 0 || c->is_early;
 }
 
 void fs_reply_entry(struct fs_call *c, struct fs_node *n)

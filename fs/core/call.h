@@ -24,7 +24,8 @@ struct fs_target {
     struct buf below; /* beginning of the keys of the directory; for KEY and
                          DIRECTORY */
     struct buf end;   /* of that range */
-    bool in_alias;    /* the kernel named the parent by a second number */
+    uint64_t alias;   /* the second number by which the kernel named the parent;
+                         or 0 */
 };
 
 /* How a call may end early. */
@@ -99,6 +100,7 @@ struct fs_call {
             uint64_t moved;  /* as in fs_last_lookup, with its time */
             int64_t moved_ns;
             bool detoured;
+            int64_t began_ns;
         } lookup;
         struct {
             mode_t mode;

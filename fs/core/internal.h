@@ -74,6 +74,8 @@ struct fs_writing;
 
 /* Calls between the subfolders go one way. Where a lower one needs a higher
  * one, it goes through this table, which fs/session.c fills. */
+struct fs_target;
+
 struct fs_hooks {
     /* Something in flight has ended; a closed mount may be freed now. */
     void (*work_ended)(struct fs *fs);
@@ -98,6 +100,8 @@ struct fs_hooks {
     /* A directory without keys was forgotten, or loaded from a handover. */
     void (*forget_empty)(struct fs *fs, struct fs_node *n);
     void (*resume_empty)(struct fs *fs, struct fs_node *n);
+    /* A call on this name, which is in an alias, has ended. */
+    void (*alias_used)(struct fs *fs, const struct fs_target *t);
     /* A call that held locks in the kernel has ended. */
     void (*call_unlocked)(struct fs *fs);
     /* fs_lock_fence() and fs_views_lock() of fs/lock/lock.h. */

@@ -57,7 +57,7 @@ int fs_target_resolve(struct fs_call *c, struct fs_target *t, fuse_ino_t parent,
     if (error == 0) {
         must(t->parent == NULL);
         t->parent = fs_node_hold(n);
-        t->in_alias = n->id != parent;
+        t->alias = n->id != parent ? parent : 0;
     }
     return error;
 }
@@ -85,7 +85,7 @@ void fs_target_clear(struct fs *fs, struct fs_target *t)
 {
     fs_node_drop(fs, t->parent);
     t->parent = NULL;
-    t->in_alias = false;
+    t->alias = 0;
 }
 
 void fs_target_fini(struct fs_target *t)

@@ -30,7 +30,7 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     struct fs_handle *h = fs_handle_inner(c->fs, n);
     h->number = fs_opened_add(c->fs, h);
     h->flags = c->flags;
-    h->stray = n->stray || c->target.in_alias;
+    h->stray = n->stray || c->target.alias != 0;
     h->writes = (c->flags & O_ACCMODE) != O_RDONLY;
     if ((h->writes || (h->flags & O_TRUNC) != 0) &&
         c->fs->system.newest != NULL) {

@@ -81,12 +81,15 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         reply_errno(req, EIO); /* whatever it is doing, it fails */
         return;
     }
-    if (op->unlinks && fs_place_is(&op->place, d, name)) {
+    if (op->type == FS_OP_PRUNE) {
+        n = NULL;
+    } else if (op->unlinks && fs_place_is(&op->place, d, name)) {
         n = op->node->empty ? NULL : op->node;
     } else if (op->told && op->order.evicts) {
         n = find_seen(fs, d, name);
     } else if (fs_place_is(&op->place, d, name)) {
         n = find_name(fs, op);
+        op->moved_back_ns = op->failures > 0 ? fs->now_ns : 0;
     } else if (op->other.in != NULL && fs_place_is(&op->other, d, name)) {
         n = op->other_node;
     } else if (op->type == FS_OP_REPLACE && strcmp(name, FS_SOURCE_NAME) == 0) {

@@ -110,7 +110,7 @@ static int open_directory(const struct fs_worker_root *root,
     const char *path =
         root->has_private ? root->private_path : root->mount_point;
     int at = open_number(path, name->directory);
-    at = at >= 0 ? at : open_path(path, name->path);
+    at = at >= 0 || name->path == NULL ? at : open_path(path, name->path);
     if (at >= 0 && fs_device_at(at, "") != root->device) {
         (void)close(at);
         return -1;
@@ -311,6 +311,7 @@ static void carry_out(const struct fs_worker_root *root,
         fs_truncate_at(at, name, order->size);
         break;
     case FS_OP_STAT:
+    case FS_OP_PRUNE:
         refresh(at, name);
         break;
     case FS_OP_POLL:

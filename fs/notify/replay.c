@@ -325,9 +325,10 @@ static void name_place(const struct fs *fs, const struct fs_place *p,
                          path);
     }
     buf_append_byte(path, 0);
-    *ret = (struct fs_order_name){.directory = p->in->id,
-                                  .path = (const char *)path->data,
-                                  .name = (const char *)p->name.data};
+    *ret = (struct fs_order_name){
+        .directory = p->in->id,
+        .path = p->in->joined == NULL ? (const char *)path->data : NULL,
+        .name = (const char *)p->name.data};
 }
 
 /* Whether it is one of the two operations of fs_replay_lost(). */
@@ -538,6 +539,18 @@ void fs_replay_relink(struct fs *fs, struct fs_node *n)
 void fs_replay_unlink(struct fs *fs, struct fs_node *n)
 {
     add_lookup(fs, n, true);
+}
+
+void fs_replay_prune(struct fs *fs, const struct fs_target *t)
+{
+    struct fs_node *alias = fs_node_numbered(fs, t->alias);
+    if (fs_replays(fs) && alias != NULL) {
+        struct fs_op *op = op_alloc();
+        op->type = FS_OP_PRUNE;
+        place_in(op, &op->place, alias,
+                 (struct bytes){t->name.data, t->name.size - 1});
+        fs_replay_add(fs, op);
+    }
 }
 
 void fs_replay_first_poll(struct fs *fs)
@@ -837,6 +850,19 @@ bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n)
     return false;
 }
 
+bool fs_replay_moved_back(const struct fs *fs, const struct fs_node *n,
+                          int64_t since_ns)
+{
+    for (size_t i = 0; fs->replay != NULL && i < FS_HELPERS; i++) {
+        const struct fs_op *op = fs->replay->helpers[i].op;
+        if (op != NULL && op->node == n && op->moved_back_ns != 0 &&
+            op->moved_back_ns >= since_ns) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
                          const struct fs_node *n)
 {
@@ -897,10 +923,10 @@ void fs_ops_carry(struct fs_carry *c)
     size_t count = 0;
     struct fs_op **all =
         c->loads || fs->replay == NULL ? NULL : all_of(fs->replay, &count);
-    /* A poll is not carried: the next process makes its own. */
+    /* The next process makes its own poll, and 0.2.0 knows no pruning. */
     size_t carried = 0;
     for (size_t i = 0; i < count; i++) {
-        if (all[i]->type != FS_OP_POLL) {
+        if (all[i]->type != FS_OP_POLL && all[i]->type != FS_OP_PRUNE) {
             all[carried++] = all[i];
         }
     }

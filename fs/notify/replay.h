@@ -40,7 +40,8 @@ enum fs_op_type {
     FS_OP_ATTRIB,
     FS_OP_TRUNCATE, /* to the same size: a MODIFY and nothing else */
     FS_OP_STAT,     /* so that the kernel learns the committed size */
-    FS_OP_POLL      /* so that it learns not to send polls here */
+    FS_OP_POLL,     /* so that it learns not to send polls here */
+    FS_OP_PRUNE     /* so that it drops a name in an alias */
 };
 
 /* A name in a directory, and its turn in that directory's queue. */
@@ -54,7 +55,8 @@ struct fs_place {
 /* Where a helper finds a name. */
 struct fs_order_name {
     uint64_t directory; /* the kernel's number of it */
-    const char *path;   /* the directory's, where numbers do not open it */
+    const char *path; /* the directory's, where numbers do not open it; NULL: it
+                         has none */
     const char *name;
 };
 
@@ -88,8 +90,9 @@ struct fs_op {
     struct fs_node *other_node; /* what a rename replaces or exchanges */
     uint32_t raises;            /* as in fs_order */
     int64_t revision;
-    int64_t deferred_ns; /* since when programs delay it; 0: they do not */
-    uint64_t added;      /* its number among those of replay->added */
+    int64_t moved_back_ns; /* when a retry gave the directory its old name */
+    int64_t deferred_ns;   /* since when programs delay it; 0: they do not */
+    uint64_t added;        /* its number among those of replay->added */
     struct buf path, other_path;
     struct fs_order order;
 };
@@ -157,6 +160,10 @@ bool fs_replay_works(const struct fs *fs);
 bool fs_replay_holds_locks(const struct fs *fs);
 /* Whether a replay has yet to move `n` into or within the directory. */
 bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n);
+/* Whether a replay has given the directory its old name back since then, and
+ * has yet to move it again. */
+bool fs_replay_moved_back(const struct fs *fs, const struct fs_node *n,
+                          int64_t since_ns);
 /* Whether a replay may yet drop the file's name in order to create it. */
 bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
                          const struct fs_node *n);
@@ -200,6 +207,9 @@ void fs_replay_relink(struct fs *fs, struct fs_node *n);
 /* Has the kernel drop the name of an empty directory, without an event.  It
  * then forgets the inode as soon as no process holds or watches it. */
 void fs_replay_unlink(struct fs *fs, struct fs_node *n);
+/* Has the kernel drop a name in an alias. Newer kernels raise no DELETE_SELF
+ * while they cache a second name of the file. */
+void fs_replay_prune(struct fs *fs, const struct fs_target *t);
 /* Queues the inode's removal from the stand-in directory, so that only its own
  * watchers get events. fs_replay_dispatch() must follow. */
 void fs_replay_remove_away(struct fs *fs, struct fs_node *n);

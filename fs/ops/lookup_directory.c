@@ -32,7 +32,7 @@ void fs_lookup_deny(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     struct fs_node *n =
-        c->target.kind == FS_TARGET_VALUE || c->target.in_alias
+        c->target.kind == FS_TARGET_VALUE || c->target.alias != 0
             ? NULL
             : fs_node_find(fs, true, buf_bytes(&c->target.below));
     if (n != NULL) {
@@ -152,13 +152,21 @@ static void reply(struct fs_call *c, struct fs_node *n, int does, bool due)
 void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
 {
     struct fs *fs = c->fs;
+    /* The walk holds the name that was moved, and its `..` would be the old
+     * one. */
+    const int64_t began_ns = c->op.lookup.began_ns;
+    if (fs_replay_moved_back(fs, n, began_ns) &&
+        fs->now_ns - began_ns < YIELD_NS) {
+        look_again(c, n);
+        return;
+    }
     /* A watch shows the names in it, and the kernel adds one without asking. */
     const bool private = !fs->kernel_checks && !fs_may(fs, n, &c->who, X_OK) &&
                          !fs_may(fs, n, &c->who, R_OK);
     const bool due =
         n->moved_ns != 0 && fs_replay_will_move(c->target.parent, n);
     const bool matters =
-        private || due || c->target.in_alias || c->op.lookup.moved != 0;
+        private || due || c->target.alias != 0 || c->op.lookup.moved != 0;
     int does = matters && fs->system.doing != NULL && c->who.thread != 0
                    ? fs->system.doing(c->who.thread)
                    : 0;
@@ -169,8 +177,8 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
     does = does == FS_OPENS_UNSEEN ? 0 : does;
     if (private && (does & FS_DOES_WATCH) != 0) {
         fs_lookup_deny(c);
-    } else if (c->target.in_alias ? (does & FS_DOES_WATCH) == 0
-                                  : due && (does & FS_DOES_MAKE) != 0) {
+    } else if (c->target.alias != 0 ? (does & FS_DOES_WATCH) == 0
+                                    : due && (does & FS_DOES_MAKE) != 0) {
         /* The kernel would have to move it into the alias; or the call holds a
          * lock that the replay needs, and is not repeated. */
         fs_reply_entry(c, fs_node_alias(fs, n));

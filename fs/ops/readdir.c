@@ -277,13 +277,15 @@ static void describe_present(struct fs_call *c, const struct fs_listing *l,
     }
 }
 
-/* The kernel would move the directories that it knows into the alias. */
+/* The kernel would move the directories that it knows into the alias, and keep
+ * second names for the files: see fs_replay_prune(). */
 static void describe_in_alias(struct fs_call *c, const struct fs_listing *l,
                               const struct fs_listing_entry *e,
                               const struct kv_item *item,
                               struct fuse_entry_param *ret)
 {
-    describe_present(c, l, e, item != NULL && item->group ? NULL : item, ret);
+    (void)item;
+    describe_present(c, l, e, NULL, ret);
 }
 
 size_t fs_dirent_size(fuse_req_t req, bool plus, const char *name)

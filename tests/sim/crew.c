@@ -434,7 +434,7 @@ static void walk(struct hand *h, struct place *to,
     *to = (struct place){.directory = FUSE_ROOT_ID};
     (void)snprintf(to->name, sizeof to->name, "%s", name->name);
     h->walking = to;
-    h->rest = name->path;
+    h->rest = name->path != NULL ? name->path : FS_AWAY_NAME;
     h->walked = walked;
     if (task_find(&h->task, name->directory)) {
         to->directory = name->directory;
@@ -468,6 +468,7 @@ static void carry_out(struct hand *h)
     case FS_OP_TRUNCATE:
     case FS_OP_POLL: /* of real mounts alone */
     case FS_OP_STAT:
+    case FS_OP_PRUNE:
         task_look_up(&h->task, h->at.directory, h->at.name, found_for_attr);
         break;
     }

@@ -14,7 +14,8 @@ static struct rig r;
 static struct fs_helper *held[64];
 static size_t held_count;
 static char heard[1024];
-static bool fails; /* the kernel refuses the helpers' calls */
+static char pruned[FS_NAME_MAX + 1]; /* the last name; it raises no event */
+static bool fails;                   /* the kernel refuses the helpers' calls */
 
 static void perform(struct fs_crew *crew, struct fs_helper *h)
 {
@@ -22,11 +23,15 @@ static void perform(struct fs_crew *crew, struct fs_helper *h)
     const struct fs_order *o = &h->op->order;
     const size_t size = strlen(heard);
     (void)crew;
+    held[held_count++] = h;
+    if (o->type == FS_OP_PRUNE) {
+        (void)snprintf(pruned, sizeof pruned, "%s", o->at.name);
+        return;
+    }
     (void)snprintf(heard + size, sizeof heard - size, "%s%c%s%s%s",
                    size > 0 ? " " : "", letters[o->type], o->at.name,
                    o->other.name != NULL ? ">" : "",
                    o->other.name != NULL ? o->other.name : "");
-    held[held_count++] = h;
 }
 
 static struct fs_crew crew = {.perform = perform};
@@ -319,6 +324,7 @@ TEST(overtake, calls_in_an_alias_are_replayed)
     (void)rest();
     EXPECT_INT(rig_mkdir(&r, alias->id, "sub", &node), 0);
     EXPECT_TEXT(heard, "Dsub");
+    EXPECT_TEXT(pruned, "sub");
     EXPECT_INT(rig_rmdir(&r, alias->id, "sub"), 0);
     EXPECT_TEXT(rest(), "dsub");
     EXPECT_INT(rig_create(&r, alias->id, "g", O_WRONLY, &node, &handle), 0);
@@ -361,5 +367,32 @@ TEST(overtake, calls_on_an_alias_reach_the_real_directory)
     (void)rest();
     EXPECT_INT(rig_rmdir(&r, FUSE_ROOT_ID, "e"), 0);
     EXPECT_TEXT(heard, "dfrom");
+    end();
+}
+
+/* Otherwise `e/..` would lead to the directory's old parent. */
+TEST(overtake, a_lookup_waits_while_a_retry_has_moved_its_directory_back)
+{
+    struct fuse_entry_out entry;
+    begin("");
+    (void)fake_put(&r.kv, "/d/f", "1");
+    const uint64_t d = rig_walk(&r, "d");
+    (void)rest();
+    (void)fake_move(&r.kv, "/d/", "/e/", true, false);
+    rig_run(&r);
+    fails = true;
+    EXPECT_TEXT(rest(), "Nd>e");
+    (void)rig_ask(&r, FUSE_LOOKUP, FUSE_ROOT_ID, "e", 2, NULL, 0);
+    rig_read(&r);
+    r.pid = PID_HELPER;
+    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "d", &entry), 0);
+    EXPECT_INT(entry.nodeid, d);
+    r.pid = PID_A;
+    rig_pass(&r, 10);
+    EXPECT(!rig_reply(&r)->there);
+    fails = false;
+    (void)rest();
+    rig_pass(&r, 10);
+    EXPECT(rig_reply(&r)->there);
     end();
 }
