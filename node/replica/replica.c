@@ -54,6 +54,9 @@ void replica_free(struct replica *r)
     if (r == NULL) {
         return;
     }
+    while (list_pop(&r->auth_listeners) != NULL) {
+        /* Listeners may outlive the replica, and unlink themselves then. */
+    }
     questions_fini(r);
     leases_fini(r);
     free(r->read_leases);
