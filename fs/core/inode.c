@@ -554,6 +554,16 @@ void fs_nodes_end_all(struct fs *fs)
     }
 }
 
+/* The store had no such key, so an inode that has it was this mount's alone. */
+static void displace(struct fs *fs, bool directory, struct bytes key)
+{
+    struct fs_node *n = fs_node_find(fs, directory, key);
+    if (n != NULL) {
+        fs_node_lose(fs, fs_node_hold(n));
+        fs_node_drop(fs, n);
+    }
+}
+
 void fs_nodes_move_below(struct fs *fs, struct bytes from, struct bytes to)
 {
     static const char kinds[] = {'d', 'f'};
@@ -573,6 +583,7 @@ void fs_nodes_move_below(struct fs *fs, struct bytes from, struct bytes to)
             buf_append(&key, to);
             buf_append(&key, bytes_after(fs_node_key(n), from.size));
             unname(fs, n);
+            displace(fs, n->directory, buf_bytes(&key));
             name(fs, n, buf_bytes(&key));
         }
     }

@@ -18,6 +18,9 @@ struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n)
     struct fs_handle *h = xcalloc(1, sizeof *h);
     h->fs = fs;
     h->node = fs_node_hold(n);
+    /* A handover keeps only the owner of a new file. */
+    h->opener =
+        (struct fs_asker){.fs = fs, .uid = n->record.uid, .gid = UINT32_MAX};
     h->opened_ns = fs->now_ns;
     list_init(&h->shown);
     list_init(&h->node_link);
@@ -30,6 +33,8 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     struct fs_handle *h = fs_handle_inner(c->fs, n);
     h->number = fs_opened_add(c->fs, h);
     h->flags = c->flags;
+    h->opener = c->who;
+    h->opener.req = NULL;
     h->stray = n->stray || c->target.alias != 0;
     h->writes = (c->flags & O_ACCMODE) != O_RDONLY;
     if ((h->writes || (h->flags & O_TRUNC) != 0) &&

@@ -108,6 +108,7 @@ struct fs_handle {
     struct list link;     /* in fs->handles */
     struct list node_link;
     int flags; /* of the open */
+    struct fs_asker opener;
     bool writes;
     bool appends;    /* and does not read */
     bool has_writer; /* the next two are known */

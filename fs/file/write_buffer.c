@@ -266,8 +266,18 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
 
 bool fs_writing_is_dirty(const struct fs_writing *w)
 {
-    return fs_draft_is_dirty(&w->draft) ||
-           (w->makes && w->node->life == FS_NEW);
+    const struct fs_node *n = w->node;
+    if (fs_draft_is_dirty(&w->draft)) {
+        return true;
+    }
+    /* Somebody else has created the file that this one emptied. Its views must
+     * not move to their value. */
+    if (n->life == FS_THERE) {
+        return w->draft.fresh;
+    }
+    /* A creation that can no longer succeed must still fail. */
+    return w->makes && (n->life == FS_NEW || n->end == FS_END_NOT_CREATED ||
+                        (fs_node_is_lost(n) && n->mod_revision == 0));
 }
 
 bool fs_writing_is_ready(const struct fs_writing *w)
@@ -317,7 +327,8 @@ void fs_writing_edited(struct fs_writing *w)
     w->sequence = ++fs->uses;
     w->last_ns = fs->now_ns;
     w->first_ns = w->first_ns != 0 ? w->first_ns : fs->now_ns;
-    if (fs->options.publish_idle_ms > 0 && fs_writing_is_dirty(w)) {
+    if (fs->options.publish_idle_ms > 0 &&
+        (fs_writing_is_dirty(w) || w->draft.fresh)) {
         fs_timer_set(fs, &w->due, due_ns(w));
     }
     /* The kernel's size is right for those that show the buffer, and a refresh

@@ -20,6 +20,7 @@
 #include "fs/core/times.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/invalidation.h"
+#include "fs/notify/new_files.h"
 #include "fs/notify/replay.h"
 #include "lib/base/must.h"
 
@@ -207,6 +208,9 @@ static void directories_removed(struct told *t, const struct kv_event *e)
         if (holds_root(t->fs, group) || lingers(t, e, group, n)) {
             continue;
         }
+        if (!t->own && !is_told(t, e, group)) {
+            fs_new_files_end_below(t->fs, group);
+        }
         fs_linger_end_below(t->fs, group);
         if (!is_told(t, e, group)) {
             replay_own_value(t, FS_OP_UNLINK, group, true);
@@ -294,6 +298,22 @@ static bool guess_moved_directory(struct told *t, const struct kv_event *e)
             t->to = new;
             t->swaps = back;
             return true;
+        }
+    }
+    return false;
+}
+
+bool fs_feed_finds_move(struct fs *fs, const struct kv_event *events,
+                        size_t count, struct bytes *ret_from,
+                        struct bytes *ret_to)
+{
+    struct told t = {.fs = fs, .events = events, .count = count};
+    for (size_t i = 0; i < count; i++) {
+        if (events[i].type == KV_EVENT_PUT && events[i].moved_from.size > 0 &&
+            guess_moved_directory(&t, &events[i])) {
+            *ret_from = t.from;
+            *ret_to = t.to;
+            return !t.swaps;
         }
     }
     return false;
@@ -392,6 +412,10 @@ static void directory_moves(struct told *t)
         fs_nodes_move_below(fs, t->from, t->to);
         fs_nodes_move_below(fs, between, t->from);
     } else {
+        if (!t->own) {
+            fs_new_file_end_at(fs, t->to);
+            fs_new_files_end_below(fs, t->to);
+        }
         fs_linger_end_below(fs, t->to);
         if (there != NULL) {
             fs_node_end(fs, there); /* it was empty */
@@ -605,6 +629,9 @@ static void put(struct told *t, size_t at)
         const struct fs_node *directory = fs_node_find(fs, true, e->item.key);
         const bool was_shown =
             e->groups_changed == 0 || (directory != NULL && directory->empty);
+        if (!t->own && !was_shown && !came_along(t, e)) {
+            fs_new_file_end_at(fs, e->item.key);
+        }
         directories_made(t, e);
         marker_changed(t, e, was_shown);
         return;
@@ -624,7 +651,9 @@ static void put(struct told *t, size_t at)
     end_empty(t, e->item.key);
     directories_made(t, e);
     const bool is_move = e->moved_from.size > 0;
-    const bool alike = n == NULL || n->special == fs_item_special(&e->item);
+    const bool alike = n == NULL || (n->special == fs_item_special(&e->item) &&
+                                     (n->life != FS_NEW || t->own ||
+                                      fs_new_file_may_join(fs, n, &e->item)));
     /* A rename over the file, of which the mount hears only the result. */
     const bool replaced =
         !t->own && !is_move && n != NULL && n->life == FS_THERE &&

@@ -3,6 +3,7 @@
 
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/notify/watch.h"
 #include "fs/overlay/state.h"
 
 static void notify(struct fs_overlay *o, const struct kv_event *events,
@@ -348,19 +349,35 @@ static void take_revision(struct fs_overlay *o, const struct kv_event *stored,
     const struct overlay_plan *p =
         maker != NULL && maker == o->active ? o->active_plan : NULL;
     const bool own = p != NULL || fs_is_maker(o->fs, maker);
-    const bool with_prefix = p != NULL && p->effects_count > 0 &&
-                             p->effects[0].type == OVERLAY_MOVE_PREFIX;
+    struct bytes from = BYTES_NONE;
+    struct bytes to = BYTES_NONE;
+    /* Entries follow another client's directory, unless they would meet others.
+     */
+    const bool follows = !own && (o->entries.count > 0 || o->holds_count > 0) &&
+                         fs_feed_finds_move(o->fs, stored, count, &from, &to) &&
+                         overlay_below(o, to) == NULL &&
+                         !bytes_starts_with(to, from);
+    const bool with_prefix =
+        follows || (p != NULL && p->effects_count > 0 &&
+                    p->effects[0].type == OVERLAY_MOVE_PREFIX);
     struct kv_event *events =
         xcalloc(count + (p != NULL ? p->effects_count : 0), sizeof *events);
     memcpy(events, stored, count * sizeof *events);
     for (size_t i = 0; i < count; i++) {
         if (events[i].type == KV_EVENT_PUT) {
             keep_groups(o, &events[i]);
-        } else if (!own) {
+        }
+    }
+    if (follows) {
+        (void)overlay_move_prefix(o, from, to);
+        o->is_plan_stale = true;
+    }
+    for (size_t i = 0; !own && i < count; i++) {
+        if (events[i].type == KV_EVENT_DELETE) {
             drop_markers(o, &events[i]);
         }
     }
-    for (size_t i = 0; !own && i < count; i++) {
+    for (size_t i = 0; !own && !follows && i < count; i++) {
         break_move(o, &events[i]);
     }
     count = p != NULL ? apply_with_revision(o, events, count) : count;

@@ -5,7 +5,8 @@
 struct fs_asker fs_asker_of(fuse_req_t req)
 {
     const struct fuse_ctx *ctx = fuse_req_ctx(req);
-    return (struct fs_asker){.req = req,
+    return (struct fs_asker){.fs = fuse_req_userdata(req),
+                             .req = req,
                              .uid = ctx->uid,
                              .gid = ctx->gid,
                              .thread = (uint32_t)ctx->pid};
@@ -88,7 +89,7 @@ bool fs_credentials_allow(const struct fs_credentials *c,
 
 static void add_groups(const struct fs_asker *who, struct fs_credentials *c)
 {
-    const struct fs *fs = fuse_req_userdata(who->req);
+    const struct fs *fs = who->fs;
     if (fs->system.groups != NULL) {
         fs->system.groups(who->thread, c);
     } else {
@@ -98,7 +99,7 @@ static void add_groups(const struct fs_asker *who, struct fs_credentials *c)
 
 static struct fs_credentials with_capabilities(const struct fs_asker *who)
 {
-    const struct fs *fs = fuse_req_userdata(who->req);
+    const struct fs *fs = who->fs;
     struct fs_credentials c = {.uid = who->uid, .gid = who->gid};
     const bool trusts =
         fs->system.capabilities == NULL ||

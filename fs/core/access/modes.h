@@ -15,7 +15,8 @@
 
 /* The caller of a request. */
 struct fs_asker {
-    fuse_req_t req;
+    const struct fs *fs;
+    fuse_req_t req; /* NULL once it is answered */
     uint32_t uid, gid, thread;
 };
 struct fs_asker fs_asker_of(fuse_req_t req);

@@ -1295,6 +1295,67 @@ TEST(create, follows_an_exchange_elsewhere)
     end();
 }
 
+/* Programs such as cat and Python call fstat right after the open. */
+TEST(create, an_fstat_does_not_undo_the_truncation)
+{
+    rig_begin(&r, "");
+    EXPECT_INT(
+        rig_create(&r, FUSE_ROOT_ID, "n", O_WRONLY | O_TRUNC, &node, &handle),
+        0);
+    (void)fake_put(&r.kv, "/n", "theirs is longer");
+    rig_run(&r);
+    EXPECT_INT(size_now(), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "mine", 0), 0);
+    EXPECT_INT(rig_flush(&r, node, handle), 0);
+    EXPECT_TEXT(rig_value(&r, "/n"), "mine");
+    end();
+}
+
+TEST(create, fails_in_a_directory_that_was_removed_and_made_again)
+{
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/d/", "");
+    EXPECT_INT(rig_create(&r, rig_walk(&r, "d"), "n", O_WRONLY, &node, &handle),
+               0);
+    (void)fake_delete(&r.kv, "/d/");
+    (void)fake_put(&r.kv, "/d/", "");
+    rig_run(&r);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "mine", 0), 0);
+    EXPECT_INT(rig_flush(&r, node, handle), ENOENT);
+    EXPECT_TEXT(rig_value(&r, "/d/n"), "-");
+    end();
+}
+
+/* Both inodes would have the same key. */
+TEST(create, fails_in_a_directory_that_was_replaced)
+{
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/d/", "");
+    (void)fake_put(&r.kv, "/e/", "");
+    (void)fake_put(&r.kv, "/e/n", "theirs");
+    const uint64_t theirs = rig_walk(&r, "e/n");
+    EXPECT_INT(rig_create(&r, rig_walk(&r, "d"), "n", O_WRONLY, &node, &handle),
+               0);
+    (void)fake_move(&r.kv, "/e/", "/d/", true, false);
+    rig_run(&r);
+    EXPECT_INT(rig_walk(&r, "d/n"), theirs);
+    EXPECT_INT(rig_flush(&r, node, handle), ENOENT);
+    EXPECT_TEXT(rig_value(&r, "/d/n"), "theirs");
+    end();
+}
+
+TEST(create, fails_if_a_directory_was_made_under_the_name)
+{
+    rig_begin(&r, "");
+    EXPECT_INT(rig_create(&r, FUSE_ROOT_ID, "n", O_WRONLY, &node, &handle), 0);
+    (void)fake_put(&r.kv, "/n/", "");
+    rig_run(&r);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "mine", 0), 0);
+    EXPECT_INT(rig_flush(&r, node, handle), EIO);
+    EXPECT_TEXT(rig_value(&r, "/n"), "-");
+    end();
+}
+
 TEST(create, over_what_is_there)
 {
     rig_begin(&r, "");

@@ -313,6 +313,45 @@ def a_writer_whose_parent_has_exited_publishes_no_part(base):
             expect_equal(published(node, [], "/usr/bin/python3", "-ISc", ORPHAN, opener), ["new"], opener)
 
 
+# Creates a file, and writes it after another user has created the name through the other mount.
+RACING_CREATION = """
+import os, sys
+mine, theirs, (my_uid, my_mode, their_uid, their_mode) = *sys.argv[1:3], (int(a, 0) for a in sys.argv[3:])
+os.umask(0)
+def create(path, uid, mode, text):
+    os.seteuid(uid)
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, mode)
+    os.write(fd, text)
+    os.seteuid(0)
+    return fd
+fd = create(mine, my_uid, my_mode, b"mine")
+os.close(create(theirs, their_uid, their_mode, b"theirs"))
+os.seteuid(my_uid)
+os.stat(mine)
+try:
+    os.close(fd)
+except OSError as error:
+    print(error.strerror)
+os.seteuid(0)
+print(open(theirs).read())
+"""
+
+
+@test(limit=120)
+def a_new_file_joins_another_only_where_the_modes_allow(base):
+    rig.need_root("becoming another user")
+    os.chmod(base, 0o755)
+    refused, joined = "Input/output error\ntheirs\n", "theirsmine\n"
+    with contextlib.closing(rig.Node(base, mount_options="dmode=0777,publish_idle=0")) as node:
+        node.start()
+        for i, (users_and_modes, wanted) in enumerate((
+                ("1000 0o644 0 0o600", refused), ("1000 0o644 0 0o644", refused), ("0 0o600 1000 0o644", refused),
+                ("1000 0o666 1001 0o666", joined), ("1000 0o660 1001 0o660", joined), ("1000 0o600 1000 0o644", joined))):
+            paths = ["%s/%d" % (mount, i) for mount in node.mounts]
+            expect_equal(run([], "/usr/bin/python3", "-ISc", RACING_CREATION, *paths, *users_and_modes.split()), wanted,
+                         users_and_modes)
+
+
 # Watches a directory that has no marker key, while the other mount empties it and fills it again.
 WATCHER = """
 import ctypes, os, sys, time

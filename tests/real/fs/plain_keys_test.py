@@ -246,14 +246,29 @@ def changes_made_elsewhere_lose_no_temporary_file(base):
         run("mkdir d; echo 1 >d/f; echo 2 >g", other.root)
         run("echo local >d/f.tmp; echo local >g.tmp", app.root)
         run("mv d e; echo stored >g.tmp", other.root)
-        wanted = {"/d": False, "/d/f.tmp": b"local\n", "/e": False, "/e/f": b"1\n", "/g": b"2\n", "/g.tmp": b"local\n"}
-        tap.wait_until(lambda: sorted(os.listdir(app.root)) == ["d", "e", "g", "g.tmp"] and
+        wanted = {"/e": False, "/e/f.tmp": b"local\n", "/e/f": b"1\n", "/g": b"2\n", "/g.tmp": b"local\n"}
+        tap.wait_until(lambda: sorted(os.listdir(app.root)) == ["e", "g", "g.tmp"] and
                        calls.read_or_none(app.root + "/d/f") is None, 30, "the rename")
         expect_equal({path: value for path, (_, value) in tree_of(app.root).items()}, wanted)
         os.rename(app.root + "/g", app.root + "/g~")
         calls.put(other.root + "/g", b"3")
         tap.wait_until(lambda: calls.read_or_none(app.root + "/g") == b"3", 30, "the other mount's write")
         expect_equal(calls.read(app.root + "/g~"), b"2\n")
+
+
+@test(limit=120)
+def what_is_local_follows_a_directory_that_moves_elsewhere(base):
+    with Application(base, "member", None) as app:
+        other = remote.Remote(app.server.base, app.server.endpoint, "other", rig.PATIENT + ",keys=plain")
+        app.processes.append(other)
+        other.start()
+        run("mkdir -m 700 d; cd d; mkdir sub; echo 1 >f; echo 2 >g; echo swap >.f.swp; mv g g~; mv %s/{d,e}; echo 3 >new"
+            % other.root, app.root)
+        expect_equal({path: value for path, (_, value) in tree_of(app.root).items()},
+                     {"/e": False, "/e/sub": False, "/e/f": b"1\n", "/e/g~": b"2\n", "/e/.f.swp": b"swap\n", "/e/new": b"3\n"})
+        expect_equal(os.stat(app.root + "/e").st_mode & 0o777, 0o700)
+        tap.wait_until(lambda: app.ctl("get", "--prefix", "--keys-only", "/").split() == ["/e/f", "/e/g~", "/e/new"], 60,
+                       "the rename of the backup", pause=0.3)
 
 
 @test(limit=120)
