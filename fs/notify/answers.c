@@ -221,22 +221,36 @@ static void make_link(fuse_req_t req, const char *to, fuse_ino_t parent,
     make(req, FS_OP_CREATE, parent, name);
 }
 
+/* A helper that had to walk a path may have reached a newer directory of that
+ * name. It must not remove or move anything there. */
+static void change_name(fuse_req_t req, bool is_meant)
+{
+    op_of(req)->told |= is_meant;
+    reply_errno(req, is_meant ? 0 : EIO);
+}
+
+static bool is_in(fuse_req_t req, const struct fs_place *p, fuse_ino_t parent)
+{
+    return p->in == fs_node_of(fuse_req_userdata(req), parent);
+}
+
 static void remove_name(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-    (void)parent;
     (void)name;
-    op_of(req)->told = true;
-    reply_errno(req, 0);
+    change_name(req, is_in(req, &op_of(req)->place, parent));
 }
 
 static void move(fuse_req_t req, fuse_ino_t parent, const char *name,
                  fuse_ino_t other_parent, const char *other_name,
                  unsigned int flags)
 {
-    (void)other_parent;
+    const struct fs_op *op = op_of(req);
+    (void)name;
     (void)other_name;
     (void)flags;
-    remove_name(req, parent, name);
+    change_name(req, is_in(req, &op->place, parent) &&
+                         (op->other.in == NULL ||
+                          is_in(req, &op->other, other_parent)));
 }
 
 static void allocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,

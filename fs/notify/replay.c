@@ -613,8 +613,8 @@ void fs_replay_remove_away(struct fs *fs, struct fs_node *n)
     }
 }
 
-/* If the overtaken operation was to remove an inode, its own watchers must
- * still learn that. `second`: the new name of a rename was overtaken. */
+/* If an overtaken or failed operation was to remove an inode, its own watchers
+ * must still learn that. `second`: the new name of a rename was overtaken. */
 static void keep_removal(struct fs *fs, const struct fs_op *op, bool second)
 {
     const bool removes = op->type == FS_OP_UNLINK || op->type == FS_OP_RMDIR ||
@@ -743,6 +743,9 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
     struct fs_op *follows = overtaken ? fs_op_follow(fs, op) : NULL;
     if (failed) {
         fs_invalidate_for_failure(fs, op);
+    }
+    if (failed && !fs_node_is_away(op->place.in)) {
+        keep_removal(fs, op, true);
     }
     if (!remains) {
         fs_op_finish(fs, op);

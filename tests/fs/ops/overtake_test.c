@@ -396,3 +396,26 @@ TEST(overtake, a_lookup_waits_while_a_retry_has_moved_its_directory_back)
     EXPECT(rig_reply(&r)->there);
     end();
 }
+
+/* If the kernel has forgotten the operation's directory, the helper walks its
+ * path, which may lead to a newer directory. */
+TEST(overtake, a_removal_does_not_reach_a_newer_directory)
+{
+    uint64_t newer, sub;
+    begin("");
+    (void)fake_put(&r.kv, "/d/", "");
+    (void)fake_put(&r.kv, "/d/sub/", "");
+    (void)rig_walk(&r, "d/sub");
+    while (strcmp(rest(), "") != 0) {
+    }
+    (void)fake_delete(&r.kv, "/d/sub/");
+    (void)fake_delete(&r.kv, "/d/");
+    rig_run(&r);
+    EXPECT_TEXT(heard, "dsub");
+    EXPECT_INT(rig_mkdir(&r, FUSE_ROOT_ID, "d", &newer), 0);
+    EXPECT_INT(rig_mkdir(&r, newer, "sub", &sub), 0);
+    r.pid = PID_HELPER;
+    EXPECT_INT(rig_rmdir(&r, newer, "sub"), EIO);
+    r.pid = PID_A;
+    end();
+}
