@@ -179,6 +179,7 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         return;
     }
     c->op.lookup.began_ns = fs->now_ns;
+    c->op.lookup.previous = last.node;
     if (recent && last.moved != c->target.parent->id) {
         c->op.lookup.moved = last.moved; /* it did not get in there */
         c->op.lookup.moved_ns = last.at_ns;

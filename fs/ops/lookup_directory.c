@@ -175,8 +175,12 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
         return;
     }
     does = does == FS_OPENS_UNSEEN ? 0 : does;
+    struct fs_node *previous = fs_node_numbered(fs, c->op.lookup.previous);
     if (private && (does & FS_DOES_WATCH) != 0) {
         fs_lookup_deny(c);
+    } else if ((does & FS_DOES_RENAME) != 0 && (due || c->target.alias != 0) &&
+               previous != NULL && previous->joined == n) {
+        fs_reply_entry(c, previous); /* both names of a rename get one inode */
     } else if (c->target.alias != 0 ? (does & FS_DOES_WATCH) == 0
                                     : due && (does & FS_DOES_MAKE) != 0) {
         /* The kernel would have to move it into the alias; or the call holds a
