@@ -49,6 +49,7 @@ real_tests = {
   'ops/login': [300, []],
   'fs/hops': [120, []],
   'fs/loops': [60, []],
+  'fs/concurrent': [240, []],
   'crash/crash': [240, []],
   'fs/past': [300, []],
   'fs/callers': [200, []],
@@ -104,7 +105,7 @@ endforeach
 alone = ['cluster', 'hostile', 'large']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
-  'events on etcd', 'writing on etcd', 'install_commands']
+  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent']
 
 foreach path, how : real_tests
   name = path.split('/')[1]
