@@ -195,7 +195,7 @@ void print_bytes(const struct args *a, ProtobufCBinaryData data)
     for (size_t i = 0; hex && i < data.len; i++) {
         (void)printf("\\x%02x", data.data[i]);
     }
-    if (!hex) {
+    if (!hex && data.len > 0) {
         (void)fwrite(data.data, 1, data.len, stdout);
     }
 }
