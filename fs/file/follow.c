@@ -18,7 +18,7 @@
  * of a removed file moves to the last value that the file had.
  *
  * sendfile shows only as reads of pages, which count as a pass when they reach
- * the end or add up to the size.  With data=pages a cached view always shows
+ * the end or cover the value.  With data=pages a cached view always shows
  * the newest revision.
  */
 
@@ -28,6 +28,8 @@
 
 #define PAUSE_NS       50000000LL
 #define PAGES_PAUSE_NS 1000000000LL
+#define SAMPLES        64
+#define ALL_SAMPLES    UINT64_MAX
 
 static uint64_t pinned_size(const struct fs_handle *h)
 {
@@ -69,8 +71,7 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
     const struct fs *fs = h->fs;
     const bool paused = fs->now_ns - h->read_ns >= PAUSE_NS;
     const bool outdated = h->node->mod_revision > h->pinned_revision;
-    const bool pages_passed =
-        h->read_ns == 0 && h->pages_done && h->pages_to >= pinned_size(h);
+    const bool pages_passed = h->read_ns == 0 && h->pages_seen == ALL_SAMPLES;
     if (h->node->life == FS_NEW ||
         (h->node->life == FS_GONE && !lacks_last_value(h))) {
         return false;
@@ -127,16 +128,27 @@ void fs_handle_was_read(struct fs_handle *h, uint64_t offset, size_t asked,
     h->waited_ns = got > 0 ? 0 : h->waited_ns != 0 ? h->waited_ns : h->read_ns;
 }
 
+/* Which of the evenly spread bytes, from the first to the last, a read has. */
+static uint64_t samples_in(uint64_t offset, size_t got, uint64_t size)
+{
+    uint64_t samples = 0;
+    for (unsigned i = 0; i < SAMPLES; i++) {
+        const uint64_t at = (size - 1) * i / (SAMPLES - 1);
+        samples |= (uint64_t)(at >= offset && at - offset < got) << i;
+    }
+    return samples;
+}
+
 void fs_handle_pages_were_read(struct fs_handle *h, uint64_t offset, size_t got)
 {
     const uint64_t size = fs_handle_size(h);
     h->mapped = true;
     h->pages_ns = h->fs->now_ns;
     if (got > 0) {
-        h->pages_to = offset == 0 || offset == h->pages_to ? offset + got : 0;
-        h->pages_sum = (h->pages_sum < size ? h->pages_sum : 0) + got;
-        h->pages_to = h->pages_sum >= size ? size : h->pages_to;
-        h->pages_done = offset + got >= size || h->pages_sum >= size;
+        const uint64_t samples = samples_in(offset, got, size);
+        const bool begins = h->pages_seen == ALL_SAMPLES && samples != 0;
+        h->pages_seen = begins ? samples : h->pages_seen | samples;
+        h->pages_done = offset + got >= size || h->pages_seen == ALL_SAMPLES;
     }
     h->node->stale_pages |=
         is_written(h) || h->node->mod_revision > h->pinned_revision;
@@ -231,8 +243,7 @@ static void finish_move(struct fs_call *c, enum status st,
         h->cut = c->op.use == FS_USE_NAME && h->at_end && h->read_to > 0 &&
                  (h->cut || !fs_starts_with(item->value, &h->before,
                                             payload_bytes(h->pinned)));
-        h->pages_to = h->pages_to >= pinned_size(h) ? UINT64_MAX : 0;
-        h->pages_sum = 0;
+        h->pages_seen = h->pages_seen == ALL_SAMPLES ? ALL_SAMPLES : 0;
         fs_writing_leave(h);
         fs_handle_pin(h, item);
     }

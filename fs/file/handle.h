@@ -148,12 +148,12 @@ struct fs_handle {
     int64_t waited_ns; /* since when reads at the end find nothing; 0: not */
     bool mapped;       /* pages of it were read, for a mapping or sendfile */
     /* These only refine the above, and start afresh after a handover. */
-    uint64_t pages_to;  /* pages were read in order up to here */
-    int64_t pages_ns;   /* when the last ones were read */
-    uint64_t pages_sum; /* bytes of them in this pass, in any order */
-    bool pages_done;    /* they reached the end */
-    bool cut;           /* a stat by name moved it to a value that does not
-                           continue at `read_to` */
+    uint64_t
+        pages_seen;   /* a bit for each sampled byte that this pass has read */
+    int64_t pages_ns; /* when the last ones were read */
+    bool pages_done;  /* they reached the end */
+    bool cut;         /* a stat by name moved it to a value that does not
+                         continue at `read_to` */
 };
 
 struct fs_carry;

@@ -1295,6 +1295,34 @@ TEST(create, follows_an_exchange_elsewhere)
     end();
 }
 
+/* A read without a lock owner fills the page cache, as for a mapping. */
+static void read_page(uint64_t page)
+{
+    const struct fuse_read_in in = {
+        .fh = handle, .offset = page * 4096, .size = 4096};
+    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->error,
+               0);
+}
+
+/* memcpy may begin at the end, and the kernel may drop a page and ask again. */
+TEST(pages, a_pass_in_any_order_lets_fstat_move_on)
+{
+    static char value[3 * 4096 + 1];
+    memset(value, 'a', sizeof value - 1);
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/k", value);
+    node = rig_walk(&r, "k");
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), 0);
+    read_page(2);
+    read_page(0);
+    read_page(2);
+    (void)fake_put(&r.kv, "/k", "new");
+    EXPECT_INT(size_now(), sizeof value - 1); /* the pass is not over */
+    read_page(1);
+    EXPECT_INT(size_now(), 3);
+    end();
+}
+
 /* Programs such as cat and Python call fstat right after the open. */
 TEST(create, an_fstat_does_not_undo_the_truncation)
 {

@@ -96,19 +96,6 @@ def a_descriptor_read_to_its_exact_end_moves_on(tree):
 
 
 @test(plain=True)
-def a_mapping_that_was_read_backwards_moves_on(tree):
-    a, b = tree.fresh("backwards")
-    for by_name in (True, False):
-        calls.put(a + "/f", b"")
-        with opened(b + "/f") as fd:
-            for value in (b"a" * 1_000_000, b"b" * 1_000_003, b"c" * 999_000):
-                calls.put(a + "/f", value)
-                size = os.stat(b + "/f" if by_name else fd).st_size
-                with mmap.mmap(fd, size, mmap.MAP_PRIVATE, mmap.PROT_READ) as mapping:
-                    expect_equal((size, set(mapping[::-1])), (len(value), set(value)), "by name: %s" % by_name)
-
-
-@test(plain=True)
 def a_reader_that_seeks_to_the_end_for_the_size_moves_on(tree):
     a, b = tree.fresh("seek")
     calls.put(a + "/f", b"")
