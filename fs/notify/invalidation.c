@@ -5,8 +5,6 @@
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
 
-/* A directory with more queued replays has none of its names cached. */
-#define SEARCH_MAX 64
 /* Shorter keys have no continued names, even if every byte is escaped. */
 #define CONTINUED_MIN (FS_NAME_MAX / 4)
 
@@ -122,7 +120,8 @@ bool fs_name_is_settled(const struct fs_target *t)
     size_t count = 0;
     list_each (at, &t->parent->ops) {
         const struct fs_op *op = container_of(at, struct fs_place, turn)->op;
-        if (++count > SEARCH_MAX || fs_place_is(&op->place, t->parent, name) ||
+        if (++count > FS_SEARCH_MAX ||
+            fs_place_is(&op->place, t->parent, name) ||
             fs_place_is(&op->other, t->parent, name)) {
             return false;
         }

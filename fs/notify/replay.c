@@ -866,6 +866,26 @@ bool fs_replay_moved_back(const struct fs *fs, const struct fs_node *n,
     return false;
 }
 
+struct fs_node *fs_replay_leaving(const struct fs_target *t)
+{
+    const char *name = (const char *)t->name.data;
+    size_t count = 0;
+    list_each (at, &t->parent->ops) {
+        const struct fs_op *op = container_of(at, struct fs_place, turn)->op;
+        if (op->other.in != NULL && fs_place_is(&op->place, t->parent, name)) {
+            return op->node;
+        }
+        if (op->type == FS_OP_EXCHANGE &&
+            fs_place_is(&op->other, t->parent, name)) {
+            return op->other_node;
+        }
+        if (++count == FS_SEARCH_MAX) {
+            break;
+        }
+    }
+    return NULL;
+}
+
 bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
                          const struct fs_node *n)
 {

@@ -20,6 +20,7 @@
 /* With more inodes than this, a replay has the kernel forget the one it made.
  */
 #define FS_REPLAY_INODES_MAX 8192
+#define FS_SEARCH_MAX        64 /* queued operations that a lookup examines */
 #define FS_SOURCE_NAME                                                         \
     "%new" /* no key's name: where renamed values come from */
 /* No key has these names. The first is a directory in the root that only
@@ -164,6 +165,9 @@ bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n);
  * has yet to move it again. */
 bool fs_replay_moved_back(const struct fs *fs, const struct fs_node *n,
                           int64_t since_ns);
+/* The file that a queued replay moves away from this name; NULL: none, or the
+ * queue is too long to search. */
+struct fs_node *fs_replay_leaving(const struct fs_target *t);
 /* Whether a replay may yet drop the file's name in order to create it. */
 bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
                          const struct fs_node *n);

@@ -12,6 +12,7 @@
 #include "fs/cache/cache.h"
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
+#include "fs/file/handle.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/invalidation.h"
 #include "fs/notify/replay.h"
@@ -97,9 +98,22 @@ static bool parent_has_changed(struct fs_call *c)
     return true;
 }
 
+/* The reply makes the kernel drop the old name of a moved file, which its open
+ * descriptors still have (F46). */
+static void note_dropped_name(const struct fs_call *c)
+{
+    const struct fs_node *n = fs_replay_leaving(&c->target);
+    if (n != NULL) {
+        list_each (at, &n->handles) {
+            container_of(at, struct fs_handle, node_link)->stray = true;
+        }
+    }
+}
+
 static void looked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
+    note_dropped_name(c);
     if (parent_has_changed(c)) {
         return;
     }
@@ -178,6 +192,7 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         fs_reply_errno(c, ETIMEDOUT); /* see fs/ops/intent.c */
         return;
     }
+    note_dropped_name(c); /* the replay may end before the reply */
     c->op.lookup.began_ns = fs->now_ns;
     c->op.lookup.previous = last.node;
     if (recent && last.moved != c->target.parent->id) {

@@ -40,6 +40,16 @@ static void end(void)
     live_end(&l);
 }
 
+/* It gets no events from a descriptor whose name the kernel has dropped. */
+static struct watcher watch_closes(void)
+{
+    const struct watcher closes = {.fd =
+                                       inotify_init1(IN_CLOEXEC | IN_NONBLOCK)};
+    EXPECT(inotify_add_watch(closes.fd, live_path(&l, 0, "d"),
+                             IN_CLOSE_WRITE | IN_EXCL_UNLINK) >= 0);
+    return closes;
+}
+
 TEST(inotify, key_created)
 {
     begin("");
@@ -52,9 +62,7 @@ TEST(inotify, key_created)
 TEST(inotify, key_created_while_its_name_is_looked_up)
 {
     begin("");
-    struct pollfd p = {.fd = inotify_init1(IN_CLOEXEC), .events = POLLIN};
-    EXPECT(inotify_add_watch(p.fd, live_path(&l, 0, "d"),
-                             IN_CLOSE_WRITE | IN_EXCL_UNLINK) >= 0);
+    struct pollfd p = {.fd = watch_closes().fd, .events = POLLIN};
     for (int i = 0; i < 200; i++) {
         char key[32];
         char events[4096];
@@ -75,9 +83,7 @@ TEST(inotify, key_created_while_its_name_is_looked_up)
 TEST(inotify, key_changed_and_deleted_while_its_name_is_looked_up)
 {
     begin("");
-    struct pollfd p = {.fd = inotify_init1(IN_CLOEXEC), .events = POLLIN};
-    EXPECT(inotify_add_watch(p.fd, live_path(&l, 0, "d"),
-                             IN_CLOSE_WRITE | IN_EXCL_UNLINK) >= 0);
+    struct pollfd p = {.fd = watch_closes().fd, .events = POLLIN};
     for (int i = 0; i < 200; i++) {
         char key[32];
         char events[4096];
@@ -328,14 +334,30 @@ TEST(inotify, moved_directory_that_gets_its_old_parent_before_its_events)
 TEST(inotify, file_that_is_opened_before_its_events)
 {
     begin("");
-    struct watcher closes = {.fd = inotify_init1(IN_CLOEXEC | IN_NONBLOCK)};
-    EXPECT(inotify_add_watch(closes.fd, live_path(&l, 0, "d"),
-                             IN_CLOSE_WRITE | IN_EXCL_UNLINK) >= 0);
+    struct watcher closes = watch_closes();
     pause_replays(true);
     ELSEWHERE(fake_move(&l.kv, "/d/old", "/d/new", false, false));
     const int fd = open(live_path(&l, 0, "d/new"), O_RDWR | O_CLOEXEC);
     pause_replays(false);
     EXPECT_EVENTS(&w, "OPEN new\nMOVED_FROM old=1\nMOVED_TO new=1\n");
+    EXPECT_INT(close(fd), 0);
+    EXPECT_EVENTS(&closes, "CLOSE_WRITE new\n");
+    watcher_end(&closes);
+    end();
+}
+
+/* The lookup drops the name that the program has open. */
+TEST(inotify, open_file_whose_old_name_is_looked_up_before_its_events)
+{
+    struct stat st;
+    begin("");
+    struct watcher closes = watch_closes();
+    const int fd = open(live_path(&l, 0, "d/old"), O_RDWR | O_CLOEXEC);
+    pause_replays(true);
+    ELSEWHERE(fake_move(&l.kv, "/d/old", "/d/new", false, false));
+    EXPECT_INT(stat(live_path(&l, 0, "d/old"), &st), -1);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "OPEN old\nMOVED_FROM old=1\nMOVED_TO new=1\n");
     EXPECT_INT(close(fd), 0);
     EXPECT_EVENTS(&closes, "CLOSE_WRITE new\n");
     watcher_end(&closes);
