@@ -460,8 +460,8 @@ TEST(inotify, own_changes_invent_nothing)
 TEST(inotify, late_publication_is_replayed)
 {
     begin("");
-    int fd = open(live_path(&l, 0, "d/old"), O_WRONLY | O_TRUNC);
-    EXPECT(fd >= 0);
+    int fd = open(live_path(&l, 0, "d/old"), O_WRONLY);
+    EXPECT_INT(ftruncate(fd, 0), 0);
     EXPECT_INT(close(fd), 0);
     /* The first three are what the kernel says of the calls themselves. */
     EXPECT_EVENTS(&w, "OPEN old\nMODIFY old\nCLOSE_WRITE old\nMODIFY old\n");
