@@ -192,7 +192,6 @@ void fs_call_keep(struct fs_call *c, void *memory, void (*release)(void *))
     c->kept_free = release;
 }
 
-/* Gives back all that the call held; the reply has been sent. */
 static void leave_target(struct fs *fs, struct fs_target *t)
 {
     if (t->alias != 0) {
@@ -201,6 +200,7 @@ static void leave_target(struct fs *fs, struct fs_target *t)
     fs_target_clear(fs, t);
 }
 
+/* Gives back all that the call held; the reply has been sent. */
 void fs_call_replied(struct fs_call *c)
 {
     struct fs *fs = c->fs;

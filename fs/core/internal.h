@@ -70,12 +70,11 @@ struct fs_helpers;
 struct fs_feed;
 struct fs_linger;
 struct fs_orphans;
+struct fs_target;
 struct fs_writing;
 
 /* Calls between the subfolders go one way. Where a lower one needs a higher
  * one, it goes through this table, which fs/session.c fills. */
-struct fs_target;
-
 struct fs_hooks {
     /* Something in flight has ended; a closed mount may be freed now. */
     void (*work_ended)(struct fs *fs);
