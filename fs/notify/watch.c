@@ -278,6 +278,8 @@ static bool guess_moved_directory(struct told *t, const struct kv_event *e)
 {
     const struct bytes from = e->moved_from;
     const struct bytes to = e->item.key;
+    /* Where the store keeps times, a key that came along keeps its ctime. */
+    const bool alone = e->item.written_ns != 0 && e->item.changed_ns == 0;
     size_t same = 0; /* bytes at the end */
     while (same < from.size && same < to.size &&
            from.data[from.size - 1 - same] == to.data[to.size - 1 - same]) {
@@ -292,7 +294,7 @@ static bool guess_moved_directory(struct told *t, const struct kv_event *e)
         }
         const bool back = any_moved(t, new, old);
         if (marker_moved(t, old, new) || (back && marker_moved(t, new, old)) ||
-            (!back && group_changed(t, KV_EVENT_PUT, new) &&
+            (!back && !alone && group_changed(t, KV_EVENT_PUT, new) &&
              group_changed(t, KV_EVENT_DELETE, old))) {
             t->from = old;
             t->to = new;

@@ -272,6 +272,19 @@ def what_is_local_follows_a_directory_that_moves_elsewhere(base):
 
 
 @test(limit=120)
+def moving_the_only_file_does_not_move_its_directory(base):
+    """Its old directory has no key afterwards, and its new one had none before."""
+    with Application(base, "member", None) as app:
+        other = remote.Remote(app.server.base, app.server.endpoint, "other", rig.PATIENT + ",keys=plain")
+        app.processes.append(other)
+        other.start()
+        for n, (here, there) in enumerate(((app.root, other.root), (other.root, app.root))):
+            run("mkdir -p %d/{in,work}; echo 1 >%d/in/job" % (n, n), there)
+            run("echo 2 >next.tmp; mv %s/%d/{in,work}/job; mv next.tmp next" % (there, n), "%s/%d/in" % (here, n))
+            expect_equal(app.ctl("get", "--prefix", "--keys-only", "/%d/" % n).split(), ["/%d/in/next" % n, "/%d/work/job" % n])
+
+
+@test(limit=120)
 def a_reload_keeps_what_is_local(base):
     with Application(base, "member", None) as app, contextlib.ExitStack() as files:
         run("mkdir -m 700 d; echo 1 >d/f.tmp; echo 2 >g", app.root)
