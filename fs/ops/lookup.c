@@ -98,11 +98,10 @@ static bool parent_has_changed(struct fs_call *c)
     return true;
 }
 
-/* The reply makes the kernel drop the old name of a moved file, which its open
- * descriptors still have (F46). */
-static void note_dropped_name(const struct fs_call *c)
+/* The reply makes the kernel drop the name by which it knew this file, and
+ * which open descriptors still have (F46). NULL is fine. */
+static void note_dropped_name(const struct fs_node *n)
 {
-    const struct fs_node *n = fs_replay_leaving(&c->target);
     if (n != NULL) {
         list_each (at, &n->handles) {
             container_of(at, struct fs_handle, node_link)->stray = true;
@@ -113,7 +112,10 @@ static void note_dropped_name(const struct fs_call *c)
 static void looked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    note_dropped_name(c);
+    const struct fs_node *had = fs_node_numbered(fs, c->op.lookup.had);
+    if (had != NULL && had != fs_target_file(fs, &c->target)) {
+        note_dropped_name(had); /* it has moved since the request */
+    }
     if (parent_has_changed(c)) {
         return;
     }
@@ -192,7 +194,9 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         fs_reply_errno(c, ETIMEDOUT); /* see fs/ops/intent.c */
         return;
     }
-    note_dropped_name(c); /* the replay may end before the reply */
+    note_dropped_name(fs_replay_leaving(&c->target));
+    const struct fs_node *had = fs_target_file(fs, &c->target);
+    c->op.lookup.had = had != NULL ? had->id : 0;
     c->op.lookup.began_ns = fs->now_ns;
     c->op.lookup.previous = last.node;
     if (recent && last.moved != c->target.parent->id) {

@@ -419,3 +419,27 @@ TEST(overtake, a_removal_does_not_reach_a_newer_directory)
     r.pid = PID_A;
     end();
 }
+
+/* The kernel asked about the dentry that the replay has moved, and drops it. */
+TEST(overtake, a_close_is_replayed_if_a_lookup_has_outlasted_a_move)
+{
+    uint64_t handle;
+    begin("");
+    (void)fake_put(&r.kv, "/a", "1");
+    const uint64_t node = rig_walk(&r, "a");
+    (void)rest();
+    EXPECT_INT(rig_open(&r, node, O_RDWR, &handle), 0);
+    r.kv.hold = true;
+    (void)rig_ask(&r, FUSE_LOOKUP, FUSE_ROOT_ID, "a", 2, NULL, 0);
+    rig_run(&r);
+    (void)fake_move(&r.kv, "/a", "/b", false, false);
+    rig_run(&r);
+    EXPECT_TEXT(heard, "Na>b");
+    (void)rest();
+    r.kv.hold = false;
+    rig_run(&r);
+    EXPECT_INT(rig_reply(&r)->error, ENOENT);
+    EXPECT_INT(rig_release(&r, node, handle), 0);
+    EXPECT_TEXT(heard, "Mb");
+    end();
+}
