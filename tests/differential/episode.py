@@ -434,6 +434,7 @@ class Episode:
         """Gives the directory a marker, after which all mounts must agree on it."""
         if inode.implicit and inode.path:  # allowed: keys
             inode.implicit = False
+            self.publish([d for d in self.descriptors.values() if d.new])  # allowed: publish
             self.perform(call(mount, "utimens", inode.path, 0, 0))
 
     def drop_emptied(self, mount):
