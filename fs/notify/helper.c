@@ -307,8 +307,10 @@ static void carry_out(const struct fs_worker_root *root,
                       ? order->raises & ~(uint32_t)FS_RAISES_CLOSE_WRITE
                       : order->raises);
         break;
-    case FS_OP_TRUNCATE:
-        fs_truncate_at(at, name, order->size);
+    case FS_OP_COMMIT:
+        /* Not a truncation: while one extends the kernel's size, Linux 7.3
+         * reports that size to every stat. */
+        set_times(at, name, FS_RAISES_MODIFY);
         break;
     case FS_OP_STAT:
     case FS_OP_PRUNE:

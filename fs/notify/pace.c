@@ -11,7 +11,7 @@
 
 static bool is_modification(const struct fs_op *op)
 {
-    return op->type == FS_OP_MODIFY || op->type == FS_OP_TRUNCATE;
+    return op->type == FS_OP_MODIFY || op->type == FS_OP_COMMIT;
 }
 
 static int64_t interval_ns(const struct fs_pace *p)
@@ -41,8 +41,8 @@ static int64_t due_ns(const struct fs_pace *p, const struct fs_op *op)
 {
     const int64_t own_ns =
         p->unwatched ? p->looked_ns + look_after_ns(p) : p->batch_ns;
-    return op->type == FS_OP_TRUNCATE && own_ns > free_ns(p) ? own_ns
-                                                             : free_ns(p);
+    return op->type == FS_OP_COMMIT && own_ns > free_ns(p) ? own_ns
+                                                           : free_ns(p);
 }
 
 static bool may_go(const struct fs *fs, const struct fs_op *op)
@@ -157,7 +157,7 @@ static bool join(struct fs *fs, struct fs_op *earlier, struct fs_op *op)
         return false;
     }
     if (op->type == FS_OP_MODIFY) {
-        earlier->type = FS_OP_MODIFY; /* which tells more than TRUNCATE */
+        earlier->type = FS_OP_MODIFY; /* which tells more than COMMIT */
     }
     if (op->revision > earlier->revision) {
         earlier->revision = op->revision;
@@ -206,7 +206,7 @@ bool fs_pace_take(struct fs *fs, struct fs_op *op)
         return false;
     }
     r->pace.told++;
-    if (op->type == FS_OP_TRUNCATE) {
+    if (op->type == FS_OP_COMMIT) {
         add_to_batch(fs);
     } else {
         end_batch(fs);
@@ -235,7 +235,7 @@ static void forget_unheard(struct fs *fs)
     const struct fs_replay *r = fs->replay;
     list_each_safe (at, &r->resting) {
         struct fs_op *op = container_of(at, struct fs_op, rests);
-        if (op->type == FS_OP_TRUNCATE && op->rested <= r->pace.looked_at) {
+        if (op->type == FS_OP_COMMIT && op->rested <= r->pace.looked_at) {
             fs_op_finish(fs, op);
         }
     }

@@ -264,8 +264,7 @@ static bool can_run(const struct fs *fs, const struct fs_op *op)
 static bool opens_for_writing(const struct fs_op *op)
 {
     return op->node != NULL &&
-           (op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY ||
-            op->type == FS_OP_TRUNCATE);
+           (op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY);
 }
 
 /* Linux refuses whichever comes second of an exec and an open for writing. An
@@ -306,7 +305,7 @@ bool fs_replay_delays_exec(struct fs_call *c, fs_step *next)
 /* Whether the kernel still holds what the operation is about. */
 static bool is_wanted(const struct fs_op *op)
 {
-    return op->type != FS_OP_STAT && op->type != FS_OP_TRUNCATE
+    return op->type != FS_OP_STAT && op->type != FS_OP_COMMIT
                ? true
                : op->node->lookups > 0 && op->node->life != FS_GONE &&
                      (!op->unlinks || op->node->empty);
@@ -351,7 +350,6 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
 {
     op->order = (struct fs_order){
         .type = op->type,
-        .size = op->node != NULL ? op->node->size : 0,
         .special = op->node != NULL ? op->node->special : 0,
         .refresh = fs->options.consistency == FS_SERIALIZABLE,
         .raises = op->raises,

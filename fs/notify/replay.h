@@ -39,10 +39,10 @@ enum fs_op_type {
     FS_OP_RENAME,
     FS_OP_EXCHANGE,
     FS_OP_ATTRIB,
-    FS_OP_TRUNCATE, /* to the same size: a MODIFY and nothing else */
-    FS_OP_STAT,     /* so that the kernel learns the committed size */
-    FS_OP_POLL,     /* so that it learns not to send polls here */
-    FS_OP_PRUNE     /* so that it drops a name in an alias */
+    FS_OP_COMMIT, /* of this mount: a MODIFY and nothing else */
+    FS_OP_STAT,   /* so that the kernel learns the committed size */
+    FS_OP_POLL,   /* so that it learns not to send polls here */
+    FS_OP_PRUNE   /* so that it drops a name in an alias */
 };
 
 /* A name in a directory, and its turn in that directory's queue. */
@@ -65,8 +65,7 @@ struct fs_order_name {
 struct fs_order {
     enum fs_op_type type;
     struct fs_order_name at, other; /* other: of renames, the new name */
-    uint64_t size;
-    uint32_t special; /* what is made: fs_node.special */
+    uint32_t special;               /* what is made: fs_node.special */
     uint32_t raises;  /* of CREATE and ATTRIB: enum fs_raises; 0: the usual */
     bool refresh;     /* the kernel may have attributes that it trusts */
     bool evicts;      /* then looks the name up, to be told that it is gone */

@@ -971,7 +971,7 @@ void fs_feed_end(struct fs *fs)
 void fs_feed_published(struct fs *fs, struct fs_node *n,
                        enum fs_publish_cause cause)
 {
-    const enum fs_op_type type = cause != FS_PUBLISH_LATE ? FS_OP_TRUNCATE
+    const enum fs_op_type type = cause != FS_PUBLISH_LATE ? FS_OP_COMMIT
                                  : fs->options.events == FS_EVENTS_RENAME
                                      ? FS_OP_REPLACE
                                      : FS_OP_MODIFY;

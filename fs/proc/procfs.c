@@ -3,7 +3,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -263,12 +262,4 @@ dev_t fs_device_at(int directory, const char *path)
                  STATX_TYPE, &found) == 0
                ? makedev(found.stx_dev_major, found.stx_dev_minor)
                : 0;
-}
-
-void fs_truncate_at(int directory, const char *name, uint64_t size)
-{
-    char path[64 + NAME_MAX];
-    (void)snprintf(path, sizeof path, "/proc/thread-self/fd/%d/%s", directory,
-                   name);
-    (void)!truncate(path, (off_t)size);
 }

@@ -77,7 +77,5 @@ bool fs_proc_shows_all(void);
 /* Without a request to the filesystem; 0: unknown. */
 dev_t fs_device_of(const char *path);
 dev_t fs_device_at(int directory, const char *path); /* "": the directory */
-/* truncate(2) of a name in a directory, without opening the file. */
-void fs_truncate_at(int directory, const char *name, uint64_t size);
 
 #endif

@@ -370,12 +370,10 @@ static void attr_set(struct fuse_asker *a, int error, struct bytes body)
 static void attr_locked(struct task *t)
 {
     const struct hand *h = hand_of(t);
-    const bool truncates = h->order->type == FS_OP_TRUNCATE;
-    const struct fuse_setattr_in in = {
-        .valid = truncates ? FATTR_SIZE
-                           : FATTR_ATIME | FATTR_MTIME | FATTR_ATIME_NOW |
-                                 FATTR_MTIME_NOW,
-        .size = h->order->size};
+    const uint32_t atime =
+        h->order->type == FS_OP_COMMIT ? 0 : FATTR_ATIME | FATTR_ATIME_NOW;
+    const struct fuse_setattr_in in = {.valid = atime | FATTR_MTIME |
+                                                FATTR_MTIME_NOW};
     task_ask(t, FUSE_SETATTR, h->at.node, BYTES_OF(in), BYTES_NONE, attr_set);
 }
 
@@ -465,7 +463,7 @@ static void carry_out(struct hand *h)
         walk(h, &h->other, &h->order->other, rename_walked);
         break;
     case FS_OP_ATTRIB:
-    case FS_OP_TRUNCATE:
+    case FS_OP_COMMIT:
     case FS_OP_POLL: /* of real mounts alone */
     case FS_OP_STAT:
     case FS_OP_PRUNE:

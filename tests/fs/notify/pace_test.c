@@ -71,9 +71,9 @@ static const char *text_of(const struct list *all)
         const struct fs_op *op = op_at(all, at);
         size += (size_t)snprintf(
             text + size, sizeof text - size, "%s%c%.*s", size > 0 ? " " : "",
-            op->type == FS_OP_MODIFY     ? 'M'
-            : op->type == FS_OP_TRUNCATE ? 'T'
-                                         : 'U',
+            op->type == FS_OP_MODIFY   ? 'M'
+            : op->type == FS_OP_COMMIT ? 'C'
+                                       : 'U',
             (int)op->place.name.size - 1, (const char *)op->place.name.data);
     }
     return text;
@@ -93,9 +93,9 @@ static void exhaust(void)
 {
     for (int i = 0; i < 2 * FS_PACE_BURST && list_is_empty(&replay()->resting);
          i++) {
-        fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/a"));
+        fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/a"));
     }
-    EXPECT_TEXT(text_of(&replay()->resting), "Ta");
+    EXPECT_TEXT(text_of(&replay()->resting), "Ca");
 }
 
 /* Telling every change of a busy cluster costs more than making it: three
@@ -109,10 +109,10 @@ TEST(pace, a_backlog_of_one_file_is_told_once)
     EXPECT(told >= FS_PACE_BURST && told <= FS_PACE_BURST + 1);
     for (int i = 0; i < 1000; i++) {
         fs_replay_add(r.fs, op_on(FS_OP_MODIFY, "/b"));
-        fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/b"));
-        fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/c"));
+        fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/b"));
+        fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/c"));
     }
-    EXPECT_TEXT(text_of(&replay()->resting), "Ta Mb Tc");
+    EXPECT_TEXT(text_of(&replay()->resting), "Ca Mb Cc");
     EXPECT_INT(length_of(queue()), told);
     EXPECT_INT(replay()->queued, told + 3);
     rig_pass(&r, 1);
@@ -127,7 +127,7 @@ static size_t replays_of_rewrites(int count)
     const size_t before = length_of(queue());
     for (int i = 0; i < count; i++) {
         rig_pass(&r, 1);
-        fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/a"));
+        fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/a"));
     }
     return length_of(queue()) - before;
 }
@@ -151,7 +151,7 @@ TEST(pace, a_remote_change_ends_a_batch)
     static const struct {
         enum fs_op_type type;
         const char *queue;
-    } rows[] = {{FS_OP_MODIFY, "Ta Mb"}, {FS_OP_UNLINK, "Ta Ub"}};
+    } rows[] = {{FS_OP_MODIFY, "Ca Mb"}, {FS_OP_UNLINK, "Ca Ub"}};
     for (size_t i = 0; i < count_of(rows); i++) {
         begin();
         for (int n = 0; replays_of_rewrites(1) == 1; n++) {
@@ -172,14 +172,14 @@ TEST(pace, nothing_about_a_name_overtakes_its_modification)
 {
     begin();
     exhaust();
-    fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/b"));
+    fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/b"));
     fs_replay_add(r.fs, op_on(FS_OP_MODIFY, "/c"));
     while (!list_is_empty(queue())) {
         fs_op_finish(r.fs, op_at(queue(), queue()->next));
     }
     fs_replay_add(r.fs, op_on(FS_OP_UNLINK, "/c"));
     EXPECT_TEXT(text_of(queue()), "Mc Uc");
-    EXPECT_TEXT(text_of(&replay()->resting), "Ta Tb");
+    EXPECT_TEXT(text_of(&replay()->resting), "Ca Cb");
     end();
 }
 
@@ -191,7 +191,7 @@ TEST(pace, the_rate_follows_what_a_look_saw)
     fs_pace_saw(r.fs, false);
     exhaust();
     rig_pass(&r, 1);
-    EXPECT_TEXT(text_of(&replay()->resting), "Ta");
+    EXPECT_TEXT(text_of(&replay()->resting), "Ca");
     fs_pace_saw(r.fs, true);
     rig_pass(&r, 1);
     EXPECT_TEXT(text_of(&replay()->resting), "");
@@ -205,25 +205,25 @@ TEST(pace, what_nobody_hears_is_left_out)
 {
     begin();
     fs_pace_saw(r.fs, false);
-    fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/a")); /* which looks */
-    EXPECT_TEXT(text_of(queue()), "Ta");
+    fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/a")); /* which looks */
+    EXPECT_TEXT(text_of(queue()), "Ca");
     EXPECT(op_at(queue(), queue()->next)->looks);
-    fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/b"));
+    fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/b"));
     fs_pace_saw(r.fs, false);
-    EXPECT_TEXT(text_of(&replay()->resting), "Tb");
+    EXPECT_TEXT(text_of(&replay()->resting), "Cb");
     rig_pass(&r, 1000);
-    EXPECT_TEXT(text_of(queue()), "Ta Tb");
+    EXPECT_TEXT(text_of(queue()), "Ca Cb");
     EXPECT(op_at(queue(), queue()->prev)->looks);
-    fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/a"));
+    fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/a"));
     fs_replay_add(r.fs, op_on(FS_OP_MODIFY, "/c"));
-    fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/b"));
-    EXPECT_TEXT(text_of(&replay()->resting), "Ta Mc Tb");
+    fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/b"));
+    EXPECT_TEXT(text_of(&replay()->resting), "Ca Mc Cb");
     rig_pass(&r, 1000);
-    fs_replay_add(r.fs, op_on(FS_OP_TRUNCATE, "/a"));
-    EXPECT_TEXT(text_of(queue()), "Ta Tb Ta Mc");
-    EXPECT_TEXT(text_of(&replay()->resting), "Tb Ta");
+    fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/a"));
+    EXPECT_TEXT(text_of(queue()), "Ca Cb Ca Mc");
+    EXPECT_TEXT(text_of(&replay()->resting), "Cb Ca");
     fs_pace_saw(r.fs, false);
-    EXPECT_TEXT(text_of(&replay()->resting), "Ta");
+    EXPECT_TEXT(text_of(&replay()->resting), "Ca");
     fs_pace_saw(r.fs, true);
     rig_pass(&r, 1);
     EXPECT_TEXT(text_of(&replay()->resting), "");

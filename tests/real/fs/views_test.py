@@ -4,11 +4,13 @@ behave on a mount as they do on a local disk."""
 
 import os
 import subprocess
+import sys
 import time
 
 import harness  # noqa: F401
 import calls
 import cluster
+import inotify
 import rig
 import scripts
 import tap
@@ -158,6 +160,27 @@ def a_file_is_made_whatever_it_is_opened_for(tree):
     os.utime(a + "/f", (5, 5))
     calls.put(a + "/f", b"")
     tap.wait_until(lambda: os.stat(b + "/f").st_mtime != 5, 10, "a new mtime after O_TRUNC, as on a local disk")
+
+
+@test()
+def stat_shows_no_size_of_another_process_that_rewrites_the_file(tree):
+    """While a truncation extends the kernel's size, Linux 7.3 reports that size. So no replay may truncate."""
+    a, _ = tree.fresh("sizes")
+    calls.put(a + "/f", b"old value")
+    watcher = inotify.Watcher()
+    watcher.add(a)
+    fd = os.open(a + "/f", os.O_RDONLY)
+    os.pread(fd, 1, 0)
+    writer = subprocess.Popen([sys.executable, "-c", "for _ in range(600):\n with open('f', 'w') as f: f.write('new')"], cwd=a)
+    by_name, by_descriptor = set(), set()
+    while writer.poll() is None:
+        by_name.add(os.stat(a + "/f").st_size)
+        by_descriptor.add(os.fstat(fd).st_size)
+    os.close(fd)
+    watcher.close()
+    expect_equal(writer.returncode, 0, "the writer's status")
+    expect_equal(by_name - {9, 3}, set(), "sizes of no committed value")
+    expect_equal(by_descriptor, {9}, "the size of the value that is being read")
 
 
 if __name__ == "__main__":
