@@ -133,6 +133,7 @@ void fs_node_set_empty(struct fs *fs, struct fs_node *n, bool empty,
 
 static void unname(struct fs *fs, struct fs_node *n)
 {
+    n->alias = 0;
     unindex_empty(fs, n);
     if (n->cache.pin != NULL) {
         fs->hooks->pin_unnamed(n);
@@ -609,10 +610,16 @@ struct fs_node *fs_node_ghost(struct fs *fs, bool directory)
     return n;
 }
 
-struct fs_node *fs_node_alias(struct fs *fs, struct fs_node *directory)
+struct fs_node *fs_node_alias(struct fs *fs, struct fs_node *directory,
+                              uint64_t in)
 {
-    struct fs_node *n = fs_node_ghost(fs, true);
-    fs_node_joins(fs, n, directory);
+    struct fs_node *n = fs_node_numbered(fs, directory->alias);
+    if (n == NULL || n->joined != directory || directory->alias_in != in) {
+        n = fs_node_ghost(fs, true);
+        fs_node_joins(fs, n, directory);
+        directory->alias = n->id;
+        directory->alias_in = in;
+    }
     return n;
 }
 

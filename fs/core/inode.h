@@ -67,6 +67,7 @@ struct fs_node {
     struct buf name;               /* 'd' or 'f', and the key */
     uint64_t lookups;              /* what the kernel will forget */
     uint32_t holds;                /* ours: calls, handles */
+    uint64_t alias, alias_in;      /* its last alias, and where that was */
 
     /* read-only elsewhere */
     enum fs_life life;
@@ -198,8 +199,10 @@ struct fs_node *fs_node_of_directory(struct fs *fs, struct bytes beginning,
 struct fs_node *fs_node_create(struct fs *fs, struct bytes key);
 /* Something that is not there any more: for replays. */
 struct fs_node *fs_node_ghost(struct fs *fs, bool directory);
-/* A second number for the directory, so that the kernel need not move it. */
-struct fs_node *fs_node_alias(struct fs *fs, struct fs_node *directory);
+/* A second number for the directory, so that the kernel need not move it. `in`
+ * is the kernel's number of the parent. The same name gets the same alias. */
+struct fs_node *fs_node_alias(struct fs *fs, struct fs_node *directory,
+                              uint64_t in);
 /* The beginning of the directory in which the file or directory is shown. */
 struct bytes fs_node_parent_key(const struct fs *fs, const struct fs_node *n);
 /* The directory of this name in another, by applied state; NULL: none. */

@@ -25,7 +25,8 @@ static void made(struct fs_call *c)
     const struct bytes below = buf_bytes(&c->target.below);
     fs_replay_overtake(fs, &c->target, fs_call_revision(c));
     struct fs_node *n = fs_node_of_directory(fs, below, &r->items[0]);
-    fs_reply_entry(c, c->target.alias != 0 ? fs_node_alias(fs, n) : n);
+    const uint64_t in = c->target.alias;
+    fs_reply_entry(c, in != 0 ? fs_node_alias(fs, n, in) : n);
 }
 
 void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)

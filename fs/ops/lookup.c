@@ -198,7 +198,6 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     const struct fs_node *had = fs_target_file(fs, &c->target);
     c->op.lookup.had = had != NULL ? had->id : 0;
     c->op.lookup.began_ns = fs->now_ns;
-    c->op.lookup.previous = last.node;
     if (recent && last.moved != c->target.parent->id) {
         c->op.lookup.moved = last.moved; /* it did not get in there */
         c->op.lookup.moved_ns = last.at_ns;

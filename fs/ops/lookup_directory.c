@@ -9,6 +9,10 @@
  *             read it, and that reply waits for the replays.
  *   an alias  a second inode, which needs no move. It gets no events, so it is
  *             for calls that keep nothing, or follow no link.
+ *
+ * A call that gives a name looks it up under the locks that a move needs, and
+ * cannot count on a second walk. It gets an alias until the kernel has moved
+ * the directory.
  */
 
 #include "fs/ops/lookup_directory.h"
@@ -108,21 +112,24 @@ static void look_again(struct fs_call *c, struct fs_node *n)
     fs_node_drop(c->fs, fs_node_hold(n)); /* nobody else may want it */
 }
 
-/* `does`: FS_DOES_... of the caller. `due`: the move's replay is queued. */
-static void reply(struct fs_call *c, struct fs_node *n, int does, bool due)
+static struct fs_node *alias_of(const struct fs_call *c, struct fs_node *n)
+{
+    const struct fs_target *t = &c->target;
+    return fs_node_alias(c->fs, n, t->alias != 0 ? t->alias : t->parent->id);
+}
+
+/* `does`: FS_DOES_... of the caller. */
+static void reply(struct fs_call *c, struct fs_node *n, int does)
 {
     struct fs *fs = c->fs;
     const uint32_t thread = c->who.thread;
     uint64_t moved = c->op.lookup.moved;
     int64_t moved_ns = c->op.lookup.moved_ns;
     const bool detoured = c->op.lookup.detoured;
-    /* A rename may hold the mutex itself, so only the replay can move it. */
-    const bool renames = (does & FS_DOES_RENAME) != 0;
-    if (moved != 0 && !renames) {
+    if (moved != 0) {
         fs_replay_yield(fs, YIELD_NS);
     }
-    const bool contended =
-        moved != 0 && (fs_replay_holds_locks(fs) || (renames && due));
+    const bool contended = moved != 0 && fs_replay_holds_locks(fs);
     if (contended && moved == n->id && (does & FS_DOES_HOLD) != 0 &&
         !detoured && fs->options.consistency == FS_LINEARIZABLE) {
         reply_detour(c);
@@ -135,7 +142,7 @@ static void reply(struct fs_call *c, struct fs_node *n, int does, bool due)
     if (moved == n->id) {
         moved = 0;
         /* An error is better than a watch that gets no events. */
-        n = contended && (does & FS_DOES_WATCH) == 0 ? fs_node_alias(fs, n) : n;
+        n = contended && (does & FS_DOES_WATCH) == 0 ? alias_of(c, n) : n;
     } else if (n->moved_ns != 0) {
         moved = n->id;
         moved_ns = fs->now_ns;
@@ -164,7 +171,8 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
     const bool private = !fs->kernel_checks && !fs_may(fs, n, &c->who, X_OK) &&
                          !fs_may(fs, n, &c->who, R_OK);
     const bool due =
-        n->moved_ns != 0 && fs_replay_will_move(c->target.parent, n);
+        n->moved_ns != 0 &&
+        (!fs_replays(fs) || fs_replay_will_move(c->target.parent, n));
     const bool matters =
         private || due || c->target.alias != 0 || c->op.lookup.moved != 0;
     int does = matters && fs->system.doing != NULL && c->who.thread != 0
@@ -175,18 +183,13 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
         return;
     }
     does = does == FS_OPENS_UNSEEN ? 0 : does;
-    struct fs_node *previous = fs_node_numbered(fs, c->op.lookup.previous);
     if (private && (does & FS_DOES_WATCH) != 0) {
         fs_lookup_deny(c);
-    } else if ((does & FS_DOES_RENAME) != 0 && (due || c->target.alias != 0) &&
-               previous != NULL && previous->joined == n) {
-        fs_reply_entry(c, previous); /* both names of a rename get one inode */
     } else if (c->target.alias != 0 ? (does & FS_DOES_WATCH) == 0
-                                    : due && (does & FS_DOES_MAKE) != 0) {
-        /* The kernel would have to move it into the alias; or the call holds a
-         * lock that the replay needs, and is not repeated. */
-        fs_reply_entry(c, fs_node_alias(fs, n));
+                                    : due && (does & FS_DOES_NAME) != 0) {
+        /* The kernel would have to move it into an alias, or under a lock. */
+        fs_reply_entry(c, alias_of(c, n));
     } else {
-        reply(c, n, does, due);
+        reply(c, n, does);
     }
 }

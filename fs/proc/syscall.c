@@ -147,19 +147,14 @@ int fs_syscall_opens(const char *text)
                : FS_OPENS_UNSEEN;
 }
 
-static const long making[] = {
+static const long giving_names[] = {
 #ifdef SYS_mkdir
-    SYS_mkdir,   SYS_mknod,   SYS_symlink,   SYS_link,
-#endif
-    SYS_mkdirat, SYS_mknodat, SYS_symlinkat, SYS_linkat, SYS_bind};
-
-static const long renaming[] = {
-#ifdef SYS_rename
-    SYS_rename,
+    SYS_mkdir,    SYS_mknod,   SYS_symlink,   SYS_link,   SYS_rename,
 #endif
 #ifdef SYS_renameat
     SYS_renameat,
 #endif
+    SYS_mkdirat,  SYS_mknodat, SYS_symlinkat, SYS_linkat, SYS_bind,
     SYS_renameat2};
 
 static int holds_unless(unsigned long flags, unsigned long no_follow)
@@ -187,8 +182,8 @@ int fs_syscall_does(const char *text)
     case SYS_chdir:
         return FS_DOES_HOLD;
     default:
-        return is_in(c.number, making, count_of(making))       ? FS_DOES_MAKE
-               : is_in(c.number, renaming, count_of(renaming)) ? FS_DOES_RENAME
-                                                               : 0;
+        return is_in(c.number, giving_names, count_of(giving_names))
+                   ? FS_DOES_NAME
+                   : 0;
     }
 }

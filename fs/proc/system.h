@@ -28,10 +28,9 @@ struct fs_descriptor {
 #define FS_FILE_COST    4 /* system calls to read a file of /proc */
 
 enum {
-    FS_DOES_MAKE = 1, /* mkdir, mknod, symlink, link or bind */
-    FS_DOES_RENAME = 2,
-    FS_DOES_WATCH = 4, /* inotify or fanotify */
-    FS_DOES_HOLD = 8   /* opens, enters or watches it, and follows links */
+    FS_DOES_NAME = 1,  /* mkdir, mknod, symlink, link, bind or rename */
+    FS_DOES_WATCH = 2, /* inotify or fanotify */
+    FS_DOES_HOLD = 4   /* opens, enters or watches it, and follows links */
 };
 
 /* What the kernel's numbers stand for outside of it; replaced by tests. */

@@ -329,7 +329,7 @@ TEST(lookup, directories_in_an_alias_get_aliases)
     (void)fake_put(&r.kv, "/d/sub/f", "1");
     const uint64_t sub = rig_walk(&r, "d/sub");
     struct fs_node *alias =
-        fs_node_alias(r.fs, fs_node_of(r.fs, rig_walk(&r, "d")));
+        fs_node_alias(r.fs, fs_node_of(r.fs, rig_walk(&r, "d")), FUSE_ROOT_ID);
     alias->lookups++;
     EXPECT_INT(rig_lookup(&r, alias->id, "sub", &e), 0);
     EXPECT(e.nodeid != sub);
@@ -371,6 +371,40 @@ TEST(lookup, a_watcher_waits_for_a_move_by_way_of_a_link)
     const struct rig_reply *reply = rig_reply(&r);
     EXPECT(reply->there && reply->size == 1 && reply->body[0] == 'e');
     EXPECT_INT(rig_walk(&r, "e"), d);
+    fs_replay_end(r.fs);
+    rig_end(&r);
+}
+
+static int gives_name(uint32_t thread)
+{
+    (void)thread;
+    return FS_DOES_NAME;
+}
+
+/* A rename has one retry for both of its names, and holds the locks that a move
+ * needs. If one name had two inodes, the kernel would rename it onto itself. */
+TEST(lookup, a_rename_gets_one_alias_for_each_moved_directory)
+{
+    static struct rig r;
+    static struct fs_crew crew = {.perform = stay_busy};
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/d/", "");
+    (void)fake_put(&r.kv, "/d/sub/", "");
+    const uint64_t d = rig_walk(&r, "d");
+    const uint64_t sub = rig_walk(&r, "d/sub");
+    r.fs->system.doing = gives_name;
+    fs_replay_begin(r.fs, &crew);
+    move_d(&r.kv);
+    rig_run(&r);
+    const uint64_t d_alias = rig_walk(&r, "e");
+    const uint64_t sub_alias = rig_walk(&r, "e/sub");
+    EXPECT(d_alias != d && sub_alias != sub);
+    EXPECT_INT(rig_walk(&r, "e"), d_alias);
+    EXPECT_INT(rig_walk(&r, "e/sub"), sub_alias);
+    (void)fake_move(&r.kv, "/e/", "/f/", true, false);
+    rig_run(&r);
+    const uint64_t next = rig_walk(&r, "f");
+    EXPECT(next != d && next != d_alias);
     fs_replay_end(r.fs);
     rig_end(&r);
 }

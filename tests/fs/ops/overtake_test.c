@@ -320,7 +320,7 @@ TEST(overtake, calls_in_an_alias_are_replayed)
     begin("");
     (void)fake_put(&r.kv, "/d/f", "1");
     struct fs_node *d = fs_node_of(r.fs, rig_walk(&r, "d"));
-    struct fs_node *alias = fs_node_hold(fs_node_alias(r.fs, d));
+    struct fs_node *alias = fs_node_hold(fs_node_alias(r.fs, d, FUSE_ROOT_ID));
     (void)rest();
     EXPECT_INT(rig_mkdir(&r, alias->id, "sub", &node), 0);
     EXPECT_TEXT(heard, "Dsub");

@@ -340,6 +340,21 @@ def a_directory_that_another_node_has_moved_is_at_its_new_name(base):
 
 
 @test(limit=60)
+def a_mount_without_events_renames_a_directory_that_another_node_has_moved(base):
+    """The kernel cannot give a directory another parent while a rename between directories looks it up."""
+    with cluster.Cluster(base, options={n: o + ",events=off" for n, o in cluster.PATIENT.items()}) as c:
+        leader, others = c.followers()
+        here, there = leader.root, others[0].root
+        for name in "a", "b", "c", "a/x":
+            os.mkdir(f"{there}/{name}")
+        calls.put(there + "/a/x/f", b"1")
+        os.rename(here + "/a/x", here + "/b/x")
+        os.rename(there + "/b/x", there + "/c/x")
+        expect_equal([os.listdir(f"{there}/{name}") for name in ("a", "b", "c", "c/x")], [[], [], ["x"], ["f"]])
+        c.stop()
+
+
+@test(limit=60)
 def a_slow_follower_does_not_slow_the_others(base):
     """It is stopped, as by a disk that hangs; in the soak for three seconds."""
     with cluster.Cluster(base, options=cluster.patient()) as c:
