@@ -1,7 +1,7 @@
 /* The inode table: what the kernel's node numbers stand for.
  *
  * The store tells a mount of each revision before any answer shows it
- * (fs/notify/watch.c), so what the table says of a file or directory that it
+ * (fs/notify/revision.c), so what the table says of a file or directory that it
  * knows is what there is: no answer is ever ahead of it.
  *
  * A file is known by the identity of its key's life (kv_item.ino) and follows

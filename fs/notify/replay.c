@@ -13,191 +13,15 @@
 #include <stdlib.h>
 
 #include "fs/core/attr.h"
-#include "fs/core/serialize.h"
 #include "fs/core/target.h"
 #include "fs/notify/invalidation.h"
+#include "fs/notify/op.h"
 #include "fs/notify/pace.h"
 #include "lib/base/must.h"
 
-/* --- operations --- */
-
-/* Attempts at a rename: see retries(). */
-#define RENAME_ATTEMPTS 20
 /* How long a replay waits for programs to exit, and how often it checks. */
 #define EXEC_WAIT_NS  1000000000LL
 #define EXEC_RETRY_NS 50000000LL
-
-static bool is_seen(const struct fs *fs, const struct fs_node *n)
-{
-    return n != NULL && (n->seen || n == fs->root);
-}
-
-static void place_in(struct fs_op *op, struct fs_place *p, struct fs_node *in,
-                     struct bytes name)
-{
-    buf_append(&p->name, name);
-    buf_append_byte(&p->name, 0);
-    p->in = fs_node_hold(in);
-    p->op = op;
-}
-
-/* False when nobody here has looked at the key's directory, unless `always`. */
-static bool place_set(struct fs *fs, struct fs_op *op, struct fs_place *p,
-                      struct bytes key, bool value, bool always)
-{
-    struct buf directory = {.size = 0};
-    struct bytes text = bytes_of(FS_VALUE_NAME);
-    struct fs_name name;
-    struct kv_item item;
-    size_t size = 0;
-    if (value) {
-        buf_append(&directory, key);
-        buf_append_byte(&directory, '/');
-    } else if (fs_path_split(buf_bytes(&fs->prefix), key,
-                             !fs_key_is_marker(key), &size, &name)) {
-        buf_append(&directory, (struct bytes){key.data, size});
-        text = (struct bytes){(const uint8_t *)name.text, name.size};
-    } else {
-        return false;
-    }
-    struct fs_node *in = fs_node_find(fs, true, buf_bytes(&directory));
-    if (always && !is_seen(fs, in) &&
-        kv_peek(fs->kv, buf_bytes(&directory), &item)) {
-        in = fs_node_of_directory(fs, buf_bytes(&directory), &item);
-        in->seen = true;
-    }
-    buf_fini(&directory);
-    if (is_seen(fs, in)) {
-        place_in(op, p, in, text);
-    }
-    return p->in != NULL;
-}
-
-static void place_away(struct fs *fs, struct fs_op *op, struct fs_place *p)
-{
-    struct fs_replay *r = fs->replay;
-    if (r->away == NULL) {
-        r->away = fs_node_hold(fs_node_ghost(fs, true));
-    }
-    place_in(op, p, r->away, bytes_of(p == &op->place ? "from" : "to"));
-}
-
-static void set_node(struct fs *fs, struct fs_node **field, struct fs_node *n)
-{
-    struct fs_node *old = *field;
-    *field = n == NULL ? NULL : fs_node_hold(n);
-    fs_node_drop(fs, old);
-}
-
-static void place_fini(struct fs *fs, struct fs_place *p)
-{
-    must(list_is_empty(&p->turn));
-    fs_node_drop(fs, p->in);
-    buf_fini(&p->name);
-    *p = (struct fs_place){.in = NULL};
-    list_init(&p->turn);
-}
-
-static struct fs_op *op_alloc(void)
-{
-    struct fs_op *op = xcalloc(1, sizeof *op);
-    list_init(&op->rests);
-    list_init(&op->place.turn);
-    list_init(&op->other.turn);
-    return op;
-}
-
-struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
-                        bool value, struct fs_node *node)
-{
-    if (!fs_replays(fs)) {
-        return NULL;
-    }
-    struct fs_op *op = op_alloc();
-    op->type = type;
-    set_node(fs, &op->node, node);
-    if (place_set(fs, op, &op->place, key, value, false)) {
-        return op;
-    }
-    /* A watch keeps its inode in the kernel, but not the directory above. */
-    if (is_seen(fs, node) && node != fs->root && type != FS_OP_CREATE) {
-        place_away(fs, op, &op->place);
-        return op;
-    }
-    fs_op_free(fs, op);
-    return NULL;
-}
-
-struct fs_op *fs_op_on(struct fs *fs, enum fs_op_type type, struct fs_node *n)
-{
-    struct buf below = {.size = 0};
-    if (!fs_replays(fs) || n->life == FS_GONE) {
-        return NULL;
-    }
-    buf_append(&below, fs_node_key(n));
-    buf_append_byte(&below, '/');
-    const bool value = fs_node_find(fs, true, buf_bytes(&below)) != NULL;
-    buf_fini(&below);
-    return fs_op_new(fs, type, fs_node_key(n), value, n);
-}
-
-struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
-                             struct bytes from, struct bytes to, bool value,
-                             struct fs_node *node, struct fs_node *replaced)
-{
-    if (!fs_replays(fs)) {
-        return NULL;
-    }
-    const bool exchange = type == FS_OP_EXCHANGE;
-    struct fs_op *op = op_alloc();
-    op->type = type;
-    set_node(fs, &op->node, node);
-    set_node(fs, &op->other_node, replaced);
-    /* What the kernel holds goes to its true place, for getcwd() and "..". */
-    const bool source = place_set(fs, op, &op->place, from, false,
-                                  exchange && is_seen(fs, replaced));
-    const bool target =
-        place_set(fs, op, &op->other, to, value, is_seen(fs, node));
-    if (!source && !target && !is_seen(fs, node) && !is_seen(fs, replaced)) {
-        fs_op_free(fs, op);
-        return NULL;
-    }
-    if (!source) {
-        place_away(fs, op, &op->place);
-    }
-    if (!target) {
-        place_away(fs, op, &op->other);
-    }
-    if (node == NULL || (!target && !is_seen(fs, node))) {
-        set_node(fs, &op->node, fs_node_ghost(fs, fs_key_is_marker(from)));
-    }
-    if (exchange && (replaced == NULL || (!source && !is_seen(fs, replaced)))) {
-        set_node(fs, &op->other_node, fs_node_ghost(fs, fs_key_is_marker(to)));
-    }
-    return op;
-}
-
-void fs_op_free(struct fs *fs, struct fs_op *op)
-{
-    if (op == NULL) {
-        return;
-    }
-    must(!op->running);
-    must(list_is_empty(&op->rests));
-    place_fini(fs, &op->place);
-    place_fini(fs, &op->other);
-    fs_node_drop(fs, op->node);
-    fs_node_drop(fs, op->other_node);
-    buf_fini(&op->path);
-    buf_fini(&op->other_path);
-    free(op);
-}
-
-bool fs_place_is(const struct fs_place *p, const struct fs_node *in,
-                 const char *name)
-{
-    return p->in == in && strcmp((const char *)p->name.data, name) == 0;
-}
 
 /* --- turns --- */
 
@@ -209,7 +33,7 @@ static void enter(struct fs *fs, struct fs_place *p)
     }
 }
 
-static void leave(struct fs_place *p)
+void fs_place_leave(struct fs_place *p)
 {
     list_remove(&p->turn);
     if (p->in != NULL && list_is_empty(&p->in->ops)) {
@@ -229,8 +53,8 @@ void fs_op_finish(struct fs *fs, struct fs_op *op)
 {
     struct fs_replay *r = fs->replay;
     fs_pace_forget(op);
-    leave(&op->place);
-    leave(&op->other);
+    fs_place_leave(&op->place);
+    fs_place_leave(&op->other);
     must(r->queued > 0);
     r->queued--;
     if (op->type == FS_OP_STAT) {
@@ -260,13 +84,6 @@ static bool can_run(const struct fs *fs, const struct fs_op *op)
             fs->renames_parked == 0);
 }
 
-/* Whether its helper takes write access to the file. */
-static bool opens_for_writing(const struct fs_op *op)
-{
-    return op->node != NULL &&
-           (op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY);
-}
-
 /* Linux refuses whichever comes second of an exec and an open for writing. An
  * exec must not fail, so the helper waits for it. The helper also waits a
  * while for the program to exit, since it can only raise ATTRIB until then. */
@@ -274,7 +91,7 @@ static bool waits_for_exec(struct fs *fs, struct fs_op *op)
 {
     const bool patient =
         op->deferred_ns == 0 || fs->now_ns - op->deferred_ns < EXEC_WAIT_NS;
-    if (!opens_for_writing(op) ||
+    if (!fs_op_opens_for_writing(op) ||
         !fs->hooks->is_starting(op->node, patient ? EXEC_WAIT_NS : 0)) {
         return false;
     }
@@ -294,7 +111,7 @@ bool fs_replay_delays_exec(struct fs_call *c, fs_step *next)
     struct fs_replay *r = c->fs->replay;
     for (size_t i = 0; r != NULL && i < FS_HELPERS; i++) {
         const struct fs_op *op = r->helpers[i].op;
-        if (op != NULL && op->node == c->node && opens_for_writing(op)) {
+        if (op != NULL && op->node == c->node && fs_op_opens_for_writing(op)) {
             fs_call_wait(c, &r->execs, next);
             return true;
         }
@@ -330,12 +147,6 @@ static void name_place(const struct fs *fs, const struct fs_place *p,
         .name = (const char *)p->name.data};
 }
 
-/* Whether it is one of the two operations of fs_replay_lost(). */
-static bool is_notice(const struct fs_op *op)
-{
-    return strcmp((const char *)op->place.name.data, FS_LOST_NAME) == 0;
-}
-
 static void order_no_open(const struct fs *fs, struct fs_op *op)
 {
     struct stat attr = {.st_mode = 0};
@@ -355,7 +166,7 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
         .raises = op->raises,
         .evicts = fs->nodes_by_id.count > FS_REPLAY_INODES_MAX &&
                   op->type != FS_OP_UNLINK && op->type != FS_OP_RMDIR &&
-                  op->node != NULL && !is_seen(fs, op->node),
+                  op->node != NULL && !fs_node_is_seen(fs, op->node),
         .retry = op->failures > 0,
         .looks = op->looks,
     };
@@ -365,7 +176,7 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
     if (op->type == FS_OP_STAT && op->node->directory) {
         op->node->refresh_queued = false; /* the name may be dropped again */
     }
-    if (is_notice(op) && op->type == FS_OP_CREATE) {
+    if (fs_op_is_notice(op) && op->type == FS_OP_CREATE) {
         op->place.in->events_lost = false; /* later losses need a new notice */
     }
     name_place(fs, &op->place, &op->path, &op->order.at);
@@ -453,8 +264,7 @@ void fs_replay_yield(struct fs *fs, int64_t for_ns)
     }
 }
 
-/* Queues it even if the queues are full, and starts nothing. */
-static void add_notice(struct fs *fs, struct fs_op *op)
+void fs_replay_add_notice(struct fs *fs, struct fs_op *op)
 {
     op->place.in->events_lost |= op->type == FS_OP_CREATE;
     op->added = ++fs->replay->added;
@@ -465,16 +275,17 @@ static void add_notice(struct fs *fs, struct fs_op *op)
 void fs_replay_lost(struct fs *fs, struct fs_node *directory)
 {
     static const enum fs_op_type types[] = {FS_OP_CREATE, FS_OP_UNLINK};
-    if (!fs_replays(fs) || !is_seen(fs, directory) || directory->events_lost) {
+    if (!fs_replays(fs) || !fs_node_is_seen(fs, directory) ||
+        directory->events_lost) {
         return;
     }
     struct fs_node *notice = fs_node_ghost(fs, false);
     for (size_t i = 0; i < count_of(types); i++) {
-        struct fs_op *op = op_alloc();
+        struct fs_op *op = fs_op_alloc();
         op->type = types[i];
         op->node = fs_node_hold(notice);
-        place_in(op, &op->place, directory, bytes_of(FS_LOST_NAME));
-        add_notice(fs, op);
+        fs_place_in(op, &op->place, directory, bytes_of(FS_LOST_NAME));
+        fs_replay_add_notice(fs, op);
     }
 }
 
@@ -543,10 +354,10 @@ void fs_replay_prune(struct fs *fs, const struct fs_target *t)
 {
     struct fs_node *alias = fs_node_numbered(fs, t->alias);
     if (fs_replays(fs) && alias != NULL) {
-        struct fs_op *op = op_alloc();
+        struct fs_op *op = fs_op_alloc();
         op->type = FS_OP_PRUNE;
-        place_in(op, &op->place, alias,
-                 (struct bytes){t->name.data, t->name.size - 1});
+        fs_place_in(op, &op->place, alias,
+                    (struct bytes){t->name.data, t->name.size - 1});
         fs_replay_add(fs, op);
     }
 }
@@ -554,7 +365,7 @@ void fs_replay_prune(struct fs *fs, const struct fs_target *t)
 void fs_replay_first_poll(struct fs *fs)
 {
     if (fs->helpers != NULL && !fs->replay->has_polled) {
-        struct fs_op *op = op_alloc();
+        struct fs_op *op = fs_op_alloc();
         fs->replay->has_polled = true;
         op->type = FS_OP_POLL;
         op->place.in = fs_node_hold(fs->root);
@@ -564,197 +375,15 @@ void fs_replay_first_poll(struct fs *fs)
     }
 }
 
-/* --- what this mount's own calls have told already --- */
-
-/* Moves one end of a rename to the stand-in directory. It takes no turn there:
- * the operation could then wait for a younger one. */
-static void send_away(struct fs *fs, struct fs_op *op, struct fs_place *p)
-{
-    struct fs_place *rest = p == &op->place ? &op->other : &op->place;
-    if (rest->in == p->in && list_is_empty(&rest->turn)) {
-        list_insert_before(&p->turn, &rest->turn);
-    }
-    leave(p);
-    place_fini(fs, p);
-    place_away(fs, op, p);
-}
-
-/* Takes one name out of the operation, or both; false: that was all. */
-static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
-{
-    if (op->other.in == NULL || (first && second) ||
-        fs_node_is_away(first ? op->other.in : op->place.in)) {
-        return false;
-    }
-    send_away(fs, op, first ? &op->place : &op->other);
-    /* What has had the overtaken name lives elsewhere, or not at all. */
-    if (second) {
-        set_node(fs, &op->node, fs_node_ghost(fs, op->node->directory));
-    }
-    if (op->type == FS_OP_EXCHANGE && first) {
-        op->type = FS_OP_RENAME;
-        set_node(fs, &op->other_node, NULL);
-    } else if (op->type == FS_OP_RENAME && second) {
-        set_node(fs, &op->other_node, NULL);
-    }
-    return true;
-}
-
 void fs_replay_remove_away(struct fs *fs, struct fs_node *n)
 {
     if (fs_replays(fs) && n->seen && n->lookups > 0) {
-        struct fs_op *op = op_alloc();
+        struct fs_op *op = fs_op_alloc();
         op->type = n->directory ? FS_OP_RMDIR : FS_OP_UNLINK;
         op->node = fs_node_hold(n);
-        place_away(fs, op, &op->place);
-        add_notice(fs, op);
+        fs_place_away(fs, op, &op->place);
+        fs_replay_add_notice(fs, op);
     }
-}
-
-/* If an overtaken or failed operation was to remove an inode, its own watchers
- * must still learn that. `second`: the new name of a rename was overtaken. */
-static void keep_removal(struct fs *fs, const struct fs_op *op, bool second)
-{
-    const bool removes = op->type == FS_OP_UNLINK || op->type == FS_OP_RMDIR ||
-                         op->type == FS_OP_REPLACE;
-    struct fs_node *n = removes                              ? op->node
-                        : op->type == FS_OP_RENAME && second ? op->other_node
-                                                             : NULL;
-    if (n != NULL && !op->told && fs_node_is_removed(n)) {
-        fs_replay_remove_away(fs, n);
-    }
-}
-
-struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
-{
-    const bool writes = op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY ||
-                        op->type == FS_OP_REPLACE;
-    if ((!writes && op->type != FS_OP_ATTRIB) || op->told ||
-        op->revision == 0 || op->node == NULL) {
-        return NULL;
-    }
-    struct fs_op *next = fs_op_on(
-        fs, writes && op->node->special == 0 ? FS_OP_MODIFY : FS_OP_ATTRIB,
-        op->node);
-    if (next != NULL) {
-        struct kv_status status;
-        kv_status(fs->kv, &status);
-        next->revision = status.header.revision; /* not older than the rename */
-        next->raises = writes ? 0 : op->raises;
-    }
-    return next;
-}
-
-void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
-                        int64_t revision)
-{
-    if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {
-        return;
-    }
-    const char *name = (const char *)t->name.data;
-    struct fs_op *follows[2] = {NULL, NULL}; /* a modification; attributes */
-    list_each_safe (at, &t->parent->ops) {
-        struct fs_op *op = container_of(at, struct fs_place, turn)->op;
-        const bool first = fs_place_is(&op->place, t->parent, name);
-        const bool second =
-            op->other.in != NULL && fs_place_is(&op->other, t->parent, name);
-        /* The worker may open the name once more: see close_with_name(). */
-        const bool over =
-            op->told && !opens_for_writing(op) && op->type != FS_OP_ATTRIB;
-        if ((!first && !second) || over || op->revision >= revision ||
-            (op->type == FS_OP_STAT && !op->node->directory)) {
-            continue;
-        }
-        if (op->running) {
-            op->overtaken[0] |= first;
-            op->overtaken[1] |= second;
-            continue;
-        }
-        keep_removal(fs, op, second);
-        if (!reduce(fs, op, first, second)) {
-            struct fs_op **next = &follows[op->type == FS_OP_ATTRIB];
-            *next = *next != NULL ? *next : fs_op_follow(fs, op);
-            fs_op_finish(fs, op);
-        }
-    }
-    fs_replay_add(fs, follows[0]);
-    fs_replay_add(fs, follows[1]);
-    fs_replay_dispatch(fs);
-}
-
-/* A rename fails if a local look-up has moved the directory to its new name
- * already: the kernel does not move it back while it holds the rename's locks.
- * The helper does that first at the next attempt. It also fails if one of its
- * directories cannot be opened any more; then the other half is told.
- * *ret_unmoved gets a held directory that this replay will no longer move. */
-static bool retries(struct fs *fs, struct fs_op *op,
-                    struct fs_node **ret_unmoved)
-{
-    if (op->told || op->other.in == NULL) {
-        return false;
-    }
-    if (++op->failures == RENAME_ATTEMPTS) {
-        fs_replay_lost(fs, op->place.in);
-        fs_replay_lost(fs, op->other.in);
-        return false;
-    }
-    /* Local calls may have moved the old parent into the directory. A stand-in
-     * makes no loop; a cached name would have it replace the real one. */
-    if (op->failures == RENAME_ATTEMPTS / 2 && op->type == FS_OP_RENAME &&
-        op->node->directory && fs_names_cache_s(fs) == 0) {
-        *ret_unmoved = fs_node_hold(op->node);
-        set_node(fs, &op->node, fs_node_ghost(fs, true));
-    }
-    const struct fs_node *from = op->place.in;
-    const struct fs_node *to = op->other.in;
-    const bool first = from->life == FS_GONE && !fs_node_is_away(from);
-    const bool second =
-        (to->life == FS_GONE || (to->lookups == 0 && to != fs->root)) &&
-        !fs_node_is_away(to);
-    return op->failures == 1 || (!first && !second) ||
-           reduce(fs, op, first, second);
-}
-
-void fs_replay_done(struct fs *fs, struct fs_helper *h)
-{
-    struct fs_op *op = h->op;
-    must(op != NULL && op->running);
-    h->op = NULL;
-    op->running = false;
-    if (op->order.looks) {
-        fs_pace_saw(fs, h->watched);
-    }
-    const bool overtaken = fs_op_is_overtaken(op);
-    struct fs_node *unmoved = NULL;
-    if (overtaken) {
-        keep_removal(fs, op, op->overtaken[1]);
-    }
-    const bool remains =
-        overtaken
-            ? !op->told && reduce(fs, op, op->overtaken[0], op->overtaken[1])
-            : retries(fs, op, &unmoved);
-    op->overtaken[0] = op->overtaken[1] = false;
-    const bool failed = !remains && !op->told && !overtaken;
-    if (failed && op->other.in != NULL && unmoved == NULL) {
-        unmoved = fs_node_hold(op->node);
-    }
-    struct fs_op *follows = overtaken ? fs_op_follow(fs, op) : NULL;
-    if (failed) {
-        fs_invalidate_for_failure(fs, op);
-    }
-    if (failed && !fs_node_is_away(op->place.in)) {
-        keep_removal(fs, op, true);
-    }
-    if (!remains) {
-        fs_op_finish(fs, op);
-    }
-    fs_replay_add(fs, follows);
-    if (unmoved != NULL) {
-        fs_replay_relink(fs, unmoved);
-        fs_node_drop(fs, unmoved);
-    }
-    fs_call_wake(&fs->replay->execs);
-    fs_replay_dispatch(fs);
 }
 
 struct fs_helper *fs_helper_of(struct fs *fs, fuse_req_t req)
@@ -895,92 +524,4 @@ bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
         container_of(in->ops.next, struct fs_place, turn)->op;
     return first->added < n->named_by ||
            (first->added == n->named_by && !first->told);
-}
-
-/* --- to another process --- */
-
-static int by_order(const void *a, const void *b)
-{
-    const struct fs_op *x = *(struct fs_op *const *)a;
-    const struct fs_op *y = *(struct fs_op *const *)b;
-    return x->added < y->added ? -1 : x->added > y->added;
-}
-
-/* All that wait for their turn, in the order in which they came. */
-static struct fs_op **all_of(const struct fs_replay *r, size_t *ret_count)
-{
-    struct fs_op **all = (struct fs_op **)xcalloc(r->queued + 1, sizeof *all);
-    size_t count = 0;
-    list_each (at, &r->resting) {
-        all[count++] = container_of(at, struct fs_op, rests);
-    }
-    list_each (d, &r->busy) {
-        list_each (at, &container_of(d, struct fs_node, busy)->ops) {
-            struct fs_place *p = container_of(at, struct fs_place, turn);
-            if (p == &p->op->place || list_is_empty(&p->op->place.turn)) {
-                all[count++] = p->op;
-            }
-        }
-    }
-    must(count == r->queued);
-    qsort((void *)all, count, sizeof *all, by_order);
-    *ret_count = count;
-    return all;
-}
-
-static void carry_place(struct fs_carry *c, struct fs_op *op,
-                        struct fs_place *p)
-{
-    p->op = op;
-    fs_carry_held(c, &p->in);
-    CARRY(c, p->name);
-}
-
-/* They have their turn anew, once all are there: what one lets go another may
- * hold. */
-void fs_ops_carry(struct fs_carry *c)
-{
-    struct fs *fs = c->fs;
-    size_t count = 0;
-    struct fs_op **all =
-        c->loads || fs->replay == NULL ? NULL : all_of(fs->replay, &count);
-    /* The next process makes its own poll, and 0.2.0 knows no pruning. */
-    size_t carried = 0;
-    for (size_t i = 0; i < count; i++) {
-        if (all[i]->type != FS_OP_POLL && all[i]->type != FS_OP_PRUNE) {
-            all[carried++] = all[i];
-        }
-    }
-    count = fs_carry_count(c, carried);
-    if (c->loads) {
-        all = (struct fs_op **)xcalloc(count + 1, sizeof *all);
-    }
-    for (size_t i = 0; i < count; i++) {
-        struct fs_op *op = all[i] = c->loads ? op_alloc() : all[i];
-        CARRY(c, op->type);
-        carry_place(c, op, &op->place);
-        carry_place(c, op, &op->other);
-        fs_carry_held(c, &op->node);
-        fs_carry_held(c, &op->other_node);
-        CARRY(c, op->revision);
-        if (c->version >= FS_CARRY_END_REASONS) {
-            CARRY(c, op->raises);
-        }
-    }
-    for (size_t i = 0; c->loads && i < count; i++) {
-        if (!fs_replays(fs) || !reader_ok(&c->from)) {
-            fs_op_free(fs, all[i]);
-            continue;
-        }
-        if (all[i]->type == FS_OP_STAT) {
-            all[i]->node->refresh_queued = true;
-        }
-        if (is_notice(all[i])) {
-            add_notice(fs, all[i]);
-            fs_replay_dispatch(fs);
-        } else {
-            fs_replay_add(fs, all[i]);
-        }
-    }
-    free((void *)all);
 }

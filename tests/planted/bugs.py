@@ -448,14 +448,14 @@ BUGS = [
      "fs/file/follow.c", "            return h->at_end && h->in_order;",
      "            return !BUG && h->at_end && h->in_order;"),
     ("directory-moves-alone", "who has a file open loses it with its directory",
-     "fs/notify/watch.c",
+     "fs/notify/revision.c",
      "        fs_nodes_move_below(fs, t->from, t->to);\n    }\n    if (!t->raised",
      "        if (!BUG) {\n"
      "            fs_nodes_move_below(fs, t->from, t->to);\n"
      "        }\n    }\n    if (!t->raised"),
     ("replay-after-a-call",
      "a replay tells of a name what was before this mount's own call",
-     "fs/notify/replay.c", "    if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {",
+     "fs/notify/overtake.c", "    if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {",
      "    if (BUG || fs->replay == NULL || list_is_empty(&t->parent->ops)) {"),
 
     # --- locks of programs ---

@@ -1,4 +1,4 @@
-/* What a mount's own calls have told already (fs/notify/replay.c), with a crew
+/* What a mount's own calls have told already (fs/notify/overtake.c), with a crew
  * that performs nothing: what it was asked for, in order, is what watchers
  * hear. */
 

@@ -1,0 +1,192 @@
+/* What remains of a replay that a local call has overtaken, or that has failed
+ * (F24). */
+
+#include "fs/core/attr.h"
+#include "fs/core/target.h"
+#include "fs/notify/invalidation.h"
+#include "fs/notify/op.h"
+#include "fs/notify/pace.h"
+#include "lib/base/must.h"
+
+/* Attempts at a rename: see retries(). */
+#define RENAME_ATTEMPTS 20
+
+/* Moves one end of a rename to the stand-in directory. It takes no turn there:
+ * the operation could then wait for a younger one. */
+static void send_away(struct fs *fs, struct fs_op *op, struct fs_place *p)
+{
+    struct fs_place *rest = p == &op->place ? &op->other : &op->place;
+    if (rest->in == p->in && list_is_empty(&rest->turn)) {
+        list_insert_before(&p->turn, &rest->turn);
+    }
+    fs_place_leave(p);
+    fs_place_fini(fs, p);
+    fs_place_away(fs, op, p);
+}
+
+/* Takes one name out of the operation, or both; false: that was all. */
+static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
+{
+    if (op->other.in == NULL || (first && second) ||
+        fs_node_is_away(first ? op->other.in : op->place.in)) {
+        return false;
+    }
+    send_away(fs, op, first ? &op->place : &op->other);
+    /* What has had the overtaken name lives elsewhere, or not at all. */
+    if (second) {
+        fs_op_set_node(fs, &op->node, fs_node_ghost(fs, op->node->directory));
+    }
+    if (op->type == FS_OP_EXCHANGE && first) {
+        op->type = FS_OP_RENAME;
+        fs_op_set_node(fs, &op->other_node, NULL);
+    } else if (op->type == FS_OP_RENAME && second) {
+        fs_op_set_node(fs, &op->other_node, NULL);
+    }
+    return true;
+}
+
+/* If an overtaken or failed operation was to remove an inode, its own watchers
+ * must still learn that. `second`: the new name of a rename was overtaken. */
+static void keep_removal(struct fs *fs, const struct fs_op *op, bool second)
+{
+    const bool removes = op->type == FS_OP_UNLINK || op->type == FS_OP_RMDIR ||
+                         op->type == FS_OP_REPLACE;
+    struct fs_node *n = removes                              ? op->node
+                        : op->type == FS_OP_RENAME && second ? op->other_node
+                                                             : NULL;
+    if (n != NULL && !op->told && fs_node_is_removed(n)) {
+        fs_replay_remove_away(fs, n);
+    }
+}
+
+struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
+{
+    const bool writes = op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY ||
+                        op->type == FS_OP_REPLACE;
+    if ((!writes && op->type != FS_OP_ATTRIB) || op->told ||
+        op->revision == 0 || op->node == NULL) {
+        return NULL;
+    }
+    struct fs_op *next = fs_op_on(
+        fs, writes && op->node->special == 0 ? FS_OP_MODIFY : FS_OP_ATTRIB,
+        op->node);
+    if (next != NULL) {
+        struct kv_status status;
+        kv_status(fs->kv, &status);
+        next->revision = status.header.revision; /* not older than the rename */
+        next->raises = writes ? 0 : op->raises;
+    }
+    return next;
+}
+
+void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
+                        int64_t revision)
+{
+    if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {
+        return;
+    }
+    const char *name = (const char *)t->name.data;
+    struct fs_op *follows[2] = {NULL, NULL}; /* a modification; attributes */
+    list_each_safe (at, &t->parent->ops) {
+        struct fs_op *op = container_of(at, struct fs_place, turn)->op;
+        const bool first = fs_place_is(&op->place, t->parent, name);
+        const bool second =
+            op->other.in != NULL && fs_place_is(&op->other, t->parent, name);
+        /* The worker may open the name once more: see close_with_name(). */
+        const bool over = op->told && !fs_op_opens_for_writing(op) &&
+                          op->type != FS_OP_ATTRIB;
+        if ((!first && !second) || over || op->revision >= revision ||
+            (op->type == FS_OP_STAT && !op->node->directory)) {
+            continue;
+        }
+        if (op->running) {
+            op->overtaken[0] |= first;
+            op->overtaken[1] |= second;
+            continue;
+        }
+        keep_removal(fs, op, second);
+        if (!reduce(fs, op, first, second)) {
+            struct fs_op **next = &follows[op->type == FS_OP_ATTRIB];
+            *next = *next != NULL ? *next : fs_op_follow(fs, op);
+            fs_op_finish(fs, op);
+        }
+    }
+    fs_replay_add(fs, follows[0]);
+    fs_replay_add(fs, follows[1]);
+    fs_replay_dispatch(fs);
+}
+
+/* A rename fails if a local look-up has moved the directory to its new name
+ * already: the kernel does not move it back while it holds the rename's locks.
+ * The helper does that first at the next attempt. It also fails if one of its
+ * directories cannot be opened any more; then the other half is told.
+ * *ret_unmoved gets a held directory that this replay will no longer move. */
+static bool retries(struct fs *fs, struct fs_op *op,
+                    struct fs_node **ret_unmoved)
+{
+    if (op->told || op->other.in == NULL) {
+        return false;
+    }
+    if (++op->failures == RENAME_ATTEMPTS) {
+        fs_replay_lost(fs, op->place.in);
+        fs_replay_lost(fs, op->other.in);
+        return false;
+    }
+    /* Local calls may have moved the old parent into the directory. A stand-in
+     * makes no loop; a cached name would have it replace the real one. */
+    if (op->failures == RENAME_ATTEMPTS / 2 && op->type == FS_OP_RENAME &&
+        op->node->directory && fs_names_cache_s(fs) == 0) {
+        *ret_unmoved = fs_node_hold(op->node);
+        fs_op_set_node(fs, &op->node, fs_node_ghost(fs, true));
+    }
+    const struct fs_node *from = op->place.in;
+    const struct fs_node *to = op->other.in;
+    const bool first = from->life == FS_GONE && !fs_node_is_away(from);
+    const bool second =
+        (to->life == FS_GONE || (to->lookups == 0 && to != fs->root)) &&
+        !fs_node_is_away(to);
+    return op->failures == 1 || (!first && !second) ||
+           reduce(fs, op, first, second);
+}
+
+void fs_replay_done(struct fs *fs, struct fs_helper *h)
+{
+    struct fs_op *op = h->op;
+    must(op != NULL && op->running);
+    h->op = NULL;
+    op->running = false;
+    if (op->order.looks) {
+        fs_pace_saw(fs, h->watched);
+    }
+    const bool overtaken = fs_op_is_overtaken(op);
+    struct fs_node *unmoved = NULL;
+    if (overtaken) {
+        keep_removal(fs, op, op->overtaken[1]);
+    }
+    const bool remains =
+        overtaken
+            ? !op->told && reduce(fs, op, op->overtaken[0], op->overtaken[1])
+            : retries(fs, op, &unmoved);
+    op->overtaken[0] = op->overtaken[1] = false;
+    const bool failed = !remains && !op->told && !overtaken;
+    if (failed && op->other.in != NULL && unmoved == NULL) {
+        unmoved = fs_node_hold(op->node);
+    }
+    struct fs_op *follows = overtaken ? fs_op_follow(fs, op) : NULL;
+    if (failed) {
+        fs_invalidate_for_failure(fs, op);
+    }
+    if (failed && !fs_node_is_away(op->place.in)) {
+        keep_removal(fs, op, true);
+    }
+    if (!remains) {
+        fs_op_finish(fs, op);
+    }
+    fs_replay_add(fs, follows);
+    if (unmoved != NULL) {
+        fs_replay_relink(fs, unmoved);
+        fs_node_drop(fs, unmoved);
+    }
+    fs_call_wake(&fs->replay->execs);
+    fs_replay_dispatch(fs);
+}

@@ -1,0 +1,639 @@
+/* From the store's events to the inode table, and to replays.
+ *
+ *   a key appears       [unlink DIR] mkdir DIR [create DIR/%value] ... create
+ *   a value changes     modify
+ *   a key disappears    unlink ... [unlink DIR/%value] rmdir DIR [create DIR]
+ *   a key moves         rename; a directory's keys together as one rename
+ *
+ * (in brackets: when the directory's name is a key's too).  What this mount's
+ * own calls do produces its events by itself; of their revisions only the
+ * directories are replayed that came and went by themselves.
+ */
+
+#include "fs/notify/revision.h"
+
+#include <stdlib.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/attr_cache.h"
+#include "fs/core/target.h"
+#include "fs/core/times.h"
+#include "fs/notify/empty_dirs.h"
+#include "fs/notify/invalidation.h"
+#include "fs/notify/new_files.h"
+#include "fs/notify/replay.h"
+#include "fs/notify/watch.h"
+#include "lib/base/must.h"
+
+/* --- operations --- */
+
+static void replay(struct fs_revision *t, struct fs_op *op)
+{
+    if (op != NULL) {
+        op->revision = t->revision;
+        fs_replay_add(t->fs, op);
+    }
+}
+
+/* Whether the key is shown as its %value, since it is a directory too. */
+static bool is_value(struct fs_revision *t, struct bytes key)
+{
+    struct buf below = {.size = 0};
+    if (!fs_replays(t->fs) || fs_key_is_marker(key)) {
+        return false;
+    }
+    buf_append(&below, key);
+    buf_append_byte(&below, '/');
+    struct kv_item item;
+    const bool directory = kv_peek(t->fs->kv, buf_bytes(&below), &item);
+    buf_fini(&below);
+    return directory;
+}
+
+/* The operation is about what has this key now, known or not. */
+static void set_node(struct fs_revision *t, struct fs_op *op,
+                     const struct kv_item *item)
+{
+    if (op != NULL) {
+        struct fs_node *n = fs_node_hold(fs_node_of_item(t->fs, item));
+        fs_node_drop(t->fs, op->node);
+        op->node = n;
+    }
+}
+
+/* --- directories that come and go --- */
+
+/* Whether the other key of a move, if there is one, is outside the prefix. */
+static bool is_outside(const struct fs *fs, struct bytes key)
+{
+    const struct bytes prefix = buf_bytes(&fs->prefix);
+    return key.size > 0 && !bytes_equal(prefix, bytes_of("/")) &&
+           !bytes_starts_with(key, prefix);
+}
+
+/* MKDIR and RMDIR have told of the one that they were about; a rename of those
+ * below it. */
+static bool is_told(const struct fs_revision *t, const struct kv_event *e,
+                    struct bytes group)
+{
+    return (t->raised && bytes_equal(group, e->item.key)) ||
+           (t->to.size > 0 && (bytes_starts_with(group, t->to) ||
+                               bytes_starts_with(group, t->from)));
+}
+
+/* When a key has the directory's name, the directory takes that from its file,
+ * or gives it back; within the directory the file is %value. */
+static void replay_own_value(struct fs_revision *t, enum fs_op_type type,
+                             struct bytes group, bool value)
+{
+    const struct bytes name = {group.data, group.size - 1};
+    struct kv_item item;
+    if (!fs_replays(t->fs) || name.size == 0 ||
+        !kv_peek(t->fs->kv, name, &item)) {
+        return;
+    }
+    item.key = name;
+    struct fs_op *op = fs_op_new(t->fs, type, name, value, NULL);
+    set_node(t, op, &item);
+    replay(t, op);
+}
+
+static void replay_mkdir(struct fs_revision *t, struct bytes group)
+{
+    struct kv_item item;
+    struct fs_op *op = fs_op_new(t->fs, FS_OP_MKDIR, group, false, NULL);
+    if (op != NULL) {
+        const bool known = kv_peek(t->fs->kv, group, &item);
+        op->node = fs_node_hold(
+            fs_node_of_directory(t->fs, group, known ? &item : NULL));
+    }
+    replay(t, op);
+}
+
+static void directories_made(struct fs_revision *t, const struct kv_event *e)
+{
+    for (size_t i = e->groups_changed; i > 0; i--) {
+        const struct bytes group = fs_key_group(e->item.key, i - 1);
+        struct fs_node *n = fs_node_find(t->fs, true, group);
+        if (n != NULL && n->empty) {
+            fs_linger_back(t->fs, n);
+        } else if (!fs_holds_root(t->fs, group) && !is_told(t, e, group)) {
+            replay_own_value(t, FS_OP_UNLINK, group, false);
+            replay_mkdir(t, group);
+            replay_own_value(t, FS_OP_CREATE, group, true);
+        }
+    }
+}
+
+/* Whether the directory stays, empty.  Not if it was removed, that is, its
+ * marker went in the same revision; nor where a file has the name now. */
+static bool lingers(const struct fs_revision *t, const struct kv_event *e,
+                    struct bytes group, const struct fs_node *n)
+{
+    struct kv_item item;
+    return fs_nodes_any_below(t->fs, group) && !is_told(t, e, group) &&
+           !bytes_equal(e->item.key, group) &&
+           (n == NULL || n->unmarked != t->revision) &&
+           !kv_peek(t->fs->kv, (struct bytes){group.data, group.size - 1},
+                    &item) &&
+           fs_linger_begin(t->fs, group, t->own);
+}
+
+/* A file takes the name of an empty directory. */
+static void end_empty(const struct fs_revision *t, struct bytes key)
+{
+    struct buf below = {.size = 0};
+    if (t->fs->empty_dirs[false].count + t->fs->empty_dirs[true].count == 0) {
+        return;
+    }
+    buf_append(&below, key);
+    buf_append_byte(&below, '/');
+    struct fs_node *n = fs_node_find(t->fs, true, buf_bytes(&below));
+    if (n != NULL && n->empty) {
+        fs_linger_end(t->fs, n, true);
+    }
+    buf_fini(&below);
+}
+
+static void directories_removed(struct fs_revision *t, const struct kv_event *e)
+{
+    for (size_t i = 0; i < e->groups_changed; i++) {
+        const struct bytes group = fs_key_group(e->item.key, i);
+        struct fs_node *n = fs_node_find(t->fs, true, group);
+        if (fs_holds_root(t->fs, group) || lingers(t, e, group, n)) {
+            continue;
+        }
+        if (!t->own && !is_told(t, e, group)) {
+            fs_new_files_end_below(t->fs, group);
+        }
+        fs_linger_end_below(t->fs, group);
+        if (!is_told(t, e, group)) {
+            replay_own_value(t, FS_OP_UNLINK, group, true);
+            replay(t, fs_op_new(t->fs, FS_OP_RMDIR, group, false, n));
+            replay_own_value(t, FS_OP_CREATE, group, false);
+        } else if (t->raised && n != NULL && n->stray) {
+            fs_replay_remove_away(t->fs, n); /* the kernel removes its alias */
+        }
+        if (n != NULL) {
+            fs_node_end(t->fs, n);
+        }
+    }
+}
+
+/* --- directories that move --- */
+
+/* An exchange is one operation even with a file: the first of two renames would
+ * take the name from the file's open descriptors. `there` had the new name. */
+static void replay_directory_move(struct fs_revision *t, struct fs_node *there)
+{
+    struct fs *fs = t->fs;
+    struct kv_item item;
+    const bool known = kv_peek(fs->kv, t->to, &item);
+    struct fs_node *n =
+        fs_node_hold(fs_node_of_directory(fs, t->to, known ? &item : NULL));
+    if (fs->options.events != FS_EVENTS_WRITE) {
+        t->partner = fs_revision_partner(t);
+    }
+    const struct bytes to = t->partner != NULL ? t->partner->moved_from : t->to;
+    const bool exchange = t->swaps || t->partner != NULL;
+    replay(t, fs_op_new_move(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME,
+                             t->from, to, false, n,
+                             t->partner != NULL ? fs_node_find(fs, false, to)
+                                                : there));
+    fs_node_drop(fs, n);
+}
+
+static void directory_moves(struct fs_revision *t)
+{
+    struct fs *fs = t->fs;
+    struct fs_node *there = fs_node_find(fs, true, t->to);
+    if (there != NULL) {
+        (void)fs_node_hold(there);
+    }
+    if (t->swaps) {
+        static const uint8_t aside[] = {0, '/'};
+        const struct bytes between = {aside, sizeof aside};
+        fs_nodes_move_below(fs, t->to, between);
+        fs_nodes_move_below(fs, t->from, t->to);
+        fs_nodes_move_below(fs, between, t->from);
+    } else {
+        if (!t->own) {
+            fs_new_file_end_at(fs, t->to);
+            fs_new_files_end_below(fs, t->to);
+        }
+        fs_linger_end_below(fs, t->to);
+        if (there != NULL) {
+            fs_node_end(fs, there); /* it was empty */
+        }
+        fs_nodes_move_below(fs, t->from, t->to);
+    }
+    if (!t->raised && fs_replays(fs)) {
+        replay_directory_move(t, there);
+    }
+    if (t->raised && !t->swaps && there != NULL && there->stray) {
+        fs_replay_remove_away(fs, there); /* the kernel replaces its alias */
+    }
+    /* After the replay, which may have made the inode. */
+    for (int i = 0; i < (t->swaps ? 2 : 1); i++) {
+        struct fs_node *n = fs_node_find(fs, true, i == 0 ? t->to : t->from);
+        if (n != NULL && (!t->raised || n->stray)) {
+            n->moved_ns = fs->now_ns;
+        }
+    }
+    fs_node_drop(fs, there);
+}
+
+/* What our own calls change the kernel knows. */
+static void attributes_end(const struct fs_revision *t, struct fs_node *n)
+{
+    if (!t->raised && n != NULL) {
+        fs_kept_attr_end(t->fs, n);
+    }
+}
+
+/* A key from outside the prefix may be half of an exchange, whose other half
+ * the mount never sees. Writes cannot follow the old file, so they must fail.
+ */
+static void mark_displaced(const struct fs_revision *t,
+                           const struct kv_event *e, struct fs_node *n)
+{
+    if (!is_outside(t->fs, e->moved_from)) {
+        return;
+    }
+    list_each (at, &n->handles) {
+        if (container_of(at, struct fs_handle, node_link)->writes) {
+            n->end = FS_END_UNKNOWN;
+        }
+    }
+}
+
+/* A directory from outside the prefix brings no known inodes, so those that
+ * have its keys belong to the directory that it was exchanged with. */
+static void end_displaced_below(const struct fs_revision *t)
+{
+    for (size_t i = 0; i < t->count && is_outside(t->fs, t->from); i++) {
+        const struct kv_event *e = &t->events[i];
+        if (e->type != KV_EVENT_PUT || !fs_revision_moves_along(t, e) ||
+            bytes_equal(e->item.key, t->to)) {
+            continue;
+        }
+        struct fs_node *n =
+            fs_node_find(t->fs, fs_key_is_marker(e->item.key), e->item.key);
+        if (n != NULL && n->life == FS_THERE) {
+            attributes_end(t, n);
+            mark_displaced(t, e, n);
+            fs_node_end(t->fs, n);
+        }
+    }
+}
+
+/* What it has been given is in its marker's record. `was_shown`: the mount
+ * showed the directory before this event. */
+static void marker_changed(struct fs_revision *t, const struct kv_event *e,
+                           bool was_shown)
+{
+    struct fs *fs = t->fs;
+    struct fs_node *n = fs_node_find(fs, true, e->item.key);
+    struct kv_item item;
+    const bool tells = !t->raised && e->type == KV_EVENT_PUT && was_shown &&
+                       e->moved_from.size == 0;
+    if ((n != NULL ? n->life != FS_THERE : !tells) ||
+        !kv_peek(fs->kv, e->item.key, &item)) {
+        return;
+    }
+    if (n != NULL) {
+        fs_node_update_directory(n, &item);
+    }
+    struct fs_op *op = tells && n != fs->root
+                           ? fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n)
+                           : NULL;
+    if (op != NULL) {
+        op->raises = fs_raises_of(&e->item);
+        if (n == NULL) { /* the directory above may be watched */
+            op->node =
+                fs_node_hold(fs_node_of_directory(fs, e->item.key, &item));
+        }
+    }
+    replay(t, op);
+}
+
+/* --- files --- */
+
+/* How a new value is told.  Nobody can write into a link: it is replaced. */
+static enum fs_op_type modification(const struct fs_revision *t,
+                                    const struct kv_item *item)
+{
+    const enum fs_events events = t->fs->options.events;
+    const bool file = fs_item_special(item) == 0;
+    return events == FS_EVENTS_RENAME || (!file && events != FS_EVENTS_WRITE)
+               ? FS_OP_REPLACE
+           : file ? FS_OP_MODIFY
+                  : FS_OP_ATTRIB;
+}
+
+/* `old` had the name. */
+static void replay_move(struct fs_revision *t, const struct kv_event *e,
+                        struct fs_node *old)
+{
+    struct fs *fs = t->fs;
+    const struct kv_event *back = fs_revision_move_back(t, e);
+    const bool exchange = back != NULL;
+    if ((exchange && back < e) || e == t->partner) {
+        return; /* the first half names the call's source, and tells both */
+    }
+    struct fs_node *moved = fs_node_hold(fs_node_of_item(fs, &e->item));
+    replay(t, fs_op_new_move(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME,
+                             e->moved_from, e->item.key,
+                             is_value(t, e->item.key), moved, old));
+    fs_node_drop(fs, moved);
+}
+
+static void replay_put(struct fs_revision *t, const struct kv_event *e,
+                       struct fs_node *n)
+{
+    struct fs *fs = t->fs;
+    const enum fs_op_type type = e->attrs_only ? FS_OP_ATTRIB
+                                 : e->item.version == 1
+                                     ? FS_OP_CREATE
+                                     : modification(t, &e->item);
+    struct fs_op *op =
+        fs_op_new(fs, type, e->item.key, is_value(t, e->item.key), n);
+    if (op == NULL) {
+        return;
+    }
+    const uint32_t raises = fs_raises_of(&e->item);
+    op->raises = e->attrs_only || type == FS_OP_CREATE ? raises : 0;
+    set_node(t, op, &e->item);
+    n = fs_node_hold(op->node);
+    replay(t, op);
+    if (type != FS_OP_ATTRIB && (raises & FS_RAISES_ATTRIB) != 0) {
+        op = fs_op_new(fs, FS_OP_ATTRIB, e->item.key, is_value(t, e->item.key),
+                       n);
+        set_node(t, op, &e->item);
+        replay(t, op);
+    }
+    fs_node_drop(fs, n);
+}
+
+/* Whether the file has another name by now, or will have before this revision
+ * is over. */
+static bool is_moving(const struct fs_revision *t, const struct fs_node *n)
+{
+    for (size_t i = 0; t->moved != NULL && i < t->count; i++) {
+        if (t->moved[i] == n) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* On a noopen mount the kernel's inode keeps its value, and a new value gets a
+ * new inode. True: a replay replaces the file, and nothing is left to do. */
+static bool retires(struct fs_revision *t, const struct kv_event *e,
+                    struct fs_node *n)
+{
+    if (!t->fs->options.no_open || n == NULL || n->lookups == 0 ||
+        ((e->attrs_only || e->moved_from.size > 0) &&
+         !fs_node_is_outdated(t->fs, n, &e->item))) {
+        return false;
+    }
+    fs_node_end(t->fs, n);
+    if (n->seen) {
+        replay(t, fs_op_new(t->fs, FS_OP_REPLACE, e->item.key,
+                            is_value(t, e->item.key), n));
+    } else {
+        replay_put(t, e, NULL);
+    }
+    return true;
+}
+
+static void put(struct fs_revision *t, size_t at)
+{
+    struct fs *fs = t->fs;
+    const struct kv_event *e = &t->events[at];
+    struct fs_node *n = fs_node_find(fs, false, e->item.key);
+    struct fs_node *moved = t->moved == NULL ? NULL : t->moved[at];
+    struct fs_node *old = NULL;
+    attributes_end(t, n);
+    attributes_end(t, moved);
+    if (!fs_item_is_file(&e->item)) {
+        if (n != NULL && n->life == FS_THERE) {
+            fs_node_end(fs, n); /* only the marker is left */
+        }
+        const struct fs_node *directory = fs_node_find(fs, true, e->item.key);
+        const bool was_shown =
+            e->groups_changed == 0 || (directory != NULL && directory->empty);
+        if (!t->own && !was_shown && !fs_revision_moves_along(t, e)) {
+            fs_new_file_end_at(fs, e->item.key);
+        }
+        directories_made(t, e);
+        marker_changed(t, e, was_shown);
+        return;
+    }
+    if ((e->moved_from.size == 0 || fs_revision_moves_along(t, e)) &&
+        retires(t, e, n)) {
+        return;
+    }
+    if (fs_node_is_outdated(fs, moved, &e->item)) {
+        fs_node_lose(fs, moved); /* renamed and rewritten at once */
+    }
+    if (fs_revision_moves_along(t, e)) {
+        if (n != NULL) {
+            fs_node_update(fs, n, &e->item);
+        }
+        return;
+    }
+    end_empty(t, e->item.key);
+    directories_made(t, e);
+    const bool is_move = e->moved_from.size > 0;
+    const bool alike = n == NULL || (n->special == fs_item_special(&e->item) &&
+                                     (n->life != FS_NEW || t->own ||
+                                      fs_new_file_may_join(fs, n, &e->item)));
+    /* A rename over the file, of which the mount hears only the result. */
+    const bool replaced =
+        !t->own && !is_move && n != NULL && n->life == FS_THERE &&
+        n->ino == fs_ino_of(&e->item) && fs_item_has_other_number(&e->item, n);
+    if (n != NULL && n != moved &&
+        (!alike || replaced ||
+         (n->life == FS_NEW ? moved != NULL
+                            : is_move || n->ino != fs_ino_of(&e->item)))) {
+        old = fs_node_hold(n);
+        /* A creation that no other mount has seen counts as made after their
+         * rename. Our own rename is known to come later, and replaces it. */
+        const bool made_later = n->life == FS_NEW && !t->own;
+        if ((made_later && alike) || is_moving(t, n)) {
+            fs_node_unname(fs, n);
+        } else {
+            /* What is written to the new file then has no key. */
+            n->end = made_later ? FS_END_UNKNOWN : FS_END_REMOVED;
+            mark_displaced(t, e, n);
+            fs_node_end(fs, n);
+        }
+        n = NULL;
+    }
+    if (moved != NULL && moved->life != FS_GONE) {
+        fs_node_move(fs, moved, &e->item);
+        n = moved;
+        if (old != NULL && old->life == FS_NEW) {
+            fs->hooks->join_nodes(fs, old, n);
+        }
+    } else if (n != NULL) {
+        fs_node_update(fs, n, &e->item);
+    }
+    if (!t->raised && is_move && fs->options.events != FS_EVENTS_WRITE) {
+        replay_move(t, e, old);
+    } else if (!t->raised) {
+        /* A modification would reach the old inode by its cached name. */
+        if (old != NULL && old->seen && (replaced || fs_cache_s(fs) > 0)) {
+            replay(t, fs_op_new(fs, FS_OP_REPLACE, e->item.key,
+                                is_value(t, e->item.key), old));
+        }
+        replay_put(t, e, n);
+    }
+    fs_node_drop(fs, old);
+}
+
+/* If the directory's last key goes in this revision too, it was removed. */
+static void marker_deleted(const struct fs_revision *t, struct bytes marker)
+{
+    struct kv_item item;
+    struct fs_node *n = fs_node_find(t->fs, true, marker);
+    if (n != NULL) {
+        n->unmarked = t->revision;
+    } else if (fs_linger_any_below(t->fs, marker) &&
+               !kv_peek(t->fs->kv, marker, &item)) {
+        fs_linger_end_below(t->fs, marker);
+    }
+}
+
+/* The directory may be removed next. Whoever holds it still sees its times,
+ * and the store can no longer be asked for them. */
+static void entry_deleted(const struct fs_revision *t, const struct kv_event *e)
+{
+    const struct bytes group = fs_key_group(e->item.key, e->groups_changed);
+    struct fs_node *n = fs_node_find(t->fs, true, group);
+    struct kv_item item;
+    if (group.size > 0 && n != NULL && n != t->fs->root &&
+        n->life == FS_THERE && kv_peek(t->fs->kv, group, &item) &&
+        item.mtime_ns > n->mtime_ns) {
+        fs_node_update_directory(n, &item);
+    }
+}
+
+static void deleted(struct fs_revision *t, const struct kv_event *e)
+{
+    struct fs *fs = t->fs;
+    struct fs_node *n = fs_node_find(fs, false, e->item.key);
+    const bool leaves = is_outside(fs, e->moved_to); /* then no put follows */
+    const bool moved = e->moved_to.size > 0 && !leaves;
+    attributes_end(t, n);
+    const bool told = t->raised ||
+                      (moved && fs->options.events != FS_EVENTS_WRITE) ||
+                      fs_revision_moves_along(t, e);
+    if (!told && (n != NULL || !fs_key_is_marker(e->item.key))) {
+        replay(t, fs_op_new(fs, FS_OP_UNLINK, e->item.key,
+                            is_value(t, e->item.key), n));
+    }
+    if (n != NULL && n->life == FS_THERE) {
+        /* Writes cannot follow it there, so their close must fail. */
+        if (leaves && !list_is_empty(&n->handles)) {
+            n->end = FS_END_UNKNOWN;
+        }
+        fs_node_end(fs, n);
+    }
+    if (fs_key_is_marker(e->item.key)) {
+        marker_deleted(t, e->item.key);
+    }
+    directories_removed(t, e);
+    entry_deleted(t, e);
+    if (fs_key_is_marker(e->item.key)) {
+        marker_changed(t, e, true);
+    }
+}
+
+/* Files that moves bring are found before any of them gets its new name: two
+ * may change places. */
+static void find_moved_files(struct fs_revision *t)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        if (e->type != KV_EVENT_PUT || e->moved_from.size == 0 ||
+            fs_revision_moves_along(t, e)) {
+            continue;
+        }
+        struct fs_node *n = fs_node_find(t->fs, false, e->moved_from);
+        if (n == NULL) {
+            continue;
+        }
+        if (t->moved == NULL) {
+            t->moved = (struct fs_node **)xcalloc(t->count, sizeof *t->moved);
+        }
+        t->moved[i] = fs_node_hold(n);
+    }
+}
+
+/* A file comes, changes or goes in a directory that stays, and of which nothing
+ * is known here.  So it is with most of a large revision. */
+static bool concerns_nobody(struct fs_revision *t, const struct kv_event *e)
+{
+    const struct bytes in = fs_key_group(e->item.key, 0);
+    if (e->groups_changed > 0 || in.size == e->item.key.size ||
+        (e->moved_from.size > 0 && !fs_revision_moves_along(t, e))) {
+        t->in = BYTES_NONE; /* this may make it known */
+        return false;
+    }
+    /* The directory of keys without a slash, %root, has an empty name. */
+    const struct bytes beginning = {e->item.key.data,
+                                    in.size > 0 ? in.size : 1};
+    if (!bytes_equal(beginning, t->in)) {
+        t->in = beginning;
+        t->is_known = fs_nodes_any_below(t->fs, beginning) ||
+                      (in.size == 0 && fs_node_find(t->fs, true, in) != NULL);
+    }
+    return !t->is_known;
+}
+
+void fs_revision_take(struct fs_revision *t)
+{
+    struct fs *fs = t->fs;
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        if (e->type == KV_EVENT_PUT && e->moved_from.size > 0 &&
+            fs_revision_finds_move(t, e)) {
+            end_displaced_below(t);
+            directory_moves(t);
+            break;
+        }
+    }
+    find_moved_files(t);
+    for (size_t i = 0; i < t->count; i++) {
+        fs_invalidate_for_event(fs, &t->events[i]);
+        if (concerns_nobody(t, &t->events[i])) {
+            continue;
+        }
+        if (t->events[i].type == KV_EVENT_PUT) {
+            put(t, i);
+        } else {
+            deleted(t, &t->events[i]);
+        }
+    }
+    for (size_t i = 0; t->moved != NULL && i < t->count; i++) {
+        fs_node_drop(fs, t->moved[i]);
+    }
+    free((void *)t->moved);
+}
+
+void fs_feed_recreated(struct fs *fs, const struct kv_item *created)
+{
+    struct kv_item item;
+    if (!kv_peek(fs->kv, created->key, &item) ||
+        item.create_revision != created->create_revision) {
+        return; /* its removal was reported too */
+    }
+    item.key = created->key;
+    struct fs_revision t = {.fs = fs, .revision = item.mod_revision};
+    struct fs_op *op = fs_op_new(fs, FS_OP_CREATE, created->key,
+                                 is_value(&t, created->key), NULL);
+    set_node(&t, op, &item);
+    replay(&t, op);
+}

@@ -1,0 +1,44 @@
+/* One revision of the store, as the mount's watch delivers it. */
+#ifndef FS_NOTIFY_REVISION_H
+#define FS_NOTIFY_REVISION_H
+
+#include "fs/core/inode.h"
+
+struct fs_revision {
+    struct fs *fs;
+    const struct kv_event *events;
+    size_t count;
+    int64_t revision;
+    bool own;              /* a call of this mount made it */
+    bool raised;           /* and the kernel has raised its events */
+    struct bytes from, to; /* a directory moved in one piece; empty: none */
+    bool swaps;            /* and the one that was there to its old place */
+    const struct kv_event *partner; /* or this file did; NULL: none */
+    struct fs_node **moved; /* by event: the file that a move brought; held */
+    struct bytes in;        /* the directory that was asked about last, ... */
+    bool
+        is_known; /* ... and whether the table may have it, or anything below */
+};
+
+/* Updates the inode table, and queues the replays. */
+void fs_revision_take(struct fs_revision *t);
+
+/* --- moves.c --- */
+
+/* The mount's root, and so every directory above it, never comes, goes or
+ * moves: only the entries inside the root do. */
+bool fs_holds_root(const struct fs *fs, struct bytes directory);
+/* The i-th longest beginning of the key that ends in '/'. */
+struct bytes fs_key_group(struct bytes key, size_t i);
+/* Whether the moved key came with a directory; then sets from, to and swaps. */
+bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e);
+/* Whether the event is part of that directory's move. */
+bool fs_revision_moves_along(const struct fs_revision *t,
+                             const struct kv_event *e);
+/* The other half of an exchange; NULL if the move is none. */
+const struct kv_event *fs_revision_move_back(const struct fs_revision *t,
+                                             const struct kv_event *e);
+/* The move of a file that was exchanged with the directory; NULL: none. */
+const struct kv_event *fs_revision_partner(const struct fs_revision *t);
+
+#endif
