@@ -19,9 +19,10 @@ struct apply {
     struct bytes author; /* of the command */
     struct fault *reterr;
 
-    bool along;       /* the keys being moved go with a directory above them */
-    bool keeps_times; /* the command's format is FORMAT_TIMES or later */
-    bool appends;     /* likewise FORMAT_APPENDS */
+    bool along; /* the keys being moved go with a directory above them */
+    uint32_t along_size; /* kv_move.along, if they move one by one */
+    bool keeps_times;    /* the command's format is FORMAT_TIMES or later */
+    bool appends;        /* likewise FORMAT_APPENDS */
     /* While a prefix is moved: new groups below `to` take over the identity of
      * those they replace. */
     const struct kv_move *moving;

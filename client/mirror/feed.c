@@ -236,7 +236,9 @@ static void add_moved_groups(struct mirror *m, const struct kv_event *e,
     if (moved == NULL || moved->ino != e->item.ino) {
         return;
     }
-    for (; from.size > 0 && to.size > 0 &&
+    const size_t above =
+        e->along != 0 && e->along < to.size ? to.size - e->along : 0;
+    for (; from.size > 0 && to.size > above &&
            from.data[from.size - 1] == to.data[to.size - 1];
          from.size--, to.size--) {
         if (!is_marker(to)) {
@@ -330,6 +332,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
                 take_along(m, to);
             } else {
                 to->attrs_only = e.attrs_only;
+                to->along = e.along;
             }
             told_count++;
         } else if (there != NULL) {

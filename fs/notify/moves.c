@@ -66,8 +66,8 @@ static bool marker_moved(const struct fs_revision *t, struct bytes from,
 
 /* The directory that this moved key came along with: the topmost one whose
  * marker moved, or that appeared under the new name while the old one
- * disappeared.  Two without markers that change places look like all their
- * files doing so, and are told like that. */
+ * disappeared. Since format 3 the event says how far up it can be. Before, two
+ * without markers that change places look like all their files doing so. */
 static bool guess_moved_directory(struct fs_revision *t,
                                   const struct kv_event *e)
 {
@@ -77,6 +77,7 @@ static bool guess_moved_directory(struct fs_revision *t,
     const bool alone = e->item.written_ns != 0 && e->item.changed_ns == 0;
     size_t same = 0; /* bytes at the end */
     while (same < from.size && same < to.size &&
+           (e->along == 0 || same < e->along) &&
            from.data[from.size - 1 - same] == to.data[to.size - 1 - same]) {
         same++;
     }
@@ -88,7 +89,8 @@ static bool guess_moved_directory(struct fs_revision *t,
             continue;
         }
         const bool back = any_moved(t, new, old);
-        if (marker_moved(t, old, new) || (back && marker_moved(t, new, old)) ||
+        if (marker_moved(t, old, new) ||
+            (back && (same == e->along || marker_moved(t, new, old))) ||
             (!back && !alone && group_changed(t, KV_EVENT_PUT, new) &&
              group_changed(t, KV_EVENT_DELETE, old))) {
             t->from = old;

@@ -303,6 +303,8 @@ struct kv_event {
     /* Extensions. */
     struct bytes moved_from; /* PUT by a move: the old key */
     struct bytes moved_to;   /* DELETE by a move: the new key */
+    uint32_t along; /* PUT by the move of a directory: as in kv_move; 0: by no
+                       such move, or before format 3 */
     uint32_t groups_changed; /* how many of the key's '/'-ended prefixes, from
                                 the longest up, this PUT gave their first key
                                 or this DELETE took the last from */

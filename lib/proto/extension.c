@@ -35,6 +35,7 @@ void extension_add_events(struct buf *b, const struct kv_event *events,
         wire_add_bytes(b, 6, events[i].moved_from);
         wire_add_bytes(b, 7, events[i].moved_to);
         wire_add_number(b, 8, events[i].attrs_only);
+        wire_add_number(b, 13, events[i].along);
         wire_end(b, mark);
     }
 }
@@ -172,6 +173,8 @@ bool extension_read(struct bytes message, struct kv_event *ret)
             i->attrs_older = f.value != 0;
         } else if (f.number == 12) {
             i->group = f.value != 0;
+        } else if (f.number == 13) {
+            ret->along = (uint32_t)f.value;
         }
     }
     return !r.failed;

@@ -6,7 +6,7 @@
  *   RangeResponse, WatchResponse       1001, repeated: one for each kv, event
  *       1 ino  2 mtime_ns  3 attrs  4 value_size  5 value_sum
  *       6 moved_from  7 moved_to  8 attrs_only  9 written_ns
- *       10 changed_ns  11 attrs_older  12 group
+ *       10 changed_ns  11 attrs_older  12 group  13 along
  *   RangeRequest, WatchCreateRequest   1010 = 1: the answer is to have authors
  *   RangeResponse, WatchResponse       1010, repeated: one for each kv, event
  *       1 text  2 record (lib/kv/author.h)

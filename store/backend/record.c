@@ -85,6 +85,7 @@ void record_write_version(struct buf *to, const struct version *v)
     }
     if (v->changed_ns != 0) {
         write_svarint(to, v->changed_ns);
+        write_varint(to, v->along);
     }
 }
 
@@ -126,11 +127,14 @@ bool record_read_version(struct bytes head, struct version *ret)
     if ((flags & FLAG_CHANGED) != 0 && (v.changed_ns = read_svarint(&r)) == 0) {
         return false;
     }
+    const uint64_t along = v.changed_ns != 0 ? read_varint(&r) : 0;
     if (!reader_done(&r) || sub > UINT32_MAX || groups_changed > UINT32_MAX ||
-        v.mod_revision <= 0 || (v.pieced && v.tombstone)) {
+        along > UINT32_MAX || v.mod_revision <= 0 ||
+        (v.pieced && v.tombstone)) {
         return false;
     }
     v.sub = (uint32_t)sub;
+    v.along = (uint32_t)along;
     v.groups_changed = (uint32_t)groups_changed;
     *ret = v;
     return true;

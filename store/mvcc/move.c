@@ -94,6 +94,18 @@ static enum status ino_leaves(struct apply *a, struct bytes key, bool *ret)
     return st;
 }
 
+/* kv_event.along of a key that goes with a directory. */
+static uint32_t along_size(const struct apply *a, struct bytes from)
+{
+    const struct kv_move *m = a->moving;
+    if (m == NULL) {
+        return a->along_size;
+    }
+    return key_is_marker(m->from) && key_is_marker(m->to)
+               ? (uint32_t)(from.size - m->from.size + 1)
+               : 0;
+}
+
 /* The version at the target; `target` is NULL when nothing is there. */
 static struct version moved_version(const struct apply *a,
                                     const struct version *source,
@@ -120,6 +132,7 @@ static struct version moved_version(const struct apply *a,
     v.changed_ns = !a->along                 ? 0
                    : source->changed_ns != 0 ? source->changed_ns
                                              : source->mtime_ns;
+    v.along = v.changed_ns != 0 ? along_size(a, from) : 0;
     if (keep) {
         v.lease = target->lease;
         v.create_revision = target->create_revision;
@@ -348,6 +361,7 @@ enum status move_run(struct apply *a, const struct kv_move *m,
         return ST_OK;
     }
     a->along = a->keeps_times && (m->prefix || goes_along(m));
+    a->along_size = m->along;
     enum status st = move(a, m, ret_moved);
     if (st == ST_OK && *ret_moved > 0 && goes_along(m)) {
         st = groups_exchanged(a, m->to, m->from, m->along);

@@ -19,6 +19,7 @@ enum status event_of_change(const struct store *s, struct arena *a,
         ret->moved_to = v->other;
     } else if (v->moved) {
         ret->moved_from = v->other;
+        ret->along = v->along;
     }
     const bool leaves_out =
         bare && v->pieced && v->value_size >= STORE_LARGE_MIN;
