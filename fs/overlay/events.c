@@ -55,6 +55,19 @@ static void keep_groups(const struct fs_overlay *o, struct kv_event *e)
     e->groups_changed = count;
 }
 
+/* Removes the directory's local marker if that is its only entry. */
+static void drop_lone_marker(struct fs_overlay *o, struct bytes directory)
+{
+    struct overlay_entry *marker = overlay_find(o, directory);
+    const struct overlay_entry *next =
+        marker == NULL ? NULL : overlay_next(marker);
+    if (marker != NULL &&
+        (next == NULL || !bytes_starts_with(next->node.key, directory))) {
+        overlay_remove(o, marker);
+        o->is_plan_stale = true;
+    }
+}
+
 /* A directory that another client has emptied is no longer kept by its local
  * marker alone. */
 static void drop_markers(struct fs_overlay *o, const struct kv_event *e)
@@ -62,14 +75,7 @@ static void drop_markers(struct fs_overlay *o, const struct kv_event *e)
     struct bytes g = group_of(e->item.key);
     for (uint32_t i = 0; i < e->groups_changed && g.size > o->fs->prefix.size;
          i++, g = group_above(g)) {
-        struct overlay_entry *marker = overlay_find(o, g);
-        const struct overlay_entry *next =
-            marker == NULL ? NULL : overlay_next(marker);
-        if (marker != NULL &&
-            (next == NULL || !bytes_starts_with(next->node.key, g))) {
-            overlay_remove(o, marker);
-            o->is_plan_stale = true;
-        }
+        drop_lone_marker(o, g);
     }
 }
 
@@ -351,12 +357,15 @@ static void take_revision(struct fs_overlay *o, const struct kv_event *stored,
     const bool own = p != NULL || fs_is_maker(o->fs, maker);
     struct bytes from = BYTES_NONE;
     struct bytes to = BYTES_NONE;
+    const bool moves = !own && (o->entries.count > 0 || o->holds_count > 0) &&
+                       fs_feed_finds_move(o->fs, stored, count, &from, &to) &&
+                       !bytes_starts_with(to, from);
+    if (moves) {
+        drop_lone_marker(o, to); /* the move replaces an empty directory */
+    }
     /* Entries follow another client's directory, unless they would meet others.
      */
-    const bool follows = !own && (o->entries.count > 0 || o->holds_count > 0) &&
-                         fs_feed_finds_move(o->fs, stored, count, &from, &to) &&
-                         overlay_below(o, to) == NULL &&
-                         !bytes_starts_with(to, from);
+    const bool follows = moves && overlay_below(o, to) == NULL;
     const bool with_prefix =
         follows || (p != NULL && p->effects_count > 0 &&
                     p->effects[0].type == OVERLAY_MOVE_PREFIX);

@@ -272,6 +272,18 @@ def what_is_local_follows_a_directory_that_moves_elsewhere(base):
 
 
 @test(limit=120)
+def a_directory_that_moves_elsewhere_replaces_an_empty_local_one(base):
+    with Application(base, "member", None) as app:
+        other = remote.Remote(app.server.base, app.server.endpoint, "other", rig.PATIENT + ",keys=plain")
+        app.processes.append(other)
+        other.start()
+        run("mkdir -m 700 d; mkdir e; echo 1 >d/f; echo 2 >d/g.tmp; mv -T %s/{d,e}; mv e/g.tmp e/g" % other.root, app.root)
+        expect_equal({path: value for path, (_, value) in tree_of(app.root).items()},
+                     {"/e": False, "/e/f": b"1\n", "/e/g": b"2\n"})
+        expect_equal(os.stat(app.root + "/e").st_mode & 0o777, 0o700)
+
+
+@test(limit=120)
 def moving_the_only_file_does_not_move_its_directory(base):
     """Its old directory has no key afterwards, and its new one had none before."""
     with Application(base, "member", None) as app:
