@@ -76,12 +76,13 @@ void fs_new_file_end_at(struct fs *fs, struct bytes directory)
     }
 }
 
-void fs_new_files_end_below(struct fs *fs, struct bytes directory)
+void fs_new_files_end_below(struct fs *fs, struct bytes directory,
+                            enum fs_end why)
 {
     list_each_safe (at, &fs->pending) {
         struct fs_node *n = container_of(at, struct fs_node, state_link);
         if (bytes_starts_with(fs_node_key(n), directory)) {
-            end(fs, n, FS_END_NOT_CREATED);
+            end(fs, n, why);
         }
     }
 }

@@ -12,6 +12,7 @@ bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
 /* A directory was made or moved to `directory`. A new file of its name ends. */
 void fs_new_file_end_at(struct fs *fs, struct bytes directory);
 /* The directory was removed or replaced. The new files in it end. */
-void fs_new_files_end_below(struct fs *fs, struct bytes directory);
+void fs_new_files_end_below(struct fs *fs, struct bytes directory,
+                            enum fs_end why);
 
 #endif

@@ -164,7 +164,10 @@ static void directories_removed(struct fs_revision *t, const struct kv_event *e)
             continue;
         }
         if (!t->own && !is_told(t, e, group)) {
-            fs_new_files_end_below(t->fs, group);
+            fs_new_files_end_below(t->fs, group,
+                                   is_outside(t->fs, e->moved_to)
+                                       ? FS_END_UNKNOWN
+                                       : FS_END_NOT_CREATED);
         }
         fs_linger_end_below(t->fs, group);
         if (!is_told(t, e, group)) {
@@ -219,7 +222,7 @@ static void directory_moves(struct fs_revision *t)
     } else {
         if (!t->own) {
             fs_new_file_end_at(fs, t->to);
-            fs_new_files_end_below(fs, t->to);
+            fs_new_files_end_below(fs, t->to, FS_END_NOT_CREATED);
         }
         fs_linger_end_below(fs, t->to);
         if (there != NULL) {

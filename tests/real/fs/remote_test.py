@@ -480,7 +480,36 @@ def writes_to_a_file_that_has_left_the_prefix_fail(base):
         os.write(fd, b"new")
         expect_equal(calls.errno_of(os.close, fd), "EIO", "close")
         expect_equal(calls.read(whole + "/f"), b"old")
+        os.mkdir(part + "/d")
+        fd = os.open(part + "/d/new", os.O_WRONLY | os.O_CREAT)
+        os.rename(whole + "/app/d", whole + "/d")
+        expect_equal(os.listdir(part), [])
+        expect_equal(calls.errno_of(os.close, fd), "EIO", "close of a new file whose directory has left")
+        os.rmdir(whole + "/d")
     expect_equal([remote.end(process) for process in processes], [0, 0, 0], "exit statuses")
+
+
+@test(limit=60)
+def a_new_mount_enforces_the_stored_mode_of_its_root(base):
+    """The kernel never looks the root up, and need not ask for its attributes."""
+    if os.geteuid() != 0:
+        raise tap.Skip("it needs root to change the user")
+    processes, whole, _ = prefix_mounts(base, "/app/")
+    os.mkdir(whole + "/app", 0o700)
+    calls.put(whole + "/app/f", b"secret")
+    expect_equal([remote.end(process) for process in processes], [0, 0, 0], "exit statuses")
+    options = "prefix=/app/,allow_other," + rig.PATIENT
+    server = Server(base=base, arguments=["--mount", base + "/own", "--mount-options", options])
+    part = Remote(base, server.endpoint, "part", options)
+    for process in server, part:
+        process.start()
+
+    def read_as_stranger(root):
+        at = os.open(root, os.O_PATH)
+        os.setuid(1000)
+        expect_equal(calls.errno_of(os.open, "f", os.O_RDONLY, dir_fd=at), "EACCES", root)
+    expect_equal(calls.join(*(calls.in_child(read_as_stranger, root) for root in (base + "/own", part.root))), 0, "reads")
+    expect_equal([remote.end(process) for process in (part, server)], [0, 0], "exit statuses")
 
 
 @test(limit=60)
