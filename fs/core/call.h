@@ -101,7 +101,7 @@ struct fs_call {
             int64_t moved_ns;
             bool detoured;
             int64_t began_ns;
-            uint64_t had; /* the file of the name at the request; or 0 */
+            uint64_t had; /* what had the name at the request; or 0 */
         } lookup;
         struct {
             mode_t mode;

@@ -61,6 +61,7 @@ struct fs_last_lookup {
     bool detoured;      /* it has followed a link to wait for that move */
     uint64_t timed_out; /* the hash of a key */
     int64_t at_ns;      /* of any of these */
+    uint64_t dropped;   /* a directory whose name the last reply took away */
 };
 
 struct fs_cache;

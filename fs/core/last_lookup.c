@@ -16,8 +16,11 @@ struct fs_last_lookup *fs_last_lookup_of(struct fs *fs, uint32_t thread)
 void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
                   bool whole)
 {
-    *fs_last_lookup_of(fs, thread) = (struct fs_last_lookup){
-        .thread = thread, .node = n != NULL ? n->id : 0, .whole = whole};
+    struct fs_last_lookup *last = fs_last_lookup_of(fs, thread);
+    *last = (struct fs_last_lookup){.thread = thread,
+                                    .node = n != NULL ? n->id : 0,
+                                    .whole = whole,
+                                    .dropped = last->dropped};
 }
 
 bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n)

@@ -164,7 +164,7 @@ bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n);
  * has yet to move it again. */
 bool fs_replay_moved_back(const struct fs *fs, const struct fs_node *n,
                           int64_t since_ns);
-/* The file that a queued replay moves away from this name; NULL: none, or the
+/* What a queued replay moves away from this name; NULL: none, or the
  * queue is too long to search. */
 struct fs_node *fs_replay_leaving(const struct fs_target *t);
 /* Whether a replay may yet drop the file's name in order to create it. */

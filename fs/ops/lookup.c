@@ -98,14 +98,38 @@ static bool parent_has_changed(struct fs_call *c)
     return true;
 }
 
-/* The reply makes the kernel drop the name by which it knew this file, and
- * which open descriptors still have (F46). NULL is fine. */
-static void note_dropped_name(const struct fs_node *n)
+/* What has the name in the inode table; NULL: nothing. */
+static const struct fs_node *holder_of(struct fs *fs, const struct fs_target *t)
 {
-    if (n != NULL) {
+    const struct fs_node *n = t->kind == FS_TARGET_KEY
+                                  ? fs_node_find(fs, true, buf_bytes(&t->below))
+                                  : NULL;
+    return n != NULL ? n : fs_target_file(fs, t);
+}
+
+/* The reply makes the kernel drop the name by which it knew this inode, even if
+ * a replay has moved that name meanwhile. Open descriptors of a file still have
+ * it (F46). A directory needs a name for getcwd(), and gets it at the thread's
+ * next look-up, which follows the drop. NULL is fine. */
+static void note_dropped_name(const struct fs_call *c, const struct fs_node *n)
+{
+    if (n != NULL && n->directory) {
+        fs_last_lookup_of(c->fs, c->who.thread)->dropped = n->id;
+    } else if (n != NULL) {
         list_each (at, &n->handles) {
             container_of(at, struct fs_handle, node_link)->stray = true;
         }
+    }
+}
+
+static void relink_dropped(const struct fs_call *c)
+{
+    struct fs_last_lookup *last = fs_last_lookup_of(c->fs, c->who.thread);
+    struct fs_node *n =
+        last->dropped != 0 ? fs_node_numbered(c->fs, last->dropped) : NULL;
+    last->dropped = 0;
+    if (n != NULL) {
+        fs_replay_relink(c->fs, n);
     }
 }
 
@@ -113,8 +137,8 @@ static void looked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     const struct fs_node *had = fs_node_numbered(fs, c->op.lookup.had);
-    if (had != NULL && had != fs_target_file(fs, &c->target)) {
-        note_dropped_name(had); /* it has moved since the request */
+    if (had != NULL && had != holder_of(fs, &c->target)) {
+        note_dropped_name(c, had); /* it has moved since the request */
     }
     if (parent_has_changed(c)) {
         return;
@@ -194,8 +218,9 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         fs_reply_errno(c, ETIMEDOUT); /* see fs/ops/intent.c */
         return;
     }
-    note_dropped_name(fs_replay_leaving(&c->target));
-    const struct fs_node *had = fs_target_file(fs, &c->target);
+    relink_dropped(c);
+    note_dropped_name(c, fs_replay_leaving(&c->target));
+    const struct fs_node *had = holder_of(fs, &c->target);
     c->op.lookup.had = had != NULL ? had->id : 0;
     c->op.lookup.began_ns = fs->now_ns;
     if (recent && last.moved != c->target.parent->id) {

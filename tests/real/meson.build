@@ -20,6 +20,7 @@ real_tests = {
   'fs/views on two nodes': [400, ['--nodes']],
   'fs/fresh on two nodes': [240, ['--nodes']],
   'fs/renamed on two nodes': [1800, ['--nodes']],
+  'fs/moves': [240, []],
   'fs/names': [240, []],
   'fs/names on two nodes': [400, ['--nodes']],
   'fs/attributes': [180, []],

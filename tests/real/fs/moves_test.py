@@ -1,0 +1,86 @@
+#!/usr/bin/env python3
+"""Directories that another mount moves while this one uses them. Each test runs in both directions between a member's
+mount and a remote one. Keys that are put over the API make directories without marker keys."""
+
+import contextlib
+import os
+
+import harness  # noqa: F401
+import calls
+import remote
+import rig
+import tap
+from tap import expect_equal, test
+
+
+def directions(base):
+    """Yields the mount that uses a fresh directory, the mount that moves things in it, and a function that puts a key."""
+    server = remote.Server(base=base, arguments=["--mount", base + "/own", "--mount-options", rig.PATIENT])
+    os.mkdir(base + "/own")
+    other = remote.Remote(base, server.endpoint, "other", rig.PATIENT)
+    for process in server, other:
+        process.start()
+    for name, here, there in ("/1/", base + "/own", other.root), ("/2/", other.root, base + "/own"):
+        os.mkdir(here + name)
+        yield here + name, there + name, lambda key, value: remote.run("--endpoints", server.endpoint, "put", name + key, value)
+        os.chdir("/")
+    expect_equal([remote.end(process) for process in (other, server)], [0, 0], "exit statuses")
+
+
+def files(root):
+    return {os.path.join(folder, name)[len(root):]: calls.read(os.path.join(folder, name))
+            for folder, _, names in os.walk(root) for name in names}
+
+
+def wait_for_cwd(path):
+    def is_there():
+        with contextlib.suppress(FileNotFoundError):
+            return os.getcwd() == path
+    tap.wait_until(is_there, 10, "getcwd() to return " + path)
+
+
+@test(limit=60)
+def moving_the_only_subdirectory_does_not_move_its_parent(base):
+    """The old parent has no key afterwards, and the new one had none before."""
+    for here, there, put in directions(base):
+        put("p/d/k", "1")
+        put("q/z", "1")
+        os.unlink(there + "q/z")
+        with open(here + "p/new", "wb", buffering=0) as new:
+            new.write(b"2")
+            os.rename(there + "p/d", there + "q/d")
+            os.stat(here + "q/d")
+        expect_equal(files(there), {"q/d/k": b"1", "p/new": b"2"})
+
+
+@test(limit=60)
+def an_exchange_without_marker_keys_takes_new_files_and_processes_along(base):
+    for here, there, put in directions(base):
+        put("d/s/k", "d")
+        put("e/s/k", "e")
+        put("e/f", "other")
+        os.chdir(here + "d/s")
+        with open(here + "d/f", "wb", buffering=0) as new:
+            new.write(b"new")
+            calls.rename2(there + "d", there + "e", calls.RENAME_EXCHANGE)
+            expect_equal(calls.read("k"), b"d", "the file in the working directory")
+        expect_equal(files(there), {"e/s/k": b"d", "e/f": b"new", "d/s/k": b"e", "d/f": b"other"})
+        wait_for_cwd(here + "e/s")
+
+
+@test(limit=120)
+def getcwd_works_although_the_old_name_was_looked_up_during_the_move(base):
+    """That lookup makes the kernel drop the directory's name, which may be the new one by then."""
+    for here, there, _ in directions(base):
+        for n in range(300 if tap.SOAK else 20):
+            old, new = f"old{n}", f"new{n}"
+            for name in old, new:
+                os.mkdir(here + name)
+            os.chdir(here + old)
+            calls.rename2(there + old, there + new, calls.RENAME_EXCHANGE if n % 2 else 0)
+            os.path.exists(here + old)
+            wait_for_cwd(here + new)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
