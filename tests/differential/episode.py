@@ -144,6 +144,8 @@ class Episode:
             for side in self.local, *self.sides.values():
                 side.open_flags = os.O_NONBLOCK  # a mount with a stale name would open the fifo and wait forever
         self.publish_for(c, held, inodes)
+        if c.operation == "close" and held[0].inode.is_directory and held[0].inode.path:
+            self.check_path(held[0], c)
         if c.operation != "close":
             self.refresh(c.mount, [d.inode for d in held])
         if c.operation == "stat" and held and held[0].behind and not held[0].inode.is_directory:  # allowed: fstat
@@ -197,6 +199,20 @@ class Episode:
         if c.operation in OPENS and inode and inode.type not in (stat.S_IFREG, stat.S_IFDIR):  # allowed: refused, per-mount
             return False
         return True
+
+    def check_path(self, d, c):
+        """The kernel must come to know an open directory by its present name, as getcwd() needs, without a lookup."""
+        side = self.sides[d.mount]
+
+        def differences():
+            path = os.readlink(f"/proc/self/fd/{side.fds[d.slot]}")
+            wrong = path != side.root + os.path.normpath("/" + d.inode.path).rstrip("/")
+            return [Difference("results: an open directory has a wrong path", f"{path} instead of {d.inode.path}")] * wrong
+        deadline = time.monotonic() + self.judge.patience
+        while differences() and time.monotonic() < deadline:
+            time.sleep(0.002)
+        for difference in differences():
+            self.report(difference, c)
 
     def overlaps_beyond_end(self, c, held):
         """Whether the ranges of a copy within one file overlap only as requested, and not as cut to the file's size."""

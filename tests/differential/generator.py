@@ -68,6 +68,8 @@ class Generator:
             start = dict(self.model.paths)
             yield from (call(watcher, "watch", path) for path in sorted(start) if path != "." and rng.random() < 0.85)
             moving = self.pick({i: 1 if i.path == "." else 1 + 3 * len(self.model.children(i)) for i in start.values()})
+            if moving.is_directory and rng.random() < 0.3:
+                yield call(watcher, "open", f"@{next(self.slots)}", moving.path, "O_RDONLY|O_DIRECTORY", "666")
             for _ in range(rng.randint(1, 5)):
                 if moving.path not in (None, ".") and rng.random() < 0.65:
                     yield call(other, "rename", moving.path, self.free_path(moving.path), "0")
