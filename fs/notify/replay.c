@@ -2,10 +2,10 @@
  *
  * Each directory has a queue of its own, in the order of the changes; one of
  * its operations runs at a time.  A rename between directories has its turn in
- * both, and a directory is removed when its own queue is empty.  Operations
- * wait only for older ones, so somebody can always go on.  A directory (or
- * file) that is locked in the kernel by a parked local call is passed over: a
- * helper that ran into such a lock would be stuck with it.
+ * both, and a directory is removed or replaced when its own queue is empty.
+ * Operations wait only for older ones, so somebody can always go on.  A
+ * directory (or file) that is locked in the kernel by a parked local call is
+ * passed over: a helper that ran into such a lock would be stuck with it.
  */
 
 #include "fs/notify/replay.h"
@@ -75,11 +75,13 @@ static bool is_locked(const struct fs_node *n)
 
 static bool can_run(const struct fs *fs, const struct fs_op *op)
 {
+    const struct fs_node *removed = op->type == FS_OP_RMDIR    ? op->node
+                                    : op->type == FS_OP_RENAME ? op->other_node
+                                                               : NULL;
     return !op->running && is_first(&op->place) && is_first(&op->other) &&
            !is_locked(op->place.in) && !is_locked(op->other.in) &&
            !is_locked(op->node) &&
-           (op->type != FS_OP_RMDIR || op->node == NULL ||
-            list_is_empty(&op->node->ops)) &&
+           (removed == NULL || list_is_empty(&removed->ops)) &&
            (op->other.in == NULL || op->other.in == op->place.in ||
             fs->renames_parked == 0);
 }

@@ -293,6 +293,22 @@ TEST(inotify, moved_directory_that_is_looked_up_before_its_events)
     end();
 }
 
+/* Its watch ends with the move, so the events of its entries come first. */
+TEST(inotify, directory_that_is_emptied_and_replaced_before_its_events)
+{
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/d/s/", ""));
+    ELSEWHERE(fake_put(&l.kv, "/next/", ""));
+    EXPECT_EVENTS(&w, "CREATE s/\n");
+    pause_replays(true);
+    ELSEWHERE(fake_delete(&l.kv, "/d/old"));
+    ELSEWHERE(fake_delete(&l.kv, "/d/s/"));
+    ELSEWHERE(fake_move(&l.kv, "/next/", "/d/", true, false));
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "DELETE old\nDELETE s/\nATTRIB/\nDELETE_SELF\nIGNORED\n");
+    end();
+}
+
 /* The caller holds the lock that the kernel needs to move the directory. */
 TEST(inotify, moved_directory_that_is_moved_on_before_its_events)
 {
