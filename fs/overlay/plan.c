@@ -1,9 +1,9 @@
 /* Splits a transaction of the handlers into the store's part and effects on the
  * entries, and joins the results.
  *
- * Compares that entries decide are left out.  A local operation is replaced by
- * a read, so both transactions have the same shape, and the store's result says
- * which effects take place.
+ * Compares that entries decide are left out, or replaced by one that never
+ * holds.  A local operation is replaced by a read, so both transactions have
+ * the same shape, and the store's result says which effects take place.
  */
 
 #include "fs/core/target.h"
@@ -254,14 +254,14 @@ static enum status plan_level(struct fs_overlay *o, struct overlay_plan *p,
     for (size_t i = 0; i < spec->compares_count; i++) {
         const enum outcome outcome = decide(o, &spec->compares[i]);
         if (outcome == FAILS) {
-            p->failed = (const struct kv_txn_spec **)arena_grow(
-                &p->arena, (void *)p->failed, p->failed_count,
-                &p->failed_capacity, sizeof p->failed[0]);
-            p->failed[p->failed_count++] = spec;
-            ret->compares_count = 0;
-            ret->success_count = spec->failure_count;
+            compares[0] =
+                (struct kv_compare){.keys = {.key = spec->compares[i].keys.key},
+                                    .target = KV_COMPARE_CREATE,
+                                    .number = -1};
+            ret->compares_count = 1;
+            ret->failure_count = spec->failure_count;
             return plan_branch(o, p, spec->failure, spec->failure_count,
-                               &ret->success);
+                               &ret->failure);
         }
         if (outcome == ASK_STORE) {
             compares[ret->compares_count++] = spec->compares[i];
@@ -355,9 +355,6 @@ bool overlay_finish(struct fs_overlay *o, struct overlay_plan *p,
                     const struct kv_txn_spec *spec,
                     struct kv_txn_result *result)
 {
-    for (size_t i = 0; i < p->failed_count; i++) {
-        result->succeeded = result->succeeded && p->failed[i] != spec;
-    }
     const struct kv_op *ops = result->succeeded ? spec->success : spec->failure;
     struct kv_op_result *results =
         arena_new(&p->arena, result->results_count + 1, sizeof *results);

@@ -59,10 +59,6 @@ struct overlay_plan {
     struct kv_txn_spec sent; /* one operation for each of the original */
     struct overlay_effect *effects;
     size_t effects_count, effects_capacity;
-    /* Levels whose compares failed on entries: `sent` has no compares there,
-     * and the failure branch as its success branch. */
-    const struct kv_txn_spec **failed;
-    size_t failed_count, failed_capacity;
     bool writes; /* to the store */
     bool large;
 };
