@@ -102,20 +102,17 @@ static bool guess_moved_directory(struct fs_revision *t,
     return false;
 }
 
-bool fs_feed_finds_move(struct fs *fs, const struct kv_event *events,
-                        size_t count, struct bytes *ret_from,
-                        struct bytes *ret_to)
+struct fs_move fs_feed_find_move(struct fs *fs, const struct kv_event *events,
+                                 size_t count)
 {
     struct fs_revision t = {.fs = fs, .events = events, .count = count};
     for (size_t i = 0; i < count; i++) {
         if (events[i].type == KV_EVENT_PUT && events[i].moved_from.size > 0 &&
             guess_moved_directory(&t, &events[i])) {
-            *ret_from = t.from;
-            *ret_to = t.to;
-            return !t.swaps;
+            break;
         }
     }
-    return false;
+    return (struct fs_move){t.from, t.to, t.swaps};
 }
 
 bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e)

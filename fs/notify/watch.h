@@ -14,11 +14,14 @@ void fs_feed_begin(struct fs *fs, int64_t after);
 int64_t fs_feed_revision(const struct fs *fs);
 void fs_feed_end(struct fs *fs);
 
-/* Whether another client's revision renames a directory, and from where to
- * where. An exchange does not count. */
-bool fs_feed_finds_move(struct fs *fs, const struct kv_event *events,
-                        size_t count, struct bytes *ret_from,
-                        struct bytes *ret_to);
+struct fs_move {
+    struct bytes from, to; /* empty: there is none */
+    bool swaps;
+};
+
+/* The directory that another client's revision renames or exchanges. */
+struct fs_move fs_feed_find_move(struct fs *fs, const struct kv_event *events,
+                                 size_t count);
 
 /* A draft has been published, which its writers have not been told by the
  * kernel. */

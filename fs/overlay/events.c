@@ -43,12 +43,16 @@ static uint32_t groups_missing(const struct fs_overlay *o, struct bytes key)
     return count;
 }
 
-/* A group that has entries neither appears nor disappears with the store's. */
-static void keep_groups(const struct fs_overlay *o, struct kv_event *e)
+/* A group that has entries neither appears nor disappears with the store's,
+ * unless it is in a directory that a move replaces. */
+static void keep_groups(const struct fs_overlay *o, struct kv_event *e,
+                        struct bytes replaced)
 {
     uint32_t count = 0;
     for (struct bytes g = group_of(e->item.key);
-         count < e->groups_changed && g.size > 0 && overlay_below(o, g) == NULL;
+         count < e->groups_changed && g.size > 0 &&
+         (overlay_below(o, g) == NULL ||
+          (replaced.size > 0 && bytes_starts_with(g, replaced)));
          g = group_above(g)) {
         count++;
     }
@@ -349,23 +353,59 @@ static void drop_directory(struct fs_overlay *o, struct bytes name,
     buf_fini(&key);
 }
 
+/* Entries follow another client's directory, unless one would get the name of
+ * another. */
+static struct fs_move move_to_follow(const struct fs_overlay *o,
+                                     const struct kv_event *events,
+                                     size_t count)
+{
+    const struct fs_move none = {.swaps = false};
+    const struct fs_move move = o->entries.count > 0 || o->holds_count > 0
+                                    ? fs_feed_find_move(o->fs, events, count)
+                                    : none;
+    if (move.to.size == 0 || bytes_starts_with(move.to, move.from) ||
+        bytes_starts_with(move.from, move.to)) {
+        return none;
+    }
+    struct buf key = {.size = 0};
+    bool collides = false;
+    for (const struct overlay_entry *e = overlay_below(o, move.to);
+         !move.swaps && !collides && e != NULL &&
+         bytes_starts_with(e->node.key, move.to);
+         e = overlay_next(e)) {
+        buf_clear(&key);
+        buf_append(&key, move.from);
+        buf_append(&key, bytes_after(e->node.key, move.to.size));
+        collides = key.size > move.from.size &&
+                   overlay_find(o, buf_bytes(&key)) != NULL;
+    }
+    buf_fini(&key);
+    return collides ? none : move;
+}
+
+static void follow(struct fs_overlay *o, const struct fs_move *move)
+{
+    static const uint8_t unused[] = {0, 0, '/'};
+    const struct bytes aside = {unused, sizeof unused};
+    if (move->swaps) {
+        (void)overlay_move_prefix(o, move->to, aside);
+    }
+    (void)overlay_move_prefix(o, move->from, move->to);
+    if (move->swaps) {
+        (void)overlay_move_prefix(o, aside, move->from);
+    }
+    o->is_plan_stale = true;
+}
+
 static void take_revision(struct fs_overlay *o, const struct kv_event *stored,
                           size_t count, const void *maker)
 {
     const struct overlay_plan *p =
         maker != NULL && maker == o->active ? o->active_plan : NULL;
     const bool own = p != NULL || fs_is_maker(o->fs, maker);
-    struct bytes from = BYTES_NONE;
-    struct bytes to = BYTES_NONE;
-    const bool moves = !own && (o->entries.count > 0 || o->holds_count > 0) &&
-                       fs_feed_finds_move(o->fs, stored, count, &from, &to) &&
-                       !bytes_starts_with(to, from);
-    if (moves) {
-        drop_lone_marker(o, to); /* the move replaces an empty directory */
-    }
-    /* Entries follow another client's directory, unless they would meet others.
-     */
-    const bool follows = moves && overlay_below(o, to) == NULL;
+    const struct fs_move move =
+        own ? (struct fs_move){0} : move_to_follow(o, stored, count);
+    const bool follows = move.to.size > 0;
     const bool with_prefix =
         follows || (p != NULL && p->effects_count > 0 &&
                     p->effects[0].type == OVERLAY_MOVE_PREFIX);
@@ -374,14 +414,13 @@ static void take_revision(struct fs_overlay *o, const struct kv_event *stored,
     memcpy(events, stored, count * sizeof *events);
     for (size_t i = 0; i < count; i++) {
         if (events[i].type == KV_EVENT_PUT) {
-            keep_groups(o, &events[i]);
+            keep_groups(o, &events[i], move.to);
         }
     }
     if (follows) {
-        (void)overlay_move_prefix(o, from, to);
-        o->is_plan_stale = true;
+        follow(o, &move);
     }
-    for (size_t i = 0; !own && i < count; i++) {
+    for (size_t i = 0; !own && !move.swaps && i < count; i++) {
         if (events[i].type == KV_EVENT_DELETE) {
             drop_markers(o, &events[i]);
         }
@@ -395,7 +434,7 @@ static void take_revision(struct fs_overlay *o, const struct kv_event *stored,
         struct kv_event e = events[i];
         give_way(o, &e, with_prefix);
         if (e.type == KV_EVENT_DELETE) {
-            keep_groups(o, &e);
+            keep_groups(o, &e, BYTES_NONE);
         }
         if (!is_hidden(o, e.item.key) || with_prefix) {
             events[kept++] = e;

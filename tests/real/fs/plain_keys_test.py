@@ -272,15 +272,33 @@ def what_is_local_follows_a_directory_that_moves_elsewhere(base):
 
 
 @test(limit=120)
-def a_directory_that_moves_elsewhere_replaces_an_empty_local_one(base):
+def local_entries_follow_a_directory_that_replaces_another_or_is_exchanged(base):
     with Application(base, "member", None) as app:
         other = remote.Remote(app.server.base, app.server.endpoint, "other", rig.PATIENT + ",keys=plain")
         app.processes.append(other)
         other.start()
-        run("mkdir -m 700 d; mkdir e; echo 1 >d/f; echo 2 >d/g.tmp; mv -T %s/{d,e}; mv e/g.tmp e/g" % other.root, app.root)
-        expect_equal({path: value for path, (_, value) in tree_of(app.root).items()},
-                     {"/e": False, "/e/f": b"1\n", "/e/g": b"2\n"})
-        expect_equal(os.stat(app.root + "/e").st_mode & 0o777, 0o700)
+
+        def expect_tree(wanted, private):
+            expect_equal({path: value for path, (_, value) in tree_of(app.root).items() if value is not False}, wanted)
+            expect_equal(os.stat(app.root + private).st_mode & 0o777, 0o700, "the mode of " + private)
+        run("mkdir -m 700 a; mkdir b c d; echo 1 >a/f; echo 2 >a/g.tmp; echo 3 >c/h.tmp; echo 4 >d/f; echo 5 >d/g.tmp", app.root)
+        in_c, in_d = {"/c/h.tmp": b"3\n"}, {"/d/f": b"4\n", "/d/g.tmp": b"5\n"}
+        os.rename(other.root + "/a", other.root + "/b")
+        expect_tree({"/b/f": b"1\n", "/b/g.tmp": b"2\n", **in_c, **in_d}, "/b")
+        os.rename(other.root + "/b", other.root + "/c")
+        expect_tree({"/c/f": b"1\n", "/c/g.tmp": b"2\n", **in_c, **in_d}, "/c")
+        calls.rename2(other.root + "/c", other.root + "/d", calls.RENAME_EXCHANGE)
+        expect_tree({"/d/f": b"1\n", "/d/g.tmp": b"2\n", "/d/h.tmp": b"3\n", "/c/f": b"4\n", "/c/g.tmp": b"5\n"}, "/d")
+
+
+@test(limit=120)
+def a_large_file_can_be_created_in_a_local_directory(base):
+    for kind in "member", "remote":
+        os.mkdir(f"{base}/{kind}")
+        with Application(f"{base}/{kind}", kind, None) as app:
+            os.mkdir(app.root + "/d")
+            calls.put(app.root + "/d/f", b"x" * 3_000_000)
+            expect_equal(len(app.value("/d/f")), 3_000_000)
 
 
 @test(limit=120)
