@@ -99,10 +99,13 @@ enum status change_put(struct apply *a, const struct kv_put *put,
 enum status change_delete_range(struct apply *a,
                                 const struct kv_delete_range *d,
                                 struct kv_op_result *ret) MUST_USE;
-/* Takes a live key away. `moved_to` is empty unless a move does it. */
+/* Takes a live key away. */
 enum status change_delete(struct apply *a, struct bytes key,
-                          const struct version *live,
-                          struct bytes moved_to) MUST_USE;
+                          const struct version *live) MUST_USE;
+/* The same for the old name of a move; `along` as in kv_event. */
+enum status change_move_away(struct apply *a, struct bytes key,
+                             const struct version *live, struct bytes moved_to,
+                             uint32_t along) MUST_USE;
 /* Completes a version (revision, place, author) and puts it into the memtable.
  */
 void change_record(struct apply *a, struct bytes key, struct version *v);

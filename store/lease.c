@@ -131,7 +131,7 @@ static enum status delete_key(struct apply *a, struct merge *m, int64_t id,
                          "replace this member, or restore a backup",
                          key.size, (unsigned long long)id);
     }
-    return change_delete(a, key, &live, BYTES_NONE);
+    return change_delete(a, key, &live);
 }
 
 enum status lease_apply_revoke(struct store *s, const struct command *c,

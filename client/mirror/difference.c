@@ -52,7 +52,8 @@ static struct kv_event *add_deletion(struct mirror *m, struct deletions *to,
                           .item = {.key = arena_copy(a, e->node.key),
                                    .mod_revision = revision,
                                    .ino = mirror_item(e).ino,
-                                   .mtime_ns = now_ns}};
+                                   .mtime_ns = now_ns},
+                          .summary = true};
     return &to->all[to->count++];
 }
 
@@ -64,6 +65,55 @@ static bool is_replaced(const struct mirror_entry *old,
            old->mod_revision >= item->mod_revision;
 }
 
+static struct mirror_entry *entry_at(struct omap_node *node)
+{
+    return node != NULL ? container_of(node, struct mirror_entry, node) : NULL;
+}
+
+static void remove_entry(struct mirror *m, struct deletions *gone,
+                         struct mirror_entry *e, int64_t now_ns)
+{
+    m->is_intact &= kv_is_lock(e->node.key);
+    struct kv_event *event = add_deletion(m, gone, e, now_ns);
+    event->groups_changed = mirror_remove(&m->keys, e, now_ns);
+}
+
+/* A directory whose marker is gone, or is another one, was removed or moved
+ * away. Its changed keys go first, so that what has the name now is new. */
+static void remove_replaced_directories(struct mirror *m,
+                                        struct deletions *gone, int64_t now_ns)
+{
+    const struct mirror_difference *d = &m->difference;
+    for (size_t i = 0; i < d->count; i++) {
+        struct mirror_entry *old = mirror_find(&m->keys, d->items[i].key);
+        if (old != NULL && (old->ino != 0 ? old->ino == d->items[i].ino
+                                          : old->create_revision ==
+                                                d->items[i].create_revision)) {
+            old->lasts = m->load;
+        }
+    }
+    struct bytes directory = BYTES_NONE;
+    struct mirror_entry *next =
+        m->skips_keys ? NULL : entry_at(omap_first(&m->keys.entries));
+    while (next != NULL) {
+        struct mirror_entry *e = next;
+        const struct bytes key = e->node.key;
+        next = entry_at(omap_next(&e->node));
+        if (e->load == m->load) {
+            continue;
+        }
+        if (directory.size == 0 || !bytes_starts_with(key, directory)) {
+            const bool ends = key.size > 1 && key.data[key.size - 1] == '/' &&
+                              e->lasts != m->load;
+            directory =
+                ends ? arena_copy(&m->difference.arena, key) : BYTES_NONE;
+        }
+        if (directory.size > 0) {
+            remove_entry(m, gone, e, now_ns);
+        }
+    }
+}
+
 static void remove_unseen(struct mirror *m, struct deletions *gone,
                           int64_t now_ns)
 {
@@ -73,9 +123,7 @@ static void remove_unseen(struct mirror *m, struct deletions *gone,
         struct mirror_entry *e = container_of(node, struct mirror_entry, node);
         node = omap_next(node);
         if (e->load != m->load) {
-            m->is_intact &= kv_is_lock(e->node.key);
-            struct kv_event *event = add_deletion(m, gone, e, now_ns);
-            event->groups_changed = mirror_remove(&m->keys, e, now_ns);
+            remove_entry(m, gone, e, now_ns);
         }
     }
 }
@@ -89,6 +137,7 @@ void mirror_difference_apply(struct mirror *m)
     if (d->count > 1) {
         qsort(d->items, d->count, sizeof d->items[0], by_revision);
     }
+    remove_replaced_directories(m, &gone, now_ns);
     /* Puts first: a directory that has keys before and after must stay. */
     for (size_t i = 0; i < d->count; i++) {
         const struct kv_item *item = &d->items[i];

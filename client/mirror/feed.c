@@ -328,11 +328,11 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
         if (e.type == KV_EVENT_PUT) {
             *to = mirror_put(m, &e.item, c, now_ns);
             to->moved_from = c != NULL ? c->moved_from : e.moved_from;
+            to->along = e.along;
             if (m->plain) {
                 take_along(m, to);
             } else {
                 to->attrs_only = e.attrs_only;
-                to->along = e.along;
             }
             told_count++;
         } else if (there != NULL) {
@@ -340,6 +340,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
                           m->plain ? now_ns : e.item.mtime_ns, &unused);
             to->item.key = e.item.key; /* lives as long as the events */
             to->moved_to = c != NULL ? c->moved_to : e.moved_to;
+            to->along = e.along;
             told_count++;
         }
     }

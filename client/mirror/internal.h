@@ -32,6 +32,8 @@ struct mirror_entry {
     uint64_t size, ino; /* ino: 0 where the store has none */
     uint32_t sum;
     uint32_t load; /* the last one that has seen it */
+    uint32_t
+        lasts; /* the last one that has found it changed, but not replaced */
     uint8_t key[];
 };
 

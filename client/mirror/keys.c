@@ -254,8 +254,10 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
         e = entry_new(k, item->key);
     }
     if (item->ino != 0) { /* the store knows better */
-        /* Another marker in the place of one brings its number too. */
-        const bool replaced = e->ino != 0 && e->ino != item->ino &&
+        /* A marker that is loaded late, or replaces one, brings its number too.
+         */
+        const bool replaced = (e->ino != 0 || k->loads) &&
+                              e->ino != item->ino &&
                               mirror_group_find(k, item->key) != NULL;
         number_groups(k, item, replaced ? 1 : made);
         e->mtime_ns = item->mtime_ns;

@@ -126,13 +126,16 @@ static void directories_made(struct fs_revision *t, const struct kv_event *e)
 }
 
 /* Whether the directory stays, empty.  Not if it was removed, that is, its
- * marker went in the same revision; nor where a file has the name now. */
+ * marker went in the same revision; nor if it has left the prefix; nor where a
+ * file has the name now. */
 static bool lingers(const struct fs_revision *t, const struct kv_event *e,
                     struct bytes group, const struct fs_node *n)
 {
     struct kv_item item;
-    return fs_nodes_any_below(t->fs, group) && !is_told(t, e, group) &&
-           !bytes_equal(e->item.key, group) &&
+    const bool leaves = is_outside(t->fs, e->moved_to) &&
+                        group.size + e->along > e->item.key.size;
+    return !leaves && fs_nodes_any_below(t->fs, group) &&
+           !is_told(t, e, group) && !bytes_equal(e->item.key, group) &&
            (n == NULL || n->unmarked != t->revision) &&
            !kv_peek(t->fs->kv, (struct bytes){group.data, group.size - 1},
                     &item) &&
@@ -255,12 +258,13 @@ static void attributes_end(const struct fs_revision *t, struct fs_node *n)
 }
 
 /* A key from outside the prefix may be half of an exchange, whose other half
- * the mount never sees. Writes cannot follow the old file, so they must fail.
+ * the mount never sees; a summary may hide a rename. Writes cannot follow the
+ * old file, so they must fail.
  */
 static void mark_displaced(const struct fs_revision *t,
                            const struct kv_event *e, struct fs_node *n)
 {
-    if (!is_outside(t->fs, e->moved_from)) {
+    if (!e->summary && !is_outside(t->fs, e->moved_from)) {
         return;
     }
     list_each (at, &n->handles) {
@@ -290,6 +294,15 @@ static void end_displaced_below(const struct fs_revision *t)
     }
 }
 
+void fs_root_refresh(struct fs *fs)
+{
+    struct kv_item item;
+    if (!kv_peek(fs->kv, buf_bytes(&fs->prefix), &item)) {
+        item = (struct kv_item){.group = true};
+    }
+    fs_node_update_directory(fs->root, &item);
+}
+
 /* What it has been given is in its marker's record. `was_shown`: the mount
  * showed the directory before this event. */
 static void marker_changed(struct fs_revision *t, const struct kv_event *e,
@@ -300,6 +313,10 @@ static void marker_changed(struct fs_revision *t, const struct kv_event *e,
     struct kv_item item;
     const bool tells = !t->raised && e->type == KV_EVENT_PUT && was_shown &&
                        e->moved_from.size == 0;
+    if (n == fs->root) {
+        fs_root_refresh(fs);
+        return;
+    }
     if ((n != NULL ? n->life != FS_THERE : !tells) ||
         !kv_peek(fs->kv, e->item.key, &item)) {
         return;
@@ -307,9 +324,8 @@ static void marker_changed(struct fs_revision *t, const struct kv_event *e,
     if (n != NULL) {
         fs_node_update_directory(n, &item);
     }
-    struct fs_op *op = tells && n != fs->root
-                           ? fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n)
-                           : NULL;
+    struct fs_op *op =
+        tells ? fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n) : NULL;
     if (op != NULL) {
         op->raises = fs_raises_of(&e->item);
         if (n == NULL) { /* the directory above may be watched */
@@ -542,6 +558,7 @@ static void deleted(struct fs_revision *t, const struct kv_event *e)
         if (leaves && !list_is_empty(&n->handles)) {
             n->end = FS_END_UNKNOWN;
         }
+        mark_displaced(t, e, n);
         fs_node_end(fs, n);
     }
     if (fs_key_is_marker(e->item.key)) {

@@ -22,6 +22,9 @@ struct fs_revision {
 
 /* Updates the inode table, and queues the replays. */
 void fs_revision_take(struct fs_revision *t);
+/* Gives the root the attributes of its marker, or the defaults. Other
+ * directories also get them from their lookups. */
+void fs_root_refresh(struct fs *fs);
 
 /* --- moves.c --- */
 

@@ -79,11 +79,7 @@ static void begin(struct fs_feed *feed, int64_t start_revision)
         .on_end = feed->watch.on_end};
     feed->watching = true;
     kv_watch(feed->fs->kv, &feed->watch);
-    /* Other directories get their modes from their lookups. */
-    struct kv_item root;
-    if (kv_peek(feed->fs->kv, prefix, &root)) {
-        fs_node_update_directory(feed->fs->root, &root);
-    }
+    fs_root_refresh(feed->fs);
 }
 
 /* Nothing that was known is known any more: whoever has a file open keeps what

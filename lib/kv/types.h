@@ -303,12 +303,14 @@ struct kv_event {
     /* Extensions. */
     struct bytes moved_from; /* PUT by a move: the old key */
     struct bytes moved_to;   /* DELETE by a move: the new key */
-    uint32_t along; /* PUT by the move of a directory: as in kv_move; 0: by no
-                       such move, or before format 3 */
+    uint32_t along; /* by the move of a directory: as in kv_move; 0: by no such
+                       move, or before format 3 */
     uint32_t groups_changed; /* how many of the key's '/'-ended prefixes, from
                                 the longest up, this PUT gave their first key
                                 or this DELETE took the last from */
     bool attrs_only; /* PUT that changed nothing but attributes or lease */
+    bool summary;    /* DELETE that stands for compacted changes, which may have
+                        moved the key */
 };
 
 /* What every answer carries. */

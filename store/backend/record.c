@@ -13,6 +13,8 @@
 #define FLAG_CHANGED     0x20u
 #define FLAG_ATTRS_OLDER 0x40u
 #define FLAG_AUTHOR      0x80u
+#define FLAGS_ALONG                                                            \
+    (FLAG_MOVED | FLAG_ATTRS_ONLY) /* no move is of attributes */
 
 #define GROUP_MARKER  0x01u
 #define GROUP_WRITTEN 0x02u
@@ -49,14 +51,15 @@ static bool read_author(struct reader *r, struct version *v, bool *ret_brief)
 void record_write_version(struct buf *to, const struct version *v)
 {
     const bool has_author = v->author_number != 0 || v->author.size > 0;
-    write_u8(to, (uint8_t)((has_author ? FLAG_AUTHOR : 0) |
-                           (v->tombstone ? FLAG_TOMBSTONE : 0) |
-                           (v->attrs_only ? FLAG_ATTRS_ONLY : 0) |
-                           (v->moved ? FLAG_MOVED : 0) |
-                           (v->pieced ? FLAG_PIECED : 0) |
-                           (v->written_ns != 0 ? FLAG_WRITTEN : 0) |
-                           (v->changed_ns != 0 ? FLAG_CHANGED : 0) |
-                           (v->attrs_older ? FLAG_ATTRS_OLDER : 0)));
+    write_u8(to,
+             (uint8_t)((has_author ? FLAG_AUTHOR : 0) |
+                       (v->tombstone ? FLAG_TOMBSTONE : 0) |
+                       (v->attrs_only || v->along != 0 ? FLAG_ATTRS_ONLY : 0) |
+                       (v->moved ? FLAG_MOVED : 0) |
+                       (v->pieced ? FLAG_PIECED : 0) |
+                       (v->written_ns != 0 ? FLAG_WRITTEN : 0) |
+                       (v->changed_ns != 0 ? FLAG_CHANGED : 0) |
+                       (v->attrs_older ? FLAG_ATTRS_OLDER : 0)));
     const bool brief = has_author && write_author(to, v);
     write_svarint(to, v->mod_revision);
     if (!brief) {
@@ -76,6 +79,9 @@ void record_write_version(struct buf *to, const struct version *v)
     if (v->moved) {
         write_sized(to, v->other);
     }
+    if (v->along != 0) {
+        write_varint(to, v->along);
+    }
     if (v->pieced) {
         write_varint(to, v->value_size);
         write_u32(to, v->whole_crc);
@@ -85,7 +91,6 @@ void record_write_version(struct buf *to, const struct version *v)
     }
     if (v->changed_ns != 0) {
         write_svarint(to, v->changed_ns);
-        write_varint(to, v->along);
     }
 }
 
@@ -95,7 +100,8 @@ bool record_read_version(struct bytes head, struct version *ret)
     struct version v = {0};
     const uint8_t flags = read_u8(&r);
     v.tombstone = (flags & FLAG_TOMBSTONE) != 0;
-    v.attrs_only = (flags & FLAG_ATTRS_ONLY) != 0;
+    const bool has_along = (flags & FLAGS_ALONG) == FLAGS_ALONG;
+    v.attrs_only = (flags & FLAG_ATTRS_ONLY) != 0 && !has_along;
     v.attrs_older = (flags & FLAG_ATTRS_OLDER) != 0;
     v.moved = (flags & FLAG_MOVED) != 0;
     bool brief = false;
@@ -116,6 +122,7 @@ bool record_read_version(struct bytes head, struct version *ret)
     if (v.moved) {
         v.other = read_sized(&r);
     }
+    const uint64_t along = has_along ? read_varint(&r) : 0;
     v.pieced = (flags & FLAG_PIECED) != 0;
     if (v.pieced) {
         v.value_size = read_varint(&r);
@@ -127,10 +134,9 @@ bool record_read_version(struct bytes head, struct version *ret)
     if ((flags & FLAG_CHANGED) != 0 && (v.changed_ns = read_svarint(&r)) == 0) {
         return false;
     }
-    const uint64_t along = v.changed_ns != 0 ? read_varint(&r) : 0;
     if (!reader_done(&r) || sub > UINT32_MAX || groups_changed > UINT32_MAX ||
-        along > UINT32_MAX || v.mod_revision <= 0 ||
-        (v.pieced && v.tombstone)) {
+        along > UINT32_MAX || (has_along && along == 0) ||
+        v.mod_revision <= 0 || (v.pieced && v.tombstone)) {
         return false;
     }
     v.sub = (uint32_t)sub;

@@ -12,7 +12,7 @@ struct version {
     bool attrs_older;        /* as in kv_item */
     bool moved;              /* `other` is the other end of a move */
     uint32_t groups_changed; /* as in kv_event */
-    uint32_t along;          /* as in kv_event; only with changed_ns */
+    uint32_t along;          /* as in kv_event; only if moved */
     int64_t create_revision; /* 0 of a tombstone, like version and lease */
     int64_t version;
     int64_t lease;

@@ -97,8 +97,9 @@ enum status change_put(struct apply *a, const struct kv_put *put,
     return st;
 }
 
-enum status change_delete(struct apply *a, struct bytes key,
-                          const struct version *live, struct bytes moved_to)
+enum status change_move_away(struct apply *a, struct bytes key,
+                             const struct version *live, struct bytes moved_to,
+                             uint32_t along)
 {
     struct version v = {
         .tombstone = true,
@@ -106,6 +107,7 @@ enum status change_delete(struct apply *a, struct bytes key,
         .mtime_ns = apply_time_after(a, live->mtime_ns),
         .moved = moved_to.size > 0,
         .other = moved_to,
+        .along = along,
     };
     const enum status st = groups_remove(a, key, &v.groups_changed);
     if (st == ST_OK) {
@@ -115,6 +117,12 @@ enum status change_delete(struct apply *a, struct bytes key,
         change_record(a, key, &v);
     }
     return st == ST_OK ? steps_pass(a->s, 1) : st;
+}
+
+enum status change_delete(struct apply *a, struct bytes key,
+                          const struct version *live)
+{
+    return change_move_away(a, key, live, BYTES_NONE, 0);
 }
 
 static enum status delete_single(struct apply *a, struct bytes key,
@@ -128,7 +136,7 @@ static enum status delete_single(struct apply *a, struct bytes key,
         return st;
     }
     *ret_deleted = 1;
-    return change_delete(a, key, &live, BYTES_NONE);
+    return change_delete(a, key, &live);
 }
 
 /* In one pass: what is deleted stands behind the merge, which is never moved
@@ -151,7 +159,7 @@ static enum status delete_many(struct apply *a, const struct kv_keys *keys,
             break;
         }
         (*ret_deleted)++;
-        st = change_delete(a, key, &live, BYTES_NONE);
+        st = change_delete(a, key, &live);
     }
     merge_close(&m);
     return st;

@@ -94,12 +94,12 @@ static enum status ino_leaves(struct apply *a, struct bytes key, bool *ret)
     return st;
 }
 
-/* kv_event.along of a key that goes with a directory. */
+/* kv_event.along of the key. */
 static uint32_t along_size(const struct apply *a, struct bytes from)
 {
     const struct kv_move *m = a->moving;
-    if (m == NULL) {
-        return a->along_size;
+    if (!a->along || m == NULL) {
+        return a->along ? a->along_size : 0;
     }
     return key_is_marker(m->from) && key_is_marker(m->to)
                ? (uint32_t)(from.size - m->from.size + 1)
@@ -132,7 +132,7 @@ static struct version moved_version(const struct apply *a,
     v.changed_ns = !a->along                 ? 0
                    : source->changed_ns != 0 ? source->changed_ns
                                              : source->mtime_ns;
-    v.along = v.changed_ns != 0 ? along_size(a, from) : 0;
+    v.along = along_size(a, from);
     if (keep) {
         v.lease = target->lease;
         v.create_revision = target->create_revision;
@@ -210,7 +210,7 @@ static enum status carry(struct apply *a, struct bytes from,
     }
     st = place(a, to, &v, target);
     if (st == ST_OK) {
-        st = change_delete(a, from, source, to);
+        st = change_move_away(a, from, source, to, v.along);
     }
     return st == ST_OK ? steps_pass(a->s, source->value.size / STEP_BYTES) : st;
 }

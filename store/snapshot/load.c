@@ -324,7 +324,7 @@ enum status store_load_version(struct store_load *l,
     st = from->tombstone ? take_away(&a, from, before, is_kept, &v)
                          : put(&a, from, before, is_kept, &v);
     if (st == ST_OK && (v.written_ns != 0 || v.changed_ns != 0 ||
-                        v.attrs_older || v.author.size > 0)) {
+                        v.along != 0 || v.attrs_older || v.author.size > 0)) {
         st = format_seen(s, FORMAT_TIMES, reterr);
     }
     if (st == ST_OK && l->start.shares && !from->tombstone) {

@@ -234,6 +234,7 @@ static enum status take_next(const struct store *s, struct difference *d,
         const struct difference_gone *gone = &d->gone[d->gone_told++];
         *ret = (struct change){
             .key = gone->key,
+            .summary = true,
             .version = {.mod_revision = d->from + 1,
                         .tombstone = true,
                         .ino = gone->ino,
@@ -250,6 +251,7 @@ static enum status take_next(const struct store *s, struct difference *d,
         return ST_CORRUPT;
     }
     ret->version.moved = false; /* from where is not known */
+    ret->version.along = 0;
     ret->version.attrs_only = false;
     ret->version.groups_changed = row->groups_changed;
     return st;

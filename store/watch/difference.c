@@ -82,7 +82,8 @@ static bool has_prefix_of(struct bytes key, struct bytes other, size_t size)
 }
 
 /* How many of the key's prefixes, from the longest up, are alive in only one of
- * the states, and with no neighbour that counts them. */
+ * the states or have another identity there, and with no neighbour that counts
+ * them. */
 static enum status count_groups(const struct store *alive_in,
                                 const struct store *dead_in, struct bytes key,
                                 const struct bytes *neighbour, uint32_t *ret,
@@ -103,7 +104,8 @@ static enum status count_groups(const struct store *alive_in,
             st = find_group(dead_in, name, dead_in->state.numbers.revision,
                             &in_other, reterr);
         }
-        if (st != ST_OK || !in_one.live || in_other.live) {
+        if (st != ST_OK || !in_one.live ||
+            (in_other.live && in_other.ino == in_one.ino)) {
             break;
         }
         (*ret)++;
@@ -172,10 +174,12 @@ static enum status look(struct difference *d, struct store *from,
 {
     enum status st = ST_OK;
     const int order = compare(before, now);
-    if (order < 0) {
+    if (order < 0 || (order == 0 && before->version.ino != now->version.ino)) {
         st = add_gone(d, from, to, before, reterr);
-    } else if (order > 0 ||
-               before->version.mod_revision != now->version.mod_revision) {
+    }
+    if (st == ST_OK &&
+        (order > 0 || (order == 0 && before->version.mod_revision !=
+                                         now->version.mod_revision))) {
         st = add_live(d, from, to, now, reterr);
     }
     if (st == ST_OK && order <= 0) {

@@ -10,10 +10,9 @@
  * long as `from` has the same revision.
  *
  * Told are, in this order (deliver.c):
- *   the keys that are gone, as deleted at the revision after `from`, in as many
- *   calls as it takes;
- *   those that are there, at the revision that they were put at, whole
- *   revisions in a call.
+ *   the keys that are gone or have another identity, as deleted at the revision
+ * after `from`, in as many calls as it takes; those that are there, at the
+ * revision that they were put at, whole revisions in a call.
  *
  * Keys are remembered, values are not: those are looked up when the events are
  * handed out, so memory is bounded by the keys that differ.  They are there: as

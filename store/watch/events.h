@@ -12,6 +12,7 @@
 struct change {
     struct bytes key;
     struct version version;
+    bool summary; /* as in kv_event */
 };
 
 struct changes {

@@ -14,12 +14,13 @@ enum status event_of_change(const struct store *s, struct arena *a,
         .type = v->tombstone ? KV_EVENT_DELETE : KV_EVENT_PUT,
         .groups_changed = v->groups_changed,
         .attrs_only = v->attrs_only,
+        .along = v->along,
+        .summary = c->summary,
     };
     if (v->moved && v->tombstone) {
         ret->moved_to = v->other;
     } else if (v->moved) {
         ret->moved_from = v->other;
-        ret->along = v->along;
     }
     const bool leaves_out =
         bare && v->pieced && v->value_size >= STORE_LARGE_MIN;

@@ -82,5 +82,35 @@ def getcwd_works_although_the_old_name_was_looked_up_during_the_move(base):
             wait_for_cwd(here + new)
 
 
+@test(limit=60)
+def changes_that_were_compacted_end_the_old_directory_and_fail_writes(base):
+    """The mount hears only the result of `mv spool done; mkdir spool; mv log log.1`."""
+    server = remote.Server(base=base)
+    mount = remote.Remote(base, server.endpoint, "m", rig.PATIENT)
+    for process in server, mount:
+        process.start()
+    os.mkdir(mount.root + "/spool")
+    calls.put(mount.root + "/log", b"old")
+    spool, log = os.open(mount.root + "/spool", os.O_RDONLY), os.open(mount.root + "/log", os.O_WRONLY | os.O_APPEND)
+    server.stop()
+    elsewhere = remote.Server(base=base)
+    other = remote.Remote(base, elsewhere.endpoint, "other", rig.PATIENT)
+    for process in elsewhere, other:
+        process.start()
+    os.rename(other.root + "/spool", other.root + "/done")
+    os.mkdir(other.root + "/spool")
+    os.rename(other.root + "/log", other.root + "/log.1")
+    calls.put(other.root + "/last", b"")
+    remote.run("--endpoints", elsewhere.endpoint, "compaction", str(calls.revision(other.root)))
+    expect_equal([remote.end(process) for process in (other, elsewhere)], [0, 0], "exit statuses")
+    server.start()
+    expect_equal(sorted(os.listdir(mount.root)), ["done", "last", "log.1", "spool"])
+    expect_equal(calls.errno_of(os.mkdir, "job", dir_fd=spool), "ENOENT", "mkdir in the old directory")
+    calls.errno_of(os.write, log, b"new")
+    expect_equal(calls.errno_of(os.close, log), "EIO", "close of the renamed file")
+    os.close(spool)
+    expect_equal([remote.end(process) for process in (mount, server)], [0, 0], "exit statuses")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())

@@ -4,6 +4,7 @@ does there is tested by the files of the tree, with --store."""
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import time
@@ -480,12 +481,13 @@ def writes_to_a_file_that_has_left_the_prefix_fail(base):
         os.write(fd, b"new")
         expect_equal(calls.errno_of(os.close, fd), "EIO", "close")
         expect_equal(calls.read(whole + "/f"), b"old")
-        os.mkdir(part + "/d")
-        fd = os.open(part + "/d/new", os.O_WRONLY | os.O_CREAT)
-        os.rename(whole + "/app/d", whole + "/d")
-        expect_equal(os.listdir(part), [])
-        expect_equal(calls.errno_of(os.close, fd), "EIO", "close of a new file whose directory has left")
-        os.rmdir(whole + "/d")
+        for make in lambda: os.mkdir(part + "/d"), lambda: etcdctl(processes[-1].endpoint, "put", "/app/d/k", "1"):
+            make()
+            fd = os.open(part + "/d/new", os.O_WRONLY | os.O_CREAT)
+            os.rename(whole + "/app/d", whole + "/d")
+            expect_equal(os.listdir(part), [])
+            expect_equal(calls.errno_of(os.close, fd), "EIO", "close of a new file whose directory has left")
+            shutil.rmtree(whole + "/d")
     expect_equal([remote.end(process) for process in processes], [0, 0, 0], "exit statuses")
 
 
@@ -504,11 +506,18 @@ def a_new_mount_enforces_the_stored_mode_of_its_root(base):
     for process in server, part:
         process.start()
 
-    def read_as_stranger(root):
+    def read_as_stranger(root, wanted):
         at = os.open(root, os.O_PATH)
         os.setuid(1000)
-        expect_equal(calls.errno_of(os.open, "f", os.O_RDONLY, dir_fd=at), "EACCES", root)
-    expect_equal(calls.join(*(calls.in_child(read_as_stranger, root) for root in (base + "/own", part.root))), 0, "reads")
+        expect_equal(calls.errno_of(os.open, "f", os.O_RDONLY, dir_fd=at), wanted, root)
+
+    def expect_reads(wanted):
+        children = [calls.in_child(read_as_stranger, root, wanted) for root in (base + "/own", part.root)]
+        expect_equal(calls.join(*children), 0, "reads that did not give " + wanted)
+    expect_reads("EACCES")
+    etcdctl(server.endpoint, "del", "--prefix", "/app/")
+    etcdctl(server.endpoint, "put", "/app/f", "public")
+    expect_reads("ok")  # the default mode holds again
     expect_equal([remote.end(process) for process in (part, server)], [0, 0], "exit statuses")
 
 

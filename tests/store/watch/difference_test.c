@@ -145,10 +145,11 @@ TEST(difference, where_history_reaches_back_it_is_told_as_it_was)
         EXPECT_TEXT(rig_heard(&one), reaches ? "5 del a\n6 put a=2\n7 put a=3\n"
                                                "8 del a\n--\n"
                                              : "end COMPACTED 6\n");
-        EXPECT_TEXT(rig_heard(&first),
-                    reaches
-                        ? history
-                        : "5 del b\n6 put a=2\n--\n7 put a=3\n8 del a\n--\n");
+        EXPECT_TEXT(
+            rig_heard(&first),
+            reaches
+                ? history
+                : "5 del a\n5 del b\n6 put a=2\n--\n7 put a=3\n8 del a\n--\n");
         rig_unwatch(&t.ahead, &all);
         rig_unwatch(&t.ahead, &one);
         rig_unwatch(&t.ahead, &first);
@@ -204,6 +205,35 @@ TEST(difference, directories_come_and_go_with_their_entries)
                                    "/old/deep/b del 2\n"
                                    "/new/deep/a put 2\n"
                                    "/new/deep/b put 0\n");
+    store_unwatch(t.ahead.store, &c.watch);
+    buf_fini(&c.text);
+    end(&t);
+}
+
+/* Else a process in the old directory would go on in the new one. */
+TEST(difference, a_directory_that_was_replaced_goes_and_comes)
+{
+    struct two t;
+    struct counting c = {.watch = {.keys = {bytes_of("/"), bytes_of("0")},
+                                   .first = true,
+                                   .on_events = count_events}};
+    begin(&t);
+    both(&t, "put /keep 1");
+    both(&t, "put /spool/ 1");
+    both(&t, "put /spool/job 1");
+    store_watch(t.behind.store, &c.watch);
+    rig_deliver(&t.behind);
+    (void)rig_do(&t.ahead, "del /spool/job");
+    (void)rig_do(&t.ahead, "del /spool/");
+    (void)rig_do(&t.ahead, "put /spool/ 1");
+    (void)rig_do(&t.ahead, "compact %lld",
+                 (long long)store_revision(t.ahead.store));
+    rig_deliver(&t.ahead);
+    rig_settle(&t.ahead);
+    replace(&t);
+    EXPECT_TEXT(rig_text(&c.text), "/spool/ del 0\n"
+                                   "/spool/job del 1\n"
+                                   "/spool/ put 1\n");
     store_unwatch(t.ahead.store, &c.watch);
     buf_fini(&c.text);
     end(&t);
