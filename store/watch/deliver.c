@@ -56,7 +56,8 @@ static void batch_add(struct hub *h, struct watcher *w,
 struct offer {
     struct store *s;
     struct change *change;
-    bool bare; /* as for event_of_change() */
+    bool bare;    /* as for event_of_change() */
+    bool summary; /* as in kv_event */
     bool known, prev_known;
     bool lacks_value; /* the event was made for a watcher with no_values */
     struct kv_event event;
@@ -122,6 +123,7 @@ static void offer_to(struct offer *o, struct watcher *w)
         o->st = o->st == ST_OK ? st : o->st;
     }
     e.prev = w->prev_kv ? o->prev : NULL;
+    e.summary = o->summary;
     batch_add(&o->s->hub, w, &e, o->touched);
     if (o->st != ST_OK) {
         w->why = o->st; /* told after this delivery */
@@ -234,7 +236,6 @@ static enum status take_next(const struct store *s, struct difference *d,
         const struct difference_gone *gone = &d->gone[d->gone_told++];
         *ret = (struct change){
             .key = gone->key,
-            .summary = true,
             .version = {.mod_revision = d->from + 1,
                         .tombstone = true,
                         .ino = gone->ino,
@@ -279,8 +280,11 @@ static enum status offer_difference(struct store *s, struct list *touched)
          (i < s->options.watch_changes_max || difference_goes_on(d));
          i++) {
         struct change change;
-        struct offer o = {
-            .s = s, .change = &change, .bare = true, .touched = touched};
+        struct offer o = {.s = s,
+                          .change = &change,
+                          .bare = true,
+                          .summary = d->gone_told < d->gone_count,
+                          .touched = touched};
         st = take_next(s, d, &change);
         if (st == ST_OK) {
             offer_to_list(&o, &s->hub.first);

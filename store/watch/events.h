@@ -12,7 +12,6 @@
 struct change {
     struct bytes key;
     struct version version;
-    bool summary; /* as in kv_event */
 };
 
 struct changes {

@@ -15,7 +15,6 @@ enum status event_of_change(const struct store *s, struct arena *a,
         .groups_changed = v->groups_changed,
         .attrs_only = v->attrs_only,
         .along = v->along,
-        .summary = c->summary,
     };
     if (v->moved && v->tombstone) {
         ret->moved_to = v->other;
