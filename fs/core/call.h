@@ -100,6 +100,7 @@ struct fs_call {
             uint64_t moved;  /* as in fs_last_lookup, with its time */
             int64_t moved_ns;
             bool detoured;
+            bool awaits_replays;
             int64_t began_ns;
             uint64_t had; /* what had the name at the request; or 0 */
         } lookup;

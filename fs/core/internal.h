@@ -57,11 +57,12 @@ struct fs_last_lookup {
     bool whole; /* it was told the attributes, too */
     uint64_t node;
     /* What the kernel may be about to ask for again (fs/ops/lookup.c). */
-    uint64_t moved;     /* a directory that it had to move */
-    bool detoured;      /* it has followed a link to wait for that move */
-    uint64_t timed_out; /* the hash of a key */
-    int64_t at_ns;      /* of any of these */
-    uint64_t dropped;   /* a directory whose name the last reply took away */
+    uint64_t moved;      /* a directory that it had to move */
+    bool detoured;       /* it has followed a link to wait for that move */
+    bool had_two_inodes; /* of one directory, so that its rename failed */
+    uint64_t timed_out;  /* the hash of a key */
+    int64_t at_ns;       /* of any of these */
+    uint64_t dropped;    /* a directory whose name the last reply took away */
 };
 
 struct fs_cache;

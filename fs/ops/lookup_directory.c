@@ -159,11 +159,13 @@ static void reply(struct fs_call *c, struct fs_node *n, int does)
 void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
 {
     struct fs *fs = c->fs;
+    const int64_t began_ns = c->op.lookup.began_ns;
     /* The walk holds the name that was moved, and its `..` would be the old
      * one. */
-    const int64_t began_ns = c->op.lookup.began_ns;
-    if (fs_replay_moved_back(fs, n, began_ns) &&
-        fs->now_ns - began_ns < YIELD_NS) {
+    const bool moves_back = fs_replay_moved_back(fs, n, began_ns);
+    const bool awaits = c->op.lookup.awaits_replays && fs->replay != NULL &&
+                        fs->replay->queued > 0;
+    if ((moves_back || awaits) && fs->now_ns - began_ns < YIELD_NS) {
         look_again(c, n);
         return;
     }

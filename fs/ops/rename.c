@@ -465,10 +465,14 @@ void fs_rename(fuse_req_t req, fuse_ino_t parent, const char *name,
     }
     if (bytes_equal(buf_bytes(&c->target.key), buf_bytes(&c->other.key))) {
         /* The kernel asks only if it has two inodes for the name. After a
-         * success it would take one for removed, and refuse new files in it. */
+         * success it would take one for removed, and refuse new files in it.
+         * So it walks again, once the replays have made the alias needless. */
         const bool directory =
             c->target.kind == FS_TARGET_KEY &&
             fs_node_find(c->fs, true, buf_bytes(&c->target.below)) != NULL;
+        struct fs_last_lookup *last = fs_last_lookup_of(c->fs, c->who.thread);
+        last->had_two_inodes = directory;
+        last->at_ns = c->fs->now_ns;
         fs_reply_errno(c, directory ? ESTALE : 0);
         return;
     }
