@@ -127,12 +127,14 @@ static bool comes_again(const struct changes *all, size_t i, int64_t at)
     return false;
 }
 
-static bool was_there(const struct changes *all, uint64_t name,
-                      int64_t revision)
+/* Whether the key of that revision is gone after the change, or is another. */
+static bool ends_key(const struct changes *all, const struct change *c,
+                     int64_t revision)
 {
     for (size_t i = changes_at(all, revision + 1); i > 0; i--) {
-        if (all->list[i - 1].name == name) {
-            return all->list[i - 1].value != 0;
+        const struct change *was = &all->list[i - 1];
+        if (was->name == c->name) {
+            return was->value != 0 && (c->value == 0 || c->ino != was->ino);
         }
     }
     return false;
@@ -146,13 +148,13 @@ static void changes_between(const struct changes *all, int64_t from, int64_t at,
         for (size_t i = first; i < all->count && all->list[i].revision <= at;
              i++) {
             struct change c = all->list[i];
-            const bool wanted = c.value != 0
-                                    ? puts == 1
-                                    : puts == 0 && was_there(all, c.name, from);
+            const bool wanted =
+                puts == 1 ? c.value != 0 : ends_key(all, &c, from);
             if (!wanted || comes_again(all, i, at)) {
                 continue;
             }
-            if (c.value == 0) {
+            if (puts == 0) {
+                c.value = 0;
                 c.revision = from + 1;
             }
             changes_add(to, c);

@@ -76,6 +76,7 @@ struct change change_of(const struct kv_event *e, bool is_last)
         .key = key_number(e->item.key),
         .name = hash_bytes(e->item.key, 1),
         .value = e->type == KV_EVENT_PUT ? value_number(e->item.value) : 0,
+        .ino = e->item.ino,
         .prev = e->prev != NULL ? value_number(e->prev->value) : 0,
         .is_last = is_last};
 }
