@@ -478,7 +478,9 @@ TEST(inotify, late_publication_is_replayed)
     begin("");
     int fd = open(live_path(&l, 0, "d/old"), O_WRONLY);
     EXPECT_INT(ftruncate(fd, 0), 0);
+    pause_replays(true); /* else the commit's event may precede CLOSE_WRITE */
     EXPECT_INT(close(fd), 0);
+    pause_replays(false);
     /* The first three are what the kernel says of the calls themselves. */
     EXPECT_EVENTS(&w, "OPEN old\nMODIFY old\nCLOSE_WRITE old\nMODIFY old\n");
     fd = open(live_path(&l, 0, "d/old"), O_WRONLY | O_APPEND);
