@@ -116,6 +116,13 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
     fs_replay_dispatch(fs);
 }
 
+/* Whether the directory is removed, or the kernel has forgotten it. */
+static bool is_out_of_reach(const struct fs *fs, const struct fs_node *d)
+{
+    return (d->life == FS_GONE || (d->lookups == 0 && d != fs->root)) &&
+           !fs_node_is_away(d);
+}
+
 /* A rename fails if a local look-up has moved the directory to its new name
  * already: the kernel does not move it back while it holds the rename's locks.
  * The helper does that first at the next attempt. It also fails if one of its
@@ -139,14 +146,20 @@ static bool retries(struct fs *fs, struct fs_op *op,
         *ret_unmoved = fs_node_hold(op->node);
         fs_op_set_node(fs, &op->node, fs_node_ghost(fs, true));
     }
-    const struct fs_node *from = op->place.in;
-    const struct fs_node *to = op->other.in;
-    const bool first = from->life == FS_GONE && !fs_node_is_away(from);
-    const bool second =
-        (to->life == FS_GONE || (to->lookups == 0 && to != fs->root)) &&
-        !fs_node_is_away(to);
+    const bool first = is_out_of_reach(fs, op->place.in);
+    const bool second = is_out_of_reach(fs, op->other.in);
     return op->failures == 1 || (!first && !second) ||
            reduce(fs, op, first, second);
+}
+
+/* The kernel has the directory's name, unless it has moved again. */
+static void note_moved(const struct fs_op *op, const struct fs_place *to,
+                       struct fs_node *n)
+{
+    if (n != NULL && n->seen && n->named_by == op->added &&
+        !fs_node_is_away(to->in)) {
+        n->moved_ns = 0;
+    }
 }
 
 void fs_replay_done(struct fs *fs, struct fs_helper *h)
@@ -162,6 +175,9 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
     struct fs_node *unmoved = NULL;
     if (overtaken) {
         keep_removal(fs, op, op->overtaken[1]);
+    } else if (op->told && op->other.in != NULL) {
+        note_moved(op, &op->other, op->node);
+        note_moved(op, &op->place, op->other_node);
     }
     const bool remains =
         overtaken

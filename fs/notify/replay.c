@@ -73,6 +73,31 @@ static bool is_locked(const struct fs_node *n)
     return n != NULL && n->mutations_parked > 0;
 }
 
+static bool moves_directory(const struct fs_op *op)
+{
+    return op->node != NULL && op->node->directory &&
+           (op->other.in != NULL || (op->type == FS_OP_STAT && !op->unlinks));
+}
+
+/* The kernel moves one directory at a time, and a move in another queue may
+ * drop the name that this operation gives. */
+static bool follows_move(const struct fs *fs, const struct fs_op *op)
+{
+    if (!moves_directory(op)) {
+        return false;
+    }
+    list_each (at, &fs->replay->busy) {
+        const struct fs_node *d = container_of(at, struct fs_node, busy);
+        const struct fs_op *first =
+            container_of(d->ops.next, struct fs_place, turn)->op;
+        if (first->added < op->added && first->other.in != NULL &&
+            moves_directory(first)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool can_run(const struct fs *fs, const struct fs_op *op)
 {
     const struct fs_node *removed = op->type == FS_OP_RMDIR    ? op->node
@@ -83,7 +108,8 @@ static bool can_run(const struct fs *fs, const struct fs_op *op)
            !is_locked(op->node) &&
            (removed == NULL || list_is_empty(&removed->ops)) &&
            (op->other.in == NULL || op->other.in == op->place.in ||
-            fs->renames_parked == 0);
+            fs->renames_parked == 0) &&
+           !follows_move(fs, op);
 }
 
 /* Linux refuses whichever comes second of an exec and an open for writing. An

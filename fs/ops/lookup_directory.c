@@ -172,9 +172,12 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
     /* A watch shows the names in it, and the kernel adds one without asking. */
     const bool private = !fs->kernel_checks && !fs_may(fs, n, &c->who, X_OK) &&
                          !fs_may(fs, n, &c->who, R_OK);
+    /* Whether the kernel knows it by another name, as a failed walk shows too.
+     */
     const bool due =
-        n->moved_ns != 0 &&
-        (!fs_replays(fs) || fs_replay_will_move(c->target.parent, n));
+        c->op.lookup.moved == n->id ||
+        (n->moved_ns != 0 && (c->op.lookup.moved != 0 || !fs_replays(fs) ||
+                              fs_replay_will_move(c->target.parent, n)));
     const bool matters =
         private || due || c->target.alias != 0 || c->op.lookup.moved != 0;
     int does = matters && fs->system.doing != NULL && c->who.thread != 0

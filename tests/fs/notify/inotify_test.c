@@ -309,6 +309,21 @@ TEST(inotify, directory_that_is_emptied_and_replaced_before_its_events)
     end();
 }
 
+/* The kernel comes to know the open directory by this path, as getcwd() needs.
+ */
+static void expect_path(int fd, const char *wanted)
+{
+    char link[64];
+    char path[400] = "";
+    (void)snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    for (int ms = 0; ms < 10000 && strcmp(path, wanted) != 0; ms++) {
+        (void)usleep(1000);
+        const ssize_t size = readlink(link, path, sizeof path - 1);
+        path[size > 0 ? size : 0] = 0;
+    }
+    EXPECT_TEXT(path, wanted);
+}
+
 /* The caller holds the lock that the kernel needs to move the directory. */
 TEST(inotify, moved_directory_that_is_moved_on_before_its_events)
 {
@@ -319,11 +334,14 @@ TEST(inotify, moved_directory_that_is_moved_on_before_its_events)
     EXPECT_EVENTS(&w, "CREATE sub/\n");
     EXPECT_INT(stat(live_path(&l, 0, "d/sub/f"), &st), 0);
     (void)snprintf(from, sizeof from, "%s", live_path(&l, 0, "e/sub"));
+    const int held = open(live_path(&l, 0, "d/sub"), O_PATH | O_CLOEXEC);
     pause_replays(true);
     ELSEWHERE(fake_move(&l.kv, "/d/sub/", "/e/sub/", true, false));
     EXPECT_INT(rename(from, live_path(&l, 0, "top")), 0);
     pause_replays(false);
     EXPECT_EVENTS(&w, "MOVED_FROM sub/=1\n");
+    expect_path(held, live_path(&l, 0, "top"));
+    EXPECT_INT(close(held), 0);
     EXPECT_TEXT(live_read(live_path(&l, 0, "top/f")), "1");
     end();
 }

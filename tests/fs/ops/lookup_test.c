@@ -408,3 +408,22 @@ TEST(lookup, a_rename_gets_one_alias_for_each_moved_directory)
     fs_replay_end(r.fs);
     rig_end(&r);
 }
+
+/* No replay moves a directory to a name that no program has seen, although an
+ * earlier one may have given it to the kernel. */
+TEST(lookup, the_second_walk_of_a_rename_gets_an_alias_without_a_replay)
+{
+    static struct rig r;
+    static struct fs_crew crew = {.perform = stay_busy};
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/d/", "");
+    const uint64_t d = rig_walk(&r, "d");
+    move_d(&r.kv);
+    rig_run(&r);
+    r.fs->system.doing = gives_name;
+    fs_replay_begin(r.fs, &crew);
+    EXPECT_INT(rig_walk(&r, "e"), d); /* the kernel fails to move it */
+    EXPECT(rig_walk(&r, "e") != d);
+    fs_replay_end(r.fs);
+    rig_end(&r);
+}
