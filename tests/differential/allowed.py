@@ -7,18 +7,19 @@ TABLE = {
                 "A new file changes its directory's times only then."),
     "revision": ("open files", "A descriptor may keep an old value until it is [read to the end](#reading). "
                  "Writes to a removed file do not reach other mounts."),
-    "fstat": ("`fstat`", "`fstat` may briefly miss a change of attributes made on another mount."),
+    "fstat": ("`fstat`", "`fstat` may briefly miss another mount's change of attributes."),
     "stat": ("`stat`", "Reading does not update atime. A directory has one link, and its size is meaningless. "
-             "Setting an extended attribute to its present value updates ctime, unlike on ext4."),
+             "Setting an extended attribute to its present value updates ctime."),
     "refused": ("missing features", "Hard links, O_TMPFILE, opening devices and shared mappings are [refused](LIMITS.md)."),
     "errors": ("error codes", "If a call is wrong in two ways, it may report either error. "
                "Opening another user's fifo or socket as a directory may fail with EACCES."),
-    "size": ("file size", "If two processes see different sizes of a file, an O_APPEND write may leave a wrong file offset, "
-             "and `copy_file_range` within the file may fail with EINVAL. No data is harmed."),
-    "dot-dot": ("`DIR/.`, `DIR/..`", "These work without execute permission on DIR."),
+    "size": ("file size", "If processes see different sizes of a file, an O_APPEND write may leave a wrong file offset, "
+             "and `copy_file_range` within the file may fail with EINVAL."),
+    "dot-dot": ("`DIR/.`, `DIR/..`", "These work without execute permission on DIR. "
+                "After a remote move, `..` and `rename` briefly go by the old parent."),
     "per-mount": ("one mount only", "Fifos, sockets and locks on directories work within one mount. "
                   "A process's `fcntl` locks on two mounts conflict with each other."),
-    "keys": ("API puts", "A put ignores file types, and does not inherit a setgid directory's group. "
+    "keys": ("API puts", "A put ignores file types and a setgid directory's group. "
              "A directory without a [marker key](#names) disappears with its last key. "
              "If it returns at once, other mounts may not report that."),
     "merged": ("inotify", "MODIFY, ATTRIB and CLOSE_WRITE may be merged or repeated. "

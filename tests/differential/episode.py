@@ -272,6 +272,10 @@ class Episode:
         if c.operation == "fallocate" and wanted == Failed("ENOTSUP"):
             return wanted  # the local filesystem lacks this mode
         got = self.sides[c.mount].run(c)
+        deadline = time.monotonic() + self.judge.patience
+        while got != wanted and self.is_false_loop(c, got) and time.monotonic() < deadline:
+            time.sleep(0.002)
+            got = self.sides[c.mount].run(c)
         if isinstance(wanted, os.stat_result) and isinstance(got, os.stat_result):
             self.observed = max(self.observed, wanted.st_ctime_ns)
             for difference in attributes.compare(self.model, c.mount, wanted, got):
@@ -291,6 +295,13 @@ class Episode:
         elif self.watched:
             self.record(c.mount, False, False, False)
         return wanted
+
+    def is_false_loop(self, c, got):
+        """Whether the kernel may have refused a rename in an open directory because it still has that in its old parent."""
+        if c.operation != "rename" or got not in (Failed("EINVAL"), Failed("ENOTEMPTY")):
+            return False
+        bases = [self.descriptors.get(slot_of(target)) for target in c.arguments[:2]]
+        return any(d and d.behind for d in bases)  # allowed: dot-dot
 
     def has_both_errors(self, c, wanted, got):
         """Whether a failing call deserves `got` too. The kernel makes its own checks before it asks the mount."""
