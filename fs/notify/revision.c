@@ -110,9 +110,17 @@ static void replay_mkdir(struct fs_revision *t, struct bytes group)
     replay(t, op);
 }
 
+/* How many directories come or go with the key. An exchange of two ends none,
+ * although they and their parents may be without a key in the middle of it. */
+static size_t groups_changed(const struct fs_revision *t,
+                             const struct kv_event *e)
+{
+    return t->swaps && fs_revision_moves_along(t, e) ? 0 : e->groups_changed;
+}
+
 static void directories_made(struct fs_revision *t, const struct kv_event *e)
 {
-    for (size_t i = e->groups_changed; i > 0; i--) {
+    for (size_t i = groups_changed(t, e); i > 0; i--) {
         const struct bytes group = fs_key_group(e->item.key, i - 1);
         struct fs_node *n = fs_node_find(t->fs, true, group);
         if (n != NULL && n->empty) {
@@ -160,7 +168,7 @@ static void end_empty(const struct fs_revision *t, struct bytes key)
 
 static void directories_removed(struct fs_revision *t, const struct kv_event *e)
 {
-    for (size_t i = 0; i < e->groups_changed; i++) {
+    for (size_t i = 0; i < groups_changed(t, e); i++) {
         const struct bytes group = fs_key_group(e->item.key, i);
         struct fs_node *n = fs_node_find(t->fs, true, group);
         if (fs_holds_root(t->fs, group) || lingers(t, e, group, n)) {
@@ -460,6 +468,7 @@ static void put(struct fs_revision *t, size_t at)
         if (n != NULL) {
             fs_node_update(fs, n, &e->item);
         }
+        directories_made(t, e); /* those above the moved one */
         return;
     }
     end_empty(t, e->item.key);

@@ -324,6 +324,30 @@ static void expect_path(int fd, const char *wanted)
     EXPECT_TEXT(path, wanted);
 }
 
+/* The replay of the mkdir takes the name away for a moment. */
+TEST(inotify, directory_that_is_opened_before_its_creation_is_reported)
+{
+    begin("");
+    pause_replays(true);
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/", ""));
+    const int held = open(live_path(&l, 0, "d/sub"), O_PATH | O_CLOEXEC);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "CREATE sub/\n");
+    expect_path(held, live_path(&l, 0, "d/sub"));
+    EXPECT_INT(close(held), 0);
+    end();
+}
+
+TEST(inotify, directory_without_a_marker_that_moves_into_a_new_one)
+{
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/e/sub/f", "1"));
+    ELSEWHERE(fake_move(&l.kv, "/e/sub/", "/d/new/sub/", true, false));
+    ELSEWHERE(fake_delete(&l.kv, "/d/old"));
+    EXPECT_EVENTS(&w, "CREATE new/\nDELETE old\n");
+    end();
+}
+
 /* The caller holds the lock that the kernel needs to move the directory. */
 TEST(inotify, moved_directory_that_is_moved_on_before_its_events)
 {

@@ -68,6 +68,24 @@ def an_exchange_without_marker_keys_takes_new_files_and_processes_along(base):
         wait_for_cwd(here + "e/s")
 
 
+@test(limit=60)
+def an_exchange_keeps_directories_that_have_no_key_for_a_moment(base):
+    """The two share no key's name, so all keys of one leave before those of the other arrive."""
+    for here, there, put in directions(base):
+        for name, swapper in ("own/", here), ("other/", there):
+            put(name + "d/s/k", "d")
+            put(name + "e/s/f", "e")
+            held = [os.open(here + name + path, os.O_RDONLY) for path in ("d", "d/s", "e", "e/s")]
+            os.chdir(here + name + "d/s")
+            calls.rename2(swapper + name + "d", swapper + name + "e", calls.RENAME_EXCHANGE)
+            expect_equal([os.listdir(fd) for fd in held], [["s"], ["k"], ["s"], ["f"]], "the open directories")
+            calls.put("new", b"new")
+            expect_equal(files(there + name), {"e/s/k": b"d", "e/s/new": b"new", "d/s/f": b"e"})
+            wait_for_cwd(here + name + "e/s")
+            for fd in held:
+                os.close(fd)
+
+
 @test(limit=120)
 def getcwd_works_although_the_old_name_was_looked_up_during_the_move(base):
     """That lookup makes the kernel drop the directory's name, which may be the new one by then."""
