@@ -16,7 +16,8 @@ TABLE = {
     "size": ("file size", "If processes see different sizes of a file, an O_APPEND write may leave a wrong file offset, "
              "and `copy_file_range` within the file may fail with EINVAL."),
     "dot-dot": ("`DIR/.`, `DIR/..`", "These work without execute permission on DIR. "
-                "After a remote move, `..` and `rename` briefly go by the old parent."),
+                "After a remote move, `..` and `rename` briefly go by the old parent. "
+                "After a remote change, `getcwd` may briefly fail."),
     "per-mount": ("one mount only", "Fifos, sockets and locks on directories work within one mount. "
                   "A process's `fcntl` locks on two mounts conflict with each other."),
     "keys": ("API puts", "A put ignores file types and a setgid directory's group. "
@@ -28,8 +29,7 @@ TABLE = {
                   "If a file is opened before those events and then moved, "
                   "its events may keep the old name."),
     "exchange": ("RENAME_EXCHANGE", "Other mounts may report the two moves in either order. "
-                 "A swapped directory without a marker key may change its inode number, "
-                 "and appear to be recreated or moved file by file."),
+                 "A swapped directory without a marker key may change its inode number."),
 }
 
 

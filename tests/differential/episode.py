@@ -160,6 +160,10 @@ class Episode:
         effect = OPERATIONS[c.operation].effect
         if effect == "data" and held and held[0].stale:
             self.publish(held[:1])  # allowed: revision
+        if "EXCHANGE" in c.arguments and any(i and i.implicit for i in inodes):
+            for inode in self.model.paths.values():
+                if inode.implicit:  # allowed: exchange
+                    inode.numbers.clear()
         if effect == "attributes" or c.operation in ("open", "rename"):
             for inode in filter(None, inodes):
                 self.make_explicit(c.mount, inode)
@@ -176,10 +180,7 @@ class Episode:
         if any(d.inode.is_directory for d in held) and c.operation not in FOR_DIRECTORIES:  # allowed: per-mount
             return False
         other = inode and "EXCHANGE" in c.arguments and self.model.find(c.arguments[1], False)
-        if other and (inode.implicit or other.implicit or self.watched and other.is_directory and not inode.is_directory):
-            return False  # allowed: exchange
-        if other and inode.parent is not other.parent and all(
-                i.parent and i.parent.implicit and len(self.model.children(i.parent)) == 1 for i in (inode, other)):
+        if other and self.watched and (inode.implicit or other.implicit or other.is_directory and not inode.is_directory):
             return False  # allowed: exchange
         if c.operation == "chown" and c.user and c.arguments[1:] == ("-1", "-1"):  # allowed: stat
             return False
@@ -208,10 +209,10 @@ class Episode:
             path = os.readlink(f"/proc/self/fd/{side.fds[d.slot]}")
             wrong = path != side.root + os.path.normpath("/" + d.inode.path).rstrip("/")
             return [Difference("results: an open directory has a wrong path", f"{path} instead of {d.inode.path}")] * wrong
-        deadline = time.monotonic() + self.judge.patience
-        while differences() and time.monotonic() < deadline:
+        deadline = time.monotonic() + self.judge.patience  # allowed: dot-dot
+        while (found := differences()) and time.monotonic() < deadline:
             time.sleep(0.002)
-        for difference in differences():
+        for difference in found:
             self.report(difference, c)
 
     def overlaps_beyond_end(self, c, held):
