@@ -110,12 +110,13 @@ static void replay_mkdir(struct fs_revision *t, struct bytes group)
     replay(t, op);
 }
 
-/* How many directories come or go with the key. An exchange of two ends none,
- * although they and their parents may be without a key in the middle of it. */
+/* How many directories come or go with the key. An exchange ends none, although
+ * they and their parents may be without a key in the middle of it. */
 static size_t groups_changed(const struct fs_revision *t,
                              const struct kv_event *e)
 {
-    return t->swaps && fs_revision_moves_along(t, e) ? 0 : e->groups_changed;
+    const bool moves = e->moved_from.size > 0 || e->moved_to.size > 0;
+    return moves && (t->swaps || t->partner != NULL) ? 0 : e->groups_changed;
 }
 
 static void directories_made(struct fs_revision *t, const struct kv_event *e)
@@ -205,15 +206,13 @@ static void replay_directory_move(struct fs_revision *t, struct fs_node *there)
     const bool known = kv_peek(fs->kv, t->to, &item);
     struct fs_node *n =
         fs_node_hold(fs_node_of_directory(fs, t->to, known ? &item : NULL));
-    if (fs->options.events != FS_EVENTS_WRITE) {
-        t->partner = fs_revision_partner(t);
-    }
-    const struct bytes to = t->partner != NULL ? t->partner->moved_from : t->to;
-    const bool exchange = t->swaps || t->partner != NULL;
-    replay(t, fs_op_new_move(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME,
-                             t->from, to, false, n,
-                             t->partner != NULL ? fs_node_find(fs, false, to)
-                                                : there));
+    const bool with_file =
+        t->partner != NULL && fs->options.events != FS_EVENTS_WRITE;
+    const struct bytes to = with_file ? t->partner->moved_from : t->to;
+    replay(t, fs_op_new_move(
+                  fs, t->swaps || with_file ? FS_OP_EXCHANGE : FS_OP_RENAME,
+                  t->from, to, false, n,
+                  with_file ? fs_node_find(fs, false, to) : there));
     fs_node_drop(fs, n);
 }
 
@@ -629,6 +628,7 @@ void fs_revision_take(struct fs_revision *t)
         const struct kv_event *e = &t->events[i];
         if (e->type == KV_EVENT_PUT && e->moved_from.size > 0 &&
             fs_revision_finds_move(t, e)) {
+            t->partner = fs_revision_partner(t);
             end_displaced_below(t);
             directory_moves(t);
             break;

@@ -86,6 +86,18 @@ def an_exchange_keeps_directories_that_have_no_key_for_a_moment(base):
                 os.close(fd)
 
 
+@test(limit=60)
+def a_new_file_follows_its_directory_in_an_exchange_with_a_parents_only_file(base):
+    for here, there, put in directions(base):
+        put("t/p/d/f", "1")
+        put("t/q/e", "2")
+        here, there = here + "t/", there + "t/"  # no replay has shown q to the kernel
+        with open(here + "p/d/new", "wb", buffering=0) as new:
+            new.write(b"new")
+            calls.rename2(there + "p/d", there + "q/e", calls.RENAME_EXCHANGE)
+        expect_equal(files(there), {"p/d": b"2", "q/e/f": b"1", "q/e/new": b"new"})
+
+
 @test(limit=120)
 def getcwd_works_although_the_old_name_was_looked_up_during_the_move(base):
     """That lookup makes the kernel drop the directory's name, which may be the new one by then."""
