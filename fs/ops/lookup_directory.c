@@ -173,11 +173,13 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
     const bool private = !fs->kernel_checks && !fs_may(fs, n, &c->who, X_OK) &&
                          !fs_may(fs, n, &c->who, R_OK);
     /* Whether the kernel knows it by another name, as a failed walk shows too.
+     * One that no program has seen may have a name from a replay in any queue.
      */
-    const bool due =
-        c->op.lookup.moved == n->id ||
-        (n->moved_ns != 0 && (c->op.lookup.moved != 0 || !fs_replays(fs) ||
-                              fs_replay_will_move(c->target.parent, n)));
+    const bool due = c->op.lookup.moved == n->id ||
+                     (n->moved_ns != 0 &&
+                      (c->op.lookup.moved != 0 || !fs_replays(fs) ||
+                       (n->seen ? fs_replay_will_move(c->target.parent, n)
+                                : fs->replay->queued > 0)));
     const bool matters =
         private || due || c->target.alias != 0 || c->op.lookup.moved != 0;
     int does = matters && fs->system.doing != NULL && c->who.thread != 0
