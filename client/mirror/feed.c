@@ -204,7 +204,8 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
         const struct kv_put *p = &ops[i].put;
         struct mirror_entry *e =
             ops[i].type == KV_OP_PUT ? mirror_find(&m->keys, p->key) : NULL;
-        if (ops[i].type == KV_OP_TXN && ops[i].txn->failure_count == 0) {
+        if (ops[i].type == KV_OP_TXN && (ops[i].txn->failure_count == 0 ||
+                                         ops[i].txn->success_count == 0)) {
             keep_written(m, ops[i].txn);
         } else if (e != NULL && !mirror_has_value(e) && !p->ignore_value &&
                    p->behind == 0 && e->mod_revision == m->revision &&

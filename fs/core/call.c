@@ -62,14 +62,40 @@ static void on_deadline(struct fs_request *r)
     }
 }
 
+bool fs_call_is_current(const struct fs_call *c)
+{
+    return (c->target.parent == NULL ||
+            fs_target_is_current(c->fs, &c->target)) &&
+           (c->other.parent == NULL || fs_target_is_current(c->fs, &c->other));
+}
+
 /* Whether a change failed while a directory of its names was renamed. */
 static bool missed_directory(const struct fs_call *c)
 {
     return c->request.type == FS_REQUEST_TXN && !c->txn.result.succeeded &&
-           ((c->target.parent != NULL &&
-             !fs_target_is_current(c->fs, &c->target)) ||
-            (c->other.parent != NULL &&
-             !fs_target_is_current(c->fs, &c->other)));
+           !fs_call_is_current(c);
+}
+
+/* The directories have not moved, so keys that were new to fs_call_if_seen()
+ * are the ones that the call means. True: there were such keys. */
+static bool accepts_new_keys(struct fs_call *c)
+{
+    const struct kv_txn_result *r = &c->txn.result;
+    const struct fs_guard *g = &c->request.guard;
+    const struct kv_txn_spec *change =
+        g->state == FS_GUARD_SET ? &g->layers[0].inner : &c->txn.spec;
+    bool any = false;
+    for (size_t i = 1; i <= c->seen_keys && !r->succeeded; i++) {
+        struct kv_compare *seen = &c->compares[change->compares_count - i];
+        const struct kv_item *item =
+            fs_first(&r->results[r->results_count - i].range);
+        const int64_t created = item != NULL ? item->create_revision : 0;
+        if (created >= seen->number) {
+            seen->number = created + 1;
+            any = true;
+        }
+    }
+    return any;
 }
 
 static void on_response(struct fs_request *r, enum status st)
@@ -86,6 +112,8 @@ static void on_response(struct fs_request *r, enum status st)
     } else if (r->guard.state == FS_GUARD_MISSED ||
                (st == ST_OK && missed_directory(c))) {
         fs_reply_errno(c, ESTALE); /* the kernel walks again */
+    } else if (st == ST_OK && accepts_new_keys(c)) {
+        fs_call_resend(c);
     } else {
         c->next(c);
     }
@@ -251,6 +279,7 @@ void fs_call_replied(struct fs_call *c)
 static void prepare(struct fs_call *c, enum fs_request_type type)
 {
     fs_request_prepare(&c->request, type);
+    c->seen_keys = 0;
     c->request.call.maker =
         fs_maker(c->fs, c->target.alias != 0 || c->other.alias != 0 ||
                             (c->node != NULL && c->node->stray));
@@ -280,6 +309,18 @@ struct kv_txn_spec *fs_call_txn(struct fs_call *c)
     c->txn.spec.success = c->success;
     c->txn.spec.failure = c->failure;
     return &c->txn.spec;
+}
+
+void fs_call_if_seen(struct fs_call *c, struct bytes key)
+{
+    if (c->fs->overlay != NULL) {
+        return; /* the revisions of its entries are not the store's */
+    }
+    const struct kv_keys keys = {.key = key};
+    fs_call_if(c, keys, KV_COMPARE_CREATE, KV_COMPARE_LESS,
+               fs_call_is_current(c) ? c->fs->seen_revision + 1 : 0);
+    fs_call_else(c, fs_op_key(keys));
+    c->seen_keys++;
 }
 
 void fs_call_within(struct fs_call *c, const struct fs_node *directory)

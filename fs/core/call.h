@@ -56,8 +56,9 @@ struct fs_call {
         struct kv_txn txn;
         struct kv_lease lease;
     };
-    struct kv_compare compares[6];
-    struct kv_op success[6], failure[6];
+    struct kv_compare compares[8];
+    struct kv_op success[6], failure[8];
+    size_t seen_keys;      /* how often fs_call_if_seen() was called */
     fs_step *next;         /* after the response */
     fs_fallback *fallback; /* after a timeout, or without a leader; or NULL */
     bool sees_errors;      /* `next` is called for failures too */
@@ -143,7 +144,12 @@ void fs_call_ask(struct fs_call *c, fs_step *next);
 void fs_call_ask_or_fail(struct fs_call *c, fs_step *next);
 /* Sends the same request again. */
 void fs_call_resend(struct fs_call *c);
-/* The finished transaction needs the directory to be there; else the call ends
+/* Whether no directory of the call's names has moved since it began. */
+bool fs_call_is_current(const struct fs_call *c);
+/* The finished transaction must not run if a moved directory has brought this
+ * key; the call then ends with ESTALE. Only fs_call_within() may follow. */
+void fs_call_if_seen(struct fs_call *c, struct bytes key);
+/* The finished transaction needs this directory to be there; else the call ends
  * with ESTALE.  The answer is as if it had been asked alone. */
 void fs_call_within(struct fs_call *c, const struct fs_node *directory);
 /* The answer's status, and the revision it was given at. */

@@ -4,6 +4,23 @@
 #include "fs/core/path.h"
 #include "lib/base/must.h"
 
+/* The change is made unless the create revisions of all keys compare so. */
+static void wrap(struct fs_guard_layer *layer, struct kv_keys keys,
+                 enum kv_compare_result result, int64_t revision,
+                 struct kv_txn_spec *change)
+{
+    layer->inner = *change;
+    layer->otherwise = (struct kv_op){.type = KV_OP_TXN, .txn = &layer->inner};
+    layer->refuses = (struct kv_compare){.keys = keys,
+                                         .target = KV_COMPARE_CREATE,
+                                         .result = result,
+                                         .number = revision};
+    *change = (struct kv_txn_spec){.compares = &layer->refuses,
+                                   .compares_count = 1,
+                                   .failure = &layer->otherwise,
+                                   .failure_count = 1};
+}
+
 void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
                   struct kv_txn_spec *change)
 {
@@ -15,27 +32,40 @@ void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
     buf_clear(&g->below);
     buf_append(&g->below, below);
     fs_path_end(below, &g->end);
-    g->inner = *change;
-    g->change = (struct kv_op){.type = KV_OP_TXN, .txn = &g->inner};
-    g->nothing = (struct kv_compare){
-        .keys = {.key = buf_bytes(&g->below), .end = buf_bytes(&g->end)},
-        .target = KV_COMPARE_CREATE,
-        .number = 0};
-    *change = (struct kv_txn_spec){.compares = &g->nothing,
-                                   .compares_count = 1,
-                                   .failure = &g->change,
-                                   .failure_count = 1};
+    const struct kv_keys keys = {buf_bytes(&g->below), buf_bytes(&g->end)};
+    /* The revisions of an overlay's entries are not the store's. */
+    g->directory = n != NULL && fs->overlay == NULL ? n->id : 0;
+    struct fs_guard_layer *layer = g->layers;
+    if (g->directory != 0) {
+        wrap(layer++, keys, KV_COMPARE_GREATER, fs->seen_revision, change);
+    }
+    wrap(layer, keys, KV_COMPARE_EQUAL, 0, change);
     g->state = FS_GUARD_SET;
 }
 
-void fs_guard_take(struct fs_guard *g, struct kv_txn_result *answer)
+static void unwrap(struct kv_txn_result *answer)
 {
-    if (answer->succeeded) {
-        g->state = FS_GUARD_MISSED;
-        return;
-    }
     must(answer->results_count == 1);
     *answer = *answer->results[0].txn;
+}
+
+bool fs_guard_take(struct fs *fs, struct fs_guard *g, struct kv_txn *txn)
+{
+    if (g->directory != 0 && !txn->result.succeeded) {
+        unwrap(&txn->result);
+        const struct fs_node *n = fs_node_find(fs, true, buf_bytes(&g->below));
+        if (txn->result.succeeded && n != NULL && n->id == g->directory) {
+            fs->seen_revision = txn->call.header.revision;
+            g->layers[0].refuses.number = fs->seen_revision;
+            return false;
+        }
+    }
+    if (txn->result.succeeded) {
+        g->state = FS_GUARD_MISSED;
+    } else {
+        unwrap(&txn->result);
+    }
+    return true;
 }
 
 void fs_guard_fini(struct fs_guard *g)

@@ -87,8 +87,14 @@ static void on_response(struct kv_call *call)
     }
     if (st == ST_DENIED) {
         note_denial(r);
-    } else if (st == ST_OK && r->guard.state == FS_GUARD_SET) {
-        fs_guard_take(&r->guard, &r->txn.result);
+    } else if (st == ST_OK && r->guard.state == FS_GUARD_SET &&
+               !fs_guard_take(fs, &r->guard, &r->txn)) {
+        if (r->canceled == ST_OK) {
+            r->ops->retry(r);
+        } else {
+            r->ops->done(r, r->canceled);
+        }
+        return;
     }
     r->ops->done(r, st != ST_OK && r->canceled != ST_OK ? r->canceled : st);
 }

@@ -60,6 +60,7 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
         fs_clock_saw(feed->fs, feed->fs->event_ns);
         fs_revision_take(&t);
         feed->fs->event_ns = 0;
+        feed->fs->seen_revision = t.revision;
     }
 }
 
@@ -79,6 +80,7 @@ static void begin(struct fs_feed *feed, int64_t start_revision)
         .on_end = feed->watch.on_end};
     feed->watching = true;
     kv_watch(feed->fs->kv, &feed->watch);
+    feed->fs->seen_revision = fs_feed_revision(feed->fs);
     fs_root_refresh(feed->fs);
 }
 

@@ -125,5 +125,6 @@ void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
                                    .delete_range = {.keys = marker}});
     fs_call_else(c, fs_op_group(below, buf_bytes(&c->target.end)));
     fs_call_else(c, fs_op_key(fs_target_key(&c->target)));
+    fs_call_if_seen(c, below);
     fs_call_ask_or_fail(c, removed);
 }

@@ -129,9 +129,9 @@ static void swapped(struct fs_call *c)
             x->ops[i].move.along = 0;
         }
         fs_call_ask(c, swapped);
-    } else if (st != ST_OK) {
+    } else if (st != ST_OK && st != ST_KEY_NOT_FOUND) {
         fs_reply_status(c, st);
-    } else if (c->txn.result.succeeded) {
+    } else if (st == ST_OK && c->txn.result.succeeded) {
         fs_names_done(c);
     } else {
         fs_exchange_names(c); /* somebody was faster */
@@ -146,6 +146,9 @@ static void looked(struct fs_call *c)
     const int64_t revision = fs_call_revision(c);
     struct fs_exchange *x = xcalloc(1, sizeof *x);
     fs_call_keep(c, x, release);
+    if (fs_call_fails(c, fs_call_is_current(c) ? 0 : ESTALE)) {
+        return; /* the kernel walks again */
+    }
     if (!take_side(&a, &c->target, &results[0], &results[1]) ||
         !take_side(&b, &c->other, &results[2], &results[3])) {
         fs_reply_errno(c, EXDEV);

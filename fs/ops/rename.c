@@ -142,6 +142,7 @@ static void move_directory(struct fs_call *c, bool whole)
     fs_call_else_look(c, &c->other);
     fs_call_else(c, fs_op_keys(rest, 1));
     fs_call_else(c, fs_op_key((struct kv_keys){.key = from}));
+    fs_call_if_seen(c, from);
     ask_with_new_parent(c, directory_moved);
 }
 
@@ -291,6 +292,10 @@ static void move_file(struct fs_call *c)
                                   .exchange = swap});
     fs_call_else_look(c, &c->target);
     fs_call_else_look(c, &c->other);
+    fs_call_if_seen(c, buf_bytes(&c->target.key));
+    if (c->other.parent != c->target.parent) {
+        fs_call_if_seen(c, to.key);
+    }
     ask_with_new_parent(c, file_moved);
 }
 

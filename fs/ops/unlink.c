@@ -150,6 +150,7 @@ static void unlink_ask(struct fs_call *c)
                : (struct kv_op){.type = KV_OP_DELETE_RANGE,
                                 .delete_range = {.keys = key}});
     fs_call_else_look(c, &c->target);
+    fs_call_if_seen(c, key.key);
     fs_call_ask_or_fail(c, unlinked);
 }
 

@@ -17,6 +17,7 @@
 
 #include <stdlib.h>
 
+#include "lib/base/arena.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
@@ -84,10 +85,18 @@ static const struct kv_txn_spec *guarded_by(const struct kv_txn_spec *txn)
                : NULL;
 }
 
+static const struct kv_txn_spec *unguarded(const struct kv_txn_spec *txn)
+{
+    while (guarded_by(txn) != NULL) {
+        txn = guarded_by(txn);
+    }
+    return txn;
+}
+
 static const struct kv_put *large_put(const struct replica *r,
                                       const struct kv_txn_spec *txn)
 {
-    txn = guarded_by(txn) != NULL ? guarded_by(txn) : txn;
+    txn = unguarded(txn);
     const size_t i = large_place(r, txn);
     return i < txn->success_count ? &txn->success[i].put : NULL;
 }
@@ -323,6 +332,25 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
     return st;
 }
 
+/* A copy of the guards of `txn` around another change. */
+static const struct kv_txn_spec *guard_again(struct arena *a,
+                                             const struct kv_txn_spec *txn,
+                                             const struct kv_txn_spec *change)
+{
+    const struct kv_txn_spec *outermost = change;
+    const struct kv_txn_spec **place = &outermost;
+    for (; guarded_by(txn) != NULL; txn = guarded_by(txn)) {
+        struct kv_txn_spec *guard = arena_new(a, 1, sizeof *guard);
+        struct kv_op *nested = arena_new(a, 1, sizeof *nested);
+        *nested = (struct kv_op){.type = KV_OP_TXN, .txn = change};
+        *guard = *txn;
+        guard->failure = nested;
+        *place = guard;
+        place = &nested->txn;
+    }
+    return outermost;
+}
+
 enum status replica_encode_txn(struct replica *r,
                                const struct store_stamp *stamp,
                                const struct pending *p)
@@ -331,8 +359,7 @@ enum status replica_encode_txn(struct replica *r,
     const struct kv_put *put = large_put(r, txn);
     struct large *l = put != NULL ? large_of(r, p) : NULL;
     const bool is_large = l != NULL && l->known;
-    const struct kv_txn_spec *inner = guarded_by(txn);
-    struct kv_txn_spec own = inner != NULL ? *inner : *txn;
+    struct kv_txn_spec own = *unguarded(txn);
     struct store_splice append;
     if (!is_large && !store_find_append(r->store, stamp, &own, &append)) {
         return encode(r, stamp, p, txn);
@@ -348,10 +375,9 @@ enum status replica_encode_txn(struct replica *r,
         ops[0].put.splice = &append;
     }
     own.success = ops;
-    const struct kv_op nested = {.type = KV_OP_TXN, .txn = &own};
-    struct kv_txn_spec guard = *txn;
-    guard.failure = &nested;
-    const enum status st = encode(r, stamp, p, inner != NULL ? &guard : &own);
+    struct arena copies = {0};
+    const enum status st = encode(r, stamp, p, guard_again(&copies, txn, &own));
+    arena_fini(&copies);
     free(ops);
     return st;
 }

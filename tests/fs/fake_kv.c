@@ -536,6 +536,14 @@ static enum status do_branch(struct fake_kv *f, const struct kv_txn_spec *t,
     }
     const struct kv_op *ops = succeeded ? t->success : t->failure;
     const size_t count = succeeded ? t->success_count : t->failure_count;
+    for (size_t i = 0; i < count; i++) {
+        const struct kv_move *m = &ops[i].move;
+        if (ops[i].type == KV_OP_MOVE && m->exchange &&
+            (fake_get_bytes(f, m->from) == NULL ||
+             fake_get_bytes(f, m->to) == NULL)) {
+            return ST_KEY_NOT_FOUND;
+        }
+    }
     struct kv_op_result *results = arena(f, (count + 1) * sizeof *results);
     for (size_t i = 0; i < count; i++) {
         const enum status st = do_op(f, &ops[i], &results[i]);
