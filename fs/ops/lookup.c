@@ -147,9 +147,12 @@ static void looked(struct fs_call *c)
         fs_lookup_deny(c);
         return;
     }
-    c->uncached = fs->options.no_open && !fs_name_is_settled(&c->target);
     const struct fs_found found =
         fs_target_found(&c->target, c->txn.result.results);
+    /* A queued replay would remove or move whatever is cached by that name. */
+    c->uncached = (fs->options.no_open ||
+                   (found.directory != NULL && fs_names_cache_s(fs) > 0)) &&
+                  !fs_name_is_settled(&c->target);
     if (found.directory != NULL) {
         fs_lookup_reply_directory(
             c, fs_node_of_directory(fs, buf_bytes(&c->target.below),

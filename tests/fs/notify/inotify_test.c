@@ -338,6 +338,44 @@ TEST(inotify, directory_that_is_opened_before_its_creation_is_reported)
     end();
 }
 
+/* The replay of the rmdir must not take the new directory for the old one. */
+TEST(inotify, recreated_directory_that_is_cached_before_its_events)
+{
+    struct stat st;
+    begin("consistency=serializable");
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/", ""));
+    EXPECT_EVENTS(&w, "CREATE sub/\n");
+    EXPECT_INT(stat(live_path(&l, 0, "d/sub"), &st), 0);
+    pause_replays(true);
+    ELSEWHERE(fake_delete(&l.kv, "/d/sub/"));
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/", ""));
+    EXPECT_INT(mkdir(live_path(&l, 0, "d/sub/first"), 0777), 0);
+    const int held = open(live_path(&l, 0, "d/sub"), O_PATH | O_CLOEXEC);
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "DELETE sub/\nCREATE sub/\n");
+    EXPECT_INT(mkdir(live_path(&l, 0, "d/sub/second"), 0777), 0);
+    EXPECT_INT(close(held), 0);
+    end();
+}
+
+TEST(inotify, successor_of_a_moved_directory_that_is_cached_before_its_events)
+{
+    struct stat st;
+    begin("consistency=serializable");
+    pause_replays(true);
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/", ""));
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/old", ""));
+    ELSEWHERE(fake_move(&l.kv, "/d/sub/", "/d/done/", true, false));
+    ELSEWHERE(fake_put(&l.kv, "/d/sub/", ""));
+    EXPECT_INT(stat(live_path(&l, 0, "d/sub"), &st), 0);
+    pause_replays(false);
+    EXPECT_EVENTS(
+        &w, "CREATE sub/\nMOVED_FROM sub/=1\nMOVED_TO done/=1\nCREATE sub/\n");
+    EXPECT_INT(stat(live_path(&l, 0, "d/done/old"), &st), 0);
+    EXPECT_INT(stat(live_path(&l, 0, "d/sub/old"), &st), -1);
+    end();
+}
+
 TEST(inotify, directory_without_a_marker_that_moves_into_a_new_one)
 {
     begin("");
