@@ -95,6 +95,7 @@ class Episode:
         self.descriptors = self.model.descriptors
         self.calls = []         # those that were made; the others were skipped
         self.failed = set()     # the positions in `calls` of those that failed locally
+        self.emptied = []       # (parent, name) of the implicit directories that lost their last key
         self.differences = {}   # kind -> (detail, number of calls until then)
         self.diverged = self.watched = self.changed = False
         self.barriers = self.observed = 0
@@ -473,6 +474,7 @@ class Episode:
                     self.change_keys("delete", lambda store: store.drop_implicit(f"{self.name}/{path}"))
                 else:
                     self.perform(call(mount, "rmdir", path))
+                self.emptied.append((inode.parent, os.path.basename(path)))
                 self.wait_for_removal(inode.parent, os.path.basename(path))
 
     def wait_for_removal(self, parent, name):
@@ -506,6 +508,9 @@ class Episode:
             return False  # the barrier needs the queue of the parent
         self.make_explicit(c.mount, inode)
         self.publish(list(self.descriptors.values()))
+        for parent, name in self.emptied:
+            if parent is inode:  # the lookup waits for the search for holders, so the barrier follows the removal's event
+                os.path.lexists(self.sides[c.mount].path(f"{inode.path}/{name}"))
         try:
             watcher.add(inode, [os.path.basename(child.path) for child in self.model.children(inode)],
                         self.local.path(inode.path), self.sides[c.mount].path(inode.path))
