@@ -239,21 +239,50 @@ static void count_pause(struct rig *r)
     pauses++;
 }
 
-/* A mount asks this of the directory for every name that it makes. */
-TEST(txn, a_compare_for_absence_stops_at_the_first_key)
+static void put_many(struct rig *r)
 {
-    const struct kv_compare absent = {.keys = {bytes_of("d/"), bytes_of("d0")},
-                                      .target = KV_COMPARE_CREATE};
-    const struct kv_txn_spec txn = {.compares = &absent, .compares_count = 1};
-    struct rig r;
-    rig_begin(&r);
+    rig_begin(r);
     for (int i = 0; i < 5000; i++) {
-        (void)rig_do(&r, "put d/%d v", i);
+        (void)rig_do(r, "put d/%04d v", i);
     }
+}
+
+static bool all_compare(struct rig *r, enum kv_compare_target target,
+                        enum kv_compare_result result, int64_t number)
+{
+    const struct kv_compare all = {.keys = {bytes_of("d/"), bytes_of("d0")},
+                                   .target = target,
+                                   .result = result,
+                                   .number = number};
+    const struct kv_txn_spec txn = {.compares = &all, .compares_count = 1};
+    EXPECT_INT(rig_txn(r, &txn), ST_OK);
+    return r->outcome.txn->succeeded;
+}
+
+/* A mount asks these of the directory for every name that it makes. */
+TEST(txn, a_range_compare_stops_at_an_early_key_that_fails_it)
+{
+    struct rig r;
+    put_many(&r);
     r.between = count_pause;
-    EXPECT_INT(rig_txn(&r, &txn), ST_OK);
-    EXPECT(!r.outcome.txn->succeeded);
+    EXPECT(!all_compare(&r, KV_COMPARE_CREATE, KV_COMPARE_EQUAL, 0));
+    EXPECT(!all_compare(&r, KV_COMPARE_CREATE, KV_COMPARE_GREATER, 5001));
+    EXPECT(!all_compare(&r, KV_COMPARE_CREATE, KV_COMPARE_LESS, 10));
     EXPECT_INT(pauses, 0);
+    rig_end(&r);
+}
+
+/* The key d/N is created in revision N + 2. */
+TEST(txn, a_range_compare_fails_at_any_key)
+{
+    static const int64_t positions[] = {0, 1, 63, 64, 65, 4999};
+    struct rig r;
+    put_many(&r);
+    for (size_t i = 0; i < count_of(positions); i++) {
+        EXPECT(!all_compare(&r, KV_COMPARE_CREATE, KV_COMPARE_NOT_EQUAL,
+                            positions[i] + 2));
+    }
+    EXPECT(all_compare(&r, KV_COMPARE_CREATE, KV_COMPARE_NOT_EQUAL, 5002));
     rig_end(&r);
 }
 
