@@ -24,9 +24,11 @@ static void wrap(struct fs_guard_layer *layer, struct kv_keys keys,
 void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
                   struct kv_txn_spec *change)
 {
+    /* A directory that continues a long name moves with the one around it. */
+    below.size = fs_path_component(below);
     const struct fs_node *n = fs_node_find(fs, true, below);
-    if (n == fs->root || (n != NULL && n->empty) || below.size == 0 ||
-        fs_path_is_continued(below)) {
+    if (bytes_starts_with(buf_bytes(&fs->prefix), below) ||
+        (n != NULL && n->empty)) {
         return;
     }
     buf_clear(&g->below);

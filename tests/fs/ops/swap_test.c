@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "tests/fs/rig.h"
 
@@ -96,6 +97,72 @@ TEST(swap, a_new_file_is_published_in_its_own_directory)
         EXPECT_INT(rig_release(&r, node, handle), 0);
         EXPECT_TEXT(rig_value(&r, "/d/new"), "-");
         EXPECT_TEXT(rig_value(&r, "/e/new"), "text");
+        rig_end(&r);
+    }
+}
+
+static int set_mode(uint64_t node)
+{
+    const struct fuse_setattr_in in = {.valid = FATTR_MODE, .mode = 0700};
+    return rig_call(&r, FUSE_SETATTR, node, &in, sizeof in, NULL, 0)->error;
+}
+
+static int set_xattr(uint64_t node)
+{
+    static const char name_and_value[] = "user.a\0v";
+    const struct fuse_setxattr_in in = {.size = 1};
+    return rig_call(&r, FUSE_SETXATTR, node, &in, FUSE_COMPAT_SETXATTR_IN_SIZE,
+                    name_and_value, sizeof name_and_value - 1)
+        ->error;
+}
+
+static bool has_attributes(const char *key)
+{
+    const struct fake_version *v = fake_get(&r.kv, key);
+    return v != NULL && v->attrs.size > 0;
+}
+
+TEST(swap, attributes_are_set_in_the_own_directory)
+{
+    static const char *const cases[][3] = {{"d/k", "/e/k", "/d/k"},
+                                           {"d/s", "/e/s/", "/d/s/"},
+                                           {"d", "/e/", "/d/"}};
+    for (size_t i = 0; i < 4 * count_of(cases); i++) {
+        const char *const *one = cases[i / 4];
+        const bool markers = (i & 1) != 0;
+        int (*const set)(uint64_t) = (i & 2) != 0 ? set_mode : set_xattr;
+        begin(markers, swap);
+        (void)fake_put(&r.kv, markers ? "/d/s/" : "/d/s/k", "");
+        (void)fake_put(&r.kv, markers ? "/e/s/" : "/e/s/k", "");
+        const uint64_t node = rig_walk(&r, one[0]);
+        EXPECT_DONE(set(node));
+        EXPECT(has_attributes(one[1]));
+        EXPECT(!has_attributes(one[2]));
+        rig_end(&r);
+    }
+}
+
+/* No key stands for the directory that holds the rest of a long name. */
+TEST(swap, a_file_with_a_long_name_is_published_in_its_own_directory)
+{
+    char first[256] = "%+";
+    char own[300];
+    char other[300];
+    memset(first + 2, 'x', sizeof first - 3);
+    (void)snprintf(own, sizeof own, "/e/%srest", first + 2);
+    (void)snprintf(other, sizeof other, "/d/%srest", first + 2);
+    for (int markers = 0; markers < 2; markers++) {
+        uint64_t in;
+        uint64_t node;
+        uint64_t handle;
+        begin(markers, swap);
+        EXPECT_INT(rig_mkdir(&r, d, first, &in), 0);
+        EXPECT_INT(rig_create(&r, in, "rest", O_WRONLY, &node, &handle), 0);
+        EXPECT_INT(rig_write(&r, node, handle, 0, "text", O_WRONLY), 0);
+        EXPECT_INT(rig_fsync(&r, node, handle), 0);
+        EXPECT_INT(rig_release(&r, node, handle), 0);
+        EXPECT_TEXT(rig_value(&r, other), "-");
+        EXPECT_TEXT(rig_value(&r, own), "text");
         rig_end(&r);
     }
 }
