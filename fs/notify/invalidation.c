@@ -113,18 +113,3 @@ void fs_invalidate_for_failure(struct fs *fs, const struct fs_op *op)
     fs_node_invalidate(fs, op->place.in);
     fs_node_invalidate(fs, op->other.in);
 }
-
-bool fs_name_is_settled(const struct fs_target *t)
-{
-    const char *name = (const char *)t->name.data;
-    size_t count = 0;
-    list_each (at, &t->parent->ops) {
-        const struct fs_op *op = container_of(at, struct fs_place, turn)->op;
-        if (++count > FS_SEARCH_MAX ||
-            fs_place_is(&op->place, t->parent, name) ||
-            fs_place_is(&op->other, t->parent, name)) {
-            return false;
-        }
-    }
-    return true;
-}

@@ -15,7 +15,4 @@ void fs_invalidate_lost(struct fs *fs, struct fs_node *n);
 /* The operation was dropped, or its system call failed. */
 void fs_invalidate_for_failure(struct fs *fs, const struct fs_op *op);
 
-/* Whether the kernel may cache the result of this look-up. */
-bool fs_name_is_settled(const struct fs_target *t);
-
 #endif

@@ -71,6 +71,7 @@ void fs_place_fini(struct fs *fs, struct fs_place *p)
     buf_fini(&p->name);
     *p = (struct fs_place){.in = NULL};
     list_init(&p->turn);
+    list_init(&p->same_name);
 }
 
 struct fs_op *fs_op_alloc(void)
@@ -78,7 +79,9 @@ struct fs_op *fs_op_alloc(void)
     struct fs_op *op = xcalloc(1, sizeof *op);
     list_init(&op->rests);
     list_init(&op->place.turn);
+    list_init(&op->place.same_name);
     list_init(&op->other.turn);
+    list_init(&op->other.same_name);
     return op;
 }
 

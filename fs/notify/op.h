@@ -25,7 +25,7 @@ void fs_place_in(struct fs_op *op, struct fs_place *p, struct fs_node *in,
 /* Sets it to a name in the stand-in directory. */
 void fs_place_away(struct fs *fs, struct fs_op *op, struct fs_place *p);
 /* Takes it out of its directory's queue. */
-void fs_place_leave(struct fs_place *p);
+void fs_place_leave(struct fs *fs, struct fs_place *p);
 void fs_place_fini(struct fs *fs, struct fs_place *p);
 
 #endif

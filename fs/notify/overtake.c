@@ -4,6 +4,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
 #include "fs/notify/invalidation.h"
+#include "fs/notify/name_index.h"
 #include "fs/notify/op.h"
 #include "fs/notify/pace.h"
 #include "lib/base/must.h"
@@ -19,7 +20,7 @@ static void send_away(struct fs *fs, struct fs_op *op, struct fs_place *p)
     if (rest->in == p->in && list_is_empty(&rest->turn)) {
         list_insert_before(&p->turn, &rest->turn);
     }
-    fs_place_leave(p);
+    fs_place_leave(fs, p);
     fs_place_fini(fs, p);
     fs_place_away(fs, op, p);
 }
@@ -87,8 +88,9 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
     }
     const char *name = (const char *)t->name.data;
     struct fs_op *follows[2] = {NULL, NULL}; /* a modification; attributes */
-    list_each_safe (at, &t->parent->ops) {
-        struct fs_op *op = container_of(at, struct fs_place, turn)->op;
+    for (struct fs_place *p = fs_name_index_first(fs, t); p != NULL;) {
+        struct fs_op *op = p->op;
+        p = fs_name_index_next(p);
         const bool first = fs_place_is(&op->place, t->parent, name);
         const bool second =
             op->other.in != NULL && fs_place_is(&op->other, t->parent, name);

@@ -15,6 +15,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
 #include "fs/notify/invalidation.h"
+#include "fs/notify/name_index.h"
 #include "fs/notify/op.h"
 #include "fs/notify/pace.h"
 #include "lib/base/must.h"
@@ -33,8 +34,9 @@ static void enter(struct fs *fs, struct fs_place *p)
     }
 }
 
-void fs_place_leave(struct fs_place *p)
+void fs_place_leave(struct fs *fs, struct fs_place *p)
 {
+    fs_name_index_remove(fs->replay, p);
     list_remove(&p->turn);
     if (p->in != NULL && list_is_empty(&p->in->ops)) {
         list_remove(&p->in->busy);
@@ -47,14 +49,20 @@ void fs_op_enter(struct fs *fs, struct fs_op *op)
     if (op->other.in != NULL && op->other.in != op->place.in) {
         enter(fs, &op->other);
     }
+    fs_name_index_add(fs->replay, &op->place);
+    if (op->other.in != NULL &&
+        !fs_place_is(&op->other, op->place.in,
+                     (const char *)op->place.name.data)) {
+        fs_name_index_add(fs->replay, &op->other);
+    }
 }
 
 void fs_op_finish(struct fs *fs, struct fs_op *op)
 {
     struct fs_replay *r = fs->replay;
     fs_pace_forget(op);
-    fs_place_leave(&op->place);
-    fs_place_leave(&op->other);
+    fs_place_leave(fs, &op->place);
+    fs_place_leave(fs, &op->other);
     must(r->queued > 0);
     r->queued--;
     if (op->type == FS_OP_STAT) {
@@ -468,6 +476,7 @@ void fs_replay_end(struct fs *fs)
         struct fs_node *d = container_of(r->busy.next, struct fs_node, busy);
         fs_op_finish(fs, container_of(d->ops.next, struct fs_place, turn)->op);
     }
+    hmap_fini(&r->names);
     fs_node_drop(fs, r->away);
     fs->replay = NULL;
     fs_call_wake(&r->execs);
@@ -521,22 +530,19 @@ bool fs_replay_moved_back(const struct fs *fs, const struct fs_node *n,
     return false;
 }
 
-struct fs_node *fs_replay_leaving(const struct fs_target *t)
+struct fs_node *fs_replay_leaving(const struct fs *fs,
+                                  const struct fs_target *t)
 {
-    const char *name = (const char *)t->name.data;
-    size_t count = 0;
-    list_each (at, &t->parent->ops) {
-        const struct fs_op *op = container_of(at, struct fs_place, turn)->op;
-        if (op->other.in != NULL && fs_place_is(&op->place, t->parent, name)) {
+    const struct fs_place *p = fs_name_index_first(fs, t);
+    for (size_t i = 0; p != NULL && i < FS_SEARCH_MAX; i++) {
+        const struct fs_op *op = p->op;
+        if (p == &op->place && op->other.in != NULL) {
             return op->node;
         }
-        if (op->type == FS_OP_EXCHANGE &&
-            fs_place_is(&op->other, t->parent, name)) {
+        if (op->type == FS_OP_EXCHANGE) {
             return op->other_node;
         }
-        if (++count == FS_SEARCH_MAX) {
-            break;
-        }
+        p = fs_name_index_next(p);
     }
     return NULL;
 }

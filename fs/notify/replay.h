@@ -51,6 +51,10 @@ struct fs_place {
     struct fs_op *op;   /* whose place this is */
     struct fs_node *in; /* held; NULL: there is no such place */
     struct buf name;    /* ended by a NUL */
+    /* Private to name_index.c. */
+    struct list same_name;
+    struct hmap_node by_name;
+    bool oldest;
 };
 
 /* Where a helper finds a name. */
@@ -134,6 +138,7 @@ struct fs_replay {
     bool has_polled;
     struct fs *fs;
     struct list busy;    /* directories with operations, in turn */
+    struct hmap names;   /* of those operations (name_index.h) */
     struct list resting; /* not in any queue yet (fs/notify/pace.h) */
     size_t queued;       /* all of them */
     uint64_t added;      /* so far */
@@ -164,9 +169,10 @@ bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n);
  * has yet to move it again. */
 bool fs_replay_moved_back(const struct fs *fs, const struct fs_node *n,
                           int64_t since_ns);
-/* What a queued replay moves away from this name; NULL: none, or the
- * queue is too long to search. */
-struct fs_node *fs_replay_leaving(const struct fs_target *t);
+/* What a queued replay moves away from this name; NULL: none, or the name has
+ * too many replays to search. */
+struct fs_node *fs_replay_leaving(const struct fs *fs,
+                                  const struct fs_target *t);
 /* Whether a replay may yet drop the file's name in order to create it. */
 bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
                          const struct fs_node *n);

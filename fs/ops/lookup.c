@@ -14,7 +14,7 @@
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/notify/empty_dirs.h"
-#include "fs/notify/invalidation.h"
+#include "fs/notify/name_index.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lookup_directory.h"
@@ -152,7 +152,7 @@ static void looked(struct fs_call *c)
     /* A queued replay would remove or move whatever is cached by that name. */
     c->uncached = (fs->options.no_open ||
                    (found.directory != NULL && fs_names_cache_s(fs) > 0)) &&
-                  !fs_name_is_settled(&c->target);
+                  fs_name_index_first(fs, &c->target) != NULL;
     if (found.directory != NULL) {
         fs_lookup_reply_directory(
             c, fs_node_of_directory(fs, buf_bytes(&c->target.below),
@@ -222,7 +222,7 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         return;
     }
     relink_dropped(c);
-    note_dropped_name(c, fs_replay_leaving(&c->target));
+    note_dropped_name(c, fs_replay_leaving(c->fs, &c->target));
     const struct fs_node *had = holder_of(fs, &c->target);
     c->op.lookup.had = had != NULL ? had->id : 0;
     c->op.lookup.began_ns = fs->now_ns;

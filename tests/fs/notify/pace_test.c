@@ -121,6 +121,30 @@ TEST(pace, a_backlog_of_one_file_is_told_once)
     end();
 }
 
+/* The other names are made unreadable, so a search of the queue would crash. */
+TEST(pace, a_local_unlink_finds_its_replays_without_a_search_of_the_queue)
+{
+    struct fs_op *others[5];
+    uint8_t *hidden[count_of(others)];
+    begin();
+    for (size_t i = 0; i < count_of(others); i++) {
+        others[i] = op_on(FS_OP_UNLINK, names[i % 2]);
+        fs_replay_add(r.fs, others[i]);
+        fs_replay_add(r.fs, op_on(FS_OP_MODIFY, "/c"));
+    }
+    for (size_t i = 0; i < count_of(others); i++) {
+        hidden[i] = others[i]->place.name.data;
+        others[i]->place.name.data = NULL;
+    }
+    const int error = rig_unlink(&r, FUSE_ROOT_ID, "c");
+    for (size_t i = 0; i < count_of(others); i++) {
+        others[i]->place.name.data = hidden[i];
+    }
+    EXPECT_INT(error, 0);
+    EXPECT_TEXT(text_of(queue()), "Ua Ub Ua Ub Ua");
+    end();
+}
+
 /* Commits a file once a millisecond, which the rate allows. */
 static size_t replays_of_rewrites(int count)
 {
