@@ -309,9 +309,9 @@ def moving_the_only_file_does_not_move_its_directory(base):
         app.processes.append(other)
         other.start()
         for n, (here, there) in enumerate(((app.root, other.root), (other.root, app.root))):
-            run("mkdir -p %d/{in,work}; echo 1 >%d/in/job" % (n, n), there)
-            run("echo 2 >next.tmp; mv %s/%d/{in,work}/job; mv next.tmp next" % (there, n), "%s/%d/in" % (here, n))
-            expect_equal(app.ctl("get", "--prefix", "--keys-only", "/%d/" % n).split(), ["/%d/in/next" % n, "/%d/work/job" % n])
+            run("mkdir -p %d/{in,done}; echo 1 >%d/in/job" % (n, n), there)
+            run("echo 2 >next.tmp; mv %s/%d/{in,done}/job; mv next.tmp next" % (there, n), "%s/%d/in" % (here, n))
+            expect_equal(app.ctl("get", "--prefix", "--keys-only", "/%d/" % n).split(), ["/%d/done/job" % n, "/%d/in/next" % n])
 
 
 @test(limit=120)
