@@ -227,6 +227,17 @@ void fs_listing_add(struct fs_listing *l, struct bytes name, uint64_t number,
     count_bytes(l);
 }
 
+void fs_listing_add_empty(struct fs_listing *l, const struct fs_node *n)
+{
+    struct fs_name name;
+    size_t size;
+    if (fs_path_split(buf_bytes(&l->fs->prefix), fs_node_key(n), false, &size,
+                      &name) &&
+        size == l->below.size) {
+        fs_listing_add(l, fs_name_bytes(&name), n->id, true);
+    }
+}
+
 /* It had no key yet, or no more, when the pass began, and has since. */
 static bool is_listed(const struct fs_listing *l, const struct fs_name *name)
 {
@@ -252,7 +263,8 @@ static void add_item(struct fs_listing *l, const struct kv_range_result *answer,
     bool hidden = false;
     if (name.more) {
         const struct bytes key = {item->key.data, name.covered};
-        if (!bytes_equal(key, buf_bytes(&l->continued))) {
+        if (!bytes_equal(key, buf_bytes(&l->continued)) &&
+            !is_listed(l, &name)) {
             buf_clear(&l->continued);
             buf_append(&l->continued, key);
             fs_listing_add(l, fs_name_bytes(&name),

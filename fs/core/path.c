@@ -213,16 +213,22 @@ static bool is_name_of(struct bytes prefix, struct bytes directory,
            bytes_equal(text, fs_name_bytes(&name));
 }
 
+/* Makes a key of a continued directory's beginning: it appends what takes the
+ * most room, and too much. */
+static void continue_name(struct buf *beginning)
+{
+    static const uint8_t rest[FS_NAME_MAX] = {0};
+    buf_append(beginning, (struct bytes){rest, sizeof rest});
+}
+
 static bool resolve_continued(struct bytes prefix, struct bytes directory,
                               struct bytes name, struct buf *ret_key)
 {
-    /* What may come behind it: what takes the most room, and too much. */
-    static const uint8_t rest[FS_NAME_MAX] = {0};
     if (!read_part(bytes_after(name, 2), ret_key)) {
         return false;
     }
     const size_t size = ret_key->size;
-    buf_append(ret_key, (struct bytes){rest, sizeof rest});
+    continue_name(ret_key);
     const bool is_one =
         is_name_of(prefix, directory, buf_bytes(ret_key), name, true);
     ret_key->size = size;
@@ -322,18 +328,27 @@ bool fs_path_split(struct bytes prefix, struct bytes key, bool file,
         return false;
     }
     const size_t first = outside ? 0 : prefix.size;
-    const struct bytes whole = {key.data, file ? key.size : key.size - 1};
-    if (!file && (key.data[key.size - 1] != '/' || whole.size < first)) {
-        return false; /* the root, or none */
+    struct bytes whole = key;
+    struct buf continued = {.size = 0};
+    if (!file && key.size <= first) {
+        return false; /* the root */
+    }
+    if (!file && fs_path_is_continued(key)) {
+        buf_append(&continued, key);
+        continue_name(&continued);
+        whole = buf_bytes(&continued);
+    } else if (!file) {
+        whole.size--;
     }
     size_t at = fs_path_component(whole);
     for (;;) {
         name_part(bytes_after(whole, at), !outside && at == first, ret_name);
-        if (!ret_name->more) {
+        if (!ret_name->more || at + ret_name->covered >= key.size) {
             break;
         }
         at += ret_name->covered;
     }
+    buf_fini(&continued);
     ret_name->covered += at;
     ret_name->alike += at;
     *ret_directory_size = at;

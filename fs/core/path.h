@@ -23,6 +23,9 @@
 #define FS_VALUE_NAME   "%value"  /* the value of a key that is a directory */
 #define FS_ROOT_NAME    "%root"   /* keys outside the prefix "/" */
 
+/* Shorter keys have no continued names, even if every byte is escaped. */
+#define FS_CONTINUED_MIN (FS_NAME_MAX / 4)
+
 /* This key, and all below it, is no mount's to show: what mounts tell each
  * other is there (fs/lock/record.h). */
 #define FS_RESERVED ((struct bytes){(const uint8_t *)"\0keelfs", 7})
@@ -79,7 +82,7 @@ bool fs_path_name(struct bytes prefix, struct bytes directory, struct bytes key,
 bool fs_path_of(struct bytes prefix, struct bytes key, bool file,
                 struct buf *to);
 
-/* Where a key that is a file, or a directory that ends in '/', is shown: the
+/* Where a key that is a file, or a directory, is shown: the
  * last name of its path, and the size of the beginning of the directory that
  * the name is in.  False for the mount's root and what the mount does not show.
  */

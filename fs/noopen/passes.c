@@ -204,7 +204,6 @@ static void add_extras(struct fs_call *c, struct fs_listing *l)
     const struct kv_txn_result *r = &c->txn.result;
     const struct bytes below = buf_bytes(&l->below);
     const struct fs_node *n = NULL;
-    struct fs_name name;
     fs_listing_take_beside(l, r->results + 1, r->results_count - 1);
     if (c->node == fs->root) {
         fs->lacks_root_name = l->entries_count == 0;
@@ -213,11 +212,7 @@ static void add_extras(struct fs_call *c, struct fs_listing *l)
         fs_listing_add(l, bytes_of(FS_CONTROL_NAME), FS_CONTROL_ID_FIRST, true);
     }
     while ((n = fs_linger_next_below(fs, below, n)) != NULL) {
-        if (bytes_equal(fs_node_parent_key(fs, n), below) &&
-            fs_path_name(buf_bytes(&fs->prefix), below, fs_node_key(n),
-                         &name)) {
-            fs_listing_add(l, fs_name_bytes(&name), n->id, true);
-        }
+        fs_listing_add_empty(l, n);
     }
 }
 

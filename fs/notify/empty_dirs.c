@@ -94,8 +94,11 @@ bool fs_linger_any_below(const struct fs *fs, struct bytes beginning)
 static void end_one(struct fs *fs, struct fs_node *n, bool tells)
 {
     struct kv_status status;
+    /* A replay would take a continued directory's key for a file's. */
     struct fs_op *op =
-        tells ? fs_op_new(fs, FS_OP_RMDIR, fs_node_key(n), false, n) : NULL;
+        tells && !fs_path_is_continued(fs_node_key(n))
+            ? fs_op_new(fs, FS_OP_RMDIR, fs_node_key(n), false, n)
+            : NULL;
     (void)fs_node_hold(n);
     fs_node_end(fs, n);
     if (op != NULL) {
@@ -252,24 +255,33 @@ static void make_room(struct fs *fs)
     }
 }
 
-bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own)
+static void begin(struct fs *fs, struct bytes beginning, int64_t until_ns)
 {
-    struct fs_node *n = fs_node_find(fs, true, beginning);
-    const bool known = n != NULL && n->lookups > 0;
-    const bool keeps =
-        (known && (own || is_kept(n))) || fs_linger_any_below(fs, beginning);
-    if (!keeps && (!known || !can_look(fs))) {
-        return false;
-    }
-    if (keeps) {
-        make_room(fs);
-    }
-    n = fs_node_of_directory(fs, beginning, NULL);
+    struct fs_node *n = fs_node_of_directory(fs, beginning, NULL);
     n->shown_ns = 0;
-    fs_node_set_empty(fs, n, true, keeps ? FS_SHOWN_ALWAYS : 0);
+    fs_node_set_empty(fs, n, true, until_ns);
     list_remove(&n->state_link);
     /* Not looked at from here: all of the revision is told first. */
     fs_linger_go_on(fs, n);
+}
+
+void fs_linger_keep(struct fs *fs, struct bytes beginning)
+{
+    make_room(fs);
+    begin(fs, beginning, FS_SHOWN_ALWAYS);
+}
+
+bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own)
+{
+    const struct fs_node *n = fs_node_find(fs, true, beginning);
+    const bool known = n != NULL && n->lookups > 0;
+    if ((known && (own || is_kept(n))) || fs_linger_any_below(fs, beginning)) {
+        fs_linger_keep(fs, beginning);
+    } else if (known && can_look(fs)) {
+        begin(fs, beginning, 0);
+    } else {
+        return false;
+    }
     return true;
 }
 

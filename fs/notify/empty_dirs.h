@@ -39,6 +39,8 @@ void fs_linger_fini(struct fs *fs);
 /* The last key of the directory that begins so has gone; `own`: by this mount's
  * own call.  False: it does not stay. */
 bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own) MUST_USE;
+/* Keeps a directory that has no key. */
+void fs_linger_keep(struct fs *fs, struct bytes beginning);
 /* Whether an empty directory is kept anywhere below that beginning. */
 bool fs_linger_any_below(const struct fs *fs, struct bytes beginning);
 /* Iterates over all empty directories below it: from NULL until NULL. */

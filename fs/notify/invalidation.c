@@ -5,9 +5,6 @@
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
 
-/* Shorter keys have no continued names, even if every byte is escaped. */
-#define CONTINUED_MIN (FS_NAME_MAX / 4)
-
 bool fs_needs_invalidation(const struct fs *fs)
 {
     return fs->options.no_open || fs_cache_s(fs) > 0;
@@ -22,7 +19,7 @@ static void invalidate_listings(struct fs *fs, struct bytes key,
     struct bytes in = {key.data,
                        bytes_starts_with(key, prefix) ? prefix.size : 0};
     struct fs_name name;
-    while (in.size + (only_continued ? CONTINUED_MIN : 0) < key.size &&
+    while (in.size + (only_continued ? FS_CONTINUED_MIN : 0) < key.size &&
            fs_path_name(prefix, in, key, &name)) {
         if (name.more || (!only_continued && name.covered == key.size)) {
             fs_node_invalidate(fs, fs_node_find(fs, true, in));

@@ -60,6 +60,19 @@ static void keep_removal(struct fs *fs, const struct fs_op *op, bool second)
     }
 }
 
+/* An operation under the inode's present name; NULL: it has none. */
+static struct fs_op *change_of(struct fs *fs, struct fs_node *n, bool writes)
+{
+    struct fs_op *op = fs_op_on(
+        fs, writes && n->special == 0 ? FS_OP_MODIFY : FS_OP_ATTRIB, n);
+    if (op != NULL) {
+        struct kv_status status;
+        kv_status(fs->kv, &status);
+        op->revision = status.header.revision; /* not older than the rename */
+    }
+    return op;
+}
+
 struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
 {
     const bool writes = op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY ||
@@ -68,24 +81,41 @@ struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
         op->revision == 0 || op->node == NULL) {
         return NULL;
     }
-    struct fs_op *next = fs_op_on(
-        fs, writes && op->node->special == 0 ? FS_OP_MODIFY : FS_OP_ATTRIB,
-        op->node);
+    struct fs_op *next = change_of(fs, op->node, writes);
     if (next != NULL) {
-        struct kv_status status;
-        kv_status(fs->kv, &status);
-        next->revision = status.header.revision; /* not older than the rename */
         next->raises = writes ? 0 : op->raises;
     }
     return next;
 }
 
-void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
+/* Whether watchers have yet to hear that the name has lost its owner. */
+static bool displaces(const struct fs_op *op, bool first)
+{
+    return !op->told &&
+           (op->type == FS_OP_UNLINK || op->type == FS_OP_RMDIR ||
+            op->type == FS_OP_EXCHANGE ||
+            (op->type == FS_OP_RENAME &&
+             (first || op->other_node != NULL || !op->node->directory)));
+}
+
+void fs_replay_renew(struct fs *fs, const struct fs_target *t)
+{
+    struct fs_node *n = fs_node_find(fs, false, buf_bytes(&t->key));
+    if (n == NULL || fs_node_find(fs, true, buf_bytes(&t->below)) != NULL) {
+        fs_replay_lost(fs, t->parent);
+        fs_replay_dispatch(fs);
+    } else {
+        fs_replay_add(fs, change_of(fs, n, true));
+    }
+}
+
+bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
                         int64_t revision)
 {
     if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {
-        return;
+        return false;
     }
+    bool displaced = false;
     const char *name = (const char *)t->name.data;
     struct fs_op *follows[2] = {NULL, NULL}; /* a modification; attributes */
     for (struct fs_place *p = fs_name_index_first(fs, t); p != NULL;) {
@@ -101,6 +131,7 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
             (op->type == FS_OP_STAT && !op->node->directory)) {
             continue;
         }
+        displaced |= displaces(op, first);
         if (op->running) {
             op->overtaken[0] |= first;
             op->overtaken[1] |= second;
@@ -116,6 +147,7 @@ void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
     fs_replay_add(fs, follows[0]);
     fs_replay_add(fs, follows[1]);
     fs_replay_dispatch(fs);
+    return displaced;
 }
 
 /* Whether the directory is removed, or the kernel has forgotten it. */

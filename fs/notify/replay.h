@@ -236,9 +236,13 @@ void fs_replay_dispatch(struct fs *fs);
 
 /* This mount's own call has changed whether there is this name, just now: what
  * is still to be told of it from before `revision` would tell a wrong end.  Of
- * a rename with another name, that half is told. */
-void fs_replay_overtake(struct fs *fs, const struct fs_target *t,
+ * a rename with another name, that half is told.  True: watchers may take the
+ * name for an earlier owner's. */
+bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
                         int64_t revision);
+/* Makes watchers read what has this name anew: a file is reported as modified,
+ * and a directory's parent as having lost events. */
+void fs_replay_renew(struct fs *fs, const struct fs_target *t);
 /* It runs, and is not to be told any more. */
 static inline bool fs_op_is_overtaken(const struct fs_op *op)
 {

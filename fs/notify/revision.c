@@ -640,6 +640,7 @@ void fs_revision_take(struct fs_revision *t)
         if (concerns_nobody(t, &t->events[i])) {
             continue;
         }
+        fs_revision_take_continued(t, &t->events[i]);
         if (t->events[i].type == KV_EVENT_PUT) {
             put(t, i);
         } else {

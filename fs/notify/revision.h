@@ -26,6 +26,12 @@ void fs_revision_take(struct fs_revision *t);
  * directories also get them from their lookups. */
 void fs_root_refresh(struct fs *fs);
 
+/* --- continued.c --- */
+
+/* Takes the event for the directories in its path that continue a long name. */
+void fs_revision_take_continued(const struct fs_revision *t,
+                                const struct kv_event *e);
+
 /* --- moves.c --- */
 
 /* The mount's root, and so every directory above it, never comes, goes or

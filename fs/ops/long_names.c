@@ -1,7 +1,7 @@
 /* LOOKUP, MKDIR and RMDIR of directories that continue a long name.
  *
  * No key stands for such a directory: it is there when a key is in it, or while
- * the kernel knows it, so that one that was just made can be written to.  Not
+ * the kernel knows it.  One that was just made is kept like an emptied one. Not
  * all keys that begin as it does are in it: shorter names are beside it.
  */
 
@@ -9,6 +9,7 @@
 
 #include "fs/core/path.h"
 #include "fs/core/target.h"
+#include "fs/notify/empty_dirs.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
 
@@ -97,6 +98,7 @@ static void made(struct fs_call *c)
     if (is_found(c) || known(c) != NULL) {
         fs_reply_errno(c, EEXIST);
     } else {
+        fs_linger_keep(c->fs, buf_bytes(&c->target.below));
         reply_entry(c);
     }
 }

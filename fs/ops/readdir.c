@@ -57,12 +57,8 @@ static void add_empty(struct fs *fs, struct fs_listing *l)
     const struct bytes below = buf_bytes(&l->below);
     const struct fs_node *n = NULL;
     while ((n = fs_linger_next_below(fs, below, n)) != NULL) {
-        struct fs_name name;
-        if (fs_linger_is_sure(fs, n) &&
-            bytes_equal(fs_node_parent_key(fs, n), below) &&
-            fs_path_name(buf_bytes(&fs->prefix), below, fs_node_key(n),
-                         &name)) {
-            fs_listing_add(l, fs_name_bytes(&name), n->id, true);
+        if (fs_linger_is_sure(fs, n)) {
+            fs_listing_add_empty(l, n);
         }
     }
 }

@@ -1,6 +1,7 @@
 /* UNLINK, and what all calls begin with that change names. */
 
 #include <errno.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "fs/core/attr.h"
@@ -78,22 +79,29 @@ bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
                                 : EPERM);
 }
 
-static void name_done(struct fs_call *c, const struct fs_target *t)
+/* True as for fs_replay_overtake(). */
+static bool name_done(struct fs_call *c, const struct fs_target *t)
 {
-    fs_replay_overtake(c->fs, t, fs_call_revision(c));
+    const bool displaced = fs_replay_overtake(c->fs, t, fs_call_revision(c));
     struct fs_node *n = t->kind == FS_TARGET_KEY
                             ? fs_node_find(c->fs, true, buf_bytes(&t->below))
                             : NULL;
     if (n != NULL && n->stray) {
         fs_replay_relink(c->fs, n); /* the kernel moves only its alias */
     }
+    return displaced;
 }
 
 void fs_names_done(struct fs_call *c)
 {
-    name_done(c, &c->target);
+    const bool displaced = name_done(c, &c->target);
     if (c->other.parent != NULL) {
-        name_done(c, &c->other);
+        if (name_done(c, &c->other) && (c->flags & RENAME_EXCHANGE) != 0) {
+            fs_replay_renew(c->fs, &c->target);
+        }
+        if (displaced) {
+            fs_replay_renew(c->fs, &c->other);
+        }
     }
     fs_reply_errno(c, 0);
 }

@@ -6,6 +6,7 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/inotify.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -473,18 +474,80 @@ TEST(inotify, watched_file_that_is_recreated_before_its_events)
     end();
 }
 
+#define NOTICE                                                                 \
+    "CREATE %=events-lost\nOPEN %=events-lost\nMODIFY %=events-lost\n"         \
+    "CLOSE_WRITE %=events-lost\nDELETE %=events-lost\n"
+
+static void rename_old_to_new(void)
+{
+    char from[400];
+    (void)snprintf(from, sizeof from, "%s", live_path(&l, 0, "d/old"));
+    EXPECT_INT(rename(from, live_path(&l, 0, "d/new")), 0);
+}
+
 /* A copy that follows the move would else keep the old contents. */
 TEST(inotify, a_change_that_a_local_rename_overtakes_is_told_under_the_new_name)
 {
-    char from[400];
     begin("");
-    (void)snprintf(from, sizeof from, "%s", live_path(&l, 0, "d/old"));
     pause_replays(true);
     ELSEWHERE(fake_put(&l.kv, "/d/old", "2"));
-    EXPECT_INT(rename(from, live_path(&l, 0, "d/new")), 0);
+    rename_old_to_new();
     pause_replays(false);
     EXPECT_EVENTS(&w, "MOVED_FROM old=1\nMOVED_TO new=1\n"
                       "OPEN new\nMODIFY new\nCLOSE_WRITE new\n");
+    end();
+}
+
+/* A copy would else have the replaced file's contents under the new name. */
+TEST(inotify, a_replacement_that_a_local_rename_overtakes_is_a_modification)
+{
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/d/k", "2"));
+    EXPECT_EVENTS(&w, "CREATE k\nOPEN k\nMODIFY k\nCLOSE_WRITE k\n");
+    pause_replays(true);
+    ELSEWHERE(fake_move(&l.kv, "/d/k", "/d/old", false, false));
+    rename_old_to_new();
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "MOVED_FROM old=1\nMOVED_TO new=1\nMOVED_FROM k=2\n"
+                      "OPEN new\nMODIFY new\nCLOSE_WRITE new\n");
+    end();
+}
+
+TEST(inotify, a_replacement_by_a_directory_that_is_overtaken_is_announced)
+{
+    begin("");
+    pause_replays(true);
+    ELSEWHERE(fake_delete(&l.kv, "/d/old"));
+    ELSEWHERE(fake_put(&l.kv, "/d/old/k", "2"));
+    rename_old_to_new();
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "MOVED_FROM old/=1\nMOVED_TO new/=1\n" NOTICE);
+    end();
+}
+
+/* The store does not say whether the directory %+aaa... comes or goes. */
+TEST(inotify, entries_with_long_names_are_announced)
+{
+    char key[400] = "/d/";
+    begin("");
+    memset(key + 3, 'a', 300);
+    ELSEWHERE(fake_put(&l.kv, key, "1"));
+    EXPECT_EVENTS(&w, NOTICE);
+    ELSEWHERE(fake_put(&l.kv, key, "2"));
+    ELSEWHERE(fake_delete(&l.kv, "/d/old"));
+    EXPECT_EVENTS(&w, "DELETE old\n");
+    ELSEWHERE(fake_move(&l.kv, "/d/", "/f/", true, false));
+    EXPECT_EVENTS(&w, "MOVE_SELF\n");
+    key[1] = 'f';
+    ELSEWHERE(fake_delete(&l.kv, key));
+    EXPECT_EVENTS(&w, NOTICE);
+    memcpy(key + 303, "/one", sizeof "/one");
+    ELSEWHERE(fake_put(&l.kv, key, "1"));
+    EXPECT_EVENTS(&w, NOTICE);
+    memcpy(key + 303, "/two", sizeof "/two");
+    ELSEWHERE(fake_put(&l.kv, key, "1"));
+    ELSEWHERE(fake_put(&l.kv, "/f/s/", ""));
+    EXPECT_EVENTS(&w, "CREATE s/\n");
     end();
 }
 
@@ -524,9 +587,7 @@ TEST(inotify, dropped_events_are_announced)
     ELSEWHERE(fake_put(&l.kv, "/d/b", "1"));
     EXPECT_INT(stat(live_path(&l, 0, "d/b"), &st), 0);
     pause_replays(false);
-    EXPECT_EVENTS(&w, "DELETE old\nCREATE %=events-lost\nOPEN %=events-lost\n"
-                      "MODIFY %=events-lost\nCLOSE_WRITE %=events-lost\n"
-                      "DELETE %=events-lost\n");
+    EXPECT_EVENTS(&w, "DELETE old\n" NOTICE);
     EXPECT(stat(live_path(&l, 0, "d/%=events-lost"), &st) != 0);
     end();
 }

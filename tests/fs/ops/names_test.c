@@ -632,6 +632,44 @@ TEST(directory, continued_names_are_made_to_be_filled)
     rig_end(&r);
 }
 
+/* The kernel drops names at any time, and always when a parent's move is
+ * replayed. */
+TEST(directory, a_continued_name_that_was_made_stays_until_it_is_removed)
+{
+    char name[256] = "%+";
+    char listed[300];
+    char key[600];
+    uint64_t made;
+    uint64_t inner;
+    memset(name + 2, 'a', 253);
+    (void)snprintf(listed, sizeof listed, "./ ../ %s/", name);
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/d/", "");
+    const uint64_t d = rig_walk(&r, "d");
+    EXPECT_INT(rig_mkdir(&r, d, name, &made), 0);
+    rig_forget(&r, made, 1);
+    (void)fake_move(&r.kv, "/d/", "/e/", true, false);
+    rig_pass(&r, 60000);
+    EXPECT_TEXT(rig_list(&r, FUSE_ROOT_ID, 4096, false), "./ ../ e/");
+    EXPECT_TEXT(rig_list(&r, d, 4096, false), listed);
+    EXPECT_INT(rig_rmdir(&r, FUSE_ROOT_ID, "e"), ENOTEMPTY);
+    EXPECT_INT(rig_lookup(&r, d, name, NULL), 0);
+    EXPECT_INT(rig_mkdir(&r, made, name, &inner), 0);
+    EXPECT_TEXT(rig_list(&r, made, 4096, false), listed);
+    EXPECT_INT(rig_rmdir(&r, d, name), ENOTEMPTY);
+    EXPECT_INT(rig_rmdir(&r, made, name), 0);
+    EXPECT_TEXT(rig_list(&r, made, 4096, false), "./ ../");
+
+    /* Once it has held a key, it goes with that key. */
+    (void)snprintf(key, sizeof key, "/e/%srest", name + 2);
+    (void)fake_put(&r.kv, key, "1");
+    EXPECT_TEXT(rig_list(&r, d, 4096, false), listed);
+    (void)fake_delete(&r.kv, key);
+    EXPECT_TEXT(rig_list(&r, d, 4096, false), "./ ../");
+    EXPECT_INT(rig_rmdir(&r, FUSE_ROOT_ID, "e"), 0);
+    rig_end(&r);
+}
+
 /* An open directory: what a pass over it shows. */
 
 static uint64_t open_directory(uint64_t d)
