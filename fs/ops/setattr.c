@@ -451,6 +451,23 @@ static void change_directory(struct fs_call *c)
     fs_call_ask_or_fail(c, directory_found);
 }
 
+/* A virtual directory has no key to store anything in.  Copying programs must
+ * be able to set its times, but a mode or owner may not seem to be in force. */
+static void change_virtual(struct fs_call *c)
+{
+    const struct stat *to = &c->op.attr;
+    struct stat now;
+    fs_attr_of(c->fs, c->node, &now);
+    if (((c->flags & FUSE_SET_ATTR_MODE) != 0 &&
+         ((to->st_mode ^ now.st_mode) & 07777) != 0) ||
+        ((c->flags & FUSE_SET_ATTR_UID) != 0 && to->st_uid != now.st_uid) ||
+        ((c->flags & FUSE_SET_ATTR_GID) != 0 && to->st_gid != now.st_gid)) {
+        fs_reply_errno(c, EPERM);
+    } else {
+        fs_getattr_reply(c);
+    }
+}
+
 /* chown(-1, -1) needs no permission, but a stranger is not to make revisions.
  */
 static bool is_ignored(const struct fs_call *c)
@@ -491,7 +508,7 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
     } else if (is_ignored(c)) {
         fs_getattr_reply(c);
     } else if (n->directory && fs_directory_is_virtual(fs, n)) {
-        fs_getattr_reply(c); /* no key stands for it */
+        change_virtual(c);
     } else if (n->directory) {
         fs_call_locks(c, n);
         change_directory(c);

@@ -492,6 +492,34 @@ TEST(given, a_markers_value_has_no_attributes_of_its_own)
     rig_end(&r);
 }
 
+/* A chmod that succeeded would make its caller believe the files are private.
+ */
+TEST(given, a_directory_that_cannot_have_a_marker_refuses_a_new_mode_or_owner)
+{
+    char continued[256] = "%+";
+    const char *const names[] = {continued, "%root"};
+    memset(continued + 2, 'a', 253);
+    rig_begin(&r, "");
+    EXPECT_INT(rig_mkdir(&r, FUSE_ROOT_ID, continued, NULL), 0);
+    (void)fake_put(&r.kv, "outside", "v");
+    for (size_t i = 0; i < 2; i++) {
+        const uint64_t d = rig_walk(&r, names[i]);
+        const struct fuse_attr now = attr_of(names[i]);
+        struct fuse_setattr_in in = {
+            .valid = FATTR_UID | FATTR_GID, .uid = now.uid, .gid = now.gid};
+        EXPECT_INT(set(d, in, NULL), 0); /* as `cp -a` does */
+        EXPECT_INT(set_mode(d, now.mode), 0);
+        EXPECT_INT(set_mtime(d, 5), 0);
+        EXPECT_INT(set_mode(d, 0700), EPERM);
+        in.uid++;
+        EXPECT_INT(set(d, in, NULL), EPERM);
+        in.valid = FATTR_GID;
+        in.gid++;
+        EXPECT_INT(set(d, in, NULL), EPERM);
+    }
+    rig_end(&r);
+}
+
 /* --- what has no name any more --- */
 
 TEST(given, a_removed_file_is_changed_for_its_holders)
