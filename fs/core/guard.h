@@ -4,8 +4,8 @@
  * the old one back, or land in another that has its name by now.  So the change
  * is made inside transactions that ask two things first: whether there is no
  * key, and whether all keys are newer than what the mount has seen, as they are
- * after a move.  An early key that fails a compare ends it, so the change is
- * the failure branch of both. */
+ * after a move.  The change runs when both compares fail, because the store
+ * can stop reading at the first key that fails one. */
 #ifndef FS_CORE_GUARD_H
 #define FS_CORE_GUARD_H
 

@@ -86,8 +86,7 @@ void fs_listing_take(struct fs_listing *l,
 const struct fs_listing_entry *fs_listing_doubt(const struct fs_listing *l);
 void fs_listing_resolve(struct fs_listing *l, bool is_directory);
 
-/* Adds a directory without keys from below the listed one, if it is an entry.
- */
+/* Adds an empty directory if it is a direct child of the listed one. */
 void fs_listing_add_empty(struct fs_listing *l, const struct fs_node *n);
 void fs_listing_add(struct fs_listing *l, struct bytes name, uint64_t number,
                     bool directory);

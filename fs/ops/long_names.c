@@ -1,8 +1,8 @@
 /* LOOKUP, MKDIR and RMDIR of directories that continue a long name.
  *
- * No key stands for such a directory: it is there when a key is in it, or while
- * the kernel knows it.  One that was just made is kept like an emptied one. Not
- * all keys that begin as it does are in it: shorter names are beside it.
+ * Such a directory has no marker key.  It exists while it holds a key or the
+ * kernel knows it, and a new one is kept like an emptied directory.  Not every
+ * key with its prefix is in it: shorter names are beside it.
  */
 
 #include <errno.h>
