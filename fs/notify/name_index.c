@@ -22,6 +22,9 @@ static struct fs_place *find(const struct fs_replay *r,
 
 void fs_name_index_add(struct fs_replay *r, struct fs_place *p)
 {
+    if (p->oldest || !list_is_empty(&p->same_name)) {
+        return;
+    }
     const char *name = (const char *)p->name.data;
     struct fs_place *oldest = find(r, p->in, name);
     if (oldest != NULL) {
@@ -49,7 +52,7 @@ void fs_name_index_remove(struct fs_replay *r, struct fs_place *p)
 struct fs_place *fs_name_index_first(const struct fs *fs,
                                      const struct fs_target *t)
 {
-    return list_is_empty(&t->parent->ops)
+    return fs->replay == NULL || fs->replay->names.count == 0
                ? NULL
                : find(fs->replay, t->parent, (const char *)t->name.data);
 }

@@ -1,12 +1,14 @@
-/* Finds the queued replays of one name, however long its directory's queue is.
+/* Finds the queued and delayed replays of one name, however long its
+ * directory's queue is.
  *
- * The places of a name form a ring in the order of the queue. The oldest one
- * is in the hash map. */
+ * The places of a name form a ring in the order in which they were added. The
+ * oldest one is in the hash map. */
 #ifndef FS_NOTIFY_NAME_INDEX_H
 #define FS_NOTIFY_NAME_INDEX_H
 
 #include "fs/notify/replay.h"
 
+/* Does nothing if the place is in the index. */
 void fs_name_index_add(struct fs_replay *r, struct fs_place *p);
 /* Does nothing if the place is not in the index. */
 void fs_name_index_remove(struct fs_replay *r, struct fs_place *p);

@@ -112,7 +112,7 @@ void fs_replay_renew(struct fs *fs, const struct fs_target *t)
 bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
                         int64_t revision)
 {
-    if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {
+    if (fs_name_index_first(fs, t) == NULL) {
         return false;
     }
     bool displaced = false;

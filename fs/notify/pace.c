@@ -2,6 +2,7 @@
 
 #include "fs/notify/pace.h"
 
+#include "fs/notify/name_index.h"
 #include "lib/base/must.h"
 
 #define LOOK_AFTER    64           /* modifications, ... */
@@ -103,7 +104,8 @@ static void set_alarm(struct fs *fs)
     }
 }
 
-/* False when a local call has renamed or removed the file meanwhile. */
+/* False when a local call has renamed or removed the file without overtaking
+ * this operation, as one that makes no revision can. */
 static bool has_its_name(struct fs *fs, const struct fs_op *op)
 {
     const struct bytes in = fs_node_key(op->place.in);
@@ -224,6 +226,7 @@ bool fs_pace_take(struct fs *fs, struct fs_op *op)
     op->node->resting = op;
     op->rested = ++r->pace.rested;
     list_push(&r->resting, &op->rests);
+    fs_name_index_add(r, &op->place); /* a local call may overtake it */
     r->queued++;
     set_alarm(fs);
     return true;

@@ -455,8 +455,8 @@ BUGS = [
      "        }\n    }\n    if (!t->raised"),
     ("replay-after-a-call",
      "a replay tells of a name what was before this mount's own call",
-     "fs/notify/overtake.c", "    if (fs->replay == NULL || list_is_empty(&t->parent->ops)) {",
-     "    if (BUG || fs->replay == NULL || list_is_empty(&t->parent->ops)) {"),
+     "fs/notify/overtake.c", "    if (fs_name_index_first(fs, t) == NULL) {",
+     "    if (BUG || fs_name_index_first(fs, t) == NULL) {"),
 
     # --- locks of programs ---
     ("lock-without-compare", "two mounts get one lock", "fs/lock/grant.c",

@@ -285,3 +285,20 @@ TEST(pace, a_delayed_modification_is_not_told_under_a_former_name)
     EXPECT_TEXT(text_of(queue()), "Mc");
     end();
 }
+
+/* Another replay for the same file ends the delay early. */
+TEST(pace, a_delayed_modification_follows_a_local_rename_at_once)
+{
+    begin();
+    exhaust();
+    struct fs_op *op = op_on(FS_OP_MODIFY, "/b");
+    op->revision = r.kv.status.header.revision;
+    fs_replay_add(r.fs, op);
+    while (!list_is_empty(queue())) {
+        fs_op_finish(r.fs, op_at(queue(), queue()->next));
+    }
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "b", FUSE_ROOT_ID, "d", 0), 0);
+    fs_replay_add(r.fs, op_on(FS_OP_UNLINK, "/d"));
+    EXPECT_TEXT(text_of(queue()), "Md Ud");
+    end();
+}
