@@ -103,7 +103,8 @@ struct fs_call {
             bool detoured;
             bool awaits_replays;
             int64_t began_ns;
-            uint64_t had; /* what had the name at the request; or 0 */
+            uint64_t had;      /* what had the name at the request; or 0 */
+            uint64_t previous; /* what the thread found last; 0: unknown */
         } lookup;
         struct {
             mode_t mode;

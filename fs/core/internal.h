@@ -19,19 +19,20 @@
 #include "lib/base/must.h"
 #include "lib/base/omap.h"
 
-#define FS_CALLS_MAX        4096       /* parked requests */
-#define FS_CACHE_S          3600.0     /* what is invalidated when it changes */
-#define FS_MISSING_S        2.0        /* a missing name on a noopen mount */
-#define FS_SYNC_GATHER_NS   10000000LL /* a synced write of the largest size */
-#define FS_LOOKS_MAX        4096       /* threads whose last look-up is known */
-#define FS_LARGE            (1U << 20) /* what takes longer to publish: */
-#define FS_BYTE_NS          250        /* for each byte, that is 4 MB/s */
-#define FS_LARGE_AFTER_NS   1000000000LL /* until who waits for it gives up */
-#define FS_ELECTION_LOOK_NS 20000000LL   /* how often a leader is looked for */
-#define FS_READ_BATCH       64           /* requests in one fs_on_readable() */
-#define FS_REQUEST_OVERHEAD 256          /* of a request beside key and value */
-#define FS_LISTING_PAGE     1024         /* items asked for at once */
-#define FS_GENERATION       1 /* a number stands for one life of one key */
+#define FS_CALLS_MAX         4096   /* parked requests */
+#define FS_CACHE_S           3600.0 /* what is invalidated when it changes */
+#define FS_MISSING_S         2.0    /* a missing name on a noopen mount */
+#define FS_SYNC_GATHER_NS    10000000LL /* a synced write of the largest size */
+#define FS_STALE_RENAMES_MAX 256  /* threads whose rename is known to repeat */
+#define FS_LOOKS_MAX         4096 /* threads whose last look-up is known */
+#define FS_LARGE             (1U << 20)   /* what takes longer to publish: */
+#define FS_BYTE_NS           250          /* for each byte, that is 4 MB/s */
+#define FS_LARGE_AFTER_NS    1000000000LL /* until who waits for it gives up */
+#define FS_ELECTION_LOOK_NS  20000000LL   /* how often a leader is looked for */
+#define FS_READ_BATCH        64           /* requests in one fs_on_readable() */
+#define FS_REQUEST_OVERHEAD  256  /* of a request beside key and value */
+#define FS_LISTING_PAGE      1024 /* items asked for at once */
+#define FS_GENERATION        1    /* a number stands for one life of one key */
 
 /* Bytes in one WRITE, in whole pages.  Others' requests wait for as long as it
  * takes to copy them.  What programs write at once is no multiple of it: its
@@ -63,6 +64,13 @@ struct fs_last_lookup {
     uint64_t timed_out;  /* the hash of a key */
     int64_t at_ns;       /* of any of these */
     uint64_t dropped;    /* a directory whose name the last reply took away */
+};
+
+/* fs/ops/rename_race.c. A rename that the kernel is about to repeat. */
+struct fs_stale_rename {
+    uint32_t thread;
+    uint64_t source; /* the hash of its key */
+    int64_t at_ns;   /* 0: none */
 };
 
 struct fs_cache;
@@ -180,7 +188,8 @@ struct fs {
     struct buf *seen; /* while they are: as in fs_file */
     struct list grants; /* fs/lock/coherence.c */
     size_t grants_count;
-    struct fs_last_lookup looked[FS_LOOKS_MAX]; /* by thread */
+    struct fs_last_lookup looked[FS_LOOKS_MAX];                 /* by thread */
+    struct fs_stale_rename stale_renames[FS_STALE_RENAMES_MAX]; /* likewise */
     struct list controls;     /* open files of the control directory */
     struct fs_vnodes *vnodes; /* its nodes (fs/control/vnode.h) */
     uint64_t past_bytes;      /* values that open files of at/ keep */

@@ -82,7 +82,7 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         return;
     }
     if (op->type == FS_OP_PRUNE) {
-        n = NULL;
+        n = fs_place_is(&op->place, d, name) ? op->node : NULL;
     } else if (op->unlinks && fs_place_is(&op->place, d, name)) {
         n = op->node->empty ? NULL : op->node;
     } else if (op->told && op->order.evicts) {
@@ -154,6 +154,10 @@ static void open_file(fuse_req_t req, fuse_ino_t id,
                       struct fuse_file_info *file)
 {
     (void)id;
+    if (fs_op_is_overtaken(op_of(req))) {
+        reply_errno(req, EIO); /* a cached name needs no look-up */
+        return;
+    }
     fill(file);
     (void)fuse_reply_open(req, file); /* or aborted: nothing was opened */
 }
@@ -222,9 +226,11 @@ static void make_link(fuse_req_t req, const char *to, fuse_ino_t parent,
 }
 
 /* A helper that had to walk a path may have reached a newer directory of that
- * name. It must not remove or move anything there. */
-static void change_name(fuse_req_t req, bool is_meant)
+ * name. It must not remove or move anything there, nor what a local call has
+ * put under a cached name. */
+static void change_name(fuse_req_t req, bool is_there)
 {
+    const bool is_meant = is_there && !fs_op_is_overtaken(op_of(req));
     op_of(req)->told |= is_meant;
     reply_errno(req, is_meant ? 0 : EIO);
 }

@@ -228,6 +228,13 @@ static void refresh(int at, const char *name)
                 STATX_BASIC_STATS, &stx);
 }
 
+/* Before a mkdir, the kernel looks up even a cached name. The call then fails,
+ * at the latest because the mount refuses it. */
+static void verify(int at, const char *name)
+{
+    (void)mkdirat(at, name, 0755);
+}
+
 static void poll_once(int root)
 {
     struct pollfd p = {
@@ -243,6 +250,9 @@ static void rename_to(const struct fs_worker_root *root, int at,
 {
     const int other = open_directory(root, &order->other);
     if (other >= 0) {
+        if (order->verifies && order->type == FS_OP_EXCHANGE) {
+            verify(other, order->other.name);
+        }
         if (order->retry) { /* brings directories back to their old names */
             refresh(at, name);
             refresh(other, order->other.name);
@@ -263,6 +273,9 @@ static void carry_out(const struct fs_worker_root *root,
     const int at = open_directory(root, &order->at);
     if (at < 0) {
         return;
+    }
+    if (order->verifies) {
+        verify(at, name);
     }
     if (order->refresh && order->type != FS_OP_CREATE &&
         order->type != FS_OP_MKDIR && order->type != FS_OP_STAT &&

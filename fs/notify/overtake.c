@@ -93,15 +93,36 @@ static bool displaces(const struct fs_op *op, bool first)
 {
     return !op->told &&
            (op->type == FS_OP_UNLINK || op->type == FS_OP_RMDIR ||
-            op->type == FS_OP_EXCHANGE ||
+            op->type == FS_OP_EXCHANGE || op->type == FS_OP_PRUNE ||
             (op->type == FS_OP_RENAME &&
              (first || op->other_node != NULL || !op->node->directory)));
+}
+
+bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t)
+{
+    for (const struct fs_place *p = fs_name_index_first(fs, t); p != NULL;
+         p = fs_name_index_next(p)) {
+        if (displaces(p->op, p == &p->op->place)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void fs_replay_renew(struct fs *fs, const struct fs_target *t)
 {
     struct fs_node *n = fs_node_find(fs, false, buf_bytes(&t->key));
-    if (n == NULL || fs_node_find(fs, true, buf_bytes(&t->below)) != NULL) {
+    struct fs_node *directory = fs_node_find(fs, true, buf_bytes(&t->below));
+    if (fs_names_cache_s(fs) >
+        0) { /* the rename may have moved another inode */
+        struct fs_op *op = fs_op_alloc();
+        op->type = FS_OP_PRUNE;
+        fs_op_set_node(fs, &op->node, directory != NULL ? directory : n);
+        fs_place_in(op, &op->place, t->parent,
+                    (struct bytes){t->name.data, t->name.size - 1});
+        fs_replay_add(fs, op);
+    }
+    if (n == NULL || directory != NULL) {
         fs_replay_lost(fs, t->parent);
         fs_replay_dispatch(fs);
     } else {

@@ -57,9 +57,18 @@ void fs_op_enter(struct fs *fs, struct fs_op *op)
     }
 }
 
+static void note_named(const struct fs_op *op, struct fs_node *n)
+{
+    if (n != NULL && n->named_by == op->added) {
+        n->renamed_ns = 0;
+    }
+}
+
 void fs_op_finish(struct fs *fs, struct fs_op *op)
 {
     struct fs_replay *r = fs->replay;
+    note_named(op, op->node);
+    note_named(op, op->other_node);
     fs_pace_forget(op);
     fs_place_leave(fs, &op->place);
     fs_place_leave(fs, &op->other);
@@ -199,6 +208,8 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
         .type = op->type,
         .special = op->node != NULL ? op->node->special : 0,
         .refresh = fs->options.consistency == FS_SERIALIZABLE,
+        .verifies = fs_names_cache_s(fs) > 0 && !fs->options.no_open &&
+                    (op->other.in != NULL || op->type == FS_OP_PRUNE),
         .raises = op->raises,
         .evicts = fs->nodes_by_id.count > FS_REPLAY_INODES_MAX &&
                   op->type != FS_OP_UNLINK && op->type != FS_OP_RMDIR &&

@@ -42,7 +42,7 @@ enum fs_op_type {
     FS_OP_COMMIT, /* of this mount: a MODIFY and nothing else */
     FS_OP_STAT,   /* so that the kernel learns the committed size */
     FS_OP_POLL,   /* so that it learns not to send polls here */
-    FS_OP_PRUNE   /* so that it drops a name in an alias */
+    FS_OP_PRUNE   /* so that it drops a name, unless that is `node`'s */
 };
 
 /* A name in a directory, and its turn in that directory's queue. */
@@ -72,6 +72,7 @@ struct fs_order {
     uint32_t special;               /* what is made: fs_node.special */
     uint32_t raises;  /* of CREATE and ATTRIB: enum fs_raises; 0: the usual */
     bool refresh;     /* the kernel may have attributes that it trusts */
+    bool verifies;    /* it may have another inode cached under the names */
     bool evicts;      /* then looks the name up, to be told that it is gone */
     bool retry;       /* a rename that has failed before */
     bool never_opens; /* an unseen exec could fail meanwhile */
@@ -240,8 +241,10 @@ void fs_replay_dispatch(struct fs *fs);
  * name for an earlier owner's. */
 bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
                         int64_t revision);
-/* Makes watchers read what has this name anew: a file is reported as modified,
- * and a directory's parent as having lost events. */
+/* Whether a queued replay takes the name from its owner. */
+bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t);
+/* Makes the kernel and watchers read what has this name anew: a file is
+ * reported as modified, and a directory's parent as having lost events. */
 void fs_replay_renew(struct fs *fs, const struct fs_target *t);
 /* It runs, and is not to be told any more. */
 static inline bool fs_op_is_overtaken(const struct fs_op *op)

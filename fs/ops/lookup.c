@@ -19,6 +19,7 @@
 #include "fs/ops/handlers.h"
 #include "fs/ops/lookup_directory.h"
 #include "fs/ops/names.h"
+#include "fs/ops/rename_race.h"
 
 /* The kernel repeats a failed system call sooner than that. */
 #define REPEAT_NS 1000000000LL
@@ -150,9 +151,9 @@ static void looked(struct fs_call *c)
     const struct fs_found found =
         fs_target_found(&c->target, c->txn.result.results);
     /* A queued replay would remove or move whatever is cached by that name. */
-    c->uncached = (fs->options.no_open ||
-                   (found.directory != NULL && fs_names_cache_s(fs) > 0)) &&
-                  fs_name_index_first(fs, &c->target) != NULL;
+    c->uncached = (fs->options.no_open || fs_names_cache_s(fs) > 0) &&
+                  (fs_name_index_first(fs, &c->target) != NULL ||
+                   fs_rename_is_repeated(c));
     if (found.directory != NULL) {
         fs_lookup_reply_directory(
             c, fs_node_of_directory(fs, buf_bytes(&c->target.below),
@@ -161,7 +162,7 @@ static void looked(struct fs_call *c)
     }
     if (found.file != NULL) {
         struct fs_node *n = fs_node_hold(fs_node_of_item(fs, found.file));
-        if (!is_closed(c, n)) {
+        if (!is_closed(c, n) && !fs_rename_takes_lookup(c, n)) {
             c->is_early = fs_replay_will_name(fs, c->target.parent, n);
             fs_cache_note_lookup(c, n);
             fs_reply_entry(c, n);
@@ -225,6 +226,7 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     note_dropped_name(c, fs_replay_leaving(c->fs, &c->target));
     const struct fs_node *had = holder_of(fs, &c->target);
     c->op.lookup.had = had != NULL ? had->id : 0;
+    c->op.lookup.previous = last.node;
     c->op.lookup.began_ns = fs->now_ns;
     c->op.lookup.awaits_replays = recent && last.had_two_inodes;
     if (recent && last.moved != c->target.parent->id) {

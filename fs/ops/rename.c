@@ -26,6 +26,7 @@
 #include "fs/notify/empty_dirs.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
+#include "fs/ops/rename_race.h"
 
 /* In c->flags: the new name was seen to be an empty directory. */
 #define REPLACES_MARKER (1 << 30)
@@ -444,6 +445,14 @@ static int loop_error(const struct fs_call *c, unsigned int flags)
     return contains(&c->target, &c->other) ? EINVAL : 0;
 }
 
+static void rename_begin(struct fs_call *c)
+{
+    if ((c->flags & RENAME_EXCHANGE) == 0) {
+        fs_behind_leave(c);
+    }
+    rename_ask(c);
+}
+
 void fs_rename(fuse_req_t req, fuse_ino_t parent, const char *name,
                fuse_ino_t other_parent, const char *other_name,
                unsigned int flags)
@@ -490,8 +499,5 @@ void fs_rename(fuse_req_t req, fuse_ino_t parent, const char *name,
         return;
     }
     c->flags = (int)flags;
-    if ((flags & RENAME_EXCHANGE) == 0) {
-        fs_behind_leave(c);
-    }
-    rename_ask(c);
+    fs_rename_check_cached(c, rename_begin);
 }

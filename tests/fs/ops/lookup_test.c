@@ -409,6 +409,36 @@ TEST(lookup, a_rename_gets_one_alias_for_each_moved_directory)
     rig_end(&r);
 }
 
+/* With one inode for both names, the kernel would report success at once. Two
+ * machines could then both claim a job by renaming it. */
+TEST(lookup, a_file_that_moves_between_the_lookups_of_a_rename_has_two_inodes)
+{
+    static struct rig r;
+    static struct fs_crew crew = {.perform = stay_busy};
+    for (int replays = 0; replays < 2; replays++) {
+        rig_begin(&r, replays ? "" : "events=off");
+        (void)fake_put(&r.kv, "/todo", "job");
+        r.fs->system.doing = gives_name;
+        if (replays) {
+            fs_replay_begin(r.fs, &crew);
+        }
+        const uint64_t job = rig_walk(&r, "todo");
+        (void)fake_move(&r.kv, "/todo", "/done", false, false);
+        rig_run(&r);
+        EXPECT(rig_walk(&r, "done") != job);
+        EXPECT(rig_walk(&r, "done") != job); /* after a failed revalidation */
+        EXPECT_INT(
+            rig_rename(&r, FUSE_ROOT_ID, "todo", FUSE_ROOT_ID, "done", 0),
+            ENOENT);
+        r.fs->system.doing = holds;
+        EXPECT_INT(rig_walk(&r, "done"), job);
+        if (replays) {
+            fs_replay_end(r.fs);
+        }
+        rig_end(&r);
+    }
+}
+
 /* No replay moves a directory to a name that no program has seen, although an
  * earlier one may have given it to the kernel. */
 TEST(lookup, the_second_walk_of_a_rename_gets_an_alias_without_a_replay)

@@ -1,5 +1,5 @@
-/* What a mount's own calls have told already (fs/notify/overtake.c), with a crew
- * that performs nothing: what it was asked for, in order, is what watchers
+/* What a mount's own calls have told already (fs/notify/overtake.c), with a
+ * crew that performs nothing: what it was asked for, in order, is what watchers
  * hear. */
 
 #include <errno.h>
@@ -104,6 +104,27 @@ TEST(overtake, what_was_removed_and_is_made_here_stays)
     rig_run(&r);
     EXPECT_TEXT(heard, "Ua"); /* has begun, and ends as it can */
     EXPECT_TEXT(rest(), "");
+    end();
+}
+
+/* Where names are cached, the worker's call reaches us without a lookup. */
+TEST(overtake, a_running_replay_does_not_touch_the_new_owner_of_a_cached_name)
+{
+    uint64_t handle;
+    begin("consistency=serializable");
+    (void)fake_put(&r.kv, "/a", "1");
+    (void)fake_put(&r.kv, "/b", "2");
+    rig_run(&r);
+    (void)rest();
+    (void)rest();
+    const uint64_t b = rig_walk(&r, "b");
+    (void)fake_delete(&r.kv, "/a");
+    rig_run(&r);
+    EXPECT_TEXT(heard, "Ua");
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "b", FUSE_ROOT_ID, "a", 0), 0);
+    r.pid = held[0]->thread_id;
+    EXPECT_INT(rig_unlink(&r, FUSE_ROOT_ID, "a"), EIO);
+    EXPECT_INT(rig_open(&r, b, O_WRONLY, &handle), EIO);
     end();
 }
 

@@ -1,0 +1,99 @@
+#include "fs/ops/rename_race.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/target.h"
+#include "fs/notify/replay.h"
+#include "fs/ops/lookup_directory.h"
+
+/* The kernel's next request for a system call comes sooner than that. */
+#define WALK_NS 1000000000LL
+
+/* Whether the caller may have found the file under its old name. */
+static bool may_have_old_name(const struct fs_call *c, const struct fs_node *n)
+{
+    const struct fs *fs = c->fs;
+    const uint64_t previous = c->op.lookup.previous;
+    const bool replays = fs->replay != NULL && fs->replay->queued > 0;
+    return n->renamed_ns != 0 &&
+           (replays || fs->now_ns - n->renamed_ns < WALK_NS) &&
+           (previous == n->id || previous == 0 || c->who.thread == 0 ||
+            fs_names_cache_s(fs) > 0);
+}
+
+bool fs_rename_takes_lookup(struct fs_call *c, struct fs_node *n)
+{
+    struct fs *fs = c->fs;
+    const uint32_t thread = c->who.thread;
+    if (!may_have_old_name(c, n) || !fs_is_writable(fs) ||
+        fs->system.doing == NULL) {
+        return false;
+    }
+    const bool hidden =
+        thread == 0 || (fs->system.is_hidden != NULL &&
+                        fs->system.is_hidden(c->who.uid, thread));
+    const int does = hidden ? FS_DOES_NAME : fs->system.doing(thread);
+    if (does == FS_OPENS_UNSEEN && c->op.lookup.sights++ < FS_SIGHTS_MAX) {
+        fs_request_retry_in(&c->request, FS_SIGHT_NS); /* not asleep yet */
+        return true;
+    }
+    if (does != FS_OPENS_UNSEEN && does != FS_DOES_NAME) {
+        return false;
+    }
+    struct fs_node *second = fs_node_ghost(fs, false);
+    fs_node_joins(fs, second, n);
+    fs_reply_entry(c, second);
+    /* A lookup that only revalidated the name is followed by another. */
+    fs_last_lookup_of(fs, thread)->node = n->id;
+    return true;
+}
+
+static struct fs_stale_rename *stale_rename_of(const struct fs_call *c)
+{
+    return &c->fs->stale_renames[c->who.thread % FS_STALE_RENAMES_MAX];
+}
+
+bool fs_rename_is_repeated(const struct fs_call *c)
+{
+    const struct fs_stale_rename *stale = stale_rename_of(c);
+    return stale->at_ns != 0 && stale->thread == c->who.thread &&
+           c->fs->now_ns - stale->at_ns < WALK_NS;
+}
+
+static uint64_t source_of(const struct fs_call *c)
+{
+    return hash_bytes(buf_bytes(&c->target.key), 0);
+}
+
+/* The mount has now seen every change from before the call. Their replays are
+ * still queued, because the call holds the directories' locks. */
+static void caught_up(struct fs_call *c)
+{
+    if (!fs_replay_displaces(c->fs, &c->target) &&
+        ((c->flags & RENAME_EXCHANGE) == 0 ||
+         !fs_replay_displaces(c->fs, &c->other))) {
+        c->after(c);
+        return;
+    }
+    *stale_rename_of(c) = (struct fs_stale_rename){.thread = c->who.thread,
+                                                   .source = source_of(c),
+                                                   .at_ns = c->fs->now_ns};
+    fs_reply_errno(c, ESTALE);
+}
+
+void fs_rename_check_cached(struct fs_call *c, fs_step *next)
+{
+    if (fs_names_cache_s(c->fs) == 0) {
+        next(c);
+    } else if (fs_rename_is_repeated(c) &&
+               stale_rename_of(c)->source == source_of(c)) {
+        stale_rename_of(c)->at_ns = 0;
+        next(c);
+    } else {
+        c->after = next;
+        *fs_call_range(c) = fs_op_key(fs_target_key(&c->target)).range;
+        fs_call_ask_or_fail(c, caught_up);
+    }
+}
