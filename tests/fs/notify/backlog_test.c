@@ -128,7 +128,8 @@ static void expect_as_stored(const char *remote, const char *local)
     while (pause_replays(false)) {
         (void)usleep(1000);
     }
-    for (char name = 'a'; name <= 'c'; name++) {
+    for (size_t i = 0; i < 3; i++) {
+        const char name = "abc"[i];
         char value[16];
         char found[64];
         char wanted[64];
