@@ -198,7 +198,7 @@ def segments(m):
     found = []
     for name in sorted(os.listdir(folder)):
         path = os.path.join(folder, name)
-        if os.path.isfile(path) and os.path.getsize(path) >= SECTOR:
+        if name != "making.tmp" and os.path.isfile(path) and os.path.getsize(path) >= SECTOR:
             with open(path, "rb") as f:
                 data = f.read()
             used = [n for n in range(len(data) // SECTOR) if data[n * SECTOR:(n + 1) * SECTOR].strip(b"\0")]
