@@ -103,8 +103,10 @@ struct fs_call {
             bool detoured;
             bool awaits_replays;
             int64_t began_ns;
-            uint64_t had;      /* what had the name at the request; or 0 */
-            uint64_t previous; /* what the thread found last; 0: unknown */
+            uint64_t had; /* what had the name at the request; or 0 */
+            /* fs_last_lookup.node and .renamed_in, at the request */
+            uint64_t previous;
+            int64_t previous_renamed_in;
         } lookup;
         struct {
             mode_t mode;

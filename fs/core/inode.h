@@ -97,10 +97,12 @@ struct fs_node {
     bool timed; /* the key's has times that a program set, or a kind; perhaps
  of another value */
 
-    bool seen;          /* somebody other than a replay has looked it up */
-    int64_t moved_ns;   /* when a directory was renamed elsewhere; 0 once the
-                           kernel has the new name */
-    int64_t renamed_ns; /* the same for a file, until its replay has ended */
+    bool seen;        /* somebody other than a replay has looked it up */
+    int64_t moved_ns; /* when a directory was renamed elsewhere; 0 once the
+                         kernel has the new name */
+    /* When a file was renamed elsewhere, and in which revision. The time is 0
+     * once a replay has given the kernel the new name. */
+    int64_t renamed_ns, renamed_in;
     uint64_t named_by; /* fs_op.added of the last replay that gives it a name */
     bool stray;        /* the last lookup found it by a stray name (F46) */
     int64_t unmarked;  /* the revision that deleted a directory's marker */

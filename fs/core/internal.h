@@ -57,6 +57,7 @@ struct fs_last_lookup {
     uint32_t thread;
     bool whole; /* it was told the attributes, too */
     uint64_t node;
+    int64_t renamed_in; /* of that inode, at the time */
     /* What the kernel may be about to ask for again (fs/ops/lookup.c). */
     uint64_t moved;      /* a directory that it had to move */
     bool detoured;       /* it has followed a link to wait for that move */

@@ -19,6 +19,7 @@ void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
     struct fs_last_lookup *last = fs_last_lookup_of(fs, thread);
     *last = (struct fs_last_lookup){.thread = thread,
                                     .node = n != NULL ? n->id : 0,
+                                    .renamed_in = n != NULL ? n->renamed_in : 0,
                                     .whole = whole,
                                     .dropped = last->dropped};
 }

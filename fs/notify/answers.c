@@ -138,7 +138,7 @@ static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,
         reply_errno(req, EIO); /* the name has gone since its look-up */
         return;
     }
-    op_of(req)->told = true;
+    fs_op_tell(op_of(req));
     getattr(req, id, file);
 }
 
@@ -180,7 +180,7 @@ static void create(fuse_req_t req, fuse_ino_t parent, const char *name,
         reply_errno(req, EIO);
         return;
     }
-    op->told = true;
+    fs_op_tell(op);
     fs_entry_of(fuse_req_userdata(req), op->node, FS_WORKER_THREAD, &entry);
     keep_link(&entry.attr);
     entry.entry_timeout = 0;
@@ -199,7 +199,7 @@ static void make(fuse_req_t req, enum fs_op_type type, fuse_ino_t parent,
         reply_errno(req, EIO);
         return;
     }
-    op->told = true;
+    fs_op_tell(op);
     reply_entry(fuse_req_userdata(req), req, op->node);
 }
 
@@ -231,7 +231,9 @@ static void make_link(fuse_req_t req, const char *to, fuse_ino_t parent,
 static void change_name(fuse_req_t req, bool is_there)
 {
     const bool is_meant = is_there && !fs_op_is_overtaken(op_of(req));
-    op_of(req)->told |= is_meant;
+    if (is_meant) {
+        fs_op_tell(op_of(req));
+    }
     reply_errno(req, is_meant ? 0 : EIO);
 }
 
@@ -267,7 +269,7 @@ static void allocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
     (void)offset;
     (void)size;
     (void)file;
-    op_of(req)->told = true;
+    fs_op_tell(op_of(req));
     reply_errno(req, 0);
 }
 

@@ -59,9 +59,16 @@ void fs_op_enter(struct fs *fs, struct fs_op *op)
 
 static void note_named(const struct fs_op *op, struct fs_node *n)
 {
-    if (n != NULL && n->named_by == op->added) {
+    if (n != NULL && op->revision >= n->renamed_in) {
         n->renamed_ns = 0;
     }
+}
+
+void fs_op_tell(struct fs_op *op)
+{
+    op->told = true;
+    note_named(op, op->node);
+    note_named(op, op->other_node);
 }
 
 void fs_op_finish(struct fs *fs, struct fs_op *op)

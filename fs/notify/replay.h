@@ -246,6 +246,8 @@ bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t);
 /* Makes the kernel and watchers read what has this name anew: a file is
  * reported as modified, and a directory's parent as having lost events. */
 void fs_replay_renew(struct fs *fs, const struct fs_target *t);
+/* The request that raises its events is being answered. */
+void fs_op_tell(struct fs_op *op);
 /* It runs, and is not to be told any more. */
 static inline bool fs_op_is_overtaken(const struct fs_op *op)
 {

@@ -500,6 +500,7 @@ static void put(struct fs_revision *t, size_t at)
     }
     if (moved != NULL && moved->life != FS_GONE) {
         fs_node_move(fs, moved, &e->item);
+        moved->renamed_in = t->revision;
         moved->renamed_ns = !t->raised && moved->lookups > 0 ? fs->now_ns : 0;
         n = moved;
         if (old != NULL && old->life == FS_NEW) {

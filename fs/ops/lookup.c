@@ -227,6 +227,7 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     const struct fs_node *had = holder_of(fs, &c->target);
     c->op.lookup.had = had != NULL ? had->id : 0;
     c->op.lookup.previous = last.node;
+    c->op.lookup.previous_renamed_in = last.renamed_in;
     c->op.lookup.began_ns = fs->now_ns;
     c->op.lookup.awaits_replays = recent && last.had_two_inodes;
     if (recent && last.moved != c->target.parent->id) {

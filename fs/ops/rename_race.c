@@ -15,12 +15,12 @@
 static bool may_have_old_name(const struct fs_call *c, const struct fs_node *n)
 {
     const struct fs *fs = c->fs;
-    const uint64_t previous = c->op.lookup.previous;
+    const bool found_before = c->op.lookup.previous == n->id &&
+                              c->op.lookup.previous_renamed_in != n->renamed_in;
     const bool replays = fs->replay != NULL && fs->replay->queued > 0;
     return n->renamed_ns != 0 &&
            (replays || fs->now_ns - n->renamed_ns < WALK_NS) &&
-           (previous == n->id || previous == 0 || c->who.thread == 0 ||
-            fs_names_cache_s(fs) > 0);
+           (found_before || c->who.thread == 0 || fs_names_cache_s(fs) > 0);
 }
 
 bool fs_rename_takes_lookup(struct fs_call *c, struct fs_node *n)
@@ -47,6 +47,7 @@ bool fs_rename_takes_lookup(struct fs_call *c, struct fs_node *n)
     fs_reply_entry(c, second);
     /* A lookup that only revalidated the name is followed by another. */
     fs_last_lookup_of(fs, thread)->node = n->id;
+    fs_last_lookup_of(fs, thread)->renamed_in = 0;
     return true;
 }
 

@@ -439,6 +439,26 @@ TEST(lookup, a_file_that_moves_between_the_lookups_of_a_rename_has_two_inodes)
     }
 }
 
+/* A hidden process is treated like a rename, but a watch on a second inode
+ * would get no events. */
+TEST(lookup, a_moved_file_keeps_its_inode_unless_the_caller_saw_its_old_name)
+{
+    static struct rig r;
+    static struct fs_crew crew = {.perform = stay_busy};
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/tmp", "1");
+    r.fs->system.doing = gives_name;
+    fs_replay_begin(r.fs, &crew);
+    const uint64_t file = rig_walk(&r, "tmp");
+    (void)fake_move(&r.kv, "/tmp", "/conf", false, false);
+    rig_run(&r);
+    r.pid = PID_B;
+    EXPECT_INT(rig_walk(&r, "conf"), file);
+    EXPECT_INT(rig_walk(&r, "conf"), file);
+    fs_replay_end(r.fs);
+    rig_end(&r);
+}
+
 /* No replay moves a directory to a name that no program has seen, although an
  * earlier one may have given it to the kernel. */
 TEST(lookup, the_second_walk_of_a_rename_gets_an_alias_without_a_replay)

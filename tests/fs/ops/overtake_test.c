@@ -128,6 +128,31 @@ TEST(overtake, a_running_replay_does_not_touch_the_new_owner_of_a_cached_name)
     end();
 }
 
+static int gives_name(uint32_t thread)
+{
+    (void)thread;
+    return FS_DOES_NAME;
+}
+
+/* Watchers react before the worker has reported that it is done. */
+TEST(overtake, a_moved_file_has_one_inode_once_its_events_are_raised)
+{
+    begin("consistency=serializable");
+    r.fs->system.doing = gives_name;
+    (void)fake_put(&r.kv, "/a", "1");
+    rig_run(&r);
+    (void)rest();
+    const uint64_t a = rig_walk(&r, "a");
+    (void)fake_move(&r.kv, "/a", "/b", false, false);
+    rig_run(&r);
+    EXPECT(rig_walk(&r, "b") != a);
+    r.pid = held[0]->thread_id;
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "a", FUSE_ROOT_ID, "b", 0), 0);
+    r.pid = PID_A;
+    EXPECT_INT(rig_walk(&r, "b"), a);
+    end();
+}
+
 /* Of a rename elsewhere whose new name this mount has removed since, it is left
  * that the old name is gone; of one whose old name it has made again, that the
  * new one is there. */
