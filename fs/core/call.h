@@ -79,6 +79,7 @@ struct fs_call {
     struct fs_node *locked[2]; /* whose kernel locks it keeps */
     bool renames;              /* counted in fs->renames_parked */
     bool moves_directory;      /* from target.below to other.below */
+    bool replaces_file;        /* a rename without flags, onto other.key */
     struct buf data;
     struct buf author; /* of its writes; empty until the first */
     void *kept;

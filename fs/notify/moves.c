@@ -141,6 +141,23 @@ bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e)
     return false;
 }
 
+bool fs_revision_replaces_here(const struct fs_revision *t,
+                               const struct kv_event *e)
+{
+    if (!t->own) {
+        return false;
+    }
+    list_each (at, &t->fs->calls) {
+        const struct fs_call *c = container_of(at, struct fs_call, link);
+        if (c->replaces_file &&
+            bytes_equal(buf_bytes(&c->target.key), e->moved_from) &&
+            bytes_equal(buf_bytes(&c->other.key), e->item.key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 const struct kv_event *fs_revision_move_back(const struct fs_revision *t,
                                              const struct kv_event *e)
 {

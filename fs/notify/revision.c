@@ -230,10 +230,8 @@ static void directory_moves(struct fs_revision *t)
         fs_nodes_move_below(fs, t->from, t->to);
         fs_nodes_move_below(fs, between, t->from);
     } else {
-        if (!t->own) {
-            fs_new_file_end_at(fs, t->to);
-            fs_new_files_end_below(fs, t->to, FS_END_NOT_CREATED);
-        }
+        fs_new_file_end_at(fs, t->to);
+        fs_new_files_end_below(fs, t->to, FS_END_NOT_CREATED);
         fs_linger_end_below(fs, t->to);
         if (there != NULL) {
             fs_node_end(fs, there); /* it was empty */
@@ -473,8 +471,13 @@ static void put(struct fs_revision *t, size_t at)
     end_empty(t, e->item.key);
     directories_made(t, e);
     const bool is_move = e->moved_from.size > 0;
+    /* An unpublished file counts as created after the event, unless a local
+     * rename replaces it. Other local calls can race with its creation, because
+     * a directory and its alias have separate locks in the kernel. */
+    const bool made_later =
+        n != NULL && n->life == FS_NEW && !fs_revision_replaces_here(t, e);
     const bool alike = n == NULL || (n->special == fs_item_special(&e->item) &&
-                                     (n->life != FS_NEW || t->own ||
+                                     (!made_later || (t->own && !is_move) ||
                                       fs_new_file_may_join(fs, n, &e->item)));
     /* A rename over the file, of which the mount hears only the result. */
     const bool replaced =
@@ -485,9 +488,6 @@ static void put(struct fs_revision *t, size_t at)
          (n->life == FS_NEW ? moved != NULL
                             : is_move || n->ino != fs_ino_of(&e->item)))) {
         old = fs_node_hold(n);
-        /* A creation that no other mount has seen counts as made after their
-         * rename. Our own rename is known to come later, and replaces it. */
-        const bool made_later = n->life == FS_NEW && !t->own;
         if ((made_later && alike) || is_moving(t, n)) {
             fs_node_unname(fs, n);
         } else {

@@ -44,6 +44,10 @@ bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e);
 /* Whether the event is part of that directory's move. */
 bool fs_revision_moves_along(const struct fs_revision *t,
                              const struct kv_event *e);
+/* Whether the event comes from a rename on this mount that may replace a file.
+ */
+bool fs_revision_replaces_here(const struct fs_revision *t,
+                               const struct kv_event *e);
 /* The other half of an exchange; NULL if the move is none. */
 const struct kv_event *fs_revision_move_back(const struct fs_revision *t,
                                              const struct kv_event *e);

@@ -287,6 +287,7 @@ static void move_file(struct fs_call *c)
         fs_call_if(c, to, marker ? KV_COMPARE_VALUE : KV_COMPARE_CREATE,
                    KV_COMPARE_EQUAL, 0);
     }
+    c->replaces_file = !swap && (c->flags & RENAME_NOREPLACE) == 0;
     then_move(c, (struct kv_move){.from = buf_bytes(&c->target.key),
                                   .to = to.key,
                                   .keep_target = !swap,

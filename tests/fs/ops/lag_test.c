@@ -413,6 +413,55 @@ TEST(lag, a_rename_that_fails_leaves_a_file_that_is_being_made)
     end();
 }
 
+/* Creates and writes "m" while the rename of "k" to "m" is in flight. The
+ * kernel allows that if one of the calls goes through a directory alias. */
+static void create_during_rename(uint32_t flags)
+{
+    const struct fuse_create_in create = {
+        .flags = O_WRONLY | O_APPEND | O_CREAT, .mode = 0644};
+    const struct fuse_rename2_in move = {.newdir = FUSE_ROOT_ID,
+                                         .flags = flags};
+    struct fuse_entry_out entry;
+    struct fuse_open_out opened;
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/k", "old");
+    (void)rig_walk(&r, "k");
+    r.kv.hold = true;
+    (void)rig_ask(&r, FUSE_CREATE, FUSE_ROOT_ID, &create, sizeof create, "m",
+                  sizeof "m");
+    (void)rig_ask(&r, FUSE_RENAME2, FUSE_ROOT_ID, &move, sizeof move, "k\0m",
+                  sizeof "k\0m");
+    rig_read(&r);
+    EXPECT(fake_kv_answer_one(&r.kv));
+    const struct rig_reply *reply = rig_reply(&r);
+    EXPECT(reply->there && reply->error == 0);
+    memcpy(&entry, reply->body, sizeof entry);
+    memcpy(&opened, reply->body + sizeof entry, sizeof opened);
+    node = entry.nodeid;
+    handle = opened.fh;
+    EXPECT_INT(rig_write(&r, node, handle, 0, "+new", O_APPEND), 0);
+    r.kv.hold = false;
+    rig_run(&r);
+    reply = rig_reply(&r);
+    EXPECT(reply->there && reply->error == 0);
+    EXPECT_INT(rig_flush(&r, node, handle), 0);
+}
+
+/* Both calls succeeded, so the rename came first. */
+TEST(lag, a_rename_with_noreplace_keeps_a_file_created_meanwhile)
+{
+    create_during_rename(RENAME_NOREPLACE);
+    EXPECT_TEXT(rig_value(&r, "/m"), "old+new");
+    end();
+}
+
+TEST(lag, a_plain_rename_replaces_a_file_created_meanwhile)
+{
+    create_during_rename(0);
+    EXPECT_TEXT(rig_value(&r, "/m"), "old");
+    end();
+}
+
 /* --- directories --- */
 
 /* Removed and made again elsewhere: it is another one, and whoever is in the
