@@ -100,13 +100,14 @@ static bool displaces(const struct fs_op *op, bool first)
 
 bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t)
 {
-    for (const struct fs_place *p = fs_name_index_first(fs, t); p != NULL;
-         p = fs_name_index_next(p)) {
+    const struct fs_place *p = fs_name_index_first(fs, t);
+    for (size_t i = 0; p != NULL && i < FS_SEARCH_MAX; i++) {
         if (displaces(p->op, p == &p->op->place)) {
             return true;
         }
+        p = fs_name_index_next(p);
     }
-    return false;
+    return p != NULL; /* past the limit, assume that it does */
 }
 
 void fs_replay_renew(struct fs *fs, const struct fs_target *t)
