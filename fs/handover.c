@@ -170,6 +170,9 @@ static uint32_t version_needed(const struct fs *fs)
     if (fs_is_cut_off(fs)) {
         return FS_CARRY_STALE;
     }
+    if (fs_names_cache_s(fs) > 0 && fs_replays(fs) && fs->replay->queued > 0) {
+        return FS_CARRY_PRUNES; /* a wrong name would stay cached */
+    }
     return fs_nodes_outgrow_first_version(fs) ? FS_CARRY_WRITTEN_TIMES
                                               : FS_CARRY_VERSION_MIN;
 }

@@ -19,6 +19,7 @@
 #define FS_CARRY_VERSION_MIN   2 /* 0.2.0 */
 #define FS_CARRY_WRITTEN_TIMES 3 /* fs_node.written_ns */
 #define FS_CARRY_END_REASONS   3 /* fs_node.end, .last_value; fs_op.raises */
+#define FS_CARRY_PRUNES        3 /* FS_OP_PRUNE */
 #define FS_CARRY_OVERLAY       4 /* fs/overlay/overlay.h */
 #define FS_CARRY_STALE         4 /* fs.stale_since_s */
 #define FS_CARRY_VERSION_MAX   4
@@ -78,7 +79,7 @@ void fs_listings_carry(struct fs_carry *c); /* listing.c */
 void fs_behind_carry(struct fs_carry *c);   /* lease_inherit.c */
 void fs_views_carry(struct fs_carry *c);    /* coherence.c */
 void fs_locks_carry(struct fs_carry *c);    /* session.c */
-void fs_ops_carry(struct fs_carry *c);      /* replay.c */
+void fs_ops_carry(struct fs_carry *c);      /* replay_handover.c */
 void fs_control_carry(struct fs_carry *c);  /* open_file.c */
 
 #endif

@@ -43,6 +43,16 @@ static void carry_place(struct fs_carry *c, struct fs_op *op,
     CARRY(c, p->name);
 }
 
+/* The kernel still has the old name of a file that the operation moves. */
+static void note_renamed(const struct fs *fs, const struct fs_op *op,
+                         struct fs_node *n)
+{
+    if (n != NULL && !n->directory && n->lookups > 0) {
+        n->renamed_in = op->revision;
+        n->renamed_ns = fs->now_ns;
+    }
+}
+
 /* They have their turn anew, once all are there: what one lets go another may
  * hold. */
 void fs_ops_carry(struct fs_carry *c)
@@ -51,10 +61,11 @@ void fs_ops_carry(struct fs_carry *c)
     size_t count = 0;
     struct fs_op **all =
         c->loads || fs->replay == NULL ? NULL : all_of(fs->replay, &count);
-    /* The next process makes its own poll, and 0.2.0 knows no pruning. */
+    /* The next process makes its own poll. */
     size_t carried = 0;
     for (size_t i = 0; i < count; i++) {
-        if (all[i]->type != FS_OP_POLL && all[i]->type != FS_OP_PRUNE) {
+        if (all[i]->type != FS_OP_POLL &&
+            (all[i]->type != FS_OP_PRUNE || c->version >= FS_CARRY_PRUNES)) {
             all[carried++] = all[i];
         }
     }
@@ -81,6 +92,12 @@ void fs_ops_carry(struct fs_carry *c)
         }
         if (all[i]->type == FS_OP_STAT) {
             all[i]->node->refresh_queued = true;
+        }
+        if (all[i]->other.in != NULL) {
+            note_renamed(fs, all[i], all[i]->node);
+        }
+        if (all[i]->type == FS_OP_EXCHANGE) {
+            note_renamed(fs, all[i], all[i]->other_node);
         }
         if (fs_op_is_notice(all[i])) {
             fs_replay_add_notice(fs, all[i]);

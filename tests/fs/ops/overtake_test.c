@@ -153,6 +153,57 @@ TEST(overtake, a_moved_file_has_one_inode_once_its_events_are_raised)
     end();
 }
 
+static void take_over(struct fs *fs)
+{
+    fs_replay_begin(fs, &crew);
+    fs->system.doing = gives_name;
+}
+
+/* The kernel has cached "a" and "b", and their exchange is still queued. */
+static void begin_with_queued_exchange(uint64_t *ret_a, uint64_t *ret_b)
+{
+    begin("consistency=serializable");
+    (void)fake_put(&r.kv, "/a", "1");
+    (void)fake_put(&r.kv, "/b", "2");
+    rig_run(&r);
+    (void)rest();
+    (void)rest();
+    *ret_a = rig_walk(&r, "a");
+    *ret_b = rig_walk(&r, "b");
+    r.fs->pauses = true;
+    r.on_take_over = take_over;
+    (void)fake_exchange(&r.kv, "/a", "/b");
+    rig_run(&r);
+}
+
+/* The kernel skips a rename if it finds one inode under both names. */
+TEST(overtake, a_moved_file_gets_a_second_inode_after_a_reload)
+{
+    uint64_t a;
+    uint64_t b;
+    begin_with_queued_exchange(&a, &b);
+    rig_hand_over(&r, NULL);
+    EXPECT(rig_walk(&r, "a") != b);
+    EXPECT(rig_walk(&r, "b") != a);
+    end();
+}
+
+TEST(overtake, the_new_name_of_a_rename_is_verified_after_a_reload)
+{
+    uint64_t a;
+    uint64_t b;
+    begin_with_queued_exchange(&a, &b);
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "a", FUSE_ROOT_ID, "c", 0), ESTALE);
+    EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "a", FUSE_ROOT_ID, "c", 0), 0);
+    pruned[0] = '\0';
+    rig_hand_over(&r, NULL);
+    while (held_count > 0) {
+        (void)rest();
+    }
+    EXPECT_TEXT(pruned, "c");
+    end();
+}
+
 /* Of a rename elsewhere whose new name this mount has removed since, it is left
  * that the old name is gone; of one whose old name it has made again, that the
  * new one is there. */
