@@ -18,7 +18,11 @@
 #include "fs/core/quorum.h"
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
+#include "fs/notify/replay.h"
 #include "lib/base/must.h"
+
+/* Replays can also be dropped or paused, which wakes nobody. */
+#define RECHECK_NS 10000000LL
 
 static struct fs_lock_ask *ask_of(const struct fs_call *c)
 {
@@ -64,6 +68,7 @@ static void ask_free(void *memory)
     struct fs_lock_ask *a = memory;
     struct fs_locked *l = a->file;
     fs_timer_stop(a->fs, &a->patience);
+    fs_timer_stop(a->fs, &a->recheck);
     if (l != NULL) {
         a->fs->locks->waiters_count--;
         if (a->sleeps) {
@@ -100,9 +105,46 @@ static void reply_test(struct fs_call *c)
     fs_call_replied(c);
 }
 
-static void concluded(struct fs_call *c)
+static void on_recheck(struct fs *fs, struct fs_timer *timer)
+{
+    (void)fs;
+    fs_call_wake_one(container_of(timer, struct fs_lock_ask, recheck)->call);
+}
+
+/* A reload pauses the replays, and waits for this call. */
+static void reply_granted(struct fs_call *c)
 {
     struct fs *fs = c->fs;
+    struct fs_lock_ask *a = ask_of(c);
+    if (fs_replays(fs) && !fs->pauses && fs->now_ns < a->replays_until_ns) {
+        fs_timer_set(fs, &a->recheck, fs->now_ns + RECHECK_NS);
+        if (fs_replay_awaits(c, a->replays, reply_granted)) {
+            return;
+        }
+    }
+    fs_reply_errno(c, 0);
+}
+
+/* Where the kernel caches names, only the queued replays show it the previous
+ * holder's renames. The lock is held already, so the wait must not fail. */
+static void granted(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_lock_ask *a = ask_of(c);
+    fs_views_renew(fs, c->node, a->thread);
+    fs_views_renew(fs, c->node, a->opener);
+    if (fs_replays(fs) && fs_cache_s(fs) > 0) {
+        c->kind = FS_CALL_CLOSES; /* which ignores signals */
+        fs_timer_stop(fs, &c->request.deadline);
+        a->replays = fs->replay->added;
+        a->replays_until_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
+        a->recheck.fire = on_recheck;
+    }
+    reply_granted(c);
+}
+
+static void concluded(struct fs_call *c)
+{
     const struct fs_lock_ask a = *ask_of(c);
     if (a.close != NULL && (a.releases || c->op.settle.status == ST_OK)) {
         const fuse_req_t req = c->req;
@@ -117,9 +159,7 @@ static void concluded(struct fs_call *c)
     } else if (a.wish == FS_LOCK_MARKS) {
         fs_lock_token_made(c, a.revision);
     } else {
-        fs_views_renew(fs, c->node, a.thread);
-        fs_views_renew(fs, c->node, a.opener);
-        fs_reply_errno(c, 0);
+        granted(c);
     }
 }
 

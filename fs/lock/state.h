@@ -58,6 +58,11 @@ struct fs_lock_ask {
     int64_t patient_ns; /* until then, what may not wait does */
     struct fs_timer patience;
 
+    /* After the grant, the reply waits for replays up to this number. */
+    uint64_t replays;
+    int64_t replays_until_ns;
+    struct fs_timer recheck;
+
     /* A close, which is handled when the locks are given up; else NULL. */
     fs_close_handler *close;
     bool releases; /* it is a RELEASE */

@@ -204,6 +204,69 @@ TEST(overtake, the_new_name_of_a_rename_is_verified_after_a_reload)
     end();
 }
 
+/* Asks for a lock while the rename of its previous holder is being replayed. */
+static uint64_t lock_during_replay(const char *options)
+{
+    uint64_t handle;
+    begin(options);
+    (void)fake_put(&r.kv, "/lock", "");
+    (void)fake_put(&r.kv, "/a", "1");
+    rig_run(&r);
+    (void)rest();
+    (void)rest();
+    (void)rig_walk(&r, "a");
+    const uint64_t file = rig_walk(&r, "lock");
+    EXPECT_INT(rig_open(&r, file, O_RDWR, &handle), 0);
+    (void)fake_move(&r.kv, "/a", "/b", false, false);
+    const struct fuse_lk_in in = {.fh = handle,
+                                  .owner = 1,
+                                  .lk = {.end = INT64_MAX, .type = F_WRLCK},
+                                  .lk_flags = FUSE_LK_FLOCK};
+    const uint64_t unique =
+        rig_ask(&r, FUSE_SETLKW, file, &in, sizeof in, NULL, 0);
+    rig_run(&r);
+    EXPECT_TEXT(heard, "Na>b");
+    return unique;
+}
+
+static void expect_granted(void)
+{
+    const struct rig_reply *reply = rig_reply(&r);
+    EXPECT(reply->there);
+    EXPECT_INT(reply->error, 0);
+}
+
+TEST(overtake, a_lock_waits_until_cached_names_are_current)
+{
+    const struct fuse_interrupt_in in = {
+        .unique = lock_during_replay("consistency=serializable")};
+    EXPECT(!rig_reply(&r)->there);
+    (void)rig_ask(&r, FUSE_INTERRUPT, 0, &in, sizeof in, NULL, 0);
+    (void)fake_put(&r.kv, "/later", "1");
+    rig_run(&r);
+    EXPECT(!rig_reply(&r)->there); /* no EINTR, because the lock is held */
+    EXPECT_TEXT(rest(), "Clater");
+    expect_granted();
+    end();
+}
+
+TEST(overtake, a_lock_waits_for_replays_only_until_the_timeout)
+{
+    (void)lock_during_replay("consistency=serializable,timeout=2s");
+    rig_pass(&r, 1900);
+    EXPECT(!rig_reply(&r)->there);
+    rig_pass(&r, 200);
+    expect_granted();
+    end();
+}
+
+TEST(overtake, a_lock_does_not_wait_for_replays_if_no_names_are_cached)
+{
+    (void)lock_during_replay("");
+    expect_granted();
+    end();
+}
+
 /* Of a rename elsewhere whose new name this mount has removed since, it is left
  * that the old name is gone; of one whose old name it has made again, that the
  * new one is there. */
