@@ -72,7 +72,7 @@ bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
     if ((in.st_mode & S_ISVTX) == 0 || n == NULL || c->who.uid == in.st_uid) {
         return false;
     }
-    fs_attr_of(fs, n, &attr);
+    fs_attr_for(fs, n, &c->who, &attr);
     return fs_call_fails(c, c->who.uid == attr.st_uid ||
                                     fs_is_capable(&c->who, CAP_FOWNER, &attr)
                                 ? 0
