@@ -63,8 +63,13 @@ static void fetched(struct fs_call *c)
     struct kv_range_spec *range = &c->range.spec;
     const struct kv_range_result *r = &c->range.result;
     const enum status st = fs_call_status(c);
+    const bool answered = st == ST_OK || st == ST_COMPACTED;
+    /* The file's newest value is at this revision; 0: at the current one. */
+    const int64_t newest =
+        fs_node_is_removed(c->node) ? c->node->mod_revision : 0;
+    const bool is_newest = range->revision == newest;
     if (!fs_node_shows(c->node, h) || fs_handle_before(h)->size == 0 ||
-        (range->revision != 0 && range->revision != revision_of(h))) {
+        (!is_newest && range->revision != revision_of(h))) {
         c->after(c); /* which asks for another, if it has to */
         return;
     }
@@ -78,15 +83,17 @@ static void fetched(struct fs_call *c)
         item.value.size = item.value_size = (size_t)before->size;
         item.mod_revision = revision_of(h);
     }
-    if (has || (range->revision == 0 && item.mod_revision != 0 && h->appends &&
+    if (has || (is_newest && item.mod_revision != 0 && h->appends &&
                 fs_ino_of(&item) == c->node->ino)) {
         take(h, &item);
         c->after(c);
-    } else if (range->revision != 0 && (st == ST_OK || st == ST_COMPACTED)) {
-        range->revision = 0;
+    } else if (!is_newest && answered) {
+        range = fs_call_read(c, c->node);
+        range->revision = newest;
+        range->serializable = true;
         fs_call_ask(c, fetched);
     } else {
-        fs_reply_status(c, st != ST_OK ? st : ST_IO);
+        fs_reply_status(c, answered ? ST_IO : st);
     }
 }
 
