@@ -209,9 +209,9 @@ struct store_outcome {
 };
 
 /* Formats of commands and of the state they produce (docs/FORMATS.md): 1 is
- * that of 0.1.0, 2 of 0.2.0, 3 of 0.3.0.  A command is proposed only in a
- * format that replica_may_use() allows. */
-#define STORE_FORMAT_MAX 3
+ * that of 0.1.0, 2 of 0.2.0, 3 of 0.3.0, 4 of 0.4.0.  A command is proposed
+ * only in a format that replica_may_use() allows. */
+#define STORE_FORMAT_MAX 4
 /* The one that this transaction needs. */
 unsigned store_txn_format(const struct kv_txn_spec *txn);
 /* The highest that was applied: part of the state. */

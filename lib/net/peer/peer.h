@@ -55,9 +55,10 @@ enum peer_stream { PEER_MESSAGES = 0, PEER_BULK = 1 };
  *   1  0.1.0
  *   2  0.2.0: as leader it takes a proposal once (node/replica/forward.c)
  *   3  0.3.0
+ *   4  0.4.0
  */
 #define PEER_VERSION_MIN 1
-#define PEER_VERSION_MAX 3
+#define PEER_VERSION_MAX 4
 
 #define PEER_ADDRESSES_MAX      8 /* of one peer */
 #define PEER_ADDRESSES_SIZE_MAX 1024
