@@ -32,9 +32,10 @@ class Machine:
         self.url = "https://127.0.0.1:%d" % self.port
         self.environment = dict(os.environ, KEELFS_ROOT=self.root, **FAST)
         self.command = self.process = None
+        self.binary = rig.keelfs()
 
     def attempt(self, *words, **more):
-        return subprocess.run([rig.keelfs(), *words], env=self.environment, capture_output=True, text=True, **more)
+        return subprocess.run([self.binary, *words], env=self.environment, capture_output=True, text=True, **more)
 
     def run(self, *words, status=0, **more):
         """Its output, and after a failure its errors too."""

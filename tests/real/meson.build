@@ -89,7 +89,7 @@ real_tests = {
   'ops/install': [1100, []], # builds the packages first
   'ops/install_commands': [2200, []], # compiles the program again
   'ops/image': [300, []],
-  'ops/compat': [300, []],
+  'ops/compat': [900, []], # may build the released commit
   'ops/authors': [400, []],
   'fs/container': [400, []],
   'cluster/mixed': [1200, []], # builds the released commit first

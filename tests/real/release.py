@@ -13,7 +13,7 @@ import subprocess
 import sys
 
 COMMITS = {"0.1.0": "c4a2cd9", "0.2.0": "6c465ec", "0.3.0": "023310f"}
-PREVIOUS = "0.2.0"
+PREVIOUS = "0.3.0"
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 GIT = ["git", "-c", "safe.directory=*", "-C", TOP]
 

@@ -30,6 +30,7 @@ IN_PLACE = re.compile(r"(the state of entry|the Raft snapshot at index) \d+ is i
 NEW = None  # as a member's binary: rig.keelfs()
 WRITES = 10  # of each writer, before and after an event
 FIRST_RELEASE = "needs a build of 0.1.0"
+SECOND_RELEASE = "the same with 0.2.0"
 
 
 def old_binary(version: str = release.PREVIOUS) -> str:
@@ -158,7 +159,7 @@ def touch_everything(root: str, folder: str) -> None:
 
 
 def rename_keeps_time(root: str) -> bool:
-    """True in format 3, false in earlier formats."""
+    """True from format 3 on, false in earlier formats."""
     folder = "%s/dir%s" % (root, calls.attribute(root, "revision"))
     os.mkdir(folder)
     calls.put(folder + "/file", b"1\n")
@@ -167,7 +168,8 @@ def rename_keeps_time(root: str) -> bool:
     return os.stat(folder + "-moved").st_mtime_ns == before
 
 
-def upgrade(base: str, old: str, has_format_2: bool) -> None:
+def upgrade(base: str, version: str) -> None:
+    old, has_format_2, has_format_3 = old_binary(version), version != "0.1.0", version not in ("0.1.0", "0.2.0")
     with Mixed(base, old, old, old) as c:
         leader, (first, second) = c.followers()
         if has_format_2:
@@ -192,14 +194,15 @@ def upgrade(base: str, old: str, has_format_2: bool) -> None:
         c.led_by(leader)
         c.write(c.members)                     # the last old member leads the others
         touch_everything(second.root, "three")
-        expect(not rename_keeps_time(second.root), "format 3 is used beside an old member")
+        expect_equal(rename_keeps_time(second.root), has_format_3, "whether format 3 is used beside an old member")
         c.expect_same()
         c.write([first, second], lambda: c.restart(leader, NEW))
         touch_everything(leader.root, "four")
         tap.wait_until(lambda: rename_keeps_time(leader.root), 60, "format 3 after the last upgrade", pause=0.1)
         calls.put(first.root + "/signed", b"1")
         expect(calls.attribute(leader.root + "/signed", "author").startswith("member=" + first.name), "no author")
-        expect_equal(calls.errno_of(calls.attribute, link, "author"), "ENODATA", "the author of an older revision")
+        expect_equal(calls.errno_of(calls.attribute, link, "author"), "ok" if has_format_3 else "ENODATA",
+                     "the author of an older revision")
         c.expect_same()
         expect(not os.path.islink(leader.root + "/one-moved/4-link"), "written to, it is a file")
         expect_equal(calls.read(leader.root + "/one-moved/4-link"), b"elsewhere", "after the upgrade")
@@ -214,8 +217,8 @@ def go_back(base: str, old: str) -> None:
         c.led_by(first)
         touch_everything(first.root, "before")
         expect_equal(never.stop(60), 0, "exit status")
-        expect(not rename_keeps_time(second.root), "a stopped member was taken to support format 3")
-        never.start(60)
+        touch_everything(second.root, "missed")
+        never.start(60)  # fails if the stopped member was taken to support a newer format
         for m in (first, second):
             c.write(c.members)
             c.etcdctl("compaction", calls.attribute(m.root, "revision"))
@@ -250,7 +253,7 @@ def exchange_snapshots(base: str, old_release: str) -> None:
 
 @test(limit=600, needs=NEEDS)
 def a_cluster_is_upgraded_member_by_member_under_writes(base):
-    upgrade(base, old_binary(), has_format_2=True)
+    upgrade(base, release.PREVIOUS)
 
 
 @test(limit=600, needs=NEEDS)
@@ -268,10 +271,10 @@ def the_new_format_stays_and_the_previous_release_refuses_it(base):
     old = old_binary()
     with Mixed(base, NEW, NEW, NEW) as c:
         leader, (first, second) = c.followers()
-        tap.wait_until(lambda: rename_keeps_time(leader.root), 60, "format 3", pause=0.1)
+        tap.wait_until(lambda: rename_keeps_time(leader.root), 60, "the new format", pause=0.1)
         c.agree(60)
         expect_equal(second.stop(60), 0, "exit status")
-        expect(rename_keeps_time(first.root), "format 3 ended when a member stopped")
+        expect(rename_keeps_time(first.root), "the new format ended when a member stopped")
         moved = os.open(os.path.join(first.root, max(os.listdir(first.root)), "file"), os.O_RDONLY)
         before = os.fstat(moved)
         hand_over(first)
@@ -280,16 +283,15 @@ def the_new_format_stays_and_the_previous_release_refuses_it(base):
         second.binary = old
         second.spawn()
         expect_equal(second.reap(60), 1, "exit status of the previous release")
-        expect("the store has format 3" in second.output(), "it said: " + second.output())
+        expect("the store has format 4" in second.output(), "it said: " + second.output())
         second.binary = NEW
         second.start(60)
         c.expect_same()
         c.stop()
 
 
-@test(limit=300, needs=NEEDS)
-def mounts_are_handed_over_from_the_previous_release_and_back(base):
-    old, program = old_binary(), os.path.join(base, "keelfs")
+def reload_and_go_back(base: str, old: str) -> None:
+    program = os.path.join(base, "keelfs")
     os.symlink(old, program)
     with Mixed(base, old, old, program) as c:
         m = c.members[2]
@@ -301,11 +303,16 @@ def mounts_are_handed_over_from_the_previous_release_and_back(base):
                 os.symlink(binary, program)
                 hand_over(m)
                 expect(os.path.samefile("/proc/%d/exe" % m.pid, binary), "the mount is not served by " + binary)
-                expect(not rename_keeps_time(m.root), "format 3 is used beside old members")
+                touch_everything(m.root, "by-old" if binary == old else "by-new")
             log.write(b"end\n")
         expect_equal(calls.read(c.members[0].root + "/log"), b"line\nline\nend\n", "the file that stayed open")
         c.expect_same()
         c.stop()
+
+
+@test(limit=300, needs=NEEDS)
+def mounts_are_handed_over_from_the_previous_release_and_back(base):
+    reload_and_go_back(base, old_binary())
 
 
 def hold_control_files(root: str, folder: str, stack: contextlib.ExitStack):
@@ -394,9 +401,19 @@ def the_previous_release_restores_a_snapshot_file_of_a_mixed_cluster(base):
         expect_equal(node.stop(60), 0, "exit status")
 
 
+@test(limit=1200, needs=NEEDS, soak=SECOND_RELEASE)
+def a_cluster_of_the_second_release_is_upgraded_under_writes(base):
+    upgrade(base, "0.2.0")
+
+
+@test(limit=1200, needs=NEEDS, soak=SECOND_RELEASE)
+def mounts_are_handed_over_from_the_second_release_and_back(base):
+    reload_and_go_back(base, old_binary("0.2.0"))
+
+
 @test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
 def a_cluster_of_the_first_release_is_upgraded_under_writes(base):
-    upgrade(base, old_binary("0.1.0"), has_format_2=False)
+    upgrade(base, "0.1.0")
 
 
 @test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
@@ -412,7 +429,7 @@ def snapshots_are_exchanged_with_the_first_release(base):
 @test(limit=120, needs=NEEDS)
 def a_long_name_is_cut_until_every_member_is_upgraded(base):
     name = "x" + "\u00e9" * 100
-    c = Mixed(base, NEW, old_binary(), NEW)
+    c = Mixed(base, NEW, old_binary("0.2.0"), NEW)
     for m in c.members:
         m.arguments = [re.sub(r"^n1(?==|$)", name, word) for word in m.arguments]
 
@@ -433,7 +450,8 @@ def a_long_name_is_cut_until_every_member_is_upgraded(base):
 def surroundings(_: object) -> rig.NoNode:
     nothing = rig.NoNode()
     try:
-        old_binary()  # outside every test's time limit
+        for version in (release.PREVIOUS, "0.2.0"):
+            old_binary(version)  # outside every test's time limit
     except tap.Skip as reason:
         tap.skip_all(reason)
     return nothing

@@ -151,10 +151,10 @@ def the_cache_works_with_stock_etcd(base):
         starts_from_the_cache_and_catches_up(site)
 
 
-@test(limit=600, soak="builds the previous release")
-def the_cache_works_with_the_previous_release(base):
+@test(limit=600, soak="builds 0.2.0")
+def the_cache_works_with_the_second_release(base):
     try:
-        binary = release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+        binary = release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.2.0")
     except release.Unavailable as reason:
         raise tap.Skip(str(reason))
     with Site(base, binary=binary) as site:

@@ -29,7 +29,7 @@ PREFIX = "prefix=/app/," + rig.PATIENT
 
 def released():
     try:
-        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.2.0")
     except release.Unavailable as reason:
         raise tap.Skip(str(reason))
 
@@ -373,7 +373,7 @@ def a_user_of_one_prefix_mounts_stock_etcd(base):
 
 
 @test(limit=600)
-def mounts_and_members_of_the_previous_release_work_with_new_ones(base):
+def mounts_and_members_of_the_second_release_work_with_new_ones(base):
     old = released()
     with Site(base + "/old member", binary=old) as site:
         site.run("put", "/app/f", "1")

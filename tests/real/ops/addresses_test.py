@@ -84,7 +84,7 @@ def reload_as_this_version(member):
 
 def old_binary():
     try:
-        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.2.0")
     except release.Unavailable as reason:
         raise tap.Skip(str(reason))
 

@@ -237,11 +237,11 @@ def the_minimum_age_holds_and_survives_both_snapshot_formats(base):
         tap.wait_until(lambda: health(m) == "ok\n", 20, "history to age")
 
 
-@test(limit=900, soak="builds the previous release")
-def data_of_the_previous_release_keeps_its_history_until_the_budget_is_turned_on(base):
+@test(limit=900, soak="builds 0.2.0")
+def data_of_the_second_release_keeps_its_history_until_the_budget_is_turned_on(base):
     c = Served(base, [8 * MB] * 3)
     try:
-        previous = release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+        previous = release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.2.0")
     except release.Unavailable as e:
         raise tap.Skip(str(e))
     for m in c.members:

@@ -11,12 +11,17 @@ import hashlib
 import json
 import lzma
 import os
+import shutil
+import signal
 import stat
 import subprocess
 import tarfile
 
 import harness  # noqa: F401
 import calls
+import joined
+import release as releases
+import remote
 import rig
 import tap
 from ports import own_network
@@ -125,10 +130,10 @@ def expect_state(node: Stored, release: str, state: str) -> None:
 
 def each_release(base: str, holding: str):
     """Yields the releases that have this file, each with an empty directory."""
-    releases = [release for release in RELEASES if os.path.exists(os.path.join(release, holding))]
-    expect(releases, "no release has " + holding)
+    found = [release for release in RELEASES if os.path.exists(os.path.join(release, holding))]
+    expect(found, "no release has " + holding)
     own_network()
-    for release in releases:
+    for release in found:
         tap.note("release " + os.path.basename(release))
         place = os.path.join(base, os.path.basename(release))
         os.mkdir(place)
@@ -139,6 +144,10 @@ def restored(base: str, packed_file: str) -> Stored:
     file = os.path.join(base, "snapshot.db")
     with lzma.open(packed_file) as packed, open(file, "wb") as to:
         to.write(packed.read())
+    return restored_from(base, file)
+
+
+def restored_from(base: str, file: str) -> Stored:
     node = Stored(base, "restored", 1, 1)
     done = subprocess.run([rig.keelfs(), "snapshot", "restore", file, "--data-dir", node.data, "--name", "n1",
                            "--initial-cluster", "n1=http://127.0.0.1:36101",
@@ -249,6 +258,80 @@ def attributes_large_values_and_users_of_an_earlier_release_are_restored(top):
             node.start(60)
             expect_rich(node, release)
             expect_equal(node.stop(60), 0, "exit status")
+
+
+def third_release() -> str:
+    try:
+        return releases.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.3.0")
+    except releases.Unavailable as reason:
+        raise tap.Skip(str(reason))
+
+
+@test(limit=600, needs=NEEDS)
+def a_compact_snapshot_of_the_third_release_is_restored(base):
+    old, release, file = third_release(), RELEASES[2], os.path.join(base, "compact.db")
+    own_network()
+    unpack(os.path.join(release, "rich.tar.xz"), base)
+    with contextlib.closing(Stored(base, "rich", 1, 1)) as node:
+        node.binary = old
+        node.start(60)
+        subprocess.run([old, "--endpoints", node.client, "--user", "root:example", "--dial-timeout=60s",
+                        "--command-timeout=60s", "snapshot", "save", "--compact", file], check=True, capture_output=True)
+    with contextlib.closing(restored_from(base, file)) as node:
+        node.start(60)
+        expect_rich(node, release)
+        expect_equal(node.stop(60), 0, "exit status")
+
+
+@test(limit=600)
+def a_mount_starts_from_a_cache_of_the_third_release(base):
+    old, large = third_release(), bytes(range(256)) * 2000
+    with contextlib.closing(remote.Server(base=base, kind="keelfs")) as server:
+        server.binary = old
+        server.start()
+        options = "cache_dir=%s/cache,%s" % (base, rig.PATIENT)
+        with contextlib.closing(remote.Remote(base, server.endpoint, mount_options=options)) as mount:
+            mount.binary = old
+            mount.start()
+            os.mkdir(mount.root + "/d")
+            calls.put(mount.root + "/d/large", large)
+            os.chmod(mount.root + "/d/large", 0o640)
+            expect(os.path.samefile("/proc/%d/exe" % mount.pid, old), "the mount is not served by 0.3.0")
+            mount.kill()
+            server.kill()
+            mount.binary = server.binary = None
+            mount.start()
+            expect(calls.read(mount.root + "/d/large") == large, "the cached value, without a server")
+            expect_equal(stat.S_IMODE(os.stat(mount.root + "/d/large").st_mode), 0o640, "the cached mode")
+            server.start()
+            tap.wait_until(lambda: calls.errno_of(calls.put, mount.root + "/new", b"1") == "ok", 60, "a write", pause=0.1)
+            expect_equal(sorted(os.listdir(mount.root)), ["d", "new"])
+
+
+@test(limit=600)
+def machines_that_the_third_release_set_up_work_after_an_upgrade(base):
+    old, program = third_release(), os.path.join(base, "keelfs")
+
+    def install(binary: str) -> None:
+        shutil.copy(binary, program + ".new")
+        os.rename(program + ".new", program)
+    install(old)
+    member, web, late = joined.machines("n1", "web", "late")
+    member.binary = web.binary = program
+    member.init()
+    web.join(member, member.token("--mount-only"), "--mount-only")
+    token = member.token("--mount-only")
+    member.write("cluster/a", "1")
+    install(rig.keelfs())
+    for machine in (web, member):
+        machine.stop(signal.SIGKILL)
+    for machine in (member, web):
+        machine.start()
+        expect(os.path.samefile("/proc/%d/exe" % machine.process.pid, program), machine.name + " was not upgraded")
+    late.join(member, token, "--mount-only")
+    expect_equal([web.read("cluster/a"), late.read("cluster/a")], ["1", "1"])
+    member.run("machine", "remove", "web")
+    expect("web" not in member.run("machine", "list"), "the machine is still listed")
 
 
 if __name__ == "__main__":
