@@ -15,6 +15,7 @@
 #include "cmd/server/mounts.h"
 #include "cmd/server/options/help.h"
 #include "cmd/server/server.h"
+#include "lib/base/log.h"
 
 /* A descriptor below 3 that is closed would be given to the first file that is
  * opened, and messages would be written into the data. */
@@ -152,6 +153,9 @@ int main(int argc, char **argv)
         argv = mount_helper_words(argc, argv, &argc, &exit_status);
     }
     exit_status = argv != NULL ? pick(argc, argv) : exit_status;
+    if (!log_drain()) {
+        _exit(exit_status); /* the log's thread may hold the lock of stdout */
+    }
     /* A full disk behind standard output must not pass for success. */
     return fflush(stdout) == 0 ? exit_status : 1;
 }

@@ -70,6 +70,7 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
               "member or restore it from a backup",
               path != NULL ? path : "a memory-mapped file");
     run_before_exit();
+    (void)log_drain();
     _exit(1);
 }
 

@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <spawn.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,18 +23,22 @@
 #include "lib/base/must.h"
 
 #define JOURNAL     "/run/systemd/journal/socket"
-#define LOOK_NS     INT64_C(1000000000)
 #define STAMP_SIZE  sizeof "-2026-01-31T23-59-59.123"
 #define DAY_S       86400
 #define BACKUPS_MAX 1000
 
 struct log_files {
-    const struct log_rotation *rotation; /* NULL: none */
-    char path[PATH_MAX];                 /* of the file that is rotated */
+    struct log_rotation rotation;
+    char path[PATH_MAX]; /* of the file that is rotated */
     int fd;
-    struct loop_timer *timer;
+    atomic_bool rotates;
     pid_t compressing; /* 0: nobody */
 };
+
+/* The log's thread uses it until the process ends. */
+static struct log_files files;
+
+static void tend(void);
 
 /* --- places --- */
 
@@ -91,16 +96,13 @@ static void keep_last_words(struct log_output *list, size_t count)
     }
 }
 
-enum status log_files_open(const struct server_options *o,
-                           struct log_files **ret, struct fault *reterr)
+enum status log_files_open(const struct server_options *o, struct fault *reterr)
 {
     struct log_output list[LOG_OUTPUTS_MAX];
-    struct log_files *f = xcalloc(1, sizeof *f);
     size_t file = SIZE_MAX;
     for (size_t i = 0; i < o->log_outputs_count; i++) {
-        list[i].format = o->log_format;
+        list[i] = (struct log_output){.format = o->log_format};
         if (place_open(o->log_outputs[i], &list[i]) < 0) {
-            free(f);
             return fault_sys(reterr, errno, "cannot write the log to '%s'",
                              o->log_outputs[i]);
         }
@@ -109,14 +111,18 @@ enum status log_files_open(const struct server_options *o,
         }
     }
     keep_last_words(list, o->log_outputs_count);
-    log_set_outputs(list, o->log_outputs_count);
     if (o->log_rotation.is_on) {
         must(file != SIZE_MAX);
-        f->rotation = &o->log_rotation;
-        f->fd = list[file].fd;
-        (void)snprintf(f->path, sizeof f->path, "%s", o->log_outputs[file]);
+        files.rotation = o->log_rotation;
+        files.fd = list[file].fd;
+        (void)snprintf(files.path, sizeof files.path, "%s",
+                       o->log_outputs[file]);
+        list[file].tend = tend;
     }
-    *ret = f;
+    log_set_outputs(list, o->log_outputs_count);
+    /* Only log_flush_stdout() writes it, even to a terminal. */
+    static char announcements[1 << 19];
+    (void)setvbuf(stdout, announcements, _IOFBF, sizeof announcements);
     return ST_OK;
 }
 
@@ -136,7 +142,7 @@ static bool backup_name(const struct log_files *f, char *to, size_t size)
     struct tm parts;
     char stamp[STAMP_SIZE];
     (void)clock_gettime(CLOCK_REALTIME, &now); /* cannot fail for this clock */
-    if (f->rotation->local_time) {
+    if (f->rotation.local_time) {
         (void)localtime_r(&now.tv_sec, &parts);
     } else {
         (void)gmtime_r(&now.tv_sec, &parts);
@@ -171,9 +177,9 @@ static bool is_too_old(const struct log_files *f, int directory,
     struct stat info;
     struct timespec now;
     (void)clock_gettime(CLOCK_REALTIME, &now); /* cannot fail for this clock */
-    return f->rotation->age_days > 0 &&
+    return f->rotation.age_days > 0 &&
            fstatat(directory, name, &info, 0) == 0 &&
-           now.tv_sec - info.st_mtime > f->rotation->age_days * DAY_S;
+           now.tv_sec - info.st_mtime > f->rotation.age_days * DAY_S;
 }
 
 static void remove_old(const struct log_files *f)
@@ -196,8 +202,8 @@ static void remove_old(const struct log_files *f)
     qsort(names, count, sizeof names[0], newest_first);
     for (size_t i = 0; i < count; i++) {
         const int at = dirfd(dir);
-        if ((f->rotation->backups_max > 0 &&
-             i >= (size_t)f->rotation->backups_max) ||
+        if ((f->rotation.backups_max > 0 &&
+             i >= (size_t)f->rotation.backups_max) ||
             is_too_old(f, at, names[i])) {
             (void)unlinkat(at, names[i], 0); /* once more next time */
         }
@@ -238,41 +244,33 @@ static void begin_anew(struct log_files *f)
     /* Whoever writes at this moment writes into one of the two. */
     must(dup3(fd, f->fd, f->fd > STDERR_FILENO ? O_CLOEXEC : 0) >= 0);
     (void)close(fd);
-    if (f->rotation->compress) {
+    if (f->rotation.compress) {
         compress(f, backup);
     }
     remove_old(f);
 }
 
-static void look(void *arg)
+static void tend(void)
 {
-    struct log_files *f = arg;
+    struct log_files *f = &files;
     struct stat info;
     if (f->compressing != 0 &&
         waitpid(f->compressing, NULL, WNOHANG) == f->compressing) {
         f->compressing = 0;
     }
-    if (fstat(f->fd, &info) == 0 && info.st_size >= f->rotation->bytes_max) {
+    if (f->rotates && fstat(f->fd, &info) == 0 &&
+        info.st_size >= f->rotation.bytes_max) {
         begin_anew(f);
     }
-    loop_timer_at(f->timer, loop_now_ns() + LOOK_NS);
 }
 
-void log_files_start(struct log_files *f, struct loop *l)
+void log_files_start(void)
 {
-    if (f->rotation != NULL) {
-        f->timer = loop_timer_new(l, look, f);
-        look(f);
-    }
+    files.rotates = true;
+    log_start_threads();
 }
 
-void log_files_stop(struct log_files *f)
+void log_files_stop(void)
 {
-    loop_timer_free(f->timer);
-    f->timer = NULL;
-}
-
-void log_files_free(struct log_files *f)
-{
-    free(f);
+    files.rotates = false;
 }

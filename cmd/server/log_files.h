@@ -3,9 +3,6 @@
 #define CMD_SERVER_LOG_FILES_H
 
 #include "cmd/server/options/server_options.h"
-#include "lib/net/loop.h"
-
-struct log_files;
 
 /* Opens them all and lets lib/base/log.h write there.  What else is written to
  * standard error goes there too, or into the first file when it is none of
@@ -13,13 +10,11 @@ struct log_files;
  *   ST_INVALID  the rotation's configuration is none
  *   others      a place cannot be written to */
 enum status log_files_open(const struct server_options *o,
-                           struct log_files **ret,
                            struct fault *reterr) MUST_USE;
 
-/* Looks once a second whether the file is to be begun anew, if that was asked
- * for. */
-void log_files_start(struct log_files *f, struct loop *l);
-void log_files_stop(struct log_files *f);
-void log_files_free(struct log_files *f); /* the log goes on. NULL is fine */
+/* Starts the log's threads, which also rotate the file if that is enabled. */
+void log_files_start(void);
+/* Stops the rotation, which the next process may take over. */
+void log_files_stop(void);
 
 #endif

@@ -287,13 +287,17 @@ static void signalled(void *arg, int signal)
 static void announce(const struct server *s)
 {
     const struct server_options *o = s->options;
+    notify_ready(s->notify);
+    if (ftrylockfile(stdout) != 0) {
+        return; /* the announcement before a failed reload is still blocked */
+    }
     for (size_t i = 0; i < o->mounts_count; i++) {
         (void)printf("keelfs: mounted at %s\n", o->mounts[i]);
     }
     clients_announce(s->clients);
     (void)printf("keelfs: ready to serve client requests\n");
-    (void)fflush(stdout); /* nobody may be reading */
-    notify_ready(s->notify);
+    funlockfile(stdout);
+    log_flush_stdout();
 }
 
 static void checked(void *arg, enum status st, const struct fault *fault)
@@ -390,6 +394,7 @@ static void open_mounts(struct server *s)
     }
     s->serves = true;
     if (handover_is_offered() && !handover_done()) {
+        (void)log_drain();
         _exit(1); /* a clean stop would unmount what the old process serves */
     }
     detach_dropped(s);
@@ -595,8 +600,8 @@ static void keep_some_memory(void)
  * one. *ret_successor: who is to go on with *mounted; pid 0: nobody. */
 static int serve(const struct server_options *given,
                  const struct fs_options *fs_options, struct server_tls *tls,
-                 bool is_reload, struct log_files *log_files,
-                 struct handover *mounted, struct successor *ret_successor)
+                 bool is_reload, struct handover *mounted,
+                 struct successor *ret_successor)
 {
     struct server_options o = *given;
     if (is_reload) { /* these apply to a start only */
@@ -615,7 +620,7 @@ static int serve(const struct server_options *given,
         log_error("cannot start: %s", fault.text);
         return 1;
     }
-    log_files_start(log_files, s.loop);
+    log_files_start();
     s.expiry_log = expiry_log_new(s.loop, server_tls_expiry(tls));
     s.notify = notify_new(s.loop);
     enum status st = start_node(&s, &fault);
@@ -642,7 +647,7 @@ static int serve(const struct server_options *given,
     } else {
         loop_run(s.loop);
     }
-    log_files_stop(log_files);
+    log_files_stop();
     const bool hands_over = s.hands_over && s.successor.pid != 0 &&
                             s.exit_status == 0 &&
                             mounts_pause(s.mounts) == FS_QUIET;
@@ -696,8 +701,7 @@ static void leave_to(struct successor *next, struct handover *mounted)
 /* The keys stay loaded throughout: when a reload fails, this process resumes
  * with them, whatever their files hold by then. */
 static int serve_on(const struct server_options *o,
-                    const struct fs_options *fs_options,
-                    struct log_files *log_files)
+                    const struct fs_options *fs_options)
 {
     struct handover mounted = {.count = 0};
     struct server_tls tls = {.clients = NULL};
@@ -714,8 +718,7 @@ static int serve_on(const struct server_options *o,
     }
     for (bool more = true; more; is_reload = true) {
         struct successor next = {.pid = 0};
-        exit_status =
-            serve(o, fs_options, &tls, is_reload, log_files, &mounted, &next);
+        exit_status = serve(o, fs_options, &tls, is_reload, &mounted, &next);
         more = false;
         if (next.pid == 0) {
             break;
@@ -862,11 +865,10 @@ static int run(const struct flags *f, const struct server_options *o,
                       fault.text);
         return 2;
     }
-    struct log_files *log_files = NULL;
     log_set_level(o->log_level);
     st = check_places(o, &fault);
     if (st == ST_OK) {
-        st = log_files_open(o, &log_files, &fault);
+        st = log_files_open(o, &fault);
     }
     if (st != ST_OK) {
         log_error("%s", fault.text);
@@ -886,9 +888,7 @@ static int run(const struct flags *f, const struct server_options *o,
     raise_file_limit();
     warn_about_places(o);
     server_tls_warn(o);
-    const int exit_status = serve_on(o, &fs_options, log_files);
-    log_files_free(log_files);
-    return exit_status;
+    return serve_on(o, &fs_options);
 }
 
 /* The file is named on the command line or in the environment. */

@@ -3,6 +3,7 @@
 
 #include "lib/base/log.h"
 
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -10,6 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/log_queue.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
 
@@ -17,8 +19,10 @@
 #define LINE_SIZE_MAX (6 * TEXT_SIZE_MAX + 128) /* "\u00ff" for each byte */
 
 static _Atomic int level_min = LOG_INFO;
-static struct log_output outputs[LOG_OUTPUTS_MAX] = {{STDERR_FILENO, LOG_TEXT}};
+static struct log_output outputs[LOG_OUTPUTS_MAX] = {{.fd = STDERR_FILENO}};
 static size_t outputs_count = 1;
+static struct log_queue *_Atomic queues[LOG_OUTPUTS_MAX]; /* NULL: direct */
+static _Atomic uint64_t dropped;
 
 void log_set_level(enum log_level level)
 {
@@ -131,8 +135,70 @@ void log_line(enum log_level level, const char *format, ...)
     for (size_t i = 0; i < outputs_count; i++) {
         char line[LINE_SIZE_MAX];
         const size_t size = write_as(outputs[i].format, &e, line, sizeof line);
-        if (write(outputs[i].fd, line, size) < 0) {
-            continue; /* nowhere is left to report it */
+        if (queues[i] == NULL) {
+            log_output_write(&outputs[i], line, size);
+        } else if (!log_queue_add(queues[i], level, line, size)) {
+            dropped++;
         }
     }
+}
+
+static void report_dropped(const struct log_output *output, uint64_t count)
+{
+    struct event e = {.level = LOG_WARN};
+    char line[LINE_SIZE_MAX];
+    (void)clock_gettime(CLOCK_REALTIME, &e.now);
+    (void)snprintf(e.text, sizeof e.text,
+                   "%llu log lines were dropped, because the log's reader or "
+                   "disk did not keep up",
+                   (unsigned long long)count);
+    log_output_write(output, line,
+                     write_as(output->format, &e, line, sizeof line));
+}
+
+static void forget_threads(void)
+{
+    for (size_t i = 0; i < outputs_count; i++) {
+        queues[i] = NULL;
+    }
+}
+
+void log_start_threads(void)
+{
+    if (queues[0] == NULL) {
+        (void)pthread_atfork(NULL, NULL, forget_threads);
+    }
+    for (size_t i = 0; i < outputs_count; i++) {
+        if (queues[i] == NULL) {
+            queues[i] = log_queue_start(&outputs[i], report_dropped);
+        }
+    }
+}
+
+void log_flush_stdout(void)
+{
+    /* By the thread of the output that is most likely the same file. */
+    size_t i = outputs_count - 1;
+    while (i > 0 && outputs[i].fd > STDERR_FILENO) {
+        i--;
+    }
+    if (queues[i] != NULL) {
+        log_queue_flush_stdout(queues[i]);
+    } else {
+        (void)fflush(stdout); /* it may have no reader */
+    }
+}
+
+bool log_drain(void)
+{
+    bool is_drained = true;
+    for (size_t i = 0; i < outputs_count; i++) {
+        is_drained &= queues[i] == NULL || log_queue_drain(queues[i]);
+    }
+    return is_drained;
+}
+
+uint64_t log_dropped(void)
+{
+    return dropped;
 }

@@ -6,19 +6,25 @@
 #include <stdlib.h>
 #include <sys/mman.h>
 
+#include "lib/base/log.h"
+
 #define LARGE_PAGE ((size_t)2 << 20)
 
 void must_fail(const char *file, int line, const char *condition)
 {
-    (void)fprintf(stderr, "%s:%d: broken invariant: %s\n", file, line,
-                  condition);
+    if (log_drain()) { /* else this write could keep the process from ending */
+        (void)fprintf(stderr, "%s:%d: broken invariant: %s\n", file, line,
+                      condition);
+    }
     abort();
 }
 
 static void *checked(void *memory, size_t size)
 {
     if (memory == NULL && size > 0) {
-        (void)fprintf(stderr, "out of memory: %zu bytes\n", size);
+        if (log_drain()) {
+            (void)fprintf(stderr, "out of memory: %zu bytes\n", size);
+        }
         abort();
     }
     return memory;

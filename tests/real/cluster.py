@@ -78,6 +78,7 @@ class Member(rig.Node):
 
     def said(self, words):
         """Whether any life of this node has printed the words."""
+        rig.await_log(self.pid)
         with open(self.log, "rb") as f:
             return words.encode() in f.read()
 

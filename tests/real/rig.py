@@ -1,6 +1,7 @@
 """Nodes and mounts for the tests: start, stop, kill, and leave nothing behind."""
 
 import atexit
+import contextlib
 import ctypes
 import os
 import re
@@ -142,6 +143,17 @@ def die_with_parent():
     libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
+def await_log(pid):
+    """Waits until the process has written the lines that it has logged: its log threads sleep, or it has ended."""
+    def is_writing(thread):
+        with open("/proc/%s/task/%s/stat" % (pid, thread)) as f:
+            return re.search(r"\(keelfs-log\) [RD]", f.read())
+    end = tap.clock() + tap.SLOW
+    with contextlib.suppress(OSError):
+        while any(map(is_writing, os.listdir("/proc/%s/task" % pid))) and tap.clock() < end:
+            time.sleep(0.001)
+
+
 class Node:
     """One `keelfs server` process.
 
@@ -181,6 +193,7 @@ class Node:
 
     def output(self):
         """What the last process has printed."""
+        await_log(self.pid)
         with open(self.log, "rb") as f:
             f.seek(self.log_from)
             return f.read().decode("utf-8", "replace")

@@ -308,6 +308,7 @@ static bool turn_over(void *arg)
         return false;
     }
     leave_terminal(m);
+    log_start_threads();
     m->options.original = client_kv(m->client);
     if (mounts_open(m->loop, mirror_kv(m->mirror), &m->path, 1, &m->options,
                     &m->mounts, &fault) != ST_OK) {

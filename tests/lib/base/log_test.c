@@ -1,9 +1,13 @@
 /* Log lines, as they come out of standard error. */
 
 #include "lib/base/log.h"
+#include "lib/base/must.h"
 #include "tests/support/test.h"
 
+#include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 /* Standard error goes into a file while `say` runs; its bytes are returned. */
@@ -91,9 +95,9 @@ TEST(log, long_lines_are_cut_and_end)
 
 static void say_json(void)
 {
-    const struct log_output both[] = {{STDERR_FILENO, LOG_JSON},
-                                      {STDERR_FILENO, LOG_TEXT}};
-    const struct log_output usual = {STDERR_FILENO, LOG_TEXT};
+    const struct log_output both[] = {{STDERR_FILENO, LOG_JSON, NULL},
+                                      {STDERR_FILENO, LOG_TEXT, NULL}};
+    const struct log_output usual = {STDERR_FILENO, LOG_TEXT, NULL};
     log_set_outputs(both, 2);
     log_warn("a \"b\" \\ \xc3\xa9 \xff %s", "\n");
     log_set_outputs(&usual, 1);
@@ -114,4 +118,92 @@ TEST(log, lines_can_be_json_and_go_to_several_places)
     const char *plain = strsep(&rest, "\n");
     EXPECT(strstr(plain, " warn  a \"b\" \\ \xc3\xa9 \xff ?") != NULL);
     EXPECT_TEXT(rest, "");
+}
+
+#define FLOOD_LINES 100000 /* several times the queue's size */
+
+/* A child logs to a pipe that is read only after all lines have been logged. */
+static FILE *flood(void (*end)(void), pid_t *ret_child)
+{
+    int log[2], logged[2];
+    char byte = 0;
+    EXPECT(pipe(log) == 0 && pipe(logged) == 0);
+    *ret_child = fork();
+    if (*ret_child == 0) {
+        (void)dup2(log[1], STDERR_FILENO);
+        log_start_threads();
+        for (int i = 0; i < FLOOD_LINES; i++) {
+            log_info("line %d", i);
+        }
+        log_error("dropped %llu", (unsigned long long)log_dropped());
+        (void)!write(logged[1], &byte, 1);
+        end();
+    }
+    (void)close(log[1]);
+    (void)close(logged[1]);
+    EXPECT_INT(read(logged[0], &byte, 1), 1);
+    (void)close(logged[0]);
+    return fdopen(log[0], "r");
+}
+
+/* Returns the last line of the log. */
+static const char *expect_all_lines_accounted_for(FILE *log)
+{
+    static char line[200];
+    long next = 0, reported = 0, counted = -1;
+    while (fgets(line, sizeof line, log) != NULL) {
+        const char *text = line + sizeof "2026-01-31T23:59:59.123Z level";
+        if (strstr(line, " info  line ") != NULL) {
+            EXPECT_INT(strtol(text + strlen("line"), NULL, 10), next);
+            next++;
+        } else if (strstr(line, " log lines were dropped") != NULL) {
+            next += strtol(text, NULL, 10);
+            reported += strtol(text, NULL, 10);
+        } else if (strstr(line, " error dropped ") != NULL) {
+            counted = strtol(text + strlen("dropped"), NULL, 10);
+        }
+    }
+    (void)fclose(log);
+    EXPECT_INT(next, FLOOD_LINES);
+    EXPECT(reported > 0);
+    EXPECT_INT(counted, reported);
+    return line;
+}
+
+static void exit_drained(void)
+{
+    _exit(log_drain() ? 0 : 7);
+}
+
+TEST(log, a_blocked_output_drops_and_counts_lines_but_keeps_errors)
+{
+    pid_t child;
+    int status;
+    (void)expect_all_lines_accounted_for(flood(exit_drained, &child));
+    EXPECT(waitpid(child, &status, 0) == child && status == 0);
+}
+
+static void break_invariant(void)
+{
+    (void)setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
+    unreachable("on purpose");
+}
+
+TEST(log, queued_lines_are_written_before_a_fatal_error)
+{
+    pid_t child;
+    const char *last =
+        expect_all_lines_accounted_for(flood(break_invariant, &child));
+    EXPECT(strstr(last, "on purpose") != NULL);
+    EXPECT(waitpid(child, NULL, 0) == child);
+}
+
+TEST(log, a_blocked_output_does_not_keep_the_process_from_ending)
+{
+    pid_t child;
+    int status;
+    FILE *log = flood(exit_drained, &child);
+    EXPECT(waitpid(child, &status, 0) == child);
+    EXPECT_INT(WEXITSTATUS(status), 7);
+    (void)fclose(log);
 }

@@ -1,0 +1,27 @@
+/* The lines that wait for one output of the log, and the thread that writes
+ * them.  Private to log.c.  Nothing here allocates after log_queue_start(), so
+ * that a fatal signal's handler can log. */
+#ifndef LIB_BASE_LOG_QUEUE_H
+#define LIB_BASE_LOG_QUEUE_H
+
+#include "lib/base/log.h"
+
+struct log_queue;
+
+/* report_dropped runs on the thread, at the place of the missing lines. A queue
+ * lasts as long as the process. NULL: no thread can be started. */
+struct log_queue *
+log_queue_start(const struct log_output *output,
+                void (*report_dropped)(const struct log_output *, uint64_t));
+
+/* Returns false if the line was dropped. */
+bool log_queue_add(struct log_queue *q, enum log_level level, const char *line,
+                   size_t size);
+void log_queue_flush_stdout(struct log_queue *q);
+bool log_queue_drain(struct log_queue *q);
+
+/* Blocks until the output has accepted the line or has failed. */
+void log_output_write(const struct log_output *output, const char *line,
+                      size_t size);
+
+#endif
