@@ -15,7 +15,7 @@
 
 #include "fs/core/path.h"
 #include "fs/core/quorum.h"
-#include "fs/lock/state.h"
+#include "fs/lock/limits.h"
 #include "lib/base/must.h"
 
 /* --- the table of files --- */
@@ -210,11 +210,11 @@ static void conclude(struct fs_lock_ask *a, int error, struct list *over)
     list_push(over, &a->call->waiting);
 }
 
-void fs_lock_refuse(struct fs_locked *l, struct list *over)
+void fs_lock_refuse(struct fs_locked *l, int error, struct list *over)
 {
     list_each_safe (at, &l->asks) {
         struct fs_lock_ask *a = fs_lock_ask_at(at);
-        conclude(a, a->wish == FS_LOCK_GIVES ? 0 : EACCES, over);
+        conclude(a, a->wish == FS_LOCK_GIVES ? 0 : error, over);
     }
 }
 
@@ -254,8 +254,15 @@ static void on_patience(struct fs *fs, struct fs_timer *timer)
 static void confirmed(struct fs_call *c)
 {
     struct fs_lock_ask *a = c->kept;
-    a->confirmed = true;
-    fs_lock_enqueue(c);
+    const enum status st = fs_call_status(c);
+    if (st == ST_TOO_MANY) {
+        fs_request_retry_in(&c->request, FS_LOCK_BUSY_NS);
+    } else if (st != ST_OK) {
+        fs_reply_status(c, st);
+    } else {
+        a->confirmed = true;
+        fs_lock_enqueue(c);
+    }
 }
 
 static void confirm(const struct fs_locked *l, struct fs_lock_ask *a)
@@ -266,7 +273,7 @@ static void confirm(const struct fs_locked *l, struct fs_lock_ask *a)
     range->keys.key = buf_bytes(&a->call->target.key);
     range->keys_only = true;
     a->call->inner = true;
-    fs_call_ask_or_fail(a->call, confirmed);
+    fs_call_ask(a->call, confirmed);
 }
 
 /* It cannot be had now: waits, or is over. */
@@ -280,7 +287,7 @@ static void decline(struct fs_locked *l, struct fs_lock_ask *a, enum way way,
         a->checked = true;
     } else if (way == WAY_UNKNOWN) {
         /* Whoever has the file to itself will say; or its lease ends. */
-        if (!a->confirmed) {
+        if (!a->recorded) {
             fs_timer_set(l->fs, &a->call->request.deadline,
                          l->fs->now_ns + 2 * FS_LOCK_TTL_S * 1000000000LL);
         }
@@ -311,8 +318,8 @@ static void test(struct fs_locked *l, struct fs_lock_ask *a, struct list *over)
     conclude(a, 0, over);
 }
 
-/* This mount has the file to itself. */
-static void decide(struct fs_locked *l, struct list *over)
+/* This mount has the file to itself. False: the store must accept the rest. */
+static bool decide(struct fs_locked *l, struct list *over)
 {
     for (bool more = true; more;) {
         more = false;
@@ -322,17 +329,22 @@ static void decide(struct fs_locked *l, struct list *over)
                 conclude(a, 0, over);
             } else if (a->wish == FS_LOCK_TESTS) {
                 test(l, a, over);
-            } else if (fs_lock_table_conflict(&l->own, &a->lock, 0) == NULL) {
+            } else if (fs_lock_table_conflict(&l->own, &a->lock, 0) != NULL) {
+                decline(l, a, WAY_HERE, over);
+            } else if (!fs_lock_has_room(l, &l->own, a)) {
+                conclude(a, ENOLCK, over);
+            } else if (fs_lock_may_outgrow(l)) {
+                return false;
+            } else {
                 l->unwritten = true;
                 /* Who gets less than it had lets others in. */
                 more |= fs_lock_table_gives_up(&l->own, &a->lock, false);
                 fs_lock_table_set(&l->own, &a->lock);
                 conclude(a, 0, over);
-            } else {
-                decline(l, a, WAY_HERE, over);
             }
         }
     }
+    return true;
 }
 
 /* --- with others --- */
@@ -341,9 +353,7 @@ static void note_waiter(struct fs_lock_record *r, const struct fs_lock_ask *a)
 {
     struct fs_lock w = a->lock;
     w.arrival = (uint64_t)a->revision;
-    if (r->waits.count < FS_LOCK_WAITS_MAX) {
-        fs_lock_table_add(&r->waits, &w);
-    }
+    fs_lock_table_add(&r->waits, &w);
 }
 
 /* Fills in what is to be written; false: nothing is. */
@@ -368,10 +378,18 @@ static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
             a->in_txn = true;
         } else if (a->wish == FS_LOCK_MARKS) {
             a->in_txn = writes = true;
+        } else if (a->wish == FS_LOCK_SPLITS) {
+            fs_lock_table_clear(&r->held, &a->lock);
+            a->in_txn = writes = true;
         } else if ((way = way_of(l, a, &r->held)) == WAY_FREE &&
                    a->wish == FS_LOCK_TAKES) {
-            fs_lock_table_set(&r->held, &a->lock);
-            a->in_txn = *ret_takes = true;
+            if (fs_lock_has_room(l, &r->held, a)) {
+                fs_lock_table_set(&r->held, &a->lock);
+                a->in_txn = *ret_takes = true;
+            } else {
+                l->dirty |= a->recorded;
+                conclude(a, ENOLCK, over);
+            }
         } else if (a->wish == FS_LOCK_TESTS && way != WAY_UNKNOWN) {
             a->confirmed ? test(l, a, over) : confirm(l, a);
         } else {
@@ -469,6 +487,9 @@ static void take_effect(struct fs_locked *l, int64_t revision,
     l->all = l->writes_all;
     l->dirty |= l->unwritten && !l->all; /* given up meanwhile */
     l->rests = l->probes = false;
+    if (l->value.size > l->accepted_size) {
+        l->accepted_size = l->value.size;
+    }
     l->mod_revision = there ? revision : 0;
     list_each_safe (at, &l->asks) {
         struct fs_lock_ask *a = fs_lock_ask_at(at);
@@ -482,18 +503,42 @@ static void take_effect(struct fs_locked *l, int64_t revision,
         a->in_txn = false;
         if (a->wish == FS_LOCK_TAKES) {
             fs_lock_table_set(&l->own, &a->lock);
+        } else if (a->wish == FS_LOCK_SPLITS) {
+            fs_lock_table_clear(&l->own, &a->lock);
         }
         a->revision = revision;
         conclude(a, 0, over);
     }
 }
 
-/* The outcome is unknown, or there is no quorum. */
+/* The store is busy. Every request stays, until its deadline. */
+static void slow_down(struct fs_locked *l, struct list *over)
+{
+    list_each_safe (at, &l->asks) {
+        struct fs_lock_ask *a = fs_lock_ask_at(at);
+        a->in_txn = false;
+        /* An unlock cannot fail, so it has no timer. */
+        if (a->wish == FS_LOCK_GIVES &&
+            l->fs->now_ns >= a->call->request.deadline_ns) {
+            conclude(a, 0, over);
+        }
+    }
+    fs_request_retry_in(&l->request, FS_LOCK_BUSY_NS);
+}
+
+/* The outcome is unknown, there is no quorum, or the record was refused. */
 static void put_off(struct fs_locked *l, enum status st, struct list *over)
 {
+    const bool is_limit =
+        st == ST_TOO_LARGE || status_errno(st) == ENOLCK ||
+        (st == ST_DENIED && l->value.size >= FS_LOCK_LARGE_RECORD);
     l->dirty = true;
-    if (st == ST_DENIED) {
-        fs_lock_refuse(l, over);
+    if (st == ST_TOO_MANY) {
+        slow_down(l, over);
+        return;
+    }
+    if (st == ST_DENIED && !is_limit) {
+        fs_lock_refuse(l, EACCES, over);
     }
     list_each_safe (at, &l->asks) {
         struct fs_lock_ask *a = fs_lock_ask_at(at);
@@ -501,6 +546,8 @@ static void put_off(struct fs_locked *l, enum status st, struct list *over)
         a->in_txn = false;
         if (was && a->wish == FS_LOCK_GIVES) {
             conclude(a, 0, over); /* it will be written, or the lease ends */
+        } else if (is_limit && (was || (a->recorded && a->revision == 0))) {
+            conclude(a, ENOLCK, over);
         } else if (was && !a->sleeps) {
             conclude(a, status_errno(st == ST_NO_LEADER ? ST_TIMEOUT : st),
                      over);
@@ -515,6 +562,9 @@ static void written(struct fs_request *r, enum status st)
     struct list over;
     bool is_put_off = false;
     list_init(&over);
+    if (st == ST_OK) {
+        fs_lock_charge(l);
+    }
     if (l->voided) {
         l->voided = false; /* with the lease that it was for */
     } else if (st == ST_LEASE_NOT_FOUND) {
@@ -551,11 +601,12 @@ static bool needs_store(const struct fs_locked *l)
            (l->dirty || l->rests || (l->all && !list_is_empty(&l->others)));
 }
 
-/* Whether somebody wants a revision, not a decision. */
-static bool is_to_be_marked(const struct fs_locked *l)
+/* Whether somebody wants a commit, not a decision. */
+static bool wants_commit(const struct fs_locked *l)
 {
     list_each (at, &l->asks) {
-        if (fs_lock_ask_at(at)->wish == FS_LOCK_MARKS) {
+        const enum fs_lock_wish wish = fs_lock_ask_at(at)->wish;
+        if (wish == FS_LOCK_MARKS || wish == FS_LOCK_SPLITS) {
             return true;
         }
     }
@@ -588,13 +639,12 @@ void fs_lock_turn(struct fs_locked *l)
         return; /* it comes again */
     }
     l->turns++;
-    if (l->all && !l->rests && !is_to_be_marked(l) &&
-        list_is_empty(&l->others) && fs_lock_session_is_sure(fs) &&
-        !fs_is_cut_off(fs)) {
-        decide(l, &over);
-    } else if (needs_store(l) && fs_lock_session_is_ready(fs)) {
+    const bool is_decided =
+        l->all && !l->rests && !wants_commit(l) && list_is_empty(&l->others) &&
+        fs_lock_session_is_sure(fs) && !fs_is_cut_off(fs) && decide(l, &over);
+    if (!is_decided && needs_store(l) && fs_lock_session_is_ready(fs)) {
         share(l, &over);
-    } else {
+    } else if (!is_decided) {
         let_go(l, &over);
         l->dirty = l->dirty && l->mod_revision != 0;
     }

@@ -17,7 +17,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/quorum.h"
 #include "fs/file/handle.h"
-#include "fs/lock/state.h"
+#include "fs/lock/limits.h"
 #include "fs/notify/replay.h"
 #include "lib/base/must.h"
 
@@ -69,6 +69,7 @@ static void ask_free(void *memory)
     struct fs_locked *l = a->file;
     fs_timer_stop(a->fs, &a->patience);
     fs_timer_stop(a->fs, &a->recheck);
+    fs_lock_dismiss(a);
     if (l != NULL) {
         a->fs->locks->waiters_count--;
         if (a->sleeps) {
@@ -150,7 +151,9 @@ static void concluded(struct fs_call *c)
         const fuse_req_t req = c->req;
         fs_call_replied(c); /* by the handler */
         a.close(req, a.handle);
-    } else if (a.close != NULL || (a.error == 0 && a.wish == FS_LOCK_GIVES)) {
+    } else if (a.close != NULL ||
+               (a.error == 0 &&
+                (a.wish == FS_LOCK_GIVES || a.wish == FS_LOCK_SPLITS))) {
         fs_reply_status(c, c->op.settle.status);
     } else if (a.error != 0) {
         fs_reply_errno(c, a.error);
@@ -168,10 +171,6 @@ void fs_lock_enqueue(struct fs_call *c)
     struct fs *fs = c->fs;
     struct fs_locks *locks = fs->locks;
     struct fs_lock_ask *a = ask_of(c);
-    if (a->sleeps && locks->waiters_count >= FS_LOCK_WAITERS_MAX) {
-        fs_reply_errno(c, ENOLCK);
-        return;
-    }
     struct fs_node *n = c->node;
     if (fs->plain && n->locked_as == 0) {
         n->locked_as = hash_bytes(fs_node_key(n), 0) | 1;
@@ -181,6 +180,10 @@ void fs_lock_enqueue(struct fs_call *c)
     buf_append(&l->name, fs_node_key(c->node));
     l->seen = fs_locks_are_scoped(fs) ? n->mod_revision : 0;
     l->used_ns = fs->now_ns;
+    if (a->close == NULL) {
+        l->last.uid = a->lock.uid;
+        l->last.is_reader = a->lock.is_reader;
+    }
     a->file = l;
     a->number = l->number;
     a->order = a->order != 0 ? a->order : place_of(a);
@@ -204,19 +207,36 @@ static struct fs_lock_ask *ask_new(struct fs_call *c, enum fs_lock_wish wish)
     return a;
 }
 
+static void set_user(struct fs_call *c)
+{
+    ask_of(c)->lock.uid = c->who.uid;
+    ask_of(c)->lock.is_reader = fs_lock_is_reader(c);
+}
+
 void fs_lock_enqueue_token(struct fs_call *c)
 {
     ask_new(c, FS_LOCK_MARKS)->lock.end = FS_LOCK_END;
-    fs_lock_enqueue(c);
+    set_user(c);
+    fs_lock_admit(c, fs_lock_enqueue);
 }
 
 /* --- giving up --- */
 
 static void given_up(struct fs_call *c)
 {
-    const struct fs_lock_ask *a = ask_of(c);
+    struct fs_lock_ask *a = ask_of(c);
     struct fs_locked *l = file_of(c->fs, c->node);
-    if (l != NULL && a->releases) {
+    const bool splits = l != NULL && a->wish == FS_LOCK_GIVES &&
+                        fs_lock_table_growth(&l->own, &a->lock, false) > 0;
+    if (splits && !fs_lock_has_room(l, &l->own, a)) {
+        fs_reply_errno(c, ENOLCK);
+        return;
+    }
+    if (splits && fs_lock_may_outgrow(l)) {
+        a->wish = FS_LOCK_SPLITS;
+        fs_request_start(&c->request,
+                         fs_call_deadline_ns(c->fs, FS_CALL_WRITES));
+    } else if (l != NULL && a->releases) {
         fs_lock_table_drop_handle(&l->own, a->lock.handle);
         fs_lock_table_drop_handle(&l->lost, a->lock.handle);
     } else if (l != NULL &&
@@ -263,7 +283,9 @@ static void made(struct fs_call *c)
     struct fs_locked *l = file_of(c->fs, c->node);
     const bool gives = a->wish == FS_LOCK_GIVES;
     if (a->handle->node->life == FS_NEW && c->outcome != ST_OK) {
-        fs_reply_status(c, c->outcome);
+        /* EAGAIN would mean that the file is locked. */
+        c->outcome == ST_TOO_MANY ? fs_reply_errno(c, ENOLCK)
+                                  : fs_reply_status(c, c->outcome);
     } else if (l == NULL) {
         gives ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
     } else if (!gives && fs_lock_is_lost(a->handle)) {
@@ -335,6 +357,16 @@ static struct fs_lock lock_of(const struct flock *f)
                                        : (uint64_t)(f->l_start + f->l_len - 1)};
 }
 
+/* Whether the unlock leaves as many ranges as there are. Other unlocks are
+ * bounded by the number of ranges, so they are never delayed or refused. */
+static bool only_trims(const struct fs_call *c)
+{
+    const struct fs_locked *l = file_of(c->fs, c->node);
+    const struct fs_lock *range = &ask_of(c)->lock;
+    return l != NULL && fs_lock_table_gives_up(&l->own, range, true) &&
+           fs_lock_table_growth(&l->own, range, false) >= 0;
+}
+
 static void ask(fuse_req_t req, const struct fuse_file_info *file,
                 struct fs_lock lock, enum fs_lock_wish wish, bool sleeps)
 {
@@ -345,10 +377,15 @@ static void ask(fuse_req_t req, const struct fuse_file_info *file,
         return;
     }
     struct fs_call *c = begin(req, file, lock, wish, sleeps);
-    if (c != NULL && wish == FS_LOCK_TESTS) {
-        fs_lock_enqueue(c);
-    } else if (c != NULL) {
+    if (c == NULL) {
+        return;
+    }
+    set_user(c);
+    if (wish == FS_LOCK_GIVES &&
+        !(ask_of(c)->lock.is_reader && only_trims(c))) {
         make(c);
+    } else {
+        fs_lock_admit(c, wish == FS_LOCK_TESTS ? fs_lock_enqueue : make);
     }
 }
 

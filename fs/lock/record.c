@@ -93,6 +93,23 @@ void fs_lock_record_write(const struct fs_lock_record *r, struct buf *ret)
     buf_append(ret, r->name);
 }
 
+static size_t digits_of(uint64_t number)
+{
+    return (size_t)(67 - __builtin_clzll(number | 1)) / 4;
+}
+
+size_t fs_lock_record_size_max(const struct fs_lock_record *r)
+{
+    size_t size = FS_LOCK_LINE_MAX + r->name.size;
+    for (size_t i = 0; i < r->held.count; i++) {
+        const struct fs_lock *l = &r->held.locks[i];
+        size += strlen("has fcntl read     \n") + l->exclusive +
+                digits_of(l->owner) + digits_of(l->start) + digits_of(l->end) +
+                digits_of(l->pid) + digits_of(l->arrival);
+    }
+    return size;
+}
+
 static bool take_word(struct bytes *from, const char *word)
 {
     const struct bytes w = bytes_of(word);

@@ -17,7 +17,7 @@
 
 #define FS_LOCKS_PREFIX     KV_LOCKS_PREFIX
 #define FS_LOCKS_PREFIX_END KV_LOCKS_END
-#define FS_LOCK_WAITS_MAX   1024 /* in one record */
+#define FS_LOCK_LINE_MAX    ((size_t)95) /* bytes for one lock or waiter */
 
 struct fs_lock_record {
     bool all; /* the mount alone decides who has the file: its locks need not be
@@ -38,6 +38,8 @@ bool fs_lock_key_parse(struct bytes key, uint64_t *ret_file,
 
 /* ret is replaced. */
 void fs_lock_record_write(const struct fs_lock_record *r, struct buf *ret);
+/* At most one line more than the size that it has without waiters. */
+size_t fs_lock_record_size_max(const struct fs_lock_record *r);
 /* Whatever is there; lines that are not understood are left out.  The tables
  * are the caller's to free, and must be empty before. */
 void fs_lock_record_read(struct bytes value, struct fs_lock_record *ret);

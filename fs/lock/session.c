@@ -9,8 +9,8 @@
 
 #include "fs/core/quorum.h"
 #include "fs/core/serialize.h"
-#include "fs/lock/lock.h"
-#include "fs/lock/state.h"
+#include "fs/lock/limits.h"
+#include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
 #define CIRCLES_NS 20000000LL /* after others have changed something */
@@ -97,6 +97,12 @@ static void learn_other(struct fs_locked *l, uint64_t session,
         list_push(&l->others, &o->link);
     }
     o->mod_revision = item->mod_revision;
+    o->is_partial = item->value.size < item->value_size;
+    if (o->is_partial) {
+        o->record.all = true;
+        fs_request_retry_in(&l->fs->locks->fetch, 0);
+        return;
+    }
     struct fs_lock_record was = o->record;
     o->record = (struct fs_lock_record){.all = false};
     fs_lock_record_read(item->value, &o->record);
@@ -118,6 +124,15 @@ static void learn_other(struct fs_locked *l, uint64_t session,
     l->shared_until_ns = l->fs->now_ns + FS_LOCK_SHARED_NS;
 }
 
+/* An event leaves a large value out. */
+static bool has_value(const struct kv_item *item, struct bytes value)
+{
+    return item->value.size < item->value_size
+               ? item->value_size == value.size &&
+                     item->value_sum == crc32c(0, value)
+               : bytes_equal(item->value, value);
+}
+
 static void learn(struct fs *fs, const struct kv_item *item, bool there)
 {
     uint64_t number;
@@ -132,7 +147,8 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
     }
     if (session != fs->locks->session) {
         struct fs_lock_other *o = other_of(l, session);
-        if (o != NULL && o->mod_revision >= item->mod_revision) {
+        if (o != NULL &&
+            o->mod_revision - o->is_partial >= item->mod_revision) {
             return; /* it was loaded */
         }
         if (there) {
@@ -146,8 +162,7 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
         l->mod_revision = item->mod_revision;
         l->create_revision = item->create_revision;
         /* An attempt that was given up took place after all. */
-        l->dirty |=
-            !l->request.sent || !bytes_equal(item->value, buf_bytes(&l->value));
+        l->dirty |= !l->request.sent || !has_value(item, buf_bytes(&l->value));
     } else {
         l->mod_revision = l->create_revision = 0;
         l->all = false;
@@ -168,6 +183,49 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
     }
 }
 
+/* Reads the partial record that changed longest ago. */
+static void fetch_partial(struct fs_request *r)
+{
+    struct fs_locks *s = r->fs->locks;
+    const struct fs_lock_other *oldest = NULL;
+    if (r->sent) {
+        return;
+    }
+    list_each (f, &s->all) {
+        const struct fs_locked *l = container_of(f, struct fs_locked, link);
+        list_each (at, &l->others) {
+            const struct fs_lock_other *o = fs_lock_other_at(at);
+            if (o->is_partial &&
+                (oldest == NULL || o->mod_revision < oldest->mod_revision)) {
+                oldest = o;
+                fs_lock_key(l->number, o->session, &s->fetch_key);
+            }
+        }
+    }
+    if (oldest != NULL) {
+        fs_request_prepare(r, FS_REQUEST_RANGE);
+        r->call.timeout_ms = r->fs->options.timeout_ms;
+        r->range.spec = (struct kv_range_spec){
+            .keys = {.key = buf_bytes(&s->fetch_key)}, .serializable = true};
+        fs_request_send(r);
+    }
+}
+
+static void fetched(struct fs_request *r, enum status st)
+{
+    const struct kv_range_result *result = &r->range.result;
+    const bool found = st == ST_OK && result->items_count > 0;
+    uint64_t number;
+    uint64_t session;
+    if (found && fs_lock_key_parse(result->items[0].key, &number, &session)) {
+        const struct fs_locked *l = fs_locked_find(r->fs, number);
+        if (l != NULL && other_of(l, session) != NULL) { /* else deleted */
+            learn(r->fs, &result->items[0], true);
+        }
+    }
+    fs_request_retry_in(r, found ? 0 : FS_LOCK_AGAIN_NS);
+}
+
 /* What others had is unknown until it is loaded again. */
 static void on_end(struct kv_watch *watch, enum status why,
                    int64_t compact_revision)
@@ -179,18 +237,24 @@ static void on_end(struct kv_watch *watch, enum status why,
     fs_timer_set(s->fs, &s->renew, s->fs->now_ns);
 }
 
+/* The next request for a lock tries again. */
+static void refuse_all(struct fs *fs, int error)
+{
+    struct list over;
+    list_init(&over);
+    list_each (at, &fs->locks->all) {
+        fs_lock_refuse(container_of(at, struct fs_locked, link), error, &over);
+    }
+    fs_call_wake(&over);
+}
+
 static void loaded(struct fs_request *r, enum status st)
 {
     struct fs *fs = r->fs;
     struct fs_locks *s = fs->locks;
-    if (st == ST_DENIED) { /* the next request for a lock tries again */
-        struct list over;
-        list_init(&over);
-        list_each (at, &s->all) {
-            fs_lock_refuse(container_of(at, struct fs_locked, link), &over);
-        }
-        list_splice(&over, &s->awaiting);
-        fs_call_wake(&over);
+    if (st == ST_DENIED) {
+        refuse_all(fs, EACCES);
+        fs_call_wake(&s->awaiting);
         return;
     }
     if (st != ST_OK || !s->watches) {
@@ -261,6 +325,7 @@ void fs_locked_lose(struct fs_locked *l)
     fs_lock_table_fini(&l->own);
     l->mod_revision = l->create_revision = 0;
     l->all = l->dirty = l->unwritten = l->rests = false;
+    l->accepted_size = 0;
     l->voided = l->request.sent;
     list_each (at, &l->asks) {
         struct fs_lock_ask *a = container_of(at, struct fs_call, waiting)->kept;
@@ -355,6 +420,11 @@ static void leased(struct fs_request *request, enum status st)
     struct fs_locks *s = fs->locks;
     const struct kv_lease_result *r = &request->lease.result;
     int64_t next_ns = FS_LOCK_RENEW_NS;
+    if (status_errno(st) == ENOLCK && request->lease.op == KV_LEASE_GRANT) {
+        refuse_all(fs, ENOLCK);
+        turn_all(fs); /* frees them */
+        return;
+    }
     if (st != ST_OK && st != ST_LEASE_NOT_FOUND) {
         fs_request_retry_in(request, FS_LOCK_AGAIN_NS);
         return;
@@ -425,10 +495,14 @@ struct fs_locks *fs_locks_new(struct fs *fs)
 {
     static const struct fs_request_ops load = {.done = loaded, .retry = retry};
     static const struct fs_request_ops lease = {.done = leased, .retry = retry};
+    static const struct fs_request_ops fetch = {.done = fetched,
+                                                .retry = fetch_partial};
     struct fs_locks *s = xcalloc(1, sizeof *s);
     s->fs = fs;
     fs_request_init(&s->load, fs, &load);
     fs_request_init(&s->lease, fs, &lease);
+    fs_request_init(&s->fetch, fs, &fetch);
+    list_init(&s->users);
     list_init(&s->all);
     list_init(&s->changed);
     list_init(&s->awaiting);
@@ -448,6 +522,7 @@ void fs_locks_end(struct fs *fs)
         s->watches = false;
     }
     fs_request_stop(&s->load);
+    fs_request_stop(&s->fetch);
     fs_request_stop(&s->lease);
     fs_timer_stop(fs, &s->renew);
     fs_timer_stop(fs, &s->tells);
@@ -465,7 +540,8 @@ bool fs_locks_are_idle(const struct fs *fs)
             return false;
         }
     }
-    return !fs->locks->load.sent && !fs->locks->lease.sent;
+    return !fs->locks->load.sent && !fs->locks->lease.sent &&
+           !fs->locks->fetch.sent;
 }
 
 void fs_locks_free(struct fs *fs)
@@ -474,6 +550,8 @@ void fs_locks_free(struct fs *fs)
     while (!list_is_empty(&s->all)) {
         fs_locked_free(container_of(s->all.next, struct fs_locked, link));
     }
+    fs_lock_users_free(fs);
+    buf_fini(&s->fetch_key);
     hmap_fini(&s->files);
     free(s);
 }

@@ -24,11 +24,12 @@
 #define FS_LOCK_IDLE_NS     3000000000LL
 #define FS_LOCK_PLACE_NS    10000000000LL /* while a signal's handler runs */
 #define FS_LOCK_PLACES      64
-#define FS_LOCK_WAITERS_MAX (FS_CALLS_MAX / 2)
+#define FS_LOCK_BUSY_NS     100000000LL /* after ST_TOO_MANY */
 
 enum fs_lock_wish {
     FS_LOCK_TAKES,
     FS_LOCK_GIVES,
+    FS_LOCK_SPLITS, /* an unlock that the store must accept first */
     FS_LOCK_TESTS,
     FS_LOCK_MARKS /* commits a revision under what is held */
 };
@@ -40,9 +41,10 @@ struct fs_lock_ask {
     struct fs_handle *handle;
     struct fs_lock lock;
     enum fs_lock_wish wish;
-    bool sleeps;     /* until it is granted */
-    uint32_t thread; /* who asks; 0: of another pid namespace */
-    uint32_t opener; /* who opened the file */
+    bool sleeps;               /* until it is granted */
+    uint32_t thread;           /* who asks; 0: of another pid namespace */
+    uint32_t opener;           /* who opened the file */
+    struct fs_lock_user *user; /* whose limits it counts against; or NULL */
 
     struct fs_locked *file; /* among whose `asks` it is; NULL: not */
     uint64_t number;        /* the file's */
@@ -75,6 +77,7 @@ struct fs_lock_other {
     struct fs_lock_record record;
     struct buf name;
     int64_t mod_revision;
+    bool is_partial; /* its value is yet to be read, so `all` is assumed */
 };
 
 /* A file on which there are locks. */
@@ -92,6 +95,10 @@ struct fs_locked {
     struct list asks; /* calls, in order of arrival */
     size_t turns;     /* that are under way: it may not be freed */
     bool asked_again; /* for one, meanwhile */
+    struct {
+        uint32_t uid;
+        bool is_reader;
+    } last; /* the user of the last request, who pays for commits */
 
     /* This mount's record. */
     int64_t mod_revision, create_revision; /* 0: there is none */
@@ -100,6 +107,7 @@ struct fs_locked {
     bool unwritten; /* `own` is newer, which is allowed as long as `all` */
     bool rests;     /* it is to be written down, or to go */
     int64_t used_ns, shared_until_ns;
+    size_t accepted_size; /* of the largest value that the store took */
 
     /* The transaction that changes it. */
     struct fs_request request; /* a retry is another turn */
@@ -117,7 +125,9 @@ struct fs_locks {
     struct list all;     /* the same */
     struct list changed; /* of them, that the watch has told of */
     size_t waiters_count;
-    size_t killed_count; /* processes, since their locks could not be kept */
+    struct list users;     /* fs/lock/limits.c */
+    size_t requests_count; /* of them all */
+    size_t killed_count;   /* processes, since their locks could not be kept */
     uint64_t arrivals;
     struct {
         struct fs_lock lock;
@@ -129,6 +139,8 @@ struct fs_locks {
     /* fs/lock/session.c */
     struct kv_watch watch;
     struct fs_request load, lease;
+    struct fs_request fetch; /* of a record that is partial */
+    struct buf fetch_key;
     bool watches, loaded;
     struct list awaiting; /* calls that wait for the load */
     int64_t leases_ns;    /* when the lease request was sent */
@@ -197,9 +209,9 @@ void fs_locked_waiters(const struct fs_locked *l, struct fs_lock_table *to);
 /* Decides whatever can be decided, or asks the store to; it may free the file.
  * Calls that are decided go on with their ask's `error`. */
 void fs_lock_turn(struct fs_locked *l);
-/* The store denies access to the records: waiting calls end, and go to `over`.
- */
-void fs_lock_refuse(struct fs_locked *l, struct list *over);
+/* The store refuses the mount's requests: waiting calls end with that error,
+ * and go to `over`. */
+void fs_lock_refuse(struct fs_locked *l, int error, struct list *over);
 /* An own waiter that closed a circle with others elsewhere is told so; false:
  * there is none. */
 bool fs_lock_look_for_circles(struct fs *fs);

@@ -107,6 +107,24 @@ void fs_lock_table_clear(struct fs_lock_table *t, const struct fs_lock *range)
     replace(t, *range, false);
 }
 
+ptrdiff_t fs_lock_table_growth(const struct fs_lock_table *t,
+                               const struct fs_lock *range, bool is_set)
+{
+    ptrdiff_t growth = is_set;
+    for (size_t i = 0; i < t->count; i++) {
+        const struct fs_lock *l = &t->locks[i];
+        if (!fs_lock_same_owner(l, range)) {
+            continue;
+        }
+        if (is_set && l->exclusive == range->exclusive) {
+            growth -= l->start <= range->end + 1 && range->start <= l->end + 1;
+        } else if (overlap(l, range)) {
+            growth += (l->start < range->start) + (l->end > range->end) - 1;
+        }
+    }
+    return growth;
+}
+
 bool fs_lock_table_gives_up(const struct fs_lock_table *t,
                             const struct fs_lock *range, bool unlocks)
 {
@@ -159,7 +177,8 @@ void fs_carry_locks(struct fs_carry *c, struct fs_lock_table *t)
 {
     const size_t count = fs_carry_count(c, t->count);
     for (size_t i = 0; i < count; i++) {
-        struct fs_lock l = c->loads ? (struct fs_lock){.pid = 0} : t->locks[i];
+        struct fs_lock l =
+            c->loads ? (struct fs_lock){.uid = FS_LOCK_NOBODY} : t->locks[i];
         CARRY(c, l.kind);
         CARRY(c, l.exclusive);
         CARRY(c, l.pid);

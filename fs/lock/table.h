@@ -13,7 +13,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define FS_LOCK_END ((uint64_t)INT64_MAX) /* of a file: its last offset */
+#define FS_LOCK_END    ((uint64_t)INT64_MAX) /* of a file: its last offset */
+#define FS_LOCK_NOBODY UINT32_MAX
 
 enum fs_lock_kind {
     FS_LOCK_WHOLE, /* flock(2) */
@@ -23,6 +24,8 @@ enum fs_lock_kind {
 struct fs_lock {
     enum fs_lock_kind kind;
     bool exclusive;
+    bool is_reader;      /* its user may not write the file */
+    uint32_t uid;        /* of that user; FS_LOCK_NOBODY after a reload */
     uint32_t pid;        /* who asked for it ... */
     uint32_t opener;     /* ... and who opened the file; 0: elsewhere */
     uint64_t mount;      /* whose owner it is; 0: this one's */
@@ -64,6 +67,9 @@ bool fs_lock_table_has_handle(const struct fs_lock_table *t, uint64_t handle);
 void fs_lock_table_set(struct fs_lock_table *t, const struct fs_lock *lock);
 /* The owner has nothing in that range. */
 void fs_lock_table_clear(struct fs_lock_table *t, const struct fs_lock *range);
+/* By how many locks the table grows if the range is set, or else cleared. */
+ptrdiff_t fs_lock_table_growth(const struct fs_lock_table *t,
+                               const struct fs_lock *range, bool is_set);
 /* Whether the owner has something in that range that it would lose by unlocking
  * it; or, by taking this lock, whose hold on others is weaker. */
 bool fs_lock_table_gives_up(const struct fs_lock_table *t,

@@ -71,6 +71,7 @@ real_tests = {
   'cluster/links': [240, []],
   'cluster/quorum': [240, []],
   'fs/lock': [500, []],
+  'fs/lock_limits': [420, []],
   'cluster/lock_cluster': [500, []],
   'cluster/members': [700, []],
   'ops/operations': [2750, []],

@@ -97,14 +97,18 @@ TEST(lock_table, ranges_as_the_kernel_has_them)
                 flock_of(&l, (short)(unlocks ? F_UNLCK : type_of(&l)));
             same_conflict(&t, &l);
             const int got = fcntl(owners[l.owner], F_OFD_SETLK, &k);
+            const ptrdiff_t count =
+                (ptrdiff_t)t.count + fs_lock_table_growth(&t, &l, !unlocks);
             if (unlocks) {
                 EXPECT_INT(got, 0);
                 fs_lock_table_clear(&t, &l);
+                EXPECT_INT(t.count, count);
             } else if (fs_lock_table_conflict(&t, &l, 0) != NULL) {
                 EXPECT_INT(got, -1);
             } else {
                 EXPECT_INT(got, 0);
                 fs_lock_table_set(&t, &l);
+                EXPECT_INT(t.count, count);
             }
         }
         close_owners();
