@@ -20,6 +20,13 @@ struct store_budget store_budget(const struct store *s)
                : (struct store_budget){.mode = KV_BUDGET_OFF};
 }
 
+int64_t budget_requested_revision(const struct store *s)
+{
+    const struct store_budget b = store_budget(s);
+    const int64_t compacted = store_compact_revision(s);
+    return b.compacted == compacted ? b.requested : compacted;
+}
+
 static enum status save(struct store *s, const struct store_budget *b)
 {
     struct buf record = {0};
@@ -45,9 +52,7 @@ static enum status note_compaction(struct store *s,
     if (c->revision <= compacted || c->revision > store_revision(s)) {
         return c->revision <= compacted ? ST_COMPACTED : ST_FUTURE_REVISION;
     }
-    if (b.compacted != compacted) {
-        b.requested = compacted;
-    }
+    b.requested = budget_requested_revision(s);
     b.compacted = c->revision;
     return save(s, &b);
 }

@@ -44,6 +44,18 @@ enum status budget_apply(struct store *s,
  */
 enum status budget_apply_overtaken(struct store *s, int64_t revision) MUST_USE;
 
+/* The compact revision if the budget had never compacted. */
+int64_t budget_requested_revision(const struct store *s);
+
+/* What compacting all history would free in the file; memtables not included.
+ */
+struct store_history_bytes {
+    uint64_t rows;   /* old versions and lists of changes: exact */
+    uint64_t chunks; /* parts of old large values: an estimate */
+};
+/* False: it is not yet known, and flushes are needed to find out. */
+bool store_history_bytes(struct store *s, struct store_history_bytes *ret);
+
 /* The bytes that store_check_room() wants free for the transaction. */
 uint64_t store_txn_room(const struct kv_txn_spec *txn);
 /* Likewise for a lease. */

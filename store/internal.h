@@ -8,6 +8,7 @@
 #include "store/backend/memtable.h"
 #include "store/backend/state.h"
 #include "store/backend/tree.h"
+#include "store/backend/usage.h"
 #include "store/store.h"
 #include "store/watch/hub.h"
 
@@ -55,6 +56,7 @@ struct store {
     struct store *original;    /* of a shadow */
 
     struct compacting compacting;
+    struct survey survey;
     struct state state;           /* newest */
     struct auth_state *auth;      /* what its record `auth` says */
     struct state_numbers durable; /* what LMDB has */

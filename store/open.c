@@ -11,6 +11,7 @@
 #include "lib/base/must.h"
 #include "store/alarms.h"
 #include "store/auth_state.h"
+#include "store/backend/deletion_summary.h"
 #include "store/backend/flush.h"
 #include "store/backend/meta_check.h"
 #include "store/mvcc/steps.h"
@@ -147,6 +148,7 @@ static enum status load(struct store *s, struct fault *reterr)
         st = auth_load(s, reterr);
     }
     s->durable = s->state.numbers;
+    deletions_validate(&s->state);
     return st;
 }
 
@@ -207,8 +209,7 @@ void store_close(struct store *s)
     steps_free(s);
     ready_free(s);
     if (s->flush != NULL) {
-        state_records_fini(&s->flush->records);
-        free(s->flush);
+        flush_free(s->flush);
     }
     must(s->kept == NULL);
     hub_fini(&s->hub);
@@ -217,6 +218,7 @@ void store_close(struct store *s)
     memtable_free(s->active);
     memtable_free(s->frozen);
     state_fini(&s->state);
+    buf_fini(&s->survey.next);
     auth_state_free(s->auth);
     arena_fini(&s->outcome_arena);
     if (s->lock_fd >= 0) {

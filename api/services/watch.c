@@ -88,6 +88,7 @@ static struct watcher *watcher_new(struct watch_stream *s,
         w->no_put |= (int)q->filters[i] == 0;
         w->no_delete |= (int)q->filters[i] == 1;
     }
+    w->watch.no_puts = w->no_put;
     return w;
 }
 

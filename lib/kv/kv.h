@@ -130,13 +130,15 @@ struct kv_lease {
  * All events of one revision come in one call (a revision is never split), and
  * one call may bring several revisions.  Nothing is left out: a watch that
  * wants what is compacted here ends, also when another member's state has taken
- * the place of this one. */
+ * the place of this one.  If only the history budget has compacted it, a watch
+ * that has missed no change may continue (store/watch/resume.h). */
 struct kv_watch {
     /* Filled in by the caller. */
     struct kv_keys keys;
     int64_t start_revision; /* first wanted; 0: those after now */
     bool prev_kv;
     bool authors; /* as in kv_range_spec */
+    bool no_puts; /* the caller ignores puts, so compacted ones are no loss */
     /* Extension: values may be left out, except those of lock records. */
     bool no_values;
     /* Extension, not for a single key: also the lock records of files in

@@ -13,6 +13,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "store/backend/deletion_scan.h"
 #include "store/backend/history_packing.h"
 #include "store/backend/record.h"
 #include "store/backend/write_pacing.h"
@@ -47,10 +48,16 @@ bool store_sweep_is_behind(const struct store *s)
            compacted_read(&state->numbers, &state->local, &state->records).from;
 }
 
+static void limit_garbage(struct store_flush *f)
+{
+    f->garbage_revision = f->hashed < f->summarized ? f->hashed : f->summarized;
+}
+
 struct store_flush *store_flush_begin(struct store *s)
 {
     if (s->flush != NULL || store_is_applying(s) ||
-        (!s->dirty && !store_has_garbage(s))) {
+        (!s->dirty && !store_has_garbage(s) &&
+         s->survey.phase != SURVEY_RUNNING)) {
         return NULL;
     }
     must(s->frozen == NULL);
@@ -63,7 +70,10 @@ struct store_flush *store_flush_begin(struct store *s)
         f->local.end_links[id] = s->view.trees[id].end_link;
     }
     f->garbage_wanted = garbage_revision(s);
-    f->garbage_revision = compacted_limit(s, f->garbage_wanted);
+    f->hashed = compacted_limit(s, f->garbage_wanted);
+    deletion_scan_begin(s, f);
+    limit_garbage(f);
+    survey_copy(&f->survey_before, &s->survey);
     f->compacts = true;
     f->compacting = s->compacting;
     f->sweep_rows_max = s->options.sweep_rows_max;
@@ -76,6 +86,22 @@ struct store_flush *store_flush_begin(struct store *s)
 }
 
 /* --- the run --- */
+
+struct store *flush_view_open(const struct store_flush *f)
+{
+    struct store *s = xcalloc(1, sizeof *s);
+    s->active = memtable_new();
+    s->view = (struct view){.txn = f->txn, .revision = f->numbers.revision};
+    memcpy(s->view.trees, f->trees, sizeof s->view.trees);
+    s->state.numbers = f->numbers;
+    return s;
+}
+
+void flush_view_close(struct store *view)
+{
+    memtable_free(view->active);
+    free(view);
+}
 
 struct writers {
     struct tree_writer current, history;
@@ -182,6 +208,9 @@ static enum status flush_key(struct store_flush *f, struct writers *w,
     bool had, found;
     enum status st =
         take_current(f, w, k->key, &had, &old, &old_version, reterr);
+    if (st == ST_OK) {
+        survey_replace(f, k->key, had ? &old_version : NULL, &newest->v);
+    }
     if (st == ST_OK && !newest->v.tombstone) {
         st = put_version(f, &w->current, k->key, &newest->v, &w->head, reterr);
     } else if (st == ST_OK && had) {
@@ -356,6 +385,17 @@ static enum status flush_leases(struct store_flush *f, struct fault *reterr)
     return st;
 }
 
+/* Extracts what must outlive the compacted revisions. */
+static enum status digest_compacted(struct store_flush *f, struct fault *reterr)
+{
+    enum status st = compacted_run(f, reterr);
+    if (st == ST_OK) {
+        st = deletion_scan_run(f, reterr);
+    }
+    limit_garbage(f);
+    return st;
+}
+
 static enum status run_in_txn(struct store_flush *f, struct fault *reterr)
 {
     for (int id = 0; id < TREES_COUNT; id++) {
@@ -381,7 +421,10 @@ static enum status run_in_txn(struct store_flush *f, struct fault *reterr)
         st = flush_leases(f, reterr);
     }
     if (st == ST_OK) {
-        st = compacted_run(f, reterr);
+        st = survey_run(f, reterr);
+    }
+    if (st == ST_OK && f->compacts) {
+        st = digest_compacted(f, reterr);
     }
     if (st == ST_OK) {
         st = sweep_run(f, reterr);
@@ -415,6 +458,7 @@ enum status store_flush_run(struct store_flush *f, struct fault *reterr)
     struct counted counted = {.by_id = {0}};
     f->counted = &counted;
     f->swept = 0;
+    survey_copy(&f->survey, &f->survey_before);
     pace_begin(&f->may_rest);
     enum status st = run_in_txn(f, reterr);
     f->counted = NULL;
@@ -460,6 +504,10 @@ enum status store_flush_end(struct store *s, struct store_flush *f,
     s->state.local = f->local;
     s->counts.swept += f->swept;
     compacted_end(s, f);
+    deletion_scan_end(s, f);
+    if (f->survey.phase != SURVEY_OFF) { /* else one may have been requested */
+        survey_copy(&s->survey, &f->survey);
+    }
     if (s->kept != NULL) {
         kept_add(s->kept, f, s->frozen);
     } else {
@@ -467,9 +515,16 @@ enum status store_flush_end(struct store *s, struct store_flush *f,
     }
     s->frozen = NULL;
     s->flush = NULL;
-    state_records_fini(&f->records);
-    free(f);
+    flush_free(f);
     return ST_OK;
+}
+
+void flush_free(struct store_flush *f)
+{
+    state_records_fini(&f->records);
+    buf_fini(&f->survey_before.next);
+    buf_fini(&f->survey.next);
+    free(f);
 }
 
 /* What counts is what the flush will cost: LMDB holds, and writes, about a page

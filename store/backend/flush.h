@@ -11,11 +11,13 @@ struct store_flush {
     struct state_numbers numbers;
     struct state_local local; /* brought up to date by the run */
     struct state_records records;
-    /* Versions superseded at or before this revision are garbage: now, and once
-     * what the latest compaction takes away has been hashed (hash_compacted.h).
-     */
+    /* Versions superseded at or before garbage_revision are garbage.  It trails
+     * garbage_wanted until those versions are hashed (hash_compacted.h) and
+     * their deletions are summarized (deletion_scan.h). */
     int64_t garbage_revision, garbage_wanted;
-    bool compacts; /* it hashes, too */
+    int64_t hashed, summarized;
+    bool compacts; /* it hashes and summarizes, too */
+    struct survey survey_before, survey;
     struct compacting compacting;
     uint32_t sweep_rows_max; /* of store_options */
     atomic_bool may_rest;    /* the loop says so */
@@ -32,6 +34,13 @@ struct store_flush {
 /* The version in this row is deleted: releases its pieces and its author. */
 enum status flush_forget(struct store_flush *f, const struct tree *t,
                          const struct row *row, struct fault *reterr) MUST_USE;
+
+/* All but its memtable. */
+void flush_free(struct store_flush *f);
+
+/* A store that reads what the flush's transaction sees. */
+struct store *flush_view_open(const struct store_flush *f);
+void flush_view_close(struct store *view);
 
 /* sweep.c: one bounded slice of garbage, within the flush's transaction. */
 enum status sweep_run(struct store_flush *f, struct fault *reterr) MUST_USE;

@@ -323,6 +323,11 @@ static uint64_t pages_of(MDB_txn *txn, MDB_dbi dbi)
     return stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages;
 }
 
+uint64_t lmdb_env_tree_bytes(const struct lmdb_env *e, MDB_txn *txn, int tree)
+{
+    return pages_of(txn, e->trees[tree]) * e->page_size;
+}
+
 uint64_t lmdb_env_used_bytes(const struct lmdb_env *e, MDB_txn *txn)
 {
     uint64_t pages = 2; /* the two meta pages */

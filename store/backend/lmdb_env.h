@@ -58,6 +58,7 @@ enum status lmdb_env_commit(const struct lmdb_env *e, MDB_txn *txn,
 
 /* Bytes of the file in use by the databases, as of the transaction. */
 uint64_t lmdb_env_used_bytes(const struct lmdb_env *e, MDB_txn *txn);
+uint64_t lmdb_env_tree_bytes(const struct lmdb_env *e, MDB_txn *txn, int tree);
 uint64_t lmdb_env_file_bytes(const struct lmdb_env *e);
 
 /* Where LMDB has mapped the file, and the number of each tree's first page as

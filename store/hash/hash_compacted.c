@@ -2,8 +2,6 @@
 
 #include "store/hash/hash_compacted.h"
 
-#include <stdlib.h>
-
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 #include "store/hash/hash_internal.h"
@@ -62,17 +60,6 @@ int64_t compacted_limit(const struct store *s, int64_t revision)
 
 /* --- the flush's part --- */
 
-/* What the flush's transaction sees, to read. */
-static struct store *open_view(const struct store_flush *f)
-{
-    struct store *s = xcalloc(1, sizeof *s);
-    s->active = memtable_new();
-    s->view = (struct view){.txn = f->txn, .revision = f->numbers.revision};
-    memcpy(s->view.trees, f->trees, sizeof s->view.trees);
-    s->state.numbers = f->numbers;
-    return s;
-}
-
 static enum status is_any_live(const struct store *s, int64_t revision,
                                bool *ret, struct fault *reterr)
 {
@@ -117,7 +104,7 @@ static enum status hash_slice(struct store_flush *f, struct compacted *c,
 {
     struct compacting *at = &f->compacting;
     struct store_hasher h = {.kind = STORE_HASH_KV,
-                             .shadow = open_view(f),
+                             .shadow = flush_view_open(f),
                              .revision = c->to,
                              .compact_revision = c->from,
                              .crc = at->crc,
@@ -130,8 +117,7 @@ static enum status hash_slice(struct store_flush *f, struct compacted *c,
     if (st == ST_OK && at->next > c->to) {
         st = finish(&h, c, reterr);
     }
-    memtable_free(h.shadow->active);
-    free(h.shadow);
+    flush_view_close(h.shadow);
     buf_fini(&h.row);
     return st;
 }
@@ -139,7 +125,7 @@ static enum status hash_slice(struct store_flush *f, struct compacted *c,
 enum status compacted_run(struct store_flush *f, struct fault *reterr)
 {
     struct compacted c = compacted_read(&f->numbers, &f->local, &f->records);
-    if (!f->compacts || c.to == 0 || c.is_hashed) {
+    if (c.to == 0 || c.is_hashed) {
         return ST_OK;
     }
     if (f->compacting.to != c.to) {
@@ -157,7 +143,7 @@ enum status compacted_run(struct store_flush *f, struct fault *reterr)
     }
     if (c.is_hashed) {
         write_record(&f->records, &c);
-        f->garbage_revision = f->garbage_wanted;
+        f->hashed = f->garbage_wanted;
     }
     return ST_OK;
 }

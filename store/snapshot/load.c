@@ -11,6 +11,7 @@
 #include "lib/base/must.h"
 #include "store/alarms.h"
 #include "store/auth.h"
+#include "store/backend/deletion_summary.h"
 #include "store/backend/record.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
@@ -395,6 +396,9 @@ enum status store_load_end(struct store_load *l,
     }
     n->revision = revision > n->revision ? revision : n->revision;
     n->compact_revision = end->compact_revision;
+    if (n->compact_revision > 0) { /* the file has no older deletions */
+        deletions_reset(&l->s->state.records, n->compact_revision);
+    }
     const uint64_t numbered = n->index + (l->pieces > 0);
     n->index = end->index > numbered ? end->index : numbered;
     n->term = end->term;

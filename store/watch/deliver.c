@@ -7,16 +7,14 @@
 
 #include "lib/base/must.h"
 #include "lib/kv/locks.h"
+#include "store/backend/deletion_scan.h"
 #include "store/watch/difference.h"
 #include "store/watch/events.h"
 #include "store/watch/lock_events.h"
 #include "store/watch/prepared_events.h"
+#include "store/watch/resume.h"
 #include "store/watch/watcher.h"
 
-/* One slice: so many changes (store_options.watch_changes_max) are looked at
- * for one watcher that catches up, or handed to all that are synced, before
- * others have their turn; and at most so many bytes. */
-#define SLICE_BYTES    ((uint64_t)4 << 20)
 #define SLICE_WATCHERS 8u /* that catch up in one delivery */
 
 static enum status prev_of(struct store *s, const struct change *c,
@@ -27,7 +25,8 @@ static enum status prev_of(struct store *s, const struct change *c,
     struct version v;
     bool found;
     *ret = NULL;
-    if (before < s->state.numbers.compact_revision) {
+    if (before < s->state.numbers.compact_revision &&
+        before < deletions_horizon(s)) {
         return ST_OK;
     }
     enum status st = find_live(s, c->key, before, &found, &v, NULL);
@@ -375,7 +374,7 @@ static enum status offer_changes(struct store *s, int64_t *done, bool first,
     enum status st = changes_read(
         s, *done + 1, newest,
         (struct changes_bounds){.seen_max = s->options.watch_changes_max,
-                                .bytes_max = SLICE_BYTES},
+                                .bytes_max = HUB_SLICE_BYTES},
         &h->arena, &changes, &next, NULL);
     for (size_t i = 0; i < changes.count && st == ST_OK; i++) {
         struct offer o = {.s = s,
@@ -420,24 +419,16 @@ static void catch_up(struct store *s, struct watcher *w,
                      struct kv_header header)
 {
     struct hub *h = &s->hub;
-    if (w->next_revision > h->delivered) { /* it waits for what is to come */
-        watcher_leave(h, w);
-        watcher_enter_synced(h, w);
-        return;
-    }
     struct changes changes = {0};
-    int64_t next = h->delivered + 1;
-    enum status st = ST_COMPACTED;
-    /* Lock events depend on the revision before them too. */
-    if (w->next_revision - w->with_locks >= s->state.numbers.compact_revision) {
-        st = changes_read(
-            s, w->next_revision, h->delivered,
-            (struct changes_bounds){.keys = &w->keys,
-                                    .with_locks = w->with_locks,
-                                    .lists = w->no_values,
-                                    .seen_max = s->options.watch_changes_max,
-                                    .bytes_max = SLICE_BYTES},
-            &h->arena, &changes, &next, NULL);
+    int64_t next = w->next_revision;
+    enum status st = ST_OK;
+    if (resume_is_possible(s, w)) {
+        st = resume_step(s, w, &changes, &next);
+    } else if (next - (w->with_locks && next <= h->delivered) <
+               s->state.numbers.compact_revision) {
+        st = ST_COMPACTED; /* lock events depend on the revision before too */
+    } else if (next <= h->delivered) {
+        st = watcher_read(s, w, h->delivered, &changes, &next);
     }
     struct list touched;
     list_init(&touched);
@@ -455,7 +446,7 @@ static void catch_up(struct store *s, struct watcher *w,
         return;
     }
     w->next_revision = next;
-    if (next > h->delivered) {
+    if (next > h->delivered && next >= s->state.numbers.compact_revision) {
         watcher_enter_synced(h, w);
     } else {
         w->place = PLACE_CATCHING;

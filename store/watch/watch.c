@@ -5,6 +5,7 @@
 #include "lib/base/must.h"
 #include "store/internal.h"
 #include "store/watch/difference.h"
+#include "store/watch/resume.h"
 #include "store/watch/watcher.h"
 
 void hub_init(struct hub *h, int64_t revision)
@@ -29,6 +30,7 @@ static void watcher_free(struct watcher *w)
 {
     free((void *)(uintptr_t)w->keys.key.data);
     free((void *)(uintptr_t)w->keys.end.data);
+    resume_reset(w);
     free(w);
 }
 
@@ -162,9 +164,14 @@ void watcher_enter_ended(struct hub *h, struct watcher *w, enum status why)
 }
 
 /* Where it belongs by the revision that it wants next. */
-static void watcher_enter(struct hub *h, struct watcher *w)
+static void watcher_enter(struct store *s, struct watcher *w)
 {
-    if (w->next_revision > h->delivered) {
+    struct hub *h = &s->hub;
+    const bool is_compacted = w->next_revision < store_compact_revision(s);
+    resume_reset(w); /* it may come from a store with another horizon */
+    if (is_compacted && !resume_is_possible(s, w)) {
+        watcher_enter_ended(h, w, ST_COMPACTED);
+    } else if (!is_compacted && w->next_revision > h->delivered) {
         watcher_enter_synced(h, w);
     } else {
         w->place = PLACE_CATCHING;
@@ -182,6 +189,7 @@ void store_watch(struct store *s, struct kv_watch *watch)
     list_init(&w->touched);
     w->watch = watch;
     w->prev_kv = watch->prev_kv;
+    w->no_puts = watch->no_puts;
     w->no_values = watch->no_values;
     w->with_locks = watch->with_locks && !keys_single(&watch->keys);
     list_init(&w->lock_link);
@@ -197,16 +205,26 @@ void store_watch(struct store *s, struct kv_watch *watch)
                        bytes_compare(w->keys.end, w->keys.key) <= 0;
     if (empty) {
         watcher_enter_ended(h, w, ST_INVALID);
-    } else if (w->next_revision < 0 || w->next_revision < n->compact_revision) {
-        watcher_enter_ended(h, w, ST_COMPACTED);
-    } else if (watch->first && h->difference != NULL &&
-               w->next_revision <= h->told) {
+    } else if (!watch->first || w->next_revision < n->compact_revision) {
+        watcher_enter(s, w);
+    } else if (h->difference != NULL && w->next_revision <= h->told) {
         watcher_enter_ended(h, w, ST_COMPACTED); /* likewise, not told anew */
-    } else if (watch->first) {
-        watcher_enter_first(h, w);
     } else {
-        watcher_enter(h, w);
+        watcher_enter_first(h, w);
     }
+}
+
+enum status watcher_read(struct store *s, const struct watcher *w, int64_t last,
+                         struct changes *ret, int64_t *ret_next)
+{
+    const struct changes_bounds bounds = {.keys = &w->keys,
+                                          .with_locks = w->with_locks,
+                                          .lists = w->no_values,
+                                          .seen_max =
+                                              s->options.watch_changes_max,
+                                          .bytes_max = HUB_SLICE_BYTES};
+    return changes_read(s, w->next_revision, last, bounds, &s->hub.arena, ret,
+                        ret_next, NULL);
 }
 
 /* The watcher is nobody's any more. */
@@ -336,12 +354,7 @@ void store_give_watches(struct store *s, struct store_watches *take)
         h->delivered = take->delivered;
     }
     while ((link = list_pop(&take->all)) != NULL) {
-        struct watcher *w = container_of(link, struct watcher, link);
-        if (w->next_revision < compacted) {
-            watcher_enter_ended(h, w, ST_COMPACTED);
-        } else {
-            watcher_enter(h, w);
-        }
+        watcher_enter(s, container_of(link, struct watcher, link));
     }
     list_splice(&h->ended, &take->ended);
     difference_free(take->difference);

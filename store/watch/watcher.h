@@ -2,8 +2,14 @@
 #ifndef STORE_WATCH_WATCHER_H
 #define STORE_WATCH_WATCHER_H
 
+#include "lib/base/buf.h"
 #include "lib/kv/kv.h"
 #include "store/watch/hub.h"
+
+/* One slice: so many changes (store_options.watch_changes_max) are looked at
+ * for one watcher that catches up, or handed to all that are synced, before
+ * others have their turn; and at most so many bytes. */
+#define HUB_SLICE_BYTES ((uint64_t)4 << 20)
 
 enum watcher_place {
     PLACE_SINGLE,
@@ -13,17 +19,25 @@ enum watcher_place {
     PLACE_ENDED
 };
 
+/* The progress of a check for missed changes (resume.h). */
+struct resume {
+    int64_t until;
+    struct buf next_key; /* empty: no check is in progress */
+    struct buf put_keys; /* each sized */
+};
+
 struct watcher {
     struct list link;
     struct hmap_node node;
     enum watcher_place place;
     struct kv_watch *watch; /* NULL: unwatched */
     struct kv_keys keys;    /* copies */
-    bool prev_kv, no_values, with_locks;
+    bool prev_kv, no_puts, no_values, with_locks;
     struct list lock_link; /* in hub.lockers */
     size_t stem_size;      /* while it is in hub.stems */
     int64_t next_revision; /* first one wanted */
     enum status why;       /* when ended */
+    struct resume resume;
 
     /* The batch of the delivery under way. */
     struct kv_event *events;
@@ -32,6 +46,12 @@ struct watcher {
 };
 
 uint64_t watcher_hash(struct bytes key);
+
+/* Reads one slice of its changes, from its next revision up to `last`. */
+struct changes;
+struct store;
+enum status watcher_read(struct store *s, const struct watcher *w, int64_t last,
+                         struct changes *ret, int64_t *ret_next) MUST_USE;
 
 /* Out of its place; it has to be given another, or discarded. */
 void watcher_leave(struct hub *h, struct watcher *w);

@@ -22,6 +22,8 @@ etcd_tests = {
   'initial check': ['check_test.py', 200, []],
   'vanished clients': ['vanish_test.py', 200, []],
   'etcdctl': ['etcdctl_test.py', 180, []],
+  'resumed watches': ['resume_test.py', 400, []],
+  'resumed watches self': ['resume_test.py', 400, ['--self']],
   'python': ['python_test.py', 120, []],
   'npm': ['npm_test.py', 500, []],
   'examples': ['examples_test.py', 240, []],
@@ -33,6 +35,6 @@ etcd_tests = {
 foreach name, how : etcd_tests
   test('etcd ' + name, etcd_python, args: [files(how[0]), how[2]],
     env: etcd_env, depends: keelfs_exe, protocol: 'tap',
-    suite: name in ['differential self', 'differential follower', 'examples'] ? ['real', 'soak'] : 'real',
+    suite: name in ['differential self', 'resumed watches self', 'differential follower', 'examples'] ? ['real', 'soak'] : 'real',
     timeout: how[1], priority: how[1])
 endforeach

@@ -8,6 +8,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 #include "lib/kv/author.h"
+#include "store/budget.h"
 
 static void open_store(struct rig *r)
 {
@@ -159,6 +160,16 @@ enum status rig_compact(struct rig *r, int64_t revision)
     struct buf command = {0};
     const struct store_stamp stamp = stamp_next(r);
     store_encode_compact(&stamp, revision, &command);
+    return apply_next(r, &command);
+}
+
+enum status rig_budget_compact(struct rig *r, int64_t revision)
+{
+    struct buf command = {0};
+    const struct store_stamp stamp = stamp_next(r);
+    const struct store_budget_command c = {.op = STORE_BUDGET_COMPACT,
+                                           .revision = revision};
+    store_encode_budget(&stamp, &c, &command);
     return apply_next(r, &command);
 }
 

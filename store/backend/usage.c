@@ -1,0 +1,122 @@
+/* Estimates the size of the history. */
+
+#include "store/backend/usage.h"
+
+#include "store/backend/flush.h"
+#include "store/budget.h"
+#include "store/large/chunks.h"
+
+/* LMDB's and the store's headers and the short key of a row in `leases`. */
+#define ROW_OVERHEAD 52u
+/* A key is surveyed much faster than a version is garbage-collected. */
+#define SURVEY_FACTOR 8u
+/* Below this part of the quota, `leases` is not worth a survey. */
+#define NEGLIGIBLE_PART 50u
+
+/* A large row gets whole pages, and other pages are about two thirds full. */
+static uint64_t row_bytes(const struct lmdb_env *e, uint64_t size)
+{
+    const uint64_t page = e->page_size;
+    size += ROW_OVERHEAD;
+    return size > page / 2 ? (size + page - 1) / page * page : size * 3 / 2;
+}
+
+static uint64_t list_bytes(const struct lmdb_env *e, struct bytes list)
+{
+    struct reader r = reader_of(list);
+    struct piece p;
+    uint64_t sum = 0;
+    while (pieces_read(&r, &p)) { /* its data and its reference count */
+        sum += row_bytes(e, p.size) + row_bytes(e, 0);
+    }
+    return sum;
+}
+
+static uint64_t version_bytes(const struct lmdb_env *e, struct bytes key,
+                              const struct version *v)
+{
+    if (v == NULL) {
+        return 0;
+    }
+    return (v->pieced ? list_bytes(e, v->value) : 0) +
+           (v->lease != 0 ? row_bytes(e, key.size) : 0);
+}
+
+void survey_copy(struct survey *to, const struct survey *from)
+{
+    to->phase = from->phase;
+    to->live_bytes = from->live_bytes;
+    buf_clear(&to->next);
+    buf_append(&to->next, buf_bytes(&from->next));
+}
+
+void survey_replace(struct store_flush *f, struct bytes key,
+                    const struct version *old, const struct version *now)
+{
+    struct survey *v = &f->survey;
+    if (v->phase == SURVEY_DONE ||
+        (v->phase == SURVEY_RUNNING &&
+         bytes_compare(key, buf_bytes(&v->next)) < 0)) {
+        v->live_bytes += version_bytes(f->env, key, now);
+        v->live_bytes -= version_bytes(f->env, key, old);
+    }
+}
+
+enum status survey_run(struct store_flush *f, struct fault *reterr)
+{
+    struct survey *v = &f->survey;
+    if (v->phase != SURVEY_RUNNING) {
+        return ST_OK;
+    }
+    struct tree_cursor c = {0};
+    enum status st = tree_cursor_open(&c, &f->trees[TREE_CURRENT], reterr);
+    if (st == ST_OK) {
+        st = tree_cursor_seek(&c, buf_bytes(&v->next), reterr);
+    }
+    for (size_t left = SURVEY_FACTOR * sweep_rows(f);
+         st == ST_OK && !c.at_end && left > 0; left--) {
+        struct version live;
+        st = version_of_row(c.tree, &c.row, &live, reterr);
+        if (st == ST_OK) {
+            v->live_bytes += version_bytes(f->env, c.row.key, &live);
+            st = tree_cursor_next(&c, reterr);
+        }
+    }
+    buf_clear(&v->next);
+    if (st == ST_OK && !c.at_end) {
+        buf_append(&v->next, c.row.key);
+    } else {
+        v->phase = SURVEY_DONE;
+    }
+    tree_cursor_close(&c);
+    /* A damaged row only spoils the estimate; a read of it reports it. */
+    return st == ST_CORRUPT ? ST_OK : st;
+}
+
+static uint64_t tree_bytes(const struct store *s, int tree)
+{
+    return lmdb_env_tree_bytes(&s->env, s->view.txn, tree);
+}
+
+bool store_history_bytes(struct store *s, struct store_history_bytes *ret)
+{
+    const uint64_t shared = tree_bytes(s, TREE_LEASES);
+    *ret = (struct store_history_bytes){.rows = tree_bytes(s, TREE_HISTORY) +
+                                                tree_bytes(s, TREE_EVENTS)};
+    if (shared <= s->options.quota_bytes / NEGLIGIBLE_PART) {
+        return true;
+    }
+    if (s->survey.phase != SURVEY_DONE) {
+        s->survey.phase = SURVEY_RUNNING;
+        return false;
+    }
+    uint64_t live =
+        s->survey.live_bytes + s->durable.leases_count * row_bytes(&s->env, 0);
+    struct reader r = reader_of(store_record(s, "staged"));
+    struct staged staged;
+    while (staged_read(&r, &staged)) {
+        live += list_bytes(&s->env, staged.list);
+    }
+    ret->chunks = shared > live ? shared - live : 0;
+    return true;
+}

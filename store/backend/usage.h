@@ -1,0 +1,30 @@
+/* How many of the store's bytes are history (store_history_bytes()).
+ *
+ * LMDB knows the size of the databases `history` and `events`.  The database
+ * `leases` also holds the chunks of large values, old and current alike.  To
+ * tell them apart, the flushes survey the live keys once, in slices, and from
+ * then on adjust the sum for each key that they write.  Nothing is stored. */
+#ifndef STORE_BACKEND_USAGE_H
+#define STORE_BACKEND_USAGE_H
+
+#include "lib/base/buf.h"
+#include "lib/base/fault.h"
+#include "store/backend/version.h"
+
+struct store;
+struct store_flush;
+
+struct survey {
+    enum { SURVEY_OFF, SURVEY_RUNNING, SURVEY_DONE } phase;
+    struct buf next;     /* RUNNING: the first key that is not yet counted */
+    uint64_t live_bytes; /* in `leases`, of the keys that are counted */
+};
+
+void survey_copy(struct survey *to, const struct survey *from);
+/* The flush replaces the key's live version, which may be NULL. */
+void survey_replace(struct store_flush *f, struct bytes key,
+                    const struct version *old, const struct version *now);
+/* One slice, within the flush's transaction, after its keys are written. */
+enum status survey_run(struct store_flush *f, struct fault *reterr) MUST_USE;
+
+#endif
