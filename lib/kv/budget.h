@@ -21,10 +21,11 @@ struct kv_budget_change {
 
 struct kv_history {
     bool budget;
-    bool near_quota;   /* of the member that reports it: kv_quota_warning() */
-    bool ends_alarm;   /* the budget may be about to end the NOSPACE alarm */
-    int64_t min_age_s; /* the budget keeps younger history */
-    int64_t since_s;   /* Unix time of the oldest revision; 0: unknown */
+    bool near_quota; /* of the member that reports it: kv_quota_warning() */
+    bool live_data_fills; /* with near_quota: compaction would not help */
+    bool ends_alarm;      /* the budget may be about to end the NOSPACE alarm */
+    int64_t min_age_s;    /* the budget keeps younger history */
+    int64_t since_s;      /* Unix time of the oldest revision; 0: unknown */
 };
 
 /* NULL: there is nothing to warn of.  The text needs no escaping in JSON. */
@@ -33,15 +34,19 @@ static inline const char *kv_quota_warning(const struct kv_history *h)
     if (!h->near_quota) {
         return NULL;
     }
-    return h->budget
-               ? "the store uses 80 % of its quota or more despite the history "
-                 "budget: delete data and compact, lower --history-min-age, or "
-                 "raise "
-                 "--quota-backend-bytes"
-               : "the store uses 80 % of its quota or more and the history "
-                 "budget is off: run 'keelfs history-budget on', start a "
-                 "member with --history-budget=on, or raise "
-                 "--quota-backend-bytes";
+    if (!h->budget) {
+        return "the store uses 80 % of its quota or more and the history "
+               "budget is off: run 'keelfs history-budget on', start a "
+               "member with --history-budget=on, or raise "
+               "--quota-backend-bytes";
+    }
+    if (h->min_age_s > 0 && !h->live_data_fills) {
+        return "the store uses 80 % of its quota or more, and the history "
+               "budget may not compact history younger than its minimum age: "
+               "lower --history-min-age, or raise --quota-backend-bytes";
+    }
+    return "the store uses 80 % of its quota or more even without its history: "
+           "delete data, or raise --quota-backend-bytes";
 }
 
 #endif

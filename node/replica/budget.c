@@ -10,7 +10,7 @@
  * compacts. */
 #define LEADER_STEP   70
 #define FOLLOWER_STEP 73
-#define STEP_GAIN     3 /* a step that frees this much is repeated at once */
+#define UNFLUSHED_MAX 3 /* in memtables, above LEADER_STEP */
 #define WARN_FROM     80
 #define WARN_RESET    75
 
@@ -218,26 +218,42 @@ static bool step(struct replica *r, int64_t limit)
     return c.revision != 0;
 }
 
-/* After a step that freed little, the store may be mostly live data.  The next
- * step then waits until a quarter of the free space is used, which leaves
- * history about half of what live data does not need. */
-static void settle(struct replica *r, const struct store_stats *stats)
+static void settle(struct replica *r)
 {
     struct budget *b = &r->budget;
-    const uint64_t used = stats->used_bytes;
-    b->peak_bytes = used > b->peak_bytes ? used : b->peak_bytes;
-    if (is_sweeping(r) ||
-        b->settled_revision == store_compact_revision(r->store)) {
+    if (!is_sweeping(r) &&
+        b->settled_revision != store_compact_revision(r->store)) {
+        b->settled_revision = store_compact_revision(r->store);
+        b->settled_ns = r->clock.now_ns;
+        b->stuck = false;
+    }
+}
+
+/* Divides the bytes in use into live data and history. */
+static void measure(struct replica *r, const struct store_stats *stats)
+{
+    struct budget *b = &r->budget;
+    struct store_history_bytes history;
+    b->live_bytes = b->history_bytes = 0;
+    if (!is_on(r) || stats->used_bytes <= percent(stats, LEADER_STEP)) {
         return;
     }
-    const uint64_t left =
-        used < stats->quota_bytes ? stats->quota_bytes - used : 0;
-    b->step_bytes =
-        b->peak_bytes - used >= percent(stats, STEP_GAIN) ? 0 : used + left / 4;
-    b->settled_revision = store_compact_revision(r->store);
-    b->settled_ns = r->clock.now_ns;
-    b->settled_bytes = b->peak_bytes = used;
-    b->stuck = false;
+    const bool is_known = store_history_bytes(r->store, &history);
+    /* Only a flush shows how much of a memtable is history. */
+    if ((!is_known || stats->memtable_bytes > percent(stats, UNFLUSHED_MAX)) &&
+        !r->disk_full && !store_is_flushing(r->store)) {
+        r->flush_wanted = true;
+    }
+    if (!is_known) {
+        return;
+    }
+    if (history.chunks < b->excess_bytes ||
+        store_swept_revision(r->store) == store_revision(r->store)) {
+        b->excess_bytes = history.chunks;
+    }
+    b->history_bytes = history.rows + history.chunks - b->excess_bytes;
+    b->live_bytes =
+        stats->used_bytes - stats->memtable_bytes - b->history_bytes;
 }
 
 static bool holds_alarm_up(const struct replica *r,
@@ -247,13 +263,20 @@ static bool holds_alarm_up(const struct replica *r,
            stats->used_bytes > replica_alarm_ends_at(stats);
 }
 
+/* Above the threshold, history may keep a third of the space that live data
+ * does not need.  On followers it may keep a little more. */
 static bool is_step_due(const struct replica *r,
                         const struct store_stats *stats)
 {
-    const unsigned from = replica_leads(r) ? LEADER_STEP : FOLLOWER_STEP;
+    const struct budget *b = &r->budget;
+    const bool leads = replica_leads(r);
+    const uint64_t spare = b->live_bytes < stats->quota_bytes
+                               ? stats->quota_bytes - b->live_bytes
+                               : 0;
     return holds_alarm_up(r, stats) ||
-           (stats->used_bytes > percent(stats, from) &&
-            stats->used_bytes > r->budget.step_bytes);
+           (stats->used_bytes >
+                percent(stats, leads ? LEADER_STEP : FOLLOWER_STEP) &&
+            b->history_bytes > (leads ? spare / 3 : spare / 8 * 3));
 }
 
 /* --- writes that wait --- */
@@ -316,14 +339,19 @@ static void watch_waiting(struct replica *r, const struct store_stats *stats)
 
 /* --- reports --- */
 
+static bool live_data_fills(const struct replica *r,
+                            const struct store_stats *stats)
+{
+    return r->budget.live_bytes >= percent(stats, WARN_FROM);
+}
+
+/* History that the budget may compact is no reason for a warning. */
 static bool is_near_quota(const struct replica *r,
                           const struct store_stats *stats)
 {
-    const struct budget *b = &r->budget;
-    const uint64_t from = percent(stats, WARN_FROM);
-    /* While steps free space, the next one follows at once. */
-    const bool stays = b->settled_bytes >= from && b->step_bytes != 0;
-    return stats->used_bytes >= from && (!may_compact(r) || b->stuck || stays);
+    return stats->used_bytes >= percent(stats, WARN_FROM) &&
+           (!is_on(r) || live_data_fills(r, stats) ||
+            (r->budget.stuck && store_budget(r->store).min_age_s > 0));
 }
 
 static bool ends_alarm(const struct replica *r, const struct store_stats *stats)
@@ -355,6 +383,7 @@ struct kv_history replica_history(struct replica *r,
     }
     return (struct kv_history){.budget = is_on(r),
                                .near_quota = is_near_quota(r, stats),
+                               .live_data_fills = live_data_fills(r, stats),
                                .ends_alarm = ends_alarm(r, stats),
                                .min_age_s = store_budget(r->store).min_age_s,
                                .since_s = b->oldest_ns / SECOND_NS};
@@ -368,7 +397,7 @@ static void warn(struct replica *r, const struct store_stats *stats)
     } else if (is_near_quota(r, stats) &&
                (b->warned_ns == 0 ||
                 r->clock.now_ns - b->warned_ns > WARN_EVERY_NS)) {
-        const struct kv_history h = {.budget = is_on(r), .near_quota = true};
+        const struct kv_history h = replica_history(r, stats);
         b->warned_ns = r->clock.now_ns;
         log_warn("%s", kv_quota_warning(&h));
     }
@@ -386,14 +415,14 @@ void replica_watch_budget(struct replica *r)
     struct store_stats stats;
     store_stats(r->store, &stats);
     watch_setting(r);
-    settle(r, &stats);
-    if (!is_on(r)) { /* turned on, it begins with a step if one is due */
-        b->step_bytes = b->settled_bytes = 0;
-    }
+    settle(r);
+    measure(r, &stats);
     if (waits) {
         watch_waiting(r, &stats);
+    } else if (!is_step_due(r, &stats)) {
+        b->stuck = false;
     } else if (!b->out && !is_sweeping(r) && may_compact(r) &&
-               !replica_is_behind(r) && is_step_due(r, &stats)) {
+               !replica_is_behind(r)) {
         (void)step(r, INT64_MAX);
     }
     warn(r, &stats);

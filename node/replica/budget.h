@@ -3,8 +3,10 @@
  * Every member compares its own pages in use with its own quota and proposes
  * compactions itself, so the smallest quota decides and a leader change loses
  * nothing.  One step compacts the oldest quarter of the revisions; the next is
- * considered once its garbage is swept.  A write that does not fit waits while
- * steps can still free space, so no burst is too fast.
+ * considered once its garbage is swept.  Steps continue until the history has
+ * shrunk to its allowance in bytes, however little each of them frees.  A write
+ * that does not fit waits while steps can still free space, so no burst is too
+ * fast.
  */
 #ifndef NODE_REPLICA_BUDGET_H
 #define NODE_REPLICA_BUDGET_H
@@ -24,11 +26,12 @@ struct budget {
     bool flags_warned;
     int64_t retry_ns; /* no call of its own before then */
 
-    /* Measured when the garbage of the latest compaction was gone. */
+    /* Measured each tick; 0 while the store is far from full, or unmeasured. */
+    uint64_t live_bytes, history_bytes; /* both without the memtables */
+    uint64_t excess_bytes; /* of the estimate, seen when there was no history */
+
+    /* The latest compaction whose garbage is gone, and since when. */
     int64_t settled_revision, settled_ns;
-    uint64_t settled_bytes;
-    uint64_t peak_bytes;    /* the highest use since then */
-    uint64_t step_bytes;    /* the use at which the next step is due */
     bool stuck;             /* a step is due, but nothing may be compacted */
     int64_t stuck_revision; /* the store's revision then */
 

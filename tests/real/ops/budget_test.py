@@ -5,6 +5,7 @@ The demonstration at its full size:
     KEELFS_SOAK=1 WRITES=1000000 KEELFS=build/cmd/keelfs tests/real/ops/budget_test.py "logs and files"
 """
 
+import base64
 import errno
 import json
 import os
@@ -89,11 +90,11 @@ def stored(m):
     return int(facts(m)["store_used_bytes"])
 
 
-def restore(c, snapshot):
+def restore(c, snapshot, *flags):
     m = c.members[0]
     c.stop()
     os.rename(m.data, m.data + ".before-" + os.path.basename(snapshot))
-    keelfs(None, "snapshot", "restore", snapshot, "--data-dir", m.data)
+    keelfs(None, "snapshot", "restore", snapshot, "--data-dir", m.data, *flags)
     c.start()
 
 
@@ -262,6 +263,125 @@ def data_of_the_second_release_keeps_its_history_until_the_budget_is_turned_on(b
         keelfs(m, "history-budget", "on")
         tap.wait_until(lambda: all(health(m) == "ok\n" for m in c.members), 30, "the end of the alarm")
         rewrite(m, 20)
+
+
+def call(m, path, **body):
+    with urllib.request.urlopen(m.url + "/v3/" + path, json.dumps(body).encode(), 60 * tap.SLOW) as answer:
+        return json.load(answer)
+
+
+def coded(data):
+    return base64.b64encode(data).decode()
+
+
+def warning(m):
+    return call(m, "maintenance/status").get("quotaWarning", "")
+
+
+def put_key(m, size):
+    call(m, "kv/put", key=coded(b"key"), value=coded(os.urandom(size)))
+
+
+@test(limit=240)
+def history_is_freed_however_many_small_revisions_precede_it(base):
+    def has_shrunk():
+        expect_equal(warning(m), "", "the warning")
+        return stored(m) <= 5.6 * MB
+
+    with Served(base, [8 * MB]) as c:
+        m = c.members[0]
+        for name, write in (("rows", lambda: put_key(m, 50000)),
+                            ("chunks", lambda: calls.put(m.root + "/file", os.urandom(100000)))):
+            keelfs(m, "history-budget", "off")
+            keelfs(m, "compaction", "--physical", facts(m)["revision"])
+            for _ in range(400):
+                put_key(m, 10)
+            while stored(m) < 6.6 * MB:
+                for _ in range(8):
+                    write()
+            keelfs(m, "history-budget", "on")
+            tap.wait_until(has_shrunk, 60, "the compaction of old " + name, pause=0.05)
+            expect(int(facts(m)["compact_revision"]) < calls.revision(m.root), "all history is gone")
+            put_key(m, 10)
+        expect(not m.said("delete data"), "the log advises deleting data")
+
+
+@test(limit=120)
+def the_warning_names_what_fills_the_store(base):
+    with Served(base, [8 * MB]) as c:
+        m = c.members[0]
+        keelfs(m, "history-budget", "--min-age", "1h")
+        while stored(m) < 6.6 * MB:
+            calls.put(m.root + "/file", os.urandom(MB // 2))
+        text = tap.wait_until(lambda: warning(m), 20, "the warning", pause=0.05)
+        expect("lower --history-min-age" in text and "delete" not in text, text)
+        compacted = facts(m)["revision"]
+        keelfs(m, "compaction", "--physical", compacted)
+        keelfs(m, "history-budget", "--min-age", "0s")
+        for n in range(12):
+            calls.put("%s/live%d" % (m.root, n), os.urandom(MB // 2))
+            stored(m)
+        tap.wait_until(lambda: "delete data" in warning(m), 20, "the warning about live data", pause=0.05)
+        expect_equal(facts(m)["compact_revision"], compacted, "the compact revision, with little history")
+
+
+def resumes(m, key, revision):
+    """Whether a watch of the key or prefix gets an event instead of being cancelled."""
+    end = key[:-1] + "0" if key.endswith("/") else ""
+    request = {"create_request": {"key": coded(key.encode()), "range_end": coded(end.encode()), "start_revision": revision}}
+    with urllib.request.urlopen(m.url + "/v3/watch", json.dumps(request).encode(), 60 * tap.SLOW) as stream:
+        stream.readline()
+        return "events" in json.loads(stream.readline())["result"]
+
+
+def write_idle_history(m):
+    """Returns a compacted revision.  From there to the compact revision, /gone/ changed and /idle/ did not."""
+    for key in ("/idle/a", "/gone/a"):
+        keelfs(m, "put", key, "1")
+    start = calls.revision(m.root) + 1
+    keelfs(m, "del", "/gone/a")
+    rewrite(m, 12)
+    keelfs(m, "history-budget", "--min-age", "1h")  # no more compactions
+    for key in ("/idle/a", "/gone/a"):
+        keelfs(m, "put", key, "2")
+    stored(m)
+    return start
+
+
+@test(limit=120)
+def idle_watches_resume_after_a_restore_unless_it_marks_history_compacted(base):
+    with Served(base, [8 * MB]) as c:
+        m = c.members[0]
+        start = write_idle_history(m)
+        keelfs(m, "snapshot", "save", base + "/default.db")
+        keelfs(m, "snapshot", "save", "--compact", base + "/compact.db")
+        restore(c, base + "/compact.db")
+        expect_equal([resumes(m, key, start) for key in ("/idle/a", "/idle/", "/gone/")], [True, True, False], "compact")
+        restore(c, base + "/default.db")
+        expect_equal([resumes(m, key, start) for key in ("/idle/a", "/gone/")], [True, False], "default")
+        os.rename(base + "/compact.db", base + "/marked.db")
+        restore(c, base + "/marked.db", "--bump-revision", "10", "--mark-compacted")
+        expect(not resumes(m, "/idle/a", start), "a watch resumed from before the restore")
+
+
+@test(limit=900, soak="builds release 0.3.0")
+def idle_watches_resume_in_a_mixed_cluster_and_after_an_upgrade(base):
+    c = Served(base, [8 * MB] * 3)
+    new, _, old = c.members
+    try:
+        old.binary = release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.3.0")
+    except release.Unavailable as e:
+        raise tap.Skip(str(e))
+    with c:
+        wait_for(new, "history_budget", "on")
+        start = write_idle_history(new)
+        expect_equal([resumes(new, key, start) for key in ("/idle/a", "/idle/", "/gone/")], [True, True, False], "mixed")
+        stored(old)
+        old.stop()
+        old.binary = None
+        old.start()
+        c.agree()
+        expect_equal([resumes(old, key, start) for key in ("/idle/a", "/gone/")], [True, False], "upgraded")
 
 
 WRITES = int(os.environ.get("WRITES", 50000))
