@@ -4,7 +4,8 @@
  * on from where it was.  A read waits for the next change; who has asked for
  * the end of the file, as tail(1) does, is told that there is no more yet.
  *
- * A change in a directory that was closed to the reader then has no line. */
+ * A change in a directory that was closed to the reader then, or is closed when
+ * the line is read, has no line. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -15,6 +16,7 @@
 #include "fs/control/changelog_text.h"
 #include "fs/control/history.h"
 #include "fs/control/line_filter.h"
+#include "fs/control/renames.h"
 #include "fs/core/access/users.h"
 #include "fs/core/attr.h"
 #include "fs/core/fh_table.h"
@@ -26,6 +28,7 @@
 /* Bytes nobody has read, then it rests; read ones, for who seeks back. */
 #define WAITING_MAX ((size_t)4 << 20)
 #define KEPT        ((size_t)1 << 20)
+#define BATCH_MAX   ((size_t)16 << 10) /* that is judged for one read */
 #define LOOK_NS     10000000LL
 
 struct fs_log {
@@ -69,7 +72,9 @@ static void on_text(void *arg)
 {
     struct fs_log *l = arg;
     count_bytes(l, l->file->text.capacity + fs_filter_bytes(l->filter));
-    fs_call_wake(&l->readers);
+    if (!fs_filter_is_busy(l->filter)) {
+        fs_call_wake(&l->readers);
+    }
 }
 
 static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
@@ -83,15 +88,21 @@ static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
     const struct kv_item *file = e.type == KV_EVENT_PUT ? &e.item : e.prev;
     const bool readable =
         l->reader.sees_all || (file != NULL && may_read(l, file));
-    if (!readable) {
-        e.item.author = BYTES_NONE;
-    }
     buf_clear(line);
-    fs_log_line(&e, readable, line);
+    if (readable) {
+        fs_log_line(&e, true, line);
+    }
+    const size_t full_size = line->size;
+    if (!l->reader.sees_all) {
+        e.item.author = BYTES_NONE;
+        fs_log_line(&e, false, line);
+    }
+    const struct bytes redacted = bytes_after(buf_bytes(line), full_size);
     /* A deletion may take the directories along. */
-    fs_filter_add(l->filter, e.item.key,
-                  e.type == KV_EVENT_DELETE ? revision - 1 : revision, revision,
-                  buf_bytes(line));
+    fs_filter_add_change(
+        l->filter, e.item.key,
+        e.type == KV_EVENT_DELETE ? revision - 1 : revision, revision,
+        readable ? (struct bytes){line->data, full_size} : redacted, redacted);
 }
 
 static void set_ended(struct fs_log *l, enum status why)
@@ -292,6 +303,9 @@ static void read_on(struct fs_call *c)
         fs_reply_bytes(c, fs_slice(b, 0, c->size));
         return;
     }
+    if (l->filter != NULL) {
+        fs_filter_ask(l->filter, c->size < BATCH_MAX ? c->size : BATCH_MAX);
+    }
     const enum status st =
         l->filter != NULL ? fs_filter_status(l->filter) : l->why;
     const bool judged = st != ST_OK || fs_filter_next(l->filter) == 0;
@@ -304,7 +318,8 @@ static void read_on(struct fs_call *c)
         fs_reply_status(c, st != ST_OK ? st : l->why);
     } else if (l->grows && all_told) {
         fs_reply_bytes(c, BYTES_NONE);
-    } else if ((c->file.flags & O_NONBLOCK) != 0 || is_crowded(l->fs)) {
+    } else if (((c->file.flags & O_NONBLOCK) != 0 && judged) ||
+               is_crowded(l->fs)) {
         fs_reply_errno(c, EAGAIN);
     } else {
         if (l->grows) {
@@ -334,7 +349,9 @@ void fs_log_read(fuse_req_t req, struct fs_log *l, size_t size, off_t offset,
     if (c == NULL) {
         return;
     }
-    fs_timer_stop(l->fs, &c->request.deadline);
+    if ((file->flags & O_NONBLOCK) == 0) { /* else it waits only for checks */
+        fs_timer_stop(l->fs, &c->request.deadline);
+    }
     forget_read(l, (uint64_t)offset);
     c->file = *file;
     c->size = size;
@@ -370,6 +387,9 @@ static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
     }
     struct kv_status status;
     kv_status(fs->kv, &status);
+    if (l->filter != NULL) {
+        fs_filter_ask(l->filter, BATCH_MAX); /* or the size would never grow */
+    }
     l->grows = true;
     l->until = status.header.revision;
     return l->offset + l->file->text.size;
@@ -403,6 +423,9 @@ void fs_control_end(struct fs *fs)
         if (l != NULL) {
             end(l);
         }
+    }
+    if (fs->vnodes->renames != NULL) {
+        fs_renames_stop(fs->vnodes->renames);
     }
 }
 

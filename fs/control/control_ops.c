@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "fs/control/history.h"
+#include "fs/control/present.h"
 #include "fs/control/txn.h"
 #include "fs/core/fh_table.h"
 #include "fs/core/path.h"
@@ -44,6 +45,12 @@ bool fs_control_is_name(fuse_ino_t parent, const char *name)
            (parent == FUSE_ROOT_ID && strcmp(name, FS_CONTROL_NAME) == 0);
 }
 
+static void permitted_lookup(fuse_req_t req, const struct fs_vnode *v,
+                             struct fs_vargs *args)
+{
+    fs_vkinds[v->kind].ops->lookup(req, v, args->name);
+}
+
 static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
@@ -59,7 +66,8 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     } else if (parent == FUSE_ROOT_ID) {
         fs_vnode_reply_entry(req, &v, 0);
     } else {
-        ops->lookup(req, &v, name);
+        fs_present_guard(req, &v, X_OK, (struct fs_vargs){.name = name},
+                         permitted_lookup);
     }
 }
 
@@ -104,12 +112,21 @@ static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,
     }
 }
 
+static void permitted_access(fuse_req_t req, const struct fs_vnode *v,
+                             struct fs_vargs *args)
+{
+    (void)v;
+    (void)args;
+    (void)fuse_reply_err(req, 0);
+}
+
 static void may_access(fuse_req_t req, fuse_ino_t id, int mask)
 {
     struct fs_vnode v;
     const struct fs_vnode_ops *ops = find(req, id, &v);
-    if (ops != NULL) {
-        (void)fuse_reply_err(req, ops->may(req, &v, mask));
+    if (ops != NULL && !refused(req, ops->may(req, &v, mask))) {
+        fs_present_guard(req, &v, mask, (struct fs_vargs){.name = NULL},
+                         permitted_access);
     }
 }
 
@@ -126,13 +143,27 @@ static void remove_directory(fuse_req_t req, fuse_ino_t parent,
     }
 }
 
+static void permitted_readlink(fuse_req_t req, const struct fs_vnode *v,
+                               struct fs_vargs *args)
+{
+    (void)args;
+    fs_vkinds[v->kind].ops->readlink(req, v);
+}
+
 static void read_link(fuse_req_t req, fuse_ino_t id)
 {
     struct fs_vnode v;
     const struct fs_vnode_ops *ops = find(req, id, &v);
     if (ops != NULL && !refused(req, S_ISLNK(v.attr.st_mode) ? 0 : EINVAL)) {
-        ops->readlink(req, &v);
+        fs_present_guard(req, &v, F_OK, (struct fs_vargs){.name = NULL},
+                         permitted_readlink);
     }
+}
+
+static void permitted_xattr(fuse_req_t req, const struct fs_vnode *v,
+                            struct fs_vargs *args)
+{
+    fs_vkinds[v->kind].ops->xattr(req, v, args->name, args->size);
 }
 
 static void get_xattr(fuse_req_t req, fuse_ino_t id, const char *name,
@@ -140,8 +171,11 @@ static void get_xattr(fuse_req_t req, fuse_ino_t id, const char *name,
 {
     struct fs_vnode v;
     const struct fs_vnode_ops *ops = find(req, id, &v);
-    if (ops != NULL && ops->xattr != NULL) {
-        ops->xattr(req, &v, name, size);
+    if (ops != NULL && ops->xattr != NULL &&
+        (name == NULL || strncmp(name, "user.", 5) == 0)) {
+        fs_present_guard(req, &v, name != NULL ? R_OK : F_OK,
+                         (struct fs_vargs){.name = name, .size = size},
+                         permitted_xattr);
     } else if (ops != NULL) {
         (void)fuse_reply_err(req, EOPNOTSUPP);
     }
@@ -160,6 +194,12 @@ static struct fs_vfile *file_of(fuse_req_t req,
     return fs_opened(fuse_req_userdata(req), file->fh);
 }
 
+static void permitted_open(fuse_req_t req, const struct fs_vnode *v,
+                           struct fs_vargs *args)
+{
+    fs_vkinds[v->kind].ops->open(req, v, &args->file);
+}
+
 static void open_file(fuse_req_t req, fuse_ino_t id,
                       struct fuse_file_info *file)
 {
@@ -174,7 +214,8 @@ static void open_file(fuse_req_t req, fuse_ino_t id,
                                      : want == W_OK && !takes_writes(&v)
                                          ? EROFS
                                          : ops->may(req, &v, want))) {
-        ops->open(req, &v, file);
+        fs_present_guard(req, &v, want, (struct fs_vargs){.file = *file},
+                         permitted_open);
     }
 }
 
@@ -243,6 +284,12 @@ static void release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 
 /* --- directories --- */
 
+static void permitted_opendir(fuse_req_t req, const struct fs_vnode *v,
+                              struct fs_vargs *args)
+{
+    fs_vkinds[v->kind].ops->opendir(req, v, &args->file);
+}
+
 static void open_directory(fuse_req_t req, fuse_ino_t id,
                            struct fuse_file_info *file)
 {
@@ -255,7 +302,8 @@ static void open_directory(fuse_req_t req, fuse_ino_t id,
         return;
     }
     if (ops->opendir != NULL) {
-        ops->opendir(req, &v, file);
+        fs_present_guard(req, &v, R_OK, (struct fs_vargs){.file = *file},
+                         permitted_opendir);
     } else {
         (void)fuse_reply_open(req, file);
     }
@@ -285,6 +333,13 @@ static const char *name_at(enum fs_vkind directory, const struct fs_vfile *f,
     return room;
 }
 
+static void permitted_readdir(fuse_req_t req, const struct fs_vnode *v,
+                              struct fs_vargs *args)
+{
+    fs_vkinds[v->kind].ops->readdir(req, args->size, args->offset, &args->file,
+                                    args->plus);
+}
+
 static void list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
                  const struct fuse_file_info *file, bool plus)
 {
@@ -294,7 +349,9 @@ static void list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
         return;
     }
     if (ops->readdir != NULL) {
-        ops->readdir(req, size, offset, file, plus);
+        const struct fs_vargs args = {
+            .size = size, .offset = offset, .file = *file, .plus = plus};
+        fs_present_guard(req, &v, R_OK, args, permitted_readdir);
         return;
     }
     struct buf reply = {.size = 0};

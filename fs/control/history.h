@@ -10,8 +10,8 @@
  *
  * ESTALE: compacted.  EINVAL: that is still to come.
  *
- * What was does not change: the kernel may keep all of at/, except how long ago
- * something is.
+ * What was does not change, so the kernel may keep its contents.  Who may read
+ * it does change (present.h).
  */
 #ifndef FS_CONTROL_HISTORY_H
 #define FS_CONTROL_HISTORY_H

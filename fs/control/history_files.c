@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "fs/control/history.h"
+#include "fs/control/line_filter.h"
 #include "fs/core/access/users.h"
 #include "fs/core/author.h"
 #include "fs/core/fh_table.h"
@@ -93,9 +94,7 @@ static void get_xattr(fuse_req_t req, const struct fs_vnode *v,
 {
     const int error = v->kind == FS_V_AT ? EOPNOTSUPP
                       : name == NULL     ? 0
-                      : strncmp(name, "user.", 5) != 0
-                          ? EOPNOTSUPP
-                          : fs_past_may(req, v, R_OK);
+                                         : fs_past_may(req, v, R_OK);
     if (error != 0) {
         (void)fuse_reply_err(req, error); /* or aborted, here and below */
         return;
@@ -138,7 +137,7 @@ static void open_directory(fuse_req_t req, const struct fs_vnode *v,
         return;
     }
     struct fs_listing *l = fs_listing_past(fs, v->key, v->number);
-    file->cache_readdir = 1;
+    file->cache_readdir = fs_sees_all(&who); /* others are checked each time */
     file->keep_cache = fs_past_cache_s(fs) > 0;
     fs_opendir_begin(c, l, file);
     c->inner = true; /* what is beside its keys is the directory's, too */

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "fs/control/present.h"
 #include "fs/core/path.h"
 #include "fs/core/request.h"
 #include "fs/core/serialize.h"
@@ -16,8 +17,8 @@
 struct line {
     struct list link;
     int64_t revision, tag;
-    size_t key_size, text_size;
-    uint8_t bytes[]; /* the key, a '/', the text */
+    size_t key_size, text_size, redacted_size;
+    uint8_t bytes[]; /* the key, a '/', the text, the redacted text */
 };
 
 struct fs_filter {
@@ -28,12 +29,14 @@ struct fs_filter {
     void *arg;
     struct list lines;
     size_t bytes;
+    size_t wanted; /* bytes still to come out; 0: no line is being judged */
     enum status status;
 
     /* The first line's key is walked from the mount's root down. */
     struct buf step; /* a directory's marker, or at last the key itself */
     bool at_key;
     struct fs_request request;
+    struct fs_present *present;
 
     /* Of fs_filter_of_call(). */
     struct fs_reader caller;
@@ -120,20 +123,42 @@ static void begin_line(struct fs_filter *f)
     ask(f);
 }
 
-static void end_line(struct fs_filter *f, bool passes)
+static void end_line(struct fs_filter *f, enum fs_verdict verdict)
 {
     struct line *l = first(f);
-    if (passes) {
-        buf_append(f->to,
-                   (struct bytes){l->bytes + l->key_size + 1, l->text_size});
-    }
-    f->bytes -= l->key_size + l->text_size;
+    const uint8_t *text = l->bytes + l->key_size + 1;
+    const struct bytes out =
+        verdict == FS_PERMITTED ? (struct bytes){text, l->text_size}
+        : verdict == FS_FILE_CLOSED
+            ? (struct bytes){text + l->text_size, l->redacted_size}
+            : BYTES_NONE;
+    buf_append(f->to, out);
+    f->bytes -= l->key_size + l->text_size + l->redacted_size;
     list_remove(&l->link);
     free(l);
-    if (!list_is_empty(&f->lines)) {
+    f->wanted = list_is_empty(&f->lines) || out.size >= f->wanted
+                    ? 0
+                    : f->wanted - out.size;
+    if (f->wanted > 0) {
         begin_line(f);
     }
     f->progress(f->arg);
+}
+
+static void fail(struct fs_filter *f, enum status why)
+{
+    f->status = why;
+    f->wanted = 0;
+    f->progress(f->arg);
+}
+
+static void present_judged(void *arg, enum status st, enum fs_verdict verdict)
+{
+    if (st == ST_OK) {
+        end_line(arg, verdict);
+    } else {
+        fail(arg, st);
+    }
 }
 
 /* The size of the directory below the present one; 0: there is none.  The last
@@ -164,9 +189,10 @@ static void judge_directory(struct fs_filter *f, const struct kv_item *marker)
     if ((next != 0 || marker != NULL) &&
         !fs_reader_may(f->reader, &attr,
                        holds_key && l->revision == 0 ? R_OK | X_OK : X_OK)) {
-        end_line(f, false);
+        end_line(f, FS_DIRECTORY_CLOSED);
     } else if (next == 0 && l->revision != 0) {
-        end_line(f, true);
+        fs_present_check(f->present, (struct bytes){l->bytes, l->key_size},
+                         false, l->revision, R_OK);
     } else {
         f->at_key = next == 0;
         buf_clear(&f->step);
@@ -201,10 +227,9 @@ static void answered(struct fs_request *request, enum status st)
                st == ST_TIMEOUT || st == ST_TOO_MANY) {
         fs_request_retry_in(request, RETRY_NS);
     } else if (st != ST_OK) {
-        f->status = st;
-        f->progress(f->arg);
+        fail(f, st);
     } else if (f->at_key) {
-        end_line(f, r->items_count > 0);
+        end_line(f, r->items_count > 0 ? FS_PERMITTED : FS_DIRECTORY_CLOSED);
     } else {
         judge_directory(f, r->items_count > 0 ? &r->items[0] : NULL);
     }
@@ -236,6 +261,7 @@ void fs_filter_free(struct fs_filter *f)
     while ((at = list_pop(&f->lines)) != NULL) {
         free(container_of(at, struct line, link));
     }
+    fs_present_free(f->present);
     fs_request_abandon(&f->request);
     f->progress = NULL;
     if (!f->request.sent) {
@@ -243,8 +269,9 @@ void fs_filter_free(struct fs_filter *f)
     }
 }
 
-void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
-                   int64_t tag, struct bytes line)
+void fs_filter_add_change(struct fs_filter *f, struct bytes key,
+                          int64_t revision, int64_t tag, struct bytes line,
+                          struct bytes redacted)
 {
     const struct bytes prefix = buf_bytes(&f->fs->prefix);
     if (f->reader->sees_all) {
@@ -257,20 +284,48 @@ void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
          !bytes_equal(prefix, bytes_of("/")))) {
         return; /* the mount does not show it */
     }
-    struct line *l = xmalloc(sizeof *l + key.size + 1 + line.size);
+    struct line *l =
+        xmalloc(sizeof *l + key.size + 1 + line.size + redacted.size);
     *l = (struct line){.revision = revision,
                        .tag = tag,
                        .key_size = key.size,
-                       .text_size = line.size};
+                       .text_size = line.size,
+                       .redacted_size = redacted.size};
     memcpy(l->bytes, key.data, key.size);
     l->bytes[key.size] = '/';
     memcpy(l->bytes + key.size + 1, line.data, line.size);
+    if (redacted.size > 0) {
+        memcpy(l->bytes + key.size + 1 + line.size, redacted.data,
+               redacted.size);
+    }
     list_init(&l->link);
     list_push(&f->lines, &l->link);
-    f->bytes += key.size + line.size;
-    if (first(f) == l) {
-        begin_line(f);
+    f->bytes += key.size + line.size + redacted.size;
+}
+
+void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
+                   int64_t tag, struct bytes line)
+{
+    fs_filter_add_change(f, key, revision, tag, line, BYTES_NONE);
+    fs_filter_ask(f, SIZE_MAX);
+}
+
+void fs_filter_ask(struct fs_filter *f, size_t size)
+{
+    if (f->wanted > 0 || f->status != ST_OK || list_is_empty(&f->lines)) {
+        return;
     }
+    if (f->present == NULL) {
+        f->present = fs_present_new(f->fs, f->reader, present_judged, f);
+    }
+    fs_present_refresh(f->present);
+    f->wanted = size > 0 ? size : 1;
+    begin_line(f);
+}
+
+bool fs_filter_is_busy(const struct fs_filter *f)
+{
+    return f->wanted > 0;
 }
 
 int64_t fs_filter_next(const struct fs_filter *f)

@@ -35,11 +35,21 @@ struct fs_filter *fs_filter_new(struct fs *fs, const struct fs_reader *reader,
 /* Drops the lines that wait.  NULL is fine. */
 void fs_filter_free(struct fs_filter *f);
 
-/* The key is judged by the directories of that revision.  Revision 0 is for a
- * name that the user has not asked for: the key must exist now, and the user
- * must also be allowed to list its directory.  `tag` is not 0. */
+/* For a name that the user has not asked for, with revision 0: the key must
+ * exist now, and the user must also be allowed to list its directory.  `tag` is
+ * not 0. */
 void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
                    int64_t tag, struct bytes line);
+/* For a change.  The key is judged by the directories of that revision and by
+ * the present (present.h); `redacted` comes out if only the file is closed.
+ * The line waits until it is asked for. */
+void fs_filter_add_change(struct fs_filter *f, struct bytes key,
+                          int64_t revision, int64_t tag, struct bytes line,
+                          struct bytes redacted);
+/* Judges the lines that wait, by the permissions from now on, until about so
+ * many bytes have come out.  Nothing happens if it is busy. */
+void fs_filter_ask(struct fs_filter *f, size_t size);
+bool fs_filter_is_busy(const struct fs_filter *f);
 /* The tag of the first line that waits; 0: none does. */
 int64_t fs_filter_next(const struct fs_filter *f);
 size_t fs_filter_bytes(const struct fs_filter *f); /* of the lines that wait */

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/control/renames.h"
 #include "fs/core/path.h"
 
 #define DIRECTORY (S_IFDIR | 0555)
@@ -140,6 +141,9 @@ void fs_control_fini(struct fs *fs)
         fs_control_forget(
             fs, container_of(n, struct fs_vnode_slot, by_id)->v.id, UINT64_MAX);
     }
+    if (fs->vnodes->renames != NULL) {
+        fs_renames_free(fs->vnodes->renames);
+    }
     hmap_fini(&fs->vnodes->by_id);
     hmap_fini(&fs->vnodes->by_identity);
     free(fs->vnodes);
@@ -193,7 +197,9 @@ void fs_vnode_entry(struct fs *fs, const struct fs_vnode *v, double cache_s,
         .attr =
             v->attr.st_mode != 0 ? v->attr : fs_vnode_default_attr(fs, v->kind),
         .attr_timeout = cache_s,
-        .entry_timeout = fs_names_may_stay(fs) ? cache_s : 0};
+        /* Each user's walk is checked against the present permissions. */
+        .entry_timeout =
+            fs_names_may_stay(fs) && !fs->options.allow_other ? cache_s : 0};
     if (v->kind <= FS_V_TXN) {
         ret->attr.st_ino = ret->ino = FS_CONTROL_ID_FIRST + v->kind;
         ret->entry_timeout = fs_names_cache_s(fs);

@@ -98,6 +98,7 @@ struct fs_vnodes {
         uint64_t place_last;
         struct list slots;
     } leases, past;
+    struct fs_renames *renames; /* NULL until the past is first checked */
 };
 void fs_vnode_insert(struct fs *fs, struct fs_vnode_slot *s);
 

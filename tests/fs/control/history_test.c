@@ -205,6 +205,11 @@ static uint64_t log_with_waiting_lines(uint64_t *ret_handle)
     (void)fake_put(&r.kv, "/d/f", "1");
     (void)fake_put(&r.kv, "/d/f", "2");
     rig_run(&r);
+    /* Lines are judged when the reader asks, as tail(1) does for the size. */
+    const struct fuse_getattr_in in = {.getattr_flags = FUSE_GETATTR_FH,
+                                       .fh = *ret_handle};
+    EXPECT_INT(rig_call(&r, FUSE_GETATTR, node, &in, sizeof in, NULL, 0)->error,
+               0);
     EXPECT_INT(fake_kv_waiting(&r.kv), 1);
     r.kv.hold = false;
     return node;
@@ -212,7 +217,11 @@ static uint64_t log_with_waiting_lines(uint64_t *ret_handle)
 
 static void expect_both_lines(uint64_t node, uint64_t handle)
 {
-    const struct rig_reply *reply = rig_pread(&r, node, handle, 0, 4096);
+    const struct fuse_read_in in = {.fh = handle, .size = 4096};
+    (void)rig_ask(&r, FUSE_READ, node, &in, sizeof in, NULL, 0);
+    rig_run(&r);
+    rig_pass(&r, 10); /* for the watch of renames */
+    const struct rig_reply *reply = rig_reply(&r);
     size_t lines = 0;
     for (size_t i = 0; i < reply->size; i++) {
         lines += reply->body[i] == '\n';

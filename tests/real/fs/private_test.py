@@ -8,6 +8,7 @@ import fcntl
 import json
 import os
 import subprocess
+import sys
 
 import harness  # noqa: F401
 import calls
@@ -28,13 +29,15 @@ def shell(script, where, **who):
 
 
 @contextlib.contextmanager
-def served(base, kind="keelfs"):
+def served(base, kind="keelfs", options=None):
     """The server, and the roots of its own mount (if it is keelfs) and of a remote one."""
     rig.need_root("becoming another user")
     os.chmod(base, 0o755)
     own = [base + "/own"] if kind == "keelfs" else []
     server = remote.Server(base=base, kind=kind)
     server.mounts = own
+    if options is not None:
+        server.arguments += ["--mount-options", options]
     mount = remote.Remote(base, server.endpoint, mount_options="allow_other")
     for path in own:
         os.mkdir(path)
@@ -125,6 +128,124 @@ def a_revision_has_its_modes_on_every_mount(base):
             expect_equal(shell(READ, then, **OTHER), seen, "what the other user reads on " + root)
             expect_equal(shell(LIST, then), listed, "modes on " + root)
             expect_equal(shell(READ, then, **OTHER), seen, "the same after a listing, on " + root)
+
+
+OPEN_TREE = "mkdir -p d/sub other; mkdir -m 700 closed; printf secret >d/sub/f; printf x >other/x; ln -s f d/sub/link\n"
+CLOSE = ["chmod 700 d", "chmod 700 d/sub", "chmod 600 d/sub/f", "chmod 750 .", "chmod 750 d; chown :1500 d; chown :0 d",
+         "mv d e; chmod 700 e", "chmod 700 d; mv d e; mkdir -p d/sub", "mv d closed/", "mv d/sub closed/",
+         "mv d/sub/f closed/", "mv d/sub/f g; mv g h; chmod 600 h; touch d/sub/f", "mv d/sub/f g; chmod 700 d",
+         "mv d other/; mv other o; chmod 700 o", "rm d/sub/f; mv d e; chmod 700 e", "swap d other; chmod 700 other",
+         "touch closed/f; swap d/sub/f closed/f", "mv d/sub/f g; (umask 077; echo new >d/sub/f); rm g",
+         "echo new >g; chmod 600 g; mv g d/sub/f"]
+STAY_OPEN = [":", "chmod 700 d; chmod 711 d", "mv d e", "rm -r d", "mv d e; mkdir -m 700 d", "swap d closed",
+             "mv d closed/; mv closed/d e", "chmod 700 d; chown 65534 d", "chmod 640 d/sub/f; chown :1500 d/sub/f"]
+SWAP = """swap() { %s -c 'import ctypes, os, sys
+sys.exit(ctypes.CDLL(None).renameat2(-100, os.fsencode(sys.argv[1]), -100, os.fsencode(sys.argv[2]), 2))' "$@"; }
+""" % sys.executable
+
+
+@test(limit=120)
+def making_a_directory_or_a_file_private_closes_its_past(base):
+    with served(base) as (_, roots):
+        for number, change in enumerate(CLOSE + STAY_OPEN):
+            top = "t%d" % number
+            shell("mkdir %s; cd %s\n%s" % (top, top, OPEN_TREE), roots[0])
+            read = "cat .keelfs/at/%d/%s/d/sub/f" % (calls.revision(roots[0]), top)
+            for root in roots:
+                expect_equal(shell(read, root, **OTHER), "secret", "before " + change)
+            expect_equal(shell(SWAP + change, "%s/%s" % (roots[number % 2], top)), "", change)
+            for root in roots:
+                got = shell(read, root, **OTHER)
+                expect(got.endswith("Permission denied\n") if change in CLOSE else got == "secret",
+                       "after %s, on %s: %s" % (change, root, got))
+                expect_equal(shell(read, root), "secret", "root's")
+
+
+@test(limit=60)
+def a_new_mount_of_a_prefix_follows_earlier_renames(base):
+    with served(base) as (server, (root, _)):
+        for key in ("app/api/f", "app/left/f", "app/open/f"):  # directories without a marker
+            expect_equal(remote.run("--endpoints", server.endpoint, "put", "/" + key, "secret").returncode, 0)
+        revision = calls.revision(root)
+        expect_equal(shell("""mkdir -m 700 closed; cd app; mv open o; mv api a; chmod 700 a; mv left ../closed/
+                              touch ../elsewhere""", root), "")
+        with contextlib.closing(remote.Remote(base + "/late", server.endpoint,
+                                              mount_options="allow_other,prefix=/app/")) as late:
+            late.start()
+            for name, wanted in (("left", "denied"), ("api", "denied"), ("open", "secret")):
+                got = shell("cat .keelfs/at/%d/%s/f" % (revision, name), late.root, **OTHER)
+                expect(wanted in got, name + ": " + got)
+
+
+HOLD = """
+import os, sys
+def outcome(call, *words, **more):
+    try:
+        call(*words, **more)
+        return "ok"
+    except OSError as e:
+        return os.strerror(e.errno)
+def names(fd):
+    with os.scandir(fd) as entries:
+        return list(entries)
+past, log = sys.argv[1:]
+held, path, logs = os.open(past, os.O_RDONLY), os.open(past + "/f", os.O_PATH), os.open(log, os.O_RDONLY)
+link, whole = os.open(past + "/link", os.O_PATH | os.O_NOFOLLOW), os.path.abspath(past + "/f")
+os.chdir(past)
+for _ in sys.stdin:
+    print(*{outcome(open, "f"), outcome(os.stat, "f"), outcome(os.stat, whole), outcome(os.listdir, "."),
+            outcome(names, held), outcome(open, "/proc/self/fd/%d" % path), outcome(os.readlink, "", dir_fd=link),
+            outcome(os.getxattr, ".", "user.note"), outcome(os.stat, "f", dir_fd=logs)}, flush=True)
+"""
+
+
+@test(limit=60)
+def open_directories_and_cached_names_of_the_past_close_too(base):
+    for name, options in (("default", None), ("cached", "allow_other,consistency=serializable")):
+        os.chmod(base, 0o755)
+        os.mkdir(os.path.join(base, name))
+        with served(os.path.join(base, name), options=options) as (_, roots):
+            shell(OPEN_TREE, roots[0])
+            os.setxattr(roots[0] + "/d/sub", "user.note", b"x")
+            past = ".keelfs/at/%d/d/sub" % calls.revision(roots[0])
+            for root in roots:
+                with subprocess.Popen(["/usr/bin/python3", "-c", HOLD, past, ".keelfs/log/d/sub"], cwd=root, text=True,
+                                      stdin=subprocess.PIPE, stdout=subprocess.PIPE, **OTHER) as holder:
+                    for mode, wanted in ((0o755, "ok"), (0o700, "Permission denied"), (0o755, "ok")):
+                        os.chmod(roots[0] + "/d", mode)
+                        shell("ls -l " + past, root)  # root fills the kernel's caches
+                        print(file=holder.stdin, flush=True)
+                        expect_equal(holder.stdout.readline(), wanted + "\n", "mode %o on %s" % (mode, root))
+
+
+FOLLOW = """
+import json, os, sys
+fd = os.open(sys.argv[1], os.O_RDONLY)
+for _ in sys.stdin:
+    line = b""
+    while not line.endswith(b"\\n"):
+        line += os.read(fd, 1)
+    print(json.loads(line).get("value"), flush=True)
+"""
+
+
+@test(limit=60)
+def a_log_reader_gets_only_what_is_still_permitted(base):
+    steps = (("printf 2 >d/f; printf 3 >d/f; printf 4 >d/f", "1"), ("chmod 600 d/f", "None"), ("chmod 644 d/f", "3"),
+             ("mv d e; chmod 700 e; mkdir d; printf new >f; mv f d/f", "new"))
+    with served(base) as (_, roots):
+        for number, root in enumerate(roots):
+            top = "%s/t%d" % (roots[0], number)
+            shell("mkdir -p %s/d; cd %s; printf 1 >f; mv f d/f" % (top, top), base)
+            with subprocess.Popen(["/usr/bin/python3", "-c", FOLLOW, ".keelfs/log@1/t%d/d/f" % number], cwd=root,
+                                  text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE, **OTHER) as reader:
+                try:
+                    for change, wanted in steps:
+                        expect_equal(shell(change, top), "")
+                        print(file=reader.stdin, flush=True)
+                        expect_equal(reader.stdout.readline(), wanted + "\n", "after %s, on %s" % (change, root))
+                finally:
+                    reader.kill()
 
 
 @test(limit=60, needs=("etcd",))

@@ -1,0 +1,392 @@
+/* See present.h.
+ *
+ *   PIN --> FOLLOW <--> PROBE      for each component of the old path
+ *             |  ^
+ *             v  |
+ *             READ                 for each component of its present name
+ */
+
+#include "fs/control/present.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "fs/control/renames.h"
+#include "fs/core/path.h"
+#include "fs/core/quorum.h"
+#include "fs/core/target.h"
+
+#define POLL_NS  2000000LL
+#define RETRY_NS 20000000LL
+
+struct fs_present {
+    struct fs *fs;
+    const struct fs_reader *reader;
+    void (*done)(void *arg, enum status st, enum fs_verdict verdict);
+    void *arg; /* NULL: freed, and waits for the store */
+    struct fs_request request;
+    enum { PIN, FOLLOW, PROBE, READ } state;
+    int64_t then, now;
+
+    struct buf path; /* at `then` */
+    bool is_directory;
+    int want;
+    size_t from, to; /* the component of the path that is being checked */
+
+    struct buf name; /* of that component, at `followed` */
+    int64_t followed;
+    struct buf parent;    /* the present name of the component before */
+    struct buf searched;  /* a directory that the user can reach and search */
+    struct buf step, end; /* the part of `name` that is being read */
+};
+
+static struct fs_renames *renames_of(struct fs *fs)
+{
+    if (fs->vnodes->renames == NULL) {
+        fs->vnodes->renames = fs_renames_new(fs);
+    }
+    return fs->vnodes->renames;
+}
+
+static void set(struct buf *to, struct bytes b)
+{
+    buf_clear(to);
+    buf_append(to, b);
+}
+
+/* The end of the component that begins at `at`.  The mount's root is one. */
+static size_t component_end(const struct fs *fs, struct bytes name, size_t at)
+{
+    if (at == 0 && bytes_starts_with(name, buf_bytes(&fs->prefix))) {
+        return fs->prefix.size;
+    }
+    const uint8_t *slash =
+        at < name.size ? memchr(name.data + at, '/', name.size - at) : NULL;
+    return slash == NULL ? name.size : (size_t)(slash - name.data) + 1;
+}
+
+static bool at_last(const struct fs_present *p)
+{
+    return p->to == p->path.size;
+}
+
+static void refuse(struct fs_present *p)
+{
+    p->done(p->arg, ST_OK,
+            at_last(p) && !p->is_directory ? FS_FILE_CLOSED
+                                           : FS_DIRECTORY_CLOSED);
+}
+
+/* --- requests --- */
+
+static void ask(struct fs_present *p, int64_t revision)
+{
+    const struct fs_options *o = &p->fs->options;
+    const struct bytes key = buf_bytes(&p->step);
+    struct kv_range_spec *spec = &p->request.range.spec;
+    fs_request_prepare(&p->request, FS_REQUEST_RANGE);
+    if (fs_key_is_marker(key)) {
+        fs_path_end(key, &p->end);
+        *spec = fs_op_group(key, buf_bytes(&p->end)).range;
+    } else {
+        *spec = fs_op_key((struct kv_keys){.key = key}).range;
+    }
+    spec->revision = revision;
+    spec->serializable = revision != 0 || o->consistency == FS_SERIALIZABLE;
+    p->request.call.last_known = fs_reads_without_quorum(o);
+    fs_request_send(&p->request);
+}
+
+static void pin(struct fs_present *p)
+{
+    p->state = PIN;
+    set(&p->step, buf_bytes(&p->fs->prefix));
+    ask(p, 0);
+}
+
+/* Reads the first directory above the name that is not known to be searchable,
+ * or else the name itself. */
+static void read_next(struct fs_present *p)
+{
+    const struct bytes name = buf_bytes(&p->name);
+    const struct bytes searched = buf_bytes(&p->searched);
+    size_t same = 0, end = 0;
+    while (same < name.size && same < searched.size &&
+           name.data[same] == searched.data[same]) {
+        same++;
+    }
+    do {
+        end = component_end(p->fs, name, end);
+    } while (end <= same && end < name.size);
+    p->state = READ;
+    set(&p->step, (struct bytes){name.data, end});
+    ask(p, p->now);
+}
+
+static void follow(struct fs_present *p)
+{
+    struct fs_renames *renames = renames_of(p->fs);
+    p->state = FOLLOW;
+    switch (fs_renames_follow(renames, &p->name, &p->followed, p->now)) {
+    case FS_RENAMES_UNCOLLECTED: /* unless the revision is compacted */
+        p->state = PROBE;
+        set(&p->step, buf_bytes(&p->fs->prefix));
+        ask(p, p->followed);
+        return;
+    case FS_RENAMES_PENDING:
+        fs_request_retry_in(&p->request, POLL_NS);
+        return;
+    case FS_RENAMES_FOLLOWED:
+        if (fs_renames_sees(renames, buf_bytes(&p->name))) {
+            read_next(p);
+        } else {
+            refuse(p);
+        }
+        return;
+    }
+}
+
+static void next_component(struct fs_present *p)
+{
+    if (at_last(p)) {
+        p->done(p->arg, ST_OK, FS_PERMITTED);
+        return;
+    }
+    p->from = p->to;
+    p->to = component_end(p->fs, buf_bytes(&p->path), p->from);
+    set(&p->name, (struct bytes){p->path.data, p->to});
+    p->followed = p->then != 0 ? p->then : p->now;
+    follow(p);
+}
+
+/* The mount's root, which stays where it is, comes before every path. */
+static void begin(struct fs_present *p)
+{
+    const struct bytes root = buf_bytes(&p->fs->prefix);
+    p->from = 0;
+    p->to = bytes_starts_with(buf_bytes(&p->path), root) ? root.size : 0;
+    set(&p->name, root);
+    buf_clear(&p->searched);
+    p->state = READ;
+    set(&p->step, root);
+    ask(p, p->now);
+}
+
+/* --- responses --- */
+
+/* The component's own name in its directory's present name.  False: that is
+ * the name which was just read. */
+static bool take_old_name(struct fs_present *p)
+{
+    set(&p->name, p->from == 0 ? BYTES_NONE : buf_bytes(&p->parent));
+    buf_append(&p->name,
+               (struct bytes){p->path.data + p->from, p->to - p->from});
+    return p->name.size > 0 &&
+           !bytes_equal(buf_bytes(&p->name), buf_bytes(&p->step));
+}
+
+/* item: NULL if nothing has that name. */
+static void judge(struct fs_present *p, const struct kv_item *item)
+{
+    const bool is_above = p->step.size < p->name.size;
+    struct stat attr;
+    if (item != NULL) {
+        fs_attr_of_item(p->fs, item, &attr);
+        if (!fs_reader_may(p->reader, &attr,
+                           is_above || !at_last(p) ? X_OK : p->want)) {
+            refuse(p);
+            return;
+        }
+    }
+    if (fs_key_is_marker(buf_bytes(&p->step))) {
+        set(&p->searched, buf_bytes(&p->step));
+    }
+    if (is_above || (item == NULL && take_old_name(p))) {
+        read_next(p);
+    } else {
+        set(&p->parent, p->to == 0 ? BYTES_NONE : buf_bytes(&p->name));
+        next_component(p);
+    }
+}
+
+static void retry(struct fs_request *request)
+{
+    struct fs_present *p = container_of(request, struct fs_present, request);
+    if (p->state == FOLLOW) {
+        follow(p);
+    } else {
+        ask(p, request->range.spec.revision);
+    }
+}
+
+static void destroy(struct fs_present *p)
+{
+    struct buf *const all[] = {&p->path,     &p->name, &p->parent,
+                               &p->searched, &p->step, &p->end};
+    for (size_t i = 0; i < count_of(all); i++) {
+        buf_fini(all[i]);
+    }
+    free(p);
+}
+
+static void abandoned(struct fs_request *request)
+{
+    struct fs_present *p = container_of(request, struct fs_present, request);
+    if (p->arg == NULL) {
+        destroy(p);
+    }
+}
+
+static void answered(struct fs_request *request, enum status st)
+{
+    struct fs_present *p = container_of(request, struct fs_present, request);
+    const struct kv_range_result *r = &request->range.result;
+    if (p->arg == NULL) {
+        destroy(p);
+    } else if (st == ST_COMPACTED && p->state == READ) {
+        pin(p);
+    } else if (st == ST_FUTURE_REVISION && p->state == READ) {
+        p->state = PIN; /* the cluster may have been restored */
+        request->range.spec.revision = 0;
+        fs_request_retry_in(request, RETRY_NS);
+    } else if (st == ST_FUTURE_REVISION || st == ST_NO_LEADER ||
+               st == ST_TIMEOUT || st == ST_TOO_MANY) {
+        fs_request_retry_in(request, RETRY_NS);
+    } else if (st != ST_OK) {
+        p->done(p->arg, st, FS_DIRECTORY_CLOSED);
+    } else if (p->state == PIN) {
+        p->now = request->call.header.revision;
+        begin(p);
+    } else if (p->state == READ) {
+        judge(p, r->items_count > 0 ? &r->items[0] : NULL);
+    } else if ((st = fs_renames_collect(renames_of(p->fs), p->followed,
+                                        p->now)) == ST_OK) {
+        follow(p);
+    } else {
+        p->done(p->arg, st, FS_DIRECTORY_CLOSED);
+    }
+}
+
+/* --- for the owner --- */
+
+struct fs_present *fs_present_new(struct fs *fs, const struct fs_reader *reader,
+                                  void (*done)(void *arg, enum status st,
+                                               enum fs_verdict verdict),
+                                  void *arg)
+{
+    static const struct fs_request_ops ops = {
+        .done = answered, .retry = retry, .abandoned = abandoned};
+    struct fs_present *p = xmalloc(sizeof *p);
+    *p = (struct fs_present){
+        .fs = fs, .reader = reader, .done = done, .arg = arg};
+    fs_request_init(&p->request, fs, &ops);
+    return p;
+}
+
+void fs_present_free(struct fs_present *p)
+{
+    if (p == NULL) {
+        return;
+    }
+    fs_request_abandon(&p->request);
+    p->arg = NULL;
+    if (!p->request.sent) {
+        destroy(p);
+    }
+}
+
+void fs_present_check(struct fs_present *p, struct bytes name,
+                      bool is_directory, int64_t revision, int want)
+{
+    set(&p->path, name);
+    p->is_directory = is_directory;
+    p->then = revision;
+    p->want = want;
+    if (p->now == 0 || p->now < revision) {
+        pin(p);
+    } else {
+        begin(p);
+    }
+}
+
+void fs_present_refresh(struct fs_present *p)
+{
+    p->now = 0;
+}
+
+/* --- for a FUSE request --- */
+
+struct guard {
+    struct fs_reader reader;
+    struct fs_present *present;
+    struct list waiting;
+    enum status status;
+    fuse_ino_t id;
+    struct fs_vargs args;
+    char *name;
+    fs_vstep *next;
+};
+
+static void free_guard(void *arg)
+{
+    struct guard *g = arg;
+    fs_present_free(g->present);
+    fs_credentials_fini(&g->reader.credentials);
+    free(g->name);
+    free(g);
+}
+
+static void wake(void *arg, enum status st, enum fs_verdict verdict)
+{
+    struct guard *g = arg;
+    g->status = st == ST_OK && verdict != FS_PERMITTED ? ST_DENIED : st;
+    fs_call_wake(&g->waiting);
+}
+
+/* Passes the request on; the next step begins a call of its own. */
+static void resume(struct fs_call *c)
+{
+    struct guard *g = c->kept;
+    fuse_req_t req = c->req;
+    struct fs_vnode v;
+    if (g->status != ST_OK) {
+        fs_reply_status(c, g->status);
+    } else if (!fs_vnode_find(c->fs, g->id, &v)) {
+        fs_reply_errno(c, ESTALE);
+    } else {
+        c->kept = NULL;
+        fuse_req_interrupt_func(req, NULL, NULL);
+        fs_call_replied(c);
+        g->next(req, &v, &g->args);
+        free_guard(g);
+    }
+}
+
+void fs_present_guard(fuse_req_t req, const struct fs_vnode *v, int want,
+                      struct fs_vargs args, fs_vstep *next)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    const struct fs_asker who = fs_asker_of(req);
+    if (v->kind < FS_V_PAST_FILE || v->kind == FS_V_AT || fs_sees_all(&who)) {
+        next(req, v, &args);
+        return;
+    }
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    if (c == NULL) {
+        return;
+    }
+    struct guard *g = xmalloc(sizeof *g);
+    *g = (struct guard){.id = v->id, .args = args, .next = next};
+    g->args.name = g->name = args.name != NULL ? strdup(args.name) : NULL;
+    list_init(&g->waiting);
+    fs_reader_of(req, &g->reader);
+    g->present = fs_present_new(fs, &g->reader, wake, g);
+    fs_call_keep(c, g, free_guard);
+    const bool is_past = fs_vkinds[v->kind].ops == &fs_past_ops;
+    fs_present_check(g->present, v->key,
+                     S_ISDIR(v->attr.st_mode) || v->kind == FS_V_LOG_ALL,
+                     is_past ? v->number : 0, want);
+    fs_call_wait(c, &g->waiting, resume);
+}

@@ -1,0 +1,37 @@
+/* The name that a file or directory of an old revision has in a later one.
+ *
+ * The store has no index from an inode to its name, so the mount collects the
+ * renames with one watch.  It starts when a revision is first asked for.
+ * A directory's name ends in '/'. */
+#ifndef FS_CONTROL_RENAMES_H
+#define FS_CONTROL_RENAMES_H
+
+#include "fs/core/internal.h"
+
+struct fs_renames;
+
+struct fs_renames *fs_renames_new(struct fs *fs);
+/* When the mount closes; the store is asked for nothing more. */
+void fs_renames_stop(struct fs_renames *r);
+void fs_renames_free(struct fs_renames *r);
+
+/* Starts to collect the renames after `then`, which must not be compacted.
+ * ST_COMPACTED: they are too many.  Else why the watch has just failed. */
+enum status fs_renames_collect(struct fs_renames *r, int64_t then,
+                               int64_t now) MUST_USE;
+
+enum fs_renames_state {
+    FS_RENAMES_UNCOLLECTED, /* call fs_renames_collect() */
+    FS_RENAMES_PENDING,     /* call again a little later */
+    FS_RENAMES_FOLLOWED
+};
+/* Advances `name` and `revision` towards `now`, by a bounded amount of work.
+ * `now` is the revision of a response of fs->kv. */
+enum fs_renames_state fs_renames_follow(struct fs_renames *r, struct buf *name,
+                                        int64_t *revision, int64_t now);
+
+/* Whether renames of that name are seen.  The mount cannot follow a file that
+ * has left its prefix, or whose new name the server hides. */
+bool fs_renames_sees(const struct fs_renames *r, struct bytes name);
+
+#endif
