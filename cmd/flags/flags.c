@@ -221,6 +221,14 @@ static enum status check_value(const struct flags *f, const struct flag *row,
                                origin)
                    : ST_OK;
     }
+    /* An empty list of allowed names would allow every name. */
+    if (row->kind == FLAG_WORDS && strstr(row->name, "-allowed-") != NULL &&
+        value[strspn(value, ", \t\r\n\v\f")] == '\0') {
+        return fault_set(reterr, ST_INVALID,
+                         "%s: '%s' contains no name: list the allowed names, "
+                         "or remove the setting",
+                         origin, value);
+    }
     if (row->kind == FLAG_URLS && !flag_value_urls(value, &url)) {
         return fault_set(reterr, ST_INVALID, "%s: '%.*s': %s", origin, url.size,
                          url.url, url.why);

@@ -134,7 +134,8 @@ size_t flag_variable(const struct flag *row, char *ret, size_t size);
 enum status flags_read_environment(struct flags *f, char *const *environment,
                                    struct fault *reterr) MUST_USE;
 
-/* unknown(arg, …) for each ETCD_ variable that no flag of the table has. */
+/* unknown(arg, …) for each ETCD_ variable that no flag of the table has, and
+ * each KEELFS_ variable that should begin with ETCD_. */
 void flags_each_unknown_variable(const struct flags *f,
                                  char *const *environment,
                                  void (*unknown)(void *arg, const char *name),

@@ -25,8 +25,9 @@ size_t flag_variable(const struct flag *row, char *ret, size_t size)
     return (size_t)length;
 }
 
-/* The row that "<variable>=…" sets; f->count when there is none. */
-static size_t row_of(const struct flags *f, const char *pair, size_t size)
+/* As row_of(), whatever the variable's prefix. */
+static size_t row_of_suffix(const struct flags *f, const char *pair,
+                            size_t size)
 {
     char name[VARIABLE_SIZE_MAX];
     const size_t prefix = strcspn(pair, "_") + 1;
@@ -40,7 +41,14 @@ static size_t row_of(const struct flags *f, const char *pair, size_t size)
         name[i - prefix] =
             pair[i] == '_' ? '-' : (char)tolower((unsigned char)pair[i]);
     }
-    const size_t row = flags_row(f, name, size - prefix);
+    return flags_row(f, name, size - prefix);
+}
+
+/* The row that "<variable>=…" sets; f->count when there is none. */
+static size_t row_of(const struct flags *f, const char *pair, size_t size)
+{
+    const size_t prefix = strcspn(pair, "_") + 1;
+    const size_t row = row_of_suffix(f, pair, size);
     return row < f->count &&
                    strncmp(pair, prefix_of(&f->table[row]), prefix) == 0
                ? row
@@ -104,7 +112,11 @@ void flags_each_unknown_variable(const struct flags *f,
     for (; *environment != NULL; environment++) {
         char name[VARIABLE_SIZE_MAX];
         const size_t size = strcspn(*environment, "=");
-        if (strncmp(*environment, "ETCD_", 5) == 0 &&
+        /* Other KEELFS_ variables belong to other commands. */
+        const bool has_wrong_prefix =
+            strncmp(*environment, "KEELFS_", 7) == 0 &&
+            row_of_suffix(f, *environment, size) < f->count;
+        if ((strncmp(*environment, "ETCD_", 5) == 0 || has_wrong_prefix) &&
             row_of(f, *environment, size) == f->count) {
             (void)snprintf(name, sizeof name, "%.*s", (int)size, *environment);
             unknown(arg, name);

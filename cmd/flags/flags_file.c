@@ -1,41 +1,73 @@
 /* Flags from a YAML file, as etcd's --config-file has them. */
 
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <yaml.h>
 
 #include "cmd/flags/flags_internal.h"
+#include "cmd/flags/flags_merge.h"
+#include "cmd/flags/nearest.h"
 #include "lib/base/input.h"
 
 #define KEY_SIZE_MAX   96
 #define VALUE_SIZE_MAX ((size_t)64 << 10)
 #define DEPTH_MAX      4
+#define MISSPELLED_MAX 2 /* edits */
 
 /* libyaml needs quadratic time for nesting, anchors and directives. */
 #define FILE_SIZE_MAX ((size_t)256 << 10)
 #define NESTING_MAX   32
 #define EVENTS_MAX    10000
-/* Of keys and values, each counted as often as aliases repeat it. */
-#define EXPANDED_SIZE_MAX ((size_t)2 << 20)
+/* Of keys, and of values' bytes, counted as often as aliases repeat them. */
+#define EXPANDED_PAIRS_MAX 20000
+#define EXPANDED_SIZE_MAX  ((size_t)2 << 20)
 
 #define NO_BREAK_SPACE "\xc2\xa0"
+
+/* Flags that restrict access, and their keys in a file. */
+static const struct {
+    const char *flag, *key;
+} protections[] = {
+    {"client-cert-auth", "client-cert-auth"},
+    {"trusted-ca-file", "trusted-ca-file"},
+    {"client-crl-file", "crl-file"},
+    {"client-cert-allowed-cn", "allowed-cn"},
+    {"client-cert-allowed-hostname", "allowed-hostname"},
+    {"peer-client-cert-auth", "client-cert-auth"},
+    {"peer-trusted-ca-file", "trusted-ca-file"},
+    {"peer-crl-file", "crl-file"},
+    {"peer-cert-allowed-cn", "allowed-cn"},
+    {"peer-cert-allowed-hostname", "allowed-hostname"},
+    {"cipher-suites", "cipher-suites"},
+    {"tls-min-version", "tls-min-version"},
+    {"host-whitelist", "host-whitelist"},
+};
 
 struct file {
     struct flags *flags;
     const char *path;
     yaml_document_t document;
-    size_t expanded_size;
+    size_t expanded_size, pairs_left;
+    const char *misspelled[count_of(protections)]; /* where; NULL: nowhere */
 };
 
 /* Keys that hold others: what they stand for in front of those names. */
 static const struct {
     const char *key, *prefix;
 } groups[] = {
-    {"client-transport-security", ""},  {"peer-transport-security", "peer-"},
-    {"socket-options", "socket-"},      {"discovery-config", "discovery-"},
-    {"discovery-client", "discovery-"}, {"discovery-secure", "discovery-"},
+    {"client-transport-security", ""},
+    {"peer-transport-security", "peer-"},
+    {"socket-options", "socket-"},
+    {"discovery-config", "discovery-"},
+    {"discovery-client", "discovery-"},
+    {"discovery-secure", "discovery-"},
     {"discovery-auth", "discovery-"},
+    /* Fields of etcd's configuration that its files can set by their Go names
+     */
+    {"clienttlsinfo", ""},
+    {"peertlsinfo", "peer-"},
 };
 
 /* Names that the command line has differently. */
@@ -46,6 +78,17 @@ static const struct {
     {"allowed-hostname", "client-cert-allowed-hostname"},
     {"peer-allowed-cn", "peer-cert-allowed-cn"},
     {"peer-allowed-hostname", "peer-cert-allowed-hostname"},
+    {"crl-file", "client-crl-file"},
+    {"crlfile", "client-crl-file"},
+    {"allowedcn", "client-cert-allowed-cn"},
+    {"allowedcns", "client-cert-allowed-cn"},
+    {"allowedhostname", "client-cert-allowed-hostname"},
+    {"allowedhostnames", "client-cert-allowed-hostname"},
+    {"peer-crlfile", "peer-crl-file"},
+    {"peer-allowedcn", "peer-cert-allowed-cn"},
+    {"peer-allowedcns", "peer-cert-allowed-cn"},
+    {"peer-allowedhostname", "peer-cert-allowed-hostname"},
+    {"peer-allowedhostnames", "peer-cert-allowed-hostname"},
     {"discovery-username", "discovery-user"},
     {"experimental-snapshot-catch-up-entries", "snapshot-catchup-entries"},
 };
@@ -184,6 +227,39 @@ static enum status set_items(struct file *f, size_t row,
     return st;
 }
 
+/* Notes an unknown key that is a protection's but for a slip of the pen. */
+static void note_misspelled(struct file *f, const yaml_node_t *node,
+                            const char *key, const char *origin)
+{
+    /* In a section of members, a flag's name has "peer-" twice. */
+    const char *own = key;
+    while (strncmp(own, "peer-", 5) == 0 || strncmp(own, "peer_", 5) == 0) {
+        own += 5;
+    }
+    char name[KEY_SIZE_MAX];
+    (void)snprintf(name, sizeof name, "%s",
+                   strcmp(own, "ca-file") == 0 ? "trusted-ca-file" : own);
+    for (char *c = name; (c = strchr(c, '_')) != NULL;) {
+        *c = '-';
+    }
+    if (node->type == YAML_SCALAR_NODE &&
+        (text_of(node)[0] == '\0' ||
+         strcasecmp(bool_of(text_of(node)), "false") == 0)) {
+        return;
+    }
+    for (size_t i = 0; i < count_of(protections); i++) {
+        const char *flag = protections[i].flag;
+        const bool of_peers = strncmp(flag, "peer-", 5) == 0;
+        if (f->misspelled[i] == NULL && of_peers == (own != key) &&
+            flags_row(f->flags, flag, strlen(flag)) < f->flags->count &&
+            (nearest_distance(name, protections[i].key) <= MISSPELLED_MAX ||
+             nearest_distance(name, flag + (of_peers ? 5 : 0)) <=
+                 MISSPELLED_MAX)) {
+            f->misspelled[i] = flags_keep(f->flags, strdup(origin));
+        }
+    }
+}
+
 static enum status set(struct file *f, const yaml_node_t *node, const char *key,
                        struct fault *reterr)
 {
@@ -194,6 +270,7 @@ static enum status set(struct file *f, const yaml_node_t *node, const char *key,
                    node->start_mark.line + 1, key);
     if (row == f->flags->count) {
         flags_note(f->flags, "%s: unknown setting, ignored", origin);
+        note_misspelled(f, node, key, origin);
         return ST_OK;
     }
     bool has_nul;
@@ -227,51 +304,96 @@ static enum status set(struct file *f, const yaml_node_t *node, const char *key,
 
 static enum status read_map(struct file *f, const yaml_node_t *map,
                             const char *prefix, size_t depth,
-                            struct fault *reterr)
+                            struct fault *reterr);
+
+/* NOLINTNEXTLINE(misc-no-recursion): at most DEPTH_MAX deep */
+static enum status read_pair(struct file *f, const struct flags_pair *p,
+                             const char *prefix, size_t depth,
+                             struct fault *reterr)
 {
-    enum status st = ST_OK;
-    for (const yaml_node_pair_t *p = map->data.mapping.pairs.start;
-         st == ST_OK && p < map->data.mapping.pairs.top; p++) {
-        const yaml_node_t *name = yaml_document_get_node(&f->document, p->key);
-        const yaml_node_t *node =
-            yaml_document_get_node(&f->document, p->value);
-        char key[KEY_SIZE_MAX];
-        if (name->type != YAML_SCALAR_NODE) {
-            return wrong(f, name, "...",
-                         "the name of a setting must be a plain string, not a "
-                         "list or a mapping",
-                         reterr);
-        }
-        (void)snprintf(key, sizeof key, "%s%s", prefix, text_of(name));
-        const char *group = group_of(key);
-        if (strstr(key, NO_BREAK_SPACE) != NULL) {
-            return wrong(f, name, key,
-                         "the setting's name contains a no-break space "
-                         "(U+00A0); use plain spaces",
-                         reterr);
-        }
-        f->expanded_size += sizeof key;
-        if (f->expanded_size > EXPANDED_SIZE_MAX) {
-            return wrong(f, name, key,
-                         "YAML aliases (*name) make the configuration too "
-                         "large; use fewer aliases",
-                         reterr);
-        }
-        if (is_nothing(node)) {
-            continue;
-        }
-        if (group == NULL) {
-            st = set(f, node, key, reterr);
-        } else if (node->type == YAML_MAPPING_NODE && depth < DEPTH_MAX) {
-            st = read_map(f, node, group, depth + 1, reterr);
-        } else {
-            st = wrong(f, node, key,
+    const yaml_node_t *name = p->key, *node = p->value;
+    char key[KEY_SIZE_MAX];
+    if (name->type != YAML_SCALAR_NODE) {
+        return wrong(f, name, "...",
+                     "the name of a setting must be a plain string, not a "
+                     "list or a mapping",
+                     reterr);
+    }
+    (void)snprintf(key, sizeof key, "%s%.*s", prefix, (int)sizeof key / 3 * 2,
+                   text_of(name));
+    for (char *c = key; *c != '\0'; c++) { /* etcd ignores the case */
+        *c = (char)tolower((unsigned char)*c);
+    }
+    const char *group = group_of(key);
+    if (strstr(key, NO_BREAK_SPACE) != NULL) {
+        return wrong(f, name, key,
+                     "the setting's name contains a no-break space "
+                     "(U+00A0); use plain spaces",
+                     reterr);
+    }
+    if (f->expanded_size > EXPANDED_SIZE_MAX) {
+        return wrong(f, name, key,
+                     "YAML aliases (*name) make the configuration too "
+                     "large; use fewer aliases",
+                     reterr);
+    }
+    if (p->is_overridden && p->origin == 0) {
+        flags_note(f->flags,
+                   "%s, line %zu: %s: overridden by a merge key (<<) further "
+                   "down; to keep this value, put the merge key first",
+                   f->path, name->start_mark.line + 1, key);
+    }
+    if (p->is_overridden || is_nothing(node)) {
+        return ST_OK;
+    }
+    if (group == NULL) {
+        return set(f, node, key, reterr);
+    }
+    return node->type == YAML_MAPPING_NODE && depth < DEPTH_MAX
+               ? read_map(f, node, group, depth + 1, reterr)
+               : wrong(f, node, key,
                        "this setting is a YAML section: it must be followed by "
                        "indented lines of the form 'name: value'",
                        reterr);
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): at most DEPTH_MAX deep */
+static enum status read_map(struct file *f, const yaml_node_t *map,
+                            const char *prefix, size_t depth,
+                            struct fault *reterr)
+{
+    struct buf all = {0};
+    const yaml_node_t *culprit;
+    const char *why =
+        flags_merge(&f->document, map, &f->pairs_left, &all, &culprit);
+    enum status st =
+        why == NULL ? ST_OK
+                    : wrong(f, culprit,
+                            culprit->type == YAML_SCALAR_NODE ? text_of(culprit)
+                                                              : "...",
+                            why, reterr);
+    const struct flags_pair *pairs = (const void *)all.data;
+    for (size_t i = 0; st == ST_OK && i < all.size / sizeof *pairs; i++) {
+        st = read_pair(f, &pairs[i], prefix, depth, reterr);
+    }
+    buf_fini(&all);
+    return st;
+}
+
+/* etcd ignores unknown keys, so they are errors only where that would leave a
+ * protection off. */
+static enum status check_misspelled(const struct file *f, struct fault *reterr)
+{
+    for (size_t i = 0; i < count_of(protections); i++) {
+        const char *name = protections[i].flag;
+        if (f->misspelled[i] != NULL && !flags_given(f->flags, name)) {
+            return fault_set(reterr, ST_INVALID,
+                             "%s: unknown setting, which would leave --%s "
+                             "off: write '%s', or remove the setting",
+                             f->misspelled[i], name, protections[i].key);
         }
     }
-    return st;
+    return ST_OK;
 }
 
 static enum status syntax_error(const struct file *f, struct bytes text,
@@ -299,6 +421,20 @@ static enum status syntax_error(const struct file *f, struct bytes text,
                        : "");
 }
 
+static void note_second_document(const struct file *f, yaml_parser_t *parser)
+{
+    yaml_event_t event;
+    for (int i = 0; i < 2 && yaml_parser_parse(parser, &event) == 1; i++) {
+        if (event.type == YAML_MAPPING_START_EVENT) {
+            flags_note(f->flags,
+                       "%s, line %zu: the rest of the file is ignored, because "
+                       "'---' begins a second YAML document",
+                       f->path, event.start_mark.line + 1);
+        }
+        yaml_event_delete(&event);
+    }
+}
+
 /* Reads the first document without building it. */
 static enum status check_shape(const struct file *f, struct bytes text,
                                yaml_parser_t *parser, struct fault *reterr)
@@ -311,7 +447,20 @@ static enum status check_shape(const struct file *f, struct bytes text,
         }
         const yaml_event_type_t type = event.type;
         const size_t line = event.start_mark.line + 1;
+        const bool is_binary = type == YAML_SCALAR_EVENT &&
+                               event.data.scalar.tag != NULL &&
+                               strcmp((const char *)event.data.scalar.tag,
+                                      "tag:yaml.org,2002:binary") == 0;
         yaml_event_delete(&event);
+        if (is_binary) {
+            return fault_set(reterr, ST_INVALID,
+                             "%s, line %zu: !!binary is not supported; write "
+                             "the value as text",
+                             f->path, line);
+        }
+        if (type == YAML_DOCUMENT_END_EVENT) {
+            note_second_document(f, parser);
+        }
         if (type == YAML_DOCUMENT_END_EVENT || type == YAML_STREAM_END_EVENT) {
             return ST_OK;
         }
@@ -371,7 +520,8 @@ static void forget_others(struct flags *f)
 enum status flags_read_file(struct flags *flags, const char *path,
                             struct fault *reterr)
 {
-    struct file f = {.flags = flags, .path = path};
+    struct file f = {
+        .flags = flags, .path = path, .pairs_left = EXPANDED_PAIRS_MAX};
     struct buf text = {0};
     enum status st = input_read_file(path, "configuration file", FILE_SIZE_MAX,
                                      &text, reterr);
@@ -394,5 +544,5 @@ enum status flags_read_file(struct flags *flags, const char *path,
                    reterr);
     }
     yaml_document_delete(&f.document);
-    return st;
+    return st == ST_OK ? check_misspelled(&f, reterr) : st;
 }

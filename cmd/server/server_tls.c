@@ -449,10 +449,9 @@ static void warn_unjudged(const struct tls_options *t, bool is_auto,
                           const char *whose)
 {
     const bool makes_own = is_auto && t->cert_file[0] == '\0';
-    if ((t->crl_file[0] != '\0' || wants_certificates(t)) &&
-        (makes_own || !t->verify)) {
+    if ((t->crl_file[0] != '\0' || t->verify) && (makes_own || !t->verify)) {
         log_warn("certificates from %s are not checked against the configured "
-                 "revocation list or allowed names: %s",
+                 "CA, revocation list or allowed names: %s",
                  whose,
                  makes_own
                      ? "--auto-tls and --peer-auto-tls use self-signed "

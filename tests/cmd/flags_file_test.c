@@ -90,6 +90,57 @@ TEST(flags_file, values_lists_and_groups_are_flags)
     flags_fini(&r.flags);
 }
 
+/* The names are those that etcd 3.4 takes from these files. */
+TEST(flags_file, merge_keys_have_etcds_precedence)
+{
+    static const char *const rows[][2] = {
+        {"<<: {name: b}\n", "b"},
+        {"<<: {name: b}\nname: a\n", "a"},
+        {"name: a\n<<: {name: b}\n", "b"},
+        {"<<: [{name: b}, {name: c}]\n", "b"},
+        {"<<: {name: b}\n<<: {name: c}\n", "c"},
+        {"<<: {name: b}\nname: ~\n", "default"},
+        {"x: &x {name: b}\ny: &y {<<: *x}\n<<: [*y, *x]\n", "b"},
+        {"'<<': {name: b}\n", "default"},
+        {"!!merge '<<': {name: b}\n", "b"},
+        {"NAME: b\n", "b"},
+    };
+    for (size_t i = 0; i < count_of(rows); i++) {
+        struct rig r;
+        EXPECT_INT(read_text(&r, rows[i][0]), ST_OK);
+        EXPECT_TEXT(flags_text(&r.flags, "name"), rows[i][1]);
+        flags_fini(&r.flags);
+    }
+}
+
+TEST(flags_file, protections_are_read_however_etcd_accepts_them)
+{
+    struct rig r;
+    EXPECT_INT(read_text(&r, "<<: {peer-transport-security: {key-file: /k}}\n"
+                             "peer-transport-security: &verify\n"
+                             "  client-cert-auth: true\n"
+                             "  trusted-ca-file: /peers\n"
+                             "  ca-file: /obsolete\n"
+                             "client-transport-security:\n"
+                             "  client-cert-auth: false\n"
+                             "  <<: *verify\n"
+                             "  trusted-ca-file: /clients\n"
+                             "ClientTLSInfo: {CRLFile: /crl}\n"
+                             "PeerTLSInfo: {AllowedCN: member}\n"
+                             "---\n"
+                             "name: n\n"),
+               ST_OK);
+    EXPECT(flags_bool(&r.flags, "client-cert-auth"));
+    EXPECT(flags_bool(&r.flags, "peer-client-cert-auth"));
+    EXPECT(!flags_given(&r.flags, "peer-key-file"));
+    EXPECT_TEXT(flags_text(&r.flags, "trusted-ca-file"), "/clients");
+    EXPECT_TEXT(flags_text(&r.flags, "client-crl-file"), "/crl");
+    EXPECT_TEXT(flags_text(&r.flags, "peer-cert-allowed-cn"), "member");
+    EXPECT(strstr(review(&r), "line 7: client-cert-auth: overridden") != NULL);
+    EXPECT(strstr(r.trace, "line 13: the rest of the file is ignored") != NULL);
+    flags_fini(&r.flags);
+}
+
 /* What etcd 3.4 to 3.6 read from their files, but for options of Go's. */
 static const char etcds_keys[] =
     "advertise-client-urls auth-token auth-token-ttl auto-compaction-mode "
@@ -217,6 +268,18 @@ TEST(flags_file, what_is_wrong_is_told_with_its_line)
         {"corrupt-check-time: 1s\nexperimental-corrupt-check-time: 2s\n",
          "are two names for the same flag"},
         {"\xff", "line 1"},
+        {"<<: ~\n", "'<<': a merge key must be followed by a mapping"},
+        {"<<: [[{name: a}]]\n", "a merge key must be followed by a mapping"},
+        {"&a {<<: *a}\n", "merged into itself"},
+        {"name: !!binary Yg==\n", "!!binary is not supported"},
+        {"client-transport-security: {client_cert_auth: true}\n",
+         "would leave --client-cert-auth off"},
+        {"peer-transport-security: {ca-file: /ca}\n",
+         "would leave --peer-trusted-ca-file off"},
+        {"peer-transport-security: {peer-client-cert-auth: true}\n",
+         "write 'client-cert-auth'"},
+        {"client-transport-security: {allowed-cn: ['', ' ']}\n",
+         "contains no name"},
         {"name: a\r\n# caf\xe9 au lait\r\n",
          "line 2: invalid trailing UTF-8 octet; save"},
         {"name:\xc2\xa0n\nmount: m\n", "no-break spaces"},
@@ -254,6 +317,8 @@ TEST(flags_file, nesting_size_and_aliases_are_bounded)
         {"", "#", 300000, "too large"},
         {"a: &a {b: ~, c: ~, d: ~, e: ~, f: ~, g: ~, h: ~, i: ~}\n",
          "socket-options: *a\n", 4000, "use fewer aliases"},
+        {"a: &a {<<: [&b {<<: [&c {<<: [&d {}, *d, *d, *d]}, *c, *c]}, *b]}\n",
+         "<<: *a\n", 4000, "use fewer aliases"},
     };
     for (size_t i = 0; i < count_of(rows); i++) {
         struct rig r;
