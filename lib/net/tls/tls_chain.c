@@ -78,6 +78,42 @@ int tls_check_usage(X509 *cert, bool of_server)
                : X509_V_OK;
 }
 
+static bool has_known_name(X509_EXTENSION *extension)
+{
+    GENERAL_NAMES *names = X509V3_EXT_d2i(extension);
+    bool found = false;
+    for (int i = 0; !found && i < sk_GENERAL_NAME_num(names); i++) {
+        const int type = sk_GENERAL_NAME_value(names, i)->type;
+        found = type == GEN_DNS || type == GEN_IPADD || type == GEN_EMAIL ||
+                type == GEN_URI;
+    }
+    GENERAL_NAMES_free(names);
+    return found;
+}
+
+/* EXFLAG_CRITICAL does not say this: it is about X509_verify_cert(). */
+static bool is_processed(X509_EXTENSION *extension)
+{
+    switch (OBJ_obj2nid(X509_EXTENSION_get_object(extension))) {
+    case NID_basic_constraints:
+    case NID_key_usage:
+    case NID_ext_key_usage:
+    case NID_name_constraints:
+        return true;
+    case NID_subject_alt_name:
+        return has_known_name(extension);
+    case NID_certificate_policies: {
+        /* No policy is required, so any is valid (RFC 5280, 6.1.5). */
+        CERTIFICATEPOLICIES *policies = X509V3_EXT_d2i(extension);
+        const bool is_valid = policies != NULL;
+        CERTIFICATEPOLICIES_free(policies);
+        return is_valid;
+    }
+    default:
+        return false;
+    }
+}
+
 static int check_contents(X509 *cert)
 {
     const uint32_t flags = X509_get_extension_flags(cert);
@@ -85,8 +121,10 @@ static int check_contents(X509 *cert)
     if ((flags & (EXFLAG_INVALID | EXFLAG_PROXY)) != 0) {
         return X509_V_ERR_INVALID_EXTENSION;
     }
-    if ((flags & EXFLAG_CRITICAL) != 0) {
-        return X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION;
+    for (int at = -1; (at = X509_get_ext_by_critical(cert, 1, at)) >= 0;) {
+        if (!is_processed(X509_get_ext(cert, at))) {
+            return X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION;
+        }
     }
     if (key == NULL ||
         (EVP_PKEY_get_base_id(key) == EVP_PKEY_RSA

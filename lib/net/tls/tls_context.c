@@ -159,8 +159,13 @@ static enum status set_ciphers(struct tls_context *c, const char *names,
         at += size + (at[size] == ',');
     }
     buf_append_byte(&list, '\0');
-    const int done = SSL_CTX_set_cipher_list(
+    int done = SSL_CTX_set_cipher_list(
         c->ssl, list.size > 1 ? (const char *)list.data : CIPHERS);
+    if (list.size == 1 &&
+        names[0] != '\0') { /* no suite of TLS 1.2 is allowed */
+        must(SSL_CTX_set_min_proto_version(c->ssl, TLS1_3_VERSION));
+        done = SSL_CTX_get_max_proto_version(c->ssl) != TLS1_2_VERSION;
+    }
     buf_fini(&list);
     if (done != 1) {
         ERR_clear_error();

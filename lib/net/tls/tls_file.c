@@ -271,6 +271,33 @@ static bool decode_revocations(struct reading *r, const uint8_t **der,
     return list != NULL;
 }
 
+/* The known ones limit what a list covers, or say whose an entry is; an entry
+ * means the same with them. */
+static bool has_unknown_critical(const STACK_OF(X509_EXTENSION) * extensions)
+{
+    for (int at = -1;
+         (at = X509v3_get_ext_by_critical(extensions, 1, at)) >= 0;) {
+        const int nid = OBJ_obj2nid(
+            X509_EXTENSION_get_object(X509v3_get_ext(extensions, at)));
+        if (nid != NID_issuing_distribution_point && nid != NID_delta_crl &&
+            nid != NID_certificate_issuer && nid != NID_crl_reason) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_understood(X509_CRL *list)
+{
+    const STACK_OF(X509_REVOKED) *entries = X509_CRL_get_REVOKED(list);
+    bool known = !has_unknown_critical(X509_CRL_get0_extensions(list));
+    for (int i = 0; known && i < sk_X509_REVOKED_num(entries); i++) {
+        known = !has_unknown_critical(
+            X509_REVOKED_get0_extensions(sk_X509_REVOKED_value(entries, i)));
+    }
+    return known;
+}
+
 enum status tls_file_revocations(const char *path, STACK_OF(X509_CRL) * *ret,
                                  struct fault *reterr)
 {
@@ -281,7 +308,15 @@ enum status tls_file_revocations(const char *path, STACK_OF(X509_CRL) * *ret,
                         .decode = decode_revocations,
                         .result = sk_X509_CRL_new_null()};
     must(r.result != NULL);
-    const enum status st = read_objects(&r, reterr);
+    enum status st = read_objects(&r, reterr);
+    for (int i = 0; st == ST_OK && i < sk_X509_CRL_num(r.result); i++) {
+        if (!is_understood(sk_X509_CRL_value(r.result, i))) {
+            st = fault_set(reterr, ST_INVALID,
+                           "the revocation list '%s' has an unhandled critical "
+                           "extension; reissue it without that extension",
+                           path);
+        }
+    }
     if (st != ST_OK) {
         sk_X509_CRL_pop_free(r.result, X509_CRL_free);
     }

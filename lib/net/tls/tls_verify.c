@@ -105,6 +105,11 @@ static void why_not(const struct tls_context *c, const char *host,
             c->allowed_names != NULL ? c->allowed_names : c->allowed_hosts,
             c->allowed_names != NULL ? "" : " (as subject alternative names)");
         return;
+    case X509_V_ERR_UNHANDLED_CRITICAL_EXTENSION:
+        (void)snprintf(to, size,
+                       "the certificate has an unhandled critical extension; "
+                       "reissue it without that extension");
+        return;
     case X509_V_ERR_EE_KEY_TOO_SMALL:
         (void)snprintf(to, size, "its key is too weak");
         return;

@@ -605,6 +605,13 @@ TEST(tls, versions_and_ciphers_are_those_asked_for)
     shake(&t);
     EXPECT(tls_session_is_open(t.client.session));
     end(&t);
+    server.ciphers = "TLS_AES_128_GCM_SHA256"; /* allows none of TLS 1.2 */
+    server.version_max = TLS_ANY;
+    client.version_max = TLS_1_2;
+    begin(&t, &server, &client, "localhost");
+    shake(&t);
+    EXPECT(!tls_session_is_open(t.client.session));
+    end(&t);
 }
 
 /* However often they are named. */

@@ -63,10 +63,11 @@ def bundle(path, *certs):
     return path
 
 
-def revoke(path, by, *serials):
+def revoke(path, by, *serials, extension=b""):
     calls.put(path + ".db", b"".join(b"R\t491231000000Z\t200101000000Z\t%04X\tunknown\t/CN=%d\n" % (n, n)
                                      for n in serials))
-    calls.put(path + ".cnf", b"[ca]\ndefault_ca=d\n[d]\ndatabase=%s.db\ndefault_md=sha256\n" % path.encode())
+    calls.put(path + ".cnf", b"[ca]\ndefault_ca=d\n[d]\ndatabase=%s.db\ndefault_md=sha256\ncrl_extensions=e\n[e]\n%s\n"
+              % (path.encode(), extension))
     openssl("ca", "-config", path + ".cnf", "-cert", by.file, "-keyfile", by.key, "-gencrl", "-crldays", "2",
             "-out", path)
     return path
@@ -136,7 +137,7 @@ def usages_and_chains_are_judged_as_in_etcd(base):
     reissued = Cert(base, CA, name="root", key=root.key)
     expired, pinned, version_1 = Cert(base, CA, days=-1), Cert(base), Cert(base, key=new_key(base, name="v1"))
     limited = CA, "nameConstraints=critical,permitted;DNS:a.test"
-    last = issued(CA + ",pathlen:0")
+    last, inhibiting = issued(CA + ",pathlen:0"), Cert(base, CA, "inhibitAnyPolicy=critical,0")
     many = "subjectAltName=" + ",".join("DNS:worker-%d.a.test" % i for i in range(2000))
     accepted = {
         "no extensions": issued(), "clientAuth": issued("extendedKeyUsage=clientAuth"),
@@ -150,7 +151,8 @@ def usages_and_chains_are_judged_as_in_etcd(base):
         "within the path length": issued(by=last), "trusted itself": pinned, "a version 1 CA": issued(by=version_1),
         "a permitted name": below(*limited, leaf=["subjectAltName=DNS:x.a.test"]),
         "a common name outside the constraints": below(*limited, name="m", leaf=["extendedKeyUsage=clientAuth"]),
-        "2000 names": issued(many),
+        "2000 names": issued(many), "a critical policy": issued("certificatePolicies=critical,1.2.3.4"),
+        "critical names": issued("subjectAltName=critical,DNS:a.test", "extendedKeyUsage=critical,clientAuth"),
         "RSA 1024": issued(key=new_key(base, ("RSA", "-pkeyopt", "rsa_keygen_bits:1024"), "rsa"))}
     refused = {
         "serverAuth": issued("extendedKeyUsage=serverAuth"), "codeSigning": issued("extendedKeyUsage=codeSigning"),
@@ -166,12 +168,19 @@ def usages_and_chains_are_judged_as_in_etcd(base):
         "a name outside a higher CA's constraints": below(CA, by=issued(*limited), leaf=["subjectAltName=DNS:b.test"]),
         "an unknown critical extension": issued("1.2.3.4=critical,ASN1:NULL"),
         "such an extension in an intermediate": below(CA, "1.2.3.4=critical,ASN1:NULL"),
+        "a critical nsCertType": issued("nsCertType=critical,server"),
+        "critical names of no known type": issued("subjectAltName=critical,RID:1.2.3.4"),
+        "critical address blocks": issued("sbgp-ipAddrBlock=critical,IPv4:11.0.0.0/8"),
+        "critical AS numbers": below(CA, "sbgp-autonomousSysNum=critical,AS:1"),
+        "a critical policy constraint": below(CA, "policyConstraints=critical,requireExplicitPolicy:0"),
+        "a critical policy mapping": below(CA, "policyMappings=critical,1.2.3:1.2.4"),
+        "a root that inhibits any policy": issued(by=inhibiting),
         "SHA-1": issued(digest="sha1"), "a SHA-1 intermediate": below(CA, digest="sha1"),
         "a P-192 intermediate": below(CA, key=new_key(base, (*EC[:2], "ec_paramgen_curve:P-192"), "p192"))}
     forged = issued(by=Cert(base, CA, name="middle"))
     calls.put(forged.file, forged.own + issued(CA, name="middle").own)
     refused["another key under an intermediate's name"] = forged
-    trusted = bundle(base + "/trusted", root, namesake, expired, pinned, version_1)
+    trusted = bundle(base + "/trusted", root, namesake, expired, pinned, version_1, inhibiting)
     check(base, ["--trusted-ca-file", trusted], accepted, refused)
 
 
@@ -203,6 +212,18 @@ def a_revocation_list_applies_to_its_issuers_certificates(base):
         check(base, listed, {"below the intermediate": client, "below the root": Cert(base, by=root)}, refused)
     # etcd compares serial numbers alone, and refuses this one.  RFC 5280, 4.1.2.2 is the reference.
     check(base, listed, {"another issuer's": Cert(base, by=other, serial=5)}, {}, among=programs()[1:])
+
+
+@test(needs=("openssl",))
+def a_revocation_list_with_an_unknown_critical_extension_is_refused(base):
+    """RFC 5280, 5.2 is the reference."""
+    root = Cert(base, CA)
+    url = "https://127.0.0.1:%d" % free_ports(1)[0]
+    done = subprocess.run([rig.keelfs(), "server", "--data-dir", base + "/data", "--listen-client-urls", url,
+                           "--cert-file", root.file, "--key-file", root.key, "--trusted-ca-file", root.file,
+                           "--client-crl-file", revoke(base + "/crl", root, 5, extension=b"1.2.3.4=critical,ASN1:NULL")],
+                          capture_output=True, text=True, preexec_fn=rig.die_with_parent)
+    expect(done.returncode != 0 and "unhandled critical extension" in done.stderr, done.stderr)
 
 
 @test(limit=90, needs=NEEDS + ("unshare",))
