@@ -238,10 +238,18 @@ static enum status add_initial_cluster(struct agent *a, struct operation *op)
     size_t count;
     const enum status st = registry_members(a->registry, &all, &count);
     for (size_t i = 0; i < count; i++) {
+        /* The list groups URLs by name, so each member needs its own. */
+        char by_id[32];
+        bool is_unique = all[i].name[0] != '\0' &&
+                         !fields_has(&op->machine, "name", all[i].name);
+        for (size_t j = 0; j < i; j++) {
+            is_unique &= strcmp(all[i].name, all[j].name) != 0;
+        }
+        (void)snprintf(by_id, sizeof by_id, "member+%" PRIx64, all[i].id);
         const char *name = fields_has(&op->machine, "url", all[i].peer_url)
                                ? fields_get(&op->machine, "name")
-                           : all[i].name[0] != '\0' ? all[i].name
-                                                    : "unstarted";
+                           : is_unique ? all[i].name
+                                       : by_id;
         buf_printf(&text, "%s%s=%s", i > 0 ? "," : "", name, all[i].peer_url);
     }
     fields_set(&op->response, "cluster", fields_text(&text));

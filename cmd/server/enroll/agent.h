@@ -32,6 +32,10 @@ enum status identity_replace_ca(struct agent *a, struct pki_ca *ca,
 /* The member that a machine's record describes; ST_NOT_FOUND if none. */
 enum status machine_member(struct agent *a, const struct buf *record,
                            struct registry_member *ret) MUST_USE;
+/* The same, but ST_NOT_FOUND if that member is another machine's.  Needs a
+ * quorum. */
+enum status machine_own_member(struct agent *a, const struct buf *record,
+                               struct registry_member *ret) MUST_USE;
 /* Sets the fields "members" and "endpoints". */
 enum status machine_addresses(struct agent *a, struct buf *to) MUST_USE;
 /* Also removes its member and its token.  It need not exist. */

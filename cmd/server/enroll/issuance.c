@@ -233,10 +233,10 @@ static enum status list_pending(struct agent *a, int64_t generation,
             st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
         }
         if (fields_number(&record, "generation") < generation) {
-            buf_printf(&machines, " %s", fields_get(&record, "name"));
+            buf_printf(&machines, " %s (%s)", fields_get(&record, "name"), id);
         } else if (fields_number(&record, "oldest") < generation &&
                    !fields_has(&record, "oldest", "")) {
-            buf_printf(&trusting, " %s", fields_get(&record, "name"));
+            buf_printf(&trusting, " %s (%s)", fields_get(&record, "name"), id);
         }
     }
     if (st == ST_OK) {

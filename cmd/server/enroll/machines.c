@@ -7,8 +7,16 @@
 #include "lib/base/text.h"
 #include "lib/pki/request.h"
 
-/* Not by member ID, which a restore changes.  A member has no name before its
- * first start, and another URL after `member update`. */
+static bool has_member_id(const struct buf *record, uint64_t id)
+{
+    char text[24];
+    (void)snprintf(text, sizeof text, "%" PRIx64, id);
+    return fields_has(record, "member", text);
+}
+
+/* By member ID.  A record has none before the member's first start or if it
+ * runs 0.3.0, and a restore changes the IDs.  Then the URL counts, which is
+ * unique, and last the name, unless several members have it. */
 enum status machine_member(struct agent *a, const struct buf *record,
                            struct registry_member *ret)
 {
@@ -17,16 +25,45 @@ enum status machine_member(struct agent *a, const struct buf *record,
     const enum status st = fields_has(record, "kind", "member")
                                ? registry_members(a->registry, &all, &count)
                                : ST_OK;
+    int best = 0;
     for (size_t i = 0; i < count; i++) {
-        if (fields_has(record, "name", all[i].name) ||
-            (found == NULL && fields_has(record, "url", all[i].peer_url))) {
-            found = &all[i];
+        const int rank = has_member_id(record, all[i].id)             ? 3
+                         : fields_has(record, "url", all[i].peer_url) ? 2
+                         : fields_has(record, "name", all[i].name)    ? 1
+                                                                      : 0;
+        if (rank >= best) {
+            found = rank > best ? &all[i] : NULL;
+            best = rank;
         }
     }
     if (found != NULL) {
         *ret = *found;
     }
     return st == ST_OK && found == NULL ? ST_NOT_FOUND : st;
+}
+
+enum status machine_own_member(struct agent *a, const struct buf *record,
+                               struct registry_member *ret)
+{
+    enum status st = machine_member(a, record, ret);
+    if (st != ST_OK || has_member_id(record, ret->id)) {
+        return st;
+    }
+    struct buf ids = {0}, other = {0};
+    st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        if (st == ST_OK &&
+            registry_get(a->registry, RECORD_MACHINE, id, &other, NULL) ==
+                ST_OK &&
+            (has_member_id(&other, ret->id) ||
+             (fields_has(&other, "url", ret->peer_url) &&
+              !fields_has(record, "url", ret->peer_url)))) {
+            st = ST_NOT_FOUND;
+        }
+    }
+    buf_fini(&ids);
+    buf_fini(&other);
+    return st;
 }
 
 enum status machine_addresses(struct agent *a, struct buf *to)
@@ -100,7 +137,7 @@ enum status machine_remove(struct agent *a, const char *id)
         st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
     }
     if (st == ST_OK) {
-        st = machine_member(a, &record, &member);
+        st = machine_own_member(a, &record, &member);
         /* After a restore, another machine's record can have our name. */
         if (st == ST_OK && (!member.is_self || strcmp(id, a->id) == 0)) {
             st = registry_change_member(a->registry, ADMIN_MEMBER_REMOVE,
@@ -141,39 +178,60 @@ enum status operation_machine_list(struct agent *a, struct operation *op)
     return st;
 }
 
-enum status operation_machine_remove(struct agent *a, struct operation *op)
+/* A machine chooses its name, so what has the form of an ID is only an ID. */
+static enum status find_wanted(struct agent *a, struct operation *op,
+                               const char *wanted, char ret[PKI_ID_SIZE])
 {
-    const char *wanted = fields_get(&op->request, "machine"), *found = NULL;
-    struct buf ids = {0}, record = {0};
+    struct buf ids = {0}, record = {0}, named = {0};
     size_t count = 0;
     enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
     registry_each (id, &ids) {
-        if (registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) ==
-                ST_OK &&
-            (strcmp(id, wanted) == 0 || fields_has(&record, "name", wanted))) {
+        if (registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) !=
+            ST_OK) {
+            continue;
+        }
+        const bool has_name = fields_has(&record, "name", wanted);
+        if (has_name && named.size < 100) {
+            buf_printf(&named, " %s", id);
+        }
+        if (pki_is_id(wanted) ? strcmp(id, wanted) == 0 : has_name) {
             fields_set(&op->response, "kind", fields_get(&record, "kind"));
-            found = id;
+            (void)snprintf(ret, PKI_ID_SIZE, "%s", id);
             count++;
         }
     }
-    if (st == ST_OK && count == 0) {
+    if (st == ST_OK && count == 0 && named.size > 0) {
         st = fault_set(&op->why, ST_INVALID,
-                       "no machine has the name '%s': 'keelfs machine list' "
-                       "shows the names and IDs of the cluster's machines",
-                       wanted);
+                       "no machine has the ID %s: to remove a machine that has "
+                       "this name, give its own ID:%s",
+                       wanted, fields_text(&named));
+    } else if (st == ST_OK && count == 0) {
+        st =
+            fault_set(&op->why, ST_INVALID,
+                      "no machine has the name or ID '%s': 'keelfs machine "
+                      "list' shows the IDs and names of the cluster's machines",
+                      wanted);
     } else if (st == ST_OK && count > 1) {
         st = fault_set(
             &op->why, ST_INVALID,
             "more than one machine has the name '%s': run 'keelfs machine "
             "list', and give the machine's ID instead of a name",
             wanted);
-    } else if (st == ST_OK && strcmp(found, a->id) == 0) {
-        st = fault_set(&op->why, ST_INVALID,
-                       "'%s' is this machine: run 'keelfs leave'", wanted);
-    } else if (st == ST_OK) {
-        st = machine_remove(a, found);
     }
     buf_fini(&ids);
     buf_fini(&record);
+    buf_fini(&named);
     return st;
+}
+
+enum status operation_machine_remove(struct agent *a, struct operation *op)
+{
+    const char *wanted = fields_get(&op->request, "machine");
+    char id[PKI_ID_SIZE] = "";
+    const enum status st = find_wanted(a, op, wanted, id);
+    if (st == ST_OK && strcmp(id, a->id) == 0) {
+        return fault_set(&op->why, ST_INVALID,
+                         "'%s' is this machine: run 'keelfs leave'", wanted);
+    }
+    return st == ST_OK ? machine_remove(a, id) : st;
 }

@@ -150,8 +150,11 @@ static enum status follow_ca(struct agent *a, struct fault *reterr)
 static void describe_self(const struct agent *a,
                           const struct registry_member *self, struct buf *to)
 {
+    char id[24];
+    (void)snprintf(id, sizeof id, "%" PRIx64, self->id);
     buf_clear(to);
     fields_set(to, "kind", "member");
+    fields_set(to, "member", id);
     fields_set(to, "name", a->options->name);
     fields_set(to, "url", self->peer_url);
     fields_set(to, "key", a->key);
@@ -317,7 +320,7 @@ static bool is_gone(struct agent *a, const char *id, struct buf *record)
         !fields_has(record, "kind", "member")) {
         return false;
     }
-    const enum status st = machine_member(a, record, &member);
+    const enum status st = machine_own_member(a, record, &member);
     return st == ST_NOT_FOUND || (st == ST_OK && member.is_self);
 }
 

@@ -269,6 +269,39 @@ def a_mount_only_machine_gets_its_prefix_until_it_is_removed(_):
     expect_equal(len(n1.run("machine", "list").splitlines()), 1, "machines")
 
 
+@test(limit=90, needs=["openssl"])
+def a_machine_is_removed_by_its_id_whatever_names_were_chosen(_):
+    n1, *mounts = machines("n1", "a", "b", "c", "d")
+    n1.init()
+    tokens = [n1.token("--mount-only") for _ in mounts]
+    ids = [token.split("-")[2] for token in tokens]
+    for mount, token, name in zip(mounts, tokens, (ids[1], ids[0], n1.id(), "n1")):
+        mount.name = name
+        mount.set_up("join", "--mount-only", n1.address, token)
+    contains(n1.run("machine", "remove", "n1", status=1), "more than one machine")
+    contains(n1.run("machine", "remove", n1.id(), status=1), "is this machine")
+    contains(n1.run("machine", "remove", ids[2][:8], status=1), "no machine has")
+    for at, removed in enumerate(ids):
+        n1.run("machine", "remove", removed)
+        contains(n1.run("machine", "remove", removed, status=1), "no machine has")
+        expect_equal({line.split(",")[0] for line in n1.run("machine", "list").splitlines()}, {n1.id(), *ids[at + 1:]})
+
+
+@test(limit=120, needs=["openssl"], soak=SLOW)
+def members_of_one_name_are_told_apart(_):
+    n1, n2, n3, _ = three()
+    n3.stop()
+    n3.write("etc/keelfs/member.env", re.sub(r"ETCD_NAME=.*", "ETCD_NAME=n2", n3.read("etc/keelfs/member.env")))
+    n3.start()
+    eventually(lambda: member_names(n1) == ["n1", "n2", "n2"] and " n3," not in n1.run("machine", "list"), "the name")
+    # The member that a match by name would not find.
+    first = next(line for line in n1.run("member", "list").splitlines() if ", n2," in line)
+    removed, kept = (n2, n3) if n2.url in first else (n3, n2)
+    n1.run("machine", "remove", removed.id())
+    listed = n1.run("member", "list")
+    expect(kept.url in listed and removed.url not in listed, listed)
+
+
 def with_a_cache(*flags):
     n1, web = machines("n1", "web")
     n1.init(*flags)
