@@ -164,6 +164,7 @@ static void add_size(struct bolt_plan *p, uint64_t key, uint64_t value)
 {
     p->rows_max++;
     p->bytes_max += key + value;
+    p->row_max = key + value > p->row_max ? key + value : p->row_max;
     p->key_max = key > p->key_max ? (size_t)key : p->key_max;
 }
 
@@ -366,6 +367,29 @@ static enum status put_kept_head(struct etcd_save *s, struct buf *to,
                reterr);
 }
 
+/* Refuses a small bucket that exceeds bbolt's limits. */
+static enum status check_small(const struct bolt_plan *p, struct fault *reterr)
+{
+    if (p->rows_count > BOLT_ROWS_MAX) {
+        return fault_set(reterr, ST_TOO_MANY,
+                         "cannot save the snapshot in etcd's format: the "
+                         "table '%s' would have %zu rows, which is too many; "
+                         "use 'snapshot save --compact'",
+                         p->name, p->rows_count);
+    }
+    for (size_t i = 0; i < p->rows_count; i++) {
+        const size_t size = p->rows[i].key.size;
+        if (size == 0 || size > BOLT_KEY_MAX) {
+            return fault_set(reterr, ST_TOO_MANY,
+                             "cannot save the snapshot in etcd's format: a "
+                             "name in the table '%s' has %zu bytes, but etcd "
+                             "allows 1 to %u; use 'snapshot save --compact'",
+                             p->name, size, BOLT_KEY_MAX);
+        }
+    }
+    return ST_OK;
+}
+
 static enum status begin_file(struct etcd_save *s, struct buf *to,
                               struct fault *reterr)
 {
@@ -381,20 +405,17 @@ static enum status begin_file(struct etcd_save *s, struct buf *to,
     add_size(&plans[KEPT], 1, KEPT_HEAD_SIZE);
     plans[LEASE].rows_max = store_leases_count(store_scan_view(s->scan));
     plans[LEASE].key_max = 8;
-    plans[LEASE].bytes_max = plans[LEASE].rows_max * (8 + 3 * 11);
+    plans[LEASE].row_max = 8 + 3 * 11;
+    plans[LEASE].bytes_max = plans[LEASE].rows_max * plans[LEASE].row_max;
+    plans[KEY].rows_min = s->info.keys_count;
+    plans[KEPT].rows_min = s->info.keys_count + 1;
     fill_alarms(s, &small[ALARM]);
     fill_users(s, &small[AUTH], &small[AUTH_ROLES], &small[AUTH_USERS]);
     fill_members(s, &small[MEMBERS]);
     fill_meta(s, &small[META]);
-    for (size_t i = 0; i < count_of(plans); i++) {
-        if (small[i].count > BOLT_ROWS_MAX && st == ST_OK) {
-            st = fault_set(reterr, ST_TOO_MANY,
-                           "cannot save the snapshot in etcd's format: the "
-                           "table '%s' would have %zu rows, which is too many; "
-                           "use 'snapshot save --compact'",
-                           names[i], small[i].count);
-        }
+    for (size_t i = 0; i < count_of(plans) && st == ST_OK; i++) {
         settle(&small[i], &plans[i]);
+        st = check_small(&plans[i], reterr);
     }
     if (st == ST_OK) {
         s->writer = bolt_writer_new(plans, count_of(plans), to);

@@ -6,6 +6,10 @@
  *   then      pages of the large ones, as they become full
  *   then      nothing, as much as was planned and did not come
  *   the end   the roots of the large ones, each in its place
+ *
+ * bbolt needs two children in every branch page.  A full leaf is therefore
+ * written only when another row follows, and a full branch page only when two
+ * more children follow.  The lowest level with no page written is the root.
  */
 
 #include "store/etcd/bolt/write.h"
@@ -27,22 +31,24 @@ struct filling {
     size_t count;
     struct buf first; /* its least key */
     bool written;     /* others of its level were */
+    /* The one child that has followed a full branch page; page 0: none. */
+    struct buf held_key;
+    uint64_t held_page;
 };
 
 struct tree {
     bool is_large;
-    uint64_t root;
-    uint64_t rows_left, bytes_left; /* of the plan */
+    uint64_t root, root_pages;
+    uint64_t rows_left, bytes_left, row_max; /* of the plan */
     size_t key_max;
-    size_t levels_count;
+    size_t root_level;
     struct filling levels[LEVELS_MAX]; /* leaves first */
 };
 
 struct bolt_writer {
     struct tree trees[BOLT_BUCKETS_MAX];
     size_t count;
-    size_t fill; /* a page is closed when it has so many bytes */
-    size_t root_pages;
+    size_t fill;          /* a page is closed when it has so many bytes */
     uint64_t next;        /* page */
     uint64_t roots_begin; /* page */
     uint64_t pages_count;
@@ -79,6 +85,11 @@ static size_t filling_size(const struct filling *f)
 static void add_leaf(struct filling *f, uint32_t flags, struct bytes key,
                      struct bytes value)
 {
+    must(key.size > 0);
+    must(key.size <= BOLT_KEY_MAX);
+    if (f->count == 0) {
+        buf_append(&f->first, key);
+    }
     write_u32(&f->elements, flags);
     write_u32(&f->elements, (uint32_t)f->bytes.size); /* the rest: see close */
     write_u32(&f->elements, (uint32_t)key.size);
@@ -90,11 +101,23 @@ static void add_leaf(struct filling *f, uint32_t flags, struct bytes key,
 
 static void add_branch(struct filling *f, struct bytes key, uint64_t page)
 {
+    if (f->count == 0) {
+        buf_append(&f->first, key);
+    }
     write_u32(&f->elements, (uint32_t)f->bytes.size);
     write_u32(&f->elements, (uint32_t)key.size);
     write_u64(&f->elements, page);
     buf_append(&f->bytes, key);
     f->count++;
+}
+
+static void add_held(struct filling *f)
+{
+    if (f->held_page != 0) {
+        add_branch(f, buf_bytes(&f->held_key), f->held_page);
+        buf_clear(&f->held_key);
+        f->held_page = 0;
+    }
 }
 
 /* Places count from the element itself: known when their number is. */
@@ -135,31 +158,38 @@ static void filling_fini(struct filling *f)
     buf_fini(&f->elements);
     buf_fini(&f->bytes);
     buf_fini(&f->first);
+    buf_fini(&f->held_key);
 }
 
 /* --- the plan --- */
 
-/* Pages that so many bytes of elements take at most, when one is closed as soon
- * as it has `fill` of them; *ret_count: how many such pages there are. */
+/* Pages that so many bytes of elements take at most, when all of them but the
+ * first and the last have `fill` bytes; *ret_count: how many there are. */
 static uint64_t pages_for(uint64_t bytes, size_t fill, uint64_t *ret_count)
 {
-    *ret_count = bytes / fill + 1;
+    *ret_count = bytes / fill + 2;
     return (bytes + *ret_count * BOLT_HEAD_SIZE) / PAGE_SIZE + *ret_count;
 }
 
 /* All but the root. */
 static uint64_t plan_tree(const struct bolt_plan *p, size_t fill)
 {
-    uint64_t children;
-    uint64_t pages = pages_for(p->bytes_max + p->rows_max * BOLT_ELEMENT_SIZE,
-                               fill, &children);
-    for (;;) {
-        const uint64_t bytes = children * (BOLT_ELEMENT_SIZE + p->key_max);
-        if (bytes < fill) {
-            return pages;
-        }
-        pages += pages_for(bytes, fill, &children);
+    uint64_t pages = 0;
+    uint64_t count = p->rows_max;
+    uint64_t bytes = p->bytes_max + count * BOLT_ELEMENT_SIZE;
+    while (count > 1 && bytes >= fill) {
+        pages += pages_for(bytes, fill, &count);
+        bytes = count * (BOLT_ELEMENT_SIZE + p->key_max);
     }
+    return pages;
+}
+
+/* A full branch page with its held child, or a leaf with a single row. */
+static uint64_t plan_root(const struct bolt_plan *p, size_t fill)
+{
+    const uint64_t branch = fill + 2 * (BOLT_ELEMENT_SIZE + p->key_max);
+    const uint64_t leaf = p->rows_min < 2 ? BOLT_ELEMENT_SIZE + p->row_max : 0;
+    return pages_of(BOLT_HEAD_SIZE + (leaf > branch ? leaf : branch));
 }
 
 /* Larger pages waste less, and small files are to stay small. */
@@ -252,25 +282,21 @@ static void lay_out(struct bolt_writer *w, const struct bolt_plan *plans,
                     uint64_t begin)
 {
     uint64_t pages = begin;
-    size_t large = 0;
-    size_t key_max = 0;
     for (size_t i = 0; i < w->count; i++) {
         if (w->trees[i].is_large) {
             pages += plan_tree(&plans[i], w->fill);
-            key_max = plans[i].key_max > key_max ? plans[i].key_max : key_max;
-            large++;
         }
     }
-    w->root_pages = (size_t)pages_of(BOLT_HEAD_SIZE + w->fill +
-                                     BOLT_ELEMENT_SIZE + key_max);
     w->roots_begin = pages;
-    w->pages_count = pages + large * w->root_pages;
     for (size_t i = 0; i < w->count; i++) {
-        if (w->trees[i].is_large) {
-            w->trees[i].root = pages;
-            pages += w->root_pages;
+        struct tree *t = &w->trees[i];
+        if (t->is_large) {
+            t->root = pages;
+            t->root_pages = plan_root(&plans[i], w->fill);
+            pages += t->root_pages;
         }
     }
+    w->pages_count = pages;
 }
 
 struct bolt_writer *bolt_writer_new(const struct bolt_plan *plans, size_t count,
@@ -290,7 +316,9 @@ struct bolt_writer *bolt_writer_new(const struct bolt_plan *plans, size_t count,
         t->is_large = p->rows == NULL && p->rows_max > 0;
         t->rows_left = p->rows_max;
         t->bytes_left = p->bytes_max;
+        t->row_max = p->row_max;
         t->key_max = p->key_max;
+        must(t->key_max <= BOLT_LARGE_KEY_MAX);
         if (!t->is_large) {
             struct filling page;
             small_page(p, &page);
@@ -342,11 +370,17 @@ static bool add_child(struct bolt_writer *w, struct tree *t, size_t level,
 {
     must(level < LEVELS_MAX);
     struct filling *f = &t->levels[level];
-    if (f->count == 0) {
-        buf_append(&f->first, key);
+    if (filling_size(f) >= w->fill && f->held_page == 0) {
+        buf_append(&f->held_key, key);
+        f->held_page = page;
+        return true;
     }
+    if (f->held_page != 0 && !close_page(w, t, level, to)) {
+        return false;
+    }
+    add_held(f);
     add_branch(f, key, page);
-    return filling_size(f) < w->fill || close_page(w, t, level, to);
+    return true;
 }
 
 static bool close_page(struct bolt_writer *w, struct tree *t, size_t level,
@@ -377,37 +411,36 @@ bool bolt_writer_put(struct bolt_writer *w, size_t plan, struct bytes key,
     must(t->is_large);
     must(!w->ending);
     if (t->rows_left == 0 || size > t->bytes_left || key.size > t->key_max ||
-        size > BOLT_ROW_MAX) {
+        size > t->row_max || size > BOLT_ROW_MAX) {
         return false;
     }
     t->rows_left--;
     t->bytes_left -= size;
     struct filling *f = &t->levels[0];
-    if (f->count == 0) {
-        buf_append(&f->first, key);
+    /* The first leaf may become the root, so only a single row overfills it. */
+    const uint64_t growth = f->written ? 0 : BOLT_ELEMENT_SIZE + size;
+    if (f->count > 0 && filling_size(f) + growth >= w->fill &&
+        !close_page(w, t, 0, to)) {
+        return false;
     }
     add_leaf(f, 0, key, value);
-    return filling_size(f) < w->fill || close_page(w, t, 0, to);
+    return true;
 }
 
 /* --- the end --- */
 
-/* What is not full yet goes up to the root: the highest level, of which no page
- * was written. */
+/* Writes the last page of each level below the root. */
 static bool close_tree(struct bolt_writer *w, struct tree *t, struct buf *to)
 {
-    size_t level = 0;
-    if (t->levels[0].count == 0 && !t->levels[0].written) {
-        return true; /* it is empty, and so is its root */
-    }
-    while (level == 0 || t->levels[level].written) {
-        if (t->levels[level].count > 0 && !close_page(w, t, level, to)) {
+    struct filling *f = t->levels;
+    while (f->written) {
+        if (!close_page(w, t, t->root_level, to)) {
             return false;
         }
-        level++;
+        f = &t->levels[++t->root_level];
+        add_held(f);
     }
-    t->levels_count = level;
-    return true;
+    return pages_of(BOLT_HEAD_SIZE + filling_size(f)) <= t->root_pages;
 }
 
 static void write_roots(struct bolt_writer *w, struct buf *to)
@@ -415,8 +448,8 @@ static void write_roots(struct bolt_writer *w, struct buf *to)
     for (size_t i = 0; i < w->count; i++) {
         struct tree *t = &w->trees[i];
         if (t->is_large) {
-            write_whole_pages(&t->levels[t->levels_count], t->root,
-                              t->levels_count == 0, w->root_pages, to);
+            write_whole_pages(&t->levels[t->root_level], t->root,
+                              t->root_level == 0, t->root_pages, to);
         }
     }
 }

@@ -13,8 +13,10 @@
 #include "lib/base/buf.h"
 #include "lib/base/must.h"
 
-#define BOLT_BUCKETS_MAX 32u
-#define BOLT_ROWS_MAX    65534u /* of a small one */
+#define BOLT_BUCKETS_MAX   32u
+#define BOLT_ROWS_MAX      65534u /* of a small one */
+#define BOLT_KEY_MAX       32768u /* bbolt's limit; a key is never empty */
+#define BOLT_LARGE_KEY_MAX 256u   /* in a large bucket */
 
 struct bolt_row {
     struct bytes key, value;
@@ -29,6 +31,9 @@ struct bolt_plan {
      * in all, and no key longer than that. */
     uint64_t rows_max, bytes_max;
     size_t key_max;
+    /* Its longest key and value together, and the rows that it has for certain.
+     * A single row must be in the root, whose size is set in advance. */
+    uint64_t row_max, rows_min;
 };
 
 struct bolt_writer;

@@ -88,7 +88,8 @@ static void make(struct file *f)
     struct bolt_plan plan = {.name = "key",
                              .rows_max = KEYS,
                              .bytes_max = KEYS * (uint64_t)(300 + VALUE_SIZE),
-                             .key_max = ETCD_REVISION_SIZE};
+                             .key_max = ETCD_REVISION_SIZE,
+                             .row_max = 300 + VALUE_SIZE};
     static const uint8_t value[VALUE_SIZE] = {1};
     struct buf piece = {0}, row = {0};
     struct prng p;

@@ -53,6 +53,7 @@ static void make(uint64_t rows, size_t large, struct buf *to)
         {.name = "odd", .rows_max = 3, .bytes_max = 100, .key_max = 24},
         {.name = "page", .rows = page, .rows_count = 1},
         {.name = "small", .rows = small, .rows_count = 2}};
+    plans[0].row_max = plans[2].row_max = 24 + 300 + large;
     for (uint64_t i = 0; i < rows; i++) {
         struct bolt_plan *p = &plans[i % 2 * 2];
         p->rows_max++;
@@ -104,6 +105,171 @@ static uint64_t rows_of(struct buf *file, const char *name)
     return rows;
 }
 
+/* --- bbolt's invariants, from its node.go, bucket.go and tx_check.go --- */
+
+struct walk {
+    const struct buf *file;
+    bool *is_used; /* by page */
+    struct bytes last_key;
+    int leaf_depth; /* -1: no leaf yet */
+    uint64_t rows;
+};
+
+static unsigned get_u16(const uint8_t *at)
+{
+    return (unsigned)at[0] | (unsigned)at[1] << 8;
+}
+
+/* A page with its overflow; no other reference may include any of it. */
+static struct bytes claim_page(struct walk *w, uint64_t number)
+{
+    const uint64_t pages_count = w->file->size / 4096;
+    EXPECT(number >= 2 && number < pages_count);
+    const uint8_t *page = w->file->data + number * 4096;
+    const uint64_t pages = (uint64_t)get_u32(page + 12) + 1;
+    EXPECT_INT(get_u64(page), number);
+    EXPECT(number + pages <= pages_count);
+    for (uint64_t i = number; i < number + pages; i++) {
+        EXPECT(!w->is_used[i]);
+        w->is_used[i] = true;
+    }
+    return (struct bytes){page, pages * 4096};
+}
+
+static struct bolt_row row_at(struct bytes page, size_t i)
+{
+    const bool is_leaf = get_u16(page.data + 8) == BOLT_LEAF;
+    const uint8_t *element = page.data + BOLT_HEAD_SIZE + i * BOLT_ELEMENT_SIZE;
+    const uint8_t *sizes = is_leaf ? element + 4 : element;
+    const struct bytes key = {element + get_u32(sizes), get_u32(sizes + 4)};
+    const struct bytes value = {key.data + key.size,
+                                is_leaf ? get_u32(sizes + 8) : 0};
+    EXPECT(key.size > 0 && key.size <= 32768);
+    EXPECT(value.data + value.size <= page.data + page.size);
+    return (struct bolt_row){key, value};
+}
+
+static void walk_tree(struct walk *w, struct bytes page, int depth)
+{
+    const unsigned count = get_u16(page.data + 10);
+    EXPECT(count < 0xffff);
+    if (get_u16(page.data + 8) == BOLT_LEAF) {
+        EXPECT(count > 0 || depth == 0);
+        EXPECT(w->leaf_depth < 0 || w->leaf_depth == depth);
+        w->leaf_depth = depth;
+        w->rows += count;
+        for (size_t i = 0; i < count; i++) {
+            EXPECT(bytes_compare(w->last_key, row_at(page, i).key) < 0);
+            w->last_key = row_at(page, i).key;
+        }
+        return;
+    }
+    EXPECT_INT(get_u16(page.data + 8), BOLT_BRANCH);
+    EXPECT(count >= 2);
+    for (size_t i = 0; i < count; i++) {
+        const struct bytes child = claim_page(
+            w, get_u64(page.data + BOLT_HEAD_SIZE + i * BOLT_ELEMENT_SIZE + 8));
+        /* A changed page finds its element in the parent by its first key. */
+        EXPECT_BYTES(row_at(child, 0).key, row_at(page, i).key);
+        walk_tree(w, child, depth + 1);
+    }
+}
+
+/* Returns the state after the last bucket. */
+static struct walk expect_invariants(const struct buf *file)
+{
+    bool *is_used = xcalloc(file->size / 4096, sizeof *is_used);
+    const struct walk fresh = {
+        .file = file, .is_used = is_used, .leaf_depth = -1};
+    for (uint64_t i = 0; i < 2; i++) {
+        const uint8_t *meta = file->data + i * 4096 + BOLT_HEAD_SIZE;
+        EXPECT_INT(get_u64(meta + 40) * 4096, file->size);
+        EXPECT_INT(get_u64(meta + 48) % 2, i); /* a commit replaces the older */
+    }
+    struct walk w = fresh;
+    const struct bytes list =
+        claim_page(&w, get_u64(file->data + BOLT_HEAD_SIZE + 16));
+    walk_tree(&w, list, 0);
+    for (size_t i = 0; i < get_u16(list.data + 10); i++) {
+        const struct bytes bucket = row_at(list, i).value;
+        const uint64_t root = get_u64(bucket.data);
+        const struct bytes page = root != 0
+                                      ? claim_page(&w, root)
+                                      : bytes_after(bucket, BOLT_BUCKET_SIZE);
+        w = fresh;
+        walk_tree(&w, page, 0);
+        EXPECT(root != 0 || (w.leaf_depth == 0 && page.size <= 4096 / 4 &&
+                             get_u64(page.data) == 0));
+    }
+    free(is_used);
+    return w;
+}
+
+/* Writes one large bucket, whose plan has `spare` more rows than come.  Returns
+ * the depth of its leaves. */
+static int expect_valid_tree(const size_t *sizes, size_t count, size_t key_size,
+                             uint64_t spare)
+{
+    static const uint8_t value[200000];
+    uint8_t key[BOLT_LARGE_KEY_MAX] = {0};
+    struct buf file = {0};
+    struct bolt_plan p = {.name = "b",
+                          .rows_max = count + spare,
+                          .rows_min = spare > 0 ? 0 : count,
+                          .key_max = key_size};
+    for (size_t i = 0; i < count; i++) {
+        const uint64_t size = key_size + sizes[i];
+        p.bytes_max += size;
+        p.row_max = size > p.row_max ? size : p.row_max;
+    }
+    struct bolt_writer *w = bolt_writer_new(&p, 1, &file);
+    for (size_t i = 0; i < count; i++) {
+        put_u64_be(key, i);
+        EXPECT(bolt_writer_put(w, 0, (struct bytes){key, key_size},
+                               (struct bytes){value, sizes[i]}, &file));
+    }
+    for (bool done = false; !done;) {
+        EXPECT(bolt_writer_end(w, &file, &done));
+    }
+    EXPECT_INT(file.size, bolt_writer_size(w));
+    const struct walk last = expect_invariants(&file);
+    EXPECT_INT(last.rows, count);
+    bolt_writer_free(w);
+    buf_fini(&file);
+    return last.leaf_depth;
+}
+
+/* bbolt reads a tree that breaks its invariants, but panics when it deletes
+ * from one.  Every number of rows is tried, so each level ends in every way. */
+TEST(bolt, a_tree_of_any_size_has_the_invariants_of_bbolt)
+{
+    size_t sizes[200];
+    int depth_max = 0;
+    for (size_t count = 0; count < count_of(sizes); count++) {
+        sizes[count] = 2800;
+        const int depth =
+            expect_valid_tree(sizes, count, BOLT_LARGE_KEY_MAX, count % 2);
+        depth_max = depth > depth_max ? depth : depth_max;
+    }
+    EXPECT(depth_max >= 2);
+}
+
+TEST(bolt, a_tree_of_any_shape_has_the_invariants_of_bbolt)
+{
+    static const size_t limits[] = {1, 40, 3100, 4100, 50000, 200000};
+    size_t sizes[40];
+    struct prng p;
+    prng_init(&p, test_seed());
+    for (int round = 0; round < 1500; round++) {
+        const size_t count = prng_below(&p, round % 4 ? 5 : count_of(sizes));
+        for (size_t i = 0; i < count; i++) {
+            sizes[i] = prng_below(&p, limits[prng_below(&p, count_of(limits))]);
+        }
+        (void)expect_valid_tree(sizes, count, 8 + prng_below(&p, 249),
+                                prng_below(&p, 3));
+    }
+}
+
 static void check(uint64_t rows, size_t large)
 {
     struct buf file = {0};
@@ -114,6 +280,7 @@ static void check(uint64_t rows, size_t large)
     struct fault fault;
     bool found;
     make(rows, large, &file);
+    (void)expect_invariants(&file);
     const struct bolt_source source = source_of(&file);
     EXPECT_INT(bolt_open(&f, &source, &fault), ST_OK);
     EXPECT_INT(rows_of(&file, "small"), 2);
@@ -156,7 +323,7 @@ TEST(bolt, more_than_was_planned_is_refused)
 {
     struct buf file = {0};
     const struct bolt_plan plan = {
-        .name = "b", .rows_max = 2, .bytes_max = 6, .key_max = 2};
+        .name = "b", .rows_max = 2, .bytes_max = 6, .key_max = 2, .row_max = 7};
     struct bolt_writer *w = bolt_writer_new(&plan, 1, &file);
     EXPECT(!bolt_writer_put(w, 0, bytes_of("key"), bytes_of(""), &file));
     EXPECT(!bolt_writer_put(w, 0, bytes_of("k"), bytes_of("123456"), &file));
