@@ -13,6 +13,7 @@
 
 #include "api/http/json.h"
 #include "api/internal.h"
+#include "lib/base/json.h"
 #include "lib/net/http/http1.h"
 #include "lib/proto/election.pb-c.h"
 #include "lib/proto/lock.pb-c.h"
@@ -168,9 +169,9 @@ static void answer_error(struct grpc_http_request *r, int code,
     struct buf b = {0};
     char number[32];
     add(&b, "{\"error\":");
-    json_write_text(&b, bytes_of(text));
+    json_put_text(&b, bytes_of(text));
     add(&b, ",\"message\":");
-    json_write_text(&b, bytes_of(text));
+    json_put_text(&b, bytes_of(text));
     (void)snprintf(number, sizeof number, ",\"code\":%d}", code);
     add(&b, number);
     grpc_http_answer(r, http_status(code), JSON, buf_bytes(&b));
@@ -186,7 +187,7 @@ static void add_stream_error(struct buf *b, int code, const char *text)
                    "{\"error\":{\"grpc_code\":%d,\"http_code\":%d,\"message\":",
                    code, status);
     add(b, line);
-    json_write_text(b, bytes_of(text));
+    json_put_text(b, bytes_of(text));
     (void)snprintf(line, sizeof line, ",\"http_status\":\"%s\",\"code\":%d}}\n",
                    http1_reason(status), code);
     add(b, line);

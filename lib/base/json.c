@@ -4,25 +4,11 @@
 
 /* --- UTF-8 --- */
 
-/* The size of the character that begins there; 0: none does. */
-static size_t character_size(const uint8_t *at, size_t left)
-{
-    const size_t size = text_character(at, left);
-    if (size < 3) {
-        return size;
-    }
-    /* The bounds of the second byte rule out what is too long, a surrogate, or
-     * beyond U+10FFFF. */
-    const uint8_t low = at[0] == 0xe0 ? 0xa0 : at[0] == 0xf0 ? 0x90 : 0x80;
-    const uint8_t high = at[0] == 0xed ? 0x9f : at[0] == 0xf4 ? 0x8f : 0xbf;
-    return at[1] >= low && at[1] <= high ? size : 0;
-}
-
 bool utf8_is_valid(struct bytes b)
 {
     size_t at = 0;
     while (at < b.size) {
-        const size_t size = character_size(b.data + at, b.size - at);
+        const size_t size = text_character(b.data + at, b.size - at);
         if (size == 0) {
             return false;
         }
@@ -37,19 +23,21 @@ static void put_text(struct buf *to, struct bytes text, bool go)
 {
     buf_append_byte(to, '"');
     size_t plain = 0; /* where what needs no escape began */
-    for (size_t i = 0; i < text.size; i++) {
+    for (size_t i = 0, size; i < text.size; i += size) {
         const uint8_t c = text.data[i];
+        size = text_character(text.data + i, text.size - i);
         const bool special = go ? c == '<' || c == '>' || c == '&' : c == 0x7f;
-        if (c >= 0x20 && c != '"' && c != '\\' && !special) {
+        if (size > 0 && c >= 0x20 && c != '"' && c != '\\' && !special) {
             continue;
         }
         buf_append(to, (struct bytes){text.data + plain, i - plain});
-        plain = i + 1;
         if (c == '"' || c == '\\' || c == '\n') {
             buf_printf(to, "\\%c", c == '\n' ? 'n' : c);
         } else {
-            buf_printf(to, "\\u%04x", c);
+            buf_printf(to, "\\u%04x", size > 0 ? c : 0xfffdu);
         }
+        size = 1;
+        plain = i + 1;
     }
     buf_append(to, bytes_after(text, plain));
     buf_append_byte(to, '"');

@@ -10,7 +10,8 @@
 /* Whether the bytes are well-formed UTF-8 (RFC 3629). */
 bool utf8_is_valid(struct bytes b);
 
-/* Appends the bytes as a string in quotes.  They are valid UTF-8. */
+/* Appends the bytes as a string in quotes.  As in Go, each byte that is not
+ * part of well-formed UTF-8 becomes U+FFFD. */
 void json_put_text(struct buf *to, struct bytes text);
 /* The same as Go writes it: escapes <, > and &, but not DEL. */
 void json_put_go_text(struct buf *to, struct bytes text);

@@ -96,7 +96,11 @@ size_t text_character(const uint8_t *at, size_t left)
             return 0;
         }
     }
-    return size;
+    /* The bounds of the second byte rule out overlong forms, surrogates, and
+     * code points beyond U+10FFFF. */
+    const uint8_t low = at[0] == 0xe0 ? 0xa0 : at[0] == 0xf0 ? 0x90 : 0x80;
+    const uint8_t high = at[0] == 0xed ? 0x9f : at[0] == 0xf4 ? 0x8f : 0xbf;
+    return size < 3 || (at[1] >= low && at[1] <= high) ? size : 0;
 }
 
 void buf_puts(struct buf *to, const char *text)

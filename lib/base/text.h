@@ -25,8 +25,8 @@ struct text_unit {
 bool text_add_duration(const char **text, const struct text_unit *units,
                        int64_t *sum) MUST_USE;
 
-/* Bytes of a character of UTF-8 by its first byte and the continuation bytes
- * alone (utf8_is_valid() is stricter); 0: none begins there. */
+/* Bytes of the well-formed UTF-8 character (RFC 3629) that begins there; 0:
+ * none does. */
 size_t text_character(const uint8_t *at, size_t left);
 
 /* The text without a UTF-8 byte order mark at its start. */

@@ -10,20 +10,6 @@
 
 #define EXTENSIONS_FROM 1000 /* field numbers; see extension.h */
 
-void json_write_text(struct buf *to, struct bytes text)
-{
-    struct buf cleaned = {0};
-    if (!utf8_is_valid(text)) { /* of a client that did not care, or cut */
-        buf_append(&cleaned, text);
-        for (size_t i = 0; i < cleaned.size; i++) {
-            cleaned.data[i] = cleaned.data[i] < 0x80 ? cleaned.data[i] : '?';
-        }
-        text = buf_bytes(&cleaned);
-    }
-    json_put_text(to, text);
-    buf_fini(&cleaned);
-}
-
 /* --- numbers --- */
 
 static void write_number(struct buf *to, enum json_dialect dialect,
@@ -35,7 +21,7 @@ static void write_number(struct buf *to, enum json_dialect dialect,
             ? protobuf_c_enum_descriptor_get_value(f->descriptor, (int)value)
             : NULL;
     if (named != NULL) {
-        json_write_text(to, bytes_of(named->name));
+        json_put_text(to, bytes_of(named->name));
         return;
     }
     switch (f->type) {
@@ -86,8 +72,8 @@ static void write_value(struct buf *to, enum json_dialect dialect,
         buf_append_byte(to, '}');
         break;
     case PROTOBUF_C_TYPE_STRING:
-        (dialect == JSON_GO ? json_put_go_text : json_write_text)(to,
-                                                                  value->bytes);
+        (dialect == JSON_GO ? json_put_go_text : json_put_text)(to,
+                                                                value->bytes);
         break;
     case PROTOBUF_C_TYPE_BYTES:
         buf_append_byte(to, '"');
@@ -170,7 +156,7 @@ void json_write_members(struct buf *to, enum json_dialect dialect,
             continue;
         }
         if (open == NULL) {
-            json_write_text(to, bytes_of(f->name));
+            json_put_text(to, bytes_of(f->name));
             buf_append_byte(to, ':');
             if (f->label == PROTOBUF_C_LABEL_REPEATED) {
                 buf_append_byte(to, '[');

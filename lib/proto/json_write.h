@@ -25,8 +25,6 @@ void json_write_members(struct buf *to, enum json_dialect dialect,
 /* Appends the object in the gateway's dialect. */
 void json_write(struct buf *to, const ProtobufCMessageDescriptor *type,
                 struct bytes message);
-/* Appends "text", with quotes, also when it is no UTF-8. */
-void json_write_text(struct buf *to, struct bytes text);
 
 /* Whether clients read this submessage without checking that it is there.  The
  * commands fill it in when it is missing, so Go's dialect omits it when empty.

@@ -59,6 +59,16 @@ TEST(json, what_would_end_a_string_is_escaped)
     buf_fini(&b);
 }
 
+/* As Go's encoding/json, which etcdctl uses. */
+TEST(json, each_byte_that_is_not_utf8_is_replaced)
+{
+    struct buf b = {0};
+    json_put_text(&b, bytes_of("j\xfcr \xed\xa0\x80 \xc3\xa9\xe2\x82"));
+    EXPECT_TEXT(text_of(&b),
+                "\"j\\ufffdr \\ufffd\\ufffd\\ufffd \xc3\xa9\\ufffd\\ufffd\"");
+    buf_fini(&b);
+}
+
 TEST(json, base64_is_that_of_the_rfc)
 {
     static const char *const pairs[][2] = {{"", ""},
