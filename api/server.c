@@ -165,7 +165,8 @@ void api_finish(struct api_method *m, struct grpc_call *c, struct api_error why)
 static bool reports_local_state(const struct api_rpc *rpc)
 {
     return rpc->begin == api_watch_begin || rpc->run == api_snapshot ||
-           rpc->run == api_hash || rpc->run == api_hash_kv;
+           rpc->run == api_hash || rpc->run == api_hash_kv ||
+           rpc->run == api_status_rpc;
 }
 
 bool api_admit(struct api_method *m, struct grpc_call *c)

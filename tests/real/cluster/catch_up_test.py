@@ -117,7 +117,8 @@ def a_new_member_answers_no_read_and_its_snapshot_survives_a_failed_connect(base
         late.spawn()
         tap.wait_until(lambda: http(late, "/livez")[0] == 200, LIMIT, "the new member to be live")
         for path, body in (("/readyz", None), ("/health?serializable=true", None), ("/v3/maintenance/hash", {}),
-                           ("/v3/maintenance/snapshot", {}), ("/v3/watch", {"create_request": {"key": KEY}})):
+                           ("/v3/maintenance/snapshot", {}), ("/v3/maintenance/status", {}),
+                           ("/v3/watch", {"create_request": {"key": KEY}})):
             expect("has not received the cluster's data" in http(late, path, body)[1], "a refusal of " + path)
         status, text = http(late, "/v3/kv/range", {"key": KEY, "serializable": True}, timeout=0.5)
         expect(status != 200, "a read was answered: " + text)
