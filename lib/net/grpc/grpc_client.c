@@ -483,6 +483,9 @@ struct grpc_client *grpc_client_new(const struct grpc_client_options *options)
     client->authority = xmalloc(size);
     memcpy(client->authority, options->authority, size);
     client->options.authority = client->authority;
+    if (client->options.scheme == NULL) {
+        client->options.scheme = "http";
+    }
     if (client->options.user_agent == NULL) {
         client->options.user_agent = "keelfs";
     }
@@ -624,7 +627,7 @@ void grpc_client_start(struct grpc_client *client, struct grpc_client_call *c,
     must(metadata_count <= GRPC_METADATA_MAX);
     nghttp2_nv fields[8 + GRPC_METADATA_MAX] = {
         field(":method", "POST", NO_COPY),
-        field(":scheme", "http", NO_COPY),
+        field(":scheme", client->options.scheme, NO_COPY),
         field(":path", path, NO_COPY),
         field(":authority", client->authority, NO_COPY),
         field("content-type", "application/grpc", NO_COPY),

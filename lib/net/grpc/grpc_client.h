@@ -61,6 +61,7 @@ struct grpc_metadata {
 
 struct grpc_client_options {
     const char *authority;   /* of the endpoint: "host:port" */
+    const char *scheme;      /* "https" over TLS; NULL: "http" */
     const char *user_agent;  /* NULL: keelfs's */
     size_t message_size_max; /* of a response; 0: 512 MiB */
     /* There is something to collect, after there was nothing. */

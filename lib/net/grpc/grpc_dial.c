@@ -245,6 +245,7 @@ enum status grpc_conn_open(struct grpc_dialer *d,
         .authority = to.path[0] != '\0' ? "localhost"
                      : scheme != NULL   ? scheme + 3
                                         : options->address,
+        .scheme = to.secure ? "https" : "http",
         .message_size_max = options->message_size_max,
         .on_output = output_waits,
         .on_goaway = goaway_came,
