@@ -62,10 +62,14 @@ static bool clash(const struct place *one, const struct place *other)
            (covers(a, b) || covers(b, a));
 }
 
-static enum status add_place(struct places *all, const struct place *place,
-                             struct fault *reterr)
+/* An address that is listed again from place `first` on is one listener. */
+static enum status add_place(struct places *all, size_t first,
+                             const struct place *place, struct fault *reterr)
 {
     for (size_t i = 0; i < all->count; i++) {
+        if (i >= first && strcmp(all->list[i].text, place->text) == 0) {
+            return ST_OK;
+        }
         if (clash(&all->list[i], place)) {
             return fault_set(
                 reterr, ST_INVALID,
@@ -245,7 +249,7 @@ static enum status check_address(struct loop *loop, struct place *place,
 }
 
 static enum status check_urls(struct loop *loop, const char *urls,
-                              bool is_shared, struct places *all,
+                              bool is_shared, size_t first, struct places *all,
                               struct fault *reterr)
 {
     enum status st = ST_OK;
@@ -264,7 +268,7 @@ static enum status check_urls(struct loop *loop, const char *urls,
         st = strncmp(text, "http", 4) == 0 ? check_address(loop, &place, reterr)
                                            : check_path(place.text, reterr);
         if (st == ST_OK) {
-            st = add_place(all, &place, reterr);
+            st = add_place(all, first, &place, reterr);
         }
     }
     return st;
@@ -352,8 +356,8 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
         loop_new(&(struct loop_options){.spin_us = 0}, &loop, reterr);
     for (size_t i = 0; st == ST_OK && i < count_of(lists); i++) {
         const bool is_for_peers = i + 1 == count_of(lists);
-        st = check_urls(loop, lists[i], o->reuse_port && !is_for_peers, &all,
-                        reterr);
+        st = check_urls(loop, lists[i], o->reuse_port && !is_for_peers,
+                        is_for_peers ? SIZE_MAX : all.count, &all, reterr);
     }
     free(all.list);
     loop_free(loop);

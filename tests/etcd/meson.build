@@ -21,6 +21,8 @@ etcd_tests = {
   'patroni': ['patroni_test.py', 120, []],
   'initial check': ['check_test.py', 200, []],
   'vanished clients': ['vanish_test.py', 200, []],
+  'restored snapshots': ['restore_test.py', 600, []],
+  'serving': ['serving_test.py', 300, []],
   'etcdctl': ['etcdctl_test.py', 180, []],
   'resumed watches': ['resume_test.py', 400, []],
   'resumed watches self': ['resume_test.py', 400, ['--self']],

@@ -1,23 +1,26 @@
 #!/usr/bin/python3
 """Clients that vanish without a word: nobody closes their connections, no packet
-of theirs comes any more.
+of theirs comes any more.  Clients that only stop reading have not vanished.
 
     KEELFS=build/cmd/keelfs tests/etcd/vanish_test.py"""
 
 import ctypes
+import http.client
+import json
 import os
 import socket
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import servers  # noqa: E402
 import tap  # noqa: E402
-from tap import expect  # noqa: E402
+from tap import expect, expect_equal  # noqa: E402
 
 NEW_NETWORK = 0x40000000  # CLONE_NEWNET
-KEEPALIVE = "02"  # the timer that runs, in /proc/net/tcp
+KEEPALIVE, WINDOW_PROBE = "02", "04"  # the timer that runs, in /proc/net/tcp
 TICKS = 100.0     # of its time, in a second
 
 
@@ -101,6 +104,53 @@ def they_are_asked_and_given_up() -> None:
             rpc.Client(server.address).call("etcdserverpb.KV/Put", put)
             tap.wait_until(lambda: timer_of(port, own) is None, 20, "to be noticed")
         server.close()
+
+
+EVENTS = 12
+
+
+def paused_watcher(server) -> tuple[http.client.HTTPResponse, tuple[int, int]]:
+    """A JSON watch whose receive buffer is full, and the two ports of its connection."""
+    import rpc
+    from schema import pb
+    server.start()
+    server.wait()
+    connection = http.client.HTTPConnection(server.address, timeout=rpc.LIMIT)
+    connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": "dw==", "start_revision": 1}}))
+    connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 100000)
+    ports = connection.port, connection.sock.getsockname()[1]
+    response = connection.getresponse()
+    client = rpc.Client(server.address)
+    for _ in range(EVENTS):
+        client.call("etcdserverpb.KV/Put", pb.PutRequest(key=b"w", value=bytes(100000)))
+    tap.wait_until(lambda: (timer_of(*ports) or [""])[0] == WINDOW_PROBE, 30, "a closed window")
+    return response, ports
+
+
+@tap.test(limit=120)
+def a_watcher_that_pauses_keeps_its_connection() -> None:
+    both = [make(["--grpc-keepalive-timeout=1s"]) for make in (servers.Etcd, servers.Keelfs)]
+    watches = [paused_watcher(server) for server in both]
+    time.sleep(20 if tap.SOAK else 4)  # several times the timeout
+    for server, (response, ports) in zip(both, watches):
+        expect(timer_of(*ports) is not None, "%s closed the connection" % server.name)
+        revisions: list[int] = []
+        while len(revisions) < EVENTS:
+            events = json.loads(response.readline())["result"].get("events", [])
+            revisions += [int(event["kv"]["mod_revision"]) for event in events]
+        expect_equal(revisions, list(range(2, 2 + EVENTS)), "the events of " + server.name)
+        server.close()
+
+
+@tap.test(limit=200, soak="waits for the kernel's window probes")
+def a_paused_watcher_that_vanishes_is_disconnected() -> None:
+    own_network()
+    server = servers.Keelfs(["--grpc-keepalive-timeout=1s"])
+    response, ports = paused_watcher(server)
+    vanish(ports[1])
+    tap.wait_until(lambda: timer_of(*ports) is None, 60, "the disconnection", pause=0.1)
+    response.close()
+    server.close()
 
 
 if __name__ == "__main__":

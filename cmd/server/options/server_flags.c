@@ -150,8 +150,8 @@ const struct flag server_flags[] = {
          "Send keepalive pings to clients at this interval, to detect dead "
          "connections; 0 disables the pings"),
     USED(DURATION, "grpc-keepalive-timeout", "20s", "",
-         "Close a client's connection if the client does not respond to a "
-         "keepalive ping within this time"),
+         "Close a client's connection if the client does not acknowledge sent "
+         "data or a keepalive ping within this time"),
     USED(BOOL, "socket-reuse-port", "false", "",
          "Let other processes listen on the same client ports (SO_REUSEPORT)"),
     MOOT(BOOL, "socket-reuse-address", "false", "",

@@ -140,7 +140,8 @@ struct grpc_server *grpc_server_new(struct loop *l,
 /* address: "host:port"; port 0 picks one, *ret_port says which.  "unix:PATH" is
  * a socket in the filesystem, whose port is 0; one that nobody listens at any
  * more is replaced.  May be called for several addresses.  tls: what clients of
- * that address meet, borrowed as long as the server lives; NULL: no TLS. */
+ * that address meet, borrowed as long as the server lives; NULL: no TLS.  An
+ * address that is given both with and without TLS serves both. */
 enum status grpc_server_listen(struct grpc_server *s, const char *address,
                                struct tls *tls, uint16_t *ret_port,
                                struct fault *reterr) MUST_USE;

@@ -80,6 +80,7 @@ struct grpc_server *grpc_server_new(struct loop *l,
     s->host.wake = session_wake;
     list_init(&s->conns);
     list_init(&s->listeners);
+    list_init(&s->ports);
     (void)buf_reserve(&s->in, GRPC_READ_SIZE);
     s->tick = loop_timer_new(l, tick_fired, s);
     s->deadline = loop_timer_new(l, deadline_fired, s);
@@ -89,9 +90,11 @@ struct grpc_server *grpc_server_new(struct loop *l,
     return s;
 }
 
-static void accepted(void *arg, int fd, struct tls *tls)
+static void accepted(void *arg, int fd, struct tls *unused)
 {
-    struct grpc_server *s = arg;
+    const struct grpc_port *port = arg;
+    struct grpc_server *s = port->server;
+    (void)unused;
     if (s->host.counts.connections >= s->host.limits.connections_max) {
         grpc_host_report_limit(
             &s->host,
@@ -104,28 +107,26 @@ static void accepted(void *arg, int fd, struct tls *tls)
     if (list_is_empty(&s->conns)) {
         loop_timer_at(s->tick, loop_now_ns() + TICK_NS);
     }
-    grpc_socket_new(s, fd, tls);
+    grpc_socket_new(port, fd);
 }
 
 static void exhausted(void *arg, int error)
 {
-    const struct grpc_server *s = arg;
+    const struct grpc_server *s = ((const struct grpc_port *)arg)->server;
     grpc_host_report_limit(
         &s->host, "cannot accept more client connections (%llu are open): %s%s",
         (unsigned long long)s->host.counts.connections, strerror(error),
         error == EMFILE ? "; raise ulimit -n or LimitNOFILE" : "");
 }
 
-enum status grpc_server_listen(struct grpc_server *s, const char *address,
-                               struct tls *tls, uint16_t *ret_port,
-                               struct fault *reterr)
+static enum status open_port(struct grpc_port *port, struct fault *reterr)
 {
-    must(!s->draining);
+    struct grpc_server *s = port->server;
+    const char *address = port->address;
     struct listener_options o = {.reuse_port = s->host.limits.reuse_port,
-                                 .tls = tls,
                                  .on_accept = accepted,
                                  .on_exhausted = exhausted,
-                                 .arg = s};
+                                 .arg = port};
     struct peer_address parsed;
     const char *path = strncmp(address, "unix:", 5) == 0 ? address + 5 : NULL;
     enum status st = peer_address_parse(address, &parsed, reterr);
@@ -135,12 +136,56 @@ enum status grpc_server_listen(struct grpc_server *s, const char *address,
     if (st != ST_OK && path == NULL) {
         return st;
     }
-    const int error = st == ST_OK
-                          ? listener_open(s->loop, &o, &s->listeners, ret_port)
-                          : ENAMETOOLONG;
+    const int error =
+        st == ST_OK ? listener_open(s->loop, &o, &s->listeners, &port->number)
+                    : ENAMETOOLONG;
     return error == 0 ? ST_OK
                       : fault_sys(reterr, error, "cannot listen on %s",
                                   path != NULL ? path : address);
+}
+
+/* Port 0 stands for a new port each time. */
+static struct grpc_port *find_port(struct grpc_server *s, const char *address)
+{
+    const char *colon = strrchr(address, ':');
+    if (strncmp(address, "unix:", 5) != 0 &&
+        (colon == NULL || strtol(colon + 1, NULL, 10) == 0)) {
+        return NULL;
+    }
+    list_each (link, &s->ports) {
+        struct grpc_port *port = container_of(link, struct grpc_port, link);
+        if (strcmp(port->address, address) == 0) {
+            return port;
+        }
+    }
+    return NULL;
+}
+
+enum status grpc_server_listen(struct grpc_server *s, const char *address,
+                               struct tls *tls, uint16_t *ret_port,
+                               struct fault *reterr)
+{
+    must(!s->draining);
+    struct grpc_port *port = find_port(s, address);
+    if (port == NULL) {
+        const size_t size = strlen(address) + 1;
+        port = xcalloc(1, sizeof *port + size);
+        port->server = s;
+        memcpy(port->address, address, size);
+        const enum status st = open_port(port, reterr);
+        if (st != ST_OK) {
+            free(port);
+            return st;
+        }
+        list_push(&s->ports, &port->link);
+    }
+    if (tls != NULL) {
+        port->tls = tls;
+    } else {
+        port->serves_plain = true;
+    }
+    *ret_port = port->number;
+    return ST_OK;
 }
 
 void grpc_server_drain(struct grpc_server *s)
@@ -172,6 +217,9 @@ void grpc_server_free(struct grpc_server *s)
     }
     list_each_safe (link, &s->conns) {
         grpc_socket_close(container_of(link, struct grpc_socket, link));
+    }
+    list_each_safe (link, &s->ports) {
+        free(container_of(link, struct grpc_port, link));
     }
     loop_hook_remove(&s->hook);
     loop_timer_free(s->tick);

@@ -3,6 +3,7 @@
 #define LIB_NET_GRPC_GRPC_SERVER_H
 
 #include "lib/net/grpc/grpc_session.h"
+#include "lib/net/liveness.h"
 
 /* What a connection's socket is asked for at once. */
 #define GRPC_READ_SIZE ((size_t)128 << 10)
@@ -17,11 +18,22 @@
  * one turn the others wait for the next, and everybody else has his turn. */
 #define GRPC_SHAKING_NS_MAX ((int64_t)1000000)
 
+/* A listening address, and the kinds of client that it serves. */
+struct grpc_port {
+    struct grpc_server *server;
+    struct list link;
+    struct tls *tls;   /* NULL: it serves no TLS */
+    bool serves_plain; /* connections without TLS */
+    uint16_t number;
+    char address[]; /* as it was given */
+};
+
 struct grpc_server {
     struct loop *loop;
     struct grpc_host host;
     struct list conns;     /* of grpc_socket.link */
     struct list listeners; /* lib/net/listener.h */
+    struct list ports;     /* of grpc_port.link */
     struct buf in;         /* of every read; GRPC_READ_SIZE */
     struct buf out;        /* of every write */
     struct buf plain;      /* what TLS makes of one of them, or seals */
@@ -39,7 +51,9 @@ struct grpc_socket {
     int fd;
     struct loop_poll *poll;
     struct tls_session *tls; /* NULL: none */
+    struct tls *offered_tls; /* until the first byte shows whether it is used */
     struct grpc_session *session;
+    struct liveness liveness;
     struct buf unsent; /* what the socket did not take */
     size_t unsent_at;
     int64_t linger_ns; /* when our last byte was sent; 0: not yet */
@@ -49,7 +63,7 @@ struct grpc_socket {
 
 /* --- grpc_socket.c --- */
 /* Takes the descriptor. */
-void grpc_socket_new(struct grpc_server *s, int fd, struct tls *tls);
+void grpc_socket_new(const struct grpc_port *port, int fd);
 void grpc_socket_close(struct grpc_socket *c);
 void grpc_socket_mark(struct grpc_socket *c);
 /* Sends what there is and there is room for. It may be gone afterwards. */

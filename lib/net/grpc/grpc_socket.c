@@ -2,7 +2,6 @@
  * turn; the session does the rest. */
 
 #include <errno.h>
-#include <limits.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
@@ -12,6 +11,9 @@
 #include "lib/base/must.h"
 #include "lib/net/grpc/grpc_server.h"
 #include "lib/net/peer/peer_address.h"
+
+/* The first byte of a ClientHello (RFC 8446, 5.1); no HTTP request has it. */
+#define TLS_HANDSHAKE 22
 
 static size_t unsent_size(const struct grpc_socket *c)
 {
@@ -69,6 +71,7 @@ static ssize_t put(struct grpc_socket *c, struct bytes bytes)
         }
     }
     c->server->host.counts.bytes_sent += done;
+    liveness_note_sent(&c->liveness);
     return (ssize_t)done;
 }
 
@@ -225,6 +228,10 @@ static void received(struct grpc_socket *c, struct bytes bytes)
     if (c->linger_ns != 0) {
         return;
     }
+    if (c->offered_tls != NULL && bytes.data[0] == TLS_HANDSHAKE) {
+        c->tls = tls_session_new(c->offered_tls, "");
+    }
+    c->offered_tls = NULL;
     if ((c->tls != NULL && !unseal(c, bytes, &bytes)) ||
         !grpc_session_receive(c->session, bytes, loop_now_ns())) {
         c->closing = true;
@@ -238,8 +245,10 @@ static void received(struct grpc_socket *c, struct bytes bytes)
 /* Its handshake is left to the next turn. */
 static bool has_to_wait(const struct grpc_socket *c)
 {
-    return c->tls != NULL && !tls_session_is_open(c->tls) &&
-           c->linger_ns == 0 && c->server->shaking_ns >= GRPC_SHAKING_NS_MAX;
+    const bool may_shake =
+        c->tls != NULL ? !tls_session_is_open(c->tls) : c->offered_tls != NULL;
+    return may_shake && c->linger_ns == 0 &&
+           c->server->shaking_ns >= GRPC_SHAKING_NS_MAX;
 }
 
 static void ready(void *arg, int fd)
@@ -262,29 +271,6 @@ static void ready(void *arg, int fd)
     }
 }
 
-/* Whose machine has vanished without a word is noticed, as by etcd: asked after
- * half a minute of silence, and given up when it takes nothing of what was sent
- * for as long as an answer to a ping may take.  None of this matters to a unix
- * socket, which refuses it. */
-static void watch_over(int fd, const struct grpc_limits *l)
-{
-    const int64_t patience_ms = l->keepalive_timeout_ms;
-    const struct {
-        int level, name, value;
-    } options[] = {
-        {IPPROTO_TCP, TCP_NODELAY, 1},
-        {SOL_SOCKET, SO_KEEPALIVE, 1},
-        {IPPROTO_TCP, TCP_KEEPIDLE, 30},
-        {IPPROTO_TCP, TCP_KEEPINTVL, 10},
-        {IPPROTO_TCP, TCP_USER_TIMEOUT,
-         patience_ms < INT_MAX ? (int)patience_ms : INT_MAX},
-    };
-    for (size_t i = 0; i < count_of(options); i++) {
-        (void)setsockopt(fd, options[i].level, options[i].name,
-                         &options[i].value, sizeof options[i].value);
-    }
-}
-
 static void set_address(struct grpc_session *s, int fd)
 {
     union peer_socket_address at = {0};
@@ -302,16 +288,24 @@ static void set_address(struct grpc_session *s, int fd)
     grpc_session_set_address(s, port != NULL ? text : "unix");
 }
 
-void grpc_socket_new(struct grpc_server *s, int fd, struct tls *tls)
+void grpc_socket_new(const struct grpc_port *port, int fd)
 {
-    watch_over(fd, &s->host.limits);
+    const int on = 1;
+    struct grpc_server *s = port->server;
     struct grpc_socket *c = xcalloc(1, sizeof *c);
+    /* A unix socket refuses it. */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    liveness_init(&c->liveness, fd, s->host.limits.keepalive_timeout_ms);
     c->server = s;
     c->fd = fd;
     list_init(&c->dirty);
     list_push(&s->conns, &c->link);
     s->host.counts.connections++;
-    c->tls = tls != NULL ? tls_session_new(tls, "") : NULL;
+    if (port->serves_plain) {
+        c->offered_tls = port->tls;
+    } else {
+        c->tls = tls_session_new(port->tls, "");
+    }
     c->session = grpc_session_new(&s->host, c, loop_now_ns());
     set_address(c->session, fd);
     c->poll = loop_poll_start(s->loop, fd, ready, c);
@@ -332,7 +326,8 @@ void grpc_socket_tick(struct grpc_socket *c, int64_t now_ns)
         c->is_stale = true;
         grpc_session_drain(c->session);
     }
-    if (standing == TLS_REVOKED || !grpc_session_tick(c->session, now_ns)) {
+    if (standing == TLS_REVOKED || !liveness_check(&c->liveness, now_ns) ||
+        !grpc_session_tick(c->session, now_ns)) {
         grpc_socket_close(c);
         return;
     }
