@@ -945,6 +945,9 @@ int server_main(int argc, char *const *argv, char *const *environment)
     if (st == ST_OK) {
         st = flags_read_environment(&f, environment, &fault);
     }
+    if (strcmp(flags_text(&f, "log-format"), "json") == 0) {
+        log_use_json();
+    }
     if (st == ST_OK) {
         st = flags_review(&f, no_line, NULL, &fault);
     }

@@ -16,7 +16,7 @@
 #include "lib/base/text.h"
 
 #define TEXT_SIZE_MAX 2048
-#define LINE_SIZE_MAX (6 * TEXT_SIZE_MAX + 128) /* "\u00ff" for each byte */
+#define LINE_SIZE_MAX (6 * TEXT_SIZE_MAX + 128) /* "\ufffd" for each byte */
 
 static _Atomic int level_min = LOG_INFO;
 static struct log_output outputs[LOG_OUTPUTS_MAX] = {{.fd = STDERR_FILENO}};
@@ -78,8 +78,7 @@ static size_t write_json(const struct event *e, char *to, size_t size)
             to[used++] = '\\';
         }
         if (whole == 0) {
-            used += (size_t)snprintf(to + used, size - used, "\\u00%02x",
-                                     (unsigned char)*p);
+            used += (size_t)snprintf(to + used, size - used, "\\ufffd");
         }
         (void)memcpy(to + used, p, whole);
         used += whole;
@@ -111,6 +110,16 @@ static size_t write_as(enum log_format format, const struct event *e, char *to,
     unreachable("format of the log");
 }
 
+/* What is logged may hold a user's bytes: one event stays one line. */
+static void replace_controls(char *text)
+{
+    for (char *p = text; *p != '\0'; p++) {
+        if ((unsigned char)*p < 0x20 || *p == 0x7F) {
+            *p = '?';
+        }
+    }
+}
+
 void log_line(enum log_level level, const char *format, ...)
 {
     if ((int)level < atomic_load(&level_min)) {
@@ -126,12 +135,7 @@ void log_line(enum log_level level, const char *format, ...)
         e.text[0] = '\0';
     }
     va_end(args);
-    /* What is logged may hold a user's bytes: one event stays one line. */
-    for (char *p = e.text; *p != '\0'; p++) {
-        if ((unsigned char)*p < 0x20 || *p == 0x7F) {
-            *p = '?';
-        }
-    }
+    replace_controls(e.text);
     for (size_t i = 0; i < outputs_count; i++) {
         char line[LINE_SIZE_MAX];
         const size_t size = write_as(outputs[i].format, &e, line, sizeof line);
@@ -141,6 +145,45 @@ void log_line(enum log_level level, const char *format, ...)
             dropped++;
         }
     }
+}
+
+/* The write function of a stream whose cookie is a struct log_output. */
+static ssize_t write_lines(void *cookie, const char *data, size_t size)
+{
+    const struct log_output *output = cookie;
+    struct event e = {.level =
+                          output->fd == STDOUT_FILENO ? LOG_INFO : LOG_ERROR};
+    char line[LINE_SIZE_MAX];
+    (void)clock_gettime(CLOCK_REALTIME, &e.now);
+    for (size_t at = 0; at < size;) {
+        const char *end = memchr(data + at, '\n', size - at);
+        const size_t length =
+            end != NULL ? (size_t)(end - data) - at : size - at;
+        (void)snprintf(e.text, sizeof e.text, "%.*s", (int)length, data + at);
+        replace_controls(e.text);
+        log_output_write(output, line, write_json(&e, line, sizeof line));
+        at += length + 1;
+    }
+    return (ssize_t)size;
+}
+
+static FILE *open_json_stream(struct log_output *output, char buffer[BUFSIZ])
+{
+    FILE *stream =
+        fopencookie(output, "w", (cookie_io_functions_t){.write = write_lines});
+    must(stream != NULL);
+    (void)setvbuf(stream, buffer, _IOLBF, BUFSIZ); /* the mode is valid */
+    return stream;
+}
+
+void log_use_json(void)
+{
+    static struct log_output standard[] = {{.fd = STDOUT_FILENO},
+                                           {.fd = STDERR_FILENO}};
+    static char buffers[2][BUFSIZ]; /* "out of memory" is printed there too */
+    outputs[0].format = LOG_JSON;
+    stdout = open_json_stream(&standard[0], buffers[0]);
+    stderr = open_json_stream(&standard[1], buffers[1]);
 }
 
 static void report_dropped(const struct log_output *output, uint64_t count)

@@ -32,6 +32,11 @@ struct log_output {
 /* Copied.  Before there are other threads. */
 void log_set_outputs(const struct log_output *list, size_t count);
 
+/* From now on, the default output is JSON, and so is each line that this
+ * program or a library prints to stdout or stderr.  Before log_set_outputs().
+ */
+void log_use_json(void);
+
 #define LOG_QUEUE_SIZE ((size_t)1 << 20)
 #define LOG_DRAIN_S    3
 

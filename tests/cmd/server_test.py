@@ -414,7 +414,7 @@ def the_log_goes_to_several_places_as_json(base):
         "--log-outputs=stderr,%s/a.log" % base, "--log-format=json", "--name=a\"b", "--log-level=debug"])
     expect_equal(node.stop(), 0, "exit status")
     lines = get(base + "/a.log").splitlines()
-    expect_equal([line for line in node.output().splitlines() if line.startswith("{")], lines, "the other place")
+    expect_equal([line for line in node.output().splitlines() if '"msg":"keelfs: ' not in line], lines, "the other place")
     entries = [json.loads(line) for line in lines]
     expect(any('"a"b"' in e["msg"] or "a\"b" in e["msg"] for e in entries), lines)
     expect_equal({tuple(e) for e in entries}, {("level", "ts", "msg")})

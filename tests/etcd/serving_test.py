@@ -28,6 +28,8 @@ from tap import expect, expect_equal  # noqa: E402
 
 BOTH = (servers.Etcd, servers.Keelfs)
 LIMIT = 60 * tap.SLOW
+# Some commands of etcdctl 3.4 ignore the variable, and all refuse it beside the flag.
+TIMEOUT = "--command-timeout=" + os.environ.pop("ETCDCTL_COMMAND_TIMEOUT")
 os.environ["ETCDCTL_API"] = "3"
 
 
@@ -82,9 +84,10 @@ def a_port_that_is_listed_with_both_schemes_serves_both() -> None:
                                      ("https://" + both, anonymous, False), ("https://" + plain, known, False),
                                      ("http://" + secure, None, False), ("https://" + secure, known, True)):
             expect_equal(answers(url, context), wanted, "%s answers at %s" % (name, url))
-        run("etcdctl", "--endpoints", "http://" + both, "put", "key", "value")
-        expect_equal(run("etcdctl", "--endpoints", "https://" + both, "--cacert", crt, "--cert", crt, "--key", key,
-                         "get", "key"), b"key\nvalue\n", "gRPC over TLS at " + name)
+        # A race at its start often keeps etcd 3.4 from serving plain gRPC on such a port.
+        run("etcdctl", TIMEOUT, "--endpoints", "http://" + (plain if name == "etcd" else both), "put", "key", "value")
+        expect_equal(run("etcdctl", TIMEOUT, "--endpoints", "https://" + both, "--cacert", crt, "--cert", crt,
+                         "--key", key, "get", "key"), b"key\nvalue\n", "gRPC over TLS at " + name)
 
     for make, schemes in ((servers.Etcd, ("http", "https")), (servers.Keelfs, ("http", "https")),
                           (servers.Keelfs, ("https", "http", "https"))):
@@ -112,7 +115,9 @@ def the_client_names_the_scheme_that_it_uses() -> None:
         for program in ("etcdctl", rig.keelfs()):
             with socket.create_server(("127.0.0.1", 0)) as listener:
                 url = "%s://127.0.0.1:%d" % (scheme, listener.getsockname()[1])
-                client = subprocess.Popen([program, "--endpoints", url, *flags, "get", "key"], stderr=subprocess.DEVNULL)
+                client = subprocess.Popen([program, TIMEOUT, "--endpoints", url, *flags, "get", "key"],
+                                          stderr=subprocess.DEVNULL)
+                listener.settimeout(LIMIT)
                 connection = listener.accept()[0]
                 if scheme == "https":
                     connection = context.wrap_socket(connection, server_side=True)
@@ -136,7 +141,8 @@ def a_member_that_joins_shows_no_state_from_before_it_was_added() -> None:
                 "watch": {"create_request": {"key": "aw=="}}, "cluster/member/list": {}}
     value = base64.b64encode(bytes(100000)).decode()
     for make in BOTH:
-        clients, peers = (lambda ports: (ports[:2], ports[2:]))(free_ports(4))
+        ports = free_ports(4)
+        clients, peers = ports[:2], ports[2:]
         first = started(make(ports=(clients[:1], peers[:1])))
         url = "http://" + first.address
         for _ in range(20):
@@ -166,7 +172,7 @@ def json_is_utf8_whatever_bytes_a_name_has() -> None:
     found = []
     for make, program in zip(BOTH, ("etcdctl", rig.keelfs())):
         server = started(make())
-        ask = (program, "--endpoints", server.address)
+        ask = (program, TIMEOUT, "--endpoints", server.address)
         for name in NAMES:
             run(*ask, "role", "add", name)
             run(*ask, "user", "add", name, "--no-password")
@@ -176,6 +182,51 @@ def json_is_utf8_whatever_bytes_a_name_has() -> None:
         found[-1].append(post("http://" + server.address, "auth/user/list")["users"])
         server.close()
     expect_equal(found[1], found[0], "the names")
+
+
+def messages(server):
+    """The messages of its standard output and standard error, which must be JSON lines in UTF-8."""
+    with open(server.log if server.name == "etcd" else server.node.log, "rb") as log:
+        lines = log.read().splitlines()
+    found = []
+    for line in lines:
+        try:
+            found.append(json.loads(line.decode())["msg"])
+        except ValueError:
+            raise tap.Failure("%s printed a line that is not JSON: %r" % (server.name, line))
+    return found
+
+
+@tap.test(limit=120)
+def every_line_of_a_json_log_is_json() -> None:
+    name = os.fsdecode(b"n\xfc\xed\xa0\x80")
+    for make, flag in zip(BOTH, ("--log-level=info", "--log-format=json")):
+        ports = free_ports(2)
+        server = started(make([flag, "--name", name, "--initial-cluster", "%s=http://127.0.0.1:%d" % (name, ports[1])],
+                              ports=(ports[:1], ports[1:])))
+        tap.wait_until(lambda: "n" + "\\ufffd" * 4 in server.output(), 20, "the name in the log of " + server.name)
+        if make is servers.Keelfs:
+            server.node.stop()
+        else:
+            server.close()  # a clean stop of etcd 3.4 can print a plain warning of its gRPC library
+        messages(server)
+    expect(any("ready to serve client requests" in text for text in messages(server)), "no line reports readiness")
+
+
+@tap.test(limit=120)
+def a_start_that_fails_reports_the_reason_in_json() -> None:
+    """Even before the log is open."""
+    missing = os.path.join(rig.directory(), "missing", "log")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        in_use = "--listen-client-urls=http://127.0.0.1:%d" % taken.getsockname()[1]
+        for server, reason in ((servers.Etcd([in_use]), ""),
+                               (servers.Keelfs(["--log-format=json", in_use]), "in use"),
+                               (servers.Keelfs(["--log-format=json", "--heartbeat-interval=900"]), "5 times"),
+                               (servers.Keelfs(["--log-format=json", "--mount-options=unknown"]), "unknown"),
+                               (servers.Keelfs(["--log-format=json", "--log-outputs=" + missing]), missing)):
+            server.start()
+            tap.wait_until(lambda: not server.alive(), 30, "the end of " + server.name)
+            expect(any(reason in text for text in messages(server)), "no line has %r: %s" % (reason, server.output()))
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@
 #include "lib/base/must.h"
 #include "tests/support/test.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -114,7 +115,7 @@ TEST(log, lines_can_be_json_and_go_to_several_places)
     static const char time[] = "2026-01-31T23:59:59.123456Z";
     EXPECT(strncmp(json, head, sizeof head - 1) == 0);
     EXPECT_TEXT(json + sizeof head - 1 + sizeof time - 1,
-                "\",\"msg\":\"a \\\"b\\\" \\\\ \xc3\xa9 \\u00ff ?\"}");
+                "\",\"msg\":\"a \\\"b\\\" \\\\ \xc3\xa9 \\ufffd ?\"}");
     const char *plain = strsep(&rest, "\n");
     EXPECT(strstr(plain, " warn  a \"b\" \\ \xc3\xa9 \xff ?") != NULL);
     EXPECT_TEXT(rest, "");
@@ -206,4 +207,35 @@ TEST(log, a_blocked_output_does_not_keep_the_process_from_ending)
     EXPECT(waitpid(child, &status, 0) == child);
     EXPECT_INT(WEXITSTATUS(status), 7);
     (void)fclose(log);
+}
+
+static void print_like_a_library(void)
+{
+    const pid_t child = fork(); /* the streams stay changed */
+    if (child == 0) {
+        log_use_json();
+        errno = ENODEV;
+        perror("fuse: \"device\"");
+        (void)fputs("two ", stderr);
+        (void)fputs("parts\nsecond line\n", stderr);
+        _exit(0);
+    }
+    EXPECT_INT(waitpid(child, NULL, 0), child);
+}
+
+TEST(log, with_json_each_line_on_stderr_is_json)
+{
+    static const char start[] = "{\"level\":\"error\",\"ts\":\"";
+    static const char *const ends[] = {
+        "\"msg\":\"fuse: \\\"device\\\": No such device\"}",
+        "\"msg\":\"two parts\"}", "\"msg\":\"second line\"}"};
+    char text[1000];
+    (void)caught(print_like_a_library, text, sizeof text);
+    char *rest = text;
+    for (size_t i = 0; i < count_of(ends); i++) {
+        const char *line = strsep(&rest, "\n");
+        EXPECT(line != NULL && strncmp(line, start, sizeof start - 1) == 0);
+        EXPECT_TEXT(strstr(line, "\"msg\""), ends[i]);
+    }
+    EXPECT_TEXT(rest, "");
 }
