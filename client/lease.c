@@ -16,7 +16,7 @@ static void write_grant(struct client_request *r, struct buf *to)
 {
     wire_add_number(to, 1, (uint64_t)lease_of(r)->ttl_s);
     wire_add_number(to, 2, (uint64_t)lease_of(r)->id);
-    wire_add_number(to, EXTENSION, r->kv->essential);
+    wire_add_number(to, EXTENSION, lease_of(r)->for_locks);
 }
 
 static void write_id(struct client_request *r, struct buf *to)

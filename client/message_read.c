@@ -427,6 +427,8 @@ enum status message_read_lease(struct arena *a, struct bytes answer,
             ret->ttl_s = number(&f);
         } else if (f.number == 4) {
             ret->granted_ttl_s = number(&f);
+        } else if (f.number == EXTENSION) {
+            ret->for_locks = f.value != 0;
         }
     }
     if (op == KV_LEASE_GRANT) {

@@ -5,6 +5,7 @@
 #include "lib/base/must.h"
 #include "store/alarms.h"
 #include "store/auth_state.h"
+#include "store/guards.h"
 #include "store/hash/hash_compacted.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
@@ -18,13 +19,27 @@ static enum status apply_txn(struct store *s, const struct command *c,
     if (ret->status != ST_OK) {
         return ST_OK;
     }
+    const bool is_guarded = store_format(s) >= STORE_GUARDS_FORMAT;
+    const struct kv_txn_spec *txn = &c->txn;
+    enum status st = ST_OK;
+    if (is_guarded) {
+        st = store_guard_txn(s, command_caller(c), scratch, &txn, reterr);
+    }
+    if (st == ST_INVALID || st == ST_DENIED) {
+        ret->status = st;
+        return ST_OK;
+    }
     struct path path = {0};
-    enum status st = txn_decide(s, &c->txn, scratch, &path, reterr);
+    st = st == ST_OK ? txn_decide(s, txn, scratch, &path, reterr) : st;
     if (st != ST_OK) {
         return st;
     }
     bool broken = false;
     st = txn_validate(s, &path, &broken, reterr);
+    if (st == ST_OK && is_guarded) {
+        st = guard_exchanges(s, &path, reterr);
+        broken = st != ST_OK && st != ST_INVALID;
+    }
     if (broken) {
         return st;
     }
@@ -160,7 +175,7 @@ static enum status begin(struct store *s, uint64_t index, uint64_t term,
     }
     ret->stamp = c->stamp;
     st = format_seen(s, c->format, reterr);
-    if (st == ST_OK && in_steps && steps_are_for(c)) {
+    if (st == ST_OK && in_steps && (steps_are_for(c) || guard_scans(s, c))) {
         st = command_decode(arena_copy(&s->outcome_arena, command),
                             &s->outcome_arena, c); /* may be gone then */
         must(st == ST_OK);

@@ -114,6 +114,10 @@ void change_record(struct apply *a, struct bytes key, struct version *v);
 
 enum status move_validate(const struct store *s, const struct kv_move *m,
                           bool *ret_broken, struct fault *reterr) MUST_USE;
+/* The two directories that m->along names, with their final '/'.  False, and
+ * nothing is set: it is 0, or no path that both keys end in. */
+bool move_directories(const struct kv_move *m, struct bytes *ret_from,
+                      struct bytes *ret_to);
 enum status move_run(struct apply *a, const struct kv_move *m,
                      int64_t *ret_moved) MUST_USE;
 

@@ -31,6 +31,15 @@ bool store_auth_is_revoked(const struct store *s,
 enum status store_auth_secret(const struct store *s, struct bytes user,
                               struct bytes *ret) MUST_USE;
 
+enum store_trust {
+    STORE_TRUST_NONE,   /* no such user */
+    STORE_TRUST_READER, /* a user without any write permission */
+    STORE_TRUST_WRITER,
+    STORE_TRUST_FULL /* root, the member itself, or authentication is off */
+};
+enum store_trust store_trust(const struct store *s,
+                             const struct kv_caller *caller);
+
 /* Whether the record `auth` could be this. */
 bool store_auth_is_valid(struct bytes record);
 
@@ -51,7 +60,8 @@ enum status store_auth_ask(const struct store *s, const struct auth_spec *spec,
 
 /* --- whether the caller may; ST_OK for the process itself (NULL) and while
  * authentication is off.  Else ST_USER_EMPTY, ST_AUTH_OLD_REVISION, ST_DENIED;
- * those that read leases: ST_CORRUPT, ST_IO too --- */
+ * those that read leases: ST_CORRUPT, ST_IO too.  These functions use the rules
+ * of STORE_GUARDS_FORMAT even while the log is applied by older ones --- */
 
 enum status store_allows(const struct store *s, const struct kv_caller *caller,
                          enum auth_access access,

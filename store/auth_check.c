@@ -5,13 +5,9 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
-#include "lib/kv/author.h"
-#include "lib/kv/locks.h"
 #include "lib/kv/prefix.h"
-#include "store/backend/authors.h"
-#include "store/command.h"
-#include "store/internal.h"
-#include "store/large/chunks.h"
+#include "store/apply.h"
+#include "store/auth_check.h"
 
 /* --- a user's permissions, merged --- */
 
@@ -118,13 +114,6 @@ static bool covers(const struct auth_spans *spans, const struct kv_keys *keys)
 
 /* --- callers --- */
 
-/* What was checked once for all that a request does.  user NULL: everything is
- * allowed. */
-struct checked {
-    struct auth_state *state;
-    struct auth_user *user;
-};
-
 static struct auth_user *find(const struct store *s, struct bytes name)
 {
     bool found;
@@ -135,7 +124,7 @@ static struct auth_user *find(const struct store *s, struct bytes name)
 static enum status check(const struct store *s, const struct kv_caller *caller,
                          struct checked *ret)
 {
-    *ret = (struct checked){.state = s->auth};
+    *ret = (struct checked){.state = s->auth, .rules = AUTH_RULES_GUARDED};
     if (caller == NULL || !s->auth->enabled) {
         return ST_OK;
     }
@@ -156,8 +145,8 @@ static enum status check(const struct store *s, const struct kv_caller *caller,
     return ST_OK;
 }
 
-static enum status allows(const struct checked *c, enum auth_access access,
-                          const struct kv_keys *keys)
+enum status auth_allows_keys(const struct checked *c, enum auth_access access,
+                             const struct kv_keys *keys)
 {
     if (c->user == NULL) {
         return ST_OK;
@@ -168,10 +157,22 @@ static enum status allows(const struct checked *c, enum auth_access access,
     return may ? ST_OK : ST_DENIED;
 }
 
-static enum status allows_key(const struct checked *c, enum auth_access access,
-                              struct bytes key)
+bool auth_is_read_only(const struct checked *c)
 {
-    return allows(c, access, &(struct kv_keys){key, BYTES_NONE});
+    return c->user != NULL && rights_of(c->state, c->user)->write.count == 0;
+}
+
+enum store_trust store_trust(const struct store *s,
+                             const struct kv_caller *caller)
+{
+    if (caller == NULL || !s->auth->enabled) {
+        return STORE_TRUST_FULL;
+    }
+    const struct checked c = {.state = s->auth, .user = find(s, caller->user)};
+    return c.user == NULL          ? STORE_TRUST_NONE
+           : auth_is_root(c.user)  ? STORE_TRUST_FULL
+           : auth_is_read_only(&c) ? STORE_TRUST_READER
+                                   : STORE_TRUST_WRITER;
 }
 
 enum status store_allows(const struct store *s, const struct kv_caller *caller,
@@ -179,174 +180,7 @@ enum status store_allows(const struct store *s, const struct kv_caller *caller,
 {
     struct checked c;
     const enum status st = check(s, caller, &c);
-    return st == ST_OK ? allows(&c, access, keys) : st;
-}
-
-/* --- lock records: a user who may read a file may lock it --- */
-
-#define FORMAT_USER_LOCKS 3
-
-static enum status allows_lease(const struct store *s, const struct checked *c,
-                                enum auth_access access, int64_t id);
-
-/* The key of a lock record, and what the store has there. */
-struct lock {
-    uint64_t file;
-    int64_t lease;
-    bool exists;
-    struct version version; /* without the pieces of a large value */
-};
-
-/* ST_DENIED: the key is not one that users may use for locks. */
-static enum status find_lock(const struct store *s, struct bytes key,
-                             struct lock *ret)
-{
-    if (store_format(s) < FORMAT_USER_LOCKS ||
-        !kv_lock_key_read(key, &ret->file, &ret->lease)) {
-        return ST_DENIED;
-    }
-    return find_live(s, key, s->state.numbers.revision, &ret->exists,
-                     &ret->version, NULL);
-}
-
-static enum status allows_name(const struct checked *c, struct bytes name)
-{
-    return name.size == 0 ? ST_DENIED : allows_key(c, AUTH_READ, name);
-}
-
-/* ST_DENIED unless that key was that file at that revision. */
-static enum status is_file(const struct store *s, struct bytes name,
-                           int64_t revision, uint64_t file)
-{
-    struct version v;
-    bool found;
-    const enum status st = find_live(s, name, revision, &found, &v, NULL);
-    return st != ST_OK || (found && kv_lock_file_number(v.ino, v.attrs) == file)
-               ? st
-               : ST_DENIED;
-}
-
-/* The author is unknown, or is a client from before authentication was on. */
-static bool is_anonymous(struct bytes author)
-{
-    return author.size == 0 || (kv_author_has(author, KV_AUTHOR_ADDRESS) &&
-                                !kv_author_has(author, KV_AUTHOR_USER));
-}
-
-/* A user may replace or delete a record that the user wrote, or an anonymous
- * one whose file the user can still read under the recorded name. */
-static enum status allows_record(const struct store *s, const struct checked *c,
-                                 struct bytes key, struct lock *l)
-{
-    struct arena scratch = {0};
-    struct version *v = &l->version;
-    enum status st = version_find_author(s, v, NULL);
-    st = st == ST_OK ? value_whole(s, &scratch, key, v, NULL) : st;
-    const struct bytes name = st == ST_OK ? kv_lock_name(v->value) : BYTES_NONE;
-    st = st == ST_OK ? allows_name(c, name) : st;
-    if (st == ST_OK && !kv_author_is_user(v->author, c->user->name)) {
-        st = is_anonymous(v->author)
-                 ? is_file(s, name, s->state.numbers.revision, l->file)
-                 : ST_DENIED;
-    }
-    arena_fini(&scratch);
-    return st;
-}
-
-/* For a key of a lease that the user's roles do not cover. */
-static enum status allows_leased_lock(const struct store *s,
-                                      const struct checked *c, struct bytes key)
-{
-    struct lock l;
-    const enum status st = find_lock(s, key, &l);
-    return st == ST_OK && l.exists ? allows_record(s, c, key, &l) : st;
-}
-
-/* Whether the user may compare or delete the record.  A missing one is judged
- * by its lease, so that the refusal does not show which files are locked. */
-static enum status allows_lock(const struct store *s, const struct checked *c,
-                               struct bytes key)
-{
-    struct lock l;
-    const enum status st = find_lock(s, key, &l);
-    return st != ST_OK ? st
-           : l.exists  ? allows_record(s, c, key, &l)
-                       : allows_lease(s, c, AUTH_WRITE, l.lease);
-}
-
-/* An open file may be locked after it was renamed or removed, so a new record
- * may give a revision at which the file had its name. */
-static enum status allows_new_record(const struct store *s, uint64_t file,
-                                     struct bytes record)
-{
-    const struct state_numbers *n = &s->state.numbers;
-    const struct bytes name = kv_lock_name(record);
-    const int64_t seen = kv_lock_revision(record);
-    const enum status st = is_file(s, name, n->revision, file);
-    if (st != ST_DENIED || seen == 0 || seen >= n->revision) {
-        return st;
-    }
-    return is_file(
-        s, name, seen > n->compact_revision ? seen : n->compact_revision, file);
-}
-
-static enum status allows_lock_put(const struct store *s,
-                                   const struct checked *c,
-                                   const struct kv_put *p)
-{
-    struct lock l;
-    const bool is_plain = p->lease != 0 && !p->prev_kv && !p->set_attrs &&
-                          !p->keep_lease && p->behind == 0 && p->splice == NULL;
-    enum status st = is_plain ? find_lock(s, p->key, &l) : ST_DENIED;
-    st = st == ST_OK ? allows_name(c, kv_lock_name(p->value)) : st;
-    if (st != ST_OK || l.lease != p->lease) {
-        return st != ST_OK ? st : ST_DENIED;
-    }
-    return l.exists ? allows_record(s, c, p->key, &l)
-                    : allows_new_record(s, l.file, p->value);
-}
-
-/* A user may compare one record, or all records of the file whose record the
- * transaction puts.  That put is checked like any other. */
-static enum status allows_lock_compare(const struct store *s,
-                                       const struct checked *c,
-                                       const struct kv_txn_spec *txn,
-                                       const struct kv_keys *keys)
-{
-    uint8_t end[KV_LOCK_FILE_SIZE];
-    if (keys_single(keys)) {
-        return allows_lock(s, c, keys->key);
-    }
-    if (txn->success_count == 0 || txn->success[0].type != KV_OP_PUT) {
-        return ST_DENIED;
-    }
-    const struct kv_put *p = &txn->success[0].put;
-    const struct kv_keys file = kv_lock_file_keys(p->key, end);
-    return bytes_equal(keys->key, file.key) && bytes_equal(keys->end, file.end)
-               ? allows_lock_put(s, c, p)
-               : ST_DENIED;
-}
-
-/* --- leases --- */
-
-static enum status allows_lease(const struct store *s, const struct checked *c,
-                                enum auth_access access, int64_t id)
-{
-    if (c->user == NULL || id == 0) {
-        return ST_OK;
-    }
-    struct store_results results = {0};
-    const struct bytes *keys = NULL;
-    size_t count = 0;
-    enum status st = store_lease_keys(s, id, &results, &keys, &count, NULL);
-    for (size_t i = 0; i < count && st == ST_OK; i++) {
-        st = allows_key(c, access, keys[i]);
-        if (st == ST_DENIED && access == AUTH_WRITE) {
-            st = allows_leased_lock(s, c, keys[i]);
-        }
-    }
-    arena_fini(&results.arena);
-    return st;
+    return st == ST_OK ? auth_allows_keys(&c, access, keys) : st;
 }
 
 enum status store_allows_lease(const struct store *s,
@@ -355,7 +189,7 @@ enum status store_allows_lease(const struct store *s,
 {
     struct checked c;
     const enum status st = check(s, caller, &c);
-    return st == ST_OK ? allows_lease(s, &c, access, id) : st;
+    return st == ST_OK ? auth_allows_lease(s, &c, access, id) : st;
 }
 
 enum status store_allows_user(const struct store *s,
@@ -394,36 +228,42 @@ static enum status allows_put(const struct store *s, const struct checked *c,
                               const struct kv_put *p)
 {
     enum status st =
-        allows_key(c, p->prev_kv ? AUTH_READWRITE : AUTH_WRITE, p->key);
-    st = st == ST_DENIED ? allows_lock_put(s, c, p) : st;
+        auth_allows_key(c, p->prev_kv ? AUTH_READWRITE : AUTH_WRITE, p->key);
+    if (st == ST_DENIED) {
+        return auth_allows_lock_put(s, c, p);
+    }
     /* Who gives a key a lease lets it go with all that the lease has, and them
      * with it. */
-    return st == ST_OK ? allows_lease(s, c, AUTH_WRITE, p->lease) : st;
+    return st == ST_OK ? auth_allows_lease(s, c, AUTH_WRITE, p->lease) : st;
 }
 
 static enum status allows_delete(const struct store *s, const struct checked *c,
                                  const struct kv_delete_range *d)
 {
     const enum status st =
-        allows(c, d->prev_kv ? AUTH_READWRITE : AUTH_WRITE, &d->keys);
+        auth_allows_keys(c, d->prev_kv ? AUTH_READWRITE : AUTH_WRITE, &d->keys);
     return st == ST_DENIED && !d->prev_kv && keys_single(&d->keys)
-               ? allows_lock(s, c, d->keys.key)
+               ? auth_allows_lock(s, c, d->keys.key)
                : st;
 }
 
-/* What is moved can be read where it comes to be; what stood there is gone. */
+/* What is moved can be read where it comes to be; what stood there is gone.
+ * With `along`, the two directories change places. */
 static enum status allows_move(const struct checked *c, const struct kv_move *m)
 {
     enum status st;
     struct arena scratch = {0};
     struct kv_keys from = {m->from, BYTES_NONE}, to = {m->to, BYTES_NONE};
-    if (m->prefix) {
-        from.end = prefix_end(&scratch, m->from);
-        to.end = prefix_end(&scratch, m->to);
+    const bool swaps = c->rules == AUTH_RULES_GUARDED &&
+                       move_directories(m, &from.key, &to.key);
+    if (m->prefix || swaps) {
+        from.end = prefix_end(&scratch, from.key);
+        to.end = prefix_end(&scratch, to.key);
     }
-    st = allows(c, AUTH_READWRITE, &from);
+    st = auth_allows_keys(c, AUTH_READWRITE, &from);
     if (st == ST_OK) {
-        st = allows(c, m->exchange ? AUTH_READWRITE : AUTH_WRITE, &to);
+        st = auth_allows_keys(
+            c, m->exchange || swaps ? AUTH_READWRITE : AUTH_WRITE, &to);
     }
     arena_fini(&scratch);
     return st;
@@ -434,7 +274,7 @@ static enum status allows_op(const struct store *s, const struct checked *c,
 {
     switch (op->type) {
     case KV_OP_RANGE:
-        return allows(c, AUTH_READ, &op->range.keys);
+        return auth_allows_keys(c, AUTH_READ, &op->range.keys);
     case KV_OP_PUT:
         return allows_put(s, c, &op->put);
     case KV_OP_DELETE_RANGE:
@@ -453,9 +293,9 @@ static enum status allows_txn(const struct store *s, const struct checked *c,
     enum status st = ST_OK;
     for (size_t i = 0; i < txn->compares_count && st == ST_OK; i++) {
         const struct kv_compare *compare = &txn->compares[i];
-        st = allows(c, AUTH_READ, &compare->keys);
+        st = auth_allows_keys(c, AUTH_READ, &compare->keys);
         if (st == ST_DENIED && compare->target != KV_COMPARE_VALUE) {
-            st = allows_lock_compare(s, c, txn, &compare->keys);
+            st = auth_allows_lock_compare(s, c, txn, &compare->keys);
         }
     }
     for (size_t i = 0; i < txn->success_count && st == ST_OK; i++) {
@@ -467,9 +307,9 @@ static enum status allows_txn(const struct store *s, const struct checked *c,
     return st;
 }
 
-enum status store_allows_txn(const struct store *s,
-                             const struct kv_caller *caller,
-                             const struct kv_txn_spec *txn)
+static enum status check_txn_by(const struct store *s, enum auth_rules rules,
+                                const struct kv_caller *caller,
+                                const struct kv_txn_spec *txn)
 {
     struct checked c;
     const enum status st = check(s, caller, &c);
@@ -477,7 +317,15 @@ enum status store_allows_txn(const struct store *s,
         txn->success_count == 0 && txn->failure_count == 0) {
         return ST_OK; /* it asks for nothing */
     }
+    c.rules = rules;
     return st == ST_OK && c.user != NULL ? allows_txn(s, &c, txn) : st;
+}
+
+enum status store_allows_txn(const struct store *s,
+                             const struct kv_caller *caller,
+                             const struct kv_txn_spec *txn)
+{
+    return check_txn_by(s, AUTH_RULES_GUARDED, caller, txn);
 }
 
 /* --- users and roles --- */
@@ -503,13 +351,21 @@ enum status store_allows_auth(const struct store *s,
     return own ? ST_OK : st;
 }
 
+static enum status check_revoke(const struct store *s, enum auth_rules rules,
+                                const struct kv_caller *caller, int64_t id)
+{
+    struct checked c;
+    const enum status st = check(s, caller, &c);
+    c.rules = rules;
+    return st == ST_OK ? auth_allows_lease(s, &c, AUTH_WRITE, id) : st;
+}
+
 enum status auth_check_command(const struct store *s, const struct command *c)
 {
     if (!s->auth->enabled) {
         return ST_OK;
     }
-    const struct kv_caller *caller =
-        c->by == COMMAND_BY_USER ? &c->caller : NULL;
+    const struct kv_caller *caller = command_caller(c);
     /* Leaders' own; and what nobody sees before a transaction names it. */
     if (c->type == COMMAND_LEASE_CHECKPOINT ||
         (c->type == COMMAND_LEASE_REVOKE && c->lease_term != 0) ||
@@ -519,13 +375,16 @@ enum status auth_check_command(const struct store *s, const struct command *c)
     if (c->by == COMMAND_BY_NOBODY) {
         return ST_AUTH_OLD_REVISION;
     }
+    const enum auth_rules rules = store_format(s) >= STORE_GUARDS_FORMAT
+                                      ? AUTH_RULES_GUARDED
+                                      : AUTH_RULES_RELEASED;
     switch (c->type) {
     case COMMAND_TXN:
-        return store_allows_txn(s, caller, &c->txn);
+        return check_txn_by(s, rules, caller, &c->txn);
     case COMMAND_LEASE_GRANT:
         return store_allows_user(s, caller);
     case COMMAND_LEASE_REVOKE:
-        return store_allows_lease(s, caller, AUTH_WRITE, c->lease.id);
+        return check_revoke(s, rules, caller, c->lease.id);
     case COMMAND_AUTH:
         return store_allows_auth(s, caller, &c->auth);
     case COMMAND_COMPACT:

@@ -268,6 +268,13 @@ void store_encode_lease_grant(const struct store_stamp *stamp, int64_t id,
     write_svarint(to, ttl_s);
 }
 
+void store_encode_for_locks(const struct store_stamp *stamp, struct buf *to)
+{
+    if (stamp->format >= STORE_GUARDS_FORMAT) {
+        write_u8(to, 1);
+    }
+}
+
 void store_encode_lease_revoke(const struct store_stamp *stamp, int64_t id,
                                uint64_t term, struct buf *to)
 {
@@ -632,7 +639,9 @@ static bool read_command(struct decoding *d, uint8_t type, struct command *c)
     case COMMAND_LEASE_GRANT:
         c->lease.id = read_svarint(&d->r);
         c->lease.ttl_s = read_svarint(&d->r);
-        return true;
+        c->lease.for_locks =
+            d->format >= STORE_GUARDS_FORMAT && d->r.left.size > 0;
+        return !c->lease.for_locks || read_u8(&d->r) == 1;
     case COMMAND_LEASE_REVOKE:
         c->lease.id = read_svarint(&d->r);
         c->lease_term = read_varint(&d->r);

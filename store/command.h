@@ -42,7 +42,7 @@ struct command {
     struct auth_spec auth;
     uint64_t auth_checked; /* see store_encode_auth() */
 
-    struct store_lease lease; /* GRANT: id and ttl_s; REVOKE: id */
+    struct store_lease lease; /* GRANT: not deadline_ms; REVOKE: id */
     uint64_t lease_term;      /* REVOKE, CHECKPOINT: see store_encode_… */
     int64_t lease_clock_ms;   /* CHECKPOINT, and of it: */
     const struct store_lease *leases; /* id and deadline_ms */
@@ -52,6 +52,12 @@ struct command {
     uint64_t staged_at;             /* STAGE, and: */
     struct bytes more;
 };
+
+/* NULL: the member itself, or nobody. */
+static inline const struct kv_caller *command_caller(const struct command *c)
+{
+    return c->by == COMMAND_BY_USER ? &c->caller : NULL;
+}
 
 /* Decodes into the arena; bytes are borrowed from `from`.  What comes back is
  * well formed but not checked: see check_txn().

@@ -38,6 +38,7 @@ struct compacting {
 };
 
 struct apply;
+struct file_numbers;
 struct ready;
 struct steps;
 
@@ -62,6 +63,7 @@ struct store {
     struct state_numbers durable; /* what LMDB has */
     bool dirty;                   /* state changed since the last freeze */
     struct store_counts counts;
+    struct file_numbers *file_numbers; /* NULL: not needed yet */
 
     struct steps *steps;        /* steps.h; NULL: none were needed yet */
     struct arena outcome_arena; /* of the latest apply */

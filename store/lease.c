@@ -3,6 +3,7 @@
 #include "store/lease.h"
 
 #include "lib/base/codec.h"
+#include "lib/base/hash/sha256.h"
 #include "lib/base/must.h"
 
 static void set_row(struct store *s, int64_t id, const struct lease_row *l)
@@ -37,6 +38,18 @@ void lease_change(struct apply *a, struct bytes key, int64_t from, int64_t to)
     }
 }
 
+struct lease_owner lease_owner_of(struct bytes user)
+{
+    struct sha256 hash;
+    uint8_t digest[SHA256_SIZE];
+    struct lease_owner owner;
+    sha256_init(&hash);
+    sha256_add(&hash, user);
+    sha256_end(&hash, digest);
+    memcpy(owner.digest, digest, sizeof owner.digest);
+    return owner;
+}
+
 /* --- commands --- */
 
 enum status lease_apply_grant(struct store *s, const struct command *c,
@@ -60,7 +73,11 @@ enum status lease_apply_grant(struct store *s, const struct command *c,
         ret->status = ST_LEASE_EXISTS;
         return ST_OK;
     }
-    row = (struct lease_row){.live = true, .ttl_s = lease->ttl_s};
+    row = (struct lease_row){
+        .live = true, .for_locks = lease->for_locks, .ttl_s = lease->ttl_s};
+    if (c->format >= STORE_GUARDS_FORMAT && store_auth_enabled(s)) {
+        row.owner = lease_owner_of(c->caller.user);
+    }
     set_row(s, lease->id, &row);
     s->state.numbers.leases_count++;
     ret->lease_change = STORE_LEASE_GRANTED;
@@ -83,9 +100,10 @@ static enum status list_keys(const struct store *s, int64_t id,
     struct buf list = {0};
     bool found = true;
     enum status st = lease_scan_open(&scan, s, prefix, reterr);
+    scan.prefix = prefix;
     while (st == ST_OK && found) {
         st = lease_scan_next(&scan, &found, &name, &l, reterr);
-        if (st != ST_OK || !found || !bytes_starts_with(name, prefix)) {
+        if (st != ST_OK || !found) {
             break;
         }
         if (name.size > prefix.size) {
@@ -238,8 +256,10 @@ enum status store_lease(const struct store *s, int64_t id, bool *ret_found,
     const enum status st = lease_find(s, id, &row, reterr);
     if (st == ST_OK) {
         *ret_found = row.live;
-        *ret = (struct store_lease){
-            .id = id, .ttl_s = row.ttl_s, .deadline_ms = row.deadline_ms};
+        *ret = (struct store_lease){.id = id,
+                                    .ttl_s = row.ttl_s,
+                                    .deadline_ms = row.deadline_ms,
+                                    .for_locks = row.for_locks};
     }
     return st;
 }

@@ -25,6 +25,7 @@ struct lease_scan {
     const struct store *store;
     const struct mem_lease *active, *frozen;
     struct tree_cursor cursor;
+    struct bytes prefix; /* may be set after opening: other names end it */
 };
 enum status lease_scan_open(struct lease_scan *scan, const struct store *s,
                             struct bytes from, struct fault *reterr) MUST_USE;
@@ -40,6 +41,8 @@ enum status lease_scan_next(struct lease_scan *scan, bool *ret_found,
 
 /* A key that had the lease `from` has the lease `to` from now on; 0: none. */
 void lease_change(struct apply *a, struct bytes key, int64_t from, int64_t to);
+
+struct lease_owner lease_owner_of(struct bytes user);
 
 enum status lease_apply_grant(struct store *s, const struct command *c,
                               struct store_outcome *ret,

@@ -131,7 +131,7 @@ enum status lease_scan_next(struct lease_scan *scan, bool *ret_found,
 {
     struct bytes name;
     *ret_found = false;
-    while (least_name(scan, &name)) {
+    while (least_name(scan, &name) && bytes_starts_with(name, scan->prefix)) {
         enum status st = take(scan, name, ret, reterr);
         if (st == ST_OK) {
             st = steps_pass(scan->store, 1);

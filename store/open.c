@@ -14,6 +14,7 @@
 #include "store/backend/deletion_summary.h"
 #include "store/backend/flush.h"
 #include "store/backend/meta_check.h"
+#include "store/mvcc/file_numbers.h"
 #include "store/mvcc/steps.h"
 #include "store/watch/prepared_events.h"
 
@@ -220,6 +221,7 @@ void store_close(struct store *s)
     state_fini(&s->state);
     buf_fini(&s->survey.next);
     auth_state_free(s->auth);
+    file_numbers_free(s->file_numbers);
     arena_fini(&s->outcome_arena);
     if (s->lock_fd >= 0) {
         (void)close(s->lock_fd); /* nothing was written that matters */

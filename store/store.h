@@ -154,10 +154,14 @@ struct store_lease {
     int64_t ttl_s;
     int64_t deadline_ms; /* on the lease clock; 0: a leader that takes over
                             counts the whole TTL from then */
+    bool for_locks;      /* as in kv_lease */
 };
 /* The id and TTL (>= 1) are those in force. */
 void store_encode_lease_grant(const struct store_stamp *stamp, int64_t id,
                               int64_t ttl_s, struct buf *to);
+/* Follows a grant: the lease is a lock session.  Before STORE_GUARDS_FORMAT it
+ * adds nothing. */
+void store_encode_for_locks(const struct store_stamp *stamp, struct buf *to);
 /* term 0: asked for by a client.  Otherwise of a leader that saw it expire: it
  * counts only in an entry of that very term (ST_NOT_LEADER). */
 void store_encode_lease_revoke(const struct store_stamp *stamp, int64_t id,
@@ -212,6 +216,9 @@ struct store_outcome {
  * that of 0.1.0, 2 of 0.2.0, 3 of 0.3.0, 4 of 0.4.0.  A command is proposed
  * only in a format that replica_may_use() allows. */
 #define STORE_FORMAT_MAX 4
+/* From this format on, leases have owners, and the rules of store/guards.h hold
+ * for every command that is applied. */
+#define STORE_GUARDS_FORMAT 4
 /* The one that this transaction needs. */
 unsigned store_txn_format(const struct kv_txn_spec *txn);
 /* The highest that was applied: part of the state. */

@@ -205,7 +205,7 @@ static bool is_lock_record(const struct kv_txn_spec *t)
     return put != NULL && t->failure_count == 0 &&
            kv_lock_key_read(put->key, &file, &lease) && lease != 0 &&
            put->lease == lease && !put->set_attrs && put->behind == 0 &&
-           put->value.size <= KV_LOCK_ESSENTIAL_MAX;
+           put->value.size <= KV_LOCK_RECORD_MAX;
 }
 
 static void run_txn(struct api_call *c, struct bytes message, bool large)

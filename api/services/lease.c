@@ -26,9 +26,10 @@ void api_lease_grant(struct api_call *c, struct bytes message)
     if (q != NULL) {
         c->lease = (struct kv_lease){
             .op = KV_LEASE_GRANT, .id = q->id, .ttl_s = q->ttl};
-        c->lease.call.essential = q->ttl <= KV_LOCK_TTL_S &&
-                                  extension_is_wanted(message) &&
-                                  api_has_lock_reserve(c->api);
+        c->lease.for_locks =
+            q->ttl <= KV_LOCK_TTL_S && extension_is_wanted(message);
+        c->lease.call.essential =
+            c->lease.for_locks && api_has_lock_reserve(c->api);
         api_submit_lease(c, grant_done);
     }
 }
@@ -67,6 +68,7 @@ static void ttl_done(struct kv_call *call)
     for (size_t i = 0; i < r->keys_count; i++) {
         wire_add_element(b, 5, r->keys[i]);
     }
+    wire_add_number(b, EXTENSION, r->for_locks);
     api_send_end(c);
 }
 

@@ -137,6 +137,10 @@ bool fs_record_read(struct bytes from, struct fs_record *ret)
         const struct bytes before = r.left;
         const uint64_t tag = read_varint(&r);
         const struct bytes field = read_sized(&r);
+        if (tag == TAG_NUMBER && before.size + 1 < from.size &&
+            found.others.size == 0) {
+            continue; /* the store checks only a number that comes first */
+        }
         if (found.others.size > 0) {
             found.others.size += before.size - r.left.size;
         } else if (!read_field(tag, field, &found)) {

@@ -462,6 +462,7 @@ static void ask_for_lease(struct fs *fs, enum kv_lease_op op)
     lease->op = op;
     lease->id = (int64_t)s->session;
     lease->ttl_s = FS_LOCK_TTL_S;
+    lease->for_locks = true;
     s->leases_ns = fs_lock_clock_ns(fs);
     fs_request_send(&s->lease);
 }

@@ -136,7 +136,10 @@
     X(CORRUPT, "etcdserver: corrupt cluster", EIO, GRPC_DATA_LOSS)             \
     X(IO, "input/output error", EIO, GRPC_INTERNAL)                            \
     X(BUSY, "in use by another process", EBUSY, GRPC_FAILED_PRECONDITION)      \
-    X(UNSUPPORTED, "not supported", EOPNOTSUPP, GRPC_UNIMPLEMENTED)
+    X(UNSUPPORTED, "not supported", EOPNOTSUPP, GRPC_UNIMPLEMENTED)            \
+    X(LOCK_LIMIT,                                                              \
+      "keelfs: a read-only user holds too many locks or leases: release some", \
+      ENOLCK, GRPC_RESOURCE_EXHAUSTED)
 
 enum status {
 #define STATUS_ENUM(name, text, error, grpc) ST_##name,

@@ -111,6 +111,7 @@ struct kv_lease_result {
     int64_t ttl_s; /* GRANT, KEEPALIVE: the TTL in force, perhaps raised; TTL:
                       the seconds left */
     int64_t granted_ttl_s;
+    bool for_locks; /* TTL with keys: as in kv_lease, if that is known */
     const struct bytes *keys; /* TTL, when asked for; in key order */
     size_t keys_count;
     const int64_t *ids; /* LIST, those that end first before the others */
@@ -120,9 +121,10 @@ struct kv_lease_result {
 struct kv_lease {
     struct kv_call call;
     enum kv_lease_op op;
-    int64_t id;                    /* GRANT: 0 lets the store choose */
-    int64_t ttl_s;                 /* GRANT: below the least it is raised */
-    bool with_keys;                /* TTL */
+    int64_t id;     /* GRANT: 0 lets the store choose */
+    int64_t ttl_s;  /* GRANT: below the least it is raised */
+    bool with_keys; /* TTL */
+    bool for_locks; /* extension, GRANT: a mount's lock session (locks.h) */
     struct kv_lease_result result; /* when status is ST_OK */
 };
 

@@ -58,17 +58,81 @@ int64_t kv_lock_revision(struct bytes record)
     return revision <= INT64_MAX ? (int64_t)revision : 0;
 }
 
+static bool take_word(struct bytes *from, const char *word)
+{
+    const struct bytes w = bytes_of(word);
+    const bool found = bytes_starts_with(*from, w);
+    *from = bytes_after(*from, found ? w.size : 0);
+    return found;
+}
+
+/* A line of `count` numbers, separated by spaces. */
+static bool take_numbers(struct bytes *from, size_t count, uint64_t *ret)
+{
+    for (size_t i = 0; i < count; i++) {
+        const uint8_t end = i + 1 < count ? ' ' : '\n';
+        size_t size = 0;
+        while (size < from->size && from->data[size] != end) {
+            size++;
+        }
+        if (size == from->size ||
+            !read_hex((struct bytes){from->data, size}, &ret[i])) {
+            return false;
+        }
+        *from = bytes_after(*from, size + 1);
+    }
+    return true;
+}
+
+static bool take_lock(struct bytes *from)
+{
+    enum { OWNER, START, END, PID, ARRIVAL, COUNT };
+    uint64_t n[COUNT];
+    return (take_word(from, "flock ") || take_word(from, "fcntl ")) &&
+           (take_word(from, "read ") || take_word(from, "write ")) &&
+           take_numbers(from, COUNT, n) && n[START] <= n[END] &&
+           n[END] <= INT64_MAX;
+}
+
+bool kv_lock_is_well_formed(struct bytes record)
+{
+    uint64_t number = 0;
+    if (record.size > KV_LOCK_RECORD_MAX ||
+        (take_word(&record, "seen ") && !take_numbers(&record, 1, &number))) {
+        return false;
+    }
+    (void)take_word(&record, "all\n");
+    if (take_word(&record, "member ") && !take_numbers(&record, 1, &number)) {
+        return false;
+    }
+    while (take_word(&record, "has ") || take_word(&record, "waits ")) {
+        if (!take_lock(&record)) {
+            return false;
+        }
+    }
+    return take_word(&record, "name ") && record.size > 0;
+}
+
 /* An attribute record of format 1 begins with the number, if it has one: tag 1,
  * size, varint (fs/core/attr_record.c). */
-uint64_t kv_lock_file_number(uint64_t ino, struct bytes attrs)
+uint64_t kv_recorded_number(struct bytes attrs, struct bytes *ret_rest)
 {
     struct reader r = {.left = attrs};
     if (read_u8(&r) != 1 || read_varint(&r) != 1) {
-        return ino;
+        return 0;
     }
     struct reader field = {.left = read_sized(&r)};
     const uint64_t number = read_varint(&field);
-    return reader_done(&field) && number != 0 ? number : ino;
+    if (ret_rest != NULL) {
+        *ret_rest = r.left;
+    }
+    return reader_done(&field) ? number : 0;
+}
+
+uint64_t kv_lock_file_number(uint64_t ino, struct bytes attrs)
+{
+    const uint64_t number = kv_recorded_number(attrs, NULL);
+    return number != 0 ? number : ino;
 }
 
 bool kv_lock_is_in(struct bytes record, const struct kv_keys *scope)

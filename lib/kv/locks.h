@@ -4,7 +4,10 @@
  * A record keeps the name that its file had, and the file may have been moved
  * since.  So a mount of a range of keys, its scope, sees all records of a file
  * while one of them names a key in the scope, and otherwise none.  When that
- * changes, its watch gets a put or a deletion for each of them. */
+ * changes, its watch gets a put or a deletion for each of them.
+ *
+ * The lease of a mount's records is its lock session.  It belongs to the user
+ * that it was granted to, and no other key can be attached to it. */
 #ifndef LIB_KV_LOCKS_H
 #define LIB_KV_LOCKS_H
 
@@ -16,10 +19,24 @@
 
 /* The size of "\0keelfs/locks/FILE/". */
 #define KV_LOCK_FILE_SIZE 31
-/* A full store accepts a client's record up to this size, and its lease up to
- * this TTL. */
-#define KV_LOCK_ESSENTIAL_MAX ((size_t)128 << 10)
-#define KV_LOCK_TTL_S         10
+/* The largest record.  Larger values are stored in chunks. */
+#define KV_LOCK_RECORD_MAX (((size_t)64 << 10) - 1)
+/* The TTL that a mount requests, and the most that a member raises it to: one
+ * and a half times the longest election timeout. */
+#define KV_LOCK_TTL_S     10
+#define KV_LOCK_TTL_MAX_S 75
+
+/* What each member accepts from a user without any write permission.  A record
+ * or a lease counts as its bytes plus KV_READER_OVERHEAD. */
+#define KV_READER_OVERHEAD    256
+#define KV_READER_BYTES_PER_S (32 << 10)
+#define KV_READER_BURST_BYTES (256 << 10)
+#define KV_READER_HELD_BYTES  (1 << 20) /* of lock records */
+#define KV_READER_LEASES_MAX  1024
+
+/* Mounts choose the inode numbers of new files from this one up to twice as
+ * much.  The store's own numbers are lower. */
+#define KV_CHOSEN_NUMBER_MIN (UINT64_C(1) << 52)
 
 static inline bool kv_is_lock(struct bytes key)
 {
@@ -48,6 +65,8 @@ static inline struct bytes kv_lock_name(struct bytes record)
 
 /* The record names a key in the scope. */
 bool kv_lock_is_in(struct bytes record, const struct kv_keys *scope);
+/* The record is one that a mount could have written. */
+bool kv_lock_is_well_formed(struct bytes record);
 /* A revision at which the file had the record's name; 0: none is given. */
 int64_t kv_lock_revision(struct bytes record);
 /* False: it is not the key of a lock record. */
@@ -55,6 +74,9 @@ bool kv_lock_key_read(struct bytes key, uint64_t *ret_file, int64_t *ret_lease);
 /* The range of all records of the same file as `key`, which it borrows. */
 struct kv_keys kv_lock_file_keys(struct bytes key,
                                  uint8_t end[KV_LOCK_FILE_SIZE]);
+/* The inode number in a key's attribute record; 0: it has none.  If there is
+ * one, *ret_rest is set to the fields after it; ret_rest may be NULL. */
+uint64_t kv_recorded_number(struct bytes attrs, struct bytes *ret_rest);
 /* The number under which the file with this version is locked. */
 uint64_t kv_lock_file_number(uint64_t ino, struct bytes attrs);
 

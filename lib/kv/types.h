@@ -205,7 +205,9 @@ struct kv_move {
     bool whole;       /* with prefix: however many keys there are */
     uint32_t along;   /* single keys that move with a directory, for the times:
                          the size of their path in it, with the leading '/'.
-                         Needs format 3, else ST_OLD_MEMBER; 0: they do not */
+                         Needs format 3, else ST_OLD_MEMBER; 0: they do not.
+                         ST_INVALID unless the list of operations exchanges all
+                         keys of two directories, neither inside the other */
 };
 #define KV_MOVE_KEYS_MAX 4096
 

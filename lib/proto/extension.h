@@ -39,6 +39,7 @@
  *   WatchResponse        of a feed: 1020 a revision up to which it is complete
  *                        1021 that revision's commit time
  *   LeaseGrantRequest    1001 = 1: for locks; granted even in a full store
+ *   LeaseTimeToLiveResponse  1001 = 1: it was granted for locks; from 0.4.0 on
  *   /keelfspb.Mount/Range, with KV.Range's messages: lock records, a part of
  * one key's value, a page of keys without values, or the revision at a time
  *       RangeRequest     1003 value_offset  1004 value_base

@@ -8,7 +8,9 @@
 #include "store/auth.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "lib/kv/author.h"
 #include "node/replica/replica_internal.h"
+#include "store/guards.h"
 
 static struct auth_call *call_of(const struct pending *p)
 {
@@ -85,6 +87,25 @@ bool replica_may_be_behind(const struct replica *r)
            store_applied_index(r->store) != s.hard.commit;
 }
 
+/* Whether a refusal here may be left to the log, which could know more.  A log
+ * from before STORE_GUARDS_FORMAT would not refuse all that this member does.
+ */
+static bool log_decides(const struct replica *r, const struct pending *p,
+                        enum status refusal)
+{
+    if (!replica_may_be_behind(r) || p->kind == PENDING_MEMBERS) {
+        return false;
+    }
+    if (store_format(r->store) >= STORE_GUARDS_FORMAT) {
+        return true;
+    }
+    return p->kind == PENDING_TXN
+               ? !store_txn_needs_guards(
+                     &container_of(p->call, struct kv_txn, call)->spec)
+               : p->kind != PENDING_LEASE || refusal != ST_DENIED ||
+                     p->call->caller->user.size < KV_AUTHOR_FIELD_MAX;
+}
+
 enum status replica_name_caller(struct replica *r, const struct pending *p)
 {
     struct fault fault;
@@ -106,9 +127,11 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
         return ST_AUTH_TOKEN;
     }
     const enum status st = replica_allows(r, p);
-    if (st != ST_OK &&
-        (!replica_may_be_behind(r) || p->kind == PENDING_MEMBERS)) {
-        return st;
+    if (st != ST_OK && !log_decides(r, p, st)) {
+        /* A mount takes a missing lease for the end of its locks. */
+        return st == ST_LEASE_NOT_FOUND && replica_may_be_behind(r)
+                   ? ST_TOO_MANY
+                   : st;
     }
     /* What is refused here may be allowed by what others have applied already:
      * the log decides. */

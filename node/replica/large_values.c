@@ -21,6 +21,7 @@
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
+#include "store/guards.h"
 
 /* A staging to which nothing came for so long is ended, or for up to twice that
  * when there are several. */
@@ -326,9 +327,18 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
     if (st == ST_OK) {
         st = replica_may_use(r, store_txn_format(txn), &fault);
     }
+    struct arena copies = {0};
+    if (st == ST_OK && store_format(r->store) < STORE_GUARDS_FORMAT) {
+        st = store_guard_txn(r->store, p->call->caller, &copies, &txn, &fault);
+    }
+    if (st == ST_OK) {
+        st = reader_limits_txn(&r->reader_limits, r->store, txn_of(p),
+                               r->clock.now_ns);
+    }
     if (st == ST_OK) {
         store_encode_txn(stamp, txn, &r->command);
     }
+    arena_fini(&copies);
     return st;
 }
 

@@ -59,6 +59,7 @@ void replica_free(struct replica *r)
     }
     questions_fini(r);
     leases_fini(r);
+    reader_limits_fini(&r->reader_limits);
     free(r->read_leases);
     replica_forget_larges(r);
     pending_fini(&r->pending);

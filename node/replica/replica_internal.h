@@ -9,6 +9,7 @@
 #include "node/replica/lease/cache_leases.h"
 #include "node/replica/lease/lease.h"
 #include "node/replica/pending.h"
+#include "node/replica/reader_limits.h"
 #include "node/replica/replica.h"
 #include "node/replica/throttle.h"
 
@@ -123,6 +124,7 @@ struct replica {
 
     struct questions questions;
     struct leases leases;
+    struct reader_limits reader_limits;
     struct read_leases *read_leases; /* NULL: none are taken or given */
     uint64_t leased_reads;
     struct cache_leases caches;

@@ -191,28 +191,46 @@ bool record_read_group(struct bytes head, struct group *ret)
     return true;
 }
 
-#define LEASE_ITSELF 0
-#define LEASE_KEY    1
+#define LEASE_KEY       1
+#define LEASE_FOR_LOCKS 2
+#define LEASE_OWNED     4
 
 void record_write_lease(struct buf *to, const struct lease_row *l)
 {
-    write_u8(to, l->is_key ? LEASE_KEY : LEASE_ITSELF);
+    const bool is_owned = lease_owner_is_known(&l->owner);
+    write_u8(to, (uint8_t)((l->is_key ? LEASE_KEY : 0) |
+                           (l->for_locks ? LEASE_FOR_LOCKS : 0) |
+                           (is_owned ? LEASE_OWNED : 0)));
     if (!l->is_key) {
         write_svarint(to, l->ttl_s);
         write_svarint(to, l->deadline_ms);
+    }
+    if (is_owned) {
+        buf_append(to, (struct bytes){l->owner.digest, sizeof l->owner.digest});
     }
 }
 
 bool record_read_lease(struct bytes head, struct lease_row *ret)
 {
     struct reader r = reader_of(head);
-    const uint8_t kind = read_u8(&r);
-    struct lease_row l = {.live = true, .is_key = kind == LEASE_KEY};
+    const uint8_t flags = read_u8(&r);
+    struct lease_row l = {.live = true,
+                          .is_key = flags == LEASE_KEY,
+                          .for_locks = (flags & LEASE_FOR_LOCKS) != 0};
     if (!l.is_key) {
         l.ttl_s = read_svarint(&r);
         l.deadline_ms = read_svarint(&r);
     }
-    if (!reader_done(&r) || kind > LEASE_KEY || l.deadline_ms < 0 ||
+    if ((flags & LEASE_OWNED) != 0) {
+        const struct bytes owner = read_bytes(&r, sizeof l.owner.digest);
+        if (!reader_ok(&r)) {
+            return false;
+        }
+        memcpy(l.owner.digest, owner.data, owner.size);
+    }
+    const unsigned known = (l.is_key ? LEASE_KEY : LEASE_FOR_LOCKS) |
+                           (lease_owner_is_known(&l.owner) ? LEASE_OWNED : 0);
+    if (!reader_done(&r) || (flags & ~known) != 0 || l.deadline_ms < 0 ||
         (!l.is_key && l.ttl_s < 1)) {
         return false;
     }

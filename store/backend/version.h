@@ -40,13 +40,32 @@ static inline int64_t version_written_ns(const struct version *v)
     return v->written_ns != 0 ? v->written_ns : v->mtime_ns;
 }
 
+/* Identifies a user: the first half of the SHA-256 of the name.  The member
+ * itself has the empty name.  All zeros: unknown. */
+struct lease_owner {
+    uint8_t digest[16];
+};
+
+static inline bool lease_owner_is(const struct lease_owner *a,
+                                  const struct lease_owner *b)
+{
+    return memcmp(a->digest, b->digest, sizeof a->digest) == 0;
+}
+
+static inline bool lease_owner_is_known(const struct lease_owner *owner)
+{
+    return !lease_owner_is(owner, &(struct lease_owner){{0}});
+}
+
 /* A row of the lease table: a lease, or a key that is attached to one
  * (store/lease.h). */
 struct lease_row {
     bool live;           /* false: no such row (any more) */
     bool is_key;         /* attached; the rest is of leases alone */
+    bool for_locks;      /* as in kv_lease */
     int64_t ttl_s;       /* granted */
     int64_t deadline_ms; /* as in struct store_lease */
+    struct lease_owner owner;
 };
 
 /* A '/'-ended prefix of live keys. */

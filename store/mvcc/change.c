@@ -4,6 +4,7 @@
 #include "store/apply.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
+#include "store/mvcc/file_numbers.h"
 #include "store/mvcc/steps.h"
 
 void change_record(struct apply *a, struct bytes key, struct version *v)
@@ -91,6 +92,7 @@ enum status change_put(struct apply *a, const struct kv_put *put,
     }
     if (st == ST_OK) {
         lease_change(a, put->key, found ? prev.lease : 0, v.lease);
+        file_numbers_change(a->s, found ? &prev : NULL, &v);
         a->s->state.numbers.keys_count += found ? 0 : 1;
         change_record(a, put->key, &v);
     }
@@ -114,6 +116,7 @@ enum status change_move_away(struct apply *a, struct bytes key,
         must(a->s->state.numbers.keys_count > 0);
         a->s->state.numbers.keys_count--;
         lease_change(a, key, live->lease, 0);
+        file_numbers_change(a->s, live, NULL);
         change_record(a, key, &v);
     }
     return st == ST_OK ? steps_pass(a->s, 1) : st;

@@ -12,6 +12,7 @@
 #include "lib/kv/prefix.h"
 #include "store/apply.h"
 #include "store/lease.h"
+#include "store/mvcc/file_numbers.h"
 #include "store/mvcc/steps.h"
 
 static struct kv_keys keys_below(struct bytes prefix, struct arena *arena)
@@ -185,6 +186,7 @@ static enum status place(struct apply *a, struct bytes key, struct version *v,
     }
     if (st == ST_OK) {
         lease_change(a, key, target != NULL ? target->lease : 0, v->lease);
+        file_numbers_change(a->s, target, v);
         change_record(a, key, v);
     }
     return st;
@@ -335,6 +337,17 @@ static bool goes_along(const struct kv_move *m)
     const struct bytes path = bytes_after(m->from, m->from.size - m->along);
     return path.data[0] == '/' &&
            bytes_equal(path, bytes_after(m->to, m->to.size - m->along));
+}
+
+bool move_directories(const struct kv_move *m, struct bytes *ret_from,
+                      struct bytes *ret_to)
+{
+    if (!goes_along(m)) {
+        return false;
+    }
+    *ret_from = (struct bytes){m->from.data, m->from.size - m->along + 1};
+    *ret_to = (struct bytes){m->to.data, m->to.size - m->along + 1};
+    return true;
 }
 
 static enum status move(struct apply *a, const struct kv_move *m,

@@ -136,9 +136,16 @@ static enum status encode_grant(struct replica *r,
         st = choose_id(r, &id);
     }
     if (st == ST_OK) {
+        st = reader_limits_grant(&r->reader_limits, r->store,
+                                 lease->call.caller, id, r->clock.now_ns);
+    }
+    if (st == ST_OK) {
         store_encode_lease_grant(
             stamp, id, lease->ttl_s > least_s ? lease->ttl_s : least_s,
             &r->command);
+    }
+    if (st == ST_OK && lease->for_locks) {
+        store_encode_for_locks(stamp, &r->command);
     }
     return st;
 }
@@ -181,10 +188,16 @@ void lease_complete(struct replica *r, struct question *q)
     lease->result = (struct kv_lease_result){
         .id = lease->id, .ttl_s = q->ttl_s, .granted_ttl_s = q->granted_ttl_s};
     if (st == ST_OK && with_keys && q->granted_ttl_s > 0) {
+        struct store_lease stored = {.id = 0};
+        bool found;
         store_results_clear(r->results);
-        st = store_lease_keys(r->store, lease->id, r->results,
-                              &lease->result.keys, &lease->result.keys_count,
-                              &fault);
+        st = store_lease(r->store, lease->id, &found, &stored, &fault);
+        lease->result.for_locks = stored.for_locks;
+        if (st == ST_OK) {
+            st = store_lease_keys(r->store, lease->id, r->results,
+                                  &lease->result.keys,
+                                  &lease->result.keys_count, &fault);
+        }
         if (st != ST_OK) {
             log_error("cannot read the keys of a lease: %s", fault.text);
         }

@@ -1,0 +1,255 @@
+#include "node/replica/reader_limits.h"
+
+#include <stdlib.h>
+
+#include "lib/base/array.h"
+#include "lib/base/must.h"
+#include "lib/kv/locks.h"
+
+#define NS_PER_S INT64_C(1000000000)
+/* A lease that is not in the store may still be granted for this long. */
+#define GRANT_NS (10 * NS_PER_S)
+/* Counting a user's records takes time, so it is charged like a write. */
+#define RECOUNT_BYTES 4096
+
+struct used_lease {
+    int64_t id;
+    int64_t used_ns;
+};
+
+struct reader {
+    struct omap_node node;
+    struct buf name;
+    int64_t paid_ns; /* when the rate limit will have covered all writes */
+    uint64_t held;   /* at least the bytes of the records under `leases` */
+    struct used_lease *leases;
+    size_t leases_count, leases_capacity;
+};
+
+/* --- the rate --- */
+
+static int64_t duration_of(uint64_t bytes)
+{
+    return (int64_t)bytes * (NS_PER_S / KV_READER_BYTES_PER_S);
+}
+
+static bool is_too_fast(const struct reader *r, int64_t now_ns)
+{
+    return r->paid_ns - now_ns > duration_of(KV_READER_BURST_BYTES);
+}
+
+static void charge(struct reader *r, uint64_t bytes, int64_t now_ns)
+{
+    r->paid_ns =
+        (r->paid_ns > now_ns ? r->paid_ns : now_ns) + duration_of(bytes);
+}
+
+/* --- leases --- */
+
+/* Forgets the leases that have ended.  Returns how many are in the store. */
+static size_t count_leases(struct reader *r, const struct store *s,
+                           int64_t now_ns)
+{
+    size_t live = 0, kept = 0;
+    for (size_t i = 0; i < r->leases_count; i++) {
+        struct store_lease lease;
+        bool found = true; /* if the store cannot be read */
+        (void)!store_lease(s, r->leases[i].id, &found, &lease, NULL);
+        live += found ? 1 : 0;
+        if (found || now_ns - r->leases[i].used_ns < GRANT_NS) {
+            r->leases[kept++] = r->leases[i];
+        }
+    }
+    r->leases_count = kept;
+    return live;
+}
+
+/* False: the user has too many others. */
+static bool use_lease(struct reader *r, const struct store *s, int64_t id,
+                      int64_t now_ns)
+{
+    for (size_t i = 0; i < r->leases_count; i++) {
+        if (r->leases[i].id == id) {
+            r->leases[i].used_ns = now_ns;
+            return true;
+        }
+    }
+    if (r->leases_count >= KV_READER_LEASES_MAX &&
+        count_leases(r, s, now_ns) >= KV_READER_LEASES_MAX) {
+        return false;
+    }
+    array_grow(r->leases, r->leases_count, r->leases_capacity);
+    r->leases[r->leases_count++] = (struct used_lease){id, now_ns};
+    return true;
+}
+
+/* --- readers --- */
+
+static void forget(struct reader_limits *l, struct reader *r)
+{
+    omap_remove(&l->readers, &r->node);
+    buf_fini(&r->name);
+    free(r->leases);
+    free(r);
+}
+
+void reader_limits_fini(struct reader_limits *l)
+{
+    struct omap_node *at;
+    while ((at = omap_from(&l->readers, BYTES_NONE)) != NULL) {
+        forget(l, container_of(at, struct reader, node));
+    }
+}
+
+static void sweep(struct reader_limits *l, const struct store *s,
+                  int64_t now_ns)
+{
+    struct omap_node *at = omap_from(&l->readers, BYTES_NONE);
+    while (at != NULL) {
+        struct reader *r = container_of(at, struct reader, node);
+        at = omap_next(at);
+        (void)count_leases(r, s, now_ns);
+        if (r->leases_count == 0 && r->paid_ns <= now_ns) {
+            forget(l, r);
+        }
+    }
+    l->sweep_at = 2 * l->readers.count + 64;
+}
+
+static struct reader *reader_of(struct reader_limits *l, const struct store *s,
+                                struct bytes name, int64_t now_ns)
+{
+    struct omap_node *at = omap_from(&l->readers, name);
+    if (at != NULL && bytes_equal(at->key, name)) {
+        return container_of(at, struct reader, node);
+    }
+    if (l->readers.count >= l->sweep_at) {
+        sweep(l, s, now_ns);
+    }
+    struct reader *r = xcalloc(1, sizeof *r);
+    buf_append(&r->name, name);
+    r->node.key = buf_bytes(&r->name);
+    r->paid_ns = now_ns;
+    (void)omap_insert(&l->readers, &r->node);
+    return r;
+}
+
+/* --- records --- */
+
+static uint64_t stored_bytes(struct store *s, struct bytes key)
+{
+    struct kv_item item;
+    return store_peek(s, key, &item)
+               ? key.size + item.value_size + KV_READER_OVERHEAD
+               : 0;
+}
+
+static uint64_t count_records(const struct reader *r, struct store *s)
+{
+    struct store_results *results = store_results_new();
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < r->leases_count; i++) {
+        const struct bytes *keys = NULL;
+        size_t count = 0;
+        store_results_clear(results);
+        if (store_lease_keys(s, r->leases[i].id, results, &keys, &count,
+                             NULL) != ST_OK) {
+            continue; /* applying the request will report the damage */
+        }
+        for (size_t j = 0;
+             j < count && bytes <= KV_READER_HELD_BYTES && kv_is_lock(keys[j]);
+             j++) {
+            bytes += stored_bytes(s, keys[j]);
+        }
+    }
+    store_results_free(results);
+    return bytes;
+}
+
+/* What the lock records that a transaction puts amount to, in any branch. */
+struct bill {
+    struct reader *reader;
+    struct store *store;
+    int64_t now_ns;
+    uint64_t written, growth;
+    bool has_leases; /* false: one of them is beyond the limit */
+};
+
+static void add_ops(struct bill *b, const struct kv_op *ops, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct kv_put *put = &ops[i].put;
+        if (ops[i].type == KV_OP_TXN) {
+            add_ops(b, ops[i].txn->success, ops[i].txn->success_count);
+            add_ops(b, ops[i].txn->failure, ops[i].txn->failure_count);
+        } else if (ops[i].type == KV_OP_PUT && kv_is_lock(put->key)) {
+            const uint64_t old = stored_bytes(b->store, put->key);
+            const uint64_t new =
+                put->key.size + put->value.size + KV_READER_OVERHEAD;
+            b->written += new;
+            b->growth += new > old ? new - old : 0;
+            b->has_leases = b->has_leases && use_lease(b->reader, b->store,
+                                                       put->lease, b->now_ns);
+        }
+    }
+}
+
+static bool has_put(const struct kv_op *ops, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct kv_txn_spec *t = ops[i].txn;
+        if (ops[i].type == KV_OP_PUT ||
+            (ops[i].type == KV_OP_TXN &&
+             (has_put(t->success, t->success_count) ||
+              has_put(t->failure, t->failure_count)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Deletions are free: each undoes a put, and an unlock must not wait. */
+enum status reader_limits_txn(struct reader_limits *l, struct store *s,
+                              const struct kv_txn *txn, int64_t now_ns)
+{
+    const struct kv_op all = {.type = KV_OP_TXN, .txn = &txn->spec};
+    if (store_trust(s, txn->call.caller) != STORE_TRUST_READER ||
+        !has_put(&all, 1)) {
+        return ST_OK;
+    }
+    struct reader *r = reader_of(l, s, txn->call.caller->user, now_ns);
+    if (is_too_fast(r, now_ns)) {
+        return ST_TOO_MANY;
+    }
+    struct bill b = {
+        .reader = r, .store = s, .now_ns = now_ns, .has_leases = true};
+    add_ops(&b, &all, 1);
+    if (b.growth > 0 && r->held + b.growth > KV_READER_HELD_BYTES) {
+        (void)count_leases(r, s, now_ns);
+        r->held = count_records(r, s);
+        charge(r, RECOUNT_BYTES, now_ns);
+    }
+    if (!b.has_leases ||
+        (b.growth > 0 && r->held + b.growth > KV_READER_HELD_BYTES)) {
+        charge(r, KV_READER_OVERHEAD, now_ns);
+        return ST_LOCK_LIMIT;
+    }
+    r->held += b.growth;
+    charge(r, b.written, now_ns);
+    return ST_OK;
+}
+
+enum status reader_limits_grant(struct reader_limits *l, struct store *s,
+                                const struct kv_caller *caller, int64_t id,
+                                int64_t now_ns)
+{
+    if (store_trust(s, caller) != STORE_TRUST_READER) {
+        return ST_OK;
+    }
+    struct reader *r = reader_of(l, s, caller->user, now_ns);
+    if (is_too_fast(r, now_ns)) {
+        return ST_TOO_MANY;
+    }
+    charge(r, KV_READER_OVERHEAD, now_ns);
+    return use_lease(r, s, id, now_ns) ? ST_OK : ST_LOCK_LIMIT;
+}

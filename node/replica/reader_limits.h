@@ -1,0 +1,32 @@
+/* Limits on what a read-only user adds to the store: lock records and leases
+ * (lib/kv/locks.h has the numbers).
+ *
+ * Each member limits what it proposes, from what it has seen since it started.
+ * The limits are no part of the replicated state, and need no data format.  A
+ * user can exceed them by the requests that are in flight, which the rate limit
+ * bounds. */
+#ifndef NODE_REPLICA_READER_LIMITS_H
+#define NODE_REPLICA_READER_LIMITS_H
+
+#include "lib/base/omap.h"
+#include "store/auth.h"
+
+/* Zeroed is empty. */
+struct reader_limits {
+    struct omap readers; /* by name */
+    size_t sweep_at;     /* idle readers are forgotten at this count */
+};
+
+void reader_limits_fini(struct reader_limits *l);
+
+/* Both return ST_OK for any other caller, and otherwise count the request.
+ *   ST_TOO_MANY    the user writes too fast, and may retry
+ *   ST_LOCK_LIMIT  the user holds too much */
+enum status reader_limits_txn(struct reader_limits *l, struct store *s,
+                              const struct kv_txn *txn,
+                              int64_t now_ns) MUST_USE;
+enum status reader_limits_grant(struct reader_limits *l, struct store *s,
+                                const struct kv_caller *caller, int64_t id,
+                                int64_t now_ns) MUST_USE;
+
+#endif

@@ -1,0 +1,294 @@
+/* Who may use a lease or a lock record.  A user who may read a file may lock
+ * it, under a short lease of its own. */
+
+#include "lib/kv/author.h"
+#include "lib/kv/locks.h"
+#include "store/auth_check.h"
+#include "store/backend/authors.h"
+#include "store/large/chunks.h"
+#include "store/lease.h"
+
+#define FORMAT_USER_LOCKS 3
+
+/* --- owners --- */
+
+enum owner {
+    OWNER_UNKNOWN, /* no such lease, or it was granted in an earlier format or
+                      without authentication */
+    OWNER_CALLER,
+    OWNER_OTHER
+};
+
+static enum owner owner_of(const struct checked *c, const struct lease_row *row)
+{
+    if (!row->live || !lease_owner_is_known(&row->owner)) {
+        return OWNER_UNKNOWN;
+    }
+    const struct lease_owner caller = lease_owner_of(c->user->name);
+    return lease_owner_is(&row->owner, &caller) ? OWNER_CALLER : OWNER_OTHER;
+}
+
+/* Whether another user's name is the same once an author has shortened both.
+ * Users are sorted, so such names are adjacent. */
+static bool is_ambiguous(const struct checked *c)
+{
+    const struct auth_user *users = c->state->users;
+    const size_t at = (size_t)(c->user - users);
+    const struct bytes stem = {c->user->name.data, KV_AUTHOR_FIELD_MAX - 3};
+    return c->rules == AUTH_RULES_GUARDED &&
+           c->user->name.size >= KV_AUTHOR_FIELD_MAX &&
+           ((at > 0 && bytes_starts_with(users[at - 1].name, stem)) ||
+            (at + 1 < c->state->users_count &&
+             bytes_starts_with(users[at + 1].name, stem)));
+}
+
+/* The author is unknown, or is a client from before authentication was on. */
+static bool is_anonymous(struct bytes author)
+{
+    return author.size == 0 || (kv_author_has(author, KV_AUTHOR_ADDRESS) &&
+                                !kv_author_has(author, KV_AUTHOR_USER));
+}
+
+/* --- records --- */
+
+/* The key of a lock record, and what the store has there. */
+struct lock {
+    uint64_t file;
+    int64_t lease;
+    struct lease_row session;
+    bool exists;
+    struct version version; /* without the pieces of a large value */
+};
+
+/* ST_DENIED: the key is not one that users may use for locks. */
+static enum status find_lock(const struct store *s, struct bytes key,
+                             struct lock *ret)
+{
+    if (store_format(s) < FORMAT_USER_LOCKS ||
+        !kv_lock_key_read(key, &ret->file, &ret->lease)) {
+        return ST_DENIED;
+    }
+    const enum status st = lease_find(s, ret->lease, &ret->session, NULL);
+    return st == ST_OK ? find_live(s, key, s->state.numbers.revision,
+                                   &ret->exists, &ret->version, NULL)
+                       : st;
+}
+
+static enum status allows_name(const struct checked *c, struct bytes name)
+{
+    return name.size == 0 ? ST_DENIED : auth_allows_key(c, AUTH_READ, name);
+}
+
+/* ST_DENIED unless that key was that file at that revision. */
+static enum status is_file(const struct store *s, struct bytes name,
+                           int64_t revision, uint64_t file)
+{
+    struct version v;
+    bool found;
+    const enum status st = find_live(s, name, revision, &found, &v, NULL);
+    return st != ST_OK || (found && kv_lock_file_number(v.ino, v.attrs) == file)
+               ? st
+               : ST_DENIED;
+}
+
+/* ST_DENIED unless the record's name is that of the file.  An open file may be
+ * locked after it was renamed or removed, so a record may give a revision at
+ * which the file had its name. */
+static enum status names_file(const struct store *s, struct bytes record,
+                              uint64_t file)
+{
+    const struct state_numbers *n = &s->state.numbers;
+    const struct bytes name = kv_lock_name(record);
+    const int64_t seen = kv_lock_revision(record);
+    const enum status st = is_file(s, name, n->revision, file);
+    if (st != ST_DENIED || seen == 0 || seen >= n->revision) {
+        return st;
+    }
+    return is_file(
+        s, name, seen > n->compact_revision ? seen : n->compact_revision, file);
+}
+
+/* If its lease has no owner, a record belongs to its author.  An anonymous one
+ * belongs to those who can still read its file under the recorded name. */
+static enum status is_own(const struct store *s, const struct checked *c,
+                          const struct lock *l)
+{
+    const struct version *v = &l->version;
+    const enum owner owner = owner_of(c, &l->session);
+    if (owner != OWNER_UNKNOWN) {
+        return owner == OWNER_CALLER ? ST_OK : ST_DENIED;
+    }
+    if (kv_author_is_user(v->author, c->user->name)) {
+        return is_ambiguous(c) ? ST_DENIED : ST_OK;
+    }
+    return is_anonymous(v->author) ? is_file(s, kv_lock_name(v->value),
+                                             s->state.numbers.revision, l->file)
+                                   : ST_DENIED;
+}
+
+/* A record that takes another name could outlive the right to read its file. */
+static enum status allows_successor(const struct store *s,
+                                    const struct checked *c,
+                                    const struct lock *l, struct bytes record)
+{
+    static const uint8_t zero[1];
+    static const struct kv_keys all = {{zero, 1}, {zero, 1}};
+    const bool is_plain =
+        c->rules == AUTH_RULES_RELEASED ||
+        bytes_equal(kv_lock_name(record), kv_lock_name(l->version.value)) ||
+        auth_allows_keys(c, AUTH_READ, &all) == ST_OK;
+    return is_plain ? ST_OK : names_file(s, record, l->file);
+}
+
+/* Whether the user may delete the record, or put `successor` in its place. */
+static enum status allows_record(const struct store *s, const struct checked *c,
+                                 struct bytes key, struct lock l,
+                                 struct bytes successor)
+{
+    struct arena scratch = {0};
+    struct version *v = &l.version;
+    enum status st = version_find_author(s, v, NULL);
+    st = st == ST_OK ? value_whole(s, &scratch, key, v, NULL) : st;
+    st = st == ST_OK ? allows_name(c, kv_lock_name(v->value)) : st;
+    st = st == ST_OK ? is_own(s, c, &l) : st;
+    if (st == ST_OK && successor.size > 0) {
+        st = allows_successor(s, c, &l, successor);
+    }
+    arena_fini(&scratch);
+    return st;
+}
+
+/* Whether the user may create a record under this lease. */
+static enum status allows_session(const struct store *s,
+                                  const struct checked *c,
+                                  const struct lease_row *row)
+{
+    if (c->rules == AUTH_RULES_RELEASED) {
+        return ST_OK;
+    }
+    if (!row->live) { /* a log that is not guarded may yet grant a long one */
+        return store_format(s) >= STORE_GUARDS_FORMAT ? ST_OK
+                                                      : ST_LEASE_NOT_FOUND;
+    }
+    const enum owner owner = owner_of(c, row);
+    const bool is_short =
+        row->for_locks ||
+        row->ttl_s <=
+            (owner == OWNER_UNKNOWN ? KV_LOCK_TTL_MAX_S : KV_LOCK_TTL_S);
+    return is_short && (owner == OWNER_CALLER ||
+                        (owner == OWNER_UNKNOWN && !is_ambiguous(c)))
+               ? ST_OK
+               : ST_DENIED;
+}
+
+enum status auth_allows_lock_put(const struct store *s, const struct checked *c,
+                                 const struct kv_put *p)
+{
+    struct lock l;
+    const bool is_plain =
+        p->lease != 0 && !p->prev_kv && !p->set_attrs && !p->keep_lease &&
+        p->behind == 0 && p->splice == NULL &&
+        (c->rules == AUTH_RULES_RELEASED || kv_lock_is_well_formed(p->value));
+    enum status st = is_plain ? find_lock(s, p->key, &l) : ST_DENIED;
+    st = st == ST_OK ? allows_name(c, kv_lock_name(p->value)) : st;
+    if (st != ST_OK || l.lease != p->lease) {
+        return st != ST_OK ? st : ST_DENIED;
+    }
+    if (l.exists) {
+        st = allows_record(s, c, p->key, l, p->value);
+    } else {
+        st = names_file(s, p->value, l.file);
+        st = st == ST_OK ? allows_session(s, c, &l.session) : st;
+    }
+    /* The user's own lock session holds nothing but the user's records. */
+    return st != ST_OK || (l.session.for_locks &&
+                           owner_of(c, &l.session) == OWNER_CALLER)
+               ? st
+               : auth_allows_lease(s, c, AUTH_WRITE, p->lease);
+}
+
+/* A missing record is judged by its lease, so that the refusal does not show
+ * which files are locked. */
+enum status auth_allows_lock(const struct store *s, const struct checked *c,
+                             struct bytes key)
+{
+    struct lock l;
+    const enum status st = find_lock(s, key, &l);
+    if (st != ST_OK || l.exists) {
+        return st == ST_OK ? allows_record(s, c, key, l, BYTES_NONE) : st;
+    }
+    return l.session.for_locks && owner_of(c, &l.session) == OWNER_CALLER
+               ? ST_OK
+               : auth_allows_lease(s, c, AUTH_WRITE, l.lease);
+}
+
+/* A user may compare one record, or all records of the file whose record the
+ * transaction puts. */
+enum status auth_allows_lock_compare(const struct store *s,
+                                     const struct checked *c,
+                                     const struct kv_txn_spec *txn,
+                                     const struct kv_keys *keys)
+{
+    uint8_t end[KV_LOCK_FILE_SIZE];
+    if (keys_single(keys)) {
+        return auth_allows_lock(s, c, keys->key);
+    }
+    if (txn->success_count == 0 || txn->success[0].type != KV_OP_PUT) {
+        return ST_DENIED;
+    }
+    const struct kv_put *p = &txn->success[0].put;
+    const struct kv_keys file = kv_lock_file_keys(p->key, end);
+    return bytes_equal(keys->key, file.key) && bytes_equal(keys->end, file.end)
+               ? auth_allows_lock_put(s, c, p)
+               : ST_DENIED;
+}
+
+/* --- leases --- */
+
+/* For a key of a lease that the user's roles do not cover. */
+static enum status allows_leased_lock(const struct store *s,
+                                      const struct checked *c, struct bytes key)
+{
+    struct lock l;
+    const enum status st = find_lock(s, key, &l);
+    return st == ST_OK && l.exists ? allows_record(s, c, key, l, BYTES_NONE)
+                                   : st;
+}
+
+/* As in etcd, writers share a lease that has no keys.  A read-only user has no
+ * use for another user's lease, and nobody has for another's lock session. */
+static enum status allows_sharing(const struct store *s,
+                                  const struct checked *c, int64_t id)
+{
+    struct lease_row row;
+    const enum status st = lease_find(s, id, &row, NULL);
+    if (st != ST_OK || owner_of(c, &row) != OWNER_OTHER) {
+        return st;
+    }
+    return auth_is_read_only(c) ? ST_DENIED
+           : row.for_locks      ? auth_allows_keys(c, AUTH_WRITE, &KV_LOCKS)
+                                : ST_OK;
+}
+
+enum status auth_allows_lease(const struct store *s, const struct checked *c,
+                              enum auth_access access, int64_t id)
+{
+    if (c->user == NULL || id == 0) {
+        return ST_OK;
+    }
+    struct store_results results = {0};
+    const struct bytes *keys = NULL;
+    size_t count = 0;
+    enum status st = access == AUTH_WRITE ? allows_sharing(s, c, id) : ST_OK;
+    if (st == ST_OK) {
+        st = store_lease_keys(s, id, &results, &keys, &count, NULL);
+    }
+    for (size_t i = 0; i < count && st == ST_OK; i++) {
+        st = auth_allows_key(c, access, keys[i]);
+        if (st == ST_DENIED && access == AUTH_WRITE) {
+            st = allows_leased_lock(s, c, keys[i]);
+        }
+    }
+    arena_fini(&results.arena);
+    return st;
+}

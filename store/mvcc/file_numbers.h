@@ -1,0 +1,24 @@
+/* The inode numbers that mounts have chosen for live keys.
+ *
+ * The set is derived from the keys' attributes and lives only in memory.  It is
+ * read from all keys when it is first needed, and kept up to date afterwards.
+ */
+#ifndef STORE_MVCC_FILE_NUMBERS_H
+#define STORE_MVCC_FILE_NUMBERS_H
+
+#include "store/internal.h"
+
+void file_numbers_free(struct file_numbers *set); /* NULL is fine */
+
+/* A key's live version changes; NULL: it had none, or has none. */
+void file_numbers_change(struct store *s, const struct version *from,
+                         const struct version *to);
+
+/* Replaces *txn by a copy in the arena.  A put there keeps its inode number
+ * only if its key has that number already, or if the number is one that mounts
+ * choose and no key, lock record or other put of the transaction has it. */
+enum status file_numbers_filter(struct store *s, struct arena *arena,
+                                const struct kv_txn_spec **txn,
+                                struct fault *reterr) MUST_USE;
+
+#endif
