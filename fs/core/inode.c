@@ -16,11 +16,15 @@
 #include "fs/core/serialize.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
+#include "lib/base/array.h"
+#include "lib/base/codec.h"
+#include "lib/base/hash/sha256.h"
 #include "lib/base/must.h"
+#include "lib/kv/locks.h"
 
 /* Numbers that mounts choose are above those that a store gives, and below what
  * programs that keep numbers as doubles can tell apart. */
-#define CHOSEN (1ULL << 52)
+#define CHOSEN KV_CHOSEN_NUMBER_MIN
 
 static uint64_t id_hash(uint64_t id)
 {
@@ -164,7 +168,8 @@ static void name(struct fs *fs, struct fs_node *n, struct bytes key)
     index_empty(fs, n);
 }
 
-/* From who this mount is and since when. */
+/* From who this mount is and since when, and unpredictable: a user who knew the
+ * next number could take it first, and share that file's locks. */
 uint64_t fs_number_new(struct fs *fs)
 {
     if (fs->numbers_seed == 0) {
@@ -177,8 +182,15 @@ uint64_t fs_number_new(struct fs *fs)
                                 ? 0
                                 : hash_bytes(bytes_of(fs->mount_point), 1));
     }
-    return CHOSEN |
-           (hash_u64(fs->numbers_seed + ++fs->numbers_count) & (CHOSEN - 1));
+    const uint64_t input[] = {fs->system.secret != NULL ? fs->system.secret()
+                                                        : 0,
+                              fs->numbers_seed, ++fs->numbers_count};
+    struct sha256 hash;
+    uint8_t digest[SHA256_SIZE];
+    sha256_init(&hash);
+    sha256_add(&hash, (struct bytes){(const uint8_t *)input, sizeof input});
+    sha256_end(&hash, digest);
+    return CHOSEN | (get_u64_be(digest) & (CHOSEN - 1));
 }
 
 /* The wanted number, or the next free one. */
@@ -565,31 +577,73 @@ static void displace(struct fs *fs, bool directory, struct bytes key)
     }
 }
 
-void fs_nodes_move_below(struct fs *fs, struct bytes from, struct bytes to)
+struct fs_node *fs_node_first_below(const struct fs *fs, bool directory,
+                                    struct bytes beginning)
 {
-    static const char kinds[] = {'d', 'f'};
-    struct buf beginning = {.size = 0};
-    struct buf key = {.size = 0};
-    for (size_t i = 0; i < count_of(kinds); i++) {
-        buf_clear(&beginning);
-        buf_append_byte(&beginning, (uint8_t)kinds[i]);
-        buf_append(&beginning, from);
-        struct omap_node *at =
-            omap_from(&fs->nodes_by_key, buf_bytes(&beginning));
-        while (at != NULL &&
-               bytes_starts_with(at->key, buf_bytes(&beginning))) {
-            struct fs_node *n = container_of(at, struct fs_node, by_key);
-            at = omap_next(at);
-            buf_clear(&key);
-            buf_append(&key, to);
-            buf_append(&key, bytes_after(fs_node_key(n), from.size));
-            unname(fs, n);
-            displace(fs, n->directory, buf_bytes(&key));
-            name(fs, n, buf_bytes(&key));
+    return first_with(fs, directory, beginning);
+}
+
+struct fs_node *fs_node_next_below(struct fs_node *n, struct bytes beginning)
+{
+    struct omap_node *at = omap_next(&n->by_key);
+    struct fs_node *next =
+        at == NULL ? NULL : container_of(at, struct fs_node, by_key);
+    return next != NULL && next->directory == n->directory &&
+                   bytes_starts_with(fs_node_key(next), beginning)
+               ? next
+               : NULL;
+}
+
+/* Inodes between two names.  All leave their old names before any gets its new
+ * one, so none is moved twice, however the two directories overlap. */
+struct movers {
+    struct fs_node **list;
+    size_t count, capacity;
+};
+
+static struct movers unname_below(struct fs *fs, struct bytes from)
+{
+    struct movers m = {.count = 0};
+    for (int directory = 1; directory >= 0; directory--) {
+        struct fs_node *n = first_with(fs, directory, from);
+        while (n != NULL) {
+            array_grow(m.list, m.count, m.capacity);
+            m.list[m.count++] = n;
+            n = fs_node_next_below(n, from);
         }
     }
-    buf_fini(&beginning);
+    for (size_t i = 0; i < m.count; i++) {
+        unname(fs, m.list[i]);
+    }
+    return m;
+}
+
+static void name_below(struct fs *fs, struct movers m, struct bytes from,
+                       struct bytes to)
+{
+    struct buf key = {.size = 0};
+    for (size_t i = 0; i < m.count; i++) {
+        struct fs_node *n = m.list[i];
+        buf_clear(&key);
+        buf_append(&key, to);
+        buf_append(&key, bytes_after(fs_node_key(n), from.size));
+        displace(fs, n->directory, buf_bytes(&key));
+        name(fs, n, buf_bytes(&key));
+    }
     buf_fini(&key);
+    free((void *)m.list);
+}
+
+void fs_nodes_move_below(struct fs *fs, struct bytes from, struct bytes to)
+{
+    name_below(fs, unname_below(fs, from), from, to);
+}
+
+void fs_nodes_swap_below(struct fs *fs, struct bytes a, struct bytes b)
+{
+    const struct movers of_b = unname_below(fs, b);
+    fs_nodes_move_below(fs, a, b);
+    name_below(fs, of_b, b, a);
 }
 
 struct fs_node *fs_node_create(struct fs *fs, struct bytes key)

@@ -247,6 +247,11 @@ void fs_nodes_end_all(struct fs *fs);
 /* All that is known below a directory, and the directory itself, has moved to
  * where nothing is known. */
 void fs_nodes_move_below(struct fs *fs, struct bytes from, struct bytes to);
+void fs_nodes_swap_below(struct fs *fs, struct bytes a, struct bytes b);
+/* The files or the directories whose keys begin so, in order; NULL: no more. */
+struct fs_node *fs_node_first_below(const struct fs *fs, bool directory,
+                                    struct bytes beginning);
+struct fs_node *fs_node_next_below(struct fs_node *n, struct bytes beginning);
 
 static inline struct fs_node *fs_node_hold(struct fs_node *n)
 {

@@ -5,9 +5,20 @@
 #include "fs/notify/revision.h"
 #include "fs/notify/watch.h"
 
+/* Each search reads the whole revision.  After this many, the remaining keys
+ * count as moved one by one. */
+#define SEARCHES_MAX 32
+
 bool fs_holds_root(const struct fs *fs, struct bytes directory)
 {
     return bytes_starts_with(buf_bytes(&fs->prefix), directory);
+}
+
+bool fs_is_outside(const struct fs *fs, struct bytes key)
+{
+    const struct bytes prefix = buf_bytes(&fs->prefix);
+    return key.size > 0 && !bytes_equal(prefix, bytes_of("/")) &&
+           !bytes_starts_with(key, prefix);
 }
 
 struct bytes fs_key_group(struct bytes key, size_t i)
@@ -26,10 +37,16 @@ static bool group_changed(const struct fs_revision *t, enum kv_event_type type,
 {
     for (size_t i = 0; i < t->count; i++) {
         const struct kv_event *e = &t->events[i];
-        for (size_t j = 0; e->type == type && j < e->groups_changed; j++) {
-            if (bytes_equal(fs_key_group(e->item.key, j), group)) {
-                return true;
-            }
+        if (e->type != type || e->groups_changed == 0 ||
+            !bytes_starts_with(e->item.key, group)) {
+            continue;
+        }
+        size_t below = 0; /* directories between it and the key */
+        for (size_t j = group.size; j < e->item.key.size; j++) {
+            below += e->item.key.data[j] == '/' ? 1 : 0;
+        }
+        if (below < e->groups_changed) {
+            return true;
         }
     }
     return false;
@@ -64,6 +81,81 @@ static bool marker_moved(const struct fs_revision *t, struct bytes from,
     return false;
 }
 
+/* Whether the key went from the one directory to the same path in the other. */
+static bool went(struct bytes old, struct bytes new, struct bytes from,
+                 struct bytes to)
+{
+    return bytes_starts_with(old, from) && bytes_starts_with(new, to) &&
+           bytes_equal(bytes_after(old, from.size), bytes_after(new, to.size));
+}
+
+static bool is_part_of(const struct fs_move *m, const struct kv_event *e)
+{
+    const bool is_put = e->type == KV_EVENT_PUT;
+    const struct bytes old = is_put ? e->moved_from : e->item.key;
+    const struct bytes new = is_put ? e->item.key : e->moved_to;
+    return m->to.size > 0 && (went(old, new, m->from, m->to) ||
+                              (m->swaps && went(old, new, m->to, m->from)));
+}
+
+/* Whether a file that has an inode stayed in the directory. */
+static bool keeps_file(const struct fs_revision *t, struct bytes directory)
+{
+    struct kv_item item;
+    for (struct fs_node *n = fs_node_first_below(t->fs, false, directory);
+         n != NULL; n = fs_node_next_below(n, directory)) {
+        if (kv_peek(t->fs->store, fs_node_key(n), &item) &&
+            item.mod_revision < t->events[0].item.mod_revision) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether a subdirectory that has an inode stayed, and is not in `to`. */
+static bool keeps_directory(const struct fs_revision *t, struct bytes from,
+                            struct bytes to)
+{
+    struct kv_item item;
+    struct buf key = {.size = 0};
+    bool keeps = false;
+    for (struct fs_node *n = fs_node_first_below(t->fs, true, from);
+         n != NULL && !keeps; n = fs_node_next_below(n, from)) {
+        buf_clear(&key);
+        buf_append(&key, to);
+        buf_append(&key, bytes_after(fs_node_key(n), from.size));
+        keeps = !n->empty && kv_peek(t->fs->store, fs_node_key(n), &item) &&
+                !kv_peek(t->fs->store, buf_bytes(&key), &item);
+    }
+    buf_fini(&key);
+    return keeps;
+}
+
+/* Whether the revision bears out the move: any client can move single keys so
+ * that they look like a directory.  Of a directory from outside the prefix, the
+ * mount knows nothing and has no inodes. */
+static bool is_whole(const struct fs_revision *t, const struct fs_move *m)
+{
+    struct kv_item item;
+    if (fs_is_outside(t->fs, m->from)) {
+        return true;
+    }
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        if ((bytes_starts_with(e->item.key, m->from) ||
+             bytes_starts_with(e->item.key, m->to)) &&
+            !is_part_of(m, e)) {
+            return false;
+        }
+    }
+    if (!m->swaps) {
+        return !kv_peek(t->fs->store, m->from, &item) && !keeps_file(t, m->to);
+    }
+    return !keeps_file(t, m->from) && !keeps_file(t, m->to) &&
+           !keeps_directory(t, m->from, m->to) &&
+           !keeps_directory(t, m->to, m->from);
+}
+
 /* The directory that this moved key came along with: the topmost one whose
  * marker moved, or that appeared under the new name while the old one
  * disappeared. Since format 3 the event says how far up it can be. Before, two
@@ -81,18 +173,24 @@ static bool guess_moved_directory(struct fs_revision *t,
            from.data[from.size - 1 - same] == to.data[to.size - 1 - same]) {
         same++;
     }
-    for (; same > 0; same--) {
+    for (; same > 0 && !alone && t->searches < SEARCHES_MAX; same--) {
         const struct bytes old = {from.data, from.size - same + 1};
         const struct bytes new = {to.data, to.size - same + 1};
-        if (!fs_key_is_marker(new) || bytes_equal(old, new) ||
-            fs_holds_root(t->fs, old) || fs_holds_root(t->fs, new)) {
+        if (!fs_key_is_marker(new) || fs_holds_root(t->fs, old) ||
+            fs_holds_root(t->fs, new)) {
+            continue;
+        }
+        t->searches++;
+        if (bytes_starts_with(old, new) || bytes_starts_with(new, old)) {
             continue;
         }
         const bool back = any_moved(t, new, old);
-        if (marker_moved(t, old, new) ||
-            (back && (same == e->along || marker_moved(t, new, old))) ||
-            (!back && !alone && group_changed(t, KV_EVENT_PUT, new) &&
-             group_changed(t, KV_EVENT_DELETE, old))) {
+        const bool seems_moved =
+            marker_moved(t, old, new) ||
+            (back ? same == e->along || marker_moved(t, new, old)
+                  : group_changed(t, KV_EVENT_PUT, new) &&
+                        group_changed(t, KV_EVENT_DELETE, old));
+        if (seems_moved && is_whole(t, &(struct fs_move){old, new, back})) {
             t->from = old;
             t->to = new;
             t->swaps = back;
@@ -161,6 +259,11 @@ bool fs_revision_replaces_here(const struct fs_revision *t,
 const struct kv_event *fs_revision_move_back(const struct fs_revision *t,
                                              const struct kv_event *e)
 {
+    struct kv_item item;
+    /* Few keys can be exchanged at once, but any number can move away. */
+    if (!kv_peek(t->fs->kv, e->moved_from, &item)) {
+        return NULL;
+    }
     for (size_t i = 0; i < t->count; i++) {
         const struct kv_event *o = &t->events[i];
         if (o->type == KV_EVENT_PUT &&
@@ -190,12 +293,5 @@ const struct kv_event *fs_revision_partner(const struct fs_revision *t)
 bool fs_revision_moves_along(const struct fs_revision *t,
                              const struct kv_event *e)
 {
-    const bool is_put = e->type == KV_EVENT_PUT;
-    const struct bytes from = is_put ? e->moved_from : e->item.key;
-    const struct bytes to = is_put ? e->item.key : e->moved_to;
-    return t->to.size > 0 && from.size > 0 && to.size > 0 &&
-           ((bytes_starts_with(from, t->from) &&
-             bytes_starts_with(to, t->to)) ||
-            (t->swaps && bytes_starts_with(from, t->to) &&
-             bytes_starts_with(to, t->from)));
+    return is_part_of(&(struct fs_move){t->from, t->to, t->swaps}, e);
 }

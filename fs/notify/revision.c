@@ -63,14 +63,6 @@ static void set_node(struct fs_revision *t, struct fs_op *op,
 
 /* --- directories that come and go --- */
 
-/* Whether the other key of a move, if there is one, is outside the prefix. */
-static bool is_outside(const struct fs *fs, struct bytes key)
-{
-    const struct bytes prefix = buf_bytes(&fs->prefix);
-    return key.size > 0 && !bytes_equal(prefix, bytes_of("/")) &&
-           !bytes_starts_with(key, prefix);
-}
-
 /* MKDIR and RMDIR have told of the one that they were about; a rename of those
  * below it. */
 static bool is_told(const struct fs_revision *t, const struct kv_event *e,
@@ -141,7 +133,7 @@ static bool lingers(const struct fs_revision *t, const struct kv_event *e,
                     struct bytes group, const struct fs_node *n)
 {
     struct kv_item item;
-    const bool leaves = is_outside(t->fs, e->moved_to) &&
+    const bool leaves = fs_is_outside(t->fs, e->moved_to) &&
                         group.size + e->along > e->item.key.size;
     return !leaves && fs_nodes_any_below(t->fs, group) &&
            !is_told(t, e, group) && !bytes_equal(e->item.key, group) &&
@@ -177,7 +169,7 @@ static void directories_removed(struct fs_revision *t, const struct kv_event *e)
         }
         if (!t->own && !is_told(t, e, group)) {
             fs_new_files_end_below(t->fs, group,
-                                   is_outside(t->fs, e->moved_to)
+                                   fs_is_outside(t->fs, e->moved_to)
                                        ? FS_END_UNKNOWN
                                        : FS_END_NOT_CREATED);
         }
@@ -224,11 +216,7 @@ static void directory_moves(struct fs_revision *t)
         (void)fs_node_hold(there);
     }
     if (t->swaps) {
-        static const uint8_t aside[] = {0, '/'};
-        const struct bytes between = {aside, sizeof aside};
-        fs_nodes_move_below(fs, t->to, between);
-        fs_nodes_move_below(fs, t->from, t->to);
-        fs_nodes_move_below(fs, between, t->from);
+        fs_nodes_swap_below(fs, t->from, t->to);
     } else {
         fs_new_file_end_at(fs, t->to);
         fs_new_files_end_below(fs, t->to, FS_END_NOT_CREATED);
@@ -269,7 +257,7 @@ static void attributes_end(const struct fs_revision *t, struct fs_node *n)
 static void mark_displaced(const struct fs_revision *t,
                            const struct kv_event *e, struct fs_node *n)
 {
-    if (!e->summary && !is_outside(t->fs, e->moved_from)) {
+    if (!e->summary && !fs_is_outside(t->fs, e->moved_from)) {
         return;
     }
     list_each (at, &n->handles) {
@@ -283,7 +271,7 @@ static void mark_displaced(const struct fs_revision *t,
  * have its keys belong to the directory that it was exchanged with. */
 static void end_displaced_below(const struct fs_revision *t)
 {
-    for (size_t i = 0; i < t->count && is_outside(t->fs, t->from); i++) {
+    for (size_t i = 0; i < t->count && fs_is_outside(t->fs, t->from); i++) {
         const struct kv_event *e = &t->events[i];
         if (e->type != KV_EVENT_PUT || !fs_revision_moves_along(t, e) ||
             bytes_equal(e->item.key, t->to)) {
@@ -403,7 +391,8 @@ static void replay_put(struct fs_revision *t, const struct kv_event *e,
  * is over. */
 static bool is_moving(const struct fs_revision *t, const struct fs_node *n)
 {
-    for (size_t i = 0; t->moved != NULL && i < t->count; i++) {
+    /* The caller holds it once, and t->moved would hold it again. */
+    for (size_t i = 0; t->moved != NULL && n->holds > 1 && i < t->count; i++) {
         if (t->moved[i] == n) {
             return true;
         }
@@ -553,7 +542,8 @@ static void deleted(struct fs_revision *t, const struct kv_event *e)
 {
     struct fs *fs = t->fs;
     struct fs_node *n = fs_node_find(fs, false, e->item.key);
-    const bool leaves = is_outside(fs, e->moved_to); /* then no put follows */
+    const bool leaves =
+        fs_is_outside(fs, e->moved_to); /* then no put follows */
     const bool moved = e->moved_to.size > 0 && !leaves;
     attributes_end(t, n);
     const bool told = t->raised ||

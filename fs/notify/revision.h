@@ -13,6 +13,7 @@ struct fs_revision {
     bool raised;           /* and the kernel has raised its events */
     struct bytes from, to; /* a directory moved in one piece; empty: none */
     bool swaps;            /* and the one that was there to its old place */
+    unsigned searches;     /* for such a directory, so far */
     const struct kv_event *partner; /* or this file did; NULL: none */
     struct fs_node **moved; /* by event: the file that a move brought; held */
     struct bytes in;        /* the directory that was asked about last, ... */
@@ -37,6 +38,8 @@ void fs_revision_take_continued(const struct fs_revision *t,
 /* The mount's root, and so every directory above it, never comes, goes or
  * moves: only the entries inside the root do. */
 bool fs_holds_root(const struct fs *fs, struct bytes directory);
+/* Whether the other key of a move, if there is one, is outside the prefix. */
+bool fs_is_outside(const struct fs *fs, struct bytes key);
 /* The i-th longest beginning of the key that ends in '/'. */
 struct bytes fs_key_group(struct bytes key, size_t i);
 /* Whether the moved key came with a directory; then sets from, to and swaps. */

@@ -363,8 +363,7 @@ static struct fs_move move_to_follow(const struct fs_overlay *o,
     const struct fs_move move = o->entries.count > 0 || o->holds_count > 0
                                     ? fs_feed_find_move(o->fs, events, count)
                                     : none;
-    if (move.to.size == 0 || bytes_starts_with(move.to, move.from) ||
-        bytes_starts_with(move.from, move.to)) {
+    if (move.to.size == 0) {
         return none;
     }
     struct buf key = {.size = 0};

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/auxv.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
@@ -471,11 +472,24 @@ static int64_t wall_ns(void)
     return now.tv_sec * 1000000000LL + now.tv_nsec;
 }
 
+/* From the random bytes that the kernel gives to each new program. */
+static uint64_t secret(void)
+{
+    uint64_t halves[2] = {0, 0};
+    // NOLINTNEXTLINE(performance-no-int-to-ptr): getauxval(3) returns it so
+    const void *random = (const void *)getauxval(AT_RANDOM);
+    if (random != NULL) {
+        memcpy(halves, random, sizeof halves);
+    }
+    return halves[0] ^ halves[1];
+}
+
 const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .groups = fs_read_groups,
                                          .capabilities = fs_read_capabilities,
                                          .identity = fs_read_identity,
                                          .wall_ns = wall_ns,
+                                         .secret = secret,
                                          .thread_group = thread_group,
                                          .is_dying = is_dying,
                                          .is_writing = is_writing,

@@ -81,6 +81,8 @@ struct fs_system {
     int64_t (*awake_ns)(void);
     /* Unix time, as the machine has it now.  NULL: fs_wall_ns(). */
     int64_t (*wall_ns)(void);
+    /* A random number of this process that users cannot learn.  NULL: 0. */
+    uint64_t (*secret)(void);
     /* The device's packets, in the place of the attached descriptor's; NULL:
      * the descriptor is read and written. */
     ssize_t (*read)(void *device, void *to, size_t size);
