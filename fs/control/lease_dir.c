@@ -103,6 +103,14 @@ static void renewed(struct fs_call *c)
     }
 }
 
+static void renew_if_allowed(struct fs_call *c)
+{
+    if (!fs_call_fails(c, fs_lease_refusal(c, ESTALE))) {
+        (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, c->lease.id);
+        fs_vnode_ask(c, renewed);
+    }
+}
+
 static void touch(fuse_req_t req, const struct fs_vnode *v)
 {
     struct fs_call *c =
@@ -110,13 +118,22 @@ static void touch(fuse_req_t req, const struct fs_vnode *v)
               KV_LEASE_KEEPALIVE, v->number);
     if (c != NULL) {
         c->size = v->id;
-        fs_vnode_ask(c, renewed);
+        fs_vnode_ask(c, fs_lease_asks_keys(c, v->number) ? renew_if_allowed
+                                                         : renewed);
     }
 }
 
 static void revoked(struct fs_call *c)
 {
     fs_reply_status(c, fs_call_status(c));
+}
+
+static void revoke_if_allowed(struct fs_call *c)
+{
+    if (!fs_call_fails(c, fs_lease_refusal(c, ENOENT))) {
+        (void)fs_call_lease(c, KV_LEASE_REVOKE, c->lease.id);
+        fs_call_ask(c, revoked);
+    }
 }
 
 static void revoke_lease(fuse_req_t req, const struct fs_vnode *v,
@@ -127,7 +144,9 @@ static void revoke_lease(fuse_req_t req, const struct fs_vnode *v,
                       : strcmp(name, fs_vkinds[FS_V_GRANT].name) == 0 ? ENOTDIR
                                                                       : ENOENT;
     struct fs_call *c = begin(req, error, KV_LEASE_REVOKE, lease);
-    if (c != NULL) {
+    if (c != NULL && fs_lease_asks_keys(c, lease)) {
+        fs_call_ask_or_fail(c, revoke_if_allowed);
+    } else if (c != NULL) {
         fs_call_ask(c, revoked);
     }
 }

@@ -122,6 +122,13 @@ static void attach(struct fs_call *c)
     fs_call_ask_or_fail(c, attached);
 }
 
+static void attach_if_allowed(struct fs_call *c)
+{
+    if (!fs_call_fails(c, fs_lease_refusal(c, ENOENT))) {
+        attach(c);
+    }
+}
+
 static void granted(struct fs_call *c)
 {
     c->op.lease = c->lease.result.id;
@@ -144,6 +151,8 @@ static void set_when_published(struct fs_call *c)
     } else if (c->flags == FS_LEASE_TTL && c->op.lease != 0) {
         fs_call_lease(c, KV_LEASE_GRANT, 0)->ttl_s = c->op.lease;
         fs_call_ask_or_fail(c, granted);
+    } else if (c->op.lease != 0 && fs_lease_asks_keys(c, c->op.lease)) {
+        fs_call_ask_or_fail(c, attach_if_allowed);
     } else {
         attach(c);
     }
@@ -187,18 +196,33 @@ static void renewed(struct fs_call *c)
     }
 }
 
+static void renew(struct fs_call *c, int64_t lease)
+{
+    (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, lease);
+    fs_call_ask_or_fail(c, renewed);
+}
+
+static void renew_if_allowed(struct fs_call *c)
+{
+    if (!fs_call_fails(c, fs_lease_refusal(c, ESTALE))) {
+        renew(c, c->lease.id);
+    }
+}
+
 static void touch_got(struct fs_call *c)
 {
     const struct kv_item *item = fs_first(&c->range.result);
     if (!is_the_file(c, item)) {
         return;
     }
-    if (item->lease == 0) {
+    const int64_t lease = item->lease;
+    if (lease == 0) {
         c->after(c);
-        return;
+    } else if (fs_lease_asks_keys(c, lease)) {
+        fs_call_ask_or_fail(c, renew_if_allowed);
+    } else {
+        renew(c, lease);
     }
-    (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, item->lease);
-    fs_call_ask_or_fail(c, renewed);
 }
 
 void fs_lease_touch(struct fs_call *c, void (*next)(struct fs_call *c))

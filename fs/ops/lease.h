@@ -28,6 +28,17 @@ void fs_lease_set(fuse_req_t req, fuse_ino_t id, const char *name,
  * no event.  Ends the call itself when it cannot. */
 void fs_lease_touch(struct fs_call *c, void (*next)(struct fs_call *c));
 
+/* --- lease_rights.c: who may renew or revoke a lease, or attach to it --- */
+
+/* False: the caller may manage every lease.  True: c->lease is ready to be
+ * sent, and fs_lease_refusal() judges its response. */
+bool fs_lease_asks_keys(struct fs_call *c, int64_t id);
+/* 0 if the caller could write or remove every file of the lease.  A lease
+ * without files needs the right to write to the mount's root, and a lock
+ * session is never the caller's.  Otherwise EACCES, or `ended` if the lease
+ * has. */
+int fs_lease_refusal(const struct fs_call *c, int ended);
+
 /* --- lease_text.c --- */
 
 /* A number as people and tools write it, perhaps with a newline; false when it

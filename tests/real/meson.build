@@ -66,6 +66,7 @@ real_tests = {
   'ops/etcdctl': [300, []],
   'fs/large': [400, []],
   'fs/lease': [400, []],
+  'fs/lease_rights': [200, []],
   'cluster/read_lease': [900, []], # may build the released commit
   'cluster/catch_up': [400, []],
   'cluster/links': [240, []],

@@ -1,0 +1,86 @@
+/* Renewing a lease keeps its files, revoking it removes them, and a file that
+ * is attached to it can keep its owner from renewing it.  So a local user may
+ * do these things only to a lease whose files are all at the user's disposal.
+ */
+
+#include <errno.h>
+#include <unistd.h>
+
+#include "fs/core/attr.h"
+#include "fs/core/path.h"
+#include "fs/core/target.h"
+#include "fs/ops/lease.h"
+
+bool fs_lease_asks_keys(struct fs_call *c, int64_t id)
+{
+    const struct fs_asker *who = &c->who;
+    if ((who->uid != 0 && who->uid == geteuid()) ||
+        fs_is_capable(who, CAP_DAC_OVERRIDE, NULL)) {
+        return false;
+    }
+    fs_call_lease(c, KV_LEASE_TTL, id)->with_keys = true;
+    return true;
+}
+
+/* A directory that the store does not know has the default attributes. */
+static struct stat directory_attr(const struct fs *fs, struct bytes name)
+{
+    struct kv_item item;
+    struct stat attr;
+    if (!kv_peek(fs->kv, name, &item)) {
+        item = (struct kv_item){.group = true};
+    }
+    item.key = name;
+    fs_attr_of_item(fs, &item, &attr);
+    return attr;
+}
+
+static bool may_change(const struct fs_call *c, struct bytes key)
+{
+    const struct fs *fs = c->fs;
+    const struct bytes prefix = buf_bytes(&fs->prefix);
+    const bool is_inside = bytes_starts_with(key, prefix);
+    if (bytes_starts_with(key, FS_RESERVED) || fs_key_is_marker(key) ||
+        (!is_inside && !bytes_equal(prefix, bytes_of("/")))) {
+        return false; /* it is no file of this mount */
+    }
+    struct stat in, file;
+    fs_attr_of(fs, fs->root, &in);
+    bool may = fs_attr_allows(&in, &c->who, X_OK);
+    if (!is_inside) {
+        in = directory_attr(fs, BYTES_NONE); /* %root */
+    }
+    for (size_t i = is_inside ? prefix.size : 0; i < key.size && may; i++) {
+        if (key.data[i] == '/') {
+            in = directory_attr(fs, (struct bytes){key.data, i + 1});
+            may = fs_attr_allows(&in, &c->who, X_OK);
+        }
+    }
+    struct kv_item item;
+    if (!may || !kv_peek(fs->kv, key, &item)) {
+        return false;
+    }
+    item.key = key;
+    fs_attr_of_item(fs, &item, &file);
+    return fs_attr_allows(&file, &c->who, W_OK) ||
+           (fs_attr_allows(&in, &c->who, W_OK) &&
+            ((in.st_mode & S_ISVTX) == 0 || fs_acts_as_owner(&c->who, &in) ||
+             fs_acts_as_owner(&c->who, &file)));
+}
+
+int fs_lease_refusal(const struct fs_call *c, int ended)
+{
+    const struct kv_lease_result *r = &c->lease.result;
+    if (r->ttl_s < 0) {
+        return ended;
+    }
+    bool may = !r->for_locks &&
+               (r->keys_count > 0 || fs_may(c->fs, c->fs->root, &c->who, W_OK));
+    for (size_t i = 0; i < r->keys_count && may; i++) {
+        /* The call's own file has been checked, perhaps as an open one. */
+        may = (c->node != NULL &&
+               bytes_equal(r->keys[i], fs_node_key(c->node))) ||
+              may_change(c, r->keys[i]);
+    }
+    return may ? 0 : EACCES;
+}
