@@ -173,6 +173,7 @@ def etcd_keeps_using_snapshots_of_random_shapes() -> None:
         limit = min(1000000, 20000000 // count)
         shape = Shape([int(limit ** source.random()) for _ in range(count)], source.randint(1, count),
                       *(int(2 ** source.uniform(0, bits)) - 1 for bits in (10, 7)))
+        tap.note("%d values of %d bytes in all, %d keys, %d leases, %d users" % (count, sum(shape.sizes), *shape[1:]))
         expect_usable(restored(shape), shape)
 
 
