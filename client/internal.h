@@ -78,6 +78,8 @@ struct client {
     struct loop_timer *stall_timer;
     bool stall_timer_is_set;
     unsigned stall_strikes; /* probes in a row that found no leader */
+    uint64_t stuck_index;   /* the member has applied no more than this ... */
+    int64_t stuck_ns;       /* ... since then; 0: it had nothing to apply */
 
     /* Detection of endpoints that hang while connecting; see scout.c. */
     struct {
@@ -158,11 +160,17 @@ void reach_round_failed(struct channel *ch);
 /* --- scout.c --- */
 void scouts_begin(struct channel *ch); /* an attempt to connect begins */
 void scouts_tick(void *client);        /* the timer's callback */
-void scouts_end(struct client *c);     /* the attempt is over */
+/* While the channel is ready: moves to a member that has applied more than
+ * client.stuck_index, if one is found. */
+void scouts_replace(struct client *c);
+void scouts_end(struct client *c); /* the attempt is over */
 
 /* --- stall.c --- */
 /* A request is being sent. */
 void stall_watch(struct client_request *r);
+int64_t stall_status_ms(const struct client *c); /* between status requests */
+/* With each status response, after client.facts is updated. */
+void stall_note_status(struct client *c, struct bytes response);
 void stall_check(void *client);     /* the timer's callback */
 void stall_reset(struct client *c); /* the connection goes */
 

@@ -56,9 +56,9 @@ void member_give_up(struct client *c)
 
 static void member_known(struct client *c)
 {
-    const bool hurries =
-        c->facts.leader == 0 && c->options.status_ms > LEADERLESS_MS;
-    set_timer(c, hurries ? LEADERLESS_MS : c->options.status_ms);
+    const int64_t ms = stall_status_ms(c);
+    set_timer(c,
+              c->facts.leader == 0 && ms > LEADERLESS_MS ? LEADERLESS_MS : ms);
     if (c->channel.state != CHANNEL_GREETING) {
         return;
     }
@@ -117,6 +117,7 @@ static void status_came(struct channel_call *q)
             channel_next(ch); /* it answers next to nothing */
             return;
         }
+        stall_note_status(c, buf_bytes(&q->reply));
     } else if (q->code != GRPC_UNIMPLEMENTED) {
         if (ch->state == CHANNEL_GREETING) {
             greeting_failed(c, q);
@@ -198,6 +199,7 @@ static void left(struct channel *ch)
     grpc_client_cancel(&c->probe.call);
     scouts_end(c);
     stall_reset(c);
+    c->stuck_ns = 0;
     watches_leave(c);
     keepalives_end(c);
     client_mark(c);

@@ -5,7 +5,9 @@
  * goes to the present endpoint, which may just be slow to check a password.
  * More follow at each tick, to the endpoints that this round has not tried.
  * The first endpoint that knows a leader is moved up to be the channel's next,
- * so a round still tries each endpoint once. */
+ * so a round still tries each endpoint once.
+ *
+ * Scouts also look for a member to replace one that is stuck (stall.c). */
 
 #include "client/internal.h"
 #include "client/message.h"
@@ -33,7 +35,9 @@ static void status_came(struct grpc_client_call *call, struct bytes message)
     struct scout *s = container_of(call, struct scout, call);
     struct message_status status;
     s->is_usable = message_read_status(message, &status) == ST_OK &&
-                   status.facts.leader != 0 && !status.is_learner;
+                   status.facts.leader != 0 && !status.is_learner &&
+                   (s->client->channel.state != CHANNEL_READY ||
+                    status.facts.applied > s->client->stuck_index);
 }
 
 static void call_ended(struct grpc_client_call *call,
@@ -116,6 +120,10 @@ static void follow(struct client *c, size_t endpoint)
     char *found = c->endpoints[endpoint];
     c->endpoints[endpoint] = c->endpoints[next];
     c->endpoints[next] = found;
+    if (ch->state == CHANNEL_READY) {
+        member_suspect(c);
+        return;
+    }
     c->scouting.has_found = true;
     member_give_up(c);
 }
@@ -147,6 +155,14 @@ void scouts_begin(struct channel *ch)
         tick_in(c, TICK_MS);
     }
     c->scouting.has_found = false;
+}
+
+void scouts_replace(struct client *c)
+{
+    if (c->scouting.count == 0 && c->channel.endpoints_count > 1) {
+        c->scouting.count = 1; /* none to the present endpoint */
+        tick_in(c, 0);
+    }
 }
 
 void scouts_end(struct client *c)

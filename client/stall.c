@@ -3,14 +3,22 @@
  * A slow request alone is no reason to leave: it may be large, and a new
  * connection makes a mirror verify its copy.  So when a request has waited for
  * a fifth of the timeout, the member is asked for its status.  It is left if it
- * does not respond within another fifth, or twice in a row knows no leader. */
+ * does not respond within another fifth, or twice in a row knows no leader.
+ *
+ * A member whose disk has stalled still responds, and a client that only
+ * watches has no request that could be slow. So the status is also requested
+ * in every fifth of the timeout. If the member has committed entries and
+ * applies none of them in that time, scouts look for one that is further. */
 
 #include "client/internal.h"
 #include "client/message.h"
+#include "lib/proto/wire.h"
 
 #define INTERVALS       5 /* in the timeout of a request */
 #define INTERVAL_MS_MIN 100
 #define STRIKES_MAX     2
+#define SEARCH_NS       (5000 * NS_PER_MS) /* then scouts start over */
+#define RAFT_INDEX      5                  /* in a StatusResponse */
 
 static int64_t interval_ns(const struct client *c)
 {
@@ -89,5 +97,44 @@ void stall_check(void *client)
         c->stall_probe.done = probe_ended;
         channel_ask(&c->channel, &c->stall_probe,
                     "/etcdserverpb.Maintenance/Status", 0, BYTES_NONE);
+    }
+}
+
+int64_t stall_status_ms(const struct client *c)
+{
+    const int64_t ms = interval_ns(c) / NS_PER_MS;
+    return c->channel.endpoints_count > 1 && ms < c->options.status_ms
+               ? ms
+               : c->options.status_ms;
+}
+
+static uint64_t commit_index(struct bytes response)
+{
+    struct wire_reader r = wire_reader_of(response);
+    struct wire_field f;
+    while (wire_next(&r, &f)) {
+        if (f.type == WIRE_VARINT && f.number == RAFT_INDEX) {
+            return f.value;
+        }
+    }
+    return 0;
+}
+
+void stall_note_status(struct client *c, struct bytes response)
+{
+    const int64_t now_ns = loop_now_ns();
+    const uint64_t applied = c->facts.applied; /* 0: etcd 3.3 does not say */
+    const bool lags = applied > 0 && applied < commit_index(response);
+    const bool is_stuck = lags && c->stuck_ns != 0 && applied == c->stuck_index;
+    if (c->channel.state == CHANNEL_READY &&
+        (!is_stuck || now_ns - c->stuck_ns > SEARCH_NS)) {
+        scouts_end(c);
+        c->stuck_ns = now_ns;
+    }
+    c->stuck_index = applied;
+    if (!is_stuck) {
+        c->stuck_ns = lags ? now_ns : 0;
+    } else if (c->channel.state == CHANNEL_READY) {
+        scouts_replace(c);
     }
 }

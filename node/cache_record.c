@@ -10,6 +10,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/log.h"
+#include "lib/base/must.h"
 #include "lib/net/loop.h"
 
 /* The end, the time of writing, the index, and a CRC-32C. */
@@ -33,6 +34,11 @@ static int64_t monotonic_offset_ns(void)
     }
     const int64_t seconds = strtoll(at, &at, 10);
     return seconds * SECOND_NS + strtoll(at, NULL, 10);
+}
+
+void cache_record_init(struct cache_record *c, struct loop *loop)
+{
+    lane_init(&c->lane, loop, "keelfs-record");
 }
 
 void cache_record_read(struct cache_record *c, const struct data_dir *d,
@@ -66,13 +72,14 @@ void cache_record_read(struct cache_record *c, const struct data_dir *d,
     }
 }
 
-bool cache_record_write(struct cache_record *c, int64_t until_ns,
-                        uint64_t index)
+static void write_file(struct lane_job *job)
 {
+    struct cache_record *c = container_of(job, struct cache_record, job);
+    const int64_t until_ns = c->writing.until_ns;
     uint8_t record[RECORD_SIZE];
     put_u64(record, until_ns != 0 ? (uint64_t)(until_ns - c->offset_ns) : 0);
     put_u64(record + 8, (uint64_t)(loop_now_ns() - c->offset_ns));
-    put_u64(record + 16, index);
+    put_u64(record + 16, c->writing.index);
     put_u32(record + 24, crc32c(0, (struct bytes){record, 24}));
     if (!c->is_open) {
         c->fd = open(c->path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
@@ -80,21 +87,67 @@ bool cache_record_write(struct cache_record *c, int64_t until_ns,
     }
     if (c->is_open &&
         pwrite(c->fd, record, sizeof record, 0) == sizeof record) {
-        c->has_warned = false;
-        return true;
+        c->has_failed = false;
+        return;
     }
-    if (!c->has_warned) {
-        c->has_warned = true;
+    if (!c->has_failed) {
+        c->has_failed = true;
         log_warn("cannot write '%s': %s; until this file can be written, "
                  "keelfs turns off the kernel's cache of file names, which "
                  "makes mounts slower",
                  c->path, strerror(errno));
     }
-    return false;
+}
+
+static bool is_outdated(const struct cache_record *c)
+{
+    return c->wanted.until_ns != c->writing.until_ns ||
+           c->wanted.index != c->writing.index;
+}
+
+static void was_written(struct lane_job *job);
+
+static void start(struct cache_record *c)
+{
+    struct fault fault;
+    c->writing = c->wanted;
+    c->job = (struct lane_job){.run = write_file, .done = was_written};
+    if (c->writing.until_ns < c->written_ns) {
+        c->written_ns = c->writing.until_ns;
+    }
+    if (lane_run(&c->lane, &c->job, &fault) != ST_OK) {
+        c->has_failed = true; /* nothing is cached until there is a thread */
+    }
+}
+
+static void was_written(struct lane_job *job)
+{
+    struct cache_record *c = container_of(job, struct cache_record, job);
+    if (!c->has_failed) {
+        c->written_ns = c->writing.until_ns;
+    }
+    if (is_outdated(c)) {
+        start(c);
+    }
+}
+
+int64_t cache_record_write(struct cache_record *c, int64_t until_ns,
+                           uint64_t index)
+{
+    c->wanted = (struct cache_record_value){until_ns, index};
+    if (c->lane.running == NULL && is_outdated(c)) {
+        start(c);
+    }
+    return c->written_ns < until_ns ? c->written_ns : until_ns;
 }
 
 void cache_record_close(struct cache_record *c)
 {
+    lane_fini(&c->lane);
+    if (is_outdated(c)) {
+        c->writing = c->wanted;
+        write_file(&c->job);
+    }
     if (c->is_open) {
         (void)close(c->fd);
         c->is_open = false;

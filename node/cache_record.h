@@ -5,19 +5,35 @@
 #define NODE_CACHE_RECORD_H
 
 #include "node/data_dir.h"
+#include "node/lane.h"
+
+struct cache_record_value {
+    int64_t until_ns;
+    uint64_t index;
+};
 
 struct cache_record {
     char path[DATA_DIR_PATH_MAX + 16];
-    int fd;            /* if is_open */
     int64_t offset_ns; /* of this time namespace's monotonic clock */
-    bool is_open, has_warned;
+    struct lane lane;
+    struct cache_record_value wanted;
+    int64_t written_ns; /* the file has at least this end */
+
+    /* The lane's thread owns these while the job runs. */
+    struct lane_job job;
+    struct cache_record_value writing;
+    int fd; /* if is_open */
+    bool is_open, has_failed;
 };
 
+void cache_record_init(struct cache_record *c, struct loop *loop);
 /* As replica_options.cached_until_ns and cached_index. */
 void cache_record_read(struct cache_record *c, const struct data_dir *d,
                        int64_t *ret_until_ns, uint64_t *ret_index);
-bool cache_record_write(struct cache_record *c, int64_t until_ns,
-                        uint64_t index);
-void cache_record_close(struct cache_record *c); /* a zeroed one is fine */
+/* As replica_options.record_caches. */
+int64_t cache_record_write(struct cache_record *c, int64_t until_ns,
+                           uint64_t index);
+/* Waits until the last value is written. */
+void cache_record_close(struct cache_record *c);
 
 #endif

@@ -4,8 +4,7 @@
  *   WAL thread append and sync of everything saved since the last sync
  *   store thread  one flush at a time
  *
- * The log is written either by the loop or by the WAL thread, never both at
- * once: while a WAL job is out, saves gather behind it and share the next sync.
+ * While a WAL job is out, saves gather behind it and share the next sync.
  */
 
 #include "node/node.h"
@@ -174,6 +173,9 @@ static void tick(void *arg)
                           now_ns - n->ticked_ns > 2 * n->heartbeat_ns &&
                           replica_leads(n->replica);
     n->ticked_ns = now_ns;
+    replica_set_store_stuck(n->replica,
+                            worker_is_stuck(n->store_worker) ||
+                                worker_is_stuck(n->cache_record.lane.worker));
     replica_tick(n->replica);
     node_links_tick(n);
     upkeep_tick(n->upkeep);
@@ -252,6 +254,7 @@ enum status node_start(struct loop *loop, const struct node_options *options,
     n->heartbeat_ns = options->heartbeat_ms * INT64_C(1000000);
     n->election_ms = options->election_ms;
     n->wake_at = INT64_MAX;
+    cache_record_init(&n->cache_record, loop);
     n->upkeep = upkeep_new(n, options);
     n->auth = node_auth_new(n, options->bcrypt_cost);
     n->fetcher = fetcher_new(loop, fetched, n);

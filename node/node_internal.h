@@ -23,7 +23,6 @@ struct save_job {
     bool syncs_commit;                 /* replica_syncs_commit() */
     struct raft_hard_state written; /* the log's; of commit nothing is said */
     bool unsynced;                  /* written, not yet durable */
-    int64_t sync_ns;                /* what a sync takes, of late */
     int64_t synced_ns;              /* what this one took; 0: none */
     bool trim;                      /* after the sync, forget up to: */
     uint64_t trim_index, trim_term;
@@ -85,8 +84,6 @@ struct node {
     struct node_auth *auth;
     struct fetcher *fetcher; /* prefetch.h */
     struct save_job save;
-    uint64_t answered; /* calls, when something was saved, or gave way: */
-    bool gave_way;     /* to answers that had not left */
     struct flush_job flush;
     struct times log_syncs, store_commits;
     int64_t ticked_ns; /* the last heartbeat */
@@ -149,8 +146,8 @@ bool save_join(struct raft_message *to, struct raft_message *more);
 
 /* save.c: a write of the log lacks room on the disk (raft/wal/wal.h). */
 bool node_wait_for_room(void *arg, const struct fault *why);
-/* Sends the replica's saves to the log.  True when they were made
- * durable at once, by the loop itself, or will be in the next round. */
+/* Sends the replica's saves to the log.  True when they needed no write, and
+ * are done already. */
 bool node_save(struct node *n);
 void node_save_fini(struct node *n);
 

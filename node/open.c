@@ -74,7 +74,7 @@ static int64_t boot_ns(void *arg)
     return t.tv_sec * INT64_C(1000000000) + t.tv_nsec;
 }
 
-static bool record_caches(void *arg, int64_t until_ns, uint64_t index)
+static int64_t record_caches(void *arg, int64_t until_ns, uint64_t index)
 {
     struct node *n = arg;
     return cache_record_write(&n->cache_record, until_ns, index);

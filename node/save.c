@@ -1,11 +1,8 @@
 /* From the replica's saves to one append and one sync.
  *
- * Who syncs: the loop itself while the disk is quick, since handing a batch to
- * a sleeping thread and back costs more than the sync; the WAL thread when the
- * disk has become slow, when a batch is large, or when there are calls that the
- * sync is not for and which would wait for it.  A leader's messages to its
- * followers leave before its own sync begins, so all members sync at once
- * (dissertation section 10.2.1); and so do answers to clients.
+ * The WAL thread does both, because any write may stall and the loop must go
+ * on. A leader's messages to its followers leave meanwhile, so all members sync
+ * at once (dissertation section 10.2.1).
  */
 
 #include <stdlib.h>
@@ -19,11 +16,6 @@
 #define TEND_BYTES (256 * 1024)              /* saves wait for that */
 #define IDLE_NS    (10 * INT64_C(1000000))   /* without a sync */
 #define RETRY_NS   (1000 * INT64_C(1000000)) /* when the disk was full */
-
-/* What the loop may sync: a sync as long as it takes to wake a few threads, and
- * a batch that is written in no time. */
-#define LOOP_SYNC_NS    (400 * INT64_C(1000))
-#define LOOP_SYNC_BYTES (256 * 1024)
 
 static bool is_vote_written(const struct save_job *j, uint64_t term,
                             uint64_t vote)
@@ -77,7 +69,7 @@ static void tend(struct save_job *j)
     j->status = wal_tend(j->wal, TEND_BYTES, &more, &j->fault);
 }
 
-/* On either thread. */
+/* On the loop only if there is nothing to write. */
 static void carry_out(struct worker_job *job)
 {
     struct save_job *j = container_of(job, struct save_job, job);
@@ -94,19 +86,14 @@ static void carry_out(struct worker_job *job)
         const int64_t began_ns = loop_now_ns();
         j->status = wal_sync(j->wal, &j->fault);
         j->unsynced = j->status != ST_OK;
-        const int64_t took_ns = loop_now_ns() - began_ns;
-        j->synced_ns = took_ns;
-        /* A rare one of many milliseconds says nothing about the next. */
-        const int64_t counts_ns =
-            took_ns < 2 * LOOP_SYNC_NS ? took_ns : 2 * LOOP_SYNC_NS;
-        j->sync_ns += (counts_ns - j->sync_ns) / 8;
+        j->synced_ns = loop_now_ns() - began_ns;
     }
     if (j->status == ST_OK && j->trim) {
         j->status = wal_trim(j->wal, j->trim_index, j->trim_term, &j->fault);
     }
 }
 
-/* The loop never waits here: it does not write when the disk is nearly full. */
+/* Only the WAL thread waits here. */
 bool node_wait_for_room(void *arg, const struct fault *why)
 {
     static const struct timespec moment = {.tv_nsec = 100 * 1000000};
@@ -214,25 +201,6 @@ static bool may_write(const struct save_job *j)
     return false;
 }
 
-static bool loop_may_sync(const struct node *n)
-{
-    size_t entries = 0;
-    uint64_t bytes = 0;
-    for (size_t i = 0; i < n->save.count; i++) {
-        const struct raft_entries *e = &n->save.messages[i].entries;
-        entries += e->count;
-        for (size_t k = 0; k < e->count; k++) {
-            bytes += payload_bytes(e->list[k].payload).size;
-        }
-    }
-    if (n->save.sync_ns > LOOP_SYNC_NS || bytes > LOOP_SYNC_BYTES ||
-        wal_may_wait(n->wal)) {
-        return false;
-    }
-    return n->peers != NULL ||
-           replica_calls(n->replica) - replica_stagings(n->replica) <= entries;
-}
-
 static bool can_make_space(const struct node *n)
 {
     return wal_wants_tending(n->wal) && !n->log_waits &&
@@ -244,16 +212,6 @@ bool node_makes_space(void *arg)
     struct node *n = arg;
     n->idle_ns = 0; /* somebody waits for it */
     return can_make_space(n);
-}
-
-/* What has been answered in this round leaves at its end, and would wait for a
- * sync by the loop that is not for it: so that comes in the next round. */
-static bool gives_way(struct node *n)
-{
-    const uint64_t answered = replica_answered(n->replica);
-    n->gave_way = !n->gave_way && answered != n->answered;
-    n->answered = answered;
-    return n->gave_way;
 }
 
 bool node_save(struct node *n)
@@ -277,15 +235,7 @@ bool node_save(struct node *n)
         }
         return false;
     }
-    if (!j->trim && (!may_write(j) || loop_may_sync(n))) {
-        if (may_write(j) && gives_way(n)) {
-            return true;
-        }
-        if (n->peers != NULL && replica_leads(n->replica)) {
-            loop_does(n->loop, LOOP_PEERS);
-            peers_flush(n->peers);
-        }
-        loop_does(n->loop, LOOP_LOG);
+    if (!j->trim && !may_write(j)) {
         carry_out(&j->job);
         saved(&j->job);
         return true;

@@ -4,6 +4,7 @@
 
 #include <pthread.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "lib/base/must.h"
 
@@ -11,6 +12,7 @@ struct worker {
     struct loop *loop;
     pthread_t thread;
     struct worker_job *out; /* the loop's: handed over, not back yet */
+    struct timespec ran; /* the loop's: the thread's CPU time, as last seen */
 
     pthread_mutex_t mutex;
     pthread_cond_t changed;
@@ -108,4 +110,16 @@ void worker_run(struct worker *w, struct worker_job *job)
 bool worker_is_busy(const struct worker *w)
 {
     return w->out != NULL;
+}
+
+bool worker_is_stuck(struct worker *w)
+{
+    clockid_t clock;
+    if (w == NULL || w->out == NULL) {
+        return false;
+    }
+    const struct timespec before = w->ran;
+    return pthread_getcpuclockid(w->thread, &clock) == 0 &&
+           clock_gettime(clock, &w->ran) == 0 &&
+           w->ran.tv_sec == before.tv_sec && w->ran.tv_nsec == before.tv_nsec;
 }

@@ -31,5 +31,8 @@ void worker_free(struct worker *w);
 void worker_run(struct worker *w, struct worker_job *job);
 /* True from worker_run() until the job's done() is called. */
 bool worker_is_busy(const struct worker *w);
+/* Returns true if the thread has a job, and has not run since the last call.
+ * NULL is fine. */
+bool worker_is_stuck(struct worker *w);
 
 #endif

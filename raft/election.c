@@ -81,6 +81,11 @@ void raft_campaign(struct raft *r)
     raft_hup(r, r->config.pre_vote ? RAFT_CAMPAIGN_PRE : RAFT_CAMPAIGN_REAL);
 }
 
+void raft_allow_campaigns(struct raft *r, bool allowed)
+{
+    r->abstains = !allowed;
+}
+
 bool raft_leader_is_alive(const struct raft *r)
 {
     return r->config.check_quorum && r->leader != RAFT_NONE &&

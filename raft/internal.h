@@ -55,6 +55,7 @@ struct raft {
     struct raft_entry_id lost;
 
     uint64_t transfer_to; /* leader: the heir (section 3.10) */
+    bool abstains;        /* raft_allow_campaigns() */
     /* Leader: no change of the configuration may be proposed before this index
      * is applied (section 4.1; see raft_propose_entries()). */
     uint64_t pending_conf_index;

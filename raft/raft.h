@@ -232,6 +232,9 @@ enum status raft_apply_conf_change(struct raft *r, uint64_t index,
 
 /* Starts an election at once, if this member may lead. */
 void raft_campaign(struct raft *r);
+/* While they are not allowed, this member starts no election; it still votes,
+ * and a leader goes on. Allowed at first. */
+void raft_allow_campaigns(struct raft *r, bool allowed);
 /* Asks for the index a linearizable read must wait for.  The answer comes as a
  * raft_read_state with the same context (held; unique among the reads of this
  * member that are waiting, and across restarts), or never: when there is no

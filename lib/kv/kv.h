@@ -227,6 +227,10 @@ struct kv_member {
  * the missed changes when the cluster is back. */
 
 /* Facts about the local view, without waiting. */
+#define KV_DISK_STALLED_TEXT                                                   \
+    "this member's disk has stalled: a write to it does not complete; use "    \
+    "another member, and check the disk"
+
 struct kv_status {
     struct kv_header header;
     int64_t compact_revision;
@@ -250,6 +254,7 @@ struct kv_status {
     bool plain;  /* attribute records and numbers of files are kept on this side
                     alone: others see neither, nor links and special files */
     bool denied; /* a remote mount may no longer read its keys */
+    bool disk_stalled;   /* KV_DISK_STALLED_TEXT; then it is `behind` too */
     bool not_joined;     /* it serves, but is not healthy: KV_NOT_JOINED_TEXT */
     uint64_t size_bytes; /* of the store's file, never below used */
     uint64_t used_bytes; /* of it, in use */

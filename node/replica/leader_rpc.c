@@ -239,6 +239,18 @@ static void take_refusal(struct replica *r, uint64_t number, enum status st)
     }
 }
 
+/* The leader has renewed the lease. A client that had to wait for this member's
+ * stalled disk to learn that would not send its next renewal in time. */
+static bool is_due(const struct replica *r, const struct question *q)
+{
+    if (q->order != NULL) {
+        return replica_is_confirmed(r, q->counts_at);
+    }
+    return q->counts_at <= store_applied_index(r->store) ||
+           (q->op == KV_LEASE_KEEPALIVE && q->ttl_s > 0 &&
+            replica_disk_is_slow(r));
+}
+
 bool questions_finish(struct replica *r)
 {
     struct questions *t = &r->questions;
@@ -248,8 +260,7 @@ bool questions_finish(struct replica *r)
     list_splice(&now, &t->answered);
     while (!list_is_empty(&now)) {
         struct question *q = question_of(list_pop(&now));
-        if (q->order != NULL ? !replica_is_confirmed(r, q->counts_at)
-                             : q->counts_at > store_applied_index(r->store)) {
+        if (!is_due(r, q)) {
             list_push(&t->answered, &q->link);
         } else if (q->order != NULL) {
             question_refuse(r, q, q->refused);

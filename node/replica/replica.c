@@ -157,6 +157,7 @@ void replica_tick(struct replica *r)
     replica_tick_caches(r);
     replica_tick_read_leases(r);
     replica_tick_lag(r);
+    replica_tick_stall(r);
     r->again_due = true;
     r->move_ticks++;
     r->publish_due = true;
@@ -237,6 +238,7 @@ bool replica_take_save(struct replica *r, struct raft_message *to)
         return false;
     }
     *to = r->saves[0];
+    r->stall.is_saving = true;
     r->saves_count--;
     memmove(r->saves, r->saves + 1, r->saves_count * sizeof *r->saves);
     return true;
@@ -290,6 +292,7 @@ enum status replica_saved(struct replica *r, struct raft_message *done,
                           struct fault *reterr)
 {
     enum status st = ST_OK;
+    replica_note_saved(r);
     if (done->snapshot != NULL) {
         must(store_applied_index(r->store) == done->snapshot->index);
         st = raft_memory_storage_apply_snapshot(r->log, done->snapshot);
@@ -651,11 +654,6 @@ bool replica_is_ready(const struct replica *r)
 const struct raft *replica_raft(const struct replica *r)
 {
     return r->raft;
-}
-
-uint64_t replica_answered(const struct replica *r)
-{
-    return r->pending.answered;
 }
 
 uint64_t replica_served(const struct replica *r)

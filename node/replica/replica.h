@@ -94,10 +94,11 @@ struct replica_options {
     int64_t read_lease_ns;
     int64_t (*boot_ns)(void *arg);
     /* Records for the next process until when (now_ns; 0: not at all) caches
-     * may answer, and that no entry up to that index makes them wrong.  False:
-     * it failed.  NULL: nothing may be cached.  Then the last record of the
-     * previous process. */
-    bool (*record_caches)(void *arg, int64_t until_ns, uint64_t index);
+     * may answer, and that no entry up to that index makes them wrong.  It does
+     * not wait, and returns the end that the next process would find at least,
+     * from now until a lower one is requested.  NULL: nothing may be cached.
+     * Then the last record of the previous process. */
+    int64_t (*record_caches)(void *arg, int64_t until_ns, uint64_t index);
     int64_t cached_until_ns;
     uint64_t cached_index;
     /* Takes a frame (node/peer/topic.h) for that member's replica_hear(), or
@@ -236,6 +237,9 @@ bool replica_delays_writes(const struct replica *r);
  * refused with ST_NO_SPACE once the memtables are full.  Each failure ends the
  * wait of physical compactions with ST_NO_SPACE. */
 void replica_set_disk_full(struct replica *r, bool full);
+/* Before each tick: whether work on the store's disk is in progress, and has
+ * not advanced since the last tick. */
+void replica_set_store_stuck(struct replica *r, bool is_stuck);
 /* A save that carries a snapshot: before replica_saved() the host puts the
  * state of exactly that index in place.  In between the replica has no store
  * and nothing of it may be called. */
@@ -264,9 +268,8 @@ bool replica_leads(const struct replica *r);
 const struct raft *replica_raft(const struct replica *r);
 /* Entries that were promised are not durable here again. */
 bool replica_has_lost(const struct replica *r);
-/* How many calls wait; and how many have been answered. */
+/* How many calls wait. */
 size_t replica_calls(const struct replica *r);
-uint64_t replica_answered(const struct replica *r);
 /* Grows when a caller here is answered, or anybody's change is applied; not
  * with the pieces of a large value. */
 uint64_t replica_served(const struct replica *r);

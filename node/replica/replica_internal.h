@@ -46,6 +46,13 @@ struct contact {
     size_t failed_count;
 };
 
+/* For how long the disk has made no progress (stall.c). */
+struct stall {
+    uint64_t save_ticks, store_ticks;
+    bool is_saving; /* the host has taken a save, and returned none since */
+    bool is_reported;
+};
+
 /* What the WAL held at the start, until that is applied again. */
 struct recovery {
     uint64_t commit, last_index;
@@ -115,6 +122,7 @@ struct replica {
     size_t catch_ups_count;
     struct lag lag;
     struct contact contact;
+    struct stall stall;
     struct recovery recovery;
     uint64_t saved_commit; /* the commit index of the last finished save */
     struct store_watches *watches; /* while there is no store */
@@ -225,6 +233,13 @@ enum status replica_check_last_known(const struct replica *r,
                                      enum pending_kind kind,
                                      bool is_write) MUST_USE;
 
+/* stall.c */
+void replica_tick_stall(struct replica *r);
+void replica_note_saved(struct replica *r);
+/* Returns true if requests have been waiting for the disk for so long that the
+ * wait must not count against leases. */
+bool replica_disk_is_slow(const struct replica *r);
+
 /* replica_kv.c */
 extern const struct kv_ops replica_kv_ops;
 struct kv_header replica_header(const struct replica *r);
@@ -306,6 +321,8 @@ void replica_lead_orders(struct replica *r);
 /* True: the order waits until the leadership is handed on, or cannot be. */
 bool replica_hands_on(struct replica *r, uint64_t asker,
                       const struct membership_change *changes, size_t count);
+/* Transfers the leadership if the other voters are a quorum that keeps up. */
+void replica_leave_to_others(struct replica *r);
 void replica_publish(struct replica *r);
 bool replica_is_published(const struct replica *r);
 

@@ -214,7 +214,8 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .no_space = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE),
         .corrupt = replica_may_serve(r) != ST_OK,
         .no_state = !replica_has_state(r),
-        .behind = replica_is_behind(r),
+        .behind = replica_is_behind(r) || r->stall.is_reported,
+        .disk_stalled = r->stall.is_reported,
         .not_joined = replica_has_not_joined(r),
         .writable = s.soft.leader != RAFT_NONE && !r->stopped,
         /* What is in memory yet has its place in the file to come. */
@@ -247,6 +248,10 @@ void replica_admin_status(struct replica *r, struct admin_status *ret)
                                  .alarms = r->alarms,
                                  .alarms_count =
                                      store_alarms(r->store, r->alarms)};
+    if (r->stall.is_reported && r->lag.committed > ret->raft_index) {
+        ret->raft_index =
+            r->lag.committed; /* clients see what it cannot apply */
+    }
     struct store_stats stats;
     store_stats(r->store, &stats);
     ret->figures =

@@ -183,6 +183,7 @@ bool node_install(struct node *n)
     must(any && m.snapshot != NULL);
     struct fault fault = {{0}};
     const uint64_t index = m.snapshot->index;
+    loop_does(n->loop, LOOP_LOG);
     enum status st = install(n, &m, &fault);
     if (st == ST_OK) {
         st = replica_saved(n->replica, &m, &fault);

@@ -27,11 +27,6 @@ static uint64_t above(uint64_t a, uint64_t b)
     return a > b ? a - b : 0;
 }
 
-bool wal_may_wait(struct wal *w)
-{
-    return w->disk->ops->room(w->file, segment_bytes(w)) < segment_bytes(w);
-}
-
 void wal_publish_room(struct wal *w)
 {
     uint64_t bytes = 0;

@@ -143,9 +143,6 @@ void wal_unreserve(struct wal *w, uint64_t bytes);
 /* True when there is no segment ready for when this one is full, or no room to
  * write it. Any thread. */
 bool wal_wants_tending(const struct wal *w);
-/* True when the disk has so little room that a write may have to wait for more:
- * no work for who must not block.  For the thread that may write. */
-bool wal_may_wait(struct wal *w);
 /* Makes the next segment when there is none, at most bytes_max of it in one
  * call, so that the host can do it while idle: otherwise the append that needs
  * it does it all.  *ret_more: it is not finished.  ST_NO_SPACE is not final. */

@@ -74,12 +74,12 @@ static unsigned peer_version(void *arg, uint64_t member)
     return r->old_leader ? 1 : STORE_FORMAT_MAX - r->versions_behind;
 }
 
-static bool record_caches(void *arg, int64_t until_ns, uint64_t index)
+static int64_t record_caches(void *arg, int64_t until_ns, uint64_t index)
 {
     struct rig *r = arg;
     r->cached_until_ns = until_ns;
     r->cached_index = index;
-    return true;
+    return until_ns;
 }
 
 static int64_t now_ns(void *arg)

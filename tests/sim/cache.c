@@ -30,6 +30,9 @@ struct cache {
     bool is_revoking;
     int64_t recorded_ns; /* node/cache_record.h */
     uint64_t recorded_index;
+    bool is_writing;
+    int64_t writing_ns;
+    uint64_t writing_index;
 };
 
 struct caches {
@@ -185,15 +188,19 @@ static void act(struct sim *s, struct event *e)
 
 /* --- a member's life --- */
 
-static bool record(void *member, int64_t until_ns, uint64_t index)
+/* As the host's, it takes its time: here, until the next call. */
+static int64_t record(void *member, int64_t until_ns, uint64_t index)
 {
     const struct member *m = member;
-    if (m->disk_full) {
-        return false;
+    struct cache *c = cache_of(m);
+    if (!m->disk_full && c->is_writing) {
+        c->recorded_ns = c->writing_ns;
+        c->recorded_index = c->writing_index;
     }
-    cache_of(m)->recorded_ns = until_ns;
-    cache_of(m)->recorded_index = index;
-    return true;
+    c->is_writing = true;
+    c->writing_ns = until_ns;
+    c->writing_index = index;
+    return c->recorded_ns < until_ns ? c->recorded_ns : until_ns;
 }
 
 void cache_set_options(const struct member *m, struct replica_options *to)
@@ -223,7 +230,7 @@ void cache_abandon(struct member *m)
         sim_count(m->sim, SIM_FAULT_CACHE_ORPHANED);
     }
     heap_remove(&m->sim->events, &c->revoked.at);
-    c->is_revoking = false;
+    c->is_revoking = c->is_writing = false;
 }
 
 void cache_close(struct member *m)

@@ -41,15 +41,13 @@ static bool footprint(const struct replica *r, const struct raft_entry *e,
 
 /* --- the record for the next process --- */
 
-static bool record(struct replica *r, int64_t until_ns)
+/* Returns the end that is on record so far. */
+static int64_t record(struct replica *r, int64_t until_ns)
 {
-    const uint64_t index = store_applied_index(r->store);
-    if (!r->options.record_caches(r->options.host, until_ns, index)) {
-        return false;
-    }
     r->caches.recorded_ns = until_ns;
-    r->caches.recorded_index = index;
-    return true;
+    r->caches.recorded_index = store_applied_index(r->store);
+    return r->options.record_caches(r->options.host, until_ns,
+                                    r->caches.recorded_index);
 }
 
 void replica_begin_caches(struct replica *r)
@@ -136,14 +134,17 @@ static int64_t lease_end(struct replica *r, const struct kv_change *unless)
     const bool is_alone = is_only_voter(r);
     const int64_t left_ns =
         is_alone ? CACHE_LEASE_ALONE_NS : replica_read_lease_left_ns(r);
-    const int64_t recorded_ns = r->caches.recorded_ns;
+    const struct cache_leases *c = &r->caches;
     if (left_ns <= 0 || may_be_pending(r, unless)) {
         return 0;
     }
-    if (recorded_ns >= now_ns + left_ns - left_ns / 8) {
-        return recorded_ns < now_ns + left_ns ? recorded_ns : now_ns + left_ns;
-    }
-    return record(r, now_ns + left_ns) ? now_ns + left_ns : 0;
+    const int64_t end_ns = now_ns + left_ns;
+    const int64_t safe_ns =
+        c->recorded_ns >= end_ns - left_ns / 8
+            ? r->options.record_caches(r->options.host, c->recorded_ns,
+                                       c->recorded_index)
+            : record(r, end_ns);
+    return safe_ns <= now_ns ? 0 : safe_ns < end_ns ? safe_ns : end_ns;
 }
 
 int64_t replica_cache_until(struct kv *kv, struct kv_cache *cache,

@@ -6,8 +6,9 @@
  * Everybody else asks it (leader_rpc.h).
  *
  * Time is the host's monotonic clock as the turns give it, less the pauses in
- * which this process did not run, or was applying a large entry ("lease time"):
- * who sleeps for a while must not find that all clients were silent meanwhile.
+ * which this process did not run, was applying a large entry, or was waiting
+ * for a stalled disk ("lease time"): who sleeps for a while must not find that
+ * all clients were silent meanwhile.
  *
  * What a change of leader must find in the log, so that no lease ends early and
  * none lives on for long:

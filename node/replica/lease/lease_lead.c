@@ -32,13 +32,13 @@ static bool any_expired(const struct replica *r)
 }
 
 /* A gap between turns in which this process cannot have run, or nobody could
- * renew: what was asked waits for what is being applied. */
+ * renew: what was asked waits for what is being applied, or for the disk. */
 static void note_time(struct replica *r)
 {
     struct leases *t = &r->leases;
     const int64_t gap_ns = r->clock.now_ns - t->turn_ns;
     const int64_t long_ns = r->options.tick_ns * r->options.election_ticks;
-    if (store_is_applying(r->store) ||
+    if (store_is_applying(r->store) || replica_disk_is_slow(r) ||
         (t->turn_ns != 0 && long_ns > 0 && gap_ns > long_ns)) {
         t->pauses_ns += gap_ns;
     }

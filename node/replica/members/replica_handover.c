@@ -4,7 +4,8 @@
  * not worked within the time that raft gives a hand-over is done without it,
  * and so is what a member of the first release wants, which does not ask again.
  *
- * A leader that is stopped transfers its leadership too.
+ * A leader that is stopped, or whose disk has stalled, transfers its leadership
+ * too.
  */
 
 #include "lib/base/log.h"
@@ -74,6 +75,41 @@ static bool has_connected_voter(const struct replica *r)
                  r->options.connected_ms(r->options.host, c->voters[i]) >= 0;
     }
     return found;
+}
+
+/* They will have to elect and commit without this member's disk. */
+static bool others_are_quorum(const struct replica *r,
+                              const struct raft_status *s)
+{
+    struct raft_peer_status peer;
+    uint64_t saved = 0;
+    size_t voters = 0, ahead = 0;
+    for (size_t i = 0; i < s->peers_count; i++) {
+        raft_peer(r->raft, i, &peer);
+        saved = peer.id == s->id ? peer.match : saved;
+    }
+    for (size_t i = 0; i < s->peers_count; i++) {
+        raft_peer(r->raft, i, &peer);
+        voters += peer.is_voter;
+        ahead += peer.is_voter && peer.id != s->id &&
+                 (peer.match > saved || peer.match == s->last_index) &&
+                 r->options.connected_ms != NULL &&
+                 r->options.connected_ms(r->options.host, peer.id) >= 0;
+    }
+    return ahead > voters / 2;
+}
+
+void replica_leave_to_others(struct replica *r)
+{
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    if (s.transfer_to == RAFT_NONE && others_are_quorum(r, &s)) {
+        const uint64_t heir = heir_of(r, &s, NULL, 0);
+        log_warn("transferring the leadership to member %llx, because this "
+                 "member's disk has stalled",
+                 (unsigned long long)heir);
+        raft_transfer_leader(r->raft, heir);
+    }
 }
 
 bool replica_step_down(struct replica *r)

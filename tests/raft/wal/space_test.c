@@ -175,9 +175,7 @@ TEST(space, is_not_promised_where_writing_over_needs_more)
     disk_sim_set_copies(sim);
     struct wal *w = rig_open_well(sim, &o);
     EXPECT(wal_reserve(w, 1000));
-    EXPECT(!wal_may_wait(w));
     disk_sim_set_capacity(sim, disk_sim_used(sim) + o.segment_size / 2);
-    EXPECT(wal_may_wait(w));
     struct rig_log log = {0};
     rig_write(w, &log, (struct rig_batch){1, 1, 1, 1000, NULL});
     EXPECT(!wal_reserve(w, 1000));
