@@ -108,6 +108,7 @@ void node_flush_finish(struct node *n)
     if (j->flush != NULL && was_out) {
         finish(n);
     }
+    node_update_markers(n);
     /* What is durable is enough; garbage is for the next life. */
     while (!n->broken &&
            (j->flush != NULL ||

@@ -71,37 +71,6 @@ static struct replica_clock clock_now(void)
 
 /* --- the loop's part --- */
 
-/* All that the log had lost is durable again. */
-static void end_mending(struct node *n)
-{
-    struct fault fault;
-    if (!n->mending || replica_has_lost(n->replica)) {
-        return;
-    }
-    const enum status st = data_dir_end_mending(&n->dir, &fault);
-    if (st != ST_OK) {
-        node_fail(n, st, &fault);
-        return;
-    }
-    n->mending = false;
-    log_info(
-        "this member has recovered all the Raft log entries that it had lost");
-}
-
-/* Runs before the flush that makes the removal durable. A failure costs only
- * the diagnosis of replica_has_not_joined(). */
-static void save_undone_adds(struct node *n)
-{
-    struct fault fault;
-    if (n->undone_adds == replica_undone_adds(n->replica)) {
-        return;
-    }
-    n->undone_adds = replica_undone_adds(n->replica);
-    if (data_dir_set_undone_adds(&n->dir, n->undone_adds, &fault) != ST_OK) {
-        log_warn("%s", fault.text);
-    }
-}
-
 static bool turn(void *arg)
 {
     struct node *n = arg;
@@ -124,15 +93,14 @@ static bool turn(void *arg)
     if (replica_members_changed(n->replica)) {
         node_link_members(n);
     }
-    save_undone_adds(n);
     node_links_turn(n);
     more |= upkeep_turn(n->upkeep);
     more |= node_compare(n);
     more |= node_save(n);
-    end_mending(n);
     if (n->broken) {
         return false;
     }
+    node_update_markers(n);
     if (!upkeep_holds_flushes(n->upkeep)) {
         node_flush(n, upkeep_wants_flush(n->upkeep));
     }

@@ -41,6 +41,15 @@ struct flush_job {
     struct fault fault;
 };
 
+/* What has to change in the data directory (markers.c). */
+struct markers_job {
+    struct worker_job job;
+    bool sets_undone_adds, ends_mending, ends_promoting;
+    uint64_t undone_adds;
+    enum status status;
+    struct fault fault;
+};
+
 /* What was installed, with the file whose place it took (install.c). */
 struct old_state {
     struct worker_job job;
@@ -50,6 +59,7 @@ struct old_state {
 /* A voter that has come as a learner (promote.c). */
 struct promoting {
     bool wanted, is_out;
+    bool is_voter; /* only the marker file is left */
     int64_t next_ns;
     struct admin_members call;
 };
@@ -85,6 +95,7 @@ struct node {
     struct fetcher *fetcher; /* prefetch.h */
     struct save_job save;
     struct flush_job flush;
+    struct markers_job markers;
     struct times log_syncs, store_commits;
     int64_t ticked_ns; /* the last heartbeat */
     uint64_t late_heartbeats;
@@ -183,6 +194,10 @@ void node_forget_state(struct node *n);
 /* At start, between opening the log and using it: ends an installation that a
  * crash interrupted. */
 enum status node_finish_install(struct node *n, struct fault *reterr) MUST_USE;
+
+/* markers.c: before each node_flush(); it waits only once the store thread has
+ * ended. */
+void node_update_markers(struct node *n);
 
 /* flush.c: begins a flush when one is wanted and none is under way. */
 void node_flush(struct node *n, bool all);

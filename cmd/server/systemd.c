@@ -29,18 +29,19 @@ struct notify {
 /* Of the process, which outlives a struct notify in a reload. */
 static bool has_status;
 
-static bool tell(const struct notify *n, const char *line)
+static bool tell(const struct notify *n, const char *line, int flags)
 {
     const ssize_t size = (ssize_t)strlen(line);
     return n == NULL ||
-           sendto(n->fd, line, (size_t)size, MSG_NOSIGNAL,
+           sendto(n->fd, line, (size_t)size, MSG_NOSIGNAL | flags,
                   (const struct sockaddr *)&n->to, n->to_size) == size;
 }
 
 static void still_turning(void *arg)
 {
     struct notify *n = arg;
-    (void)tell(n, "WATCHDOG=1"); /* it finds out itself what it missed */
+    (void)tell(n, "WATCHDOG=1",
+               MSG_DONTWAIT); /* it finds out itself what it missed */
     loop_timer_at(n->watchdog, loop_now_ns() + n->every_ns);
 }
 
@@ -115,7 +116,7 @@ struct notify *notify_new(struct loop *l)
 static void tell_once(const char *line)
 {
     struct notify *n = connect_to_manager();
-    (void)tell(n, line);
+    (void)tell(n, line, 0);
     notify_free(n);
 }
 
@@ -141,7 +142,7 @@ void notify_successor(pid_t pid)
 
 static void tell_ready(const struct notify *n, const char *line)
 {
-    if (!tell(n, line)) {
+    if (!tell(n, line, 0)) {
         log_warn(
             "cannot notify the service manager that the server is ready: %s",
             strerror(errno));
@@ -163,7 +164,7 @@ void notify_stale(struct notify *n)
 
 void notify_stopping(struct notify *n)
 {
-    (void)tell(n, "STOPPING=1"); /* it sees the end itself */
+    (void)tell(n, "STOPPING=1", MSG_DONTWAIT); /* it sees the end itself */
 }
 
 void notify_free(struct notify *n)

@@ -280,6 +280,7 @@ struct upkeep *upkeep_new(struct node *n, const struct node_options *o)
     list_init(&u->ops);
     lane_init(&u->slow, n->loop, "keelfs-upkeep");
     lane_init(&u->pieces, n->loop, "keelfs-pieces");
+    lane_init(&u->files, n->loop, "keelfs-backup");
     compactor_init(&u->compactor, &o->auto_compaction, loop_now_ns());
     u->check.every_ns = o->compare_ms * INT64_C(1000000);
     u->backups = backup_schedule_new(u, o);
@@ -294,6 +295,7 @@ void upkeep_free(struct upkeep *u)
     must(list_is_empty(&u->finished));
     lane_fini(&u->slow);
     lane_fini(&u->pieces);
+    lane_fini(&u->files);
     backup_schedule_free(u->backups);
     struct list *link;
     while ((link = list_pop(&u->ops)) != NULL) {

@@ -12,6 +12,7 @@
 
 #include "lib/base/disk.h"
 #include "lib/base/must.h"
+#include "node/admin/backup_process.h"
 #include "node/admin/upkeep.h"
 
 #define SUFFIX ".part"
@@ -25,12 +26,14 @@ struct backup_op {
     /* The lane's thread owns these while the job runs. */
     char path[PATH_MAX], part[PATH_MAX];
     struct store_backup *backup;
-    struct snapshot_file_info info;
-    enum status status;
-    struct fault fault;
+    struct {
+        struct snapshot_file_info info;
+        enum status status;
+        struct fault fault;
+    } result;
 };
 
-/* --- on the lane's thread --- */
+/* --- in the child process --- */
 
 /* The lock keeps out a second writer; a file that a crash left is reused. */
 static enum status lock_part(struct backup_op *b, int fd)
@@ -39,7 +42,7 @@ static enum status lock_part(struct backup_op *b, int fd)
     if ((flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) ||
         fstat(fd, &opened) != 0 || stat(b->part, &named) != 0 ||
         opened.st_ino != named.st_ino) {
-        return fault_set(&b->fault, ST_BUSY,
+        return fault_set(&b->result.fault, ST_BUSY,
                          "another process is writing '%s'; use another path",
                          b->part);
     }
@@ -51,40 +54,35 @@ static enum status write_all(struct backup_op *b, int fd, struct bytes left)
     while (left.size > 0) {
         const ssize_t written = write(fd, left.data, left.size);
         if (written < 0 && errno != EINTR) {
-            return fault_sys(&b->fault, errno, "cannot write '%s'", b->part);
+            return fault_sys(&b->result.fault, errno, "cannot write '%s'",
+                             b->part);
         }
         left = bytes_after(left, written < 0 ? 0 : (size_t)written);
     }
     return ST_OK;
 }
 
-static enum status check_stop(struct backup_op *b)
+static enum status check_wanted(void)
 {
-    return atomic_load(&b->stop)
-               ? fault_set(&b->fault, ST_STOPPED,
-                           "the snapshot was interrupted; retry it")
-               : ST_OK;
+    return backup_process_is_abandoned() ? ST_STOPPED : ST_OK;
 }
 
+/* Input that ends too early fails the verification. */
 static enum status write_part(struct backup_op *b, int fd)
 {
-    struct buf chunk = {0};
-    bool done = false;
-    enum status st =
-        ftruncate(fd, 0) == 0
-            ? ST_OK
-            : fault_sys(&b->fault, errno, "cannot truncate '%s'", b->part);
-    while (st == ST_OK && !done) {
-        buf_clear(&chunk);
-        st = store_backup_next(b->backup, &chunk, &done, &b->fault);
-        st = st == ST_OK ? write_all(b, fd, buf_bytes(&chunk)) : st;
-        st = st == ST_OK ? check_stop(b) : st;
+    uint8_t chunk[64 << 10];
+    ssize_t size;
+    enum status st = ftruncate(fd, 0) == 0
+                         ? ST_OK
+                         : fault_sys(&b->result.fault, errno,
+                                     "cannot truncate '%s'", b->part);
+    while (st == ST_OK &&
+           (size = read(BACKUP_PROCESS_INPUT, chunk, sizeof chunk)) > 0) {
+        st = write_all(b, fd, (struct bytes){chunk, (size_t)size});
     }
-    buf_fini(&chunk);
-    store_backup_free(b->backup); /* LMDB may reuse the view's pages */
-    b->backup = NULL;
+    st = st == ST_OK ? check_wanted() : st;
     if (st == ST_OK && fsync(fd) != 0) {
-        st = fault_sys(&b->fault, errno, "cannot sync '%s'", b->part);
+        st = fault_sys(&b->result.fault, errno, "cannot sync '%s'", b->part);
     }
     return st;
 }
@@ -95,33 +93,76 @@ static enum status save(struct backup_op *b, int fd)
     if (st == ST_OK) {
         /* Verify what the disk has, not the page cache. */
         (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
-        st = snapshot_file_check(b->part, NULL, &b->info, &b->fault);
+        st = snapshot_file_check(b->part, NULL, &b->result.info,
+                                 &b->result.fault);
     }
-    st = st == ST_OK ? check_stop(b) : st;
+    st = st == ST_OK ? check_wanted() : st;
     if (st == ST_OK && rename(b->part, b->path) != 0) {
-        st = fault_sys(&b->fault, errno, "cannot rename '%s'", b->part);
+        st = fault_sys(&b->result.fault, errno, "cannot rename '%s'", b->part);
     }
     if (st != ST_OK) {
         (void)unlink(b->part);
         return st;
     }
-    return disk_sync_parent(b->path, &b->fault);
+    return disk_sync_parent(b->path, &b->result.fault);
+}
+
+static void write_file(void *arg)
+{
+    struct backup_op *b = arg;
+    const int fd =
+        open(b->part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        b->result.status =
+            fault_sys(&b->result.fault, errno, "cannot create '%s'", b->part);
+        return;
+    }
+    b->result.status = lock_part(b, fd);
+    if (b->result.status == ST_OK) {
+        b->result.status = save(b, fd);
+    }
+    (void)close(fd); /* synced or removed */
+}
+
+/* --- on the lane's thread --- */
+
+static enum status send_backup(struct backup_op *b, struct backup_process *p)
+{
+    struct buf chunk = {0};
+    bool done = false;
+    enum status st = ST_OK;
+    while (st == ST_OK && !done) {
+        buf_clear(&chunk);
+        st = store_backup_next(b->backup, &chunk, &done, &b->result.fault);
+        if (st == ST_OK) {
+            st = backup_process_send(p, buf_bytes(&chunk), &b->result.fault);
+        }
+    }
+    buf_fini(&chunk);
+    store_backup_free(b->backup); /* LMDB may reuse the view's pages */
+    b->backup = NULL;
+    return st;
 }
 
 static void run(struct lane_job *job)
 {
     struct backup_op *b = container_of(job, struct backup_op, job);
-    const int fd =
-        open(b->part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (fd < 0) {
-        b->status = fault_sys(&b->fault, errno, "cannot create '%s'", b->part);
-        return;
+    struct backup_process p = {.run = write_file,
+                               .arg = b,
+                               .result = &b->result,
+                               .result_size = sizeof b->result,
+                               .stop = &b->stop};
+    enum status st = backup_process_start(&p, &b->result.fault);
+    if (st == ST_OK) {
+        st = send_backup(b, &p);
+        if (st == ST_OK || st == ST_CANCELED) {
+            st = backup_process_finish(&p, 0, &b->result.fault);
+        }
+        backup_process_end(&p);
     }
-    b->status = lock_part(b, fd);
-    if (b->status == ST_OK) {
-        b->status = save(b, fd);
+    if (st != ST_OK) {
+        b->result.status = st;
     }
-    (void)close(fd); /* synced or removed */
 }
 
 /* --- on the loop --- */
@@ -131,8 +172,8 @@ static void end(struct backup_op *b, enum status st)
     if (b->op.call != NULL) {
         struct backup_file *call =
             container_of(b->op.call, struct backup_file, call);
-        call->info = b->info;
-        call->fault = b->fault;
+        call->info = b->result.info;
+        call->fault = b->result.fault;
     }
     upkeep_end(b->upkeep, &b->op, st);
 }
@@ -140,16 +181,16 @@ static void end(struct backup_op *b, enum status st)
 static void job_done(struct lane_job *job)
 {
     struct backup_op *b = container_of(job, struct backup_op, job);
-    end(b, b->status);
+    end(b, b->result.status);
 }
 
 static void begin(struct upkeep *u, struct upkeep_op *op)
 {
     struct backup_op *b = container_of(op, struct backup_op, op);
-    enum status st = upkeep_begin_backup(u, op, &b->backup, &b->fault);
+    enum status st = upkeep_begin_backup(u, op, &b->backup, &b->result.fault);
     if (st == ST_OK) {
         b->job = (struct lane_job){.run = run, .done = job_done};
-        st = lane_run(&u->slow, &b->job, &b->fault);
+        st = lane_run(&u->files, &b->job, &b->result.fault);
     }
     if (st != ST_OK) {
         end(b, st);
@@ -160,8 +201,9 @@ static void leave(struct upkeep *u, struct upkeep_op *op)
 {
     struct backup_op *b = container_of(op, struct backup_op, op);
     atomic_store(&b->stop, true);
-    if (lane_withdraw(&u->slow, &b->job)) {
-        end(b, check_stop(b));
+    if (lane_withdraw(&u->files, &b->job)) {
+        end(b, fault_set(&b->result.fault, ST_STOPPED,
+                         "the snapshot was interrupted; retry it"));
     }
 }
 

@@ -21,6 +21,7 @@
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/admin/backup_file.h"
+#include "node/admin/backup_process.h"
 #include "node/admin/upkeep.h"
 
 #define SECOND_NS     INT64_C(1000000000)
@@ -46,10 +47,12 @@ struct backup_schedule {
 
     /* The lane's thread owns these during a scan. */
     struct lane_job job;
-    int64_t newest_s;
-    uint64_t spare_bytes;
-    enum status status;
-    struct fault fault;
+    struct {
+        int64_t newest_s;
+        uint64_t spare_bytes;
+        enum status status;
+        struct fault fault;
+    } found;
 };
 
 static int64_t unix_now_s(void)
@@ -87,7 +90,7 @@ static const char *read_name(const struct backup_schedule *s, const char *name,
     return strncmp(name, own, strlen(own)) == 0 ? name + strlen(own) : NULL;
 }
 
-/* --- on the lane's thread --- */
+/* --- in the child process --- */
 
 struct backup_times {
     int64_t *list;
@@ -105,8 +108,8 @@ static enum status list_backups(struct backup_schedule *s, DIR *dir,
         const struct dirent *entry = readdir(dir);
         if (entry == NULL) {
             return errno == 0 ? ST_OK
-                              : fault_sys(&s->fault, errno, "cannot list '%s'",
-                                          s->dir);
+                              : fault_sys(&s->found.fault, errno,
+                                          "cannot list '%s'", s->dir);
         }
         int64_t time_s;
         const char *rest = read_name(s, entry->d_name, &time_s);
@@ -132,13 +135,13 @@ static void prune(struct backup_schedule *s, DIR *dir, struct backup_times *t)
         return;
     }
     qsort(t->list, t->count, sizeof *t->list, newest_first);
-    s->newest_s = t->list[0];
+    s->found.newest_s = t->list[0];
     for (size_t i = s->keep; i < t->count; i++) {
         char name[NAME_SIZE_MAX];
         name_of(s, t->list[i], name);
         if (unlinkat(dirfd(dir), name, 0) != 0 && errno != ENOENT) {
-            (void)!fault_sys(&s->fault, errno, "cannot remove '%s/%s'", s->dir,
-                             name);
+            (void)!fault_sys(&s->found.fault, errno, "cannot remove '%s/%s'",
+                             s->dir, name);
         }
     }
 }
@@ -165,30 +168,52 @@ static uint64_t spare_bytes(const struct backup_schedule *s, DIR *dir)
 }
 
 /* A missing parent is not made: it may be a disk that is not mounted. */
-static void scan(struct lane_job *job)
+static void scan_directory(void *arg)
 {
-    struct backup_schedule *s = container_of(job, struct backup_schedule, job);
+    struct backup_schedule *s = arg;
     struct backup_times times = {0};
-    s->newest_s = 0;
-    s->fault.text[0] = '\0';
+    s->found.newest_s = 0;
+    s->found.fault.text[0] = '\0';
     if (mkdir(s->dir, 0700) == 0) {
-        (void)!disk_sync_parent(s->dir, &s->fault);
+        (void)!disk_sync_parent(s->dir, &s->found.fault);
     } else if (errno != EEXIST) {
-        s->status = fault_sys(&s->fault, errno, "cannot create '%s'", s->dir);
+        s->found.status =
+            fault_sys(&s->found.fault, errno, "cannot create '%s'", s->dir);
         return;
     }
     DIR *dir = opendir(s->dir);
     if (dir == NULL) {
-        s->status = fault_sys(&s->fault, errno, "cannot open '%s'", s->dir);
+        s->found.status =
+            fault_sys(&s->found.fault, errno, "cannot open '%s'", s->dir);
         return;
     }
-    s->status = list_backups(s, dir, &times);
-    if (s->status == ST_OK) {
+    s->found.status = list_backups(s, dir, &times);
+    if (s->found.status == ST_OK) {
         prune(s, dir, &times);
-        s->spare_bytes = spare_bytes(s, dir);
+        s->found.spare_bytes = spare_bytes(s, dir);
     }
     free(times.list);
     (void)closedir(dir);
+}
+
+/* --- on the lane's thread --- */
+
+static void scan(struct lane_job *job)
+{
+    struct backup_schedule *s = container_of(job, struct backup_schedule, job);
+    struct backup_process p = {.run = scan_directory,
+                               .arg = s,
+                               .result = &s->found,
+                               .result_size = sizeof s->found,
+                               .stop = &s->upkeep->node->stopping};
+    enum status st = backup_process_start(&p, &s->found.fault);
+    if (st == ST_OK) {
+        st = backup_process_finish(&p, BACKUP_STALL_S, &s->found.fault);
+        backup_process_end(&p);
+    }
+    if (st != ST_OK) {
+        s->found.status = st;
+    }
 }
 
 /* --- on the loop --- */
@@ -238,7 +263,7 @@ static const char *why_not_now(const struct backup_schedule *s)
         return "this member is not up to date with the cluster: it has no "
                "leader, or is still catching up";
     }
-    return status.used_bytes > s->spare_bytes
+    return status.used_bytes > s->found.spare_bytes
                ? "the backup would leave less than 256 MiB free on the disk "
                  "that holds this member's data; free some space, or put "
                  "--backup-dir on another disk"
@@ -264,19 +289,19 @@ static void scan_done(struct lane_job *job)
     if (n->broken || n->stopping) {
         return;
     }
-    if (s->status != ST_OK) {
-        fail(s, s->fault.text);
+    if (s->found.status != ST_OK) {
+        fail(s, s->found.fault.text);
         return;
     }
-    if (s->fault.text[0] != '\0') {
-        log_warn("--backup-dir: %s", s->fault.text);
+    if (s->found.fault.text[0] != '\0') {
+        log_warn("--backup-dir: %s", s->found.fault.text);
     }
     /* Files may be moved away as soon as they are saved. */
     const int64_t now_s = unix_now_s();
     const int64_t known_s = saved ? s->save.info.head.made_ns / SECOND_NS
                             : s->last_s <= now_s ? s->last_s
                                                  : 0;
-    s->last_s = s->newest_s > known_s ? s->newest_s : known_s;
+    s->last_s = s->found.newest_s > known_s ? s->found.newest_s : known_s;
     const int64_t wait_s = s->last_s + s->interval_s - now_s;
     const char *why;
     if (s->last_s != 0 && wait_s > 0) {
@@ -297,7 +322,7 @@ void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns)
     }
     s->busy = true;
     s->job = (struct lane_job){.run = scan, .done = scan_done};
-    if (lane_run(&s->upkeep->slow, &s->job, &fault) != ST_OK) {
+    if (lane_run(&s->upkeep->files, &s->job, &fault) != ST_OK) {
         fail(s, fault.text);
     }
 }

@@ -65,6 +65,7 @@ struct upkeep {
     bool held;          /* nothing begins: the store is about to be replaced */
     struct lane slow;   /* whole walks over the store */
     struct lane pieces; /* of snapshots */
+    struct lane files;  /* backups, whose disk may stall by itself */
 
     struct compactor compactor;
     struct kv_compact auto_compact; /* under way when auto_compact_out */

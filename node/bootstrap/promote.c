@@ -3,7 +3,6 @@
  * itself until it does.  Until then it is not ready: a learner refuses
  * requests. */
 
-#include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
 
@@ -20,15 +19,11 @@ static void done(struct kv_call *call)
 void node_promote(struct node *n, int64_t now_ns)
 {
     struct promoting *p = &n->promoting;
-    struct fault fault;
     if (!p->wanted || p->is_out || !replica_is_ready(n->replica)) {
         return;
     }
     if (membership_is_voter(replica_membership(n->replica), n->member_id)) {
-        p->wanted = false;
-        if (data_dir_end_promoting(&n->dir, &fault) != ST_OK) {
-            log_warn("%s", fault.text); /* the next start tries again */
-        }
+        p->is_voter = true;
     } else if (now_ns >= p->next_ns) {
         p->is_out = true;
         p->call = (struct admin_members){.call = {.done = done},

@@ -29,8 +29,9 @@ struct receiver {
 
     bool taking;
     uint64_t from, id;
-    struct raft_message message; /* of BEGIN */
-    struct store_import *import; /* the worker's while a job is out */
+    struct raft_message message;    /* of BEGIN */
+    struct store_import *import;    /* the worker's while a job is out */
+    struct store_import *discarded; /* likewise */
     struct list pieces;
     uint64_t waiting;      /* bytes in pieces */
     struct piece *working; /* NULL: the job opens the import */
@@ -68,13 +69,23 @@ static void piece_free(struct piece *p)
     free(p);
 }
 
+/* Its files are removed by the worker's next job, which comes before the next
+ * import. */
+static void discard(struct receiver *r, struct store_import *import)
+{
+    if (import != NULL) {
+        must(r->discarded == NULL);
+        r->discarded = import;
+    }
+}
+
 static void clear(struct receiver *r)
 {
     struct list *link;
     while ((link = list_pop(&r->pieces)) != NULL) {
         piece_free(container_of(link, struct piece, link));
     }
-    store_import_free(r->import);
+    discard(r, r->import);
     r->import = NULL;
     raft_message_fini(&r->message);
     r->taking = false;
@@ -98,11 +109,24 @@ static void give_up(struct receiver *r, const char *why)
 
 /* --- the worker's part --- */
 
+static void remove_discarded(struct worker_job *job)
+{
+    struct receiver *r = container_of(job, struct receiver, job);
+    store_import_free(r->discarded);
+    r->discarded = NULL;
+}
+
+static void removed(struct worker_job *job)
+{
+    (void)job;
+}
+
 static void work(struct worker_job *job)
 {
     struct receiver *r = container_of(job, struct receiver, job);
     const struct piece *p = r->working;
     if (p == NULL) {
+        remove_discarded(job);
         r->status = store_import_begin(r->path, &r->options.store,
                                        r->options.identity.cluster_id,
                                        &r->import, &r->fault);
@@ -338,6 +362,10 @@ void receiver_on_frame(struct receiver *r, uint64_t from, enum topic what,
 
 void receiver_on_tick(struct receiver *r, int64_t now_ns)
 {
+    if (!worker_is_busy(r->worker) && r->discarded != NULL) {
+        r->job = (struct worker_job){.run = remove_discarded, .done = removed};
+        worker_run(r->worker, &r->job);
+    }
     if (r->taking &&
         now_ns - r->moved_ns > TRANSFER_IDLE_MS * INT64_C(1000000)) {
         give_up(r, "no data arrived for 30 seconds");
@@ -367,7 +395,7 @@ void receiver_drop(struct receiver *r)
         say(r, TOPIC_STATE_FAILED, r->from, r->id, 0);
         raft_message_fini(&r->message);
     }
-    store_import_free(r->arrived);
+    discard(r, r->arrived);
     let_others(r);
 }
 
@@ -400,6 +428,7 @@ void receiver_free(struct receiver *r)
         piece_free(r->working);
     }
     clear(r);
+    store_import_free(r->discarded);
     store_import_free(r->arrived);
     free(r->path);
     free(r);

@@ -1,5 +1,6 @@
 """Small real file systems on loop devices, which can lose power and fill up."""
 
+import contextlib
 import errno
 import os
 import shutil
@@ -55,6 +56,16 @@ class Disk:
     def power_back(self):
         self.unmount()
         self.mount()
+
+    @contextlib.contextmanager
+    def frozen(self):
+        """Every write blocks. The thaw comes from another session, even if the test is killed."""
+        script = 'fsfreeze -f "$0" || exit; echo frozen; read -r _; fsfreeze -u "$0"'
+        with subprocess.Popen(["sh", "-c", script, self.path], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                              start_new_session=True) as freezer:
+            if not freezer.stdout.readline():
+                raise tap.Skip("%s cannot be frozen here" % self.kind)
+            yield
 
     def free_bytes(self):
         s = os.statvfs(self.path)

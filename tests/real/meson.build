@@ -81,6 +81,8 @@ real_tests = {
   'ops/budget': [1800, []],
   'ops/cold': [240, []],
   'cluster/stuck': [180, []],
+  'cluster/stall': [600, []],
+  'ops/event_loop': [240, []],
   'ops/ui': [600, []],
   'fs/txn': [240, []],
   'fs/control': [120, []],

@@ -1,0 +1,45 @@
+/* A child process for everything that touches the backup disk.  A thread that
+ * waits for a stalled disk cannot be interrupted, and keeps its process from
+ * ending; a child can be left behind.  For one thread other than the loop. */
+#ifndef NODE_ADMIN_BACKUP_PROCESS_H
+#define NODE_ADMIN_BACKUP_PROCESS_H
+
+#include <stdatomic.h>
+#include <sys/types.h>
+
+#include "lib/base/bytes.h"
+#include "lib/base/fault.h"
+
+#define BACKUP_PROCESS_INPUT 0 /* the child's descriptor for what is sent */
+#define BACKUP_STALL_S       60
+
+struct backup_process {
+    /* Runs in the child, on a copy of the memory and with no file open. */
+    void (*run)(void *arg);
+    void *arg;
+    void *result; /* copied back when run() has returned */
+    size_t result_size;
+    const atomic_bool *stop; /* ends every wait with ST_STOPPED */
+
+    /* Private. */
+    pid_t pid;
+    int socket;
+};
+
+/* ST_TOO_MANY: several earlier children are still waiting for the disk. */
+enum status backup_process_start(struct backup_process *p,
+                                 struct fault *reterr) MUST_USE;
+/*   ST_TIMEOUT   the child accepted nothing for BACKUP_STALL_S seconds
+ *   ST_CANCELED  the child has ended; its result says why */
+enum status backup_process_send(struct backup_process *p, struct bytes data,
+                                struct fault *reterr) MUST_USE;
+/* Ends the input, and waits for the result. limit_s 0: without a limit. */
+enum status backup_process_finish(struct backup_process *p, int limit_s,
+                                  struct fault *reterr) MUST_USE;
+/* After every successful start. Waits a moment at most. */
+void backup_process_end(struct backup_process *p);
+
+/* In the child: returns true if its result is no longer wanted. */
+bool backup_process_is_abandoned(void);
+
+#endif

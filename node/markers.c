@@ -1,0 +1,63 @@
+/* Changes to the data directory's marker files while the member runs.  The
+ * store thread makes them, ahead of its next flush: the number of undone adds
+ * has to be saved before a removal becomes durable. */
+
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "node/node_internal.h"
+
+/* Returns true if anything is due. */
+static bool prepare(struct node *n)
+{
+    struct markers_job *j = &n->markers;
+    j->undone_adds = replica_undone_adds(n->replica);
+    j->sets_undone_adds = j->undone_adds != n->undone_adds;
+    /* All that the log had lost is durable again. */
+    j->ends_mending = n->mending && !replica_has_lost(n->replica);
+    j->ends_promoting = n->promoting.wanted && n->promoting.is_voter;
+    return j->sets_undone_adds || j->ends_mending || j->ends_promoting;
+}
+
+static void run(struct worker_job *job)
+{
+    struct markers_job *j = container_of(job, struct markers_job, job);
+    const struct data_dir *dir = &container_of(j, struct node, markers)->dir;
+    struct fault fault;
+    if (j->sets_undone_adds &&
+        data_dir_set_undone_adds(dir, j->undone_adds, &fault) != ST_OK) {
+        log_warn("%s", fault.text); /* replica_has_not_joined() may be wrong */
+    }
+    if (j->ends_promoting && data_dir_end_promoting(dir, &fault) != ST_OK) {
+        log_warn("%s", fault.text); /* the next start tries again */
+    }
+    j->status = j->ends_mending ? data_dir_end_mending(dir, &j->fault) : ST_OK;
+}
+
+static void done(struct worker_job *job)
+{
+    struct markers_job *j = container_of(job, struct markers_job, job);
+    struct node *n = container_of(j, struct node, markers);
+    n->undone_adds = j->undone_adds;
+    n->promoting.wanted &= !j->ends_promoting;
+    if (j->status != ST_OK) {
+        node_fail(n, j->status, &j->fault);
+    } else if (j->ends_mending) {
+        n->mending = false;
+        log_info("this member has recovered all the Raft log entries that it "
+                 "had lost");
+    }
+}
+
+void node_update_markers(struct node *n)
+{
+    struct worker_job *job = &n->markers.job;
+    if (n->store_worker == NULL) {
+        if (prepare(n)) {
+            run(job);
+            done(job);
+        }
+    } else if (!worker_is_busy(n->store_worker) && prepare(n)) {
+        *job = (struct worker_job){.run = run, .done = done};
+        worker_run(n->store_worker, job);
+    }
+}

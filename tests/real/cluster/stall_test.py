@@ -1,0 +1,160 @@
+#!/usr/bin/env python3
+"""A disk that has stalled: a frozen filesystem on a loop device."""
+
+import contextlib
+import glob
+import json
+import os
+import subprocess
+import time
+import urllib.error
+import urllib.request
+
+import harness  # noqa: F401
+import calls
+import disks
+import handover
+import remote
+import rig
+import served
+import tap
+from tap import expect, expect_equal, test
+
+TTL = 3 * tap.SLOW
+
+
+def post(member, path, **request):
+    with urllib.request.urlopen(member.url + "/v3/" + path, json.dumps(request).encode(), 20 * tap.SLOW) as answer:
+        return json.loads(answer.readline())
+
+
+def readiness(member):
+    try:
+        with urllib.request.urlopen(member.url + "/readyz", timeout=20 * tap.SLOW):
+            return 200, ""
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+
+
+def identity(member):
+    return post(member, "maintenance/status")["header"]["member_id"]
+
+
+def leader(member):
+    return post(member, "maintenance/status").get("leader")
+
+
+def renew(member, lease):
+    expect_equal(post(member, "lease/keepalive", ID=lease)["result"].get("TTL"), str(int(TTL)), "the renewed TTL")
+
+
+@contextlib.contextmanager
+def three(base):
+    """The first member has a disk of its own."""
+    disk = disks.Disk(base)
+    members = served.members_of(base, 3)
+    members[0].data = disk.path + "/data"
+    with contextlib.closing(disk), served.Running(members):
+        yield disk, members
+
+
+def make_leader(members, wanted):
+    def has_moved():
+        for m in members:
+            if leader(m) == identity(m) and m is not wanted:
+                with contextlib.suppress(urllib.error.HTTPError):
+                    post(m, "maintenance/transfer-leadership", targetID=identity(wanted))
+        return leader(wanted) == identity(wanted)
+    tap.wait_until(has_moved, 30, "the transfer of the leadership", pause=0.05)
+
+
+@test(limit=120, needs=("fsfreeze",))
+def a_stalled_leader_hands_over_and_renewed_leases_live_on(base):
+    with three(base) as (disk, members):
+        stalled, healthy, _ = members
+        make_leader(members, stalled)
+        leases = {m: post(m, "lease/grant", TTL=int(TTL))["ID"] for m in (stalled, healthy)}
+        with disk.frozen():
+            began = time.monotonic()
+            post(healthy, "kv/put", key="YQ==")
+            tap.wait_until(lambda: leader(healthy) not in (None, identity(stalled)), 20, "another leader", pause=0.05)
+            tap.expect_timely(time.monotonic() - began < 2, "the transfer took longer than two election timeouts")
+            post(healthy, "kv/put", key="Yg==")
+            while time.monotonic() - began < TTL + 2:
+                for member, lease in leases.items():
+                    renew(member, lease)
+                time.sleep(0.2)
+            expect_equal(readiness(stalled)[0], 503, "/readyz")
+            expect("disk has stalled" in stalled.output(), stalled.output())
+        tap.wait_until(lambda: readiness(stalled)[0] == 200, 20, "the member's recovery", pause=0.05)
+        for member, lease in leases.items():
+            renew(member, lease)
+
+
+@test(limit=120, needs=("fsfreeze",))
+def a_mount_that_only_reads_leaves_a_stalled_member(base):
+    with three(base) as (disk, members):
+        stalled, healthy, _ = members
+        make_leader(members, healthy)
+        post(healthy, "kv/put", key="L2E=", value="MQ==")  # /a
+        mount = remote.Remote(base, stalled.url + "," + healthy.url, mount_options="noopen")
+        with contextlib.closing(mount):
+            def has_chosen_it():
+                mount.close()
+                mount.start()
+                return stalled.url[len("http://"):] in mount.output().rsplit("connected to", 1)[1]
+            tap.wait_until(has_chosen_it, 60, "a connection to the first member")
+            expect_equal(calls.read(mount.root + "/a"), b"1")
+            with disk.frozen():
+                post(healthy, "kv/put", key="L2E=", value="Mg==")
+                began = time.monotonic()
+                tap.wait_until(lambda: calls.read(mount.root + "/a") == b"2", 20, "the change", pause=0.05)
+                tap.expect_timely(time.monotonic() - began < 5, "the mount took longer than its timeout")
+
+
+@test(limit=60, needs=("fsfreeze",))
+def the_only_member_answers_reads_while_a_write_waits(base):
+    disk = disks.Disk(base)
+    node = rig.Node(base, mounts=("m",), data=disk.path + "/data", mount_options="timeout=60s")
+    root = node.mounts[0]
+    with contextlib.closing(disk), contextlib.closing(node):
+        node.start()
+        calls.put(root + "/file", b"value")
+        with disk.frozen():
+            writer = subprocess.Popen(["mkdir", root + "/directory"])
+
+            def is_unhealthy():
+                expect_equal(calls.read(root + "/file"), b"value")
+                os.statvfs(root)
+                return not calls.read(root + "/.keelfs/health").startswith(b"ok")
+            tap.wait_until(is_unhealthy, 20, "a report of the stall", pause=0.05)
+        expect_equal(tap.ended(writer), 0, "the status of the write")
+
+
+@test(limit=120, needs=("fsfreeze",))
+def a_stalled_backup_disk_delays_neither_a_reload_nor_a_stop(base):
+    def helper_waits():
+        with contextlib.suppress(OSError):
+            children = [pid for path in glob.glob("/proc/%d/task/*/children" % node.pid)
+                        for pid in calls.read(path).split()]
+            tasks = glob.glob("/proc/%d/task/*" % node.pid) + ["/proc/%d" % int(pid) for pid in children]
+            return any(b"percpu_rwsem" in calls.read(task + "/wchan") for task in tasks)
+
+    disk = disks.Disk(base)
+    node = rig.Node(base, mounts=("m",), arguments=["--backup-dir", disk.path + "/backups", "--backup-interval", "1s"])
+    with contextlib.closing(disk), contextlib.closing(node):
+        node.start()
+        tap.wait_until(lambda: "saved backup" in node.output(), 20, "a backup", pause=0.05)
+        with disk.frozen():
+            tap.wait_until(helper_waits, 20, "a blocked backup", pause=0.05)
+            tap.expect_timely(handover.hand_over(node) < 3, "the reload was delayed")
+            calls.put(node.mounts[0] + "/file", b"value")
+            tap.wait_until(helper_waits, 20, "a blocked backup of the new process", pause=0.05)
+            expect_equal(node.stop(), 0, "exit status")
+        tap.wait_until(lambda: not glob.glob(disk.path + "/backups/*.part"), 20, "the removal of partial files")
+
+
+if __name__ == "__main__":
+    rig.keelfs()
+    rig.need_fuse()
+    raise SystemExit(1 if tap.run(tap.parse(__doc__), rig.NoNode()) else 0)
