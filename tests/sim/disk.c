@@ -120,8 +120,34 @@ static void stall(struct sim *s, struct event *e)
            stall);
 }
 
+/* Its clients keep writing, so its disk has been needed for all this time. */
+static void check_handover(struct sim *s, struct event *e)
+{
+    (void)e;
+    if (s->members_count >= 3 && replica_leads(s->stalled->replica)) {
+        sim_fail(s, "member %u still leads with a stalled disk",
+                 member_number(s->stalled));
+    }
+}
+
+static void stall_for_good(struct sim *s, struct event *e)
+{
+    s->stalled = sim_leader(s);
+    if (s->stalled == NULL || prng_chance(&s->extra_prng, 1, 4)) {
+        s->stalled = sim_pick(s, &s->extra_prng);
+    }
+    sim_count(s, SIM_FAULT_LASTING_STALL);
+    sim_note(s, "the disk of %u stalls for good", member_number(s->stalled));
+    sim_at(s, e, s->now_ns + 2000 * MS, check_handover);
+}
+
 void disk_init(struct sim *s)
 {
+    if (s->options.lasting_stall) {
+        const uint64_t at_ns =
+            8000 * MS + prng_below(&s->extra_prng, 4000 * MS);
+        sim_at(s, &s->stall, (int64_t)at_ns, stall_for_good);
+    }
     if (s->profile.stalls) {
         sim_at(s, &s->stall, 1000 * MS, stall);
     }

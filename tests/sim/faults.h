@@ -37,6 +37,7 @@
     ROW(READ_FAILS, "read that fails at a start")                              \
     ROW(DISK_FULL, "full disk, for up to 4 s")                                 \
     ROW(SLOW_DISK, "save that takes up to 1.5 s")                              \
+    ROW(LASTING_STALL, "disk of one member that stalls for good")              \
     ROW(DISK_STALL, "disk of one member that stalls for up to 5 s")            \
     ROW(SLOW_FLUSH, "flush of a store that takes up to 3 s")                   \
     ROW(PAGE_MISSING, "read that waits for pages of the store's file")         \

@@ -171,8 +171,9 @@ struct lessee {
     int64_t asked_id;    /* what the call under way is about */
     int64_t asked_ns;    /* when it began */
     int64_t promised_ns; /* until then it must be there */
-    int64_t edge_ns;     /* about then it ends */
-    int64_t renewed_ns;  /* the last time that was answered */
+    int64_t ttl_s;
+    int64_t edge_ns;    /* about then it ends */
+    int64_t renewed_ns; /* the last time that was answered */
     struct sighting {
         int64_t id;                /* looked for ... */
         uint64_t applied, flushes; /* ... in this state; nothing else can

@@ -5,7 +5,11 @@
  * it asked, on any clock that is right within one in a hundred.  Whether it has
  * ended is seen in the members' own states, at each of their turns, as well as
  * in answers.  After the healing nobody renews, and all leases must be gone in
- * the end. */
+ * the end.
+ *
+ * With a lasting stall each lessee keeps to one member, and renews three times
+ * in a TTL, as etcd's clients do.  Then no lease may end at all, during the
+ * stall or after it, until the renewals stop. */
 
 #include "lib/base/must.h"
 #include "tests/sim/internal.h"
@@ -22,8 +26,22 @@ static struct member *leader_of(struct sim *s)
     return NULL;
 }
 
+static bool is_steady(const struct lessee *l)
+{
+    const struct sim *s = l->sim;
+    return s->options.lasting_stall &&
+           (!s->healed || s->now_ns < s->healed_ns + 3000 * MS);
+}
+
 static void think(struct lessee *l)
 {
+    if (is_steady(l)) {
+        const int64_t at =
+            l->asked_ns + (l->id != 0 ? l->ttl_s * 333 : 100) * MS;
+        sim_at(l->sim, &l->next, at > l->sim->now_ns ? at : l->sim->now_ns,
+               act);
+        return;
+    }
     if (l->silent && l->on_edge && l->id != 0) {
         /* While its end goes through the log, again and again. */
         const int64_t from =
@@ -52,6 +70,12 @@ static void promise(struct lessee *l, int64_t ttl_s)
 /* It is not there any more. */
 static void gone(struct lessee *l, const char *says)
 {
+    if (l->id != 0 && is_steady(l)) {
+        sim_fail(l->sim,
+                 "lease %llx of lessee %u has expired although it was being "
+                 "renewed, as %s says",
+                 (unsigned long long)l->id, l->number, says);
+    }
     if (l->id != 0 && l->sim->now_ns < l->promised_ns) {
         sim_fail(l->sim,
                  "lease %llx of lessee %u has ended %lld ms early, as %s says",
@@ -69,6 +93,7 @@ static void take_answer(struct lessee *l)
     switch (l->call.op) {
     case KV_LEASE_GRANT:
         l->id = r->id;
+        l->ttl_s = r->ttl_s;
         l->promised_ns = 0;
         l->renewed_ns = l->sim->now_ns;
         l->silent = l->on_edge = false;
@@ -123,7 +148,7 @@ static enum kv_lease_op choose(struct lessee *l)
         sim_count(l->sim, SIM_FAULT_LEASE_EDGE);
         return KV_LEASE_KEEPALIVE;
     }
-    if (l->silent || prng_chance(&l->prng, 1, 10)) {
+    if (l->silent || (!is_steady(l) && prng_chance(&l->prng, 1, 10))) {
         return KV_LEASE_TTL;
     }
     return KV_LEASE_KEEPALIVE;
@@ -133,7 +158,9 @@ static void act(struct sim *s, struct event *e)
 {
     struct lessee *l = container_of(e, struct lessee, next);
     struct member *m = sim_pick(s, &l->prng);
-    if (s->healed || l->busy) {
+    if (is_steady(l)) {
+        m = &s->members[l->number % s->members_count];
+    } else if (s->healed || l->busy) {
         return; /* nobody renews any more */
     }
     if (l->silent && l->on_edge && leader_of(s) != NULL) {
@@ -144,7 +171,8 @@ static void act(struct sim *s, struct event *e)
         return;
     }
     const enum kv_lease_op op = choose(l);
-    if (!l->silent && l->id != 0 && prng_chance(&l->prng, 1, 15)) {
+    if (!l->silent && l->id != 0 && !is_steady(l) &&
+        prng_chance(&l->prng, 1, 15)) {
         l->silent = true;
         l->on_edge = prng_chance(&l->prng, 1, 2);
         sim_count(l->sim, SIM_FAULT_LESSEE_SILENT);

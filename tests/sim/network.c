@@ -37,6 +37,11 @@ void network_report(struct member *from, uint64_t to, bool ok)
     }
 }
 
+static bool has_faults(const struct sim *s)
+{
+    return !s->healed && !s->options.lasting_stall;
+}
+
 /* *ret_waits: what becomes of it is not known yet. */
 static void deliver(struct flight *f, struct member *from, struct member *to,
                     bool *ret_waits)
@@ -96,11 +101,12 @@ static int64_t arrival(struct sim *s, const struct member *from,
                        const struct member *to)
 {
     int64_t at = s->now_ns + 100000 + (int64_t)prng_below(&s->prng, 2 * MS);
-    if (!s->healed && prng_chance(&s->prng, 1, 50)) {
+    if (has_faults(s) && prng_chance(&s->prng, 1, 50)) {
         sim_count(s, SIM_FAULT_REORDER);
         return at + (int64_t)prng_below(&s->prng, 300 * MS);
     }
-    if (!s->healed && s->profile.slow_network && prng_chance(&s->prng, 1, 40)) {
+    if (has_faults(s) && s->profile.slow_network &&
+        prng_chance(&s->prng, 1, 40)) {
         sim_count(s, SIM_FAULT_DELAY);
         at += (int64_t)prng_below(&s->prng, 6000 * MS); /* from another term */
         s->late_until_ns = at > s->late_until_ns ? at : s->late_until_ns;
@@ -213,7 +219,7 @@ void network_send(struct sim *s, uint64_t from, struct raft_message *take)
 {
     const bool is_state = take->type == RAFT_MSG_SNAPSHOT;
     const uint64_t arrive_of = s->profile.lossy_network ? 6 : 40;
-    if (!s->healed && !is_state && prng_chance(&s->prng, 1, arrive_of)) {
+    if (has_faults(s) && !is_state && prng_chance(&s->prng, 1, arrive_of)) {
         sim_count(s, SIM_FAULT_DROP);
         raft_message_fini(take);
         return;
@@ -222,7 +228,7 @@ void network_send(struct sim *s, uint64_t from, struct raft_message *take)
         send_proposal(s, from, take);
         return;
     }
-    if (!s->healed && prng_chance(&s->prng, 1, 60)) {
+    if (has_faults(s) && prng_chance(&s->prng, 1, 60)) {
         sim_count(s, SIM_FAULT_DUPLICATE);
         struct raft_message twice = {0};
         raft_message_hold(&twice, take);
@@ -237,8 +243,8 @@ void network_say(void *member, uint64_t to, struct buf *take)
     struct member *m = member;
     struct sim *s = m->sim;
     const uint64_t arrive_of = s->profile.lossy_network ? 6 : 40;
-    const bool lost = !s->healed && prng_chance(&s->prng, 1, arrive_of);
-    const bool twice = !s->healed && prng_chance(&s->prng, 1, 60);
+    const bool lost = has_faults(s) && prng_chance(&s->prng, 1, arrive_of);
+    const bool twice = has_faults(s) && prng_chance(&s->prng, 1, 60);
     if (lost || twice) {
         sim_count(s, lost ? SIM_FAULT_DROP : SIM_FAULT_DUPLICATE);
     }

@@ -142,7 +142,7 @@ static struct member *victim(struct sim *s)
 
 static void cause_trouble(struct sim *s, struct event *e)
 {
-    if (s->healed || s->profile.old_leaders) {
+    if (s->healed || s->profile.old_leaders || s->options.lasting_stall) {
         return;
     }
     struct member *m = victim(s);
@@ -317,6 +317,14 @@ static void draw_profile(struct sim *s)
         squalls_draw_profile(s);
     }
     draw_extra_faults(s);
+    if (s->options.lasting_stall) { /* so that nothing else excuses an expiry */
+        *p = (struct profile){.timeout_ms = p->timeout_ms,
+                              .calm_ns = p->calm_ns,
+                              .lasts_ns = p->lasts_ns,
+                              .think_ns = 40 * MS,
+                              .message_bytes_max = p->message_bytes_max,
+                              .sound_disks = true};
+    }
 }
 
 /* What asks of the members, and what strikes them. */
@@ -344,6 +352,12 @@ static void begin_load(struct sim *s)
     sim_at(s, &s->fault, 3000 * MS, cause_trouble);
 }
 
+void sim_vary(struct sim_options *o)
+{
+    o->read_leases |= hash_u64(o->seed) % 4 != 0;
+    o->lasting_stall |= o->seed % 11 == 5 && !o->changes;
+}
+
 void sim_name_replay(const struct sim_options *o, char ret[200])
 {
     const char *basic = o->basic_faults ? " --basic-faults" : "";
@@ -354,10 +368,11 @@ void sim_name_replay(const struct sim_options *o, char ret[200])
     }
     (void)snprintf(ret, 200,
                    "./dev sim --seed %llu --members %u --lessees %u "
-                   "--stories %u --changes %d%s%s%s --trace",
+                   "--stories %u --changes %d --exact%s%s%s%s --trace",
                    (unsigned long long)o->seed, o->members, o->lessees,
                    o->stories, o->changes, o->handovers ? " --handovers" : "",
-                   o->read_leases ? " --read-leases" : "", basic);
+                   o->read_leases ? " --read-leases" : "",
+                   o->lasting_stall ? " --lasting-stall" : "", basic);
 }
 
 void sim_run(const struct sim_options *options, struct sim_report *ret)

@@ -16,19 +16,20 @@
 
 struct sim_options {
     uint64_t seed;
-    uint32_t members;  /* 1 to 5 */
-    uint32_t clients;  /* each has one call under way at a time */
-    uint32_t lessees;  /* who hold leases */
-    uint32_t stories;  /* of programs, at a time */
-    bool changes;      /* members come and go */
-    bool handovers;    /* mounts go on as if in other processes */
-    bool read_leases;  /* followers answer reads themselves */
-    bool squalls;      /* nothing but what is about that (squalls.c) */
-    bool basic_faults; /* no stalls, mixed timing or slow snapshots: for seeds
-                          that were kept before there were any */
-    int64_t faults_ms; /* length of the safety phase, virtual */
-    int64_t healed_ms; /* and of the phase that must make progress */
-    FILE *trace;       /* NULL: none; else one line an event */
+    uint32_t members;   /* 1 to 5 */
+    uint32_t clients;   /* each has one call under way at a time */
+    uint32_t lessees;   /* who hold leases */
+    uint32_t stories;   /* of programs, at a time */
+    bool changes;       /* members come and go */
+    bool handovers;     /* mounts go on as if in other processes */
+    bool read_leases;   /* followers answer reads themselves */
+    bool squalls;       /* nothing but what is about that (squalls.c) */
+    bool basic_faults;  /* no stalls, mixed timing or slow snapshots: for seeds
+                           that were kept before there were any */
+    bool lasting_stall; /* the only fault is a disk that stalls for good */
+    int64_t faults_ms;  /* length of the safety phase, virtual */
+    int64_t healed_ms;  /* and of the phase that must make progress */
+    FILE *trace;        /* NULL: none; else one line an event */
 };
 
 struct sim_report {
@@ -52,6 +53,10 @@ struct sim_report {
 /* A short run, all of which the seed decides: hundreds of them take a minute.
  */
 struct sim_options sim_squall(uint64_t seed);
+
+/* Lets the seed choose: three of four have read leases, as clusters have by
+ * default, and one of eleven has a lasting stall. */
+void sim_vary(struct sim_options *o);
 
 /* Runs in a new temporary directory, which it removes. */
 void sim_run(const struct sim_options *options, struct sim_report *ret);

@@ -71,6 +71,8 @@ int main(int argc, char **argv)
         {"changes", required_argument, NULL, 'c'},
         {"handovers", no_argument, NULL, 'h'},
         {"read-leases", no_argument, NULL, 'r'},
+        {"lasting-stall", no_argument, NULL, 'd'},
+        {"exact", no_argument, NULL, 'x'},
         {"squalls", no_argument, NULL, 'q'},
         {"basic-faults", no_argument, NULL, 'b'},
         {"trace", no_argument, NULL, 't'},
@@ -81,7 +83,7 @@ int main(int argc, char **argv)
     uint32_t members = 0, lessees = 3, stories = 3;
     int changes = -1; /* of the members: every third seed has them */
     bool trace = false, handovers = false, read_leases = false, squalls = false;
-    bool basic_faults = false;
+    bool basic_faults = false, lasting_stall = false, exact = false;
     const char *kept = NULL;
     int flag;
     while ((flag = getopt_long(argc, argv, "", flags, NULL)) != -1) {
@@ -113,6 +115,12 @@ int main(int argc, char **argv)
             break;
         case 'r':
             read_leases = true;
+            break;
+        case 'd':
+            lasting_stall = true;
+            break;
+        case 'x':
+            exact = true;
             break;
         case 'q':
             squalls = true;
@@ -150,9 +158,14 @@ int main(int argc, char **argv)
                            : changes != 0,
             .handovers = handovers,
             .read_leases = read_leases,
+            .lasting_stall = lasting_stall,
             .faults_ms = 30000,
             .healed_ms = 10000};
         struct sim_report r;
+        o.changes &= !lasting_stall;
+        if (!exact && !basic_faults) {
+            sim_vary(&o);
+        }
         if (squalls) {
             o = sim_squall(seed + runs);
         }

@@ -83,12 +83,13 @@ TEST(sim, seeds_that_failed_once_stay_mended)
     FILE *f = fopen(KEPT_SEEDS, "r");
     char line[512];
     int runs = 0;
-    bool basic_faults = true;
+    bool basic_faults = true, varies = false;
     EXPECT(f != NULL);
     while (fgets(line, sizeof line, f) != NULL) {
         unsigned long long seed;
         unsigned members, lessees, stories, changes;
         basic_faults &= strncmp(line, "# All faults", 12) != 0;
+        varies |= strncmp(line, "# Varied", 8) == 0;
         if (line[0] != '#') {
             EXPECT_INT(sscanf(line, "%llu %u %u %u %u", &seed, &members,
                               &lessees, &stories, &changes),
@@ -98,6 +99,9 @@ TEST(sim, seeds_that_failed_once_stay_mended)
             o.lessees = lessees;
             o.stories = stories;
             o.changes = changes != 0;
+            if (varies) {
+                sim_vary(&o);
+            }
             if (members == 0) {
                 o = sim_squall(seed);
             }
@@ -122,7 +126,9 @@ static void some(uint32_t members)
     uint64_t acknowledged = 0, stories = 0;
     for (uint64_t i = 0; i < share_of(12); i++) {
         struct sim_report r;
-        run(test_seed() * 100 + i, members, &r);
+        struct sim_options o = options_of(test_seed() * 100 + i, members);
+        sim_vary(&o);
+        run_options(&o, &r);
         acknowledged += r.acknowledged;
         stories += r.stories;
     }
@@ -173,6 +179,21 @@ TEST(sim, leases_never_end_early_and_all_end)
     }
     EXPECT(renewals > share_of(100)); /* enough to mean something */
     EXPECT(ended > share_of(20));
+}
+
+/* Danger: a stalled leader answers no renewal, and the leases expire. */
+TEST(sim, renewed_leases_outlast_a_disk_that_stalls_for_good)
+{
+    for (uint64_t i = 0; i < share_of(12); i++) {
+        struct sim_options o = options_of(test_seed() * 100 + i, 1 + i % 3 * 2);
+        struct sim_report r;
+        o.lessees = 6;
+        o.stories = 0;
+        o.read_leases = o.lasting_stall = true;
+        run_options(&o, &r);
+        EXPECT_INT(r.faults[SIM_FAULT_LASTING_STALL], 1);
+        EXPECT(r.renewals > 10);
+    }
 }
 
 /* Danger: a follower that answers reads itself shows what is over. */

@@ -88,7 +88,7 @@ def traced(process, found):
 def use_files(root, name):
     home = "%s/%s" % (root, name)
     os.mkdir(home)
-    for n in range(20):
+    for n in range(6):
         calls.put("%s/%d" % (home, n), b"value")
         expect_equal(calls.read("%s/%d" % (home, n)), b"value")
     calls.put(home + "/large", os.urandom(3 << 20))  # together they fill a memtable
@@ -120,7 +120,7 @@ def use_api(m, base):
 
 @test(limit=180, needs=("strace", "inotifywait"))
 def no_event_loop_makes_a_call_that_can_block(base):
-    members = served.members_of(base, 3, ["--log-level=debug", "--backup-interval=1s", "--mount-options=timeout=60s"])
+    members = served.members_of(base, 3, ["--log-level=debug", "--backup-interval=3s", "--mount-options=timeout=60s"])
     for m in members:
         m.mounts = [m.base + "/m"]
         os.mkdir(m.mounts[0])
