@@ -36,7 +36,7 @@ struct hostile {
     size_t votes;        /* asked for and given since, */
     bool all;            /* until all was */
     size_t events, early;
-    bool over;
+    bool over, has_all_events;
 };
 
 static void ask(struct hostile *h);
@@ -420,6 +420,7 @@ static void heard(struct kv_watch *w, const struct kv_event *events,
         h->heard_last = revision;
     }
     h->events += count;
+    h->has_all_events = h->events >= (size_t)(AHEAD_ENTRIES - 2) * AHEAD_PUTS;
     h->early += !h->all;
 }
 
@@ -460,6 +461,7 @@ TEST(hostile_peer, a_state_is_compared_beside_everything_else)
     EXPECT_INT(h.early, 0);
     h.answered = false;
     until(&h, ask, &h.answered);
+    until(&h, ask, &h.has_all_events);
     EXPECT_INT(h.events, (AHEAD_ENTRIES - 2) * AHEAD_PUTS);
     EXPECT_INT(h.heard_last, AHEAD_ENTRIES - 1);
     kv_unwatch(node_kv(h.node), &l.watch);
