@@ -22,7 +22,6 @@
 #define FS_CALLS_MAX         4096   /* parked requests */
 #define FS_CACHE_S           3600.0 /* what is invalidated when it changes */
 #define FS_MISSING_S         2.0    /* a missing name on a noopen mount */
-#define FS_SYNC_GATHER_NS    10000000LL /* a synced write of the largest size */
 #define FS_STALE_RENAMES_MAX 256  /* threads whose rename is known to repeat */
 #define FS_LOOKS_MAX         4096 /* threads whose last look-up is known */
 #define FS_LARGE             (1U << 20)   /* what takes longer to publish: */
@@ -35,8 +34,8 @@
 #define FS_GENERATION        1    /* a number stands for one life of one key */
 
 /* Bytes in one WRITE, in whole pages.  Others' requests wait for as long as it
- * takes to copy them.  What programs write at once is no multiple of it: its
- * last part is smaller, by which a synced write is known to be complete. */
+ * takes to copy them.  A write of 128 KiB fits, wherever in a page its buffer
+ * begins. */
 #define FS_WRITE_MAX (33U * 4096)
 
 /* Something to do at a time; embedded in what it is for. */

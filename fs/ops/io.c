@@ -139,9 +139,23 @@ static enum status may_grow(const struct fs_handle *h, off_t offset,
                : ST_OK;
 }
 
+/* A synced edit is published before its reply. That includes each part of a
+ * write that the kernel splits: no request says that more will follow, and the
+ * program is told of the parts so far if a later one fails. */
+static void finish_edit(struct fs_call *c, struct fs_writing *w, int open_flags,
+                        fs_step *reply)
+{
+    if ((open_flags & O_DSYNC) == 0 || !fs_writing_is_dirty(w)) {
+        reply(c);
+        return;
+    }
+    fs_call_locks(c, w->node);
+    fs_publish_or_fail(c, w, reply);
+}
+
 /* --- WRITE --- */
 
-static void write_synced(struct fs_call *c)
+static void reply_written(struct fs_call *c)
 {
     fs_reply_write(c, c->size);
 }
@@ -234,16 +248,7 @@ static void write_step(struct fs_call *c)
         return;
     }
     fs_writing_write(w, h, (uint64_t)c->offset, buf_bytes(&c->data), append);
-    if ((c->flags & O_DSYNC) == 0 || !w->draft.written) {
-        fs_reply_write(c, c->size);
-    } else if (c->size == fs->write_max) {
-        /* The kernel cuts what is longer: more may follow at once. */
-        fs_timer_set(fs, &w->due, fs->now_ns + FS_SYNC_GATHER_NS);
-        fs_reply_write(c, c->size);
-    } else {
-        fs_call_locks(c, h->node);
-        fs_publish_or_fail(c, w, write_synced);
-    }
+    finish_edit(c, w, c->flags, reply_written);
 }
 
 static void write_begin(fuse_req_t req, struct fs_handle *h, struct bytes data,
@@ -275,6 +280,11 @@ void fs_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size,
 
 /* --- FALLOCATE --- */
 
+static void reply_allocated(struct fs_call *c)
+{
+    fs_reply_errno(c, 0);
+}
+
 static void fallocate_step(struct fs_call *c)
 {
     if (waits(c, fallocate_step)) {
@@ -294,7 +304,7 @@ static void fallocate_step(struct fs_call *c)
         fs_draft_zero(&w->draft, offset, c->size);
     }
     fs_writing_edited(w);
-    fs_reply_errno(c, 0);
+    finish_edit(c, w, c->handle->flags, reply_allocated);
 }
 
 void fs_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
@@ -354,6 +364,7 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
         (void)fuse_reply_write(req, 0); /* or aborted */
         return;
     }
-    write_begin(req, fs_handle_of(from->fs, out), b, offset_out,
-                out->flags & ~O_APPEND);
+    /* The request has no flags; fcntl() cannot change O_DSYNC. */
+    struct fs_handle *to = fs_handle_of(from->fs, out);
+    write_begin(req, to, b, offset_out, to->flags & O_DSYNC);
 }

@@ -736,20 +736,10 @@ TEST(publish, synced_writes)
     begin(O_WRONLY | O_DSYNC);
     EXPECT_INT(rig_write(&r, node, handle, 0, "abc", O_WRONLY | O_DSYNC), 0);
     EXPECT_TEXT(rig_value(&r, "/k"), "abc");
-    /* What a program writes at once ends in a smaller part. */
-    for (uint32_t size = 4096; size <= 1U << 30; size *= 2) {
-        EXPECT(size % r.fs->write_max != 0);
-    }
-    /* One of the largest size waits for the next piece, or 10 ms. */
+    /* Nothing says whether more follows a write of the largest size. */
     r.fs->write_max = 4;
     EXPECT_INT(rig_write(&r, node, handle, 0, "wxyz", O_WRONLY | O_DSYNC), 0);
-    EXPECT_TEXT(rig_value(&r, "/k"), "abc");
-    EXPECT_INT(rig_write(&r, node, handle, 4, "!", O_WRONLY | O_DSYNC), 0);
-    EXPECT_TEXT(rig_value(&r, "/k"), "wxyz!");
-    EXPECT_INT(rig_write(&r, node, handle, 0, "WXYZ", O_WRONLY | O_DSYNC), 0);
-    EXPECT_TEXT(rig_value(&r, "/k"), "wxyz!");
-    rig_pass(&r, 11);
-    EXPECT_TEXT(rig_value(&r, "/k"), "WXYZ!");
+    EXPECT_TEXT(rig_value(&r, "/k"), "wxyz");
     end();
 }
 

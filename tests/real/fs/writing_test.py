@@ -69,6 +69,19 @@ def a_handle_opened_with_o_sync_publishes_every_write(tree):
 
 
 @test()
+def a_copy_or_an_allocation_through_a_synced_descriptor_is_published(tree):
+    a, b = tree.fresh("synced")
+    calls.put(a + "/source", b"copied")
+    source, fd = os.open(a + "/source", os.O_RDONLY), os.open(a + "/f", os.O_WRONLY | os.O_CREAT | os.O_SYNC, 0o644)
+    expect_equal(os.copy_file_range(source, fd, 6), 6)
+    expect_equal(calls.read(b + "/f"), b"copied", "after copy_file_range")
+    calls.fallocate(fd, 0, 0, 8)
+    expect_equal(calls.read(b + "/f"), b"copied\0\0", "after fallocate")
+    os.close(fd)
+    os.close(source)
+
+
+@test()
 def a_shell_redirection_never_shows_an_empty_or_partial_value(tree):
     """`> f` duplicates the descriptor and closes the first copy before anything
     is written; each command that inherits it closes it too."""
