@@ -77,6 +77,7 @@ struct fs_call {
     struct fs_node *node;
     struct fs_target target, other;
     struct fs_node *locked[2]; /* whose kernel locks it keeps */
+    struct fs_node *looks_in;  /* of a LOOKUP that began before its removal */
     bool renames;              /* counted in fs->renames_parked */
     bool moves_directory;      /* from target.below to other.below */
     bool replaces_file;        /* a rename without flags, onto other.key */
@@ -103,6 +104,8 @@ struct fs_call {
             int64_t moved_ns;
             bool detoured;
             bool awaits_replays;
+            bool revalidates;   /* the kernel may have the name cached */
+            bool found_by_path; /* where its directory was before a move */
             int64_t began_ns;
             uint64_t had; /* what had the name at the request; or 0 */
             /* fs_last_lookup.node and .renamed_in, at the request */

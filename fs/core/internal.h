@@ -64,6 +64,11 @@ struct fs_last_lookup {
     uint64_t timed_out;  /* the hash of a key */
     int64_t at_ns;       /* of any of these */
     uint64_t dropped;    /* a directory whose name the last reply took away */
+    /* A directory in which it got ESTALE, so that it walks again; and one in
+     * which that reply may only have dropped a cached name. */
+    uint64_t left, revalidated;
+    uint64_t entered; /* the last look-up's directory, if it may have come there
+                         by path */
 };
 
 /* fs/ops/rename_race.c. A rename that the kernel is about to repeat. */

@@ -21,7 +21,10 @@ void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
                                     .node = n != NULL ? n->id : 0,
                                     .renamed_in = n != NULL ? n->renamed_in : 0,
                                     .whole = whole,
-                                    .dropped = last->dropped};
+                                    .dropped = last->dropped,
+                                    .entered = last->entered,
+                                    .left = last->left,
+                                    .revalidated = last->revalidated};
 }
 
 bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n)

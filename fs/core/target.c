@@ -75,6 +75,32 @@ bool fs_target_is_current(const struct fs *fs, const struct fs_target *t)
     return same;
 }
 
+int fs_target_walk_again(const struct fs_call *c, const struct fs_target *t)
+{
+    struct fs_last_lookup *last = fs_last_lookup_of(c->fs, c->who.thread);
+    const bool is_back = last->left == t->parent->id;
+    /* A directory that still exists may get that path again. */
+    last->left = is_back && t->parent->life != FS_GONE ? 0 : t->parent->id;
+    return is_back ? ENOENT : ESTALE;
+}
+
+int fs_target_gone_errno(const struct fs_call *c, const struct fs_target *t)
+{
+    struct fs_last_lookup *last = fs_last_lookup_of(c->fs, c->who.thread);
+    const bool by_path = last->entered == t->parent->id;
+    last->entered = by_path ? 0 : last->entered;
+    if (t->parent->life != FS_GONE) {
+        return 0;
+    }
+    const int error = fs_gone_errno(c->fs, t->parent);
+    const struct bytes directory = fs_node_key(t->parent);
+    struct kv_item item;
+    return error == ENOENT && by_path && fs_key_is_marker(directory) &&
+                   kv_peek(c->fs->kv, directory, &item)
+               ? fs_target_walk_again(c, t)
+               : error;
+}
+
 bool fs_target_is_pending(struct fs *fs, const struct fs_target *t)
 {
     const struct fs_node *n = fs_target_file(fs, t);

@@ -14,6 +14,14 @@ int fs_target_resolve_in(const struct fs *fs, struct fs_target *t,
 /* Whether the name still stands for the same key: its directory may have been
  * renamed since. */
 bool fs_target_is_current(const struct fs *fs, const struct fs_target *t);
+/* The errno for a name that t->parent lacks, if the path by which the thread
+ * may have come leads to another directory by now. ESTALE makes the kernel walk
+ * the path again. A thread that comes back holds this very directory, and gets
+ * ENOENT. */
+int fs_target_walk_again(const struct fs_call *c, const struct fs_target *t);
+/* For the change that follows a look-up: the errno if t->parent is gone, or 0.
+ */
+int fs_target_gone_errno(const struct fs_call *c, const struct fs_target *t);
 /* The file of this name in the inode table; NULL: unknown. */
 static inline struct fs_node *fs_target_file(struct fs *fs,
                                              const struct fs_target *t)

@@ -122,6 +122,22 @@ static bool follows_move(const struct fs *fs, const struct fs_op *op)
     return false;
 }
 
+/* The kernel fails a walk in a removed directory without a request, so a LOOKUP
+ * that was waiting there must get its reply first. */
+static bool waits_for_lookup(struct fs *fs, const struct fs_op *op)
+{
+    if (op->type != FS_OP_RMDIR || op->node == NULL) {
+        return false;
+    }
+    list_each (at, &fs->calls) {
+        if (container_of(at, struct fs_call, link)->looks_in == op->node) {
+            fs_timer_set(fs, &fs->replay->retry, fs->now_ns + EXEC_RETRY_NS);
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool can_run(const struct fs *fs, const struct fs_op *op)
 {
     const struct fs_node *removed = op->type == FS_OP_RMDIR    ? op->node
@@ -288,8 +304,8 @@ static struct fs_op *next_op(struct fs *fs)
         struct fs_node *d =
             fs_node_hold(container_of(at, struct fs_node, busy));
         struct fs_op *op = first_of(fs, d);
-        const bool found =
-            op != NULL && can_run(fs, op) && !waits_for_exec(fs, op);
+        const bool found = op != NULL && can_run(fs, op) &&
+                           !waits_for_exec(fs, op) && !waits_for_lookup(fs, op);
         if (found) {
             list_remove(at); /* the others have their turn first */
             list_push(&r->busy, at);

@@ -72,6 +72,34 @@ static bool is_closed(struct fs_call *c, const struct fs_node *n)
     return fs_call_fails(c, may ? 0 : EACCES);
 }
 
+/* The directory lacks the name, but has lost its path to one that has it.
+ *
+ * If the request revalidates a cached name, the kernel may answer ESTALE by
+ * dropping that name and asking the same directory again. That is not the
+ * second walk yet. Meanwhile no replay may remove the directory, or the kernel
+ * would answer ENOENT by itself. */
+static void reply_displaced(struct fs_call *c)
+{
+    struct fs_last_lookup *last = fs_last_lookup_of(c->fs, c->who.thread);
+    const int error = fs_target_walk_again(c, &c->target);
+    const bool asks_again = error == ESTALE && c->op.lookup.revalidates &&
+                            last->revalidated != last->left;
+    if (error == ESTALE) {
+        fs_replay_yield(c->fs, FS_YIELD_NS);
+    }
+    last->revalidated = asks_again ? last->left : 0;
+    last->left = asks_again ? 0 : last->left;
+    fs_reply_errno(c, error);
+}
+
+/* Whether the walk may have entered its directory by name before that was
+ * removed. A rename walks both of its paths before it looks up either name. */
+static bool may_come_by_path(const struct fs_call *c)
+{
+    const struct fs_node *last = fs_node_numbered(c->fs, c->op.lookup.previous);
+    return c->looks_in != NULL || (last != NULL && last->directory);
+}
+
 static void look_up(struct fs_call *c);
 
 /* True: the directory was removed or renamed while the store was asked, and the
@@ -81,14 +109,24 @@ static bool parent_has_changed(struct fs_call *c)
     struct fs *fs = c->fs;
     struct fs_target *t = &c->target;
     char name[FS_NAME_MAX + 1];
-    if (t->parent->life == FS_GONE && fs_gone_errno(fs, t->parent) == ENOENT) {
-        /* Whatever has its name now. */
-        fs_reply_errno(c,
-                       fs_may(fs, t->parent, &c->who, X_OK) ? ENOENT : EACCES);
-        return true;
-    }
-    if (fs_target_is_current(fs, t)) {
+    const bool removed =
+        t->parent->life == FS_GONE && fs_gone_errno(fs, t->parent) == ENOENT;
+    if (!removed && fs_target_is_current(fs, t)) {
         return false;
+    }
+    /* The store was asked by the old path, which the walk may have taken. */
+    const struct fs_found found = fs_target_found(t, c->txn.result.results);
+    c->op.lookup.found_by_path |=
+        (found.file != NULL || found.directory != NULL) && may_come_by_path(c);
+    if (removed) {
+        if (!fs_may(fs, t->parent, &c->who, X_OK)) {
+            fs_reply_errno(c, EACCES);
+        } else if (c->op.lookup.found_by_path) {
+            reply_displaced(c);
+        } else {
+            fs_reply_errno(c, ENOENT);
+        }
+        return true;
     }
     memcpy(name, t->name.data, t->name.size);
     if (fs_target_resolve_in(fs, t, fs_node_key(t->parent), name) != 0) {
@@ -173,6 +211,8 @@ static void looked(struct fs_call *c)
     struct fs_node *here = fs_target_file(fs, &c->target);
     if (here != NULL && here->life == FS_NEW) {
         fs_reply_entry(c, here); /* created here, not yet published */
+    } else if (c->op.lookup.found_by_path) {
+        reply_displaced(c);
     } else if (c->target.kind != FS_TARGET_KEY || !finds_empty(c)) {
         fs_reply_missing(c);
     }
@@ -196,6 +236,16 @@ static void look_up(struct fs_call *c)
         fs_reply_entry(
             c, fs_node_of_directory(fs, buf_bytes(&c->target.below), NULL));
     }
+}
+
+/* Whether the kernel may have an inode under the name: its holder, or one that
+ * a replay has yet to take away. */
+static bool may_be_cached(const struct fs *fs, const struct fs_target *t,
+                          const struct fs_node *holder)
+{
+    const struct fs_place *queued = fs_name_index_first(fs, t);
+    const struct fs_node *n = queued != NULL ? queued->op->node : holder;
+    return n != NULL && n->lookups > 0;
 }
 
 void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -226,7 +276,12 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     note_dropped_name(c, fs_replay_leaving(c->fs, &c->target));
     const struct fs_node *had = holder_of(fs, &c->target);
     c->op.lookup.had = had != NULL ? had->id : 0;
+    c->op.lookup.revalidates = may_be_cached(fs, &c->target, had);
+    c->op.lookup.found_by_path = last.revalidated == c->target.parent->id;
+    c->looks_in = c->target.parent->life != FS_GONE ? c->target.parent : NULL;
     c->op.lookup.previous = last.node;
+    fs_last_lookup_of(fs, c->who.thread)->entered =
+        may_come_by_path(c) ? c->target.parent->id : 0;
     c->op.lookup.previous_renamed_in = last.renamed_in;
     c->op.lookup.began_ns = fs->now_ns;
     c->op.lookup.awaits_replays = recent && last.had_two_inodes;

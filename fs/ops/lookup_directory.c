@@ -27,9 +27,6 @@
 #include "fs/notify/replay.h"
 #include "lib/base/payload.h"
 
-/* How long a repeated walk waits for the locks that failed the first. */
-#define YIELD_NS 100000000LL
-
 /* Older kernels drop a name whose look-up fails, also for those who may use it.
  * A directory gets it back, so that getcwd() keeps working there. */
 void fs_lookup_deny(struct fs_call *c)
@@ -78,7 +75,8 @@ static void read_detour(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     const struct fs_last_lookup next = after_detour(c);
-    if (fs_replay_works(fs) && fs->now_ns - c->op.lookup.moved_ns < YIELD_NS) {
+    if (fs_replay_works(fs) &&
+        fs->now_ns - c->op.lookup.moved_ns < FS_YIELD_NS) {
         fs_call_wait(c, &fs->replay->execs, read_detour);
         return;
     }
@@ -127,7 +125,7 @@ static void reply(struct fs_call *c, struct fs_node *n, int does)
     int64_t moved_ns = c->op.lookup.moved_ns;
     const bool detoured = c->op.lookup.detoured;
     if (moved != 0) {
-        fs_replay_yield(fs, YIELD_NS);
+        fs_replay_yield(fs, FS_YIELD_NS);
     }
     const bool contended = moved != 0 && fs_replay_holds_locks(fs);
     if (contended && moved == n->id && (does & FS_DOES_HOLD) != 0 &&
@@ -135,7 +133,7 @@ static void reply(struct fs_call *c, struct fs_node *n, int does)
         reply_detour(c);
         return;
     }
-    if (contended && fs->now_ns - moved_ns < YIELD_NS) {
+    if (contended && fs->now_ns - moved_ns < FS_YIELD_NS) {
         look_again(c, n);
         return;
     }
@@ -165,7 +163,7 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
     const bool moves_back = fs_replay_moved_back(fs, n, began_ns);
     const bool awaits = c->op.lookup.awaits_replays && fs->replay != NULL &&
                         fs->replay->queued > 0;
-    if ((moves_back || awaits) && fs->now_ns - began_ns < YIELD_NS) {
+    if ((moves_back || awaits) && fs->now_ns - began_ns < FS_YIELD_NS) {
         look_again(c, n);
         return;
     }

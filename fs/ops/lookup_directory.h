@@ -6,7 +6,11 @@
 
 /* How often, and how long, a thread's system call is waited for. */
 #define FS_SIGHTS_MAX 5
-#define FS_SIGHT_NS   1000000
+
+/* How long replays give way to a repeated walk, and how long that waits for the
+ * locks that failed the first. */
+#define FS_YIELD_NS 100000000LL
+#define FS_SIGHT_NS 1000000
 
 /* Replies, or has the look-up repeated. */
 void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n);

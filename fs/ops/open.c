@@ -408,15 +408,15 @@ static struct fs_call *create_begin(fuse_req_t req, fuse_ino_t parent,
         return NULL;
     }
     int error = fs_target_resolve(c, &c->target, parent, name);
-    if (error == 0 && c->target.kind == FS_TARGET_DIRECTORY) {
-        error = EISDIR;
-    } else if (error == 0 && c->target.parent->life == FS_GONE) {
-        error = fs_gone_errno(fs, c->target.parent);
-    } else if (error == 0 &&
-               (!fs_may(fs, c->target.parent, &c->who, W_OK | X_OK) ||
-                !fs_users_may(
-                    &c->who, AUTH_WRITE,
-                    &(struct kv_keys){.key = buf_bytes(&c->target.key)}))) {
+    if (error == 0) {
+        error = c->target.kind == FS_TARGET_DIRECTORY
+                    ? EISDIR
+                    : fs_target_gone_errno(c, &c->target);
+    }
+    if (error == 0 &&
+        (!fs_may(fs, c->target.parent, &c->who, W_OK | X_OK) ||
+         !fs_users_may(&c->who, AUTH_WRITE,
+                       &(struct kv_keys){.key = buf_bytes(&c->target.key)}))) {
         error = EACCES;
     } else if (error == 0 && !fs_is_writable(fs)) {
         error = EROFS;

@@ -14,8 +14,9 @@
 
 static int may_change(struct fs_call *c, const struct fs_target *t)
 {
-    if (t->parent->life == FS_GONE) {
-        return fs_gone_errno(c->fs, t->parent);
+    const int error = fs_target_gone_errno(c, t);
+    if (error != 0) {
+        return error;
     }
     if (!fs_may(c->fs, t->parent, &c->who, W_OK | X_OK)) {
         return EACCES;

@@ -21,6 +21,7 @@ real_tests = {
   'fs/fresh on two nodes': [240, ['--nodes']],
   'fs/renamed on two nodes': [1800, ['--nodes']],
   'fs/moves': [240, []],
+  'fs/swap': [600, []],
   'fs/names': [240, []],
   'fs/names on two nodes': [400, ['--nodes']],
   'fs/attributes': [180, []],
