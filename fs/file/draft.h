@@ -51,6 +51,13 @@ static inline bool fs_draft_replaces(const struct fs_draft *d)
     return d->cut && d->kept == 0 && !d->appended;
 }
 
+/* True when it only adds bytes to the `size` that it began with. */
+static inline bool fs_draft_extends(const struct fs_draft *d, uint64_t size)
+{
+    return !d->cut && d->content.size > size &&
+           (d->spans_count == 0 || d->spans[0].from >= size);
+}
+
 /* Lays the edits over `current`, which becomes what the draft began with. */
 void fs_draft_rebase(struct fs_draft *d, struct bytes current);
 

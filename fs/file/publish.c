@@ -320,7 +320,7 @@ static void failed(struct fs_writing *w, enum status st)
 {
     struct fs_publication *p = &w->publication;
     const enum status response = p->request.call.status;
-    if (st == ST_OLD_MEMBER && w->before.size > 0) {
+    if (st == ST_OLD_MEMBER && p->success[0].put.behind != 0) {
         attempt(w);
         return;
     }
@@ -440,6 +440,18 @@ static bool take_record(struct fs_writing *w)
     return n->life == FS_NEW || (!is_marker && !yields);
 }
 
+/* How much of the value a synced write need not send: a large one comes in many
+ * parts, each of which only extends what the last has committed. */
+static size_t unchanged_size(const struct fs_writing *w)
+{
+    const size_t size = payload_bytes(w->base).size;
+    return w->publication.cause == FS_PUBLISH_SYNC && !w->rebased &&
+                   fs_value_is_large(w->fs, size) &&
+                   fs_draft_extends(&w->draft, size)
+               ? size
+               : 0;
+}
+
 static void attempt(struct fs_writing *w)
 {
     struct fs *fs = w->fs;
@@ -486,15 +498,17 @@ static void attempt(struct fs_writing *w)
                                          .target = KV_COMPARE_MOD,
                                          .number = replaces ? n->mod_revision
                                                             : w->base_revision};
-    p->success[0] = (struct kv_op){.type = KV_OP_PUT,
-                                   .put = {.key = key.key,
-                                           .value = value,
-                                           .keep_lease = true,
-                                           .set_attrs = set_attrs,
-                                           .attrs = buf_bytes(&p->attrs)}};
-    if (w->before.size > 0) {
+    const size_t unchanged = unchanged_size(w);
+    p->success[0] =
+        (struct kv_op){.type = KV_OP_PUT,
+                       .put = {.key = key.key,
+                               .value = bytes_after(value, unchanged),
+                               .keep_lease = true,
+                               .set_attrs = set_attrs,
+                               .attrs = buf_bytes(&p->attrs)}};
+    if (w->before.size + unchanged > 0) {
         p->success[0].put.behind = w->base_revision;
-        p->success[0].put.behind_size = w->before.size;
+        p->success[0].put.behind_size = w->before.size + unchanged;
     }
     p->success[1] = fs_op_key(key);
     const size_t changes =
