@@ -127,6 +127,10 @@ test('real crashpoint', find_program('/usr/bin/python3', 'python3'),
   args: [files('crash/crashpoint_test.py'), '--points', '1'], env: real_env,
   depends: real_needs, protocol: 'tap', suite: 'real', timeout: 600, priority: 600)
 
+test('real sizes', find_program('/usr/bin/python3', 'python3'),
+  args: [files('sizes/sizes_test.py')], env: real_env, depends: real_needs,
+  protocol: 'tap', suite: 'real', timeout: 3600, priority: 600)
+
 # With certificates of Debian's own python.
 test('real tls', find_program('/usr/bin/python3', 'python3'),
   args: [files('ops/tls_test.py')], env: real_env, depends: real_needs,
