@@ -54,7 +54,10 @@ static const struct fs_hooks hooks = {
     .resume_empty = fs_linger_go_on,
     .alias_used = fs_replay_prune,
     .call_unlocked = fs_replay_dispatch,
-    .fence = fs_lock_fence,
+    .has_lost_lock = fs_lock_has_lost,
+    .note_locks = fs_lock_note,
+    .note_writers_locks = fs_lock_note_writers,
+    .check_locks = fs_lock_check,
     .writer_has_lock = fs_views_lock,
 };
 

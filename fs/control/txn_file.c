@@ -13,6 +13,7 @@
 
 #include "fs/core/call.h"
 #include "fs/core/path.h"
+#include "fs/core/quorum.h"
 #include "fs/core/serialize.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
@@ -307,7 +308,12 @@ static void run_over(struct run *r)
 static void run_free(void *memory)
 {
     struct run *r = memory;
-    if (r->txn != NULL && !r->answered) {
+    if (r->txn != NULL && r->call->fence.is_lost) {
+        fail(r->txn, EIO,
+             "the transaction was refused, because this process runs under a "
+             "lock that was lost: release that lock");
+        r->txn->error = r->call->flags == FS_TXN_READS ? 0 : EIO;
+    } else if (r->txn != NULL && !r->answered) {
         const bool told = r->call->flags == FS_TXN_READS &&
                           r->call->request.canceled == ST_TIMEOUT;
         fail(r->txn, ETIMEDOUT,
@@ -456,9 +462,12 @@ static void go_on(struct fs_call *c)
 void fs_txn_run(fuse_req_t req, struct fs_txn *t, enum fs_txn_caller caller,
                 size_t size, off_t offset)
 {
+    /* A process that has lost a lock may still read, so it begins as a read. */
     struct fs_call *c = fs_call_begin(
-        t->fs, req, caller == FS_TXN_CLOSES ? FS_CALL_CLOSES : FS_CALL_WRITES);
+        t->fs, req, caller == FS_TXN_CLOSES ? FS_CALL_CLOSES : FS_CALL_READS);
     if (c != NULL) {
+        c->kind = caller == FS_TXN_CLOSES ? FS_CALL_CLOSES : FS_CALL_WRITES;
+        fs_request_start(&c->request, fs_call_deadline_ns(c->fs, c->kind));
         c->file.fh = (uint64_t)(uintptr_t)t;
         c->flags = (int)caller;
         c->size = size;

@@ -24,32 +24,11 @@ void fs_author_of(struct fs *fs, uint32_t uid, uint32_t thread, struct buf *to)
     buf_append(to, kv_author_bytes(&author));
 }
 
-static bool has_writes(const struct kv_op *ops, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (ops[i].type != KV_OP_RANGE) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool may_write(const struct fs_request *r)
-{
-    const struct kv_txn_spec *t = &r->txn.spec;
-    if (r->type == FS_REQUEST_LEASE) {
-        return r->lease.op == KV_LEASE_REVOKE;
-    }
-    return r->type == FS_REQUEST_TXN &&
-           (has_writes(t->success, t->success_count) ||
-            has_writes(t->failure, t->failure_count));
-}
-
 void fs_author_attach(struct fs_call *c)
 {
     /* The kernel sends RELEASE by itself, with IDs of 0. */
     const bool has_caller = c->kind != FS_CALL_CLOSES || c->who.thread != 0;
-    if (has_caller && may_write(&c->request)) {
+    if (has_caller && fs_request_may_write(&c->request)) {
         if (c->author.size == 0) {
             fs_author_of(c->fs, c->who.uid, c->who.thread, &c->author);
         }

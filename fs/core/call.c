@@ -179,6 +179,10 @@ struct fs_call *fs_call_begin(struct fs *fs, fuse_req_t req,
         buf_append(&c->raw, (struct bytes){fs->input.mem, fs->input.size});
     }
     fs_looked_up(fs, c->who.thread, NULL, false);
+    if (kind == FS_CALL_WRITES && fs->hooks->has_lost_lock(fs, &c->who)) {
+        fs_reply_errno(c, EIO);
+        return NULL;
+    }
     fuse_req_interrupt_func(req, on_interrupt, c);
     return c;
 }
@@ -255,6 +259,7 @@ void fs_call_replied(struct fs_call *c)
     fs_call_keep(c, NULL, NULL);
     buf_fini(&c->raw);
     buf_fini(&c->author);
+    fs_fence_fini(&c->fence);
     list_remove(&c->link);
     fs->calls_count--;
 
@@ -280,6 +285,7 @@ static void prepare(struct fs_call *c, enum fs_request_type type)
 {
     fs_request_prepare(&c->request, type);
     c->seen_keys = 0;
+    c->fence.step = FS_FENCE_AS_USER;
     c->request.call.maker =
         fs_maker(c->fs, c->target.alias != 0 || c->other.alias != 0 ||
                             (c->node != NULL && c->node->stray));
@@ -329,6 +335,28 @@ void fs_call_within(struct fs_call *c, const struct fs_node *directory)
                  &c->txn.spec);
 }
 
+/* Sends a change, unless its caller has lost a lock. A lease's revocation can
+ * compare nothing, so it waits until the locks are known to be held. */
+static void send_fenced(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_request *r = &c->request;
+    const bool compares = r->type == FS_REQUEST_TXN;
+    fs->hooks->note_locks(fs, &c->fence, &c->who);
+    const enum fs_fence_state state = fs->hooks->check_locks(fs, &c->fence);
+    if (state == FS_FENCE_LOST) {
+        fs_reply_errno(c, EIO);
+    } else if (state == FS_FENCE_LOADING ||
+               (state == FS_FENCE_OVERDUE && !compares)) {
+        fs_request_retry_in(r, FS_ELECTION_LOOK_NS);
+    } else {
+        if (state != FS_FENCE_NONE && compares) {
+            fs_fence_put(&c->fence, r);
+        }
+        fs_request_send(r);
+    }
+}
+
 void fs_call_resend(struct fs_call *c)
 {
     if (!ends_early(c) && fs_users_judge(c, &c->request.call)) {
@@ -338,7 +366,11 @@ void fs_call_resend(struct fs_call *c)
                         : in_tree   ? c->fs->kv
                                     : c->fs->store;
         fs_author_attach(c);
-        fs_request_send(&c->request);
+        if (fs_request_may_write(&c->request)) {
+            send_fenced(c);
+        } else {
+            fs_request_send(&c->request);
+        }
     }
 }
 
@@ -444,9 +476,15 @@ bool fs_call_was_there(const struct fs_call *c)
             (n->told_stale && c->kind == FS_CALL_READS));
 }
 
+bool fs_node_forces_lookup(const struct fs *fs, const struct fs_node *n)
+{
+    return fs_cache_s(fs) > 0 && fs_node_is_removed(n) && !n->directory &&
+           n->special == 0 && list_is_empty(&n->handles) && !n->told_stale;
+}
+
 bool fs_call_is_stale(const struct fs_call *c)
 {
-    return fs_node_is_lost(c->node) ||
+    return fs_node_is_lost(c->node) || fs_node_forces_lookup(c->fs, c->node) ||
            (c->by_path && c->fs->options.consistency == FS_SERIALIZABLE);
 }
 

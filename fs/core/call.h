@@ -58,6 +58,7 @@ struct fs_call {
     };
     struct kv_compare compares[8];
     struct kv_op success[6], failure[8];
+    struct fs_fence fence;
     size_t seen_keys;      /* how often fs_call_if_seen() was called */
     fs_step *next;         /* after the response */
     fs_fallback *fallback; /* after a timeout, or without a leader; or NULL */
@@ -130,7 +131,8 @@ struct fs_call {
     } op;
 };
 
-/* NULL: EAGAIN has been replied, there are too many; never to a close. */
+/* NULL: it has been refused, which a close never is: with EAGAIN if there are
+ * too many, or with EIO if it writes under a lock that is lost. */
 struct fs_call *fs_call_begin(struct fs *fs, fuse_req_t req,
                               enum fs_call_kind kind);
 
@@ -176,6 +178,9 @@ bool fs_call_moved(struct fs_call *c, void (*again)(struct fs_call *c));
 /* Whether c->node was removed after the kernel found it. The call then goes on
  * with it, as on a local disk. */
 bool fs_call_was_there(const struct fs_call *c);
+/* Whether it is a removed file that only a cached name can lead to. The next
+ * request for it gets ESTALE, which makes the kernel look that name up. */
+bool fs_node_forces_lookup(const struct fs *fs, const struct fs_node *n);
 /* Whether a change of c->node, which is gone, must fail with ESTALE. Otherwise
  * it comes by a descriptor, or counts as made just before the removal. */
 bool fs_call_is_stale(const struct fs_call *c);

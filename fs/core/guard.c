@@ -4,10 +4,9 @@
 #include "fs/core/path.h"
 #include "lib/base/must.h"
 
-/* The change is made unless the create revisions of all keys compare so. */
-static void wrap(struct fs_guard_layer *layer, struct kv_keys keys,
-                 enum kv_compare_result result, int64_t revision,
-                 struct kv_txn_spec *change)
+void fs_guard_wrap(struct fs_guard_layer *layer, struct kv_keys keys,
+                   enum kv_compare_result result, int64_t revision,
+                   struct kv_txn_spec *change)
 {
     layer->inner = *change;
     layer->otherwise = (struct kv_op){.type = KV_OP_TXN, .txn = &layer->inner};
@@ -39,13 +38,14 @@ void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
     g->directory = n != NULL && fs->overlay == NULL ? n->id : 0;
     struct fs_guard_layer *layer = g->layers;
     if (g->directory != 0) {
-        wrap(layer++, keys, KV_COMPARE_GREATER, fs->seen_revision, change);
+        fs_guard_wrap(layer++, keys, KV_COMPARE_GREATER, fs->seen_revision,
+                      change);
     }
-    wrap(layer, keys, KV_COMPARE_EQUAL, 0, change);
+    fs_guard_wrap(layer, keys, KV_COMPARE_EQUAL, 0, change);
     g->state = FS_GUARD_SET;
 }
 
-static void unwrap(struct kv_txn_result *answer)
+void fs_guard_unwrap(struct kv_txn_result *answer)
 {
     must(answer->results_count == 1);
     *answer = *answer->results[0].txn;
@@ -54,7 +54,7 @@ static void unwrap(struct kv_txn_result *answer)
 bool fs_guard_take(struct fs *fs, struct fs_guard *g, struct kv_txn *txn)
 {
     if (g->directory != 0 && !txn->result.succeeded) {
-        unwrap(&txn->result);
+        fs_guard_unwrap(&txn->result);
         const struct fs_node *n = fs_node_find(fs, true, buf_bytes(&g->below));
         if (txn->result.succeeded && n != NULL && n->id == g->directory) {
             fs->seen_revision = txn->call.header.revision;
@@ -65,7 +65,7 @@ bool fs_guard_take(struct fs *fs, struct fs_guard *g, struct kv_txn *txn)
     if (txn->result.succeeded) {
         g->state = FS_GUARD_MISSED;
     } else {
-        unwrap(&txn->result);
+        fs_guard_unwrap(&txn->result);
     }
     return true;
 }

@@ -25,6 +25,13 @@ struct fs_guard {
     enum { FS_GUARD_NONE, FS_GUARD_SET, FS_GUARD_MISSED } state;
 };
 
+/* The change is made unless the create revisions of all keys compare so. */
+void fs_guard_wrap(struct fs_guard_layer *layer, struct kv_keys keys,
+                   enum kv_compare_result result, int64_t revision,
+                   struct kv_txn_spec *change);
+/* The response of a change that its layer has let pass. */
+void fs_guard_unwrap(struct kv_txn_result *answer);
+
 /* Puts the guard around the change; `below` is the directory's beginning.
  * Does nothing if the directory cannot go, or needs no key to be there. */
 void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,

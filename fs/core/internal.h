@@ -78,7 +78,18 @@ struct fs_stale_rename {
     int64_t at_ns;   /* 0: none */
 };
 
+/* Of the locks under which a change is made (fs/core/fence.h). */
+enum fs_fence_state {
+    FS_FENCE_NONE,
+    FS_FENCE_HELD,
+    FS_FENCE_OVERDUE, /* held, but the lease was not renewed in time */
+    FS_FENCE_LOADING, /* a remote mount cannot compare its records yet */
+    FS_FENCE_LOST
+};
+
+struct fs_asker;
 struct fs_cache;
+struct fs_fence;
 struct fs_node;
 struct fs_replay;
 struct fs_helpers;
@@ -118,9 +129,12 @@ struct fs_hooks {
     void (*alias_used)(struct fs *fs, const struct fs_target *t);
     /* A call that held locks in the kernel has ended. */
     void (*call_unlocked)(struct fs *fs);
-    /* fs_lock_fence() and fs_views_lock() of fs/lock/lock.h. */
-    bool (*fence)(const struct fs_writing *w, struct buf *keys,
-                  struct kv_compare *to, size_t *count);
+    /* fs_lock_has_lost() to fs_views_lock() of fs/lock/lock.h. */
+    bool (*has_lost_lock)(struct fs *fs, const struct fs_asker *who);
+    void (*note_locks)(struct fs *fs, struct fs_fence *f,
+                       const struct fs_asker *who);
+    void (*note_writers_locks)(struct fs_writing *w);
+    enum fs_fence_state (*check_locks)(struct fs *fs, struct fs_fence *f);
     bool (*writer_has_lock)(const struct fs_writing *w);
 };
 

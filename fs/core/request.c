@@ -65,6 +65,16 @@ static void note_denial(const struct fs_request *r)
     }
 }
 
+/* Nothing was done, and another attempt may succeed at once. */
+static void repeat(struct fs_request *r)
+{
+    if (r->canceled == ST_OK) {
+        r->ops->retry(r);
+    } else {
+        r->ops->done(r, r->canceled);
+    }
+}
+
 static void on_response(struct kv_call *call)
 {
     struct fs_request *r = container_of(call, struct fs_request, call);
@@ -79,6 +89,10 @@ static void on_response(struct kv_call *call)
         fs_maybe_destroy(fs);
         return;
     }
+    if (r->fence != NULL && !fs_fence_take(r->fence, r)) {
+        repeat(r);
+        return;
+    }
     if (r->ops->waits_for_leader && r->canceled == ST_OK &&
         ((st == ST_NO_LEADER && fs_is_writable(fs)) ||
          st == ST_AUTH_OLD_REVISION)) {
@@ -89,11 +103,7 @@ static void on_response(struct kv_call *call)
         note_denial(r);
     } else if (st == ST_OK && r->guard.state == FS_GUARD_SET &&
                !fs_guard_take(fs, &r->guard, &r->txn)) {
-        if (r->canceled == ST_OK) {
-            r->ops->retry(r);
-        } else {
-            r->ops->done(r, r->canceled);
-        }
+        repeat(r);
         return;
     }
     r->ops->done(r, st != ST_OK && r->canceled != ST_OK ? r->canceled : st);
@@ -106,6 +116,27 @@ void fs_request_prepare(struct fs_request *r, enum fs_request_type type)
     r->type = type;
     r->call.done = on_response;
     r->guard.state = FS_GUARD_NONE;
+}
+
+static bool has_writes(const struct kv_op *ops, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ops[i].type != KV_OP_RANGE) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool fs_request_may_write(const struct fs_request *r)
+{
+    const struct kv_txn_spec *t = &r->txn.spec;
+    if (r->type == FS_REQUEST_LEASE) {
+        return r->lease.op == KV_LEASE_REVOKE;
+    }
+    return r->type == FS_REQUEST_TXN &&
+           (has_writes(t->success, t->success_count) ||
+            has_writes(t->failure, t->failure_count));
 }
 
 void fs_request_send(struct fs_request *r)

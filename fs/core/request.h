@@ -11,9 +11,7 @@
 #ifndef FS_CORE_REQUEST_H
 #define FS_CORE_REQUEST_H
 
-#include "fs/core/guard.h"
-
-struct fs_request;
+#include "fs/core/fence.h"
 
 struct fs_request_ops {
     /* st: the store's status; for a canceled request that failed, the reason
@@ -41,6 +39,7 @@ struct fs_request {
     enum fs_request_type type;
     struct kv_caller caller; /* storage for call.caller */
     struct fs_guard guard;   /* of a transaction */
+    struct fs_fence *fence;  /* around that, while it is sent; or NULL */
 
     struct fs *fs;
     struct kv *kv; /* fs->kv, unless the owner changes it while idle */
@@ -63,6 +62,9 @@ void fs_request_stop(struct fs_request *r);
 void fs_request_prepare(struct fs_request *r, enum fs_request_type type);
 void fs_request_send(struct fs_request *r);
 void fs_request_retry_in(struct fs_request *r, int64_t delay_ns);
+
+/* Whether it may make a revision. */
+bool fs_request_may_write(const struct fs_request *r);
 
 /* Whether it is sent or waits for a retry. */
 static inline bool fs_request_is_busy(const struct fs_request *r)

@@ -20,9 +20,8 @@
 #include "fs/file/draft.h"
 #include "lib/base/payload.h"
 
-#define FS_OPEN_EXEC  0x20 /* the kernel's FMODE_EXEC, among an open's flags */
-#define FS_USERS_MAX  8
-#define FS_FENCES_MAX 4 /* compares that locks add to a publication */
+#define FS_OPEN_EXEC 0x20 /* the kernel's FMODE_EXEC, among an open's flags */
+#define FS_USERS_MAX 8
 
 enum fs_publish_cause {
     FS_PUBLISH_CLOSE, /* a close waits for it */
@@ -56,9 +55,10 @@ struct fs_publication {
     enum fs_publish_cause cause;
     bool clears_setid; /* the attempt takes the setuid or setgid bit off */
     struct fs_request request;
-    struct kv_compare compares[2 + FS_FENCES_MAX];
+    struct kv_compare compares[3];
+    struct fs_fence fence;
     struct kv_op success[3], failure[1];
-    struct buf key, merged, attrs, fences, author;
+    struct buf key, merged, attrs, author;
     /* What an attempt of unknown outcome would have made of the file. */
     struct payload *doubt;
     struct fs_before doubt_before;

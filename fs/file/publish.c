@@ -93,6 +93,9 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
         last = next == &w->views;
         h->goes_on = h->wrote && st == ST_OK;
         h->renews = h->renews || lost_lock;
+        if (lost_lock && h->wrote && list_is_empty(&waiters)) {
+            h->untold = st; /* the write buffer cannot keep the error */
+        }
         if (ends || h->released) {
             fs_writing_leave(h);
         }
@@ -472,6 +475,16 @@ static void attempt(struct fs_writing *w)
         over(w, fs_writing_spoils(w)); /* the old value stays */
         return;
     }
+    fs->hooks->note_writers_locks(w);
+    const enum fs_fence_state fence = fs->hooks->check_locks(fs, &p->fence);
+    if (fence == FS_FENCE_LOST) {
+        finish(w, ST_IO, true); /* others may have that lock by now */
+        return;
+    }
+    if (fence == FS_FENCE_LOADING) {
+        fs_request_retry_in(&p->request, FS_ELECTION_LOOK_NS);
+        return;
+    }
     buf_clear(&p->key);
     buf_append(&p->key, fs_node_key(n));
     if (w->rebased) {
@@ -521,10 +534,8 @@ static void attempt(struct fs_writing *w)
                   .keys_only = knows && !fs_writing_needs_value(w)}};
     size_t compares = n->life == FS_NEW || (replaces && !set_attrs) ? 1 : 2;
     const size_t own = compares;
-    if (!fs->hooks->fence(w, &p->fences, p->compares, &compares)) {
-        /* Others may have the lock that it was written under. */
-        finish(w, ST_IO, true);
-        return;
+    if (fence != FS_FENCE_NONE) {
+        p->compares[compares++] = fs_fence_compare(&p->fence);
     }
     struct kv_txn *txn = &p->request.txn;
     fs_request_prepare(&p->request, FS_REQUEST_TXN);

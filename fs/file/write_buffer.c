@@ -161,7 +161,7 @@ static void writing_free(struct fs_writing *w)
     buf_fini(&w->publication.key);
     buf_fini(&w->publication.merged);
     buf_fini(&w->publication.attrs);
-    buf_fini(&w->publication.fences);
+    fs_fence_fini(&w->publication.fence);
     buf_fini(&w->publication.author);
     buf_fini(&w->author);
     fs_guard_fini(&w->publication.request.guard);
@@ -215,6 +215,7 @@ static void set_writer(struct fs_writing *w, const struct fs_asker *who)
     }
     w->author_thread = who->thread;
     w->uid = who->uid;
+    w->fs->hooks->note_locks(w->fs, &w->publication.fence, who);
 }
 
 /* All that this process has open shows what it writes, as anywhere; laid over

@@ -13,8 +13,7 @@
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
 
-#define GRANTS_MAX      1024 /* processes; then the oldest is forgotten */
-#define GENERATIONS_MAX 64
+#define IDLE_GRANTS_MAX 1024 /* processes; then those without a lock go */
 
 struct fs_grant {
     struct list link;
@@ -23,6 +22,7 @@ struct fs_grant {
     size_t holders_count;
     uint64_t locked;   /* the file's node number; 0: no more */
     uint64_t sequence; /* what was written later is under it */
+    bool holds;        /* only within forget_idle() */
 };
 
 static struct fs_grant *find(const struct fs *fs, uint32_t process)
@@ -50,6 +50,38 @@ void fs_views_fini(struct fs *fs)
     }
 }
 
+static void mark_holders(const struct fs *fs, const struct fs_lock_table *t)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct fs_lock *l = &t->locks[i];
+        if (i > 0 && l->process == l[-1].process && l->opener == l[-1].opener) {
+            continue;
+        }
+        list_each (at, &fs->grants) {
+            struct fs_grant *g = container_of(at, struct fs_grant, link);
+            g->holds |= g->process == l->process || g->process == l->opener;
+        }
+    }
+}
+
+static void forget_idle(struct fs *fs)
+{
+    list_each (at, &fs->locks->all) {
+        const struct fs_locked *l = container_of(at, struct fs_locked, link);
+        mark_holders(fs, &l->own);
+        mark_holders(fs, &l->lost);
+    }
+    list_each_safe (at, &fs->grants) {
+        struct fs_grant *g = container_of(at, struct fs_grant, link);
+        if (g->holds) {
+            g->holds = false;
+        } else {
+            forget(fs, g);
+        }
+    }
+    fs->locks->grants_kept = fs->grants_count;
+}
+
 static bool uses(const struct fs_node *n, uint32_t group)
 {
     list_each (at, &n->handles) {
@@ -66,8 +98,8 @@ static struct fs_grant *note(struct fs *fs, const struct fs_node *locked,
 {
     struct fs_grant *g = find(fs, process);
     if (g == NULL) {
-        if (fs->grants_count == GRANTS_MAX) {
-            forget(fs, container_of(fs->grants.next, struct fs_grant, link));
+        if (fs->grants_count >= fs->locks->grants_kept + IDLE_GRANTS_MAX) {
+            forget_idle(fs);
         }
         g = xcalloc(1, sizeof *g);
         g->process = process;
@@ -79,7 +111,7 @@ static struct fs_grant *note(struct fs *fs, const struct fs_node *locked,
     g->holders[0] = process;
     g->holders_count = 1;
     uint32_t up = process;
-    for (int i = 0; i < GENERATIONS_MAX && up > 1; i++) {
+    for (int i = 0; i < FS_LOCK_GENERATIONS_MAX && up > 1; i++) {
         up = fs->system.parent(up);
         if (up > 1 && g->holders_count < FS_USERS_MAX && uses(locked, up)) {
             g->holders[g->holders_count++] = up;
@@ -98,7 +130,7 @@ static bool is_theirs(const struct fs_grant *g, const struct fs_handle *h)
     }
     for (size_t i = 0; i < h->users_count; i++) {
         uint32_t up = h->users[i];
-        for (int k = 0; k < GENERATIONS_MAX && up > 1; k++) {
+        for (int k = 0; k < FS_LOCK_GENERATIONS_MAX && up > 1; k++) {
             up = h->fs->system.parent(up);
             if (up > 1 && fs_groups_have(g->holders, g->holders_count, up)) {
                 return true;
@@ -151,7 +183,8 @@ static struct fs_writing *next_of(const struct fs *fs, const struct fs_grant *g,
             (w->state == FS_WRITING_FAILED) == failed &&
             w->sequence > g->sequence &&
             (fs_writing_is_publishing(w) || fs_writing_is_dirty(w)) &&
-            is_theirs(g, h)) {
+            (fs_lock_is_noted(&w->publication.fence, g->process) ||
+             is_theirs(g, h))) {
             return w;
         }
     }

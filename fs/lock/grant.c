@@ -202,6 +202,12 @@ static void leave(struct fs_lock_ask *a)
     list_remove(&a->call->waiting);
 }
 
+static void hold(struct fs_locked *l, const struct fs_lock_ask *a)
+{
+    fs_lock_table_set(&l->own, &a->lock);
+    l->fs->locks->grants++;
+}
+
 static void conclude(struct fs_lock_ask *a, int error, struct list *over)
 {
     leave(a);
@@ -339,7 +345,7 @@ static bool decide(struct fs_locked *l, struct list *over)
                 l->unwritten = true;
                 /* Who gets less than it had lets others in. */
                 more |= fs_lock_table_gives_up(&l->own, &a->lock, false);
-                fs_lock_table_set(&l->own, &a->lock);
+                hold(l, a);
                 conclude(a, 0, over);
             }
         }
@@ -491,6 +497,9 @@ static void take_effect(struct fs_locked *l, int64_t revision,
         l->accepted_size = l->value.size;
     }
     l->mod_revision = there ? revision : 0;
+    if (!there || l->create_revision == 0) { /* the watch may have ended */
+        l->create_revision = l->mod_revision;
+    }
     list_each_safe (at, &l->asks) {
         struct fs_lock_ask *a = fs_lock_ask_at(at);
         if (!a->in_txn) {
@@ -502,7 +511,7 @@ static void take_effect(struct fs_locked *l, int64_t revision,
         }
         a->in_txn = false;
         if (a->wish == FS_LOCK_TAKES) {
-            fs_lock_table_set(&l->own, &a->lock);
+            hold(l, a);
         } else if (a->wish == FS_LOCK_SPLITS) {
             fs_lock_table_clear(&l->own, &a->lock);
         }

@@ -15,8 +15,6 @@
 #include "fs/proc/procfs.h"
 #include "lib/base/must.h"
 
-#define ANCESTORS_MAX 64
-
 struct groups {
     uint32_t *ids;
     size_t count;
@@ -41,7 +39,7 @@ static bool has(const struct groups *g, uint32_t id)
 /* Whether the process is one of them, or descends from one. */
 static bool descends(const struct fs *fs, uint32_t id, const struct groups *g)
 {
-    for (size_t i = 0; id > 1 && i < ANCESTORS_MAX; i++) {
+    for (size_t i = 0; id > 1 && i < FS_LOCK_GENERATIONS_MAX; i++) {
         if (has(g, id)) {
             return true;
         }

@@ -14,15 +14,10 @@
 #include <stdlib.h>
 #include <sys/file.h>
 
-#include "fs/core/attr.h"
 #include "fs/core/quorum.h"
 #include "fs/file/handle.h"
 #include "fs/lock/limits.h"
-#include "fs/notify/replay.h"
 #include "lib/base/must.h"
-
-/* Replays can also be dropped or paused, which wakes nobody. */
-#define RECHECK_NS 10000000LL
 
 static struct fs_lock_ask *ask_of(const struct fs_call *c)
 {
@@ -32,34 +27,6 @@ static struct fs_lock_ask *ask_of(const struct fs_call *c)
 static struct fs_locked *file_of(const struct fs *fs, const struct fs_node *n)
 {
     return fs_locked_find(fs, fs_lock_number(n));
-}
-
-/* --- places --- */
-
-/* After its handler has run, an interrupted system call asks anew. */
-static void keep_place(const struct fs_lock_ask *a)
-{
-    struct fs_locks *locks = a->fs->locks;
-    const size_t at = a->thread % FS_LOCK_PLACES;
-    locks->places[at].lock = a->lock;
-    locks->places[at].thread = a->thread;
-    locks->places[at].order = a->order;
-    locks->places[at].until_ns = a->fs->now_ns + FS_LOCK_PLACE_NS;
-}
-
-static uint64_t place_of(const struct fs_lock_ask *a)
-{
-    struct fs_locks *locks = a->fs->locks;
-    const size_t at = a->thread % FS_LOCK_PLACES;
-    const struct fs_lock *l = &locks->places[at].lock;
-    if (a->thread != 0 && locks->places[at].thread == a->thread &&
-        a->fs->now_ns < locks->places[at].until_ns &&
-        fs_lock_same_owner(l, &a->lock) && l->handle == a->lock.handle &&
-        l->exclusive == a->lock.exclusive && l->start == a->lock.start &&
-        l->end == a->lock.end) {
-        return locks->places[at].order;
-    }
-    return ++locks->arrivals;
 }
 
 /* The end of the call; perhaps before its time. */
@@ -73,7 +40,7 @@ static void ask_free(void *memory)
     if (l != NULL) {
         a->fs->locks->waiters_count--;
         if (a->sleeps) {
-            keep_place(a);
+            fs_lock_keep_place(a);
         }
     } else if (a->recorded) {
         l = fs_locked_find(a->fs, a->number);
@@ -106,44 +73,6 @@ static void reply_test(struct fs_call *c)
     fs_call_replied(c);
 }
 
-static void on_recheck(struct fs *fs, struct fs_timer *timer)
-{
-    (void)fs;
-    fs_call_wake_one(container_of(timer, struct fs_lock_ask, recheck)->call);
-}
-
-/* A reload pauses the replays, and waits for this call. */
-static void reply_granted(struct fs_call *c)
-{
-    struct fs *fs = c->fs;
-    struct fs_lock_ask *a = ask_of(c);
-    if (fs_replays(fs) && !fs->pauses && fs->now_ns < a->replays_until_ns) {
-        fs_timer_set(fs, &a->recheck, fs->now_ns + RECHECK_NS);
-        if (fs_replay_awaits(c, a->replays, reply_granted)) {
-            return;
-        }
-    }
-    fs_reply_errno(c, 0);
-}
-
-/* Where the kernel caches names, only the queued replays show it the previous
- * holder's renames. The lock is held already, so the wait must not fail. */
-static void granted(struct fs_call *c)
-{
-    struct fs *fs = c->fs;
-    struct fs_lock_ask *a = ask_of(c);
-    fs_views_renew(fs, c->node, a->thread);
-    fs_views_renew(fs, c->node, a->opener);
-    if (fs_replays(fs) && fs_cache_s(fs) > 0) {
-        c->kind = FS_CALL_CLOSES; /* which ignores signals */
-        fs_timer_stop(fs, &c->request.deadline);
-        a->replays = fs->replay->added;
-        a->replays_until_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
-        a->recheck.fire = on_recheck;
-    }
-    reply_granted(c);
-}
-
 static void concluded(struct fs_call *c)
 {
     const struct fs_lock_ask a = *ask_of(c);
@@ -162,7 +91,9 @@ static void concluded(struct fs_call *c)
     } else if (a.wish == FS_LOCK_MARKS) {
         fs_lock_token_made(c, a.revision);
     } else {
-        granted(c);
+        fs_views_renew(c->fs, c->node, a.thread);
+        fs_views_renew(c->fs, c->node, a.opener);
+        fs_lock_reply_granted(c);
     }
 }
 
@@ -184,9 +115,10 @@ void fs_lock_enqueue(struct fs_call *c)
         l->last.uid = a->lock.uid;
         l->last.is_reader = a->lock.is_reader;
     }
+    a->lock.inode = n->id;
     a->file = l;
     a->number = l->number;
-    a->order = a->order != 0 ? a->order : place_of(a);
+    a->order = a->order != 0 ? a->order : fs_lock_place_of(a);
     locks->waiters_count++;
     struct list *at = l->asks.prev;
     while (at != &l->asks && fs_lock_ask_at(at)->order > a->order) {
@@ -342,6 +274,7 @@ static struct fs_call *begin(fuse_req_t req, const struct fuse_file_info *file,
     a->sleeps = sleeps;
     a->opener = a->handle->users[0];
     a->lock.opener = a->opener;
+    a->lock.process = wish == FS_LOCK_TAKES ? fs_group_of(fs, a->thread) : 0;
     fs_call_hold_node(c, a->handle->node);
     return c;
 }
@@ -472,50 +405,4 @@ bool fs_lock_is_lost(const struct fs_handle *h)
         }
     }
     return false;
-}
-
-/* --- fences --- */
-
-static bool is_holders(const struct fs_writing *w,
-                       const struct fs_lock_table *t)
-{
-    list_each (at, &w->views) {
-        const struct fs_handle *h = container_of(at, struct fs_handle, shown);
-        for (size_t i = 0; h->wrote && i < t->count; i++) {
-            const struct fs_lock *l = &t->locks[i];
-            if ((l->pid != 0 && fs_handle_is_used_by(h, l->pid)) ||
-                (l->opener != 0 && fs_handle_is_used_by(h, l->opener))) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
-bool fs_lock_fence(const struct fs_writing *w, struct buf *keys,
-                   struct kv_compare *to, size_t *count)
-{
-    const struct fs_locks *locks = w->fs->locks;
-    struct buf key = {.size = 0};
-    size_t fences = 0;
-    bool lost = false;
-    buf_clear(keys);
-    list_each (at, &locks->all) {
-        const struct fs_locked *l = container_of(at, struct fs_locked, link);
-        lost = lost || is_holders(w, &l->lost);
-        /* All of them have one lease: a few say whether it has ended. */
-        if (fences < FS_FENCES_MAX && is_holders(w, &l->own)) {
-            fs_lock_key(l->number, locks->session, &key);
-            buf_append(keys, buf_bytes(&key));
-            to[*count + fences++] = (struct kv_compare){
-                .target = KV_COMPARE_CREATE, .number = l->create_revision};
-        }
-    }
-    for (size_t i = 0; i < fences; i++) {
-        to[*count + i].keys.key =
-            (struct bytes){keys->data + i * key.size, key.size};
-    }
-    *count += fences;
-    buf_fini(&key);
-    return !lost;
 }

@@ -41,15 +41,21 @@ void fs_lock_flush(fuse_req_t req, const struct fuse_file_info *file,
 void fs_lock_release(fuse_req_t req, const struct fuse_file_info *file,
                      fs_close_handler *close);
 
+/* Whether the caller runs under a lock that is lost. */
+bool fs_lock_has_lost(struct fs *fs, const struct fs_asker *who);
+/* Adds the locks that the caller runs under. It may exit before its change is
+ * sent, and then /proc no longer shows its ancestors. */
+void fs_lock_note(struct fs *fs, struct fs_fence *f,
+                  const struct fs_asker *who);
+/* The same for the processes that share the writers' descriptors, and for locks
+ * that were granted since they wrote. */
+void fs_lock_note_writers(struct fs_writing *w);
+/* The state of the locks that were noted. Chooses the record to compare. */
+enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f);
+
 /* Whether somebody who writes it holds a lock on the file. */
 bool fs_views_lock(const struct fs_writing *w);
 void fs_views_fini(struct fs *fs);
-
-/* What a publication has to compare so that it changes nothing when its writer
- * has lost a lock: at most FS_FENCES_MAX, whose keys are put into `keys`.
- * False: it has lost one. */
-bool fs_lock_fence(const struct fs_writing *w, struct buf *keys,
-                   struct kv_compare *to, size_t *count);
 
 /* The attribute user.keelfs.lock_revision. */
 #define FS_LOCK_TOKEN_NAME "user.keelfs.lock_revision"

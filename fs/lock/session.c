@@ -9,6 +9,7 @@
 
 #include "fs/core/quorum.h"
 #include "fs/core/serialize.h"
+#include "fs/file/handle.h"
 #include "fs/lock/limits.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
@@ -322,6 +323,8 @@ void fs_locked_lose(struct fs_locked *l)
     for (size_t i = 0; i < l->own.count; i++) {
         fs_lock_table_add(&l->lost, &l->own.locks[i]);
     }
+    l->fs->locks->losses += l->own.count > 0;
+    l->fs->locks->may_have_lost |= l->own.count > 0;
     fs_lock_table_fini(&l->own);
     l->mod_revision = l->create_revision = 0;
     l->all = l->dirty = l->unwritten = l->rests = false;
@@ -503,6 +506,8 @@ struct fs_locks *fs_locks_new(struct fs *fs)
     fs_request_init(&s->load, fs, &load);
     fs_request_init(&s->lease, fs, &lease);
     fs_request_init(&s->fetch, fs, &fetch);
+    s->grants = 1;
+    list_init(&s->places);
     list_init(&s->users);
     list_init(&s->all);
     list_init(&s->changed);
@@ -551,29 +556,29 @@ void fs_locks_free(struct fs *fs)
     while (!list_is_empty(&s->all)) {
         fs_locked_free(container_of(s->all.next, struct fs_locked, link));
     }
+    fs_lock_places_free(s);
     fs_lock_users_free(fs);
     buf_fini(&s->fetch_key);
+    buf_fini(&s->awaited);
     hmap_fini(&s->files);
     free(s);
 }
 
 /* --- to another process --- */
 
-static void carry_place(struct fs_carry *c, size_t i)
+/* The state of a handover lacks the inodes of the locks. */
+static void find_inodes(struct fs *fs)
 {
-    struct fs_locks *s = c->fs->locks;
-    struct fs_lock_table one = {.count = 0};
-    if (!c->loads) {
-        fs_lock_table_add(&one, &s->places[i].lock);
+    list_each (at, &fs->handles) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, link);
+        struct fs_locked *l = fs_locked_find(fs, fs_lock_number(h->node));
+        for (size_t i = 0; l != NULL && i < l->own.count + l->lost.count; i++) {
+            struct fs_lock *lock = i < l->own.count
+                                       ? &l->own.locks[i]
+                                       : &l->lost.locks[i - l->own.count];
+            lock->inode = lock->handle == h->number ? h->node->id : lock->inode;
+        }
     }
-    fs_carry_locks(c, &one);
-    CARRY(c, s->places[i].thread);
-    CARRY(c, s->places[i].order);
-    CARRY(c, s->places[i].until_ns);
-    if (one.count == 1) {
-        s->places[i].lock = one.locks[0];
-    }
-    fs_lock_table_fini(&one);
 }
 
 /* What others have is loaded again; so is this mount's record, which is written
@@ -593,6 +598,7 @@ void fs_locks_carry(struct fs_carry *c)
         CARRY(c, l->name);
         fs_carry_locks(c, &l->own);
         fs_carry_locks(c, &l->lost);
+        s->may_have_lost |= l->lost.count > 0;
         CARRY(c, l->mod_revision);
         CARRY(c, l->create_revision);
         CARRY(c, l->all);
@@ -603,9 +609,10 @@ void fs_locks_carry(struct fs_carry *c)
         CARRY(c, l->shared_until_ns);
         at = &l->link;
     }
-    for (size_t i = 0; i < FS_LOCK_PLACES; i++) {
-        carry_place(c, i);
+    if (c->loads) {
+        find_inodes(fs);
     }
+    fs_lock_places_carry(c);
     CARRY(c, s->arrivals);
     CARRY(c, s->killed_count);
     CARRY(c, s->session);

@@ -14,17 +14,16 @@
 #include "fs/lock/lock.h"
 #include "fs/lock/record.h"
 
-#define FS_LOCK_TTL_S       KV_LOCK_TTL_S
-#define FS_LOCK_RENEW_NS    3000000000LL
-#define FS_LOCK_DOOM_NS     1500000000LL /* before the lease can end */
-#define FS_LOCK_AGAIN_NS    250000000LL  /* after what the store has refused */
-#define FS_LOCK_PATIENCE_NS 50000000LL   /* RELEASE comes after close returns */
-#define FS_LOCK_DEFER_NS    1000000000LL /* to who came earlier, elsewhere */
-#define FS_LOCK_SHARED_NS   2000000000LL /* nobody's, after others were there */
-#define FS_LOCK_IDLE_NS     3000000000LL
-#define FS_LOCK_PLACE_NS    10000000000LL /* while a signal's handler runs */
-#define FS_LOCK_PLACES      64
-#define FS_LOCK_BUSY_NS     100000000LL /* after ST_TOO_MANY */
+#define FS_LOCK_TTL_S           KV_LOCK_TTL_S
+#define FS_LOCK_RENEW_NS        3000000000LL
+#define FS_LOCK_DOOM_NS         1500000000LL /* before the lease can end */
+#define FS_LOCK_AGAIN_NS        250000000LL /* after what the store has refused */
+#define FS_LOCK_PATIENCE_NS     50000000LL /* RELEASE comes after close returns */
+#define FS_LOCK_DEFER_NS        1000000000LL /* to who came earlier, elsewhere */
+#define FS_LOCK_SHARED_NS       2000000000LL /* nobody's, after others were there */
+#define FS_LOCK_IDLE_NS         3000000000LL
+#define FS_LOCK_GENERATIONS_MAX 4096 /* of processes; it only ends a cycle */
+#define FS_LOCK_BUSY_NS         100000000LL /* after ST_TOO_MANY */
 
 enum fs_lock_wish {
     FS_LOCK_TAKES,
@@ -129,12 +128,15 @@ struct fs_locks {
     size_t requests_count; /* of them all */
     size_t killed_count;   /* processes, since their locks could not be kept */
     uint64_t arrivals;
-    struct {
-        struct fs_lock lock;
-        uint32_t thread;
-        uint64_t order;
-        int64_t until_ns;
-    } places[FS_LOCK_PLACES]; /* of those whom a signal has interrupted */
+    uint64_t grants, losses; /* so far; the former begins at 1 */
+    bool may_have_lost;      /* false: no file has lost locks */
+    size_t grants_kept;      /* fs/lock/coherence.c */
+    struct list places;      /* oldest first */
+    size_t places_count;
+
+    /* fs/lock/cached_names.c */
+    uint64_t scanned; /* replays up to this number */
+    struct buf awaited;
 
     /* fs/lock/session.c */
     struct kv_watch watch;
@@ -176,6 +178,12 @@ static inline struct fs_lock_other *fs_lock_other_at(struct list *at)
 {
     return container_of(at, struct fs_lock_other, link);
 }
+
+/* fs/lock/cached_names.c */
+
+/* Replies once the kernel's cache hides no earlier change. The lock is held
+ * already, so the call succeeds even if that takes too long. */
+void fs_lock_reply_granted(struct fs_call *c);
 
 /* fs/lock/coherence.c */
 
@@ -229,7 +237,18 @@ void fs_lock_enqueue_token(struct fs_call *c);
 /* fs/lock/kill.c */
 void fs_lock_kill_holders(struct fs *fs);
 
-/* fs/lock/fencing.c */
+/* fs/lock/fence.c */
+/* Whether the change is made under a lock of this holder. */
+bool fs_lock_is_noted(const struct fs_fence *f, uint32_t holder);
+
+/* fs/lock/places.c */
+void fs_lock_keep_place(const struct fs_lock_ask *a);
+/* The place that the request had before a signal, or else the last one. */
+uint64_t fs_lock_place_of(const struct fs_lock_ask *a);
+void fs_lock_places_carry(struct fs_carry *c);
+void fs_lock_places_free(struct fs_locks *s);
+
+/* fs/lock/token.c */
 void fs_lock_token_made(struct fs_call *c, int64_t revision);
 
 /* fs/lock/session.c */

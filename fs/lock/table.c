@@ -191,6 +191,7 @@ void fs_carry_locks(struct fs_carry *c, struct fs_lock_table *t)
         CARRY(c, l.arrival);
         CARRY(c, l.token);
         if (c->loads) {
+            l.process = fs_group_of(c->fs, l.pid);
             l.end = l.end < l.start ? l.start : l.end;
             fs_lock_table_add(t, &l);
         }

@@ -26,11 +26,14 @@ struct fs_lock {
     bool exclusive;
     bool is_reader;      /* its user may not write the file */
     uint32_t uid;        /* of that user; FS_LOCK_NOBODY after a reload */
+    uint32_t process;    /* the thread group of `pid`; 0: elsewhere */
     uint32_t pid;        /* who asked for it ... */
     uint32_t opener;     /* ... and who opened the file; 0: elsewhere */
     uint64_t mount;      /* whose owner it is; 0: this one's */
     uint64_t owner;      /* as the kernel names it */
     uint64_t handle;     /* through which it was asked for */
+    uint64_t inode;      /* of that handle */
+    uint32_t stranger;   /* the last process found not to share the handle */
     uint64_t start, end; /* the first and the last byte */
     uint64_t arrival;    /* of who waits: a revision; 0: not known */
     uint64_t token;      /* a revision committed under it; 0: none yet */

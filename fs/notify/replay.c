@@ -187,21 +187,6 @@ bool fs_replay_delays_exec(struct fs_call *c, fs_step *next)
     return false;
 }
 
-bool fs_replay_awaits(struct fs_call *c, uint64_t added, fs_step *next)
-{
-    struct fs_replay *r = c->fs->replay;
-    list_each (at, &r->busy) {
-        const struct fs_node *d = container_of(at, struct fs_node, busy);
-        const struct fs_op *first =
-            container_of(d->ops.next, struct fs_place, turn)->op;
-        if (first->added <= added) {
-            fs_call_wait(c, &r->execs, next);
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Whether the kernel still holds what the operation is about. */
 static bool is_wanted(const struct fs_op *op)
 {

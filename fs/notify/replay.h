@@ -183,9 +183,6 @@ void fs_replay_yield(struct fs *fs, int64_t for_ns);
 /* True: a helper may have c->node open for writing, so that it cannot be
  * executed; `next` is called when some helper has finished. */
 bool fs_replay_delays_exec(struct fs_call *c, fs_step *next);
-/* True: a replay up to number `added` is still queued or running; `next` is
- * called when some worker has finished. Paced modifications do not count. */
-bool fs_replay_awaits(struct fs_call *c, uint64_t added, fs_step *next);
 /* A helper has performed its order. */
 void fs_replay_done(struct fs *fs, struct fs_helper *h);
 

@@ -46,6 +46,11 @@ void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
     struct fs_node *n = fs_node_of(fs, id);
     const struct fs_asker who = fs_asker_of(req);
     fs_looked_up(fs, who.thread, NULL, false);
+    if (n != NULL && fs_node_forces_lookup(fs, n)) {
+        n->told_stale = true;
+        (void)fuse_reply_err(req, ESTALE); /* or aborted */
+        return;
+    }
     if (n == NULL || n->life != FS_THERE || n->directory ||
         fs->options.consistency == FS_SERIALIZABLE) {
         const int error = n == NULL                        ? ESTALE

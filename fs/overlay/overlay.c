@@ -72,11 +72,12 @@ static void commit_next_hold(struct fs_overlay *o)
 }
 
 /* A transaction that needs a range to be empty (rmdir) would find held keys in
- * the store, so their holds end first.  A guard has no success branch. */
+ * the store, so their holds end first.  Guards and fences have no success
+ * branch. */
 static void end_holds_in(struct fs_overlay *o, const struct kv_txn_spec *spec)
 {
-    if (spec->success_count == 0 && spec->failure_count == 1 &&
-        spec->failure[0].type == KV_OP_TXN) {
+    while (spec->success_count == 0 && spec->failure_count == 1 &&
+           spec->failure[0].type == KV_OP_TXN) {
         spec = spec->failure[0].txn;
     }
     list_each (at, &o->holds) {

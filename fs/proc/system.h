@@ -47,6 +47,8 @@ struct fs_system {
      * system calls than *budget, which is used up. */
     size_t (*children)(uint32_t group, int64_t age_ns, uint32_t *ret,
                        size_t max, size_t *budget);
+    /* fs_process_is_older(), below.  NULL: it is never seen to be. */
+    bool (*is_older)(uint32_t group, int64_t age_ns);
     /* The number of the thread that was made last; 0, or NULL: unknown, or
      * parent() may not see them all. */
     uint32_t (*newest)(void);

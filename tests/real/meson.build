@@ -72,6 +72,7 @@ real_tests = {
   'cluster/catch_up': [400, []],
   'cluster/links': [240, []],
   'cluster/quorum': [240, []],
+  'fs/fence': [360, []],
   'fs/lock': [500, []],
   'fs/lock_limits': [420, []],
   'cluster/lock_cluster': [500, []],

@@ -522,3 +522,30 @@ TEST(lock, an_election_is_waited_for_at_rest)
     answer(waits, 0);
     end();
 }
+
+/* The places were once kept in 64 slots, by thread ID. */
+TEST(lock, interrupted_waiters_keep_their_places_whatever_their_ids)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 0, 0), 0);
+    uint64_t first = ask(1, F_WRLCK, 0, 0, WAITS);
+    const uint64_t second = ask(2, F_WRLCK, 0, 0, WAITS);
+    interrupt(first);
+    answer(first, EINTR);
+    for (uint32_t i = 0; i < 128; i++) {
+        const struct fuse_lk_in in = {
+            .fh = handles[3], .owner = 1, .lk = {.type = F_WRLCK}};
+        r.pid = PID_B + i;
+        const uint64_t other =
+            rig_ask(&r, FUSE_SETLKW, node, &in, sizeof in, NULL, 0);
+        interrupt(other);
+        answer(other, EINTR);
+    }
+    first = ask(1, F_WRLCK, 0, 0, WAITS);
+    const uint64_t done = ask(0, F_UNLCK, 0, 0, 0);
+    answer(first, 0);
+    answer(done, 0);
+    interrupt(second);
+    answer(second, EINTR);
+    end();
+}

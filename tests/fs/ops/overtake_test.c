@@ -250,6 +250,43 @@ TEST(overtake, a_lock_waits_until_cached_names_are_current)
     end();
 }
 
+/* None of these replays ever finishes. */
+TEST(overtake, a_lock_does_not_wait_for_unrelated_or_removed_files)
+{
+    uint64_t handle;
+    uint64_t nodes[3];
+    static const char *const keys[] = {"/a", "/b", "/c", "/lock"};
+    begin("consistency=serializable");
+    for (size_t i = 0; i < count_of(keys); i++) {
+        (void)fake_put(&r.kv, keys[i], "1");
+        rig_run(&r);
+        (void)rest();
+    }
+    for (size_t i = 0; i < count_of(nodes); i++) {
+        nodes[i] = rig_walk(&r, keys[i] + 1);
+    }
+    const uint64_t file = rig_walk(&r, "lock");
+    EXPECT_INT(rig_open(&r, file, O_RDWR, &handle), 0);
+    (void)fake_put(&r.kv, "/new", "1");
+    (void)fake_move(&r.kv, "/new", "/a", false, false);
+    (void)fake_delete(&r.kv, "/b");
+    (void)fake_delete(&r.kv, "/c");
+    const struct fuse_lk_in in = {.fh = handle,
+                                  .lk = {.end = INT64_MAX, .type = F_WRLCK}};
+    EXPECT_INT(rig_call(&r, FUSE_SETLK, file, &in, sizeof in, NULL, 0)->error,
+               0);
+    const struct fuse_setattr_in mode = {.valid = FATTR_MODE, .mode = 0600};
+    const struct fuse_access_in access = {.mask = 0};
+    EXPECT_INT(rig_call(&r, FUSE_SETATTR, nodes[1], &mode, sizeof mode, NULL, 0)
+                   ->error,
+               ESTALE);
+    EXPECT_INT(
+        rig_call(&r, FUSE_ACCESS, nodes[2], &access, sizeof access, NULL, 0)
+            ->error,
+        ESTALE);
+    end();
+}
+
 TEST(overtake, a_lock_waits_for_replays_only_until_the_timeout)
 {
     (void)lock_during_replay("consistency=serializable,timeout=2s");

@@ -2,6 +2,7 @@
 """With consistency=serializable, changes that no replay reports also leave the kernel's cache (guarantee R8)."""
 
 import contextlib
+import fcntl
 import os
 import select
 import stat
@@ -146,6 +147,40 @@ def a_put_turns_a_cached_fifo_into_a_file(base):
         remote.run("--endpoints", server.endpoint, "--command-timeout=60s", "put", "/f", "value")
         expect(os.path.isfile(w + "/f"), "the put failed")
         converge(w, mount.root, ["/f"])
+
+
+@test(limit=120)
+def the_next_holder_of_a_lock_sees_past_a_backlog_of_events(base):
+    """The backlog is in the same directory, ahead of the changes that matter."""
+    names = ["replaced", "removed", "probed", "changed", "chmodded", "grown"]
+    with two_mounts(base) as (server, w, mount):
+        r = mount.root
+        for name in names + ["lock", "moved"]:
+            calls.put("%s/%s" % (w, name), b"1")
+        converge(w, r, ["/" + name for name in ["lock", "moved"] + names] * 2)
+        for batch in range(20):
+            puts = "".join("put /%d-%d x\n" % (batch, i) for i in range(120))
+            calls.put(w + "/.keelfs/txn", b"\n%s\n\n" % puts.encode())
+        for name in ("replaced", "changed"):
+            calls.put(w + "/new", b"22")
+            os.rename(w + "/new", "%s/%s" % (w, name))
+        os.unlink(w + "/removed")
+        os.unlink(w + "/probed")
+        os.chmod(w + "/chmodded", 0o600)
+        calls.put(w + "/grown", b"333")
+        with open(r + "/lock", "rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            expect(not os.access(r + "/probed", os.R_OK), "a removed file is accessible")
+            os.chmod(r + "/changed", 0o640)
+            expect_equal(look(w + "/changed"), (oct(0o100640), 2), "the file that replaced another")
+            for name in names:
+                expect_equal(look("%s/%s" % (r, name)), look("%s/%s" % (w, name)), name)
+        with open(w + "/lock", "rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            os.rename(w + "/moved", w + "/there")
+        with open(r + "/lock", "rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            expect_equal(look(r + "/moved"), look(w + "/moved"), "the old name of a file")
 
 
 if __name__ == "__main__":

@@ -11,15 +11,13 @@
 #include "fs/lock/lock.h"
 #include "fs/lock/state.h"
 
-#define ANCESTORS_MAX 64
-
 /* The asker's own lock, or that of an ancestor; NULL: it has none. */
 static struct fs_lock *lock_of(const struct fs *fs, struct fs_lock_table *t,
                                uint32_t thread)
 {
     const struct fs_system *s = &fs->system;
     uint32_t group = thread != 0 && t->count > 0 ? s->thread_group(thread) : 0;
-    for (size_t i = 0; group > 1 && i < ANCESTORS_MAX; i++) {
+    for (size_t i = 0; group > 1 && i < FS_LOCK_GENERATIONS_MAX; i++) {
         for (size_t j = 0; j < t->count; j++) {
             struct fs_lock *l = &t->locks[j];
             if ((l->pid != 0 && s->thread_group(l->pid) == group) ||

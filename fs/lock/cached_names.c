@@ -1,0 +1,135 @@
+/* Where the kernel caches names and attributes, only replays update them, and a
+ * new holder must not see the state before its predecessor's changes.
+ *
+ * Most queued replays need no wait: the kernel has not cached their names, or
+ * invalidating the attributes makes it ask again. The reply to a grant waits
+ * only for those that take a cached name away from an inode that still answers.
+ */
+
+#include "fs/core/attr.h"
+#include "fs/lock/state.h"
+#include "fs/notify/replay.h"
+
+/* Replays can also be dropped or paused, which wakes nobody. */
+#define RECHECK_NS 10000000LL
+
+/* An entry of fs_locks.awaited: a replay in a directory's queue. */
+struct awaited {
+    uint64_t directory;
+    uint64_t added;
+};
+
+static const struct fs_op *op_at(struct list *at)
+{
+    return container_of(at, struct fs_place, turn)->op;
+}
+
+/* The kernel answers ENOTDIR by itself for a path through a cached file. */
+static bool has_become_directory(struct fs *fs, const struct fs_node *n)
+{
+    struct buf below = {.size = 0};
+    struct kv_item item;
+    buf_append(&below, fs_node_key(n));
+    buf_append_byte(&below, '/');
+    const bool exists = kv_peek(fs->kv, buf_bytes(&below), &item);
+    buf_fini(&below);
+    return exists;
+}
+
+/* False: only the replay can correct what the kernel has of the inode. */
+static bool correct(struct fs *fs, const struct fs_op *op,
+                    const struct fs_node *n)
+{
+    if (n == NULL || !n->seen || n->lookups == 0) {
+        return true;
+    }
+    const bool keeps_name =
+        op->type == FS_OP_CREATE || op->type == FS_OP_MKDIR ||
+        op->type == FS_OP_MODIFY || op->type == FS_OP_COMMIT ||
+        op->type == FS_OP_ATTRIB || (op->type == FS_OP_STAT && !n->directory);
+    if (!keeps_name &&
+        (!fs_node_forces_lookup(fs, n) || has_become_directory(fs, n))) {
+        return false;
+    }
+    fs_node_invalidate(fs, n);
+    return true;
+}
+
+/* Handles the replays that were queued since the last grant. */
+static void scan(struct fs *fs, const struct fs_node *directory)
+{
+    struct fs_locks *s = fs->locks;
+    struct awaited last = {.directory = directory->id};
+    for (struct list *at = directory->ops.prev; at != &directory->ops;
+         at = at->prev) {
+        const struct fs_op *op = op_at(at);
+        if (op->added <= s->scanned && op->rested == 0) {
+            break; /* only paced ones are out of order */
+        }
+        const bool is_correct = correct(fs, op, op->node) &&
+                                correct(fs, op, op->other_node) &&
+                                op->type != FS_OP_PRUNE;
+        last.added = last.added == 0 && !is_correct ? op->added : last.added;
+    }
+    fs_node_invalidate(fs, directory);
+    if (last.added != 0) {
+        buf_append(&s->awaited,
+                   (struct bytes){(const uint8_t *)&last, sizeof last});
+    }
+}
+
+/* Whether an awaited replay up to that number is queued. Forgets the done. */
+static bool awaits(struct fs *fs, uint64_t added)
+{
+    struct buf *entries = &fs->locks->awaited;
+    struct awaited *all = (void *)entries->data;
+    size_t kept = 0;
+    bool any = false;
+    for (size_t i = 0; i < entries->size / sizeof *all; i++) {
+        const struct fs_node *d = fs_node_numbered(fs, all[i].directory);
+        if (d != NULL && !list_is_empty(&d->ops) &&
+            op_at(d->ops.next)->added <= all[i].added) {
+            any = any || all[i].added <= added;
+            all[kept++] = all[i];
+        }
+    }
+    entries->size = kept * sizeof *all;
+    return any;
+}
+
+static void on_recheck(struct fs *fs, struct fs_timer *timer)
+{
+    (void)fs;
+    fs_call_wake_one(container_of(timer, struct fs_lock_ask, recheck)->call);
+}
+
+/* A reload pauses the replays, and waits for this call. */
+static void reply(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_lock_ask *a = c->kept;
+    if (fs_replays(fs) && awaits(fs, a->replays) && !fs->pauses &&
+        fs->now_ns < a->replays_until_ns) {
+        fs_timer_set(fs, &a->recheck, fs->now_ns + RECHECK_NS);
+        fs_call_wait(c, &fs->replay->execs, reply);
+    } else {
+        fs_reply_errno(c, 0);
+    }
+}
+
+void fs_lock_reply_granted(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    struct fs_lock_ask *a = c->kept;
+    if (fs_cache_s(fs) > 0) {
+        list_each (at, &fs->replay->busy) {
+            scan(fs, container_of(at, struct fs_node, busy));
+        }
+        c->kind = FS_CALL_CLOSES; /* which ignores signals */
+        fs_timer_stop(fs, &c->request.deadline);
+        a->replays = fs->locks->scanned = fs->replay->added;
+        a->replays_until_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
+        a->recheck.fire = on_recheck;
+    }
+    reply(c);
+}
