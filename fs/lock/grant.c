@@ -539,8 +539,8 @@ static void slow_down(struct fs_locked *l, struct list *over)
 static void put_off(struct fs_locked *l, enum status st, struct list *over)
 {
     const bool is_limit =
-        st == ST_TOO_LARGE || status_errno(st) == ENOLCK ||
-        (st == ST_DENIED && l->value.size >= FS_LOCK_LARGE_RECORD);
+        st == ST_TOO_LARGE || st == ST_LOCK_LIMIT ||
+        (st == ST_DENIED && l->value.size > KV_LOCK_RECORD_MAX);
     l->dirty = true;
     if (st == ST_TOO_MANY) {
         slow_down(l, over);

@@ -195,12 +195,13 @@ bool fs_lock_has_room(const struct fs_locked *l,
                  FS_LOCK_READER_BYTES));
 }
 
-/* A remote mount does not know the rights of its user in the store. */
+/* The store refuses a larger record from a user who may only read the file, and
+ * a remote mount does not know the rights of its user. */
 bool fs_lock_may_outgrow(const struct fs_locked *l)
 {
     const struct fs_lock_record r = {.held = l->own,
                                      .name = buf_bytes(&l->name)};
-    return l->accepted_size < FS_LOCK_LARGE_RECORD &&
-           fs_lock_record_size_max(&r) + 2 * FS_LOCK_LINE_MAX >=
-               FS_LOCK_LARGE_RECORD;
+    return l->accepted_size <= KV_LOCK_RECORD_MAX &&
+           fs_lock_record_size_max(&r) + 2 * FS_LOCK_LINE_MAX >
+               KV_LOCK_RECORD_MAX;
 }

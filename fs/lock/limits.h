@@ -9,11 +9,8 @@
 
 #include "fs/lock/state.h"
 
-#define FS_LOCK_REQUESTS_POOL (FS_CALLS_MAX / 4 * 3)
+#define FS_LOCK_REQUESTS_POOL 3072 /* three quarters of FS_CALLS_MAX */
 #define FS_LOCK_RANGES_POOL   12288
-
-/* The store refuses such a record from a user who may only read the file. */
-#define FS_LOCK_LARGE_RECORD ((size_t)64 << 10)
 
 #define FS_LOCK_READER_REQUESTS 256
 #define FS_LOCK_READER_RANGES   512        /* in one file */

@@ -423,7 +423,7 @@ static void leased(struct fs_request *request, enum status st)
     struct fs_locks *s = fs->locks;
     const struct kv_lease_result *r = &request->lease.result;
     int64_t next_ns = FS_LOCK_RENEW_NS;
-    if (status_errno(st) == ENOLCK && request->lease.op == KV_LEASE_GRANT) {
+    if (st == ST_LOCK_LIMIT && request->lease.op == KV_LEASE_GRANT) {
         refuse_all(fs, ENOLCK);
         turn_all(fs); /* frees them */
         return;

@@ -178,7 +178,7 @@ TEST(lock_limits, a_refused_record_ends_new_requests_and_keeps_locks)
     begin();
     share_file();
     EXPECT_INT(lock(ROOT, F_WRLCK, 0, 0), 0);
-    refuse_records(ST_TOO_LARGE, 0);
+    refuse_records(ST_LOCK_LIMIT, 0);
     EXPECT_INT(lock(WRITER, F_WRLCK, 2, 2), ENOLCK);
     (void)ask_as(WRITER, 1, F_WRLCK, 0, 0, WAITS);
     EXPECT_INT(reply(), ENOLCK);
@@ -189,10 +189,24 @@ TEST(lock_limits, a_refused_record_ends_new_requests_and_keeps_locks)
     rig_end(&r);
 }
 
+TEST(lock_limits, a_refused_lease_ends_the_requests)
+{
+    begin();
+    r.kv.fail = ST_LOCK_LIMIT;
+    (void)ask_as(ROOT, 1, F_WRLCK, 0, 0, WAITS);
+    EXPECT_INT(reply(), ENOLCK);
+    const size_t asked = r.kv.asked;
+    pass(5000);
+    EXPECT_INT(r.kv.asked, asked);
+    r.kv.fail = ST_OK;
+    EXPECT_INT(lock(ROOT, F_WRLCK, 0, 0), 0);
+    rig_end(&r);
+}
+
 TEST(lock_limits, a_mount_alone_grants_only_what_the_store_would_take)
 {
     begin();
-    refuse_records(ST_TOO_LARGE, 64 << 10);
+    refuse_records(ST_LOCK_LIMIT, 64 << 10);
     size_t count = 0;
     while (count < 2000 && lock_range(ROOT, F_WRLCK, count) == 0) {
         count++;

@@ -215,6 +215,26 @@ def a_user_of_one_prefix_shares_locks_with_a_member(base):
             expect_equal(try_lock(root + "/moved"), "EAGAIN", "a lock on a file that was moved in")
 
 
+@test(limit=120)
+def a_read_only_user_s_locks_are_slowed_and_limited_but_kept(base):
+    with Site(base) as site:
+        site.run("put", "/app/f", "1")
+        site.add_users()
+        site.run("role", "grant-permission", "app", "read", "/app/", "--prefix")
+        with open(site.mount(arguments=APP) + "/f", "rb") as mine, open(site.own + "/app/f", "r+b") as theirs:
+            count = 0
+            while count < 3000 and calls.errno_of(fcntl.lockf, mine, fcntl.LOCK_SH, 1, 2 * count) == "ok":
+                count += 1
+            expect(1000 < count < 2000, "%d ranges were locked" % count)  # 64 KiB
+            expect_equal(calls.errno_of(fcntl.lockf, mine, fcntl.LOCK_SH, 1, 2 * count), "ENOLCK")
+            expect_equal(calls.errno_of(fcntl.lockf, theirs, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 2 * count - 2), "EAGAIN")
+            fcntl.lockf(theirs, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 1)
+            fcntl.lockf(mine, fcntl.LOCK_UN)
+            for _ in range(300):  # each costs a commit, and the large records have used up the burst
+                fcntl.lockf(mine, fcntl.LOCK_SH | fcntl.LOCK_NB, 1, 0)
+                fcntl.lockf(mine, fcntl.LOCK_UN)
+
+
 def is_locked(path):
     """Whether F_GETLK finds a lock."""
     with open(path, "rb") as f:
