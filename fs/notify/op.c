@@ -25,7 +25,10 @@ static bool place_set(struct fs *fs, struct fs_op *op, struct fs_place *p,
     struct fs_name name;
     struct kv_item item;
     size_t size = 0;
-    if (value) {
+    if (value && fs_key_is_marker(key)) {
+        buf_append(&directory, key);
+        text = bytes_of("%");
+    } else if (value) {
         buf_append(&directory, key);
         buf_append_byte(&directory, '/');
     } else if (fs_path_split(buf_bytes(&fs->prefix), key,
@@ -114,13 +117,15 @@ struct fs_op *fs_op_on(struct fs *fs, enum fs_op_type type, struct fs_node *n)
     }
     buf_append(&below, fs_node_key(n));
     buf_append_byte(&below, '/');
-    const bool value = fs_node_find(fs, true, buf_bytes(&below)) != NULL;
+    const bool value = fs_key_is_marker(fs_node_key(n))
+                           ? !n->directory
+                           : fs_node_find(fs, true, buf_bytes(&below)) != NULL;
     buf_fini(&below);
     return fs_op_new(fs, type, fs_node_key(n), value, n);
 }
 
 struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
-                             struct bytes from, struct bytes to, bool value,
+                             struct fs_move_end from, struct fs_move_end to,
                              struct fs_node *node, struct fs_node *replaced)
 {
     if (!fs_replays(fs)) {
@@ -132,10 +137,10 @@ struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
     fs_op_set_node(fs, &op->node, node);
     fs_op_set_node(fs, &op->other_node, replaced);
     /* What the kernel holds goes to its true place, for getcwd() and "..". */
-    const bool source = place_set(fs, op, &op->place, from, false,
+    const bool source = place_set(fs, op, &op->place, from.key, from.value,
                                   exchange && fs_node_is_seen(fs, replaced));
-    const bool target =
-        place_set(fs, op, &op->other, to, value, fs_node_is_seen(fs, node));
+    const bool target = place_set(fs, op, &op->other, to.key, to.value,
+                                  fs_node_is_seen(fs, node));
     if (!source && !target && !fs_node_is_seen(fs, node) &&
         !fs_node_is_seen(fs, replaced)) {
         fs_op_free(fs, op);
@@ -148,13 +153,15 @@ struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
         fs_place_away(fs, op, &op->other);
     }
     if (node == NULL || (!target && !fs_node_is_seen(fs, node))) {
-        fs_op_set_node(fs, &op->node,
-                       fs_node_ghost(fs, fs_key_is_marker(from)));
+        fs_op_set_node(
+            fs, &op->node,
+            fs_node_ghost(fs, !from.value && fs_key_is_marker(from.key)));
     }
     if (exchange &&
         (replaced == NULL || (!source && !fs_node_is_seen(fs, replaced)))) {
-        fs_op_set_node(fs, &op->other_node,
-                       fs_node_ghost(fs, fs_key_is_marker(to)));
+        fs_op_set_node(
+            fs, &op->other_node,
+            fs_node_ghost(fs, !to.value && fs_key_is_marker(to.key)));
     }
     return op;
 }

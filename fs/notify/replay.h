@@ -187,17 +187,22 @@ bool fs_replay_delays_exec(struct fs_call *c, fs_step *next);
 void fs_replay_done(struct fs *fs, struct fs_helper *h);
 
 /* A new operation on the name of this key, which is a file's or ends in '/';
- * `value`: the key is a directory too, and this is its %value.  `node` is what
+ * `value`: the key is a directory too, and this is its %value or, for a marker,
+ * its file %.  `node` is what
  * has the name; NULL: nothing that is known.  NULL when there is nobody to tell
  * it: no replay, or nobody has looked at the directory or the node. */
 struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
                         bool value, struct fs_node *node);
 /* The same for an inode under its present name; NULL also if it has none. */
 struct fs_op *fs_op_on(struct fs *fs, enum fs_op_type type, struct fs_node *n);
-/* The same for a rename or an exchange; `value` is about `to`, and `replaced`
- * is what had that name. NULL when nothing involved can be watched. */
+struct fs_move_end {
+    struct bytes key;
+    bool value; /* as for fs_op_new() */
+};
+/* The same for a rename or an exchange; `replaced` is what had the name `to`.
+ * NULL when nothing involved can be watched. */
 struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
-                             struct bytes from, struct bytes to, bool value,
+                             struct fs_move_end from, struct fs_move_end to,
                              struct fs_node *node, struct fs_node *replaced);
 /* Whether the directory is the stand-in FS_AWAY_NAME. */
 static inline bool fs_node_is_away(const struct fs_node *n)

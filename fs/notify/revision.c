@@ -35,12 +35,13 @@ static void replay(struct fs_revision *t, struct fs_op *op)
     }
 }
 
-/* Whether the key is shown as its %value, since it is a directory too. */
+/* Whether the file is shown as %value or %, since its key is a directory too.
+ */
 static bool is_value(struct fs_revision *t, struct bytes key)
 {
     struct buf below = {.size = 0};
     if (!fs_replays(t->fs) || fs_key_is_marker(key)) {
-        return false;
+        return fs_key_is_marker(key);
     }
     buf_append(&below, key);
     buf_append_byte(&below, '/');
@@ -203,7 +204,8 @@ static void replay_directory_move(struct fs_revision *t, struct fs_node *there)
     const struct bytes to = with_file ? t->partner->moved_from : t->to;
     replay(t, fs_op_new_move(
                   fs, t->swaps || with_file ? FS_OP_EXCHANGE : FS_OP_RENAME,
-                  t->from, to, false, n,
+                  (struct fs_move_end){.key = t->from},
+                  (struct fs_move_end){.key = to}, n,
                   with_file ? fs_node_find(fs, false, to) : there));
     fs_node_drop(fs, n);
 }
@@ -354,9 +356,10 @@ static void replay_move(struct fs_revision *t, const struct kv_event *e,
         return; /* the first half names the call's source, and tells both */
     }
     struct fs_node *moved = fs_node_hold(fs_node_of_item(fs, &e->item));
-    replay(t, fs_op_new_move(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME,
-                             e->moved_from, e->item.key,
-                             is_value(t, e->item.key), moved, old));
+    const struct fs_move_end from = {e->moved_from, is_value(t, e->moved_from)};
+    const struct fs_move_end to = {e->item.key, is_value(t, e->item.key)};
+    replay(t, fs_op_new_move(fs, exchange ? FS_OP_EXCHANGE : FS_OP_RENAME, from,
+                             to, moved, old));
     fs_node_drop(fs, moved);
 }
 

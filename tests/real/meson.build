@@ -22,6 +22,7 @@ real_tests = {
   'fs/renamed on two nodes': [1800, ['--nodes']],
   'fs/moves': [240, []],
   'fs/swap': [600, []],
+  'fs/odd_moves': [600, []], # may build the released commit
   'fs/names': [240, []],
   'fs/names on two nodes': [400, ['--nodes']],
   'fs/attributes': [180, []],
