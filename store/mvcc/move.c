@@ -174,7 +174,10 @@ static enum status place(struct apply *a, struct bytes key, struct version *v,
     enum status st;
     if (target != NULL) {
         st = adopt_ino(a, key, v);
-        if (st == ST_OK) {
+        /* A directory that keeps its identity is no change to its parent. */
+        const bool stays = key_is_marker(key) && v->ino == target->ino &&
+                           store_format(a->s) >= STORE_GUARDS_FORMAT;
+        if (st == ST_OK && !stays) {
             st = groups_touch(a, key);
         }
         if (v->ino == 0) {
