@@ -1,0 +1,4 @@
+# Debian's own python has gRPC. The soak passes a fresh seed, and the test then runs longer, on three members.
+test('real confinement', find_program('/usr/bin/python3', 'python3'),
+  args: [files('confinement_test.py')], env: real_env, depends: real_needs,
+  protocol: 'tap', suite: 'real', timeout: 900, priority: 300)
