@@ -556,7 +556,11 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
         if (f.type == WIRE_BYTES && f.number == EXTENSION_BUDGET) {
             ret->facts.history.budget = bytes_equal(f.bytes, bytes_of("on"));
         }
-        ret->facts.history.near_quota |= f.number == EXTENSION_QUOTA_WARNING;
+        if (f.type == WIRE_BYTES && f.number == EXTENSION_QUOTA_WARNING) {
+            ret->facts.history.near_quota = true;
+            ret->facts.history.live_data_fills =
+                has_text(f.bytes, "delete data");
+        }
         if (f.type != WIRE_VARINT) {
             continue;
         }

@@ -84,10 +84,10 @@ static const char *trouble(const struct kv_status *s, size_t n)
         {s->disk_full, "the store's disk is full"},
         {s->quota_bytes != 0 && s->used_bytes >= s->quota_bytes && !s->no_space,
          "the store has reached its quota (size limit): only deletes are "
-         "accepted; delete keys, then compact"},
+         "accepted until there is space"},
         {s->no_space, "alarm NOSPACE: a member's store has reached its quota "
-                      "(size limit), so only deletes are accepted; to free "
-                      "space, delete keys, then compact"},
+                      "(size limit), so only deletes are accepted until "
+                      "there is space"},
     };
     for (size_t i = 0; i < count_of(troubles); i++) {
         if (troubles[i].applies && n-- == 0) {
@@ -202,12 +202,11 @@ static void add_health(const struct fs *fs, const struct kv_status *s,
         add(to, "this member is far behind the leader: reads are slow or stale "
                 "until the member has caught up");
     }
-    const bool is_ok = to->size == 0;
-    if (is_ok) {
+    if (to->size == 0) {
         add(to, "ok");
     }
-    /* The text of the alarm does not mention that the budget is off. */
-    if (s->history.near_quota && (is_ok || !s->history.budget)) {
+    /* The remedy for a full store depends on what fills it. */
+    if (s->history.near_quota) {
         add(to, "warning: %s", kv_quota_warning(&s->history));
     }
 }

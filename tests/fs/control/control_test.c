@@ -115,11 +115,19 @@ TEST(control, each_reason_for_refusing_writes_is_told)
     r.kv.status.used_bytes = r.kv.status.quota_bytes;
     EXPECT_TEXT(cat("health"),
                 "the store has reached its quota (size limit): only deletes "
-                "are accepted; delete keys, then compact\n");
+                "are accepted until there is space\n");
     EXPECT(strstr(cat("status"), "\nwritable: no, the store has reached its "
                                  "quota") != NULL);
     r.kv.status.no_space = true; /* what scripts look for */
     EXPECT(strncmp(cat("health"), "alarm NOSPACE: ", 15) == 0);
+    const struct kv_history history = r.kv.status.history;
+    r.kv.status.history = (struct kv_history){
+        .budget = true, .near_quota = true, .min_age_s = 60};
+    EXPECT(strstr(cat("health"), "lower --history-min-age") != NULL);
+    EXPECT(strstr(cat("health"), "delete data") == NULL);
+    r.kv.status.history.live_data_fills = true;
+    EXPECT(strstr(cat("health"), "delete data") != NULL);
+    r.kv.status.history = history;
     r.kv.status.used_bytes--; /* another member's */
     EXPECT(strncmp(cat("health"), "alarm NOSPACE: ", 15) == 0);
     EXPECT(strstr(cat("status"), "\nwritable: no, alarm NOSPACE: ") != NULL);
