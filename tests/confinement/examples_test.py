@@ -1,0 +1,92 @@
+#!/usr/bin/python3
+"""What the generator does not reach: a cluster with a 0.3.0 member, and an honest mount that meets the limits."""
+
+import contextlib
+import fcntl
+import os
+
+import harness  # noqa: F401
+import calls
+import layout
+import release
+import remote
+import rig
+import tap
+from deployment import Deployment
+from messages import Message
+from rpc import Client, Request
+from tap import expect, expect_equal, test
+
+OWN, FOREIGN = layout.PREFIX + b"f", b"/teams/b/conf"
+
+
+@contextlib.contextmanager
+def deployed(base, binaries):
+    with contextlib.closing(Deployment(base, len(binaries))) as site:
+        for member, binary in zip(site.members, binaries):
+            member.binary = binary
+        site.start()
+        yield site
+
+
+def log_in(site, member, name):
+    client = Client(site.endpoints[member])
+    tap.wait_until(lambda: calls.revision(site.members[member].root) >= calls.revision(site.members[0].root), 20, "the member")
+    return contextlib.closing(client.log_in(name))
+
+
+def put(client, key, value=b"", **more):
+    return client.send(Request("KV/Put", Message("PutRequest", key=key, value=value, **more))).accepted
+
+
+def lock(client, number, lease, text=b"all\nmember 1\n"):
+    return put(client, layout.lock_key(number, lease), text + b"name " + OWN, lease=lease)
+
+
+# At least one of the two new members is a follower, which would otherwise leave its refusals to the log.
+@test(limit=300)
+def new_members_guard_a_cluster_that_has_format_3(base):
+    try:
+        old = release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.3.0")
+    except release.Unavailable as reason:
+        raise tap.Skip(str(reason))
+    with deployed(base, [old, None, None]) as site, open(site.mounts[0] + b"/db/held") as held:
+        own, foreign, counted = (os.stat(site.mounts[0] + key).st_ino for key in (OWN, FOREIGN, b"/db/leader"))
+        before = set(os.listdir(site.mounts[0] + b"/.keelfs/leases"))
+        fcntl.flock(held, fcntl.LOCK_EX)
+        session, = (int(name, 16) for name in set(os.listdir(site.mounts[0] + b"/.keelfs/leases")) - before)
+        for member in (1, 2):
+            with log_in(site, member, b"writer") as user:
+                short, long = (user.ask("Lease/LeaseGrant", "LeaseGrantRequest", TTL=ttl)["ID"] for ttl in (60, 3600))
+                nested = Message("Move", source=OWN, target=layout.PREFIX + b"x/f", exchange=True, along=2)
+                request = Message("TxnRequest", success=[Message("RequestOp", move=nested)])
+                expect(not user.send(Request("KV/Txn", request)).accepted, "an exchange of nested directories")
+                expect(not lock(user, own, long), "a lock under a long lease")
+                expect(not lock(user, own, short, b"junk\n"), "a malformed record")
+                expect(lock(user, own, short), "a lock on the user's own file")
+                for number in (foreign, counted):
+                    expect(put(user, OWN, set_attrs=True, attrs=layout.attributes({1: number})), "a put")
+                    expect(not lock(user, number, short), "a lock on the file with the number %d" % number)
+            expect(not put(site.roots[member], OWN, lease=session), "a key in a 0.3.0 member's lock session")
+
+
+@test(limit=300)
+def a_read_only_mount_locks_more_files_than_its_burst_allows(base):
+    """Each non-blocking lock succeeds, and excludes another mount."""
+    names = [b"many/%d" % n for n in range(800)]
+    with deployed(base, [None]) as site, contextlib.ExitStack() as stack:
+        for first in range(0, len(names), 100):
+            site.transact([Message("RequestOp", request_put=Message("PutRequest", key=layout.PREFIX + name))
+                           for name in names[first:first + 100]])
+        mount = remote.Remote(base, site.endpoints[0], "reader", "prefix=/teams/a/," + rig.PATIENT, ["--user", "reader:reader"])
+        stack.callback(mount.close)
+        mount.start()
+        for name in names:
+            fcntl.flock(stack.enter_context(open(os.fsencode(mount.root) + b"/" + name)), fcntl.LOCK_EX | fcntl.LOCK_NB)
+        for name in (names[0], names[-1]):
+            with open(site.mounts[0] + layout.PREFIX + name) as f:
+                expect_equal(calls.errno_of(fcntl.flock, f, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN", "a second lock")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
