@@ -111,6 +111,8 @@ bool raft_is_promotable(const struct raft *r)
     const bool may_lead = own != NULL ? !own->is_learner
                                       : r->config.removed_may_lead &&
                                             r->members.conf.incoming.count > 0;
-    return may_lead && r->log.unstable.snapshot == NULL && r->lost.index == 0 &&
-           !r->abstains;
+    if (r->abstains) {
+        return false;
+    }
+    return may_lead && r->log.unstable.snapshot == NULL && r->lost.index == 0;
 }

@@ -192,7 +192,7 @@ def turns_of_the_loop_are_told_by_what_they_did(addresses: list[str]) -> None:
     after = scrape(addresses[0])[1]
     name = "keelfs_loop_turn_duration_seconds_count"
     parts = {part: after[part] - before[part] for part in after if part.startswith(name)}
-    expect(sum(parts.values()) >= 5 and '%s{part="log"}' % name in parts, parts)
+    expect(sum(parts.values()) >= 5 and '%s{part="consensus"}' % name in parts, parts)
 
 
 def points(line: dict[str, str]) -> list[float | None]:
