@@ -342,7 +342,8 @@ def reverts(w, thresholds):
         names = [b"%s/%d" % (top.encode(), n) for n in range(count)]
         revisions = [w.api.must("Txn", success=[{"request_put": {"key": name, "value": value}} for name in names])
                      .header.revision for value in (b"good", b"bad")]
-        done = remote.run("revert", "--to", str(revisions[0]), w.places["follower"] + top)
+        done = remote.run("--endpoints", w.follower.client_url, "--command-timeout=10m",
+                          "revert", "--prefix", top + "/", "--to", str(revisions[0]))
         expect_equal(done.returncode == 0, count <= 64, "a revert of %d files: %s" % (count, done.stderr))
         found = w.api.must("Range", key=top.encode() + b"/", range_end=top.encode() + b"0")
         expect_same(([kv.value for kv in found.kvs], found.header.revision - revisions[1]),
@@ -356,7 +357,7 @@ def descriptors(w, thresholds):
 
         def append_through(files, copy):
             fds = [os.open(files + name, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)]
-            fds += [copy(files, fds[0]) for _ in range(count - 1)]
+            fds += [copy(files, fds[0]) for _ in range(min(count, 256) - 1)]  # higher thresholds count files
             for n, fd in enumerate(fds):
                 os.write(fd, b"%d\n" % n)
                 os.close(fd)
