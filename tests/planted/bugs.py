@@ -275,10 +275,10 @@ BUGS = [
      "    if ((BUG || over) && tombstone.size > 0) {"),
     ("compaction-off-by-one", "compaction takes the revision it should keep",
      "store/backend/flush.c",
-     "    f->garbage_revision = compacted_limit(s, f->garbage_wanted);",
-     "    f->garbage_revision = compacted_limit(s, f->garbage_wanted);\n"
+     "f->hashed < f->summarized ? f->hashed : f->summarized;",
+     "f->hashed < f->summarized ? f->hashed : f->summarized;\n"
      "    f->garbage_revision += BUG && f->garbage_revision > 0 &&\n"
-     "        f->garbage_revision <= s->hub.delivered ? 1 : 0;"),
+     "        f->garbage_revision < f->numbers.revision ? 1 : 0;"),
     ("compacted-is-readable", "reads below the compacted revision are answered",
      "store/mvcc/range.c",
      "    return spec->revision < n->compact_revision ? ST_COMPACTED : ST_OK;",
@@ -305,21 +305,17 @@ BUGS = [
 
     # --- watches ---
     ("watch-hand-over", "the revision at the hand-over is never delivered",
-     "store/watch/watch.c", "    if (w->next_revision > h->delivered) {\n"
-     "        watcher_enter_synced(h, w);\n",
-     "    if (w->next_revision > h->delivered - (BUG ? 1 : 0)) {\n"
-     "        watcher_enter_synced(h, w);\n"),
+     "store/watch/watch.c", "!is_compacted && w->next_revision > h->delivered) {",
+     "!is_compacted && w->next_revision > h->delivered - (BUG ? 1 : 0)) {"),
     ("watch-replays-out-of-order",
      "what a watch catches up with comes in another order", "store/watch/deliver.c",
-     "            &h->arena, &changes, &next, NULL);\n"
-     "    }\n    struct list touched;\n",
-     "            &h->arena, &changes, &next, NULL);\n"
-     "    }\n"
-     "    if (BUG && changes.count > 1) {\n"
-     "        const struct change first = changes.list[0];\n"
-     "        changes.list[0] = changes.list[changes.count - 1];\n"
-     "        changes.list[changes.count - 1] = first;\n"
-     "    }\n    struct list touched;\n"),
+     "        st = watcher_read(s, w, h->delivered, &changes, &next);\n",
+     "        st = watcher_read(s, w, h->delivered, &changes, &next);\n"
+     "        if (BUG && changes.count > 1) {\n"
+     "            const struct change first = changes.list[0];\n"
+     "            changes.list[0] = changes.list[changes.count - 1];\n"
+     "            changes.list[changes.count - 1] = first;\n"
+     "        }\n"),
     ("watch-too-early", "a watch of the future is given the present",
      "store/watch/deliver.c",
      "    if (w->next_revision > o->change->version.mod_revision) {",
@@ -330,19 +326,20 @@ BUGS = [
      "    if (BUG || w->next_revision <= to->delivered) {"),
     ("watch-below-compaction", "a watch of compacted history skips silently",
      "store/watch/watch.c",
-     "    } else if (w->next_revision < 0 || w->next_revision < n->compact_revision) {",
-     "    } else if (!BUG && (w->next_revision < 0 || w->next_revision < n->compact_revision)) {"),
+     "    if (is_compacted && !resume_is_possible(s, w)) {",
+     "    if (!BUG && is_compacted && !resume_is_possible(s, w)) {"),
     ("watch-below-compaction", None, "store/watch/deliver.c",
-     "    if (w->next_revision - w->with_locks >= s->state.numbers.compact_revision) {",
-     "    if (BUG || w->next_revision - w->with_locks >= s->state.numbers.compact_revision) {"),
+     "    } else if (next - (w->with_locks && next <= h->delivered) <",
+     "    } else if (!BUG && next - (w->with_locks && next <= h->delivered) <"),
     ("watch-jumps-a-gap",
      "a state comes without what a watch still wants, and it goes on behind that",
      "store/watch/watch.c",
-     "        if (w->next_revision < compacted) {",
+     "        watcher_enter(s, container_of(link, struct watcher, link));",
+     "        struct watcher *w = container_of(link, struct watcher, link);\n"
      "        if (BUG && w->next_revision < compacted) {\n"
      "            w->next_revision = compacted;\n"
      "        }\n"
-     "        if (w->next_revision < compacted) {"),
+     "        watcher_enter(s, w);"),
     ("bookmark-too-early", "a watch is said to have what it was not given yet",
      "store/watch/watch.c",
      "    case PLACE_RANGE:\n        return s->hub.delivered;",
@@ -471,8 +468,8 @@ BUGS = [
      "fs/lock/coherence.c", "            h->renews = true;", "            h->renews = !BUG;"),
     ("lost-lock-writes-on", "who has lost a lock changes what it guards",
      "fs/file/publish.c",
-     "    if (!fs->hooks->fence(w, &p->fences, p->compares, &compares)) {",
-     "    if (!BUG && !fs->hooks->fence(w, &p->fences, p->compares, &compares)) {"),
+     "fence = fs->hooks->check_locks(fs, &p->fence);",
+     "fence = BUG ? FS_FENCE_NONE : fs->hooks->check_locks(fs, &p->fence);"),
     ("lock-stays-recorded", "a lock that nobody has is never free",
      "fs/lock/grant.c",
      "    l->dirty |= l->unwritten && !l->all; /* given up meanwhile */",
