@@ -357,7 +357,7 @@ def descriptors(w, thresholds):
 
         def append_through(files, copy):
             fds = [os.open(files + name, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)]
-            fds += [copy(files, fds[0]) for _ in range(min(count, 256) - 1)]  # higher thresholds count files
+            fds += [copy(files, fds[0]) for _ in range(count - 1)]
             for n, fd in enumerate(fds):
                 os.write(fd, b"%d\n" % n)
                 os.close(fd)
