@@ -99,8 +99,8 @@ static uint8_t next_byte(struct json *j)
     return byte;
 }
 
-/* Four hexadecimal digits; names and URLs have no others than ASCII there. */
-static uint8_t read_code(struct json *j)
+/* Four hexadecimal digits: a UTF-16 code unit. */
+static unsigned read_unit(struct json *j)
 {
     unsigned code = 0;
     for (int i = 0; i < 4; i++) {
@@ -108,23 +108,64 @@ static uint8_t read_code(struct json *j)
         j->failed = j->failed || digit < 0;
         code = code * 16 + (unsigned)(digit & 15);
     }
-    j->failed = j->failed || code > 0x7f;
-    return (uint8_t)code;
+    return code;
+}
+
+/* Reads what follows "\u".  As in Go, an unpaired surrogate becomes U+FFFD. */
+static unsigned read_code_point(struct json *j)
+{
+    const unsigned high = read_unit(j);
+    if (high < 0xd800 || high > 0xdfff) {
+        return high;
+    }
+    struct json rest = *j;
+    if (high < 0xdc00 && next_byte(&rest) == '\\' && next_byte(&rest) == 'u') {
+        const unsigned low = read_unit(&rest);
+        if (low >= 0xdc00 && low <= 0xdfff) {
+            *j = rest;
+            return 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00);
+        }
+    }
+    return 0xfffd;
+}
+
+static void add_utf8(struct buf *to, unsigned code)
+{
+    static const uint8_t first[] = {0, 0xc0, 0xe0, 0xf0};
+    int more = (code > 0x7f) + (code > 0x7ff) + (code > 0xffff);
+    buf_append_byte(to, (uint8_t)(first[more] | code >> 6 * more));
+    while (more-- > 0) {
+        buf_append_byte(to, (uint8_t)(0x80 | (code >> 6 * more & 0x3f)));
+    }
+}
+
+/* Reads what follows a backslash. */
+static void read_escape(struct json *j, struct buf *to)
+{
+    static const char letters[] = "bfnrt";
+    const uint8_t c = next_byte(j);
+    const char *letter = memchr(letters, c, sizeof letters - 1);
+    if (c == 'u') {
+        add_utf8(to, read_code_point(j));
+    } else {
+        buf_append_byte(
+            to, letter != NULL ? (uint8_t) "\b\f\n\r\t"[letter - letters] : c);
+    }
 }
 
 static void read_string(struct json *j, struct buf *to)
 {
     expect(j, '"');
     while (!j->failed) {
-        uint8_t c = next_byte(j);
+        const uint8_t c = next_byte(j);
         if (c == '"') {
             return;
         }
         if (c == '\\') {
-            c = next_byte(j);
-            c = c == 'u' ? read_code(j) : c;
+            read_escape(j, to);
+        } else {
+            buf_append_byte(to, c);
         }
-        buf_append_byte(to, c);
     }
 }
 

@@ -1,4 +1,4 @@
-test_etcdfile = executable('etcdfile_test', 'damage_test.c',
+test_etcdfile = executable('etcdfile_test', 'damage_test.c', 'member_test.c',
   dependencies: [etcdfile_dep, test_dep])
 test('etcdfile', test_etcdfile, protocol: 'tap', env: tap, suite: 'fast')
 
