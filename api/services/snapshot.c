@@ -5,6 +5,12 @@
 #include "lib/proto/rpc.pb-c.h"
 #include "lib/proto/wire.h"
 
+static const struct api_error too_large_for_etcd = {
+    GRPC_FAILED_PRECONDITION,
+    "cannot save the snapshot in etcd's format: the name of a user or role has "
+    "more than 32768 bytes, or there are more than 65534 users or roles; use "
+    "'keelfs snapshot save --compact', or delete such users and roles"};
+
 static void on_chunk(struct admin_snapshot *s, struct bytes chunk,
                      uint64_t remaining)
 {
@@ -31,7 +37,11 @@ static void resume(struct api_call *c)
 static void done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, snapshot.call);
-    if (api_call_back_from_disk(c)) {
+    if (call->status == ST_TOO_LARGE && !c->snapshot.compact) {
+        if (api_call_returned(c)) {
+            api_fail(c, too_large_for_etcd);
+        }
+    } else if (api_call_back_from_disk(c)) {
         times_note(&c->api->snapshots, loop_now_ns() - c->began_ns);
         api_end(c);
     }

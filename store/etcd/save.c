@@ -371,7 +371,7 @@ static enum status put_kept_head(struct etcd_save *s, struct buf *to,
 static enum status check_small(const struct bolt_plan *p, struct fault *reterr)
 {
     if (p->rows_count > BOLT_ROWS_MAX) {
-        return fault_set(reterr, ST_TOO_MANY,
+        return fault_set(reterr, ST_TOO_LARGE,
                          "cannot save the snapshot in etcd's format: the "
                          "table '%s' would have %zu rows, which is too many; "
                          "use 'snapshot save --compact'",
@@ -380,7 +380,7 @@ static enum status check_small(const struct bolt_plan *p, struct fault *reterr)
     for (size_t i = 0; i < p->rows_count; i++) {
         const size_t size = p->rows[i].key.size;
         if (size == 0 || size > BOLT_KEY_MAX) {
-            return fault_set(reterr, ST_TOO_MANY,
+            return fault_set(reterr, ST_TOO_LARGE,
                              "cannot save the snapshot in etcd's format: a "
                              "name in the table '%s' has %zu bytes, but etcd "
                              "allows 1 to %u; use 'snapshot save --compact'",

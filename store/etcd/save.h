@@ -23,6 +23,7 @@ enum status etcd_save_begin(struct store *s, bool unflushed, int64_t made_ns,
 /* Appends the next piece of the file; *ret_done: there is none
  * after it.  On any one thread at a time; blocks.  After a failure it can only
  * be freed.
+ *   ST_TOO_LARGE  users or roles exceed the limits of etcd's format
  *   ST_CORRUPT, ST_IO */
 enum status etcd_save_next(struct etcd_save *s, struct buf *to, bool *ret_done,
                            struct fault *reterr) MUST_USE;

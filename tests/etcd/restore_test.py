@@ -193,6 +193,7 @@ def a_name_that_is_too_long_for_bbolt_is_refused() -> None:
         store.call("Auth/RoleAdd", pb.AuthRoleAddRequest(name="r" * size))
         _, error = store.client.messages("etcdserverpb.Maintenance/Snapshot", pb.SnapshotRequest())
         expect_equal(error is None, is_saved, "a snapshot with a name of %d bytes" % size)
+    expect("32768 bytes" in str(error) and "snapshot save --compact" in str(error), "no cause or remedy: %s" % (error,))
     tap.wait_until(lambda: "use 'snapshot save --compact'" in store.server.output(), 20, "the remedy in the log")
     store.close()
 
