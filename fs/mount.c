@@ -20,6 +20,7 @@
 #include "fs/proc/procfs.h"
 #include "fs/session.h"
 #include "lib/base/must.h"
+#include "lib/base/stderr.h"
 
 #define REVOKE_NS 500000000LL /* that an unmount waits for revocations */
 
@@ -28,6 +29,7 @@ void fs_detach(const char *path)
     if (umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0) {
         return;
     }
+    stderr_capture_begin();
     const pid_t child = fork(); /* who is not root asks fuse's helper */
     if (child == 0) {
         (void)execl("/usr/bin/fusermount3", "fusermount3", "-uzq", "--", path,
@@ -35,6 +37,7 @@ void fs_detach(const char *path)
         _exit(127);
     }
     (void)waitpid(child, NULL, 0);
+    stderr_capture_end();
 }
 
 /* An existing directory with nothing mounted on it, after a mount that a killed
@@ -78,6 +81,15 @@ static int64_t clock_ns(clockid_t id)
     return now.tv_sec * 1000000000LL + now.tv_nsec;
 }
 
+/* Without the privilege to mount, libfuse runs fusermount3. */
+static bool mount_session(struct fs *fs)
+{
+    stderr_capture_begin();
+    const int result = fuse_session_mount(fs->session, fs->mount_point);
+    stderr_capture_end();
+    return result == 0;
+}
+
 enum status fs_mount(struct kv *kv, const char *path,
                      const struct fs_options *options, struct fs **ret,
                      struct fault *reterr)
@@ -105,8 +117,7 @@ enum status fs_mount(struct kv *kv, const char *path,
     if (st != ST_OK) {
         goto out;
     }
-    if (!options->no_open &&
-        fuse_session_mount(fs->session, fs->mount_point) != 0) {
+    if (!options->no_open && !mount_session(fs)) {
         st = fault_set(
             reterr, ST_DENIED,
             "cannot mount on '%s': the kernel refused; check that /dev/fuse "
@@ -168,7 +179,9 @@ void fs_free(struct fs *fs)
     if (fs->taken) {
         fs_detach(fs->mount_point); /* libfuse does not know it */
     } else if (fs->mounted) {
+        stderr_capture_begin();
         fuse_session_unmount(fs->session); /* lazily */
+        stderr_capture_end();
         fs->mounted = false;
     }
     fs_close(fs);

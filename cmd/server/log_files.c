@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -21,6 +22,7 @@
 #include "cmd/flags/flag_value.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "lib/base/stderr.h"
 
 #define JOURNAL     "/run/systemd/journal/socket"
 #define STAMP_SIZE  sizeof "-2026-01-31T23-59-59.123"
@@ -33,6 +35,7 @@ struct log_files {
     int fd;
     atomic_bool rotates;
     pid_t compressing; /* 0: nobody */
+    int gzip_errors; /* a file in memory: the standard error of that process */
 };
 
 /* The log's thread uses it until the process ends. */
@@ -88,7 +91,7 @@ static void keep_last_words(struct log_output *list, size_t count)
         }
     }
     struct log_output *first = &list[0];
-    if (first->format != LOG_JOURNAL && dup2(first->fd, STDERR_FILENO) >= 0) {
+    if (first->format != LOG_JOURNAL && stderr_replace(first->fd) >= 0) {
         if (first->fd != STDOUT_FILENO) {
             (void)close(first->fd); /* nothing was written through it */
         }
@@ -214,14 +217,50 @@ static void remove_old(const struct log_files *f)
     }
 }
 
-static void compress(struct log_files *f, char *backup)
+static bool spawn_gzip(struct log_files *f, char *backup)
 {
     char program[] = "gzip";
     char quiet[] = "-q";
     char end[] = "--";
     char *const words[] = {program, quiet, end, backup, NULL};
-    if (f->compressing == 0 && posix_spawnp(&f->compressing, program, NULL,
-                                            NULL, words, environ) != 0) {
+    posix_spawn_file_actions_t actions;
+    f->gzip_errors = memfd_create("gzip", MFD_CLOEXEC);
+    if (f->gzip_errors < 0) {
+        return false;
+    }
+    must(posix_spawn_file_actions_init(&actions) == 0);
+    const bool runs = posix_spawn_file_actions_adddup2(&actions, f->gzip_errors,
+                                                       STDERR_FILENO) == 0 &&
+                      posix_spawnp(&f->compressing, program, &actions, NULL,
+                                   words, environ) == 0;
+    (void)posix_spawn_file_actions_destroy(&actions);
+    if (!runs) {
+        (void)close(f->gzip_errors);
+    }
+    return runs;
+}
+
+static void reap_gzip(struct log_files *f)
+{
+    char text[1024];
+    if (f->compressing == 0 ||
+        waitpid(f->compressing, NULL, WNOHANG) != f->compressing) {
+        return;
+    }
+    f->compressing = 0;
+    const ssize_t size = pread(f->gzip_errors, text, sizeof text - 1, 0);
+    (void)close(f->gzip_errors);
+    text[size > 0 ? size : 0] = '\0';
+    char *rest = NULL;
+    for (const char *line = strtok_r(text, "\n", &rest); line != NULL;
+         line = strtok_r(NULL, "\n", &rest)) {
+        log_warn("cannot compress a rotated log file: %s", line);
+    }
+}
+
+static void compress(struct log_files *f, char *backup)
+{
+    if (f->compressing == 0 && !spawn_gzip(f, backup)) {
         f->compressing = 0;
         log_warn("cannot compress the rotated log file '%s', because gzip "
                  "cannot be run: check that gzip is installed",
@@ -242,7 +281,8 @@ static void begin_anew(struct log_files *f)
         return;
     }
     /* Whoever writes at this moment writes into one of the two. */
-    must(dup3(fd, f->fd, f->fd > STDERR_FILENO ? O_CLOEXEC : 0) >= 0);
+    must((f->fd == STDERR_FILENO ? stderr_replace(fd)
+                                 : dup3(fd, f->fd, O_CLOEXEC)) >= 0);
     (void)close(fd);
     if (f->rotation.compress) {
         compress(f, backup);
@@ -254,10 +294,7 @@ static void tend(void)
 {
     struct log_files *f = &files;
     struct stat info;
-    if (f->compressing != 0 &&
-        waitpid(f->compressing, NULL, WNOHANG) == f->compressing) {
-        f->compressing = 0;
-    }
+    reap_gzip(f);
     if (f->rotates && fstat(f->fd, &info) == 0 &&
         info.st_size >= f->rotation.bytes_max) {
         begin_anew(f);

@@ -13,6 +13,7 @@
 
 #include "lib/base/log_queue.h"
 #include "lib/base/must.h"
+#include "lib/base/stderr.h"
 #include "lib/base/text.h"
 
 #define TEXT_SIZE_MAX 2048
@@ -182,6 +183,7 @@ void log_use_json(void)
                                            {.fd = STDERR_FILENO}};
     static char buffers[2][BUFSIZ]; /* "out of memory" is printed there too */
     outputs[0].format = LOG_JSON;
+    stderr_enable_capture();
     stdout = open_json_stream(&standard[0], buffers[0]);
     stderr = open_json_stream(&standard[1], buffers[1]);
 }

@@ -14,6 +14,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/stderr.h"
+
 /* Only errors may use the end of a buffer: one may say why the process ends. */
 #define ERRORS_SIZE ((size_t)64 << 10)
 
@@ -40,12 +42,13 @@ void log_output_write(const struct log_output *output, const char *line,
                       size_t size)
 {
     while (size > 0) {
-        const ssize_t done = write(output->fd, line, size);
+        const int fd = output->fd == STDERR_FILENO ? stderr_fd() : output->fd;
+        const ssize_t done = write(fd, line, size);
         if (done > 0) {
             line += done;
             size -= (size_t)done;
         } else if (done < 0 && errno == EAGAIN) { /* inherited O_NONBLOCK */
-            struct pollfd writable = {.fd = output->fd, .events = POLLOUT};
+            struct pollfd writable = {.fd = fd, .events = POLLOUT};
             (void)poll(&writable, 1, -1);
         } else if (done == 0 || errno != EINTR) {
             return; /* there is no other place to report it */

@@ -229,5 +229,51 @@ def a_start_that_fails_reports_the_reason_in_json() -> None:
             expect(any(reason in text for text in messages(server)), "no line has %r: %s" % (reason, server.output()))
 
 
+@tap.test(limit=120, needs=("setpriv", "fusermount3"))
+def the_error_of_fusermount3_is_logged_in_json() -> None:
+    if os.geteuid() != 0:
+        raise tap.Skip("only root can take the privilege to mount from fusermount3")
+    server = servers.Keelfs(["--log-format=json"], mounts=("m",))
+    server.node.wrap = ["setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin"]
+    server.start()
+    tap.wait_until(lambda: not server.alive(), 30, "the end of the server")
+    expect(any(text.startswith("fusermount3: ") for text in messages(server)), server.output())
+
+
+@tap.test(limit=120)
+def the_error_of_the_log_compressor_is_logged_in_json() -> None:
+    base = rig.directory()
+    log = os.path.join(base, "a.log")
+    for path, text in ((log, '{"msg":""}\n' * 100000),
+                       (os.path.join(base, "gzip"), "#!/bin/sh\nprintf '\\ngzip: disk full\\n' >&2; exit 1\n")):
+        with open(path, "w") as file:
+            file.write(text)
+        os.chmod(path, 0o755)
+    server = servers.Keelfs(["--log-format=json", "--log-outputs=stderr," + log, "--enable-log-rotation",
+                             '--log-rotation-config-json={"maxsize": 1, "compress": true}'])
+    server.node.wrap = ["env", "PATH=%s:%s" % (base, os.environ["PATH"])]
+    started(server)
+    tap.wait_until(lambda: "gzip: disk full" in server.output(), 20, "the error of gzip")
+    server.node.stop()
+    expect(any(text.endswith("gzip: disk full") for text in messages(server)), server.output())
+
+
+@tap.test(limit=120)
+def a_member_name_that_etcd_escaped_survives_a_migration() -> None:
+    name = os.fsdecode('\u00e9<&>"\\\t\n\x08\u2028\U0001f600'.encode() + b"\xff")
+    ports = free_ports(2)
+    etcd = started(servers.Etcd(["--name", name, "--initial-cluster", "%s=http://127.0.0.1:%d" % (name, ports[1])],
+                                ports=(ports[:1], ports[1:])))
+    ask = ("etcdctl", TIMEOUT, "--endpoints", etcd.address, "-w", "json")
+    wanted = json.loads(run(*ask, "member", "list"))["members"][0]["name"]
+    etcd.process.terminate()
+    etcd.process.wait()
+    server = servers.Keelfs(["--name", wanted, "--initial-cluster", "%s=http://127.0.0.1:%d" % (wanted, ports[1])],
+                            ports=(ports[:1], ports[1:]))
+    server.node.data = os.path.join(etcd.base, "data")
+    started(server)
+    expect_equal(json.loads(run(*ask, "member", "list"))["members"][0]["name"], wanted, "the name")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: servers.Nothing())
