@@ -103,8 +103,7 @@ static enum status check_attach(const struct store *s,
     uint64_t file = 0;
     int64_t session = 0;
     if (kv_lock_key_read(p->key, &file, &session) && session == p->lease) {
-        if (!row.for_locks || !lease_owner_is_known(&row.owner) ||
-            !store_auth_enabled(s)) {
+        if (!lease_owner_is_known(&row.owner) || !store_auth_enabled(s)) {
             return ST_OK;
         }
         const struct lease_owner user =

@@ -12,12 +12,13 @@
 /* Checks every branch of a transaction that check_txn() has accepted.
  *   ST_INVALID  a move's `along` does not name two directories, or one of them
  *               is inside the other
- *   ST_DENIED   a put attaches a key to a lock session, and is not a lock
- * record from that session's owner other       the store cannot be read;
- * *reterr is set Locks go by inode numbers, so a user other than root cannot
- * give a key a number that may be another file's.  If a put does that, *txn is
- * replaced by a copy in the arena, in which the put's attributes have no
- * number. */
+ *   ST_DENIED   a put attaches another key to a lock session, or attaches a
+ *               lock record to another user's lease
+ *   other       the store cannot be read; *reterr is set
+ *
+ * Locks go by inode numbers, so a user other than root cannot give a key a
+ * number that may be another file's.  For such a user, *txn may be replaced by
+ * a copy in the arena in which some puts have lost their number. */
 enum status store_guard_txn(struct store *s, const struct kv_caller *caller,
                             struct arena *arena, const struct kv_txn_spec **txn,
                             struct fault *reterr) MUST_USE;

@@ -453,6 +453,10 @@ TEST(guards, a_lock_session_belongs_to_its_mount)
     EXPECT_INT(store_allows_lease(r.store, &removed, AUTH_WRITE, 1), ST_DENIED);
     EXPECT_INT(revoke_as(&r, "root", 1), ST_OK);
 
+    /* A mount's locks do not move to another user's lease of the same ID. */
+    grant(&r, "reader", 1, 10, FOR_KEYS);
+    EXPECT_INT(txn(&r, NULL, OPS(lock(file, 1, "name /t/a/f"))), ST_DENIED);
+
     /* Writers share an ordinary lease, as in etcd. */
     grant(&r, "root", 2, 10, FOR_KEYS);
     EXPECT_INT(revoke_as(&r, "reader", 2), ST_DENIED);
