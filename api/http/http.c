@@ -117,6 +117,9 @@ static const char *why_unready(struct api *a, bool serializable)
     if (s->not_joined && !serializable) { /* not the cluster's data */
         return KV_NOT_JOINED_TEXT;
     }
+    if (s->disk_stalled && !serializable) {
+        return KV_DISK_STALLED_TEXT;
+    }
     return s->behind && !serializable
                ? "this member is not ready: it is far behind the leader; wait "
                  "until the member has caught up"

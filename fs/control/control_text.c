@@ -198,6 +198,8 @@ static void add_health(const struct fs *fs, const struct kv_status *s,
     if (s->no_state) {
         add(to,
             "this member is new, and has not received the cluster's data yet");
+    } else if (s->disk_stalled) {
+        add(to, "%s", KV_DISK_STALLED_TEXT);
     } else if (s->behind) {
         add(to, "this member is far behind the leader: reads are slow or stale "
                 "until the member has caught up");

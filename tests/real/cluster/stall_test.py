@@ -84,7 +84,8 @@ def a_stalled_leader_hands_over_and_renewed_leases_live_on(base):
                 for member, lease in leases.items():
                     renew(member, lease)
                 time.sleep(0.2)
-            expect_equal(readiness(stalled)[0], 503, "/readyz")
+            code, text = readiness(stalled)
+            expect(code == 503 and "disk has stalled" in text, "/readyz: %d %s" % (code, text))
             expect("disk has stalled" in stalled.output(), stalled.output())
         tap.wait_until(lambda: readiness(stalled)[0] == 200, 20, "the member's recovery", pause=0.05)
         for member, lease in leases.items():
@@ -126,7 +127,7 @@ def the_only_member_answers_reads_while_a_write_waits(base):
             def is_unhealthy():
                 expect_equal(calls.read(root + "/file"), b"value")
                 os.statvfs(root)
-                return not calls.read(root + "/.keelfs/health").startswith(b"ok")
+                return b"disk has stalled" in calls.read(root + "/.keelfs/health")
             tap.wait_until(is_unhealthy, 20, "a report of the stall", pause=0.05)
         expect_equal(tap.ended(writer), 0, "the status of the write")
 
