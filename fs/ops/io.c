@@ -351,6 +351,9 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
     }
     /* The bytes that the source's view shows, not the page cache's. */
     struct fs_handle *from = fs_handle_of(fuse_req_userdata(req), in);
+    if (is_refused(req, from) || is_refused(req, fs_handle_of(from->fs, out))) {
+        return;
+    }
     if (fs_handle_before(from)->size > 0) {
         (void)fuse_reply_err(req, EXDEV); /* it is read and written instead */
         return;                           /* or aborted */
