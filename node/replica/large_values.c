@@ -332,11 +332,9 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
         st = store_guard_txn(r->store, p->call->caller, &copies, &txn, &fault);
     }
     if (st == ST_OK) {
-        st = reader_limits_txn(&r->reader_limits, r->store, txn_of(p),
-                               r->clock.now_ns);
-    }
-    if (st == ST_OK) {
         store_encode_txn(stamp, txn, &r->command);
+        st = reader_limits_txn(&r->reader_limits, r->store, txn_of(p),
+                               r->command.size, r->clock.now_ns);
     }
     arena_fini(&copies);
     return st;

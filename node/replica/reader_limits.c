@@ -11,6 +11,8 @@
 #define GRANT_NS (10 * NS_PER_S)
 /* Counting a user's records takes time, so it is charged like a write. */
 #define RECOUNT_BYTES 4096
+/* More than the log entry of a mount's unlock takes. */
+#define UNLOCK_BYTES_MAX 1024
 
 struct used_lease {
     int64_t id;
@@ -194,27 +196,23 @@ static void add_ops(struct bill *b, const struct kv_op *ops, size_t count)
     }
 }
 
-static bool has_put(const struct kv_op *ops, size_t count)
+/* The deletion of a record is free: it undoes a put, and must not wait. */
+static bool is_unlock(struct store *s, const struct kv_txn_spec *t,
+                      uint64_t entry_bytes)
 {
-    for (size_t i = 0; i < count; i++) {
-        const struct kv_txn_spec *t = ops[i].txn;
-        if (ops[i].type == KV_OP_PUT ||
-            (ops[i].type == KV_OP_TXN &&
-             (has_put(t->success, t->success_count) ||
-              has_put(t->failure, t->failure_count)))) {
-            return true;
-        }
-    }
-    return false;
+    return entry_bytes <= UNLOCK_BYTES_MAX && t->success_count == 1 &&
+           t->failure_count == 0 && t->success[0].type == KV_OP_DELETE_RANGE &&
+           kv_is_lock(t->success[0].delete_range.keys.key) &&
+           stored_bytes(s, t->success[0].delete_range.keys.key) > 0;
 }
 
-/* Deletions are free: each undoes a put, and an unlock must not wait. */
 enum status reader_limits_txn(struct reader_limits *l, struct store *s,
-                              const struct kv_txn *txn, int64_t now_ns)
+                              const struct kv_txn *txn, uint64_t entry_bytes,
+                              int64_t now_ns)
 {
     const struct kv_op all = {.type = KV_OP_TXN, .txn = &txn->spec};
     if (store_trust(s, txn->call.caller) != STORE_TRUST_READER ||
-        !has_put(&all, 1)) {
+        is_unlock(s, &txn->spec, entry_bytes)) {
         return ST_OK;
     }
     struct reader *r = reader_of(l, s, txn->call.caller->user, now_ns);
@@ -235,7 +233,9 @@ enum status reader_limits_txn(struct reader_limits *l, struct store *s,
         return ST_LOCK_LIMIT;
     }
     r->held += b.growth;
-    charge(r, b.written, now_ns);
+    const uint64_t least =
+        entry_bytes > KV_READER_OVERHEAD ? entry_bytes : KV_READER_OVERHEAD;
+    charge(r, b.written > least ? b.written : least, now_ns);
     return ST_OK;
 }
 
@@ -252,4 +252,25 @@ enum status reader_limits_grant(struct reader_limits *l, struct store *s,
     }
     charge(r, KV_READER_OVERHEAD, now_ns);
     return use_lease(r, s, id, now_ns) ? ST_OK : ST_LOCK_LIMIT;
+}
+
+enum status reader_limits_renew(struct reader_limits *l, struct store *s,
+                                const struct kv_caller *caller, int64_t id,
+                                int64_t now_ns)
+{
+    struct store_lease lease;
+    bool found = false;
+    if (store_trust(s, caller) != STORE_TRUST_READER ||
+        store_lease(s, id, &found, &lease, NULL) != ST_OK || !found) {
+        return ST_OK;
+    }
+    struct reader *r = reader_of(l, s, caller->user, now_ns);
+    const size_t known = r->leases_count;
+    if (!use_lease(r, s, id, now_ns)) {
+        return ST_LOCK_LIMIT;
+    }
+    if (r->leases_count != known) {
+        r->held = KV_READER_HELD_BYTES; /* its records are yet to be counted */
+    }
+    return ST_OK;
 }

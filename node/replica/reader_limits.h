@@ -19,13 +19,21 @@ struct reader_limits {
 
 void reader_limits_fini(struct reader_limits *l);
 
-/* Both return ST_OK for any other caller, and otherwise count the request.
+/* A read-only user's lease lasts no longer, so one that a member has forgotten
+ * ends unless a renewal makes the member count it again. */
+#define READER_TTL_MAX_S 3600
+
+/* These return ST_OK for any other caller, and otherwise count the request.
  *   ST_TOO_MANY    the user writes too fast, and may retry
  *   ST_LOCK_LIMIT  the user holds too much */
 enum status reader_limits_txn(struct reader_limits *l, struct store *s,
-                              const struct kv_txn *txn,
+                              const struct kv_txn *txn, uint64_t entry_bytes,
                               int64_t now_ns) MUST_USE;
 enum status reader_limits_grant(struct reader_limits *l, struct store *s,
+                                const struct kv_caller *caller, int64_t id,
+                                int64_t now_ns) MUST_USE;
+/* Never ST_TOO_MANY. */
+enum status reader_limits_renew(struct reader_limits *l, struct store *s,
                                 const struct kv_caller *caller, int64_t id,
                                 int64_t now_ns) MUST_USE;
 

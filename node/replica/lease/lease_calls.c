@@ -59,6 +59,11 @@ static void ask(struct replica *r, struct kv_lease *lease)
     if (st == ST_OK) {
         st = replica_allows_lease(r, lease);
     }
+    if (st == ST_OK && lease->op == KV_LEASE_KEEPALIVE) {
+        st =
+            reader_limits_renew(&r->reader_limits, r->store, lease->call.caller,
+                                lease->id, r->clock.now_ns);
+    }
     struct pending *p =
         replica_submit(r, &lease->call, PENDING_LEASE, false, st);
     if (p->place == PENDING_FINISHED) {
@@ -127,6 +132,11 @@ static enum status encode_grant(struct replica *r,
                                 const struct kv_lease *lease)
 {
     const int64_t least_s = ttl_min_s(r);
+    const int64_t ttl_s =
+        lease->ttl_s > READER_TTL_MAX_S &&
+                store_trust(r->store, lease->call.caller) == STORE_TRUST_READER
+            ? READER_TTL_MAX_S
+            : lease->ttl_s;
     int64_t id = lease->id;
     enum status st = r->disk_full && store_is_full(r->store) ? ST_NO_SPACE
                      : lease->call.essential
@@ -140,9 +150,8 @@ static enum status encode_grant(struct replica *r,
                                  lease->call.caller, id, r->clock.now_ns);
     }
     if (st == ST_OK) {
-        store_encode_lease_grant(
-            stamp, id, lease->ttl_s > least_s ? lease->ttl_s : least_s,
-            &r->command);
+        store_encode_lease_grant(stamp, id, ttl_s > least_s ? ttl_s : least_s,
+                                 &r->command);
     }
     if (st == ST_OK && lease->for_locks) {
         store_encode_for_locks(stamp, &r->command);

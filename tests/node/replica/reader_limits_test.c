@@ -109,7 +109,7 @@ static enum status put_record(struct site *s, uint64_t file)
         .call.caller = &s->reader,
         .spec = {.failure = &nested, .failure_count = 1}};
     const enum status st =
-        reader_limits_txn(&s->limits, s->rig.store, &txn, s->now_ns);
+        reader_limits_txn(&s->limits, s->rig.store, &txn, 100, s->now_ns);
     if (st == ST_OK) {
         struct buf command = own_command();
         store_encode_txn(&stamp, &inner, &command);
@@ -168,5 +168,51 @@ TEST(reader_limits, leases_are_bounded_for_readers_alone)
     revoke_lease(&s, 7);
     EXPECT_INT(grant(&s, &s.reader, 5000), ST_OK);
     EXPECT_INT(grant(&s, &s.reader, 5001), ST_LOCK_LIMIT);
+    end(&s);
+}
+
+TEST(reader_limits, renewals_count_the_leases_from_before_a_restart)
+{
+    struct site s;
+    begin(&s);
+    for (int64_t id = 1; id <= KV_READER_LEASES_MAX + 1; id++) {
+        s.now_ns += NS_PER_S;
+        EXPECT_INT(grant(&s, &s.reader, id), ST_OK);
+        if (id == 1) {
+            reader_limits_fini(&s.limits);
+        }
+    }
+    for (int64_t id = 1; id <= 2; id++) {
+        EXPECT_INT(reader_limits_renew(&s.limits, s.rig.store, &s.reader, id,
+                                       s.now_ns),
+                   id == 1 ? ST_LOCK_LIMIT : ST_OK);
+    }
+    end(&s);
+}
+
+TEST(reader_limits, only_a_small_unlock_is_free)
+{
+    struct site s;
+    struct buf key = {0};
+    begin(&s);
+    EXPECT_INT(grant(&s, &s.reader, 1), ST_OK);
+    EXPECT_INT(put_record(&s, 1), ST_OK);
+    buf_append(&key, KV_LOCKS_PREFIX);
+    buf_printf(&key, "%016x/%016x", 1, 1);
+    const struct kv_op unlock = {.type = KV_OP_DELETE_RANGE,
+                                 .delete_range.keys.key = buf_bytes(&key)};
+    const struct kv_txn txn = {
+        .call.caller = &s.reader,
+        .spec = {.success = &unlock, .success_count = 1}};
+    struct store *store = s.rig.store;
+    EXPECT_INT(
+        reader_limits_txn(&s.limits, store, &txn, KV_READER_BURST_BYTES, 0),
+        ST_OK);
+    EXPECT_INT(reader_limits_txn(&s.limits, store, &txn, 60000, 0),
+               ST_TOO_MANY);
+    EXPECT_INT(reader_limits_txn(&s.limits, store, &txn, 200, 0), ST_OK);
+    revoke_lease(&s, 1);
+    EXPECT_INT(reader_limits_txn(&s.limits, store, &txn, 200, 0), ST_TOO_MANY);
+    buf_fini(&key);
     end(&s);
 }
