@@ -196,33 +196,18 @@ static void renewed(struct fs_call *c)
     }
 }
 
-static void renew(struct fs_call *c, int64_t lease)
-{
-    (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, lease);
-    fs_call_ask_or_fail(c, renewed);
-}
-
-static void renew_if_allowed(struct fs_call *c)
-{
-    if (!fs_call_fails(c, fs_lease_refusal(c, ESTALE))) {
-        renew(c, c->lease.id);
-    }
-}
-
 static void touch_got(struct fs_call *c)
 {
     const struct kv_item *item = fs_first(&c->range.result);
     if (!is_the_file(c, item)) {
         return;
     }
-    const int64_t lease = item->lease;
-    if (lease == 0) {
+    if (item->lease == 0) {
         c->after(c);
-    } else if (fs_lease_asks_keys(c, lease)) {
-        fs_call_ask_or_fail(c, renew_if_allowed);
-    } else {
-        renew(c, lease);
+        return;
     }
+    (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, item->lease);
+    fs_call_ask_or_fail(c, renewed);
 }
 
 void fs_lease_touch(struct fs_call *c, void (*next)(struct fs_call *c))

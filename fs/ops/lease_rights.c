@@ -1,7 +1,7 @@
-/* Renewing a lease keeps its files, revoking it removes them, and a file that
- * is attached to it can keep its owner from renewing it.  So a local user may
- * do these things only to a lease whose files are all at the user's disposal.
- */
+/* Revoking a lease removes its files, and attaching a file to it gives the
+ * right to renew it.  So a local user may do these things only to a lease whose
+ * files are all at the user's disposal.  `touch` needs only its own file:
+ * otherwise one file out of reach would make a service lose all the others. */
 
 #include <errno.h>
 #include <unistd.h>

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A local user renews, revokes or attaches to a lease only if it could write or remove all of the lease's files."""
+"""A local user uses a lease by its ID only if it could write or remove all of the lease's files."""
 
 import contextlib
 import fcntl
@@ -46,10 +46,6 @@ def a_lease_of_files_out_of_reach_is_refused(base):
                     expect(DENIED in shell(script, root, **OTHER), "%s, for %s in a root of mode %o" % (script, name, mode))
                 expect_equal(calls.read("%s/.keelfs/leases/%s/keys" % (root, lease)), b"/%s\n" % name.encode())
 
-            leased(root, "private/f", "tmp/shared")
-            os.chmod(root + "/tmp/shared", 0o666)
-            expect(DENIED in shell("touch -c tmp/shared", root, **OTHER), "a renewal through one of the lease's files")
-
 
 @test(limit=60, needs=NEEDS)
 def a_user_manages_the_leases_of_its_own_files(base):
@@ -62,6 +58,10 @@ def a_user_manages_the_leases_of_its_own_files(base):
                 id=$(getfattr --only-values -n user.keelfs.lease tmp/a)
                 setfattr -n user.keelfs.attach -v $id tmp/b; touch -c tmp/a tmp/b
                 cat .keelfs/leases/$id/keys; rm tmp/a tmp/b""", root, **OTHER), "/tmp/a\n/tmp/b\n")
+            leased(root, "private", "tmp/shared")
+            os.chmod(root + "/tmp/shared", 0o666)
+            expect_equal(shell("touch -c tmp/shared", root, **OTHER), "", "a renewal through one of the lease's files")
+            os.unlink(root + "/tmp/shared")
             empty = shell("exec 3<>.keelfs/leases/grant; echo 3600 >&3; read id <&3; echo $id", root).strip()
             for script in attempts(empty):
                 expect(DENIED in shell(script, root, **OTHER), script)
