@@ -193,6 +193,8 @@ static enum status take_append(struct api_call *c)
                                                         : ST_OK;
 }
 
+#define ESSENTIAL_RECORD_MAX ((size_t)128 << 10)
+
 /* A remote mount's lock is accepted in a full store, like a member's. */
 static bool is_lock_record(const struct kv_txn_spec *t)
 {
@@ -205,7 +207,7 @@ static bool is_lock_record(const struct kv_txn_spec *t)
     return put != NULL && t->failure_count == 0 &&
            kv_lock_key_read(put->key, &file, &lease) && lease != 0 &&
            put->lease == lease && !put->set_attrs && put->behind == 0 &&
-           put->value.size <= KV_LOCK_RECORD_MAX;
+           put->value.size <= ESSENTIAL_RECORD_MAX;
 }
 
 static void run_txn(struct api_call *c, struct bytes message, bool large)

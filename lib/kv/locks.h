@@ -19,7 +19,8 @@
 
 /* The size of "\0keelfs/locks/FILE/". */
 #define KV_LOCK_FILE_SIZE 31
-/* The largest record.  Larger values are stored in chunks. */
+/* The largest record of a user whose roles do not cover the lock records.
+ * Larger values are stored in chunks. */
 #define KV_LOCK_RECORD_MAX (((size_t)64 << 10) - 1)
 /* The TTL that a mount requests, and the most that a member raises it to: one
  * and a half times the longest election timeout. */
