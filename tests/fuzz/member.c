@@ -274,7 +274,7 @@ static void add_command(uint8_t kind, struct buf *to)
         .time_ns = host.clock.wall_ns,
         .ticket = host.replica->pending.ticket_last - whose % 4,
         .member = whose < 128 ? SELF : 8};
-    const struct store_lease list[] = {{5, 0, 100}, {6, 0, 1}};
+    const struct store_lease list[] = {{5, 0, 100, false}, {6, 0, 1, false}};
     const struct store_alarm_change alarm = {
         .clear = whose % 2 == 0,
         .automatic = whose % 4 < 2,
