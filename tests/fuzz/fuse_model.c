@@ -544,6 +544,9 @@ static void allocate(void)
         const size_t to = end < o->file->view.size ? end : o->file->view.size;
         memset(o->file->view.data + offset, 0, to - offset);
     }
+    if ((o->handle->flags & O_DSYNC) != 0) {
+        publish(o);
+    }
 }
 
 /* A second without a write publishes what was written; where a value was cut

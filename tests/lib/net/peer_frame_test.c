@@ -121,9 +121,12 @@ TEST(frame, versions_without_overlap_are_told_apart_from_nonsense)
     const struct {
         uint16_t min, max;
         enum status st;
-    } cases[] = {{1, 1, ST_OK},          {0, 1, ST_OK},
-                 {1, UINT16_MAX, ST_OK}, {2, 3, ST_OK},
-                 {4, 5, ST_UNSUPPORTED}, {0, 0, ST_UNSUPPORTED},
+    } cases[] = {{1, 1, ST_OK},
+                 {0, 1, ST_OK},
+                 {1, UINT16_MAX, ST_OK},
+                 {2, 3, ST_OK},
+                 {PEER_VERSION_MAX + 1, PEER_VERSION_MAX + 2, ST_UNSUPPORTED},
+                 {0, 0, ST_UNSUPPORTED},
                  {2, 1, ST_INVALID}};
     for (size_t i = 0; i < count_of(cases); i++) {
         const struct peer_hello hello = {.version_min = cases[i].min,
