@@ -377,6 +377,20 @@ static void write_down(struct fs *fs)
     }
 }
 
+/* With a stalled disk, a mount sees neither the requests of others nor whether
+ * its records were removed.  Once it holds no lock it lets its lease expire, so
+ * that they block nobody.  A revocation would not be safe: its outcome would be
+ * unknown while fs_lock_session_is_sure() still holds. */
+static bool lets_lease_expire(const struct fs *fs)
+{
+    list_each (at, &fs->locks->all) {
+        if (container_of(at, struct fs_locked, link)->own.count > 0) {
+            return false;
+        }
+    }
+    return has_records(fs) && fs_status(fs).disk_stalled;
+}
+
 static void on_renew(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_locks *s = fs->locks;
@@ -390,6 +404,8 @@ static void on_renew(struct fs *fs, struct fs_timer *timer)
         if (has_records(fs)) {
             ask_for_lease(fs, KV_LEASE_GRANT);
         }
+    } else if (lets_lease_expire(fs)) {
+        fs_timer_set(fs, &s->renew, fs->now_ns + FS_LOCK_RENEW_NS);
     } else {
         ask_for_lease(fs,
                       has_records(fs) ? KV_LEASE_KEEPALIVE : KV_LEASE_REVOKE);

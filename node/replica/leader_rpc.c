@@ -239,16 +239,27 @@ static void take_refusal(struct replica *r, uint64_t number, enum status st)
     }
 }
 
-/* The leader has renewed the lease. A client that had to wait for this member's
- * stalled disk to learn that would not send its next renewal in time. */
-static bool is_due(const struct replica *r, const struct question *q)
+/* The leader has found the lease, and its answer needs nothing from this
+ * member's store. A mount asks for the TTL to look up .keelfs/leases/ID. */
+static bool needs_no_store(struct question *q)
+{
+    if (q->op == KV_LEASE_KEEPALIVE) {
+        return q->ttl_s > 0;
+    }
+    return q->op == KV_LEASE_TTL && q->granted_ttl_s > 0 &&
+           !container_of(question_call(q)->call, struct kv_lease, call)
+                ->with_keys;
+}
+
+/* A client that had to wait for this member's stalled disk would not send its
+ * next renewal in time. */
+static bool is_due(const struct replica *r, struct question *q)
 {
     if (q->order != NULL) {
         return replica_is_confirmed(r, q->counts_at);
     }
     return q->counts_at <= store_applied_index(r->store) ||
-           (q->op == KV_LEASE_KEEPALIVE && q->ttl_s > 0 &&
-            replica_disk_is_slow(r));
+           (replica_disk_is_slow(r) && needs_no_store(q));
 }
 
 bool questions_finish(struct replica *r)

@@ -2,6 +2,7 @@
 """A disk that has stalled: a frozen filesystem on a loop device."""
 
 import contextlib
+import fcntl
 import glob
 import json
 import os
@@ -90,6 +91,41 @@ def a_stalled_leader_hands_over_and_renewed_leases_live_on(base):
         tap.wait_until(lambda: readiness(stalled)[0] == 200, 20, "the member's recovery", pause=0.05)
         for member, lease in leases.items():
             renew(member, lease)
+
+
+@test(limit=120, needs=("fsfreeze", "flock"))
+def a_stalled_members_mount_keeps_its_locks_and_renews_leases_by_id(base):
+    disk = disks.Disk(base)
+    members = stalled, healthy, _ = served.members_of(base, 3, ["--mount-options=timeout=%ds" % (5 * tap.SLOW)])
+    stalled.data = disk.path + "/data"
+    here, there = stalled.base + "/m", healthy.base + "/m"
+    for member, root in ((stalled, here), (healthy, there)):
+        member.mounts = [root]
+        os.mkdir(root)
+    with contextlib.closing(disk), served.Running(members), open(here + "/lock", "w") as holder:
+        make_leader(members, stalled)
+        for operation in (fcntl.LOCK_EX, fcntl.LOCK_UN, fcntl.LOCK_EX):  # the mount records the last ones later
+            fcntl.flock(holder, operation)
+        (lock_lease,) = [entry["ID"] for entry in post(healthy, "lease/leases")["leases"]]
+        calls.put(here + "/service", b"address")
+        os.setxattr(here + "/service", "user.keelfs.ttl", b"%d" % TTL)
+        lease = here + "/.keelfs/leases/" + os.getxattr(here + "/service", "user.keelfs.lease").decode()
+        with disk.frozen():
+            post(healthy, "kv/put", key="YQ==")
+            tap.wait_until(lambda: leader(healthy) not in (None, identity(stalled)), 20, "another leader", pause=0.05)
+            rival = subprocess.Popen(["flock", "-w", str(30 * tap.SLOW), there + "/lock", "true"])
+            began, left = time.monotonic(), []
+
+            def both_were_renewed():
+                os.utime(lease)
+                left.append(int(post(healthy, "lease/timetolive", ID=lock_lease).get("TTL", 0)))
+                return time.monotonic() - began > TTL + 2 and left != sorted(left, reverse=True)
+            tap.wait_until(both_were_renewed, 30, "renewals for longer than the TTL", pause=0.2)
+            expect_equal(calls.read(there + "/service"), b"address")
+            expect_equal(rival.poll(), None, "the status of flock while the lock is held")
+            fcntl.flock(holder, fcntl.LOCK_UN)
+            expect_equal(rival.wait(), 0, "the status of flock after the unlock")
+        tap.wait_until(lambda: readiness(stalled)[0] == 200, 20, "the member's recovery", pause=0.05)
 
 
 @test(limit=120, needs=("fsfreeze",))
