@@ -5,12 +5,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/base/codec.h"
+#include "lib/base/offload.h"
 
 #define READ_TIMEOUT_S 60
 #define CRASHED                                                                \
@@ -70,13 +72,18 @@ static void end_request(struct cache_writer *w)
     w->request = w->response = (struct buf){0};
 }
 
+static void wait_for(pid_t pid)
+{
+    while (waitpid(pid, NULL, 0) < 0 && errno == EINTR) {
+    }
+}
+
 void cache_writer_end(struct cache_writer *w, bool erases)
 {
     end_request(w);
     if (w->pid != 0) {
         (void)close(w->socket);
-        while (waitpid(w->pid, NULL, 0) < 0 && errno == EINTR) {
-        }
+        wait_for(w->pid);
         w->pid = 0;
     }
     if (erases && unlinkat(w->directory, CACHE_FILE, 0) == 0) {
@@ -110,12 +117,43 @@ enum status cache_writer_read(struct cache_writer *w, struct buf *ret,
     return ST_OK;
 }
 
-/* A new process erases the file before the failure is reported. */
+struct reaper {
+    struct offload offload;
+    pid_t pid;
+};
+
+static void reap(struct offload *o)
+{
+    wait_for(container_of(o, struct reaper, offload)->pid);
+}
+
+static void free_reaper(struct offload *o)
+{
+    free(container_of(o, struct reaper, offload));
+}
+
+/* An exiting process may still wait for the disk, to close the file. */
+static void abandon_process(struct cache_writer *w)
+{
+    struct reaper *r = xcalloc(1, sizeof *r);
+    end_request(w);
+    (void)kill(w->pid, SIGKILL);
+    (void)close(w->socket);
+    r->pid = w->pid;
+    w->pid = 0;
+    (void)offload_run(&r->offload, reap);
+    offload_release(&r->offload, free_reaper);
+}
+
+/* A new process erases the file before the failure is reported.  If that one
+ * dies too, the loop does: it must not show a state newer than the file's. */
 static void crashed(struct cache_writer *w)
 {
     const bool is_second = w->has_crashed;
-    cache_writer_end(w, is_second);
-    if (!is_second) {
+    if (is_second) {
+        cache_writer_end(w, true);
+    } else {
+        abandon_process(w);
         (void)cache_writer_begin(w, CACHE_ERASE);
         w->has_crashed = true;
     }

@@ -9,6 +9,7 @@
 #include "api/api.h"
 #include "cmd/common/version.h"
 #include "cmd/server/enroll/registry.h"
+#include "cmd/server/host.h"
 #include "lib/base/log.h"
 
 #define PLACES_MAX     32
@@ -137,6 +138,7 @@ static void limited(void *arg, const char *text)
 static void more_metrics(void *arg, struct buf *to)
 {
     const struct clients *c = arg;
+    host_log_metrics(to);
     expiry_metrics(&c->certificates, to);
     if (c->mounts != NULL) {
         mounts_metrics(c->mounts, to);

@@ -6,6 +6,7 @@
 
 /* metrics: as in struct fs_host, with its arg. */
 struct fs_host host_of(void (*metrics)(void *arg, struct buf *to), void *arg);
+void host_log_metrics(struct buf *to);
 /* What a process says that has mounts and is no member. */
 void host_metrics(const struct mounts *m, struct buf *to);
 

@@ -1,6 +1,7 @@
 #include "fs/proc/identity.h"
 
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/utsname.h>
@@ -8,15 +9,26 @@
 
 #include "fs/proc/procfs.h"
 #include "fs/proc/system.h"
+#include "lib/base/must.h"
+#include "lib/base/offload.h"
 #include "lib/base/text.h"
 
 #define NAMES_CACHED_NS  INT64_C(60000000000)
+#define RETRY_NS         INT64_C(1000000000)
 #define PASSWD_LINES_MAX 4096
+
+struct login_lookup {
+    struct offload offload;
+    uint32_t uid;
+    struct fs_identity found;
+};
 
 /* getpwuid() may ask the network, or a service that waits for this mount, so
  * only the local file is read.  A symbolic link could lead into the mount. */
-static void read_login(uint32_t uid, struct fs_identity *ret)
+static void read_login(struct offload *o)
 {
+    struct login_lookup *l = container_of(o, struct login_lookup, offload);
+    l->found.login[0] = '\0';
     const int fd = open("/etc/passwd", O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     struct fs_proc file = {.fd = fd, .ended = fd < 0};
     char *line;
@@ -28,12 +40,30 @@ static void read_login(uint32_t uid, struct fs_identity *ret)
         const char *id = strsep(&line, ":");
         uint64_t number;
         if (id != NULL && text_number(bytes_of(id), 10, UINT32_MAX, &number) &&
-            number == uid) {
-            (void)snprintf(ret->login, sizeof ret->login, "%s", name);
+            number == l->uid) {
+            (void)snprintf(l->found.login, sizeof l->found.login, "%s", name);
             break;
         }
     }
     fs_proc_close(&file);
+}
+
+/* Returns false, and leaves *ret as it is, while the file's disk is stalled. */
+static bool find_login(uint32_t uid, struct fs_identity *ret)
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static struct login_lookup lookup;
+    bool is_done = false;
+    must(pthread_mutex_lock(&lock) == 0);
+    if (!offload_is_busy(&lookup.offload)) {
+        lookup.uid = uid;
+        is_done = offload_run(&lookup.offload, read_login);
+    }
+    if (is_done) {
+        memcpy(ret->login, lookup.found.login, sizeof ret->login);
+    }
+    must(pthread_mutex_unlock(&lock) == 0);
+    return is_done;
 }
 
 static void read_names(uint32_t uid, int64_t now_ns, struct fs_identity *ret)
@@ -46,13 +76,15 @@ static void read_names(uint32_t uid, int64_t now_ns, struct fs_identity *ret)
     struct cached_names *c = &cache[uid % count_of(cache)];
     if (c->uid != uid || c->until_ns <= now_ns) {
         struct utsname system;
-        *c = (struct cached_names){.uid = uid,
-                                   .until_ns = now_ns + NAMES_CACHED_NS};
+        if (c->uid != uid) {
+            *c = (struct cached_names){.uid = uid};
+        }
         if (uname(&system) == 0) {
             (void)snprintf(c->identity.host, sizeof c->identity.host, "%s",
                            system.nodename);
         }
-        read_login(uid, &c->identity);
+        c->until_ns = now_ns + (find_login(uid, &c->identity) ? NAMES_CACHED_NS
+                                                              : RETRY_NS);
     }
     *ret = c->identity;
 }

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "lib/base/codec.h"
+#include "lib/base/fatal.h"
 #include "lib/base/must.h"
 #include "store/backend/write_pacing.h"
 
@@ -91,12 +92,10 @@ static void stop_on_assert(MDB_env *env, const char *message)
 {
     const char *path = "";
     (void)mdb_env_get_path(env, &path);
-    (void)fprintf(
-        stderr,
+    fatal_exit(
         "keelfs: the store is damaged: %s: the LMDB database library failed an "
-        "internal check (%s); replace this member, or restore a backup\n",
+        "internal check (%s); replace this member, or restore a backup",
         path, message);
-    _exit(1);
 }
 
 /* Opens all databases, or makes them; counts those that are not there. */

@@ -85,7 +85,6 @@ real_tests = {
   'ops/cold': [240, []],
   'cluster/stuck': [180, []],
   'cluster/stall': [600, []],
-  'ops/event_loop': [240, []],
   'ops/ui': [600, []],
   'fs/txn': [240, []],
   'fs/control': [120, []],
@@ -137,6 +136,9 @@ test('real sizes', find_program('/usr/bin/python3', 'python3'),
 test('real tls', find_program('/usr/bin/python3', 'python3'),
   args: [files('ops/tls_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 600, priority: 600)
+test('real event_loop', find_program('/usr/bin/python3', 'python3'),
+  args: [files('ops/event_loop_test.py')], env: real_env, depends: real_needs,
+  protocol: 'tap', suite: 'real', timeout: 240, priority: 240)
 test('real expiry', find_program('/usr/bin/python3', 'python3'),
   args: [files('ops/expiry_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 200, priority: 200)

@@ -1,25 +1,19 @@
 #include "fs/core/access/users.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "fs/core/access/permissions.h"
-#include "fs/core/access/usermap.h"
+#include "fs/core/access/usermap_file.h"
 #include "fs/core/call.h"
 #include "fs/core/path.h"
 #include "lib/base/must.h"
 
-#define LOOK_NS      1000000000LL /* how often the map is looked at */
-#define MAP_SIZE_MAX (1 << 20)
-#define FUSE_MAGIC   0x65735546
-#define KEY_SHOWN    200
+#define LOOK_NS   1000000000LL /* how often the map is looked at */
+#define KEY_SHOWN 200
 
 struct user {
     struct list link;
@@ -32,11 +26,8 @@ struct fs_users {
     struct buf all; /* user=; empty: none */
     struct list known;
 
-    int directory; /* of the map; -1: there is none */
-    char *path;
-    const char *file; /* the name at its end */
+    struct fs_usermap_file *file; /* NULL: there is none */
     struct fs_usermap map;
-    struct stat seen;
     int64_t looked_ns;
     struct fault trouble; /* with the map that is there now; "": none */
 
@@ -46,116 +37,13 @@ struct fs_users {
 
 /* --- the map --- */
 
-static bool uid_of(const char *name, uint32_t *ret)
-{
-    char text[16384];
-    struct passwd entry, *found = NULL;
-    if (getpwnam_r(name, &entry, text, sizeof text, &found) != 0 ||
-        found == NULL) {
-        return false;
-    }
-    *ret = found->pw_uid;
-    return true;
-}
-
-static bool is_same(const struct stat *a, const struct stat *b)
-{
-    return a->st_ino == b->st_ino && a->st_size == b->st_size &&
-           a->st_mtim.tv_sec == b->st_mtim.tv_sec &&
-           a->st_mtim.tv_nsec == b->st_mtim.tv_nsec &&
-           a->st_ctim.tv_sec == b->st_ctim.tv_sec &&
-           a->st_ctim.tv_nsec == b->st_ctim.tv_nsec;
-}
-
-static enum status read_text(struct fs_users *us, int fd, struct buf *ret,
-                             struct fault *reterr)
-{
-    if (fstat(fd, &us->seen) != 0) {
-        return fault_sys(reterr, errno, "usermap '%s'", us->path);
-    }
-    if (!S_ISREG(us->seen.st_mode) || (us->seen.st_mode & S_IWOTH) != 0 ||
-        us->seen.st_size > MAP_SIZE_MAX) {
-        return fault_set(reterr, ST_INVALID,
-                         "the usermap file '%s' must be a regular file, at "
-                         "most 1 MiB in size, and not world-writable",
-                         us->path);
-    }
-    ssize_t got;
-    do {
-        got = read(fd, buf_reserve(ret, 65536), 65536);
-        ret->size += got > 0 ? (size_t)got : 0;
-    } while (got > 0 && ret->size <= MAP_SIZE_MAX);
-    return got < 0 ? fault_sys(reterr, errno, "usermap '%s'", us->path) : ST_OK;
-}
-
-/* The old map stays where the new one is none. */
-static enum status read_map(struct fs_users *us, struct fault *reterr)
-{
-    struct fs_usermap map;
-    struct fault why;
-    struct buf text = {.size = 0};
-    const int fd = openat(us->directory, us->file,
-                          O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    if (fd < 0) {
-        return fault_sys(reterr, errno, "usermap '%s'", us->path);
-    }
-    enum status st = read_text(us, fd, &text, reterr);
-    if (st == ST_OK) {
-        st = fs_usermap_parse(buf_bytes(&text), uid_of, &map, &why);
-        if (st != ST_OK) {
-            st = fault_set(reterr, st, "usermap '%s', %s", us->path, why.text);
-        } else {
-            fs_usermap_fini(&us->map);
-            us->map = map;
-        }
-    }
-    (void)close(fd);
-    buf_fini(&text);
-    return st;
-}
-
 static void look_at_map(struct fs *fs)
 {
     struct fs_users *us = fs->users;
-    struct stat now;
-    if (us->directory < 0 || fs->now_ns - us->looked_ns < LOOK_NS) {
-        return;
+    if (us->file != NULL && fs->now_ns - us->looked_ns >= LOOK_NS) {
+        us->looked_ns = fs->now_ns;
+        fs_usermap_file_check(us->file, &us->map, &us->trouble);
     }
-    us->looked_ns = fs->now_ns;
-    if (fstatat(us->directory, us->file, &now, AT_SYMLINK_NOFOLLOW) != 0) {
-        (void)!fault_sys(&us->trouble, errno, "usermap '%s'", us->path);
-        us->seen = (struct stat){.st_size = 0};
-    } else if (!is_same(&now, &us->seen)) {
-        us->trouble.text[0] = 0;
-        us->seen = now;
-        (void)!read_map(us, &us->trouble);
-    }
-}
-
-/* The directory is opened before anything is mounted: nothing that is asked of
- * it can come back to this process, which could not answer. */
-static enum status open_map(struct fs_users *us, struct bytes path,
-                            struct fault *reterr)
-{
-    struct statfs place = {.f_type = 0};
-    us->path = strndup((const char *)path.data, path.size);
-    char *slash = strrchr(us->path, '/');
-    us->file = slash != NULL ? slash + 1 : us->path;
-    char *directory = strndup(us->path, (size_t)(us->file - us->path));
-    us->directory =
-        open(slash != NULL ? directory : ".", O_PATH | O_DIRECTORY | O_CLOEXEC);
-    const int error = errno;
-    free(directory);
-    if (us->directory < 0) {
-        return fault_sys(reterr, error, "usermap '%s'", us->path);
-    }
-    if (fstatfs(us->directory, &place) == 0 && place.f_type == FUSE_MAGIC) {
-        return fault_set(reterr, ST_INVALID,
-                         "the usermap file '%s' is on a FUSE filesystem: move "
-                         "the file to a local disk",
-                         us->path);
-    }
-    return read_map(us, reterr);
 }
 
 /* --- who is who --- */
@@ -446,11 +334,12 @@ enum status fs_users_begin(struct fs *fs, struct fault *reterr)
     }
     struct fs_users *us = fs->users = xcalloc(1, sizeof *us);
     us->auth = o->auth;
-    us->directory = -1;
     us->looked_ns = fs->now_ns;
     list_init(&us->known);
     buf_append(&us->all, o->user);
-    return o->usermap.size > 0 ? open_map(us, o->usermap, reterr) : ST_OK;
+    return o->usermap.size > 0
+               ? fs_usermap_file_open(o->usermap, &us->file, &us->map, reterr)
+               : ST_OK;
 }
 
 void fs_users_end(struct fs *fs)
@@ -476,10 +365,7 @@ void fs_users_free(struct fs *fs)
         buf_fini(&u->name);
         free(u);
     }
-    if (us->directory >= 0) {
-        (void)close(us->directory);
-    }
-    free(us->path);
+    fs_usermap_file_close(us->file);
     fs_usermap_fini(&us->map);
     buf_fini(&us->all);
     free(us);

@@ -65,19 +65,34 @@ static void say(const struct tls *t, bool are_good, const char *text)
     }
 }
 
+static void check_files(struct offload *check)
+{
+    struct tls *t = container_of(check, struct tls, check);
+    if (has_changed(t) && check_regular(t, &t->refusal) == ST_OK) {
+        (void)!tls_context_load(&t->options, &t->newer, &t->refusal);
+    }
+}
+
+static void finish_check(struct tls *t)
+{
+    if (t->newer != NULL) {
+        tls_context_release(t->context);
+        t->context = t->newer;
+        say(t, true, t->context->shown);
+    } else if (t->refusal.text[0] != '\0') {
+        say(t, false, t->refusal.text);
+    }
+    t->newer = NULL;
+    t->refusal.text[0] = '\0';
+}
+
 struct tls_context *tls_context_now(struct tls *t)
 {
     must(pthread_mutex_lock(&t->lock) == 0);
-    if (has_changed(t)) {
-        struct tls_context *newer;
-        struct fault fault;
-        if (check_regular(t, &fault) == ST_OK &&
-            tls_context_load(&t->options, &newer, &fault) == ST_OK) {
-            tls_context_release(t->context);
-            t->context = newer;
-            say(t, true, newer->shown);
-        } else {
-            say(t, false, fault.text);
+    if (!offload_is_busy(&t->check)) {
+        finish_check(t); /* one that ended late */
+        if (offload_run(&t->check, check_files)) {
+            finish_check(t);
         }
     }
     struct tls_context *c = t->context;
@@ -137,17 +152,23 @@ void tls_anchor_paths(struct tls *t)
     free(directory);
 }
 
-void tls_free(struct tls *t)
+static void destroy(struct offload *check)
 {
-    if (t == NULL) {
-        return;
-    }
+    struct tls *t = container_of(check, struct tls, check);
+    tls_context_release(t->newer);
     tls_context_release(t->context);
     must(pthread_mutex_destroy(&t->lock) == 0);
     for (size_t i = 0; i < t->texts_count; i++) {
         free(t->texts[i]);
     }
     free(t);
+}
+
+void tls_free(struct tls *t)
+{
+    if (t != NULL) {
+        offload_release(&t->check, destroy);
+    }
 }
 
 void tls_set_gate(struct tls *t, const struct tls_gate *gate)

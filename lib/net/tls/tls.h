@@ -5,7 +5,8 @@
  * looked at for each new session and read again when they have changed;
  * sessions that are there go on with what they began with.  Files that cannot
  * be used, or do not fit each other (one of two has been replaced), change
- * nothing until they can.
+ * nothing until they can.  Neither do files on a disk that has stalled
+ * (lib/base/offload.h).
  *
  * Who is at the other end is decided within the handshake: until it is over
  * nothing is given to whoever reads, and a certificate that is refused is named

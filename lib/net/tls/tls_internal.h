@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 #include <sys/stat.h>
 
+#include "lib/base/offload.h"
 #include "lib/net/tls/tls.h"
 
 enum { TLS_FILE_CERT, TLS_FILE_KEY, TLS_FILE_CA, TLS_FILE_CRL, TLS_FILES };
@@ -44,9 +45,12 @@ struct tls {
     struct tls_options options;
     char *texts[8 + TLS_FILES]; /* what its options point to */
     size_t texts_count;
-    pthread_mutex_t lock;        /* of what follows */
-    struct stat seen[TLS_FILES]; /* the files, before they were last read */
+    pthread_mutex_t lock; /* of what follows */
     struct tls_context *context;
+    struct offload check; /* of the files; while busy, it owns the next three */
+    struct stat seen[TLS_FILES]; /* the files, before they were last read */
+    struct tls_context *newer;   /* loaded from changed files, or NULL */
+    struct fault refusal;        /* of changed files, or "" */
     const struct tls_gate *gate; /* NULL: none */
 };
 

@@ -1,5 +1,6 @@
 /* Log lines, as they come out of standard error. */
 
+#include "lib/base/fatal.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "tests/support/test.h"
@@ -197,6 +198,22 @@ TEST(log, queued_lines_are_written_before_a_fatal_error)
         expect_all_lines_accounted_for(flood(break_invariant, &child));
     EXPECT(strstr(last, "on purpose") != NULL);
     EXPECT(waitpid(child, NULL, 0) == child);
+}
+
+static void fail_in_a_library(void)
+{
+    fatal_exit("on %s", "purpose");
+}
+
+TEST(log, queued_lines_are_written_before_a_fatal_exit)
+{
+    pid_t child;
+    int status;
+    const char *last =
+        expect_all_lines_accounted_for(flood(fail_in_a_library, &child));
+    EXPECT(strcmp(last, "on purpose\n") == 0);
+    EXPECT(waitpid(child, &status, 0) == child);
+    EXPECT_INT(WEXITSTATUS(status), 1);
 }
 
 TEST(log, a_blocked_output_does_not_keep_the_process_from_ending)

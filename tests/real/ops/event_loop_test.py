@@ -11,6 +11,7 @@ import fcntl
 import os
 import re
 import signal
+import ssl
 import subprocess
 import urllib.error
 import urllib.request
@@ -21,9 +22,16 @@ import remote
 import rig
 import served
 import tap
+from ports import free_ports
 from tap import expect, expect_equal, test
 
-# These never sleep, but for the loop's own wait, and futex for mutexes that are held briefly.
+try:
+    import certs
+except ImportError:
+    certs = None
+
+# These never sleep, but for the loop's own wait, and futex for mutexes that are held briefly and for the bounded wait
+# of lib/base/offload.h.
 HARMLESS = set("""epoll_wait epoll_pwait epoll_pwait2 epoll_ctl restart_syscall futex sched_yield timerfd_settime
     brk mmap munmap mremap mprotect madvise mincore clone clone3 rt_sigprocmask rt_sigaction rt_sigreturn sigaltstack
     clock_gettime gettimeofday time getrusage getrandom getpid gettid getuid geteuid getgid getegid prlimit64 prctl
@@ -31,8 +39,6 @@ HARMLESS = set("""epoll_wait epoll_pwait epoll_pwait2 epoll_ctl restart_syscall 
     socket bind listen shutdown setsockopt getsockopt getsockname getpeername""".split())
 # The kernel answers for these from memory. The FUSE device is read without blocking, and a reply never waits.
 IN_MEMORY = re.compile(r"/proc(/|$)|/sys/|/dev/fuse|anon_inode:|/memfd:")
-# Read at most once a minute for each user, to name the author of a change, and never through a name service.
-PASSWD = "/etc/passwd"
 CALL = re.compile(r'(\w+)\((?:AT_FDCWD(?:<[^>]*>)?, )?(?:(\d+)<([^>]*)>|"([^"]*)")?')
 CREATED = re.compile(r"<((?:socket|pipe):\[\d+\])>")
 
@@ -52,7 +58,7 @@ def may_block(line, nonblocking):
     target = opened or named or ""
     if re.search(r"\b(SOCK|O)_NONBLOCK|FIONBIO, \[1\]", line):
         nonblocking.update(CREATED.findall(line))
-    if name in HARMLESS or IN_MEMORY.match(target) or target == PASSWD:
+    if name in HARMLESS or IN_MEMORY.match(target):
         return False
     if name == "write" and target.startswith("pipe:") and int(fd) > 2:
         return False  # a worker thread's pipe, which holds one job at most
@@ -105,6 +111,7 @@ def use_files(root, name):
     os.statvfs(home)
     for control in ("health", "metrics", "members", "leader", "locks"):
         calls.read(root + "/.keelfs/" + control)
+    expect(b"\nkeelfs_log_lines_dropped_total 0\n" in calls.read(root + "/.keelfs/metrics"), "no count of dropped lines")
 
 
 def use_api(m, base):
@@ -118,16 +125,48 @@ def use_api(m, base):
             answer.read()
 
 
+def use_tls(url, ca, pair):
+    for _ in range(2):
+        with urllib.request.urlopen(url + "/version", context=ssl.create_default_context(cafile=ca.file)) as answer:
+            answer.read()
+        ca.renew(pair)
+
+
+def change_usermap(m, path):
+    def was_read():
+        os.listdir(m.mounts[0])
+        return "no-such-user" in m.output()
+    certs.write(path, b"root root\nno-such-user guest\n")
+    tap.wait_until(was_read, 20, "the new user map", pause=0.1)
+    certs.write(path, b"root root\n")
+
+
+def kill_cache_helper(mount):
+    (helper,) = calls.read("/proc/%d/task/%d/children" % (mount.pid, mount.pid)).split()
+    os.kill(int(helper), signal.SIGKILL)
+    calls.put(mount.root + "/unsaved", b"")
+    tap.wait_until(lambda: "cache_dir died" in mount.output(), 20, "a report of the crash", pause=0.05)
+
+
 @test(limit=180, needs=("strace", "inotifywait"))
 def no_event_loop_makes_a_call_that_can_block(base):
-    members = served.members_of(base, 3, ["--log-level=debug", "--backup-interval=3s", "--mount-options=timeout=60s"])
+    if certs is None:
+        raise tap.Skip("python3-cryptography is missing")
+    ca = certs.Authority(base + "/certs")
+    pair, usermap = ca.pair("server"), base + "/usermap"
+    certs.write(usermap, b"root root\n")
+    members = served.members_of(base, 3, ["--log-level=debug", "--backup-interval=3s",
+                                          "--mount-options=timeout=60s,usermap=" + usermap])
+    secure = "https://127.0.0.1:%d" % free_ports(1)[0]
+    members[0].arguments[members[0].arguments.index("--listen-client-urls") + 1] += "," + secure
+    members[0].arguments += ["--cert-file", pair.cert_file, "--key-file", pair.key_file]
     for m in members:
         m.mounts = [m.base + "/m"]
         os.mkdir(m.mounts[0])
         m.arguments = [word.replace(m.urls[2], m.urls[2].replace("127.0.0.1", "localhost")) for word in m.arguments]
         m.arguments += ["--backup-dir", m.base + "/backups"]
-    mount = remote.Remote(base, ",".join(m.url.replace("127.0.0.1", "localhost") for m in members),
-                          mount_options="timeout=60s")
+    mount = remote.Remote(base, secure.replace("127.0.0.1", "localhost"), arguments=["--cacert", ca.file],
+                          mount_options="timeout=60s,cache_dir=%s/cache" % base)
     found = collections.Counter()
     with served.Running(members), contextlib.closing(mount), contextlib.ExitStack() as traces:
         mount.start()
@@ -141,6 +180,9 @@ def no_event_loop_makes_a_call_that_can_block(base):
         for m in members[:2]:
             use_files(m.mounts[0], m.name)
             use_api(m, base)
+        use_tls(secure, ca, pair)
+        change_usermap(members[0], usermap)
+        kill_cache_helper(mount)
         members[2].stop()  # the others connect again, by its name, and one of them leads
         members[2].start()
         calls.put(members[2].mounts[0] + "/last", b"")

@@ -2,9 +2,11 @@
 """TLS as operators of etcd know it: stock etcdctl, certificates made here, and
 what both sides say when one is refused."""
 
+import contextlib
 import json
 import os
 import re
+import signal
 import subprocess
 import threading
 import time
@@ -182,6 +184,30 @@ def replaced_certificates_count_at_once_and_cut_nobody_off(base):
                    ".* is not a valid private key")
         finally:
             busy.close()
+
+
+@test(limit=90)
+def certificates_on_a_stalled_filesystem_stop_no_connection(base):
+    rig.need_fuse()
+    os.mkdir(base + "/holder")
+    with contextlib.closing(rig.Node(base + "/holder", mounts=("m",))) as holder:
+        holder.start()
+        ca, local = authority(holder.mounts[0]), authority(base)
+        server = ca.pair("server")
+        certs.write(local.file, calls.read(ca.file))
+        with Server(base, pair=server) as s:
+            os.kill(holder.pid, signal.SIGSTOP)
+            try:
+                for n in range(3):
+                    expect_equal(etcdctl(s.url, local, None, "put", "k", str(n)), "OK\n")
+            finally:
+                os.kill(holder.pid, signal.SIGCONT)
+            ca.renew(server)
+
+            def has_reloaded():
+                etcdctl(s.url, local, None, "get", "k")
+                return server.serial in s.node.output()
+            tap.wait_until(has_reloaded, 20, "the new certificate")
 
 
 @test(limit=60)

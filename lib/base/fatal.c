@@ -1,0 +1,20 @@
+#include "lib/base/fatal.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "lib/base/log.h"
+
+void fatal_exit(const char *format, ...)
+{
+    char text[8192];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    if (log_drain()) { /* else this write could keep the process from ending */
+        (void)fprintf(stderr, "%s\n", text);
+    }
+    _exit(1);
+}

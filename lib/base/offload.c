@@ -1,0 +1,95 @@
+#include "lib/base/offload.h"
+
+#include <fcntl.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "lib/base/must.h"
+
+#define POLL_MS   10
+#define SECOND_NS 1000000000L
+
+enum { IDLE, BUSY, RELEASED };
+
+static void *thread_main(void *arg)
+{
+    struct offload *o = arg;
+    o->thread_id = gettid();
+    o->work(o);
+    if (atomic_exchange(&o->state, IDLE) == RELEASED) {
+        o->destroy(o);
+    }
+    return NULL;
+}
+
+/* A thread that waits for a processor is not stalled.  Without /proc, every
+ * thread counts as asleep. */
+static bool is_asleep(int thread_id)
+{
+    char path[64], text[128] = "";
+    if (thread_id == 0) {
+        return false; /* it has not run yet */
+    }
+    (void)snprintf(path, sizeof path, "/proc/self/task/%d/stat", thread_id);
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)!read(fd, text, sizeof text - 1);
+        (void)close(fd);
+    }
+    const char *name_end = strrchr(text, ')');
+    return name_end == NULL || strncmp(name_end, ") R", 3) != 0;
+}
+
+static bool joins_soon(pthread_t thread)
+{
+    struct timespec until;
+    (void)clock_gettime(CLOCK_MONOTONIC, &until);
+    until.tv_nsec += POLL_MS * (SECOND_NS / 1000);
+    until.tv_sec += until.tv_nsec / SECOND_NS;
+    until.tv_nsec %= SECOND_NS;
+    return pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, &until) == 0;
+}
+
+bool offload_run(struct offload *o, void (*work)(struct offload *o))
+{
+    pthread_t thread;
+    sigset_t all, before;
+    must(o->state == IDLE);
+    o->work = work;
+    o->thread_id = 0;
+    o->state = BUSY;
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
+    const int error = pthread_create(&thread, NULL, thread_main, o);
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (error != 0) {
+        (void)thread_main(o);
+        return true;
+    }
+    for (int slept_ms = 0; !joins_soon(thread);) {
+        slept_ms += is_asleep(o->thread_id) ? POLL_MS : 0;
+        if (slept_ms >= OFFLOAD_SLEEP_MS) {
+            (void)pthread_detach(thread);
+            break;
+        }
+    }
+    return !offload_is_busy(o);
+}
+
+bool offload_is_busy(const struct offload *o)
+{
+    return o->state != IDLE;
+}
+
+void offload_release(struct offload *o, void (*destroy)(struct offload *o))
+{
+    o->destroy = destroy;
+    if (atomic_exchange(&o->state, RELEASED) == IDLE) {
+        destroy(o);
+    }
+}
