@@ -10,7 +10,7 @@ code.
 """
 
 # Those that take many seeds: not among the sample of the test command.
-RARE = {"second-change", "joint-by-new-half", "joint-leaver-ends",
+RARE = {"second-change", "joint-by-new-half",
         "removed-leader-stays",
         "first-entry-again", "one-answer-is-enough", "removed-never-leads",
         "lost-and-leads", "renewal-before-the-log",
@@ -496,6 +496,12 @@ BUGS = [
      "node/replica/lease/lease_lead.c",
      "    if (l->revoking || l->deadline.at <= r->leases.confirm_from_ns) {",
      "    if (!BUG && (l->revoking || l->deadline.at <= r->leases.confirm_from_ns)) {"),
+    ("stall-ages-leases", "leases age while the leader's disk keeps their renewals waiting",
+     "node/replica/lease/lease_lead.c", "|| replica_disk_is_slow(r) ||",
+     "|| (!BUG && replica_disk_is_slow(r)) ||"),
+    ("stall-delays-renewals", "a follower answers a renewal only when its stalled disk has caught up",
+     "node/replica/leader_rpc.c", "            replica_disk_is_slow(r));",
+     "            !BUG && replica_disk_is_slow(r));"),
 
     # --- members (hunted with changes of them in every seed) ---
     ("learner-counts", "a learner's acknowledgement commits", "raft/membership/members.c",
@@ -569,8 +575,9 @@ BUGS = [
 # With how many members each seed begins: groups of two voters, or joint
 # configurations with somebody new.
 MEMBERS = {"state-with-newer-configuration": 3, "joint-by-new-half": 3,
-           "removed-leader-stays": 3, "removed-too-early": 1,
-           "first-entry-again": 1, "removed-never-leads": 1}
+           "joint-leaver-ends": 3, "removed-leader-stays": 3, "removed-too-early": 1,
+           "first-entry-again": 1, "removed-never-leads": 1,
+           "stall-ages-leases": 3, "stall-delays-renewals": 3}
 
 # Found by squalls (tests/sim/squalls.c), and by walks of consensus with read leases
 # (tests/sim/read_lease_walks.c).
@@ -579,6 +586,9 @@ SQUALLS = {b[0] for b in BUGS if b[0].startswith("lease-") and
 
 # Found by squalls alone: the walks have no frames, no flags and no caches.
 TIMING = {"duration-ignored", "duration-changed-at-once", *(b[0] for b in BUGS if b[0].startswith("cache-"))}
+
+# Each seed has a disk that stalls for good.
+STALLS = {b[0] for b in BUGS if b[0].startswith("stall-")}
 
 # Each seed has changes of the members.
 CHANGES = {b[0] for b in BUGS[[b[0] for b in BUGS].index("learner-counts"):]}

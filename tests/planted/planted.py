@@ -19,7 +19,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from bugs import BUGS, CHANGES, MEMBERS, RARE, SQUALLS, TIMING
+from bugs import BUGS, CHANGES, MEMBERS, RARE, SQUALLS, STALLS, TIMING
 from client_bugs import CLIENT_BUGS
 from mount_bugs import MOUNT_BUGS
 
@@ -40,6 +40,7 @@ int planted_is(const char *name);
 """
 
 SWITCH = """
+#include <string.h>
 int planted_is(const char *name)
 {
     extern char *getenv(const char *);
@@ -185,6 +186,7 @@ def hunt(simulator, name, first_seed, seeds):
     if name in TIMING:
         return hunt_squalls(simulator, environment, first_seed, seeds)
     more = ["--changes", "1"] if name in CHANGES else []
+    more += ["--lasting-stall"] if name in STALLS else []
     more += ["--members", str(MEMBERS[name])] if name in MEMBERS else []
     for i in range(seeds):
         try:

@@ -1,11 +1,11 @@
 /* Faults that aim at a moment.
  *
  * Leaders die within milliseconds of their election; or when they have just
- * renewed a lease; members, when they have just told another that it was
- * removed.  Flushes take long: what is applied stays in memory meanwhile.  And
- * old leaders come back: what one of an hour leaves behind, half replicated, is
- * what the rules of commitment are for (dissertation figure 3.7).  There the
- * fates of three leaders must meet:
+ * renewed a lease or entered a joint configuration; members, when they have
+ * just told another that it was removed.  Flushes take long: what is applied
+ * stays in memory meanwhile.  And old leaders come back: what one of an hour
+ * leaves behind, half replicated, is what the rules of commitment are for
+ * (dissertation figure 3.7).  There the fates of three leaders must meet:
  *
  *   one dies with entries that nobody else has;
  *   one dies before anybody hears of its own entry, the first of its term;
@@ -14,6 +14,7 @@
  * The dead come back one at a time, when the next one dies, so that those who
  * are there are always a majority, and never the same one. */
 
+#include "lib/base/hmap.h"
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
 #include "tests/sim/internal.h"
@@ -26,6 +27,9 @@ void aim_draw_profile(struct sim *s)
     prng_init(&s->aim_prng, s->options.seed ^ (UINT64_C(79) << 32));
     p->slow_flush = prng_chance(&s->aim_prng, 1, 2);
     p->tellers_die = prng_chance(&s->aim_prng, 1, 2);
+    p->joint_leaders_die =
+        !s->options.basic_faults && !s->options.squalls &&
+        hash_u64(s->options.seed ^ UINT64_C(85) << 32) % 2 == 0;
     p->old_leaders = prng_chance(&s->prng, 1, 5) && s->options.members >= 3;
     p->answers_kill = prng_chance(&s->prng, 1, 4);
     p->forgets = prng_chance(&s->prng, 1, 2);
@@ -123,8 +127,45 @@ void aim_at_leader(struct member *m)
     }
 }
 
+static void die(struct sim *s, struct event *e, enum sim_fault why)
+{
+    struct member *m = container_of(e, struct member, doom);
+    if (m->up && !s->healed) {
+        sim_count(s, why);
+        member_crash(m);
+        sim_at(s, &m->restart,
+               s->now_ns + (int64_t)prng_below(&s->aim_prng, 1000 * MS),
+               sim_restart);
+    }
+}
+
+static void die_as_teller(struct sim *s, struct event *e)
+{
+    die(s, e, SIM_FAULT_TELLER_DIES);
+}
+
+static void die_in_joint(struct sim *s, struct event *e)
+{
+    die(s, e, SIM_FAULT_LEADER_JOINT);
+}
+
+/* A joint configuration normally lasts for one round trip.  If the leader dies
+ * with its commit index in flight, the followers stay in it for an election:
+ * they flush it, and they vote by it. */
+static void aim_at_joint(struct member *m)
+{
+    struct sim *s = m->sim;
+    const struct membership *now = replica_membership(m->replica);
+    if (s->profile.joint_leaders_die && now->conf.outgoing_count > 0 &&
+        now->changed_index > s->joint_index && replica_leads(m->replica)) {
+        s->joint_index = now->changed_index;
+        sim_at(s, &m->doom, s->now_ns, die_in_joint);
+    }
+}
+
 void aim_at_turn(struct member *m)
 {
+    aim_at_joint(m);
     if (m->doom_above > 0 && !m->sim->healed &&
         store_applied_index(m->store) >= m->doom_above) {
         sim_count(m->sim, SIM_FAULT_LEADER_COMMITS);
@@ -154,23 +195,11 @@ bool aim_at_renewal(struct sim *s, int64_t idle_ns)
     return false;
 }
 
-static void die(struct sim *s, struct event *e)
-{
-    struct member *m = container_of(e, struct member, doom);
-    if (m->up && !s->healed) {
-        sim_count(s, SIM_FAULT_TELLER_DIES);
-        member_crash(m);
-        sim_at(s, &m->restart,
-               s->now_ns + (int64_t)prng_below(&s->aim_prng, 1000 * MS),
-               sim_restart);
-    }
-}
-
 void aim_at_teller(struct member *m)
 {
     struct sim *s = m->sim;
     if (s->profile.tellers_die && !s->healed) {
-        sim_at(s, &m->doom, s->now_ns, die);
+        sim_at(s, &m->doom, s->now_ns, die_as_teller);
     }
 }
 

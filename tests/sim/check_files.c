@@ -115,6 +115,24 @@ static void check_read(struct sim *s, struct record *r, int64_t since,
     }
 }
 
+/* An OPEN cannot rely on the LOOKUP before it: a bind mount or an O_PATH
+ * descriptor may have held the inode for any time.  Unless the file has lost
+ * its name, the OPEN itself must therefore be linearizable. */
+static void check_open(struct sim *s, const struct record *r, int64_t since,
+                       int64_t until)
+{
+    int64_t newest;
+    (void)value_at(&s->all, r->key, r->at_open, &newest);
+    if (r->revision > 0 && r->revision < newest &&
+        !was_absent(&s->all, r->key, since, until) &&
+        !was_replaced(s, r->key, since, until)) {
+        sim_fail(s,
+                 "a process opened key %u at revision %lld after revision "
+                 "%lld had changed it",
+                 r->key, (long long)r->revision, (long long)newest);
+    }
+}
+
 /* What is written to a file that somebody unlinked meanwhile, or replaced, goes
  * with it. */
 static void check_write(struct sim *s, struct record *r, int64_t since,
@@ -197,6 +215,7 @@ void check_file_call(struct sim *s, struct record *r, int64_t since,
     switch (r->kind) {
     case CALL_GET:
         check_read(s, r, since, until);
+        check_open(s, r, since, until);
         break;
     case CALL_PUT:
         check_write(s, r, since, until);

@@ -130,6 +130,19 @@ static void check_handover(struct sim *s, struct event *e)
     }
 }
 
+/* Followers crash until the stalled leader has no successor.  It cannot apply
+ * what they have committed, so it answers no renewal, and only the pause of
+ * lease time keeps the leases alive. */
+static void crash_successors(struct sim *s, struct event *e)
+{
+    (void)e;
+    const uint32_t count = s->members_count;
+    sim_count(s, SIM_FAULT_NO_SUCCESSOR);
+    for (uint32_t i = 0; i < count / 2; i++) {
+        member_crash(&s->members[(member_number(s->stalled) + i) % count]);
+    }
+}
+
 static void stall_for_good(struct sim *s, struct event *e)
 {
     s->stalled = sim_leader(s);
@@ -138,7 +151,13 @@ static void stall_for_good(struct sim *s, struct event *e)
     }
     sim_count(s, SIM_FAULT_LASTING_STALL);
     sim_note(s, "the disk of %u stalls for good", member_number(s->stalled));
-    sim_at(s, e, s->now_ns + 2000 * MS, check_handover);
+    if (s->members_count >= 3 && s->stalled == sim_leader(s) &&
+        s->options.seed % 2 == 0) {
+        const uint64_t after_ns = prng_below(&s->extra_prng, 800 * MS);
+        sim_at(s, e, s->now_ns + (int64_t)after_ns, crash_successors);
+    } else {
+        sim_at(s, e, s->now_ns + 2000 * MS, check_handover);
+    }
 }
 
 void disk_init(struct sim *s)

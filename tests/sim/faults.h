@@ -13,6 +13,7 @@
         "crash of a leader whom nobody heard after its election")              \
     ROW(LEADER_COMMITS, "crash of a leader at its first commitment")           \
     ROW(LEADER_RENEWS, "crash of a leader at the answer to a renewal")         \
+    ROW(LEADER_JOINT, "crash of a leader in a joint configuration")            \
     ROW(TELLER_DIES,                                                           \
         "crash of one who has just told another that it was removed")          \
     ROW(PAUSE, "pause")                                                        \
@@ -38,6 +39,7 @@
     ROW(DISK_FULL, "full disk, for up to 4 s")                                 \
     ROW(SLOW_DISK, "save that takes up to 1.5 s")                              \
     ROW(LASTING_STALL, "disk of one member that stalls for good")              \
+    ROW(NO_SUCCESSOR, "of these, of a leader whose successors then crash")     \
     ROW(DISK_STALL, "disk of one member that stalls for up to 5 s")            \
     ROW(SLOW_FLUSH, "flush of a store that takes up to 3 s")                   \
     ROW(PAGE_MISSING, "read that waits for pages of the store's file")         \

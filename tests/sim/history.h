@@ -66,6 +66,8 @@ struct record {
                          CALL_COMPACT: this one; CALL_APPEND, CALL_CREATE: the
                          number of the file */
     uint64_t other;   /* CALL_PAIR: written to the next key */
+    int64_t at_open;  /* CALL_GET by_file: the newest revision at any member
+                         when the OPEN request began */
     uint64_t listed[KEYS];
     bool serializable;
     bool by_file; /* through a mount: no revision is told */

@@ -150,6 +150,7 @@ struct watcher {
     bool lives;            /* it wants all from start on, ... */
     int64_t start;         /* ... and has all below: */
     int64_t next_revision; /* (when its watch ended it goes on there) */
+    int64_t progress;      /* the highest that this watch was said to have */
     int64_t compacted;     /* not 0: its watch ended, so much is gone */
     bool kept_up;          /* this watch was told everything once */
     bool moved;            /* another state came meanwhile */
@@ -249,6 +250,7 @@ struct profile {
     bool stalls;                       /* of one member's disk at a time */
     bool mixed_timing, alike_at_first; /* timing.c */
     bool slow_snapshots;               /* catch_up.c */
+    bool joint_leaders_die;            /* aim.c */
 };
 
 struct sim {
@@ -289,6 +291,7 @@ struct sim {
     int64_t compact_asked; /* the highest revision */
     struct event fault;
     uint64_t fates;       /* aim.c */
+    uint64_t joint_index; /* of the last joint change that killed a leader */
     struct prng aim_prng; /* its own */
     struct event disk_trouble;
     struct prng disk_prng;  /* its own */
@@ -540,6 +543,8 @@ void told_check(struct sim *s);
 /* watcher.c */
 void watcher_init(struct sim *s, uint32_t number);
 void watcher_fini(struct watcher *w);
+/* After each turn of the replica, even while events remain to be delivered. */
+void watchers_note_progress(struct member *m);
 /* Another state comes in the member's one's place. */
 void watchers_move(struct member *m);
 /* The member goes: the watches at it end. */
@@ -551,6 +556,8 @@ void watchers_check(struct sim *s);
 struct safety *safety_new(void);
 void safety_free(struct safety *x);
 void safety_check(struct member *m);
+/* `by` tells m that it was removed. */
+void safety_check_dismissal(const struct member *by, const struct member *m);
 /* What it promised is durable from now on. */
 void safety_saved(struct member *m, const struct raft_message *saved);
 /* Likewise what it found when it started: more than was synced, perhaps. */

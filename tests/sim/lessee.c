@@ -7,9 +7,9 @@
  * in answers.  After the healing nobody renews, and all leases must be gone in
  * the end.
  *
- * With a lasting stall each lessee keeps to one member, and renews three times
- * in a TTL, as etcd's clients do.  Then no lease may end at all, during the
- * stall or after it, until the renewals stop. */
+ * With a lasting stall each lessee keeps to one member while that is up, and
+ * renews three times in a TTL, as etcd's clients do.  Then no lease may end at
+ * all, during the stall or after it, until the renewals stop. */
 
 #include "lib/base/must.h"
 #include "tests/sim/internal.h"
@@ -160,6 +160,7 @@ static void act(struct sim *s, struct event *e)
     struct member *m = sim_pick(s, &l->prng);
     if (is_steady(l)) {
         m = &s->members[l->number % s->members_count];
+        m = m->up ? m : sim_any_up(s);
     } else if (s->healed || l->busy) {
         return; /* nobody renews any more */
     }
@@ -181,6 +182,13 @@ static void act(struct sim *s, struct event *e)
                                 .op = op,
                                 .id = l->id,
                                 .ttl_s = 2 + (int64_t)prng_below(&l->prng, 14)};
+    if (is_steady(l)) {
+        /* With a TTL above the timeout, the retries of a renewal that gets no
+         * answer would keep the lease alive by themselves. */
+        l->call.call.timeout_ms = s->profile.timeout_ms;
+        l->call.ttl_s =
+            l->number % 3 == 2 ? l->call.ttl_s : 2 + l->call.ttl_s % 3;
+    }
     l->asked_id = l->id;
     l->asked_ns = s->now_ns;
     l->busy = true;

@@ -647,6 +647,7 @@ void member_turn(struct member *m)
         }
         available_check(m);
         budget_check(m);
+        watchers_note_progress(m);
         for (size_t i = 0; i < MOUNTS; i++) {
             more |=
                 m->mounts[i] != NULL && mount_turn(m->mounts[i], clock.now_ns);

@@ -180,6 +180,7 @@ bool membership_turned_away(struct member *m, enum status st)
 
 void membership_refuse(struct member *by, struct member *m)
 {
+    safety_check_dismissal(by, m);
     if (m->up && !m->paused) {
         sim_note(m->sim, "%u is told by %u", member_number(m),
                  member_number(by));

@@ -422,6 +422,9 @@ static void file_found(struct process *p)
                            : kind == CALL_APPEND ? O_WRONLY | O_APPEND
                                                  : O_WRONLY | O_TRUNC;
     const struct fuse_open_in in = {.flags = flags};
+    const struct changes *all = &p->sim->all;
+    record_of(p)->at_open =
+        all->count > 0 ? all->list[all->count - 1].revision : 0;
     ask(p, FUSE_OPEN, p->node, BYTES_OF(in), BYTES_NONE,
         kind == CALL_GET ? read_opened : opened_to_write);
 }

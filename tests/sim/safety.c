@@ -10,6 +10,8 @@
  *   leader completeness    a new leader has every entry that was committed
  *   state machine safety   what members apply at an index is one entry: of one
  *                          term, with one effect
+ *   removal                no member is told to stop by one whose configuration
+ *                          has it as a voter, in either half of a joint one
  *   nothing twice          no proposal is at two indexes
  *
  * Dissertation, figure 3.2 and section 3.6.4. */
@@ -279,6 +281,20 @@ static bool votes_in(const struct membership_conf *c, uint64_t id)
         found |= c->outgoing[i] == id;
     }
     return found;
+}
+
+void safety_check_dismissal(const struct member *by, const struct member *m)
+{
+    struct raft_conf_state state;
+    struct membership_conf conf;
+    raft_conf(replica_raft(by->replica), &state);
+    membership_conf_set(&conf, &state);
+    if (votes_in(&conf, m->id)) {
+        sim_fail(m->sim,
+                 "member %u tells member %u to stop, although it still counts "
+                 "that member's vote",
+                 member_number(by), member_number(m));
+    }
 }
 
 static void check_elected(struct member *m, const struct membership_conf *conf,

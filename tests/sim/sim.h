@@ -26,7 +26,7 @@ struct sim_options {
     bool squalls;       /* nothing but what is about that (squalls.c) */
     bool basic_faults;  /* no stalls, mixed timing or slow snapshots: for seeds
                            that were kept before there were any */
-    bool lasting_stall; /* the only fault is a disk that stalls for good */
+    bool lasting_stall; /* a disk stalls for good, instead of other faults */
     int64_t faults_ms;  /* length of the safety phase, virtual */
     int64_t healed_ms;  /* and of the phase that must make progress */
     FILE *trace;        /* NULL: none; else one line an event */

@@ -28,6 +28,11 @@ static void on_events(struct kv_watch *kw, const struct kv_event *events,
             sim_fail(w->sim, "watcher %u was given revision %lld again",
                      w->number, (long long)c.revision);
         }
+        if (c.revision <= w->progress) {
+            sim_fail(w->sim,
+                     "watcher %u got revision %lld after a bookmark at %lld",
+                     w->number, (long long)c.revision, (long long)w->progress);
+        }
         if (c.is_last) {
             w->next_revision = c.revision + 1;
         }
@@ -218,7 +223,7 @@ static void begin(struct watcher *w, struct member *m)
         w->next_revision = w->start;
         w->lives = true;
     }
-    w->compacted = 0;
+    w->compacted = w->progress = 0;
     w->kept_up = w->moved = false;
     w->member = m;
     sim_note(s, "watcher %u from %lld", w->number, (long long)w->next_revision);
@@ -245,6 +250,19 @@ static void mark_now(struct sim *s, struct event *e)
         mark(w);
     }
     sim_at(s, e, s->now_ns + (int64_t)prng_below(&w->prng, MARK_NS), mark_now);
+}
+
+/* A real member serves progress requests between two slices of a delivery.
+ * Here no virtual time passes between them, so mark_now() never runs there. */
+void watchers_note_progress(struct member *m)
+{
+    for (uint32_t i = 0; i < WATCHERS_MAX; i++) {
+        struct watcher *w = &m->sim->watchers[i];
+        if (w->member == m) {
+            const int64_t now = kv_watched(replica_kv(m->replica), &w->watch);
+            w->progress = now > w->progress ? now : w->progress;
+        }
+    }
 }
 
 void watchers_move(struct member *m)
