@@ -500,8 +500,8 @@ BUGS = [
      "node/replica/lease/lease_lead.c", "|| replica_disk_is_slow(r) ||",
      "|| (!BUG && replica_disk_is_slow(r)) ||"),
     ("stall-delays-renewals", "a follower answers a renewal only when its stalled disk has caught up",
-     "node/replica/leader_rpc.c", "            replica_disk_is_slow(r));",
-     "            !BUG && replica_disk_is_slow(r));"),
+     "node/replica/leader_rpc.c", "(replica_disk_is_slow(r) &&",
+     "(!BUG && replica_disk_is_slow(r) &&"),
 
     # --- members (hunted with changes of them in every seed) ---
     ("learner-counts", "a learner's acknowledgement commits", "raft/membership/members.c",
