@@ -48,6 +48,25 @@ void fs_xattrs_shown(const struct fs_node *n, const struct fs_asker *who,
                      w != NULL ? buf_bytes(&w->xattrs) : BYTES_NONE, to);
 }
 
+static int permission_error(const struct fs_call *c)
+{
+    struct stat attr;
+    fs_attr_of(c->fs, c->node, &attr);
+    if (c->node->directory && (attr.st_mode & S_ISVTX) != 0 &&
+        !fs_acts_as_owner(&c->who, &attr)) {
+        return EPERM;
+    }
+    return fs_may(c->fs, c->node, &c->who, W_OK) ? 0 : EACCES;
+}
+
+void fs_xattr_ignore(fuse_req_t req, fuse_ino_t id)
+{
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_READS, id);
+    if (c != NULL) {
+        fs_reply_errno(c, permission_error(c));
+    }
+}
+
 /* 0, or the errno, for a file that has these. */
 static int may_change(const struct fs_call *c, struct bytes set)
 {
@@ -58,14 +77,9 @@ static int may_change(const struct fs_call *c, struct bytes set)
     const bool is_one = fs_xattrs_next(&r, &asked);
     must(is_one);
     const bool has = fs_xattrs_find(set, asked.name, &there);
-    struct stat attr;
-    fs_attr_of(c->fs, c->node, &attr);
-    if (c->node->directory && (attr.st_mode & S_ISVTX) != 0 &&
-        !fs_acts_as_owner(&c->who, &attr)) {
-        return EPERM;
-    }
-    if (!fs_may(c->fs, c->node, &c->who, W_OK)) {
-        return EACCES;
+    const int error = permission_error(c);
+    if (error != 0) {
+        return error;
     }
     if (has && (change->flags & XATTR_CREATE) != 0) {
         return EEXIST;

@@ -13,6 +13,9 @@ void fs_xattrs_shown(const struct fs_node *n, const struct fs_asker *who,
 /* Answers SETXATTR and REMOVEXATTR. */
 void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
                      int flags);
+/* Answers a change that has no effect.  It needs the same permission, because
+ * the kernel raises IN_ATTRIB if it succeeds. */
+void fs_xattr_ignore(fuse_req_t req, fuse_ino_t id);
 
 /* xattr.c: a call that reads the attribute, or all names if `name` is NULL, and
  * its reply from a set of attributes. */

@@ -326,11 +326,11 @@ void fs_setxattr(fuse_req_t req, fuse_ino_t id, const char *name,
     } else if (is_theirs(name)) {
         const struct fs_xattr x = {.name = bytes_of(name), .value = given};
         fs_xattr_change(req, id, &x, flags);
+    } else if (attribute_of(name) >= 0) {
+        fs_xattr_ignore(req, id);
     } else {
         const int error = absence_of(name);
-        (void)fuse_reply_err(req, attribute_of(name) >= 0 ? 0
-                                  : error == ENODATA      ? EOPNOTSUPP
-                                                          : error);
+        (void)fuse_reply_err(req, error == ENODATA ? EOPNOTSUPP : error);
     }
 }
 
@@ -341,9 +341,9 @@ void fs_removexattr(fuse_req_t req, fuse_ino_t id, const char *name)
     } else if (is_theirs(name)) {
         const struct fs_xattr x = {.name = bytes_of(name), .removed = true};
         fs_xattr_change(req, id, &x, 0);
+    } else if (attribute_of(name) >= 0) {
+        fs_xattr_ignore(req, id);
     } else {
-        /* or aborted */
-        (void)fuse_reply_err(req,
-                             attribute_of(name) >= 0 ? 0 : absence_of(name));
+        (void)fuse_reply_err(req, absence_of(name)); /* or aborted */
     }
 }

@@ -343,5 +343,24 @@ def revert_of_one_file_keeps_it_behind_its_directories(base):
         expect_equal(shell(LIST, root), listed, "with the directory")
 
 
+@test(limit=60, needs=("setfattr",))
+def an_ignored_attribute_change_needs_the_same_permission_as_on_a_local_disk(base):
+    """The kernel raises IN_ATTRIB for every change that succeeds."""
+    def attempts(root):
+        shell("mkdir -m 1777 sticky; mkdir closed; : >f; : >open; chmod 666 open; "
+              "setfattr -n user.keelfs.version -v 1 sticky closed f open", root)
+        return [shell("setfattr %s %s" % (change, path), root, **OTHER) for path in ("sticky", "closed", "f", "open")
+                for change in ("-n user.keelfs.version -v 2", "-x user.keelfs.version")]
+
+    with served(base) as (_, roots):
+        os.mkdir(base + "/disk")
+        expected = attempts(base + "/disk")
+        if any("not supported" in text for text in expected):
+            raise tap.Skip("the local disk has no user attributes")
+        for number, root in enumerate(roots):
+            os.mkdir("%s/%d" % (root, number))
+            expect_equal(attempts("%s/%d" % (root, number)), expected)
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda _: rig.NoNode())
