@@ -14,8 +14,8 @@ enum status fs_usermap_file_open(struct bytes path,
                                  struct fs_usermap *ret_map,
                                  struct fault *reterr) MUST_USE;
 /* Replaces *map if the file has changed and is valid.  *trouble is what is
- * wrong with the file, or "".  If the check stalls, a
- * later call delivers its result. */
+ * wrong with the file, or "".  If the check stalls, a later call delivers its
+ * result. */
 void fs_usermap_file_check(struct fs_usermap_file *f, struct fs_usermap *map,
                            struct fault *trouble);
 /* NULL is fine. */
