@@ -39,7 +39,9 @@ void replica_hasten(struct replica *r)
         r->quiet_ticks = 0;
         return;
     }
-    if (++r->quiet_ticks == QUIET_TICKS * (1 + before)) {
+    /* A candidate may only be waiting for a slow disk. */
+    if (++r->quiet_ticks == QUIET_TICKS * (1 + before) &&
+        raft_role(r->raft) != RAFT_CANDIDATE) {
         raft_campaign(r->raft);
     }
 }

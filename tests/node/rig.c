@@ -221,7 +221,7 @@ enum status rig_try_start(struct rig *r, struct fault *reterr)
         .cached_until_ns = r->cached_until_ns,
         .cached_index = r->cached_index,
         .say = say,
-        .connected_ms = r->of_three ? connected_ms : NULL,
+        .connected_ms = connected_ms,
         .peer_version = peer_version,
         .memory = memory,
         .fetch = fetch,

@@ -107,6 +107,25 @@ TEST(stall, a_follower_starts_no_election_until_its_disk_returns)
     rig_end(&r);
 }
 
+TEST(stall, a_slow_save_does_not_restart_the_only_members_election)
+{
+    for (int slow = 0; slow < 3; slow++) {
+        struct rig r = {0};
+        rig_start(&r);
+        rig_turn(&r);
+        for (int i = 0; i < slow && replica_has_save(r.replica); i++) {
+            rig_save_one(&r);
+        }
+        for (int i = 0; i < 3; i++) {
+            stalled_tick(&r);
+        }
+        rig_settle(&r);
+        EXPECT(rig_leads(&r));
+        EXPECT_INT(r.hard.term, 1);
+        rig_end(&r);
+    }
+}
+
 TEST(stall, a_flush_that_blocks_no_write_gets_five_seconds)
 {
     struct rig r = {0};
