@@ -67,7 +67,7 @@ static bool is_quiet(const struct fs *fs)
     }
     list_each (at, &fs->handles) {
         const struct fs_handle *h = container_of(at, struct fs_handle, link);
-        if (h->released || h->number == 0 ||
+        if (fs_handle_is_released(h) || h->number == 0 ||
             fs_writing_is_publishing(h->writing)) {
             return false;
         }

@@ -40,16 +40,18 @@ static bool is_replay(struct fs *fs, fuse_req_t req)
 }
 
 static const struct fs_hooks hooks = {
+    .notify_part = &fs_notify_part,
+    .file_part = &fs_file_part,
+    .cache_part = &fs_cache_part,
     .work_ended = destroy_when_idle,
     .is_replay = is_replay,
     .pending_attr = fs_attr_pending,
     .adjust_attr = fs_page_cache_adjust,
     .is_starting = fs_node_is_starting,
     .file_ended = fs_orphan_add,
-    .pin_unnamed = fs_cache_unnamed,
+    .unnamed = fs_cache_unnamed,
     .unmounted = fs_cache_unmounted,
     .join_nodes = fs_node_join,
-    .free_behind = fs_behind_free,
     .forget_empty = fs_linger_forgotten,
     .resume_empty = fs_linger_go_on,
     .alias_used = fs_replay_prune,
@@ -88,7 +90,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
         fs->views_max = FS_VIEWS_BYTES_MIN;
     }
     list_init(&fs->pending);
-    list_init(&fs->joined);
+    list_init(&fs->aliases);
     list_init(&fs->behind);
     list_init(&fs->calls);
     list_init(&fs->calls_idle);

@@ -66,7 +66,7 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 
 bool fs_cache_reply_attr(struct fs *fs, fuse_req_t req, struct fs_node *n)
 {
-    const struct fs_pin *p = n->cache.pin;
+    const struct fs_pin *p = n->cache->pin;
     struct stat attr;
     if (p == NULL || n->directory || p->end_ns == 0 || p->granting ||
         p->dropping) {

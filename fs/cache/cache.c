@@ -23,7 +23,7 @@ static void delay_next_lease(const struct fs_pin *p)
 {
     const struct fs *fs = p->cache->fs;
     if (p->end_ns != 0) {
-        p->node->cache.quiet_ns =
+        p->node->cache->quiet_ns =
             fs->now_ns + fs->options.kernel_cache_quiet_ms * 1000000;
     }
 }
@@ -98,7 +98,7 @@ static bool revoke_change(struct kv_cache *kv, const struct kv_change *change)
 
 bool fs_cache_waits(struct fs_call *c, struct fs_node *n, fs_step *next)
 {
-    struct fs_pin *p = n->cache.pin;
+    struct fs_pin *p = n->cache->pin;
     if (p == NULL || p->end_ns == 0) {
         return false;
     }

@@ -39,4 +39,6 @@ bool fs_cache_waits(struct fs_call *c, struct fs_node *n, fs_step *next);
 /* The inode table has taken the inode's name away. */
 void fs_cache_unnamed(struct fs_node *n);
 
+extern const struct fs_node_part fs_cache_part;
+
 #endif

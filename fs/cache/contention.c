@@ -69,7 +69,7 @@ void fs_contention_note(struct fs_pin *p, uint32_t thread)
     }
     if (list_is_empty(&p->contended)) {
         list_push(&c->pins, &p->contended);
-        p->node->cache.contended = true;
+        p->node->contended = true;
         if (p->node->directory) {
             provoke_requests(p);
         }
@@ -79,7 +79,7 @@ void fs_contention_note(struct fs_pin *p, uint32_t thread)
 void fs_contention_end(struct fs_pin *p)
 {
     list_remove(&p->contended);
-    p->node->cache.contended = false;
+    p->node->contended = false;
 }
 
 bool fs_cache_holds(struct fs *fs, struct bytes request)

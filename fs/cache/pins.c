@@ -84,7 +84,7 @@ static void end_lease(struct fs_pin *p, int64_t now_ns)
     p->blocks = p->revoke_failed = false;
     p->end_ns = 0;
     p->idle_ns = now_ns + IDLE_NS;
-    p->node->cache.ended_ns = now_ns;
+    p->node->cache->ended_ns = now_ns;
 }
 
 /* --- the threads' queues --- */
@@ -209,7 +209,7 @@ static void unname(struct fs_pin *p)
 {
     if (fs_pin_is_named(p)) {
         omap_remove(&p->cache->by_key, &p->by_key);
-        p->node->cache.pin = NULL;
+        p->node->cache->pin = NULL;
     }
 }
 
@@ -284,7 +284,7 @@ static struct fs_pin *pin_new(struct fs_cache *cache, struct fs_node *n,
     list_init(&p->contended);
     list_push(&cache->pins, &p->link);
     cache->pins_count++;
-    n->cache.pin = p;
+    n->cache->pin = p;
     if (parent != NULL) {
         parent->children++;
     }
@@ -295,12 +295,12 @@ static struct fs_pin *pin_new(struct fs_cache *cache, struct fs_node *n,
 static struct fs_pin *request(struct fs_cache *cache, struct fs_node *n)
 {
     struct fs *fs = cache->fs;
-    struct fs_pin *p = n->cache.pin;
+    struct fs_pin *p = n->cache->pin;
     struct fs_pin *parent = NULL;
     struct fs_name name;
     size_t size = 0;
     name.size = 0;
-    if (n->life != FS_THERE || n->empty ||
+    if (n->state != FS_NODE_STORED ||
         (n->directory && fs_directory_is_virtual(fs, n)) ||
         (p != NULL && p->dropping &&
          (p->end_ns != 0 || p->pinning || is_with_keeper(p)))) {
@@ -314,8 +314,8 @@ static struct fs_pin *request(struct fs_cache *cache, struct fs_node *n)
                 ? fs_node_find(fs, true, (struct bytes){key.data, size})
                 : NULL;
         parent = d == NULL ? NULL
-                 : d->cache.pin != NULL && d->cache.pin->fd >= 0
-                     ? d->cache.pin
+                 : d->cache->pin != NULL && d->cache->pin->fd >= 0
+                     ? d->cache->pin
                      : request(cache, d);
         if (parent == NULL || (p != NULL && p->parent != parent)) {
             return NULL;
@@ -421,11 +421,16 @@ void fs_pin_job_done(struct fs_cache *cache, size_t who)
     wake(cache);
 }
 
+const struct fs_node_part fs_cache_part = {.size =
+                                               sizeof(struct fs_cache_part)};
+
 void fs_cache_unnamed(struct fs_node *n)
 {
-    struct fs_pin *p = n->cache.pin;
-    unname(p);
-    (void)fs_pin_drop(p);
+    struct fs_pin *p = n->cache->pin;
+    if (p != NULL) {
+        unname(p);
+        (void)fs_pin_drop(p);
+    }
 }
 
 void fs_pins_init(struct fs_cache *cache)

@@ -7,6 +7,7 @@
 #include "fs/cache/state.h"
 #include "fs/core/path.h"
 #include "fs/file/handle.h"
+#include "fs/file/page_cache.h"
 #include "fs/notify/replay.h"
 
 /* Between the store's limit and the kernel's timeout: the kernel's ticks, and
@@ -42,7 +43,7 @@ static bool awaits_replay(const struct fs_node *parent, const char *name,
                           const struct fs_node *n)
 {
     size_t count = 0;
-    list_each (at, &parent->ops) {
+    list_each (at, fs_replay_queue(parent)) {
         const struct fs_op *op = container_of(at, struct fs_place, turn)->op;
         if (++count > SCANNED_MAX || op->node == n || op->other_node == n ||
             fs_place_is(&op->place, parent, name) ||
@@ -50,7 +51,7 @@ static bool awaits_replay(const struct fs_node *parent, const char *name,
             return true;
         }
     }
-    return n->moved_ns != 0;
+    return n->directory && n->renamed_ns != 0;
 }
 
 /* Whether stat and fstat could differ, or a handle needs to see an fstat. */
@@ -60,9 +61,10 @@ static bool has_special_handle(const struct fs *fs, const struct fs_node *n)
     list_each (at, &n->handles) {
         const struct fs_handle *h =
             container_of(at, struct fs_handle, node_link);
-        if (++count > SCANNED_MAX || h->writes || h->writing != NULL ||
-            h->pinned_revision != n->mod_revision || h->cut || h->renews ||
-            n->stale_pages) {
+        if (++count > SCANNED_MAX || fs_handle_writes(h) ||
+            h->writing != NULL || h->pinned_revision != n->mod_revision ||
+            fs_handle_is_cut(h) || fs_handle_is_renewing(h) ||
+            fs_page_cache_is_stale(n)) {
             return true;
         }
     }
@@ -126,7 +128,7 @@ static bool is_quiet(const struct fs *fs, const struct fs_node *n)
 {
     const int64_t quiet_ns = fs->options.kernel_cache_quiet_ms * 1000000;
     const int64_t wall_ns = fs_wall_ns(fs);
-    return fs->now_ns >= n->cache.quiet_ns &&
+    return fs->now_ns >= n->cache->quiet_ns &&
            (n->directory || n->mtime_ns <= wall_ns - quiet_ns / 10 ||
             n->mtime_ns >= wall_ns + quiet_ns / 10);
 }
@@ -138,7 +140,7 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
     const struct fs *fs = cache->fs;
     /* The modes of fifos and sockets are checked by LOOKUP, and so is a watch
      * on a private directory. */
-    if (fs->pauses || n->life != FS_THERE || n->empty ||
+    if (fs->pauses || n->state != FS_NODE_STORED ||
         (n->special != 0 && !S_ISLNK(n->special)) || !is_quiet(fs, n) ||
         awaits_replay(parent, name, n) ||
         (!n->directory && has_special_handle(fs, n)) ||
@@ -160,20 +162,21 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
 static bool is_hot(const struct fs_cache *cache, struct fs_node *n)
 {
     const int64_t now_ns = cache->fs->now_ns;
-    const struct fs_pin *p = n->cache.pin;
+    const struct fs_pin *p = n->cache->pin;
     const bool eager = cache->fs->options.kernel_cache_quiet_ms == 0;
     if (p != NULL && !p->dropping && now_ns < p->valid_ns + p->term_ns / 2) {
         return true;
     }
-    if (n->cache.lookups == 0 || now_ns - n->cache.first_ns > cache->term_ns) {
-        n->cache.lookups = 0;
-        n->cache.first_ns = now_ns;
+    if (n->cache->lookups == 0 ||
+        now_ns - n->cache->first_ns > cache->term_ns) {
+        n->cache->lookups = 0;
+        n->cache->first_ns = now_ns;
     }
-    if (++n->cache.lookups < (eager ? 2 : HOT_LOOKUPS) &&
-        now_ns - n->cache.first_ns < HOT_APART_NS) {
+    if (++n->cache->lookups < (eager ? 2 : HOT_LOOKUPS) &&
+        now_ns - n->cache->first_ns < HOT_APART_NS) {
         return false;
     }
-    n->cache.lookups = 0;
+    n->cache->lookups = 0;
     return true;
 }
 
@@ -186,7 +189,7 @@ void fs_cache_note_lookup(const struct fs_call *c, struct fs_node *n)
         t->key.size > PATH_MAX || cache->unmounted) {
         return;
     }
-    struct fs_pin *p = n->cache.pin;
+    struct fs_pin *p = n->cache->pin;
     const bool alive = p != NULL && !p->dropping;
     const bool has_job = alive && (p->pinning || !list_is_empty(&p->queued));
     const bool fits = p != NULL || cache->pins_count < cache->pins_max;
@@ -205,6 +208,7 @@ void fs_cache_note_lookup(const struct fs_call *c, struct fs_node *n)
 
 bool fs_cache_hides_lookups(const struct fs *fs, const struct fs_node *n)
 {
-    return (n->cache.pin != NULL && n->cache.pin->end_ns != 0) ||
-           (n->cache.ended_ns != 0 && fs->now_ns - n->cache.ended_ns < WALK_NS);
+    return (n->cache->pin != NULL && n->cache->pin->end_ns != 0) ||
+           (n->cache->ended_ns != 0 &&
+            fs->now_ns - n->cache->ended_ns < WALK_NS);
 }

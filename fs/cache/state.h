@@ -3,6 +3,7 @@
 #define FS_CACHE_STATE_H
 
 #include "fs/cache/cache.h"
+#include "fs/cache/inode_private.h"
 #include "fs/cache/threads.h"
 
 /* The kernel rounds a timeout up to a tick, and its clock may lag by one. */
@@ -101,7 +102,7 @@ void fs_pin_job_done(struct fs_cache *cache, size_t who);
 
 static inline bool fs_pin_is_named(const struct fs_pin *p)
 {
-    return p->node->cache.pin == p;
+    return p->node->cache->pin == p;
 }
 
 /* --- contention.c --- */

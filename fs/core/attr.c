@@ -73,14 +73,14 @@ void fs_attr_give(struct stat *attr, const struct fs_record *r)
 void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret)
 {
     *ret = (struct stat){
-        .st_ino = n->pair != NULL && n->copied ? n->pair->id : n->id,
+        .st_ino = n->original != NULL ? n->original->id : n->id,
         .st_mode = n->directory ? S_IFDIR | fs->options.directory_mode
                                 : (n->special != 0 ? n->special : S_IFREG) |
                                       fs->options.file_mode,
         .st_rdev =
             S_ISCHR(n->special) || S_ISBLK(n->special) ? n->record.device : 0,
-        .st_nlink = n->life == FS_GONE ? 0
-                    : n->pair != NULL
+        .st_nlink = fs_node_is_gone(n) ? 0
+                    : n->copy != NULL || n->original != NULL
                         ? 2
                         : 1, /* 2 would promise no subdirectories */
         .st_uid = fs->options.uid,

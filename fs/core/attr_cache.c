@@ -21,20 +21,21 @@ static bool may_keep(const struct fs *fs)
 
 double fs_kept_attr_s(struct fs *fs, struct fs_node *n)
 {
-    if (n->directory || n->life != FS_THERE || n->cache.contended ||
+    if (n->directory || !fs_node_exists(n) || n->contended ||
         (n->special != 0 && !S_ISLNK(n->special)) ||
         !list_is_empty(&n->handles) || n->closing > 0 || !may_keep(fs)) {
         return 0;
     }
-    n->kept = true;
+    n->attr_cached =
+        n->attr_cached == FS_ATTR_OUTDATED ? FS_ATTR_OUTDATED : FS_ATTR_CACHED;
     return TICK_S;
 }
 
 void fs_kept_attr_end(struct fs *fs, struct fs_node *n)
 {
-    if (n->kept) {
-        n->kept_late = fuse_lowlevel_notify_inval_inode(fs->session, n->id, -1,
-                                                        0) == -ENOENT;
-        n->kept = n->kept_late;
+    if (n->attr_cached != FS_ATTR_UNCACHED) {
+        const bool unknown = fuse_lowlevel_notify_inval_inode(
+                                 fs->session, n->id, -1, 0) == -ENOENT;
+        n->attr_cached = unknown ? FS_ATTR_OUTDATED : FS_ATTR_UNCACHED;
     }
 }

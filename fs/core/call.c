@@ -455,7 +455,7 @@ void fs_call_hold_node(struct fs_call *c, struct fs_node *n)
 bool fs_call_moved(struct fs_call *c, void (*again)(struct fs_call *c))
 {
     const struct fs_node *n = c->node;
-    if (n->life == FS_GONE) {
+    if (fs_node_is_gone(n)) {
         fs_reply_errno(c, ESTALE);
     } else if (!bytes_equal(fs_node_key(n), buf_bytes(&c->target.key))) {
         again(c);
@@ -501,7 +501,7 @@ int fs_gone_errno(const struct fs *fs, const struct fs_node *directory)
 void fs_reply_errno(struct fs_call *c, int error)
 {
     struct fs_node *n = c->node;
-    if (error == ESTALE && n != NULL && !n->directory && n->life == FS_GONE) {
+    if (error == ESTALE && n != NULL && !n->directory && fs_node_is_gone(n)) {
         n->told_stale = true;
     }
     (void)fuse_reply_err(c->req, error); /* it may have been aborted */
@@ -528,8 +528,8 @@ void fs_reply_status(struct fs_call *c, enum status st)
 
 void fs_call_shows(const struct fs_call *c, struct fs_node *n)
 {
-    const bool alias = n->directory && n->joined != NULL;
-    struct fs_node *real = alias ? n->joined : n;
+    const bool alias = n->directory && n->alias_of != NULL;
+    struct fs_node *real = alias ? n->alias_of : n;
     n->seen = true;
     real->stray = alias || c->target.alias != 0 || c->is_early;
 }
@@ -537,9 +537,9 @@ void fs_call_shows(const struct fs_call *c, struct fs_node *n)
 void fs_reply_entry(struct fs_call *c, struct fs_node *n)
 {
     struct fuse_entry_param entry;
-    fs_entry_of(c->fs, n->joined != NULL ? n->joined : n, c->who.thread,
+    fs_entry_of(c->fs, n->alias_of != NULL ? n->alias_of : n, c->who.thread,
                 &entry);
-    if (n->joined != NULL) { /* a second number, for this system call */
+    if (n->alias_of != NULL) { /* a second number, for this system call */
         entry.ino = n->id;
         entry.entry_timeout = 0;
     }

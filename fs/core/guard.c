@@ -27,7 +27,7 @@ void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
     below.size = fs_path_component(below);
     const struct fs_node *n = fs_node_find(fs, true, below);
     if (bytes_starts_with(buf_bytes(&fs->prefix), below) ||
-        (n != NULL && n->empty)) {
+        (n != NULL && n->state == FS_NODE_EMPTY)) {
         return;
     }
     buf_clear(&g->below);

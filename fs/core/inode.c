@@ -46,8 +46,8 @@ struct fs_node *fs_node_numbered(const struct fs *fs, fuse_ino_t id)
 struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t id)
 {
     struct fs_node *n = fs_node_numbered(fs, id);
-    while (n != NULL && n->joined != NULL) {
-        n = n->joined;
+    while (n != NULL && n->alias_of != NULL) {
+        n = n->alias_of;
     }
     return n;
 }
@@ -111,27 +111,28 @@ static bool is_named(const struct fs_node *n)
 
 static void unindex_empty(struct fs *fs, struct fs_node *n)
 {
-    if (n->empty && is_named(n)) {
-        omap_remove(&fs->empty_dirs[n->shown_until_ns == FS_SHOWN_ALWAYS],
-                    &n->by_empty_key);
+    if (n->state == FS_NODE_EMPTY && is_named(n)) {
+        omap_remove(&fs->empty_dirs[n->empty.until_ns == FS_SHOWN_ALWAYS],
+                    &n->empty.by_key);
     }
 }
 
 static void index_empty(struct fs *fs, struct fs_node *n)
 {
-    if (n->empty && is_named(n)) {
-        n->by_empty_key.key = fs_node_key(n);
-        (void)omap_insert(&fs->empty_dirs[n->shown_until_ns == FS_SHOWN_ALWAYS],
-                          &n->by_empty_key); /* names are unique */
+    if (n->state == FS_NODE_EMPTY && is_named(n)) {
+        n->empty.by_key.key = fs_node_key(n);
+        (void)omap_insert(&fs->empty_dirs[n->empty.until_ns == FS_SHOWN_ALWAYS],
+                          &n->empty.by_key); /* names are unique */
     }
 }
 
 void fs_node_set_empty(struct fs *fs, struct fs_node *n, bool empty,
-                       int64_t shown_until_ns)
+                       int64_t until_ns)
 {
+    must(n->directory && fs_node_exists(n));
     unindex_empty(fs, n);
-    n->empty = empty;
-    n->shown_until_ns = shown_until_ns;
+    n->state = empty ? FS_NODE_EMPTY : FS_NODE_STORED;
+    n->empty.until_ns = until_ns;
     index_empty(fs, n);
 }
 
@@ -139,9 +140,7 @@ static void unname(struct fs *fs, struct fs_node *n)
 {
     n->alias = 0;
     unindex_empty(fs, n);
-    if (n->cache.pin != NULL) {
-        fs->hooks->pin_unnamed(n);
-    }
+    fs->hooks->unnamed(n);
     if (is_named(n)) {
         omap_remove(&fs->nodes_by_key, &n->by_key);
         n->by_key.key = BYTES_NONE;
@@ -206,13 +205,18 @@ static uint64_t free_id(struct fs *fs, uint64_t wanted)
 
 static struct fs_node *node_with(struct fs *fs, bool directory, uint64_t id)
 {
-    struct fs_node *n = xcalloc(1, sizeof *n);
+    const struct fs_hooks *hooks = fs->hooks;
+    const size_t file_at = sizeof(struct fs_node) + hooks->notify_part->size;
+    const size_t cache_at = file_at + hooks->file_part->size;
+    struct fs_node *n = xcalloc(1, cache_at + hooks->cache_part->size);
+    n->notify = (void *)(n + 1);
+    n->file = (void *)((char *)n + file_at);
+    n->cache = (void *)((char *)n + cache_at);
     n->directory = directory;
-    n->life = FS_THERE;
+    n->state = FS_NODE_STORED;
     n->id = id;
     hmap_insert(&fs->nodes_by_id, &n->by_id, id_hash(n->id));
-    list_init(&n->ops);
-    list_init(&n->busy);
+    hooks->notify_part->init(n);
     list_init(&n->handles);
     list_init(&n->waiters);
     list_init(&n->state_link);
@@ -229,10 +233,12 @@ static struct fs_node *node_new(struct fs *fs, bool directory, uint64_t number)
 
 static void part(struct fs_node *n)
 {
-    if (n->pair != NULL) {
-        n->pair->pair = NULL;
-        n->pair = NULL;
+    if (n->copy != NULL) {
+        n->copy->original = NULL;
+    } else if (n->original != NULL) {
+        n->original->copy = NULL;
     }
+    n->copy = n->original = NULL;
 }
 
 void fs_node_pair(struct fs_node *n, struct fs_node *copy)
@@ -240,10 +246,8 @@ void fs_node_pair(struct fs_node *n, struct fs_node *copy)
     must(n != copy);
     part(n);
     part(copy);
-    n->pair = copy;
-    copy->pair = n;
-    n->copied = false;
-    copy->copied = true;
+    n->copy = copy;
+    copy->original = n;
 }
 
 bool fs_node_last_item(const struct fs_node *n, struct kv_item *ret)
@@ -268,22 +272,22 @@ static void node_free(struct fs *fs, struct fs_node *n)
     part(n);
     must(n->holds == 0);
     must(list_is_empty(&n->handles));
-    must(list_is_empty(&n->ops));
     unname(fs, n);
     hmap_remove(&fs->nodes_by_id, &n->by_id);
     list_remove(&n->state_link);
     buf_fini(&n->name);
     buf_fini(&n->record_bytes);
-    fs->hooks->free_behind(n->behind);
+    fs->hooks->file_part->fini(n);
     fs_node_set_last_value(fs, n, NULL);
-    struct fs_node *joined = n->joined;
+    struct fs_node *joined = n->alias_of;
     free(n);
     fs_node_drop(fs, joined);
 }
 
 static void free_when_unused(struct fs *fs, struct fs_node *n)
 {
-    if (n->holds == 0 && n->lookups == 0 && n != fs->root && !n->empty) {
+    if (n->holds == 0 && n->lookups == 0 && n != fs->root &&
+        n->state != FS_NODE_EMPTY) {
         node_free(fs, n);
     }
 }
@@ -306,7 +310,7 @@ void fs_node_forget(struct fs *fs, fuse_ino_t id, uint64_t lookups)
     }
     n->lookups -= lookups < n->lookups ? lookups : n->lookups;
     n->seen = n->seen && n->lookups > 0;
-    if (n->empty && n->lookups == 0) {
+    if (n->state == FS_NODE_EMPTY && n->lookups == 0) {
         (void)fs_node_hold(n);
         fs->hooks->forget_empty(fs, n);
         fs_node_drop(fs, n);
@@ -323,10 +327,10 @@ void fs_nodes_init(struct fs *fs)
 
 void fs_nodes_fini(struct fs *fs)
 {
-    list_each (joined, &fs->joined) {
+    list_each (joined, &fs->aliases) {
         struct fs_node *n = container_of(joined, struct fs_node, state_link);
-        n->joined->holds--;
-        n->joined = NULL;
+        n->alias_of->holds--;
+        n->alias_of = NULL;
     }
     struct hmap_node *at;
     while ((at = hmap_any(&fs->nodes_by_id)) != NULL) {
@@ -383,7 +387,8 @@ bool fs_item_has_other_number(const struct kv_item *item,
                               const struct fs_node *n)
 {
     const uint64_t number = recorded_number(item);
-    return number != 0 && number != (n->numbered ? n->record.number : n->ino);
+    return number != 0 &&
+           number != (n->record.number != 0 ? n->record.number : n->ino);
 }
 
 uint64_t fs_number_of_directory(struct bytes beginning,
@@ -435,7 +440,7 @@ static void keep_bytes(struct fs_node *n, struct bytes xattrs,
 
 void fs_node_give_xattrs(struct fs_node *n, struct bytes set)
 {
-    must(n->life != FS_THERE);
+    must(!fs_node_exists(n));
     struct buf others = {.size = 0};
     buf_append(&others, n->record.others);
     keep_bytes(n, set, buf_bytes(&others));
@@ -449,7 +454,6 @@ static void take_record(struct fs_node *n, const struct kv_item *item)
     n->record = written;
     hold_against(item, &n->record);
     keep_bytes(n, n->record.xattrs, n->record.others);
-    n->numbered = n->record.number != 0;
     n->timed = !is_markers_value(item) &&
                ((written.given & (FS_GIVEN_TIMES | FS_GIVEN_WRITTEN)) ==
                     FS_GIVEN_TIMES ||
@@ -461,9 +465,9 @@ static void take_record(struct fs_node *n, const struct kv_item *item)
 void fs_node_update(struct fs *fs, struct fs_node *n,
                     const struct kv_item *item)
 {
-    must(n->life != FS_GONE);
-    if (n->life == FS_NEW) {
-        n->life = FS_THERE;
+    must(!fs_node_is_gone(n));
+    if (n->state == FS_NODE_NEW) {
+        n->state = FS_NODE_STORED;
         list_remove(&n->state_link);
     }
     if (n->mod_revision != item->mod_revision) {
@@ -488,7 +492,7 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
     fs_clock_saw(fs, fs_ctime_of(n));
 }
 
-void fs_node_end(struct fs *fs, struct fs_node *n)
+void fs_node_end(struct fs *fs, struct fs_node *n, enum fs_node_state state)
 {
     must(n != fs->root);
     part(n);
@@ -498,12 +502,19 @@ void fs_node_end(struct fs *fs, struct fs_node *n)
     n->record.changed_ns = fs->event_ns > fs_ctime_of(n)
                                ? fs->event_ns
                                : fs_clock_next(fs, fs_ctime_of(n));
-    n->life = FS_GONE;
-    n->empty = false;
+    n->state = fs_node_is_gone(n) ? n->state : state;
     if (!n->directory) {
         n->ino = 0; /* it may live on, as what replaced the file */
         fs->hooks->file_ended(fs, n);
     }
+}
+
+void fs_node_rewrite(struct fs_node *n, uint64_t size)
+{
+    must(fs_node_is_removed(n));
+    n->state = FS_NODE_REWRITTEN;
+    n->size = size;
+    n->mod_revision++;
 }
 
 void fs_node_invalidate(struct fs *fs, const struct fs_node *n)
@@ -517,10 +528,10 @@ void fs_node_invalidate(struct fs *fs, const struct fs_node *n)
 
 void fs_node_lose(struct fs *fs, struct fs_node *n)
 {
-    if (n->life != FS_GONE) {
-        fs_node_end(fs, n);
+    if (!fs_node_is_gone(n)) {
+        fs_node_end(fs, n, FS_NODE_REMOVED); /* which keeps its last value */
     }
-    n->end = FS_END_UNKNOWN;
+    n->state = n->state == FS_NODE_ALIAS ? n->state : FS_NODE_LOST;
     fs_node_invalidate(fs, n);
 }
 
@@ -534,7 +545,7 @@ bool fs_node_is_outdated(const struct fs *fs, const struct fs_node *n,
 
 void fs_node_move(struct fs *fs, struct fs_node *n, const struct kv_item *item)
 {
-    must(n->life != FS_GONE);
+    must(!fs_node_is_gone(n));
     unname(fs, n);
     name(fs, n, item->key);
     fs_node_update(fs, n, item);
@@ -548,9 +559,10 @@ void fs_node_unname(struct fs *fs, struct fs_node *n)
 void fs_node_joins(struct fs *fs, struct fs_node *made, struct fs_node *to)
 {
     must(made != to);
-    fs_node_end(fs, made);
-    made->joined = fs_node_hold(to);
-    list_push(&fs->joined, &made->state_link);
+    fs_node_end(fs, made, FS_NODE_REMOVED);
+    made->state = FS_NODE_ALIAS;
+    made->alias_of = fs_node_hold(to);
+    list_push(&fs->aliases, &made->state_link);
 }
 
 void fs_nodes_end_all(struct fs *fs)
@@ -559,9 +571,9 @@ void fs_nodes_end_all(struct fs *fs)
     while (at != NULL) {
         struct fs_node *n = container_of(at, struct fs_node, by_key);
         at = omap_next(at);
-        if (n != fs->root && n->life == FS_THERE) {
-            fs_node_end(fs, n);
-            n->end = FS_END_UNKNOWN;
+        if (n != fs->root && fs_node_exists(n)) {
+            fs_node_end(fs, n, FS_NODE_REMOVED);
+            n->state = FS_NODE_LOST;
             free_when_unused(fs, n);
         }
     }
@@ -649,7 +661,7 @@ void fs_nodes_swap_below(struct fs *fs, struct bytes a, struct bytes b)
 struct fs_node *fs_node_create(struct fs *fs, struct bytes key)
 {
     struct fs_node *n = node_new(fs, false, fs_number_new(fs));
-    n->life = FS_NEW;
+    n->state = FS_NODE_NEW;
     n->mtime_ns = fs_clock_next(fs, 0);
     name(fs, n, key);
     list_push(&fs->pending, &n->state_link);
@@ -660,7 +672,7 @@ struct fs_node *fs_node_ghost(struct fs *fs, bool directory)
 {
     struct fs_node *n = node_new(fs, directory, fs_number_new(fs));
     buf_append_byte(&n->name, directory ? 'd' : 'f');
-    n->life = FS_GONE;
+    n->state = FS_NODE_GHOST;
     return n;
 }
 
@@ -668,7 +680,7 @@ struct fs_node *fs_node_alias(struct fs *fs, struct fs_node *directory,
                               uint64_t in)
 {
     struct fs_node *n = fs_node_numbered(fs, directory->alias);
-    if (n == NULL || n->joined != directory || directory->alias_in != in) {
+    if (n == NULL || n->alias_of != directory || directory->alias_in != in) {
         n = fs_node_ghost(fs, true);
         fs_node_joins(fs, n, directory);
         directory->alias = n->id;
@@ -748,28 +760,39 @@ struct fs_node *fs_node_of_directory(struct fs *fs, struct bytes beginning,
 
 /* --- to another process --- */
 
-static void carry_end(struct fs_carry *c, struct fs_node *n)
+/* The format stores the state as a life, a flag and an end. */
+enum { LIFE_NEW, LIFE_EXISTS, LIFE_GONE };
+static const enum fs_node_state ends[] = {
+    FS_NODE_REMOVED, FS_NODE_LOST, FS_NODE_REWRITTEN, FS_NODE_NOT_CREATED};
+
+static enum fs_node_state carry_end(struct fs_carry *c, struct fs_node *n)
 {
-    if (c->version < FS_CARRY_END_REASONS) {
-        bool lost = fs_node_is_lost(n);
-        CARRY(c, lost);
-        n->end = lost ? FS_END_UNKNOWN : FS_END_REMOVED;
-        return;
+    uint32_t end = count_of(ends) - 1;
+    while (end > 0 && ends[end] != n->state) {
+        end--;
     }
-    CARRY(c, n->end);
-    CARRY(c, n->last_value);
+    CARRY(c, end);
+    if (c->version >= FS_CARRY_END_REASONS) {
+        CARRY(c, n->last_value);
+    }
     if (c->loads) {
         c->fs->last_values_bytes += payload_bytes(n->last_value).size;
     }
+    return end < count_of(ends) ? ends[end] : FS_NODE_LOST;
 }
 
-static void carry_node(struct fs_carry *c, struct fs_node *n)
+static void carry_node(struct fs_carry *c, struct fs_node *n, bool *is_copy)
 {
     struct buf key = {.size = 0};
     struct buf xattrs = {.size = 0};
     struct buf others = {.size = 0};
     bool named = is_named(n);
     uint64_t ino = n->ino;
+    uint32_t life = fs_node_is_gone(n)  ? LIFE_GONE
+                    : fs_node_exists(n) ? LIFE_EXISTS
+                                        : LIFE_NEW;
+    bool empty = n->state == FS_NODE_EMPTY;
+    int64_t moved_ns = n->directory ? n->renamed_ns : 0;
     if (!c->loads) {
         buf_append(&key, fs_node_key(n));
         buf_append(&xattrs, n->record.xattrs);
@@ -779,10 +802,10 @@ static void carry_node(struct fs_carry *c, struct fs_node *n)
     CARRY(c, named);
     CARRY(c, ino);
     CARRY(c, n->lookups);
-    CARRY(c, n->life);
+    CARRY(c, life);
     CARRY(c, n->special);
     CARRY(c, n->number);
-    CARRY(c, n->numbered);
+    CARRY(c, (bool){n->record.number != 0});
     CARRY(c, n->create_revision);
     CARRY(c, n->mod_revision);
     CARRY(c, n->mtime_ns);
@@ -797,15 +820,22 @@ static void carry_node(struct fs_carry *c, struct fs_node *n)
     CARRY(c, others);
     CARRY(c, n->timed);
     CARRY(c, n->seen);
-    CARRY(c, n->moved_ns);
-    CARRY(c, n->empty);
-    CARRY(c, n->shown_ns);
-    CARRY(c, n->shown_until_ns);
-    CARRY(c, n->copied);
-    carry_end(c, n);
+    CARRY(c, moved_ns);
+    CARRY(c, empty);
+    CARRY(c, n->empty.period_ns);
+    CARRY(c, n->empty.until_ns);
+    CARRY(c, *is_copy);
+    const enum fs_node_state end = carry_end(c, n);
     CARRY(c, n->locked_as);
     if (c->loads) {
-        n->kept = !n->directory && c->fs->mount_point != NULL;
+        n->state = life == LIFE_NEW    ? FS_NODE_NEW
+                   : life == LIFE_GONE ? end
+                   : empty             ? FS_NODE_EMPTY
+                                       : FS_NODE_STORED;
+        n->renamed_ns = moved_ns;
+        n->attr_cached = !n->directory && c->fs->mount_point != NULL
+                             ? FS_ATTR_CACHED
+                             : FS_ATTR_UNCACHED;
         if (n != c->fs->root) {
             named ? name(c->fs, n, buf_bytes(&key))
                   : set_text(n, buf_bytes(&key));
@@ -821,16 +851,18 @@ static void carry_node(struct fs_carry *c, struct fs_node *n)
 }
 
 /* What refers to others, once all are there. */
-static void carry_references(struct fs_carry *c, struct fs_node *n)
+static void carry_references(struct fs_carry *c, struct fs_node *n,
+                             bool is_copy)
 {
     struct fs *fs = c->fs;
-    fs_carry_held(c, &n->joined);
-    fs_carry_node(c, &n->pair);
-    if (c->loads && n->joined != NULL) {
-        list_push(&fs->joined, &n->state_link);
-    } else if (c->loads && n->life == FS_NEW) {
+    fs_carry_held(c, &n->alias_of);
+    fs_carry_node(c, is_copy ? &n->original : &n->copy);
+    if (c->loads && n->alias_of != NULL) {
+        n->state = FS_NODE_ALIAS;
+        list_push(&fs->aliases, &n->state_link);
+    } else if (c->loads && n->state == FS_NODE_NEW) {
         list_push(&fs->pending, &n->state_link);
-    } else if (c->loads && n->empty) {
+    } else if (c->loads && n->state == FS_NODE_EMPTY) {
         fs->hooks->resume_empty(fs, n);
     }
 }
@@ -842,7 +874,8 @@ bool fs_nodes_outgrow_first_version(const struct fs *fs)
         for (struct hmap_node *at = all->buckets[i]; at != NULL;
              at = at->next) {
             const struct fs_node *n = container_of(at, struct fs_node, by_id);
-            if (n->written_ns != 0 || n->end > FS_END_UNKNOWN) {
+            if (n->written_ns != 0 || n->state == FS_NODE_REWRITTEN ||
+                n->state == FS_NODE_NOT_CREATED) {
                 return true;
             }
         }
@@ -856,6 +889,7 @@ void fs_nodes_carry(struct fs_carry *c)
     const struct hmap *there = &fs->nodes_by_id;
     const size_t count = fs_carry_count(c, there->count);
     struct fs_node **all = (struct fs_node **)xcalloc(count + 1, sizeof *all);
+    bool *is_copy = xcalloc(count + 1, sizeof *is_copy);
     size_t found = 0;
     for (size_t i = 0; !c->loads && i < there->buckets_count; i++) {
         struct hmap_node *at = there->buckets[i];
@@ -872,10 +906,12 @@ void fs_nodes_carry(struct fs_carry *c)
             all[i] =
                 id == FUSE_ROOT_ID ? fs->root : node_with(fs, directory, id);
         }
-        carry_node(c, all[i]);
+        is_copy[i] = all[i]->original != NULL;
+        carry_node(c, all[i], &is_copy[i]);
     }
     for (size_t i = 0; i < count; i++) {
-        carry_references(c, all[i]);
+        carry_references(c, all[i], is_copy[i]);
     }
+    free(is_copy);
     free((void *)all);
 }

@@ -7,19 +7,18 @@
  * A file is known by the identity of its key's life (kv_item.ino) and follows
  * it through renames; a directory by the beginning of its keys.
  *
- *            made here                 looked up, or told
- *                |                             |
- *                v        published            v
- *             FS_NEW  ------------------->  FS_THERE
- *                |                             |
- *                |  never published, or its    |  removed, or another
- *                |  name was taken by a rename |  was renamed over it
- *                +---------> FS_GONE <---------+
+ * An inode is in exactly one state (enum fs_node_state). It has a name in the
+ * first three, and no other inode of its kind has that name. In the others it
+ * is gone, and stays only while the kernel, a handle, a call or a replay holds
+ * it.
  *
- * Only a node that is not gone has a name, and no other of its kind has it.  A
- * gone one stays for those who hold it: the kernel, handles, calls, replays.
- * A new file to whose name another is renamed elsewhere is that one from then
- * on: its number stands for the other's node.
+ *   NEW -> STORED                 its first publication, or a put of its key
+ *   STORED <-> EMPTY              a directory loses its last key, or gets one
+ *   NEW, STORED, EMPTY -> REMOVED it is deleted, or replaced by a rename
+ *   NEW -> NOT_CREATED            its directory is removed first
+ *   NEW -> ALIAS                  another mount renames a file to its name
+ *   REMOVED -> REWRITTEN          a write through an open handle is published
+ *   any but ALIAS -> LOST         the mount cannot tell what became of it
  */
 #ifndef FS_CORE_INODE_H
 #define FS_CORE_INODE_H
@@ -41,45 +40,53 @@ static inline bool fs_control_has(fuse_ino_t id)
 
 #define FS_LINK_MAX 4095 /* bytes of a target: PATH_MAX, less the NUL */
 
-struct fs_behind;
-struct fs_op;
-struct fs_pin;
+struct fs_cache_part;
+struct fs_file_part;
+struct fs_notify_part;
 struct payload;
 
-enum fs_life { FS_NEW, FS_THERE, FS_GONE };
+enum fs_node_state {
+    FS_NODE_NEW,    /* a file that was created here and is not published */
+    FS_NODE_STORED, /* the store has its key, or keys below it */
+    FS_NODE_EMPTY,  /* a directory without keys: fs/notify/empty_dirs.h */
 
-/* Why an inode is FS_GONE. The values are part of the handover state. */
-enum fs_end {
-    FS_END_REMOVED,    /* also of an inode that is not gone */
-    FS_END_UNKNOWN,    /* the mount lost track of it: it may still exist */
-    FS_END_WRITTEN,    /* removed, and written since: no revision has its value,
-                          and mod_revision counts on by itself */
-    FS_END_NOT_CREATED /* its directory was gone at its first publication */
+    FS_NODE_REMOVED,
+    FS_NODE_REWRITTEN,   /* a removed file whose value no revision has; its
+                            mod_revision counts the writes since */
+    FS_NODE_NOT_CREATED, /* a new file that lost its directory */
+    FS_NODE_LOST,        /* it may still exist, under any name */
+    FS_NODE_ALIAS,       /* a second number for the inode `alias_of` */
+    FS_NODE_GHOST        /* it never had a key; replays need it as an operand */
 };
 
-#define FS_SHOWN_ALWAYS INT64_MAX /* as fs_node.shown_until_ns */
+/* Whether the kernel may cache a file's attributes (fs/core/attr_cache.h). */
+enum fs_attr_cached {
+    FS_ATTR_UNCACHED,
+    FS_ATTR_CACHED,
+    FS_ATTR_OUTDATED /* they changed before the kernel had the inode */
+};
+
+#define FS_SHOWN_ALWAYS INT64_MAX /* as fs_node.empty.until_ns */
 
 struct fs_node {
-    /* private to inode.c */
-    struct hmap_node by_id;
-    struct omap_node by_key;
-    struct omap_node by_empty_key; /* while it is `empty` */
-    struct buf name;               /* 'd' or 'f', and the key */
-    uint64_t lookups;              /* what the kernel will forget */
-    uint32_t holds;                /* ours: calls, handles */
-    uint64_t alias, alias_in;      /* its last alias, and where that was */
-
-    /* read-only elsewhere */
-    enum fs_life life;
-    enum fs_end end;
+    /* Only inode.c changes these. */
+    enum fs_node_state state;
     bool directory;
     mode_t special;  /* S_IFLNK (the value is its target), S_IFIFO, S_IFSOCK,
                         S_IFCHR, S_IFBLK; 0: none of them */
-    uint64_t id;     /* the kernel's number, and st_ino: final from the first
-                        moment */
+    uint64_t id;     /* the kernel's number, and st_ino; it never changes */
     uint64_t ino;    /* a file's identity in the store; 0: none */
     uint64_t number; /* a file's st_ino for all other mounts; 0: not known */
-    bool numbered;   /* the key's record says so: it goes wherever that goes */
+    struct fs_node *alias_of; /* held; NULL unless FS_NODE_ALIAS */
+    /* At most one is set: a file and its copy by LINK look like two links. */
+    struct fs_node *copy, *original;
+
+    /* Private to inode.c. */
+    struct hmap_node by_id;
+    struct omap_node by_key;
+    struct buf name;          /* 'd' or 'f', and the key */
+    uint32_t holds;           /* by calls, handles and replays */
+    uint64_t alias, alias_in; /* its last alias, and that one's directory */
 
     /* What is known of the key. */
     int64_t create_revision, mod_revision;
@@ -88,64 +95,48 @@ struct fs_node {
     uint64_t size;
     uint32_t sum;  /* of the value; of a directory's own time */
     int64_t lease; /* 0: none */
-    /* Beside its key, with times only while they hold (fs_times_resolve()).  A
-     * directory's is that of its marker, so that a file which is the marker's
-     * value has none.  Of what is not published, or gone: what it was given
-     * here. */
+    /* The attribute record, with times only while they are valid
+     * (fs_times_resolve()). A directory has that of its marker, so a file that
+     * is the marker's value has none. A new or gone inode has the attributes
+     * that it was given on this mount. */
     struct fs_record record;
-    struct buf record_bytes; /* what it borrows */
-    bool timed; /* the key's has times that a program set, or a kind; perhaps
- of another value */
-
-    bool seen;        /* somebody other than a replay has looked it up */
-    int64_t moved_ns; /* when a directory was renamed elsewhere; 0 once the
-                         kernel has the new name */
-    /* When a file was renamed elsewhere, and in which revision. The time is 0
-     * once a replay has given the kernel the new name. */
-    int64_t renamed_ns, renamed_in;
-    uint64_t named_by; /* fs_op.added of the last replay that gives it a name */
-    bool stray;        /* the last lookup found it by a stray name (F46) */
-    int64_t unmarked;  /* the revision that deleted a directory's marker */
-    bool kept;         /* the kernel may have attributes that it kept, ... */
-    bool kept_late;    /* ... which were old before it knew the file */
-    uint32_t mutations_parked; /* that hold its lock in the kernel */
-    uint64_t rewritten;  /* fs->uses when this mount last replaced its value */
-    uint32_t closing;    /* publications after the last close */
-    bool refresh_queued; /* a stat by a helper is under way */
-    bool told_stale;  /* a call got ESTALE: the kernel has checked its name */
-    bool stale_pages; /* the kernel has cached pages of another value */
+    struct buf record_bytes; /* which `record` borrows */
+    bool timed; /* the stored record has times that a program set, or a kind,
+                   even if they belong to another value */
+    /* On stock etcd, the number of the file's locks, from the name that it had
+     * at its first lock; or 0. */
+    uint64_t locked_as;
     struct payload *last_value; /* fs/file/orphans.h; or NULL */
-    bool fetching;              /* a READ of a noopen mount fetches that */
-    bool events_lost;           /* a notice of that is queued in it */
-    struct fs_op *resting; /* a modification to be replayed later, or NULL */
-    struct list ops;       /* replays in this directory, in order */
-    struct list busy;      /* in fs->replay->busy while there are any */
-    struct list handles;   /* open ones, oldest first */
-    struct fs_handle
-        *latest;            /* that was given a value last; NULL: none known */
-    struct list waiters;    /* calls, until `closing` is 0 */
-    struct list state_link; /* in fs->pending, fs->joined, or among the empty */
-    bool empty;             /* a directory without keys, shown to who holds it:
-                             * fs/notify/empty_dirs.h
-                             */
-    int64_t shown_ns, shown_until_ns; /* then it is looked who does */
-    struct fs_behind *behind; /* what a new file gets with its name; or NULL */
-    struct fs_node *joined;   /* held: which it is by now; NULL: itself */
-    struct fs_node *pair; /* the other of a file and its copy that look like one
-                             with two links; NULL: none */
-    bool copied;          /* it is that copy */
-    uint64_t locked_as; /* on a plain store, once somebody has asked for a lock:
-                           the number of its locks, from the name it had */
+    bool fetching; /* a READ of a noopen mount is fetching that value */
 
-    /* Private to fs/cache; a handover resets it. */
+    /* What the kernel knows. */
+    uint64_t lookups; /* that it has yet to forget */
+    bool seen;        /* a program, not only a replay, has looked it up */
+    bool stray;       /* the last lookup found it by a stray name (fs-F46) */
+    bool told_stale;  /* a call got ESTALE, so its name was checked */
+    bool contended;   /* a stat must send GETATTR: fs/cache/contention.c */
+    enum fs_attr_cached attr_cached;
+    /* When it was renamed without the kernel, and for a file in which revision.
+     * The time is 0 once the kernel has the new name. */
+    int64_t renamed_ns, renamed_in;
+    uint32_t mutations_parked; /* calls that hold its lock in the kernel */
+
+    struct list handles;    /* open ones, oldest first */
+    uint32_t closing;       /* publications after the last close */
+    struct list waiters;    /* calls, until `closing` is 0 */
+    struct list state_link; /* in the list of NEW, EMPTY or ALIAS inodes */
+
+    /* Of an EMPTY directory. One that gets keys keeps `until_ns`. */
     struct {
-        struct fs_pin *pin; /* or NULL */
-        int64_t first_ns;   /* since when `lookups` counts */
-        int64_t quiet_ns;   /* no lease before then */
-        int64_t ended_ns;   /* of the last lease; 0: it has had none */
-        uint8_t lookups;
-        bool contended; /* a stat is to send GETATTR: fs/cache/contention.c */
-    } cache;
+        struct omap_node by_key;
+        int64_t until_ns;  /* then the mount checks whether it is held */
+        int64_t period_ns; /* between the last two checks */
+    } empty;
+
+    /* The inode_private.h of each subfolder defines its part. */
+    struct fs_notify_part *notify;
+    struct fs_file_part *file;
+    struct fs_cache_part *cache;
 };
 
 void fs_nodes_init(struct fs *fs);
@@ -166,15 +157,27 @@ bool fs_directory_is_virtual(const struct fs *fs, const struct fs_node *n);
 /* Whether any inode has state that the handover of 0.2.0 cannot hold. */
 bool fs_nodes_outgrow_first_version(const struct fs *fs);
 
-static inline bool fs_node_is_lost(const struct fs_node *n)
+/* Whether it has no name on this mount. */
+static inline bool fs_node_is_gone(const struct fs_node *n)
 {
-    return n->end == FS_END_UNKNOWN;
+    return n->state >= FS_NODE_REMOVED;
 }
 
-/* Whether it is known to have no name any more. */
+/* Whether it has a name, and is not a file that awaits its publication. */
+static inline bool fs_node_exists(const struct fs_node *n)
+{
+    return n->state == FS_NODE_STORED || n->state == FS_NODE_EMPTY;
+}
+
+static inline bool fs_node_is_lost(const struct fs_node *n)
+{
+    return n->state == FS_NODE_LOST;
+}
+
+/* Whether it is known to have no name on any mount. */
 static inline bool fs_node_is_removed(const struct fs_node *n)
 {
-    return n->life == FS_GONE && !fs_node_is_lost(n);
+    return fs_node_is_gone(n) && !fs_node_is_lost(n);
 }
 
 /* The value of a removed file, if the mount has it. Borrows from the node. */
@@ -183,9 +186,9 @@ bool fs_node_last_item(const struct fs_node *n, struct kv_item *ret);
 void fs_node_set_last_value(struct fs *fs, struct fs_node *n,
                             struct payload *value);
 
-/* Sets `empty` and `shown_until_ns`, and keeps fs->empty_dirs up to date. */
+/* Makes a directory EMPTY or STORED, and keeps fs->empty_dirs up to date. */
 void fs_node_set_empty(struct fs *fs, struct fs_node *n, bool empty,
-                       int64_t shown_until_ns);
+                       int64_t until_ns);
 
 static inline struct bytes fs_node_key(const struct fs_node *n)
 {
@@ -224,8 +227,11 @@ void fs_node_update_directory(struct fs_node *n, const struct kv_item *item);
 void fs_node_pair(struct fs_node *n, struct fs_node *copy);
 /* Of what is not published, or gone. */
 void fs_node_give_xattrs(struct fs_node *n, struct bytes set);
-/* Its life has ended: the name is free for another. */
-void fs_node_end(struct fs *fs, struct fs_node *n);
+/* Frees its name. `state` is REMOVED, NOT_CREATED or LOST; an inode that is
+ * already gone keeps its state. */
+void fs_node_end(struct fs *fs, struct fs_node *n, enum fs_node_state state);
+/* A publication has replaced the value of a removed file. */
+void fs_node_rewrite(struct fs_node *n, uint64_t size);
 /* Makes the kernel ask for its attributes again. NULL is fine. */
 void fs_node_invalidate(struct fs *fs, const struct fs_node *n);
 /* Ends it as lost, so that the kernel walks its path again at the next use. */

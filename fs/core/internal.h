@@ -99,9 +99,18 @@ struct fs_orphans;
 struct fs_target;
 struct fs_writing;
 
+/* A subfolder's private part of every inode. It is allocated with the inode,
+ * and zero at first. */
+struct fs_node_part {
+    size_t size;
+    void (*init)(struct fs_node *n);
+    void (*fini)(struct fs_node *n);
+};
+
 /* Calls between the subfolders go one way. Where a lower one needs a higher
  * one, it goes through this table, which fs/session.c fills. */
 struct fs_hooks {
+    const struct fs_node_part *notify_part, *file_part, *cache_part;
     /* Something in flight has ended; a closed mount may be freed now. */
     void (*work_ended)(struct fs *fs);
     /* Whether the request comes from one of our replay threads. */
@@ -115,13 +124,12 @@ struct fs_hooks {
     bool (*adjust_attr)(struct fs_node *n, uint32_t thread, struct stat *attr);
     /* A file has lost its name. */
     void (*file_ended)(struct fs *fs, struct fs_node *n);
-    /* An inode with fs_node.cache.pin has lost its name. */
-    void (*pin_unnamed)(struct fs_node *n);
+    /* An inode is about to lose its name. */
+    void (*unnamed)(struct fs_node *n);
     /* The filesystem is no longer mounted in this namespace. */
     void (*unmounted)(struct fs *fs);
     /* The new file and its handles become the other file. */
     void (*join_nodes)(struct fs *fs, struct fs_node *made, struct fs_node *to);
-    void (*free_behind)(void *behind);
     /* A directory without keys was forgotten, or loaded from a handover. */
     void (*forget_empty)(struct fs *fs, struct fs_node *n);
     void (*resume_empty)(struct fs *fs, struct fs_node *n);
@@ -180,7 +188,7 @@ struct fs {
     struct fs_node *root;
     uint64_t numbers_seed, numbers_count; /* of the numbers given here */
     struct list pending;                  /* nodes that no revision has yet */
-    struct list joined;                   /* those that are another by now */
+    struct list aliases;                  /* FS_NODE_ALIAS */
     struct list behind; /* fs/file/lease_inherit.h, oldest first */
     size_t behind_count;
 

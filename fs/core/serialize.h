@@ -18,7 +18,7 @@
  * from that version on, and version_needed() in handover.c asks for it. */
 #define FS_CARRY_VERSION_MIN   2 /* 0.2.0 */
 #define FS_CARRY_WRITTEN_TIMES 3 /* fs_node.written_ns */
-#define FS_CARRY_END_REASONS   3 /* fs_node.end, .last_value; fs_op.raises */
+#define FS_CARRY_END_REASONS   3 /* fs_node.state, .last_value; fs_op.raises */
 #define FS_CARRY_PRUNES        3 /* FS_OP_PRUNE */
 #define FS_CARRY_OVERLAY       4 /* fs/overlay/overlay.h */
 #define FS_CARRY_STALE         4 /* fs.stale_since_s */

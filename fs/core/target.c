@@ -80,7 +80,7 @@ int fs_target_walk_again(const struct fs_call *c, const struct fs_target *t)
     struct fs_last_lookup *last = fs_last_lookup_of(c->fs, c->who.thread);
     const bool is_back = last->left == t->parent->id;
     /* A directory that still exists may get that path again. */
-    last->left = is_back && t->parent->life != FS_GONE ? 0 : t->parent->id;
+    last->left = is_back && !fs_node_is_gone(t->parent) ? 0 : t->parent->id;
     return is_back ? ENOENT : ESTALE;
 }
 
@@ -89,7 +89,7 @@ int fs_target_gone_errno(const struct fs_call *c, const struct fs_target *t)
     struct fs_last_lookup *last = fs_last_lookup_of(c->fs, c->who.thread);
     const bool by_path = last->entered == t->parent->id;
     last->entered = by_path ? 0 : last->entered;
-    if (t->parent->life != FS_GONE) {
+    if (!fs_node_is_gone(t->parent)) {
         return 0;
     }
     const int error = fs_gone_errno(c->fs, t->parent);
@@ -104,7 +104,7 @@ int fs_target_gone_errno(const struct fs_call *c, const struct fs_target *t)
 bool fs_target_is_pending(struct fs *fs, const struct fs_target *t)
 {
     const struct fs_node *n = fs_target_file(fs, t);
-    return n != NULL && n->life == FS_NEW;
+    return n != NULL && n->state == FS_NODE_NEW;
 }
 
 void fs_target_clear(struct fs *fs, struct fs_target *t)

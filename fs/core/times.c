@@ -118,7 +118,7 @@ void fs_times_keep(const struct fs *fs, const struct fs_node *n,
     r->raises = n->record.raises;
     /* On stock etcd a change of attributes makes no version. */
     r->version = fs->plain || n->directory ? 0
-                 : n->life == FS_NEW       ? 1
+                 : n->state == FS_NODE_NEW ? 1
                  : n->version == 0         ? 0
                                            : after(n->version);
     if (n->directory) {
@@ -146,7 +146,7 @@ void fs_times_merge(const struct fs_node *n, const struct fs_record *pending,
     r->changed_ns = ctime_ns;
     fs_record_give(r, pending);
     /* An mtime beyond ctime was set by a program, and orders nothing. */
-    if (n->life == FS_THERE && (pending->given & FS_GIVEN_WRITTEN) != 0 &&
+    if (fs_node_exists(n) && (pending->given & FS_GIVEN_WRITTEN) != 0 &&
         pending->mtime_ns <= mtime_ns && mtime_ns <= ctime_ns) {
         r->mtime_ns = r->atime_ns = after(ctime_ns);
         r->changed_ns = later(r->changed_ns, r->mtime_ns);

@@ -83,8 +83,9 @@ static void fetched(struct fs_call *c)
         item.value.size = item.value_size = (size_t)before->size;
         item.mod_revision = revision_of(h);
     }
-    if (has || (is_newest && item.mod_revision != 0 && h->appends &&
-                fs_ino_of(&item) == c->node->ino)) {
+    if (has ||
+        (is_newest && item.mod_revision != 0 && h->access == FS_ACCESS_APPEND &&
+         fs_ino_of(&item) == c->node->ino)) {
         take(h, &item);
         c->after(c);
     } else if (!is_newest && answered) {

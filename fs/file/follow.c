@@ -22,9 +22,12 @@
  * the newest revision.
  */
 
+#include "fs/core/serialize.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/file/inode_private.h"
 #include "fs/file/page_cache.h"
+#include "fs/file/reading_private.h"
 
 #define PAUSE_NS       50000000LL
 #define PAGES_PAUSE_NS 1000000000LL
@@ -34,6 +37,21 @@
 static uint64_t pinned_size(const struct fs_handle *h)
 {
     return h->before.size + payload_bytes(h->pinned).size;
+}
+
+static bool is_at_end(const struct fs_handle *h)
+{
+    return h->reading->end != FS_READ_INSIDE;
+}
+
+static bool saw_end(const struct fs_handle *h)
+{
+    return h->reading->end == FS_READ_SHORT;
+}
+
+static bool is_mapped(const struct fs_handle *h)
+{
+    return h->reading->pages != FS_PAGES_UNREAD;
 }
 
 /* It has something of its own to show. */
@@ -46,16 +64,17 @@ static bool is_written(const struct fs_handle *h)
 /* Whether this use must see what the previous holder of a lock wrote. */
 static bool is_renewing(const struct fs_handle *h, enum fs_use use)
 {
-    return h->renews && use != FS_USE_PAGES && use != FS_USE_NAME;
+    return h->reading->renews && use != FS_USE_PAGES && use != FS_USE_NAME;
 }
 
 /* Whether its pass through the page cache is over, or it has made none. */
 static bool is_idle(const struct fs_handle *h)
 {
     const int64_t now_ns = h->fs->now_ns;
-    return h->read_ns == 0 &&
-           (h->mapped ? h->pages_done || now_ns - h->pages_ns >= PAGES_PAUSE_NS
-                      : now_ns - h->opened_ns >= PAUSE_NS);
+    return h->reading->read_ns == 0 &&
+           (is_mapped(h) ? h->reading->pages == FS_PAGES_READ ||
+                               now_ns - h->reading->pages_ns >= PAGES_PAUSE_NS
+                         : now_ns - h->opened_ns >= PAUSE_NS);
 }
 
 /* Whether the file is removed, and was changed after the view's revision. */
@@ -69,15 +88,16 @@ static bool lacks_last_value(const struct fs_handle *h)
 bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
 {
     const struct fs *fs = h->fs;
-    const bool paused = fs->now_ns - h->read_ns >= PAUSE_NS;
+    const bool paused = fs->now_ns - h->reading->read_ns >= PAUSE_NS;
     const bool outdated = h->node->mod_revision > h->pinned_revision;
-    const bool pages_passed = h->read_ns == 0 && h->pages_seen == ALL_SAMPLES;
-    if (h->node->life == FS_NEW ||
-        (h->node->life == FS_GONE && !lacks_last_value(h))) {
+    const bool pages_passed =
+        h->reading->read_ns == 0 && h->reading->pages_seen == ALL_SAMPLES;
+    if (h->node->state == FS_NODE_NEW ||
+        (fs_node_is_gone(h->node) && !lacks_last_value(h))) {
         return false;
     }
     if (is_written(h)) {
-        return is_renewing(h, use) && h->node->life == FS_THERE &&
+        return is_renewing(h, use) && fs_node_exists(h->node) &&
                !fs_draft_replaces(&h->writing->draft);
     }
     if (fs_handle_is_cached(h)) {
@@ -90,22 +110,25 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
     case FS_USE_STAT:
         /* Who is told that it is empty does not read; `tail -n 0` begins at the
          * end. */
-        return pinned_size(h) == 0 || (h->at_end && (h->in_order || paused)) ||
-               pages_passed || (outdated && !h->mapped && is_idle(h));
+        return pinned_size(h) == 0 ||
+               (is_at_end(h) && (h->reading->in_order || paused)) ||
+               pages_passed || (outdated && !is_mapped(h) && is_idle(h));
     case FS_USE_NAME:
         return outdated && (h->flags & FS_OPEN_EXEC) == 0 &&
-               ((h->at_end && h->in_order && !h->told) ||
-                (!h->writes && is_idle(h)));
+               ((h->reading->end == FS_READ_AT_END && h->reading->in_order) ||
+                (!fs_handle_writes(h) && is_idle(h)));
     case FS_USE_READ:
-        if (offset == 0 && (pinned_size(h) > 0 || h->told)) {
-            return h->at_end && h->in_order;
+        if (offset == 0 && (pinned_size(h) > 0 || saw_end(h))) {
+            return is_at_end(h) && h->reading->in_order;
         }
-        return (h->told || pinned_size(h) == 0 || h->read_ns == 0) &&
+        return (saw_end(h) || pinned_size(h) == 0 ||
+                h->reading->read_ns == 0) &&
                offset >= pinned_size(h) &&
-               (h->waited_ns != 0 || (h->told && paused) || outdated);
+               (h->reading->waited_ns != 0 || (saw_end(h) && paused) ||
+                outdated);
     case FS_USE_SEEK:
-        return !h->mapped &&
-               (pinned_size(h) == 0 || (h->at_end && h->in_order));
+        return !is_mapped(h) &&
+               (pinned_size(h) == 0 || (is_at_end(h) && h->reading->in_order));
     case FS_USE_PAGES:
         break;
     }
@@ -119,13 +142,17 @@ void fs_handle_was_read(struct fs_handle *h, uint64_t offset, size_t asked,
     if (asked == 0) {
         return;
     }
-    h->cut = false;
-    h->in_order = offset == 0 || (h->in_order && offset == h->read_to);
-    h->read_to = offset + got;
-    h->at_end = offset + got >= size;
-    h->told = h->at_end && got < asked;
-    h->read_ns = h->fs->now_ns;
-    h->waited_ns = got > 0 ? 0 : h->waited_ns != 0 ? h->waited_ns : h->read_ns;
+    h->reading->cut = false;
+    h->reading->in_order =
+        offset == 0 || (h->reading->in_order && offset == h->reading->read_to);
+    h->reading->read_to = offset + got;
+    h->reading->end = offset + got < size ? FS_READ_INSIDE
+                      : got < asked       ? FS_READ_SHORT
+                                          : FS_READ_AT_END;
+    h->reading->read_ns = h->fs->now_ns;
+    h->reading->waited_ns = got > 0                      ? 0
+                            : h->reading->waited_ns != 0 ? h->reading->waited_ns
+                                                         : h->reading->read_ns;
 }
 
 /* Which of the evenly spread bytes, from the first to the last, a read has. */
@@ -142,15 +169,20 @@ static uint64_t samples_in(uint64_t offset, size_t got, uint64_t size)
 void fs_handle_pages_were_read(struct fs_handle *h, uint64_t offset, size_t got)
 {
     const uint64_t size = fs_handle_size(h);
-    h->mapped = true;
-    h->pages_ns = h->fs->now_ns;
+    h->reading->pages = is_mapped(h) ? h->reading->pages : FS_PAGES_READING;
+    h->reading->pages_ns = h->fs->now_ns;
     if (got > 0) {
         const uint64_t samples = samples_in(offset, got, size);
-        const bool begins = h->pages_seen == ALL_SAMPLES && samples != 0;
-        h->pages_seen = begins ? samples : h->pages_seen | samples;
-        h->pages_done = offset + got >= size || h->pages_seen == ALL_SAMPLES;
+        const bool begins =
+            h->reading->pages_seen == ALL_SAMPLES && samples != 0;
+        h->reading->pages_seen =
+            begins ? samples : h->reading->pages_seen | samples;
+        h->reading->pages =
+            offset + got >= size || h->reading->pages_seen == ALL_SAMPLES
+                ? FS_PAGES_READ
+                : FS_PAGES_READING;
     }
-    h->node->stale_pages |=
+    h->node->file->stale_pages |=
         is_written(h) || h->node->mod_revision > h->pinned_revision;
 }
 
@@ -158,7 +190,7 @@ struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread)
 {
     list_each (at, &n->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, node_link);
-        if (!h->released && fs_handle_moves(h, FS_USE_NAME, 0) &&
+        if (!fs_handle_is_released(h) && fs_handle_moves(h, FS_USE_NAME, 0) &&
             fs_handle_is_used_by(h, thread)) {
             return h;
         }
@@ -180,8 +212,8 @@ bool fs_node_shows(const struct fs_node *n, const struct fs_handle *h)
 static bool continues(const struct fs_handle *h, uint64_t offset,
                       struct bytes value)
 {
-    const bool waits =
-        h->waited_ns != 0 && h->fs->now_ns - h->waited_ns >= PAUSE_NS;
+    const bool waits = h->reading->waited_ns != 0 &&
+                       h->fs->now_ns - h->reading->waited_ns >= PAUSE_NS;
     return fs_starts_with(value, &h->before, payload_bytes(h->pinned)) ||
            (waits && value.size <= offset);
 }
@@ -204,9 +236,9 @@ static bool takes(const struct fs_call *c, const struct kv_item *item)
     if (c->op.use == FS_USE_NAME) {
         return fs_handle_moves(h, FS_USE_NAME, 0);
     }
-    return c->op.use != FS_USE_READ || h->renews ||
+    return c->op.use != FS_USE_READ || h->reading->renews ||
            (c->offset != 0 ? continues(h, (uint64_t)c->offset, item->value)
-                           : h->told || fits(h, c->size, item->value_size));
+                           : saw_end(h) || fits(h, c->size, item->value_size));
 }
 
 static void move_again(struct fs_call *c)
@@ -240,15 +272,18 @@ static void finish_move(struct fs_call *c, enum status st,
         }
     } else if (item != NULL && !is_written(h) &&
                item->mod_revision > h->pinned_revision && takes(c, item)) {
-        h->cut = c->op.use == FS_USE_NAME && h->at_end && h->read_to > 0 &&
-                 (h->cut || !fs_starts_with(item->value, &h->before,
-                                            payload_bytes(h->pinned)));
-        h->pages_seen = h->pages_seen == ALL_SAMPLES ? ALL_SAMPLES : 0;
+        h->reading->cut =
+            c->op.use == FS_USE_NAME && is_at_end(h) &&
+            h->reading->read_to > 0 &&
+            (h->reading->cut || !fs_starts_with(item->value, &h->before,
+                                                payload_bytes(h->pinned)));
+        h->reading->pages_seen =
+            h->reading->pages_seen == ALL_SAMPLES ? ALL_SAMPLES : 0;
         fs_writing_leave(h);
         fs_handle_pin(h, item);
     }
     if (c->op.use != FS_USE_PAGES && c->op.use != FS_USE_NAME) {
-        h->renews = h->renews && st != ST_OK;
+        h->reading->renews = h->reading->renews && st != ST_OK;
     }
     c->after(c);
 }
@@ -258,14 +293,14 @@ static void got(struct fs_call *c)
     struct fs_handle *h = c->handle;
     const struct kv_range_result *r = &c->range.result;
     const bool reads_on =
-        c->op.use == FS_USE_READ && !h->renews && c->offset != 0;
+        c->op.use == FS_USE_READ && !h->reading->renews && c->offset != 0;
     if (!fs_node_shows(c->node, h)) {
         move_again(c);
         return;
     }
     const bool is_last = c->range.spec.revision != 0;
     const bool renamed =
-        h->node->life == FS_THERE &&
+        fs_node_exists(h->node) &&
         !bytes_equal(c->range.spec.keys.key, fs_node_key(h->node));
     if (!is_last && fs_call_status(c) == ST_OK &&
         (renamed || lacks_last_value(h))) {
@@ -297,8 +332,9 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
         return;
     }
     struct kv_range_spec *range = fs_call_read(c, h->node);
-    range->keys_only = is_written(h) ? !fs_writing_needs_value(h->writing)
-                                     : h->appends && h->before.size > 0;
+    range->keys_only =
+        is_written(h) ? !fs_writing_needs_value(h->writing)
+                      : h->access == FS_ACCESS_APPEND && h->before.size > 0;
     /* Who follows a log asks often, and it may be large. */
     range->min_mod_revision =
         (is_written(h) ? h->writing->base_revision : h->pinned_revision) + 1;
@@ -310,4 +346,55 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
         range->serializable = true;
     }
     fs_call_ask(c, got);
+}
+
+bool fs_handle_is_in_pass(const struct fs_handle *h)
+{
+    return h->reading->in_order && h->reading->read_to > 0 && !is_at_end(h);
+}
+
+bool fs_handle_is_renewing(const struct fs_handle *h)
+{
+    return h->reading->renews;
+}
+
+void fs_handle_renew(struct fs_handle *h)
+{
+    h->reading->renews = true;
+}
+
+bool fs_handle_is_cut(const struct fs_handle *h)
+{
+    return h->reading->cut;
+}
+
+bool fs_handle_is_cut_at(const struct fs_handle *h, uint64_t offset)
+{
+    return h->reading->cut && offset == h->reading->read_to;
+}
+
+void fs_handle_clear_cut(struct fs_handle *h)
+{
+    h->reading->cut = false;
+}
+
+void fs_reading_carry(struct fs_carry *c, struct fs_reading *r)
+{
+    bool at_end = r->end != FS_READ_INSIDE;
+    bool is_short = r->end == FS_READ_SHORT;
+    bool mapped = r->pages != FS_PAGES_UNREAD;
+    CARRY(c, r->in_order);
+    CARRY(c, at_end);
+    CARRY(c, is_short);
+    CARRY(c, r->renews);
+    CARRY(c, r->read_to);
+    CARRY(c, r->read_ns);
+    CARRY(c, r->waited_ns);
+    CARRY(c, mapped);
+    if (c->loads) {
+        r->end = is_short ? FS_READ_SHORT
+                 : at_end ? FS_READ_AT_END
+                          : FS_READ_INSIDE;
+        r->pages = mapped ? FS_PAGES_READING : FS_PAGES_UNREAD;
+    }
 }

@@ -8,14 +8,27 @@
 #include "fs/core/attr.h"
 #include "fs/core/attr_cache.h"
 #include "fs/core/serialize.h"
+#include "fs/file/inode_private.h"
+#include "fs/file/lease_inherit.h"
 #include "fs/file/page_cache.h"
+#include "fs/file/reading_private.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "lib/base/must.h"
 
+static void fini_part(struct fs_node *n)
+{
+    fs_behind_free(n->file->inherited);
+}
+
+const struct fs_node_part fs_file_part = {.size = sizeof(struct fs_file_part),
+                                          .fini = fini_part};
+
 struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n)
 {
-    struct fs_handle *h = xcalloc(1, sizeof *h);
+    struct fs_handle *h = xcalloc(1, sizeof *h + sizeof *h->reading);
+    h->reading = (void *)(h + 1);
+    h->writer = UINT32_MAX;
     h->fs = fs;
     h->node = fs_node_hold(n);
     /* A handover keeps only the owner of a new file. */
@@ -36,18 +49,20 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     h->opener = c->who;
     h->opener.req = NULL;
     h->stray = n->stray || c->target.alias != 0;
-    h->writes = (c->flags & O_ACCMODE) != O_RDONLY;
-    if ((h->writes || (h->flags & O_TRUNC) != 0) &&
+    const int mode = c->flags & (O_ACCMODE | O_APPEND | O_TRUNC);
+    h->access = mode == (O_WRONLY | O_APPEND)    ? FS_ACCESS_APPEND
+                : (mode & O_ACCMODE) == O_RDONLY ? FS_ACCESS_READ
+                                                 : FS_ACCESS_WRITE;
+    if ((fs_handle_writes(h) || (h->flags & O_TRUNC) != 0) &&
         c->fs->system.newest != NULL) {
         h->newest = c->fs->system.newest();
     }
-    h->appends =
-        (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC)) == (O_WRONLY | O_APPEND);
     list_push(&n->handles, &h->node_link);
-    if (h->writes) { /* no sooner: a mount that nobody uses is never busy */
+    if (fs_handle_writes(
+            h)) { /* no sooner: a mount that nobody uses is never busy */
         fs_replay_first_poll(c->fs);
     }
-    if (n->kept_late) {
+    if (n->attr_cached == FS_ATTR_OUTDATED) {
         fs_kept_attr_end(c->fs, n);
     }
     fs_handle_use(h, c->who.thread, true);
@@ -60,7 +75,7 @@ void fs_handle_free(struct fs_handle *h)
         return;
     }
     struct fs *fs = h->fs;
-    if (h->writing != NULL && h->node->stale_pages) {
+    if (h->writing != NULL && h->node->file->stale_pages) {
         fs_feed_refresh(fs, h->node); /* mappings may show discarded writes */
     }
     fs_writing_leave(h);
@@ -68,14 +83,14 @@ void fs_handle_free(struct fs_handle *h)
     list_remove(&h->link);
     list_remove(&h->node_link);
     struct fs_node *n = h->node;
-    n->latest =
-        n->latest != h ? n->latest
+    n->file->latest =
+        n->file->latest != h ? n->file->latest
         : list_is_empty(&n->handles)
             ? NULL
             : container_of(n->handles.prev, struct fs_handle, node_link);
-    if (n->life == FS_NEW && list_is_empty(&n->handles)) {
+    if (n->state == FS_NODE_NEW && list_is_empty(&n->handles)) {
         fs_feed_unmade(fs, n);
-        fs_node_end(fs, n); /* nobody is left to create it */
+        fs_node_end(fs, n, FS_NODE_REMOVED); /* nobody is left to create it */
     }
     fs_node_drop(fs, n);
     payload_drop(h->pinned);
@@ -87,7 +102,7 @@ void fs_handle_free(struct fs_handle *h)
 void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
 {
     struct fs_node *n = h->node;
-    const struct fs_handle *latest = n->latest;
+    const struct fs_handle *latest = n->file->latest;
     struct payload *value = NULL;
     if (n->last_value != NULL &&
         item->value.data == payload_bytes(n->last_value).data) {
@@ -100,11 +115,11 @@ void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
     }
     payload_drop(h->pinned);
     h->pinned = value;
-    h->before = h->appends && value == NULL
+    h->before = h->access == FS_ACCESS_APPEND && value == NULL
                     ? (struct fs_before){item->value_size, item->value_sum}
                     : (struct fs_before){0};
     h->pinned_revision = item->mod_revision;
-    n->latest = h;
+    n->file->latest = h;
     fs_page_cache_share(h);
 }
 
@@ -145,10 +160,10 @@ bool fs_views_have_room(struct fs *fs, uint64_t more)
 
 void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
 {
-    must(made->life == FS_NEW);
+    must(made->state == FS_NODE_NEW);
     must(!to->directory && to != made);
     (void)fs_node_hold(made);
-    made->latest = NULL;
+    made->file->latest = NULL;
     list_each (at, &fs->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, link);
         if (h->node != made) {
@@ -158,7 +173,7 @@ void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
             list_remove(&h->node_link);
             list_push(&to->handles, &h->node_link);
         }
-        if (h->released) {
+        if (fs_handle_is_released(h)) {
             made->closing--;
             to->closing++;
         }
@@ -234,7 +249,8 @@ static struct fs_handle *last_used(const struct fs_node *n,
     struct fs_handle *last = NULL;
     list_each (at, &n->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, node_link);
-        if (!h->released && (thread == NULL || h->thread == *thread) &&
+        if (!fs_handle_is_released(h) &&
+            (thread == NULL || h->thread == *thread) &&
             (group == NULL || fs_handle_has_user(h, *group)) &&
             (last == NULL || h->used > last->used)) {
             last = h;
@@ -278,10 +294,11 @@ bool fs_node_is_starting(const struct fs_node *n, int64_t run_ns)
         const struct fs_handle *h =
             container_of(at, struct fs_handle, node_link);
         /* The kernel reads a program only after it has denied write access. */
-        if ((h->flags & FS_OPEN_EXEC) != 0 && !h->released &&
+        if ((h->flags & FS_OPEN_EXEC) != 0 && !fs_handle_is_released(h) &&
             h->fs->now_ns - h->opened_ns <
-                (h->read_ns != 0 ? run_ns
-                                 : h->fs->options.timeout_ms * 1000000)) {
+                (h->reading->read_ns != 0
+                     ? run_ns
+                     : h->fs->options.timeout_ms * 1000000)) {
             return true;
         }
     }
@@ -331,7 +348,8 @@ static bool has_heir(const struct fs_handle *h)
     list_each (at, &h->writing->views) {
         const struct fs_handle *other =
             container_of(at, struct fs_handle, shown);
-        if (!other->released && (other->wrote || !h->wrote)) {
+        if (!fs_handle_is_released(other) &&
+            (other->shows == FS_SHOWS_EDITED || h->shows != FS_SHOWS_EDITED)) {
             return true;
         }
     }
@@ -354,15 +372,15 @@ static bool is_superseded(const struct fs_handle *h)
             return true;
         }
     }
-    return h->node->rewritten > w->sequence;
+    return h->node->file->rewritten > w->sequence;
 }
 
 void fs_handle_release(struct fs_handle *h)
 {
-    must(!h->released);
-    h->released = true;
+    must(!fs_handle_is_released(h));
+    h->state = FS_HANDLE_RELEASED;
     struct fs_writing *w = h->writing;
-    if (h->writes && h->stray && h->node->life == FS_THERE) {
+    if (fs_handle_writes(h) && h->stray && fs_node_exists(h->node)) {
         fs_replay_add(h->fs, fs_op_on(h->fs, FS_OP_MODIFY, h->node));
     }
     if (fs_writing_is_publishing(w)) {
@@ -386,9 +404,14 @@ void fs_handle_release(struct fs_handle *h)
 
 static void carry_handle(struct fs_carry *c, struct fs_handle *h)
 {
+    bool writes = fs_handle_writes(h);
+    bool appends = h->access == FS_ACCESS_APPEND;
     CARRY(c, h->flags);
-    CARRY(c, h->writes);
-    CARRY(c, h->appends);
+    CARRY(c, writes);
+    CARRY(c, appends);
+    h->access = appends  ? FS_ACCESS_APPEND
+                : writes ? FS_ACCESS_WRITE
+                         : FS_ACCESS_READ;
     CARRY(c, h->privileged);
     CARRY(c, h->opened_ns);
     for (size_t i = 0; i < FS_USERS_MAX; i++) {
@@ -404,14 +427,7 @@ static void carry_handle(struct fs_carry *c, struct fs_handle *h)
     CARRY(c, (uint64_t){0}); /* unused since 0.2.0 */
     CARRY(c, h->untold);
     CARRY(c, h->goes_on);
-    CARRY(c, h->in_order);
-    CARRY(c, h->at_end);
-    CARRY(c, h->told);
-    CARRY(c, h->renews);
-    CARRY(c, h->read_to);
-    CARRY(c, h->read_ns);
-    CARRY(c, h->waited_ns);
-    CARRY(c, h->mapped);
+    fs_reading_carry(c, h->reading);
 }
 
 void fs_handles_carry(struct fs_carry *c)

@@ -101,62 +101,81 @@ struct fs_writing {
     enum { FS_WROTE_NOTHING, FS_WROTE_LINES, FS_WROTE_PIECES } wrote;
 };
 
+/* OPEN <-> KILLED at each close of a descriptor, and from either to RELEASED.
+ */
+enum fs_handle_state {
+    FS_HANDLE_OPEN,
+    FS_HANDLE_KILLED,  /* the last process that closed it died of a signal */
+    FS_HANDLE_RELEASED /* the kernel has closed it; a publication holds it */
+};
+
+enum fs_handle_access {
+    FS_ACCESS_READ,
+    FS_ACCESS_WRITE, /* and perhaps read */
+    FS_ACCESS_APPEND /* only that, so it needs none of the value */
+};
+
+/* What a handle shows. It has a write buffer unless that is its pinned value.
+ */
+enum fs_handle_shows {
+    FS_SHOWS_PINNED,
+    FS_SHOWS_SHARED, /* a write buffer that only other handles have edited */
+    FS_SHOWS_EDITED  /* a write buffer that it has edited */
+};
+
+struct fs_reading;
+
 struct fs_handle {
     struct fs *fs;
     struct fs_node *node; /* held */
     uint64_t number;      /* of fs/core/fh_table.h; 0: no process opened it */
     struct list link;     /* in fs->handles */
     struct list node_link;
-    int flags; /* of the open */
+    enum fs_handle_state state;
+
+    /* From the open. */
+    int flags;
+    enum fs_handle_access access;
     struct fs_asker opener;
-    bool writes;
-    bool appends;    /* and does not read */
-    bool has_writer; /* the next two are known */
-    uint32_t writer; /* the user who wrote last ... */
-    bool privileged; /* ... and whether that process had CAP_FSETID */
-    bool stray;      /* it was opened by a stray name (F46) */
-    bool released;   /* the kernel has closed it */
-    bool killed;     /* its last closer so far died of a signal */
     int64_t opened_ns;
     uint32_t newest; /* fs_system.newest() by then; 0: unknown */
+    bool stray;      /* its name is a stray one (fs-F46) */
 
-    /* Thread groups known to have the description: who opened it, and who wrote
-     * or had it last.  0: of another pid namespace. */
+    /* Thread groups known to have the description: the opener, and the last
+     * writers. 0: of another pid namespace. */
     uint32_t users[FS_USERS_MAX];
     size_t users_count;
     uint32_t thread; /* that used it last */
     uint64_t used;   /* when, among all uses */
 
+    enum fs_handle_shows shows;
     struct payload *pinned;  /* NULL: empty */
     struct fs_before before; /* of a value that was not fetched: all of it */
     int64_t pinned_revision;
-
-    struct fs_writing *writing; /* NULL: it shows what it pins */
+    struct fs_writing *writing; /* NULL with FS_SHOWS_PINNED */
     struct list shown;          /* in writing->views */
-    bool wrote;                 /* some of it */
-    enum status untold;         /* what it wrote under a lock is lost: why */
-    bool goes_on;               /* written at the end only, since something was
-                                   published */
 
-    /* fs/file/follow.c: how it was read. */
-    bool in_order;     /* from the beginning */
-    bool at_end;       /* the last read came to the end ... */
-    bool told;         /* ... and was told so */
-    bool renews;       /* at the next use: a lock was granted */
-    uint64_t read_to;  /* by the last read */
-    int64_t read_ns;   /* when that was */
-    int64_t waited_ns; /* since when reads at the end find nothing; 0: not */
-    bool mapped;       /* pages of it were read, for a mapping or sendfile */
-    /* These only refine the above, and start afresh after a handover. */
-    uint64_t
-        pages_seen;   /* a bit for each sampled byte that this pass has read */
-    int64_t pages_ns; /* when the last ones were read */
-    bool pages_done;  /* they reached the end */
-    bool cut;         /* a stat by name moved it to a value that does not
-                         continue at `read_to` */
+    uint32_t writer;    /* the user who wrote last; UINT32_MAX: not known */
+    bool privileged;    /* that process had CAP_FSETID */
+    bool goes_on;       /* it has only appended since its last publication */
+    enum status untold; /* why its writes under a lock were discarded */
+
+    struct fs_reading *reading; /* fs/file/reading_private.h */
 };
 
+static inline bool fs_handle_writes(const struct fs_handle *h)
+{
+    return h->access != FS_ACCESS_READ;
+}
+
+static inline bool fs_handle_is_released(const struct fs_handle *h)
+{
+    return h->state == FS_HANDLE_RELEASED;
+}
+
 struct fs_carry;
+
+extern const struct fs_node_part fs_file_part;
 
 struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n);
 /* For use inside: a handle that no process opened. */
@@ -253,6 +272,16 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
                     void (*next)(struct fs_call *c));
 /* A view of the thread's process that a stat by name moves; NULL: none. */
 struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread);
+/* Whether it is being read in order, and has not reached the end. */
+bool fs_handle_is_in_pass(const struct fs_handle *h);
+/* Makes it move to the newest revision at its next use. */
+void fs_handle_renew(struct fs_handle *h);
+bool fs_handle_is_renewing(const struct fs_handle *h);
+/* Whether a stat by name has moved it to a value that does not continue where
+ * its last read ended; and whether that was at this offset. */
+bool fs_handle_is_cut(const struct fs_handle *h);
+bool fs_handle_is_cut_at(const struct fs_handle *h, uint64_t offset);
+void fs_handle_clear_cut(struct fs_handle *h);
 /* Whether the file still has that view. */
 bool fs_node_shows(const struct fs_node *n, const struct fs_handle *h);
 /* It was read from c or, by way of the page cache, without it. */

@@ -105,7 +105,7 @@ static size_t count_views(const struct search *s)
             container_of(at, struct fs_handle, node_link);
         if (h == s->of) {
             count++;
-        } else if (!h->released &&
+        } else if (!fs_handle_is_released(h) &&
                    (h->flags & O_ACCMODE) == (s->of->flags & O_ACCMODE)) {
             bool theirs = false;
             for (size_t i = 0; i < h->users_count; i++) {
@@ -123,7 +123,7 @@ static bool is_only_view(const struct fs_handle *of)
     list_each (at, &of->node->handles) {
         const struct fs_handle *h =
             container_of(at, struct fs_handle, node_link);
-        if (h != of && !h->released &&
+        if (h != of && !fs_handle_is_released(h) &&
             (h->flags & O_ACCMODE) == (of->flags & O_ACCMODE)) {
             return false;
         }

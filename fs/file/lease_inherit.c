@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "fs/core/serialize.h"
+#include "fs/file/inode_private.h"
 
 #define KEPT_NS  2000000000LL
 #define KEPT_MAX 256
@@ -72,7 +73,7 @@ void fs_behind_leave(struct fs_call *c)
         drop(fs, b);
     }
     const bool moves = c->other.parent != NULL;
-    if (n == NULL || n->life != FS_THERE || n->lease == 0 ||
+    if (n == NULL || !fs_node_exists(n) || n->lease == 0 ||
         (moves && strstr((const char *)c->other.name.data,
                          (const char *)c->target.name.data) == NULL)) {
         return;
@@ -170,12 +171,19 @@ void fs_behind_carry(struct fs_carry *c)
         struct fs_node *n =
             c->loads ? NULL : container_of(at, struct fs_node, state_link);
         fs_carry_node(c, &n);
-        bool has = n != NULL && n->behind != NULL;
+        bool has = n != NULL && n->file->inherited != NULL;
         CARRY(c, has);
         if (has && n != NULL) {
-            n->behind = c->loads ? xcalloc(1, sizeof *n->behind) : n->behind;
-            carry_one(c, n->behind);
+            n->file->inherited = c->loads
+                                     ? xcalloc(1, sizeof *n->file->inherited)
+                                     : n->file->inherited;
+            carry_one(c, n->file->inherited);
         }
         at = c->loads ? &fs->pending : at;
     }
+}
+
+void fs_behind_inherit(struct fs_node *n, struct fs_behind *b)
+{
+    n->file->inherited = b;
 }

@@ -22,6 +22,8 @@ void fs_behind_leave(struct fs_call *c);
  * on.  NULL: nothing. */
 struct fs_behind *fs_behind_take(struct fs *fs, struct bytes key,
                                  uint32_t thread);
+/* The new file takes `b`, which may be NULL, for its first publication. */
+void fs_behind_inherit(struct fs_node *n, struct fs_behind *b);
 /* The put, of the new file, attaches the lease; returns how many operations
  * take it from the backup: 0 or 1.  They refer to b until they are answered. */
 size_t fs_behind_give(struct fs_behind *b, struct kv_put *put,

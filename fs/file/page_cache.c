@@ -1,6 +1,7 @@
 /* The kernel's size and page cache of a file; see fs/file/page_cache.h. */
 
 #include "fs/file/page_cache.h"
+#include "fs/file/inode_private.h"
 
 #include <fcntl.h>
 
@@ -60,8 +61,8 @@ bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread, struct stat *attr)
         size > (uint64_t)attr->st_size ||
         (size < (uint64_t)attr->st_size && !shows_committed(n, thread));
     /* The next open drops the pages of a file that nobody has open. */
-    const bool stale = n->stale_pages && !list_is_empty(&n->handles);
-    n->stale_pages = false;
+    const bool stale = n->file->stale_pages && !list_is_empty(&n->handles);
+    n->file->stale_pages = false;
     if (resizes) {
         fs_attr_set_size(attr, size);
     }
@@ -79,4 +80,9 @@ void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n)
         /* It fails only if the kernel has no such inode. */
         (void)fuse_lowlevel_notify_inval_inode(fs->session, n->id, -1, 0);
     }
+}
+
+bool fs_page_cache_is_stale(const struct fs_node *n)
+{
+    return n->file->stale_pages;
 }

@@ -23,5 +23,7 @@ bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread,
                           struct stat *attr);
 /* Before a reply with committed attributes that a program does see. */
 void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n);
+/* Whether the kernel has cached pages of another value than the newest. */
+bool fs_page_cache_is_stale(const struct fs_node *n);
 
 #endif

@@ -18,6 +18,7 @@
 #include "fs/core/times.h"
 #include "fs/core/xattr_codec.h"
 #include "fs/file/handle.h"
+#include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
@@ -55,7 +56,7 @@ static void end_released(struct fs *fs, struct list *released)
  * can pin what it became. */
 static bool has_only_copy(const struct fs_writing *w)
 {
-    return w->node->life == FS_GONE && w->before.size > 0;
+    return fs_node_is_gone(w->node) && w->before.size > 0;
 }
 
 /* Success ends the writing: settle() has told its views what it became, unless
@@ -91,15 +92,18 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
         struct fs_handle *h = container_of(next, struct fs_handle, shown);
         next = next->next;
         last = next == &w->views;
-        h->goes_on = h->wrote && st == ST_OK;
-        h->renews = h->renews || lost_lock;
-        if (lost_lock && h->wrote && list_is_empty(&waiters)) {
+        h->goes_on = h->shows == FS_SHOWS_EDITED && st == ST_OK;
+        if (lost_lock) {
+            fs_handle_renew(h);
+        }
+        if (lost_lock && h->shows == FS_SHOWS_EDITED &&
+            list_is_empty(&waiters)) {
             h->untold = st; /* the write buffer cannot keep the error */
         }
-        if (ends || h->released) {
+        if (ends || fs_handle_is_released(h)) {
             fs_writing_leave(h);
         }
-        if (h->released) {
+        if (fs_handle_is_released(h)) {
             list_push(&released, &h->shown);
         }
     }
@@ -131,7 +135,8 @@ static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
         value->size > 0 && !lacks ? payload_take(value) : NULL;
     list_each (at, &w->views) {
         struct fs_handle *h = container_of(at, struct fs_handle, shown);
-        const bool goes_without = lacks || (is_large && h->appends);
+        const bool goes_without =
+            lacks || (is_large && h->access == FS_ACCESS_APPEND);
         payload_drop(h->pinned);
         h->pinned = goes_without ? NULL : payload_hold(all);
         h->before = goes_without ? whole : (struct fs_before){0};
@@ -154,14 +159,13 @@ static void publish_to_inode(struct fs_writing *w)
     fs_node_give_xattrs(n, buf_bytes(&xattrs));
     buf_fini(&xattrs);
     if (!has_only_copy(w)) {
-        w->rebased =
-            n->end == FS_END_WRITTEN && w->base_revision != n->mod_revision;
+        w->rebased = n->state == FS_NODE_REWRITTEN &&
+                     w->base_revision != n->mod_revision;
         if (w->rebased) {
             fs_draft_merge(&w->draft, payload_bytes(n->last_value), merged);
         }
-        n->end = FS_END_WRITTEN;
-        n->size = value_of(w).size;
-        settle(w, w->rebased ? merged : &w->draft.content, ++n->mod_revision,
+        fs_node_rewrite(n, value_of(w).size);
+        settle(w, w->rebased ? merged : &w->draft.content, n->mod_revision,
                whole_of(w), false);
         const struct fs_handle *h =
             container_of(w->views.next, struct fs_handle, shown);
@@ -188,7 +192,7 @@ static void committed(struct fs_writing *w, const struct kv_item *item)
            (struct fs_before){item->value_size, item->value_sum},
            fs_value_is_large(fs, item->value_size));
     if (fs_draft_replaces(&w->draft)) {
-        w->node->rewritten = ++fs->uses;
+        w->node->file->rewritten = ++fs->uses;
     }
     if (p->clears_setid) { /* the kernel does not know */
         fs_replay_add(fs, fs_op_on(fs, FS_OP_ATTRIB, w->node));
@@ -287,12 +291,12 @@ static void refused(struct fs_writing *w, const struct kv_item *item)
 {
     const struct fs_node *n = w->node;
     struct fs_publication *p = &w->publication;
-    if (item == NULL || n->life == FS_GONE ||
+    if (item == NULL || fs_node_is_gone(n) ||
         !bytes_equal(fs_node_key(n), buf_bytes(&p->key))) {
         attempt(w);
         return;
     }
-    if (n->life == FS_NEW) {
+    if (n->state == FS_NODE_NEW) {
         fs_node_update(w->fs, w->node, item); /* a marker gets a value */
     }
     const size_t has = took_place(w, item->value);
@@ -314,7 +318,7 @@ static void refused(struct fs_writing *w, const struct kv_item *item)
 static bool moves_only_times(const struct fs_writing *w)
 {
     const struct fs_draft *d = &w->draft;
-    return w->node->life == FS_THERE && !d->cut && !d->appended &&
+    return fs_node_exists(w->node) && !d->cut && !d->appended &&
            d->spans_count == 0 && d->size_min == 0 && w->given.raises == 0 &&
            (w->given.given & FS_GIVEN_WRITTEN) != 0;
 }
@@ -332,7 +336,7 @@ static void failed(struct fs_writing *w, enum status st)
         return;
     }
     if (st == ST_LEASE_NOT_FOUND) {
-        fs_behind_end(w->node->behind);
+        fs_behind_end(w->node->file->inherited);
         attempt(w);
         return;
     }
@@ -351,10 +355,10 @@ static void outside(struct fs_writing *w)
     struct fs_node *n = w->node;
     const struct fs_node *in =
         fs_node_find(fs, true, fs_node_parent_key(fs, n));
-    if (n->life == FS_NEW && (in == NULL || !in->empty) &&
+    if (n->state == FS_NODE_NEW && (in == NULL || in->state != FS_NODE_EMPTY) &&
         bytes_equal(fs_node_key(n), buf_bytes(&w->publication.key))) {
-        n->end = FS_END_NOT_CREATED;
-        fs_node_end(fs, n); /* it was removed, neither emptied nor renamed */
+        /* The directory was removed, neither emptied nor renamed. */
+        fs_node_end(fs, n, FS_NODE_NOT_CREATED);
         over(w, ST_NOT_FOUND);
     } else {
         attempt(w);
@@ -378,7 +382,7 @@ static void attempt_done(struct fs_request *request, enum status st)
     } else {
         must(r->results[1].range.items_count > 0); /* this has put it */
         const struct kv_item *item = &r->results[1].range.items[0];
-        if (w->node->life == FS_GONE &&
+        if (fs_node_is_gone(w->node) &&
             w->node->create_revision != item->create_revision) {
             fs_feed_recreated(w->fs, item);
         }
@@ -401,7 +405,7 @@ static bool take_record(struct fs_writing *w)
     struct fs_publication *p = &w->publication;
     struct fs_record r = n->record;
     const bool is_marker = fs_key_is_marker(fs_node_key(n));
-    if (n->life == FS_NEW) {
+    if (n->state == FS_NODE_NEW) {
         r.number = n->id; /* which has been shown already */
     }
     if (fs_draft_is_dirty(&w->draft) &&
@@ -440,7 +444,7 @@ static bool take_record(struct fs_writing *w)
                         w->given.given == (FS_GIVEN_TIMES | FS_GIVEN_WRITTEN) &&
                         !n->timed && w->xattrs.size == 0 && r.mode == mode &&
                         n->record.kind == 0;
-    return n->life == FS_NEW || (!is_marker && !yields);
+    return n->state == FS_NODE_NEW || (!is_marker && !yields);
 }
 
 /* How much of the value a synced write need not send: a large one comes in many
@@ -461,10 +465,10 @@ static void attempt(struct fs_writing *w)
     struct fs_node *n = w->node;
     struct fs_publication *p = &w->publication;
     must(w->state == FS_WRITING_PUBLISHING);
-    if (n->life == FS_GONE) {
+    if (fs_node_is_gone(n)) {
         if (fs_node_is_lost(n)) {
             over(w, ST_IO); /* perhaps it is there: nobody can say */
-        } else if (n->end == FS_END_NOT_CREATED) {
+        } else if (n->state == FS_NODE_NOT_CREATED) {
             over(w, ST_NOT_FOUND); /* as for the first writer */
         } else {
             publish_to_inode(w);
@@ -501,12 +505,12 @@ static void attempt(struct fs_writing *w)
     /* Else the value is asked for, since nothing is equal to -1. */
     const bool knows = w->before.size == 0 || fs_status(fs).behind_min > 0;
     const struct kv_keys key = {.key = buf_bytes(&p->key)};
-    p->compares[0] =
-        (struct kv_compare){.keys = key,
-                            .target = KV_COMPARE_CREATE,
-                            .number = !knows              ? -1
-                                      : n->life == FS_NEW ? 0
-                                                          : n->create_revision};
+    p->compares[0] = (struct kv_compare){.keys = key,
+                                         .target = KV_COMPARE_CREATE,
+                                         .number = !knows ? -1
+                                                   : n->state == FS_NODE_NEW
+                                                       ? 0
+                                                       : n->create_revision};
     p->compares[1] = (struct kv_compare){.keys = key,
                                          .target = KV_COMPARE_MOD,
                                          .number = replaces ? n->mod_revision
@@ -525,14 +529,16 @@ static void attempt(struct fs_writing *w)
     }
     p->success[1] = fs_op_key(key);
     const size_t changes =
-        n->life != FS_NEW
+        n->state != FS_NODE_NEW
             ? 2
-            : 2 + fs_behind_give(n->behind, &p->success[0].put, &p->success[2]);
+            : 2 + fs_behind_give(n->file->inherited, &p->success[0].put,
+                                 &p->success[2]);
     p->failure[0] = (struct kv_op){
         .type = KV_OP_RANGE,
         .range = {.keys = key,
                   .keys_only = knows && !fs_writing_needs_value(w)}};
-    size_t compares = n->life == FS_NEW || (replaces && !set_attrs) ? 1 : 2;
+    size_t compares =
+        n->state == FS_NODE_NEW || (replaces && !set_attrs) ? 1 : 2;
     const size_t own = compares;
     if (fence != FS_FENCE_NONE) {
         p->compares[compares++] = fs_fence_compare(&p->fence);
@@ -558,7 +564,7 @@ static void attempt(struct fs_writing *w)
         fs_author_drop_caller(&txn->call, &p->author);
         txn->spec.compares_count = compares;
     }
-    if (n->life == FS_NEW) {
+    if (n->state == FS_NODE_NEW) {
         fs_guard_put(fs, &p->request.guard, fs_node_parent_key(fs, n),
                      &txn->spec);
     }

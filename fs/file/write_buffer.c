@@ -18,7 +18,7 @@ static bool has_user(const struct fs_writing *w, uint32_t group)
 {
     list_each (at, &w->views) {
         const struct fs_handle *h = container_of(at, struct fs_handle, shown);
-        if (h->wrote && fs_handle_has_user(h, group)) {
+        if (h->shows == FS_SHOWS_EDITED && fs_handle_has_user(h, group)) {
             return true;
         }
     }
@@ -103,7 +103,8 @@ struct fs_writing *fs_writing_waiting(const struct fs_node *n)
 bool fs_writing_takes_bits(const struct fs_writing *w)
 {
     return w->unprivileged && fs_draft_is_dirty(&w->draft) &&
-           w->node->life != FS_NEW && (w->given.given & FS_GIVEN_MODE) == 0;
+           w->node->state != FS_NODE_NEW &&
+           (w->given.given & FS_GIVEN_MODE) == 0;
 }
 
 void fs_writing_drop_setid(struct fs_writing *w)
@@ -116,10 +117,9 @@ void fs_writing_drop_setid(struct fs_writing *w)
 static void note_privilege(struct fs_handle *h, const struct fs_asker *who)
 {
     struct fs_writing *w = h->writing;
-    if (!h->has_writer || h->writer != who->uid) {
+    if (h->writer != who->uid) {
         h->privileged =
             fs_keeps_setid(who, h->node->record.mode | w->given.mode);
-        h->has_writer = true;
         h->writer = who->uid;
     }
     if (!h->privileged) {
@@ -173,7 +173,7 @@ void fs_writing_join(struct fs_writing *w, struct fs_handle *h)
 {
     must(h->writing == NULL);
     h->writing = w;
-    h->wrote = false;
+    h->shows = FS_SHOWS_SHARED;
     list_push(&w->views, &h->shown);
 }
 
@@ -184,7 +184,7 @@ void fs_writing_leave(struct fs_handle *h)
         return;
     }
     h->writing = NULL;
-    h->wrote = false;
+    h->shows = FS_SHOWS_PINNED;
     list_remove(&h->shown);
     if (list_is_empty(&w->views)) {
         writing_free(w);
@@ -198,8 +198,8 @@ void fs_writing_drop(struct fs_writing *w, enum status why)
         struct fs_handle *h =
             container_of(w->views.next, struct fs_handle, shown);
         last = h->shown.next == &w->views;
-        h->untold = h->wrote ? why : h->untold;
-        h->renews = true;
+        h->untold = h->shows == FS_SHOWS_EDITED ? why : h->untold;
+        fs_handle_renew(h);
         fs_writing_leave(h);
     }
 }
@@ -234,7 +234,7 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     }
     if (h->writing != NULL) {
         must(!fs_writing_is_publishing(h->writing));
-        h->wrote = true;
+        h->shows = FS_SHOWS_EDITED;
         set_writer(h->writing, who);
         note_privilege(h, who);
         return h->writing;
@@ -243,12 +243,13 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     w->node = fs_node_hold(h->node);
     set_writer(w, who);
     fs_writing_join(w, h);
-    h->wrote = true;
+    h->shows = FS_SHOWS_EDITED;
     note_privilege(h, who);
     const struct fs_handle *newest = h;
     list_each (at, &h->node->handles) {
         struct fs_handle *other = container_of(at, struct fs_handle, node_link);
-        if (other->writing == NULL && !other->released && thread != 0 &&
+        if (other->writing == NULL && !fs_handle_is_released(other) &&
+            thread != 0 &&
             fs_handle_has_user(other, fs->system.thread_group(thread))) {
             fs_writing_join(w, other);
             if (other->pinned_revision > newest->pinned_revision &&
@@ -273,12 +274,13 @@ bool fs_writing_is_dirty(const struct fs_writing *w)
     }
     /* Somebody else has created the file that this one emptied. Its views must
      * not move to their value. */
-    if (n->life == FS_THERE) {
+    if (fs_node_exists(n)) {
         return w->draft.fresh;
     }
     /* A creation that can no longer succeed must still fail. */
-    return w->makes && (n->life == FS_NEW || n->end == FS_END_NOT_CREATED ||
-                        (fs_node_is_lost(n) && n->mod_revision == 0));
+    return w->makes &&
+           (n->state == FS_NODE_NEW || n->state == FS_NODE_NOT_CREATED ||
+            (fs_node_is_lost(n) && n->mod_revision == 0));
 }
 
 bool fs_writing_is_ready(const struct fs_writing *w)
@@ -322,7 +324,7 @@ void fs_writing_edited(struct fs_writing *w)
     fs_attr_defer(
         fs, w->node, w,
         (struct fs_record){.given = FS_GIVEN_TIMES | FS_GIVEN_WRITTEN});
-    if (w->node->life == FS_THERE && !fs_draft_is_dirty(&w->draft)) {
+    if (fs_node_exists(w->node) && !fs_draft_is_dirty(&w->draft)) {
         w->draft.written = true; /* no byte differs, but the times do */
     }
     w->sequence = ++fs->uses;
@@ -451,13 +453,13 @@ static void carry_views(struct fs_carry *c, struct fs_writing *w)
         struct fs_handle *h =
             c->loads ? NULL : container_of(at, struct fs_handle, shown);
         uint64_t number = h != NULL ? h->number : 0;
-        bool wrote = h != NULL && h->wrote;
+        bool wrote = h != NULL && h->shows == FS_SHOWS_EDITED;
         CARRY(c, number);
         CARRY(c, wrote);
         if (c->loads) {
             h = fs_opened(c->fs, number);
             fs_writing_join(w, h);
-            h->wrote = wrote;
+            h->shows = wrote ? FS_SHOWS_EDITED : FS_SHOWS_SHARED;
             w->unprivileged |= wrote && !h->privileged;
             at = &h->shown;
         }
@@ -533,7 +535,7 @@ void fs_attr_defer(struct fs *fs, struct fs_node *n, struct fs_writing *w,
     if (w != NULL) {
         fs_record_give(&w->given, &given);
     }
-    if (n->life != FS_THERE) {
+    if (!fs_node_exists(n)) {
         fs_record_give(&n->record, &given);
     }
 }

@@ -60,8 +60,8 @@ static void scan(struct fs *fs, const struct fs_node *directory)
 {
     struct fs_locks *s = fs->locks;
     struct awaited last = {.directory = directory->id};
-    for (struct list *at = directory->ops.prev; at != &directory->ops;
-         at = at->prev) {
+    for (struct list *at = fs_replay_queue(directory)->prev;
+         at != fs_replay_queue(directory); at = at->prev) {
         const struct fs_op *op = op_at(at);
         if (op->added <= s->scanned && op->rested == 0) {
             break; /* only paced ones are out of order */
@@ -87,8 +87,8 @@ static bool awaits(struct fs *fs, uint64_t added)
     bool any = false;
     for (size_t i = 0; i < entries->size / sizeof *all; i++) {
         const struct fs_node *d = fs_node_numbered(fs, all[i].directory);
-        if (d != NULL && !list_is_empty(&d->ops) &&
-            op_at(d->ops.next)->added <= all[i].added) {
+        if (d != NULL && !list_is_empty(fs_replay_queue(d)) &&
+            op_at(fs_replay_queue(d)->next)->added <= all[i].added) {
             any = any || all[i].added <= added;
             all[kept++] = all[i];
         }
@@ -123,7 +123,7 @@ void fs_lock_reply_granted(struct fs_call *c)
     struct fs_lock_ask *a = c->kept;
     if (fs_cache_s(fs) > 0) {
         list_each (at, &fs->replay->busy) {
-            scan(fs, container_of(at, struct fs_node, busy));
+            scan(fs, fs_replay_directory(at));
         }
         c->kind = FS_CALL_CLOSES; /* which ignores signals */
         fs_timer_stop(fs, &c->request.deadline);

@@ -145,10 +145,10 @@ void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
     const struct fs_grant *g = note(fs, locked, fs_group_of(fs, process));
     list_each (at, &fs->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, link);
-        const bool in_a_pass = h->in_order && h->read_to > 0 && !h->at_end;
-        if (!h->renews && (h->node == locked || !in_a_pass) &&
+        const bool in_a_pass = fs_handle_is_in_pass(h);
+        if (!fs_handle_is_renewing(h) && (h->node == locked || !in_a_pass) &&
             is_theirs(g, h)) {
-            h->renews = true;
+            fs_handle_renew(h);
         }
     }
 }
@@ -163,7 +163,7 @@ bool fs_views_lock(const struct fs_writing *w)
         list_each (v, &w->views) {
             const struct fs_handle *h =
                 container_of(v, struct fs_handle, shown);
-            if (h->wrote && is_theirs(g, h)) {
+            if (h->shows == FS_SHOWS_EDITED && is_theirs(g, h)) {
                 return true;
             }
         }
@@ -179,7 +179,7 @@ static struct fs_writing *next_of(const struct fs *fs, const struct fs_grant *g,
     list_each (at, &fs->handles) {
         const struct fs_handle *h = container_of(at, struct fs_handle, link);
         struct fs_writing *w = h->writing;
-        if (w != NULL && h->wrote &&
+        if (w != NULL && h->shows == FS_SHOWS_EDITED &&
             (w->state == FS_WRITING_FAILED) == failed &&
             w->sequence > g->sequence &&
             (fs_writing_is_publishing(w) || fs_writing_is_dirty(w)) &&

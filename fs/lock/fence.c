@@ -225,7 +225,8 @@ void fs_lock_note_writers(struct fs_writing *w)
     struct fs_fence *f = &w->publication.fence;
     list_each (at, &w->views) {
         const struct fs_handle *h = container_of(at, struct fs_handle, shown);
-        for (size_t i = 0; h->wrote && i < h->users_count; i++) {
+        for (size_t i = 0; h->shows == FS_SHOWS_EDITED && i < h->users_count;
+             i++) {
             if (h->users[i] != f->process ||
                 f->grants != w->fs->locks->grants) {
                 note_all(f, &(struct subject){.fs = w->fs,

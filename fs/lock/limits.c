@@ -31,7 +31,7 @@ bool fs_lock_is_reader(const struct fs_call *c)
     const struct kv_keys key = {.key = fs_node_key(c->node)};
     struct kv_caller storage;
     struct stat attr;
-    if (a->handle != NULL && a->handle->writes) {
+    if (a->handle != NULL && fs_handle_writes(a->handle)) {
         return false;
     }
     /* Not fs_may(), which would log a missing permission. */

@@ -214,7 +214,7 @@ static void made(struct fs_call *c)
         fs_node_hold(a->handle->node); /* somebody else may have made it */
     struct fs_locked *l = file_of(c->fs, c->node);
     const bool gives = a->wish == FS_LOCK_GIVES;
-    if (a->handle->node->life == FS_NEW && c->outcome != ST_OK) {
+    if (a->handle->node->state == FS_NODE_NEW && c->outcome != ST_OK) {
         /* EAGAIN would mean that the file is locked. */
         c->outcome == ST_TOO_MANY ? fs_reply_errno(c, ENOLCK)
                                   : fs_reply_status(c, c->outcome);
@@ -239,7 +239,7 @@ static void make(struct fs_call *c)
 {
     const struct fs_handle *h = ask_of(c)->handle;
     struct fs_writing *w = NULL;
-    if (ask_of(c)->wish != FS_LOCK_GIVES && h->node->life == FS_NEW) {
+    if (ask_of(c)->wish != FS_LOCK_GIVES && h->node->state == FS_NODE_NEW) {
         w = fs_writing_making(h->node);
         w = w != NULL ? w : h->writing; /* that failed: once more */
     }

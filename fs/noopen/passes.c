@@ -239,7 +239,7 @@ static void on_page(struct fs_call *c)
     struct fs *fs = c->fs;
     struct pass *p = c->kept;
     struct fs_listing *l = p->listing;
-    if (c->node->life == FS_GONE ||
+    if (fs_node_is_gone(c->node) ||
         !bytes_equal(fs_node_key(c->node), buf_bytes(&l->below))) {
         begin_pass(c); /* it was removed or renamed meanwhile */
         return;
@@ -290,7 +290,7 @@ static void begin_pass(struct fs_call *c)
     if (fs_node_is_lost(c->node)) {
         fs_node_invalidate(c->fs, c->node);
         fs_reply_errno(c, ESTALE);
-    } else if (c->node->life == FS_GONE) {
+    } else if (fs_node_is_gone(c->node)) {
         fs_reply_bytes(c, BYTES_NONE);
     } else {
         struct pass *p = xcalloc(1, sizeof *p);

@@ -19,7 +19,7 @@ static void evict_oldest(struct fs *fs)
     s->values_first = (s->values_first + 1) % FS_NOOPEN_VALUES_MAX;
     s->values_count--;
     if (n != NULL && !fs_node_is_report(n) &&
-        (n->life != FS_GONE || fs->last_values_bytes > fs->views_max)) {
+        (!fs_node_is_gone(n) || fs->last_values_bytes > fs->views_max)) {
         fs_node_set_last_value(fs, n, NULL);
     }
 }

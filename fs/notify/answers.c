@@ -84,7 +84,7 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     if (op->type == FS_OP_PRUNE) {
         n = fs_place_is(&op->place, d, name) ? op->node : NULL;
     } else if (op->unlinks && fs_place_is(&op->place, d, name)) {
-        n = op->node->empty ? NULL : op->node;
+        n = op->node->state == FS_NODE_EMPTY ? NULL : op->node;
     } else if (op->told && op->order.evicts) {
         n = find_seen(fs, d, name);
     } else if (fs_place_is(&op->place, d, name)) {

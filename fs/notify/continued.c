@@ -34,7 +34,7 @@ static void take_one(const struct fs_revision *t, const struct kv_event *e,
 {
     struct fs *fs = t->fs;
     struct fs_node *n = fs_node_find(fs, true, continued);
-    if (n != NULL && n->empty && e->type == KV_EVENT_PUT) {
+    if (n != NULL && n->state == FS_NODE_EMPTY && e->type == KV_EVENT_PUT) {
         fs_linger_back(fs, n);
     } else if (!t->raised && !has_moved(t, in) &&
                changes_entry(e, continued.size)) {

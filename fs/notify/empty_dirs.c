@@ -39,12 +39,12 @@ static bool can_look(const struct fs *fs)
 
 bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n)
 {
-    return n->shown_until_ns > fs->now_ns;
+    return n->empty.until_ns > fs->now_ns;
 }
 
 static bool is_kept(const struct fs_node *n)
 {
-    return n->shown_until_ns == FS_SHOWN_ALWAYS;
+    return n->empty.until_ns == FS_SHOWN_ALWAYS;
 }
 
 /* The first directory of one index after `at`, or else after the directory
@@ -58,7 +58,7 @@ static struct fs_node *next_in(const struct omap *index, struct bytes beginning,
         next = omap_next(next);
     }
     return next != NULL && bytes_starts_with(next->key, beginning)
-               ? container_of(next, struct fs_node, by_empty_key)
+               ? container_of(next, struct fs_node, empty.by_key)
                : NULL;
 }
 
@@ -68,7 +68,7 @@ struct fs_node *fs_linger_next_below(const struct fs *fs,
 {
     const bool kept = after != NULL && is_kept(after);
     struct fs_node *n = next_in(&fs->empty_dirs[kept], beginning,
-                                after != NULL ? &after->by_empty_key : NULL);
+                                after != NULL ? &after->empty.by_key : NULL);
     return n != NULL || kept ? n
                              : next_in(&fs->empty_dirs[true], beginning, NULL);
 }
@@ -100,7 +100,7 @@ static void end_one(struct fs *fs, struct fs_node *n, bool tells)
             ? fs_op_new(fs, FS_OP_RMDIR, fs_node_key(n), false, n)
             : NULL;
     (void)fs_node_hold(n);
-    fs_node_end(fs, n);
+    fs_node_end(fs, n, FS_NODE_REMOVED);
     if (op != NULL) {
         kv_status(fs->kv, &status);
         op->revision = status.header.revision;
@@ -138,7 +138,7 @@ void fs_linger_back(struct fs *fs, struct fs_node *n)
         look->at[i].outdated |= look->at[i].node == n;
     }
     (void)fs_node_hold(n);
-    fs_node_set_empty(fs, n, false, n->shown_until_ns);
+    fs_node_set_empty(fs, n, false, n->empty.until_ns);
     list_remove(&n->state_link);
     fs_call_wake(&n->waiters);
     fs_node_drop(fs, n);
@@ -146,11 +146,11 @@ void fs_linger_back(struct fs *fs, struct fs_node *n)
 
 static void show(struct fs *fs, struct fs_node *n)
 {
-    const int64_t next_ns = 2 * n->shown_ns;
-    n->shown_ns = next_ns < LEAST_NS  ? LEAST_NS
-                  : next_ns > MOST_NS ? MOST_NS
-                                      : next_ns;
-    fs_node_set_empty(fs, n, true, fs->now_ns + n->shown_ns);
+    const int64_t next_ns = 2 * n->empty.period_ns;
+    n->empty.period_ns = next_ns < LEAST_NS  ? LEAST_NS
+                         : next_ns > MOST_NS ? MOST_NS
+                                             : next_ns;
+    fs_node_set_empty(fs, n, true, fs->now_ns + n->empty.period_ns);
     list_remove(&n->state_link);
     list_push(&fs->linger->nodes, &n->state_link);
 }
@@ -170,7 +170,8 @@ static void take_answers(struct fs *fs, struct fs_look *look)
         any = false;
         for (size_t i = 0; i < look->count; i++) {
             struct fs_looked_at *at = &look->at[i];
-            if (at->node->empty && !at->held && !at->outdated &&
+            if (at->node->state == FS_NODE_EMPTY && !at->held &&
+                !at->outdated &&
                 deepest_below(fs, fs_node_key(at->node)) == NULL &&
                 !fs_has_pending_below(fs, fs_node_key(at->node))) {
                 fs_linger_end(fs, at->node, true);
@@ -180,7 +181,7 @@ static void take_answers(struct fs *fs, struct fs_look *look)
     }
     for (size_t i = 0; i < look->count; i++) {
         struct fs_node *n = look->at[i].node;
-        if (n->empty && !look->at[i].outdated) {
+        if (n->state == FS_NODE_EMPTY && !look->at[i].outdated) {
             show(fs, n);
             fs_call_wake(&n->waiters);
         }
@@ -214,7 +215,7 @@ static void look(struct fs *fs)
     list_each (at, &l->nodes) {
         struct fs_node *n = container_of(at, struct fs_node, state_link);
         if (fs_linger_is_sure(fs, n)) {
-            next_ns = n->shown_until_ns < next_ns ? n->shown_until_ns : next_ns;
+            next_ns = n->empty.until_ns < next_ns ? n->empty.until_ns : next_ns;
         } else if (l->look.count < FS_LOOK_MAX) {
             add(fs, &l->look, n);
         }
@@ -258,7 +259,7 @@ static void make_room(struct fs *fs)
 static void begin(struct fs *fs, struct bytes beginning, int64_t until_ns)
 {
     struct fs_node *n = fs_node_of_directory(fs, beginning, NULL);
-    n->shown_ns = 0;
+    n->empty.period_ns = 0;
     fs_node_set_empty(fs, n, true, until_ns);
     list_remove(&n->state_link);
     /* Not looked at from here: all of the revision is told first. */

@@ -89,8 +89,8 @@ static bool takes_name_away(enum fs_op_type type)
 static bool may_lose(const struct fs *fs, const struct fs_node *n)
 {
     return fs->options.no_open ||
-           (n->life != FS_NEW && !n->directory && list_is_empty(&n->handles) &&
-            n->closing == 0);
+           (n->state != FS_NODE_NEW && !n->directory &&
+            list_is_empty(&n->handles) && n->closing == 0);
 }
 
 void fs_invalidate_for_failure(struct fs *fs, const struct fs_op *op)

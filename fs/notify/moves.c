@@ -124,7 +124,8 @@ static bool keeps_directory(const struct fs_revision *t, struct bytes from,
         buf_clear(&key);
         buf_append(&key, to);
         buf_append(&key, bytes_after(fs_node_key(n), from.size));
-        keeps = !n->empty && kv_peek(t->fs->store, fs_node_key(n), &item) &&
+        keeps = n->state != FS_NODE_EMPTY &&
+                kv_peek(t->fs->store, fs_node_key(n), &item) &&
                 !kv_peek(t->fs->store, buf_bytes(&key), &item);
     }
     buf_fini(&key);

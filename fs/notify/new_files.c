@@ -48,7 +48,7 @@ bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
         const struct fs_handle *h =
             container_of(at, struct fs_handle, node_link);
         if (!may_go_on(h, &theirs) ||
-            (h->writes && discloses(&ours, &theirs))) {
+            (fs_handle_writes(h) && discloses(&ours, &theirs))) {
             return false;
         }
     }
@@ -56,11 +56,10 @@ bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
 }
 
 /* Watchers here have heard of its creation. */
-static void end(struct fs *fs, struct fs_node *n, enum fs_end why)
+static void end(struct fs *fs, struct fs_node *n, enum fs_node_state why)
 {
     fs_replay_add(fs, fs_op_on(fs, FS_OP_UNLINK, fs_node_hold(n)));
-    n->end = why;
-    fs_node_end(fs, n);
+    fs_node_end(fs, n, why);
     fs_node_drop(fs, n);
 }
 
@@ -71,13 +70,13 @@ void fs_new_file_end_at(struct fs *fs, struct bytes directory)
             ? NULL
             : fs_node_find(fs, false,
                            (struct bytes){directory.data, directory.size - 1});
-    if (n != NULL && n->life == FS_NEW) {
-        end(fs, n, FS_END_UNKNOWN);
+    if (n != NULL && n->state == FS_NODE_NEW) {
+        end(fs, n, FS_NODE_LOST);
     }
 }
 
 void fs_new_files_end_below(struct fs *fs, struct bytes directory,
-                            enum fs_end why)
+                            enum fs_node_state why)
 {
     list_each_safe (at, &fs->pending) {
         struct fs_node *n = container_of(at, struct fs_node, state_link);

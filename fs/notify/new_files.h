@@ -13,6 +13,6 @@ bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
 void fs_new_file_end_at(struct fs *fs, struct bytes directory);
 /* The directory was removed or replaced. The new files in it end. */
 void fs_new_files_end_below(struct fs *fs, struct bytes directory,
-                            enum fs_end why);
+                            enum fs_node_state why);
 
 #endif

@@ -112,7 +112,7 @@ struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
 struct fs_op *fs_op_on(struct fs *fs, enum fs_op_type type, struct fs_node *n)
 {
     struct buf below = {.size = 0};
-    if (!fs_replays(fs) || n->life == FS_GONE) {
+    if (!fs_replays(fs) || fs_node_is_gone(n)) {
         return NULL;
     }
     buf_append(&below, fs_node_key(n));

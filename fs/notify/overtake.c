@@ -3,6 +3,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
+#include "fs/notify/inode_private.h"
 #include "fs/notify/invalidation.h"
 #include "fs/notify/name_index.h"
 #include "fs/notify/op.h"
@@ -175,7 +176,7 @@ bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
 /* Whether the directory is removed, or the kernel has forgotten it. */
 static bool is_out_of_reach(const struct fs *fs, const struct fs_node *d)
 {
-    return (d->life == FS_GONE || (d->lookups == 0 && d != fs->root)) &&
+    return (fs_node_is_gone(d) || (d->lookups == 0 && d != fs->root)) &&
            !fs_node_is_away(d);
 }
 
@@ -212,9 +213,9 @@ static bool retries(struct fs *fs, struct fs_op *op,
 static void note_moved(const struct fs_op *op, const struct fs_place *to,
                        struct fs_node *n)
 {
-    if (n != NULL && n->seen && n->named_by == op->added &&
-        !fs_node_is_away(to->in)) {
-        n->moved_ns = 0;
+    if (n != NULL && n->directory && n->seen &&
+        n->notify->named_by == op->added && !fs_node_is_away(to->in)) {
+        n->renamed_ns = 0;
     }
 }
 

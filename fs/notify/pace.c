@@ -2,6 +2,7 @@
 
 #include "fs/notify/pace.h"
 
+#include "fs/notify/inode_private.h"
 #include "fs/notify/name_index.h"
 #include "lib/base/must.h"
 
@@ -61,8 +62,8 @@ static void use_up(struct fs *fs)
 void fs_pace_forget(struct fs_op *op)
 {
     if (!list_is_empty(&op->rests)) {
-        must(op->node->resting == op);
-        op->node->resting = NULL;
+        must(op->node->notify->resting == op);
+        op->node->notify->resting = NULL;
         list_remove(&op->rests);
     }
 }
@@ -112,7 +113,7 @@ static bool has_its_name(struct fs *fs, const struct fs_op *op)
     const struct bytes key = fs_node_key(op->node);
     const char *text = (const char *)op->place.name.data;
     struct fs_name name;
-    if (op->node->life == FS_GONE) {
+    if (fs_node_is_gone(op->node)) {
         return false;
     }
     return fs_node_is_away(op->place.in) || strcmp(text, FS_VALUE_NAME) == 0 ||
@@ -172,8 +173,8 @@ static bool join(struct fs *fs, struct fs_op *earlier, struct fs_op *op)
 /* Nothing overtakes a modification of the file that it is about. */
 static void awake_of(struct fs *fs, struct fs_node *n)
 {
-    if (n != NULL && n->resting != NULL) {
-        awake(fs, n->resting);
+    if (n != NULL && n->notify->resting != NULL) {
+        awake(fs, n->notify->resting);
     }
 }
 
@@ -213,7 +214,7 @@ bool fs_pace_take(struct fs *fs, struct fs_op *op)
     } else {
         end_batch(fs);
     }
-    struct fs_op *earlier = op->node != NULL ? op->node->resting : NULL;
+    struct fs_op *earlier = op->node != NULL ? op->node->notify->resting : NULL;
     if (earlier != NULL && join(fs, earlier, op)) {
         return true;
     }
@@ -223,7 +224,7 @@ bool fs_pace_take(struct fs *fs, struct fs_op *op)
         let_go(fs, op);
         return false;
     }
-    op->node->resting = op;
+    op->node->notify->resting = op;
     op->rested = ++r->pace.rested;
     list_push(&r->resting, &op->rests);
     fs_name_index_add(r, &op->place); /* a local call may overtake it */

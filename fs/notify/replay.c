@@ -14,6 +14,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
+#include "fs/notify/inode_private.h"
 #include "fs/notify/invalidation.h"
 #include "fs/notify/name_index.h"
 #include "fs/notify/op.h"
@@ -26,11 +27,32 @@
 
 /* --- turns --- */
 
+static void init_part(struct fs_node *n)
+{
+    list_init(&n->notify->ops);
+    list_init(&n->notify->busy);
+}
+
+const struct fs_node_part fs_notify_part = {
+    .size = sizeof(struct fs_notify_part), .init = init_part};
+
+struct list *fs_replay_queue(const struct fs_node *directory)
+{
+    return &directory->notify->ops;
+}
+
+struct fs_node *fs_replay_directory(struct list *busy)
+{
+    const struct fs_notify_part *part =
+        container_of(busy, struct fs_notify_part, busy);
+    return container_of(part->ops.next, struct fs_place, turn)->in;
+}
+
 static void enter(struct fs *fs, struct fs_place *p)
 {
-    list_push(&p->in->ops, &p->turn);
-    if (list_is_empty(&p->in->busy)) {
-        list_push(&fs->replay->busy, &p->in->busy);
+    list_push(&p->in->notify->ops, &p->turn);
+    if (list_is_empty(&p->in->notify->busy)) {
+        list_push(&fs->replay->busy, &p->in->notify->busy);
     }
 }
 
@@ -38,8 +60,8 @@ void fs_place_leave(struct fs *fs, struct fs_place *p)
 {
     fs_name_index_remove(fs->replay, p);
     list_remove(&p->turn);
-    if (p->in != NULL && list_is_empty(&p->in->ops)) {
-        list_remove(&p->in->busy);
+    if (p->in != NULL && list_is_empty(&p->in->notify->ops)) {
+        list_remove(&p->in->notify->busy);
     }
 }
 
@@ -59,7 +81,7 @@ void fs_op_enter(struct fs *fs, struct fs_op *op)
 
 static void note_named(const struct fs_op *op, struct fs_node *n)
 {
-    if (n != NULL && op->revision >= n->renamed_in) {
+    if (n != NULL && !n->directory && op->revision >= n->renamed_in) {
         n->renamed_ns = 0;
     }
 }
@@ -82,14 +104,14 @@ void fs_op_finish(struct fs *fs, struct fs_op *op)
     must(r->queued > 0);
     r->queued--;
     if (op->type == FS_OP_STAT) {
-        op->node->refresh_queued = false;
+        op->node->notify->refresh_queued = false;
     }
     fs_op_free(fs, op);
 }
 
 static bool is_first(const struct fs_place *p)
 {
-    return list_is_empty(&p->turn) || p->in->ops.next == &p->turn;
+    return list_is_empty(&p->turn) || p->in->notify->ops.next == &p->turn;
 }
 
 static bool is_locked(const struct fs_node *n)
@@ -111,9 +133,9 @@ static bool follows_move(const struct fs *fs, const struct fs_op *op)
         return false;
     }
     list_each (at, &fs->replay->busy) {
-        const struct fs_node *d = container_of(at, struct fs_node, busy);
+        const struct fs_node *d = fs_replay_directory(at);
         const struct fs_op *first =
-            container_of(d->ops.next, struct fs_place, turn)->op;
+            container_of(d->notify->ops.next, struct fs_place, turn)->op;
         if (first->added < op->added && first->other.in != NULL &&
             moves_directory(first)) {
             return true;
@@ -146,7 +168,7 @@ static bool can_run(const struct fs *fs, const struct fs_op *op)
     return !op->running && is_first(&op->place) && is_first(&op->other) &&
            !is_locked(op->place.in) && !is_locked(op->other.in) &&
            !is_locked(op->node) &&
-           (removed == NULL || list_is_empty(&removed->ops)) &&
+           (removed == NULL || list_is_empty(&removed->notify->ops)) &&
            (op->other.in == NULL || op->other.in == op->place.in ||
             fs->renames_parked == 0) &&
            !follows_move(fs, op);
@@ -192,8 +214,8 @@ static bool is_wanted(const struct fs_op *op)
 {
     return op->type != FS_OP_STAT && op->type != FS_OP_COMMIT
                ? true
-               : op->node->lookups > 0 && op->node->life != FS_GONE &&
-                     (!op->unlinks || op->node->empty);
+               : op->node->lookups > 0 && !fs_node_is_gone(op->node) &&
+                     (!op->unlinks || op->node->state == FS_NODE_EMPTY);
 }
 
 /* --- running --- */
@@ -211,7 +233,7 @@ static void name_place(const struct fs *fs, const struct fs_place *p,
     buf_append_byte(path, 0);
     *ret = (struct fs_order_name){
         .directory = p->in->id,
-        .path = p->in->joined == NULL ? (const char *)path->data : NULL,
+        .path = p->in->alias_of == NULL ? (const char *)path->data : NULL,
         .name = (const char *)p->name.data};
 }
 
@@ -244,10 +266,12 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
         order_no_open(fs, op);
     }
     if (op->type == FS_OP_STAT && op->node->directory) {
-        op->node->refresh_queued = false; /* the name may be dropped again */
+        op->node->notify->refresh_queued =
+            false; /* the name may be dropped again */
     }
     if (fs_op_is_notice(op) && op->type == FS_OP_CREATE) {
-        op->place.in->events_lost = false; /* later losses need a new notice */
+        op->place.in->notify->events_lost =
+            false; /* later losses need a new notice */
     }
     name_place(fs, &op->place, &op->path, &op->order.at);
     if (op->other.in != NULL) {
@@ -271,8 +295,9 @@ static struct fs_helper *idle_helper(struct fs_replay *r)
 /* The first operation of the directory that somebody wants; NULL: none. */
 static struct fs_op *first_of(struct fs *fs, struct fs_node *d)
 {
-    while (!list_is_empty(&d->ops)) {
-        struct fs_op *op = container_of(d->ops.next, struct fs_place, turn)->op;
+    while (!list_is_empty(&d->notify->ops)) {
+        struct fs_op *op =
+            container_of(d->notify->ops.next, struct fs_place, turn)->op;
         if (op->running || is_wanted(op)) {
             return op;
         }
@@ -286,8 +311,7 @@ static struct fs_op *next_op(struct fs *fs)
 {
     struct fs_replay *r = fs->replay;
     list_each_safe (at, &r->busy) {
-        struct fs_node *d =
-            fs_node_hold(container_of(at, struct fs_node, busy));
+        struct fs_node *d = fs_node_hold(fs_replay_directory(at));
         struct fs_op *op = first_of(fs, d);
         const bool found = op != NULL && can_run(fs, op) &&
                            !waits_for_exec(fs, op) && !waits_for_lookup(fs, op);
@@ -336,7 +360,7 @@ void fs_replay_yield(struct fs *fs, int64_t for_ns)
 
 void fs_replay_add_notice(struct fs *fs, struct fs_op *op)
 {
-    op->place.in->events_lost |= op->type == FS_OP_CREATE;
+    op->place.in->notify->events_lost |= op->type == FS_OP_CREATE;
     op->added = ++fs->replay->added;
     fs_op_enter(fs, op);
     fs->replay->queued++;
@@ -346,7 +370,7 @@ void fs_replay_lost(struct fs *fs, struct fs_node *directory)
 {
     static const enum fs_op_type types[] = {FS_OP_CREATE, FS_OP_UNLINK};
     if (!fs_replays(fs) || !fs_node_is_seen(fs, directory) ||
-        directory->events_lost) {
+        directory->notify->events_lost) {
         return;
     }
     struct fs_node *notice = fs_node_ghost(fs, false);
@@ -362,7 +386,7 @@ void fs_replay_lost(struct fs *fs, struct fs_node *directory)
 static void note_naming(const struct fs_op *op, struct fs_node *n)
 {
     if (n != NULL) {
-        n->named_by = op->added;
+        n->notify->named_by = op->added;
     }
 }
 
@@ -397,7 +421,8 @@ void fs_replay_add(struct fs *fs, struct fs_op *op)
 
 static void add_lookup(struct fs *fs, struct fs_node *n, bool unlinks)
 {
-    if (!n->directory || !n->seen || n == fs->root || n->refresh_queued) {
+    if (!n->directory || !n->seen || n == fs->root ||
+        n->notify->refresh_queued) {
         return;
     }
     struct fs_op *op = fs_op_on(fs, FS_OP_STAT, n);
@@ -405,7 +430,7 @@ static void add_lookup(struct fs *fs, struct fs_node *n, bool unlinks)
         fs_op_free(fs, op);
     } else if (op != NULL) {
         op->unlinks = unlinks;
-        n->refresh_queued = true;
+        n->notify->refresh_queued = true;
         fs_replay_add(fs, op);
     }
 }
@@ -507,8 +532,9 @@ void fs_replay_end(struct fs *fs)
         fs_op_finish(fs, container_of(r->resting.next, struct fs_op, rests));
     }
     while (!list_is_empty(&r->busy)) {
-        struct fs_node *d = container_of(r->busy.next, struct fs_node, busy);
-        fs_op_finish(fs, container_of(d->ops.next, struct fs_place, turn)->op);
+        struct fs_node *d = fs_replay_directory(r->busy.next);
+        fs_op_finish(
+            fs, container_of(d->notify->ops.next, struct fs_place, turn)->op);
     }
     hmap_fini(&r->names);
     fs_node_drop(fs, r->away);
@@ -541,7 +567,7 @@ bool fs_replay_holds_locks(const struct fs *fs)
 
 bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n)
 {
-    list_each (at, &in->ops) {
+    list_each (at, &in->notify->ops) {
         const struct fs_op *op = container_of(at, struct fs_place, turn)->op;
         if (op->other.in != NULL && !op->told &&
             (op->node == n || op->other_node == n)) {
@@ -585,11 +611,11 @@ bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
                          const struct fs_node *n)
 {
     /* A replay does not drop a name that the kernel may cache. */
-    if (list_is_empty(&in->ops) || fs_names_cache_s(fs) > 0) {
+    if (list_is_empty(&in->notify->ops) || fs_names_cache_s(fs) > 0) {
         return false;
     }
     const struct fs_op *first =
-        container_of(in->ops.next, struct fs_place, turn)->op;
-    return first->added < n->named_by ||
-           (first->added == n->named_by && !first->told);
+        container_of(in->notify->ops.next, struct fs_place, turn)->op;
+    return first->added < n->notify->named_by ||
+           (first->added == n->notify->named_by && !first->told);
 }

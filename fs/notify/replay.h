@@ -159,6 +159,11 @@ struct fs_replay {
 void fs_replay_begin(struct fs *fs, struct fs_crew *crew);
 /* The crew works no more; what it has not done is not done. */
 void fs_replay_end(struct fs *fs);
+extern const struct fs_node_part fs_notify_part;
+/* The replays in a directory, in order, linked by fs_place.turn. */
+struct list *fs_replay_queue(const struct fs_node *directory);
+/* The directory for a link of fs_replay.busy. */
+struct fs_node *fs_replay_directory(struct list *busy);
 /* Whether a helper is at work. */
 bool fs_replay_works(const struct fs *fs);
 /* Whether a helper, or a call that changes names, may hold a directory's lock.
@@ -207,7 +212,7 @@ struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
 /* Whether the directory is the stand-in FS_AWAY_NAME. */
 static inline bool fs_node_is_away(const struct fs_node *n)
 {
-    return n != NULL && n->life == FS_GONE && fs_node_key(n).size == 0;
+    return n != NULL && fs_node_is_gone(n) && fs_node_key(n).size == 0;
 }
 /* Tells the directory's watchers that they have missed events. */
 void fs_replay_lost(struct fs *fs, struct fs_node *directory);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "fs/core/serialize.h"
+#include "fs/notify/inode_private.h"
 #include "fs/notify/op.h"
 #include "lib/base/must.h"
 
@@ -22,7 +23,7 @@ static struct fs_op **all_of(const struct fs_replay *r, size_t *ret_count)
         all[count++] = container_of(at, struct fs_op, rests);
     }
     list_each (d, &r->busy) {
-        list_each (at, &container_of(d, struct fs_node, busy)->ops) {
+        list_each (at, &fs_replay_directory(d)->notify->ops) {
             struct fs_place *p = container_of(at, struct fs_place, turn);
             if (p == &p->op->place || list_is_empty(&p->op->place.turn)) {
                 all[count++] = p->op;
@@ -91,7 +92,7 @@ void fs_ops_carry(struct fs_carry *c)
             continue;
         }
         if (all[i]->type == FS_OP_STAT) {
-            all[i]->node->refresh_queued = true;
+            all[i]->node->notify->refresh_queued = true;
         }
         if (all[i]->other.in != NULL) {
             note_renamed(fs, all[i], all[i]->node);

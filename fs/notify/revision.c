@@ -19,6 +19,7 @@
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "fs/notify/empty_dirs.h"
+#include "fs/notify/inode_private.h"
 #include "fs/notify/invalidation.h"
 #include "fs/notify/new_files.h"
 #include "fs/notify/replay.h"
@@ -117,7 +118,7 @@ static void directories_made(struct fs_revision *t, const struct kv_event *e)
     for (size_t i = groups_changed(t, e); i > 0; i--) {
         const struct bytes group = fs_key_group(e->item.key, i - 1);
         struct fs_node *n = fs_node_find(t->fs, true, group);
-        if (n != NULL && n->empty) {
+        if (n != NULL && n->state == FS_NODE_EMPTY) {
             fs_linger_back(t->fs, n);
         } else if (!fs_holds_root(t->fs, group) && !is_told(t, e, group)) {
             replay_own_value(t, FS_OP_UNLINK, group, false);
@@ -138,7 +139,7 @@ static bool lingers(const struct fs_revision *t, const struct kv_event *e,
                         group.size + e->along > e->item.key.size;
     return !leaves && fs_nodes_any_below(t->fs, group) &&
            !is_told(t, e, group) && !bytes_equal(e->item.key, group) &&
-           (n == NULL || n->unmarked != t->revision) &&
+           (n == NULL || n->notify->unmarked != t->revision) &&
            !kv_peek(t->fs->kv, (struct bytes){group.data, group.size - 1},
                     &item) &&
            fs_linger_begin(t->fs, group, t->own);
@@ -154,7 +155,7 @@ static void end_empty(const struct fs_revision *t, struct bytes key)
     buf_append(&below, key);
     buf_append_byte(&below, '/');
     struct fs_node *n = fs_node_find(t->fs, true, buf_bytes(&below));
-    if (n != NULL && n->empty) {
+    if (n != NULL && n->state == FS_NODE_EMPTY) {
         fs_linger_end(t->fs, n, true);
     }
     buf_fini(&below);
@@ -171,8 +172,8 @@ static void directories_removed(struct fs_revision *t, const struct kv_event *e)
         if (!t->own && !is_told(t, e, group)) {
             fs_new_files_end_below(t->fs, group,
                                    fs_is_outside(t->fs, e->moved_to)
-                                       ? FS_END_UNKNOWN
-                                       : FS_END_NOT_CREATED);
+                                       ? FS_NODE_LOST
+                                       : FS_NODE_NOT_CREATED);
         }
         fs_linger_end_below(t->fs, group);
         if (!is_told(t, e, group)) {
@@ -183,7 +184,7 @@ static void directories_removed(struct fs_revision *t, const struct kv_event *e)
             fs_replay_remove_away(t->fs, n); /* the kernel removes its alias */
         }
         if (n != NULL) {
-            fs_node_end(t->fs, n);
+            fs_node_end(t->fs, n, FS_NODE_REMOVED);
         }
     }
 }
@@ -221,10 +222,10 @@ static void directory_moves(struct fs_revision *t)
         fs_nodes_swap_below(fs, t->from, t->to);
     } else {
         fs_new_file_end_at(fs, t->to);
-        fs_new_files_end_below(fs, t->to, FS_END_NOT_CREATED);
+        fs_new_files_end_below(fs, t->to, FS_NODE_NOT_CREATED);
         fs_linger_end_below(fs, t->to);
         if (there != NULL) {
-            fs_node_end(fs, there); /* it was empty */
+            fs_node_end(fs, there, FS_NODE_REMOVED); /* it was empty */
         }
         fs_nodes_move_below(fs, t->from, t->to);
     }
@@ -238,7 +239,7 @@ static void directory_moves(struct fs_revision *t)
     for (int i = 0; i < (t->swaps ? 2 : 1); i++) {
         struct fs_node *n = fs_node_find(fs, true, i == 0 ? t->to : t->from);
         if (n != NULL && (!t->raised || n->stray)) {
-            n->moved_ns = fs->now_ns;
+            n->renamed_ns = fs->now_ns;
         }
     }
     fs_node_drop(fs, there);
@@ -252,21 +253,23 @@ static void attributes_end(const struct fs_revision *t, struct fs_node *n)
     }
 }
 
-/* A key from outside the prefix may be half of an exchange, whose other half
- * the mount never sees; a summary may hide a rename. Writes cannot follow the
- * old file, so they must fail.
- */
-static void mark_displaced(const struct fs_revision *t,
-                           const struct kv_event *e, struct fs_node *n)
+/* The state of a file that the event deletes or replaces. A key from outside
+ * the prefix may be half of an exchange, whose other half the mount never sees,
+ * and a summary may hide a rename. Writes cannot follow the old file then, so
+ * they must fail. */
+static enum fs_node_state end_by(const struct fs_revision *t,
+                                 const struct kv_event *e,
+                                 const struct fs_node *n)
 {
     if (!e->summary && !fs_is_outside(t->fs, e->moved_from)) {
-        return;
+        return FS_NODE_REMOVED;
     }
     list_each (at, &n->handles) {
-        if (container_of(at, struct fs_handle, node_link)->writes) {
-            n->end = FS_END_UNKNOWN;
+        if (fs_handle_writes(container_of(at, struct fs_handle, node_link))) {
+            return FS_NODE_LOST;
         }
     }
+    return FS_NODE_REMOVED;
 }
 
 /* A directory from outside the prefix brings no known inodes, so those that
@@ -281,10 +284,9 @@ static void end_displaced_below(const struct fs_revision *t)
         }
         struct fs_node *n =
             fs_node_find(t->fs, fs_key_is_marker(e->item.key), e->item.key);
-        if (n != NULL && n->life == FS_THERE) {
+        if (n != NULL && fs_node_exists(n)) {
             attributes_end(t, n);
-            mark_displaced(t, e, n);
-            fs_node_end(t->fs, n);
+            fs_node_end(t->fs, n, end_by(t, e, n));
         }
     }
 }
@@ -312,7 +314,7 @@ static void marker_changed(struct fs_revision *t, const struct kv_event *e,
         fs_root_refresh(fs);
         return;
     }
-    if ((n != NULL ? n->life != FS_THERE : !tells) ||
+    if ((n != NULL ? !fs_node_exists(n) : !tells) ||
         !kv_peek(fs->kv, e->item.key, &item)) {
         return;
     }
@@ -413,7 +415,7 @@ static bool retires(struct fs_revision *t, const struct kv_event *e,
          !fs_node_is_outdated(t->fs, n, &e->item))) {
         return false;
     }
-    fs_node_end(t->fs, n);
+    fs_node_end(t->fs, n, FS_NODE_REMOVED);
     if (n->seen) {
         replay(t, fs_op_new(t->fs, FS_OP_REPLACE, e->item.key,
                             is_value(t, e->item.key), n));
@@ -433,12 +435,13 @@ static void put(struct fs_revision *t, size_t at)
     attributes_end(t, n);
     attributes_end(t, moved);
     if (!fs_item_is_file(&e->item)) {
-        if (n != NULL && n->life == FS_THERE) {
-            fs_node_end(fs, n); /* only the marker is left */
+        if (n != NULL && fs_node_exists(n)) {
+            fs_node_end(fs, n, FS_NODE_REMOVED); /* only the marker is left */
         }
         const struct fs_node *directory = fs_node_find(fs, true, e->item.key);
         const bool was_shown =
-            e->groups_changed == 0 || (directory != NULL && directory->empty);
+            e->groups_changed == 0 ||
+            (directory != NULL && directory->state == FS_NODE_EMPTY);
         if (!t->own && !was_shown && !fs_revision_moves_along(t, e)) {
             fs_new_file_end_at(fs, e->item.key);
         }
@@ -466,36 +469,35 @@ static void put(struct fs_revision *t, size_t at)
     /* An unpublished file counts as created after the event, unless a local
      * rename replaces it. Other local calls can race with its creation, because
      * a directory and its alias have separate locks in the kernel. */
-    const bool made_later =
-        n != NULL && n->life == FS_NEW && !fs_revision_replaces_here(t, e);
+    const bool made_later = n != NULL && n->state == FS_NODE_NEW &&
+                            !fs_revision_replaces_here(t, e);
     const bool alike = n == NULL || (n->special == fs_item_special(&e->item) &&
                                      (!made_later || (t->own && !is_move) ||
                                       fs_new_file_may_join(fs, n, &e->item)));
     /* A rename over the file, of which the mount hears only the result. */
-    const bool replaced =
-        !t->own && !is_move && n != NULL && n->life == FS_THERE &&
-        n->ino == fs_ino_of(&e->item) && fs_item_has_other_number(&e->item, n);
+    const bool replaced = !t->own && !is_move && n != NULL &&
+                          fs_node_exists(n) && n->ino == fs_ino_of(&e->item) &&
+                          fs_item_has_other_number(&e->item, n);
     if (n != NULL && n != moved &&
         (!alike || replaced ||
-         (n->life == FS_NEW ? moved != NULL
-                            : is_move || n->ino != fs_ino_of(&e->item)))) {
+         (n->state == FS_NODE_NEW
+              ? moved != NULL
+              : is_move || n->ino != fs_ino_of(&e->item)))) {
         old = fs_node_hold(n);
         if ((made_later && alike) || is_moving(t, n)) {
             fs_node_unname(fs, n);
         } else {
             /* What is written to the new file then has no key. */
-            n->end = made_later ? FS_END_UNKNOWN : FS_END_REMOVED;
-            mark_displaced(t, e, n);
-            fs_node_end(fs, n);
+            fs_node_end(fs, n, made_later ? FS_NODE_LOST : end_by(t, e, n));
         }
         n = NULL;
     }
-    if (moved != NULL && moved->life != FS_GONE) {
+    if (moved != NULL && !fs_node_is_gone(moved)) {
         fs_node_move(fs, moved, &e->item);
         moved->renamed_in = t->revision;
         moved->renamed_ns = !t->raised && moved->lookups > 0 ? fs->now_ns : 0;
         n = moved;
-        if (old != NULL && old->life == FS_NEW) {
+        if (old != NULL && old->state == FS_NODE_NEW) {
             fs->hooks->join_nodes(fs, old, n);
         }
     } else if (n != NULL) {
@@ -520,7 +522,7 @@ static void marker_deleted(const struct fs_revision *t, struct bytes marker)
     struct kv_item item;
     struct fs_node *n = fs_node_find(t->fs, true, marker);
     if (n != NULL) {
-        n->unmarked = t->revision;
+        n->notify->unmarked = t->revision;
     } else if (fs_linger_any_below(t->fs, marker) &&
                !kv_peek(t->fs->kv, marker, &item)) {
         fs_linger_end_below(t->fs, marker);
@@ -534,9 +536,8 @@ static void entry_deleted(const struct fs_revision *t, const struct kv_event *e)
     const struct bytes group = fs_key_group(e->item.key, e->groups_changed);
     struct fs_node *n = fs_node_find(t->fs, true, group);
     struct kv_item item;
-    if (group.size > 0 && n != NULL && n != t->fs->root &&
-        n->life == FS_THERE && kv_peek(t->fs->kv, group, &item) &&
-        item.mtime_ns > n->mtime_ns) {
+    if (group.size > 0 && n != NULL && n != t->fs->root && fs_node_exists(n) &&
+        kv_peek(t->fs->kv, group, &item) && item.mtime_ns > n->mtime_ns) {
         fs_node_update_directory(n, &item);
     }
 }
@@ -556,13 +557,10 @@ static void deleted(struct fs_revision *t, const struct kv_event *e)
         replay(t, fs_op_new(fs, FS_OP_UNLINK, e->item.key,
                             is_value(t, e->item.key), n));
     }
-    if (n != NULL && n->life == FS_THERE) {
+    if (n != NULL && fs_node_exists(n)) {
         /* Writes cannot follow it there, so their close must fail. */
-        if (leaves && !list_is_empty(&n->handles)) {
-            n->end = FS_END_UNKNOWN;
-        }
-        mark_displaced(t, e, n);
-        fs_node_end(fs, n);
+        const bool is_lost = leaves && !list_is_empty(&n->handles);
+        fs_node_end(fs, n, is_lost ? FS_NODE_LOST : end_by(t, e, n));
     }
     if (fs_key_is_marker(e->item.key)) {
         marker_deleted(t, e->item.key);

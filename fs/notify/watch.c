@@ -7,6 +7,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
+#include "fs/notify/inode_private.h"
 #include "fs/notify/invalidation.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/revision.h"
@@ -183,10 +184,11 @@ void fs_feed_unmade(struct fs *fs, struct fs_node *n)
 void fs_feed_refresh(struct fs *fs, struct fs_node *n)
 {
     const bool shared = n->handles.next != n->handles.prev;
-    struct fs_op *op =
-        n->refresh_queued || !shared ? NULL : fs_op_on(fs, FS_OP_STAT, n);
+    struct fs_op *op = n->notify->refresh_queued || !shared
+                           ? NULL
+                           : fs_op_on(fs, FS_OP_STAT, n);
     if (op != NULL) {
-        n->refresh_queued = true;
+        n->notify->refresh_queued = true;
         fs_replay_add(fs, op);
     }
 }

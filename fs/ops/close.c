@@ -28,7 +28,8 @@ static bool is_shared(const struct fs_writing *w, const struct fs_handle *h)
     list_each (at, &w->views) {
         const struct fs_handle *other =
             container_of(at, struct fs_handle, shown);
-        if (other != h && other->wrote && !other->released) {
+        if (other != h && other->shows == FS_SHOWS_EDITED &&
+            !fs_handle_is_released(other)) {
             return w->edits != FS_EDITS_GROW;
         }
     }
@@ -61,7 +62,8 @@ static void on_exit_waited(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_call *c = container_of(timer, struct exit_wait, timer)->call;
     (void)fs;
-    c->handle->killed = fuse_req_interrupted(c->req) != 0;
+    c->handle->state =
+        fuse_req_interrupted(c->req) != 0 ? FS_HANDLE_KILLED : FS_HANDLE_OPEN;
     fs_reply_status(c, ST_OK);
 }
 
@@ -71,7 +73,8 @@ static void on_exit_waited(struct fs *fs, struct fs_timer *timer)
 static void leave_to_release(struct fs_call *c, bool may_spoil)
 {
     struct fs *fs = c->fs;
-    if (may_spoil && !c->handle->killed && fs->system.exits_unseen != NULL &&
+    if (may_spoil && c->handle->state != FS_HANDLE_KILLED &&
+        fs->system.exits_unseen != NULL &&
         fs->system.exits_unseen(c->who.thread)) {
         struct exit_wait *e = xmalloc(sizeof *e);
         *e = (struct exit_wait){.call = c, .timer = {.fire = on_exit_waited}};
@@ -91,15 +94,17 @@ static void flush_step(struct fs_call *c)
         return;
     }
     /* An exit closes all descriptions before it releases any. */
-    const enum fs_held held = w == NULL || !h->wrote || !fs_writing_is_dirty(w)
-                                  ? FS_HELD
-                              : is_shared(w, h) ? FS_HELD_UNKNOWN
-                                                : fs_handle_held(h, thread);
+    const enum fs_held held =
+        w == NULL || h->shows != FS_SHOWS_EDITED || !fs_writing_is_dirty(w)
+            ? FS_HELD
+        : is_shared(w, h) ? FS_HELD_UNKNOWN
+                          : fs_handle_held(h, thread);
     const struct fs_system *system = &c->fs->system;
     const bool may_spoil = held != FS_HELD && w->edits == FS_EDITS_EMPTY &&
                            thread != 0 &&
                            fs_handle_has_user(h, system->thread_group(thread));
-    h->killed = may_spoil && system->was_killed(thread);
+    h->state = may_spoil && system->was_killed(thread) ? FS_HANDLE_KILLED
+                                                       : FS_HANDLE_OPEN;
     /* Whole lines that are appended spoil nothing, and are due soon anyway. */
     const bool logs = held == FS_HELD_UNKNOWN && w->edits == FS_EDITS_GROW &&
                       w->wrote == FS_WROTE_LINES;
@@ -107,7 +112,7 @@ static void flush_step(struct fs_call *c)
         leave_to_release(c, may_spoil);
         return;
     }
-    w->killed = h->killed;
+    w->killed = h->state == FS_HANDLE_KILLED;
     fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);
 }
 
@@ -117,8 +122,8 @@ static bool may_have_company(const struct fs_call *c)
 {
     const struct fs *fs = c->fs;
     const uint32_t thread = c->who.thread;
-    return fs->closes != NULL && c->handle->wrote && thread != 0 &&
-           fs->system.thread_group(thread) != thread;
+    return fs->closes != NULL && c->handle->shows == FS_SHOWS_EDITED &&
+           thread != 0 && fs->system.thread_group(thread) != thread;
 }
 
 static void flush(fuse_req_t req, struct fs_handle *h)
@@ -171,8 +176,8 @@ static void release(fuse_req_t req, struct fs_handle *h)
 {
     (void)fuse_reply_err(req, 0); /* nobody waits for the outcome */
     struct fs_writing *w = h->writing;
-    if (h->killed && w != NULL && !fs_writing_is_publishing(w) &&
-        !is_shared(w, h)) {
+    if (h->state == FS_HANDLE_KILLED && w != NULL &&
+        !fs_writing_is_publishing(w) && !is_shared(w, h)) {
         w->killed = true;
     }
     fs_handle_release(h);

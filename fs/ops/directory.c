@@ -69,7 +69,7 @@ static void removed(struct fs_call *c)
         const bool any = results[0].range.items_count > 0;
         const bool file = results[1].range.items_count > 0;
         struct fs_node *n = fs_node_find(fs, true, buf_bytes(&c->target.below));
-        if (!any && !file && n != NULL && n->empty) {
+        if (!any && !file && n != NULL && n->state == FS_NODE_EMPTY) {
             fs_linger_end(fs, n, false); /* this call tells it */
             fs_reply_errno(c, 0);
             return;

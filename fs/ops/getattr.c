@@ -49,7 +49,7 @@ static void got_file(struct fs_call *c)
     if (!fs_call_was_there(c) && fs_call_moved(c, ask)) {
         return;
     }
-    if (r->items_count > 0 && n->life == FS_THERE) {
+    if (r->items_count > 0 && fs_node_exists(n)) {
         fs_node_update(c->fs, n, &r->items[0]);
     }
     c->handle = NULL;
@@ -64,7 +64,7 @@ static void got_directory(struct fs_call *c)
     if (!fs_node_is_removed(n) && fs_call_moved(c, ask)) {
         return;
     }
-    if (r->items_count > 0 && n->life != FS_GONE) {
+    if (r->items_count > 0 && !fs_node_is_gone(n)) {
         fs_node_update_directory(n, &r->items[0]);
     }
     reply(c); /* one that was removed, to who has it open */
@@ -169,7 +169,7 @@ static void ask_by_path(struct fs_call *c)
         fs_reply_own_attr(c, &attr);
     } else if (fs_call_was_there(c)) {
         reply(c);
-    } else if (n->life != FS_GONE || !fs_call_moved(c, ask_by_path)) {
+    } else if (!fs_node_is_gone(n) || !fs_call_moved(c, ask_by_path)) {
         ask(c);
     }
 }
@@ -213,7 +213,7 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
     const enum fs_use use = file != NULL ? FS_USE_SEEK : FS_USE_STAT;
     if (h != NULL) {
-        h->cut = false;
+        fs_handle_clear_cut(h);
     }
     if (h != NULL && !fs_handle_moves(h, use, 0)) {
         struct stat attr;

@@ -55,7 +55,7 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     const enum fs_use use = by_program ? FS_USE_READ : FS_USE_PAGES;
     /* Whatever the thread has looked up, that system call is over. */
     (void)fs_is_by_path(h->fs, fs_asker_of(req).thread, h->node);
-    if (by_program && h->cut && (uint64_t)offset == h->read_to) {
+    if (by_program && fs_handle_is_cut_at(h, (uint64_t)offset)) {
         (void)fuse_reply_buf(req, NULL, 0); /* the end of the value it read */
         return;
     }
@@ -209,9 +209,9 @@ static void write_step(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     struct fs_handle *h = c->handle;
-    if (!h->writes || h->untold != ST_OK) {
-        !h->writes ? fs_reply_errno(c, EBADF)
-                   : fs_reply_status(c, fs_handle_tells(h));
+    if (!fs_handle_writes(h) || h->untold != ST_OK) {
+        !fs_handle_writes(h) ? fs_reply_errno(c, EBADF)
+                             : fs_reply_status(c, fs_handle_tells(h));
         return;
     }
     if (waits(c, write_step)) {
@@ -319,9 +319,10 @@ void fs_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
         return;
     }
     const enum status st = may_grow(h, offset, (uint64_t)size, 0);
-    if (!h->writes || (st != ST_OK && st != ST_TOO_MANY &&
-                       (mode & FALLOC_FL_KEEP_SIZE) == 0)) {
-        (void)fuse_reply_err(req, h->writes ? status_errno(st) : EBADF);
+    if (!fs_handle_writes(h) || (st != ST_OK && st != ST_TOO_MANY &&
+                                 (mode & FALLOC_FL_KEEP_SIZE) == 0)) {
+        (void)fuse_reply_err(req,
+                             fs_handle_writes(h) ? status_errno(st) : EBADF);
         return; /* or aborted */
     }
     struct fs_call *c =

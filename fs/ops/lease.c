@@ -70,10 +70,10 @@ void fs_lease_get(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
     if (c == NULL) {
         return;
     }
-    if (c->node->life == FS_GONE) {
+    if (fs_node_is_gone(c->node)) {
         fs_reply_errno(c, ESTALE);
     } else if (fs_lease_attribute_of(name) != FS_LEASE_TTL ||
-               c->node->directory || c->node->life == FS_NEW) {
+               c->node->directory || c->node->state == FS_NODE_NEW) {
         fs_reply_errno(c, ENODATA);
     } else {
         c->size = size;
@@ -105,7 +105,7 @@ static void attached(struct fs_call *c)
 static void attach(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
-    if (n->life == FS_GONE) {
+    if (fs_node_is_gone(n)) {
         fs_reply_errno(c, ESTALE);
         return;
     }
@@ -140,13 +140,13 @@ static void set_when_published(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     struct fs_writing *w = fs_writing_making(n);
-    if (n->life == FS_GONE) {
+    if (fs_node_is_gone(n)) {
         fs_reply_errno(c, ESTALE);
     } else if (n->closing > 0) {
         fs_call_wait(c, &n->waiters, set_when_published);
-    } else if (n->life == FS_NEW && w == NULL) {
+    } else if (n->state == FS_NODE_NEW && w == NULL) {
         fs_reply_errno(c, EIO); /* its creation has failed */
-    } else if (n->life == FS_NEW) {
+    } else if (n->state == FS_NODE_NEW) {
         fs_publish_for(c, w, FS_PUBLISH_SYNC, set_when_published);
     } else if (c->flags == FS_LEASE_TTL && c->op.lease != 0) {
         fs_call_lease(c, KV_LEASE_GRANT, 0)->ttl_s = c->op.lease;
@@ -169,7 +169,7 @@ void fs_lease_set(fuse_req_t req, fuse_ino_t id, const char *name,
     const bool valid = c->flags == FS_LEASE_TTL
                            ? fs_lease_read_ttl(value, &c->op.lease)
                            : fs_lease_read_id(value, &c->op.lease);
-    if (c->node->life == FS_GONE) {
+    if (fs_node_is_gone(c->node)) {
         fs_reply_errno(c, ESTALE);
     } else if (c->node->directory) {
         fs_reply_errno(c, EOPNOTSUPP);
@@ -212,7 +212,7 @@ static void touch_got(struct fs_call *c)
 
 void fs_lease_touch(struct fs_call *c, void (*next)(struct fs_call *c))
 {
-    must(c->node->life == FS_THERE && !c->node->directory);
+    must(fs_node_exists(c->node) && !c->node->directory);
     c->after = next;
     fs_call_stat(c);
     fs_call_ask_or_fail(c, touch_got);

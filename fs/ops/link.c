@@ -75,7 +75,7 @@ static void got(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
     const struct kv_range_result *r = &c->range.result;
-    if (r->items_count == 0 || n->life != FS_THERE ||
+    if (r->items_count == 0 || !fs_node_exists(n) ||
         r->items[0].mod_revision != n->mod_revision) {
         link_ask(c); /* it has changed meanwhile */
     } else if (r->items[0].value_size >
@@ -98,8 +98,8 @@ static void link_ask(struct fs_call *c)
         fs_publish_for(c, w, FS_PUBLISH_SYNC, link_ask);
         return;
     }
-    if (n->life != FS_THERE || fs_target_is_pending(c->fs, &c->target)) {
-        fs_reply_errno(c, n->life != FS_THERE ? ENOENT : EEXIST);
+    if (!fs_node_exists(n) || fs_target_is_pending(c->fs, &c->target)) {
+        fs_reply_errno(c, !fs_node_exists(n) ? ENOENT : EEXIST);
         return;
     }
     buf_clear(&c->other.key);

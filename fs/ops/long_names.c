@@ -116,7 +116,7 @@ static void removed(struct fs_call *c)
         return;
     }
     if (n != NULL) {
-        fs_node_end(c->fs, n);
+        fs_node_end(c->fs, n, FS_NODE_REMOVED);
     }
     fs_reply_errno(c, n == NULL ? ENOENT : 0);
 }

@@ -28,7 +28,7 @@
 static bool finds_empty(struct fs_call *c)
 {
     struct fs_node *n = fs_node_find(c->fs, true, buf_bytes(&c->target.below));
-    if (n == NULL || !n->empty) {
+    if (n == NULL || n->state != FS_NODE_EMPTY) {
         return false;
     }
     if (fs_linger_is_sure(c->fs, n)) {
@@ -110,7 +110,7 @@ static bool parent_has_changed(struct fs_call *c)
     struct fs_target *t = &c->target;
     char name[FS_NAME_MAX + 1];
     const bool removed =
-        t->parent->life == FS_GONE && fs_gone_errno(fs, t->parent) == ENOENT;
+        fs_node_is_gone(t->parent) && fs_gone_errno(fs, t->parent) == ENOENT;
     if (!removed && fs_target_is_current(fs, t)) {
         return false;
     }
@@ -209,7 +209,7 @@ static void looked(struct fs_call *c)
         return;
     }
     struct fs_node *here = fs_target_file(fs, &c->target);
-    if (here != NULL && here->life == FS_NEW) {
+    if (here != NULL && here->state == FS_NODE_NEW) {
         fs_reply_entry(c, here); /* created here, not yet published */
     } else if (c->op.lookup.found_by_path) {
         reply_displaced(c);
@@ -278,7 +278,7 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     c->op.lookup.had = had != NULL ? had->id : 0;
     c->op.lookup.revalidates = may_be_cached(fs, &c->target, had);
     c->op.lookup.found_by_path = last.revalidated == c->target.parent->id;
-    c->looks_in = c->target.parent->life != FS_GONE ? c->target.parent : NULL;
+    c->looks_in = !fs_node_is_gone(c->target.parent) ? c->target.parent : NULL;
     c->op.lookup.previous = last.node;
     fs_last_lookup_of(fs, c->who.thread)->entered =
         may_come_by_path(c) ? c->target.parent->id : 0;

@@ -141,11 +141,11 @@ static void reply(struct fs_call *c, struct fs_node *n, int does)
         moved = 0;
         /* An error is better than a watch that gets no events. */
         n = contended && (does & FS_DOES_WATCH) == 0 ? alias_of(c, n) : n;
-    } else if (n->moved_ns != 0) {
+    } else if (n->renamed_ns != 0) {
         moved = n->id;
         moved_ns = fs->now_ns;
         if (fs->replay == NULL || fs->replay->queued == 0) {
-            n->moved_ns = 0; /* no replay will move it back */
+            n->renamed_ns = 0; /* no replay will move it back */
         }
     }
     fs_cache_note_lookup(c, n);
@@ -174,7 +174,7 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
      * One that no program has seen may have a name from a replay in any queue.
      */
     const bool due = c->op.lookup.moved == n->id ||
-                     (n->moved_ns != 0 &&
+                     (n->renamed_ns != 0 &&
                       (c->op.lookup.moved != 0 || !fs_replays(fs) ||
                        (n->seen ? fs_replay_will_move(c->target.parent, n)
                                 : fs->replay->queued > 0)));

@@ -51,7 +51,7 @@ void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
         (void)fuse_reply_err(req, ESTALE); /* or aborted */
         return;
     }
-    if (n == NULL || n->life != FS_THERE || n->directory ||
+    if (n == NULL || !fs_node_exists(n) || n->directory ||
         fs->options.consistency == FS_SERIALIZABLE) {
         const int error = n == NULL                        ? ESTALE
                           : !fs_may(fs, n, &who, mask & 7) ? EACCES
@@ -74,7 +74,7 @@ static void got_target(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
     const struct kv_range_result *r = &c->range.result;
-    const bool gone = n->life == FS_GONE;
+    const bool gone = fs_node_is_gone(n);
     if (c->range.spec.revision == 0 &&
         (gone || !bytes_equal(fs_node_key(n), c->range.spec.keys.key))) {
         ask_target(c); /* it has gone, or was renamed, meanwhile */
@@ -89,7 +89,7 @@ static void got_target(struct fs_call *c)
 static void ask_target(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
-    const bool gone = n->life == FS_GONE;
+    const bool gone = fs_node_is_gone(n);
     /* A cached name may lead here still: make the kernel look it up again. */
     if (fs_node_is_lost(n) && fs_names_cache_s(c->fs) > 0) {
         fs_reply_errno(c, ESTALE);

@@ -126,11 +126,11 @@ static void opened(struct fs_call *c)
     if (waits(c, n, open_ask) || fs_call_fails(c, may_open(c, n))) {
         return;
     }
-    if (n->life == FS_NEW) {
+    if (n->state == FS_NODE_NEW) {
         fs_reply_open(c, open_handle(c, n, NULL));
         return;
     }
-    if (n->life == FS_GONE) {
+    if (fs_node_is_gone(n)) {
         open_gone(c);
         return;
     }
@@ -165,7 +165,7 @@ static void open_ask(struct fs_call *c)
     if (waits(c, n, open_ask)) {
         return;
     }
-    if (n->life == FS_GONE) {
+    if (fs_node_is_gone(n)) {
         open_gone(c);
         return;
     }
@@ -192,8 +192,8 @@ static bool can_share_value(const struct fs_call *c,
                             const struct fs_handle *from)
 {
     const struct fs_node *n = c->node;
-    if (n->life == FS_THERE) { /* such opens have not fetched the value */
-        return (from->flags & O_TRUNC) == 0 && !from->appends;
+    if (fs_node_exists(n)) { /* such opens have not fetched the value */
+        return (from->flags & O_TRUNC) == 0 && from->access != FS_ACCESS_APPEND;
     }
     /* A removed file may have had a later value than the handle shows. */
     return !(fs_call_was_there(c) && n->last_value != NULL &&
@@ -228,7 +228,7 @@ void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         return;
     }
     const bool reopens = (c->flags & O_TRUNC) == 0 && !c->by_path &&
-                         (n->life == FS_GONE || by_descriptor);
+                         (fs_node_is_gone(n) || by_descriptor);
     const struct fs_handle *from =
         reopens ? fs_handle_meant(fs, n, c->who.thread) : NULL;
     if (from != NULL && can_share_value(c, from)) {
@@ -320,7 +320,8 @@ static void create_exclusively(struct fs_call *c)
 
 static bool parent_is_gone(const struct fs_call *c)
 {
-    return c->op.create.parent_at > 0 && !c->target.parent->empty &&
+    return c->op.create.parent_at > 0 &&
+           c->target.parent->state != FS_NODE_EMPTY &&
            c->txn.result.results[c->op.create.parent_at].range.items_count ==
                0 &&
            !fs_has_pending_below(c->fs, buf_bytes(&c->other.below));
@@ -361,11 +362,11 @@ static void create_looked(struct fs_call *c)
         }
         n = fs_node_create(fs, buf_bytes(&c->target.key));
         n->record = record_of_new(c);
-        n->behind = left_here(c);
+        fs_behind_inherit(n, left_here(c));
         fs_replay_overtake(fs, &c->target, fs_call_revision(c) + 1);
     }
     struct fs_handle *h = open_handle(c, n, found.file);
-    if (n->life == FS_NEW) {
+    if (n->state == FS_NODE_NEW) {
         fs_writing_begin(h, &c->who)->makes = true;
     }
     fs_reply_create(c, h);

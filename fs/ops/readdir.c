@@ -78,7 +78,8 @@ static void add_extras(struct fs_call *c, struct fs_listing *l)
 
 static bool is_there_without_keys(const struct fs *fs, const struct fs_node *n)
 {
-    return n == fs->root || n->empty || fs_directory_is_virtual(fs, n) ||
+    return n == fs->root || n->state == FS_NODE_EMPTY ||
+           fs_directory_is_virtual(fs, n) ||
            fs_has_pending_below(fs, fs_node_key(n));
 }
 
@@ -97,7 +98,7 @@ static void pass_found(struct fs_call *c)
         fs_reply_status(c, fs_call_status(c));
         return;
     }
-    if (c->node->life != FS_GONE &&
+    if (!fs_node_is_gone(c->node) &&
         !bytes_equal(fs_node_key(c->node), buf_bytes(&l->below))) {
         pass_ask(c); /* the directory was renamed meanwhile */
         return;
@@ -153,7 +154,7 @@ void fs_opendir_end(struct fs_call *c)
 static void opened(struct fs_call *c)
 {
     struct fs_listing *l = listing_of(c);
-    if (c->node->life == FS_GONE || !l->there) {
+    if (fs_node_is_gone(c->node) || !l->there) {
         fs_reply_errno(c, ESTALE); /* the kernel walks again */
         return;
     }
@@ -178,8 +179,8 @@ void fs_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
     struct fs_node *n = fs_node_of(fs, id);
     const struct fs_asker who = fs_asker_of(req);
-    if (n == NULL || n->life == FS_GONE || !n->directory) {
-        fs_reply_errno(c, n == NULL || n->life == FS_GONE ? ESTALE : ENOTDIR);
+    if (n == NULL || fs_node_is_gone(n) || !n->directory) {
+        fs_reply_errno(c, n == NULL || fs_node_is_gone(n) ? ESTALE : ENOTDIR);
         return;
     }
     if (!fs_may(fs, n, &who, R_OK)) {
@@ -492,7 +493,7 @@ static void read_on(struct fs_call *c)
 /* Directories without keys come and go without a revision. */
 static bool shows_empty(const struct fs_listing *l)
 {
-    return l->node->empty ||
+    return l->node->state == FS_NODE_EMPTY ||
            fs_linger_next_below(l->fs, buf_bytes(&l->below), NULL) != NULL;
 }
 

@@ -155,7 +155,7 @@ static struct fs_node *keyless(const struct fs_call *c,
     struct fs_node *n = t->kind == FS_TARGET_KEY && found.file == NULL
                             ? fs_node_find(c->fs, true, buf_bytes(&t->below))
                             : NULL;
-    return n != NULL && n->empty ? n : NULL;
+    return n != NULL && n->state == FS_NODE_EMPTY ? n : NULL;
 }
 
 /* Gives it a marker, so that there is a key to move. */
@@ -187,7 +187,7 @@ static bool moves_keyless(struct fs_call *c, struct fs_found from,
     } else if (c->other.kind != FS_TARGET_KEY ||
                bytes_starts_with(below, fs_node_key(source))) {
         fs_reply_errno(c, EINVAL);
-    } else if (c->other.parent->life == FS_GONE ||
+    } else if (fs_node_is_gone(c->other.parent) ||
                (there == NULL && fs_nodes_any_below(fs, below))) {
         fs_reply_errno(c, ESTALE); /* the kernel walks again */
     } else if (fs_has_pending_below(fs, below) ||
@@ -265,7 +265,7 @@ static void file_moved(struct fs_call *c)
 static bool lacks_number(const struct fs_call *c)
 {
     const struct fs_node *n = fs_target_file(c->fs, &c->target);
-    return n != NULL && n->life == FS_THERE && !n->numbered &&
+    return n != NULL && fs_node_exists(n) && n->record.number == 0 &&
            !fs_is_temp_name(c->fs, buf_bytes(&c->other.key));
 }
 
@@ -351,9 +351,9 @@ static bool is_furnished_first(struct fs_call *c, const struct fs_node *there)
 {
     struct fs *fs = c->fs;
     const struct fs_node *n = fs_target_file(fs, &c->target);
-    const bool is_file = there != NULL && there->life == FS_THERE;
+    const bool is_file = there != NULL && fs_node_exists(there);
     const bool replaces = is_file || c->op.occupied;
-    if (n == NULL || n->life != FS_THERE ||
+    if (n == NULL || !fs_node_exists(n) ||
         (is_file && (c->flags & RENAME_NOREPLACE) != 0)) {
         return false; /* it fails, or nothing is known of the file */
     }
@@ -381,7 +381,7 @@ static bool publishes_first(struct fs_call *c, const struct fs_target *t)
     if (w == NULL) {
         return false;
     }
-    if (n->life == FS_NEW) {
+    if (n->state == FS_NODE_NEW) {
         fs_publish_or_fail(c, w, rename_ask);
     } else {
         /* What a file that is there already cannot take stays where it is. */
@@ -400,7 +400,7 @@ static void rename_ask(struct fs_call *c)
         return;
     }
     struct fs_node *there = fs_target_file(c->fs, &c->other);
-    if (there != NULL && there->life == FS_NEW &&
+    if (there != NULL && there->state == FS_NODE_NEW &&
         (c->flags & RENAME_NOREPLACE) != 0) {
         fs_reply_errno(c, EEXIST);
         return;
@@ -431,8 +431,8 @@ static bool cannot_take(const struct fs_call *c, const struct fs_target *from,
 
 static bool contains(const struct fs_target *outer, const struct fs_target *t)
 {
-    return outer->kind == FS_TARGET_KEY && outer->parent->life != FS_GONE &&
-           t->parent->life != FS_GONE &&
+    return outer->kind == FS_TARGET_KEY && !fs_node_is_gone(outer->parent) &&
+           !fs_node_is_gone(t->parent) &&
            bytes_starts_with(fs_node_key(t->parent), buf_bytes(&outer->below));
 }
 

@@ -46,7 +46,7 @@ static void truncate_handle(struct fs_call *c)
  * changes that the mount may not have seen yet. */
 static void truncate_handle_begin(struct fs_call *c)
 {
-    if (c->node->life == FS_THERE && c->size == fs_handle_size(c->handle)) {
+    if (fs_node_exists(c->node) && c->size == fs_handle_size(c->handle)) {
         fs_call_stat(c);
         fs_call_ask_or_fail(c, truncate_handle);
     } else {
@@ -87,7 +87,7 @@ static void truncate_item(struct fs_call *c, const struct kv_item *item)
         return;
     }
     struct fs_handle *h = fs_handle_inner(fs, n);
-    h->writes = true;
+    h->access = FS_ACCESS_WRITE;
     if (item != NULL) {
         fs_handle_pin(h, item);
     }
@@ -105,7 +105,7 @@ static void truncate_item(struct fs_call *c, const struct kv_item *item)
 
 static void truncate_got(struct fs_call *c)
 {
-    if (c->node->life == FS_GONE) {
+    if (fs_node_is_gone(c->node)) {
         truncate_path(c);
     } else if (!fs_call_moved(c, truncate_path)) {
         truncate_item(c, fs_first(&c->range.result));
@@ -142,7 +142,7 @@ static void truncate_path(struct fs_call *c)
         fs_getattr_reply(c);
         return;
     }
-    if (n->life == FS_GONE) {
+    if (fs_node_is_gone(n)) {
         if (!fs_call_fails(c, fs_orphan_takes_writes(c) ? 0 : ESTALE)) {
             fs_orphan_read(c, truncate_item);
         }
@@ -174,7 +174,7 @@ static uint32_t raises(const struct fs_call *c)
         !c->by_path && !c->node->directory
             ? fs_handle_meant(c->fs, c->node, c->who.thread)
             : NULL;
-    return (h != NULL && h->writes ? FS_RAISES_CLOSE_WRITE : 0) |
+    return (h != NULL && fs_handle_writes(h) ? FS_RAISES_CLOSE_WRITE : 0) |
            (!atime   ? FS_RAISES_MODIFY
             : !mtime ? FS_RAISES_ACCESS
                      : FS_RAISES_ATTRIB);
@@ -240,7 +240,7 @@ static bool clears_setid_for_write(const struct fs_call *c,
     list_each (at, &c->node->handles) {
         const struct fs_handle *h =
             container_of(at, struct fs_handle, node_link);
-        if (h->writes && fs_handle_may_be_held_by(h, c->who.thread)) {
+        if (fs_handle_writes(h) && fs_handle_may_be_held_by(h, c->who.thread)) {
             return true;
         }
     }
@@ -352,7 +352,7 @@ static void change_gone(struct fs_call *c)
 /* `touch` on a new file: created and nothing else, so now is the time. */
 static bool publishes_creation(struct fs_call *c)
 {
-    if ((c->flags & TIMES_NOW) == 0 || c->node->life != FS_NEW) {
+    if ((c->flags & TIMES_NOW) == 0 || c->node->state != FS_NODE_NEW) {
         return false;
     }
     struct fs_writing *w = fs_writing_making(c->node);
@@ -369,11 +369,11 @@ static void change(struct fs_call *c)
     struct fs_node *n = c->node;
     struct fs_writing *w = fs_writing_found(n, c->who.thread);
     struct stat now;
-    w = w == NULL && n->life == FS_NEW ? fs_writing_making(n) : w;
+    w = w == NULL && n->state == FS_NODE_NEW ? fs_writing_making(n) : w;
     if (fs_publish_waits(c, n, w, change)) {
         return;
     }
-    if (n->life == FS_GONE) {
+    if (fs_node_is_gone(n)) {
         change_gone(c);
         return;
     }
@@ -385,7 +385,7 @@ static void change(struct fs_call *c)
     const struct fs_record given = given_by(c, &now);
     if (fs_key_is_marker(fs_node_key(n))) {
         fs_getattr_reply(c); /* the record is the directory's */
-    } else if (n->life != FS_THERE || (w != NULL && fs_writing_is_dirty(w))) {
+    } else if (!fs_node_exists(n) || (w != NULL && fs_writing_is_dirty(w))) {
         fs_attr_defer(c->fs, n, w, given);
         if (!publishes_creation(c)) {
             fs_getattr_reply(c);
@@ -406,7 +406,7 @@ static void directory_asked(struct fs_call *c)
     struct fs_node *n = c->node;
     const struct kv_item *marker = fs_first(&c->txn.result.results[0].range);
     struct stat now;
-    if (n->life == FS_GONE) {
+    if (fs_node_is_gone(n)) {
         change_gone(c);
         return;
     }
@@ -431,10 +431,10 @@ static void directory_asked(struct fs_call *c)
 static void directory_found(struct fs_call *c)
 {
     const struct kv_item *group = fs_first(&c->range.result);
-    if (c->node->life != FS_GONE && fs_call_moved(c, change_directory)) {
+    if (!fs_node_is_gone(c->node) && fs_call_moved(c, change_directory)) {
         return;
     }
-    if (group != NULL && c->node->life == FS_THERE &&
+    if (group != NULL && fs_node_exists(c->node) &&
         bytes_equal(group->key, fs_node_key(c->node))) {
         fs_node_update_directory(c->node, group);
     }

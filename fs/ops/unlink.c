@@ -121,11 +121,11 @@ static void unlinked(struct fs_call *c)
         }
         /* A file that only this mount has seen goes without a revision. */
         struct fs_node *n = fs_target_file(fs, &c->target);
-        if (n != NULL && n->life == FS_NEW) {
+        if (n != NULL && n->state == FS_NODE_NEW) {
             if (fs_waits_for_file(c, &c->target, unlink_ask)) {
                 return; /* it has begun to be published meanwhile */
             }
-            fs_node_end(fs, n);
+            fs_node_end(fs, n, FS_NODE_REMOVED);
             fs_reply_errno(c, 0);
             return;
         }

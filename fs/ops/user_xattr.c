@@ -110,7 +110,7 @@ static void changed(struct fs_call *c)
 static void asked(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
-    if (n->life != FS_THERE ||
+    if (!fs_node_exists(n) ||
         !bytes_equal(fs_node_key(n), buf_bytes(&c->target.key))) {
         change(c);
         return;
@@ -142,15 +142,15 @@ static void change(struct fs_call *c)
     struct fs_node *n = c->node;
     struct fs_writing *w =
         n->directory ? NULL : fs_writing_found(n, c->who.thread);
-    w = w == NULL && n->life == FS_NEW ? fs_writing_making(n) : w;
+    w = w == NULL && n->state == FS_NODE_NEW ? fs_writing_making(n) : w;
     if (fs_publish_waits(c, n, w, change)) {
         return;
     }
-    if (n->life == FS_GONE && fs_call_is_stale(c)) {
+    if (fs_node_is_gone(n) && fs_call_is_stale(c)) {
         fs_reply_errno(c, ESTALE);
         return;
     }
-    if (n->life == FS_THERE && (w == NULL || !fs_writing_is_dirty(w))) {
+    if (fs_node_exists(n) && (w == NULL || !fs_writing_is_dirty(w))) {
         fs_call_read(c, n)->keys_only = true;
         fs_call_ask_or_fail(c, asked);
         return;
@@ -159,8 +159,7 @@ static void change(struct fs_call *c)
     fs_xattrs_shown(n, &c->who, &set);
     const int error = may_change(c, buf_bytes(&set));
     buf_clear(&set);
-    if (error == 0 && w != NULL &&
-        (n->life == FS_THERE || w->xattrs.size > 0)) {
+    if (error == 0 && w != NULL && (fs_node_exists(n) || w->xattrs.size > 0)) {
         fs_xattrs_change_more(buf_bytes(&w->xattrs), one_of(c), &set);
         buf_clear(&w->xattrs);
         buf_append(&w->xattrs, buf_bytes(&set));

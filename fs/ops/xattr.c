@@ -267,7 +267,7 @@ static void begin(fuse_req_t req, fuse_ino_t id, int attribute,
         return;
     }
     const struct fs_node *n = c->node;
-    const bool gone = n->life == FS_GONE;
+    const bool gone = fs_node_is_gone(n);
     if (gone && (attribute >= 0 || fs_node_is_lost(n))) {
         fs_reply_errno(c, ESTALE);
         return;

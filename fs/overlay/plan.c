@@ -94,7 +94,7 @@ static bool is_local_put(const struct fs_overlay *o, const struct kv_put *put)
     if (fs_key_is_marker(put->key)) {
         /* A marker that has a value is a file, and that is in the store. */
         const struct fs_node *n = fs_node_find(o->fs, false, put->key);
-        return put->value.size == 0 && (n == NULL || n->life != FS_THERE);
+        return put->value.size == 0 && (n == NULL || !fs_node_exists(n));
     }
     if (overlay_find_hold(o, put->key) != NULL) {
         return put->value.size == 0; /* O_EXCL: the contents follow */

@@ -128,6 +128,9 @@ class Checker:
                         problems.append(
                             f"{path}:{line}: {header} is private to {folder}/"
                         )
+                home = os.path.dirname(header)
+                if kind == '"' and header.endswith("_private.h") and os.path.dirname(path) not in (home, "tests/" + home):
+                    problems.append(f"{path}:{line}: {header} is private to {home}/")
         return problems
 
     def libraries(self):

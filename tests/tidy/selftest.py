@@ -97,6 +97,8 @@ PLANTED = [
      '#include "base.h"\n', "base.h is not written from the root"),
     ("includes", "another folder's private header", "tests/wal/a_test.c",
      '#include "raft/internal.h"\n', "raft/internal.h is private to raft/"),
+    ("includes", "another subfolder's private header", "raft/high/a.c",
+     '#include "raft/low/a_private.h"\n', "raft/low/a_private.h is private to raft/low/"),
     ("includes", "a library away from home", "raft/a.c",
      "#include <lmdb.h>\n", "raft/a.c:1: <lmdb.h> has its home in store"),
     ("includes", "a library's folder away from home", "store/a.c",

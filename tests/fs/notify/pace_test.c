@@ -45,7 +45,7 @@ static void begin(void)
 
 static struct list *queue(void)
 {
-    return &r.fs->root->ops;
+    return fs_replay_queue(r.fs->root);
 }
 
 static struct fs_op *op_at(const struct list *all, struct list *at)

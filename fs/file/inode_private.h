@@ -1,0 +1,15 @@
+/* The part of an inode that its handles share. */
+#ifndef FS_FILE_INODE_PRIVATE_H
+#define FS_FILE_INODE_PRIVATE_H
+
+#include "fs/core/inode.h"
+
+struct fs_file_part {
+    struct fs_handle *latest; /* that was given a value last; or NULL */
+    uint64_t rewritten; /* fs->uses when this mount last replaced its value */
+    bool stale_pages;   /* the kernel has cached pages of another value */
+    /* The lease that a new file gets with its name; or NULL. */
+    struct fs_behind *inherited;
+};
+
+#endif

@@ -1,0 +1,19 @@
+/* The part of an inode that holds its queued replays. */
+#ifndef FS_NOTIFY_INODE_PRIVATE_H
+#define FS_NOTIFY_INODE_PRIVATE_H
+
+#include "fs/core/inode.h"
+
+struct fs_notify_part {
+    struct fs_op *resting; /* a modification that waits for its turn, or NULL */
+    uint64_t named_by; /* fs_op.added of the last replay that gives it a name */
+    bool refresh_queued; /* a worker is going to look it up */
+
+    /* Of a directory. */
+    bool events_lost; /* a notice of lost events is queued in it */
+    struct list ops;  /* the replays in it, in order */
+    struct list busy; /* in fs_replay.busy while there are any */
+    int64_t unmarked; /* the revision that deleted its marker */
+};
+
+#endif
