@@ -13,13 +13,13 @@ SEE_ALSO = r"""
 .SH SEE ALSO
 .BR %s ,
 .BR etcdctl (1),
-and the manual in /usr/share/doc/keelfs:
-.I FILESYSTEM.md
+and the manual in /usr/share/doc/keelfs/docs:
+.I guides/FILESYSTEM.md
 (the behavior of files),
-.IR MOUNT\-OPTIONS.md ,
-.I TUTORIAL.md
+.IR reference/MOUNT\-OPTIONS.md ,
+.I getting\-started/TUTORIAL.md
 and
-.IR TROUBLESHOOTING.md .
+.IR operations/TROUBLESHOOTING.md .
 .I README.md
 lists all pages.
 """

@@ -1,4 +1,4 @@
-/* The record `auth` (docs/FORMATS.md), and finding things in it. */
+/* The record `auth` (docs/internals/FORMATS.md), and finding things in it. */
 
 #include "store/auth_state.h"
 

@@ -1,4 +1,4 @@
-/* Commands: the payload of a log entry, as bytes (docs/FORMATS.md). */
+/* Commands: the payload of a log entry, as bytes (store/FORMAT.md). */
 #ifndef STORE_COMMAND_H
 #define STORE_COMMAND_H
 

@@ -212,7 +212,7 @@ struct store_outcome {
     struct bytes login_user, login_token;
 };
 
-/* Formats of commands and of the state they produce (docs/FORMATS.md): 1 is
+/* Formats of commands and of the state they produce (store/FORMAT.md): 1 is
  * that of 0.1.0, 2 of 0.2.0, 3 of 0.3.0, 4 of 0.4.0.  A command is proposed
  * only in a format that replica_may_use() allows. */
 #define STORE_FORMAT_MAX 4

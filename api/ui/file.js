@@ -1,4 +1,4 @@
-// A key as a mount shows it: kind, mode and owner.  The record's format is in docs/FORMATS.md.
+// A key as a mount shows it: kind, mode and owner.  The record's format is in docs/internals/FORMATS.md.
 import { valueAt } from "./api.js";
 import { nameOf } from "./bytes.js";
 

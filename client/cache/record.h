@@ -1,5 +1,5 @@
-/* The encoding of a saved state (docs/FORMATS.md).  Decoded fields borrow from
- * the input. */
+/* The encoding of a saved state (docs/internals/FORMATS.md).  Decoded fields
+ * borrow from the input. */
 #ifndef CLIENT_CACHE_RECORD_H
 #define CLIENT_CACHE_RECORD_H
 

@@ -4,7 +4,7 @@
 
 #include "fs/core/path.h"
 
-/* docs/MOUNT-OPTIONS.md has the same list. */
+/* docs/reference/MOUNT-OPTIONS.md has the same list. */
 static const char defaults[] =
     "*~:*.tmp:"                       /* backups, and many programs */
     ".*.sw?:.*.swpx:4913:"            /* vim; nano's lock file */

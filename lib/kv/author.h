@@ -1,4 +1,4 @@
-/* The author of a revision (docs/AUTHORS.md), as a record of bytes.
+/* The author of a revision (docs/guides/AUTHORS.md), as a record of bytes.
  *
  * A record is a list of fields in the order of their tags, each a tag byte, a
  * size byte and the value.  Every layer puts its own fields before those that

@@ -1,5 +1,5 @@
 /* The history budget: the cluster's setting that compacts the oldest history
- * before it fills the quota (docs/HISTORY.md). */
+ * before it fills the quota (docs/operations/HISTORY.md). */
 #ifndef LIB_KV_BUDGET_H
 #define LIB_KV_BUDGET_H
 

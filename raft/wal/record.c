@@ -1,4 +1,4 @@
-/* Writing and reading records: docs/FORMATS.md, "Records". */
+/* Writing and reading records: docs/internals/FORMATS.md, "Records". */
 
 #include "raft/wal/record.h"
 

@@ -1,4 +1,4 @@
-/* Sealing and judging sectors: docs/FORMATS.md, "Sectors". */
+/* Sealing and judging sectors: docs/internals/FORMATS.md, "Sectors". */
 
 #include "raft/wal/sector.h"
 

@@ -1,5 +1,5 @@
 /* The write-ahead log: entries and hard state, durable before anything that
- * depends on them is said.  The format is docs/FORMATS.md, byte by byte.
+ * depends on them is said.  The format is raft/wal/FORMAT.md, byte by byte.
  *
  * Files live in one directory (lib/base/disk.h): segments of a fixed size,
  * filled with zeros when made (an overwrite of existing blocks is one device

@@ -5,7 +5,7 @@
  * of the replicated state.  The table counts the rows that name each author,
  * and the flush that deletes the last of them deletes the author.
  *
- * The rows are in the database `leases`, after the pieces (docs/FORMATS.md).
+ * The rows are in the database `leases`, after the pieces (store/FORMAT.md).
  */
 #ifndef STORE_BACKEND_AUTHORS_H
 #define STORE_BACKEND_AUTHORS_H

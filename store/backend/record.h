@@ -1,6 +1,6 @@
 /* How versions, groups and the state are written in LMDB rows
- * (docs/FORMATS.md).  Decoders take bytes whose checksum held, and still
- * believe nothing: anything odd is false. */
+ * (docs/internals/FORMATS.md).  Decoders take bytes whose checksum held, and
+ * still believe nothing: anything odd is false. */
 #ifndef STORE_BACKEND_RECORD_H
 #define STORE_BACKEND_RECORD_H
 

@@ -9,8 +9,8 @@
  * headers can hide rows or whole pages.
  *
  * Keys longer than TREE_SHORT_MAX are stored under their first TREE_SHORT_MAX
- * bytes and a number that keeps their order (docs/FORMATS.md); a cursor does
- * not notice.
+ * bytes and a number that keeps their order (docs/internals/FORMATS.md); a
+ * cursor does not notice.
  *
  * A tree with a map may answer ST_BUSY where memory lacks pages (page_probe.h).
  *

@@ -1,5 +1,5 @@
 /* Names and keys in etcd's buckets, and in the one that is ours
- * (docs/FORMATS.md, "Snapshot files"). */
+ * (docs/internals/FORMATS.md, "Snapshot files"). */
 #ifndef STORE_ETCD_NAMES_H
 #define STORE_ETCD_NAMES_H
 

@@ -1,7 +1,7 @@
 /* The state as a snapshot that etcd's tools and servers take: a bbolt file and
  * its SHA-256.  What only keelfs knows is in a bucket of its own, which etcd
  * leaves alone, so that nothing is lost on the way back
- * (docs/FORMATS.md, "Snapshot files").
+ * (docs/internals/FORMATS.md, "Snapshot files").
  *
  * The whole file is a function of the view and of what begin was given.
  */

@@ -1,5 +1,5 @@
 /* Users and roles between etcd's buckets and the store's record `auth`
- * (docs/FORMATS.md). */
+ * (docs/internals/FORMATS.md). */
 #ifndef STORE_ETCD_USERS_H
 #define STORE_ETCD_USERS_H
 

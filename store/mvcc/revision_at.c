@@ -1,6 +1,6 @@
 /* Which revision there was at a time.  Every change has its commit time; those
- * of revisions do not fall, but for clocks that were wrong (docs/FORMATS.md),
- * so the one wanted is found by halving. */
+ * of revisions do not fall, but for clocks that were wrong
+ * (docs/internals/FORMATS.md), so the one wanted is found by halving. */
 
 #include "lib/base/must.h"
 #include "store/budget.h"

@@ -8,7 +8,7 @@
  *   a multiple of 512
  *   32 bytes    SHA-256 of everything before
  *
- * docs/FORMATS.md, "Snapshot files".
+ * docs/internals/FORMATS.md, "Snapshot files".
  */
 #ifndef STORE_SNAPSHOT_BACKUP_H
 #define STORE_SNAPSHOT_BACKUP_H

@@ -1,5 +1,5 @@
-/* The shape of a state stream (docs/FORMATS.md, "State transfer"): its blocks,
- * and what the first and the last of them say. */
+/* The shape of a state stream (docs/internals/FORMATS.md, "State transfer"):
+ * its blocks, and what the first and the last of them say. */
 #ifndef STORE_SNAPSHOT_STREAM_H
 #define STORE_SNAPSHOT_STREAM_H
 

@@ -14,8 +14,8 @@
  *      name: a crash leaves the old state or the new one.
  *  T4  Neither end needs memory beyond a few blocks, or for the largest row.
  *
- * The format is docs/FORMATS.md, "State transfer".  A stream carries the
- * cluster's id and no member's.
+ * The format is docs/internals/FORMATS.md, "State transfer".  A stream carries
+ * the cluster's id and no member's.
  */
 #ifndef STORE_SNAPSHOT_TRANSFER_H
 #define STORE_SNAPSHOT_TRANSFER_H

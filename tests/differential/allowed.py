@@ -1,4 +1,4 @@
-"""The allowed differences from a local disk. docs/FILESYSTEM.md shows the same table, without the ids.
+"""The allowed differences from a local disk. docs/guides/FILESYSTEM.md shows the same table, without the ids.
 
 Code that makes an exception names its row in a comment: `# allowed: ID`. That code has the exact conditions."""
 
@@ -10,7 +10,8 @@ TABLE = {
     "fstat": ("`fstat`", "`fstat` may briefly miss another mount's change of attributes."),
     "stat": ("`stat`", "Reading does not update atime. A directory has one link, and its size is meaningless. "
              "Setting an extended attribute to its present value updates ctime."),
-    "refused": ("missing features", "Hard links, O_TMPFILE, opening devices and shared mappings are [refused](LIMITS.md)."),
+    "refused": ("missing features",
+                "Hard links, O_TMPFILE, opening devices and shared mappings are [refused](../reference/LIMITS.md)."),
     "errors": ("error codes", "If a call is wrong in two ways, it may report either error. "
                "Opening another user's fifo or socket as a directory may fail with EACCES."),
     "size": ("file size", "If processes see different sizes of a file, an O_APPEND write may leave a wrong file offset, "

@@ -1,9 +1,9 @@
 /* Stories: a few programs on any mounts, whose calls come one after the other,
  * so that each has one right answer, whatever members and network do meanwhile.
  * They are about what takes more than one call: locks, directories, descriptors
- * that are kept, children.  What is expected is what docs/GUARANTEES.md
- * promises.  The names are a story's own, but for the counters, which all count
- * on. */
+ * that are kept, children.  What is expected is what
+ * docs/reference/GUARANTEES.md promises.  The names are a story's own, but for
+ * the counters, which all count on. */
 
 #include <errno.h>
 #include <fcntl.h>

@@ -7,7 +7,7 @@ import sys
 
 import tidy
 
-LINK = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]*))?\)|`(docs/\w+\.md)`")
+LINK = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]*))?\)|`(docs/[\w/-]+\.md)`")
 
 
 def anchors(text: str) -> set[str]:

@@ -189,7 +189,7 @@ static enum status give_name(struct save *s, struct fault *reterr)
 /* --- the stream --- */
 
 /* A server that does not know the request for a compact snapshot ignores it.
- * docs/FORMATS.md, "Compact snapshots", has the first bytes. */
+ * docs/internals/FORMATS.md, "Compact snapshots", has the first bytes. */
 static enum status check_format(const struct save *s, struct bytes blob,
                                 struct fault *reterr)
 {

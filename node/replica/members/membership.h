@@ -121,7 +121,7 @@ enum status membership_apply_all(struct membership *m,
                                  const struct membership_change *changes,
                                  size_t count) MUST_USE;
 
-/* --- as bytes (docs/FORMATS.md) --- */
+/* --- as bytes (docs/internals/FORMATS.md) --- */
 
 struct membership_stamp {
     uint64_t ticket, member; /* who waits for it */

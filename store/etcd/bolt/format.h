@@ -1,5 +1,5 @@
-/* The layout of bbolt's pages (docs/FORMATS.md, "Snapshot files"), as bbolt has
- * it on machines that are little-endian. */
+/* The layout of bbolt's pages (docs/internals/FORMATS.md, "Snapshot files"), as
+ * bbolt has it on machines that are little-endian. */
 #ifndef STORE_ETCD_BOLT_FORMAT_H
 #define STORE_ETCD_BOLT_FORMAT_H
 

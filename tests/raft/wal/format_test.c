@@ -1,6 +1,6 @@
-/* docs/FORMATS.md, "The log", held against the bytes: everything here is
- * written from that page alone, with a checksum of its own. A change that fails
- * this test makes old logs unreadable. */
+/* docs/internals/FORMATS.md, "The log", held against the bytes: everything here
+ * is written from that page alone, with a checksum of its own. A change that
+ * fails this test makes old logs unreadable. */
 
 #include "lib/base/codec.h"
 #include "tests/raft/wal/rig.h"

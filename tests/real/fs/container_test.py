@@ -15,7 +15,7 @@ from tap import expect, expect_equal, test
 
 
 # Who cannot be told from others finds what it has written over a value by name
-# only when it is published: docs/FILESYSTEM.md, "Hidden processes".
+# only when it is published: docs/guides/FILESYSTEM.md, "Hidden processes".
 ANONYMOUS = [name for name in scripts.SCRIPTS if name != "truncation"]
 
 

@@ -141,7 +141,7 @@ def lines_appended_to_a_log_cost_what_they_are(base):
 
 
 def entry_sizes(m):
-    """Index -> bytes of the entries in its WAL, with their identifiers (docs/FORMATS.md)."""
+    """Index -> bytes of the entries in its WAL, with their identifiers (docs/internals/FORMATS.md)."""
     sizes = {}
     for path in glob.glob(m.data + "/**/*.wal", recursive=True):
         with open(path, "rb") as f:

@@ -16,7 +16,8 @@ import tap
 from tap import expect, expect_equal, test
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..")
-PAGES = ("FILESYSTEM", "MOUNT-OPTIONS", "INOTIFY", "ATTRIBUTES", "CONTROL", "LOCKS", "PROGRAMS")
+PAGES = ("guides/FILESYSTEM", "reference/MOUNT-OPTIONS", "guides/INOTIFY", "reference/ATTRIBUTES", "guides/CONTROL",
+         "guides/LOCKS", "guides/PROGRAMS")
 END = "<end of output>"
 
 
@@ -59,7 +60,7 @@ def the_examples_print_what_the_pages_show(base):
     for page in PAGES:
         steps = re.findall(r"^    \$ (.*)\n((?:    [^$].*\n)*)", text_of("docs/%s.md" % page), re.M)
         if steps:
-            run_examples(os.path.join(base, page), steps)
+            run_examples(os.path.join(base, os.path.basename(page)), steps)
         count += len(steps)
     expect(count > 0, "the pages have no examples")
 
@@ -68,7 +69,7 @@ def the_examples_print_what_the_pages_show(base):
 def the_help_and_the_page_have_the_same_mount_options(_base):
     section = served.keelfs("help", "mount")[1].split("Mount options:\n")[1].split("\n\n")[0]
     names = set(re.findall(r"^  ([a-z_]+)", section, re.M))
-    cells = " ".join(re.findall(r"^\| (`.*?) \|", text_of("docs/MOUNT-OPTIONS.md"), re.M))
+    cells = " ".join(re.findall(r"^\| (`.*?) \|", text_of("docs/reference/MOUNT-OPTIONS.md"), re.M))
     expect(names, "the help lists no options")
     expect_equal(names - set(re.findall(r"`([a-z_]+)", cells)), set(), "options that the table lacks")
     expect_equal(set(re.findall(r"`([a-z_]+)=", cells)) - names, set(), "options that the help lacks")
@@ -77,7 +78,7 @@ def the_help_and_the_page_have_the_same_mount_options(_base):
 @test()
 def the_noopen_example_makes_only_the_named_mount_read_only(base):
     rig.need_root("noopen")
-    shown = re.search(r"^    keelfs server (.*noopen.*)", text_of("docs/MOUNT-OPTIONS.md"), re.M).group(1)
+    shown = re.search(r"^    keelfs server (.*noopen.*)", text_of("docs/reference/MOUNT-OPTIONS.md"), re.M).group(1)
     writable, read_only = base + "/cluster", base + "/cluster-ro"
     os.mkdir(writable)
     os.mkdir(read_only)
@@ -94,7 +95,7 @@ def the_noopen_example_makes_only_the_named_mount_read_only(base):
 
 @test()
 def the_page_has_the_default_temporary_names(_base):
-    section = text_of("docs/MOUNT-OPTIONS.md").split("## Plain keys")[1]
+    section = text_of("docs/reference/MOUNT-OPTIONS.md").split("## Plain keys")[1]
     shown = " ".join(re.findall(r"^    (\S.*)", section, re.M)).split()
     source = re.search(r'defaults\[\] =.*?";', text_of("fs/core/temp_names.c"), re.S).group()
     expect_equal(sorted(shown), sorted("".join(re.findall(r'"(.*?)"', source)).split(":")))

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The mount option noopen (docs/MOUNT-OPTIONS.md), on a member and on a remote mount."""
+"""The mount option noopen (docs/reference/MOUNT-OPTIONS.md), on a member and on a remote mount."""
 
 import contextlib
 import ctypes

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/AUTHORS.md: every revision records its author."""
+"""docs/guides/AUTHORS.md: every revision records its author."""
 
 import base64
 import fcntl
@@ -24,7 +24,7 @@ from handover import hand_over
 from served import ctl
 from tap import expect, expect_equal, test
 
-MANUAL = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../docs/AUTHORS.md")
+MANUAL = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../docs/guides/AUTHORS.md")
 NOBODY = 65534
 
 

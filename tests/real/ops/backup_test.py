@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Scheduled backups, and the members of a restored cluster (docs/BACKUP.md)."""
+"""Scheduled backups, and the members of a restored cluster (docs/operations/BACKUP.md)."""
 
 import glob
 import os

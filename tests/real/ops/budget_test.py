@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The history budget (docs/HISTORY.md): history never fills the store.
+"""The history budget (docs/operations/HISTORY.md): history never fills the store.
 
 The demonstration at its full size:
     KEELFS_SOAK=1 WRITES=1000000 KEELFS=build/cmd/keelfs tests/real/ops/budget_test.py "logs and files"

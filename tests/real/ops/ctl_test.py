@@ -2,7 +2,7 @@
 """The commands beside stock etcdctl: each line is run by both, on two servers with
 the same history, and must say the same and end with the same status.
 
-docs/COMMANDS.md lists the commands and flags that only one of them has."""
+docs/reference/COMMANDS.md lists the commands and flags that only one of them has."""
 
 import json
 import os
@@ -21,7 +21,7 @@ import rig
 import tap
 from tap import expect, expect_equal, test
 
-PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "docs", "COMMANDS.md")
+PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "docs/reference/COMMANDS.md")
 ENVIRONMENT = {**{k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}, "ETCDCTL_API": "3"}
 KINDS = ("keelfs", "etcd") if tap.SOAK else ("keelfs",)  # servers on which both programs are compared
 
@@ -682,7 +682,7 @@ def a_shell_completes_commands_and_flags(base):
                                            "--skip-hash-check", ""], done.stderr)
 
 
-# --- docs/COMMANDS.md ---
+# --- docs/reference/COMMANDS.md ---
 
 def flags_in(text):
     return re.findall(r"^ {2,6}(?:-\w, )?--([\w-]+)", text, re.M)
@@ -719,7 +719,7 @@ def the_page_of_commands_is_what_both_programs_say(base):
     expect_equal(re.findall(r"`(.*?)`", listed), sorted(missing), "what only etcdctl has")
     newer = {"auth status", "downgrade cancel", "downgrade enable", "downgrade validate"}  # etcdctl 3.6 has these
     for name in sorted(set(ours) - set(theirs) - newer - {"server", "completion", "options"}):
-        expect("`%s`" % name in text or "`%s`" % name.split()[0] in text, "docs/COMMANDS.md lacks '%s'" % name)
+        expect("`%s`" % name in text or "`%s`" % name.split()[0] in text, "docs/reference/COMMANDS.md lacks '%s'" % name)
 
 
 if __name__ == "__main__":

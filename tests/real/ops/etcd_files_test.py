@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """From stock etcd and back: snapshots of either restored in the other, data
-directories taken over, mirrors; and docs/ETCD.md, whose commands are run and whose
+directories taken over, mirrors; and docs/guides/ETCD.md, whose commands are run and whose
 output is compared (GUIDE=write writes it).
 
 The etcd on the path is used, and what else ETCD_BINS names: folders with etcd
@@ -381,7 +381,7 @@ def mirrors_work_both_ways(base):
             mirror.wait()
 
 
-GUIDE = os.path.join(os.path.dirname(os.path.abspath(__file__)), os.pardir, os.pardir, os.pardir, "docs", "ETCD.md")
+GUIDE = os.path.join(os.path.dirname(os.path.abspath(__file__)), os.pardir, os.pardir, os.pardir, "docs/guides/ETCD.md")
 
 
 def steps_of(text):
@@ -402,7 +402,7 @@ def masked(lines):
 
 @test(limit=240, soak="nine servers, and commands with etcdctl's default timeout")
 def the_guide_is_what_happens(base):
-    """docs/ETCD.md, command by command, on other ports."""
+    """docs/guides/ETCD.md, command by command, on other ports."""
     rig.need_program("etcd", "etcdctl", "bash")
     rig.need_fuse()
     text = open(GUIDE).read()

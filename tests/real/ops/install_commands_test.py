@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""The meson commands of docs/INSTALL.md and the podman commands of docs/CONTAINERS.md, as the pages show them.
+"""The meson commands of docs/getting-started/INSTALL.md and the podman commands of docs/getting-started/CONTAINERS.md,
+as the pages show them.
 
 Both run in namespaces without a network route, and install nothing on this machine."""
 
@@ -75,7 +76,7 @@ def meson_installs_a_working_program(base):
         checkout.mkdir()
         subprocess.run(["sh", "-c", 'git ls-files -z | xargs -0 cp --parents -t "$0"', checkout], cwd=TOP, check=True)
         run(machine, "rm /usr/local/bin/keelfs && cd checkout")
-        for command in commands_under("INSTALL.md", "Without packages").split("\n"):
+        for command in commands_under("getting-started/INSTALL.md", "Without packages").split("\n"):
             run(machine, command)
         run(machine, "cd /usr/local && ls share/man/man1/keelfs.1 share/man/man8/keelfs-server.8 "
                      "share/bash-completion/completions/keelfs lib/sysusers.d/keelfs.conf "
@@ -95,15 +96,15 @@ def with_podman(base, heading, checks):
                    stdout=subprocess.DEVNULL)
     pathlib.Path(base, "storage.conf").write_text(STORAGE_CONF % base)
     pathlib.Path(base, "containers.conf").write_text(CONTAINERS_CONF)
-    load = re.search(r"`(podman load .*?)`", page("CONTAINERS.md")).group(1)
-    image = re.search(r"`(keelfs:\S+)`", page("CONTAINERS.md")).group(1)
+    load = re.search(r"`(podman load .*?)`", page("getting-started/CONTAINERS.md")).group(1)
+    image = re.search(r"`(keelfs:\S+)`", page("getting-started/CONTAINERS.md")).group(1)
     script = "\n".join((
         PODMAN_HOST,
         "podman info >/dev/null || exit %d" % CANNOT_RUN,
         "%s >&2" % load,
         "podman image exists %s" % image,
         "podman run --rm %s version >&2 || exit %d" % (image, CANNOT_RUN),
-        "{\n%s\n} >&2" % commands_under("CONTAINERS.md", heading),
+        "{\n%s\n} >&2" % commands_under("getting-started/CONTAINERS.md", heading),
         checks))
     done = subprocess.run(["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child", "bash", "-eEc", script],
                           cwd=base, capture_output=True, text=True, preexec_fn=rig.die_with_parent,

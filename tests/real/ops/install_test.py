@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The Debian packages are built, installed and started as docs/INSTALL.md says.
+"""The Debian packages are built, installed and started as docs/getting-started/INSTALL.md says.
 
 The machines are those of operations_test.py, with a script in place of systemd.
 package_test.py does more, under a real systemd."""
@@ -40,7 +40,7 @@ DPkg::Options { "--force-unsafe-io"; "--no-triggers"; };
 
 
 def command_of_the_manual():
-    with open(os.path.join(TOP, "docs", "INSTALL.md")) as f:
+    with open(os.path.join(TOP, "docs/getting-started/INSTALL.md")) as f:
         return re.search(r"^    (apt install .*)", f.read(), re.M).group(1)
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Clusters made by `keelfs init` and `keelfs join` (docs/CLUSTER.md)."""
+"""Clusters made by `keelfs init` and `keelfs join` (docs/operations/CLUSTER.md)."""
 
 import errno
 import fcntl

@@ -276,32 +276,34 @@ def follow(base, *pages, setup=None):
 
 @test(limit=300, needs=("ip", "unshare", "curl", "inotifywait", "nginx"))
 def the_tutorial_and_the_readme_work(base):
-    follow(base, "TUTORIAL.md", "../README.md")
+    follow(base, "getting-started/TUTORIAL.md", "../README.md")
 
 
 @test(limit=300, needs=("ip", "unshare", "curl"))
 def the_examples_of_the_reference_pages_work(base):
-    follow(base, "OPERATIONS.md", "MONITORING.md", "API.md", "USERS.md", "HISTORY.md", "REMOTE.md")
+    follow(base, "operations/OPERATIONS.md", "operations/MONITORING.md", "reference/API.md",
+           "operations/USERS.md", "operations/HISTORY.md", "guides/REMOTE.md")
 
 
 @test(limit=900, needs=("ip", "unshare", "curl", "mkfs.ext4"), soak="takes minutes")
 def the_tasks_of_an_operator_are_what_happens(base):
-    follow(base, "OPERATIONS.md", "MEMBERS.md", "UPGRADE.md", "RECOVERY.md", setup="small disk on n2")
+    follow(base, "operations/OPERATIONS.md", "operations/MEMBERS.md", "operations/UPGRADE.md",
+           "operations/RECOVERY.md", setup="small disk on n2")
 
 
 @test(limit=300, needs=("ip", "unshare", "curl"))
 def the_backup_and_restore_recipes_work(base):
-    follow(base, "BACKUP.md")
+    follow(base, "operations/BACKUP.md")
 
 
 @test(limit=300, needs=("ip", "unshare", "curl"), soak="join_test.py covers the same commands")
 def the_secure_cluster_recipes_work(base):
-    follow(base, "CLUSTER.md")
+    follow(base, "operations/CLUSTER.md")
 
 
 @test(limit=300, needs=("ip", "unshare", "openssl"))
 def the_way_to_tls_is_what_happens(base):
-    follow(base, "TLS.md")
+    follow(base, "operations/TLS.md")
 
 
 @test()
@@ -310,7 +312,7 @@ def the_messages_on_the_troubleshooting_page_exist(base):
     for folder in ("api", "client", "cmd", "fs", "lib", "node", "raft", "store"):
         for path in pathlib.Path(DOCS, os.pardir, folder).rglob("*.[ch]"):
             sources.append(re.sub(r'"\s+"', "", path.read_text()))
-    cells = re.findall(r"^\| (`.*?) \|", pathlib.Path(DOCS, "TROUBLESHOOTING.md").read_text(), re.M)
+    cells = re.findall(r"^\| (`.*?) \|", pathlib.Path(DOCS, "operations/TROUBLESHOOTING.md").read_text(), re.M)
     expect(cells, "the page quotes no message")
     unknown = [message for message in re.findall(r"`(.*?)`", " ".join(cells))
                if not any(message in source for source in sources)]

@@ -93,8 +93,8 @@ def mounted_for_all(m):
 
 
 def only_mounts(m):
-    """With the line of /etc/fstab that docs/REMOTE.md has for it."""
-    with open(os.path.join(TOP, "docs", "REMOTE.md")) as f:
+    """With the line of /etc/fstab that docs/guides/REMOTE.md has for it."""
+    with open(os.path.join(TOP, "docs/guides/REMOTE.md")) as f:
         line = re.search(r"^    (.* fuse\.keelfs .*\n)", f.read(), re.M).group(1)
     m.put("/etc/fstab", line.replace("10.0.0.", "10.77.0."))
     m.run("mkdir /cluster && mount /cluster", say=True)
@@ -119,7 +119,7 @@ def reloaded(m):
 
 
 def to_tls(authority, ms):
-    """As docs/TLS.md says: certificates first, then one address after the other."""
+    """As docs/operations/TLS.md says: certificates first, then one address after the other."""
     for n, m in enumerate(ms, 1):
         pair = authority.pair(m.name, hosts=(wires.Wires.address(n), "127.0.0.1", "localhost"))
         for name, path in (("ca.crt", authority.file), ("member.crt", pair.cert_file), ("member.key", pair.key_file)):

@@ -537,7 +537,7 @@ def a_value_goes_back_and_a_deleted_one_returns(b: Browser, s: Server) -> None:
 
 @test(limit=120)
 def going_back_restores_modes_and_directories(b: Browser, s: Server) -> None:
-    """Records as docs/FORMATS.md has them: inode number, mode, owner."""
+    """Records as docs/internals/FORMATS.md has them: inode number, mode, owner."""
     number, private, open_to_all = b"\x01\x01\x63", b"\x02\x02\xc0\x03\x03\x01\x07", b"\x02\x02\xed\x03"
 
     def make(key: str, record: bytes) -> int:

@@ -1,5 +1,5 @@
-/* Streams written by hand, from docs/FORMATS.md: one as it should be, and one
- * with each thing that a faulty member could say. */
+/* Streams written by hand, from docs/internals/FORMATS.md: one as it should be,
+ * and one with each thing that a faulty member could say. */
 
 #include <stdlib.h>
 

@@ -9,7 +9,7 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
-#define HEAD 20u /* docs/FORMATS.md, "State transfer" */
+#define HEAD 20u /* docs/internals/FORMATS.md, "State transfer" */
 
 struct piece {
     size_t begin, size;
