@@ -32,6 +32,7 @@ fuse = dependency('fuse3', version: '>=3.14', include_type: 'system')
 lmdb = dependency('lmdb', include_type: 'system')
 uv = dependency('libuv', include_type: 'system')
 nghttp2 = dependency('libnghttp2', include_type: 'system')
+libcrypto = dependency('libcrypto', version: '>=3.0', include_type: 'system')
 openssl = dependency('openssl', version: '>=3.0', include_type: 'system')
 
 # Each folder is one static library and names the folders it may use; the test

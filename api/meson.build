@@ -1,4 +1,3 @@
-libcrypto = dependency('libcrypto', version: '>=3.0', include_type: 'system')
 json_c = dependency('json-c', include_type: 'system')
 api_lib = static_library('api',
   'author.c',

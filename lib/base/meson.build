@@ -21,8 +21,7 @@ base_lib = static_library('base',
   'stderr.c',
   'text.c',
   'hash/crc32c.c',
-  'hash/sha1.c',
-  'hash/sha256.c',
-  'hash/sha256_x86.c',
-  include_directories: root)
-base_dep = declare_dependency(link_with: base_lib, include_directories: root)
+  'hash/sha.c',
+  include_directories: root, dependencies: [libcrypto])
+base_dep = declare_dependency(link_with: base_lib, include_directories: root,
+  dependencies: [libcrypto])

@@ -2,10 +2,10 @@
 
 #include <ctype.h>
 #include <openssl/crypto.h>
-#include <openssl/evp.h>
 #include <openssl/rand.h>
 #include <stdio.h>
 
+#include "lib/base/hash/sha256.h"
 #include "lib/base/text.h"
 
 #define HEX   "0123456789abcdef"
@@ -76,9 +76,8 @@ bool pki_token_parse(struct bytes text, struct pki_token *ret)
 
 void pki_hash(struct bytes data, char ret[PKI_HASH_SIZE])
 {
-    uint8_t digest[PKI_HASH_SIZE / 2];
-    must(EVP_Digest(data.data, data.size, digest, NULL, EVP_sha256(), NULL) ==
-         1);
+    uint8_t digest[SHA256_SIZE];
+    sha256(data, digest);
     write_hex(digest, sizeof digest, ret);
 }
 

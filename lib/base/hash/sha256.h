@@ -1,22 +1,25 @@
-/* SHA-256 (FIPS 180-4), for files whose readers expect it.  Not for secrets:
- * nothing here is made to take the same time for all inputs. */
+/* SHA-256 (FIPS 180-4), computed by libcrypto.  It cannot fail, allocates
+ * nothing, and does not depend on OpenSSL's configuration. */
 #ifndef LIB_BASE_HASH_SHA256_H
 #define LIB_BASE_HASH_SHA256_H
 
+#include <openssl/sha.h>
+
 #include "lib/base/bytes.h"
 
-#define SHA256_SIZE  32
-#define SHA256_BLOCK 64
+#define SHA256_SIZE 32
 
+/* Owns no memory, so it may be copied or abandoned at any point. */
 struct sha256 {
-    uint32_t state[8];
-    uint64_t size; /* bytes so far */
-    uint8_t block[SHA256_BLOCK];
+    SHA256_CTX state;
 };
 
 void sha256_init(struct sha256 *s);
 void sha256_add(struct sha256 *s, struct bytes more);
-/* The digest of what was added; the struct is at its end. */
+/* Writes the digest.  Afterwards only sha256_init() may be called on *s. */
 void sha256_end(struct sha256 *s, uint8_t ret[SHA256_SIZE]);
+
+/* The digest of one buffer. */
+void sha256(struct bytes of, uint8_t ret[SHA256_SIZE]);
 
 #endif

@@ -1,10 +1,12 @@
 /* SHA-256 against the examples that NIST published, and coreutils. */
 
-#include "lib/base/hash/sha256_internal.h"
+#include "lib/base/hash/sha256.h"
 
+#include <openssl/evp.h>
 #include <stdlib.h>
 
 #include "lib/base/buf.h"
+#include "lib/base/hash/sha1.h"
 #include "lib/base/must.h"
 #include "lib/base/prng.h"
 #include "tests/support/test.h"
@@ -94,23 +96,36 @@ TEST(sha256, the_padding_of_every_length)
     }
 }
 
-/* Which of the two ways is taken depends on the machine: a digest that does,
- * too, makes backups of one useless on another. */
-TEST(sha256, the_instructions_agree_with_plain_c)
+/* Users keep the state inside other structures, and never release it. */
+TEST(sha256, a_copied_state_continues_independently)
 {
-    struct prng chance;
-    uint8_t blocks[5 * SHA256_BLOCK];
-    prng_init(&chance, 7);
-    for (int round = 0; round < 200; round++) {
-        uint32_t fast[8], plain[8];
-        const size_t count = prng_below(&chance, 6);
-        prng_fill(&chance, blocks, sizeof blocks);
-        prng_fill(&chance, (uint8_t *)fast, sizeof fast);
-        memcpy(plain, fast, sizeof plain);
-        if (!sha256_by_instruction(fast, blocks, count)) {
-            return; /* this processor has none */
-        }
-        sha256_by_table(plain, blocks, count);
-        EXPECT(memcmp(fast, plain, sizeof fast) == 0);
-    }
+    struct sha256 original, copy;
+    uint8_t digest[SHA256_SIZE];
+    sha256_init(&original);
+    sha256_add(&original, bytes_of("ab"));
+    copy = original;
+    sha256_add(&original, bytes_of("abandoned"));
+    sha256_add(&copy, BYTES_NONE);
+    sha256_add(&copy, bytes_of("c"));
+    sha256_end(&copy, digest);
+    EXPECT_TEXT(
+        hex(digest),
+        "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
+}
+
+/* An openssl.cnf can set default properties that no provider has.  Member IDs
+ * and the owners of leases must not depend on that. */
+TEST(sha256, digests_need_no_openssl_provider)
+{
+    uint8_t digest[SHA256_SIZE], shorter[SHA1_SIZE];
+    must(EVP_set_default_properties(NULL, "provider=absent") == 1);
+    const int by_evp = EVP_Digest("abc", 3, digest, NULL, EVP_sha256(), NULL);
+    sha256(bytes_of("abc"), digest);
+    sha1(bytes_of("abc"), shorter);
+    must(EVP_set_default_properties(NULL, "") == 1);
+    EXPECT_INT(by_evp, 0);
+    EXPECT_TEXT(
+        hex(digest),
+        "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
+    EXPECT(memcmp(shorter, "\xa9\x99\x3e\x36\x47\x06\x81\x6a", 8) == 0);
 }
