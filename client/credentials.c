@@ -1,4 +1,5 @@
-/* Users: the login that gets a token, and the refusals of an old token. */
+/* Logs in to get a token, and recognizes the errors that mean that a token is
+ * no longer valid. */
 
 #include "client/channel.h"
 #include "lib/proto/wire.h"
@@ -37,7 +38,7 @@ void channel_login(struct channel *ch, int64_t timeout_ms,
 
 bool credentials_are_old(int code, struct bytes text)
 {
-    /* The last: authentication was enabled after the login. */
+    /* ST_USER_EMPTY means that authentication was enabled after the login. */
     static const enum status old[] = {ST_AUTH_TOKEN, ST_AUTH_OLD_REVISION,
                                       ST_USER_EMPTY};
     bool found = code == GRPC_UNAUTHENTICATED;

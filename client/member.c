@@ -1,13 +1,16 @@
-/* The member behind the channel: the login and its status before it is used,
- * its status now and then afterwards, and leaving it when it cannot serve. */
+/* Tracks the member that the channel is connected to.  The client logs in and
+ * requests the member's status before it uses the member, polls the status
+ * afterwards, and leaves the member if it cannot serve requests. */
 
 #include "client/internal.h"
 #include "client/message.h"
 
-#define GREETING_MS 3000
-/* A member is not left again so soon: the others may be no better. */
+#define HANDSHAKE_MS 3000
+/* The client stays with a member for at least this long, because the others may
+ * be no better. */
 #define SUSPECT_MS 500
-/* Writes are refused until a status names a leader. */
+/* The polling interval while there is no leader.  It is short, because writes
+ * are refused until a status names one. */
 #define LEADERLESS_MS 500
 
 static void set_timer(struct client *c, int64_t ms)
@@ -23,7 +26,7 @@ static void report(const struct client *c, bool up, const char *why)
 }
 
 /* Leaves an endpoint whose login or first status has failed. */
-static void greeting_failed(struct client *c, const struct channel_call *q)
+static void handshake_failed(struct client *c, const struct channel_call *q)
 {
     reach_failed(c, q, q->why);
     report(c, false, q->why);
@@ -54,7 +57,7 @@ void member_give_up(struct client *c)
     channel_next(&c->channel);
 }
 
-static void member_known(struct client *c)
+static void poll_done(struct client *c)
 {
     const int64_t ms = stall_status_ms(c);
     set_timer(c,
@@ -72,7 +75,7 @@ static void member_known(struct client *c)
     watches_resume(c);
 }
 
-/* --- what the member says of itself and the others --- */
+/* --- the member's status and the member list --- */
 
 /* etcd's grpc-proxy forwards the status of a keelfs member, but drops extension
  * fields from requests and crashes on a move.  It lists itself as the cluster,
@@ -82,7 +85,7 @@ static bool is_proxy(const struct kv_member *members, size_t count)
     return count > 0 && members[0].id == 0;
 }
 
-static void members_came(struct channel_call *q)
+static void members_received(struct channel_call *q)
 {
     struct client *c = container_of(q, struct client, probe);
     struct arena arena = {0};
@@ -100,10 +103,10 @@ static void members_came(struct channel_call *q)
     } else {
         arena_fini(&arena);
     }
-    member_known(c);
+    poll_done(c);
 }
 
-static void status_came(struct channel_call *q)
+static void status_received(struct channel_call *q)
 {
     struct client *c = container_of(q, struct client, probe);
     struct channel *ch = &c->channel;
@@ -114,13 +117,13 @@ static void status_came(struct channel_call *q)
         c->facts = status.facts;
         c->facts.plain |= c->is_proxied;
         if (status.is_learner && ch->endpoints_count > 1) {
-            channel_next(ch); /* it answers next to nothing */
+            channel_next(ch); /* a learner serves almost no requests */
             return;
         }
         stall_note_status(c, buf_bytes(&q->reply));
     } else if (q->code != GRPC_UNIMPLEMENTED) {
         if (ch->state == CHANNEL_GREETING) {
-            greeting_failed(c, q);
+            handshake_failed(c, q);
         } else if (q->code == GRPC_DEADLINE_EXCEEDED) {
             member_suspect(c);
         }
@@ -128,22 +131,22 @@ static void status_came(struct channel_call *q)
     }
     if (ch->state == CHANNEL_READY && c->members_count > 0 &&
         prng_chance(&c->chance, 3, 4)) {
-        member_known(c); /* members seldom change */
+        poll_done(c); /* members seldom change */
     } else if (channel_is_open(ch)) {
-        q->done = members_came;
-        channel_ask(ch, q, "/etcdserverpb.Cluster/MemberList", GREETING_MS,
+        q->done = members_received;
+        channel_ask(ch, q, "/etcdserverpb.Cluster/MemberList", HANDSHAKE_MS,
                     BYTES_NONE);
     }
 }
 
-static void look_at_member(struct client *c)
+static void poll_status(struct client *c)
 {
     if (!channel_is_open(&c->channel)) {
         channel_next(&c->channel); /* a protocol error, or no stream IDs */
     } else if (c->probe.call.client == NULL) {
-        c->probe.done = status_came;
+        c->probe.done = status_received;
         channel_ask(&c->channel, &c->probe, "/etcdserverpb.Maintenance/Status",
-                    GREETING_MS, BYTES_NONE);
+                    HANDSHAKE_MS, BYTES_NONE);
     } else {
         member_suspect(c); /* the last request is still unanswered */
     }
@@ -157,7 +160,7 @@ static void timer_fired(void *arg)
         return;
     }
     set_timer(c, c->options.status_ms); /* the response may never come */
-    look_at_member(c);
+    poll_status(c);
 }
 
 /* --- the channel's callbacks --- */
@@ -166,25 +169,25 @@ static void login_ended(struct channel *ch)
 {
     struct client *c = container_of(ch, struct client, channel);
     if (ch->is_logged_in) {
-        look_at_member(c);
+        poll_status(c);
     } else {
-        greeting_failed(c, &ch->login);
+        handshake_failed(c, &ch->login);
     }
 }
 
-static void came_up(struct channel *ch)
+static void connected(struct channel *ch)
 {
     struct client *c = container_of(ch, struct client, channel);
-    set_timer(c, GREETING_MS);
+    set_timer(c, HANDSHAKE_MS);
     c->is_proxied = false;
     if (c->credentials.user != NULL) {
-        channel_login(ch, GREETING_MS, login_ended);
+        channel_login(ch, HANDSHAKE_MS, login_ended);
     } else {
-        look_at_member(c);
+        poll_status(c);
     }
 }
 
-static void went_down(struct channel *ch, enum status st, const char *why)
+static void disconnected(struct channel *ch, enum status st, const char *why)
 {
     struct client *c = container_of(ch, struct client, channel);
     (void)st; /* client_new() has checked the addresses */
@@ -221,8 +224,8 @@ void member_begin(struct client *c)
         .credentials = &c->credentials,
         .chance = &c->chance,
         .on_attempt = scouts_begin,
-        .on_up = came_up,
-        .on_down = went_down,
+        .on_up = connected,
+        .on_down = disconnected,
         .on_leave = left,
         .on_round = reach_round_failed};
     channel_begin(&c->channel, c->loop);

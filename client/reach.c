@@ -1,5 +1,5 @@
-/* Why the cluster cannot be used: it is unreachable, or it refuses the client.
- * A cache may serve old data in the first case only. */
+/* Records why the cluster cannot be used: it is unreachable, or it refuses the
+ * client.  A cache may serve old data in the first case only. */
 
 #include <stdio.h>
 
@@ -19,7 +19,8 @@ void reach_refused(struct client *c, enum client_reach cause, enum status st,
     set_text(c, why);
 }
 
-/* ST_OK: the failure of the call is no refusal of this client. */
+/* Returns the status with which the server refused this client, or ST_OK if the
+ * call failed for another reason. */
 static enum status refusal_of(const struct client *c,
                               const struct channel_call *q)
 {

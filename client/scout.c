@@ -1,11 +1,11 @@
-/* Finds a working endpoint while the present one is slow to connect, so that
+/* Finds a working endpoint while the current one is slow to connect, so that
  * endpoints that hang do not each cost a timeout.
  *
- * A scout is a connection that only asks for the member's status.  The first
- * goes to the present endpoint, which may just be slow to check a password.
+ * A scout is a connection that only requests the member's status.  The first
+ * goes to the current endpoint, which may just be slow to check a password.
  * More follow at each tick, to the endpoints that this round has not tried.
- * The first endpoint that knows a leader is moved up to be the channel's next,
- * so a round still tries each endpoint once.
+ * The first endpoint that knows a leader becomes the channel's next one by
+ * swapping places, so a round still tries each endpoint once.
  *
  * Scouts also look for a member to replace one that is stuck (stall.c). */
 
@@ -22,7 +22,7 @@ struct scout {
     struct grpc_conn *conn;
     struct grpc_client_call call;
     bool is_up;
-    bool is_usable; /* by the last status */
+    bool is_usable; /* according to its last status */
 };
 
 static void tick_in(struct client *c, int64_t ms)
@@ -30,7 +30,7 @@ static void tick_in(struct client *c, int64_t ms)
     loop_timer_at(c->scouting.timer, loop_now_ns() + ms * NS_PER_MS);
 }
 
-static void status_came(struct grpc_client_call *call, struct bytes message)
+static void status_received(struct grpc_client_call *call, struct bytes message)
 {
     struct scout *s = container_of(call, struct scout, call);
     struct message_status status;
@@ -52,14 +52,14 @@ static void call_ended(struct grpc_client_call *call,
     }
 }
 
-static void ask(struct scout *s)
+static void request_status(struct scout *s)
 {
     if (!s->is_up || s->call.client != NULL ||
         !grpc_client_is_open(grpc_conn_client(s->conn))) {
         return;
     }
     const struct grpc_metadata needs_leader = {"hasleader", bytes_of("true")};
-    s->call = (struct grpc_client_call){.on_message = status_came,
+    s->call = (struct grpc_client_call){.on_message = status_received,
                                         .on_end = call_ended};
     grpc_client_start(grpc_conn_client(s->conn), &s->call,
                       "/etcdserverpb.Maintenance/Status", 0, &needs_leader, 1);
@@ -68,23 +68,23 @@ static void ask(struct scout *s)
     grpc_client_half_close(&s->call);
 }
 
-static void came_up(void *scout)
+static void connected(void *scout)
 {
     struct scout *s = scout;
     s->is_up = true;
-    ask(s);
+    request_status(s);
 }
 
-static void went_down(void *scout, const char *why)
+static void disconnected(void *scout, const char *why)
 {
     struct scout *s = scout;
-    (void)why; /* the channel reports it when it gets there */
+    (void)why; /* the channel reports it when it tries this endpoint */
     s->is_up = false;
 }
 
 static void got_goaway(void *scout)
 {
-    went_down(scout, "");
+    disconnected(scout, "");
 }
 
 static void send_scout(struct client *c)
@@ -98,8 +98,8 @@ static void send_scout(struct client *c)
     s->endpoint = (ch->endpoint + c->scouting.count++) % ch->endpoints_count;
     channel_address(c->endpoints[s->endpoint], options.tls != NULL, address);
     options.address = address;
-    options.on_up = came_up;
-    options.on_down = went_down;
+    options.on_up = connected;
+    options.on_down = disconnected;
     options.on_draining = got_goaway;
     options.arg = s;
     if (grpc_conn_open(ch->dialer, &options, &s->conn, &unused) == ST_OK) {
@@ -109,7 +109,7 @@ static void send_scout(struct client *c)
     }
 }
 
-static void follow(struct client *c, size_t endpoint)
+static void switch_to(struct client *c, size_t endpoint)
 {
     struct channel *ch = &c->channel;
     scouts_end(c);
@@ -134,12 +134,13 @@ void scouts_tick(void *client)
     list_each (link, &c->scouting.scouts) {
         struct scout *s = container_of(link, struct scout, link);
         if (s->is_usable) {
-            follow(c, s->endpoint);
+            switch_to(c, s->endpoint);
             return;
         }
-        ask(s); /* an election may have ended */
+        request_status(s); /* an election may have ended */
     }
-    /* 1, 5 and 21 in all: the second tick covers a cluster of five. */
+    /* The total grows to 1, 5 and 21 scouts, so the second tick covers a
+     * cluster of five. */
     const size_t wanted = 4 * c->scouting.count + 1;
     while (c->scouting.count < wanted && c->scouting.count < SCOUTS_MAX &&
            c->scouting.count <= channel_untried(&c->channel)) {
@@ -160,7 +161,7 @@ void scouts_begin(struct channel *ch)
 void scouts_replace(struct client *c)
 {
     if (c->scouting.count == 0 && c->channel.endpoints_count > 1) {
-        c->scouting.count = 1; /* none to the present endpoint */
+        c->scouting.count = 1; /* skip the current endpoint */
         tick_in(c, 0);
     }
 }

@@ -1,14 +1,16 @@
-/* Leaves a member that hangs while its requests still have time for another.
+/* Detects a member that hangs, early enough to retry its requests on another.
  *
  * A slow request alone is no reason to leave: it may be large, and a new
  * connection makes a mirror verify its copy.  So when a request has waited for
- * a fifth of the timeout, the member is asked for its status.  It is left if it
- * does not respond within another fifth, or twice in a row knows no leader.
+ * a fifth of the timeout, the client requests the member's status.  It leaves
+ * the member if that does not respond within another fifth, or twice in a row
+ * reports no leader.
  *
  * A member whose disk has stalled still responds, and a client that only
- * watches has no request that could be slow. So the status is also requested
- * in every fifth of the timeout. If the member has committed entries and
- * applies none of them in that time, scouts look for one that is further. */
+ * watches has no request that could be slow.  So the status is also polled
+ * every fifth of the timeout.  If the member has committed entries and applies
+ * none of them in that time, scouts (scout.c) look for a member that has
+ * applied more. */
 
 #include "client/internal.h"
 #include "client/message.h"
@@ -49,7 +51,8 @@ void stall_reset(struct client *c)
     c->stall_strikes = 0;
 }
 
-/* When the oldest request on the present connection was sent, or INT64_MAX. */
+/* Returns when the oldest request on the current connection was sent, or
+ * INT64_MAX. */
 static int64_t oldest_ns(struct client *c, struct list *requests)
 {
     list_each (link, requests) {
@@ -123,7 +126,7 @@ static uint64_t commit_index(struct bytes response)
 void stall_note_status(struct client *c, struct bytes response)
 {
     const int64_t now_ns = loop_now_ns();
-    const uint64_t applied = c->facts.applied; /* 0: etcd 3.3 does not say */
+    const uint64_t applied = c->facts.applied; /* etcd 3.3 reports 0 */
     const bool lags = applied > 0 && applied < commit_index(response);
     const bool is_stuck = lags && c->stuck_ns != 0 && applied == c->stuck_index;
     if (c->channel.state == CHANNEL_READY &&

@@ -1,5 +1,5 @@
-/* Reads through keelfspb.Mount.  One key's value comes in parts, so a member
- * holds at most one part for each reader of a large value. */
+/* Reads through the service keelfspb.Mount.  A value arrives in chunks, so a
+ * member holds at most one chunk for each reader of a large value. */
 
 #include "client/internal.h"
 #include "client/message.h"
@@ -47,7 +47,8 @@ static void write_next(struct client_request *r, struct buf *to)
     wire_add_number(to, EXTENSION_OFFSET, received(&range->result));
 }
 
-/* The deadline's timer fires early then, and is set again. */
+/* Extends the request's deadline.  The timer is not moved: it fires early and
+ * is then set again. */
 static void note_progress(struct client_request *r)
 {
     struct client *c = r->client;
@@ -62,7 +63,7 @@ static void note_progress(struct client_request *r)
 static enum status read_next(struct client_request *r)
 {
     struct kv_range *range = range_of(r);
-    /* read_first() has allocated the item, and room for all of its value. */
+    /* read_first() has allocated the item and a buffer for its whole value. */
     struct kv_item *item = (struct kv_item *)(uintptr_t)range->result.items;
     struct kv_range_result part;
     const enum status st =
@@ -75,7 +76,7 @@ static enum status read_next(struct client_request *r)
         part.items[0].mod_revision != item->mod_revision ||
         part.items[0].mtime_ns != item->mtime_ns ||
         part.items[0].value_size != item->value_size) {
-        return ST_IO; /* such as after a restore */
+        return ST_IO; /* the value changed, as after a restore */
     }
     memcpy((uint8_t *)(uintptr_t)item->value.data + item->value.size,
            part.items[0].value.data, part.items[0].value.size);
@@ -129,13 +130,14 @@ static enum status read_whole(struct client_request *r)
     const enum status st = message_read_range(&r->arena, buf_bytes(&r->reply),
                                               &range->spec, &range->result);
     if (st == ST_OK && range->spec.count_bounded && range->result.more) {
-        /* As scan.c counts; the server includes the item that set `more`. */
+        /* Count like scan.c.  The server's count includes the item that set
+         * `more`. */
         range->result.count = (int64_t)range->result.items_count;
     }
     return st;
 }
 
-/* It has no option that the service lacks. */
+/* Returns true if the range uses only options that keelfspb.Mount supports. */
 static bool is_simple(const struct kv_range_spec *spec)
 {
     return spec->keys.key.size > 0 && !spec->count_only && !spec->authors &&
@@ -171,7 +173,7 @@ const struct client_step *value_step(const struct client *c,
                                          : NULL;
 }
 
-/* --- a transaction that reads the past: one range after the other --- */
+/* --- a transaction that reads old revisions, one range at a time --- */
 
 static struct kv_txn *txn_of(const struct client_request *r)
 {

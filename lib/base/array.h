@@ -1,4 +1,5 @@
-/* Arrays from malloc() that grow by doubling.  `size` is that of an element. */
+/* Arrays from malloc() that grow by doubling.  `size` is the size of one
+ * element. */
 #ifndef LIB_BASE_ARRAY_H
 #define LIB_BASE_ARRAY_H
 
@@ -6,7 +7,7 @@
 
 #include "lib/base/must.h"
 
-/* The array, with a capacity of at least `wanted` elements. */
+/* Returns the array, reallocated if its capacity is below `wanted` elements. */
 static inline MUST_USE void *array_reserve(void *list, size_t *capacity,
                                            size_t wanted, size_t size)
 {
@@ -18,12 +19,13 @@ static inline MUST_USE void *array_reserve(void *list, size_t *capacity,
     return xrealloc(list, *capacity * size);
 }
 
-/* Makes room for one more element behind the first `count`. */
+/* Ensures capacity for one more element after the first `count`. */
 #define array_grow(list, count, capacity)                                      \
     ((list) = array_reserve(list, &(capacity), (count) + 1, sizeof *(list)))
 
-/* A queue of `count` elements from *start on, with room for `more` behind them:
- * by moving them to the front, if at least half of the array is then free. */
+/* For a queue of `count` elements that begins at index *start: ensures capacity
+ * for `more` elements after them.  If they do not fit, the queue moves to the
+ * front, and the array grows first if it would be more than half full. */
 static inline MUST_USE void *array_reserve_queue(void *list, size_t *capacity,
                                                  size_t *start, size_t count,
                                                  size_t more, size_t size)

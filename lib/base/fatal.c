@@ -13,7 +13,8 @@ void fatal_exit(const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    if (log_drain()) { /* else this write could keep the process from ending */
+    /* If the log is stuck, this write could block and prevent the exit. */
+    if (log_drain()) {
         (void)fprintf(stderr, "%s\n", text);
     }
     _exit(1);

@@ -1,4 +1,5 @@
-/* For a library's callback that can neither return nor report an error. */
+/* Ends the process from a library's callback that can neither return nor report
+ * an error. */
 #ifndef LIB_BASE_FATAL_H
 #define LIB_BASE_FATAL_H
 

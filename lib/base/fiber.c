@@ -8,22 +8,22 @@
 #include "lib/base/must.h"
 
 #define STACK_SIZE ((size_t)256 << 10)
-#define GUARD_SIZE ((size_t)64 << 10) /* a page, on any machine */
+#define GUARD_SIZE ((size_t)64 << 10) /* at least one page everywhere */
 
 struct fiber {
     ucontext_t own, back;
-    struct fiber *from; /* that let it go on; NULL: the thread's own stack */
-    bool runs;
+    struct fiber *from; /* that resumed it; NULL: the thread's own stack */
+    bool is_running;
     void (*run)(void *arg);
     void *arg;
-    char *stack; /* the guard first: stacks grow down */
+    char *stack; /* begins with the guard, because stacks grow down */
 };
 
-static _Thread_local struct fiber *now;
+static _Thread_local struct fiber *current;
 
 static void begin(void)
 {
-    now->run(now->arg);
+    current->run(current->arg);
     must(false);
 }
 
@@ -48,7 +48,7 @@ void fiber_free(struct fiber *f)
     if (f == NULL) {
         return;
     }
-    must(!f->runs);
+    must(!f->is_running);
     must(mprotect(f->stack, GUARD_SIZE, PROT_READ | PROT_WRITE) == 0);
     free(f->stack);
     free(f);
@@ -56,25 +56,25 @@ void fiber_free(struct fiber *f)
 
 struct fiber *fiber_now(void)
 {
-    must(now != NULL);
-    return now;
+    must(current != NULL);
+    return current;
 }
 
 void fiber_wait(void)
 {
     struct fiber *f = fiber_now();
-    f->runs = false;
-    now = f->from;
+    f->is_running = false;
+    current = f->from;
     must(swapcontext(&f->own, &f->back) == 0);
 }
 
 void fiber_go(struct fiber *f)
 {
-    if (f->runs) {
+    if (f->is_running) {
         return;
     }
-    f->runs = true;
-    f->from = now;
-    now = f;
+    f->is_running = true;
+    f->from = current;
+    current = f;
     must(swapcontext(&f->back, &f->own) == 0);
 }

@@ -1,20 +1,21 @@
-/* Code that waits in its middle: a stack of its own, on the one thread.  It
- * runs until it waits; whoever has what it waits for lets it go on. */
+/* Fibers: coroutines that have their own stack and run on the caller's thread.
+ * A fiber runs until it calls fiber_wait(), and fiber_go() resumes it. */
 #ifndef LIB_BASE_FIBER_H
 #define LIB_BASE_FIBER_H
 
 struct fiber;
 
-/* Begins with the first fiber_go(); `run` never returns.  For code that goes no
- * deeper than some 100 KiB: what is beyond the stack ends the process. */
+/* The first fiber_go() calls `run`, which must never return.  The fiber may use
+ * about 100 KiB of stack; an overflow ends the process. */
 struct fiber *fiber_new(void (*run)(void *arg), void *arg);
-/* Wherever it is: nothing there is carried out any more. */
+/* Frees a suspended fiber without unwinding its stack. */
 void fiber_free(struct fiber *f);
 
-/* The one that runs. */
+/* Returns the running fiber. */
 struct fiber *fiber_now(void);
 void fiber_wait(void);
-/* Comes back when it waits again.  Of one that runs already nothing is done. */
+/* Resumes the fiber, and returns when it next waits.  Does nothing if the fiber
+ * is already running. */
 void fiber_go(struct fiber *f);
 
 #endif

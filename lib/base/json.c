@@ -22,7 +22,7 @@ bool utf8_is_valid(struct bytes b)
 static void put_text(struct buf *to, struct bytes text, bool go)
 {
     buf_append_byte(to, '"');
-    size_t plain = 0; /* where what needs no escape began */
+    size_t plain = 0; /* start of the pending bytes that need no escape */
     for (size_t i = 0, size; i < text.size; i += size) {
         const uint8_t c = text.data[i];
         size = text_character(text.data + i, text.size - i);
@@ -72,7 +72,7 @@ void base64_put(struct buf *to, struct bytes b)
     }
 }
 
-/* Value of a digit, of either alphabet; -1: it is none. */
+/* Returns the value of a digit in the standard or the URL alphabet, or -1. */
 static int digit_of(uint8_t c)
 {
     return c >= 'A' && c <= 'Z'   ? c - 'A'
@@ -104,12 +104,12 @@ enum status base64_read(struct buf *to, struct bytes text, struct fault *reterr)
         }
     }
     const size_t padding = text.size - at;
-    const bool whole =
+    const bool is_valid =
         digits % 4 != 1 &&
         (padding == 0 ||
          (digits % 4 != 0 && padding == 4 - digits % 4 &&
           text.data[text.size - 1] == '=' && text.data[at] == '='));
-    if (!whole) {
+    if (!is_valid) {
         return fault_set(reterr, ST_INVALID,
                          "illegal base64 data at input byte %zu", at);
     }

@@ -16,12 +16,13 @@
 
 #include "lib/base/stderr.h"
 
-/* Only errors may use the end of a buffer: one may say why the process ends. */
+/* The end of each buffer is reserved for errors, because an error may explain
+ * why the process exits. */
 #define ERRORS_SIZE ((size_t)64 << 10)
 
 struct batch {
     size_t size;
-    uint64_t dropped; /* after these lines */
+    uint64_t dropped; /* the number of lines dropped after these */
     bool flushes_stdout;
     char lines[LOG_QUEUE_SIZE]; /* each ends with a NUL */
 };
@@ -69,8 +70,8 @@ static bool is_empty(const struct batch *b)
     return b->size == 0 && b->dropped == 0 && !b->flushes_stdout;
 }
 
-/* One write for each line: the journal takes a datagram for each, and other
- * processes may write to the same pipe. */
+/* Writes each line separately, because the journal needs one datagram per line,
+ * and other processes may write to the same pipe. */
 static void write_batch(struct log_queue *q, struct batch *b)
 {
     for (size_t at = 0; at < b->size; q->written++) {
@@ -89,7 +90,8 @@ static void write_batch(struct log_queue *q, struct batch *b)
     b->flushes_stdout = false;
 }
 
-/* The batch is empty if the output is only due to be tended. */
+/* Waits for lines.  Returns an empty batch after a second if the output has a
+ * tend() callback, which is then due. */
 static struct batch *next_batch(struct log_queue *q)
 {
     const struct timespec tend_at = in_seconds(1);
@@ -139,7 +141,8 @@ log_queue_start(const struct log_output *output,
     (void)pthread_mutex_init(&q->mutex, NULL);
     (void)pthread_cond_init(&q->filled, NULL);
     (void)pthread_cond_init(&q->emptied, NULL);
-    /* A signal sent to a thread that waits for a disk would wait with it. */
+    /* The thread blocks all signals: one delivered to it would be delayed while
+     * it waits for a disk. */
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     const int error = pthread_create(&thread, NULL, thread_main, q);
@@ -184,15 +187,15 @@ void log_queue_flush_stdout(struct log_queue *q)
 
 bool log_queue_drain(struct log_queue *q)
 {
-    bool moves = true;
+    bool progresses = true;
     (void)pthread_mutex_lock(&q->mutex);
-    while (moves && (q->is_writing || !is_empty(q->filling))) {
+    while (progresses && (q->is_writing || !is_empty(q->filling))) {
         const uint64_t written = q->written;
         const struct timespec limit = in_seconds(LOG_DRAIN_S);
-        moves = pthread_cond_clockwait(&q->emptied, &q->mutex, CLOCK_MONOTONIC,
-                                       &limit) == 0 ||
-                q->written != written;
+        progresses = pthread_cond_clockwait(&q->emptied, &q->mutex,
+                                            CLOCK_MONOTONIC, &limit) == 0 ||
+                     q->written != written;
     }
     (void)pthread_mutex_unlock(&q->mutex);
-    return moves;
+    return progresses;
 }

@@ -8,8 +8,9 @@
 
 struct log_queue;
 
-/* report_dropped runs on the thread, at the place of the missing lines. A queue
- * lasts as long as the process. NULL: no thread can be started. */
+/* The queue's thread calls report_dropped at the position of the missing lines.
+ * A queue lasts as long as the process.  Returns NULL if the thread cannot be
+ * started. */
 struct log_queue *
 log_queue_start(const struct log_output *output,
                 void (*report_dropped)(const struct log_output *, uint64_t));

@@ -12,8 +12,8 @@
 
 #define OFFLOAD_SLEEP_MS 200
 
-/* Part of the caller's job, which belongs to the thread
- * until offload_is_busy() returns false.  Zeroed, it is idle. */
+/* Embedded in the caller's job.  The worker thread owns the job until
+ * offload_is_busy() returns false.  A zeroed struct is idle. */
 struct offload {
     void (*work)(struct offload *o);
     void (*destroy)(struct offload *o);
@@ -21,7 +21,7 @@ struct offload {
     _Atomic int thread_id;
 };
 
-/* `o` is not busy.  Returns whether the work is done.  If no thread can be
+/* `o` must not be busy.  Returns whether the work is done.  If no thread can be
  * started, the caller's thread does the work. */
 bool offload_run(struct offload *o, void (*work)(struct offload *o));
 bool offload_is_busy(const struct offload *o);

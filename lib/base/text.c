@@ -59,7 +59,7 @@ bool text_add_duration(const char **text, const struct text_unit *units,
     }
     if (*p == '.') {
         for (p++; is_digit(*p); p++, any = true) {
-            if (scale <= 100000000000000) { /* more digits say nothing */
+            if (scale <= 100000000000000) { /* ignore further digits */
                 fraction = fraction * 10 + (*p - '0');
                 scale *= 10;
             }
@@ -110,13 +110,13 @@ void buf_puts(struct buf *to, const char *text)
 
 void buf_printf(struct buf *to, const char *format, ...)
 {
-    size_t room = 0, size = 127; /* enough for most, in one pass */
-    while (size >= room) {
+    size_t capacity = 0, size = 127; /* most texts then need only one pass */
+    while (size >= capacity) {
         va_list args;
         va_start(args, format);
-        room = size + 1;
-        const int length =
-            vsnprintf((char *)buf_reserve(to, room), room, format, args);
+        capacity = size + 1;
+        const int length = vsnprintf((char *)buf_reserve(to, capacity),
+                                     capacity, format, args);
         va_end(args);
         must(length >= 0);
         size = (size_t)length;
@@ -144,7 +144,8 @@ const char *text_encoding_error(struct bytes start)
     const uint8_t *c = start.data;
     const bool has_bom = bytes_starts_with(start, bytes_of("\xff\xfe")) ||
                          bytes_starts_with(start, bytes_of("\xfe\xff"));
-    /* Without a mark, every second byte of ASCII characters is zero. */
+    /* UTF-16 without a byte order mark: every second byte of ASCII text is
+     * zero. */
     const bool alternates = start.size >= 4 && (c[0] == 0) != (c[1] == 0) &&
                             (c[0] == 0) == (c[2] == 0) &&
                             (c[1] == 0) == (c[3] == 0);

@@ -1,21 +1,22 @@
-/* Reading numbers from text, text as editors save it, and appending text to a
- * buffer. */
+/* Parses numbers and durations, handles the encodings and line endings that
+ * editors produce, and appends text to a buffer. */
 #ifndef LIB_BASE_TEXT_H
 #define LIB_BASE_TEXT_H
 
 #include "lib/base/buf.h"
 #include "lib/base/must.h"
 
-/* Of either case; -1: it is not a digit. */
+/* Returns the value of a hexadecimal digit in either case, or -1. */
 int text_hex_digit(uint8_t c);
-/* One or more digits of that base (16 at most) and nothing else, up to max. */
+/* Parses a text that consists only of digits in `base` (at most 16).  Returns
+ * false if it is empty or malformed, or if its value exceeds `max`. */
 bool text_number(struct bytes text, unsigned base, uint64_t max,
                  uint64_t *ret) MUST_USE;
-/* As Go: 1 t T true True TRUE, 0 f F false False FALSE. */
+/* Accepts what Go does: 1 t T true True TRUE, 0 f F false False FALSE. */
 bool text_bool(const char *text, bool *ret) MUST_USE;
 
-/* In a list of units, longer names come before those they begin with, and the
- * last has no name. */
+/* In a list of units, a name must precede its own prefixes ("ms" before "m").
+ * A NULL name ends the list. */
 struct text_unit {
     const char *name;
     int64_t worth;
@@ -25,19 +26,18 @@ struct text_unit {
 bool text_add_duration(const char **text, const struct text_unit *units,
                        int64_t *sum) MUST_USE;
 
-/* Bytes of the well-formed UTF-8 character (RFC 3629) that begins there; 0:
- * none does. */
+/* Returns the size of the UTF-8 character (RFC 3629) at `at`, or 0 if it is
+ * malformed. */
 size_t text_character(const uint8_t *at, size_t left);
 
 /* The text without a UTF-8 byte order mark at its start. */
 struct bytes text_skip_bom(struct bytes text);
 
-/* A line, given without its LF, also without a byte order mark and the CR of
- * CRLF. */
+/* Strips a byte order mark and trailing CRs from a line that has no LF. */
 struct bytes text_trim_line(struct bytes line);
 
-/* For a message: why a text that starts with these bytes cannot be read as
- * UTF-8, and the remedy.  NULL: its start shows no other encoding. */
+/* Returns an error message if the start of a text shows that it is not UTF-8,
+ * and otherwise NULL. */
 const char *text_encoding_error(struct bytes start);
 
 /* Neither appends a zero byte. */

@@ -1,6 +1,6 @@
-/* How long something took, each time it was done: a histogram whose rows
- * double.  Row 0 counts those up to first_ns, the next one those up to twice as
- * much, and so on; the last one those that took longer. */
+/* A histogram of durations whose bucket bounds double.  Row 0 counts durations
+ * up to first_ns, row 1 those up to twice that, and so on.  The last row counts
+ * all longer ones. */
 #ifndef LIB_BASE_TIMES_H
 #define LIB_BASE_TIMES_H
 

@@ -1,15 +1,14 @@
-/* The asynchronous interface to users, roles and permissions: who may do what,
- * beside lib/kv/kv.h, which is what they do.
+/* The asynchronous interface to users, roles and permissions, which control
+ * access to the operations of lib/kv/kv.h.
  *
- * Names, rules and errors are etcd v3's.  While authentication is off everybody
- * may do everything.  While it is on, each request is checked for its caller
- * (struct kv_caller) where it is carried out: a request without one is the
- * process's own, one whose caller has no name is refused.
+ * Names, rules and errors are those of etcd v3.  While authentication is off,
+ * every request is allowed.  While it is on, the member that executes a request
+ * checks the permissions of its caller (struct kv_caller).  A request without a
+ * caller comes from the process itself, and a caller without a name is refused.
  *
- * The rules of lib/kv/kv.h hold: the caller owns the request until `done`,
- * which comes exactly once, on the loop, never from inside the submission;
- * results are borrowed until `done` returns.
- */
+ * The rules of lib/kv/kv.h apply.  The caller owns the request until `done`,
+ * which is called exactly once, on the loop, and never from inside the
+ * submitting call.  Results are borrowed until `done` returns. */
 #ifndef LIB_KV_AUTH_H
 #define LIB_KV_AUTH_H
 
@@ -32,40 +31,41 @@ enum auth_op {
     AUTH_USER_REVOKE,   /* user, role; ST_ROLE_NOT_GRANTED */
     AUTH_ROLE_ADD,      /* role; ST_ROLE_EXISTS */
     AUTH_ROLE_DELETE,   /* role */
-    AUTH_ROLE_GRANT,    /* role, permission: in place of an equal range's */
+    AUTH_ROLE_GRANT,    /* role, permission; replaces one for the same range */
     AUTH_ROLE_REVOKE,   /* role, permission.keys; ST_PERMISSION_NOT_GRANTED */
-    /* user, secret, token: the password is right, and every member is told that
-     * who shows that token is this user.  ST_AUTH_FAILED, ST_AUTH_NOT_ENABLED
-     */
+    /* user, secret, token.  Checks the password, and then announces to every
+     * member that the token identifies this user.  ST_AUTH_FAILED,
+     * ST_AUTH_NOT_ENABLED */
     AUTH_LOGIN,
 
     /* These change nothing. */
     AUTH_STATUS,
-    AUTH_USER_GET,  /* user: its roles */
+    AUTH_USER_GET,  /* user; returns its roles */
     AUTH_USER_LIST, /* names */
-    AUTH_ROLE_GET,  /* role: its permissions */
+    AUTH_ROLE_GET,  /* role; returns its permissions */
     AUTH_ROLE_LIST  /* names */
 };
 #define AUTH_OPS_COUNT (AUTH_ROLE_LIST + 1)
 
-/* Only what the operation names counts. */
+/* An operation uses only the fields that enum auth_op lists for it. */
 struct auth_spec {
     enum auth_op op;
     struct bytes user, role;
-    struct bytes secret; /* a password; it is kept only as its bcrypt hash */
-    bool is_hashed;      /* secret is that hash already */
-    bool no_password;    /* known by its certificate alone */
-    struct bytes token;  /* a digest: tokens themselves are told to nobody */
+    struct bytes secret; /* a password; only its bcrypt hash is stored */
+    bool is_hashed;      /* `secret` is already a bcrypt hash */
+    bool no_password;    /* the user authenticates only by certificate */
+    struct bytes token;  /* a digest; the token itself is never replicated */
     struct auth_permission permission;
 };
 
 struct auth_result {
     bool enabled;      /* STATUS */
     uint64_t revision; /* STATUS, LOGIN: counts changes of users and roles */
-    uint64_t index;    /* LOGIN: who has applied so much knows the token */
-    const struct bytes *names; /* in order */
+    /* LOGIN: a member that has applied this log index knows the token. */
+    uint64_t index;
+    const struct bytes *names; /* sorted */
     size_t names_count;
-    const struct auth_permission *permissions; /* by key */
+    const struct auth_permission *permissions; /* sorted by key */
     size_t permissions_count;
 };
 
@@ -75,24 +75,25 @@ struct auth_call {
     struct auth_result result; /* when status is ST_OK */
 };
 
-/* What is known here of a user, without waiting. */
+/* The local state of authentication and of one user, available without
+ * waiting. */
 struct auth_facts {
     bool enabled;
     uint64_t revision;
-    uint64_t applied; /* index of the last log entry in the state */
-    bool is_known;    /* the user */
+    uint64_t applied; /* index of the last applied log entry */
+    bool is_known;    /* the user exists */
     bool is_root;     /* has the role root */
-    /* The revision that made the user what a password was checked against: it
-     * rises with each new password and each end of authentication, and what was
-     * proved before counts no more. */
+    /* The auth revision at which the user was created, its password was
+     * changed, or authentication was disabled, whichever is latest.  Earlier
+     * logins are invalid. */
     uint64_t since;
     struct bytes secret; /* as stored; borrowed until the loop continues */
 };
 
 struct auth;
 
-/* Told of each login as it is applied, whoever asked for it.  Bytes are
- * borrowed. */
+/* Is notified of each login when it is applied, whichever member received the
+ * request.  The bytes are borrowed. */
 struct auth_listener {
     struct list link; /* private */
     void (*on_login)(struct auth_listener *l, struct bytes user,
@@ -129,9 +130,9 @@ static inline void auth_facts(struct auth *a, struct bytes user,
     a->ops->facts(a, user, ret);
 }
 
-/* Whether the caller may do that to every key of the range now: ST_OK,
- * ST_DENIED, ST_USER_EMPTY, ST_AUTH_OLD_REVISION.  For watches; requests are
- * checked by who carries them out. */
+/* Checks whether the caller now has this access to every key of the range.
+ * Returns ST_OK, ST_DENIED, ST_USER_EMPTY or ST_AUTH_OLD_REVISION.  It is meant
+ * for watches; other requests are checked when they are executed. */
 static inline enum status auth_allows(struct auth *a,
                                       const struct kv_caller *caller,
                                       enum auth_access access,
@@ -140,7 +141,7 @@ static inline enum status auth_allows(struct auth *a,
     return a->ops->allows(a, caller, access, keys);
 }
 
-/* Until list_remove(&l->link). */
+/* Registers the listener; list_remove(&l->link) removes it. */
 static inline void auth_listen(struct auth *a, struct auth_listener *l)
 {
     a->ops->listen(a, l);

@@ -12,11 +12,12 @@
 #include "lib/base/must.h"
 
 enum kv_author_tag {
-    KV_AUTHOR_MEMBER = 1, /* the name of the member that took the request */
+    KV_AUTHOR_MEMBER = 1, /* the member that received the request */
     KV_AUTHOR_USER,       /* the store's user */
     KV_AUTHOR_CAUSE,      /* why a member or a mount acted by itself */
-    KV_AUTHOR_ADDRESS,    /* the client's, without the port; the fields after
-                             it are only what the client reported */
+    /* The client's address, without the port.  The fields after it are reported
+     * by the client, and are not verified. */
+    KV_AUTHOR_ADDRESS,
     KV_AUTHOR_HOST,
     KV_AUTHOR_UID, /* in decimal */
     KV_AUTHOR_LOGIN,
@@ -45,7 +46,7 @@ static inline struct bytes kv_author_bytes(const struct kv_author *a)
  * nothing, and a value that is too long is cut and ends in "...". */
 void kv_author_add(struct kv_author *a, enum kv_author_tag tag,
                    struct bytes value);
-/* Adds all fields of a valid record, under the same condition. */
+/* Adds all fields of a valid record, whose tags must be above those in *a. */
 void kv_author_append(struct kv_author *a, struct bytes record);
 
 /* Whether this is a record, possibly empty, with no tag below `first`. */

@@ -9,10 +9,10 @@
 
 #define KV_BUDGET_AGE_MAX_S (INT64_C(100) * 366 * 24 * 3600)
 
-/* The numbers are stored. */
+/* These values are stored on disk, and must not change. */
 enum kv_budget_mode { KV_BUDGET_UNSET, KV_BUDGET_ON, KV_BUDGET_OFF };
 
-/* What is unset stays as it is. */
+/* A setting that the change does not set keeps its value. */
 struct kv_budget_change {
     enum kv_budget_mode mode;
     bool sets_min_age;
@@ -21,14 +21,15 @@ struct kv_budget_change {
 
 struct kv_history {
     bool budget;
-    bool near_quota; /* of the member that reports it: kv_quota_warning() */
+    bool near_quota;      /* at the reporting member; see kv_quota_warning() */
     bool live_data_fills; /* with near_quota: compaction would not help */
     bool ends_alarm;      /* the budget may be about to end the NOSPACE alarm */
     int64_t min_age_s;    /* the budget keeps younger history */
     int64_t since_s;      /* Unix time of the oldest revision; 0: unknown */
 };
 
-/* NULL: there is nothing to warn of.  The text needs no escaping in JSON. */
+/* Returns the warning, or NULL if there is none.  The text needs no escaping in
+ * JSON. */
 static inline const char *kv_quota_warning(const struct kv_history *h)
 {
     if (!h->near_quota) {

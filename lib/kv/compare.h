@@ -44,7 +44,8 @@ static inline bool compare_holds(const struct kv_compare *c,
                                number < c->number ? -1 : number > c->number);
 }
 
-/* Nothing there compares as a key of zeros, but has no value to compare. */
+/* A missing key compares as if all its numbers were zero.  Every compare of its
+ * value fails. */
 static inline bool compare_holds_absent(const struct kv_compare *c)
 {
     static const struct kv_item zeros;

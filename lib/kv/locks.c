@@ -6,7 +6,7 @@
 
 #define DIGITS 16
 
-/* Up to DIGITS hexadecimal digits; false: it is something else. */
+/* Parses 1 to DIGITS lowercase hexadecimal digits, and nothing else. */
 static bool read_hex(struct bytes text, uint64_t *ret)
 {
     *ret = 0;
@@ -66,7 +66,7 @@ static bool take_word(struct bytes *from, const char *word)
     return found;
 }
 
-/* A line of `count` numbers, separated by spaces. */
+/* Consumes a line of `count` hexadecimal numbers, separated by spaces. */
 static bool take_numbers(struct bytes *from, size_t count, uint64_t *ret)
 {
     for (size_t i = 0; i < count; i++) {
@@ -113,8 +113,8 @@ bool kv_lock_is_well_formed(struct bytes record)
     return take_word(&record, "name ") && record.size > 0;
 }
 
-/* An attribute record of format 1 begins with the number, if it has one: tag 1,
- * size, varint (fs/core/attr_record.c). */
+/* If an attribute record of format 1 has an inode number, that is its first
+ * field: tag 1, size, varint (fs/core/attr_record.c). */
 uint64_t kv_recorded_number(struct bytes attrs, struct bytes *ret_rest)
 {
     struct reader r = {.left = attrs};

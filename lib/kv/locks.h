@@ -1,10 +1,11 @@
 /* What the store, the API and a remote mount know about lock records.  The
  * format is in fs/lock/record.h.
  *
- * A record keeps the name that its file had, and the file may have been moved
- * since.  So a mount of a range of keys, its scope, sees all records of a file
- * while one of them names a key in the scope, and otherwise none.  When that
- * changes, its watch gets a put or a deletion for each of them.
+ * A record contains the name that its file had when it was written, and the
+ * file may have been moved since.  A mount's scope is the range of keys that it
+ * shows.  The mount sees all records of a file while one of them names a key in
+ * its scope, and otherwise none.  When that changes, its watch gets a put or a
+ * deletion for each of them.
  *
  * The lease of a mount's records is its lock session.  It belongs to the user
  * that it was granted to, and no other key can be attached to it. */
@@ -27,16 +28,16 @@
 #define KV_LOCK_TTL_S     10
 #define KV_LOCK_TTL_MAX_S 75
 
-/* What each member accepts from a user without any write permission.  A record
- * or a lease counts as its bytes plus KV_READER_OVERHEAD. */
+/* Each member's limits for a user without any write permission.  A record or a
+ * lease counts as its bytes plus KV_READER_OVERHEAD. */
 #define KV_READER_OVERHEAD    256
 #define KV_READER_BYTES_PER_S (32 << 10)
 #define KV_READER_BURST_BYTES (256 << 10)
 #define KV_READER_HELD_BYTES  (1 << 20) /* of lock records */
 #define KV_READER_LEASES_MAX  1024
 
-/* Mounts choose the inode numbers of new files from this one up to twice as
- * much.  The store's own numbers are lower. */
+/* Mounts choose the inode numbers of new files between this value and twice
+ * this value.  The store's own numbers are lower. */
 #define KV_CHOSEN_NUMBER_MIN (UINT64_C(1) << 52)
 
 static inline bool kv_is_lock(struct bytes key)
@@ -44,14 +45,15 @@ static inline bool kv_is_lock(struct bytes key)
     return bytes_starts_with(key, KV_LOCKS_PREFIX);
 }
 
-/* The range can hold only lock records. */
+/* Returns true if the range can contain only lock records. */
 static inline bool kv_are_locks(const struct kv_keys *keys)
 {
     return kv_is_lock(keys->key) && !keys_unbounded(keys) &&
            bytes_compare(keys->end, KV_LOCKS_END) <= 0;
 }
 
-/* The key of the locked file, with which the record ends; empty: none. */
+/* Returns the key of the locked file, which is the record's last field; empty
+ * if it is missing. */
 static inline struct bytes kv_lock_name(struct bytes record)
 {
     const struct bytes word = bytes_of("name ");
@@ -64,21 +66,23 @@ static inline struct bytes kv_lock_name(struct bytes record)
     return BYTES_NONE;
 }
 
-/* The record names a key in the scope. */
+/* Returns true if the record names a key in the scope. */
 bool kv_lock_is_in(struct bytes record, const struct kv_keys *scope);
-/* The record is one that a mount could have written. */
+/* Returns true if a mount could have written this record. */
 bool kv_lock_is_well_formed(struct bytes record);
 /* A revision at which the file had the record's name; 0: none is given. */
 int64_t kv_lock_revision(struct bytes record);
-/* False: it is not the key of a lock record. */
+/* Parses the key of a lock record.  Returns false for any other key. */
 bool kv_lock_key_read(struct bytes key, uint64_t *ret_file, int64_t *ret_lease);
-/* The range of all records of the same file as `key`, which it borrows. */
+/* Returns the range of all records that lock the same file as the record `key`.
+ * The range borrows `key` and `end`. */
 struct kv_keys kv_lock_file_keys(struct bytes key,
                                  uint8_t end[KV_LOCK_FILE_SIZE]);
 /* The inode number in a key's attribute record; 0: it has none.  If there is
  * one, *ret_rest is set to the fields after it; ret_rest may be NULL. */
 uint64_t kv_recorded_number(struct bytes attrs, struct bytes *ret_rest);
-/* The number under which the file with this version is locked. */
+/* Returns the inode number that identifies a file in lock keys: the one in its
+ * attribute record, or else `ino`. */
 uint64_t kv_lock_file_number(uint64_t ino, struct bytes attrs);
 
 #endif

@@ -1,11 +1,11 @@
-/* The end of the keys that begin with a prefix, as kv_keys.end: "\0" when there
- * is none. */
+/* Computes kv_keys.end for the range of all keys with a prefix.  It is "\0" if
+ * the range has no upper bound. */
 #ifndef LIB_KV_PREFIX_H
 #define LIB_KV_PREFIX_H
 
 #include "lib/base/arena.h"
 
-/* `to` has room for prefix.size + 1 bytes.  Returns the size of the end. */
+/* `to` must hold prefix.size + 1 bytes.  Returns the size of the end. */
 static inline size_t prefix_end_write(uint8_t *to, struct bytes prefix)
 {
     size_t size = prefix.size;

@@ -11,20 +11,20 @@
 #include "lib/kv/prefix.h"
 #include "lib/kv/words.h"
 
-static struct bytes keep_bytes(struct txn_text *t, struct bytes b)
+static struct bytes copy_bytes(struct txn_text *t, struct bytes b)
 {
-    return (struct bytes){(const uint8_t *)arena_text(&t->kept, b), b.size};
+    return (struct bytes){(const uint8_t *)arena_text(&t->arena, b), b.size};
 }
 
-static void *grown(void *array, size_t count, size_t size)
+static void *grow(void *array, size_t count, size_t size)
 {
     return (count & (count - 1)) == 0 ? xrealloc(array, (count * 2 + 1) * size)
                                       : array;
 }
 
-static enum status wrong(struct txn_text *t, enum txn_text_mistake mistake,
-                         struct fault *reterr, const char *what,
-                         const char *which)
+static enum status reject(struct txn_text *t, enum txn_text_mistake mistake,
+                          struct fault *reterr, const char *what,
+                          const char *which)
 {
     t->mistake = mistake;
     return fault_set(reterr, ST_INVALID, "%s%s", what, which);
@@ -32,8 +32,8 @@ static enum status wrong(struct txn_text *t, enum txn_text_mistake mistake,
 
 /* --- numbers --- */
 
-/* Go's ParseInt, of the whole text; false: *ret_why says why it is none.  Base
- * 0: the text says which. */
+/* Parses the whole text like Go's ParseInt.  On failure, *ret_why is the
+ * reason.  With base 0, the text's prefix selects the base. */
 static bool read_number(const char *text, int base, int64_t *ret,
                         const char **ret_why)
 {
@@ -41,10 +41,11 @@ static bool read_number(const char *text, int base, int64_t *ret,
     const char *digits = text + (text[0] == '-' || text[0] == '+');
     errno = 0;
     *ret = strtoll(text, &end, base);
-    const bool whole = isxdigit((unsigned char)*digits) != 0 && *end == '\0' &&
-                       (base == 0 || (digits[1] != 'x' && digits[1] != 'X'));
-    *ret_why = whole ? "value out of range" : "invalid syntax";
-    return whole && errno == 0;
+    const bool is_number =
+        isxdigit((unsigned char)*digits) != 0 && *end == '\0' &&
+        (base == 0 || (digits[1] != 'x' && digits[1] != 'X'));
+    *ret_why = is_number ? "value out of range" : "invalid syntax";
+    return is_number && errno == 0;
 }
 
 /* --- compares: TARGET("KEY") OP "OPERAND" --- */
@@ -90,28 +91,28 @@ static enum status read_compare(struct txn_text *t, const char *line,
     at += strspn(at, " \t");
     enum status st = ST_OK;
     if (!closed || result == NULL || !words_unquote(&at, &operand)) {
-        st = wrong(t, TXN_BAD_LINE, reterr, "malformed comparison: ", line);
+        st = reject(t, TXN_BAD_LINE, reterr, "malformed comparison: ", line);
     } else if (target == count_of(targets)) {
         t->mistake = TXN_BAD_LINE;
         st = fault_set(reterr, ST_INVALID,
                        "malformed comparison: %s (unknown target %.*s)", line,
                        (int)name_size, name);
     } else {
-        struct kv_compare c = {.keys = {.key = keep_bytes(t, buf_bytes(&key))},
+        struct kv_compare c = {.keys = {.key = copy_bytes(t, buf_bytes(&key))},
                                .target = targets[target].target,
                                .result =
                                    (enum kv_compare_result)(result - results)};
         buf_append_byte(&operand, 0);
         if (c.target == KV_COMPARE_VALUE) {
             c.value =
-                keep_bytes(t, (struct bytes){operand.data, operand.size - 1});
+                copy_bytes(t, (struct bytes){operand.data, operand.size - 1});
         } else if (!read_number((const char *)operand.data,
                                 c.target == KV_COMPARE_LEASE ? 16 : 10,
                                 &c.number, &why)) {
-            st = wrong(t, TXN_BAD_LINE, reterr,
-                       "invalid txn compare request: ", line);
+            st = reject(t, TXN_BAD_LINE, reterr,
+                        "invalid txn compare request: ", line);
         }
-        t->compares = grown(t->compares, t->compares_count, sizeof c);
+        t->compares = grow(t->compares, t->compares_count, sizeof c);
         t->compares[t->compares_count++] = c;
     }
     buf_fini(&key);
@@ -148,16 +149,16 @@ enum flag {
 
 static const struct {
     const char *name;
-    enum { YES_OR_NO, NUMBER, TEXT } kind;
+    enum { BOOLEAN, NUMBER, TEXT } kind;
     unsigned commands;
 } flags[FLAGS_COUNT] = {
-    [PREFIX] = {"prefix", YES_OR_NO, GET | DEL},
-    [FROM_KEY] = {"from-key", YES_OR_NO, GET | DEL},
+    [PREFIX] = {"prefix", BOOLEAN, GET | DEL},
+    [FROM_KEY] = {"from-key", BOOLEAN, GET | DEL},
     [LIMIT] = {"limit", NUMBER, GET},
     [REV] = {"rev", NUMBER, GET},
-    [KEYS_ONLY] = {"keys-only", YES_OR_NO, GET},
-    [COUNT_ONLY] = {"count-only", YES_OR_NO, GET},
-    [PRINT_VALUE_ONLY] = {"print-value-only", YES_OR_NO, GET},
+    [KEYS_ONLY] = {"keys-only", BOOLEAN, GET},
+    [COUNT_ONLY] = {"count-only", BOOLEAN, GET},
+    [PRINT_VALUE_ONLY] = {"print-value-only", BOOLEAN, GET},
     [ORDER] = {"order", TEXT, GET},
     [SORT_BY] = {"sort-by", TEXT, GET},
     [CONSISTENCY] = {"consistency", TEXT, GET},
@@ -166,20 +167,20 @@ static const struct {
     [MIN_MOD] = {"min-mod-rev", NUMBER, GET},
     [MAX_MOD] = {"max-mod-rev", NUMBER, GET},
     [LEASE] = {"lease", TEXT, PUT},
-    [PREV_KV] = {"prev-kv", YES_OR_NO, PUT | DEL},
-    [IGNORE_VALUE] = {"ignore-value", YES_OR_NO, PUT},
-    [IGNORE_LEASE] = {"ignore-lease", YES_OR_NO, PUT},
-    [RANGE] = {"range", YES_OR_NO, DEL},
+    [PREV_KV] = {"prev-kv", BOOLEAN, PUT | DEL},
+    [IGNORE_VALUE] = {"ignore-value", BOOLEAN, PUT},
+    [IGNORE_LEASE] = {"ignore-lease", BOOLEAN, PUT},
+    [RANGE] = {"range", BOOLEAN, DEL},
 };
 
 struct op_line {
-    struct bytes words[2]; /* behind the command, without flags: the first */
-    size_t words_count;    /* of all */
-    int64_t numbers[FLAGS_COUNT];   /* YES_OR_NO too */
+    struct bytes words[2]; /* the first two arguments that are not flags */
+    size_t words_count;    /* of all such arguments */
+    int64_t numbers[FLAGS_COUNT];   /* values of NUMBER and BOOLEAN flags */
     const char *texts[FLAGS_COUNT]; /* NULL: not given */
 };
 
-static bool read_yes(const char *text, int64_t *ret)
+static bool read_bool(const char *text, int64_t *ret)
 {
     bool yes = false;
     const bool valid = text_bool(text, &yes);
@@ -187,7 +188,8 @@ static bool read_yes(const char *text, int64_t *ret)
     return valid;
 }
 
-/* Takes --name, --name=value, or --name and the next word. */
+/* Parses --name, --name=value, or --name with the next argument as its
+ * value. */
 static bool read_flag(struct op_line *l, unsigned command, char *const *words,
                       int count, int *at)
 {
@@ -200,16 +202,16 @@ static bool read_flag(struct op_line *l, unsigned command, char *const *words,
             memcmp(flags[i].name, word, size) != 0) {
             continue;
         }
-        const char *value = word[size] == '='            ? word + size + 1
-                            : flags[i].kind == YES_OR_NO ? "true"
-                            : *at + 1 < count            ? words[++*at]
-                                                         : NULL;
+        const char *value = word[size] == '='          ? word + size + 1
+                            : flags[i].kind == BOOLEAN ? "true"
+                            : *at + 1 < count          ? words[++*at]
+                                                       : NULL;
         l->texts[i] = value;
         return value != NULL &&
                (flags[i].kind == TEXT ||
                 (flags[i].kind == NUMBER
                      ? read_number(value, 0, &l->numbers[i], &why)
-                     : read_yes(value, &l->numbers[i])));
+                     : read_bool(value, &l->numbers[i])));
     }
     return false;
 }
@@ -217,16 +219,16 @@ static bool read_flag(struct op_line *l, unsigned command, char *const *words,
 static bool read_words(struct op_line *l, unsigned command, char *const *words,
                        const size_t *sizes, int count)
 {
-    bool over = false; /* the flags are */
+    bool flags_ended = false; /* "--" was seen */
     for (int i = 1; i < count; i++) {
-        if (over || words[i][0] != '-' || words[i][1] == '\0') {
+        if (flags_ended || words[i][0] != '-' || words[i][1] == '\0') {
             if (l->words_count < count_of(l->words)) {
                 l->words[l->words_count] =
                     (struct bytes){(const uint8_t *)words[i], sizes[i]};
             }
             l->words_count++;
         } else if (strcmp(words[i], "--") == 0) {
-            over = true;
+            flags_ended = true;
         } else if (words[i][1] != '-' ||
                    !read_flag(l, command, words, count, &i)) {
             return false;
@@ -245,33 +247,33 @@ static enum status read_keys(struct txn_text *t, const struct op_line *l,
     const bool prefix = l->numbers[PREFIX] != 0;
     const bool from_key = l->numbers[FROM_KEY] != 0;
     if (l->words_count == 0 || l->words_count > 2) {
-        return wrong(t, TXN_BAD_WORDS, reterr, usage,
-                     " command needs one argument as key and an optional "
-                     "argument as range_end");
+        return reject(t, TXN_BAD_WORDS, reterr, usage,
+                      " command needs one argument as key and an optional "
+                      "argument as range_end");
     }
     if (prefix && from_key) {
-        return wrong(t, TXN_BAD_WORDS, reterr,
-                     "`--prefix` and `--from-key` cannot be set at the same "
-                     "time, choose one",
-                     "");
+        return reject(t, TXN_BAD_WORDS, reterr,
+                      "`--prefix` and `--from-key` cannot be set at the same "
+                      "time, choose one",
+                      "");
     }
     if (l->words_count > 1 && (prefix || from_key)) {
-        return wrong(t, TXN_BAD_WORDS, reterr,
-                     "too many arguments, only accept one argument when "
-                     "`--prefix` or `--from-key` is set",
-                     "");
+        return reject(t, TXN_BAD_WORDS, reterr,
+                      "too many arguments, only accept one argument when "
+                      "`--prefix` or `--from-key` is set",
+                      "");
     }
     *ret = (struct kv_keys){.key = l->words[0]};
     if (l->words_count > 1) {
         ret->end = l->words[1];
     } else if (prefix || from_key) {
-        ret->end = prefix ? prefix_end(&t->kept, ret->key) : open_end;
+        ret->end = prefix ? prefix_end(&t->arena, ret->key) : open_end;
         ret->key = ret->key.size == 0 ? open_end : ret->key;
     }
     return ST_OK;
 }
 
-/* The name's place among them; `none` when it is not given. */
+/* Sets *ret to the index of `given` in `names`, or to 0 if none was given. */
 static enum status read_choice(struct txn_text *t, const char *given,
                                const char *const *names, size_t count,
                                const char *mistake, unsigned *ret,
@@ -287,7 +289,7 @@ static enum status read_choice(struct txn_text *t, const char *given,
             return ST_OK;
         }
     }
-    return wrong(t, TXN_BAD_CHOICE, reterr, mistake, given);
+    return reject(t, TXN_BAD_CHOICE, reterr, mistake, given);
 }
 
 static enum status read_get(struct txn_text *t, const struct op_line *l,
@@ -340,16 +342,17 @@ static enum status read_put(struct txn_text *t, const struct op_line *l,
     p->ignore_lease = l->numbers[IGNORE_LEASE] != 0;
     p->prev_kv = l->numbers[PREV_KV] != 0;
     if (l->words_count > 1 && p->ignore_value) {
-        return wrong(t, TXN_BAD_WORDS, reterr,
-                     "put command needs only 1 argument when 'ignore-value' is "
-                     "set",
-                     "");
+        return reject(
+            t, TXN_BAD_WORDS, reterr,
+            "put command needs only 1 argument when 'ignore-value' is "
+            "set",
+            "");
     }
     if (l->words_count == 0 || (l->words_count == 1 && !p->ignore_value)) {
-        return wrong(t, TXN_BAD_WORDS, reterr,
-                     "put command needs 1 argument and input from stdin or 2 "
-                     "arguments",
-                     "");
+        return reject(t, TXN_BAD_WORDS, reterr,
+                      "put command needs 1 argument and input from stdin or 2 "
+                      "arguments",
+                      "");
     }
     p->key = l->words[0];
     p->value = l->words_count > 1 ? l->words[1] : BYTES_NONE;
@@ -390,7 +393,7 @@ static enum status read_op(struct txn_text *t, const char *line,
     for (int word = 0; word < count; word++) {
         char *own = words[word];
         words[word] = arena_text(
-            &t->kept, (struct bytes){(const uint8_t *)own, sizes[word]});
+            &t->arena, (struct bytes){(const uint8_t *)own, sizes[word]});
         free(own);
     }
     while (count > 0 && i < count_of(commands) &&
@@ -404,7 +407,7 @@ static enum status read_op(struct txn_text *t, const char *line,
     free((void *)words);
     free(sizes);
     return i == count_of(commands)
-               ? wrong(t, TXN_BAD_LINE, reterr, "invalid txn request: ", line)
+               ? reject(t, TXN_BAD_LINE, reterr, "invalid txn request: ", line)
                : commands[i].read(t, &l, ret, reterr);
 }
 
@@ -415,14 +418,15 @@ static enum status read_line(struct txn_text *t, struct bytes line,
 {
     struct kv_op op = {.type = KV_OP_RANGE};
     if (line.size > 0 && memchr(line.data, 0, line.size) != NULL) {
-        return wrong(t, TXN_BAD_LINE, reterr, "a line contains a NUL byte", "");
+        return reject(t, TXN_BAD_LINE, reterr, "a line contains a NUL byte",
+                      "");
     }
-    const char *text = arena_text(&t->kept, line);
+    const char *text = arena_text(&t->arena, line);
     const bool blank = text[strspn(text, " \t")] == '\0';
     if (t->part == TXN_WHOLE) {
         return blank ? ST_OK
-                     : wrong(t, TXN_BAD_LINE, reterr,
-                             "unexpected text after the transaction: ", text);
+                     : reject(t, TXN_BAD_LINE, reterr,
+                              "unexpected text after the transaction: ", text);
     }
     if (blank) {
         t->part++;
@@ -435,7 +439,7 @@ static enum status read_line(struct txn_text *t, struct bytes line,
     struct kv_op **ops = t->part == TXN_SUCCESS ? &t->success : &t->failure;
     size_t *count =
         t->part == TXN_SUCCESS ? &t->success_count : &t->failure_count;
-    *ops = grown(*ops, *count, sizeof op);
+    *ops = grow(*ops, *count, sizeof op);
     (*ops)[(*count)++] = op;
     return st;
 }
@@ -445,8 +449,8 @@ static enum status check_encoding(struct txn_text *t, struct bytes line,
 {
     const char *why = text_encoding_error(line);
     return why == NULL ? ST_OK
-                       : wrong(t, TXN_BAD_LINE, reterr,
-                               "cannot read the transaction: ", why);
+                       : reject(t, TXN_BAD_LINE, reterr,
+                                "cannot read the transaction: ", why);
 }
 
 enum status txn_text_line(struct txn_text *t, struct bytes line,
@@ -458,10 +462,10 @@ enum status txn_text_line(struct txn_text *t, struct bytes line,
     }
     return ++t->items_count < WORDS_MAX
                ? st
-               : wrong(t, TXN_BAD_LINE, reterr,
-                       "the transaction is too large: it has too many lines "
-                       "or arguments",
-                       "");
+               : reject(t, TXN_BAD_LINE, reterr,
+                        "the transaction is too large: it has too many lines "
+                        "or arguments",
+                        "");
 }
 
 enum status txn_text_check_unended(struct txn_text *t, struct bytes line,
@@ -469,7 +473,7 @@ enum status txn_text_check_unended(struct txn_text *t, struct bytes line,
 {
     /* Every transaction ends with an empty line. */
     if (line.size >= 2 && memcmp(line.data + line.size - 2, "\r\r", 2) == 0) {
-        return wrong(
+        return reject(
             t, TXN_BAD_LINE, reterr, "cannot read the transaction: ",
             "the input has CR line endings; convert them to LF or CRLF");
     }
@@ -488,14 +492,14 @@ struct kv_txn_spec txn_text_spec(const struct txn_text *t)
 
 void txn_text_fini(struct txn_text *t)
 {
-    arena_fini(&t->kept);
+    arena_fini(&t->arena);
     free(t->compares);
     free(t->success);
     free(t->failure);
     *t = (struct txn_text){.part = TXN_COMPARES};
 }
 
-/* --- what became of it --- */
+/* --- printing the result --- */
 
 static void add_line(struct buf *to, struct bytes text)
 {
@@ -535,7 +539,7 @@ void txn_text_result(struct buf *to, const struct kv_txn_result *result)
         case KV_OP_TXN:
             txn_text_result(to, r->txn);
             break;
-        case KV_OP_MOVE: /* no text has one */
+        case KV_OP_MOVE: /* the text syntax has no move */
             break;
         }
     }

@@ -1,6 +1,6 @@
-/* A transaction as a text, as `etcdctl txn` reads it: lines of compares, of
- * what is done when all of them hold, and of what is done else; each of the
- * three parts, also an empty one, ends with an empty line:
+/* Parses a transaction in the syntax of `etcdctl txn`.  It has three parts: the
+ * compares, the operations to run if all compares hold, and the operations to
+ * run otherwise.  An empty line ends each part, even a part without lines:
  *
  *   mod("key") > "0"
  *
@@ -9,8 +9,8 @@
  *
  *   del key
  *
- * It is read line by line, for who types it is told at once what is wrong.
- * Pure. */
+ * The text is parsed line by line, so that an interactive user sees an error at
+ * once.  The parser does no I/O. */
 #ifndef LIB_KV_TXN_TEXT_H
 #define LIB_KV_TXN_TEXT_H
 
@@ -21,14 +21,14 @@
 
 enum txn_text_part { TXN_COMPARES, TXN_SUCCESS, TXN_FAILURE, TXN_WHOLE };
 
-/* What etcdctl tells apart by its exit status. */
+/* The kinds of error that etcdctl distinguishes by its exit status. */
 enum txn_text_mistake {
-    TXN_BAD_LINE,  /* it is none of a transaction */
-    TXN_BAD_WORDS, /* too many, too few */
-    TXN_BAD_CHOICE /* of an order, or a consistency */
+    TXN_BAD_LINE,  /* the line cannot be parsed */
+    TXN_BAD_WORDS, /* an operation has wrong arguments */
+    TXN_BAD_CHOICE /* unknown sort order, sort target or consistency */
 };
 
-/* Begins zeroed. */
+/* The caller initializes it with zeros. */
 struct txn_text {
     enum txn_text_part part; /* that the next line belongs to */
     enum txn_text_mistake mistake;
@@ -37,23 +37,24 @@ struct txn_text {
     /* Private. */
     struct kv_compare *compares;
     struct kv_op *success, *failure;
-    struct arena kept;  /* what they borrow from */
+    struct arena arena; /* owns their keys and values */
     size_t items_count; /* lines and words so far */
 };
 
-/* A line without its LF; a CR before that and a byte order mark are ignored.
- * ST_INVALID: the text is etcdctl's; nothing more may be read. */
+/* Parses a line without its LF.  A trailing CR and a byte order mark are
+ * ignored.  After ST_INVALID, whose message is etcdctl's, no more lines may be
+ * passed. */
 enum status txn_text_line(struct txn_text *t, struct bytes line,
                           struct fault *reterr) MUST_USE;
-/* The input after the last LF.  ST_INVALID: it shows that no line will end,
- * because of the file's encoding or line ends. */
+/* Checks the input after the last LF.  Returns ST_INVALID if it shows that the
+ * file has the wrong encoding or CR line endings. */
 enum status txn_text_check_unended(struct txn_text *t, struct bytes line,
                                    struct fault *reterr) MUST_USE;
-/* What was read, borrowed from t. */
+/* Returns the parsed transaction, which borrows from t. */
 struct kv_txn_spec txn_text_spec(const struct txn_text *t);
 void txn_text_fini(struct txn_text *t);
 
-/* Appends what became of it, as etcdctl prints it. */
+/* Appends the transaction's result as etcdctl prints it. */
 void txn_text_result(struct buf *to, const struct kv_txn_result *result);
 
 #endif

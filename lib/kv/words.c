@@ -52,9 +52,9 @@ static char *copy(const char *from, size_t size)
 
 int words_split(const char *line, char ***ret, size_t **ret_sizes)
 {
-    const size_t most = strlen(line) / 2 + 1; /* letters, and spaces between */
-    char **words = (char **)xcalloc(most, sizeof words[0]);
-    size_t *sizes = xcalloc(most, sizeof sizes[0]);
+    const size_t words_max = strlen(line) / 2 + 1; /* at worst "a b c" */
+    char **words = (char **)xcalloc(words_max, sizeof words[0]);
+    size_t *sizes = xcalloc(words_max, sizeof sizes[0]);
     struct buf word = {0};
     int count = 0;
     const char *at = line + strspn(line, " \t");

@@ -1,18 +1,18 @@
-/* Lines that are typed, in words and quotes as etcdctl reads them. */
+/* Splits a line into arguments, with etcdctl's rules for quotes. */
 #ifndef LIB_KV_WORDS_H
 #define LIB_KV_WORDS_H
 
 #include "lib/base/buf.h"
 
-/* words_split() ignores the rest of a line that has more. */
+/* words_split() ignores the arguments after this many. */
 #define WORDS_MAX (1 << 19)
 
-/* Reads a text in Go's double quotes at *at, which it moves behind; false:
- * there is none. */
+/* Decodes the double-quoted Go string at *at, and advances *at past it.
+ * Returns false if there is no valid string. */
 bool words_unquote(const char **at, struct buf *ret);
-/* The words of a line, with a zero behind them; how many. ret_sizes is NULL for
- * who does not care: a word in quotes may have zeros inside.  All of it is
- * malloc()ed: the words, and the arrays. */
+/* Splits a line into NUL-terminated arguments, and returns their count.  A
+ * quoted argument may contain NUL bytes, so *ret_sizes receives the sizes;
+ * ret_sizes may be NULL.  The caller frees each argument and both arrays. */
 int words_split(const char *line, char ***ret, size_t **ret_sizes);
 
 #endif

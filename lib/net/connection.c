@@ -48,8 +48,8 @@ static void end_by_error(struct connection *c, const char *doing, int error)
     end(c, why.text);
 }
 
-/* An error is left for socket_ready(), which first reads what has arrived:
- * that may be an alert of TLS with the reason. */
+/* Leaves a write error to socket_ready(), which first reads the pending input,
+ * because that may be a TLS alert with the reason. */
 static void flush(struct connection *c)
 {
     if (c->unsent.size > 0 && c->error == 0) {
@@ -109,7 +109,7 @@ static void decrypt(struct connection *c, struct bytes data)
     }
 }
 
-/* True: there may be more to read. */
+/* Returns true if there may be more to read. */
 static bool receive(struct connection *c)
 {
     uint8_t some[READ_SIZE];

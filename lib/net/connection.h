@@ -10,7 +10,7 @@
 
 enum connection_state {
     CONNECTION_DIALING,
-    CONNECTION_HANDSHAKE, /* of TLS */
+    CONNECTION_HANDSHAKE, /* the TLS handshake */
     CONNECTION_OPEN
 };
 
@@ -18,24 +18,25 @@ struct connection;
 /* Callbacks come from the loop only, and may close the connection. */
 struct connection_options {
     const struct peer_address *address;
-    const union peer_socket_address *at; /* what it resolved to; may be NULL */
+    const union peer_socket_address *at; /* resolved address, or NULL */
     struct tls *tls;                     /* NULL: none */
     void (*on_open)(void *arg);
-    /* Borrowed; empty when only TLS's own bytes arrived. */
+    /* `data` is borrowed.  It is empty if only TLS control messages arrived. */
     void (*on_data)(void *arg, struct bytes data);
     void (*on_sent)(void *arg); /* `unsent` became empty; may be NULL */
-    /* The last callback.  why NULL: the other side closed it. */
+    /* The last callback.  `why` is NULL if the other side closed the
+     * connection. */
     void (*on_end)(void *arg, const char *why);
     void *arg;
 };
 
 struct connection {
-    enum connection_state state; /* stays as it is at the end */
+    enum connection_state state; /* keeps its last value after on_end() */
     struct dial dial;
     struct buf unsent;
-    int first_byte;         /* that arrived, before TLS; -1: none */
-    int error;              /* errno that ended it; 0: none */
-    enum status tls_status; /* that ended it; ST_OK: none */
+    int first_byte; /* first byte received, before decryption; -1: none */
+    int error;      /* errno that ended the connection; 0: none */
+    enum status tls_status; /* TLS error that ended it; ST_OK: none */
     enum tls_refusal tls_refusal;
 
     /* Private. */
@@ -49,11 +50,12 @@ struct connection {
 
 struct connection *connection_open(struct loop *l,
                                    const struct connection_options *options);
-/* The first byte that arrived is that of a TLS record. */
+/* Returns true if the first byte received begins a TLS alert or handshake. */
 bool connection_heard_tls(const struct connection *c);
-/* Copies what the socket does not take at once.  Only after on_open(). */
+/* Buffers the bytes that the socket does not accept at once.  Call it only
+ * after on_open(). */
 void connection_write(struct connection *c, struct bytes data);
-/* At once, without another callback; frees.  NULL is fine. */
+/* Closes and frees the connection without another callback.  Accepts NULL. */
 void connection_close(struct connection *c);
 
 #endif

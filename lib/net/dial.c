@@ -7,7 +7,7 @@
 
 #include "lib/net/loop_internal.h"
 
-#define LOOKUPS_MAX 2 /* of one group, whatever its size */
+#define LOOKUPS_MAX 2 /* at a time, among dials that share `lookups` */
 
 struct dial_lookup {
     uv_getaddrinfo_t uv;
@@ -103,9 +103,9 @@ static void timer_fired(void *arg)
     }
 }
 
-/* --- names --- */
+/* --- name lookups --- */
 
-static void lookup_over(struct dial *d)
+static void detach_lookup(struct dial *d)
 {
     if (d->lookups != NULL) {
         (*d->lookups)--;
@@ -122,7 +122,7 @@ static void looked_up(uv_getaddrinfo_t *uv, int error, struct addrinfo *list)
         uv_freeaddrinfo(list);
     } else {
         loop_count_event(d->loop);
-        lookup_over(d);
+        detach_lookup(d);
         const size_t count = peer_lookup_result(l->address.host, error, list,
                                                 d->candidates, &d->why);
         d->count = count > 0 ? count : d->count;
@@ -133,11 +133,11 @@ static void looked_up(uv_getaddrinfo_t *uv, int error, struct addrinfo *list)
     free(l);
 }
 
-/* False: no lookup can start now. */
+/* Returns false if no lookup can start now. */
 static bool look_up(struct dial *d, const struct peer_address *to)
 {
     if (d->lookup != NULL) {
-        return true; /* that of an earlier attempt */
+        return true; /* an earlier attempt's lookup is still running */
     }
     if (d->lookups != NULL && *d->lookups >= LOOKUPS_MAX) {
         peer_why(&d->why, "cannot resolve the host name now: too many DNS "
@@ -203,8 +203,9 @@ void dial_start(struct dial *d, const struct peer_address *to)
 void dial_forget(struct dial *d)
 {
     if (d->lookup != NULL) {
-        (void)uv_cancel((uv_req_t *)&d->lookup->uv); /* unless it runs */
-        lookup_over(d);
+        /* fails if it has started */
+        (void)uv_cancel((uv_req_t *)&d->lookup->uv);
+        detach_lookup(d);
     }
     d->count = 0;
     if (d->state == DIAL_RESOLVING) {

@@ -8,7 +8,8 @@
 #include "lib/net/loop_internal.h"
 
 #define BACKLOG 1024
-/* Taken at a time, before others have their turn. */
+/* Connections accepted in one callback, so that other descriptors do not
+ * starve. */
 #define ACCEPTS_MAX 64
 #define PAUSE_NS    INT64_C(1000000000)
 
@@ -41,7 +42,7 @@ static void accept_some(void *arg, int fd)
                 if (l->options.on_exhausted != NULL) {
                     l->options.on_exhausted(l->options.arg, errno);
                 }
-                /* It would come at once again. */
+                /* The socket stays readable, so polling it would spin. */
                 loop_poll_want(l->poll, false, false);
                 loop_timer_at(l->pause, loop_now_ns() + PAUSE_NS);
             }
@@ -82,7 +83,8 @@ void listeners_close(struct list *all)
     }
 }
 
-/* A socket that a killed server left behind answers nobody. */
+/* Detects the socket file of a server that was killed: it refuses
+ * connections. */
 static bool is_abandoned(const struct sockaddr_un *address)
 {
     struct stat info;
@@ -98,7 +100,7 @@ static bool is_abandoned(const struct sockaddr_un *address)
     return refused;
 }
 
-/* -1: see errno. */
+/* Returns the socket, or -1 with errno set. */
 static int listen_at(const union peer_socket_address *at, bool reuse_port,
                      uint16_t *ret_port)
 {
@@ -144,7 +146,8 @@ static int listen_at_any(sa_family_t family, uint16_t port, bool reuse_port,
     return listen_at(&at, reuse_port, ret_port);
 }
 
-/* Makes this loop's listener at 0.0.0.0 and that port, if any, leave IPv6. */
+/* If this loop listens at 0.0.0.0 on that port, reopens that listener for IPv4
+ * only, so that an IPv6 address can use the port. */
 static bool release_ipv6(struct loop *loop, uint16_t port)
 {
     list_each (link, &loop->listeners) {

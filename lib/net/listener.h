@@ -15,10 +15,11 @@
 struct listener_options {
     union peer_socket_address at;
     bool reuse_port;
-    struct tls *tls; /* passed on; NULL: none */
-    /* Takes the socket, which does not block.  May close the listener. */
+    struct tls *tls; /* passed to on_accept(); NULL: none */
+    /* Receives ownership of a non-blocking socket.  May close the listener. */
     void (*on_accept)(void *arg, int fd, struct tls *tls);
-    /* Out of descriptors or memory: accepting pauses.  May be NULL. */
+    /* Called when accepting pauses for lack of descriptors or memory.  May be
+     * NULL. */
     void (*on_exhausted)(void *arg, int error);
     void *arg;
 };
@@ -27,7 +28,7 @@ struct listener_options {
  * for a unix socket. */
 int listener_open(struct loop *l, const struct listener_options *options,
                   struct list *all, uint16_t *ret_port) MUST_USE;
-/* Also removes the files of unix sockets. */
+/* Closes all listeners in the list, and removes the files of unix sockets. */
 void listeners_close(struct list *all);
 
 #endif

@@ -26,8 +26,9 @@ void liveness_init(struct liveness *l, int fd, int64_t timeout_ms)
                probes < PROBES_MAX ? (int)probes : PROBES_MAX);
 }
 
-/* Data was sent after the last acknowledgement, or probes of a closed window
- * are unanswered.  Those are up to two minutes apart, so one may get lost. */
+/* Returns true if data was sent after the last acknowledgement, or if
+ * zero-window probes are unanswered.  One lost probe is tolerated, because
+ * probes are up to two minutes apart. */
 static bool awaits_acknowledgement(const struct tcp_info *info)
 {
     return (info->tcpi_unacked > 0 &&

@@ -42,7 +42,7 @@ net_lib = static_library('net',
   'tls/tls_expiry.c',
   'tls/tls_file.c',
   'tls/tls_host.c',
-  'tls/tls_self.c',
+  'tls/tls_self_signed.c',
   'tls/tls_session.c',
   'tls/tls_verify.c',
   include_directories: root, dependencies: [base_dep, uv, threads, nghttp2, openssl, zlib])

@@ -9,7 +9,7 @@
 #include <time.h>
 
 #define CA_LIFETIME_S (INT64_C(50) * 365 * 86400)
-#define SKEW_S        3600 /* by which a verifier's clock may be late */
+#define SKEW_S        3600 /* how far a verifier's clock may be slow */
 #define CROSS_MAX     8
 #define PEM_SIZE_MAX  ((size_t)1 << 20)
 
@@ -131,7 +131,7 @@ static X509_NAME *name_of(const char *text)
     return name;
 }
 
-/* With a random serial number. */
+/* Creates an unsigned certificate with a random serial number. */
 static X509 *begin_cert(const X509_NAME *name, EVP_PKEY *key,
                         int64_t lifetime_s)
 {

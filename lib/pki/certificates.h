@@ -23,7 +23,8 @@ int64_t pki_now_s(void);
 void pki_key_new(struct buf *to);
 bool pki_key_public(struct bytes key, char ret[PKI_KEY_SIZE]) MUST_USE;
 bool pki_is_public_key(const char *text);
-/* A certificate that only carries the key into a handshake. */
+/* Appends a self-signed certificate, whose only purpose is to present the key
+ * in a handshake. */
 bool pki_key_self_sign(struct bytes key, struct buf *to) MUST_USE;
 
 /* --- the CA --- */
@@ -35,21 +36,22 @@ struct pki_ca;
 
 /* previous: NULL for the first. */
 struct pki_ca *pki_ca_new(const struct pki_ca *previous, int64_t generation);
-/* NULL: it is not what pki_ca_write() writes. */
+/* Parses the output of pki_ca_write().  Returns NULL for anything else. */
 struct pki_ca *pki_ca_parse(struct bytes pem);
 void pki_ca_free(struct pki_ca *ca); /* NULL is fine */
-/* Everything, including the key. */
+/* Writes the private key and all certificates. */
 void pki_ca_write(const struct pki_ca *ca, struct buf *to);
 void pki_ca_write_trusted(const struct pki_ca *ca, struct buf *to);
 
 int64_t pki_ca_generation(const struct pki_ca *ca);
-int64_t pki_ca_oldest(const struct pki_ca *ca); /* that is trusted */
+int64_t pki_ca_oldest(const struct pki_ca *ca); /* oldest trusted generation */
 const char *pki_ca_hash(const struct pki_ca *ca);
 /* Stops trusting the generations before this one, except the newest. */
 void pki_ca_retire(struct pki_ca *ca, int64_t generation);
 
-/* Of a list of trusted CAs: the newest generation, or 0; and the one CA that
- * has this hash. */
+/* Both take a list of trusted CAs in PEM.  The first returns the newest
+ * generation, or 0.  The second appends the CA that has this hash, and returns
+ * false if there is none. */
 int64_t pki_trusted_generation(struct bytes trusted);
 bool pki_trusted_select(struct bytes trusted, const char *hash,
                         struct buf *to) MUST_USE;
@@ -63,7 +65,8 @@ struct pki_subject {
     int64_t lifetime_s;
 };
 
-/* Appends the certificate and the cross certificates.  ST_INVALID */
+/* Appends the certificate and the cross certificates.  ST_INVALID: the
+ * subject's name, key or lifetime is invalid. */
 enum status pki_issue(const struct pki_ca *ca, const struct pki_subject *s,
                       struct buf *to, struct fault *reterr) MUST_USE;
 /* Whether the newest CA issued this certificate for that subject, and between

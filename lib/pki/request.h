@@ -9,14 +9,15 @@
 #include "lib/base/fault.h"
 
 struct pki_request {
-    /* Has the key and certificate to show and the CAs to trust.  NULL: nothing
-     * is shown or verified. */
+    /* The directory with the key and certificate to present, and the CAs to
+     * trust.  NULL: no certificate is presented or verified. */
     const char *dir;
-    const char *cert, *trusted; /* names in it; NULL: the usual ones */
+    /* File names in `dir`; NULL means PKI_CERT and PKI_TRUSTED. */
+    const char *cert, *trusted;
     const char *operation;
     struct bytes body;
     int64_t timeout_ms;
-    char local_host[64]; /* result: the address that it was sent from */
+    char local_host[64]; /* output: the request's source address */
 };
 
 /* address: "host:port".

@@ -7,10 +7,12 @@
 #include "lib/base/must.h"
 
 #define PKI_HASH_SIZE 65 /* with NUL */
-/* Of a token and the machine that it admits, with NUL. */
+/* The size of the ID that a token shares with the machine it admits, with
+ * NUL. */
 #define PKI_ID_SIZE 13
 
-/* With the ID: a machine's user, and the name in its certificate. */
+/* This prefix and the ID form a machine's user name, which is also the name in
+ * its certificate. */
 #define PKI_MACHINE_USER "keelfs.machine."
 
 struct pki_token {
@@ -20,7 +22,7 @@ struct pki_token {
     char ca_hash[PKI_HASH_SIZE];
 };
 
-/* With a random ID and secret, and without ca_hash. */
+/* Returns a token with a random ID and secret, and without ca_hash. */
 struct pki_token pki_token_new(bool is_member);
 void pki_token_write(const struct pki_token *t, struct buf *to);
 /* White space around the token is ignored. */
@@ -30,7 +32,7 @@ bool pki_token_parse(struct bytes text, struct pki_token *ret) MUST_USE;
 void pki_hash(struct bytes data, char ret[PKI_HASH_SIZE]);
 bool pki_secret_matches(const char *secret, const char *hash);
 
-/* Checks of what goes into certificates, URLs and settings files. */
+/* These validate strings that go into certificates, URLs and settings files. */
 bool pki_is_id(const char *text);
 bool pki_is_name(const char *text);
 bool pki_is_host(const char *text);

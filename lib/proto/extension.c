@@ -69,11 +69,11 @@ static bool is_set(struct bytes message, uint32_t number)
 {
     struct wire_reader r = wire_reader_of(message);
     struct wire_field f;
-    bool wanted = false;
+    bool found = false;
     while (wire_next(&r, &f)) {
-        wanted |= f.number == number && f.type == WIRE_VARINT && f.value != 0;
+        found |= f.number == number && f.type == WIRE_VARINT && f.value != 0;
     }
-    return wanted;
+    return found;
 }
 
 bool extension_is_wanted(struct bytes message)

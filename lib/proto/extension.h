@@ -1,36 +1,37 @@
-/* What keelfs says beyond etcd's messages, in fields above 1000: so stock
- * clients neither see it nor are disturbed.  Only who asks for it gets it.
+/* The fields that keelfs adds to etcd's messages.  Their numbers are above
+ * 1000, so stock clients ignore them.  "Extras" are keelfs's metadata of a key
+ * or an event; a response has them only if the request asked for them.
  *
- *   RangeRequest, WatchCreateRequest   1001 = 1: the answer is to have extras
+ *   RangeRequest, WatchCreateRequest   1001 = 1: return extras
  *   RangeRequest                       1002 = 1: kv_range_spec.group_itself
  *   RangeResponse, WatchResponse       1001, repeated: one for each kv, event
  *       1 ino  2 mtime_ns  3 attrs  4 value_size  5 value_sum
  *       6 moved_from  7 moved_to  8 attrs_only  9 written_ns
  *       10 changed_ns  11 attrs_older  12 group  13 along
- *   RangeRequest, WatchCreateRequest   1010 = 1: the answer is to have authors
+ *   RangeRequest, WatchCreateRequest   1010 = 1: return authors
  *   RangeResponse, WatchResponse       1010, repeated: one for each kv, event
  *       1 text  2 record (lib/kv/author.h)
  *   WatchCreateRequest                 1011 since_ns: start_revision is raised
  *       to the store's revision at this Unix time, if that is not compacted
- *   PutRequest                         1001 = 1: the record is set; 1002 attrs;
+ *   PutRequest                         1001 = 1: set attributes; 1002 attrs;
  *                                      1003 = 1: keep_lease
  *   RequestOp                          1001, a move
  *       1 from  2 to  3 prefix  4 keep_target  5 exchange  6 whole  7 along
  *                                      1002, a put as in field 2, for JSON: the
  *       gateway of 0.2.0 drops a put's record silently, and refuses this
- *   ResponseOp                         1001, a move's: 2 moved
+ *   ResponseOp                         1001, the result of a move: 2 moved
  *   RangeRequest                       1020 = 1: a scan; 1021 key_contains
  *       Returns keys without values, in key order, that contain the text (ASCII
  *       case is ignored).  It may stop early; `count` is the keys examined
  *   RangeResponse                      1020: the key at which a scan continues
- *   StatusResponse                     1001 = 1: the server knows all this
+ *   StatusResponse                     1001 = 1: the server supports the above
  *                                      1002, repeated: a warning, as text
  *       1010 historyBudget  1011 historyMinAge  1012 historySince
  *       1013 quotaWarning
  *
  * For remote mounts, from 0.3.0 on:
  *
- *   StatusResponse       1020 request_bytes_max: the server knows the following
+ *   StatusResponse       1020 request_bytes_max: marks support for all below
  *                        1021 value_bytes_max  1022 behind_min
  *   WatchCreateRequest   1002 = 1: no values, except those of lock records
  *                        1003 = 1: a feed.  The stream's progress requests are
@@ -97,7 +98,7 @@
 #define EXTENSION_SINCE         1012
 #define EXTENSION_QUOTA_WARNING 1013
 
-/* Appended to a response: to RangeResponse, to WatchResponse. */
+/* Append the extras to a RangeResponse and a WatchResponse, respectively. */
 void extension_add_items(struct buf *b, const struct kv_item *items,
                          size_t count);
 void extension_add_events(struct buf *b, const struct kv_event *events,
@@ -113,12 +114,14 @@ bool extension_wants_authors(struct bytes message) MUST_USE;
 void extension_read_group(struct bytes message, struct kv_range_spec *spec);
 /* Whether the RangeRequest is a scan; *ret_text is its key_contains. */
 bool extension_read_scan(struct bytes message, struct bytes *ret_text) MUST_USE;
-/* Adds the fields of a request of Mount.Range. */
+/* Reads the extension fields of a Mount.Range request into `spec`. */
 void extension_read_mount(struct bytes message, struct kv_range_spec *spec);
-/* One of the extras: over what etcd's fields have said.  For a range only the
- * event's item counts.  False: not one. */
+/* Decodes one element of field 1001 into *ret, overriding the values from
+ * etcd's fields.  For a range response, only ret->item is meaningful.  Returns
+ * false if the message is malformed. */
 bool extension_read(struct bytes message, struct kv_event *ret) MUST_USE;
-/* Sets the item's author from one of the authors.  False: not one. */
+/* Decodes one element of field 1010 into the item's author.  Returns false if
+ * the message is malformed. */
 bool extension_read_author(struct bytes message, struct kv_item *item) MUST_USE;
 bool extension_read_move(struct bytes message, struct kv_move *ret) MUST_USE;
 

@@ -96,7 +96,7 @@ bool json_is_implied(const ProtobufCFieldDescriptor *f)
            strcmp(f->name, "member") == 0;
 }
 
-static bool is_choice(const ProtobufCFieldDescriptor *f)
+static bool is_oneof(const ProtobufCFieldDescriptor *f)
 {
     return (f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0;
 }
@@ -109,15 +109,15 @@ static bool is_left_out(enum json_dialect dialect,
         return true;
     }
     return value->value == 0 && value->bytes.size == 0 &&
-           f->label != PROTOBUF_C_LABEL_REPEATED && !is_choice(f) &&
+           f->label != PROTOBUF_C_LABEL_REPEATED && !is_oneof(f) &&
            (f->type != PROTOBUF_C_TYPE_MESSAGE ||
             (dialect == JSON_GO && json_is_implied(f)));
 }
 
-/* In Go, a member of a oneof is one more structure:
+/* Go wraps the field of a oneof in another object:
  * "Response":{"ResponsePut":…} */
-static void write_go_choice(struct buf *to, const ProtobufCFieldDescriptor *f,
-                            const struct wire_field *value)
+static void write_go_oneof(struct buf *to, const ProtobufCFieldDescriptor *f,
+                           const struct wire_field *value)
 {
     buf_puts(to, "\"Response\":{\"");
     for (const char *c = f->name; *c != '\0'; c++) {
@@ -137,7 +137,8 @@ void json_write_members(struct buf *to, enum json_dialect dialect,
 {
     struct wire_reader r = wire_reader_of(message);
     struct wire_field value;
-    const ProtobufCFieldDescriptor *open = NULL; /* its array */
+    /* the field whose array is open */
+    const ProtobufCFieldDescriptor *open = NULL;
     const char *before = "";
     while (wire_next(&r, &value)) {
         const ProtobufCFieldDescriptor *f =
@@ -151,8 +152,8 @@ void json_write_members(struct buf *to, enum json_dialect dialect,
         }
         buf_puts(to, before);
         before = ",";
-        if (dialect == JSON_GO && is_choice(f)) {
-            write_go_choice(to, f, &value);
+        if (dialect == JSON_GO && is_oneof(f)) {
+            write_go_oneof(to, f, &value);
             continue;
         }
         if (open == NULL) {

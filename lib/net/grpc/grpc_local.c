@@ -1,5 +1,5 @@
-/* Calls that this process makes itself: no stream below, the answers go to the
- * caller; see grpc.h. */
+/* In-process gRPC calls.  They have no HTTP/2 stream, and responses go directly
+ * to the caller's callbacks; see grpc.h. */
 
 #include <stdlib.h>
 
@@ -88,7 +88,7 @@ void grpc_local_free(struct grpc_call *c)
     free(c);
 }
 
-/* --- what the service says --- */
+/* --- output of the service --- */
 
 bool grpc_local_answer(struct grpc_call *c)
 {

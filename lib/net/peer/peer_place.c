@@ -1,4 +1,5 @@
-/* Names are looked up by one job on the pool, for none of it can be stopped. */
+/* All lookups of a check run as one job on libuv's thread pool, because they
+ * block and cannot be interrupted. */
 
 #include "lib/net/peer/peer_place.h"
 
@@ -18,16 +19,17 @@ struct peer_place {
     uv_work_t uv;
     struct loop *loop;
     union peer_socket_address from;
-    char address[NI_MAXHOST]; /* its text */
+    char address[NI_MAXHOST]; /* `from` as text */
     struct buf names;         /* hosts of the certificate: "a\0*.b\0" */
-    char whose[256];
+    char certificate[256];
     bool known;
     atomic_bool cancelled;
     void (*done)(void *arg, const struct fault *why_not);
     void *arg;
 };
 
-/* A v4 address that came through a v6 socket is a v4 address. */
+/* Writes the address as text; an IPv4-mapped IPv6 address is written as
+ * IPv4. */
 static void write_address(const union peer_socket_address *a, char *to,
                           size_t size)
 {
@@ -41,8 +43,8 @@ static void write_address(const union peer_socket_address *a, char *to,
     }
 }
 
-/* "*.b" holds what ends with ".b". */
-static bool fits(const char *name, const char *pattern)
+/* The pattern "*.b" matches every name that ends with ".b". */
+static bool matches(const char *name, const char *pattern)
 {
     const bool is_wildcard = strncmp(pattern, "*.", 2) == 0;
     const size_t size = strlen(pattern + is_wildcard);
@@ -53,7 +55,7 @@ static bool fits(const char *name, const char *pattern)
                0;
 }
 
-/* Whether test(name, arg) holds for one of the certificate's hosts. */
+/* Returns true if test(arg, name) holds for one of the certificate's hosts. */
 static bool any_host(const struct peer_place *p, const char *arg,
                      bool (*test)(const char *arg, const char *name))
 {
@@ -87,8 +89,8 @@ static bool has_address(const char *address, const char *name)
     return found;
 }
 
-/* Go finds the names on all lines for an address, libc only those on the first.
- */
+/* Reads /etc/hosts directly: Go finds the names on all lines for an address,
+ * but libc only those on the first. */
 static bool is_in_hosts_file(const struct peer_place *p)
 {
     static const char space[] = " \t\r\n";
@@ -100,10 +102,11 @@ static bool is_in_hosts_file(const struct peer_place *p)
         char *rest;
         line[strcspn(line, "#")] = '\0';
         const char *word = strtok_r(line, space, &rest);
-        const bool is_its = word != NULL && strcasecmp(word, p->address) == 0;
-        while (is_its && !found &&
+        const bool is_our_line =
+            word != NULL && strcasecmp(word, p->address) == 0;
+        while (is_our_line && !found &&
                (word = strtok_r(NULL, space, &rest)) != NULL) {
-            found = any_host(p, word, fits);
+            found = any_host(p, word, matches);
         }
     }
     free(line);
@@ -126,21 +129,21 @@ static bool is_in_reverse_lookup(const struct peer_place *p)
         found == NULL) {
         return false;
     }
-    bool known = any_host(p, entry.h_name, fits);
+    bool known = any_host(p, entry.h_name, matches);
     for (char **alias = entry.h_aliases; !known && *alias != NULL; alias++) {
-        known = any_host(p, *alias, fits);
+        known = any_host(p, *alias, matches);
     }
     return known;
 }
 
-static void look(uv_work_t *uv)
+static void run_lookups(uv_work_t *uv)
 {
     struct peer_place *p = container_of(uv, struct peer_place, uv);
     p->known = is_in_hosts_file(p) || is_in_reverse_lookup(p) ||
                any_host(p, p->address, has_address);
 }
 
-static void looked(uv_work_t *uv, int status)
+static void lookups_done(uv_work_t *uv, int status)
 {
     (void)status; /* it is never cancelled */
     struct peer_place *p = container_of(uv, struct peer_place, uv);
@@ -152,7 +155,7 @@ static void looked(uv_work_t *uv, int status)
                  "from which the peer connected, nor a host name that resolves "
                  "to that address; to disable this check, use "
                  "--peer-skip-client-san-verification",
-                 p->whose, p->address);
+                 p->certificate, p->address);
         p->done(p->arg, p->known ? NULL : &why);
     }
     buf_fini(&p->names);
@@ -175,8 +178,8 @@ struct peer_place *peer_place_check(
         return NULL;
     }
     tls_session_hosts(tls, &p->names);
-    tls_session_certificate(tls, p->whose, sizeof p->whose);
-    must(uv_queue_work(&l->uv, &p->uv, look, looked) == 0);
+    tls_session_certificate(tls, p->certificate, sizeof p->certificate);
+    must(uv_queue_work(&l->uv, &p->uv, run_lookups, lookups_done) == 0);
     return p;
 }
 

@@ -1,12 +1,13 @@
-/* Whether a member connects from where its certificate says it is. */
+/* Checks that a member connects from an address that its certificate lists. */
 #ifndef LIB_NET_PEER_PEER_PLACE_H
 #define LIB_NET_PEER_PEER_PLACE_H
 
 #include "lib/net/peer/peer_address.h"
 
-/* As etcd: a certificate that names addresses or hosts has to name this
- * address, or a host that has it.  NULL: it does.  Else names are looked up on
- * libuv's pool, and done() comes later, unless it is cancelled. */
+/* As in etcd, a certificate that lists addresses or hosts must list `from`, or
+ * a host that resolves to it.  Returns NULL if the certificate passes without a
+ * lookup.  Otherwise the names are looked up on libuv's thread pool, and done()
+ * is called later unless the check is canceled. */
 struct peer_place;
 struct peer_place *peer_place_check(
     struct loop *l, struct tls_session *tls, const struct sockaddr *from,

@@ -1,4 +1,4 @@
-/* What one side shows and demands, and the files that it is in. */
+/* The TLS configuration of one side, and the reloading of its files. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -30,7 +30,7 @@ static bool has_changed(struct tls *t)
         struct stat now = {0};
         const struct stat *before = &t->seen[i];
         if (is_given(path_of(t, i)) && stat(path_of(t, i), &now) != 0) {
-            now = (struct stat){0}; /* it is on its way */
+            now = (struct stat){0}; /* it may be being replaced */
         }
         any |= now.st_dev != before->st_dev || now.st_ino != before->st_ino ||
                now.st_size != before->st_size ||
@@ -43,8 +43,8 @@ static bool has_changed(struct tls *t)
     return any;
 }
 
-/* Opening or reading a FIFO or a device may block, which only a start can
- * afford. */
+/* Opening or reading a FIFO or a device may block, which is acceptable only at
+ * startup. */
 static enum status check_regular(const struct tls *t, struct fault *reterr)
 {
     const size_t used = t->options.verify ? TLS_FILES : TLS_FILE_CA;
@@ -58,7 +58,7 @@ static enum status check_regular(const struct tls *t, struct fault *reterr)
     return ST_OK;
 }
 
-static void say(const struct tls *t, bool are_good, const char *text)
+static void report(const struct tls *t, bool are_good, const char *text)
 {
     if (t->options.on_files != NULL) {
         t->options.on_files(t->options.arg, are_good, text);
@@ -78,19 +78,19 @@ static void finish_check(struct tls *t)
     if (t->newer != NULL) {
         tls_context_release(t->context);
         t->context = t->newer;
-        say(t, true, t->context->shown);
+        report(t, true, t->context->description);
     } else if (t->refusal.text[0] != '\0') {
-        say(t, false, t->refusal.text);
+        report(t, false, t->refusal.text);
     }
     t->newer = NULL;
     t->refusal.text[0] = '\0';
 }
 
-struct tls_context *tls_context_now(struct tls *t)
+struct tls_context *tls_context_acquire(struct tls *t)
 {
     must(pthread_mutex_lock(&t->lock) == 0);
     if (!offload_is_busy(&t->check)) {
-        finish_check(t); /* one that ended late */
+        finish_check(t); /* an earlier check may have finished since */
         if (offload_run(&t->check, check_files)) {
             finish_check(t);
         }
@@ -101,9 +101,9 @@ struct tls_context *tls_context_now(struct tls *t)
     return c;
 }
 
-/* --- life --- */
+/* --- creation and destruction --- */
 
-static const char *keep(struct tls *t, const char *text)
+static const char *copy_text(struct tls *t, const char *text)
 {
     must(t->texts_count < count_of(t->texts));
     return is_given(text) ? t->texts[t->texts_count++] = strdup(text) : NULL;
@@ -116,14 +116,14 @@ enum status tls_new(const struct tls_options *options, struct tls **ret,
     must(is_given(options->cert_file) == is_given(options->key_file));
     struct tls *t = xcalloc(1, sizeof *t);
     t->options = *options;
-    t->options.cert_file = keep(t, options->cert_file);
-    t->options.key_file = keep(t, options->key_file);
-    t->options.ca_file = keep(t, options->ca_file);
-    t->options.crl_file = keep(t, options->crl_file);
-    t->options.allowed_names = keep(t, options->allowed_names);
-    t->options.allowed_hosts = keep(t, options->allowed_hosts);
-    t->options.ciphers = keep(t, options->ciphers);
-    t->options.server_name = keep(t, options->server_name);
+    t->options.cert_file = copy_text(t, options->cert_file);
+    t->options.key_file = copy_text(t, options->key_file);
+    t->options.ca_file = copy_text(t, options->ca_file);
+    t->options.crl_file = copy_text(t, options->crl_file);
+    t->options.allowed_names = copy_text(t, options->allowed_names);
+    t->options.allowed_hosts = copy_text(t, options->allowed_hosts);
+    t->options.ciphers = copy_text(t, options->ciphers);
+    t->options.server_name = copy_text(t, options->server_name);
     must(pthread_mutex_init(&t->lock, NULL) == 0);
     (void)has_changed(t);
     const enum status st = tls_context_load(&t->options, &t->context, reterr);
@@ -145,7 +145,7 @@ void tls_anchor_paths(struct tls *t)
         if (*paths[i] != NULL && (*paths[i])[0] != '/') {
             char *path;
             must(asprintf(&path, "%s/%s", directory, *paths[i]) > 0);
-            *paths[i] = keep(t, path);
+            *paths[i] = copy_text(t, path);
             free(path);
         }
     }
@@ -178,5 +178,5 @@ void tls_set_gate(struct tls *t, const struct tls_gate *gate)
 
 const char *tls_shown(const struct tls *t)
 {
-    return t->context->shown;
+    return t->context->description;
 }

@@ -1,20 +1,20 @@
-/* TLS as a session between bytes and bytes: what arrives goes in, what was said
- * and what is to be sent come out.  No socket, no waiting.
+/* TLS sessions on memory buffers.  The caller passes in the bytes that it
+ * received, and gets back plaintext and the bytes to send.  A session uses no
+ * socket and never waits.
  *
- * A `struct tls` is what one side shows and demands, out of files.  They are
- * looked at for each new session and read again when they have changed;
- * sessions that are there go on with what they began with.  Files that cannot
- * be used, or do not fit each other (one of two has been replaced), change
- * nothing until they can.  Neither do files on a disk that has stalled
- * (lib/base/offload.h).
+ * A `struct tls` is the configuration of one side: its certificate and its
+ * requirements for the other side, loaded from files.  The files are checked
+ * for each new session, and reloaded if they have changed.  Existing sessions
+ * keep their configuration.  The old configuration also stays in use while the
+ * new files are invalid, do not match (only one of a pair was replaced), or are
+ * on a stalled disk (lib/base/offload.h).
  *
- * Who is at the other end is decided within the handshake: until it is over
- * nothing is given to whoever reads, and a certificate that is refused is named
- * with the reason.
+ * The other side is authenticated during the handshake.  No plaintext is
+ * delivered before the handshake is complete, and an error names the refused
+ * certificate and the reason.
  *
- * Threads: several may make sessions of one `struct tls`; a session belongs to
- * one at a time.
- */
+ * Threads: several threads may create sessions from one `struct tls`.  A
+ * session is used by one thread at a time. */
 #ifndef LIB_NET_TLS_TLS_H
 #define LIB_NET_TLS_TLS_H
 
@@ -26,41 +26,46 @@ struct tls_session;
 
 enum tls_version { TLS_ANY = 0, TLS_1_2 = 2, TLS_1_3 = 3 };
 
-/* Texts are borrowed until tls_new() returns; NULL and "" are none. */
+/* Strings are borrowed until tls_new() returns.  NULL and "" mean "not set". */
 struct tls_options {
     bool is_server;
-    /* What this side shows (tls_file.h): the certificate first, then what leads
-     * to its authority.  A server needs it. */
+    /* This side's certificate, followed by its intermediate CAs, and its key
+     * (tls_file.h).  A server needs them. */
     const char *cert_file, *key_file;
-    /* Whom to believe; none: the authorities that this system knows. */
+    /* The trusted CAs.  The default is the system's trust store. */
     const char *ca_file;
     const char *crl_file; /* revocation lists */
-    /* A server asks for a certificate, and takes nobody without one; a client
-     * checks the server's. */
+    /* A server requires a client certificate; a client verifies the server's
+     * certificate. */
     bool verify;
-    /* Of those believed only certificates with one of these common names, or
-     * one of these host names and addresses ("a,b"). */
+    /* If set, a trusted certificate must also have one of these common names,
+     * or one of these host names and addresses ("a,b"). */
     const char *allowed_names, *allowed_hosts;
-    const char *ciphers; /* of TLS 1.2, "TLS_ECDHE_…,…"; none: good ones */
+    /* Cipher suites for TLS 1.2, "TLS_ECDHE_…,…"; the default is a secure
+     * set. */
+    const char *ciphers;
     enum tls_version version_min, version_max;
-    bool http; /* says so within the handshake (ALPN: h2, http/1.1) */
-    /* The common name of whoever connects is tls_session_name(). */
+    bool http; /* negotiates h2 or http/1.1 by ALPN */
+    /* tls_session_name() returns the common name of the client's
+     * certificate. */
     bool takes_names;
     /* A server without `verify` accepts any certificate, or none.  The name of
      * the session is then the public key that the client has proved to own
      * (SubjectPublicKeyInfo in hex). */
     bool takes_keys;
-    /* A client checks for this name, not for the host that it connects to. */
+    /* A client verifies this name instead of the host that it connects to. */
     const char *server_name;
-    /* For the log: the files were read again, or cannot be used. May be NULL.
-     */
+    /* Reports, for the log, that the files were reloaded or cannot be used.
+     * May be NULL. */
     void (*on_files)(void *arg, bool are_good, const char *text);
     void *arg;
 };
 
-/*   ST_INVALID      a file is not what it should be, or two do not fit
+/* Loads the files.
+ *
+ *   ST_INVALID      a file is malformed, or the key does not match
  *   ST_NOT_FOUND…   a file cannot be read
- *   ST_UNSUPPORTED  a cipher suite that there is not                         */
+ *   ST_UNSUPPORTED  a cipher suite is unknown or unusable */
 enum status tls_new(const struct tls_options *options, struct tls **ret,
                     struct fault *reterr) MUST_USE;
 /* Its sessions may outlive it. NULL is fine. */
@@ -68,85 +73,93 @@ void tls_free(struct tls *t);
 /* Makes relative file names absolute, so that renewed files are still found
  * after chdir().  Symbolic links stay unresolved: renewals replace them. */
 void tls_anchor_paths(struct tls *t);
-/* What is shown, for the log: "CN=…, valid until …"; "" for nothing. */
+/* Describes this side's certificate for the log: "CN=…, valid until …"; "" if
+ * there is none. */
 const char *tls_shown(const struct tls *t);
 
-/* Checks the certificate that `t` shows, if any: its dates; unless `lists` is
- * NULL, that the crl_file of `lists` does not name it; unless `host` is NULL,
- * that a server at that host can use it.  ST_INVALID if not. */
+/* Checks the dates of t's own certificate, if it has one.  Unless `lists` is
+ * NULL, checks that the crl_file of `lists` does not revoke it.  Unless `host`
+ * is NULL, checks that a server at that host can use it.  Returns ST_INVALID if
+ * a check fails. */
 enum status tls_check_shown(const struct tls *t, const struct tls *lists,
                             const char *host, struct fault *reterr) MUST_USE;
-/* In how many handshakes the other side has refused that certificate for its
- * issuer, its dates or a revocation: reasons that hold for any use of it. */
+/* Returns the number of handshakes in which the other side refused t's
+ * certificate for its issuer, its dates or a revocation.  These reasons apply
+ * to any use of the certificate. */
 size_t tls_distrust_count(const struct tls *t);
 
-/* Ends sessions whose certificate was valid in the handshake. */
+/* Lets the owner end sessions whose certificate was still valid during the
+ * handshake. */
 struct tls_gate {
-    /* For a server, by the client's common name.  NULL admits all. */
+    /* On a server, decides by the client's common name.  NULL admits all. */
     bool (*admits)(void *arg, const char *name);
     void *arg;
     /* When a CA was last taken out of ca_file (loop_now_ns()).  Older sessions
      * are stale for a few seconds, and then revoked. */
     _Atomic int64_t distrust_ns;
 };
-/* Before the first session.  The gate is borrowed while there are sessions. */
+/* Call before the first session.  The gate is borrowed while sessions exist. */
 void tls_set_gate(struct tls *t, const struct tls_gate *gate);
 
 enum tls_standing { TLS_GOOD, TLS_STALE, TLS_REVOKED };
 /* A revoked session receives nothing more. */
 enum tls_standing tls_session_standing(const struct tls_session *s);
 
-/* host: a client's: the name or address that the server's certificate has to
- * be for. */
+/* For a client, `host` is the name or address for which the server's
+ * certificate must be valid. */
 struct tls_session *tls_session_new(struct tls *t, const char *host);
 void tls_session_free(struct tls_session *s); /* NULL is fine */
 
-/* Takes what arrived; what the other side said is added to *plain.  Not ST_OK:
- * it is over, and what there is to send says so to the other side.
+/* Processes received bytes, and appends the plaintext to *plain.  After an
+ * error the session is over, and its remaining output is an alert for the other
+ * side.
  *
- *   ST_DENIED   one of the two certificates is refused: which, and why
- *   ST_INVALID  no TLS, or none that both speak                             */
-enum status tls_session_receive(struct tls_session *s, struct bytes sealed,
+ *   ST_DENIED   either side's certificate was refused; reterr says why
+ *   ST_INVALID  the data is not TLS, or no version or cipher suite is shared */
+enum status tls_session_receive(struct tls_session *s, struct bytes encrypted,
                                 struct buf *plain,
                                 struct fault *reterr) MUST_USE;
 enum tls_refusal {
     TLS_REFUSED_NONE,
-    TLS_REFUSED_OURS,  /* or its absence, by a peer that this side trusts */
-    TLS_REFUSED_THEIRS /* or the peer gave up before it was verified */
+    TLS_REFUSED_OURS, /* a trusted peer refused our certificate, or wants one */
+    TLS_REFUSED_THEIRS /* refused by us, or not yet verified */
 };
-/* After ST_DENIED: which certificate. */
+/* After ST_DENIED, returns which side's certificate was refused. */
 enum tls_refusal tls_session_refusal(const struct tls_session *s);
-/* The handshake is over. */
+/* Returns true if the handshake has succeeded and no error has occurred
+ * since. */
 bool tls_session_is_open(const struct tls_session *s);
-/* It went on from an earlier one between the same two, whose certificates were
- * verified; that ends when files change, a certificate expires, or in an hour.
- */
+/* Returns true if the session resumed an earlier one, in which the certificates
+ * were verified.  Resumption is possible for an hour, unless the files change
+ * or a certificate expires. */
 bool tls_session_was_resumed(const struct tls_session *s);
-/* The other side has said its last. */
+/* Returns true if the other side has closed the session. */
 bool tls_session_has_ended(const struct tls_session *s);
-/* Adds what is to be sent, for `plain` and of its own; plain is empty before
- * the session is open. */
+/* Appends the session's pending output and the encryption of `plain` to *to.
+ * `plain` must be empty until the session is open. */
 void tls_session_send(struct tls_session *s, struct bytes plain,
                       struct buf *to);
-/* It has something of its own to send. */
+/* Returns true if handshake messages or alerts are waiting to be sent. */
 bool tls_session_has_output(const struct tls_session *s);
-/* Says that nothing more comes. */
+/* Queues a close_notify alert. */
 void tls_session_end(struct tls_session *s);
-/* See takes_names; "" before it is open, and without a certificate. */
+/* See takes_names and takes_keys.  Returns "" before the session is open, and
+ * if the other side has no certificate. */
 const char *tls_session_name(const struct tls_session *s);
 
-/* Of the other side's certificate: whether it names this address, or nothing at
- * all; the host names in it, each ended by a NUL, for an empty buffer; and what
- * it is called in messages. */
+/* These examine the other side's certificate.  tls_session_is_for() returns
+ * true if it lists this address, or lists no hosts at all.  tls_session_hosts()
+ * writes its host names, each ended by a NUL, into an empty buffer.
+ * tls_session_certificate() describes it for messages. */
 bool tls_session_is_for(const struct tls_session *s, const char *address);
 void tls_session_hosts(const struct tls_session *s, struct buf *to);
 void tls_session_certificate(const struct tls_session *s, char *to,
                              size_t size);
 
-/* --- certificates of our own making --- */
+/* --- self-signed certificates --- */
 
-/* Writes a certificate that nobody has signed for these hosts ("a,b"), and its
- * key, unless both files are there. */
+/* Writes a self-signed certificate for these hosts ("a,b") and its key, unless
+ * both files exist. */
 enum status tls_make_self_signed(const char *cert_file, const char *key_file,
                                  const char *hosts, int64_t days,
                                  struct fault *reterr) MUST_USE;

@@ -14,7 +14,7 @@
 #include "lib/net/tls/tls_internal.h"
 
 #define PATH_LENGTH_MAX 16
-#define ISSUERS_MAX     100 /* that are tried for one certificate, as in Go */
+#define ISSUERS_MAX     100 /* tried per verification, as in Go */
 
 #define RSA_BITS_MIN       1024
 #define SECURITY_BITS_MIN  112 /* of other keys */
@@ -25,11 +25,12 @@ struct search {
     X509_STORE_CTX *store; /* has the trusted and the presented certificates */
     X509 *path[PATH_LENGTH_MAX]; /* [0] is the leaf */
     int issuers_left;
-    int error; /* the first that is more specific than a missing issuer */
+    int error; /* the first error other than a missing issuer */
     X509 *culprit;
 };
 
-/* True for X509_V_OK; otherwise notes the error. */
+/* Returns true for X509_V_OK.  Otherwise records the error, if it is the
+ * first. */
 static bool passes(struct search *s, X509 *cert, int error)
 {
     if (error != X509_V_OK && s->culprit == NULL) {
@@ -91,7 +92,8 @@ static bool has_known_name(X509_EXTENSION *extension)
     return found;
 }
 
-/* EXFLAG_CRITICAL does not say this: it is about X509_verify_cert(). */
+/* Returns true if this file enforces the extension.  EXFLAG_CRITICAL cannot be
+ * used, because it describes what X509_verify_cert() supports. */
 static bool is_processed(X509_EXTENSION *extension)
 {
     switch (OBJ_obj2nid(X509_EXTENSION_get_object(extension))) {
@@ -143,11 +145,13 @@ static bool is_self_issued(X509 *cert)
 
 /* --- an issuer --- */
 
-/* Whether `issuer` may stand above the first `length` of the path. */
-static int check_authority(const struct search *s, X509 *issuer, int length,
-                           bool is_trusted)
+/* Checks that `issuer` may act as the CA of the first `length` certificates of
+ * the path. */
+static int check_ca(const struct search *s, X509 *issuer, int length,
+                    bool is_trusted)
 {
-    /* 1: by its basic constraints; the others are the marks of old roots. */
+    /* 1 means a CA by its basic constraints.  Other nonzero values mean a
+     * legacy root. */
     const int kind = X509_check_ca(issuer);
     const bool is_old_root =
         is_trusted && (kind != 0 || X509_get_version(issuer) == X509_VERSION_1);
@@ -178,7 +182,7 @@ static bool may_issue(struct search *s, X509 *issuer, int length,
                   bits >= SIGNATURE_BITS_MIN ? X509_V_OK
                                              : X509_V_ERR_CA_MD_TOO_WEAK) &&
            passes(s, issuer, check_contents(issuer)) &&
-           passes(s, issuer, check_authority(s, issuer, length, is_trusted)) &&
+           passes(s, issuer, check_ca(s, issuer, length, is_trusted)) &&
            passes(s, issuer, tls_check_usage(issuer, !s->context->is_server)) &&
            ((is_trusted && is_self_issued(issuer)) ||
             passes(s, issuer, tls_check_revoked(s->context, issuer)));
@@ -202,7 +206,8 @@ static bool is_signed_by(X509 *cert, X509 *issuer)
     return key != NULL && X509_verify(cert, key) == 1;
 }
 
-/* Whether the first `length` of the path can be continued to a trusted one. */
+/* Returns true if the first `length` certificates of the path can be extended
+ * to a trusted certificate. */
 /* NOLINTNEXTLINE(misc-no-recursion): at most PATH_LENGTH_MAX deep */
 static bool find_path(struct search *s, int length)
 {
@@ -255,7 +260,8 @@ int tls_check_chain(const struct tls_context *c, X509_STORE_CTX *store,
     (void)ERR_set_mark();
     bool ok = passes(&s, leaf, check_contents(leaf)) &&
               passes(&s, leaf, tls_check_revoked(c, leaf));
-    /* As in etcd, even one that the path does not need. */
+    /* As in etcd, any revoked certificate in the presented chain is an error,
+     * even if the path does not need it. */
     for (int i = 0; ok && i < sk_X509_num(presented); i++) {
         X509 *one = sk_X509_value(presented, i);
         ok = is_self_issued(one) || passes(&s, one, tls_check_revoked(c, one));

@@ -1,4 +1,5 @@
-/* From files to what sessions begin with. */
+/* Loads the certificate, key, CA and revocation files into a tls_context, from
+ * which new sessions are created. */
 
 #include <openssl/err.h>
 #include <stdio.h>
@@ -9,15 +10,16 @@
 #include "lib/net/tls/tls_file.h"
 #include "lib/net/tls/tls_internal.h"
 
-/* With forward secrecy, and authenticated: what Go offers first, too. */
+/* AEAD suites with forward secrecy, which Go prefers too. */
 #define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20"
-/* The shorter key first: half the work for the same purpose. */
+/* AES-128 comes first, because it is faster and strong enough. */
 #define CIPHERS_1_3                                                            \
     "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"                           \
     "TLS_CHACHA20_POLY1305_SHA256"
-/* How long a session may be taken up again, without certificates. */
-#define RESUMED_S 3600
-/* Of the certificates that the other side presents, as in Go. */
+/* How long a session can be resumed without exchanging certificates. */
+#define RESUMPTION_S 3600
+/* The limit for the certificate chain that the other side presents, as in
+ * Go. */
 #define CHAIN_SIZE_MAX (256L << 10)
 
 static bool is_given(const char *text)
@@ -25,16 +27,17 @@ static bool is_given(const char *text)
     return text != NULL && text[0] != '\0';
 }
 
-/* --- what is shown --- */
+/* --- our certificate --- */
 
-static void note_shown(struct tls_context *c)
+static void describe_certificate(struct tls_context *c)
 {
     X509 *cert = SSL_CTX_get0_certificate(c->ssl);
-    char until[64], who[160];
+    char until[64], subject[160];
     tls_time_text(X509_get0_notAfter(cert), until, sizeof until);
-    tls_describe(cert, who, sizeof who);
-    c->has_shown = true;
-    (void)snprintf(c->shown, sizeof c->shown, "%s, valid until %s", who, until);
+    tls_describe(cert, subject, sizeof subject);
+    c->has_certificate = true;
+    (void)snprintf(c->description, sizeof c->description, "%s, valid until %s",
+                   subject, until);
 }
 
 static enum status use_pair(struct tls_context *c, const struct tls_options *o,
@@ -57,15 +60,16 @@ static enum status use_pair(struct tls_context *c, const struct tls_options *o,
                        "the certificate '%s' cannot be used: %s", o->cert_file,
                        why != NULL ? why : "OpenSSL rejects it");
     } else {
-        note_shown(c);
+        describe_certificate(c);
     }
     X509_free(cert);
     ERR_clear_error();
     return st;
 }
 
-static enum status load_shown(struct tls_context *c,
-                              const struct tls_options *o, struct fault *reterr)
+static enum status load_certificate(struct tls_context *c,
+                                    const struct tls_options *o,
+                                    struct fault *reterr)
 {
     if (!is_given(o->cert_file)) {
         return ST_OK;
@@ -86,7 +90,7 @@ static enum status load_shown(struct tls_context *c,
     return st;
 }
 
-/* --- who is believed --- */
+/* --- trusted CAs --- */
 
 static int accept_any(X509_STORE_CTX *store, void *unused)
 {
@@ -95,9 +99,8 @@ static int accept_any(X509_STORE_CTX *store, void *unused)
     return 1;
 }
 
-static enum status load_authorities(struct tls_context *c,
-                                    const struct tls_options *o,
-                                    struct fault *reterr)
+static enum status load_cas(struct tls_context *c, const struct tls_options *o,
+                            struct fault *reterr)
 {
     if (!o->verify && o->takes_keys) {
         SSL_CTX_set_verify(c->ssl, SSL_VERIFY_PEER, NULL);
@@ -119,7 +122,7 @@ static enum status load_authorities(struct tls_context *c,
     tls_expiry_record(c, c->ca_file, true, all);
     for (int i = 0; i < sk_X509_num(all); i++) {
         X509 *one = sk_X509_value(all, i);
-        /* Either fails only for one that could not verify anything. */
+        /* These calls fail only for a certificate that is useless as a CA. */
         (void)X509_STORE_add_cert(SSL_CTX_get_cert_store(c->ssl), one);
         if (o->is_server) {
             (void)SSL_CTX_add_client_CA(c->ssl, one);
@@ -130,10 +133,10 @@ static enum status load_authorities(struct tls_context *c,
     return st;
 }
 
-/* --- how it is spoken --- */
+/* --- protocol settings --- */
 
-/* From the names that Go, and etcd, has to OpenSSL's.  Those of TLS 1.3 are
- * always there, as in Go. */
+/* Translates the cipher suite names of Go and etcd to OpenSSL's.  As in Go, the
+ * suites of TLS 1.3 are always enabled. */
 static enum status set_ciphers(struct tls_context *c, const char *names,
                                struct fault *reterr)
 {
@@ -219,18 +222,20 @@ static enum status set_protocol(struct tls_context *c,
      * the cipher suites keep everything else at that level. */
     SSL_CTX_set_security_level(c->ssl, 1);
     (void)SSL_CTX_set_max_cert_list(c->ssl, CHAIN_SIZE_MAX);
-    /* What is shown is what the file holds, not what could be added to it. */
+    /* Present only the chain in the file, without adding CAs from the trust
+     * store. */
     (void)SSL_CTX_set_mode(c->ssl,
                            SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
-    /* What a session was let in by is good for its successor: each context has
-     * keys of its own, so that changed files end that. */
-    (void)SSL_CTX_set_timeout(c->ssl, RESUMED_S);
+    /* A resumed session inherits the verification of the original.  Each
+     * context has its own ticket keys, so reloading the files ends
+     * resumption. */
+    (void)SSL_CTX_set_timeout(c->ssl, RESUMPTION_S);
     (void)SSL_CTX_set_num_tickets(c->ssl, 1);
     must(SSL_CTX_set_session_id_context(c->ssl, id, sizeof id - 1));
     if (!o->is_server) {
         (void)SSL_CTX_set_session_cache_mode(
             c->ssl, SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL);
-        SSL_CTX_sess_set_new_cb(c->ssl, tls_keep_resumed);
+        SSL_CTX_sess_set_new_cb(c->ssl, tls_save_session);
     } else {
         must(SSL_CTX_set_session_ticket_cb(c->ssl, NULL, tls_check_ticket,
                                            NULL));
@@ -288,10 +293,10 @@ enum status tls_context_load(const struct tls_options *o,
     must(c->ssl != NULL);
     enum status st = set_protocol(c, o, reterr);
     if (st == ST_OK) {
-        st = load_shown(c, o, reterr);
+        st = load_certificate(c, o, reterr);
     }
     if (st == ST_OK) {
-        st = load_authorities(c, o, reterr);
+        st = load_cas(c, o, reterr);
     }
     if (st == ST_OK && o->verify && is_given(o->crl_file)) {
         st = tls_file_revocations(o->crl_file, &c->revoked, reterr);

@@ -42,7 +42,7 @@ void tls_expiry_each(struct tls *t,
                      void (*visit)(void *arg, const struct tls_expiry *e),
                      void *arg)
 {
-    struct tls_context *c = tls_context_now(t);
+    struct tls_context *c = tls_context_acquire(t);
     struct tls_expiry e;
     for (size_t at = 0; at < c->expiries.size; at += sizeof e) {
         memcpy(&e, c->expiries.data + at, sizeof e);

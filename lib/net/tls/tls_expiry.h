@@ -20,8 +20,9 @@ void tls_expiry_each(struct tls *t,
                      void (*visit)(void *arg, const struct tls_expiry *e),
                      void *arg);
 
-/* It has expired, or is in the last fifth of its lifetime and has less than 30
- * days left.  A renewal after two thirds of the lifetime comes before that. */
+/* Returns true if the certificate has expired, or is in the last fifth of its
+ * lifetime and has less than 30 days left.  A certificate that is renewed after
+ * two thirds of its lifetime never gets that far. */
 bool tls_expiry_is_near(const struct tls_expiry *e, int64_t now_s);
 
 #endif

@@ -15,27 +15,27 @@
 #define END    "-----END "
 #define DASHES "-----"
 
-/* What a file is read for. */
-struct reading {
+/* The kind of objects to read from a file, and the objects read so far. */
+struct file_reader {
     const char *path, *what;
     size_t size_max;
     const char *labels[3]; /* endings of the PEM labels that are wanted */
-    /* Decodes one object into `result` and advances *der.  False: it is none.
-     */
-    bool (*decode)(struct reading *r, const uint8_t **der, long size);
+    /* Decodes one object into `result` and advances *der.  Returns false if the
+     * data is not such an object. */
+    bool (*decode)(struct file_reader *r, const uint8_t **der, long size);
     bool first_only;
     void *result;
     size_t count; /* of objects */
 };
 
-static enum status refuse(const struct reading *r, const char *why,
+static enum status refuse(const struct file_reader *r, const char *why,
                           struct fault *reterr)
 {
     return fault_set(reterr, ST_INVALID, "'%s' is not a valid %s: %s", r->path,
                      r->what, why);
 }
 
-static bool wants_more(const struct reading *r)
+static bool wants_more(const struct file_reader *r)
 {
     return !r->first_only || r->count == 0;
 }
@@ -95,7 +95,7 @@ static bool find_block(struct bytes *text)
     return false;
 }
 
-static bool is_wanted(const struct reading *r, struct bytes label)
+static bool is_wanted(const struct file_reader *r, struct bytes label)
 {
     for (const char *const *end = r->labels; *end != NULL; end++) {
         const size_t size = strlen(*end);
@@ -115,8 +115,8 @@ static void wipe(struct buf *b)
     buf_fini(b);
 }
 
-/* NULL, or what is wrong with the block. */
-static const char *read_block(struct reading *r, struct bytes body)
+/* Decodes a PEM block.  Returns NULL, or an error message. */
+static const char *read_block(struct file_reader *r, struct bytes body)
 {
     struct buf base64 = {0}, der = {0};
     (void)buf_reserve(&base64, body.size + 1);
@@ -143,7 +143,7 @@ static const char *read_block(struct reading *r, struct bytes body)
     return why;
 }
 
-static enum status read_pem(struct reading *r, struct bytes text,
+static enum status read_pem(struct file_reader *r, struct bytes text,
                             struct fault *reterr)
 {
     const bool has_begin = contains(text, "BEGIN ");
@@ -192,7 +192,7 @@ static enum status read_pem(struct reading *r, struct bytes text,
 
 /* --- files --- */
 
-static enum status read_der(struct reading *r, struct bytes der,
+static enum status read_der(struct file_reader *r, struct bytes der,
                             struct fault *reterr)
 {
     while (wants_more(r) && skip_space(der).size > 0) {
@@ -210,7 +210,7 @@ static enum status read_der(struct reading *r, struct bytes der,
     return ST_OK;
 }
 
-static enum status read_objects(struct reading *r, struct fault *reterr)
+static enum status read_objects(struct file_reader *r, struct fault *reterr)
 {
     struct buf file = {0};
     enum status st =
@@ -231,7 +231,7 @@ static enum status read_objects(struct reading *r, struct fault *reterr)
     return st;
 }
 
-static bool decode_certificate(struct reading *r, const uint8_t **der,
+static bool decode_certificate(struct file_reader *r, const uint8_t **der,
                                long size)
 {
     const uint8_t *const start = *der;
@@ -248,12 +248,12 @@ static bool decode_certificate(struct reading *r, const uint8_t **der,
 enum status tls_file_certificates(const char *path, const char *what,
                                   STACK_OF(X509) * *ret, struct fault *reterr)
 {
-    struct reading r = {.path = path,
-                        .what = what,
-                        .size_max = 8 * MIB,
-                        .labels = {"CERTIFICATE"},
-                        .decode = decode_certificate,
-                        .result = sk_X509_new_null()};
+    struct file_reader r = {.path = path,
+                            .what = what,
+                            .size_max = 8 * MIB,
+                            .labels = {"CERTIFICATE"},
+                            .decode = decode_certificate,
+                            .result = sk_X509_new_null()};
     must(r.result != NULL);
     const enum status st = read_objects(&r, reterr);
     if (st != ST_OK) {
@@ -263,7 +263,7 @@ enum status tls_file_certificates(const char *path, const char *what,
     return st;
 }
 
-static bool decode_revocations(struct reading *r, const uint8_t **der,
+static bool decode_revocations(struct file_reader *r, const uint8_t **der,
                                long size)
 {
     X509_CRL *list = d2i_X509_CRL(NULL, der, size);
@@ -271,8 +271,8 @@ static bool decode_revocations(struct reading *r, const uint8_t **der,
     return list != NULL;
 }
 
-/* The known ones limit what a list covers, or say whose an entry is; an entry
- * means the same with them. */
+/* The known critical extensions only limit a list's scope, or give an entry's
+ * issuer or reason.  A listed certificate is revoked regardless. */
 static bool has_unknown_critical(const STACK_OF(X509_EXTENSION) * extensions)
 {
     for (int at = -1;
@@ -301,12 +301,12 @@ static bool is_understood(X509_CRL *list)
 enum status tls_file_revocations(const char *path, STACK_OF(X509_CRL) * *ret,
                                  struct fault *reterr)
 {
-    struct reading r = {.path = path,
-                        .what = "revocation list",
-                        .size_max = 32 * MIB,
-                        .labels = {"X509 CRL"},
-                        .decode = decode_revocations,
-                        .result = sk_X509_CRL_new_null()};
+    struct file_reader r = {.path = path,
+                            .what = "revocation list",
+                            .size_max = 32 * MIB,
+                            .labels = {"X509 CRL"},
+                            .decode = decode_revocations,
+                            .result = sk_X509_CRL_new_null()};
     must(r.result != NULL);
     enum status st = read_objects(&r, reterr);
     for (int i = 0; st == ST_OK && i < sk_X509_CRL_num(r.result); i++) {
@@ -324,7 +324,7 @@ enum status tls_file_revocations(const char *path, STACK_OF(X509_CRL) * *ret,
     return st;
 }
 
-static bool decode_private_key(struct reading *r, const uint8_t **der,
+static bool decode_private_key(struct file_reader *r, const uint8_t **der,
                                long size)
 {
     r->result = d2i_AutoPrivateKey(NULL, der, size);
@@ -332,7 +332,8 @@ static bool decode_private_key(struct reading *r, const uint8_t **der,
 }
 
 /* SubjectPublicKeyInfo, a certificate, or PKCS#1. */
-static bool decode_public_key(struct reading *r, const uint8_t **der, long size)
+static bool decode_public_key(struct file_reader *r, const uint8_t **der,
+                              long size)
 {
     const uint8_t *const start = *der;
     r->result = d2i_PUBKEY(NULL, der, size);
@@ -352,14 +353,14 @@ static bool decode_public_key(struct reading *r, const uint8_t **der, long size)
 enum status tls_file_key(const char *path, bool is_private, EVP_PKEY **ret,
                          struct fault *reterr)
 {
-    struct reading r = {.path = path,
-                        .what = is_private ? "private key" : "public key",
-                        .size_max = MIB,
-                        .labels = {is_private ? "PRIVATE KEY" : "PUBLIC KEY",
-                                   is_private ? NULL : "CERTIFICATE"},
-                        .decode =
-                            is_private ? decode_private_key : decode_public_key,
-                        .first_only = true};
+    struct file_reader r = {
+        .path = path,
+        .what = is_private ? "private key" : "public key",
+        .size_max = MIB,
+        .labels = {is_private ? "PRIVATE KEY" : "PUBLIC KEY",
+                   is_private ? NULL : "CERTIFICATE"},
+        .decode = is_private ? decode_private_key : decode_public_key,
+        .first_only = true};
     const enum status st = read_objects(&r, reterr);
     *ret = r.result;
     return st;

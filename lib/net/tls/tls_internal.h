@@ -1,4 +1,4 @@
-/* What the files of TLS share; nobody outside net/ includes it. */
+/* Declarations that the TLS files share.  Private to lib/net. */
 #ifndef LIB_NET_TLS_TLS_INTERNAL_H
 #define LIB_NET_TLS_TLS_INTERNAL_H
 
@@ -13,16 +13,17 @@
 
 enum { TLS_FILE_CERT, TLS_FILE_KEY, TLS_FILE_CA, TLS_FILE_CRL, TLS_FILES };
 
-/* A session that a client can take up again: the next handshake is shorter. */
+/* A session that a client can resume, which shortens the next handshake. */
 #define TLS_RESUMED_MAX 16
 struct tls_resumed {
     char host[256];
     SSL_SESSION *session; /* NULL: none */
 };
 
-/* What sessions begin with: replaced as a whole when the files change. */
+/* The loaded files, from which sessions are created.  It is replaced as a whole
+ * when the files change. */
 struct tls_context {
-    atomic_uint users; /* the struct tls, and sessions */
+    atomic_uint users; /* references from the struct tls and its sessions */
     SSL_CTX *ssl;
     STACK_OF(X509_CRL) * revoked; /* NULL: no list */
     const char *ca_file;          /* NULL: the system's */
@@ -30,27 +31,29 @@ struct tls_context {
     const char *crl_file;         /* NULL: none */
     const char *allowed_names;    /* NULL: all */
     const char *allowed_hosts;    /* likewise */
-    char *texts[5];               /* those */
+    char *texts[5];               /* owns the five strings above */
     bool takes_keys;
-    bool is_server, takes_names, has_shown; /* a certificate */
-    char shown[256];
+    bool is_server, takes_names, has_certificate;
+    char description[256];
     struct buf expiries;      /* an array of struct tls_expiry */
     atomic_size_t distrusted; /* tls_distrust_count() */
-    pthread_mutex_t lock;     /* of what follows */
+    pthread_mutex_t lock;     /* guards the fields below */
     struct tls_resumed resumed[TLS_RESUMED_MAX];
     size_t resumed_next;
 };
 
 struct tls {
     struct tls_options options;
-    char *texts[8 + TLS_FILES]; /* what its options point to */
+    char *texts[8 + TLS_FILES]; /* owns the strings in `options` */
     size_t texts_count;
-    pthread_mutex_t lock; /* of what follows */
+    pthread_mutex_t lock; /* guards the fields below */
     struct tls_context *context;
-    struct offload check; /* of the files; while busy, it owns the next three */
+    /* Checks the files for changes.  While it is busy, it owns the next three
+     * fields. */
+    struct offload check;
     struct stat seen[TLS_FILES]; /* the files, before they were last read */
     struct tls_context *newer;   /* loaded from changed files, or NULL */
-    struct fault refusal;        /* of changed files, or "" */
+    struct fault refusal;        /* why changed files are unusable, or "" */
     const struct tls_gate *gate; /* NULL: none */
 };
 
@@ -59,25 +62,25 @@ struct tls_session {
     const struct tls_gate *gate; /* NULL: none */
     int64_t began_ns;
     SSL *ssl;
-    struct bytes in; /* of the call under way */
-    struct buf *to;  /* likewise; NULL: `out` */
+    struct bytes in; /* unread input of tls_session_receive() */
+    struct buf *to;  /* output of tls_session_send(); NULL: use `out` */
     struct buf out;
     bool begun, open, ended, failed;
-    char host[256];    /* that a client wants */
+    char host[256];    /* the server name that a client expects */
     char refused[520]; /* which certificate, and why */
     char name[256];
 };
 
 /* --- tls.c --- */
-/* What a session begins with now; one user more. */
-struct tls_context *tls_context_now(struct tls *t);
+/* Reloads changed files, and returns a new reference to the current context. */
+struct tls_context *tls_context_acquire(struct tls *t);
 
 /* --- tls_context.c --- */
-/* With one user. */
+/* The caller owns the only reference to *ret. */
 enum status tls_context_load(const struct tls_options *o,
                              struct tls_context **ret,
                              struct fault *reterr) MUST_USE;
-/* One user less. */
+/* Drops a reference.  Accepts NULL. */
 void tls_context_release(struct tls_context *c);
 
 /* --- tls_expiry.c --- */
@@ -86,30 +89,32 @@ void tls_expiry_record(struct tls_context *c, const char *path, bool is_ca_file,
                        STACK_OF(X509) * all);
 
 /* --- tls_session.c --- */
-/* SSL_CTX_sess_set_new_cb()'s: takes it when 1 is returned. */
-int tls_keep_resumed(SSL *ssl, SSL_SESSION *session);
+/* The callback of SSL_CTX_sess_set_new_cb().  Returning 1 takes ownership of
+ * `session`. */
+int tls_save_session(SSL *ssl, SSL_SESSION *session);
 
 /* --- tls_chain.c: each returns X509_V_OK or an X509_V_ERR_ --- */
 int tls_check_dates(X509 *cert);
 int tls_check_revoked(const struct tls_context *c, X509 *cert);
 int tls_check_usage(X509 *cert, bool of_server);
-/* Everything about the other side's certificate but its names and its own
- * usage.  The caller frees *ret_culprit, the certificate with the error. */
+/* Verifies the other side's certificate, except for its names and its own key
+ * usage.  The caller frees *ret_culprit, the certificate that has the error. */
 int tls_check_chain(const struct tls_context *c, X509_STORE_CTX *store,
                     X509 **ret_culprit);
 
 /* --- tls_host.c --- */
-/* Writes its host names, and addresses, into an empty buffer and ends them with
- * a NUL.  Returns how many of both it has. */
+/* Writes the certificate's host names, and optionally its addresses, into an
+ * empty buffer, and ends the list with a NUL.  Returns the number of host names
+ * and addresses that the certificate has. */
 size_t tls_hosts_of(X509 *cert, bool with_addresses, struct bytes separator,
                     struct buf *to);
-/* It is for this host, or address. */
+/* Returns true if the certificate is valid for this host name or address. */
 bool tls_has_host(X509 *cert, const char *host);
 
 /* --- tls_verify.c --- */
-/* SSL_CTX_set_cert_verify_callback()'s. */
+/* The callback of SSL_CTX_set_cert_verify_callback(). */
 int tls_verify(X509_STORE_CTX *store, void *unused);
-/* SSL_CTX_set_session_ticket_cb()'s, for a server. */
+/* A server's callback of SSL_CTX_set_session_ticket_cb(). */
 SSL_TICKET_RETURN tls_check_ticket(SSL *ssl, SSL_SESSION *session,
                                    const unsigned char *key_name, size_t size,
                                    SSL_TICKET_STATUS status, void *unused);

@@ -1,8 +1,8 @@
-/* One session: OpenSSL between two buffers.
+/* One TLS session, with OpenSSL reading from and writing to memory buffers.
  *
- * What arrived is borrowed for the length of a call, since OpenSSL takes all of
- * it; what is to be sent is written where the caller wants it, or kept until
- * somebody asks. */
+ * Input is borrowed only during a call, because OpenSSL consumes all of it.
+ * Output goes directly to the caller's buffer, or is kept until the next
+ * tls_session_send(). */
 
 #include <arpa/inet.h>
 #include <openssl/err.h>
@@ -14,16 +14,18 @@
 #include "lib/net/loop.h"
 #include "lib/net/tls/tls_internal.h"
 
-#define RECORD_SIZE_MAX 16384 /* of what was said, in one */
+#define RECORD_SIZE_MAX 16384 /* plaintext bytes in one record */
 
-/* For the requests in flight on a stale session. */
+/* The grace period in which requests in flight on a stale session can
+ * finish. */
 #define STALE_NS INT64_C(5000000000)
 
-/* The first byte of what a side says (RFC 8446, 5.1). */
+/* Record types, of which one is the first byte that a side sends (RFC 8446,
+ * 5.1). */
 #define ALERT     0x15
 #define HANDSHAKE 0x16
 
-/* --- bytes for OpenSSL --- */
+/* --- the BIO between OpenSSL and the buffers --- */
 
 static int bytes_read(BIO *bio, char *to, size_t size, size_t *ret)
 {
@@ -67,24 +69,23 @@ static void make_method(void)
     must(BIO_meth_set_ctrl(method, bytes_control) == 1);
 }
 
-/* --- taking up again --- */
+/* --- resumption --- */
 
-int tls_keep_resumed(SSL *ssl, SSL_SESSION *session)
+int tls_save_session(SSL *ssl, SSL_SESSION *session)
 {
     const struct tls_session *s = SSL_get_app_data(ssl);
     struct tls_context *c = s->context;
     must(pthread_mutex_lock(&c->lock) == 0);
-    struct tls_resumed *place = NULL;
-    for (size_t i = 0; i < TLS_RESUMED_MAX && place == NULL; i++) {
-        place =
-            strcmp(c->resumed[i].host, s->host) == 0 ? &c->resumed[i] : NULL;
+    struct tls_resumed *slot = NULL;
+    for (size_t i = 0; i < TLS_RESUMED_MAX && slot == NULL; i++) {
+        slot = strcmp(c->resumed[i].host, s->host) == 0 ? &c->resumed[i] : NULL;
     }
-    if (place == NULL) {
-        place = &c->resumed[c->resumed_next++ % TLS_RESUMED_MAX];
-        memcpy(place->host, s->host, sizeof place->host);
+    if (slot == NULL) {
+        slot = &c->resumed[c->resumed_next++ % TLS_RESUMED_MAX];
+        memcpy(slot->host, s->host, sizeof slot->host);
     }
-    SSL_SESSION_free(place->session);
-    place->session = session;
+    SSL_SESSION_free(slot->session);
+    slot->session = session;
     must(pthread_mutex_unlock(&c->lock) == 0);
     return 1;
 }
@@ -96,13 +97,14 @@ static void resume(struct tls_session *s)
     for (size_t i = 0; i < TLS_RESUMED_MAX; i++) {
         struct tls_resumed *r = &c->resumed[i];
         if (r->session != NULL && strcmp(r->host, s->host) == 0) {
-            (void)SSL_set_session(s->ssl, r->session); /* else a whole one */
+            /* On failure, a full handshake follows. */
+            (void)SSL_set_session(s->ssl, r->session);
         }
     }
     must(pthread_mutex_unlock(&c->lock) == 0);
 }
 
-/* --- life --- */
+/* --- creation and destruction --- */
 
 static void expect_host(struct tls_session *s, const char *host)
 {
@@ -126,7 +128,7 @@ struct tls_session *tls_session_new(struct tls *t, const char *host)
     struct tls_session *s = xcalloc(1, sizeof *s);
     s->gate = t->gate;
     s->began_ns = loop_now_ns(); /* before the files are checked */
-    s->context = tls_context_now(t);
+    s->context = tls_context_acquire(t);
     s->ssl = SSL_new(s->context->ssl);
     BIO *bio = BIO_new(method);
     must(s->ssl != NULL);
@@ -143,7 +145,7 @@ struct tls_session *tls_session_new(struct tls *t, const char *host)
     expect_host(s,
                 t->options.server_name != NULL ? t->options.server_name : host);
     resume(s);
-    (void)SSL_do_handshake(s->ssl); /* says hello, and wants an answer */
+    (void)SSL_do_handshake(s->ssl); /* queues the ClientHello */
     return s;
 }
 
@@ -153,8 +155,8 @@ void tls_session_free(struct tls_session *s)
         return;
     }
     if (s->open && !s->failed) {
-        /* Connections are lost without a word, too: what was agreed on stays.
-         */
+        /* Keep the session resumable even if the connection ended without a
+         * close_notify alert. */
         SSL_set_shutdown(s->ssl, SSL_SENT_SHUTDOWN | SSL_RECEIVED_SHUTDOWN);
     }
     SSL_free(s->ssl);
@@ -163,9 +165,10 @@ void tls_session_free(struct tls_session *s)
     free(s);
 }
 
-/* --- what goes wrong --- */
+/* --- errors --- */
 
-/* What the other side said of our certificate; NULL: it said something else. */
+/* Explains an alert by which the other side refused our certificate.  Returns
+ * NULL for any other error. */
 static const char *alert_about_ours(int reason)
 {
     switch (reason) {
@@ -200,7 +203,7 @@ static enum status explain(const struct tls_session *s, struct fault *reterr)
         return fault_set(reterr, ST_DENIED, "refused the %s's certificate %s",
                          c->is_server ? "client" : "server", s->refused);
     }
-    if (ours != NULL && c->has_shown) {
+    if (ours != NULL && c->has_certificate) {
         s->context->distrusted +=
             reason == SSL_R_TLSV1_ALERT_UNKNOWN_CA ||
             reason == SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED ||
@@ -208,7 +211,7 @@ static enum status explain(const struct tls_session *s, struct fault *reterr)
         return fault_set(reterr, ST_DENIED,
                          "the remote side of the TLS connection refuses the "
                          "certificate %s: %s",
-                         c->shown, ours);
+                         c->description, ours);
     }
     if (reason == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE) {
         return fault_set(reterr, ST_DENIED,
@@ -217,7 +220,7 @@ static enum status explain(const struct tls_session *s, struct fault *reterr)
     }
     if (reason == SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED ||
         ((reason == SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE || ours != NULL) &&
-         !c->has_shown)) {
+         !c->has_certificate)) {
         return fault_set(reterr, ST_DENIED,
                          "the server requires a client certificate, but none "
                          "is configured on this client");
@@ -236,7 +239,7 @@ static enum status fail(struct tls_session *s, struct fault *reterr)
     return st;
 }
 
-/* --- in --- */
+/* --- input --- */
 
 static enum status check_first(struct tls_session *s, struct fault *reterr)
 {
@@ -276,8 +279,9 @@ static void opened(struct tls_session *s)
     }
 }
 
-/* A session that is taken up again shows its certificate no more. */
-static bool has_outlived(const struct tls_session *s)
+/* A resumed session does not present its certificate again, so its expiry must
+ * be checked here. */
+static bool resumed_after_expiry(const struct tls_session *s)
 {
     const X509 *cert = SSL_get0_peer_certificate(s->ssl);
     return SSL_session_reused(s->ssl) == 1 && cert != NULL &&
@@ -287,16 +291,18 @@ static bool has_outlived(const struct tls_session *s)
 enum tls_refusal tls_session_refusal(const struct tls_session *s)
 {
     return s->refused[0] != '\0' || SSL_get0_peer_certificate(s->ssl) == NULL ||
-                   has_outlived(s) || tls_session_standing(s) == TLS_REVOKED
+                   resumed_after_expiry(s) ||
+                   tls_session_standing(s) == TLS_REVOKED
                ? TLS_REFUSED_THEIRS
                : TLS_REFUSED_OURS;
 }
 
-static enum status shake(struct tls_session *s, struct fault *reterr)
+static enum status continue_handshake(struct tls_session *s,
+                                      struct fault *reterr)
 {
     const int done = SSL_do_handshake(s->ssl);
     if (done == 1) {
-        if (has_outlived(s)) {
+        if (resumed_after_expiry(s)) {
             s->failed = true;
             return fault_set(
                 reterr, ST_DENIED,
@@ -314,8 +320,8 @@ static enum status read_all(struct tls_session *s, struct buf *plain,
                             struct fault *reterr)
 {
     int done;
-    /* SSL_get_error() takes for its own what anybody left on this thread: a
-     * signature that was not good, say. */
+    /* SSL_get_error() would mistake an older entry in this thread's error
+     * queue, such as a failed signature check, for this call's error. */
     ERR_clear_error();
     do {
         size_t size = 0;
@@ -334,20 +340,20 @@ static enum status read_all(struct tls_session *s, struct buf *plain,
     }
 }
 
-enum status tls_session_receive(struct tls_session *s, struct bytes sealed,
+enum status tls_session_receive(struct tls_session *s, struct bytes encrypted,
                                 struct buf *plain, struct fault *reterr)
 {
-    if (sealed.size == 0 || s->ended) {
+    if (encrypted.size == 0 || s->ended) {
         return ST_OK;
     }
     if (s->failed) {
         return fault_set(reterr, ST_INVALID,
                          "TLS session failed: cannot encrypt outgoing data");
     }
-    s->in = sealed;
+    s->in = encrypted;
     enum status st = s->begun ? ST_OK : check_first(s, reterr);
     if (st == ST_OK && !s->open) {
-        st = shake(s, reterr);
+        st = continue_handshake(s, reterr);
     }
     if (st == ST_OK && tls_session_standing(s) == TLS_REVOKED) {
         s->failed = true;
@@ -426,7 +432,7 @@ void tls_session_certificate(const struct tls_session *s, char *to, size_t size)
     }
 }
 
-/* --- out --- */
+/* --- output --- */
 
 bool tls_session_has_output(const struct tls_session *s)
 {
@@ -446,9 +452,9 @@ void tls_session_send(struct tls_session *s, struct bytes plain, struct buf *to)
     must(s->open);
     size_t size;
     s->to = to;
-    /* Memory takes everything, but while half a message of the handshake has
-     * come nothing can be sealed.  Who sends such halves loses the session, at
-     * the next that arrives. */
+    /* Writing to memory cannot fail, but OpenSSL cannot encrypt while a
+     * handshake message is only partly received.  The session then fails, which
+     * the next tls_session_receive() reports. */
     s->failed = SSL_write_ex(s->ssl, plain.data, plain.size, &size) != 1;
     ERR_clear_error();
     s->to = NULL;
@@ -457,7 +463,7 @@ void tls_session_send(struct tls_session *s, struct bytes plain, struct buf *to)
 void tls_session_end(struct tls_session *s)
 {
     if (s->open && !s->failed) {
-        (void)SSL_shutdown(s->ssl); /* the answer is not waited for */
+        (void)SSL_shutdown(s->ssl); /* does not wait for the peer's alert */
         ERR_clear_error();
     }
 }

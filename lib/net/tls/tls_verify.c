@@ -1,4 +1,4 @@
-/* Whether a certificate is taken, and the words for it when it is not. */
+/* Accepts or refuses a certificate, and explains a refusal. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 /* A session ticket holds the client's certificate, and at most 64 KiB. */
 #define TICKET_CERT_SIZE_MAX 60000
 
-/* --- words --- */
+/* --- text for messages --- */
 
 void tls_time_text(const ASN1_TIME *time, char *to, size_t size)
 {
@@ -22,8 +22,9 @@ void tls_time_text(const ASN1_TIME *time, char *to, size_t size)
     }
 }
 
-/* The last of several, as Go has it.  What a text cannot hold whole is no name:
- * its beginning may be somebody else's. */
+/* As in Go, the last of several common names counts.  A name that is too long
+ * or contains a NUL is ignored, because truncating it could yield another
+ * user's name. */
 void tls_name_of(X509 *cert, char *to, size_t size)
 {
     const X509_NAME *subject = X509_get_subject_name(cert);
@@ -66,9 +67,9 @@ void tls_describe(X509 *cert, char *to, size_t size)
 }
 
 /* `host` and `of_server` say what the certificate was checked for. */
-static void why_not(const struct tls_context *c, const char *host,
-                    bool of_server, int error, X509 *cert, char *to,
-                    size_t size)
+static void explain_error(const struct tls_context *c, const char *host,
+                          bool of_server, int error, X509 *cert, char *to,
+                          size_t size)
 {
     struct buf hosts = {0};
     char detail[200];
@@ -144,16 +145,17 @@ static bool has_name(X509 *cert, const char *name)
     return own[0] != '\0' && strcmp(own, name) == 0;
 }
 
-/* One of "a,b" fits, or there is no list. */
-static bool fits_one(X509 *cert, const char *list,
-                     bool (*fits)(X509 *cert, const char *one))
+/* Returns true if an element of the list "a,b" matches, or if there is no
+ * list. */
+static bool matches_any(X509 *cert, const char *list,
+                        bool (*matches)(X509 *cert, const char *one))
 {
     bool any = list == NULL;
     while (!any && *list != '\0') {
         char one[256];
         const size_t size = strcspn(list, ",");
         (void)snprintf(one, sizeof one, "%.*s", (int)size, list);
-        any = size < sizeof one && fits(cert, one);
+        any = size < sizeof one && matches(cert, one);
         list += size + (list[size] == ',');
     }
     return any;
@@ -165,7 +167,7 @@ bool tls_gate_admits(const struct tls_session *s, const char *name)
            s->gate->admits == NULL || s->gate->admits(s->gate->arg, name);
 }
 
-/* Of a certificate whose chain is good. */
+/* Checks the names and key usage of a certificate whose chain is valid. */
 static int check_leaf(const struct tls_session *s, X509 *cert)
 {
     const struct tls_context *c = s->context;
@@ -179,8 +181,8 @@ static int check_leaf(const struct tls_session *s, X509 *cert)
     }
     const int error = tls_check_usage(cert, !c->is_server);
     return error != X509_V_OK ||
-                   (fits_one(cert, c->allowed_names, has_name) &&
-                    fits_one(cert, c->allowed_hosts, tls_has_host))
+                   (matches_any(cert, c->allowed_names, has_name) &&
+                    matches_any(cert, c->allowed_hosts, tls_has_host))
                ? error
                : X509_V_ERR_APPLICATION_VERIFICATION;
 }
@@ -199,15 +201,15 @@ int tls_verify(X509_STORE_CTX *store, void *unused)
         error = check_leaf(s, leaf);
     }
     if (error != X509_V_OK) {
-        char who[200], why[300];
+        char subject[200], why[300];
         X509 *cert = culprit != NULL ? culprit : leaf;
-        why_not(c, s->host, !c->is_server, error, cert, why, sizeof why);
-        tls_describe(leaf, who, sizeof who);
+        explain_error(c, s->host, !c->is_server, error, cert, why, sizeof why);
+        tls_describe(leaf, subject, sizeof subject);
         struct buf text = {.size = 0};
-        buf_printf(&text, "%s: ", who);
+        buf_printf(&text, "%s: ", subject);
         if (X509_cmp(cert, leaf) != 0) {
-            tls_describe(cert, who, sizeof who);
-            buf_printf(&text, "in its chain, %s: ", who);
+            tls_describe(cert, subject, sizeof subject);
+            buf_printf(&text, "in its chain, %s: ", subject);
         }
         (void)snprintf(s->refused, sizeof s->refused, "%.*s%s", (int)text.size,
                        (const char *)text.data, why);
@@ -216,15 +218,17 @@ int tls_verify(X509_STORE_CTX *store, void *unused)
         (void)SSL_set_num_tickets(ssl, 0);
     }
     X509_free(culprit);
-    /* It selects the alert: bad_certificate, not handshake_failure. */
+    /* The error selects the alert: send bad_certificate, not
+     * handshake_failure. */
     X509_STORE_CTX_set_error(store, error == X509_V_ERR_APPLICATION_VERIFICATION
                                         ? X509_V_ERR_CERT_REJECTED
                                         : error);
     return error == X509_V_OK;
 }
 
-/* A client whose certificate no longer counts gets a full handshake.  Its alert
- * names the cause; a closed connection would look like an outage. */
+/* A client whose certificate has expired or is no longer admitted gets a full
+ * handshake.  That fails with an alert that names the cause, whereas a closed
+ * connection would look like an outage. */
 SSL_TICKET_RETURN tls_check_ticket(SSL *ssl, SSL_SESSION *session,
                                    const unsigned char *key_name, size_t size,
                                    SSL_TICKET_STATUS status, void *unused)
@@ -255,7 +259,7 @@ enum status tls_check_shown(const struct tls *t, const struct tls *lists,
                             const char *host, struct fault *reterr)
 {
     const struct tls_context *c = lists != NULL ? lists->context : t->context;
-    if (!t->context->has_shown) {
+    if (!t->context->has_certificate) {
         return ST_OK;
     }
     X509 *leaf = SSL_CTX_get0_certificate(t->context->ssl);
@@ -271,7 +275,8 @@ enum status tls_check_shown(const struct tls *t, const struct tls *lists,
         return ST_OK;
     }
     char why[300];
-    why_not(c, host != NULL ? host : "", true, error, leaf, why, sizeof why);
+    explain_error(c, host != NULL ? host : "", true, error, leaf, why,
+                  sizeof why);
     return fault_set(reterr, ST_INVALID,
                      "the certificate '%s' is not valid: %s",
                      t->options.cert_file, why);

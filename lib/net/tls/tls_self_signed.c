@@ -1,4 +1,4 @@
-/* Certificates that nobody else has signed (--auto-tls). */
+/* Creates self-signed certificates (--auto-tls). */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -25,7 +25,7 @@ static void add_extension(X509 *cert, int what, const char *value)
     X509_EXTENSION_free(e);
 }
 
-/* "IP:127.0.0.1,DNS:localhost" */
+/* Adds the comma-separated hosts and addresses as subject alternative names. */
 static void add_hosts(X509 *cert, const char *hosts)
 {
     GENERAL_NAMES *names = GENERAL_NAMES_new();
@@ -82,7 +82,7 @@ static X509 *make(EVP_PKEY *key, const char *hosts, int64_t days)
     return cert;
 }
 
-/* It has its name once it is whole, and on the disk. */
+/* Writes a temporary file, syncs it, and renames it to `path`. */
 static enum status write_file(const char *path, mode_t mode, EVP_PKEY *key,
                               X509 *cert, struct fault *reterr)
 {
@@ -91,7 +91,7 @@ static enum status write_file(const char *path, mode_t mode, EVP_PKEY *key,
     if (length < 0 || (size_t)length >= sizeof part) {
         return fault_sys(reterr, ENAMETOOLONG, "cannot write '%s'", path);
     }
-    (void)unlink(part); /* of an earlier time; else open() tells */
+    (void)unlink(part); /* a leftover; if it stays, open() fails */
     const int fd = open(part, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
     FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
     bool ok = f != NULL;
