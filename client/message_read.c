@@ -222,6 +222,7 @@ enum status message_read_part(struct arena *a, struct bytes answer,
     }
     const struct kv_item *item = &ret->items[0];
     return ret->items_count == 1 && bytes_equal(item->key, spec->keys.key) &&
+                   item->author.size == 0 && /* value.c never asks for it */
                    ret->value_offset <= item->value_size &&
                    item->value.size <= item->value_size - ret->value_offset
                ? ST_OK

@@ -4,6 +4,8 @@
 
 #include "client/message.h"
 #include "lib/base/prng.h"
+#include "lib/kv/author.h"
+#include "lib/proto/extension.h"
 #include "tests/support/test.h"
 
 #define ALL_KEYS                                                               \
@@ -147,5 +149,28 @@ TEST(message, a_key_outside_the_range_is_an_error)
     EXPECT_INT(message_read_range(&a, buf_bytes(&answer), &spec, &result),
                ST_IO);
     buf_fini(&answer);
+    arena_fini(&a);
+}
+
+/* The item of a value's first chunk outlives that response, and its author
+ * would point into the response's buffer. */
+TEST(message, a_chunk_with_an_unrequested_author_is_an_error)
+{
+    struct arena a = {0};
+    struct buf response = {0};
+    struct kv_range_result result;
+    struct kv_author author = {.size = 0};
+    const struct kv_range_spec spec = {.keys.key = bytes_of("b")};
+    const size_t kv = wire_begin(&response, 2);
+    wire_add_text(&response, 1, "b");
+    wire_end(&response, kv);
+    EXPECT_INT(message_read_part(&a, buf_bytes(&response), &spec, &result),
+               ST_OK);
+    kv_author_add(&author, KV_AUTHOR_USER, bytes_of("alice"));
+    extension_add_author(&response,
+                         &(struct kv_item){.author = kv_author_bytes(&author)});
+    EXPECT_INT(message_read_part(&a, buf_bytes(&response), &spec, &result),
+               ST_IO);
+    buf_fini(&response);
     arena_fini(&a);
 }
