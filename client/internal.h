@@ -170,7 +170,7 @@ void scouts_end(struct client *c); /* the attempt is over */
 void stall_watch(struct client_request *r);
 int64_t stall_status_ms(const struct client *c); /* between status requests */
 /* With each status response, after client.facts is updated. */
-void stall_note_status(struct client *c, struct bytes response);
+void stall_note_status(struct client *c, uint64_t commit_index);
 void stall_check(void *client);     /* the timer's callback */
 void stall_reset(struct client *c); /* the connection goes */
 

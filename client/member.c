@@ -120,7 +120,7 @@ static void status_received(struct channel_call *q)
             channel_next(ch); /* a learner serves almost no requests */
             return;
         }
-        stall_note_status(c, buf_bytes(&q->reply));
+        stall_note_status(c, status.commit_index);
     } else if (q->code != GRPC_UNIMPLEMENTED) {
         if (ch->state == CHANNEL_GREETING) {
             handshake_failed(c, q);

@@ -66,6 +66,7 @@ enum status message_read_watch(struct arena *a, struct bytes answer,
 struct message_status {
     struct kv_header header;
     struct kv_status facts; /* without header and members */
+    uint64_t commit_index;
     bool is_learner;
 };
 enum status message_read_status(struct bytes answer,

@@ -572,6 +572,9 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
         case 4:
             ret->facts.leader = f.value;
             break;
+        case 5:
+            ret->commit_index = f.value;
+            break;
         case 6:
             ret->header.raft_term = f.value;
             break;

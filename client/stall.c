@@ -14,13 +14,11 @@
 
 #include "client/internal.h"
 #include "client/message.h"
-#include "lib/proto/wire.h"
 
 #define INTERVALS       5 /* in the timeout of a request */
 #define INTERVAL_MS_MIN 100
 #define STRIKES_MAX     2
 #define SEARCH_NS       (5000 * NS_PER_MS) /* then scouts start over */
-#define RAFT_INDEX      5                  /* in a StatusResponse */
 
 static int64_t interval_ns(const struct client *c)
 {
@@ -111,23 +109,11 @@ int64_t stall_status_ms(const struct client *c)
                : c->options.status_ms;
 }
 
-static uint64_t commit_index(struct bytes response)
-{
-    struct wire_reader r = wire_reader_of(response);
-    struct wire_field f;
-    while (wire_next(&r, &f)) {
-        if (f.type == WIRE_VARINT && f.number == RAFT_INDEX) {
-            return f.value;
-        }
-    }
-    return 0;
-}
-
-void stall_note_status(struct client *c, struct bytes response)
+void stall_note_status(struct client *c, uint64_t commit_index)
 {
     const int64_t now_ns = loop_now_ns();
     const uint64_t applied = c->facts.applied; /* etcd 3.3 reports 0 */
-    const bool lags = applied > 0 && applied < commit_index(response);
+    const bool lags = applied > 0 && applied < commit_index;
     const bool is_stuck = lags && c->stuck_ns != 0 && applied == c->stuck_index;
     if (c->channel.state == CHANNEL_READY &&
         (!is_stuck || now_ns - c->stuck_ns > SEARCH_NS)) {
