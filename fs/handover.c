@@ -100,7 +100,7 @@ static void carry_own(struct fs_carry *c)
         CARRY(c, fs->looked[i].node);
     }
     for (size_t i = 0; i < UNUSED_SLOTS; i++) {
-        /* No thread has this number, so 0.2.0 can take the state too. */
+        /* A thread ID that cannot exist stands for has_hidden_users. */
         uint32_t thread = fs->has_hidden_users ? UINT32_MAX : 0;
         int64_t until_ns = 0;
         CARRY(c, thread);
@@ -157,29 +157,9 @@ static void save_requests(struct fs_carry *c)
     }
 }
 
-/* The oldest version that holds this state, so that the previous release can
- * take the mount back as long as it can open the store. */
-static uint32_t version_needed(const struct fs *fs)
-{
-    if (fs_overlay_is_used(fs)) {
-        return FS_CARRY_OVERLAY;
-    }
-    if (fs->options.no_open) {
-        return FS_CARRY_VERSION_MAX; /* 0.2.0 lacks the option */
-    }
-    if (fs_is_cut_off(fs)) {
-        return FS_CARRY_STALE;
-    }
-    if (fs_names_cache_s(fs) > 0 && fs_replays(fs) && fs->replay->queued > 0) {
-        return FS_CARRY_PRUNES; /* a wrong name would stay cached */
-    }
-    return fs_nodes_outgrow_first_version(fs) ? FS_CARRY_WRITTEN_TIMES
-                                              : FS_CARRY_VERSION_MIN;
-}
-
 static void save(struct fs *fs, struct buf *ret)
 {
-    struct fs_carry c = {.fs = fs, .to = ret, .version = version_needed(fs)};
+    struct fs_carry c = {.fs = fs, .to = ret, .version = FS_CARRY_VERSION_MAX};
     struct terms t = {.wants = fs->wants,
                       .write_max = fs->write_max,
                       .kernel_checks = fs->kernel_checks,

@@ -14,12 +14,12 @@
 #include "lib/base/codec.h"
 #include "lib/base/payload.h"
 
-/* Each change of what is carried needs a version: the new field is carried only
- * from that version on, and version_needed() in handover.c asks for it. */
+/* Each change of what is carried needs a version: the new field is read only
+ * from that version on.  All versions are read, and the newest is written.
+ * 0.3.0 reads up to version 4, so a later one rules out a reload back to it. */
 #define FS_CARRY_VERSION_MIN   2 /* 0.2.0 */
 #define FS_CARRY_WRITTEN_TIMES 3 /* fs_node.written_ns */
 #define FS_CARRY_END_REASONS   3 /* fs_node.state, .last_value; fs_op.raises */
-#define FS_CARRY_PRUNES        3 /* FS_OP_PRUNE */
 #define FS_CARRY_OVERLAY       4 /* fs/overlay/overlay.h */
 #define FS_CARRY_STALE         4 /* fs.stale_since_s */
 #define FS_CARRY_VERSION_MAX   4

@@ -65,8 +65,7 @@ void fs_ops_carry(struct fs_carry *c)
     /* The next process makes its own poll. */
     size_t carried = 0;
     for (size_t i = 0; i < count; i++) {
-        if (all[i]->type != FS_OP_POLL &&
-            (all[i]->type != FS_OP_PRUNE || c->version >= FS_CARRY_PRUNES)) {
+        if (all[i]->type != FS_OP_POLL) {
             all[carried++] = all[i];
         }
     }

@@ -26,7 +26,6 @@ struct fs_exchange {
     struct kv_op ops[2 * OPS_MAX + 2];
     struct buf keys[2 * (2 * OPS_MAX + 2)];
     size_t ops_count;
-    bool without_times; /* a member of 0.2.0 does not know kv_move.along */
 };
 
 static void release(void *exchange)
@@ -121,14 +120,9 @@ static void keep_parents(struct fs_exchange *x, const struct fs_target *first)
 
 static void swapped(struct fs_call *c)
 {
-    struct fs_exchange *x = c->kept;
     const enum status st = fs_call_status(c);
-    if (st == ST_OLD_MEMBER && !x->without_times) {
-        x->without_times = true;
-        for (size_t i = 0; i < x->ops_count; i++) {
-            x->ops[i].move.along = 0;
-        }
-        fs_call_ask(c, swapped);
+    if (st == ST_OLD_MEMBER) {
+        fs_reply_errno(c, EXDEV); /* as for any move that the store lacks */
     } else if (st != ST_OK && st != ST_KEY_NOT_FOUND) {
         fs_reply_status(c, st);
     } else if (st == ST_OK && c->txn.result.succeeded) {

@@ -47,7 +47,7 @@ static void then_move(struct fs_call *c, struct kv_move move)
 
 /* --- directories --- */
 
-static void move_directory(struct fs_call *c, bool whole);
+static void move_directory(struct fs_call *c);
 
 /* An empty directory is replaced by moving a marker over its own. Without one,
  * the source would take over its attributes and inode number. */
@@ -65,10 +65,6 @@ static void mark_source(struct fs_call *c)
 static void directory_moved(struct fs_call *c)
 {
     const enum status st = fs_call_status(c);
-    if (st == ST_TOO_MANY_OPS && !c->success[0].move.whole) {
-        move_directory(c, true);
-        return;
-    }
     if (st != ST_OK) {
         reply_failure(c, st);
         return;
@@ -80,7 +76,7 @@ static void directory_moved(struct fs_call *c)
         r->results[2].range.items_count == 0) {
         c->flags |= REPLACES_MARKER;
         if (r->results[3].range.items_count > 0) {
-            move_directory(c, false);
+            move_directory(c);
         } else {
             mark_source(c);
         }
@@ -107,9 +103,7 @@ static void ask_with_new_parent(struct fs_call *c, fs_step *next)
     fs_call_ask(c, next);
 }
 
-/* However many keys it has takes members that know how: asked for when it must
- * be. */
-static void move_directory(struct fs_call *c, bool whole)
+static void move_directory(struct fs_call *c)
 {
     const struct bytes from = buf_bytes(&c->target.below);
     const struct bytes to = buf_bytes(&c->other.below);
@@ -134,7 +128,7 @@ static void move_directory(struct fs_call *c, bool whole)
         fs_call_if_absent(c, fs_target_below(&c->other));
     }
     then_move(c, (struct kv_move){
-                     .from = from, .to = to, .prefix = true, .whole = whole});
+                     .from = from, .to = to, .prefix = true, .whole = true});
     c->moves_directory = true;
     if (!fs_key_is_marker(buf_bytes(&c->target.key))) {
         then_move(c, (struct kv_move){.from = buf_bytes(&c->target.key),
@@ -254,7 +248,7 @@ static void file_moved(struct fs_call *c)
         } else if (c->other.kind != FS_TARGET_KEY) {
             fs_reply_errno(c, EINVAL); /* %value is a file's name */
         } else {
-            move_directory(c, false);
+            move_directory(c);
         }
         return;
     }

@@ -457,9 +457,3 @@ bool fs_overlay_is_idle(const struct fs *fs)
 {
     return fs->overlay == NULL || !fs_request_is_busy(&fs->overlay->commit);
 }
-
-bool fs_overlay_is_used(const struct fs *fs)
-{
-    return fs->overlay != NULL &&
-           (fs->overlay->entries.count > 0 || fs->overlay->holds_count > 0);
-}

@@ -24,7 +24,6 @@ void fs_overlay_fini(struct fs *fs);
 
 /* For a handover. */
 bool fs_overlay_is_idle(const struct fs *fs);
-bool fs_overlay_is_used(const struct fs *fs);
 void fs_overlay_carry(struct fs_carry *c);
 
 #endif
