@@ -1,4 +1,5 @@
-/* What the API knows of the author of a write. */
+/* Builds the author record of a write from what the API knows about its
+ * client. */
 
 #include "api/internal.h"
 #include "lib/base/text.h"
@@ -28,7 +29,8 @@ static void add_report(struct kv_author *to, struct bytes hex)
 struct bytes api_author(struct api_call *c)
 {
     if (c->grpc != NULL) {
-        /* Never left out, because it is what marks the rest as reported. */
+        /* The address is always added, because its presence marks the other
+         * fields as reported by the client. */
         const struct bytes address = grpc_call_address(c->grpc);
         c->author.size = 0;
         kv_author_add(&c->author, KV_AUTHOR_ADDRESS,

@@ -1,11 +1,10 @@
-/* Who calls: from the metadata of a call to the user that it names.
+/* Identifies the user of a call from the call's metadata.
  *
- * A token is shown with each call.  Simple ones are known to every member by
- * their digest as soon as it has applied the login (lib/kv/auth.h); their text
- * ends in the index of that, so that a member which is behind waits for it.
- * JWTs say themselves who it is, and are signed; those that were verified are
- * remembered.  Without a token the common name of the client's certificate
- * counts. */
+ * A client sends a token with each call. A member knows a simple token by its
+ * digest once it has applied the login (lib/kv/auth.h). The token ends with the
+ * log index of the login, so that a lagging member can wait for it. A JWT is
+ * signed and names its user; verified JWTs are cached. Without a token, the
+ * common name of the client's certificate is the user. */
 #ifndef API_AUTH_AUTH_H
 #define API_AUTH_AUTH_H
 
@@ -18,65 +17,74 @@ struct api_call;
 struct api_method;
 struct api_session;
 
-/* Zeroed: nobody.  Valid until it is asked for again, or dropped. */
+/* The user of a call. A zeroed struct is an anonymous caller. It is valid until
+ * the next api_identify() or api_identity_drop(). */
 struct api_identity {
     struct kv_caller caller;
-    struct api_session *session; /* holds the name; NULL: there is none */
+    /* Owns the user name. NULL if the caller is anonymous. */
+    struct api_session *session;
 };
 
-/* Who it is now.  While authentication is off: nobody. */
+/* Sets *i to the call's current user. The caller is anonymous while
+ * authentication is disabled. */
 void api_identify(struct api *a, const struct grpc_call *grpc,
                   struct api_identity *i);
 void api_identity_drop(struct api_identity *i);
 bool api_identity_is_certificate(const struct api_identity *i);
 
-/* Messages of a call whose token is not known here yet: the member that gave it
- * is ahead of this one.  Zeroed: there are none. */
+/* Buffers the messages of a call whose token this member does not know yet,
+ * because it has not applied the login. A zeroed struct is empty. */
 struct api_early {
     struct list link;
-    size_t *held; /* by all calls */
+    size_t *held; /* bytes buffered by all calls together */
     struct grpc_call *grpc;
     void (*take)(struct grpc_call *grpc, struct bytes message);
     struct buf messages;
     int64_t since_ns;
-    bool *gone; /* while they are taken */
+    bool *gone; /* Set during delivery, to detect that take() ended the call. */
 };
-/* True: the message is kept, and take() gets it when it is time. */
+/* Returns true if the message was buffered. take() receives it once the login
+ * is applied or the wait times out. */
 bool api_early_keep(struct api *a, struct api_early *e, struct grpc_call *grpc,
                     struct bytes message,
                     void (*take)(struct grpc_call *grpc, struct bytes message));
-/* The call is over. */
+/* Discards the buffered messages when the call ends. */
 void api_early_drop(struct api_early *e);
 
-/* Who may call a method at all while authentication is on. */
+/* The callers that may use a method while authentication is enabled. */
 enum api_access {
-    API_ACCESS_NOBODY, /* what is not said is refused */
+    API_ACCESS_NOBODY, /* the default: every caller is refused */
     API_ACCESS_ALL,
-    API_ACCESS_CHECKED, /* who carries it out checks the caller, for each key */
-    API_ACCESS_CONFIRMED, /* the same, after a read barrier */
-    API_ACCESS_USER,      /* by this member's own state */
-    API_ACCESS_ROOT,      /* after a read barrier */
-    /* The same, but a certificate needs no barrier: the method acts on this
-     * member alone, and operators need it when the quorum is lost. */
+    API_ACCESS_CHECKED,   /* the keystore authorizes the caller for each key */
+    API_ACCESS_CONFIRMED, /* like CHECKED, but after a read barrier */
+    API_ACCESS_USER,      /* any user that this member's local state knows */
+    API_ACCESS_ROOT,      /* users with the root role, after a read barrier */
+    /* Like ROOT, but a caller with a certificate needs no barrier: the method
+     * acts on this member alone, and operators need it when the quorum is
+     * lost. */
     API_ACCESS_ROOT_LOCAL
 };
-/* False: the call has been refused. */
+/* Checks the caller's access to the method. If access is refused, it fails the
+ * call and returns false. */
 bool api_auth_admit(struct api_call *c);
-/* For an admitted call: it may run only after a read barrier, and after it has
- * been admitted again by the state of that moment. */
+/* Returns true if an admitted call must wait for a read barrier, and then be
+ * admitted again, before it may run. */
 bool api_auth_needs_barrier(const struct api_call *c);
 
-/* False: the stream has been refused. */
+/* Like api_auth_admit(), for a stream. */
 bool api_auth_admit_stream(struct api_method *m, struct grpc_call *grpc);
-/* Whether the keys may be read by who calls; ST_OK without users. */
+/* Returns ST_OK if the caller may read the keys or authentication is
+ * disabled. */
 enum status api_auth_may_read(struct api *a, const struct api_identity *i,
                               const struct kv_keys *keys) MUST_USE;
-/* The same for a stream that is open: by the present roles, and ST_AUTH_TOKEN
- * once its token is revoked.  A token that only expires ends no stream. */
+/* Like api_auth_may_read(), for an open stream. It uses the current roles, and
+ * returns ST_AUTH_TOKEN once the stream's token is revoked. A token that merely
+ * expires does not end a stream. */
 enum status api_auth_may_continue(struct api *a, struct api_identity *i,
                                   const struct kv_keys *keys) MUST_USE;
 
-uint64_t api_auth_revision(const struct api *a); /* 0 without users */
+/* Returns 0 while authentication is disabled. */
+uint64_t api_auth_revision(const struct api *a);
 
 void api_auth_free(struct api *a);
 
@@ -87,20 +95,21 @@ struct jwt;
 struct jwt_claims {
     struct bytes user;
     uint64_t revision;
-    int64_t until_s; /* Unix time */
+    int64_t until_s; /* expiry, in Unix time */
 };
 
-/* options: what follows "jwt," in --auth-token: sign-method=RS256,priv-key=…,
- * pub-key=…,ttl=10m.
- *   ST_INVALID, and what reading the files gives */
+/* Parses the options that follow "jwt," in --auth-token, such as
+ * sign-method=RS256,priv-key=…,pub-key=…,ttl=10m. Fails with ST_INVALID, or
+ * with the error from reading a key file. */
 enum status jwt_new(const char *options, struct jwt **ret,
                     struct fault *reterr) MUST_USE;
-void jwt_free(struct jwt *j); /* NULL is fine */
-/* A token for ttl from then on.  ST_UNSUPPORTED: there is only a public key. */
+void jwt_free(struct jwt *j); /* accepts NULL */
+/* Appends a token that expires one TTL after now_s. Returns ST_UNSUPPORTED if
+ * only a public key is configured. */
 enum status jwt_sign(const struct jwt *j, struct bytes user, uint64_t revision,
                      int64_t now_s, struct buf *to) MUST_USE;
-/* False: not one of ours, or not valid any more.  The user's name is in *name.
- */
+/* Returns false if the token is malformed, has a wrong signature or has
+ * expired. On success, ret->user points into *name. */
 bool jwt_verify(const struct jwt *j, struct bytes token, int64_t now_s,
                 struct buf *name, struct jwt_claims *ret);
 

@@ -1,9 +1,9 @@
-/* Tokens and the users they stand for; see auth.h.
+/* Maps tokens to users; see auth.h.
  *
- *   a login is applied --digest, user--> known --unused for the TTL--> gone
- *                                          |--new password, user deleted,
- *                                             authentication ended--> no more
- *                                             valid (auth_facts.since)      */
+ * When a login is applied, a session records the token's digest and its user.
+ * The session expires once it has been unused for the TTL. It is revoked when
+ * the password changes, the user is deleted or authentication is disabled
+ * (auth_facts.since). */
 
 #include <stdlib.h>
 #include <time.h>
@@ -12,23 +12,26 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/sha256.h"
 
-#define SESSIONS_MAX 100000 /* then those go that were unused for longest */
+/* Beyond this count, the least recently used sessions are evicted. */
+#define SESSIONS_MAX 100000
 #define WAIT_NS      (5000 * NS_PER_MS)
 #define RETRY_NS     (5 * NS_PER_MS)
 
-#define EARLY_BYTES_MAX ((size_t)1 << 20) /* of one call, but for its last */
-/* Of all: anybody can make up a token that is early. */
+/* Limit for one call's buffered messages. The last message may exceed it. */
+#define EARLY_BYTES_MAX ((size_t)1 << 20)
+/* Limit for all calls together, because any client can forge a token with a
+ * future index. */
 #define EARLY_ALL_MAX ((size_t)64 << 20)
 
 struct api_session {
     struct hmap_node node;
-    struct list link; /* of sessions, the one used last at the end */
+    struct list link; /* in api_auth.by_use; most recently used last */
     size_t refs;
     uint8_t digest[SHA256_SIZE];
-    bool is_token;     /* else the name is a certificate's */
-    uint64_t since;    /* simple: auth_facts.since of the login */
-    uint64_t revision; /* JWT: what it claims; 0: a simple one */
-    int64_t until_s;   /* JWT */
+    bool is_token;     /* false if the name comes from a certificate */
+    uint64_t since;    /* simple token: auth_facts.since at the login */
+    uint64_t revision; /* JWT: its revision claim; 0 for a simple token */
+    int64_t until_s;   /* JWT: expiry, in Unix time */
     int64_t used_ns;
     size_t name_size;
     uint8_t name[];
@@ -43,7 +46,7 @@ int64_t api_auth_now_s(void)
 
 /* --- sessions --- */
 
-static void drop(struct api_session *s)
+static void session_unref(struct api_session *s)
 {
     if (s != NULL && --s->refs == 0) {
         free(s);
@@ -62,11 +65,11 @@ static struct api_session *session_new(struct bytes name)
     return s;
 }
 
-static void forget(struct api_auth *u, struct api_session *s)
+static void session_remove(struct api_auth *u, struct api_session *s)
 {
     hmap_remove(&u->sessions, &s->node);
     list_remove(&s->link);
-    drop(s);
+    session_unref(s);
 }
 
 static uint64_t hash_of(const uint8_t digest[SHA256_SIZE])
@@ -89,25 +92,25 @@ static struct api_session *find(const struct api_auth *u,
     return NULL;
 }
 
-static void use(struct api_auth *u, struct api_session *s)
+static void session_touch(struct api_auth *u, struct api_session *s)
 {
     s->used_ns = loop_now_ns();
     list_remove(&s->link);
     list_push(&u->by_use, &s->link);
 }
 
-/* Takes over the caller's hold on it. */
-static void remember(struct api_auth *u, struct api_session *s,
-                     const uint8_t digest[SHA256_SIZE])
+/* Adds the session to the table, which takes over the caller's reference. */
+static void session_insert(struct api_auth *u, struct api_session *s,
+                           const uint8_t digest[SHA256_SIZE])
 {
     struct api_session *old = find(u, digest);
     if (old != NULL) {
-        forget(u, old);
+        session_remove(u, old);
     }
     memcpy(s->digest, digest, SHA256_SIZE);
     s->is_token = true;
     hmap_insert(&u->sessions, &s->node, hash_of(digest));
-    use(u, s);
+    session_touch(u, s);
     while (!list_is_empty(&u->by_use)) {
         struct api_session *first =
             container_of(u->by_use.next, struct api_session, link);
@@ -115,7 +118,7 @@ static void remember(struct api_auth *u, struct api_session *s,
             s->used_ns - first->used_ns <= u->ttl_ns) {
             break;
         }
-        forget(u, first);
+        session_remove(u, first);
     }
 }
 
@@ -125,12 +128,12 @@ static void on_login(struct auth_listener *l, struct bytes user,
     struct api_auth *u = container_of(l, struct api_auth, listener);
     struct auth_facts facts;
     if (token.size != SHA256_SIZE) {
-        return; /* of a later version */
+        return; /* a later version's token format */
     }
     auth_facts(u->auth, user, &facts);
     struct api_session *s = session_new(user);
     s->since = facts.since;
-    remember(u, s, token.data);
+    session_insert(u, s, token.data);
 }
 
 void api_auth_digest(struct bytes token, uint8_t ret[SHA256_SIZE])
@@ -141,9 +144,10 @@ void api_auth_digest(struct bytes token, uint8_t ret[SHA256_SIZE])
     sha256_end(&sha, ret);
 }
 
-/* --- who it is --- */
+/* --- identification --- */
 
-/* "RANDOM.INDEX": the random part, and the index of its login. */
+/* Splits a simple token, "RANDOM.INDEX". Returns the random part, and sets
+ * *ret_index to the log index of the login. */
 static struct bytes simple_part(struct bytes token, uint64_t *ret_index)
 {
     size_t at = token.size;
@@ -185,7 +189,7 @@ static struct api_session *verify(struct api_auth *u, struct bytes token,
         s = session_new(claims.user);
         s->revision = claims.revision;
         s->until_s = claims.until_s;
-        remember(u, s, digest);
+        session_insert(u, s, digest);
     }
     buf_fini(&name);
     return s;
@@ -204,7 +208,7 @@ static bool is_revoked(struct api_auth *u, const struct api_session *s)
            (!facts.is_known || facts.since > s->revision);
 }
 
-/* NULL: nobody's, or not valid any more. */
+/* Returns NULL if the token is unknown, expired or revoked. */
 static struct api_session *session_of(struct api_auth *u, struct bytes token)
 {
     uint8_t digest[SHA256_SIZE];
@@ -222,16 +226,16 @@ static struct api_session *session_of(struct api_auth *u, struct bytes token)
                              ? s->until_s <= api_auth_now_s()
                              : loop_now_ns() - s->used_ns > u->ttl_ns;
     if (expired || is_revoked(u, s)) {
-        forget(u, s);
+        session_remove(u, s);
         return NULL;
     }
-    use(u, s);
+    session_touch(u, s);
     return s;
 }
 
 void api_identity_drop(struct api_identity *i)
 {
-    drop(i->session);
+    session_unref(i->session);
     *i = (struct api_identity){.session = NULL};
 }
 
@@ -269,9 +273,9 @@ void api_identify(struct api *a, const struct grpc_call *grpc,
     i->caller.auth_revision = s->revision != 0 ? s->revision : facts.revision;
 }
 
-/* --- tokens that come too early --- */
+/* --- tokens that arrive before their login is applied --- */
 
-/* The token's login is not applied here yet. */
+/* Returns true if this member has not yet applied the token's login. */
 static bool is_early(const struct api_auth *u, const struct grpc_call *grpc)
 {
     struct auth_facts facts;
@@ -324,7 +328,7 @@ bool api_early_keep(struct api *a, struct api_early *e, struct grpc_call *grpc,
     return true;
 }
 
-static void take_all(struct api_early *e)
+static void deliver_all(struct api_early *e)
 {
     struct grpc_call *grpc = e->grpc;
     struct buf messages = e->messages;
@@ -356,7 +360,7 @@ static void retry(void *arg)
         if (is_early(u, e->grpc) && now_ns - e->since_ns < WAIT_NS) {
             list_push(&u->early, &e->link);
         } else {
-            take_all(e);
+            deliver_all(e);
         }
     }
     if (!list_is_empty(&u->early)) {
@@ -456,7 +460,7 @@ uint64_t api_auth_revision(const struct api *a)
     return facts.enabled ? facts.revision : 0;
 }
 
-/* --- life --- */
+/* --- setup and teardown --- */
 
 void api_use_auth(struct api *a, struct auth *auth,
                   const struct api_auth_options *options)
@@ -483,7 +487,8 @@ void api_auth_free(struct api *a)
     }
     list_remove(&u->listener.link);
     while (!list_is_empty(&u->by_use)) {
-        forget(u, container_of(u->by_use.next, struct api_session, link));
+        session_remove(u,
+                       container_of(u->by_use.next, struct api_session, link));
     }
     hmap_fini(&u->sessions);
     loop_timer_free(u->retry_timer);

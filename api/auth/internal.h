@@ -1,4 +1,4 @@
-/* What the files about users share. */
+/* State shared by the files in api/auth. */
 #ifndef API_AUTH_INTERNAL_H
 #define API_AUTH_INTERNAL_H
 
@@ -8,13 +8,13 @@
 struct api_auth {
     struct auth *auth;
     struct auth_listener listener;
-    const struct jwt *jwt; /* NULL: simple tokens */
-    int64_t ttl_ns;        /* of simple ones */
-    const char *reserved;  /* api_auth_options */
+    const struct jwt *jwt; /* NULL if simple tokens are used */
+    int64_t ttl_ns;        /* TTL of simple tokens */
+    const char *reserved;  /* see api_auth_options */
     struct hmap sessions;  /* by the token's digest */
     struct list by_use;
     struct list early; /* struct api_early */
-    size_t early_size; /* of their messages */
+    size_t early_size; /* total size of the messages in `early` */
     struct loop_timer *retry_timer;
 };
 

@@ -26,8 +26,8 @@ enum kind { KIND_RSA, KIND_PSS, KIND_EC, KIND_ED, KIND_HMAC };
 static const struct method {
     const char *name;
     enum kind kind;
-    const char *digest; /* NULL: the signature has its own */
-    int size;           /* EC: bytes of a number in the signature */
+    const char *digest; /* NULL if the algorithm has a built-in digest */
+    int size;           /* EC only: size in bytes of each of r and s */
 } methods[] = {
     {"RS256", KIND_RSA, "SHA256", 0},  {"RS384", KIND_RSA, "SHA384", 0},
     {"RS512", KIND_RSA, "SHA512", 0},  {"PS256", KIND_PSS, "SHA256", 0},
@@ -64,7 +64,7 @@ static bool is_base64(uint8_t c)
            (c >= '0' && c <= '9') || c == '-' || c == '_';
 }
 
-/* False: it is something else. */
+/* Returns false if `from` is empty or is not base64url. */
 static bool read_base64(struct bytes from, struct buf *to)
 {
     for (size_t i = 0; i < from.size; i++) {
@@ -77,7 +77,8 @@ static bool read_base64(struct bytes from, struct buf *to)
 
 /* --- options --- */
 
-/* 10m, 90s, 1h30m: whole numbers, which may have blanks and a '+' in front. */
+/* Parses a duration such as 10m, 90s or 1h30m. The numbers are integers, and
+ * may be preceded by whitespace and a '+'. */
 static bool read_duration(const char *text, int64_t *ret_s)
 {
     static const struct text_unit units[] = {
@@ -99,7 +100,7 @@ struct options {
     char *sign_method, *public_key, *private_key, *ttl;
 };
 
-static char **place_of(struct options *o, const char *name)
+static char **option_slot(struct options *o, const char *name)
 {
     return strcmp(name, "sign-method") == 0 ? &o->sign_method
            : strcmp(name, "pub-key") == 0   ? &o->public_key
@@ -108,7 +109,7 @@ static char **place_of(struct options *o, const char *name)
                                             : NULL;
 }
 
-/* Cuts `text`, which the options point into. */
+/* Splits `text` in place. The fields of *ret point into it. */
 static enum status read_options(char *text, struct options *ret,
                                 struct fault *reterr)
 {
@@ -119,7 +120,7 @@ static enum status read_options(char *text, struct options *ret,
         if (value != NULL) {
             *value++ = '\0';
         }
-        char **place = place_of(ret, pair);
+        char **place = option_slot(ret, pair);
         if (value == NULL || place == NULL || *place != NULL) {
             return fault_set(reterr, ST_INVALID,
                              "--auth-token=jwt: option '%s' is unknown, has no "
@@ -132,7 +133,7 @@ static enum status read_options(char *text, struct options *ret,
     return ST_OK;
 }
 
-/* Every byte of the file counts, as in etcd, including a line end. */
+/* As in etcd, the secret is the whole file, including a final newline. */
 static enum status load_secret(const char *path, EVP_PKEY **ret,
                                struct fault *reterr)
 {
@@ -148,7 +149,7 @@ static enum status load_secret(const char *path, EVP_PKEY **ret,
     return st;
 }
 
-static bool fits(const struct method *m, const EVP_PKEY *key)
+static bool key_suits_method(const struct method *m, const EVP_PKEY *key)
 {
     static const int types[] = {[KIND_RSA] = EVP_PKEY_RSA,
                                 [KIND_PSS] = EVP_PKEY_RSA,
@@ -178,7 +179,7 @@ static enum status load_key(struct jwt *j, const struct options *o,
         return st;
     }
     j->can_sign = is_private;
-    if (j->key == NULL || !fits(j->method, j->key)) {
+    if (j->key == NULL || !key_suits_method(j->method, j->key)) {
         return fault_set(reterr, ST_INVALID,
                          "--auth-token=jwt: '%s' has no %s key for %s", path,
                          is_private ? "private" : "public", j->method->name);
@@ -186,7 +187,7 @@ static enum status load_key(struct jwt *j, const struct options *o,
     return ST_OK;
 }
 
-/* Keys that are given both must be one another's. */
+/* If both keys are given, they must form a key pair. */
 static enum status check_pair(const struct jwt *j, const struct options *o,
                               struct fault *reterr)
 {
@@ -263,7 +264,7 @@ void jwt_free(struct jwt *j)
 
 /* --- signatures --- */
 
-/* JWS has the two numbers of an EC signature side by side, OpenSSL as DER. */
+/* JWS stores an EC signature as r followed by s, while OpenSSL uses DER. */
 static bool ec_from_der(int size, struct bytes der, struct buf *to)
 {
     const unsigned char *at = der.data;
@@ -403,7 +404,7 @@ enum status jwt_sign(const struct jwt *j, struct bytes user, uint64_t revision,
     return good ? ST_OK : ST_IO;
 }
 
-/* The next part, up to a dot or the end. */
+/* Removes and returns the text up to the next dot, or up to the end. */
 static struct bytes next_part(struct bytes *rest)
 {
     const uint8_t *dot =
@@ -414,7 +415,7 @@ static struct bytes next_part(struct bytes *rest)
     return part;
 }
 
-/* An object; NULL: something else. */
+/* Decodes a part of a token. Returns NULL unless it is a JSON object. */
 static struct json_object *read_json(struct bytes part)
 {
     struct buf text = {0};
@@ -467,7 +468,7 @@ bool jwt_verify(const struct jwt *j, struct bytes token, int64_t now_s,
     bool good = token.size <= TOKEN_SIZE_MAX && rest.size > 0 &&
                 memchr(rest.data, '.', rest.size) == NULL &&
                 read_base64(rest, &signature) && (o = read_json(head)) != NULL;
-    /* What the token says of its method must not choose how it is verified. */
+    /* The token's "alg" header must not choose the verification method. */
     good = good && json_object_object_get_ex(o, "alg", &method) &&
            json_object_is_type(method, json_type_string) &&
            strcmp(json_object_get_string(method), j->method->name) == 0 &&

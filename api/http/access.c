@@ -1,5 +1,5 @@
-/* Who may ask over HTTP, and for what path: host names, origins of scripts in
- * browsers, and paths written in more than one way. */
+/* Checks an HTTP request's host name and origin (CORS), and normalizes its
+ * path. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,8 @@
 
 /* --- lists --- */
 
-/* Is it one of "a,b,c"?  An empty list and "*" hold everything. */
+/* Returns true if the comma-separated list contains the word. An empty list and
+ * "*" match every word. */
 static bool is_listed(const char *list, struct bytes word)
 {
     struct bytes left = bytes_of(list);
@@ -26,7 +27,7 @@ static bool is_listed(const char *list, struct bytes word)
     return any;
 }
 
-/* "host:1", "[::1]:1" and "host" without the port and the brackets. */
+/* Strips the port and the brackets from "host:1", "[::1]:1" or "host". */
 static struct bytes name_in(struct bytes host)
 {
     const bool bracketed = bytes_starts_with(host, bytes_of("["));
@@ -59,7 +60,7 @@ bool api_http_admit(const struct api *a, struct grpc_http_request *r,
 {
     const struct bytes host = name_in(grpc_http_field(r, "host"));
     const struct bytes origin = grpc_http_field(r, "origin");
-    /* Over TLS a page of somebody else's cannot pretend to be this host. */
+    /* DNS rebinding is impossible over TLS, so the check is skipped there. */
     if (!grpc_http_is_secure(r) &&
         !is_listed(a->options.host_whitelist, host)) {
         refuse_host(r, host);
@@ -81,8 +82,9 @@ bool api_http_admit(const struct api *a, struct grpc_http_request *r,
     return true;
 }
 
-/* What a form can say, or a script that does not need the browser's leave. */
-static bool is_of_a_form(struct bytes type)
+/* Returns true if a browser sends this content type without a CORS preflight,
+ * as it does for an HTML form. */
+static bool is_form_type(struct bytes type)
 {
     static const char *const types[] = {"application/x-www-form-urlencoded",
                                         "multipart/form-data", "text/plain"};
@@ -110,12 +112,12 @@ bool api_http_is_forged(const struct api *a, const struct grpc_http_request *r)
     const bool named =
         !is_listed(cors, bytes_of("*")) && is_listed(cors, origin);
     return origin.size > 0 && !own && !named &&
-           is_of_a_form(grpc_http_field(r, "content-type"));
+           is_form_type(grpc_http_field(r, "content-type"));
 }
 
 /* --- paths --- */
 
-/* "%2f" is '/'; false: a '%' without its two digits. */
+/* Decodes percent escapes. Returns false if a '%' lacks its two hex digits. */
 static bool decode(struct bytes path, struct buf *to)
 {
     for (size_t i = 0; i < path.size; i++) {
@@ -136,7 +138,7 @@ static bool decode(struct bytes path, struct buf *to)
     return true;
 }
 
-/* Without "//", "/./" and "/../"; a '/' at the end stays. */
+/* Resolves "//", "/./" and "/../". A trailing '/' is preserved. */
 static void clean(struct bytes path, struct buf *to)
 {
     while (path.size > 0) {
@@ -200,11 +202,11 @@ bool api_http_is_straight(struct grpc_http_request *r, struct bytes path,
 {
     struct buf cleaned = {0};
     clean(path, &cleaned);
-    const bool straight = !bytes_starts_with(path, bytes_of("/")) ||
+    const bool is_clean = !bytes_starts_with(path, bytes_of("/")) ||
                           bytes_equal(path, buf_bytes(&cleaned));
-    if (!straight) {
+    if (!is_clean) {
         redirect(r, buf_bytes(&cleaned), query);
     }
     buf_fini(&cleaned);
-    return straight;
+    return is_clean;
 }

@@ -1,12 +1,10 @@
-/* JSON under /v3/: a request is read into the message of its method, the method
- * is called as a client of gRPC would call it, and its answers are written as
- * JSON.  Streams answer with one object a line, and their requests are read as
- * they arrive.
+/* The JSON gateway under /v3/. It converts a request to the method's protobuf
+ * message, calls the method as a gRPC client would, and writes the responses as
+ * JSON. A stream responds with one object per line, and its requests are read
+ * as they arrive.
  *
- *   request --read--> call --answers--> pieces --end--> released
- *              |        |
- *              +--error-+--client gone--> cancelled, released
- */
+ * An exchange is freed when its call ends or fails. If the client disconnects
+ * first, the call is cancelled. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,11 +20,11 @@
 #define JSON "application/json"
 #define TEXT "text/plain; charset=utf-8"
 
-/* Of a stream of requests, before others get their turn. */
-#define REQUESTS_A_TURN 64
+/* A stream delivers at most this many requests before it yields to the loop. */
+#define REQUESTS_PER_ITERATION 64
 
 struct route {
-    const char *path; /* behind "/v3" */
+    const char *path; /* the part after "/v3" */
     const char *rpc;
     const ProtobufCMessageDescriptor *request, *response;
 };
@@ -109,45 +107,49 @@ struct exchange {
     struct api *api;
     const struct route *route;
     const struct api_rpc *rpc;
-    struct grpc_http_request *request; /* NULL: answered, or gone */
+    /* NULL once the response has ended or the client has disconnected. */
+    struct grpc_http_request *request;
     struct grpc_call *call;
-    struct api_work work; /* there are requests to be given */
-    struct buf first;     /* the first one, until it is */
+    struct api_work work; /* queued while requests await delivery */
+    struct buf first;     /* the first request, until it is delivered */
     bool has_first;
-    struct buf text;             /* of a stream: the others */
-    bool is_arriving;            /* all are in grpc_http_body() instead */
-    size_t text_at;              /* what of them has been given */
-    struct json_scanner scanner; /* of the next one */
-    bool any_given;
-    bool all_given;
-    bool streaming; /* a part of the answer was sent */
-    struct buf answer;
-    unsigned inside; /* functions of ours that still look at it */
+    struct buf text; /* the JSON of a stream's remaining requests */
+    /* The body is still arriving, so the requests are read from
+     * grpc_http_body() instead of `first` and `text`. */
+    bool is_arriving;
+    size_t text_at;              /* offset of the first undelivered request */
+    struct json_scanner scanner; /* finds the end of the next request */
+    bool any_delivered;
+    bool all_delivered;
+    bool streaming; /* part of the response has been sent */
+    struct buf response;
+    unsigned
+        use_count; /* Number of running functions that use this exchange. */
 };
 
-/* --- the end --- */
+/* --- lifetime --- */
 
 static void enter(struct exchange *x)
 {
-    x->inside++;
+    x->use_count++;
 }
 
-/* It may be gone after this. */
+/* Frees the exchange if its request has ended and no other function uses it. */
 static void leave(struct exchange *x)
 {
-    x->inside--;
-    if (x->inside > 0 || x->request != NULL) {
+    x->use_count--;
+    if (x->use_count > 0 || x->request != NULL) {
         return;
     }
     list_remove(&x->work.link);
     grpc_local_free(x->call);
     buf_fini(&x->first);
     buf_fini(&x->text);
-    buf_fini(&x->answer);
+    buf_fini(&x->response);
     free(x);
 }
 
-/* --- answers --- */
+/* --- responses --- */
 
 static void add(struct buf *to, const char *text)
 {
@@ -162,9 +164,10 @@ static int http_status(int code)
     return statuses[code];
 }
 
-/* What parsers of 3.5 and of 3.6 look for. */
-static void answer_error(struct grpc_http_request *r, int code,
-                         const char *text)
+/* Sends the text as both "error" and "message", to suit clients of etcd 3.5 and
+ * of 3.6. */
+static void respond_error(struct grpc_http_request *r, int code,
+                          const char *text)
 {
     struct buf b = {0};
     char number[32];
@@ -178,7 +181,7 @@ static void answer_error(struct grpc_http_request *r, int code,
     buf_fini(&b);
 }
 
-/* The last line of a stream that fails. */
+/* Appends the last line of a failed stream. */
 static void add_stream_error(struct buf *b, int code, const char *text)
 {
     char line[128];
@@ -193,28 +196,28 @@ static void add_stream_error(struct buf *b, int code, const char *text)
     add(b, line);
 }
 
-static bool send_piece(struct exchange *x, int status)
+static bool send_chunk(struct exchange *x, int status)
 {
     if (!x->streaming) {
         x->streaming = true;
         grpc_http_begin(x->request, status, JSON);
     }
-    const bool more = grpc_http_add(x->request, buf_bytes(&x->answer));
-    buf_clear(&x->answer);
+    const bool more = grpc_http_add(x->request, buf_bytes(&x->response));
+    buf_clear(&x->response);
     return more;
 }
 
-static bool on_answer(void *arg, struct bytes message)
+static bool on_response(void *arg, struct bytes message)
 {
     struct exchange *x = arg;
     const bool streams = x->rpc->server_streams;
     if (x->request == NULL) {
-        return true; /* it is being cancelled */
+        return true; /* the call is being cancelled */
     }
-    add(&x->answer, streams ? "{\"result\":" : "");
-    json_write(&x->answer, x->route->response, message);
-    add(&x->answer, streams ? "}\n" : "");
-    return !streams || send_piece(x, 200);
+    add(&x->response, streams ? "{\"result\":" : "");
+    json_write(&x->response, x->route->response, message);
+    add(&x->response, streams ? "}\n" : "");
+    return !streams || send_chunk(x, 200);
 }
 
 static void on_end(void *arg, int code, const char *text)
@@ -228,14 +231,14 @@ static void on_end(void *arg, int code, const char *text)
     if (r == NULL) {
     } else if (x->rpc->server_streams) {
         if (code != GRPC_OK) {
-            add_stream_error(&x->answer, code, text);
+            add_stream_error(&x->response, code, text);
         }
-        (void)send_piece(x, http_status(code));
+        (void)send_chunk(x, http_status(code));
         grpc_http_end(r);
     } else if (code != GRPC_OK) {
-        answer_error(r, code, text);
+        respond_error(r, code, text);
     } else {
-        grpc_http_answer(r, 200, JSON, buf_bytes(&x->answer));
+        grpc_http_answer(r, 200, JSON, buf_bytes(&x->response));
     }
     x->request = NULL;
     leave(x);
@@ -249,7 +252,8 @@ static void on_resume(void *arg)
     api_work_later(x->api, &x->work);
 }
 
-/* False: the first request cannot be read, and the client has been told. */
+/* If the first request is malformed or too large, sends the error response and
+ * returns false. */
 static bool check_first(const struct api *a, struct grpc_http_request *r,
                         bool streams, enum status st, const struct fault *fault,
                         size_t size)
@@ -257,22 +261,23 @@ static bool check_first(const struct api *a, struct grpc_http_request *r,
     char text[96];
     const size_t max = api_proto_limits(a).size_max;
     if (st != ST_OK && st != ST_NOT_FOUND) {
-        answer_error(r, streams ? GRPC_UNKNOWN : GRPC_INVALID_ARGUMENT,
-                     fault->text);
+        respond_error(r, streams ? GRPC_UNKNOWN : GRPC_INVALID_ARGUMENT,
+                      fault->text);
         return false;
     }
     if (size > max) {
         (void)snprintf(text, sizeof text,
                        "grpc: received message larger than max (%zu vs. %zu)",
                        size, max);
-        answer_error(r, GRPC_RESOURCE_EXHAUSTED, text);
+        respond_error(r, GRPC_RESOURCE_EXHAUSTED, text);
     }
     return size <= max;
 }
 
-/* As in etcd the first value that is no request is the end. False: the next one
- * has not arrived, or the exchange is over. */
-static bool give_next(struct exchange *x, struct buf *message)
+/* Delivers a stream's next request to the call. As in etcd, the first value
+ * that is not a valid request ends the stream of requests. Returns false if the
+ * next request has not arrived yet, or if the exchange has ended. */
+static bool deliver_next(struct exchange *x, struct buf *message)
 {
     struct fault fault;
     const struct bytes text =
@@ -286,48 +291,49 @@ static bool give_next(struct exchange *x, struct buf *message)
     const enum status st = json_read(&left, x->route->request, message, &fault);
     x->scanner = (struct json_scanner){0};
     x->text_at = text.size - left.size;
-    if (x->is_arriving && x->text_at >= left.size) { /* moves few bytes */
+    /* Limits the bytes moved. */
+    if (x->is_arriving && x->text_at >= left.size) {
         grpc_http_drop_body(x->request, x->text_at);
         x->text_at = 0;
     }
-    if (x->is_arriving && !x->any_given && !x->streaming &&
+    if (x->is_arriving && !x->any_delivered && !x->streaming &&
         !check_first(x->api, x->request, true, st, &fault, message->size)) {
         x->request = NULL;
         return false;
     }
-    x->any_given = true;
+    x->any_delivered = true;
     if (st == ST_OK) {
         grpc_local_message(x->call, buf_bytes(message));
     } else {
-        x->all_given = true;
+        x->all_delivered = true;
         grpc_local_half_close(x->call);
     }
     return true;
 }
 
-/* Gives the call what it takes, which may be nothing yet. */
+/* Delivers as many requests as the call accepts now, which may be none. */
 static void feed(struct exchange *x)
 {
     struct buf message = {0};
     for (int i = 0;
-         x->request != NULL && !x->all_given && grpc_local_takes(x->call);
+         x->request != NULL && !x->all_delivered && grpc_local_takes(x->call);
          i++) {
-        if (i == REQUESTS_A_TURN) {
+        if (i == REQUESTS_PER_ITERATION) {
             api_work_later(x->api, &x->work);
             break;
         }
         if (x->has_first) {
             x->has_first = false;
-            x->all_given = !x->rpc->client_streams;
+            x->all_delivered = !x->rpc->client_streams;
             grpc_local_message(x->call, buf_bytes(&x->first));
             buf_fini(&x->first);
-        } else if (!give_next(x, &message)) {
+        } else if (!deliver_next(x, &message)) {
             break;
         }
     }
     buf_fini(&message);
-    if (x->all_given) {
-        buf_fini(&x->text); /* the answer may last */
+    if (x->all_delivered) {
+        buf_fini(&x->text); /* the response may stream for a long time */
     }
 }
 
@@ -360,7 +366,7 @@ static void readable(struct api_page *page)
     on_resume(container_of(page, struct exchange, page));
 }
 
-/* What clients of the gateway say in fields of HTTP. */
+/* Converts the HTTP header fields that gateway clients use to gRPC metadata. */
 static void add_metadata(struct grpc_call *c, const struct grpc_http_request *r)
 {
     static const struct {
@@ -378,13 +384,14 @@ static void add_metadata(struct grpc_call *c, const struct grpc_http_request *r)
     }
 }
 
-/* take_first: NULL when there is none. */
+/* Starts the gRPC call. It takes ownership of *take_first, the first request,
+ * which is NULL if none has been read. */
 static void call(struct api *a, struct grpc_http_request *r,
                  const struct route *route, size_t rpc, struct buf *take_first,
                  struct bytes more)
 {
     struct exchange *x = xcalloc(1, sizeof *x);
-    const struct grpc_local to = {on_answer, on_end, on_resume, x};
+    const struct grpc_local to = {on_response, on_end, on_resume, x};
     x->page = (struct api_page){gone, writable, readable};
     x->is_arriving = grpc_http_body_is_open(r);
     x->api = a;
@@ -441,13 +448,14 @@ static bool after(struct bytes path, const char *prefix, struct bytes *ret)
 {
     const bool is_it = bytes_starts_with(path, bytes_of(prefix));
     if (is_it) {
-        /* Its '/' stays. */
+        /* Keep the prefix's final '/'. */
         *ret = bytes_after(path, strlen(prefix) - 1);
     }
     return is_it;
 }
 
-/* False: the path is not the gateway's. *ret is NULL if no route has it. */
+/* Returns false if the path does not belong to the gateway. *ret is NULL if no
+ * route matches. */
 static bool find_route(const struct api *a, struct bytes path,
                        const struct route **ret)
 {
@@ -481,9 +489,9 @@ bool api_gateway(struct api *a, struct grpc_http_request *r,
     }
     if (route != NULL && bytes_equal(method, bytes_of("POST"))) {
         if (api_http_is_forged(a, r)) {
-            answer_error(r, GRPC_PERMISSION_DENIED,
-                         "cross-origin request refused: send the content type "
-                         "application/json, or add the origin to --cors");
+            respond_error(r, GRPC_PERMISSION_DENIED,
+                          "cross-origin request refused: send the content type "
+                          "application/json, or add the origin to --cors");
         } else {
             read_and_call(a, r, route, body);
         }

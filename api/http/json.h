@@ -1,12 +1,11 @@
-/* JSON as protobuf's messages, for any generated type: the mapping
- * that protobuf defines, as etcd's gateway speaks it.  `bytes` are base64,
- * 64-bit numbers are strings, enums are names, names are those of the .proto
- * file, and what has its default value is left out.  Read is more than
- * lib/proto/json_write.h writes: camelCase names, numbers as numbers, enums as
- * numbers, base64 in its variant for URLs and without its padding.
+/* Converts JSON to a protobuf message of any generated type, with protobuf's
+ * JSON mapping as etcd's gateway uses it: `bytes` are base64, 64-bit numbers
+ * are strings, enums are names, fields are named as in the .proto file, and
+ * default values are omitted. The parser accepts more than
+ * lib/proto/json_write.h writes: camelCase names, unquoted numbers, numeric
+ * enums, and URL-safe or unpadded base64.
  *
- * Threads: none; functions of their arguments.
- */
+ * Threads: the functions have no shared state. */
 #ifndef API_HTTP_JSON_H
 #define API_HTTP_JSON_H
 
@@ -16,25 +15,27 @@
 #include "lib/base/fault.h"
 #include "lib/proto/json_write.h"
 
-/* What one value may hold; a tree of it takes at most some 40 MB, for as long
- * as this takes. */
+/* Limits for one JSON value. They bound its parse tree, which exists only
+ * during json_read(), to about 40 MB. */
 #define JSON_DEPTH_MAX 100
-#define JSON_PARTS_MAX 65536 /* objects, arrays, and members of both */
+#define JSON_PARTS_MAX 65536 /* objects, arrays and their elements */
 
-/* Takes the first value off the text and appends it as a message of that type.
- *   ST_NOT_FOUND  there is none: nothing, or blanks
- *   ST_INVALID    it is none, or no such message
- *   ST_TOO_LARGE  beyond one of the limits                                 */
+/* Removes the first JSON value from *text, and appends it to `to` as an encoded
+ * message of the given type.
+ *   ST_NOT_FOUND  the text is empty or only whitespace
+ *   ST_INVALID    the value is not JSON, or does not match the type
+ *   ST_TOO_LARGE  the value exceeds one of the limits */
 enum status json_read(struct bytes *text,
                       const ProtobufCMessageDescriptor *type, struct buf *to,
                       struct fault *reterr) MUST_USE;
-/* Finds the end of the first value in a text that grows, looking at each byte
- * once. Zeroed for each value. */
+/* Finds the end of the first value in a growing text, and examines each byte
+ * only once. Zero it before each value. */
 struct json_scanner {
     size_t at, depth;
     bool in_string, escaped;
 };
-/* False: json_read() needs more of the text to accept or refuse the value. */
+/* Returns false if json_read() needs more text to accept or reject the
+ * value. */
 bool json_has_value(struct json_scanner *s, struct bytes text);
 
 #endif

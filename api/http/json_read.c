@@ -1,5 +1,5 @@
-/* Messages out of JSON: looked at from outside, parsed by json-c, and written
- * as protobuf; see json.h. */
+/* Converts JSON to protobuf: measures the value, parses it with json-c, and
+ * encodes the tree. See json.h. */
 
 #include <errno.h>
 #include <json-c/json.h>
@@ -10,14 +10,15 @@
 #include "lib/base/json.h"
 #include "lib/proto/wire.h"
 
-/* --- from outside --- */
+/* --- scanning before the parse --- */
 
 static bool is_blank(uint8_t c)
 {
     return c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
 
-/* Behind the string that begins there; beyond the text's end: it has none. */
+/* Returns the offset after the string that begins at `at`. The result exceeds
+ * text.size if the string is unterminated. */
 static size_t after_string(struct bytes text, size_t at)
 {
     for (at++; at < text.size && text.data[at] != '"'; at++) {
@@ -26,13 +27,13 @@ static size_t after_string(struct bytes text, size_t at)
     return at + 1;
 }
 
-static enum status no_end(struct fault *reterr)
+static enum status unexpected_end(struct fault *reterr)
 {
     return fault_set(reterr, ST_INVALID, "unexpected EOF");
 }
 
-/* How far the first value reaches.  A tree takes far more memory than the text
- * of its brackets, so what is in it is counted before one is made. */
+/* Finds the size of the first value. A parse tree takes far more memory than
+ * its text, so the elements are counted and limited before a tree is built. */
 static enum status measure(struct bytes text, size_t *ret_size,
                            struct fault *reterr)
 {
@@ -45,7 +46,7 @@ static enum status measure(struct bytes text, size_t *ret_size,
             at = after_string(text, at);
             continue;
         }
-        if (c == '\'') { /* json-c takes names in such quotes */
+        if (c == '\'') { /* json-c would accept single-quoted names */
             return fault_set(reterr, ST_INVALID,
                              "json: unexpected single quote at byte %zu; JSON "
                              "strings need double quotes",
@@ -68,7 +69,7 @@ static enum status measure(struct bytes text, size_t *ret_size,
                                                text.data[at - 1] == '}' ||
                                                text.data[at - 1] == ']')));
     *ret_size = at;
-    return at > text.size || depth > 0 ? no_end(reterr) : ST_OK;
+    return at > text.size || depth > 0 ? unexpected_end(reterr) : ST_OK;
 }
 
 bool json_has_value(struct json_scanner *s, struct bytes text)
@@ -81,7 +82,7 @@ bool json_has_value(struct json_scanner *s, struct bytes text)
         } else if (c == '{' || c == '[') {
             s->depth++;
         } else if (s->depth == 0 && !is_blank(c)) {
-            /* Of all that is no object only null is a message. */
+            /* Apart from objects, only null is a valid message. */
             return c != 'n' || text.size - s->at >= sizeof "null" - 1;
         } else if ((c == '}' || c == ']') && --s->depth == 0) {
             return true;
@@ -106,11 +107,12 @@ static enum status bad_value(const ProtobufCFieldDescriptor *f,
                      json_object_to_json_string(value), f->name);
 }
 
-/* "12", and "1.2e1", which some encoders write; false: no whole number. */
+/* Accepts "12", and also "1.2e1", which some encoders write. Returns false if
+ * the value is not an integer. */
 static bool whole_number(struct json_object *from, bool *ret_negative,
                          uint64_t *ret)
 {
-    /* Of a number json-c keeps or makes the digits. */
+    /* For a number, json-c returns its original or formatted digits. */
     const char *text = json_object_get_string(from);
     char *end;
     if (json_object_get_type(from) == json_type_boolean || text[0] == '\0' ||
@@ -231,7 +233,8 @@ static enum status put_field(struct buf *to, const ProtobufCFieldDescriptor *f,
     return st;
 }
 
-/* Is "rangeEnd" how JSON writes "range_end"? */
+/* Returns true if `camel` is the camelCase form of `name`, as "rangeEnd" is of
+ * "range_end". */
 static bool is_camel_case(const char *camel, const char *name)
 {
     for (; *name != '\0'; name++) {
@@ -256,8 +259,8 @@ field_of(const ProtobufCMessageDescriptor *type, const char *name)
     return NULL;
 }
 
-/* Members of one oneof share a place. */
-static unsigned place_of(const ProtobufCFieldDescriptor *f)
+/* Identifies a field's slot. All fields of one oneof share a slot. */
+static unsigned slot_of(const ProtobufCFieldDescriptor *f)
 {
     return (f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0 ? f->quantifier_offset
                                                          : f->offset;
@@ -282,11 +285,11 @@ static enum status put_message(struct buf *to,
         struct json_object *value = json_object_iter_peek_value(&at);
         const ProtobufCFieldDescriptor *f =
             field_of(type, json_object_iter_peek_name(&at));
-        if (f == NULL || value == NULL) { /* not ours, or null */
+        if (f == NULL || value == NULL) { /* unknown field, or null */
             continue;
         }
         for (size_t i = 0; i < seen_count; i++) {
-            if (seen[i] == place_of(f)) {
+            if (seen[i] == slot_of(f)) {
                 return fault_set(
                     reterr, ST_INVALID,
                     "json: field %s is given twice, or together with a "
@@ -294,7 +297,7 @@ static enum status put_message(struct buf *to,
                     f->name);
             }
         }
-        seen[seen_count++] = place_of(f);
+        seen[seen_count++] = slot_of(f);
         const enum status st = put_field(to, f, value, reterr);
         if (st != ST_OK) {
             return st;

@@ -8,7 +8,7 @@
 #include "lib/proto/kv_response.h"
 #include "lib/proto/rpc.pb-c.h"
 
-struct read {
+struct parsed_txn {
     struct buf message;
     struct kv_request_memory memory;
 };
@@ -16,11 +16,11 @@ struct read {
 enum status txn_json_read(struct bytes json, struct kv_txn_spec *ret,
                           void **ret_memory, struct fault *reterr)
 {
-    struct read *r = xcalloc(1, sizeof *r);
+    struct parsed_txn *r = xcalloc(1, sizeof *r);
     enum status st = json_read(&json, &etcdserverpb__txn_request__descriptor,
                                &r->message, reterr);
     if (st == ST_OK) {
-        /* How many a member takes is its own affair. */
+        /* The member enforces its own limit on the number of operations. */
         st = kv_request_txn(buf_bytes(&r->message), KV_REQUEST_NESTED_MAX, ret,
                             &r->memory, reterr);
     }
@@ -40,7 +40,7 @@ enum status txn_json_read(struct bytes json, struct kv_txn_spec *ret,
 
 void txn_json_free(void *memory)
 {
-    struct read *r = memory;
+    struct parsed_txn *r = memory;
     kv_request_memory_fini(&r->memory);
     buf_fini(&r->message);
     free(r);

@@ -1,20 +1,20 @@
-/* The web page for administrators, under /ui/.  It is nothing but files: what
- * it shows, it asks as any client under /v3/. */
+/* Serves the administration web page under /ui/. The page consists of static
+ * files, and fetches its data from /v3/ like any other client. */
 
 #include "api/internal.h"
 #include "api/ui/files.h"
 
 #define TEXT "text/plain; charset=utf-8"
 
-/* Only these files run, they talk to this server alone, and nobody's page may
- * show them inside his own. */
+/* The Content-Security-Policy: only these files run, they contact only this
+ * server, and no other page may embed them in a frame. */
 #define POLICY                                                                 \
     "default-src 'none'; script-src 'self'; style-src 'self'; "                \
     "img-src 'self'; connect-src 'self'; base-uri 'none'; "                    \
     "form-action 'none'; frame-ancestors 'none'; "                             \
     "require-trusted-types-for 'script'"
 
-static void answer_file(struct grpc_http_request *r, const struct ui_file *f)
+static void send_file(struct grpc_http_request *r, const struct ui_file *f)
 {
     const struct bytes etag = bytes_of(f->etag);
     const struct bytes known = grpc_http_field(r, "if-none-match");
@@ -54,7 +54,7 @@ bool api_page(const struct api *a, struct grpc_http_request *r,
     }
     if (bytes_equal(method, bytes_of("GET")) ||
         bytes_equal(method, bytes_of("HEAD"))) {
-        answer_file(r, &ui_files[i]);
+        send_file(r, &ui_files[i]);
     } else {
         grpc_http_add_field(r, "allow", bytes_of("GET, HEAD"));
         grpc_http_answer(r, 405, TEXT, bytes_of("Method Not Allowed\n"));

@@ -59,7 +59,8 @@ static void read_done(struct kv_call *call)
     }
 }
 
-/* The read has checked the caller, and has brought this member up to date. */
+/* Completes a request that maps a time to a revision. The preceding read has
+ * authorized the caller and brought this member up to date. */
 static void time_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, range.call);
@@ -81,14 +82,15 @@ static void time_done(struct kv_call *call)
     }
 }
 
-/* What a request for lock records asks for; the store is asked for all. */
+/* The range and limit that the client requested. The store is asked for all
+ * lock records, which are filtered afterwards. */
 struct lock_page {
     struct kv_keys keys;
     int64_t limit;
 };
 
-/* How many of the records, from the first on, are of one file.  *ret_is_in:
- * one of those names a key in the scope. */
+/* Counts the leading records that belong to the same file. Sets *ret_is_in if
+ * any of them names a key in the scope. */
 static size_t count_file(const struct kv_item *records, size_t count,
                          const struct kv_keys *scope, bool *ret_is_in)
 {
@@ -112,7 +114,7 @@ static void locks_done(struct kv_call *call)
     const struct kv_keys *scope = &c->range.spec.lock_scope;
     const struct kv_range_result *all = &c->range.result;
     const enum status st = api_auth_may_read(c->api, &c->identity, scope);
-    if (st != ST_OK) { /* the roles have changed meanwhile */
+    if (st != ST_OK) { /* the roles changed during the read */
         api_fail_status(c, st);
         return;
     }
@@ -138,8 +140,8 @@ static void locks_done(struct kv_call *call)
     free(items);
 }
 
-/* A user who may read the scope may read its lock records.  Otherwise the
- * store checks the range of all records, which reports the refusal. */
+/* A user who may read the scope may read its lock records. For any other user,
+ * the store authorizes the range of all records, and reports any refusal. */
 static void read_locks(struct api_call *c)
 {
     struct kv_range_spec *spec = &c->range.spec;
@@ -156,8 +158,8 @@ static void read_locks(struct api_call *c)
     api_submit_range(c, locks_done);
 }
 
-/* The keystore checks only the range, but the group of the range's first key
- * can be a directory above it. */
+/* The keystore authorizes only the range. In a listing grouped by directory,
+ * the first group can be a directory above the range, so it is checked here. */
 static enum status may_read_first_group(struct api_call *c)
 {
     const struct kv_range_spec *spec = &c->range.spec;
@@ -174,21 +176,22 @@ static enum status may_read_first_group(struct api_call *c)
 void api_mount_range(struct api_call *c, struct bytes message)
 {
     struct fault fault;
-    struct kv_range_spec asked;
-    enum status st = kv_request_range(api_keep(c, message), &asked, &fault);
+    struct kv_range_spec requested;
+    enum status st = kv_request_range(api_keep(c, message), &requested, &fault);
     if (st != ST_OK) {
         api_refuse(c, st, &fault);
         return;
     }
-    c->range = (struct kv_range){.spec = {.keys = asked.keys,
-                                          .limit = asked.limit,
-                                          .revision = asked.revision,
-                                          .serializable = asked.serializable,
-                                          .count_bounded = true}};
+    c->range =
+        (struct kv_range){.spec = {.keys = requested.keys,
+                                   .limit = requested.limit,
+                                   .revision = requested.revision,
+                                   .serializable = requested.serializable,
+                                   .count_bounded = true}};
     struct kv_range_spec *spec = &c->range.spec;
-    const bool is_page =
-        asked.keys_only && asked.limit > 0 && asked.limit <= EXTENSION_PAGE_MAX;
-    spec->keys_only = asked.keys_only;
+    const bool is_page = requested.keys_only && requested.limit > 0 &&
+                         requested.limit <= EXTENSION_PAGE_MAX;
+    spec->keys_only = requested.keys_only;
     extension_read_mount(c->message, spec);
     st = may_read_first_group(c);
     if (st != ST_OK) {

@@ -8,65 +8,68 @@
 #include "lib/base/list.h"
 #include "lib/base/must.h"
 
-#define MOVES_MAX 16384 /* of a step; each some ten nanoseconds */
-#define DROPS_MAX 4096  /* likewise; their memory is cold */
-/* What is kept beyond the limit before it is cut off: as much again as the
- * limit lets through, and these; but never more bytes than the last. */
+#define MOVES_MAX 16384 /* per step; each takes about 10 ns */
+#define DROPS_MAX 4096  /* per step; fewer, because they miss the CPU cache */
+/* With a limit, the list is truncated once its excess reaches the size of the
+ * result plus SPARE_ITEMS or SPARE_BYTES. The excess in bytes is capped at
+ * SPARE_BYTES_MAX. */
 #define SPARE_ITEMS     2048
 #define SPARE_BYTES     ((uint64_t)8 << 20)
 #define SPARE_BYTES_MAX ((uint64_t)32 << 20)
 
-/* What is kept of one slice, in one piece of memory. */
+/* One allocation that holds the retained items of one slice. */
 struct block {
     struct list link;
-    size_t kept; /* items that are still wanted */
+    size_t live_count; /* items in the block that are still in use */
 };
 
-struct kept {
+struct stored_item {
     struct block *block;
-    struct kv_item item; /* with its bytes behind it */
+    struct kv_item item; /* the item's bytes follow this struct */
 };
 
 struct entry {
-    int64_t rank; /* what is compared first */
+    int64_t rank; /* the primary sort key */
     const struct kv_item *item;
 };
 
 struct api_sorted {
     enum kv_sort_target target;
     bool descending, keys_only;
-    bool cutting; /* there was too much: sorting, and dropping what is last */
-    bool has_cut;
-    size_t limit; /* 0: none */
+    bool truncating; /* The list is too long: it is being sorted and truncated.
+                      */
+    bool truncated;
+    size_t limit; /* 0 means no limit */
     int64_t seen;
     uint64_t bytes;
-    uint64_t bytes_max; /* with more it is cut */
+    uint64_t bytes_max; /* exceeding this starts a truncation */
     struct list blocks;
 
     struct entry *list, *other;
     size_t count, capacity;
-    size_t given; /* by next */
+    size_t returned; /* items returned by api_sorted_next() */
 
-    /* The merge under way: runs of `width` are in order, two of them become one
-     * in `other`, which is filled up to `at`. */
+    /* The merge in progress. Runs of `width` entries are sorted. Each pair of
+     * runs is merged into `other`, which is filled up to `at`. */
     size_t width, at, left, right;
 };
 
-struct api_sorted *api_sorted_new(const struct kv_range_spec *asked)
+struct api_sorted *api_sorted_new(const struct kv_range_spec *spec)
 {
     struct api_sorted *s = xcalloc(1, sizeof *s);
-    s->target = asked->sort_target;
-    s->descending = asked->sort_order == KV_SORT_DESCEND;
-    s->keys_only = asked->keys_only;
-    s->limit = asked->limit > 0 ? (size_t)asked->limit : 0;
+    s->target = spec->sort_target;
+    s->descending = spec->sort_order == KV_SORT_DESCEND;
+    s->keys_only = spec->keys_only;
+    s->limit = spec->limit > 0 ? (size_t)spec->limit : 0;
     s->bytes_max = SPARE_BYTES;
     list_init(&s->blocks);
     return s;
 }
 
-/* --- the order --- */
+/* --- comparison --- */
 
-/* The first eight bytes, so that they compare as the value does. */
+/* Returns the value's first eight bytes as a number that sorts like the
+ * value. */
 static int64_t rank_of_value(struct bytes value)
 {
     uint8_t first[8] = {0};
@@ -80,7 +83,7 @@ static int64_t rank_of(struct api_sorted *s, const struct kv_item *i)
 {
     switch (s->target) {
     case KV_SORT_KEY:
-        return s->seen; /* they come in that order */
+        return s->seen; /* items arrive in key order */
     case KV_SORT_VERSION:
         return i->version;
     case KV_SORT_CREATE:
@@ -103,7 +106,7 @@ static bool is_before(const struct api_sorted *s, const struct entry *a,
     return s->descending ? order > 0 : order < 0;
 }
 
-/* --- items come --- */
+/* --- adding items --- */
 
 static struct bytes move_bytes(uint8_t **at, struct bytes from)
 {
@@ -120,30 +123,31 @@ static uint64_t size_of(const struct kv_item *i)
     return i->key.size + i->value.size + i->attrs.size + i->author.size;
 }
 
-/* Whether it is behind all that the last cut has left, and those are enough. */
+/* Returns true if an earlier truncation has left `limit` items that all sort
+ * before this entry, so that it cannot be in the result. */
 static bool is_beyond(const struct api_sorted *s, const struct entry *e)
 {
-    return s->has_cut && !is_before(s, e, &s->list[s->limit - 1]);
+    return s->truncated && !is_before(s, e, &s->list[s->limit - 1]);
 }
 
-/* Room for an item and its bytes; pointers come next. */
-static size_t room_of(const struct kv_item *i)
+/* Returns the space for an item and its bytes, rounded up to align the next. */
+static size_t stored_size(const struct kv_item *i)
 {
-    const size_t size = sizeof(struct kept) + size_of(i);
+    const size_t size = sizeof(struct stored_item) + size_of(i);
     return size + (-size & 7);
 }
 
 static const struct kv_item *copy_to(struct block *block, uint8_t *to,
                                      const struct kv_item *i)
 {
-    struct kept *k = (struct kept *)(void *)to;
+    struct stored_item *k = (struct stored_item *)(void *)to;
     uint8_t *at = to + sizeof *k;
-    *k = (struct kept){.block = block, .item = *i};
+    *k = (struct stored_item){.block = block, .item = *i};
     k->item.key = move_bytes(&at, i->key);
     k->item.value = move_bytes(&at, i->value);
     k->item.attrs = move_bytes(&at, i->attrs);
     k->item.author = move_bytes(&at, i->author);
-    block->kept++;
+    block->live_count++;
     return &k->item;
 }
 
@@ -155,25 +159,25 @@ void api_sorted_add(struct api_sorted *s, const struct kv_item *items,
         s->list = xrealloc(s->list, s->capacity * sizeof *s->list);
     }
     const size_t before = s->count;
-    size_t room = sizeof(struct block);
+    size_t block_size = sizeof(struct block);
     for (size_t i = 0; i < count; i++, s->seen++) {
         const struct entry e = {rank_of(s, &items[i]), &items[i]};
         if (!is_beyond(s, &e)) {
             s->list[s->count++] = e;
             s->bytes += size_of(e.item);
-            room += room_of(e.item);
+            block_size += stored_size(e.item);
         }
     }
     if (s->count > before) {
-        struct block *block = xmalloc(room);
+        struct block *block = xmalloc(block_size);
         uint8_t *to = (uint8_t *)(block + 1);
-        block->kept = 0;
+        block->live_count = 0;
         list_init(&block->link);
         list_push(&s->blocks, &block->link);
         for (size_t i = before; i < s->count; i++) {
             const struct kv_item *from = s->list[i].item;
             s->list[i].item = copy_to(block, to, from);
-            to += room_of(from);
+            to += stored_size(from);
         }
     }
     s->width = 1;
@@ -183,10 +187,10 @@ void api_sorted_add(struct api_sorted *s, const struct kv_item *items,
 
 static void release(const struct kv_item *i)
 {
-    const struct kept *kept =
-        container_of((struct kv_item *)(uintptr_t)i, struct kept, item);
-    struct block *block = kept->block;
-    if (--block->kept == 0) {
+    const struct stored_item *stored =
+        container_of((struct kv_item *)(uintptr_t)i, struct stored_item, item);
+    struct block *block = stored->block;
+    if (--block->live_count == 0) {
         list_remove(&block->link);
         free(block);
     }
@@ -194,7 +198,7 @@ static void release(const struct kv_item *i)
 
 /* --- steps --- */
 
-static size_t least(size_t a, size_t b)
+static size_t min_size(size_t a, size_t b)
 {
     return a < b ? a : b;
 }
@@ -209,8 +213,8 @@ static void merge_some(struct api_sorted *s)
     while (moves > 0 && s->width < s->count) {
         const struct entry *from = s->list;
         const size_t low = s->at - s->at % (2 * s->width);
-        const size_t middle = least(low + s->width, s->count);
-        const size_t high = least(middle + s->width, s->count);
+        const size_t middle = min_size(low + s->width, s->count);
+        const size_t high = min_size(middle + s->width, s->count);
         for (; s->at < high && moves > 0; s->at++, moves--) {
             const bool takes_left =
                 s->left < middle &&
@@ -227,7 +231,7 @@ static void merge_some(struct api_sorted *s)
         }
         if (s->at == 0 || s->at == high) {
             s->left = s->at;
-            s->right = least(s->at + s->width, s->count);
+            s->right = min_size(s->at + s->width, s->count);
         }
     }
 }
@@ -242,9 +246,10 @@ static void drop_last(struct api_sorted *s)
 bool api_sorted_step(struct api_sorted *s, bool last)
 {
     const bool is_over = s->limit > 0 && s->count > s->limit;
-    s->cutting |= is_over && (s->count - s->limit >= s->limit + SPARE_ITEMS ||
-                              s->bytes > s->bytes_max);
-    if (!last && !s->cutting) {
+    s->truncating |=
+        is_over && (s->count - s->limit >= s->limit + SPARE_ITEMS ||
+                    s->bytes > s->bytes_max);
+    if (!last && !s->truncating) {
         return true;
     }
     if (s->width < s->count) {
@@ -253,18 +258,18 @@ bool api_sorted_step(struct api_sorted *s, bool last)
     }
     for (size_t i = 0; is_over && i < DROPS_MAX && s->count > s->limit; i++) {
         drop_last(s);
-        s->has_cut = true;
+        s->truncated = true;
     }
-    s->cutting = s->limit > 0 && s->count > s->limit;
+    s->truncating = s->limit > 0 && s->count > s->limit;
     s->bytes_max = s->bytes + (s->bytes + SPARE_BYTES < SPARE_BYTES_MAX
                                    ? s->bytes + SPARE_BYTES
                                    : SPARE_BYTES_MAX);
-    return !s->cutting;
+    return !s->truncating;
 }
 
 bool api_sorted_has_cut(const struct api_sorted *s)
 {
-    return s->has_cut;
+    return s->truncated;
 }
 
 uint64_t api_sorted_bytes(const struct api_sorted *s)
@@ -272,18 +277,18 @@ uint64_t api_sorted_bytes(const struct api_sorted *s)
     return s->bytes;
 }
 
-/* --- items go --- */
+/* --- returning items --- */
 
 bool api_sorted_next(struct api_sorted *s, struct kv_item *ret)
 {
-    if (s->given > 0) {
-        release(s->list[s->given - 1].item);
+    if (s->returned > 0) {
+        release(s->list[s->returned - 1].item);
     }
-    if (s->given == s->count) {
-        s->given = s->count = 0;
+    if (s->returned == s->count) {
+        s->returned = s->count = 0;
         return false;
     }
-    *ret = *s->list[s->given++].item;
+    *ret = *s->list[s->returned++].item;
     s->bytes -= size_of(ret);
     if (s->keys_only) {
         ret->value = BYTES_NONE;

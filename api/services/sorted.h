@@ -1,13 +1,12 @@
-/* The items of a long range in the order that was asked for: kept as they come,
- * sorted and given back in steps, so that nothing here takes much longer than
- * a slice.
+/* Sorts the items of a long range. Items are added slice by slice, and are
+ * sorted and returned in steps, so that no call takes much longer than reading
+ * a slice. The calls come in this order:
  *
- *   add --step until true--> add ... --step(last) until true--> next, next ...
+ * add, step until true, add, ..., step(last) until true, next, next, ...
  *
- * Items that compare equal stay in the order in which they came.  With a limit
- * no more than twice that is kept, in number and in bytes, and two slices or
- * 8 MiB; and never more than 32 MiB beside it.
- */
+ * The sort is stable. With a limit, it retains at most twice the result (in
+ * items and in bytes) plus two slices or 8 MiB, and never more than 32 MiB
+ * beyond the result. */
 #ifndef API_SERVICES_SORTED_H
 #define API_SERVICES_SORTED_H
 
@@ -15,19 +14,21 @@
 
 struct api_sorted;
 
-/* Of asked: the order, the limit, keys_only. */
-struct api_sorted *api_sorted_new(const struct kv_range_spec *asked);
-/* Copies them. */
+/* Uses the spec's sort target, sort order, limit and keys_only. */
+struct api_sorted *api_sorted_new(const struct kv_range_spec *spec);
+/* Copies the items. */
 void api_sorted_add(struct api_sorted *s, const struct kv_item *items,
                     size_t count);
-/* False: call it again. last: nothing will be added. */
+/* Does a bounded amount of work, and returns false if it must be called again.
+ * `last` means that no more items will be added. */
 bool api_sorted_step(struct api_sorted *s, bool last);
-/* The limit has cut something off. */
+/* Returns true if items were dropped because of the limit. */
 bool api_sorted_has_cut(const struct api_sorted *s);
-/* Of the keys, values and attributes that are kept. */
+/* Returns the size of the retained keys, values and attributes. */
 uint64_t api_sorted_bytes(const struct api_sorted *s);
-/* False: that was all.  Its bytes are there until the next call. */
+/* Returns the next item, or false at the end. The item's bytes are valid until
+ * the next call. */
 bool api_sorted_next(struct api_sorted *s, struct kv_item *ret);
-void api_sorted_free(struct api_sorted *s); /* NULL is fine */
+void api_sorted_free(struct api_sorted *s); /* accepts NULL */
 
 #endif

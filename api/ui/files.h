@@ -1,4 +1,4 @@
-/* The files of the web page, which are part of the program. */
+/* The files of the web page, which are compiled into the program. */
 #ifndef API_UI_FILES_H
 #define API_UI_FILES_H
 
@@ -7,7 +7,7 @@
 struct ui_file {
     const char *name; /* below /ui/; "" is the page itself */
     const char *type; /* Content-Type */
-    const char *etag; /* with its quotes: of the bytes */
+    const char *etag; /* a hash of the data, in quotes */
     struct bytes data;
 };
 extern const struct ui_file ui_files[];

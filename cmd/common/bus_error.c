@@ -1,5 +1,6 @@
-/* The handler of SIGBUS.  The signal is synchronous and comes from reading a
- * mapping, which nothing does while it holds a lock that logging needs. */
+/* The SIGBUS handler. It can log safely: the signal is synchronous and comes
+ * from reading a mapping, which no thread does while it holds a logging
+ * lock. */
 
 #include "cmd/common/bus_error.h"
 
@@ -17,7 +18,7 @@
 
 static void (*run_before_exit)(void);
 
-/* Without stdio, which allocates. A longer line is cut. */
+/* Reads a line without stdio, which allocates. A long line is truncated. */
 static bool read_line(int fd, char *to, size_t size)
 {
     size_t used = 0;
@@ -31,7 +32,8 @@ static bool read_line(int fd, char *to, size_t size)
     return c == '\n';
 }
 
-/* The path of the file that is mapped at the address; NULL: not known. */
+/* Returns the path of the file mapped at the address, or NULL if it is
+ * unknown. */
 static const char *file_at(uintptr_t address)
 {
     static char line[4096];
@@ -55,7 +57,7 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
 {
     static atomic_flag reported = ATOMIC_FLAG_INIT;
     (void)context;
-    if (info->si_code != BUS_ADRERR) { /* sent by kill, or not about a file */
+    if (info->si_code != BUS_ADRERR) { /* sent by kill(), or not a file error */
         (void)signal(number, SIG_DFL);
         (void)raise(number);
         return;
@@ -81,7 +83,8 @@ void bus_error_catch(void (*before_exit)(void))
     sigset_t only;
     run_before_exit = before_exit;
     must(sigaction(SIGBUS, &action, NULL) == 0);
-    /* Blocked, as a parent may have left it, it would bypass the handler. */
+    /* The parent may have left SIGBUS blocked, which would bypass the
+     * handler. */
     must(sigemptyset(&only) == 0 && sigaddset(&only, SIGBUS) == 0 &&
          sigprocmask(SIG_UNBLOCK, &only, NULL) == 0);
 }

@@ -1,10 +1,11 @@
-/* The store's file is mapped, so a page that the disk cannot read, or that was
- * truncated away, is SIGBUS on whichever thread touches it.  That ends the
- * process with status 1 and a line in the log that names the file. */
+/* The store's file is memory-mapped, so a page that is unreadable or was
+ * truncated away raises SIGBUS in the thread that touches it. The handler logs
+ * the file's name and exits with status 1. */
 #ifndef CMD_COMMON_BUS_ERROR_H
 #define CMD_COMMON_BUS_ERROR_H
 
-/* Before there are other threads.  before_exit runs in the signal's handler. */
+/* Call this before starting any thread. before_exit runs in the signal
+ * handler. */
 void bus_error_catch(void (*before_exit)(void));
 
 #endif

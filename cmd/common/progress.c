@@ -11,8 +11,8 @@
 #define NEXT_S  0.2
 
 static struct {
-    const char *what, *unit; /* what: NULL: nothing goes on */
-    double began_s, shown_s; /* 0: it has not, it is not */
+    const char *what, *unit; /* `what` is NULL while no task is running */
+    double began_s, shown_s; /* 0 until the task begins, and while hidden */
     uint64_t done;
 } work;
 
@@ -28,7 +28,7 @@ bool progress_is_seen(void)
     return isatty(STDERR_FILENO) == 1;
 }
 
-/* --- the line --- */
+/* --- formatting --- */
 
 static void add_amount(char *to, unsigned size, double amount)
 {
@@ -97,7 +97,7 @@ void progress_text(char *ret, unsigned size, uint64_t done, uint64_t all,
     }
 }
 
-/* --- the work --- */
+/* --- the current task --- */
 
 void progress_begin(const char *what, const char *unit)
 {

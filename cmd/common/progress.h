@@ -1,33 +1,33 @@
-/* How far long work is: a line on standard error when that is a terminal, and
- * nothing in logs and pipes.
+/* Shows the progress of a long task as one line on standard error, but only if
+ * that is a terminal:
  *
- *   restoring: 540 MB of 1.2 GB, 85 MB/s, 8 s left
+ * restoring: 540 MB of 1.2 GB, 85 MB/s, 8 s left
  *
- * One piece of work at a time; works that take less than a moment show nothing.
- * Whoever prints meanwhile calls progress_hide() before.
- */
+ * There is one task at a time. A task that takes less than half a second shows
+ * nothing. Call progress_hide() before printing anything else during a task. */
 #ifndef CMD_COMMON_PROGRESS_H
 #define CMD_COMMON_PROGRESS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-/* what: "restoring"; unit: what is counted, "keys"; NULL: bytes.  Both are
- * borrowed until the end. */
+/* Begins a task. `what` is its label, such as "restoring". `unit` names what is
+ * counted, such as "keys"; NULL means bytes. Both strings must stay valid until
+ * progress_end(). */
 void progress_begin(const char *what, const char *unit);
-/* So much is done, of `all` (0: not known); nothing of nothing: it is waited
- * for.  Where less is done than before, another part of the work begins; the
- * line goes with the last piece.  Called as often as one likes; fits callbacks,
- * whose argument it ignores. */
+/* Reports that `done` of `all` units are complete; `all` is 0 if unknown. If
+ * both are 0, only the elapsed time is shown. A decrease in `done` starts a new
+ * phase, and reaching `all` erases the line. Updates are rate-limited here.
+ * `arg` is ignored, so that the function can serve as a callback. */
 void progress_moved(void *arg, uint64_t done, uint64_t all);
-/* The line goes, until the next call; for good.  Harmless where there is none.
- */
+/* Both functions erase the line, if one is shown. After progress_hide(), the
+ * next progress_moved() may show it again. */
 void progress_hide(void);
 void progress_end(void);
-/* Somebody can see it. */
+/* Returns true if standard error is a terminal. */
 bool progress_is_seen(void);
 
-/* The line, without an end, at so many seconds after the beginning. */
+/* Formats the line, without a newline, as it is `seconds` after the start. */
 void progress_text(char *ret, unsigned size, uint64_t done, uint64_t all,
                    double seconds);
 

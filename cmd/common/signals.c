@@ -1,4 +1,4 @@
-/* From handlers to the loop, through a pipe. */
+/* Passes signals from their handlers to the event loop through a pipe. */
 
 #include "cmd/common/signals.h"
 
@@ -11,24 +11,24 @@
 
 #include "lib/base/must.h"
 
-/* How long what follows the first signal belongs to it. */
-#define MOMENT_NS INT64_C(1000000000)
+/* Signals within this time of the first count as the same request to stop. */
+#define GRACE_NS INT64_C(1000000000)
 
 static const int watched[] = {SIGINT,  SIGTERM, SIGHUP,  SIGQUIT,
                               SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM,
                               SIGPROF, SIGXCPU, SIGPWR};
 
-/* Handlers have no other way to know. */
+/* Global, because signal handlers take no context argument. */
 static struct {
     int pipe[2];
-    _Atomic int64_t first_ns; /* 0: none came yet */
+    _Atomic int64_t first_ns; /* time of the first signal; 0 if none yet */
     void (*at_once)(void);
     struct loop_poll *poll;
     void (*fire)(void *arg, int signal);
     void *arg;
 } state = {.pipe = {-1, -1}};
 
-static void came(int number)
+static void on_stop_signal(int number)
 {
     const int error = errno;
     struct timespec now;
@@ -37,12 +37,12 @@ static void came(int number)
     int64_t first_ns = 0;
     if (atomic_compare_exchange_strong(&state.first_ns, &first_ns, now_ns)) {
         const uint8_t byte = (uint8_t)number;
-        /* The pipe is empty, and has room for one. */
+        /* Only the first signal is written, so the pipe has space for it. */
         must(write(state.pipe[1], &byte, 1) == 1);
-    } else if (now_ns - first_ns > MOMENT_NS && number != SIGHUP) {
+    } else if (now_ns - first_ns > GRACE_NS && number != SIGHUP) {
         state.at_once();
         (void)signal(number, SIG_DFL);
-        (void)raise(number); /* it is delivered when this returns */
+        (void)raise(number); /* delivered when this handler returns */
     }
     errno = error;
 }
@@ -56,9 +56,9 @@ static void readable(void *arg, int fd)
     }
 }
 
-/* Who was started with SIGHUP ignored (nohup) shall outlive the terminal.
- * SIGUSR2 is left alone in a process that reloads on it. */
-static bool is_unwanted(int number)
+/* Returns true if the signal's disposition must be left alone: SIGHUP if it is
+ * ignored (nohup), and SIGUSR2 in a process that reloads on it. */
+static bool is_left_alone(int number)
 {
     struct sigaction now;
     must(sigaction(number, NULL, &now) == 0);
@@ -82,25 +82,26 @@ enum status signals_watch(struct loop *l, void (*fire)(void *arg, int signal),
     must(signal(SIGPIPE, SIG_IGN) != SIG_ERR);
     must(signal(SIGXFSZ, SIG_IGN) != SIG_ERR);
     for (size_t i = 0; i < count_of(watched); i++) {
-        const struct sigaction action = {.sa_handler = came,
+        const struct sigaction action = {.sa_handler = on_stop_signal,
                                          .sa_flags = SA_RESTART};
-        must(is_unwanted(watched[i]) ||
+        must(is_left_alone(watched[i]) ||
              sigaction(watched[i], &action, NULL) == 0);
     }
     return ST_OK;
 }
 
-static void asked(int number)
+static void on_kept_signal(int number)
 {
     const int error = errno;
     const uint8_t byte = (uint8_t)number;
-    (void)!write(state.pipe[1], &byte, 1); /* or there are many already */
+    /* A full pipe already holds many such signals. */
+    (void)!write(state.pipe[1], &byte, 1);
     errno = error;
 }
 
 void signals_keep(int number)
 {
-    const struct sigaction action = {.sa_handler = asked,
+    const struct sigaction action = {.sa_handler = on_kept_signal,
                                      .sa_flags = SA_RESTART};
     must(sigaction(number, &action, NULL) == 0);
 }
@@ -110,7 +111,8 @@ bool signals_came(void)
     return atomic_load(&state.first_ns) != 0;
 }
 
-/* The handlers stay until the process ends: what they did is told to nobody. */
+/* The handlers stay installed until the process exits, but the loop is no
+ * longer notified. */
 void signals_unwatch(void)
 {
     loop_poll_stop(state.poll);

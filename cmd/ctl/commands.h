@@ -1,4 +1,4 @@
-/* The commands' functions and flags, for table.c. */
+/* Declares each command's function and flags, for table.c. */
 #ifndef CMD_CTL_COMMANDS_H
 #define CMD_CTL_COMMANDS_H
 

@@ -1,4 +1,5 @@
-/* completion bash, zsh: a script that knows the table of commands. */
+/* `completion bash` and `completion zsh` print a completion script that is
+ * generated from the table of commands. */
 
 #include <stdio.h>
 #include <string.h>
@@ -7,7 +8,7 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/table.h"
 
-static void say_flags(const struct ctl_flag *flags)
+static void print_flags(const struct ctl_flag *flags)
 {
     for (size_t i = 0; i < ctl_flags_count(flags); i++) {
         (void)printf(" --%s%s", flags[i].name,
@@ -36,7 +37,7 @@ int ctl_completion(const struct args *a)
         ctl_fail(CTL_BAD_ARGS, "'keelfs completion' needs the name of a shell "
                                "as its argument: bash or zsh");
     }
-    if (zsh) { /* it knows how to use bash's */
+    if (zsh) { /* zsh can run bash's completion functions */
         (void)puts("autoload -U +X compinit && compinit\n"
                    "autoload -U +X bashcompinit && bashcompinit");
     }
@@ -65,9 +66,9 @@ int ctl_completion(const struct args *a)
         for (size_t i = 0; i < ctl_groups[g].count; i++) {
             const struct ctl_command *c = &ctl_groups[g].commands[i];
             (void)printf("%s:", c->name);
-            say_flags(c->flags);
+            print_flags(c->flags);
             if (c->main == NULL) {
-                say_flags(ctl_global_flags);
+                print_flags(ctl_global_flags);
             } else if (c->main_flags != NULL) {
                 print_main_flags(c);
             }

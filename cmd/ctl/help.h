@@ -1,4 +1,4 @@
-/* What the program says of its own commands. */
+/* Prints help for the program and its commands. */
 #ifndef CMD_CTL_HELP_H
 #define CMD_CTL_HELP_H
 
@@ -7,7 +7,8 @@
 #include "cmd/flags/args.h"
 
 void ctl_help_program(FILE *to);
-/* "snapshot": those that begin with that word.  False: there are none. */
+/* Lists the commands that begin with this word, such as "snapshot". Returns
+ * false if there are none. */
 bool ctl_help_group(FILE *to, const char *word);
 void ctl_help_command(FILE *to, const struct ctl_command *c);
 int ctl_help(const struct args *a);

@@ -1,20 +1,20 @@
-/* Passwords, from the terminal without an echo, or a line of standard input. */
+/* Reads passwords from the terminal, without echo, or from standard input. */
 #ifndef CMD_CTL_PASSWORD_H
 #define CMD_CTL_PASSWORD_H
 
 #include <stdio.h>
 
-/* The next line of the file, without its end; NULL: there is none. */
+/* Returns the file's next line without its newline, or NULL at end of file. */
 char *password_read_from(FILE *f);
-/* malloc()ed. */
+/* Prompts for a password. The caller frees the result. */
 char *password_ask(const char *prompt);
-/* A new one: asked twice on a terminal. */
+/* Prompts twice for a new password. */
 char *password_ask_new(const char *name);
-/* Without a prompt. */
+/* Reads a password from standard input, without a prompt. */
 char *password_read(void);
 
-/* Unless there is a password: takes it out of "NAME:PASSWORD", which is cut to
- * the name, or asks for it. */
+/* If *password is NULL, takes it from a `user` of the form "NAME:PASSWORD",
+ * which is truncated to NAME, or else prompts for it. */
 void password_complete(char *user, char **password);
 
 #endif

@@ -30,7 +30,7 @@ void print_unsupported(const struct args *a)
              args_text(a, "write-out"));
 }
 
-/* --- json, as Go writes it --- */
+/* --- JSON, as Go writes it --- */
 
 /* Prints the buffer and frees it. */
 static void print_buffer(struct buf *b)
@@ -86,7 +86,7 @@ void print_protobuf(const ProtobufCMessage *message)
     print_buffer(&b);
 }
 
-bool print_whole(const struct args *a, const ProtobufCMessage *message)
+bool print_encoded(const struct args *a, const ProtobufCMessage *message)
 {
     switch (print_form(a)) {
     case FORM_JSON:
@@ -110,7 +110,7 @@ void print_done(const struct args *a, const ProtobufCMessage *message,
                 ...)
 {
     va_list args;
-    if (print_whole(a, message)) {
+    if (print_encoded(a, message)) {
         return;
     }
     if (print_form(a) == FORM_FIELDS) {
@@ -143,7 +143,7 @@ size_t print_character(const uint8_t *at, size_t left)
 
 void print_quoted_to(FILE *to, struct bytes text)
 {
-    static const char names[] = "abtnvfr"; /* of 7 to 13 */
+    static const char names[] = "abtnvfr"; /* C escapes for the codes 7 to 13 */
     (void)fputc('"', to);
     for (size_t i = 0; i < text.size; i++) {
         const uint8_t c = text.data[i];
@@ -246,7 +246,7 @@ void table_print(struct table *t)
         *width = size > *width ? size : *width;
     }
     print_rule(widths, t->columns);
-    for (size_t c = 0; c < t->columns; c++) { /* in the middle */
+    for (size_t c = 0; c < t->columns; c++) { /* the titles are centered */
         const int left = (int)((widths[c] - strlen(t->titles[c])) / 2);
         (void)printf("| %*s%-*s ", left, "", (int)widths[c] - left,
                      t->titles[c]);
@@ -271,7 +271,7 @@ void table_clear(struct table *t)
     t->cells = NULL;
 }
 
-void table_say(struct table *t)
+void table_print_simple(struct table *t)
 {
     for (size_t i = 0; i < t->cells_count; i++) {
         const bool last = i % t->columns == t->columns - 1;

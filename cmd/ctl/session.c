@@ -13,29 +13,30 @@
 #include "lib/proto/json_write.h"
 
 #define ENDPOINTS_MAX 256
-#define LOGINS_MAX    50 /* for one request */
-#define AGAIN_MS      100
+#define LOGINS_MAX    50 /* login attempts for one request */
+#define RETRY_MS      100
 #define SIZE_LIMIT    INT32_MAX
 
-/* As etcdctl's library: members refuse who pings every few seconds. */
+/* The same minimum as in etcdctl's gRPC library: members disconnect a client
+ * that pings every few seconds. */
 #define KEEPALIVE_MS_MIN 10000
 
 bool session_interrupted;
 
-/* One cluster that is spoken to. */
+/* The connection to one cluster. */
 struct cluster {
-    char *list, *endpoints[ENDPOINTS_MAX]; /* in `list`, or a response */
+    char *list, *endpoints[ENDPOINTS_MAX]; /* point into `list` or a response */
     size_t endpoints_count;
     struct channel channel;
     struct credentials credentials;
-    struct tls *tls;    /* of the command line; NULL: none */
-    bool has_logged_in; /* at some time */
-    char why[700];      /* the last connection went, or did not come */
+    struct tls *tls;    /* from the command line; NULL without TLS */
+    bool has_logged_in; /* a login has succeeded at least once */
+    char why[700];      /* why the last connection failed or was lost */
 };
 
 static struct cluster clusters[2], *cluster = clusters;
 
-/* What all wait with. */
+/* The event loop and wait state, which both clusters share. */
 static struct {
     const struct args *args;
     struct loop *loop;
@@ -43,8 +44,8 @@ static struct {
     struct grpc_dialer *dialer;
     struct loop_hook hook;
     const bool *until;
-    bool late;
-    bool moved; /* a connection, a stream, an answer, the time */
+    bool timed_out;
+    bool has_event; /* a connection, stream or timer had an event */
 } session;
 
 void ctl_fail(int exit_status, const char *format, ...)
@@ -68,40 +69,41 @@ struct loop *session_loop(void)
 
 /* --- waiting --- */
 
-static void time_is_up(void *arg)
+static void on_timeout(void *arg)
 {
     (void)arg;
-    session.late = session.moved = true;
+    session.timed_out = session.has_event = true;
 }
 
-static bool look(void *arg)
+static bool stop_on_event(void *arg)
 {
     (void)arg;
-    if (session.moved || (session.until != NULL && *session.until) ||
+    if (session.has_event || (session.until != NULL && *session.until) ||
         session_interrupted) {
         loop_stop(session.loop);
     }
     return false;
 }
 
-/* Until something has happened that may concern whoever waits. */
-static void turn(const bool *until)
+/* Runs the loop until *until is true, or until another event occurs that may
+ * concern the caller. */
+static void run_until_event(const bool *until)
 {
     session.until = until;
-    session.moved = false;
+    session.has_event = false;
     loop_run(session.loop);
     session.until = NULL;
 }
 
 void session_wait(const bool *until, int64_t ms)
 {
-    session.late = false;
+    session.timed_out = false;
     if (ms > 0) {
         loop_timer_at(session.timer, loop_now_ns() + ms * 1000000);
     }
-    while (!session.late && !(until != NULL && *until) &&
+    while (!session.timed_out && !(until != NULL && *until) &&
            !session_interrupted) {
-        turn(until);
+        run_until_event(until);
     }
     loop_timer_clear(session.timer);
 }
@@ -109,21 +111,21 @@ void session_wait(const bool *until, int64_t ms)
 void session_wait_for_streams(const bool *until, int64_t ms)
 {
     loop_timer_at(session.timer, loop_now_ns() + ms * 1000000);
-    turn(until);
+    run_until_event(until);
     loop_timer_clear(session.timer);
 }
 
-static void signalled(void *arg, int signal)
+static void on_signal(void *arg, int signal)
 {
     (void)arg;
     (void)signal;
     session_interrupted = true;
 }
 
-void session_heed_signals(void)
+void session_catch_signals(void)
 {
     struct fault fault;
-    if (loop_on_signals(session.loop, signalled, NULL, &fault) != ST_OK) {
+    if (loop_on_signals(session.loop, on_signal, NULL, &fault) != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", fault.text);
     }
 }
@@ -140,7 +142,7 @@ const char *session_endpoint(size_t i)
     return cluster->endpoints[i];
 }
 
-const char *session_endpoint_now(void)
+const char *session_current_endpoint(void)
 {
     return cluster->channel.endpoints[cluster->channel.endpoint];
 }
@@ -162,8 +164,8 @@ Etcdserverpb__MemberListResponse *session_members(bool linearizable)
     Etcdserverpb__MemberListRequest request =
         ETCDSERVERPB__MEMBER_LIST_REQUEST__INIT;
     request.linearizable = linearizable;
-    return session_ask("/etcdserverpb.Cluster/MemberList", &request.base,
-                       &etcdserverpb__member_list_response__descriptor);
+    return session_request("/etcdserverpb.Cluster/MemberList", &request.base,
+                           &etcdserverpb__member_list_response__descriptor);
 }
 
 void session_use_members(void)
@@ -178,7 +180,8 @@ void session_use_members(void)
     }
 }
 
-/* The cluster may list URLs with TLS when the command line has none. */
+/* Returns the TLS configuration for an endpoint. The cluster may list https
+ * URLs even if the command line has no TLS flags. */
 static struct tls *tls_for(const char *endpoint)
 {
     static struct tls *listed;
@@ -186,7 +189,7 @@ static struct tls *tls_for(const char *endpoint)
         return cluster->tls;
     }
     if (listed == NULL) {
-        listed = secure_from(session.args, "", endpoint, true);
+        listed = tls_from_args(session.args, "", endpoint, true);
     }
     return listed;
 }
@@ -204,19 +207,19 @@ void session_use(size_t i)
 
 /* --- the connection --- */
 
-static void came_up(struct channel *ch)
+static void on_up(struct channel *ch)
 {
     channel_accept(ch);
-    session.moved = true;
+    session.has_event = true;
 }
 
-static void went_down(struct channel *ch, enum status st, const char *why)
+static void on_down(struct channel *ch, enum status st, const char *why)
 {
     struct cluster *c = container_of(ch, struct cluster, channel);
     if (st == ST_INVALID) {
         ctl_fail(CTL_BAD_ARGS, "%s", why);
     }
-    session.moved = true;
+    session.has_event = true;
     (void)snprintf(c->why, sizeof c->why, "%s: %s", ch->endpoints[ch->endpoint],
                    why);
 }
@@ -230,7 +233,7 @@ session_page(const char *endpoint, const char *path, int64_t limit_ms,
     char address[CHANNEL_ADDRESS_SIZE];
     channel_address(endpoint, cluster->tls != NULL, address);
     if (tls == NULL) {
-        tls = secure_from(session.args, "", endpoint, false);
+        tls = tls_from_args(session.args, "", endpoint, false);
     }
     const struct page_options options = {.address = address,
                                          .path = path,
@@ -241,10 +244,11 @@ session_page(const char *endpoint, const char *path, int64_t limit_ms,
     return page_get(session.loop, &options);
 }
 
-static int64_t limit_of(const struct args *a, const char *name, int64_t normal)
+static int64_t limit_of(const struct args *a, const char *name,
+                        int64_t default_value)
 {
     const int64_t bytes = args_int(a, name);
-    return bytes > 0 ? bytes : normal;
+    return bytes > 0 ? bytes : default_value;
 }
 
 void session_channel(struct channel *ch)
@@ -256,14 +260,14 @@ void session_channel(struct channel *ch)
     channel_begin(ch, session.loop);
 }
 
-/* A member that has just been started is waited for. */
-static bool connect_in_time(struct channel *ch)
+/* Retries until the dial timeout, because a member may just be starting. */
+static bool connect_with_retries(struct channel *ch)
 {
     const int64_t until_ns = loop_now_ns() + ch->limits.connect_ms * 1000000;
     while (true) {
         channel_connect(ch);
         while (ch->state == CHANNEL_OPENING && !session_interrupted) {
-            turn(NULL);
+            run_until_event(NULL);
         }
         if (channel_is_ready(ch)) {
             return true;
@@ -271,13 +275,13 @@ static bool connect_in_time(struct channel *ch)
         if (loop_now_ns() > until_ns || session_interrupted) {
             return false;
         }
-        session_wait(NULL, AGAIN_MS);
+        session_wait(NULL, RETRY_MS);
     }
 }
 
-/* --- answers --- */
+/* --- responses --- */
 
-static void complete(ProtobufCMessage *m)
+static void add_implied_fields(ProtobufCMessage *m)
 {
     for (size_t i = 0; i < m->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *f = &m->descriptor->fields[i];
@@ -291,7 +295,7 @@ static void complete(ProtobufCMessage *m)
             const size_t count =
                 *(size_t *)(void *)((uint8_t *)m + f->quantifier_offset);
             for (size_t j = 0; j < count; j++) {
-                complete(list[j]);
+                add_implied_fields(list[j]);
             }
             continue;
         }
@@ -309,7 +313,7 @@ void *session_unpack(const ProtobufCMessageDescriptor *type, struct bytes b)
     ProtobufCMessage *message =
         protobuf_c_message_unpack(type, NULL, b.size, b.data);
     if (message != NULL) {
-        complete(message);
+        add_implied_fields(message);
     }
     return message;
 }
@@ -322,7 +326,7 @@ int64_t session_revision(const Etcdserverpb__ResponseHeader *header)
     return header->revision;
 }
 
-/* --- one question --- */
+/* --- unary requests --- */
 
 static void pack(struct buf *to, const ProtobufCMessage *message)
 {
@@ -336,7 +340,7 @@ void session_start(struct channel_call *q, const char *path, int64_t timeout_ms,
     struct buf bytes = {0};
     if (!channel_is_ready(&cluster->channel)) {
         ctl_fail(CTL_BAD_CONNECTION, "the connection to %s was lost",
-                 session_endpoint_now());
+                 session_current_endpoint());
     }
     pack(&bytes, request);
     channel_ask(&cluster->channel, q, path, timeout_ms, buf_bytes(&bytes));
@@ -347,7 +351,7 @@ void session_start(struct channel_call *q, const char *path, int64_t timeout_ms,
 static void await(struct channel_call *q, const char *path)
 {
     if (args_bool(session.args, "debug")) {
-        (void)fprintf(stderr, "%s: %s\n", session_endpoint_now(), path);
+        (void)fprintf(stderr, "%s: %s\n", session_current_endpoint(), path);
     }
     session_wait(&q->is_over, args_ms(session.args, "command-timeout"));
     grpc_client_cancel(&q->call);
@@ -357,30 +361,31 @@ static void await(struct channel_call *q, const char *path)
     }
 }
 
-bool session_token_is_old(int code, struct bytes text)
+bool session_token_is_stale(int code, struct bytes text)
 {
     return cluster->credentials.user != NULL && credentials_are_old(code, text);
 }
 
-/* After a refusal for an old token, the next request logs in first. */
-static bool is_forgotten(int code, const char *why)
+/* Returns true if the request was refused for a stale token. The next request
+ * then logs in first. */
+static bool drop_stale_login(int code, const char *why)
 {
     const bool is_old =
-        code != GRPC_OK && session_token_is_old(code, bytes_of(why));
+        code != GRPC_OK && session_token_is_stale(code, bytes_of(why));
     if (is_old) {
         cluster->channel.is_logged_in = false;
     }
     return is_old;
 }
 
-/* Connects and logs in, where needed.  Returns gRPC's code: UNAVAILABLE when a
- * later attempt may succeed.  Only a first login that is refused ends the
- * process: afterwards the command may hold something. */
+/* Connects and logs in, if needed. Returns a gRPC code, which is UNAVAILABLE if
+ * a retry may succeed. A refused login ends the process only if it is the
+ * first: later, the command may hold a lock or lease. */
 static int prepare(char *ret_why, size_t size)
 {
     struct channel *ch = &cluster->channel;
     struct channel_call *login = &ch->login;
-    if (!connect_in_time(ch)) {
+    if (!connect_with_retries(ch)) {
         (void)snprintf(ret_why, size, "context deadline exceeded (%s)",
                        cluster->why);
         return GRPC_UNAVAILABLE;
@@ -416,12 +421,12 @@ void session_log_in(void)
     cluster->channel.is_logged_in = false;
     const int code = prepare(why, sizeof why);
     if (code != GRPC_OK && code != GRPC_UNAVAILABLE &&
-        !is_forgotten(code, why)) {
+        !drop_stale_login(code, why)) {
         ctl_fail(CTL_BAD_CONNECTION, "%s", why);
     }
 }
 
-static struct channel_call *ask_once(const char *path, struct bytes request)
+static struct channel_call *request_once(const char *path, struct bytes request)
 {
     static struct channel_call q;
     const int64_t size_max =
@@ -443,23 +448,25 @@ static struct channel_call *ask_once(const char *path, struct bytes request)
     return &q;
 }
 
-/* *ret_why lives until the next question. */
-static void *ask(const char *path, struct bytes request,
-                 const ProtobufCMessageDescriptor *answer, const char **ret_why)
+/* *ret_why is valid until the next request. */
+static void *
+request_with_retries(const char *path, struct bytes request,
+                     const ProtobufCMessageDescriptor *response_type,
+                     const char **ret_why)
 {
-    const struct channel_call *q = ask_once(path, request);
-    /* Users may change again between the login and the request. */
-    for (int i = 0; i < LOGINS_MAX && is_forgotten(q->code, q->why); i++) {
+    const struct channel_call *q = request_once(path, request);
+    /* The users may change again between the login and the request. */
+    for (int i = 0; i < LOGINS_MAX && drop_stale_login(q->code, q->why); i++) {
         if (i > 0) {
-            session_wait(NULL, AGAIN_MS);
+            session_wait(NULL, RETRY_MS);
         }
-        q = ask_once(path, request);
+        q = request_once(path, request);
     }
     *ret_why = q->why;
     if (q->code != GRPC_OK) {
         return NULL;
     }
-    void *message = session_unpack(answer, buf_bytes(&q->reply));
+    void *message = session_unpack(response_type, buf_bytes(&q->reply));
     if (message == NULL) {
         *ret_why = "cannot decode the server's response";
     }
@@ -467,32 +474,33 @@ static void *ask(const char *path, struct bytes request,
 }
 
 void *session_try(const char *path, const ProtobufCMessage *request,
-                  const ProtobufCMessageDescriptor *answer,
+                  const ProtobufCMessageDescriptor *response_type,
                   const char **ret_why)
 {
     struct buf bytes = {0};
     pack(&bytes, request);
-    void *message = ask(path, buf_bytes(&bytes), answer, ret_why);
+    void *message =
+        request_with_retries(path, buf_bytes(&bytes), response_type, ret_why);
     buf_fini(&bytes);
     return message;
 }
 
-void *session_ask_bytes(const char *path, struct bytes request,
-                        const ProtobufCMessageDescriptor *answer)
+void *session_request_bytes(const char *path, struct bytes request,
+                            const ProtobufCMessageDescriptor *response_type)
 {
     const char *why;
-    void *message = ask(path, request, answer, &why);
+    void *message = request_with_retries(path, request, response_type, &why);
     if (message == NULL) {
         ctl_fail(CTL_ERROR, "%s", why);
     }
     return message;
 }
 
-void *session_ask(const char *path, const ProtobufCMessage *request,
-                  const ProtobufCMessageDescriptor *answer)
+void *session_request(const char *path, const ProtobufCMessage *request,
+                      const ProtobufCMessageDescriptor *response_type)
 {
     const char *why;
-    void *message = session_try(path, request, answer, &why);
+    void *message = session_try(path, request, response_type, &why);
     if (message == NULL) {
         ctl_fail(CTL_ERROR, "%s", why);
     }
@@ -512,7 +520,7 @@ static void stream_message(struct grpc_client_call *call, struct bytes message)
     struct stream_message *m = xcalloc(1, sizeof *m);
     buf_append(&m->bytes, message);
     list_push(&s->messages, &m->link);
-    session.moved = true;
+    session.has_event = true;
 }
 
 static void stream_ended(struct grpc_client_call *call,
@@ -523,7 +531,7 @@ static void stream_ended(struct grpc_client_call *call,
     s->code = how->code;
     (void)snprintf(s->why, sizeof s->why, "%.*s", (int)how->text.size,
                    (const char *)how->text.data);
-    session.moved = true;
+    session.has_event = true;
 }
 
 bool stream_try(struct stream *s, const char *path, bool needs_leader)
@@ -544,12 +552,13 @@ bool stream_try(struct stream *s, const char *path, bool needs_leader)
 void stream_open(struct stream *s, const char *path)
 {
     while (!stream_try(s, path, true)) {
-        /* A member that is connected may only lack a leader for the login. */
+        /* If the member is connected, the login may have failed only for lack
+         * of a leader, so retry. */
         if (!channel_is_ready(&cluster->channel) || !stream_is_lost(s) ||
             session_interrupted) {
             ctl_fail(CTL_ERROR, "%s", s->why);
         }
-        session_wait(NULL, AGAIN_MS);
+        session_wait(NULL, RETRY_MS);
     }
 }
 
@@ -594,7 +603,8 @@ void stream_half_close(struct stream *s)
     }
 }
 
-/* A stream keeps the token that it was opened with, so it is of no more use. */
+/* Ends the stream if the message cancels a watch because of a stale token. A
+ * stream cannot change its token, so it must be reopened. */
 static bool end_with_token(struct stream *s, const ProtobufCMessage *message)
 {
     const Etcdserverpb__WatchResponse *r = (const void *)message;
@@ -615,7 +625,7 @@ void *stream_next(struct stream *s, const ProtobufCMessageDescriptor *type,
 {
     while (list_is_empty(&s->messages) && s->open &&
            !(until != NULL && *until) && !session_interrupted) {
-        turn(until);
+        run_until_event(until);
     }
     struct list *link = list_pop(&s->messages);
     if (link == NULL) {
@@ -653,10 +663,10 @@ void stream_end(struct stream *s)
 bool stream_is_lost(const struct stream *s)
 {
     return !s->open &&
-           (s->code == GRPC_UNAVAILABLE || is_forgotten(s->code, s->why));
+           (s->code == GRPC_UNAVAILABLE || drop_stale_login(s->code, s->why));
 }
 
-/* --- the beginning --- */
+/* --- setup --- */
 
 static void begin_cluster(struct cluster *c, const char *prefix,
                           const char *endpoints, const char *user,
@@ -667,9 +677,9 @@ static void begin_cluster(struct cluster *c, const char *prefix,
     cluster = c;
     c->credentials.user = user[0] != '\0' ? strdup(user) : NULL;
     c->credentials.password = password != NULL ? strdup(password) : NULL;
-    c->tls = secure_from(a, prefix, endpoints, true);
-    c->channel.on_up = came_up;
-    c->channel.on_down = went_down;
+    c->tls = tls_from_args(a, prefix, endpoints, true);
+    c->channel.on_up = on_up;
+    c->channel.on_down = on_down;
     c->channel.limits = (struct grpc_conn_options){
         .tls_hint = prefix[0] == '\0'
                         ? "; check --cacert, --cert and --key"
@@ -701,9 +711,9 @@ void session_begin(const struct args *a)
     if (loop_new(&options, &session.loop, &fault) != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", fault.text);
     }
-    session.timer = loop_timer_new(session.loop, time_is_up, NULL);
+    session.timer = loop_timer_new(session.loop, on_timeout, NULL);
     session.dialer = grpc_dialer_new(session.loop);
-    session.hook = (struct loop_hook){.run = look};
+    session.hook = (struct loop_hook){.run = stop_on_event};
     loop_hook_add(session.loop, &session.hook);
     begin_cluster(&clusters[0], "", args_text(a, "endpoints"),
                   args_text(a, "user"),
@@ -722,7 +732,7 @@ void session_begin_other(const char *endpoints, const char *user,
     begin_cluster(&clusters[1], "dest-", endpoints, user, password);
 }
 
-void session_speak_to(unsigned which)
+void session_select_cluster(unsigned which)
 {
     cluster = &clusters[which];
 }

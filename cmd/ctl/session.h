@@ -1,12 +1,10 @@
-/* What a command says to a cluster, and hears, one thing after the other.
+/* Blocking requests and streams from a command to a cluster.
  *
- * There is one session in the process.  Whatever cannot go on ends the process
- * with etcdctl's text and status: a command has nothing to clean up but what it
- * says with session_at_end().
+ * A process has one session. A fatal error ends the process with etcdctl's
+ * message and exit status, so commands need no cleanup.
  *
- * Threads: one; calls here run the loop until they have what they wait for, and
- * streams that are open go on meanwhile.
- */
+ * Threads: one. These functions run the event loop until their result is ready,
+ * and open streams make progress meanwhile. */
 #ifndef CMD_CTL_SESSION_H
 #define CMD_CTL_SESSION_H
 
@@ -28,78 +26,84 @@ enum {
     CTL_BAD_ARGS = 128
 };
 
-/* "Error: …" on standard error, and the end. */
+/* Prints "Error: …" to standard error, and exits. */
 _Noreturn void ctl_fail(int exit_status, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
-/* For the flags of this command line; --user is authenticated with the first
- * call. Once, before everything else. */
+/* Starts the session with this command line's flags. Call it once, before the
+ * other functions. --user is authenticated at the first request. */
 void session_begin(const struct args *a);
 
 size_t session_endpoints(void);
 const char *session_endpoint(size_t i);
-/* Of the member that is spoken to. */
-const char *session_endpoint_now(void);
+/* Returns the endpoint that is currently in use. */
+const char *session_current_endpoint(void);
 Etcdserverpb__MemberListResponse *session_members(bool linearizable);
-/* The client URLs of all members become the endpoints. */
+/* Replaces the endpoints with the client URLs of all members. */
 void session_use_members(void);
-/* Speaks to that one alone from now on. */
+/* Sends all further requests to endpoint i only. */
 void session_use(size_t i);
 
-/* That failure is a running member's, whose TLS does not fit the flags. */
+/* Returns true if the error means that the member is running, but its TLS
+ * settings do not match the flags. */
 bool session_lacks_tls(const char *why);
 
-/* A second cluster, which is spoken to from now on; password: NULL when it is
- * in `user` or to be asked for.  And back: 0 is the first. */
+/* Adds a second cluster and selects it. `password` is NULL if it is part of
+ * `user` or must be prompted for. session_select_cluster() selects the first
+ * cluster (0) or the second (1). */
 void session_begin_other(const char *endpoints, const char *user,
                          const char *password);
-void session_speak_to(unsigned which);
+void session_select_cluster(unsigned which);
 
-/* --- one question, one answer ---
+/* --- unary requests ---
  *
- * A header, key-value or member that an answer leaves out is there, and empty.
- */
+ * If a response omits a header, key-value or member, an empty one is
+ * supplied. */
 
-/* path: "/etcdserverpb.KV/Range".  The answer lives until the process ends.
- * What fails ends the process. */
-void *session_ask(const char *path, const ProtobufCMessage *request,
-                  const ProtobufCMessageDescriptor *answer);
-/* NULL: it failed, and *ret_why says why, as etcdctl would. */
+/* Sends a request to a method such as "/etcdserverpb.KV/Range", and returns the
+ * response, which need not be freed. A failure ends the process. */
+void *session_request(const char *path, const ProtobufCMessage *request,
+                      const ProtobufCMessageDescriptor *response_type);
+/* Like session_request(), but on failure it returns NULL and sets *ret_why to
+ * etcdctl's message. */
 void *session_try(const char *path, const ProtobufCMessage *request,
-                  const ProtobufCMessageDescriptor *answer,
+                  const ProtobufCMessageDescriptor *response_type,
                   const char **ret_why);
 
-/* As session_ask(), of a request that is already written. */
-void *session_ask_bytes(const char *path, struct bytes request,
-                        const ProtobufCMessageDescriptor *answer);
+/* Like session_request(), for a request that is already encoded. */
+void *session_request_bytes(const char *path, struct bytes request,
+                            const ProtobufCMessageDescriptor *response_type);
 
-/* Of an answer that something hangs on; the process ends when there is none. */
+/* Returns the header's revision, for callers that depend on it. Ends the
+ * process if the header has none. */
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header);
 
-/* A page of a member's (http_get.h) at an address that was given or listed. */
+/* Fetches an HTTP page (http_get.h) from an endpoint of the command line or of
+ * the member list. */
 struct page *
 session_page(const char *endpoint, const char *path, int64_t limit_ms,
              void (*done)(void *arg, struct bytes body, const char *why),
              void *arg);
 
-/* Many at once: a call of the caller's own on the connection that a question
- * has made; the process ends when that was lost. */
+/* Starts a request without waiting, so that many can be in flight. It uses the
+ * connection of an earlier request, and ends the process if that was lost. */
 void session_start(struct channel_call *q, const char *path, int64_t timeout_ms,
                    const ProtobufCMessage *request);
 
-/* --- members beside the one that is spoken to, all at once --- */
+/* --- concurrent connections to other members --- */
 
-/* Begins a channel whose callbacks are set, with the flags of this command line
- * and the session's token. */
+/* Starts a channel with this command line's flags and the session's token. The
+ * caller must have set the channel's callbacks. */
 void session_channel(struct channel *ch);
-/* Creates a watch on a call that has started; as stream_watch(). */
+/* Like stream_watch(), on a call that the caller has started. */
 void session_watch(struct grpc_client_call *call,
                    Etcdserverpb__WatchCreateRequest *create);
-/* NULL: the bytes are no such message. */
+/* Returns NULL if the bytes are not a message of that type. */
 void *session_unpack(const ProtobufCMessageDescriptor *type, struct bytes b);
-/* A refusal that the command's user would not get with a new token. */
-bool session_token_is_old(int code, struct bytes text);
-/* Replaces the user's token, if a member can be reached. */
+/* Returns true if this error would go away after a new login of the command's
+ * user. */
+bool session_token_is_stale(int code, struct bytes text);
+/* Logs in again to replace the user's token, if a member can be reached. */
 void session_log_in(void);
 
 /* --- streams --- */
@@ -110,34 +114,38 @@ struct stream {
     struct grpc_client_call call;
     struct list messages;
     bool open, has_token;
-    int code; /* when it has ended */
+    int code; /* the gRPC status, once the stream has ended */
     char why[800];
 };
 void stream_open(struct stream *s, const char *path);
-/* False: nobody can be reached, and s->why says why.  needs_leader: it ends
- * when its member is alone. */
+/* Opens the stream. On failure, it returns false and sets s->why. With
+ * needs_leader, the stream ends when its member has no leader. */
 bool stream_try(struct stream *s, const char *path, bool needs_leader);
 void stream_send(struct stream *s, const ProtobufCMessage *message);
-/* Creates that watch; NULL: asks for the progress of all. */
+/* Creates a watch. If `create` is NULL, requests a progress notification for
+ * all of the stream's watches. */
 void stream_watch(struct stream *s, Etcdserverpb__WatchCreateRequest *create);
 void stream_half_close(struct stream *s);
-/* The next message, the caller's to free; NULL: there is none any more, or
- * *until has become true (NULL: nothing to wait for besides). */
+/* Waits for the next message, which the caller must free. Returns NULL if the
+ * stream has ended or *until has become true. `until` may be NULL. */
 void *stream_next(struct stream *s, const ProtobufCMessageDescriptor *type,
                   const bool *until);
 void stream_end(struct stream *s);
-/* It ended with its connection, for want of a leader, or with the token (a
- * watch that is canceled for that ends its stream): another one may do. */
+/* Returns true if the stream ended for a reason that reopening it may cure: a
+ * lost connection, a missing leader or a stale token. A watch that is canceled
+ * for a stale token ends its whole stream. */
 bool stream_is_lost(const struct stream *s);
 
-/* --- time, signals, other descriptors --- */
+/* --- waiting and signals --- */
 
-/* Becomes true with SIGINT or SIGTERM, and every wait ends then. */
+/* Becomes true on SIGINT or SIGTERM, which also ends every wait. */
 extern bool session_interrupted;
-void session_heed_signals(void);
-/* Until *until, or so many milliseconds have passed (0: no limit). */
+void session_catch_signals(void);
+/* Waits until *until is true or `ms` milliseconds have passed (0 means no
+ * limit). */
 void session_wait(const bool *until, int64_t ms);
-/* The same, but it also returns when a stream has news. */
+/* Like session_wait(), but also returns when a stream receives a message or
+ * ends. */
 void session_wait_for_streams(const bool *until, int64_t ms);
 struct loop *session_loop(void);
 

@@ -1,5 +1,5 @@
-/* The one table of commands: dispatch, help, completion and the table in the
- * docs come from it. */
+/* The table of commands. Dispatch, help, completion and the manual's table are
+ * all derived from it. */
 
 #include "cmd/ctl/table.h"
 
@@ -399,9 +399,10 @@ const struct ctl_group ctl_groups[] = {
 };
 const size_t ctl_groups_count = count_of(ctl_groups);
 
-/* --- looking one up --- */
+/* --- lookup --- */
 
-/* How well the words name the command: 0 not at all, 1 cut short, 2 in full. */
+/* Returns how well the arguments match the command's name: 0 for no match, 1
+ * for an abbreviation and 2 for an exact match. */
 static int rank(const struct ctl_command *c, const char *first,
                 const char *second)
 {
@@ -424,7 +425,7 @@ static const struct ctl_command *best(const char *first, const char *second)
 {
     const struct ctl_command *found = NULL;
     int found_rank = 0;
-    bool clear = true;
+    bool is_unambiguous = true;
     for (size_t g = 0; g < ctl_groups_count; g++) {
         for (size_t i = 0; i < ctl_groups[g].count; i++) {
             const struct ctl_command *c = &ctl_groups[g].commands[i];
@@ -435,16 +436,17 @@ static const struct ctl_command *best(const char *first, const char *second)
             if (r > found_rank) {
                 found = c;
                 found_rank = r;
-                clear = true;
+                is_unambiguous = true;
             } else if (r != 0 && r == found_rank) {
-                clear = false;
+                is_unambiguous = false;
             }
         }
     }
-    return clear ? found : NULL;
+    return is_unambiguous ? found : NULL;
 }
 
-/* The place of the next word that is no flag, and no flag's value. */
+/* Returns the index of the next argument that is neither a flag nor a flag's
+ * value. */
 static int next_word(int argc, char **argv, int at)
 {
     while (at < argc && argv[at][0] == '-' && argv[at][1] != '\0') {
@@ -453,7 +455,7 @@ static int next_word(int argc, char **argv, int at)
     return at;
 }
 
-static void take_out(int *argc, char **argv, int at)
+static void remove_argument(int *argc, char **argv, int at)
 {
     memmove(argv + at, argv + at + 1, (size_t)(*argc - at) * sizeof argv[0]);
     (*argc)--;
@@ -472,9 +474,9 @@ const struct ctl_command *ctl_find(int *argc, char **argv,
         best(argv[first], second < *argc ? argv[second] : NULL);
     if (c != NULL) {
         if (strchr(c->name, ' ') != NULL) {
-            take_out(argc, argv, second);
+            remove_argument(argc, argv, second);
         }
-        take_out(argc, argv, first);
+        remove_argument(argc, argv, first);
     }
     return c;
 }

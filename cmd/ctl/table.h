@@ -1,4 +1,4 @@
-/* All commands of the program, in the order of the help. */
+/* All commands of the program, in the order in which the help lists them. */
 #ifndef CMD_CTL_TABLE_H
 #define CMD_CTL_TABLE_H
 
@@ -13,9 +13,10 @@ struct ctl_group {
 extern const struct ctl_group ctl_groups[];
 extern const size_t ctl_groups_count;
 
-/* By one or two words of argv, which may be preceded by flags and cut short as
- * long as they are clear.  The words are taken out of *argc, argv.  NULL: there
- * is none; *ret_word is what was not understood, NULL when nothing was said. */
+/* Finds the command that one or two arguments name, and removes them from argv
+ * and *argc. They may follow flags, and may be abbreviated if that is
+ * unambiguous. Returns NULL if there is no such command; *ret_word is then the
+ * unknown name, or NULL if none was given. */
 const struct ctl_command *ctl_find(int *argc, char **argv,
                                    const char **ret_word);
 

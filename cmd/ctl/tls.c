@@ -21,8 +21,8 @@ bool tls_is_in(const char *endpoints)
            strstr(endpoints, "unixs://") != NULL;
 }
 
-struct tls *secure_from(const struct args *a, const char *prefix,
-                        const char *endpoints, bool for_calls)
+struct tls *tls_from_args(const struct args *a, const char *prefix,
+                          const char *endpoints, bool for_calls)
 {
     const struct tls_options o = {
         .cert_file = text_of(a, prefix, "cert"),

@@ -1,16 +1,17 @@
-/* TLS as the command line asks for it. */
+/* Builds the TLS configuration from the command line. */
 #ifndef CMD_CTL_TLS_H
 #define CMD_CTL_TLS_H
 
 #include "cmd/flags/args.h"
 #include "lib/net/tls/tls.h"
 
-/* One of them has a scheme with TLS. */
+/* Returns true if any of the endpoints has a TLS scheme. */
 bool tls_is_in(const char *endpoints);
-/* From --cacert, --cert, --key, --insecure-transport, with a prefix as in
- * "dest-"; endpoints: those it is for.  NULL: nothing asks for it.  What is
- * wrong ends the process.  for_calls false: for pages (http_get.h). */
-struct tls *secure_from(const struct args *a, const char *prefix,
-                        const char *endpoints, bool for_calls);
+/* Builds the configuration for the endpoints from --cacert, --cert, --key and
+ * --insecure-transport. `prefix`, such as "dest-", precedes those flags' names.
+ * Returns NULL if neither the flags nor the endpoints require TLS. An error
+ * ends the process. `for_calls` is true for gRPC, and false for http_get.h. */
+struct tls *tls_from_args(const struct args *a, const char *prefix,
+                          const char *endpoints, bool for_calls);
 
 #endif

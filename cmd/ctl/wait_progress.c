@@ -5,19 +5,19 @@
 #include "cmd/common/progress.h"
 #include "cmd/ctl/session.h"
 
-#define LOOK_MS 500
+#define POLL_MS 500
 
 static struct {
-    struct loop_timer *timer; /* NULL: nobody waits, or nobody sees it */
+    struct loop_timer *timer; /* NULL unless progress is being shown */
     struct page *page;
-    const char *done, *all; /* names; all: NULL: not known */
-    double first;           /* of a counter; NAN: not known */
+    const char *done, *all; /* metric names; `all` may be NULL */
+    double first;           /* the counter's first value; NAN until read */
 } waiting;
 
-static void page_came(void *arg, struct bytes page, const char *why)
+static void on_metrics(void *arg, struct bytes page, const char *why)
 {
     (void)arg;
-    (void)why; /* then there is nothing in it */
+    (void)why; /* after a failure, the page is empty */
     const double done = page_number(page, waiting.done, NULL);
     const double all =
         waiting.all != NULL ? page_number(page, waiting.all, NULL) : 0;
@@ -30,14 +30,14 @@ static void page_came(void *arg, struct bytes page, const char *why)
                    is_known ? (uint64_t)all : 0);
 }
 
-static void look(void *arg)
+static void poll_metrics(void *arg)
 {
     (void)arg;
     if (waiting.page == NULL) {
-        waiting.page = session_page(session_endpoint_now(), "/metrics", 5000,
-                                    page_came, NULL);
+        waiting.page = session_page(session_current_endpoint(), "/metrics",
+                                    5000, on_metrics, NULL);
     }
-    loop_timer_at(waiting.timer, loop_now_ns() + LOOK_MS * INT64_C(1000000));
+    loop_timer_at(waiting.timer, loop_now_ns() + POLL_MS * INT64_C(1000000));
 }
 
 void waiting_begin(const char *what, const char *unit, const char *done,
@@ -50,8 +50,8 @@ void waiting_begin(const char *what, const char *unit, const char *done,
     waiting.done = done;
     waiting.all = all;
     waiting.first = NAN;
-    waiting.timer = loop_timer_new(session_loop(), look, NULL);
-    loop_timer_at(waiting.timer, loop_now_ns() + LOOK_MS * INT64_C(1000000));
+    waiting.timer = loop_timer_new(session_loop(), poll_metrics, NULL);
+    loop_timer_at(waiting.timer, loop_now_ns() + POLL_MS * INT64_C(1000000));
 }
 
 void waiting_end(void)

@@ -1,11 +1,12 @@
-/* A member works on what it was asked, for long: cmd/common/progress.h shows it
- * while the session waits for the answer. */
+/* Shows the progress of a long request (cmd/common/progress.h) by polling the
+ * member's metrics while the session waits for the response. */
 #ifndef CMD_CTL_WAIT_PROGRESS_H
 #define CMD_CTL_WAIT_PROGRESS_H
 
-/* what, unit: as progress_begin()'s.  done: of the member's metrics, that says
- * how much is done, of how much: another one; NULL: nothing says that, and done
- * is a counter.  Where they are missing the time is shown. */
+/* `what` and `unit` are as for progress_begin(). `done` and `all` name the
+ * metrics for the completed and the total work. If `all` is NULL, `done` is a
+ * counter, and its increase is shown. If the member lacks the metrics, only the
+ * elapsed time is shown. */
 void waiting_begin(const char *what, const char *unit, const char *done,
                    const char *all);
 void waiting_end(void);

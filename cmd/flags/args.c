@@ -69,8 +69,8 @@ size_t ctl_flags_count(const struct ctl_flag *flags)
     return count;
 }
 
-/* Variables count for the rows from `first` on, unless the line has the flag.
- */
+/* Reads the environment variables of the rows from `first` on. The command line
+ * takes precedence. */
 static enum status read_environment(struct flags *f, size_t first,
                                     struct fault *reterr)
 {
@@ -134,7 +134,7 @@ void args_fini(struct args *a)
     free((void *)(uintptr_t)table);
 }
 
-/* --- what was given --- */
+/* --- flag values --- */
 
 const char *args_text(const struct args *a, const char *name)
 {

@@ -1,12 +1,12 @@
-/* Command lines of the commands that speak to a cluster: a command's own flags
- * and the global ones, read as one table of flags.h in etcdctl's syntax. Global
- * flags may be given as ETCDCTL_… too. */
+/* Parses the command line of a client command. The command's own flags and the
+ * global flags are read as one table of flags.h, in etcdctl's syntax. Global
+ * flags may also be set by ETCDCTL_… variables. */
 #ifndef CMD_FLAGS_ARGS_H
 #define CMD_FLAGS_ARGS_H
 
 #include "cmd/flags/flags.h"
 
-/* The kinds that commands use. */
+/* The kinds of flags that commands use. */
 #define CTL_TEXT   FLAG_TEXT
 #define CTL_SECRET FLAG_SECRET
 #define CTL_USER   FLAG_USER
@@ -18,7 +18,7 @@
 
 struct ctl_flag {
     const char *name;
-    char letter; /* 0: none */
+    char letter; /* the short option; 0 if none */
     enum flag_kind kind;
     const char *normal; /* the default */
     const char *help;
@@ -30,9 +30,9 @@ struct ctl_command {
     const char *name;  /* "lease grant" */
     const char *words; /* "KEY [END]" */
     const char *help;
-    const struct ctl_flag *flags;     /* NULL: none; the last one has no name */
-    int (*run)(const struct args *a); /* the exit status */
-    /* Or: reads the words behind the name itself. */
+    const struct ctl_flag *flags; /* ends with a nameless row; may be NULL */
+    int (*run)(const struct args *a); /* returns the exit status */
+    /* Replaces `run` in a command that parses its own arguments. */
     int (*main)(int argc, char *const *argv);
     bool is_exact; /* its name cannot be abbreviated */
     const struct flag *(*main_flags)(size_t *ret_count); /* for completion */
@@ -42,7 +42,8 @@ struct args {
     const struct ctl_command *command;
     const char *const *words;
     size_t words_count;
-    size_t words_before_dashes; /* of them; those behind `--` are a command's */
+    /* Number of words before `--`. The rest are a command to run. */
+    size_t words_before_dashes;
     bool help;
 
     struct flags flags; /* private */
@@ -51,26 +52,27 @@ struct args {
 extern const struct ctl_flag ctl_global_flags[];
 size_t ctl_flags_count(const struct ctl_flag *flags);
 
-/* ST_INVALID: the text is etcdctl's. */
+/* Fails with ST_INVALID and etcdctl's error message. */
 enum status args_read(struct args *a, const struct ctl_command *command,
                       int argc, char *const *argv,
                       struct fault *reterr) MUST_USE;
 void args_fini(struct args *a);
 
-/* Sets a global flag as its variable would.  `origin` is for messages. */
+/* Sets a global flag as its environment variable would. `origin` names the
+ * source in messages. */
 enum status args_set(struct args *a, const char *name, const char *value,
                      const char *origin, struct fault *reterr) MUST_USE;
 
-/* The flag must exist and be of that kind. */
+/* The flag must exist and be of the matching kind. */
 const char *args_text(const struct args *a, const char *name);
 bool args_bool(const struct args *a, const char *name);
 int64_t args_int(const struct args *a, const char *name);
 int64_t args_ms(const struct args *a, const char *name);
 bool args_given(const struct args *a, const char *name);
-/* The i-th value of a list; NULL behind the last one. */
+/* Returns value i of a list flag, or NULL after the last one. */
 const char *args_item(const struct args *a, const char *name, size_t i);
 
-/* Whether the word is a flag that takes the next one for its value. */
+/* Returns true if the word is a flag whose value is the next argument. */
 bool args_takes_next(const struct ctl_flag *flags, const char *word);
 bool args_is_global(const char *word);
 

@@ -1,4 +1,4 @@
-/* Flags from a YAML file, as etcd's --config-file has them. */
+/* Reads flags from a YAML file in the format of etcd's --config-file. */
 
 #include <ctype.h>
 #include <stdio.h>
@@ -14,13 +14,14 @@
 #define KEY_SIZE_MAX   96
 #define VALUE_SIZE_MAX ((size_t)64 << 10)
 #define DEPTH_MAX      4
-#define MISSPELLED_MAX 2 /* edits */
+#define MISSPELLED_MAX 2 /* edit distance */
 
 /* libyaml needs quadratic time for nesting, anchors and directives. */
 #define FILE_SIZE_MAX ((size_t)256 << 10)
 #define NESTING_MAX   32
 #define EVENTS_MAX    10000
-/* Of keys, and of values' bytes, counted as often as aliases repeat them. */
+/* Limits for the number of keys and the size of the values, counting every
+ * repetition through an alias. */
 #define EXPANDED_PAIRS_MAX 20000
 #define EXPANDED_SIZE_MAX  ((size_t)2 << 20)
 
@@ -50,10 +51,12 @@ struct file {
     const char *path;
     yaml_document_t document;
     size_t expanded_size, pairs_left;
-    const char *misspelled[count_of(protections)]; /* where; NULL: nowhere */
+    /* Where each protection's key was misspelled; NULL if it was not. */
+    const char *misspelled[count_of(protections)];
 };
 
-/* Keys that hold others: what they stand for in front of those names. */
+/* The keys of sections, and the prefix that each adds to the names inside
+ * it. */
 static const struct {
     const char *key, *prefix;
 } groups[] = {
@@ -64,16 +67,15 @@ static const struct {
     {"discovery-client", "discovery-"},
     {"discovery-secure", "discovery-"},
     {"discovery-auth", "discovery-"},
-    /* Fields of etcd's configuration that its files can set by their Go names
-     */
+    /* etcd also accepts these sections under their Go field names. */
     {"clienttlsinfo", ""},
     {"peertlsinfo", "peer-"},
 };
 
-/* Names that the command line has differently. */
+/* Keys whose flags have a different name. */
 static const struct {
     const char *key, *flag;
-} others[] = {
+} renamed_keys[] = {
     {"allowed-cn", "client-cert-allowed-cn"},
     {"allowed-hostname", "client-cert-allowed-hostname"},
     {"peer-allowed-cn", "peer-cert-allowed-cn"},
@@ -95,9 +97,9 @@ static const struct {
 
 static const char *flag_of(const char *key)
 {
-    for (size_t i = 0; i < count_of(others); i++) {
-        if (strcmp(key, others[i].key) == 0) {
-            return others[i].flag;
+    for (size_t i = 0; i < count_of(renamed_keys); i++) {
+        if (strcmp(key, renamed_keys[i].key) == 0) {
+            return renamed_keys[i].flag;
         }
     }
     return key;
@@ -113,8 +115,9 @@ static const char *group_of(const char *key)
     return NULL;
 }
 
-static enum status wrong(const struct file *f, const yaml_node_t *node,
-                         const char *key, const char *why, struct fault *reterr)
+static enum status setting_error(const struct file *f, const yaml_node_t *node,
+                                 const char *key, const char *why,
+                                 struct fault *reterr)
 {
     return fault_set(reterr, ST_INVALID, "%s, line %zu: '%s': %s", f->path,
                      node->start_mark.line + 1, key, why);
@@ -125,8 +128,9 @@ static const char *text_of(const yaml_node_t *node)
     return (const char *)node->data.scalar.value;
 }
 
-/* "key:" with nothing behind it, or ~, leaves the default. */
-static bool is_nothing(const yaml_node_t *node)
+/* Returns true for a YAML null, such as "key:" or ~, which leaves the
+ * default. */
+static bool is_null(const yaml_node_t *node)
 {
     static const char *const nulls[] = {"", "~", "null", "Null", "NULL"};
     for (size_t i = 0; i < count_of(nulls); i++) {
@@ -139,7 +143,7 @@ static bool is_nothing(const yaml_node_t *node)
     return false;
 }
 
-/* YAML 1.1 has more words for it than flags have. */
+/* Translates YAML 1.1's additional boolean words to "true" or "false". */
 static const char *bool_of(const char *text)
 {
     static const char *const words[][2] = {{"yes", "true"},  {"on", "true"},
@@ -153,7 +157,8 @@ static const char *bool_of(const char *text)
     return text;
 }
 
-/* The bytes that value_of() needs; *ret_has_nul: the text would end early. */
+/* Returns the buffer size that value_of() needs. Sets *ret_has_nul if the value
+ * contains a NUL byte. */
 static size_t size_of(struct file *f, const yaml_node_t *node,
                       bool *ret_has_nul)
 {
@@ -176,7 +181,8 @@ static size_t size_of(struct file *f, const yaml_node_t *node,
     return size;
 }
 
-/* A scalar, or a list of them with commas between; NULL: something else. */
+/* Returns a scalar, or a list of scalars joined by commas. Returns NULL for any
+ * other node. */
 static char *value_of(struct file *f, const yaml_node_t *node, size_t size)
 {
     if (node->type == YAML_SCALAR_NODE) {
@@ -200,7 +206,8 @@ static char *value_of(struct file *f, const yaml_node_t *node, size_t size)
     return text;
 }
 
-/* A time is a number of nanoseconds in etcd's files; "5s" is taken, too. */
+/* In etcd's files, a duration is a number of nanoseconds. A form such as "5s"
+ * is accepted too. */
 static const char *time_of(struct flags *f, const char *text)
 {
     if (text[0] == '\0' || text[strspn(text, "-0123456789")] != '\0') {
@@ -211,7 +218,7 @@ static const char *time_of(struct flags *f, const char *text)
     return flags_keep(f, with_unit);
 }
 
-/* Each item is one value. */
+/* Adds each item of the sequence as a separate value of the flag. */
 static enum status set_items(struct file *f, size_t row,
                              const yaml_node_t *node, const char *origin,
                              struct fault *reterr)
@@ -227,11 +234,13 @@ static enum status set_items(struct file *f, size_t row,
     return st;
 }
 
-/* Notes an unknown key that is a protection's but for a slip of the pen. */
+/* Records an unknown key that looks like a misspelling of a key in
+ * `protections`. */
 static void note_misspelled(struct file *f, const yaml_node_t *node,
                             const char *key, const char *origin)
 {
-    /* In a section of members, a flag's name has "peer-" twice. */
+    /* Inside a peer section, a key that is written like its flag has "peer-"
+     * twice. */
     const char *own = key;
     while (strncmp(own, "peer-", 5) == 0 || strncmp(own, "peer_", 5) == 0) {
         own += 5;
@@ -277,7 +286,7 @@ static enum status set(struct file *f, const yaml_node_t *node, const char *key,
     const size_t size = size_of(f, node, &has_nul);
     f->expanded_size += size;
     if (size > VALUE_SIZE_MAX || has_nul) {
-        return wrong(
+        return setting_error(
             f, node, key,
             has_nul ? "the value contains a NUL byte"
                     : "this setting's value is longer than the limit of 64 KiB",
@@ -289,9 +298,9 @@ static enum status set(struct file *f, const yaml_node_t *node, const char *key,
     }
     char *value = value_of(f, node, size);
     if (value == NULL) {
-        return wrong(f, node, key,
-                     "this setting must be a single value or a list of values",
-                     reterr);
+        return setting_error(
+            f, node, key,
+            "this setting must be a single value or a list of values", reterr);
     }
     const char *text = flags_keep(f->flags, value);
     if (kind == FLAG_BOOL || kind == FLAG_GATE) {
@@ -314,28 +323,29 @@ static enum status read_pair(struct file *f, const struct flags_pair *p,
     const yaml_node_t *name = p->key, *node = p->value;
     char key[KEY_SIZE_MAX];
     if (name->type != YAML_SCALAR_NODE) {
-        return wrong(f, name, "...",
-                     "the name of a setting must be a plain string, not a "
-                     "list or a mapping",
-                     reterr);
+        return setting_error(
+            f, name, "...",
+            "the name of a setting must be a plain string, not a "
+            "list or a mapping",
+            reterr);
     }
     (void)snprintf(key, sizeof key, "%s%.*s", prefix, (int)sizeof key / 3 * 2,
                    text_of(name));
-    for (char *c = key; *c != '\0'; c++) { /* etcd ignores the case */
+    for (char *c = key; *c != '\0'; c++) { /* etcd ignores case */
         *c = (char)tolower((unsigned char)*c);
     }
     const char *group = group_of(key);
     if (strstr(key, NO_BREAK_SPACE) != NULL) {
-        return wrong(f, name, key,
-                     "the setting's name contains a no-break space "
-                     "(U+00A0); use plain spaces",
-                     reterr);
+        return setting_error(f, name, key,
+                             "the setting's name contains a no-break space "
+                             "(U+00A0); use plain spaces",
+                             reterr);
     }
     if (f->expanded_size > EXPANDED_SIZE_MAX) {
-        return wrong(f, name, key,
-                     "YAML aliases (*name) make the configuration too "
-                     "large; use fewer aliases",
-                     reterr);
+        return setting_error(f, name, key,
+                             "YAML aliases (*name) make the configuration too "
+                             "large; use fewer aliases",
+                             reterr);
     }
     if (p->is_overridden && p->origin == 0) {
         flags_note(f->flags,
@@ -343,7 +353,7 @@ static enum status read_pair(struct file *f, const struct flags_pair *p,
                    "down; to keep this value, put the merge key first",
                    f->path, name->start_mark.line + 1, key);
     }
-    if (p->is_overridden || is_nothing(node)) {
+    if (p->is_overridden || is_null(node)) {
         return ST_OK;
     }
     if (group == NULL) {
@@ -351,10 +361,11 @@ static enum status read_pair(struct file *f, const struct flags_pair *p,
     }
     return node->type == YAML_MAPPING_NODE && depth < DEPTH_MAX
                ? read_map(f, node, group, depth + 1, reterr)
-               : wrong(f, node, key,
-                       "this setting is a YAML section: it must be followed by "
-                       "indented lines of the form 'name: value'",
-                       reterr);
+               : setting_error(
+                     f, node, key,
+                     "this setting is a YAML section: it must be followed by "
+                     "indented lines of the form 'name: value'",
+                     reterr);
 }
 
 /* NOLINTNEXTLINE(misc-no-recursion): at most DEPTH_MAX deep */
@@ -367,8 +378,9 @@ static enum status read_map(struct file *f, const yaml_node_t *map,
     const char *why =
         flags_merge(&f->document, map, &f->pairs_left, &all, &culprit);
     enum status st =
-        why == NULL ? ST_OK
-                    : wrong(f, culprit,
+        why == NULL
+            ? ST_OK
+            : setting_error(f, culprit,
                             culprit->type == YAML_SCALAR_NODE ? text_of(culprit)
                                                               : "...",
                             why, reterr);
@@ -380,8 +392,8 @@ static enum status read_map(struct file *f, const yaml_node_t *map,
     return st;
 }
 
-/* etcd ignores unknown keys, so they are errors only where that would leave a
- * protection off. */
+/* etcd ignores unknown keys, so a misspelled key is an error only if it would
+ * leave a protection disabled. */
 static enum status check_misspelled(const struct file *f, struct fault *reterr)
 {
     for (size_t i = 0; i < count_of(protections); i++) {
@@ -401,7 +413,8 @@ static enum status syntax_error(const struct file *f, struct bytes text,
                                 struct fault *reterr)
 {
     const bool is_encoding = parser->error == YAML_READER_ERROR;
-    size_t line = parser->problem_mark.line + 1; /* 1 for an encoding */
+    /* Always 1 for an encoding error. */
+    size_t line = parser->problem_mark.line + 1;
     for (size_t i = 0;
          is_encoding && i < parser->problem_offset && i < text.size; i++) {
         line += text.data[i] == '\n';
@@ -435,7 +448,7 @@ static void note_second_document(const struct file *f, yaml_parser_t *parser)
     }
 }
 
-/* Reads the first document without building it. */
+/* Checks the first document against the limits, without building it. */
 static enum status check_shape(const struct file *f, struct bytes text,
                                yaml_parser_t *parser, struct fault *reterr)
 {
@@ -500,8 +513,9 @@ static enum status load(struct file *f, struct bytes text, struct fault *reterr)
     return st;
 }
 
-/* In etcd a file rules alone. */
-static void forget_others(struct flags *f)
+/* As in etcd, a configuration file overrides the other sources of etcd's flags,
+ * so this resets them. */
+static void reset_other_sources(struct flags *f)
 {
     for (size_t i = 0; i < f->count; i++) {
         struct flag_setting *s = &f->settings[i];
@@ -533,15 +547,16 @@ enum status flags_read_file(struct flags *flags, const char *path,
         return st;
     }
     flags->file = path;
-    forget_others(flags);
+    reset_other_sources(flags);
     const yaml_node_t *root = yaml_document_get_root_node(&f.document);
     if (root != NULL && root->type == YAML_MAPPING_NODE) {
         st = read_map(&f, root, "", 0, reterr);
-    } else if (root != NULL && !is_nothing(root)) {
-        st = wrong(&f, root, path,
-                   "the configuration file must consist of lines of the form "
-                   "'name: value'",
-                   reterr);
+    } else if (root != NULL && !is_null(root)) {
+        st = setting_error(
+            &f, root, path,
+            "the configuration file must consist of lines of the form "
+            "'name: value'",
+            reterr);
     }
     yaml_document_delete(&f.document);
     return st == ST_OK ? check_misspelled(&f, reterr) : st;

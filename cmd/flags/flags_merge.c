@@ -1,4 +1,3 @@
-/* See flags_merge.h. */
 
 #include "cmd/flags/flags_merge.h"
 
@@ -74,7 +73,7 @@ static const char *expand(struct merge *m, const yaml_node_t *map, size_t depth)
     return NULL;
 }
 
-/* Longer names are no settings. */
+/* Compares only the first 128 bytes, because no setting has a longer name. */
 static int compare_names(const struct flags_pair *a, const struct flags_pair *b)
 {
     const struct flags_pair *const both[] = {a, b};
@@ -102,7 +101,7 @@ static void mark_overridden(struct flags_pair *pairs, size_t count)
         order[i] = i;
     }
     qsort_r(order, count, sizeof *order, compare, pairs);
-    const struct flags_pair *last = NULL; /* of its name */
+    const struct flags_pair *last = NULL; /* the last pair with this name */
     for (size_t i = count; i-- > 0;) {
         struct flags_pair *p = &pairs[order[i]];
         last = last != NULL && compare_names(p, last) == 0 ? last : p;

@@ -10,13 +10,13 @@
 
 struct flags_pair {
     const yaml_node_t *key, *value;
-    size_t origin;      /* which mapping has it; 0: the outermost */
-    bool is_overridden; /* by a pair of another mapping */
+    size_t origin;      /* the mapping that it comes from; 0 is the outermost */
+    bool is_overridden; /* by a pair from another mapping */
 };
 
-/* Appends the mapping's pairs to `to`, with its merges expanded.  Each node
- * that is visited takes one from *budget.  Returns NULL, or why *reterr_node is
- * wrong. */
+/* Appends the mapping's pairs to `to`, with its merges expanded. Each visited
+ * node decrements *budget. Returns NULL on success, or an error message about
+ * *reterr_node. */
 const char *flags_merge(yaml_document_t *document, const yaml_node_t *map,
                         size_t *budget, struct buf *to,
                         const yaml_node_t **reterr_node);

@@ -12,15 +12,14 @@
 #include "lib/base/must.h"
 
 static const int kept[] = {
-    CAP_SYS_ADMIN,       /* mounts, and takes mounts away */
-    CAP_SYS_PTRACE,      /* sees who has a file open */
-    CAP_KILL,            /* lost_locks=kill */
-    CAP_DAC_OVERRIDE,    /* data and certificates of others; replays, ... */
-    CAP_DAC_READ_SEARCH, /* ... which find directories by their numbers */
-    CAP_CHOWN,
-    CAP_FOWNER,
-    CAP_FSETID,
-    CAP_MKNOD,
+    CAP_SYS_ADMIN,  /* mounting and unmounting */
+    CAP_SYS_PTRACE, /* finding the processes that have a file open */
+    CAP_KILL,       /* lost_locks=kill */
+    /* Other users' data and certificates. Replays need this and the next
+     * five. */
+    CAP_DAC_OVERRIDE,
+    CAP_DAC_READ_SEARCH, /* opening directories by file handle */
+    CAP_CHOWN, CAP_FOWNER, CAP_FSETID, CAP_MKNOD,
     CAP_NET_BIND_SERVICE, /* ports below 1024 */
     CAP_IPC_LOCK,         /* --memory-mlock */
 };
@@ -40,7 +39,8 @@ void capabilities_reduce(void)
     }
     for (int i = 0; prctl(PR_CAPBSET_READ, i, 0, 0, 0) >= 0; i++) {
         if ((keep[CAP_TO_INDEX(i)] & CAP_TO_MASK(i)) == 0) {
-            (void)prctl(PR_CAPBSET_DROP, i, 0, 0, 0); /* or it never had it */
+            /* A failure is harmless. */
+            (void)prctl(PR_CAPBSET_DROP, i, 0, 0, 0);
         }
     }
     for (size_t i = 0; i < count_of(keep); i++) {

@@ -1,11 +1,11 @@
-/* What a server that runs as root keeps of root's rights. */
+/* Drops the capabilities that a server running as root does not need. */
 #ifndef CMD_SERVER_CAPABILITIES_H
 #define CMD_SERVER_CAPABILITIES_H
 
-/* Gives up what neither mounts, nor replays on them, nor files and ports need,
- * for this thread, those that it begins from now on, and its children.  Nothing
- * where there is little to give up: /proc shows a process only to who has all
- * that it has, or CAP_SYS_PTRACE. */
+/* Keeps only the capabilities needed for mounts, replays, files and ports. It
+ * affects this thread, and the threads and children that it starts later. It
+ * does nothing without CAP_SYS_PTRACE: /proc then shows the server only those
+ * processes whose capabilities are a subset of its own. */
 void capabilities_reduce(void);
 
 #endif

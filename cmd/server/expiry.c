@@ -12,11 +12,13 @@
 #include "lib/net/tls/tls_expiry.h"
 
 #define NS_PER_S INT64_C(1000000000)
-/* A certificate that lasts a minute has its warning for 12 seconds. */
+/* Checks are frequent, because a certificate that lasts a minute is in its
+ * warning period for only 12 seconds. */
 #define CHECK_NS  (5 * NS_PER_S)
 #define REPEAT_NS (NS_PER_S * 24 * 3600)
 #define PREFIX    "warning: "
-/* Of the warnings about CAs: a public bundle may hold many that are old. */
+/* Warnings about CAs are limited, because a public bundle may hold many old
+ * CAs. */
 #define CA_WARNINGS_MAX 16
 
 struct report {
@@ -26,7 +28,7 @@ struct report {
     size_t ca_warnings;
 };
 
-/* False: nothing uses TLS. */
+/* Visits every certificate. Returns false if nothing uses TLS. */
 static bool visit_all(const struct expiry_set *set, struct buf *to,
                       void (*visit)(void *arg, const struct tls_expiry *e))
 {
@@ -122,7 +124,8 @@ static void add_warning(void *arg, const struct tls_expiry *e)
                    ? "renew it"
                    : "replace the certificate with a new one, or remove the "
                      "certificate from the file if it is no longer needed");
-    if (!utf8_is_valid(buf_bytes(&line))) { /* a path; JSON needs text */
+    /* A path may not be UTF-8, which JSON needs. */
+    if (!utf8_is_valid(buf_bytes(&line))) {
         for (size_t i = 0; i < line.size; i++) {
             line.data[i] = line.data[i] < 0x80 ? line.data[i] : '?';
         }

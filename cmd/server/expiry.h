@@ -8,7 +8,7 @@
 struct expiry_set {
     struct {
         const char *name; /* the label `use` of the metrics */
-        struct tls *tls;  /* borrowed; NULL: unused */
+        struct tls *tls;  /* borrowed; NULL if unused */
     } uses[4];
 };
 
@@ -19,6 +19,6 @@ void expiry_warnings(const struct expiry_set *set, struct buf *to);
 /* Logs each warning when it appears, and again every day. */
 struct expiry_log;
 struct expiry_log *expiry_log_new(struct loop *l, struct expiry_set set);
-void expiry_log_free(struct expiry_log *log); /* NULL is fine */
+void expiry_log_free(struct expiry_log *log); /* accepts NULL */
 
 #endif

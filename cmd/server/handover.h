@@ -1,16 +1,15 @@
-/* A server that goes on in a new process, which programs on its mounts do not
- * notice (fs/fs.h).
+/* The handover: a server continues in a new process, unnoticed by the programs
+ * that use its mounts (fs/fs.h).
  *
- *   the old one                          the new one
- *   starts it, with its own words   -->  checks its settings, loads its keys
- *   its mounts become quiet         <--  "ready to take them"
- *   stops its node, gives them      -->  starts its node, takes them
- *   ends                            <--  "they are served"
+ * 1. The old process starts the new one with its own arguments.
+ * 2. The new process checks its settings, loads its keys and reports ready.
+ * 3. The old process quiesces its mounts, stops its member and sends them.
+ * 4. The new process starts its member, serves the mounts and reports that.
+ * 5. The old process exits.
  *
- * When the new one ends before it has said the last word, the old one starts
- * its node again and takes its mounts back.  The two speak through a socket
- * pair that the new one inherits; its number is in the environment.
- */
+ * If the new process exits before its last report, the old one restarts its
+ * member and takes the mounts back. They communicate through a socket pair that
+ * the new process inherits; its descriptor number is in the environment. */
 #ifndef CMD_SERVER_HANDOVER_H
 #define CMD_SERVER_HANDOVER_H
 
@@ -20,79 +19,88 @@
 #include "lib/base/fault.h"
 
 struct handover_mount {
-    char *path; /* as the flag has it */
+    char *path; /* as given on the command line */
     struct buf state;
-    int fd; /* -1: taken */
+    int fd; /* -1 once a mount has taken ownership */
 };
 
-/* Mounts that nobody serves.  Zeroed is none. */
+/* The mounts in transit, which no process serves. A zeroed struct is empty. */
 struct handover {
     struct handover_mount *mounts;
     size_t count;
 };
 
-/* The next one is filled in by the caller. */
+/* Appends a mount, which the caller fills in. */
 struct handover_mount *handover_add(struct handover *h, const char *path);
-/* NULL: it is not among them. */
+/* Returns NULL if no mount has that path. */
 struct handover_mount *handover_find(const struct handover *h,
                                      const char *path);
-/* Closes what nobody has taken. */
+/* Closes the descriptors that no mount has taken. */
 void handover_fini(struct handover *h);
 
 /* --- the old process --- */
 
-/* For each of its two answers. */
+/* The timeout for each of the new process's two reports. */
 #define HANDOVER_TIMEOUT_S 30
 
-/* It is not a child of this process. systemd waits only for a main process that
- * was its own child when MAINPID= named it. */
+/* The new process. It is not a child of this process, because systemd waits
+ * only for a main process that was its own child when MAINPID= named it. */
 struct successor {
     pid_t pid;
-    int fd;    /* to be polled: handover_is_wanted() */
-    int pidfd; /* -1: it has exited already, or Linux is older than 5.3 */
+    int fd;    /* when it is readable, call handover_is_wanted() */
+    int pidfd; /* -1 if it has exited, or before Linux 5.3 */
 };
 
-/* Starts the program that this one was started as, from the same place with the
- * same words and environment, except for --force-new-cluster.  ST_UNSUPPORTED:
- * as process 1 of a container, which would end with it.  others, own_urls: for
- * handover_others() and handover_own_urls(). */
+/* Starts the new process from the same program path, with the same arguments
+ * and environment, except for --force-new-cluster. Returns ST_UNSUPPORTED if
+ * this is process 1 of a container, because the container would end with it.
+ * The new process gets the three strings from handover_others(),
+ * handover_own_urls() and handover_listen_urls(). */
 enum status handover_begin(const char *others, const char *own_urls,
                            const char *listen_urls, struct successor *ret,
                            struct fault *reterr) MUST_USE;
-/* What it has said: true, it is ready to take them.  Else it is cancelled. */
+/* Reads the new process's report. Returns true if it is ready for the mounts,
+ * and otherwise cancels it. */
 bool handover_is_wanted(struct successor *s);
-/* Kills it before it has been given anything.  Not waited for, as it may look
- * at our mounts, which wait for us. */
+/* Kills the new process before it has received the mounts. It does not wait for
+ * the exit, because the process may be blocked on a mount that this one
+ * serves. */
 void handover_cancel(struct successor *s);
-/* Gives them; `waits` is called every second.  True: they are served.  False:
- * it has ended, or was killed after timeout_s, and they are ours. */
+/* Sends the mounts, and calls `waits` every second until the outcome is known.
+ * Returns true if the new process serves them. Returns false if it has exited
+ * or was killed after timeout_s; the mounts then still belong to this
+ * process. */
 bool handover_give(struct successor *s, const struct handover *h, int timeout_s,
                    void (*waits)(const struct successor *s));
-/* After it was given them: waits until it has exited, for a limited time. */
+/* After handover_give(): waits a limited time for the new process to exit. */
 void handover_wait(const struct successor *s);
-/* After it has served them: closes the descriptors, and leaves it running. */
+/* After a successful handover: closes the descriptors, and leaves the new
+ * process running. */
 void handover_release(struct successor *s);
 
 /* --- the new process --- */
 
-/* Whether another one wants to hand over to this. */
+/* Returns true if this process was started for a handover. */
 bool handover_is_offered(void);
-/* The other members, "name=url,…", as the old process knows them.  0.2.0 does
- * not tell: then it is NULL, or what that process was told itself. */
+/* Returns the other members, "name=url,…", as the old process knows them. 0.2.0
+ * does not send the list; the result is then NULL, or the list that the old
+ * process inherited. */
 const char *handover_others(void);
-/* Likewise this member's peer URLs, at which the others connect to it. */
+/* Likewise returns the peer URLs at which the other members connect to this
+ * one. */
 const char *handover_own_urls(void);
-/* Likewise the old process's --listen-peer-urls. */
+/* Likewise returns the old process's --listen-peer-urls. */
 const char *handover_listen_urls(void);
-/* 0: unknown. */
+/* Returns 0 if the old process is unknown. */
 pid_t handover_old_process(void);
-/* Before anything is opened: closes what 0.2.0 passes on by mistake. */
+/* Closes the descriptors that 0.2.0 passes on by mistake. Call it before
+ * opening anything. */
 void handover_close_inherited(void);
-/* Says that this one is ready, and waits for them. */
+/* Reports that this process is ready, and waits for the mounts. */
 enum status handover_receive(struct handover *ret,
                              struct fault *reterr) MUST_USE;
-/* They are served.  False: the old process has timed out, and takes them back.
- */
+/* Reports that the mounts are served. Returns false if the old process has
+ * timed out and is taking them back. */
 bool handover_done(void);
 
 #endif

@@ -1,13 +1,14 @@
-/* What the mounts cannot know themselves: fs/fs.h. */
+/* The services that the program provides to its mounts (struct fs_host in
+ * fs/fs.h). */
 #ifndef CMD_SERVER_HOST_H
 #define CMD_SERVER_HOST_H
 
 #include "cmd/server/mounts.h"
 
-/* metrics: as in struct fs_host, with its arg. */
+/* `metrics` and `arg` become the fields of the same names. */
 struct fs_host host_of(void (*metrics)(void *arg, struct buf *to), void *arg);
 void host_log_metrics(struct buf *to);
-/* What a process says that has mounts and is no member. */
+/* Appends the metrics of a process that has mounts but is not a member. */
 void host_metrics(const struct mounts *m, struct buf *to);
 
 #endif

@@ -1,7 +1,5 @@
-/* One's own hash, then the others', by etcd's HashKV.
- *
- *   reading --own hash--> listing --members--> asking --all answered--> done
- */
+/* The check hashes the local store, lists the members, and then requests each
+ * other member's hash with etcd's HashKV. */
 
 #include "cmd/server/initial_check.h"
 
@@ -17,7 +15,7 @@
 
 #define OTHERS_MAX  64
 #define ADDRESS_MAX 300
-#define ANSWER_MS   10000 /* a hash reads everything over there, too */
+#define RESPONSE_MS 10000 /* long, because HashKV reads the whole store */
 
 struct other {
     struct initial_check *check;
@@ -31,13 +29,13 @@ struct other {
 struct initial_check {
     struct loop *loop;
     struct admin *admin;
-    struct tls *tls; /* NULL: none */
+    struct tls *tls; /* NULL without TLS */
     struct admin_hash own;
     struct admin_members members;
-    struct kv_call *waiting; /* of the two above; NULL: none */
-    bool is_freed;           /* then the call that waits frees it */
+    struct kv_call *waiting; /* the local call in flight, or NULL */
+    bool is_freed;           /* the callback of `waiting` frees the check */
     struct grpc_dialer *dialer;
-    struct loop_timer *patience;
+    struct loop_timer *timer;
     struct other others[OTHERS_MAX];
     size_t others_count, open_count;
     struct fault fault;
@@ -52,17 +50,18 @@ static void finish(void *arg)
     c->done(c->arg, c->status, &c->fault);
 }
 
-/* Not from inside a connection's callback, which the owner may want to end. */
+/* Defers done() to a timer, because the owner may close a connection in it,
+ * which is not allowed inside that connection's callback. */
 static void end(struct initial_check *c)
 {
-    loop_timer_free(c->patience);
-    c->patience = loop_timer_new(c->loop, finish, c);
-    loop_timer_at(c->patience, 0);
+    loop_timer_free(c->timer);
+    c->timer = loop_timer_new(c->loop, finish, c);
+    loop_timer_at(c->timer, 0);
 }
 
-/* --- the others --- */
+/* --- the other members --- */
 
-static void leave_out(struct other *o, const char *why)
+static void finish_member(struct other *o, const char *why)
 {
     if (!o->over) {
         o->over = true;
@@ -79,7 +78,7 @@ static void leave_out(struct other *o, const char *why)
     }
 }
 
-static void answered(struct grpc_client_call *call, struct bytes message)
+static void on_response(struct grpc_client_call *call, struct bytes message)
 {
     struct other *o = container_of(call, struct other, call);
     struct initial_check *c = o->check;
@@ -92,9 +91,10 @@ static void answered(struct grpc_client_call *call, struct bytes message)
             f.number == 3 && f.type == WIRE_VARINT ? f.value : compacted;
     }
     if (r.failed || compacted != (uint64_t)c->own.compact_revision) {
-        leave_out(o, "this member and the other member have compacted their "
-                     "history at different revisions, so the hashes of their "
-                     "data cannot be compared");
+        finish_member(o,
+                      "this member and the other member have compacted their "
+                      "history at different revisions, so the hashes of their "
+                      "data cannot be compared");
     } else if (hash != c->own.hash) {
         c->status =
             fault_set(&c->fault, ST_CORRUPT,
@@ -102,9 +102,9 @@ static void answered(struct grpc_client_call *call, struct bytes message)
                       " differs from this member's data: the hashes of their "
                       "keys and values at revision %lld do not match",
                       o->id, (long long)c->own.hash_revision);
-        leave_out(o, NULL);
+        finish_member(o, NULL);
     } else {
-        leave_out(o, NULL);
+        finish_member(o, NULL);
     }
 }
 
@@ -113,37 +113,38 @@ static void ended(struct grpc_client_call *call, const struct grpc_outcome *how)
     char why[200];
     (void)snprintf(why, sizeof why, "%.*s", (int)how->text.size,
                    (const char *)how->text.data);
-    leave_out(container_of(call, struct other, call), why);
+    finish_member(container_of(call, struct other, call), why);
 }
 
-static void came_up(void *arg)
+static void on_up(void *arg)
 {
     struct other *o = arg;
     o->call =
-        (struct grpc_client_call){.on_message = answered, .on_end = ended};
+        (struct grpc_client_call){.on_message = on_response, .on_end = ended};
     grpc_client_start(grpc_conn_client(o->conn), &o->call,
-                      "/etcdserverpb.Maintenance/HashKV", ANSWER_MS, NULL, 0);
+                      "/etcdserverpb.Maintenance/HashKV", RESPONSE_MS, NULL, 0);
     wire_add_number(grpc_client_begin_message(&o->call), 1,
                     (uint64_t)o->check->own.hash_revision);
     grpc_client_end_message(&o->call);
     grpc_client_half_close(&o->call);
 }
 
-static void went_down(void *arg, const char *why)
+static void on_down(void *arg, const char *why)
 {
-    leave_out(arg, why);
+    finish_member(arg, why);
 }
 
-static void patience_is_over(void *arg)
+static void on_timeout(void *arg)
 {
     struct initial_check *c = arg;
     for (size_t i = 0; i < c->others_count; i++) {
-        leave_out(&c->others[i],
-                  "the other member did not send the hash of its data in time");
+        finish_member(
+            &c->others[i],
+            "the other member did not send the hash of its data in time");
     }
 }
 
-static void ask(struct initial_check *c, const struct admin_member *m)
+static void request_hash(struct initial_check *c, const struct admin_member *m)
 {
     static const char http[] = "http://", https[] = "https://";
     struct fault fault;
@@ -162,23 +163,24 @@ static void ask(struct initial_check *c, const struct admin_member *m)
     }
     const struct grpc_conn_options options = {.address = o->address,
                                               .tls = c->tls,
-                                              .on_up = came_up,
-                                              .on_down = went_down,
+                                              .on_up = on_up,
+                                              .on_down = on_down,
                                               .arg = o};
     c->others_count++;
     c->open_count++;
     if (grpc_conn_open(c->dialer, &options, &o->conn, &fault) != ST_OK) {
         o->conn = NULL;
-        leave_out(o, "the other member advertises no client URL that this "
-                     "member can use");
+        finish_member(o, "the other member advertises no client URL that this "
+                         "member can use");
     }
 }
 
-/* --- oneself --- */
+/* --- the local member --- */
 
-/* False: nobody waits any more. */
-static bool back(struct initial_check *c, const struct kv_call *call,
-                 const char *what)
+/* Handles the completion of a local call. Returns false if the check has failed
+ * or was freed. */
+static bool local_call_done(struct initial_check *c, const struct kv_call *call,
+                            const char *what)
 {
     c->waiting = NULL;
     if (c->is_freed) {
@@ -198,17 +200,16 @@ static void listed(struct kv_call *call)
 {
     struct admin_members *m = container_of(call, struct admin_members, call);
     struct initial_check *c = container_of(m, struct initial_check, members);
-    if (!back(c, call, "cannot list the members")) {
+    if (!local_call_done(c, call, "cannot list the members")) {
         return;
     }
-    c->open_count = 1; /* nothing ends before all are asked */
-    loop_timer_at(c->patience,
-                  loop_now_ns() + 2 * ANSWER_MS * INT64_C(1000000));
+    c->open_count = 1; /* prevents completion until all requests are sent */
+    loop_timer_at(c->timer, loop_now_ns() + 2 * RESPONSE_MS * INT64_C(1000000));
     for (size_t i = 0; i < m->members_count && c->others_count < OTHERS_MAX;
          i++) {
         if (m->members[i].id != call->header.member_id &&
             m->members[i].name.size > 0) {
-            ask(c, &m->members[i]);
+            request_hash(c, &m->members[i]);
         }
     }
     if (--c->open_count == 0) {
@@ -220,7 +221,7 @@ static void hashed(struct kv_call *call)
 {
     struct admin_hash *hash = container_of(call, struct admin_hash, call);
     struct initial_check *c = container_of(hash, struct initial_check, own);
-    if (back(c, call, "cannot read the local store")) {
+    if (local_call_done(c, call, "cannot read the local store")) {
         c->members = (struct admin_members){.call.done = listed,
                                             .op = ADMIN_MEMBER_LIST};
         c->waiting = &c->members.call;
@@ -240,7 +241,7 @@ struct initial_check *initial_check_start(
     c->done = done;
     c->arg = arg;
     c->dialer = grpc_dialer_new(l);
-    c->patience = loop_timer_new(l, patience_is_over, c);
+    c->timer = loop_timer_new(l, on_timeout, c);
     c->own = (struct admin_hash){.call.done = hashed};
     c->waiting = &c->own.call;
     admin_hash(admin, &c->own);
@@ -256,9 +257,9 @@ void initial_check_free(struct initial_check *c)
         grpc_conn_close(c->others[i].conn);
     }
     grpc_dialer_free(c->dialer);
-    loop_timer_free(c->patience);
+    loop_timer_free(c->timer);
     if (c->waiting != NULL) {
-        c->is_freed = true; /* the node answers before it ends */
+        c->is_freed = true; /* the call completes before the member stops */
         admin_cancel(c->admin, c->waiting);
     } else {
         free(c);

@@ -1,5 +1,6 @@
-/* The gate InitialCorruptCheck: before a member serves anybody, all that it
- * stores is read, and its hash compared with those of the other members. */
+/* The feature gate InitialCorruptCheck. Before a member serves clients, it
+ * hashes its whole store and compares the hash with those of the other
+ * members. */
 #ifndef CMD_SERVER_INITIAL_CHECK_H
 #define CMD_SERVER_INITIAL_CHECK_H
 
@@ -9,17 +10,17 @@
 
 struct initial_check;
 
-/* When the node is ready.  tls: for members whose client ports have it; NULL:
- * those are left out.  done(arg, …) is called once, later, unless it is
- * freed before.  Members that cannot be asked, or have compacted otherwise, are
- * left out.
- *   ST_CORRUPT  a record is damaged, or another member has something else
+/* Starts the check once the member is ready. `tls` is for client ports that use
+ * TLS; if it is NULL, those members are skipped. So are members that cannot be
+ * reached or have a different compact revision. done() is called once, later,
+ * unless the check is freed first. Its errors are:
+ *   ST_CORRUPT  a record is damaged, or another member's hash differs
  *   others      the store cannot be read */
 struct initial_check *initial_check_start(
     struct loop *l, struct admin *admin, struct tls *tls,
     void (*done)(void *arg, enum status st, const struct fault *fault),
     void *arg);
-/* Before the node ends. NULL is fine. */
+/* Call it before the member stops. Accepts NULL. */
 void initial_check_free(struct initial_check *c);
 
 #endif

@@ -1,4 +1,4 @@
-/* Opening the log's places, and beginning its file anew when it is large. */
+/* Opens the log's outputs, and rotates its file. */
 
 #include "cmd/server/log_files.h"
 
@@ -31,19 +31,19 @@
 
 struct log_files {
     struct log_rotation rotation;
-    char path[PATH_MAX]; /* of the file that is rotated */
+    char path[PATH_MAX]; /* the file that is rotated */
     int fd;
     atomic_bool rotates;
-    pid_t compressing; /* 0: nobody */
-    int gzip_errors; /* a file in memory: the standard error of that process */
+    pid_t compressing; /* the running gzip; 0 if none */
+    int gzip_errors;   /* a memfd that is gzip's standard error */
 };
 
-/* The log's thread uses it until the process ends. */
+/* Static, because the log's thread uses it until the process exits. */
 static struct log_files files;
 
 static void tend(void);
 
-/* --- places --- */
+/* --- outputs --- */
 
 static int journal_open(void)
 {
@@ -65,24 +65,24 @@ static int file_open(const char *path)
     return open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640);
 }
 
-static int place_open(const char *place, struct log_output *ret)
+static int output_open(const char *name, struct log_output *ret)
 {
-    if (strcmp(place, "default") == 0 || strcmp(place, "stderr") == 0) {
+    if (strcmp(name, "default") == 0 || strcmp(name, "stderr") == 0) {
         ret->fd = STDERR_FILENO;
-    } else if (strcmp(place, "stdout") == 0) {
+    } else if (strcmp(name, "stdout") == 0) {
         ret->fd = STDOUT_FILENO;
-    } else if (strcmp(place, LOG_PLACE_JOURNAL) == 0) {
+    } else if (strcmp(name, LOG_PLACE_JOURNAL) == 0) {
         ret->format = LOG_JOURNAL;
         ret->fd = journal_open();
     } else {
-        ret->fd = file_open(place);
+        ret->fd = file_open(name);
     }
     return ret->fd;
 }
 
-/* Standard error is where programs say their last words: they belong into the
- * log, wherever that is. */
-static void keep_last_words(struct log_output *list, size_t count)
+/* Crash messages go to standard error, and belong in the log. If standard error
+ * is not an output, this redirects it to the first output. */
+static void redirect_stderr(struct log_output *list, size_t count)
 {
     must(count > 0);
     for (size_t i = 0; i < count; i++) {
@@ -105,7 +105,7 @@ enum status log_files_open(const struct server_options *o, struct fault *reterr)
     size_t file = SIZE_MAX;
     for (size_t i = 0; i < o->log_outputs_count; i++) {
         list[i] = (struct log_output){.format = o->log_format};
-        if (place_open(o->log_outputs[i], &list[i]) < 0) {
+        if (output_open(o->log_outputs[i], &list[i]) < 0) {
             return fault_sys(reterr, errno, "cannot write the log to '%s'",
                              o->log_outputs[i]);
         }
@@ -113,7 +113,7 @@ enum status log_files_open(const struct server_options *o, struct fault *reterr)
             file = i;
         }
     }
-    keep_last_words(list, o->log_outputs_count);
+    redirect_stderr(list, o->log_outputs_count);
     if (o->log_rotation.is_on) {
         must(file != SIZE_MAX);
         files.rotation = o->log_rotation;
@@ -123,15 +123,16 @@ enum status log_files_open(const struct server_options *o, struct fault *reterr)
         list[file].tend = tend;
     }
     log_set_outputs(list, o->log_outputs_count);
-    /* Only log_flush_stdout() writes it, even to a terminal. */
+    /* Standard output is fully buffered, even on a terminal, so that only
+     * log_flush_stdout() writes to it. */
     static char announcements[1 << 19];
     (void)setvbuf(stdout, announcements, _IOFBF, sizeof announcements);
     return ST_OK;
 }
 
-/* --- rotation: names are those of etcd's, NAME-TIME.EXT --- */
+/* --- rotation, with etcd's backup names: NAME-TIME.EXT --- */
 
-/* Where the extension begins; the end when there is none. */
+/* Returns the offset of the extension, or the name's length if it has none. */
 static size_t stem_of(const char *name)
 {
     const char *dot = strrchr(name, '.');
@@ -157,8 +158,8 @@ static bool backup_name(const struct log_files *f, char *to, size_t size)
     return length > 0 && (size_t)length < size;
 }
 
-/* Is it a backup of this log?  Its name begins and ends as the log's, with a
- * time between. */
+/* Returns true if the name is a backup of this log: the log's name with a
+ * timestamp before the extension. */
 static bool is_backup(const char *log_name, const char *name)
 {
     const size_t stem = stem_of(log_name);
@@ -208,7 +209,7 @@ static void remove_old(const struct log_files *f)
         if ((f->rotation.backups_max > 0 &&
              i >= (size_t)f->rotation.backups_max) ||
             is_too_old(f, at, names[i])) {
-            (void)unlinkat(at, names[i], 0); /* once more next time */
+            (void)unlinkat(at, names[i], 0); /* retried at the next rotation */
         }
         free(names[i]);
     }
@@ -268,19 +269,20 @@ static void compress(struct log_files *f, char *backup)
     }
 }
 
-static void begin_anew(struct log_files *f)
+static void rotate(struct log_files *f)
 {
     char backup[PATH_MAX];
     if (!backup_name(f, backup, sizeof backup) ||
         rename(f->path, backup) != 0) {
-        return; /* it goes on growing, and is tried again */
+        return; /* the file keeps growing until a retry succeeds */
     }
     const int fd = file_open(f->path);
     if (fd < 0) {
         (void)rename(backup, f->path);
         return;
     }
-    /* Whoever writes at this moment writes into one of the two. */
+    /* The switch is atomic, so a concurrent write goes to one of the two
+     * files. */
     must((f->fd == STDERR_FILENO ? stderr_replace(fd)
                                  : dup3(fd, f->fd, O_CLOEXEC)) >= 0);
     (void)close(fd);
@@ -297,7 +299,7 @@ static void tend(void)
     reap_gzip(f);
     if (f->rotates && fstat(f->fd, &info) == 0 &&
         info.st_size >= f->rotation.bytes_max) {
-        begin_anew(f);
+        rotate(f);
     }
 }
 

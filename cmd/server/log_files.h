@@ -1,20 +1,18 @@
-/* Where the log goes: --log-outputs, --log-format, --enable-log-rotation. */
+/* The log's outputs: --log-outputs, --log-format and --enable-log-rotation. */
 #ifndef CMD_SERVER_LOG_FILES_H
 #define CMD_SERVER_LOG_FILES_H
 
 #include "cmd/server/options/server_options.h"
 
-/* Opens them all and lets lib/base/log.h write there.  What else is written to
- * standard error goes there too, or into the first file when it is none of
- * them.
- *   ST_INVALID  the rotation's configuration is none
- *   others      a place cannot be written to */
+/* Opens all outputs and passes them to lib/base/log.h. If standard error is not
+ * among them, it is redirected to the first output, unless that is the journal.
+ * Fails if an output cannot be opened. */
 enum status log_files_open(const struct server_options *o,
                            struct fault *reterr) MUST_USE;
 
 /* Starts the log's threads, which also rotate the file if that is enabled. */
 void log_files_start(void);
-/* Stops the rotation, which the next process may take over. */
+/* Stops rotating, so that the new process of a reload can rotate the file. */
 void log_files_stop(void);
 
 #endif

@@ -1,4 +1,4 @@
-/* What the mounts are busy with, in Prometheus' exposition format 0.0.4. */
+/* The mounts' metrics, in Prometheus' exposition format 0.0.4. */
 
 #include <inttypes.h>
 #include <stddef.h>
@@ -9,7 +9,7 @@
 
 static const struct {
     const char *name, *help;
-    size_t offset; /* in struct fs_figures, of a uint64_t */
+    size_t offset; /* of a uint64_t in struct fs_figures */
 } rows[] = {
 #define ROW(name, field, help)                                                 \
     {                                                                          \
@@ -64,7 +64,8 @@ static const struct {
 #undef ROW
 };
 
-/* A label's value: three bytes are escaped. */
+/* Appends the path as a label value, escaping newlines, quotes and
+ * backslashes. */
 static void add_path(struct buf *to, const char *path)
 {
     for (; *path != '\0'; path++) {

@@ -19,20 +19,20 @@
 #include "node/bootstrap/join.h"
 #include "node/data_dir.h"
 
-/* An address that the new process will listen at. */
-struct place {
+/* An address on which the new process will listen. */
+struct binding {
     char text[PEER_ADDRESSES_SIZE_MAX]; /* the URL without its scheme */
-    union peer_socket_address address;  /* AF_UNIX: `text` is the path */
+    union peer_socket_address address;  /* for AF_UNIX, `text` is the path */
     bool is_shared;                     /* SO_REUSEPORT */
 };
 
-struct places {
-    struct place *list;
+struct bindings {
+    struct binding *list;
     size_t count;
 };
 
-/* Whether a socket at `a` takes the host of `b` too.  [::] includes IPv4;
- * 0.0.0.0 leaves IPv6 to a listener that asks for it. */
+/* Returns true if a socket bound to `a` also covers the host of `b`. [::]
+ * includes IPv4, but 0.0.0.0 does not include IPv6. */
 static bool covers(const union peer_socket_address *a,
                    const union peer_socket_address *b)
 {
@@ -48,7 +48,7 @@ static bool covers(const union peer_socket_address *a,
             a->v6.sin6_scope_id == b->v6.sin6_scope_id);
 }
 
-static bool clash(const struct place *one, const struct place *other)
+static bool clash(const struct binding *one, const struct binding *other)
 {
     const union peer_socket_address *a = &one->address;
     const union peer_socket_address *b = &other->address;
@@ -62,30 +62,33 @@ static bool clash(const struct place *one, const struct place *other)
            (covers(a, b) || covers(b, a));
 }
 
-/* An address that is listed again from place `first` on is one listener. */
-static enum status add_place(struct places *all, size_t first,
-                             const struct place *place, struct fault *reterr)
+/* Adds a listener, unless it clashes with another. A duplicate of an address at
+ * index `first` or later is the same listener, and is skipped. */
+static enum status add_binding(struct bindings *all, size_t first,
+                               const struct binding *binding,
+                               struct fault *reterr)
 {
     for (size_t i = 0; i < all->count; i++) {
-        if (i >= first && strcmp(all->list[i].text, place->text) == 0) {
+        if (i >= first && strcmp(all->list[i].text, binding->text) == 0) {
             return ST_OK;
         }
-        if (clash(&all->list[i], place)) {
+        if (clash(&all->list[i], binding)) {
             return fault_set(
                 reterr, ST_INVALID,
                 "cannot listen on both %s and %s: the addresses overlap; give "
                 "one of them a different port, or remove it",
-                all->list[i].text, place->text);
+                all->list[i].text, binding->text);
         }
     }
     all->list = xrealloc(all->list, (all->count + 1) * sizeof *all->list);
-    all->list[all->count++] = *place;
+    all->list[all->count++] = *binding;
     return ST_OK;
 }
 
 /* --- addresses that are in use --- */
 
-/* 1 or 0: whether the old process has this socket open; -1: unknown. */
+/* Returns 1 if the old process has this socket open, 0 if not, and -1 if that
+ * is unknown. */
 static int old_process_has(const char *inode)
 {
     char path[64], wanted[64], target[64];
@@ -108,7 +111,8 @@ static int old_process_has(const char *inode)
     return has;
 }
 
-/* A line of /proc/net/tcp or tcp6 (proc_net(5)); false: it is no listener. */
+/* Parses a line of /proc/net/tcp or tcp6 (proc_net(5)). Returns false if the
+ * socket is not listening. */
 static bool read_listener(const char *line, union peer_socket_address *ret,
                           char ret_inode[24])
 {
@@ -137,8 +141,8 @@ static bool read_listener(const char *line, union peer_socket_address *ret,
     return true;
 }
 
-/* For an address that is in use: whether it stays so when the old process has
- * closed its listeners.  False if /proc does not tell. */
+/* Returns true if an address that is in use will stay in use after the old
+ * process has closed its listeners. Returns false if /proc is unreadable. */
 static bool is_held_by_third(union peer_socket_address wanted)
 {
     static const char *const tables[] = {"/proc/self/net/tcp",
@@ -146,7 +150,7 @@ static bool is_held_by_third(union peer_socket_address wanted)
     bool is_known = false, is_released = false, has_old = false,
          has_third = false;
     if (wanted.any.sa_family == AF_INET6) {
-        wanted.v6.sin6_scope_id = 0; /* the tables have none */
+        wanted.v6.sin6_scope_id = 0; /* the tables have no scope IDs */
     }
     for (size_t i = 0; i < count_of(tables); i++) {
         char line[256], inode[24];
@@ -210,10 +214,10 @@ static enum status check_path(const char *path, struct fault *reterr)
 }
 
 /* Fills in place->address. */
-static enum status check_address(struct loop *loop, struct place *place,
+static enum status check_address(struct loop *loop, struct binding *binding,
                                  struct fault *reterr)
 {
-    const char *text = place->text;
+    const char *text = binding->text;
     struct peer_addresses parsed;
     union peer_socket_address address;
     enum status st = peer_addresses_parse(text, &parsed, reterr);
@@ -223,12 +227,13 @@ static enum status check_address(struct loop *loop, struct place *place,
     if (st != ST_OK) {
         return st;
     }
-    place->address = address;
-    const int on = 1, is_shared = place->is_shared;
-    if (peer_address_is_any(&address)) { /* it needs no IPv6 */
+    binding->address = address;
+    const int on = 1, is_shared = binding->is_shared;
+    /* Probe with IPv4; IPv6 may be disabled. */
+    if (peer_address_is_any(&address)) {
         address.v4 = (struct sockaddr_in){
             .sin_family = AF_INET,
-            .sin_port = htons(peer_address_port(&place->address))};
+            .sin_port = htons(peer_address_port(&binding->address))};
     }
     const socklen_t size = peer_address_size(&address);
     const int fd = socket(address.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -249,8 +254,8 @@ static enum status check_address(struct loop *loop, struct place *place,
 }
 
 static enum status check_urls(struct loop *loop, const char *urls,
-                              bool is_shared, size_t first, struct places *all,
-                              struct fault *reterr)
+                              bool is_shared, size_t first,
+                              struct bindings *all, struct fault *reterr)
 {
     enum status st = ST_OK;
     const char *url;
@@ -262,21 +267,22 @@ static enum status check_urls(struct loop *loop, const char *urls,
         if (scheme_end == NULL) {
             continue;
         }
-        struct place place = {.address.any.sa_family = AF_UNIX,
-                              .is_shared = is_shared};
-        (void)snprintf(place.text, sizeof place.text, "%s", scheme_end + 3);
-        st = strncmp(text, "http", 4) == 0 ? check_address(loop, &place, reterr)
-                                           : check_path(place.text, reterr);
+        struct binding binding = {.address.any.sa_family = AF_UNIX,
+                                  .is_shared = is_shared};
+        (void)snprintf(binding.text, sizeof binding.text, "%s", scheme_end + 3);
+        st = strncmp(text, "http", 4) == 0
+                 ? check_address(loop, &binding, reterr)
+                 : check_path(binding.text, reterr);
         if (st == ST_OK) {
-            st = add_place(all, first, &place, reterr);
+            st = add_binding(all, first, &binding, reterr);
         }
     }
     return st;
 }
 
-/* Whether a listener at the one URL takes connections to the other.  Where a
- * host name leads is not known. */
-static bool takes(const char *listener, const char *url)
+/* Returns true if a listener at `listener` accepts connections to `url`. Host
+ * names are not resolved, and match any address. */
+static bool accepts(const char *listener, const char *url)
 {
     struct peer_addresses at, to;
     struct fault unused;
@@ -298,7 +304,7 @@ static bool takes(const char *listener, const char *url)
             strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0);
 }
 
-static bool takes_any(const char *listeners, const char *urls)
+static bool accepts_any(const char *listeners, const char *urls)
 {
     char listener[PEER_ADDRESSES_SIZE_MAX], url[PEER_ADDRESSES_SIZE_MAX];
     const char *part;
@@ -309,7 +315,7 @@ static bool takes_any(const char *listeners, const char *urls)
         while ((part = flag_value_part(&rest, &size)) != NULL) {
             (void)snprintf(url, sizeof url, "%.*s", (int)size, part);
             if (strstr(listener, "://") != NULL && strstr(url, "://") != NULL &&
-                takes(listener, url)) {
+                accepts(listener, url)) {
                 return true;
             }
         }
@@ -317,12 +323,14 @@ static bool takes_any(const char *listeners, const char *urls)
     return false;
 }
 
-/* Behind a proxy the old listeners do not fit either, and nothing is known. */
+/* Returns true if the old listeners accepted this member's peer URLs and the
+ * new ones do not. With a proxy in between, neither matches, so this cannot be
+ * checked. */
 static bool drops_peer_urls(const struct server_options *o)
 {
     const char *urls = handover_own_urls(), *old = handover_listen_urls();
-    return urls != NULL && old != NULL && takes_any(old, urls) &&
-           !takes_any(o->listen_peer_urls, urls);
+    return urls != NULL && old != NULL && accepts_any(old, urls) &&
+           !accepts_any(o->listen_peer_urls, urls);
 }
 
 enum status reload_check(const struct server_options *o, struct fault *reterr)
@@ -350,7 +358,7 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
     const char *const lists[] = {
         o->client_urls_given ? o->listen_client_urls : "", o->listen_http_urls,
         o->listen_metrics_urls, has_peers ? o->listen_peer_urls : ""};
-    struct places all = {.count = 0};
+    struct bindings all = {.count = 0};
     struct loop *loop = NULL;
     enum status st =
         loop_new(&(struct loop_options){.spin_us = 0}, &loop, reterr);
@@ -371,7 +379,8 @@ static bool has_tls_url(const char *urls)
     return strstr(urls, "https://") != NULL || strstr(urls, "unixs://") != NULL;
 }
 
-/* The others try this member's URLs in turn, so one must fit. */
+/* The other members try this member's URLs in turn, so the certificate must be
+ * valid for at least one. */
 static enum status check_hosts(const struct server_tls *tls, const char *urls,
                                struct fault *reterr)
 {
@@ -398,7 +407,8 @@ static enum status check_hosts(const struct server_tls *tls, const char *urls,
     return st;
 }
 
-/* What needs no other member: dates, the revocation list and host names. */
+/* Makes the checks that need no other member: dates, the revocation list and
+ * host names. */
 static enum status check_files(const struct server_options *o,
                                const struct server_tls *tls, bool connects,
                                struct fault *reterr)
@@ -414,13 +424,15 @@ static enum status check_files(const struct server_options *o,
                : st;
 }
 
-/* Connects as the new process will.  Only the others know whom they trust. */
+/* Connects to the other members as the new process will, because only they know
+ * which certificates they trust. */
 static enum status check_handshakes(const char *name, const char *cluster,
                                     struct tls *connected, struct fault *reterr)
 {
     const struct peer_tls tls = {.there = connected};
     struct join_probe probe = join_probe(name, cluster, &tls);
-    if (probe.refused > probe.accepted) { /* or one stopped in the handshake */
+    /* retry: one may have stopped mid-handshake. */
+    if (probe.refused > probe.accepted) {
         probe = join_probe(name, cluster, &tls);
     }
     if (probe.refused > probe.accepted) {
@@ -439,9 +451,10 @@ static enum status check_handshakes(const char *name, const char *cluster,
     return ST_OK;
 }
 
-/* The others cannot be made to connect, so the certificate of the peer port is
- * presented to theirs, where the same CAs and revocation lists apply.  A
- * refusal because it is not a client's certificate does not count. */
+/* The other members cannot be made to connect here, so the peer port's
+ * certificate is presented to their peer ports, where the same CAs and
+ * revocation lists apply. A refusal only because it is not a client certificate
+ * does not count. */
 static enum status check_server_certificate(const struct server_options *o,
                                             const char *cluster,
                                             struct fault *reterr)

@@ -5,14 +5,14 @@
 
 #include "cmd/server/options/server_options.h"
 
-/* Fails if the data directory is not the running member's, or if an address to
- * listen at does not belong to this machine, clashes with another one, or is in
+/* Fails if the data directory is not the running member's, or if a listen
+ * address does not belong to this machine, clashes with another one, or is in
  * use by a third process. */
 enum status reload_check(const struct server_options *o,
                          struct fault *reterr) MUST_USE;
 
-/* Fails if the peer certificates would cut this member off from the others.  A
- * member that is down is no reason. */
+/* Fails if the peer certificates would cut this member off from the others. A
+ * member that is down does not make it fail. */
 enum status reload_check_certificates(const struct server_options *o,
                                       const struct server_tls *tls,
                                       struct fault *reterr) MUST_USE;

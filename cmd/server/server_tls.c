@@ -1,5 +1,5 @@
-/* Flags to certificates, as etcd has them: an authority that is named makes
- * certificates a duty, with or without --client-cert-auth. */
+/* Builds the TLS configurations from the flags. As in etcd, naming a CA makes
+ * client certificates mandatory, with or without --client-cert-auth. */
 
 #include "cmd/server/server_tls.h"
 
@@ -24,7 +24,8 @@ static bool is_secure(const char *url)
     return strncmp(url, "https://", 8) == 0 || strncmp(url, "unixs://", 8) == 0;
 }
 
-/* The first URL of a list that is served with TLS, or without. */
+/* Returns the list's first URL with TLS or, if `secure` is false, without
+ * TLS. */
 static const char *first_url(const char *urls, bool secure, size_t *ret_size)
 {
     const char *url;
@@ -36,7 +37,8 @@ static const char *first_url(const char *urls, bool secure, size_t *ret_size)
     return NULL;
 }
 
-/* "[::1]:1" and "a:1" without the port and the brackets. */
+/* Copies the URL's host, without port and brackets. Returns its length, or 0 if
+ * it is empty or too long. */
 static size_t host_of(const char *url, size_t size, char *to, size_t to_size)
 {
     const char *host = strstr(url, "://") + 3;
@@ -62,7 +64,7 @@ static bool is_local(const char *url, size_t size)
            strcmp(host, "::1") == 0;
 }
 
-/* --- from flags --- */
+/* --- options from flags --- */
 
 static bool is_set(const struct flags *f, const char *name)
 {
@@ -76,7 +78,8 @@ static enum tls_version version_of(const char *text)
                                          : TLS_ANY;
 }
 
-/* Whoever says whose certificates are good wants to see them. */
+/* Setting a CA, or allowed names or hosts, implies that certificates are
+ * required. */
 static bool wants_certificates(const struct tls_options *o)
 {
     return o->ca_file[0] != '\0' || o->allowed_names[0] != '\0' ||
@@ -96,8 +99,10 @@ static void clients_from(const struct flags *f, struct tls_options *o)
     o->http = true;
 }
 
-/* As etcd: the server's own certificate when no other is named. */
-static void asking_from(const struct flags *f, struct server_tls_options *o)
+/* As in etcd, the server's certificate is also its client certificate unless
+ * another is named. */
+static void initial_check_from(const struct flags *f,
+                               struct server_tls_options *o)
 {
     const bool has_own = is_set(f, "client-cert-file");
     o->asking = (struct tls_options){
@@ -177,7 +182,7 @@ enum status server_tls_options_from(const struct flags *f,
         .any_peer_address = flags_bool(f, "peer-skip-client-san-verification")};
     clients_from(f, &o.clients);
     peers_from(f, &o);
-    asking_from(f, &o);
+    initial_check_from(f, &o);
     struct tls_options *const all[] = {&o.clients, &o.peers, &o.connected,
                                        &o.asking};
     for (size_t i = 0; i < count_of(all); i++) {
@@ -197,7 +202,7 @@ enum status server_tls_options_from(const struct flags *f,
     return check_all_urls(f, &o, reterr);
 }
 
-/* --- certificates of our own --- */
+/* --- self-signed certificates --- */
 
 static void add_hosts(const char *urls, char *to, size_t size)
 {
@@ -215,10 +220,12 @@ static void add_hosts(const char *urls, char *to, size_t size)
     }
 }
 
-/* Where etcd has them: DATA/fixtures/client/cert.pem. */
-static enum status make_own(const struct server_options *o, const char *whose,
-                            const char *hosts, char cert[], char key[],
-                            size_t size, struct fault *reterr)
+/* Creates a self-signed certificate at etcd's path, such as
+ * DATA/fixtures/client/cert.pem. */
+static enum status make_self_signed(const struct server_options *o,
+                                    const char *whose, const char *hosts,
+                                    char cert[], char key[], size_t size,
+                                    struct fault *reterr)
 {
     const int length =
         snprintf(cert, size, "%s/fixtures/%s/cert.pem", o->data_dir, whose);
@@ -276,10 +283,12 @@ static enum status open_clients(const struct server_options *o,
     if (t.cert_file[0] == '\0') {
         add_hosts(o->listen_client_urls, hosts, sizeof hosts);
         add_hosts(o->advertise_client_urls, hosts, sizeof hosts);
-        st = make_own(o, "client", hosts, cert, key, sizeof cert, reterr);
+        st = make_self_signed(o, "client", hosts, cert, key, sizeof cert,
+                              reterr);
         t.cert_file = cert;
         t.key_file = key;
-        t.verify = t.takes_names = false; /* as etcd: nobody has another */
+        /* As in etcd: no client can be verified. */
+        t.verify = t.takes_names = false;
     }
     return st == ST_OK ? open_one(&t, whose, ret, reterr) : st;
 }
@@ -306,7 +315,7 @@ static enum status open_peers(const struct server_options *o,
     if (in.cert_file[0] == '\0' && o->tls.peers_auto) {
         add_hosts(o->listen_peer_urls, hosts, sizeof hosts);
         add_hosts(o->advertise_peer_urls, hosts, sizeof hosts);
-        st = make_own(o, "peer", hosts, cert, key, sizeof cert, reterr);
+        st = make_self_signed(o, "peer", hosts, cert, key, sizeof cert, reterr);
         in.cert_file = out.cert_file = cert;
         in.key_file = out.key_file = key;
         in.verify = out.verify = false;
@@ -342,7 +351,7 @@ static void warn_dates(const struct tls *t, const char *whose)
     }
 }
 
-static void say_shown(const struct tls *t, const char *whose)
+static void log_certificate(const struct tls *t, const char *whose)
 {
     warn_dates(t, whose);
     if (t != NULL) {
@@ -369,8 +378,8 @@ enum status server_tls_open(const struct server_options *o,
         server_tls_close(ret);
         return st;
     }
-    say_shown(ret->clients, "clients");
-    say_shown(ret->peers, "members");
+    log_certificate(ret->clients, "clients");
+    log_certificate(ret->peers, "members");
     if (strcmp(o->tls.connected.cert_file, o->tls.peers.cert_file) != 0) {
         warn_dates(ret->connected, "members");
     }
@@ -420,7 +429,8 @@ size_t server_tls_files(const struct server_options *o,
 
 /* --- warnings --- */
 
-static void warn_idle(const char *urls, const char *cert_file, const char *flag)
+static void warn_unused_certificate(const char *urls, const char *cert_file,
+                                    const char *flag)
 {
     size_t size;
     const char *url = first_url(urls, false, &size);
@@ -431,9 +441,8 @@ static void warn_idle(const char *urls, const char *cert_file, const char *flag)
     }
 }
 
-/* The first of the addresses that others than this machine reach, without TLS.
- */
-static const char *open_url(const char *urls, size_t *ret_size)
+/* Returns the first URL that other machines can reach and that has no TLS. */
+static const char *exposed_url(const char *urls, size_t *ret_size)
 {
     const char *url;
     while ((url = flag_value_part(&urls, ret_size)) != NULL) {
@@ -444,9 +453,10 @@ static const char *open_url(const char *urls, size_t *ret_size)
     return NULL;
 }
 
-/* Whoever says how certificates are judged, and asks for none. */
-static void warn_unjudged(const struct tls_options *t, bool is_auto,
-                          const char *whose)
+/* Warns if the flags set rules for certificates, but certificates are not
+ * verified. */
+static void warn_unverified(const struct tls_options *t, bool is_auto,
+                            const char *whose)
 {
     const bool makes_own = is_auto && t->cert_file[0] == '\0';
     if ((t->crl_file[0] != '\0' || t->verify) && (makes_own || !t->verify)) {
@@ -462,14 +472,14 @@ static void warn_unjudged(const struct tls_options *t, bool is_auto,
 
 void server_tls_warn(const struct server_options *o)
 {
-    warn_unjudged(&o->tls.clients, o->tls.clients_auto, "clients");
-    warn_unjudged(&o->tls.peers, o->tls.peers_auto, "members");
+    warn_unverified(&o->tls.clients, o->tls.clients_auto, "clients");
+    warn_unverified(&o->tls.peers, o->tls.peers_auto, "members");
     const char *const lists[] = {o->listen_client_urls, o->listen_http_urls,
                                  o->listen_peer_urls};
     const char *url = NULL;
     size_t size = 0;
     for (size_t i = 0; i < count_of(lists) && url == NULL; i++) {
-        url = open_url(lists[i], &size);
+        url = exposed_url(lists[i], &size);
     }
     if (url != NULL) {
         log_warn("%.*s is reachable from the network and served without TLS: "
@@ -478,6 +488,8 @@ void server_tls_warn(const struct server_options *o)
                  (int)size, url);
         return;
     }
-    warn_idle(o->listen_client_urls, o->tls.clients.cert_file, "cert-file");
-    warn_idle(o->listen_peer_urls, o->tls.peers.cert_file, "peer-cert-file");
+    warn_unused_certificate(o->listen_client_urls, o->tls.clients.cert_file,
+                            "cert-file");
+    warn_unused_certificate(o->listen_peer_urls, o->tls.peers.cert_file,
+                            "peer-cert-file");
 }

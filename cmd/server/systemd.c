@@ -1,4 +1,4 @@
-/* Datagrams to the service manager. */
+/* Sends sd_notify(3) datagrams to the service manager. */
 
 #include "cmd/server/systemd.h"
 
@@ -22,14 +22,15 @@ struct notify {
     int fd;
     struct sockaddr_un to;
     socklen_t to_size;
-    struct loop_timer *watchdog; /* NULL: nobody watches */
+    struct loop_timer *watchdog; /* NULL if the watchdog is disabled */
     int64_t every_ns;
 };
 
-/* Of the process, which outlives a struct notify in a reload. */
+/* Whether a STATUS= text is set. It is global, because it outlives a struct
+ * notify in a reload. */
 static bool has_status;
 
-static bool tell(const struct notify *n, const char *line, int flags)
+static bool send_line(const struct notify *n, const char *line, int flags)
 {
     const ssize_t size = (ssize_t)strlen(line);
     return n == NULL ||
@@ -37,15 +38,15 @@ static bool tell(const struct notify *n, const char *line, int flags)
                   (const struct sockaddr *)&n->to, n->to_size) == size;
 }
 
-static void still_turning(void *arg)
+static void ping_watchdog(void *arg)
 {
     struct notify *n = arg;
-    (void)tell(n, "WATCHDOG=1",
-               MSG_DONTWAIT); /* it finds out itself what it missed */
+    (void)send_line(n, "WATCHDOG=1",
+                    MSG_DONTWAIT); /* systemd detects a lost ping itself */
     loop_timer_at(n->watchdog, loop_now_ns() + n->every_ns);
 }
 
-/* In half of the time that may pass, as sd_watchdog_enabled(3) advises. */
+/* Pings at half of the watchdog timeout, as sd_watchdog_enabled(3) advises. */
 static void start_watchdog(struct notify *n)
 {
     const char *time = getenv("WATCHDOG_USEC");
@@ -57,11 +58,11 @@ static void start_watchdog(struct notify *n)
         return;
     }
     n->every_ns = usec < INT64_MAX / 1000 ? usec * 500 : INT64_MAX / 2;
-    n->watchdog = loop_timer_new(n->loop, still_turning, n);
-    still_turning(n);
+    n->watchdog = loop_timer_new(n->loop, ping_watchdog, n);
+    ping_watchdog(n);
 }
 
-/* "/path", or "@name" of a socket without a file. */
+/* Parses "/path", or "@name" for an abstract socket. */
 static bool address_of(const char *text, struct sockaddr_un *ret,
                        socklen_t *ret_size)
 {
@@ -80,12 +81,12 @@ static bool address_of(const char *text, struct sockaddr_un *ret,
     return true;
 }
 
-/* NULL: there is no manager. */
+/* Returns NULL if there is no service manager. */
 static struct notify *connect_to_manager(void)
 {
     const char *text = getenv("NOTIFY_SOCKET");
-    /* A manager that does not read must not stop the server for good. */
-    const struct timeval patience = {.tv_sec = 1};
+    /* A manager that does not read must not block the server forever. */
+    const struct timeval timeout = {.tv_sec = 1};
     if (text == NULL || text[0] == '\0') {
         return NULL;
     }
@@ -98,8 +99,7 @@ static struct notify *connect_to_manager(void)
         notify_free(n);
         return NULL;
     }
-    (void)setsockopt(n->fd, SOL_SOCKET, SO_SNDTIMEO, &patience,
-                     sizeof patience);
+    (void)setsockopt(n->fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout);
     return n;
 }
 
@@ -113,17 +113,17 @@ struct notify *notify_new(struct loop *l)
     return n;
 }
 
-static void tell_once(const char *line)
+static void send_once(const char *line)
 {
     struct notify *n = connect_to_manager();
-    (void)tell(n, line, 0);
+    (void)send_line(n, line, 0);
     notify_free(n);
 }
 
 void notify_alive(void)
 {
     if (getenv("WATCHDOG_USEC") != NULL) {
-        tell_once("WATCHDOG=1");
+        send_once("WATCHDOG=1");
     }
 }
 
@@ -135,14 +135,14 @@ void notify_successor(pid_t pid)
      * a period away. */
     notify_alive();
     if (has_status) {
-        tell_once("STATUS=");
+        send_once("STATUS=");
     }
-    tell_once(line);
+    send_once(line);
 }
 
-static void tell_ready(const struct notify *n, const char *line)
+static void send_ready(const struct notify *n, const char *line)
 {
-    if (!tell(n, line, 0)) {
+    if (!send_line(n, line, 0)) {
         log_warn(
             "cannot notify the service manager that the server is ready: %s",
             strerror(errno));
@@ -151,20 +151,21 @@ static void tell_ready(const struct notify *n, const char *line)
 
 void notify_ready(struct notify *n)
 {
-    tell_ready(n, has_status ? "READY=1\nSTATUS=" : "READY=1");
+    send_ready(n, has_status ? "READY=1\nSTATUS=" : "READY=1");
     has_status = false;
 }
 
 void notify_stale(struct notify *n)
 {
-    tell_ready(n, "READY=1\nSTATUS=Waiting for a quorum: serving the last "
+    send_ready(n, "READY=1\nSTATUS=Waiting for a quorum: serving the last "
                   "known state");
     has_status = true;
 }
 
 void notify_stopping(struct notify *n)
 {
-    (void)tell(n, "STOPPING=1", MSG_DONTWAIT); /* it sees the end itself */
+    /* Systemd sees the exit anyway. */
+    (void)send_line(n, "STOPPING=1", MSG_DONTWAIT);
 }
 
 void notify_free(struct notify *n)

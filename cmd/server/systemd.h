@@ -1,6 +1,6 @@
-/* What a service manager is told (sd_notify(3)): that the server is ready, that
- * it stops, and that its loop still turns.  Without NOTIFY_SOCKET nothing is.
- */
+/* Notifies a service manager (sd_notify(3)) that the server is ready, that it
+ * is stopping, and that its event loop is alive. Without NOTIFY_SOCKET, nothing
+ * is sent. */
 #ifndef CMD_SERVER_SYSTEMD_H
 #define CMD_SERVER_SYSTEMD_H
 
@@ -10,16 +10,18 @@
 
 struct notify;
 
-/* Reads NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID.  NULL: nobody listens.
- * Where the socket cannot be used a warning says so. */
+/* Reads NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID. Returns NULL if there is
+ * no service manager or, with a warning, if its socket is unusable. The other
+ * functions accept NULL. */
 struct notify *notify_new(struct loop *l);
-void notify_ready(struct notify *n); /* NULL is fine for all of these */
-/* Ready, though the member has not rejoined.  The status text says so until
- * notify_ready() or notify_successor(); the package's postinst waits on it. */
+void notify_ready(struct notify *n);
+/* Reports readiness although the member has not rejoined. The status text says
+ * so until notify_ready() or notify_successor(); the package's postinst waits
+ * for that text to go. */
 void notify_stale(struct notify *n);
 void notify_stopping(struct notify *n);
-/* Without one of these: that this process is alive, or that another is the
- * service from now on. */
+/* These two need no struct notify. They report that this process is alive, and
+ * that another process is now the service's main process. */
 void notify_alive(void);
 void notify_successor(pid_t pid);
 void notify_free(struct notify *n);

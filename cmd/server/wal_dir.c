@@ -1,4 +1,4 @@
-/* The link from the data directory to the log. */
+/* Maintains the symbolic link from the data directory to the WAL. */
 
 #include "cmd/server/wal_dir.h"
 
@@ -26,7 +26,8 @@ static enum status make(const char *path, struct fault *reterr)
                            path);
 }
 
-/* Where the log is now; "" when it is nowhere, or was moved away. */
+/* Finds the WAL's current directory; "" if there is none, or if it was moved
+ * away. */
 static enum status find(const char *link, const char *wanted, char *ret,
                         size_t size, struct fault *reterr)
 {
@@ -56,10 +57,10 @@ static enum status find(const char *link, const char *wanted, char *ret,
                : fault_sys(reterr, errno, "cannot remove '%s'", link);
 }
 
-/* --- taking over from etcd --- */
+/* --- migration from etcd --- */
 
-/* A file of etcd's log: "%016x-%016x.wal". */
-static bool has_etcds_log(const char *path)
+/* Returns true if the directory has a file of etcd's WAL: "%016x-%016x.wal". */
+static bool has_etcd_wal(const char *path)
 {
     DIR *dir = opendir(path);
     const struct dirent *entry;
@@ -75,10 +76,11 @@ static bool has_etcds_log(const char *path)
     return found;
 }
 
-/* etcd has its log in --wal-dir, or in DATA/member/wal, where it is looked for.
- * It stays where it is, and ours is in the data directory. */
-static enum status beside_etcds(const char *data, const char *wanted,
-                                bool *ret_done, struct fault *reterr)
+/* Handles a --wal-dir that holds etcd's WAL. The migration reads that WAL from
+ * DATA/member/wal, so this links it there. etcd's WAL stays where it is, and
+ * keelfs writes its own in the data directory. */
+static enum status handle_etcd_wal(const char *data, const char *wanted,
+                                   bool *ret_done, struct fault *reterr)
 {
     char store[PATH_MAX + 8], member[PATH_MAX + 8], link[PATH_MAX + 16];
     char now[PATH_MAX];
@@ -86,7 +88,7 @@ static enum status beside_etcds(const char *data, const char *wanted,
     (void)snprintf(member, sizeof member, "%s/member", data);
     (void)snprintf(link, sizeof link, "%s/wal", member);
     const bool is_new = access(member, F_OK) == 0 && access(store, F_OK) != 0;
-    *ret_done = has_etcds_log(wanted);
+    *ret_done = has_etcd_wal(wanted);
     if (!*ret_done && is_new) {
         return fault_set(
             reterr, ST_INVALID,
@@ -145,7 +147,7 @@ enum status wal_dir_place(const char *data_dir, const char *wal_dir,
         return fault_set(reterr, ST_INVALID, "the path '%s' is too long", data);
     }
     bool done = false;
-    st = beside_etcds(data, wanted, &done, reterr);
+    st = handle_etcd_wal(data, wanted, &done, reterr);
     if (st == ST_OK && !done) {
         st = find(link, wanted, now, sizeof now, reterr);
     }

@@ -36,17 +36,17 @@ static struct kv_budget_change change_of(const struct args *a)
     return c;
 }
 
-static const Etcdserverpb__StatusResponse *ask_status(void)
+static const Etcdserverpb__StatusResponse *request_status(void)
 {
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     const Etcdserverpb__StatusResponse *r =
-        session_ask("/etcdserverpb.Maintenance/Status", &request.base,
-                    &etcdserverpb__status_response__descriptor);
+        session_request("/etcdserverpb.Maintenance/Status", &request.base,
+                        &etcdserverpb__status_response__descriptor);
     if (r->historybudget[0] == '\0') {
         ctl_fail(CTL_BAD_FEATURE,
                  "the server at %s does not support 'keelfs history-budget': "
                  "the server must run keelfs 0.3.0 or later",
-                 session_endpoint_now());
+                 session_current_endpoint());
     }
     return r;
 }
@@ -57,10 +57,10 @@ static void set(const struct kv_budget_change *c)
     wire_add_number(&request, 1, c->mode);
     wire_add_number(&request, 2, c->sets_min_age);
     wire_add_number(&request, 3, (uint64_t)c->min_age_s);
-    (void)ask_status();
-    (void)session_ask_bytes("/keelfspb.Maintenance/HistoryBudget",
-                            buf_bytes(&request),
-                            &etcdserverpb__compaction_response__descriptor);
+    (void)request_status();
+    (void)session_request_bytes("/keelfspb.Maintenance/HistoryBudget",
+                                buf_bytes(&request),
+                                &etcdserverpb__compaction_response__descriptor);
     buf_fini(&request);
 }
 
@@ -75,9 +75,10 @@ int ctl_history_budget(const struct args *a)
     if (c.mode != KV_BUDGET_UNSET || c.sets_min_age) {
         set(&c);
     } else {
-        (void)session_members(true); /* the member catches up first */
+        /* A linearizable read, so that the member catches up first. */
+        (void)session_members(true);
     }
-    const Etcdserverpb__StatusResponse *r = ask_status();
+    const Etcdserverpb__StatusResponse *r = request_status();
     if (form == FORM_JSON) {
         (void)printf("{\"budget\":%s,\"minAge\":%lld,\"since\":%lld}\n",
                      strcmp(r->historybudget, "on") == 0 ? "true" : "false",

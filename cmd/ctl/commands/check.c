@@ -1,5 +1,5 @@
-/* check perf: whether the cluster keeps up with a load; check datascale: what
- * so many keys cost the member in memory. */
+/* `check perf` tests whether the cluster keeps up with a write load. `check
+ * datascale` measures how much memory a number of keys costs a member. */
 
 #include <inttypes.h>
 #include <math.h>
@@ -49,7 +49,7 @@ const struct ctl_flag ctl_check_datascale_flags[] = {
 
 struct load {
     const char *name;
-    unsigned rate, clients; /* writes a second; at once */
+    unsigned rate, clients; /* writes per second; concurrent writes */
     uint64_t keys;
 };
 
@@ -74,31 +74,31 @@ static const struct load *load_of(const struct args *a)
     ctl_fail(CTL_BAD_FEATURE, "unknown load option %s", args_text(a, "load"));
 }
 
-/* --- many writes at once --- */
+/* --- concurrent writes --- */
 
 struct writer {
     struct channel_call call;
-    struct list link; /* idle, or refused */
-    uint64_t number;  /* of its key */
+    struct list link; /* in run.idle or run.refused */
+    uint64_t number;  /* the suffix of its key */
     int64_t began_ns;
 };
 
 static struct {
     const char *prefix;
     struct list idle;
-    struct list refused; /* for an old token */
+    struct list refused; /* writers whose token was stale */
     uint64_t sent, done, failed;
     double sum, squares, slowest;
-    char why[256]; /* of the last failure */
+    char why[256]; /* the last failure's message */
     bool moved;
 } run;
 
-static void written(struct channel_call *call)
+static void on_write_done(struct channel_call *call)
 {
     struct writer *w = container_of(call, struct writer, call);
     const double took = (double)(loop_now_ns() - w->began_ns) / 1e9;
     run.moved = true;
-    if (session_token_is_old(call->code, bytes_of(call->why))) {
+    if (session_token_is_stale(call->code, bytes_of(call->why))) {
         list_push(&run.refused, &w->link);
         return;
     }
@@ -125,13 +125,14 @@ static void write_one(struct writer *w, uint64_t number)
     request.value = (ProtobufCBinaryData){sizeof value, value};
     w->number = number;
     w->began_ns = loop_now_ns();
-    w->call.done = written;
+    w->call.done = on_write_done;
     session_start(&w->call, "/etcdserverpb.KV/Put", 10000, &request.base);
     free(key);
 }
 
-/* Up to so long (0: no limit), or until a write ends.  Refused writes are sent
- * again. */
+/* Waits until a write completes, or for at most `ms` (0 means no limit). If
+ * writes were refused for a stale token, it logs in and resends them
+ * instead. */
 static void wait_for_writes(int64_t ms)
 {
     struct list *link;
@@ -147,8 +148,8 @@ static void wait_for_writes(int64_t ms)
     }
 }
 
-/* Up to `count` writes, at most `rate` a second (0: as fast as they go);
- * returns how long it took. */
+/* Makes up to `count` writes, at most `rate` per second (0 means no limit).
+ * Returns the elapsed seconds. */
 static double write_all(const struct load *l, uint64_t count, unsigned rate)
 {
     struct writer *writers = xcalloc(l->clients, sizeof *writers);
@@ -177,7 +178,8 @@ static double write_all(const struct load *l, uint64_t count, unsigned rate)
     }
     progress_end();
     const double took = (double)(loop_now_ns() - began_ns) / 1e9;
-    /* After a signal, too: what comes behind clean() would stay. */
+    /* Wait for the writes in flight, even after a signal: a key that was
+     * written after clean() would stay in the store. */
     while (run.done < run.sent) {
         session_interrupted = false;
         wait_for_writes(0);
@@ -189,7 +191,8 @@ static double write_all(const struct load *l, uint64_t count, unsigned rate)
     return took;
 }
 
-/* Nothing may be there before, and nothing stays. */
+/* Starts the session, and fails if the prefix has keys, because clean() deletes
+ * everything under it. */
 static void begin(const struct args *a)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -198,10 +201,10 @@ static void begin(const struct args *a)
     request.range_end = keys_prefix_end(request.key);
     request.limit = 1;
     session_begin(a);
-    session_heed_signals();
+    session_catch_signals();
     const Etcdserverpb__RangeResponse *r =
-        session_ask("/etcdserverpb.KV/Range", &request.base,
-                    &etcdserverpb__range_response__descriptor);
+        session_request("/etcdserverpb.KV/Range", &request.base,
+                        &etcdserverpb__range_response__descriptor);
     if (r->n_kvs > 0) {
         ctl_fail(CTL_BAD_INPUT,
                  "prefix \"%s\" has keys. Delete with `keelfs del --prefix %s` "
@@ -223,13 +226,13 @@ static void clean(const struct args *a)
     request.key = keys_bytes(run.prefix);
     request.range_end = keys_prefix_end(request.key);
     const Etcdserverpb__DeleteRangeResponse *r =
-        session_ask("/etcdserverpb.KV/DeleteRange", &request.base,
-                    &etcdserverpb__delete_range_response__descriptor);
+        session_request("/etcdserverpb.KV/DeleteRange", &request.base,
+                        &etcdserverpb__delete_range_response__descriptor);
     if (args_bool(a, "auto-compact")) {
         compaction.revision = session_revision(r->header);
         compaction.physical = true;
-        (void)session_ask("/etcdserverpb.KV/Compact", &compaction.base,
-                          &etcdserverpb__compaction_response__descriptor);
+        (void)session_request("/etcdserverpb.KV/Compact", &compaction.base,
+                              &etcdserverpb__compaction_response__descriptor);
         (void)printf("Compacted with revision %" PRId64 "\n",
                      compaction.revision);
     }
@@ -282,7 +285,7 @@ int ctl_check_perf(const struct args *a)
 
 static double memory; /* MB */
 
-static void metrics_came(void *arg, struct bytes page, const char *why)
+static void on_metrics(void *arg, struct bytes page, const char *why)
 {
     if (why != NULL) {
         ctl_fail(CTL_ERROR, "cannot read the metrics of the server at '%s': %s",
@@ -299,14 +302,14 @@ static void metrics_came(void *arg, struct bytes page, const char *why)
     *(bool *)arg = true;
 }
 
-/* Of the first endpoint. */
+/* Returns the resident memory of the first endpoint. */
 static double memory_mb(void)
 {
-    bool came = false;
-    (void)session_page(session_endpoint(0), "/metrics", 5000, metrics_came,
-                       &came);
+    bool received = false;
+    (void)session_page(session_endpoint(0), "/metrics", 5000, on_metrics,
+                       &received);
     session_interrupted = false;
-    session_wait(&came, 0);
+    session_wait(&received, 0);
     return memory;
 }
 

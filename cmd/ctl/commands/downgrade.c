@@ -1,4 +1,4 @@
-/* downgrade validate, enable, cancel. */
+/* The commands `downgrade validate`, `enable` and `cancel`. */
 
 #include <string.h>
 
@@ -6,9 +6,10 @@
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
 
-static int ask(const struct args *a,
-               Etcdserverpb__DowngradeRequest__DowngradeAction action,
-               const char *version, const char *what)
+static int
+request_downgrade(const struct args *a,
+                  Etcdserverpb__DowngradeRequest__DowngradeAction action,
+                  const char *version, const char *what)
 {
     Etcdserverpb__DowngradeRequest request =
         ETCDSERVERPB__DOWNGRADE_REQUEST__INIT;
@@ -16,8 +17,8 @@ static int ask(const struct args *a,
     request.version = (char *)(uintptr_t)version;
     session_begin(a);
     const Etcdserverpb__DowngradeResponse *r =
-        session_ask("/etcdserverpb.Maintenance/Downgrade", &request.base,
-                    &etcdserverpb__downgrade_response__descriptor);
+        session_request("/etcdserverpb.Maintenance/Downgrade", &request.base,
+                        &etcdserverpb__downgrade_response__descriptor);
     print_done(a, &r->base, r->header,
                "Downgrade %s success, cluster version %s", what, r->version);
     return 0;
@@ -39,18 +40,21 @@ static const char *version_of(const struct args *a)
 
 int ctl_downgrade_validate(const struct args *a)
 {
-    return ask(a, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE,
-               version_of(a), "validate");
+    return request_downgrade(
+        a, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE,
+        version_of(a), "validate");
 }
 
 int ctl_downgrade_enable(const struct args *a)
 {
-    return ask(a, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__ENABLE,
-               version_of(a), "enable");
+    return request_downgrade(
+        a, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__ENABLE,
+        version_of(a), "enable");
 }
 
 int ctl_downgrade_cancel(const struct args *a)
 {
-    return ask(a, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL, "",
-               "cancel");
+    return request_downgrade(
+        a, ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__CANCEL, "",
+        "cancel");
 }

@@ -1,5 +1,5 @@
-/* What is asked of each member by itself: endpoint health, status, hashkv;
- * defrag.  And of the leader: move-leader.  And alarms. */
+/* The commands that contact each member separately (`endpoint health`,
+ * `status`, `hashkv` and `defrag`), and also `move-leader` and `alarm`. */
 
 #include <ctype.h>
 #include <inttypes.h>
@@ -31,7 +31,7 @@ const struct ctl_flag ctl_hashkv_flags[] = {
     {0},
 };
 
-static const char *yes(bool is)
+static const char *bool_text(bool is)
 {
     return is ? "true" : "false";
 }
@@ -74,7 +74,8 @@ static bool has_not_joined(const Etcdserverpb__StatusResponse *r)
     return found;
 }
 
-/* To standard error in every output format: they do not make it unhealthy. */
+/* Warnings go to standard error in every output format. They do not make the
+ * member unhealthy. */
 static void print_warnings(const char *endpoint,
                            const Etcdserverpb__StatusResponse *r)
 {
@@ -87,21 +88,23 @@ static void print_warnings(const char *endpoint,
     }
 }
 
-/* A read by quorum, and no alarm; a user who may not read the key has shown as
- * much. */
-static const char *sickness(const char *endpoint)
+/* Returns why the member is unhealthy, or NULL. A healthy member serves a
+ * linearizable read and has no alarm. "Permission denied" counts as a served
+ * read. */
+static const char *check_health(const char *endpoint)
 {
-    static const char silent[] = "context deadline exceeded";
+    static const char timed_out[] = "context deadline exceeded";
     static const char denied[] = "etcdserver: permission denied";
     Etcdserverpb__RangeRequest get = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__AlarmRequest alarms = ETCDSERVERPB__ALARM_REQUEST__INIT;
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     const char *why;
-    /* First, since it needs no quorum: its warnings may explain a lost one. */
+    /* Status comes first: it needs no quorum, and its warnings may explain why
+     * the quorum is lost. */
     const Etcdserverpb__StatusResponse *status =
         session_try("/etcdserverpb.Maintenance/Status", &request.base,
                     &etcdserverpb__status_response__descriptor, &why);
-    if (status == NULL && strncmp(why, silent, sizeof silent - 1) == 0) {
+    if (status == NULL && strncmp(why, timed_out, sizeof timed_out - 1) == 0) {
         return strdup(why);
     }
     print_warnings(endpoint, status);
@@ -145,10 +148,10 @@ static void duration(int64_t ns, char ret[32])
     }
 }
 
-static void say_health(enum form form, const struct health *h, bool first,
-                       struct table *table)
+static void print_health(enum form form, const struct health *h, bool first,
+                         struct table *table)
 {
-    const char *health = h->is_unknown ? "unknown" : yes(h->healthy);
+    const char *health = h->is_unknown ? "unknown" : bool_text(h->healthy);
     switch (form) {
     case FORM_SIMPLE:
         if (h->healthy) {
@@ -191,7 +194,8 @@ static void say_health(enum form form, const struct health *h, bool first,
     }
 }
 
-/* `any`: a member of json's list was printed. */
+/* Finishes the output. `any` is true if an element of the JSON list was
+ * printed. */
 static void end_list(enum form form, struct table *table, bool any)
 {
     if (form == FORM_JSON) {
@@ -199,7 +203,7 @@ static void end_list(enum form form, struct table *table, bool any)
     } else if (form == FORM_TABLE) {
         table_print(table);
     } else if (form == FORM_SIMPLE) {
-        table_say(table);
+        table_print_simple(table);
     }
 }
 
@@ -217,12 +221,12 @@ int ctl_endpoint_health(const struct args *a)
         const int64_t began_ns = loop_now_ns();
         struct health h = {.endpoint = session_endpoint(i)};
         session_use(i);
-        h.why = sickness(h.endpoint);
+        h.why = check_health(h.endpoint);
         h.healthy = h.why == NULL;
         h.is_unknown =
             !h.healthy && args_bool(a, "cluster") && session_lacks_tls(h.why);
         duration(loop_now_ns() - began_ns, h.took);
-        say_health(form, &h, i == 0, &table);
+        print_health(form, &h, i == 0, &table);
         all = all && (h.healthy || h.is_unknown);
         any_unknown |= h.is_unknown;
     }
@@ -251,8 +255,8 @@ static void status_fields(const Etcdserverpb__StatusResponse *r,
                  "\"RaftIndex\" : %" PRIu64 "\n\"RaftTerm\" : %" PRIu64 "\n"
                  "\"RaftAppliedIndex\" : %" PRIu64 "\n\"Errors\" : [",
                  r->version, r->storageversion, r->dbsize, r->dbsizeinuse,
-                 r->dbsizequota, r->leader, yes(r->islearner), r->raftindex,
-                 r->raftterm, r->raftappliedindex);
+                 r->dbsizequota, r->leader, bool_text(r->islearner),
+                 r->raftindex, r->raftterm, r->raftappliedindex);
     for (size_t i = 0; i < r->n_errors; i++) {
         (void)printf("%s\"%s\"", i > 0 ? " " : "", r->errors[i]);
     }
@@ -261,7 +265,7 @@ static void status_fields(const Etcdserverpb__StatusResponse *r,
                  "\"DowngradeTargetVersion\" : \"%s\"\n"
                  "\"DowngradeEnabled\" : %s\n\n",
                  endpoint, has ? r->downgradeinfo->targetversion : "",
-                 yes(has && r->downgradeinfo->enabled));
+                 bool_text(has && r->downgradeinfo->enabled));
 }
 
 static void status_row(struct table *t, const Etcdserverpb__StatusResponse *r,
@@ -288,8 +292,8 @@ static void status_row(struct table *t, const Etcdserverpb__StatusResponse *r,
                   ? (int)(100 * (r->dbsize - r->dbsizeinuse) / r->dbsize)
                   : 0);
     table_add(t, "%s", quota);
-    table_add(t, "%s", yes(is_leader(r)));
-    table_add(t, "%s", yes(r->islearner));
+    table_add(t, "%s", bool_text(is_leader(r)));
+    table_add(t, "%s", bool_text(r->islearner));
     table_add(t, "%" PRIu64, r->raftterm);
     table_add(t, "%" PRIu64, r->raftindex);
     table_add(t, "%" PRIu64, r->raftappliedindex);
@@ -297,16 +301,16 @@ static void status_row(struct table *t, const Etcdserverpb__StatusResponse *r,
     table_add(t, "%s",
               r->downgradeinfo != NULL ? r->downgradeinfo->targetversion : "");
     table_add(t, "%s",
-              yes(r->downgradeinfo != NULL && r->downgradeinfo->enabled));
+              bool_text(r->downgradeinfo != NULL && r->downgradeinfo->enabled));
 }
 
-static void *ask_one(size_t i, const char *path,
-                     const ProtobufCMessage *request,
-                     const ProtobufCMessageDescriptor *answer, const char *what,
-                     const char **ret_why)
+static void *request_from(size_t i, const char *path,
+                          const ProtobufCMessage *request,
+                          const ProtobufCMessageDescriptor *response_type,
+                          const char *what, const char **ret_why)
 {
     session_use(i);
-    void *r = session_try(path, request, answer, ret_why);
+    void *r = session_try(path, request, response_type, ret_why);
     if (r == NULL) {
         (void)fflush(stdout);
         (void)fprintf(stderr, "Failed to %s of endpoint %s (%s)\n", what,
@@ -355,7 +359,7 @@ int ctl_endpoint_status(const struct args *a)
     }
     begin(a);
     for (size_t i = 0; i < session_endpoints(); i++) {
-        const Etcdserverpb__StatusResponse *r = ask_one(
+        const Etcdserverpb__StatusResponse *r = request_from(
             i, "/etcdserverpb.Maintenance/Status", &request.base,
             &etcdserverpb__status_response__descriptor, "get the status", &why);
         if (r == NULL) {
@@ -388,7 +392,7 @@ int ctl_endpoint_hashkv(const struct args *a)
     request.revision = args_int(a, "rev");
     begin(a);
     for (size_t i = 0; i < session_endpoints(); i++) {
-        const Etcdserverpb__HashKVResponse *r = ask_one(
+        const Etcdserverpb__HashKVResponse *r = request_from(
             i, "/etcdserverpb.Maintenance/HashKV", &request.base,
             &etcdserverpb__hash_kvresponse__descriptor, "get the hash", &why);
         if (r == NULL) {
@@ -471,9 +475,9 @@ int ctl_move_leader(const struct args *a)
             session_try("/etcdserverpb.Maintenance/Status", &status.base,
                         &etcdserverpb__status_response__descriptor, &why);
         if (r != NULL && is_leader(r)) {
-            (void)session_ask("/etcdserverpb.Maintenance/MoveLeader",
-                              &request.base,
-                              &etcdserverpb__move_leader_response__descriptor);
+            (void)session_request(
+                "/etcdserverpb.Maintenance/MoveLeader", &request.base,
+                &etcdserverpb__move_leader_response__descriptor);
             (void)printf("Leadership transferred from %16" PRIx64
                          " to %16" PRIx64 "\n",
                          r->leader, request.targetid);
@@ -490,21 +494,21 @@ int ctl_move_leader(const struct args *a)
 /* --- alarms --- */
 
 static const Etcdserverpb__AlarmResponse *
-ask_alarms(Etcdserverpb__AlarmRequest__AlarmAction action,
-           const Etcdserverpb__AlarmMember *of)
+request_alarms(Etcdserverpb__AlarmRequest__AlarmAction action,
+               const Etcdserverpb__AlarmMember *of)
 {
     Etcdserverpb__AlarmRequest request = ETCDSERVERPB__ALARM_REQUEST__INIT;
     request.action = action;
     request.memberid = of == NULL ? 0 : of->memberid;
     request.alarm = of == NULL ? ETCDSERVERPB__ALARM_TYPE__NONE : of->alarm;
-    return session_ask("/etcdserverpb.Maintenance/Alarm", &request.base,
-                       &etcdserverpb__alarm_response__descriptor);
+    return session_request("/etcdserverpb.Maintenance/Alarm", &request.base,
+                           &etcdserverpb__alarm_response__descriptor);
 }
 
-static void say_alarms(const struct args *a,
-                       const Etcdserverpb__AlarmResponse *r)
+static void print_alarms(const struct args *a,
+                         const Etcdserverpb__AlarmResponse *r)
 {
-    if (print_whole(a, &r->base)) {
+    if (print_encoded(a, &r->base)) {
         return;
     }
     const bool fields = print_form(a) == FORM_FIELDS;
@@ -525,8 +529,8 @@ int ctl_alarm_list(const struct args *a)
         ctl_fail(CTL_BAD_ARGS, "alarm list command accepts no arguments");
     }
     session_begin(a);
-    say_alarms(
-        a, ask_alarms(ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET, NULL));
+    print_alarms(a, request_alarms(
+                        ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET, NULL));
     return 0;
 }
 
@@ -537,11 +541,12 @@ int ctl_alarm_disarm(const struct args *a)
     }
     session_begin(a);
     const Etcdserverpb__AlarmResponse *all =
-        ask_alarms(ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET, NULL);
+        request_alarms(ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__GET, NULL);
     for (size_t i = 0; i < all->n_alarms; i++) {
-        (void)ask_alarms(ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE,
-                         all->alarms[i]);
+        (void)request_alarms(
+            ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE,
+            all->alarms[i]);
     }
-    say_alarms(a, all);
+    print_alarms(a, all);
     return 0;
 }

@@ -1,4 +1,4 @@
-/* What revisions give for free: log and diff. */
+/* The commands `log` and `diff`, which read the store's revision history. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -50,26 +50,26 @@ range(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t revision)
     request.key = key;
     request.range_end = end;
     request.revision = revision;
-    return session_ask("/etcdserverpb.KV/Range", &request.base,
-                       &etcdserverpb__range_response__descriptor);
+    return session_request("/etcdserverpb.KV/Range", &request.base,
+                           &etcdserverpb__range_response__descriptor);
 }
 
 /* --- log --- */
 
 struct change {
     const Mvccpb__Event *event;
-    uint64_t size;       /* of its value */
-    int64_t time_ns;     /* 0: not known */
-    struct bytes author; /* a record; empty: not known */
+    uint64_t size;       /* of the value, in bytes */
+    int64_t time_ns;     /* 0 if unknown */
+    struct bytes author; /* an encoded author record; empty if unknown */
 };
 
 struct history {
     bool no_values;   /* a keelfs member then sends only the sizes */
-    bool authors;     /* are wanted */
-    int64_t since_ns; /* Unix; 0: all changes are wanted */
+    bool authors;     /* request the author of each change */
+    int64_t since_ns; /* Unix time; 0 selects all changes */
     struct change *changes;
     size_t count, capacity;
-    int64_t from; /* older ones are compacted; 0: none are */
+    int64_t from; /* earlier revisions are compacted; 0 if none are */
 };
 
 static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
@@ -98,15 +98,16 @@ static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
     }
 }
 
-/* The stream has told everything up to `now`: it says so when asked, and has
- * then been silent for a moment, since servers before etcd 3.4.25 may say so
- * too early.  False: the token is old, and nothing was read to the end. */
+/* Collects the events up to revision `now`. They are complete once a progress
+ * notification has reached `now` and the stream has then been idle briefly,
+ * because etcd before 3.4.25 may send the notification too early. Returns false
+ * if the token became stale first. */
 static bool read_all(struct stream *s, struct history *h, int64_t now)
 {
-    bool told = false;
+    bool caught_up = false;
     while (!session_interrupted) {
         session_wait(NULL, 50);
-        if (list_is_empty(&s->messages) && told) {
+        if (list_is_empty(&s->messages) && caught_up) {
             return true;
         }
         if (list_is_empty(&s->messages)) {
@@ -125,7 +126,7 @@ static bool read_all(struct stream *s, struct history *h, int64_t now)
                 h->from = r->compact_revision;
                 return true;
             }
-            told |=
+            caught_up |=
                 r->n_events == 0 && !r->created && r->header->revision >= now;
             add_changes(h, r);
         } while (!list_is_empty(&s->messages));
@@ -145,7 +146,7 @@ static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
     create.extended = h->no_values || h->authors || h->since_ns != 0;
     create.authors = h->authors;
     create.since_ns = h->since_ns;
-    do { /* once more from where there is something */
+    do { /* after a compaction, retry from the oldest remaining revision */
         struct stream s;
         create.start_revision = from;
         do {
@@ -184,7 +185,8 @@ static void print_author(const struct change *c, bool json)
     buf_fini(&author);
 }
 
-/* Next to authors, a key that could pass for the rest of a line is quoted. */
+/* With --authors, quotes a key that could be mistaken for the rest of the
+ * line. */
 static void print_key(const struct args *a, ProtobufCBinaryData key)
 {
     bool is_plain = true;
@@ -199,7 +201,7 @@ static void print_key(const struct args *a, ProtobufCBinaryData key)
     }
 }
 
-static void say_event(const struct args *a, const struct change *c)
+static void print_event(const struct args *a, const struct change *c)
 {
     const bool authors = args_bool(a, "authors");
     const Mvccpb__Event *e = c->event;
@@ -265,14 +267,14 @@ int ctl_log(const struct args *a)
     request.key = key;
     request.count_only = true;
     const Etcdserverpb__RangeResponse *response =
-        session_ask("/etcdserverpb.KV/Range", &request.base,
-                    &etcdserverpb__range_response__descriptor);
+        session_request("/etcdserverpb.KV/Range", &request.base,
+                        &etcdserverpb__range_response__descriptor);
     const int64_t now = session_revision(response->header);
     h.no_values = !args_bool(a, "values") && print_form(a) != FORM_JSON;
     read_history(key, end, now, &h);
     const size_t limit = (size_t)args_int(a, "limit");
     for (size_t i = 0; i < h.count && (limit == 0 || i < limit); i++) {
-        say_event(a, &h.changes[h.count - 1 - i]);
+        print_event(a, &h.changes[h.count - 1 - i]);
     }
     if (h.from != 0 && print_form(a) == FORM_SIMPLE) {
         (void)fflush(stdout);
@@ -285,15 +287,15 @@ int ctl_log(const struct args *a)
 
 /* --- diff --- */
 
-static int order(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
+static int compare_keys(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
 {
     return bytes_compare((struct bytes){a->key.data, a->key.len},
                          (struct bytes){b->key.data, b->key.len});
 }
 
-/* Each line of what lies between two offsets. */
-static void say_lines(char sign, ProtobufCBinaryData value, size_t from,
-                      size_t to)
+/* Prints each line of the value between two offsets, preceded by `sign`. */
+static void print_lines(char sign, ProtobufCBinaryData value, size_t from,
+                        size_t to)
 {
     while (from < to) {
         const uint8_t *end = memchr(value.data + from, '\n', to - from);
@@ -306,9 +308,10 @@ static void say_lines(char sign, ProtobufCBinaryData value, size_t from,
     }
 }
 
-/* Whole lines that both begin, or end, with are left out. */
-static void say_change(const struct args *a, const Mvccpb__KeyValue *old,
-                       const Mvccpb__KeyValue *new)
+/* Prints one key's change, omitting the leading and trailing lines that both
+ * values share. */
+static void print_change(const struct args *a, const Mvccpb__KeyValue *old,
+                         const Mvccpb__KeyValue *new)
 {
     static const Mvccpb__KeyValue none = MVCCPB__KEY_VALUE__INIT;
     const Mvccpb__KeyValue *any = new != NULL ? new : old;
@@ -341,8 +344,8 @@ static void say_change(const struct args *a, const Mvccpb__KeyValue *old,
          tail++) {
         end = from.data[from.len - 1 - tail] == '\n' ? tail : end;
     }
-    say_lines('-', from, begin, from.len - end);
-    say_lines('+', to, begin, to.len - end);
+    print_lines('-', from, begin, from.len - end);
+    print_lines('+', to, begin, to.len - end);
 }
 
 static int64_t revision_of(const char *word)
@@ -371,18 +374,19 @@ int ctl_diff(const struct args *a)
     const Etcdserverpb__RangeResponse *new = range(key, end, to);
     size_t i = 0, j = 0;
     while (i < old->n_kvs || j < new->n_kvs) {
-        const int way = i == old->n_kvs   ? 1
-                        : j == new->n_kvs ? -1
-                                          : order(old->kvs[i], new->kvs[j]);
-        if (way < 0) {
-            say_change(a, old->kvs[i], NULL);
-        } else if (way > 0) {
-            say_change(a, NULL, new->kvs[j]);
+        const int order = i == old->n_kvs ? 1
+                          : j == new->n_kvs
+                              ? -1
+                              : compare_keys(old->kvs[i], new->kvs[j]);
+        if (order < 0) {
+            print_change(a, old->kvs[i], NULL);
+        } else if (order > 0) {
+            print_change(a, NULL, new->kvs[j]);
         } else if (old->kvs[i]->mod_revision != new->kvs[j]->mod_revision) {
-            say_change(a, old->kvs[i], new->kvs[j]);
+            print_change(a, old->kvs[i], new->kvs[j]);
         }
-        i += way <= 0;
-        j += way >= 0;
+        i += order <= 0;
+        j += order >= 0;
     }
     return 0;
 }

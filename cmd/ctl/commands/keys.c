@@ -1,4 +1,4 @@
-/* get, put, del, compaction. */
+/* The commands `get`, `put`, `del` and `compaction`. */
 
 #include "cmd/ctl/commands/keys.h"
 
@@ -17,7 +17,7 @@
 #include "lib/base/buf.h"
 #include "lib/kv/prefix.h"
 
-/* --- words --- */
+/* --- arguments --- */
 
 ProtobufCBinaryData keys_bytes(const char *text)
 {
@@ -194,11 +194,11 @@ int ctl_get(const struct args *a)
     }
     session_begin(a);
     const Etcdserverpb__RangeResponse *r =
-        session_ask("/etcdserverpb.KV/Range", &request.base,
-                    &etcdserverpb__range_response__descriptor);
+        session_request("/etcdserverpb.KV/Range", &request.base,
+                        &etcdserverpb__range_response__descriptor);
     if (request.count_only && print_form(a) == FORM_SIMPLE) {
         (void)printf("%" PRId64 "\n", r->count);
-    } else if (!print_whole(a, &r->base)) {
+    } else if (!print_encoded(a, &r->base)) {
         keys_print_range(a, r, value_only);
     }
     return 0;
@@ -299,9 +299,9 @@ int ctl_put(const struct args *a)
     keys_put(a, true, &request);
     session_begin(a);
     const Etcdserverpb__PutResponse *r =
-        session_ask("/etcdserverpb.KV/Put", &request.base,
-                    &etcdserverpb__put_response__descriptor);
-    if (!print_whole(a, &r->base)) {
+        session_request("/etcdserverpb.KV/Put", &request.base,
+                        &etcdserverpb__put_response__descriptor);
+    if (!print_encoded(a, &r->base)) {
         keys_print_put(a, r);
     }
     return 0;
@@ -356,9 +356,9 @@ int ctl_del(const struct args *a)
     keys_del(a, &request);
     session_begin(a);
     const Etcdserverpb__DeleteRangeResponse *r =
-        session_ask("/etcdserverpb.KV/DeleteRange", &request.base,
-                    &etcdserverpb__delete_range_response__descriptor);
-    if (!print_whole(a, &r->base)) {
+        session_request("/etcdserverpb.KV/DeleteRange", &request.base,
+                        &etcdserverpb__delete_range_response__descriptor);
+    if (!print_encoded(a, &r->base)) {
         keys_print_del(a, r);
     }
     return 0;
@@ -391,8 +391,8 @@ int ctl_compaction(const struct args *a)
         waiting_begin("compacting", "versions",
                       "etcd_debugging_mvcc_db_compaction_keys_total", NULL);
     }
-    (void)session_ask("/etcdserverpb.KV/Compact", &request.base,
-                      &etcdserverpb__compaction_response__descriptor);
+    (void)session_request("/etcdserverpb.KV/Compact", &request.base,
+                          &etcdserverpb__compaction_response__descriptor);
     waiting_end();
     (void)printf("compacted revision %" PRId64 "\n", request.revision);
     return 0;

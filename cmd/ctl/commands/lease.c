@@ -1,4 +1,5 @@
-/* lease grant, revoke, timetolive, list, keep-alive. */
+/* The commands `lease grant`, `revoke`, `timetolive`, `list` and
+ * `keep-alive`. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -36,7 +37,8 @@ static int64_t id_of(const struct args *a, const char *usage)
     return (int64_t)id;
 }
 
-/* Go's client has the header's members among the others. */
+/* etcd's Go client embeds the header, so its fields are printed at the top
+ * level. */
 static void begin_json(const Etcdserverpb__ResponseHeader *header)
 {
     (void)putchar('{');
@@ -58,8 +60,8 @@ int ctl_lease_grant(const struct args *a)
     request.ttl = (int64_t)ttl;
     session_begin(a);
     const Etcdserverpb__LeaseGrantResponse *r =
-        session_ask("/etcdserverpb.Lease/LeaseGrant", &request.base,
-                    &etcdserverpb__lease_grant_response__descriptor);
+        session_request("/etcdserverpb.Lease/LeaseGrant", &request.base,
+                        &etcdserverpb__lease_grant_response__descriptor);
     switch (print_form(a)) {
     case FORM_JSON:
         begin_json(r->header);
@@ -106,8 +108,8 @@ int ctl_lease_revoke(const struct args *a)
 
 /* --- timetolive --- */
 
-static void say_ttl(const struct args *a,
-                    const Etcdserverpb__LeaseTimeToLiveResponse *r, bool keys)
+static void print_ttl(const struct args *a,
+                      const Etcdserverpb__LeaseTimeToLiveResponse *r, bool keys)
 {
     if (r->grantedttl == 0 && r->ttl == -1) {
         (void)printf("lease %016" PRIx64 " already expired\n", r->id);
@@ -150,8 +152,8 @@ int ctl_lease_timetolive(const struct args *a)
     request.keys = args_bool(a, "keys");
     session_begin(a);
     const Etcdserverpb__LeaseTimeToLiveResponse *r =
-        session_ask("/etcdserverpb.Lease/LeaseTimeToLive", &request.base,
-                    &etcdserverpb__lease_time_to_live_response__descriptor);
+        session_request("/etcdserverpb.Lease/LeaseTimeToLive", &request.base,
+                        &etcdserverpb__lease_time_to_live_response__descriptor);
     switch (print_form(a)) {
     case FORM_JSON:
         json_ttl(r, request.keys);
@@ -173,7 +175,7 @@ int ctl_lease_timetolive(const struct args *a)
     case FORM_TABLE:
         print_unsupported(a);
     case FORM_SIMPLE:
-        say_ttl(a, r, request.keys);
+        print_ttl(a, r, request.keys);
         break;
     }
     return 0;
@@ -187,8 +189,8 @@ int ctl_lease_list(const struct args *a)
         ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
     session_begin(a);
     const Etcdserverpb__LeaseLeasesResponse *r =
-        session_ask("/etcdserverpb.Lease/LeaseLeases", &request.base,
-                    &etcdserverpb__lease_leases_response__descriptor);
+        session_request("/etcdserverpb.Lease/LeaseLeases", &request.base,
+                        &etcdserverpb__lease_leases_response__descriptor);
     const enum form form = print_form(a);
     if (form == FORM_TABLE) {
         print_unsupported(a);
@@ -221,8 +223,8 @@ int ctl_lease_list(const struct args *a)
 
 #define LOGINS_MAX 25
 
-static void say_kept(const struct args *a,
-                     const Etcdserverpb__LeaseKeepAliveResponse *r)
+static void print_renewal(const struct args *a,
+                          const Etcdserverpb__LeaseKeepAliveResponse *r)
 {
     switch (print_form(a)) {
     case FORM_JSON:
@@ -253,8 +255,8 @@ int ctl_lease_keep_alive(const struct args *a)
     Etcdserverpb__LeaseKeepAliveRequest request =
         ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
     struct stream s;
-    int64_t ends_ns = 0; /* when nobody has renewed it */
-    int logins = 0;      /* before the first renewal */
+    int64_t ends_ns = 0; /* when the lease expires unless it is renewed */
+    int logins = 0;      /* attempts before the first renewal */
     const bool once = args_bool(a, "once");
     request.id =
         id_of(a, "lease keep-alive command needs lease ID as argument");
@@ -284,7 +286,7 @@ int ctl_lease_keep_alive(const struct args *a)
                          request.id);
             return 0;
         }
-        say_kept(a, r);
+        print_renewal(a, r);
         if (once) {
             return 0;
         }

@@ -1,5 +1,6 @@
-/* lock and elect: who has the oldest key below a name, with a lease that ends
- * with this process. */
+/* The commands `lock` and `elect`. Each client creates a key under the name,
+ * with a lease that it renews while it runs. The client with the oldest key
+ * holds the lock or is the leader. */
 
 #include <errno.h>
 #include <inttypes.h>
@@ -35,12 +36,12 @@ const struct ctl_flag ctl_elect_flags[] = {
 
 static struct {
     int64_t lease, ttl_s;
-    int64_t ends_ns;  /* the lease, when it is not renewed any more */
-    int64_t retry_ns; /* `keeping` is not opened again before */
-    struct stream keeping;
+    int64_t ends_ns;  /* when the lease expires unless it is renewed */
+    int64_t retry_ns; /* earliest time to reopen `keep_alive` */
+    struct stream keep_alive;
     struct loop_timer *timer;
     char *key;
-    int64_t created; /* the key's revision */
+    int64_t created; /* the key's create revision */
 } own;
 
 static const bool at_once = true;
@@ -53,81 +54,82 @@ static void renew(void *arg)
         ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
     (void)arg;
     request.id = own.lease;
-    stream_send(&own.keeping, &request.base);
+    stream_send(&own.keep_alive, &request.base);
     loop_timer_at(own.timer, loop_now_ns() + own.ttl_s * SECOND_NS / 3);
 }
 
-/* Whether the lease is there still; it is renewed over another stream when
- * its own has lost the connection or the token. */
-static bool is_kept(void)
+/* Returns true if the lease has not expired. It reopens the keep-alive stream
+ * if that has lost its connection or its token is stale. */
+static bool check_lease(void)
 {
     Etcdserverpb__LeaseKeepAliveResponse *r;
     while (
-        (r = stream_next(&own.keeping,
+        (r = stream_next(&own.keep_alive,
                          &etcdserverpb__lease_keep_alive_response__descriptor,
                          &at_once)) != NULL) {
         own.ends_ns = r->ttl > 0 ? loop_now_ns() + r->ttl * SECOND_NS : 0;
         protobuf_c_message_free_unpacked(&r->base, NULL);
     }
-    if (loop_now_ns() >= own.retry_ns && stream_is_lost(&own.keeping)) {
-        if (stream_try(&own.keeping, SESSION_KEEP_ALIVE, true)) {
+    if (loop_now_ns() >= own.retry_ns && stream_is_lost(&own.keep_alive)) {
+        if (stream_try(&own.keep_alive, SESSION_KEEP_ALIVE, true)) {
             renew(NULL);
-        } else if (!stream_is_lost(&own.keeping)) {
+        } else if (!stream_is_lost(&own.keep_alive)) {
             (void)fprintf(stderr, "Error: cannot renew the lease: %s\n",
-                          own.keeping.why);
+                          own.keep_alive.why);
         }
         own.retry_ns = loop_now_ns() + RETRY_MS * INT64_C(1000000);
     }
     return loop_now_ns() < own.ends_ns;
 }
 
-/* Until *until, or until is_kept() may have something to do. */
+/* Waits until *until is true, or until check_lease() may have work to do. */
 static void wait_a_while(const bool *until)
 {
-    session_wait_for_streams(until, own.keeping.open ? 1000 : RETRY_MS);
+    session_wait_for_streams(until, own.keep_alive.open ? 1000 : RETRY_MS);
 }
 
-/* Until *until (NULL: a signal); false: the lease has run out before. */
+/* Keeps the lease alive until *until is true or a signal arrives; `until` may
+ * be NULL. Returns false if the lease expires first. */
 static bool hold(const bool *until)
 {
     while (!session_interrupted && !(until != NULL && *until)) {
         wait_a_while(until);
-        if (!is_kept()) {
+        if (!check_lease()) {
             return false;
         }
     }
     return true;
 }
 
-static void take_lease(int64_t ttl_s)
+static void grant_lease(int64_t ttl_s)
 {
     Etcdserverpb__LeaseGrantRequest request =
         ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     request.ttl = ttl_s;
     const Etcdserverpb__LeaseGrantResponse *r =
-        session_ask("/etcdserverpb.Lease/LeaseGrant", &request.base,
-                    &etcdserverpb__lease_grant_response__descriptor);
+        session_request("/etcdserverpb.Lease/LeaseGrant", &request.base,
+                        &etcdserverpb__lease_grant_response__descriptor);
     own.lease = r->id;
     own.ttl_s = r->ttl;
     own.ends_ns = loop_now_ns() + r->ttl * SECOND_NS;
-    stream_open(&own.keeping, SESSION_KEEP_ALIVE);
+    stream_open(&own.keep_alive, SESSION_KEEP_ALIVE);
     own.timer = loop_timer_new(session_loop(), renew, NULL);
     renew(NULL);
 }
 
-/* The key goes with it, and whoever waits is next. */
-static void end_lease(void)
+/* Revokes the lease. That deletes the key, so the next waiter proceeds. */
+static void revoke_lease(void)
 {
     Etcdserverpb__LeaseRevokeRequest request =
         ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
     const char *why;
     request.id = own.lease;
-    session_interrupted = false; /* the last question is asked all the same */
+    session_interrupted = false; /* revoke the lease even after a signal */
     (void)session_try("/etcdserverpb.Lease/LeaseRevoke", &request.base,
                       &etcdserverpb__lease_revoke_response__descriptor, &why);
 }
 
-static void stay(void)
+static void hold_until_signal(void)
 {
     (void)fflush(stdout);
     if (!hold(NULL)) {
@@ -148,12 +150,13 @@ range(ProtobufCBinaryData key, ProtobufCBinaryData end,
     request.sort_order = order;
     request.sort_target = ETCDSERVERPB__RANGE_REQUEST__SORT_TARGET__CREATE;
     request.max_create_revision = max_create;
-    return session_ask("/etcdserverpb.KV/Range", &request.base,
-                       &etcdserverpb__range_response__descriptor);
+    return session_request("/etcdserverpb.KV/Range", &request.base,
+                           &etcdserverpb__range_response__descriptor);
 }
 
-/* Puts the key, which is new: the lease is. */
-static void stand_in_line(const char *name, const char *value)
+/* Creates this client's key. The key is new, because it contains the new
+ * lease's ID. */
+static void enqueue(const char *name, const char *value)
 {
     Etcdserverpb__PutRequest request = ETCDSERVERPB__PUT_REQUEST__INIT;
     const size_t size = strlen(name) + 32;
@@ -163,13 +166,14 @@ static void stand_in_line(const char *name, const char *value)
     request.value = keys_bytes(value);
     request.lease = own.lease;
     const Etcdserverpb__PutResponse *r =
-        session_ask("/etcdserverpb.KV/Put", &request.base,
-                    &etcdserverpb__put_response__descriptor);
+        session_request("/etcdserverpb.KV/Put", &request.base,
+                        &etcdserverpb__put_response__descriptor);
     own.created = session_revision(r->header);
 }
 
-/* Until the key is gone; false: interrupted. */
-static bool wait_for_end_of(const Mvccpb__KeyValue *kv, int64_t from)
+/* Waits until the key may have been deleted. Returns false if a signal
+ * arrived. */
+static bool wait_for_deletion(const Mvccpb__KeyValue *kv, int64_t from)
 {
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
@@ -180,17 +184,17 @@ static bool wait_for_end_of(const Mvccpb__KeyValue *kv, int64_t from)
     stream_open(&s, "/etcdserverpb.Watch/Watch");
     stream_watch(&s, &create);
     while (!gone && !session_interrupted) {
-        (void)is_kept(); /* the place in the queue depends on it */
+        (void)check_lease(); /* the place in the queue depends on the lease */
         Etcdserverpb__WatchResponse *r = stream_next(
             &s, &etcdserverpb__watch_response__descriptor, &at_once);
         if (r == NULL && !s.open) {
-            break; /* look again */
+            break; /* the caller reads the queue again */
         }
         if (r == NULL) {
             wait_a_while(NULL);
             continue;
         }
-        gone = r->canceled; /* likewise */
+        gone = r->canceled; /* the caller reads the queue again */
         for (size_t i = 0; i < r->n_events; i++) {
             gone |= r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__DELETE;
         }
@@ -200,8 +204,9 @@ static bool wait_for_end_of(const Mvccpb__KeyValue *kv, int64_t from)
     return !session_interrupted;
 }
 
-/* Until nobody is before us: our key; NULL: interrupted. */
-static const Etcdserverpb__RangeResponse *wait_in_line(const char *name)
+/* Waits until this client's key is the oldest, and returns a response with that
+ * key. Returns NULL if a signal arrived. */
+static const Etcdserverpb__RangeResponse *wait_until_first(const char *name)
 {
     char *below = xmalloc(strlen(name) + 2);
     (void)stpcpy(stpcpy(below, name), "/");
@@ -213,7 +218,7 @@ static const Etcdserverpb__RangeResponse *wait_in_line(const char *name)
         if (r->n_kvs == 0) {
             break;
         }
-        (void)wait_for_end_of(r->kvs[0], r->header->revision + 1);
+        (void)wait_for_deletion(r->kvs[0], r->header->revision + 1);
     }
     free(below);
     if (session_interrupted) {
@@ -227,9 +232,9 @@ static const Etcdserverpb__RangeResponse *wait_in_line(const char *name)
     return ours;
 }
 
-/* --- a command that runs meanwhile --- */
+/* --- running a command under the lock --- */
 
-static void died(void *arg, int fd)
+static void on_child_exit(void *arg, int fd)
 {
     (void)fd;
     *(bool *)arg = true;
@@ -255,8 +260,9 @@ static int run_command(const struct args *a)
         _exit(127);
     }
     const int fd = (int)syscall(SYS_pidfd_open, child, 0);
-    struct loop_poll *poll = loop_poll_start(session_loop(), fd, died, &over);
-    while (!over) { /* a signal is the child's affair, too */
+    struct loop_poll *poll =
+        loop_poll_start(session_loop(), fd, on_child_exit, &over);
+    while (!over) { /* after a signal, keep the lock until the child exits */
         session_interrupted = false;
         if (is_lost) {
             session_wait(&over, 0);
@@ -282,45 +288,45 @@ int ctl_lock(const struct args *a)
     }
     int exit_status = 0;
     session_begin(a);
-    session_heed_signals();
-    take_lease(args_int(a, "ttl"));
-    stand_in_line(a->words[0], "");
-    const Etcdserverpb__RangeResponse *ours = wait_in_line(a->words[0]);
+    session_catch_signals();
+    grant_lease(args_int(a, "ttl"));
+    enqueue(a->words[0], "");
+    const Etcdserverpb__RangeResponse *ours = wait_until_first(a->words[0]);
     if (ours != NULL && a->words_count > 1) {
         exit_status = run_command(a);
     } else if (ours != NULL) {
         if (print_form(a) == FORM_SIMPLE) {
             print_kv(a, ours->kvs[0], false);
-        } else if (!print_whole(a, &ours->base)) {
+        } else if (!print_encoded(a, &ours->base)) {
             keys_print_range(a, ours, false);
         }
-        stay();
+        hold_until_signal();
     }
-    end_lease();
+    revoke_lease();
     return exit_status;
 }
 
 /* --- elections --- */
 
-static void say_leader(const struct args *a, const Mvccpb__KeyValue *kv)
+static void print_leader(const struct args *a, const Mvccpb__KeyValue *kv)
 {
     Etcdserverpb__RangeResponse r = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     Mvccpb__KeyValue *one = (Mvccpb__KeyValue *)(uintptr_t)kv;
     r.n_kvs = 1;
     r.kvs = &one;
     r.count = 1;
-    if (!print_whole(a, &r.base)) {
+    if (!print_encoded(a, &r.base)) {
         keys_print_range(a, &r, false);
     }
     (void)fflush(stdout);
 }
 
-/* Each leader as it comes, and each of its proposals. */
+/* Prints each new leader, and each value that a leader proclaims. */
 static void observe(const struct args *a, const char *name)
 {
     V3electionpb__LeaderRequest request = V3ELECTIONPB__LEADER_REQUEST__INIT;
     struct stream s;
-    int64_t printed = 0; /* a new stream begins with the present leader */
+    int64_t printed = 0; /* a reopened stream repeats the current leader */
     request.name = keys_bytes(name);
     while (!session_interrupted) {
         stream_open(&s, "/v3electionpb.Election/Observe");
@@ -330,7 +336,7 @@ static void observe(const struct args *a, const char *name)
         while ((r = stream_next(&s, &v3electionpb__leader_response__descriptor,
                                 NULL)) != NULL) {
             if (printed == 0 || r->kv->mod_revision != printed) {
-                say_leader(a, r->kv);
+                print_leader(a, r->kv);
             }
             printed = r->kv->mod_revision;
             protobuf_c_message_free_unpacked(&r->base, NULL);
@@ -356,20 +362,20 @@ int ctl_elect(const struct args *a)
         ctl_fail(CTL_BAD_ARGS, "no proposal argument but -l not set");
     }
     session_begin(a);
-    session_heed_signals();
+    session_catch_signals();
     if (listen) {
         observe(a, a->words[0]);
         return 0;
     }
-    take_lease(ELECT_TTL_S);
-    stand_in_line(a->words[0], a->words[1]);
-    const Etcdserverpb__RangeResponse *ours = wait_in_line(a->words[0]);
+    grant_lease(ELECT_TTL_S);
+    enqueue(a->words[0], a->words[1]);
+    const Etcdserverpb__RangeResponse *ours = wait_until_first(a->words[0]);
     if (ours != NULL) {
-        if (!print_whole(a, &ours->base)) {
+        if (!print_encoded(a, &ours->base)) {
             keys_print_range(a, ours, false);
         }
-        stay();
+        hold_until_signal();
     }
-    end_lease();
+    revoke_lease();
     return 0;
 }

@@ -1,5 +1,6 @@
-/* make-mirror: what is below a prefix here, and every change of it, in another
- * cluster.  Each revision becomes one transaction there. */
+/* `make-mirror` copies the keys under a prefix to another cluster, and then
+ * copies every change to them. Each revision becomes one transaction in the
+ * destination. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -45,12 +46,13 @@ const struct ctl_flag ctl_make_mirror_flags[] = {
     {0},
 };
 
-#define PAGE      1000
-#define BYTES_MAX ((size_t)1 << 20) /* of values in one transaction */
+#define PAGE 1000
+/* Limit for the values in one transaction. */
+#define BYTES_MAX ((size_t)1 << 20)
 #define REPORT_S  30
 
 static struct {
-    const char *prefix, *there; /* prefixes */
+    const char *prefix, *dest_prefix; /* in the source and in the destination */
     uint64_t total;
     struct loop_timer *timer;
     struct buf txn; /* a TxnRequest with ops_count operations */
@@ -66,19 +68,19 @@ static void report(void *arg)
     loop_timer_at(mirror.timer, loop_now_ns() + REPORT_S * INT64_C(1000000000));
 }
 
-/* --- there --- */
+/* --- the destination --- */
 
 static void commit(void)
 {
     if (mirror.ops_count == 0) {
         return;
     }
-    session_speak_to(1);
-    void *answer =
-        session_ask_bytes("/etcdserverpb.KV/Txn", buf_bytes(&mirror.txn),
-                          &etcdserverpb__txn_response__descriptor);
-    protobuf_c_message_free_unpacked(answer, NULL);
-    session_speak_to(0);
+    session_select_cluster(1);
+    void *response =
+        session_request_bytes("/etcdserverpb.KV/Txn", buf_bytes(&mirror.txn),
+                              &etcdserverpb__txn_response__descriptor);
+    protobuf_c_message_free_unpacked(response, NULL);
+    session_select_cluster(0);
     buf_clear(&mirror.txn);
     mirror.total += mirror.ops_count;
     mirror.ops_count = mirror.bytes = 0;
@@ -94,7 +96,7 @@ static void add(const Mvccpb__KeyValue *kv, bool put)
     const size_t op = wire_begin(txn, SUCCESS);
     const size_t request = wire_begin(txn, put ? PUT : DELETE_RANGE);
     const size_t key = wire_begin(txn, KEY);
-    buf_append(txn, bytes_of(mirror.there));
+    buf_append(txn, bytes_of(mirror.dest_prefix));
     buf_append(txn, bytes_after((struct bytes){kv->key.data, kv->key.len},
                                 strlen(mirror.prefix)));
     wire_end(txn, key);
@@ -107,9 +109,10 @@ static void add(const Mvccpb__KeyValue *kv, bool put)
     mirror.ops_count++;
 }
 
-/* --- here --- */
+/* --- the source --- */
 
-/* Everything there is, at one revision, which is returned. */
+/* Copies all keys of the range as of one revision, and returns that
+ * revision. */
 static int64_t copy_all(ProtobufCBinaryData key, ProtobufCBinaryData end)
 {
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -122,8 +125,8 @@ static int64_t copy_all(ProtobufCBinaryData key, ProtobufCBinaryData end)
     request.range_end = end;
     request.limit = PAGE;
     do {
-        r = session_ask("/etcdserverpb.KV/Range", &request.base,
-                        &etcdserverpb__range_response__descriptor);
+        r = session_request("/etcdserverpb.KV/Range", &request.base,
+                            &etcdserverpb__range_response__descriptor);
         all = all == 0 ? (uint64_t)r->count : all;
         if (request.revision == 0) {
             request.revision = session_revision(r->header);
@@ -138,7 +141,7 @@ static int64_t copy_all(ProtobufCBinaryData key, ProtobufCBinaryData end)
         commit();
         progress_moved(NULL, mirror.total, all);
         more = r->more && r->n_kvs > 0;
-        if (more) { /* behind the last one */
+        if (more) { /* continue after the last key */
             const ProtobufCBinaryData last = r->kvs[r->n_kvs - 1]->key;
             free(next);
             next = xcalloc(1, last.len + 1);
@@ -152,7 +155,8 @@ static int64_t copy_all(ProtobufCBinaryData key, ProtobufCBinaryData end)
     return request.revision;
 }
 
-/* All changes from a revision on; how far they were followed. */
+/* Copies the changes from revision `from` on, until the stream ends. Returns
+ * the revision at which to resume. */
 static int64_t follow(ProtobufCBinaryData key, ProtobufCBinaryData end,
                       int64_t from)
 {
@@ -176,7 +180,7 @@ static int64_t follow(ProtobufCBinaryData key, ProtobufCBinaryData end,
         }
         for (size_t i = 0; i < r->n_events; i++) {
             const Mvccpb__KeyValue *kv = r->events[i]->kv;
-            if (kv->mod_revision >= from) { /* one revision at a time */
+            if (kv->mod_revision >= from) { /* a new revision begins */
                 commit();
                 from = kv->mod_revision + 1;
             }
@@ -184,7 +188,7 @@ static int64_t follow(ProtobufCBinaryData key, ProtobufCBinaryData end,
         }
         commit();
         if (r->n_events == 0 && !r->created && r->header->revision >= from) {
-            from = r->header->revision + 1; /* nothing happened up to there */
+            from = r->header->revision + 1; /* no change up to that revision */
         }
         protobuf_c_message_free_unpacked(&r->base, NULL);
     }
@@ -205,9 +209,10 @@ int ctl_make_mirror(const struct args *a)
                                "be set at the same time, choose one");
     }
     mirror.prefix = args_text(a, "prefix");
-    mirror.there = none                           ? ""
-                   : args_given(a, "dest-prefix") ? args_text(a, "dest-prefix")
-                                                  : mirror.prefix;
+    mirror.dest_prefix = none ? ""
+                         : args_given(a, "dest-prefix")
+                             ? args_text(a, "dest-prefix")
+                             : mirror.prefix;
     mirror.ops_max = (size_t)args_int(a, "max-txn-ops");
     mirror.ops_max = mirror.ops_max == 0 ? 1 : mirror.ops_max;
     ProtobufCBinaryData key = keys_bytes(mirror.prefix);
@@ -217,8 +222,8 @@ int ctl_make_mirror(const struct args *a)
     session_begin_other(
         a->words[0], args_text(a, "dest-user"),
         args_given(a, "dest-password") ? args_text(a, "dest-password") : NULL);
-    session_speak_to(0);
-    session_heed_signals();
+    session_select_cluster(0);
+    session_catch_signals();
     mirror.timer = loop_timer_new(session_loop(), report, NULL);
     loop_timer_at(mirror.timer, loop_now_ns() + REPORT_S * INT64_C(1000000000));
     int64_t next = args_int(a, "rev");

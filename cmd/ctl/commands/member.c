@@ -1,4 +1,5 @@
-/* member list, add, remove, update, promote; change: several at once. */
+/* The commands `member list`, `add`, `remove`, `update` and `promote`, and
+ * `member change`, which makes several changes at once. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,7 +15,7 @@
 #include "lib/base/buf.h"
 #include "lib/proto/wire.h"
 
-#define AGAIN_MS 500
+#define RETRY_MS 500
 
 const struct ctl_flag ctl_member_list_flags[] = {
     {"consistency", 0, CTL_TEXT, "l",
@@ -58,7 +59,7 @@ static uint64_t id_of(const struct args *a, const char *usage)
     return id;
 }
 
-/* Of --peer-urls; the count. */
+/* Splits --peer-urls into *ret, and returns the number of URLs. */
 static size_t read_urls(const struct args *a, char ***ret)
 {
     char *rest = strdup(args_text(a, "peer-urls")), *one;
@@ -88,7 +89,7 @@ static char *joined(char *const *list, size_t count)
 
 /* --- list --- */
 
-static void fields_of(const Etcdserverpb__Member *m)
+static void print_fields(const Etcdserverpb__Member *m)
 {
     (void)printf("\"ID\" : %" PRIu64 "\n\"Name\" : ", m->id);
     print_quoted(bytes_of(m->name));
@@ -111,7 +112,7 @@ int ctl_member_list(const struct args *a)
     session_begin(a);
     const Etcdserverpb__MemberListResponse *r =
         session_members(strcmp(args_text(a, "consistency"), "s") != 0);
-    if (form != FORM_TABLE && print_whole(a, &r->base)) {
+    if (form != FORM_TABLE && print_encoded(a, &r->base)) {
         return 0;
     }
     if (form == FORM_FIELDS) {
@@ -120,7 +121,7 @@ int ctl_member_list(const struct args *a)
     for (size_t i = 0; i < r->n_members; i++) {
         const Etcdserverpb__Member *m = r->members[i];
         if (form == FORM_FIELDS) {
-            fields_of(m);
+            print_fields(m);
             continue;
         }
         table_add(&table, "%" PRIx64, m->id);
@@ -133,15 +134,15 @@ int ctl_member_list(const struct args *a)
     if (form == FORM_TABLE) {
         table_print(&table);
     } else {
-        table_say(&table);
+        table_print_simple(&table);
     }
     return 0;
 }
 
 /* --- changes --- */
 
-static char *first_with(const char *name, const Etcdserverpb__Member *new,
-                        Etcdserverpb__Member *const *members, size_t count)
+static char *initial_cluster(const char *name, const Etcdserverpb__Member *new,
+                             Etcdserverpb__Member *const *members, size_t count)
 {
     struct buf text = {0};
     for (size_t i = 0; i < count; i++) {
@@ -172,23 +173,24 @@ int ctl_member_add(const struct args *a)
     request.islearner = args_bool(a, "learner");
     session_begin(a);
     const Etcdserverpb__MemberAddResponse *r =
-        session_ask("/etcdserverpb.Cluster/MemberAdd", &request.base,
-                    &etcdserverpb__member_add_response__descriptor);
+        session_request("/etcdserverpb.Cluster/MemberAdd", &request.base,
+                        &etcdserverpb__member_add_response__descriptor);
     const enum form form = print_form(a);
     if (form != FORM_SIMPLE) {
-        if (!print_whole(a, &r->base)) {
+        if (!print_encoded(a, &r->base)) {
             print_header(r->header);
-            fields_of(r->member);
+            print_fields(r->member);
         }
         return 0;
     }
-    (void)printf("Member %16" PRIx64 " added to cluster %16" PRIx64 "\n\n"
-                 "ETCD_NAME=\"%s\"\nETCD_INITIAL_CLUSTER=\"%s\"\n"
-                 "ETCD_INITIAL_ADVERTISE_PEER_URLS=\"%s\"\n"
-                 "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
-                 r->member->id, r->header->cluster_id, a->words[0],
-                 first_with(a->words[0], r->member, r->members, r->n_members),
-                 joined(r->member->peerurls, r->member->n_peerurls));
+    (void)printf(
+        "Member %16" PRIx64 " added to cluster %16" PRIx64 "\n\n"
+        "ETCD_NAME=\"%s\"\nETCD_INITIAL_CLUSTER=\"%s\"\n"
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS=\"%s\"\n"
+        "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
+        r->member->id, r->header->cluster_id, a->words[0],
+        initial_cluster(a->words[0], r->member, r->members, r->n_members),
+        joined(r->member->peerurls, r->member->n_peerurls));
     return 0;
 }
 
@@ -199,8 +201,8 @@ int ctl_member_remove(const struct args *a)
     request.id = id_of(a, "member ID is not provided");
     session_begin(a);
     const Etcdserverpb__MemberRemoveResponse *r =
-        session_ask("/etcdserverpb.Cluster/MemberRemove", &request.base,
-                    &etcdserverpb__member_remove_response__descriptor);
+        session_request("/etcdserverpb.Cluster/MemberRemove", &request.base,
+                        &etcdserverpb__member_remove_response__descriptor);
     print_done(a, &r->base, r->header,
                "Member %16" PRIx64 " removed from cluster %16" PRIx64,
                request.id, r->header->cluster_id);
@@ -215,38 +217,40 @@ int ctl_member_update(const struct args *a)
     request.n_peerurls = read_urls(a, &request.peerurls);
     session_begin(a);
     const Etcdserverpb__MemberUpdateResponse *r =
-        session_ask("/etcdserverpb.Cluster/MemberUpdate", &request.base,
-                    &etcdserverpb__member_update_response__descriptor);
+        session_request("/etcdserverpb.Cluster/MemberUpdate", &request.base,
+                        &etcdserverpb__member_update_response__descriptor);
     print_done(a, &r->base, r->header,
                "Member %16" PRIx64 " updated in cluster %16" PRIx64, request.id,
                r->header->cluster_id);
     return 0;
 }
 
-/* Its place in the log, beside the furthest one. */
+/* Shows the learner's applied index against the highest log index of any
+ * member. */
 static void show_catching_up(uint64_t id)
 {
     uint64_t done = 0, most = 0;
     bool over;
-    round_ask(&over);
-    session_wait(&over, AGAIN_MS);
+    round_start(&over);
+    session_wait(&over, RETRY_MS);
     round_end();
     const Etcdserverpb__MemberListResponse *all = round_members();
     for (size_t i = 0; i < all->n_members; i++) {
-        const struct round_place *p = round_place_of(all->members[i]);
+        const struct round_result *p = round_result_of(all->members[i]);
         if (p != NULL && p->status != NULL) {
             most = p->status->raftindex > most ? p->status->raftindex : most;
             done =
                 all->members[i]->id == id ? p->status->raftappliedindex : done;
         }
     }
-    /* Before it has an index it is given the state as a whole. */
+    /* The index is 0 while the learner receives a snapshot. */
     progress_moved(NULL, done, done > 0 ? most : 0);
 }
 
-/* As long as it is not in sync; the answer. */
+/* Retries the promotion until the learner has caught up, and returns the
+ * response. */
 static Etcdserverpb__MemberPromoteResponse *
-promote_in_time(const Etcdserverpb__MemberPromoteRequest *request)
+promote_when_ready(const Etcdserverpb__MemberPromoteRequest *request)
 {
     const char *why;
     Etcdserverpb__MemberPromoteResponse *r;
@@ -266,7 +270,7 @@ promote_in_time(const Etcdserverpb__MemberPromoteRequest *request)
         if (shows) {
             show_catching_up(request->id);
         }
-        session_wait(NULL, AGAIN_MS);
+        session_wait(NULL, RETRY_MS);
     }
     progress_end();
     return r;
@@ -280,16 +284,17 @@ int ctl_member_promote(const struct args *a)
     session_begin(a);
     const Etcdserverpb__MemberPromoteResponse *r =
         args_bool(a, "wait")
-            ? promote_in_time(&request)
-            : session_ask("/etcdserverpb.Cluster/MemberPromote", &request.base,
-                          &etcdserverpb__member_promote_response__descriptor);
+            ? promote_when_ready(&request)
+            : session_request(
+                  "/etcdserverpb.Cluster/MemberPromote", &request.base,
+                  &etcdserverpb__member_promote_response__descriptor);
     print_done(a, &r->base, r->header,
                "Member %16" PRIx64 " promoted in cluster %16" PRIx64,
                request.id, r->header->cluster_id);
     return 0;
 }
 
-/* --- several at once: keelfspb.Cluster/MemberChange --- */
+/* --- several changes at once: keelfspb.Cluster/MemberChange --- */
 
 const struct ctl_flag ctl_member_change_flags[] = {
     {"add", 0, CTL_LIST, "", "Add a voting member, given as NAME=URL[,URL]"},
@@ -301,7 +306,7 @@ const struct ctl_flag ctl_member_change_flags[] = {
     {0},
 };
 
-/* The numbers of the request. */
+/* The operation codes in the request. */
 enum { ADD = 1, REMOVE = 2, PROMOTE = 3 };
 
 static void write_urls(struct buf *to, const char *word)
@@ -339,7 +344,8 @@ static void write_changes(const struct args *a, struct buf *to,
     }
 }
 
-/* The name that a newcomer was given on the command line. */
+/* Returns the member's name. For a new member, that is the name from the
+ * command line. */
 static const char *name_of(const struct args *a, const Etcdserverpb__Member *m)
 {
     static const char *const flags[] = {"add", "add-learner"};
@@ -368,10 +374,10 @@ int ctl_member_change(const struct args *a)
                     "one of --add, --add-learner, --promote and --remove");
     }
     session_begin(a);
-    /* Its answer has the fields of a list. */
-    const Etcdserverpb__MemberListResponse *r =
-        session_ask_bytes("/keelfspb.Cluster/MemberChange", buf_bytes(&request),
-                          &etcdserverpb__member_list_response__descriptor);
+    /* The response has the same fields as a MemberListResponse. */
+    const Etcdserverpb__MemberListResponse *r = session_request_bytes(
+        "/keelfspb.Cluster/MemberChange", buf_bytes(&request),
+        &etcdserverpb__member_list_response__descriptor);
     struct buf all = {0};
     for (size_t i = 0; i < r->n_members; i++) {
         const Etcdserverpb__Member *m = r->members[i];

@@ -1,8 +1,7 @@
-/* `keelfs mount ENDPOINTS DIR`: the tree of a cluster on somebody else's
- * machines.
+/* `keelfs mount ENDPOINTS DIR` mounts a cluster over the network.
  *
- * As other mount programs do, it returns when the tree is there, and a process
- * in the background serves it until it is unmounted. */
+ * Like other mount programs, it returns once the filesystem is mounted. A
+ * background process then serves the mount until it is unmounted. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -33,7 +32,8 @@
 #include "lib/base/log.h"
 #include "lib/net/tls/tls_expiry.h"
 
-/* How long a mount with a saved state waits for the cluster's verdict. */
+/* How long a mount with a cache on disk waits for the cluster before it starts
+ * from the cache. */
 #define CACHED_START_NS INT64_C(1000000000)
 
 const struct ctl_flag ctl_mount_flags[] = {
@@ -64,32 +64,32 @@ struct mounting {
     struct loop *loop;
     struct client *client;
     struct mirror *mirror;
-    struct cache *cache; /* NULL: none */
+    struct cache *cache; /* NULL without a cache */
     struct mount_options own;
-    int cache_directory; /* -1: none */
+    int cache_directory; /* a file descriptor; -1 without cache_dir */
     struct buf cache_owner;
     int64_t cached_start_ns;
     struct mounts *mounts;
     struct renewal *renewal;
-    struct loop_timer *patience;
+    struct loop_timer *startup_timer;
     struct expiry_log *expiry_log;
     struct loop_hook hook;
-    struct kv_keys kept;
+    struct kv_keys mirrored_keys;
     struct buf prefix_end;
     struct fs_options options;
     struct fs_host host;
     const char *path;
-    struct tls *tls;       /* NULL: none */
-    char *user, *password; /* NULL: nobody in particular */
-    int ready;             /* a pipe to the parent; -1: none, or told */
-    int log;               /* standard error from then on */
-    int terminal;          /* what it was; -1: it is */
+    struct tls *tls;       /* NULL without TLS */
+    char *user, *password; /* NULL without --user */
+    int ready;    /* pipe to the waiting parent; -1 if none is waiting */
+    int log;      /* becomes standard error in the background */
+    int terminal; /* the original standard error while redirected, else -1 */
     bool loaded, stopping;
     int exit_status;
-    char error[256];         /* of the last connection; "": it is there */
-    char endpoint[256];      /* connected, but not logged as usable yet */
-    struct buf outage;       /* the lines logged since the cluster was usable */
-    enum status load_status; /* of the last attempt to read the keys */
+    char error[256];    /* why the last connection failed; "" while connected */
+    char endpoint[256]; /* connected, but not logged as usable yet */
+    struct buf outage;  /* the lines logged during the current outage */
+    enum status load_status; /* result of the last attempt to read the keys */
 };
 
 static void stop(struct mounting *m, int exit_status)
@@ -101,7 +101,7 @@ static void stop(struct mounting *m, int exit_status)
     }
 }
 
-/* --- what happens in the loop --- */
+/* --- event loop callbacks --- */
 
 static struct expiry_set certificates_of(const struct mounting *m)
 {
@@ -126,7 +126,8 @@ static void metrics(void *arg, struct buf *to)
     expiry_metrics(&certificates, to);
 }
 
-/* An outage repeats the same attempts, so each line is logged once in it. */
+/* The same failures repeat during an outage, so each line is logged only once
+ * per outage. */
 static void log_once(struct mounting *m, const char *first, const char *rest)
 {
     char line[512];
@@ -149,8 +150,8 @@ static void end_outage(struct mounting *m)
     }
 }
 
-static void connection(void *arg, bool up, const char *endpoint,
-                       const char *why)
+static void on_connection(void *arg, bool up, const char *endpoint,
+                          const char *why)
 {
     struct mounting *m = arg;
     if (!up) {
@@ -184,8 +185,9 @@ static void log_cache(bool is_warning, const char *text)
     }
 }
 
-/* A refused certificate, such as one that expired during an outage, says
- * nothing about the machine's rights while a renewal may replace it. */
+/* Returns true if the cluster refused the certificate, but a renewal may still
+ * replace it, as when it expired during an outage. Such a refusal does not mean
+ * that the machine has lost its access. */
 static bool awaits_renewal(void *arg)
 {
     const struct mounting *m = arg;
@@ -196,8 +198,9 @@ static bool awaits_renewal(void *arg)
            !renewal_is_denied(m->renewal);
 }
 
-/* Only a mount that is starting gives up: credentials can be repaired. */
-static void refused(void *arg, const char *why)
+/* Only a mount that is still starting exits. A running mount stays, because its
+ * credentials can be repaired. */
+static void on_refused(void *arg, const char *why)
 {
     struct mounting *m = arg;
     if (awaits_renewal(m)) {
@@ -216,12 +219,12 @@ static void refused(void *arg, const char *why)
     }
 }
 
-static void copied(void *arg, enum status st)
+static void on_mirror_state(void *arg, enum status st)
 {
     struct mounting *m = arg;
     m->loaded |= st == ST_OK;
     if (m->mounts == NULL && (st == ST_DENIED || st == ST_USER_EMPTY)) {
-        refused(m, status_text(st));
+        on_refused(m, status_text(st));
     } else if (st != ST_OK && st != m->load_status && !m->stopping &&
                (m->cache == NULL || !cache_is_stale(m->cache))) {
         log_warn("cannot read the cluster's keys: %s",
@@ -230,7 +233,7 @@ static void copied(void *arg, enum status st)
     m->load_status = st;
 }
 
-static void signalled(void *arg, int signal)
+static void on_signal(void *arg, int signal)
 {
     if (signal == SIGUSR2) {
         log_warn("SIGUSR2 was ignored, because 'keelfs mount' does not support "
@@ -247,7 +250,7 @@ static bool has_cached_state(const struct mounting *m)
     return m->cache != NULL && cache_has_state(m->cache);
 }
 
-static void waited(void *arg)
+static void on_startup_timeout(void *arg)
 {
     struct mounting *m = arg;
     if (m->mounts == NULL && !has_cached_state(m)) {
@@ -258,7 +261,8 @@ static void waited(void *arg)
     }
 }
 
-/* Before the mount's helpers get their copies of the standard descriptors. */
+/* Redirects the standard descriptors. This must happen before the mount's
+ * workers get their copies of them. */
 static void leave_terminal(struct mounting *m)
 {
     if (m->ready < 0) {
@@ -274,10 +278,10 @@ static void leave_terminal(struct mounting *m)
     log_set_level(LOG_INFO);
 }
 
-static void tell_parent(struct mounting *m)
+static void notify_parent(struct mounting *m)
 {
     if (m->ready >= 0) {
-        must(write(m->ready, "", 1) <= 1); /* it may be gone */
+        must(write(m->ready, "", 1) <= 1); /* the parent may have exited */
         (void)close(m->ready);
         (void)close(m->terminal);
         m->ready = m->terminal = -1;
@@ -288,7 +292,7 @@ static void tell_parent(struct mounting *m)
     }
 }
 
-static bool turn_over(void *arg)
+static bool after_iteration(void *arg)
 {
     struct mounting *m = arg;
     struct fault fault;
@@ -321,12 +325,12 @@ static bool turn_over(void *arg)
         return false;
     }
     m->expiry_log = expiry_log_new(m->loop, certificates_of(m));
-    tell_parent(m);
+    notify_parent(m);
     log_info("mounted at %s", m->path);
     return false;
 }
 
-/* --- beginning and end --- */
+/* --- startup and shutdown --- */
 
 static struct kv_keys keys_of_prefix(struct mounting *m)
 {
@@ -336,11 +340,11 @@ static struct kv_keys keys_of_prefix(struct mounting *m)
         return (struct kv_keys){{zero, 1}, {zero, 1}};
     }
     buf_append(&m->prefix_end, prefix);
-    m->prefix_end.data[prefix.size - 1]++; /* '/' */
+    m->prefix_end.data[prefix.size - 1]++; /* the prefix ends in '/' */
     return (struct kv_keys){prefix, buf_bytes(&m->prefix_end)};
 }
 
-/* Without a login the client certificate names the user. */
+/* Without a login, the client certificate names the user. */
 static void add_subject(void *owner, const struct tls_expiry *e)
 {
     if (e->kind == TLS_LEAF) {
@@ -370,7 +374,8 @@ static enum status begin(struct mounting *m, const struct args *a,
                          struct fault *reterr)
 {
     const struct loop_options lo = {0};
-    const char *endpoints[CLIENT_ENDPOINTS_MAX + 1]; /* one more is refused */
+    /* The extra slot lets client_new() reject a list that is too long. */
+    const char *endpoints[CLIENT_ENDPOINTS_MAX + 1];
     char *list = strdup(m->options.source);
     char *rest = list, *one;
     size_t count = 0;
@@ -387,12 +392,12 @@ static enum status begin(struct mounting *m, const struct args *a,
                                       .dial_ms = args_ms(a, "dial-timeout"),
                                       .request_ms = m->options.timeout_ms,
                                       .seed = (uint64_t)loop_now_ns(),
-                                      .on_connection = connection,
-                                      .on_refused = refused,
+                                      .on_connection = on_connection,
+                                      .on_refused = on_refused,
                                       .arg = m};
     enum status st = loop_new(&lo, &m->loop, reterr);
     if (st == ST_OK) {
-        st = signals_watch(m->loop, signalled, m, mounts_detach, reterr);
+        st = signals_watch(m->loop, on_signal, m, mounts_detach, reterr);
     }
     if (st == ST_OK) {
         signals_keep(SIGUSR2);
@@ -405,26 +410,27 @@ static enum status begin(struct mounting *m, const struct args *a,
     if (args_given(a, "pki-dir")) {
         m->renewal = renewal_start(args_text(a, "pki-dir"), m->loop, m->client);
     }
-    m->kept = keys_of_prefix(m);
+    m->mirrored_keys = keys_of_prefix(m);
     const struct mirror_options mo = {
-        .keys = &m->kept,
+        .keys = &m->mirrored_keys,
         .keys_count = 1,
         .client = m->client,
         .follows_values = m->options.consistency == FS_SERIALIZABLE,
         .request_ms = m->options.timeout_ms,
-        .on_state = copied,
+        .on_state = on_mirror_state,
         .on_history_lost = log_history_lost,
         .arg = m};
     m->mirror = mirror_new(m->loop, client_kv(m->client), &mo);
     if (m->options.available || m->cache_directory >= 0) {
         begin_cache(m, a);
     }
-    m->hook = (struct loop_hook){.run = turn_over, .arg = m};
+    m->hook = (struct loop_hook){.run = after_iteration, .arg = m};
     loop_hook_add(m->loop, &m->hook);
-    m->patience = loop_timer_new(m->loop, waited, m);
+    m->startup_timer = loop_timer_new(m->loop, on_startup_timeout, m);
     const char *timeout =
         args_given(a, "startup-timeout") ? "startup-timeout" : "patience";
-    loop_timer_at(m->patience, loop_now_ns() + args_ms(a, timeout) * 1000000);
+    loop_timer_at(m->startup_timer,
+                  loop_now_ns() + args_ms(a, timeout) * 1000000);
     return ST_OK;
 }
 
@@ -441,7 +447,7 @@ static void end(struct mounting *m)
     buf_fini(&m->cache_owner);
     mirror_free(m->mirror);
     expiry_log_free(m->expiry_log);
-    loop_timer_free(m->patience);
+    loop_timer_free(m->startup_timer);
     signals_unwatch();
     loop_free(m->loop);
     buf_fini(&m->prefix_end);
@@ -461,7 +467,8 @@ static int serve(struct mounting *m, const struct args *a)
     return m->exit_status;
 }
 
-/* The parent waits until the tree is there, or the child has said why not. */
+/* Runs in the parent. Waits until the child has mounted the filesystem or has
+ * failed, and returns the exit status. */
 static int wait_for_child(pid_t child, int ready)
 {
     char byte;
@@ -479,7 +486,7 @@ static int wait_for_child(pid_t child, int ready)
                                                          : 1;
 }
 
-static int serve_behind(struct mounting *m, const struct args *a)
+static int serve_in_background(struct mounting *m, const struct args *a)
 {
     int pipes[2];
     const char *log_file = args_text(a, "log-file");
@@ -522,14 +529,14 @@ static char *read_password(const char *path)
     return line;
 }
 
-/* Asked for while there is a terminal. */
-static void take_user(struct mounting *m, const struct args *a)
+/* Reads the credentials now, while a terminal is available for the prompt. */
+static void read_credentials(struct mounting *m, const struct args *a)
 {
     const char *user = args_text(a, "user");
     if (user[0] == '\0') {
         return;
     }
-    (void)prctl(PR_SET_DUMPABLE, 0); /* no core has it */
+    (void)prctl(PR_SET_DUMPABLE, 0); /* keep the password out of core dumps */
     m->user = strdup(user);
     if (args_given(a, "password")) {
         m->password = strdup(args_text(a, "password"));
@@ -556,7 +563,8 @@ int ctl_mount(const struct args *a)
             stderr);
         return 2;
     }
-    if (args_given(a, "auth-jwt-token")) { /* it would end, the mount not */
+    /* The mount would outlive the token. */
+    if (args_given(a, "auth-jwt-token")) {
         (void)fputs(
             "keelfs mount: --auth-jwt-token is not supported: use --user\n",
             stderr);
@@ -585,10 +593,10 @@ int ctl_mount(const struct args *a)
                                                    m.cache_directory < 0)
                                  : strdup(a->words[0]);
     m.options.source = endpoints;
-    m.tls = secure_from(a, "", endpoints, true);
-    take_user(&m, a);
+    m.tls = tls_from_args(a, "", endpoints, true);
+    read_credentials(&m, a);
     const int exit_status =
-        args_bool(a, "foreground") ? serve(&m, a) : serve_behind(&m, a);
+        args_bool(a, "foreground") ? serve(&m, a) : serve_in_background(&m, a);
     mount_options_fini(&m.own);
     tls_free(m.tls);
     free(endpoints);

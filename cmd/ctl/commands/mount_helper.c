@@ -9,11 +9,12 @@
 #include "cmd/ctl/commands.h"
 #include "lib/base/buf.h"
 
-#define WRONG 1 /* mount(8)'s exit status */
+#define EXIT_USAGE 1 /* mount(8)'s exit status for incorrect usage */
 
-/* For mount(8) and systemd; or what a mount has anyway (nosuid, nodev), or
- * nothing that it knows (times of access). */
-static const char *const passed_over[] = {
+/* Options that are ignored: they are meant for mount(8) or systemd, are always
+ * in effect (nosuid, nodev), or concern access times, which keelfs does not
+ * record. */
+static const char *const ignored_options[] = {
     "defaults",   "auto",        "noauto",        "nofail",     "_netdev",
     "user",       "user=*",      "nouser",        "users",      "nousers",
     "owner",      "noowner",     "group",         "nogroup",    "comment=*",
@@ -34,15 +35,15 @@ bool mount_helper_is(const char *program)
 struct words {
     char **words;
     int count;
-    struct buf options; /* of the mount */
+    struct buf options; /* the value of --options */
 };
 
-static void add(struct words *w, const char *before, const char *text,
+static void add(struct words *w, const char *prefix, const char *text,
                 size_t size)
 {
-    const size_t head = strlen(before);
+    const size_t head = strlen(prefix);
     char *word = xmalloc(head + size + 1);
-    memcpy(word, before, head);
+    memcpy(word, prefix, head);
     memcpy(word + head, text, size);
     word[head + size] = '\0';
     w->words[w->count++] = word;
@@ -59,34 +60,34 @@ static bool is_flag(const struct ctl_flag *flags, const char *name, size_t size)
     return false;
 }
 
-static bool is_passed_over(const char *option)
+static bool is_ignored(const char *option)
 {
-    for (size_t i = 0; i < count_of(passed_over); i++) {
-        if (fnmatch(passed_over[i], option, 0) == 0) {
+    for (size_t i = 0; i < count_of(ignored_options); i++) {
+        if (fnmatch(ignored_options[i], option, 0) == 0) {
             return true;
         }
     }
     return false;
 }
 
-static bool take_option(struct words *w, const char *option, size_t size)
+static bool parse_option(struct words *w, const char *option, size_t size)
 {
     const size_t name = strcspn(option, "=,");
     char *whole = strndup(option, size);
-    bool taken = true;
+    bool valid = true;
     if (strcmp(whole, "remount") == 0) {
         (void)fputs("mount.keelfs: remount is not supported: unmount, then "
                     "mount again\n",
                     stderr);
-        taken = false;
+        valid = false;
     } else if (strncmp(whole, "password=", 9) == 0) {
         (void)fputs("mount.keelfs: the option password= is refused, because "
                     "all users could see the password: put the password in a "
                     "file and use password-file=FILE\n",
                     stderr);
-        taken = false;
-    } else if (size == 0 || is_passed_over(whole)) {
-        /* nothing */
+        valid = false;
+    } else if (size == 0 || is_ignored(whole)) {
+        /* The option is ignored. */
     } else if (strncmp(whole, "username=", 9) == 0) {
         add(w, "--user=", whole + 9, size - 9);
     } else if (is_flag(ctl_mount_flags, option, name) ||
@@ -99,68 +100,70 @@ static bool take_option(struct words *w, const char *option, size_t size)
         buf_append(&w->options, (struct bytes){(const uint8_t *)option, size});
     }
     free(whole);
-    return taken;
+    return valid;
 }
 
-static bool take_options(struct words *w, const char *options)
+static bool parse_options(struct words *w, const char *options)
 {
-    bool taken = true;
-    while (taken && *options != '\0') {
+    bool valid = true;
+    while (valid && *options != '\0') {
         const size_t size = strcspn(options, ",");
-        taken = take_option(w, options, size);
+        valid = parse_option(w, options, size);
         options += size + (options[size] == ',');
     }
-    return taken;
+    return valid;
 }
 
 char **mount_helper_words(int argc, char *const *argv, int *ret_argc,
                           int *ret_status)
 {
-    /* Each option is two bytes at least, and becomes one word. */
-    size_t room = 8;
+    /* Each option takes at least two bytes, and becomes at most one
+     * argument. */
+    size_t capacity = 8;
     for (int i = 1; i < argc; i++) {
-        room += strlen(argv[i]) / 2 + 1;
+        capacity += strlen(argv[i]) / 2 + 1;
     }
-    struct words w = {.words = (char **)xcalloc(room, sizeof w.words[0])};
-    const char *places[2] = {NULL, NULL};
-    size_t places_count = 0;
-    bool right = true, refused = false, fake = false;
+    struct words w = {.words = (char **)xcalloc(capacity, sizeof w.words[0])};
+    const char *operands[2] = {NULL, NULL};
+    size_t operands_count = 0;
+    bool well_formed = true, refused = false, fake = false;
     add(&w, "", "keelfs", 6);
     add(&w, "", "mount", 5);
-    /* mount(8) writes SOURCE and DIR before the options, people anywhere. */
-    for (int i = 1; i < argc && right; i++) {
+    /* mount(8) puts SOURCE and DIR before the options, but users may put them
+     * anywhere. */
+    for (int i = 1; i < argc && well_formed; i++) {
         const char *word = argv[i];
         if (word[0] != '-' || word[1] == '\0') {
-            right = places_count < 2;
-            places[places_count++ % 2] = word;
+            well_formed = operands_count < 2;
+            operands[operands_count++ % 2] = word;
             continue;
         }
-        for (const char *c = word + 1; right && *c != '\0'; c++) {
+        for (const char *c = word + 1; well_formed && *c != '\0'; c++) {
             if (strchr("oNt", *c) == NULL) {
                 fake = fake || *c == 'f';
-                right = strchr("sfnv", *c) != NULL;
+                well_formed = strchr("sfnv", *c) != NULL;
                 continue;
             }
             const char *value = c[1] != '\0' ? c + 1 : argv[++i];
-            right = value != NULL && *c != 'N';
-            refused =
-                refused || (right && *c == 'o' && !take_options(&w, value));
+            well_formed = value != NULL && *c != 'N';
+            refused = refused ||
+                      (well_formed && *c == 'o' && !parse_options(&w, value));
             break;
         }
     }
-    if (refused || !right || places_count != 2) {
+    if (refused || !well_formed || operands_count != 2) {
         (void)fputs(refused ? ""
                             : "Usage: mount -t fuse.keelfs ENDPOINTS DIR [-o "
                               "OPTIONS]\n",
                     stderr);
-        *ret_status = WRONG;
+        *ret_status = EXIT_USAGE;
         return NULL;
     }
     if (w.options.size > 0) {
         add(&w, "--options=", (const char *)w.options.data, w.options.size);
     }
-    add(&w, "", places[0], strlen(places[0]));
-    add(&w, "", places[1], strlen(places[1]));
+    add(&w, "", operands[0], strlen(operands[0]));
+    add(&w, "", operands[1], strlen(operands[1]));
     buf_fini(&w.options);
     *ret_argc = w.count;
     *ret_status = 0;

@@ -1,20 +1,21 @@
-/* What mount(8) asks for, of a line in /etc/fstab and by hand: as mount.keelfs
- * and mount.fuse.keelfs the program is called
+/* The mount helper that mount(8) runs, for /etc/fstab or for `mount -t`. Under
+ * the names mount.keelfs and mount.fuse.keelfs, the program is called as
  *
- *   mount.fuse.keelfs SOURCE DIR [-sfnv] [-N SPACE] [-o OPTIONS] [-t TYPE]
+ * mount.fuse.keelfs SOURCE DIR [-sfnv] [-N SPACE] [-o OPTIONS] [-t TYPE]
  *
- * which becomes a line of `keelfs mount`.  Options that are flags of that
- * command are given as such (cacert=FILE, password-file=FILE, …; username= for
- * --user), mount(8)'s own are passed over, all others are the mount's. */
+ * and translates this into a `keelfs mount` command line. Options that name
+ * flags of that command become flags (cacert=FILE, password-file=FILE, …;
+ * username= becomes --user). mount(8)'s own options are ignored, and all others
+ * are mount options. */
 #ifndef CMD_CTL_COMMANDS_MOUNT_HELPER_H
 #define CMD_CTL_COMMANDS_MOUNT_HELPER_H
 
 #include <stdbool.h>
 
-/* Whether the program was called so. */
+/* Returns true if the program was run under one of those names. */
 bool mount_helper_is(const char *program);
-/* The other command line, as long as the process lives.  NULL: there is nothing
- * to do (*ret_status is 0), or what is wrong was said. */
+/* Returns the translated command line, which is never freed. Returns NULL if
+ * there is nothing to do (*ret_status is 0), or after printing an error. */
 char **mount_helper_words(int argc, char *const *argv, int *ret_argc,
                           int *ret_status);
 

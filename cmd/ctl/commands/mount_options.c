@@ -1,4 +1,3 @@
-/* See mount_options.h. */
 
 #include "cmd/ctl/commands/mount_options.h"
 
@@ -8,7 +7,8 @@
 #define CACHE_MAX_DEFAULT (UINT64_C(256) << 20)
 #define CACHE_MAX_LIMIT   (UINT64_C(64) << 30)
 
-/* Bytes, with an optional K, M or G.  0: invalid. */
+/* Parses a size in bytes, with an optional K, M or G. Returns 0 if it is
+ * invalid. */
 static uint64_t size_of(const char *text)
 {
     static const char units[] = "KMG";

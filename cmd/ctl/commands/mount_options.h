@@ -6,12 +6,13 @@
 #include "fs/fs.h"
 
 struct mount_options {
-    char *cache_dir; /* NULL: none */
+    char *cache_dir; /* NULL if not set */
     uint64_t cache_max;
-    struct buf others; /* fs_options borrows from it */
+    struct buf others; /* the filesystem's options; fs_options points into it */
 };
 
-/* Parses over *ret_fs.  *ret needs mount_options_fini() even after an error. */
+/* Parses the text. *ret_fs must already hold the defaults. *ret needs
+ * mount_options_fini() even after an error. */
 enum status mount_options_parse(const char *text, struct mount_options *ret,
                                 struct fs_options *ret_fs,
                                 struct fault *reterr) MUST_USE;

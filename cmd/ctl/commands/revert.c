@@ -1,8 +1,9 @@
-/* keelfs revert: keys as they were at a revision, in one transaction.
+/* `keelfs revert` restores keys to their state at a revision, in one
+ * transaction.
  *
- * A key comes back with its attribute record (fs/core/attr_record.h), and with
- * the markers of the directories above it that are gone.  Stock etcd has no
- * records.  api/ui/restore.js follows the same rules. */
+ * A key is restored with its attribute record (fs/core/attr_record.h), and with
+ * the markers of any parent directories that were deleted. Stock etcd has no
+ * attribute records. api/ui/restore.js follows the same rules. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,7 +16,7 @@
 #include "fs/core/attr_record.h"
 #include "fs/core/path.h"
 
-#define REVERTS_MAX 64 /* in one transaction */
+#define REVERTS_MAX 64 /* keys in one transaction */
 
 const struct ctl_flag ctl_revert_flags[] = {
     {"to", 0, CTL_INT, "0",
@@ -26,29 +27,30 @@ const struct ctl_flag ctl_revert_flags[] = {
 
 /* A key at one revision. */
 struct version {
-    const Mvccpb__KeyValue *kv; /* NULL: it does not exist */
+    const Mvccpb__KeyValue *kv; /* NULL if the key does not exist */
     struct fs_record record;
 };
 
-/* A directory above a key that comes back. */
+/* A parent directory of a restored key. */
 struct directory {
     struct bytes key;
-    struct version old, after; /* after: once the transaction is applied */
+    struct version old, after; /* at plan.to; after the transaction */
     bool unreadable;
 };
 
 struct revert {
-    int64_t to, now; /* revisions: the one wanted, the one compared with */
+    int64_t to, now; /* the target revision and the current one */
     struct bytes key;
     bool prefix;
-    bool has_records, lacks_records; /* what the responses had */
+    /* Whether responses had attribute records. */
+    bool has_records, lacks_records;
     size_t changes_count, created_count;
     struct directory *directories;
     size_t directories_count;
     Etcdserverpb__TxnRequest request;
 };
 
-/* Like the responses, what is made here lives until the process ends. */
+/* Like the responses, the plan is never freed. */
 static struct revert plan;
 
 static struct bytes bytes_in(ProtobufCBinaryData data)
@@ -63,7 +65,7 @@ static ProtobufCBinaryData data_of(struct bytes b)
 
 /* --- reading --- */
 
-/* NULL: it failed, and *ret_why says why. */
+/* On failure, returns NULL and sets *ret_why. */
 static const Etcdserverpb__RangeResponse *try_range(ProtobufCBinaryData key,
                                                     ProtobufCBinaryData end,
                                                     int64_t revision,
@@ -106,7 +108,7 @@ static struct version version_of(const Etcdserverpb__RangeResponse *r, size_t i)
                  "are too old to report file permissions: upgrade those "
                  "servers, or remove them from --endpoints");
     }
-    if (has_record) { /* a damaged one is empty, as on a mount */
+    if (has_record) { /* a damaged record reads as empty, as on a mount */
         (void)fs_record_read(bytes_in(r->extras[i]->attrs), &v.record);
     }
     return v;
@@ -144,15 +146,16 @@ static Etcdserverpb__RequestOp *add_op(struct bytes key,
     return op;
 }
 
-/* The old record for the key as it is now.  The inode number is the present
- * one, or a new one: the old one may belong to a file that was renamed. */
+/* Adapts the old attribute record to the key's current state. It uses the
+ * current inode number, or a new one, because the old number may now belong to
+ * a renamed file. */
 static struct buf record_for(const struct version *old,
                              const struct version *now)
 {
     struct buf bytes = {.size = 0};
     struct fs_record r = old->record;
     r.number = now->record.number;
-    if ((r.given & FS_GIVEN_WRITTEN) != 0) { /* a revert is a write, too */
+    if ((r.given & FS_GIVEN_WRITTEN) != 0) { /* a revert counts as a write */
         r.given &= ~(uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN);
     }
     r.raises = 0;
@@ -205,7 +208,8 @@ static void add_delete(const struct version *now)
 
 /* --- directories --- */
 
-/* What a record does not say may be anything: it is the mount's default. */
+/* Without a stored mode, the mount's default applies. That is unknown here, so
+ * the most permissive mode is assumed. */
 static uint32_t mode_of(const struct version *v)
 {
     return (v->record.given & FS_GIVEN_MODE) != 0 ? v->record.mode : 0777;
@@ -216,7 +220,8 @@ static bool is_private(const struct version *directory)
     return (mode_of(directory) & 0011) != 0011;
 }
 
-/* Whether a private directory lets in users that it kept out then. */
+/* Returns true if a directory that was private at the target revision would
+ * admit users that it excluded then. */
 static bool has_opened(const struct directory *d)
 {
     const struct fs_record *old = &d->old.record, *after = &d->after.record;
@@ -255,7 +260,7 @@ static void read_directory(struct directory *d)
     }
 }
 
-/* Valid until the next call. */
+/* Looks up or reads the directory. The pointer is valid until the next call. */
 static const struct directory *directory_of(struct bytes key)
 {
     for (size_t i = 0; i < plan.directories_count; i++) {
@@ -273,8 +278,9 @@ static const struct directory *directory_of(struct bytes key)
     return d;
 }
 
-/* Brings back the directories above the key, and ends the process if the key
- * would be open to users that a directory kept out then. */
+/* Restores the key's parent directories. Ends the process if the key would
+ * become accessible to users that a directory excluded at the target
+ * revision. */
 static void add_directories(const struct version *old)
 {
     struct buf path = {.size = 0};
@@ -315,7 +321,7 @@ static void add_change(const struct version *old, const struct version *now)
 {
     const struct bytes key = bytes_in((old->kv != NULL ? old : now)->kv->key);
     if (bytes_starts_with(key, FS_RESERVED) || is_same(old, now)) {
-        return; /* the former: locks of running mounts */
+        return; /* reserved keys are the locks of running mounts */
     }
     if (++plan.changes_count > REVERTS_MAX) {
         ctl_fail(
@@ -341,7 +347,7 @@ static void add_change(const struct version *old, const struct version *now)
     }
 }
 
-/* What could not be restored or checked. */
+/* Warns about attributes that could not be restored or checked. */
 static void warn(void)
 {
     (void)fflush(stdout);
@@ -406,13 +412,14 @@ int ctl_revert(const struct args *a)
         const struct version none = {.kv = NULL};
         const struct version old = version_of(olds, i);
         const struct version now = version_of(nows, j);
-        const int way = old.kv == NULL   ? 1
-                        : now.kv == NULL ? -1
-                                         : bytes_compare(bytes_in(old.kv->key),
-                                                         bytes_in(now.kv->key));
-        add_change(way <= 0 ? &old : &none, way >= 0 ? &now : &none);
-        i += way <= 0;
-        j += way >= 0;
+        const int order =
+            old.kv == NULL ? 1
+            : now.kv == NULL
+                ? -1
+                : bytes_compare(bytes_in(old.kv->key), bytes_in(now.kv->key));
+        add_change(order <= 0 ? &old : &none, order >= 0 ? &now : &none);
+        i += order <= 0;
+        j += order >= 0;
     }
     if (plan.changes_count == 0) {
         (void)printf("nothing differs from revision %" PRId64 "\n", plan.to);

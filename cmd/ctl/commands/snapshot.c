@@ -1,5 +1,6 @@
-/* snapshot save: the state of one moment of a member, of keelfs or of etcd, as
- * a file of etcd's format.  It has its name only when it is whole. */
+/* `snapshot save` writes a snapshot of a keelfs or etcd member to a file, by
+ * default in etcd's format. The file gets its final name only when it is
+ * complete. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -32,17 +33,18 @@ const struct ctl_flag ctl_snapshot_save_flags[] = {
 
 struct save {
     int fd;
-    bool replaces; /* an existing file */
+    bool replaces; /* an existing file may be overwritten */
     const char *path;
     uint64_t size;
-    /* All but the last SHA256_SIZE bytes, which are kept back: the digest. */
+    /* Hashes everything except the last SHA256_SIZE bytes, which are held in
+     * `last` because the stream ends with its digest. */
     struct sha256 sha;
     uint8_t last[SHA256_SIZE];
     size_t last_size;
     bool compact;
 };
 
-static char part[4096]; /* the file's name until it is whole; "": it is */
+static char part[4096]; /* the temporary file to remove at exit, or "" */
 
 static void remove_part(void)
 {
@@ -71,7 +73,7 @@ static enum status write_all(struct save *s, struct bytes b,
     return ST_OK;
 }
 
-/* What may still turn out to be the digest is not hashed. */
+/* Hashes the bytes, but holds back those that may turn out to be the digest. */
 static void hash(struct save *s, struct bytes b)
 {
     uint8_t both[2 * SHA256_SIZE];
@@ -123,8 +125,8 @@ static enum status begin_file(struct save *s, struct fault *reterr)
     if (s->fd < 0) {
         return fault_sys(reterr, errno, "cannot create '%s'", part);
     }
-    /* An overlapping save must not write into the file that is about to replace
-     * the previous backup, or has just done so. */
+    /* A concurrent save must not write into the file that is about to replace
+     * the previous backup, or has just replaced it. */
     struct stat opened, named;
     if ((flock(s->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) ||
         fstat(s->fd, &opened) != 0 || stat(part, &named) != 0 ||
@@ -136,7 +138,8 @@ static enum status begin_file(struct save *s, struct fault *reterr)
             "process to finish, or give another file name",
             s->path);
     }
-    /* It may be a leftover. Some filesystems have no modes. */
+    /* The file may be left over from an earlier save. Errors are ignored,
+     * because some filesystems have no modes. */
     (void)fchmod(s->fd, 0600);
     return opened.st_size == 0 || ftruncate(s->fd, 0) == 0
                ? ST_OK
@@ -160,14 +163,15 @@ static enum status verify(struct save *s, struct fault *reterr)
                            "checksum does not match its contents; retry");
 }
 
-static enum status give_name(struct save *s, struct fault *reterr)
+static enum status rename_into_place(struct save *s, struct fault *reterr)
 {
     if (fsync(s->fd) != 0) {
         return fault_sys(reterr, errno, "cannot sync '%s'", part);
     }
     if (renameat2(AT_FDCWD, part, AT_FDCWD, s->path,
                   s->replaces ? 0 : RENAME_NOREPLACE) != 0) {
-        /* Not every file system can: then what check_name() saw has to do. */
+        /* Some filesystems lack RENAME_NOREPLACE. Fall back to a check and a
+         * plain rename. */
         if (errno != EINVAL && errno != ENOSYS) {
             return fault_sys(
                 reterr, errno,
@@ -210,7 +214,8 @@ static enum status receive(struct save *s, struct fault *reterr)
     Etcdserverpb__SnapshotResponse *r;
     struct stream stream;
     enum status st = ST_OK;
-    /* Also of a member that is alone: then it is needed most. */
+    /* Do not require a leader: a snapshot is needed most when the quorum is
+     * lost. */
     if (!stream_try(&stream, "/etcdserverpb.Maintenance/Snapshot", false)) {
         return fault_set(reterr, ST_NO_LEADER, "%s", stream.why);
     }
@@ -258,13 +263,13 @@ int ctl_snapshot_save(const struct args *a)
         st = verify(&s, &fault);
     }
     if (st == ST_OK) {
-        st = give_name(&s, &fault);
+        st = rename_into_place(&s, &fault);
     }
     if (st != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", fault.text);
     }
     part[0] = '\0';
-    (void)close(s.fd); /* it was synced */
+    (void)close(s.fd); /* already synced */
     progress_end();
     (void)printf("Snapshot saved at %s\n", s.path);
     return 0;

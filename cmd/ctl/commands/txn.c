@@ -1,4 +1,5 @@
-/* txn: compares, and the operations for either outcome, from standard input. */
+/* `txn` reads comparisons, success requests and failure requests from standard
+ * input, and runs them as one transaction. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,7 +19,8 @@ const struct ctl_flag ctl_txn_flags[] = {
     {0},
 };
 
-/* A line without its end; *left is how many bytes may still be read. */
+/* Reads a line, without its newline. *left is the number of bytes that may
+ * still be read. */
 static struct bytes next_line(struct txn_text *t, size_t *left)
 {
     static struct buf line;
@@ -72,7 +74,7 @@ static void read_text(const struct args *a, struct txn_text *ret)
     }
 }
 
-/* --- the request; it lives as long as the process --- */
+/* --- building the request, which is never freed --- */
 
 static ProtobufCBinaryData data_of(struct bytes b)
 {
@@ -90,7 +92,7 @@ static Etcdserverpb__Compare *compare_of(const struct kv_compare *from)
         [KV_COMPARE_LEASE] = ETCDSERVERPB__COMPARE__TARGET_UNION_LEASE};
     Etcdserverpb__Compare *c = xcalloc(1, sizeof *c);
     etcdserverpb__compare__init(c);
-    /* Both sides have etcd's numbers. */
+    /* Both enums use etcd's numbers. */
     c->result = (Etcdserverpb__Compare__CompareResult)from->result;
     c->target = (Etcdserverpb__Compare__CompareTarget)from->target;
     c->key = data_of(from->keys.key);
@@ -98,7 +100,7 @@ static Etcdserverpb__Compare *compare_of(const struct kv_compare *from)
     if (from->target == KV_COMPARE_VALUE) {
         c->value = data_of(from->value);
     } else {
-        c->version = from->number; /* all others are int64 in one place */
+        c->version = from->number; /* the union's other members are all int64 */
     }
     return c;
 }
@@ -170,7 +172,7 @@ static Etcdserverpb__RequestOp **ops_of(const struct kv_op *from, size_t count)
     return ops;
 }
 
-/* --- what became of it --- */
+/* --- printing the response --- */
 
 static void print_result(const struct args *a,
                          const Etcdserverpb__ResponseOp *op)
@@ -211,9 +213,9 @@ int ctl_txn(const struct args *a)
     request.failure = ops_of(spec.failure, spec.failure_count);
     session_begin(a);
     const Etcdserverpb__TxnResponse *r =
-        session_ask("/etcdserverpb.KV/Txn", &request.base,
-                    &etcdserverpb__txn_response__descriptor);
-    if (print_whole(a, &r->base)) {
+        session_request("/etcdserverpb.KV/Txn", &request.base,
+                        &etcdserverpb__txn_response__descriptor);
+    if (print_encoded(a, &r->base)) {
         return 0;
     }
     const bool fields = print_form(a) == FORM_FIELDS;

@@ -1,4 +1,4 @@
-/* user, role, auth. */
+/* The commands `user`, `role` and `auth`. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -42,11 +42,12 @@ const struct ctl_flag ctl_permission_flags[] = {
     {0},
 };
 
-#define ASK(method, request, answer)                                           \
-    session_ask("/etcdserverpb.Auth/" method, &(request).base,                 \
-                &etcdserverpb__##answer##__descriptor)
+#define AUTH_REQUEST(method, request, response)                                \
+    session_request("/etcdserverpb.Auth/" method, &(request).base,             \
+                    &etcdserverpb__##response##__descriptor)
 
-static void need(const struct args *a, size_t count, const char *usage)
+static void expect_arguments(const struct args *a, size_t count,
+                             const char *usage)
 {
     if (a->words_count != count) {
         ctl_fail(CTL_BAD_ARGS, "%s", usage);
@@ -64,11 +65,12 @@ int ctl_role_add(const struct args *a)
 {
     Etcdserverpb__AuthRoleAddRequest request =
         ETCDSERVERPB__AUTH_ROLE_ADD_REQUEST__INIT;
-    need(a, 1, "role add command requires role name as its argument");
+    expect_arguments(a, 1,
+                     "role add command requires role name as its argument");
     request.name = word(a, 0);
     session_begin(a);
     const Etcdserverpb__AuthRoleAddResponse *r =
-        ASK("RoleAdd", request, auth_role_add_response);
+        AUTH_REQUEST("RoleAdd", request, auth_role_add_response);
     print_done(a, &r->base, r->header, "Role %s created", request.name);
     return 0;
 }
@@ -77,11 +79,12 @@ int ctl_role_delete(const struct args *a)
 {
     Etcdserverpb__AuthRoleDeleteRequest request =
         ETCDSERVERPB__AUTH_ROLE_DELETE_REQUEST__INIT;
-    need(a, 1, "role delete command requires role name as its argument");
+    expect_arguments(a, 1,
+                     "role delete command requires role name as its argument");
     request.role = word(a, 0);
     session_begin(a);
     const Etcdserverpb__AuthRoleDeleteResponse *r =
-        ASK("RoleDelete", request, auth_role_delete_response);
+        AUTH_REQUEST("RoleDelete", request, auth_role_delete_response);
     print_done(a, &r->base, r->header, "Role %s deleted", request.role);
     return 0;
 }
@@ -90,11 +93,11 @@ int ctl_role_list(const struct args *a)
 {
     const Etcdserverpb__AuthRoleListRequest request =
         ETCDSERVERPB__AUTH_ROLE_LIST_REQUEST__INIT;
-    need(a, 0, "role list command requires no arguments");
+    expect_arguments(a, 0, "role list command requires no arguments");
     session_begin(a);
     const Etcdserverpb__AuthRoleListResponse *r =
-        ASK("RoleList", request, auth_role_list_response);
-    if (print_whole(a, &r->base)) {
+        AUTH_REQUEST("RoleList", request, auth_role_list_response);
+    if (print_encoded(a, &r->base)) {
         return 0;
     }
     const bool fields = print_form(a) == FORM_FIELDS;
@@ -109,7 +112,7 @@ int ctl_role_list(const struct args *a)
     return 0;
 }
 
-static void say_permission(const Authpb__Permission *p)
+static void print_permission(const Authpb__Permission *p)
 {
     const bool open = p->range_end.len == 1 && p->range_end.data[0] == 0;
     const struct bytes key = {p->key.data, p->key.len};
@@ -133,11 +136,11 @@ static void say_permission(const Authpb__Permission *p)
     (void)putchar('\n');
 }
 
-static void say_role(const struct args *a, const char *name,
-                     const Etcdserverpb__AuthRoleGetResponse *r)
+static void print_role(const struct args *a, const char *name,
+                       const Etcdserverpb__AuthRoleGetResponse *r)
 {
     static const char *const types[] = {"READ", "WRITE", "READWRITE"};
-    if (print_whole(a, &r->base)) {
+    if (print_encoded(a, &r->base)) {
         return;
     }
     if (print_form(a) == FORM_FIELDS) {
@@ -158,13 +161,13 @@ static void say_role(const struct args *a, const char *name,
     (void)printf("Role %s\nKV Read:\n", name);
     for (size_t i = 0; i < r->n_perm; i++) {
         if (r->perm[i]->permtype != AUTHPB__PERMISSION__TYPE__WRITE) {
-            say_permission(r->perm[i]);
+            print_permission(r->perm[i]);
         }
     }
     (void)puts("KV Write:");
     for (size_t i = 0; i < r->n_perm; i++) {
         if (r->perm[i]->permtype != AUTHPB__PERMISSION__TYPE__READ) {
-            say_permission(r->perm[i]);
+            print_permission(r->perm[i]);
         }
     }
 }
@@ -174,18 +177,20 @@ static const Etcdserverpb__AuthRoleGetResponse *get_role(char *name)
     Etcdserverpb__AuthRoleGetRequest request =
         ETCDSERVERPB__AUTH_ROLE_GET_REQUEST__INIT;
     request.role = name;
-    return ASK("RoleGet", request, auth_role_get_response);
+    return AUTH_REQUEST("RoleGet", request, auth_role_get_response);
 }
 
 int ctl_role_get(const struct args *a)
 {
-    need(a, 1, "role get command requires role name as its argument");
+    expect_arguments(a, 1,
+                     "role get command requires role name as its argument");
     session_begin(a);
-    say_role(a, a->words[0], get_role(word(a, 0)));
+    print_role(a, a->words[0], get_role(word(a, 0)));
     return 0;
 }
 
-/* The keys of words[at], words[at + 1]. */
+/* Builds a permission's key range from words[at], words[at + 1] and the
+ * flags. */
 static void permission_keys(const struct args *a, size_t at,
                             ProtobufCBinaryData *key, ProtobufCBinaryData *end)
 {
@@ -225,7 +230,7 @@ int ctl_role_grant(const struct args *a)
     request.name = word(a, 0);
     request.perm = &permission;
     session_begin(a);
-    const Etcdserverpb__AuthRoleGrantPermissionResponse *r = ASK(
+    const Etcdserverpb__AuthRoleGrantPermissionResponse *r = AUTH_REQUEST(
         "RoleGrantPermission", request, auth_role_grant_permission_response);
     print_done(a, &r->base, r->header, "Role %s updated", request.name);
     return 0;
@@ -242,7 +247,7 @@ int ctl_role_revoke(const struct args *a)
     permission_keys(a, 1, &request.key, &request.range_end);
     request.role = word(a, 0);
     session_begin(a);
-    const Etcdserverpb__AuthRoleRevokePermissionResponse *r = ASK(
+    const Etcdserverpb__AuthRoleRevokePermissionResponse *r = AUTH_REQUEST(
         "RoleRevokePermission", request, auth_role_revoke_permission_response);
     const ProtobufCBinaryData end = request.range_end;
     if (end.len == 0) {
@@ -270,7 +275,8 @@ int ctl_user_add(const struct args *a)
     Etcdserverpb__AuthUserAddRequest request =
         ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
     Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
-    need(a, 1, "user add command requires user name as its argument");
+    expect_arguments(a, 1,
+                     "user add command requires user name as its argument");
     char *name = strdup(a->words[0]);
     char *colon = strchr(name, ':');
     options.no_password = args_bool(a, "no-password");
@@ -293,7 +299,7 @@ int ctl_user_add(const struct args *a)
     request.name = name;
     session_begin(a);
     const Etcdserverpb__AuthUserAddResponse *r =
-        ASK("UserAdd", request, auth_user_add_response);
+        AUTH_REQUEST("UserAdd", request, auth_user_add_response);
     print_done(a, &r->base, r->header, "User %s created", name);
     return 0;
 }
@@ -302,11 +308,12 @@ int ctl_user_delete(const struct args *a)
 {
     Etcdserverpb__AuthUserDeleteRequest request =
         ETCDSERVERPB__AUTH_USER_DELETE_REQUEST__INIT;
-    need(a, 1, "user delete command requires user name as its argument");
+    expect_arguments(a, 1,
+                     "user delete command requires user name as its argument");
     request.name = word(a, 0);
     session_begin(a);
     const Etcdserverpb__AuthUserDeleteResponse *r =
-        ASK("UserDelete", request, auth_user_delete_response);
+        AUTH_REQUEST("UserDelete", request, auth_user_delete_response);
     print_done(a, &r->base, r->header, "User %s deleted", request.name);
     return 0;
 }
@@ -315,14 +322,15 @@ int ctl_user_passwd(const struct args *a)
 {
     Etcdserverpb__AuthUserChangePasswordRequest request =
         ETCDSERVERPB__AUTH_USER_CHANGE_PASSWORD_REQUEST__INIT;
-    need(a, 1, "user passwd command requires user name as its argument");
+    expect_arguments(a, 1,
+                     "user passwd command requires user name as its argument");
     request.name = word(a, 0);
     request.password = args_bool(a, "interactive")
                            ? password_ask_new(request.name)
                            : password_read();
     session_begin(a);
-    const Etcdserverpb__AuthUserChangePasswordResponse *r =
-        ASK("UserChangePassword", request, auth_user_change_password_response);
+    const Etcdserverpb__AuthUserChangePasswordResponse *r = AUTH_REQUEST(
+        "UserChangePassword", request, auth_user_change_password_response);
     print_done(a, &r->base, r->header, "Password updated");
     return 0;
 }
@@ -331,13 +339,14 @@ int ctl_user_grant(const struct args *a)
 {
     Etcdserverpb__AuthUserGrantRoleRequest request =
         ETCDSERVERPB__AUTH_USER_GRANT_ROLE_REQUEST__INIT;
-    need(a, 2,
-         "user grant command requires user name and role name as its argument");
+    expect_arguments(
+        a, 2,
+        "user grant command requires user name and role name as its argument");
     request.user = word(a, 0);
     request.role = word(a, 1);
     session_begin(a);
     const Etcdserverpb__AuthUserGrantRoleResponse *r =
-        ASK("UserGrantRole", request, auth_user_grant_role_response);
+        AUTH_REQUEST("UserGrantRole", request, auth_user_grant_role_response);
     print_done(a, &r->base, r->header, "Role %s is granted to user %s",
                request.role, request.user);
     return 0;
@@ -347,14 +356,14 @@ int ctl_user_revoke(const struct args *a)
 {
     Etcdserverpb__AuthUserRevokeRoleRequest request =
         ETCDSERVERPB__AUTH_USER_REVOKE_ROLE_REQUEST__INIT;
-    need(a, 2,
-         "user revoke-role requires user name and role name as its "
-         "argument");
+    expect_arguments(a, 2,
+                     "user revoke-role requires user name and role name as its "
+                     "argument");
     request.name = word(a, 0);
     request.role = word(a, 1);
     session_begin(a);
     const Etcdserverpb__AuthUserRevokeRoleResponse *r =
-        ASK("UserRevokeRole", request, auth_user_revoke_role_response);
+        AUTH_REQUEST("UserRevokeRole", request, auth_user_revoke_role_response);
     print_done(a, &r->base, r->header, "Role %s is revoked from user %s",
                request.role, request.name);
     return 0;
@@ -364,14 +373,14 @@ int ctl_user_list(const struct args *a)
 {
     const Etcdserverpb__AuthUserListRequest request =
         ETCDSERVERPB__AUTH_USER_LIST_REQUEST__INIT;
-    need(a, 0, "user list command requires no arguments");
+    expect_arguments(a, 0, "user list command requires no arguments");
     session_begin(a);
     const Etcdserverpb__AuthUserListResponse *r =
-        ASK("UserList", request, auth_user_list_response);
+        AUTH_REQUEST("UserList", request, auth_user_list_response);
     if (print_form(a) == FORM_FIELDS) {
         print_unsupported(a);
     }
-    if (!print_whole(a, &r->base)) {
+    if (!print_encoded(a, &r->base)) {
         for (size_t i = 0; i < r->n_users; i++) {
             (void)puts(r->users[i]);
         }
@@ -383,23 +392,24 @@ int ctl_user_get(const struct args *a)
 {
     Etcdserverpb__AuthUserGetRequest request =
         ETCDSERVERPB__AUTH_USER_GET_REQUEST__INIT;
-    need(a, 1, "user get command requires user name as its argument");
+    expect_arguments(a, 1,
+                     "user get command requires user name as its argument");
     request.name = word(a, 0);
     session_begin(a);
     const Etcdserverpb__AuthUserGetResponse *r =
-        ASK("UserGet", request, auth_user_get_response);
+        AUTH_REQUEST("UserGet", request, auth_user_get_response);
     if (args_bool(a, "detail")) {
         (void)printf("User: %s\n", request.name);
         for (size_t i = 0; i < r->n_roles; i++) {
             (void)putchar('\n');
-            say_role(a, r->roles[i], get_role(r->roles[i]));
+            print_role(a, r->roles[i], get_role(r->roles[i]));
         }
         return 0;
     }
     if (print_form(a) == FORM_FIELDS) {
         print_unsupported(a);
     }
-    if (!print_whole(a, &r->base)) {
+    if (!print_encoded(a, &r->base)) {
         (void)printf("User: %s\nRoles:", request.name);
         for (size_t i = 0; i < r->n_roles; i++) {
             (void)printf(" %s", r->roles[i]);
@@ -409,9 +419,10 @@ int ctl_user_get(const struct args *a)
     return 0;
 }
 
-/* --- whether they count --- */
+/* --- enabling and disabling authentication --- */
 
-/* Root needs its role: it is made and given. */
+/* Creates the root role and grants it to the root user, as `auth enable`
+ * requires. */
 static void make_root(void)
 {
     Etcdserverpb__AuthRoleAddRequest add =
@@ -423,7 +434,7 @@ static void make_root(void)
     add.name = grant.user = grant.role = root;
     (void)session_try("/etcdserverpb.Auth/RoleAdd", &add.base,
                       &etcdserverpb__auth_role_add_response__descriptor, &why);
-    (void)ASK("UserGrantRole", grant, auth_user_grant_role_response);
+    (void)AUTH_REQUEST("UserGrantRole", grant, auth_user_grant_role_response);
 }
 
 int ctl_auth_enable(const struct args *a)
@@ -433,7 +444,7 @@ int ctl_auth_enable(const struct args *a)
     const Etcdserverpb__AuthEnableRequest request =
         ETCDSERVERPB__AUTH_ENABLE_REQUEST__INIT;
     const char *why;
-    need(a, 0, "auth enable command does not accept any arguments");
+    expect_arguments(a, 0, "auth enable command does not accept any arguments");
     session_begin(a);
     if (session_try("/etcdserverpb.Auth/AuthEnable", &request.base,
                     &etcdserverpb__auth_enable_response__descriptor,
@@ -442,7 +453,7 @@ int ctl_auth_enable(const struct args *a)
             ctl_fail(CTL_ERROR, "%s", why);
         }
         make_root();
-        (void)ASK("AuthEnable", request, auth_enable_response);
+        (void)AUTH_REQUEST("AuthEnable", request, auth_enable_response);
     }
     (void)puts("Authentication Enabled");
     return 0;
@@ -452,9 +463,10 @@ int ctl_auth_disable(const struct args *a)
 {
     const Etcdserverpb__AuthDisableRequest request =
         ETCDSERVERPB__AUTH_DISABLE_REQUEST__INIT;
-    need(a, 0, "auth disable command does not accept any arguments");
+    expect_arguments(a, 0,
+                     "auth disable command does not accept any arguments");
     session_begin(a);
-    (void)ASK("AuthDisable", request, auth_disable_response);
+    (void)AUTH_REQUEST("AuthDisable", request, auth_disable_response);
     (void)puts("Authentication Disabled");
     return 0;
 }
@@ -463,10 +475,10 @@ int ctl_auth_status(const struct args *a)
 {
     const Etcdserverpb__AuthStatusRequest request =
         ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
-    need(a, 0, "auth status command does not accept any arguments");
+    expect_arguments(a, 0, "auth status command does not accept any arguments");
     session_begin(a);
     const Etcdserverpb__AuthStatusResponse *r =
-        ASK("AuthStatus", request, auth_status_response);
+        AUTH_REQUEST("AuthStatus", request, auth_status_response);
     print_done(a, &r->base, r->header,
                "Authentication Status: %s\nAuthRevision: %" PRIu64,
                r->enabled ? "true" : "false", r->authrevision);

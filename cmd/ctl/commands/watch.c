@@ -1,5 +1,6 @@
-/* watch: events as they come, of one range or, with -i, of several; a command
- * for each.  A lost connection is made anew, and nothing is missed. */
+/* `watch` prints the events of one range, or of several with -i, and can run a
+ * command for each event. After a lost connection, it reconnects and resumes
+ * without missing an event. */
 
 #include <errno.h>
 #include <inttypes.h>
@@ -36,30 +37,30 @@ const struct ctl_flag ctl_watch_flags[] = {
 
 #define WATCHES_MAX 256
 
-struct watching {
+struct watcher {
     Etcdserverpb__WatchCreateRequest request;
-    char **command; /* NULL: none */
+    char **command; /* run for each event; NULL if none */
     int64_t id, next;
-    bool tells_progress, over;
+    bool prints_progress, is_canceled;
 };
 
-static struct watching watches[WATCHES_MAX];
+static struct watcher watches[WATCHES_MAX];
 static size_t watches_count;
 
-/* --- what is to be watched --- */
+/* --- adding watches --- */
 
-static _Noreturn void bad(const char *text)
+static _Noreturn void fail_usage(const char *text)
 {
     ctl_fail(CTL_BAD_ARGS, "%s", text);
 }
 
-/* NULL: added; else what is wrong. */
+/* Adds a watch. Returns NULL on success, or an error message. */
 static const char *add(const struct args *a)
 {
     const char *const variables[] = {getenv("ETCDCTL_WATCH_KEY"),
                                      getenv("ETCDCTL_WATCH_RANGE_END")};
     const char *words[2] = {0};
-    struct watching *w = &watches[watches_count];
+    struct watcher *w = &watches[watches_count];
     const size_t count = a->words_before_dashes;
     const bool by_variable =
         count == 0 && variables[0] != NULL && variables[0][0] != '\0';
@@ -74,7 +75,7 @@ static const char *add(const struct args *a)
     if (prefix && words[1] != NULL && words[1][0] != '\0') {
         return "`range_end` and `--prefix` are mutually exclusive";
     }
-    *w = (struct watching){.id = -1};
+    *w = (struct watcher){.id = -1};
     etcdserverpb__watch_create_request__init(&w->request);
     w->request.key = keys_bytes(words[0]);
     if (prefix) {
@@ -87,8 +88,10 @@ static const char *add(const struct args *a)
     }
     w->next = args_int(a, "rev");
     w->request.prev_kv = args_bool(a, "prev-kv");
-    w->request.progress_notify = true; /* keeps `next` from being compacted */
-    w->tells_progress = args_bool(a, "progress-notify");
+    /* Progress notifications advance `next`, so that it does not fall behind a
+     * compaction. */
+    w->request.progress_notify = true;
+    w->prints_progress = args_bool(a, "progress-notify");
     if (a->words_count > count) {
         w->command =
             (char **)xcalloc(a->words_count - count + 1, sizeof(char *));
@@ -100,14 +103,14 @@ static const char *add(const struct args *a)
     return NULL;
 }
 
-static void create(struct stream *s, struct watching *w)
+static void create(struct stream *s, struct watcher *w)
 {
     w->request.start_revision = w->next;
     w->id = -1;
     stream_watch(s, &w->request);
 }
 
-/* --- what is told --- */
+/* --- printing events --- */
 
 static void set_quoted(const char *name, ProtobufCBinaryData data)
 {
@@ -119,7 +122,7 @@ static void set_quoted(const char *name, ProtobufCBinaryData data)
     (void)setenv(name, text, 1);
 }
 
-static void run_command(const struct watching *w, int64_t revision,
+static void run_command(const struct watcher *w, int64_t revision,
                         const Mvccpb__Event *e)
 {
     char number[32];
@@ -147,7 +150,7 @@ static void run_command(const struct watching *w, int64_t revision,
     }
 }
 
-static void say_event(const struct args *a, const Mvccpb__Event *e)
+static void print_event(const struct args *a, const Mvccpb__Event *e)
 {
     const char *type =
         e->type == MVCCPB__EVENT__EVENT_TYPE__PUT ? "PUT" : "DELETE";
@@ -166,8 +169,8 @@ static void say_event(const struct args *a, const Mvccpb__Event *e)
     print_kv(a, e->kv, false);
 }
 
-/* As Go prints the client's structure. */
-static void say_json(const Etcdserverpb__WatchResponse *r)
+/* Prints the response as Go marshals the etcd client's WatchResponse. */
+static void print_json_response(const Etcdserverpb__WatchResponse *r)
 {
     (void)fputs("{\"Header\":", stdout);
     print_json(&r->header->base);
@@ -182,15 +185,15 @@ static void say_json(const Etcdserverpb__WatchResponse *r)
                  r->created ? "true" : "false");
 }
 
-static void say_events(const struct args *a, const struct watching *w,
-                       const Etcdserverpb__WatchResponse *r)
+static void print_events(const struct args *a, const struct watcher *w,
+                         const Etcdserverpb__WatchResponse *r)
 {
     const enum form form = print_form(a);
     if (form == FORM_TABLE) {
         print_unsupported(a);
     }
     if (form == FORM_JSON) {
-        say_json(r);
+        print_json_response(r);
     } else if (form == FORM_FIELDS) {
         print_header(r->header);
     }
@@ -198,7 +201,7 @@ static void say_events(const struct args *a, const struct watching *w,
         if (form == FORM_PROTOBUF) {
             print_protobuf(&r->events[i]->base);
         } else if (form != FORM_JSON) {
-            say_event(a, r->events[i]);
+            print_event(a, r->events[i]);
         }
         if (w->command != NULL) {
             run_command(w, r->header->revision, r->events[i]);
@@ -206,17 +209,17 @@ static void say_events(const struct args *a, const struct watching *w,
     }
 }
 
-static struct watching *find(int64_t id)
+static struct watcher *find(int64_t id)
 {
     for (size_t i = 0; i < watches_count; i++) {
-        if (!watches[i].over && watches[i].id == id) {
+        if (!watches[i].is_canceled && watches[i].id == id) {
             return &watches[i];
         }
     }
     return NULL;
 }
 
-static void canceled(const struct args *a, struct watching *w,
+static void canceled(const struct args *a, struct watcher *w,
                      const Etcdserverpb__WatchResponse *r)
 {
     const char *why = r->compact_revision != 0
@@ -226,7 +229,7 @@ static void canceled(const struct args *a, struct watching *w,
                           ? r->cancel_reason
                           : "etcdserver: mvcc: required revision is a future "
                             "revision";
-    w->over = true;
+    w->is_canceled = true;
     (void)fflush(stdout);
     (void)fprintf(stderr, "watch was canceled (%s)\n", why);
     if (!args_bool(a, "interactive")) {
@@ -234,10 +237,11 @@ static void canceled(const struct args *a, struct watching *w,
     }
 }
 
-static void take(const struct args *a, const Etcdserverpb__WatchResponse *r)
+static void handle_response(const struct args *a,
+                            const Etcdserverpb__WatchResponse *r)
 {
-    /* Answers to creations come in the order of the requests. */
-    struct watching *w = find(r->created ? -1 : r->watch_id);
+    /* Creation responses arrive in the order of their requests. */
+    struct watcher *w = find(r->created ? -1 : r->watch_id);
     const int64_t revision = r->header->revision;
     if (r->created && w != NULL) {
         w->id = r->watch_id;
@@ -247,38 +251,38 @@ static void take(const struct args *a, const Etcdserverpb__WatchResponse *r)
         canceled(a, w, r);
     } else if (r->n_events > 0 && w != NULL) {
         w->next = r->events[r->n_events - 1]->kv->mod_revision + 1;
-        say_events(a, w, r);
+        print_events(a, w, r);
     } else if (!r->created && r->n_events == 0) {
-        /* Of what was typed, which is for all, older servers may say too much.
-         */
+        /* A response to the `progress` command belongs to no watch. It advances
+         * none, because older servers may report too high a revision in it. */
         if (w != NULL && revision >= w->next) {
             w->next = revision + 1;
         }
-        if (w == NULL || w->tells_progress) {
+        if (w == NULL || w->prints_progress) {
             (void)printf("progress notify: %" PRId64 "\n", revision);
         }
     }
     (void)fflush(stdout);
 }
 
-/* --- lines --- */
+/* --- interactive commands --- */
 
-static bool typed;              /* standard input has something */
-static struct loop_poll *input; /* NULL: a file, which is always readable */
+static bool has_input;          /* standard input is readable */
+static struct loop_poll *input; /* NULL for a file, which is always readable */
 
 static void readable(void *arg, int fd)
 {
     (void)arg;
     (void)fd;
-    typed = true;
-    loop_poll_want(input, false, false); /* until it is read */
+    has_input = true;
+    loop_poll_want(input, false, false); /* until read_line() has read it */
 }
 
 static void command(struct stream *s, char *line)
 {
     static const struct ctl_command watch = {.name = "watch",
                                              .flags = ctl_watch_flags};
-    char **words; /* what is watched refers to them */
+    char **words; /* never freed: the watch points into them */
     struct args a;
     struct fault fault;
     const int count = words_split(line, &words, NULL);
@@ -325,19 +329,20 @@ static void read_line(struct stream *s)
                  "too long (the limit is 512 KiB)");
     }
     if (input != NULL) {
-        typed = false;
+        has_input = false;
         loop_poll_want(input, true, false);
     }
 }
 
 /* --- the stream --- */
 
-/* The connection went: what was told before is not told again. */
-static void open_again(struct stream *s)
+/* Opens the stream and creates the watches. After a reconnection, each watch
+ * resumes after the last event that was printed. */
+static void open_stream(struct stream *s)
 {
     stream_open(s, "/etcdserverpb.Watch/Watch");
     for (size_t i = 0; i < watches_count; i++) {
-        if (!watches[i].over) {
+        if (!watches[i].is_canceled) {
             create(s, &watches[i]);
         }
     }
@@ -349,27 +354,27 @@ int ctl_watch(const struct args *a)
     const bool interactive = args_bool(a, "interactive");
     const char *why = interactive && a->words_count == 0 ? NULL : add(a);
     if (why != NULL) {
-        bad(why);
+        fail_usage(why);
     }
     session_begin(a);
-    open_again(&s);
-    typed = interactive && !loop_can_poll(STDIN_FILENO);
-    if (interactive && !typed) {
+    open_stream(&s);
+    has_input = interactive && !loop_can_poll(STDIN_FILENO);
+    if (interactive && !has_input) {
         input = loop_poll_start(session_loop(), STDIN_FILENO, readable, NULL);
     }
     while (!session_interrupted) {
-        Etcdserverpb__WatchResponse *r =
-            stream_next(&s, &etcdserverpb__watch_response__descriptor, &typed);
+        Etcdserverpb__WatchResponse *r = stream_next(
+            &s, &etcdserverpb__watch_response__descriptor, &has_input);
         if (r != NULL) {
-            take(a, r);
+            handle_response(a, r);
             protobuf_c_message_free_unpacked(&r->base, NULL);
-        } else if (typed) {
+        } else if (has_input) {
             read_line(&s);
         } else if (!stream_is_lost(&s)) {
             ctl_fail(CTL_ERROR, "%s", s.why);
         } else {
             session_wait(NULL, 200);
-            open_again(&s);
+            open_stream(&s);
         }
     }
     return 0;

@@ -1,4 +1,5 @@
-/* Root's commands for tokens, machines, client certificates and the CA. */
+/* The administrator's commands for tokens, machines, client certificates and
+ * the CA. */
 
 #include <errno.h>
 #include <inttypes.h>
@@ -10,10 +11,12 @@
 #include "cmd/ctl/setup/machine.h"
 #include "lib/base/text.h"
 
-#define BUSY_NS INT64_C(15000000000) /* of retries, as during an election */
+/* How long to retry a busy member, as during an election. */
+#define BUSY_NS INT64_C(15000000000)
 
-/* The response lives until the next request. */
-static const struct buf *ask(const char *operation, const struct buf *request)
+/* The response is valid until the next request. */
+static const struct buf *admin_request(const char *operation,
+                                       const struct buf *request)
 {
     static struct buf response;
     const int64_t until_ns = loop_now_ns() + BUSY_NS;
@@ -21,7 +24,7 @@ static const struct buf *ask(const char *operation, const struct buf *request)
     struct fault why;
     enum status st;
     machine_open(&m);
-    while ((st = machine_ask(&m, operation, request, &response, &why)) ==
+    while ((st = machine_request(&m, operation, request, &response, &why)) ==
                ST_BUSY &&
            loop_now_ns() < until_ns) {
         machine_sleep_ms(RETRY_MS);
@@ -34,7 +37,7 @@ static const struct buf *ask(const char *operation, const struct buf *request)
     return &response;
 }
 
-static void expect_words(const struct args *a, size_t count)
+static void expect_arguments(const struct args *a, size_t count)
 {
     if (a->words_count != count) {
         ctl_fail(CTL_BAD_ARGS, "usage: keelfs %s %s", a->command->name,
@@ -44,8 +47,9 @@ static void expect_words(const struct args *a, size_t count)
 
 static int print_list(const struct args *a, const char *operation)
 {
-    expect_words(a, 0);
-    (void)fputs(fields_get(ask(operation, &(struct buf){0}), "text"), stdout);
+    expect_arguments(a, 0);
+    (void)fputs(fields_get(admin_request(operation, &(struct buf){0}), "text"),
+                stdout);
     return 0;
 }
 
@@ -73,7 +77,7 @@ int ctl_token_create(const struct args *a)
     struct pki_token token = pki_token_new(!args_bool(a, "mount-only"));
     struct buf request = {0}, text = {0};
     char hash[PKI_HASH_SIZE];
-    expect_words(a, 0);
+    expect_arguments(a, 0);
     if (token.is_member && (args_given(a, "prefix") || is_read_only)) {
         ctl_fail(CTL_BAD_ARGS, "--prefix and --read-only need --mount-only");
     }
@@ -92,7 +96,7 @@ int ctl_token_create(const struct args *a)
                                : "mount");
     fields_set(&request, "prefix",
                token.is_member || prefix[0] != '\0' ? prefix : "/");
-    const struct buf *r = ask("token-create", &request);
+    const struct buf *r = admin_request("token-create", &request);
     (void)snprintf(token.ca_hash, sizeof token.ca_hash, "%s",
                    fields_get(r, "hash"));
     pki_token_write(&token, &text);
@@ -114,7 +118,7 @@ int ctl_token_revoke(const struct args *a)
 {
     struct buf request = {0};
     struct pki_token token;
-    expect_words(a, 1);
+    expect_arguments(a, 1);
     const char *id =
         pki_token_parse(bytes_of(a->words[0]), &token) ? token.id : a->words[0];
     if (!pki_is_id(id)) {
@@ -122,7 +126,7 @@ int ctl_token_revoke(const struct args *a)
                                "ID; 'keelfs token list' shows the IDs");
     }
     fields_set(&request, "token", id);
-    (void)ask("token-revoke", &request);
+    (void)admin_request("token-revoke", &request);
     (void)printf("Token %s revoked\n", id);
     buf_fini(&request);
     return 0;
@@ -138,9 +142,9 @@ int ctl_machine_list(const struct args *a)
 int ctl_machine_remove(const struct args *a)
 {
     struct buf request = {0};
-    expect_words(a, 1);
+    expect_arguments(a, 1);
     fields_set(&request, "machine", a->words[0]);
-    const struct buf *r = ask("machine-remove", &request);
+    const struct buf *r = admin_request("machine-remove", &request);
     (void)printf("Machine %s removed\n%s", a->words[0],
                  fields_has(r, "kind", "member")
                      ? "The removed machine had the private key of the "
@@ -164,7 +168,7 @@ int ctl_cert_issue(const struct args *a)
     struct buf key = {0}, request = {0};
     char public_key[PKI_KEY_SIZE];
     struct fault why;
-    expect_words(a, 2);
+    expect_arguments(a, 2);
     const char *user = a->words[0], *dir = a->words[1];
     if (!pki_is_name(user)) {
         ctl_fail(CTL_BAD_ARGS,
@@ -180,7 +184,7 @@ int ctl_cert_issue(const struct args *a)
     fields_set(&request, "user", user);
     fields_set(&request, "key", public_key);
     fields_set_number(&request, "lifetime", args_ms(a, "lifetime") / 1000);
-    const struct buf *r = ask("issue", &request);
+    const struct buf *r = admin_request("issue", &request);
     machine_check(pki_write(dir, "client.key", 0600, buf_bytes(&key), &why),
                   &why);
     machine_write(dir, "client.crt", 0644, fields_get(r, PKI_CERT));
@@ -205,15 +209,17 @@ const struct ctl_flag ctl_ca_rotate_flags[] = {
     {0},
 };
 
-/* Until the field is empty.  It lists those that are waited for. */
+/* Polls until the response's field, which lists the machines that are still
+ * awaited, is empty or the timeout expires. */
 static const struct buf *wait_for(const struct buf *request, const char *field,
                                   int64_t timeout_ms)
 {
     const int64_t until_ns = loop_now_ns() + timeout_ms * 1000000;
     struct buf shown = {0};
     const struct buf *r;
-    while (!fields_has(r = ask("rotate-finish", request), field, "") &&
-           loop_now_ns() < until_ns) {
+    while (
+        !fields_has(r = admin_request("rotate-finish", request), field, "") &&
+        loop_now_ns() < until_ns) {
         if (!fields_has(r, field, fields_get(&shown, field))) {
             fields_set(&shown, field, fields_get(r, field));
             (void)fprintf(stderr, "Waiting for%s\n", fields_get(r, field));
@@ -241,9 +247,9 @@ int ctl_ca_rotate(const struct args *a)
 {
     const int64_t timeout_ms = args_ms(a, "timeout");
     struct buf request = {0};
-    expect_words(a, 0);
+    expect_arguments(a, 0);
     const int64_t generation =
-        fields_number(ask("rotate-begin", &request), "generation");
+        fields_number(admin_request("rotate-begin", &request), "generation");
     (void)printf("CA %" PRId64 " issues certificates from now on.\n",
                  generation);
     (void)fflush(stdout);

@@ -45,7 +45,7 @@ void defaults_apply(struct args *a)
     const char *endpoints = is_mount && a->words_count > 0
                                 ? a->words[0]
                                 : args_text(a, "endpoints");
-    /* Other endpoints may be another cluster's. */
+    /* Endpoints with other TLS settings may belong to another cluster. */
     const bool is_other =
         has_endpoints &&
         (!tls_is_in(endpoints) || strstr(endpoints, "http://") != NULL ||

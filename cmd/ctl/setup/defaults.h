@@ -4,8 +4,8 @@
 
 #include "cmd/flags/args.h"
 
-/* Fills in from client.env what neither flags nor variables have set.  Does
- * nothing if that file cannot be read. */
+/* Takes from client.env the settings that neither flags nor environment
+ * variables have set. Does nothing if that file cannot be read. */
 void defaults_apply(struct args *a);
 
 #endif

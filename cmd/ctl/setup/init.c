@@ -1,5 +1,5 @@
-/* `keelfs init`: the first member.  It only writes files; the server registers
- * the member and the tokens, and turns authentication on. */
+/* `keelfs init` sets up the first member. It only writes files; the server then
+ * registers the member and the tokens, and enables authentication. */
 
 #include <ifaddrs.h>
 #include <net/if.h>
@@ -37,12 +37,13 @@ static bool has_default_route(const char *interface)
     return found;
 }
 
-/* The IPv4 address of the default route's interface, or else the only one. */
+/* Finds the IPv4 address of the default route's interface, or else the
+ * machine's only IPv4 address. */
 static void detect_address(char ret[NI_MAXHOST])
 {
     struct ifaddrs *all = NULL;
     size_t count = 0;
-    (void)getifaddrs(&all); /* without any, the error below follows */
+    (void)getifaddrs(&all); /* on failure, the error below is reported */
     for (const struct ifaddrs *i = all; i != NULL; i = i->ifa_next) {
         if (i->ifa_addr == NULL || i->ifa_addr->sa_family != AF_INET ||
             (i->ifa_flags & (IFF_UP | IFF_LOOPBACK)) != IFF_UP ||

@@ -18,11 +18,12 @@
 #include "fs/fs.h"
 #include "lib/base/text.h"
 
-/* For a service that does not respond at all. */
+/* How long to wait for a service that does not respond at all. */
 #define START_TIMEOUT_NS INT64_C(120000000000)
 #define MOUNT_TIMEOUT_NS INT64_C(60000000000)
 
-/* Now, because a service that cannot start would leave a dead member behind. */
+/* Checks the options before joining, because a service that cannot start would
+ * leave a dead member in the cluster. */
 static void check_mount_options(const struct install *i)
 {
     const char *text = i->mount_options;
@@ -94,9 +95,10 @@ void install_open(struct install *i, const struct args *a, bool is_member)
     }
 }
 
-/* --- before anything is written --- */
+/* --- checks before anything is written --- */
 
-/* The service reads that file after ours, so it would override these. */
+/* The service reads /etc/default/keelfs after member.env, so cluster settings
+ * in that file would override the new ones. */
 static void check_overrides(const struct machine *m)
 {
     static const char *const ours[] = {
@@ -168,7 +170,7 @@ void install_begin(const struct install *i, struct buf *ret_key)
     machine_check(pki_read(m->pki, PKI_KEY, ret_key, &why), &why);
 }
 
-/* Returns NULL, or why not. */
+/* Returns NULL if the port can be bound, or else the reason. */
 static const char *try_port(const char *host, int64_t port)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
@@ -324,7 +326,8 @@ void install_finish(const struct install *i, const struct buf *grant,
         machine_write(m->pki, PKI_JOINING, 0644, "");
         member_settings(i, grant, is_first, &text);
     } else {
-        machine_delete(m->pki, PKI_CA); /* of an attempt to be a member */
+        /* Left by an attempt to join as a member. */
+        machine_delete(m->pki, PKI_CA);
         machine_write(m->pki, PKI_ENDPOINTS, 0644,
                       fields_get(grant, PKI_ENDPOINTS));
         mount_settings(i, grant, &text);
@@ -386,8 +389,8 @@ static void fail_to(const char *verb, const char *unit)
              verb, unit, unit);
 }
 
-/* Reaps `systemctl start`, which ends when the service is ready or has failed.
- * *start is 0 from then on. */
+/* Reaps `systemctl start`, which exits when the service is ready or has failed,
+ * and then sets *start to 0. */
 static bool has_started(pid_t *start, const char *unit)
 {
     int status = -1;
@@ -401,7 +404,7 @@ static bool has_started(pid_t *start, const char *unit)
     return *start == 0;
 }
 
-/* The service keeps trying. */
+/* Ends only `systemctl start`; the service itself keeps trying. */
 static void stop_waiting(pid_t start)
 {
     if (start != 0) {
@@ -431,15 +434,15 @@ static void wait_for_member(const struct machine *m, const char *contact,
 {
     struct buf response = {0};
     struct fault why;
-    int64_t heard_ns = loop_now_ns();
+    int64_t responded_ns = loop_now_ns();
     progress_begin(contact != NULL ? "catching up" : "starting", "entries");
     while (!has_started(&start, machine_unit(true)) ||
            fields_number(&response, "ready") == 0) {
         machine_sleep_ms(RETRY_MS);
-        if (machine_ask(m, "status", &(struct buf){0}, &response, &why) ==
+        if (machine_request(m, "status", &(struct buf){0}, &response, &why) ==
             ST_OK) {
-            heard_ns = loop_now_ns();
-        } else if (loop_now_ns() - heard_ns > START_TIMEOUT_NS) {
+            responded_ns = loop_now_ns();
+        } else if (loop_now_ns() - responded_ns > START_TIMEOUT_NS) {
             stop_waiting(start);
             ctl_fail(CTL_ERROR,
                      "the keelfs server on this machine does not respond (%s): "

@@ -29,7 +29,7 @@ struct install {
     struct machine machine;
     bool is_member, starts;
     char name[HOST_NAME_MAX + 1], mount[PATH_MAX];
-    const char *host; /* "": not known yet */
+    const char *host; /* "" until it is detected */
     const char *mount_options;
     int64_t port;
 };

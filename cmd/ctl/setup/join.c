@@ -1,4 +1,5 @@
-/* `keelfs join`. */
+/* `keelfs join` adds this machine to a cluster, as a member or as a mount-only
+ * machine. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,7 +15,7 @@
 
 #define ENROLLMENT_PORT 2381
 #define REQUEST_MS      30000
-#define ABSENT_MS       15000 /* of retries while no member responds */
+#define ABSENT_MS       15000 /* how long to retry while no member responds */
 #define TOKEN_SIZE_MAX  4096
 
 const struct ctl_flag ctl_join_flags[] = {
@@ -86,8 +87,8 @@ static void read_address(const char *word, struct buf *to)
     }
 }
 
-static void ask(const struct args *a, const char *address,
-                struct pki_request *q, struct buf *response)
+static void request_with_retries(const struct args *a, const char *address,
+                                 struct pki_request *q, struct buf *response)
 {
     const int64_t began_ns = loop_now_ns(), busy_ms = args_ms(a, "timeout");
     const int64_t absent_ms = busy_ms < ABSENT_MS ? busy_ms : ABSENT_MS;
@@ -115,13 +116,14 @@ static void ask(const struct args *a, const char *address,
     machine_check(st, &why);
 }
 
-/* Nothing secret is sent, and nothing is trusted but the CA with that hash. */
+/* Fetches the cluster's CAs, and keeps only the one whose hash is in the token.
+ * The server is not trusted yet, so nothing secret is sent. */
 static void pin_ca(const struct args *a, const char *address,
                    const struct pki_token *token, struct pki_request *q,
                    struct buf *ret)
 {
     struct buf response = {0};
-    ask(a, address, q, &response);
+    request_with_retries(a, address, q, &response);
     if (!pki_trusted_select(bytes_of(fields_get(&response, PKI_TRUSTED)),
                             token->ca_hash, ret)) {
         ctl_fail(
@@ -184,13 +186,13 @@ static void enroll(struct install i, const struct args *a, const char *address,
         install_check_ports(&i);
     }
     describe(&i, a, token, &request);
-    ask(a, address,
-        &(struct pki_request){.dir = dir,
-                              .cert = PKI_SELF_SIGNED,
-                              .trusted = PKI_PINNED,
-                              .operation = "join",
-                              .body = buf_bytes(&request)},
-        &grant);
+    request_with_retries(a, address,
+                         &(struct pki_request){.dir = dir,
+                                               .cert = PKI_SELF_SIGNED,
+                                               .trusted = PKI_PINNED,
+                                               .operation = "join",
+                                               .body = buf_bytes(&request)},
+                         &grant);
     check_grant(&i, &grant);
     machine_delete(dir, PKI_PINNED);
     machine_delete(dir, PKI_SELF_SIGNED);

@@ -1,4 +1,5 @@
-/* `keelfs leave`: first the cluster, then the service, then the files. */
+/* `keelfs leave` removes this machine from the cluster, then stops its service,
+ * and then deletes its files. */
 
 #include <dirent.h>
 #include <errno.h>
@@ -25,9 +26,12 @@ const struct ctl_flag ctl_leave_flags[] = {
     {0},
 };
 
-/* Not this member: it stops when it is removed.  ST_NOT_FOUND: no others. */
-static enum status ask_others(const struct machine *m, const char *own,
-                              const struct buf *request, struct fault *reterr)
+/* Asks the other members to remove this machine. It skips the local member,
+ * which stops as soon as it is removed. Returns ST_NOT_FOUND if there are no
+ * other members. */
+static enum status request_removal(const struct machine *m, const char *own,
+                                   const struct buf *request,
+                                   struct fault *reterr)
 {
     struct buf list = {0}, response = {0};
     machine_check(pki_read(m->pki, PKI_MEMBERS, &list, reterr), reterr);
@@ -43,7 +47,7 @@ static enum status ask_others(const struct machine *m, const char *own,
                          &response, reterr);
         }
         if (st == ST_DENIED || st == ST_MEMBER_NOT_FOUND) {
-            st = ST_OK; /* it was removed before */
+            st = ST_OK; /* the machine was already removed */
         }
     }
     buf_fini(&list);
@@ -62,7 +66,8 @@ static void leave_cluster(const struct machine *m, const struct buf *settings,
     fields_set(&request, "id", id);
     (void)pki_write_enrollment(
         fields_get(settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &own);
-    while ((st = ask_others(m, fields_text(&own), &request, &why)) != ST_OK) {
+    while ((st = request_removal(m, fields_text(&own), &request, &why)) !=
+           ST_OK) {
         if (st == ST_NOT_FOUND) {
             ctl_fail(CTL_ERROR, "this machine is the only member, so the "
                                 "cluster would no longer exist if it left: to "
@@ -110,7 +115,8 @@ static void keep_data(const char *data, int64_t until_ns)
     buf_fini(&aside);
 }
 
-/* It has the prefix's values, unencrypted. */
+/* Deletes the mount's cache file, which holds the prefix's values
+ * unencrypted. */
 static void delete_cache(const char *mount_options)
 {
     struct mount_options own;

@@ -156,9 +156,9 @@ void machine_id(const char *pki, char ret[PKI_ID_SIZE])
     buf_fini(&cert);
 }
 
-enum status machine_ask(const struct machine *m, const char *operation,
-                        const struct buf *request, struct buf *response,
-                        struct fault *reterr)
+enum status machine_request(const struct machine *m, const char *operation,
+                            const struct buf *request, struct buf *response,
+                            struct fault *reterr)
 {
     struct buf settings = {0}, address = {0};
     if (!settings_read(m->etc, MEMBER_SETTINGS, &settings) ||

@@ -9,50 +9,53 @@
 #include "lib/pki/files.h"
 #include "lib/pki/request.h"
 
-/* In etc/keelfs.  A join is complete once one of the first two exists. */
+/* Files in etc/keelfs. A join is complete once one of the first two exists. */
 #define MEMBER_SETTINGS "member.env"
 #define MOUNT_SETTINGS  "mount.env"
 #define CLIENT_SETTINGS "client.env"
-/* In the PKI directory: its files are ours, and may be replaced. */
+/* A marker file in the PKI directory: an unfinished command created the other
+ * files there, so they may be replaced. */
 #define UNFINISHED "unfinished"
 
 #define RETRY_MS 250
 
 struct machine {
-    char root[PATH_MAX]; /* "" for / */
+    char root[PATH_MAX]; /* "" if KEELFS_ROOT is not set */
     char etc[PATH_MAX], pki[PATH_MAX], data[PATH_MAX];
     bool is_member, is_mount, has_systemd;
 };
 void machine_open(struct machine *m);
 
-/* Ends the process with the fault unless the status is ST_OK. */
+/* Ends the process with the fault's message unless the status is ST_OK. */
 void machine_check(enum status st, const struct fault *why);
-void machine_check_prefix(const struct args *a); /* of --prefix */
+/* Ends the process if --prefix is invalid. */
+void machine_check_prefix(const struct args *a);
 void machine_write(const char *dir, const char *name, mode_t mode,
                    const char *text);
 void machine_delete(const char *dir, const char *name);
 void machine_make_directory(const char *path, mode_t mode);
-bool machine_is_empty(const char *dir); /* or missing */
+bool machine_is_empty(const char *dir); /* also true if it is missing */
 void machine_sleep_ms(int64_t ms);
 
-/* Reads NAME=VALUE lines as fields.  False: the file cannot be read. */
+/* Reads NAME=VALUE lines as fields. Returns false if the file cannot be
+ * read. */
 bool settings_read(const char *dir, const char *name, struct buf *ret);
 void settings_add(struct buf *text, const char *name, const char *value);
 
-/* "" unless the machine has a certificate. */
+/* Reads the machine's ID from its certificate; "" if it has no certificate. */
 void machine_id(const char *pki, char ret[PKI_ID_SIZE]);
 
-/* An operation of this member's enrollment port. */
-enum status machine_ask(const struct machine *m, const char *operation,
-                        const struct buf *request, struct buf *response,
-                        struct fault *reterr) MUST_USE;
+/* Sends a request to the local member's enrollment port. */
+enum status machine_request(const struct machine *m, const char *operation,
+                            const struct buf *request, struct buf *response,
+                            struct fault *reterr) MUST_USE;
 
 /* --- systemd --- */
 
 const char *machine_unit(bool is_member);
-/* False if it fails.  option may be NULL. */
+/* Runs systemctl, and returns false if it fails. `option` may be NULL. */
 bool machine_systemctl(const char *verb, const char *option, const char *unit);
-/* The same without waiting: the caller reaps the process. */
+/* Starts systemctl without waiting. The caller reaps the process. */
 pid_t machine_spawn_systemctl(const char *verb, const char *option,
                               const char *unit);
 

@@ -10,7 +10,8 @@
 
 #define SECOND_NS  INT64_C(1000000000)
 #define REQUEST_MS 3000
-/* Also how long a replacement of the CA waits for a mount. */
+/* The longest time between checks. It also bounds how long a CA rotation waits
+ * for a mount. */
 #define INTERVAL_S_MAX 30
 #define RETRY_S        5
 
@@ -21,15 +22,15 @@ struct renewal {
     struct loop_post post;
     pthread_t thread;
 
-    pthread_mutex_t lock; /* of what follows */
+    pthread_mutex_t lock; /* protects the fields below */
     pthread_cond_t wake;
     struct buf endpoints;
     bool is_stopped;
-    bool is_denied; /* the last attempt was */
+    bool is_denied; /* the cluster denied the last attempt */
 };
 
-/* The certificate comes last: showing it tells the cluster that the rest is
- * installed. */
+/* Writes the response's files. The certificate comes last, because the cluster
+ * takes a new certificate as proof that the other files are installed. */
 static enum status install(const char *dir, const struct buf *response,
                            struct fault *reterr)
 {
@@ -60,7 +61,7 @@ static bool is_stopped(struct renewal *r)
     return stopped;
 }
 
-/* Asks the members in turn.  r is NULL before there is a thread. */
+/* Tries the members in turn. `r` is NULL before the thread has started. */
 static enum status renew(const char *dir, struct renewal *r,
                          struct buf *response, struct fault *reterr)
 {
@@ -109,7 +110,7 @@ char *renewal_prepare(const char *dir, bool renews)
 
 /* --- the thread --- */
 
-static void give_endpoints(struct loop_post *p)
+static void add_endpoints(struct loop_post *p)
 {
     struct renewal *r = container_of(p, struct renewal, post);
     must(pthread_mutex_lock(&r->lock) == 0);
@@ -187,7 +188,7 @@ struct renewal *renewal_start(const char *dir, struct loop *loop,
     r->dir = dir;
     r->loop = loop;
     r->client = client;
-    r->post.run = give_endpoints;
+    r->post.run = add_endpoints;
     must(pthread_mutex_init(&r->lock, NULL) == 0);
     must(pthread_cond_init(&r->wake, NULL) == 0);
     (void)sigfillset(&all);

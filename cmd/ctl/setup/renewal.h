@@ -1,6 +1,6 @@
-/* `keelfs mount --pki-dir`: renews the machine's certificate, and follows the
- * cluster's CAs and members.  The machine's key is its proof, so this works
- * after the certificate has expired. */
+/* For `keelfs mount --pki-dir`: renews the machine's certificate, and keeps its
+ * lists of CAs and members current. The machine authenticates with its key, so
+ * renewal works even after the certificate has expired. */
 #ifndef CMD_CTL_SETUP_RENEWAL_H
 #define CMD_CTL_SETUP_RENEWAL_H
 
@@ -11,13 +11,14 @@
 char *renewal_prepare(const char *dir, bool renews);
 
 struct renewal;
-/* Starts a thread that keeps doing so, and gives new members to the client. */
+/* Starts a thread that renews periodically, and adds the endpoints of new
+ * members to the client. */
 struct renewal *renewal_start(const char *dir, struct loop *loop,
                               struct client *client);
 /* Whether the cluster has refused the machine in the last attempt. */
 bool renewal_is_denied(struct renewal *r);
-/* Ends the pause before the next attempt. */
+/* Makes the thread start its next attempt now. */
 void renewal_hurry(struct renewal *r);
-void renewal_stop(struct renewal *r); /* NULL is fine */
+void renewal_stop(struct renewal *r); /* accepts NULL */
 
 #endif

@@ -1,5 +1,5 @@
-/* One question and one answer, as HTTP/1.0 has it: the connection's end is the
- * page's. */
+/* One HTTP/1.0 request per connection. The response ends when the connection
+ * closes. */
 
 #include "cmd/ctl/top/http_get.h"
 
@@ -15,7 +15,7 @@
 struct page {
     struct page_options options;
     char request[600];
-    struct connection *conn; /* NULL: it cannot begin */
+    struct connection *conn; /* NULL if the request could not be started */
     struct loop_timer *timer;
     struct buf in;
     struct fault why;
@@ -38,9 +38,9 @@ static void end(struct page *p, struct bytes body, const char *why)
     page_drop(p);
 }
 
-/* --- the answer --- */
+/* --- the response --- */
 
-static void read_answer(struct page *p)
+static void read_response(struct page *p)
 {
     static const char blank[] = "\r\n\r\n";
     buf_append_byte(&p->in, 0);
@@ -83,7 +83,7 @@ static void ended(void *arg, const char *why)
 {
     struct page *p = arg;
     if (why == NULL) {
-        read_answer(p);
+        read_response(p);
         return;
     }
     if (p->conn->error != 0 && p->conn->tls_status == ST_OK) {

@@ -1,9 +1,8 @@
-/* A page of a member's, over HTTP: /metrics.
+/* Fetches a page, such as /metrics, from a member over HTTP.
  *
- * As with calls, all addresses of a name are tried.
+ * As for gRPC, all addresses of a host name are tried.
  *
- * Threads: all of it belongs to the loop.
- */
+ * Threads: the event loop's only. */
 #ifndef CMD_CTL_TOP_HTTP_GET_H
 #define CMD_CTL_TOP_HTTP_GET_H
 
@@ -13,21 +12,22 @@
 
 struct page;
 struct page_options {
-    const char *address; /* as grpc_conn_options' */
+    const char *address; /* as in grpc_conn_options */
     const char *path;    /* "/metrics" */
-    struct tls *tls;     /* for https://, without `http`; borrowed */
+    /* For https://; created without tls_options.http. Borrowed. */
+    struct tls *tls;
     int64_t limit_ms;
-    /* Once, later, and then the page is gone.  body is borrowed, with a zero
-     * behind it; why: NULL when it came. */
+    /* Called once, after page_get() has returned; the page is then freed.
+     * `body` is borrowed and NUL-terminated. `why` is NULL on success. */
     void (*done)(void *arg, struct bytes body, const char *why);
     void *arg;
 };
 struct page *page_get(struct loop *l, const struct page_options *options);
-/* done() is not called any more. NULL is fine. */
+/* Cancels the request, so that done() is not called. Accepts NULL. */
 void page_drop(struct page *p);
 
-/* The sum of a metric's samples that have this label (NULL: any); NAN: there
- * are none. */
+/* Returns the sum of a metric's samples that have this label, or of all its
+ * samples if `label` is NULL. Returns NAN if there are none. */
 double page_number(struct bytes page, const char *name, const char *label);
 
 #endif

@@ -8,13 +8,14 @@
 #include "lib/base/hmap.h"
 #include "lib/proto/wire.h"
 
-#define COUNT_MAX 10000 /* of folders that are warm; more are not counted */
+/* Limit for the tracked folders; further ones are not counted. */
+#define COUNT_MAX 10000
 #define COLD      0.5
 
 struct folder {
     struct hmap_node node;
     struct prefix seen;
-    double heat; /* changes, half as much at each look */
+    double heat; /* count of changes, halved at each sample */
     uint8_t name[];
 };
 
@@ -74,7 +75,7 @@ static struct bytes field(struct bytes message, uint32_t number)
     return BYTES_NONE;
 }
 
-/* What was asked for will not come, unless a new token helps. */
+/* Handles a canceled watch. It is retried only if a new token may help. */
 static void refuse(struct bytes reason)
 {
     if (watched.has_user &&
@@ -88,7 +89,7 @@ static void refuse(struct bytes reason)
                    (const char *)reason.data);
 }
 
-static void message_came(struct grpc_client_call *call, struct bytes message)
+static void on_message(struct grpc_client_call *call, struct bytes message)
 {
     struct wire_reader r = wire_reader_of(message);
     struct wire_field f;
@@ -120,7 +121,7 @@ void prefixes_watch(struct channel *ch)
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     create.key = create.range_end = keys_open_end();
     watched.call =
-        (struct grpc_client_call){.on_message = message_came, .on_end = ended};
+        (struct grpc_client_call){.on_message = on_message, .on_end = ended};
     watched.open = true;
     watched.has_user = ch->credentials->user != NULL;
     watched.has_token = ch->credentials->token.size > 0;
@@ -128,7 +129,7 @@ void prefixes_watch(struct channel *ch)
     session_watch(&watched.call, &create);
 }
 
-bool prefixes_are_missed(void)
+bool prefixes_need_watch(void)
 {
     return !watched.open && !watched.refused;
 }
@@ -138,7 +139,7 @@ const char *prefixes_why(void)
     return watched.why[0] != '\0' ? watched.why : NULL;
 }
 
-/* --- a look --- */
+/* --- sampling --- */
 
 static int hotter(const void *a, const void *b)
 {
@@ -149,7 +150,7 @@ static int hotter(const void *a, const void *b)
                : bytes_compare((*x)->seen.name, (*y)->seen.name);
 }
 
-static void forget_the_cold(void)
+static void drop_idle_folders(void)
 {
     size_t kept = 0;
     for (size_t i = 0; i < watched.count; i++) {
@@ -164,9 +165,9 @@ static void forget_the_cold(void)
     watched.count = kept;
 }
 
-size_t prefixes_look(struct prefix *ret, size_t most)
+size_t prefixes_sample(struct prefix *ret, size_t most)
 {
-    forget_the_cold();
+    drop_idle_folders();
     if (watched.count > 0) {
         qsort((void *)watched.all, watched.count, sizeof watched.all[0],
               hotter);

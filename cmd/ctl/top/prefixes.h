@@ -1,25 +1,25 @@
-/* Which folders change most: a watch of all keys, counted by what stands before
- * the last slash.
+/* Finds the folders that change most often. It watches all keys, and counts the
+ * events by the part of the key up to the last slash.
  *
- * The watch is the user's: who may not read everything gets none.  There is one
- * in the process.
- */
+ * The watch runs as the command's user, so it is refused unless that user may
+ * read all keys. A process has one such watch. */
 #ifndef CMD_CTL_TOP_PREFIXES_H
 #define CMD_CTL_TOP_PREFIXES_H
 
 #include "cmd/ctl/session.h"
 
 struct prefix {
-    struct bytes name; /* with its slash; empty: of keys without one */
-    uint64_t changes;  /* since the last look */
+    struct bytes name; /* includes the slash; empty for keys without one */
+    uint64_t changes;  /* since the last sample */
 };
 
 void prefixes_watch(struct channel *ch);
-/* The watch is not there, and may be begun. */
-bool prefixes_are_missed(void);
-/* Why nothing is to be seen; NULL: it is. */
+/* Returns true if no watch is running and one may be started. */
+bool prefixes_need_watch(void);
+/* Returns why the watch has failed, or NULL if it has not. */
 const char *prefixes_why(void);
-/* The busiest of late, borrowed until the next look; how many. */
-size_t prefixes_look(struct prefix *ret, size_t most);
+/* Writes up to `most` of the recently busiest prefixes to `ret`, and returns
+ * their number. The names are valid until the next call. */
+size_t prefixes_sample(struct prefix *ret, size_t most);
 
 #endif

@@ -1,8 +1,9 @@
-/* A place is asked for its status, then for its page of metrics:
+/* In each round, an endpoint is asked for its status and then for its metrics:
  *
- *   ASKING --status--> READING --page--> OVER
- *      '---- refused, lost, too late -----^
- */
+ * STATUS --response--> METRICS --page--> DONE
+ *
+ * An endpoint that refuses the request or loses its connection goes straight to
+ * DONE. */
 
 #include "cmd/ctl/top/rounds.h"
 
@@ -11,9 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define LIMIT_MS 5000 /* told to servers; a round is over sooner */
+#define LIMIT_MS 5000 /* request timeout; a round ends sooner */
 
-/* What is read from the page. */
+/* The counters that are read from /metrics. */
 enum counter {
     PUTS,
     GETS,
@@ -29,7 +30,7 @@ enum counter {
 
 static const struct {
     const char *name;
-    const char *label; /* that has to be there; NULL: any */
+    const char *label; /* required label; NULL matches any */
 } rows[] = {
     [PUTS] = {"etcd_mvcc_put_total", NULL},
     [GETS] = {"etcd_mvcc_range_total", NULL},
@@ -42,53 +43,53 @@ static const struct {
     [QUOTA] = {"etcd_server_quota_backend_bytes", NULL},
 };
 
-enum place_state { PLACE_ASKING, PLACE_READING, PLACE_OVER };
+enum target_state { TARGET_STATUS, TARGET_METRICS, TARGET_DONE };
 
-struct place {
-    struct round_place seen;
-    enum place_state state;
+struct target {
+    struct round_result seen;
+    enum target_state state;
     char *endpoint;
-    bool given, listed;
+    bool configured, listed;
     struct channel channel;
     struct channel_call call;
     bool refused;
-    int64_t asked_ns;
+    int64_t requested_ns;
     struct page *page;
-    double counters[COUNTERS]; /* of the last page; NAN */
+    double counters[COUNTERS]; /* from the last page; NAN if absent */
     int64_t read_ns;
     char why[800];
 };
 
 static struct {
-    struct place **places;
+    struct target **targets;
     size_t count;
     Etcdserverpb__MemberListResponse *members;
-    struct channel_call call; /* for the next list of them */
-    bool refused;             /* that call, for its token */
+    struct channel_call call; /* refreshes the member list */
+    bool refused;             /* `call` was refused for a stale token */
     bool *over;
 } rounds;
 
-static void look(void)
+static void check_done(void)
 {
     bool all = true;
     for (size_t i = 0; i < rounds.count; i++) {
-        all = all && rounds.places[i]->state == PLACE_OVER;
+        all = all && rounds.targets[i]->state == TARGET_DONE;
     }
     if (all && rounds.over != NULL) {
         *rounds.over = true;
     }
 }
 
-static void finish(struct place *p, const char *why)
+static void finish(struct target *p, const char *why)
 {
-    p->state = PLACE_OVER;
+    p->state = TARGET_DONE;
     if (why != NULL) {
         (void)snprintf(p->why, sizeof p->why, "%s", why);
     }
-    look();
+    check_done();
 }
 
-/* --- the page --- */
+/* --- metrics --- */
 
 static void read_page(struct bytes page, double *ret)
 {
@@ -97,13 +98,13 @@ static void read_page(struct bytes page, double *ret)
     }
 }
 
-/* NAN too when it began anew. */
-static double more(const double *now, const double *before, enum counter c)
+/* Returns the counter's increase, or NAN if it was reset or is absent. */
+static double increase(const double *now, const double *before, enum counter c)
 {
     return now[c] >= before[c] ? now[c] - before[c] : NAN;
 }
 
-static void set_figures(struct place *p, const double *now)
+static void update_metrics(struct target *p, const double *now)
 {
     static const enum counter rates[] = {[ROUND_PUTS] = PUTS,
                                          [ROUND_GETS] = GETS,
@@ -111,28 +112,28 @@ static void set_figures(struct place *p, const double *now)
                                          [ROUND_EVENTS] = EVENTS};
     const int64_t now_ns = loop_now_ns();
     const double passed_s = (double)(now_ns - p->read_ns) / 1e9;
-    double *ret = p->seen.figures;
+    double *ret = p->seen.metrics;
     for (size_t i = 0; i < count_of(rates); i++) {
-        ret[i] = more(now, p->counters, rates[i]) / passed_s;
+        ret[i] = increase(now, p->counters, rates[i]) / passed_s;
     }
-    /* Of none there is no mean: 0 / 0. */
+    /* Without any calls, the mean is 0 / 0, which is NAN. */
     ret[ROUND_CALL_S] =
-        more(now, p->counters, CALLS_S) / more(now, p->counters, CALLS);
-    ret[ROUND_FSYNC_S] =
-        more(now, p->counters, FSYNCS_S) / more(now, p->counters, FSYNCS);
+        increase(now, p->counters, CALLS_S) / increase(now, p->counters, CALLS);
+    ret[ROUND_FSYNC_S] = increase(now, p->counters, FSYNCS_S) /
+                         increase(now, p->counters, FSYNCS);
     p->seen.quota = now[QUOTA];
     memcpy(p->counters, now, sizeof p->counters);
     p->read_ns = now_ns;
 }
 
-static void page_came(void *arg, struct bytes page, const char *why)
+static void on_metrics(void *arg, struct bytes page, const char *why)
 {
-    struct place *p = arg;
+    struct target *p = arg;
     double now[COUNTERS];
     p->page = NULL;
     read_page(page, now);
-    set_figures(p, now);
-    (void)why; /* a member need not show it */
+    update_metrics(p, now);
+    (void)why; /* a member need not serve /metrics */
     finish(p, NULL);
 }
 
@@ -140,9 +141,9 @@ static void page_came(void *arg, struct bytes page, const char *why)
 
 static void status_ended(struct channel_call *call)
 {
-    struct place *p = container_of(call, struct place, call);
+    struct target *p = container_of(call, struct target, call);
     if (call->code != GRPC_OK) {
-        p->refused = session_token_is_old(call->code, bytes_of(call->why));
+        p->refused = session_token_is_stale(call->code, bytes_of(call->why));
         finish(p, call->why);
         return;
     }
@@ -153,18 +154,18 @@ static void status_ended(struct channel_call *call)
         return;
     }
     if (p->seen.member != p->seen.status->header->member_id) {
-        read_page(BYTES_NONE, p->counters); /* were another one's */
+        read_page(BYTES_NONE, p->counters); /* another member's counters */
     }
     p->seen.why = NULL;
     p->seen.member = p->seen.status->header->member_id;
-    p->seen.took_s = (double)(loop_now_ns() - p->asked_ns) / 1e9;
-    p->state = PLACE_READING;
-    p->page = session_page(p->endpoint, "/metrics", LIMIT_MS, page_came, p);
+    p->seen.took_s = (double)(loop_now_ns() - p->requested_ns) / 1e9;
+    p->state = TARGET_METRICS;
+    p->page = session_page(p->endpoint, "/metrics", LIMIT_MS, on_metrics, p);
 }
 
-static void ask_status(struct place *p)
+static void request_status(struct target *p)
 {
-    p->asked_ns = loop_now_ns();
+    p->requested_ns = loop_now_ns();
     p->call.done = status_ended;
     channel_ask(&p->channel, &p->call, "/etcdserverpb.Maintenance/Status",
                 LIMIT_MS, BYTES_NONE);
@@ -172,26 +173,26 @@ static void ask_status(struct place *p)
 
 /* --- the connection --- */
 
-static void came_up(struct channel *ch)
+static void on_up(struct channel *ch)
 {
-    struct place *p = container_of(ch, struct place, channel);
+    struct target *p = container_of(ch, struct target, channel);
     channel_accept(ch);
-    if (p->state == PLACE_ASKING) {
-        ask_status(p);
+    if (p->state == TARGET_STATUS) {
+        request_status(p);
     }
 }
 
-static void went_down(struct channel *ch, enum status st, const char *why)
+static void on_down(struct channel *ch, enum status st, const char *why)
 {
-    struct place *p = container_of(ch, struct place, channel);
+    struct target *p = container_of(ch, struct target, channel);
     (void)st;
     (void)snprintf(p->why, sizeof p->why, "%s", why);
-    if (p->state == PLACE_ASKING) {
+    if (p->state == TARGET_STATUS) {
         finish(p, NULL);
     }
 }
 
-static void ask(struct place *p)
+static void poll_target(struct target *p)
 {
     page_drop(p->page);
     p->page = NULL;
@@ -202,16 +203,16 @@ static void ask(struct place *p)
     }
     p->seen.status = NULL;
     p->seen.why = p->why;
-    p->state = PLACE_ASKING;
+    p->state = TARGET_STATUS;
     p->refused = false;
     channel_connect(&p->channel);
     if (channel_is_ready(&p->channel)) {
         (void)snprintf(p->why, sizeof p->why, "no response");
-        ask_status(p);
+        request_status(p);
     }
 }
 
-/* --- who is there --- */
+/* --- the set of endpoints --- */
 
 static const char *without_scheme(const char *endpoint)
 {
@@ -221,42 +222,43 @@ static const char *without_scheme(const char *endpoint)
                            : 0);
 }
 
-static struct place *place_at(const char *endpoint)
+static struct target *target_at(const char *endpoint)
 {
     for (size_t i = 0; i < rounds.count; i++) {
-        if (strcmp(without_scheme(rounds.places[i]->endpoint),
+        if (strcmp(without_scheme(rounds.targets[i]->endpoint),
                    without_scheme(endpoint)) == 0) {
-            return rounds.places[i];
+            return rounds.targets[i];
         }
     }
-    struct place *p = xcalloc(1, sizeof *p);
+    struct target *p = xcalloc(1, sizeof *p);
     p->endpoint = strdup(endpoint);
     p->channel = (struct channel){.endpoints = &p->endpoint,
                                   .endpoints_count = 1,
-                                  .on_up = came_up,
-                                  .on_down = went_down};
+                                  .on_up = on_up,
+                                  .on_down = on_down};
     session_channel(&p->channel);
     p->seen.endpoint = p->endpoint;
     p->seen.why = p->why;
-    p->state = PLACE_OVER;
+    p->state = TARGET_DONE;
     (void)snprintf(p->why, sizeof p->why, "no response");
     read_page(BYTES_NONE, p->counters);
-    memcpy(p->seen.figures, p->counters, sizeof p->seen.figures);
-    rounds.places = (struct place **)xrealloc(
-        (void *)rounds.places, (rounds.count + 1) * sizeof rounds.places[0]);
-    rounds.places[rounds.count++] = p;
+    memcpy(p->seen.metrics, p->counters, sizeof p->seen.metrics);
+    rounds.targets = (struct target **)xrealloc(
+        (void *)rounds.targets, (rounds.count + 1) * sizeof rounds.targets[0]);
+    rounds.targets[rounds.count++] = p;
     return p;
 }
 
-/* Nobody says any more that a member is there, and nobody is. */
+/* Drops the endpoints that are neither configured nor listed by the cluster,
+ * and at which no member responds. */
 static void drop_unlisted(void)
 {
     size_t kept = 0;
     for (size_t i = 0; i < rounds.count; i++) {
-        struct place *p = rounds.places[i];
-        if (p->given || p->listed || p->channel.conn != NULL ||
+        struct target *p = rounds.targets[i];
+        if (p->configured || p->listed || p->channel.conn != NULL ||
             p->seen.status != NULL) {
-            rounds.places[kept++] = p;
+            rounds.targets[kept++] = p;
             continue;
         }
         page_drop(p->page);
@@ -268,21 +270,21 @@ static void drop_unlisted(void)
     rounds.count = kept;
 }
 
-static void take_members(const Etcdserverpb__MemberListResponse *r)
+static void update_members(const Etcdserverpb__MemberListResponse *r)
 {
     for (size_t i = 0; i < rounds.count; i++) {
-        rounds.places[i]->listed = false;
+        rounds.targets[i]->listed = false;
     }
     for (size_t i = 0; i < r->n_members; i++) {
         for (size_t u = 0; u < r->members[i]->n_clienturls; u++) {
-            place_at(r->members[i]->clienturls[u])->listed = true;
+            target_at(r->members[i]->clienturls[u])->listed = true;
         }
     }
 }
 
 static void members_ended(struct channel_call *call)
 {
-    rounds.refused = session_token_is_old(call->code, bytes_of(call->why));
+    rounds.refused = session_token_is_stale(call->code, bytes_of(call->why));
     Etcdserverpb__MemberListResponse *r =
         call->code != GRPC_OK
             ? NULL
@@ -291,11 +293,11 @@ static void members_ended(struct channel_call *call)
     if (r != NULL && r->n_members > 0) {
         protobuf_c_message_free_unpacked(&rounds.members->base, NULL);
         rounds.members = r;
-        take_members(r);
+        update_members(r);
     }
 }
 
-static void ask_members(void)
+static void request_members(void)
 {
     struct channel *ch = round_channel();
     if (ch != NULL && rounds.call.call.client == NULL) {
@@ -305,50 +307,50 @@ static void ask_members(void)
     }
 }
 
-/* --- for the owner --- */
+/* --- public functions --- */
 
 void rounds_begin(Etcdserverpb__MemberListResponse *members)
 {
     rounds.members = members;
     for (size_t i = 0; i < session_endpoints(); i++) {
-        place_at(session_endpoint(i))->given = true;
+        target_at(session_endpoint(i))->configured = true;
     }
-    take_members(members);
+    update_members(members);
 }
 
-static void ask_places(bool only_refused, bool *ret_over)
+static void poll_targets(bool only_refused, bool *ret_over)
 {
-    rounds.over = NULL; /* until all have been asked */
+    rounds.over = NULL; /* until all requests have been sent */
     for (size_t i = 0; i < rounds.count; i++) {
-        if (!only_refused || rounds.places[i]->refused) {
-            ask(rounds.places[i]);
+        if (!only_refused || rounds.targets[i]->refused) {
+            poll_target(rounds.targets[i]);
         }
     }
     rounds.over = ret_over;
     *ret_over = false;
-    look();
+    check_done();
 }
 
-void round_ask(bool *ret_over)
+void round_start(bool *ret_over)
 {
-    ask_members();
+    request_members();
     drop_unlisted();
-    ask_places(false, ret_over);
+    poll_targets(false, ret_over);
 }
 
 bool round_is_refused(void)
 {
     bool any = rounds.refused;
     for (size_t i = 0; i < rounds.count; i++) {
-        any = any || rounds.places[i]->refused;
+        any = any || rounds.targets[i]->refused;
     }
     return any;
 }
 
-void round_ask_again(bool *ret_over)
+void round_retry(bool *ret_over)
 {
     rounds.refused = false;
-    ask_places(true, ret_over);
+    poll_targets(true, ret_over);
 }
 
 void round_end(void)
@@ -361,11 +363,11 @@ const Etcdserverpb__MemberListResponse *round_members(void)
     return rounds.members;
 }
 
-const struct round_place *round_place_of(const Etcdserverpb__Member *m)
+const struct round_result *round_result_of(const Etcdserverpb__Member *m)
 {
-    const struct round_place *found = NULL;
+    const struct round_result *found = NULL;
     for (size_t i = 0; i < rounds.count; i++) {
-        const struct place *p = rounds.places[i];
+        const struct target *p = rounds.targets[i];
         bool is_its = p->seen.member == m->id;
         if (is_its && p->seen.status != NULL) {
             return &p->seen;
@@ -384,7 +386,7 @@ const struct round_place *round_place_of(const Etcdserverpb__Member *m)
 struct channel *round_channel(void)
 {
     for (size_t i = 0; i < rounds.count; i++) {
-        struct place *p = rounds.places[i];
+        struct target *p = rounds.targets[i];
         if (p->seen.status != NULL && channel_is_ready(&p->channel)) {
             return &p->channel;
         }

@@ -1,53 +1,55 @@
-/* All members asked at once, round after round: who does not answer holds up
- * nobody.
+/* Polls all members concurrently, in rounds, so that a member that does not
+ * respond delays no other.
  *
- * Known are the addresses of the command line and those that the cluster lists
- * for its members; two of them may lead to the same one.  There is one set of
- * rounds in the process; its session has begun.
- */
+ * It polls the endpoints of the command line and those in the cluster's member
+ * list; two of them may lead to the same member. A process has one set of
+ * rounds, which needs session_begin(). */
 #ifndef CMD_CTL_TOP_ROUNDS_H
 #define CMD_CTL_TOP_ROUNDS_H
 
 #include "cmd/ctl/session.h"
 
-/* In a second since the round before, or the mean of it. NAN: not known. */
-enum round_figure {
+/* Rates per second and mean durations since the previous round. NAN means
+ * unknown. */
+enum round_metric {
     ROUND_PUTS,
     ROUND_GETS,
     ROUND_TXNS,
-    ROUND_EVENTS,  /* sent to watches */
-    ROUND_CALL_S,  /* of the service KV */
-    ROUND_FSYNC_S, /* of the log */
-    ROUND_FIGURES
+    ROUND_EVENTS,  /* events sent to watchers */
+    ROUND_CALL_S,  /* mean duration of a KV call */
+    ROUND_FSYNC_S, /* mean duration of a WAL sync */
+    ROUND_METRICS
 };
 
-/* What came back from one address. */
-struct round_place {
+/* The results from one endpoint. */
+struct round_result {
     const char *endpoint;
-    const char *why; /* there is no answer; NULL: there is */
-    const Etcdserverpb__StatusResponse *status; /* of this round; NULL: none */
-    uint64_t member; /* that answered there last; 0: nobody yet */
+    const char *why; /* why it did not respond; NULL if it did */
+    /* This round's status; NULL without a response. */
+    const Etcdserverpb__StatusResponse *status;
+    uint64_t member; /* the member that last responded; 0 if none has */
     double took_s;
-    double figures[ROUND_FIGURES];
+    double metrics[ROUND_METRICS];
     double quota; /* bytes */
 };
 
 void rounds_begin(Etcdserverpb__MemberListResponse *members);
-/* *ret_over becomes true when everybody has answered or failed.  What the last
- * round gave is gone. */
-void round_ask(bool *ret_over);
-/* Some know the user's token no more; when there is another one they are asked
- * again, and nobody else is. */
+/* Starts a round, and frees the previous round's results. *ret_over becomes
+ * true when every endpoint has responded or failed. */
+void round_start(bool *ret_over);
+/* Returns true if a member has refused the user's token as stale. After a new
+ * login, round_retry() polls only those members again. */
 bool round_is_refused(void);
-void round_ask_again(bool *ret_over);
-/* No more answers are waited for. */
+void round_retry(bool *ret_over);
+/* Stops waiting for responses. */
 void round_end(void);
 
-/* Until the next round. */
+/* The list is valid until the next round. */
 const Etcdserverpb__MemberListResponse *round_members(void);
-/* Where a member answered; where it should have; NULL: it has no address. */
-const struct round_place *round_place_of(const Etcdserverpb__Member *m);
-/* To some member that answered in this round; NULL: there is none. */
+/* Returns the endpoint at which the member responded, or else one at which it
+ * should have. Returns NULL if the member has no endpoint. */
+const struct round_result *round_result_of(const Etcdserverpb__Member *m);
+/* Returns a channel to a member that responded in this round, or NULL. */
 struct channel *round_channel(void);
 
 #endif

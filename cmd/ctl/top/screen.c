@@ -69,7 +69,7 @@ static bool is_set(const char *variable)
     return value != NULL && value[0] != '\0';
 }
 
-bool screen_is_there(void)
+bool screen_is_available(void)
 {
     const char *kind = getenv("TERM");
     return isatty(STDOUT_FILENO) == 1 && kind != NULL && kind[0] != '\0' &&
@@ -94,7 +94,7 @@ void screen_end(void)
     }
 }
 
-/* The bytes of so many characters. */
+/* Returns the size in bytes of the text's first `columns` characters. */
 static size_t cut(const char *text, size_t columns)
 {
     size_t i = 0;
@@ -110,7 +110,8 @@ static struct winsize screen_size(void)
 {
     struct winsize size = {0};
     (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
-    if (size.ws_row == 0 || size.ws_col == 0) { /* a serial line's is unknown */
+    /* unknown, as on a serial line. */
+    if (size.ws_row == 0 || size.ws_col == 0) {
         size = (struct winsize){.ws_row = 24, .ws_col = 80};
     }
     return size;
@@ -152,7 +153,7 @@ static void typed(void *arg, int fd)
         screen.key(some[i]);
     }
     if (got <= 0) {
-        screen.key(3); /* the terminal is gone */
+        screen.key(3); /* the terminal is gone: act as on Ctrl-C */
     }
 }
 
@@ -185,6 +186,7 @@ void screen_begin(struct loop *l, void (*key)(char typed))
     }
     screen.open = true;
     must(atexit(screen_end) == 0);
-    /* Another page of it, no cursor, no lines that go on in the next one. */
+    /* Switch to the alternate screen, hide the cursor and disable line
+     * wrapping. */
     put("\033[?1049h\033[?25l\033[?7l");
 }

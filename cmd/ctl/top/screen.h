@@ -1,4 +1,5 @@
-/* A terminal that is drawn on, and is as it was when the process ends. */
+/* Full-screen terminal output. The terminal is restored when the process
+ * exits. */
 #ifndef CMD_CTL_TOP_SCREEN_H
 #define CMD_CTL_TOP_SCREEN_H
 
@@ -9,7 +10,8 @@
 
 enum screen_style { SCREEN_PLAIN, SCREEN_TITLE, SCREEN_ALARM };
 
-/* Lines of text; whatever they hold, a terminal is told nothing by it. */
+/* Lines of text. Control characters are replaced, so the text cannot send
+ * escape sequences to the terminal. */
 struct screen_text {
     struct screen_line {
         enum screen_style style;
@@ -20,19 +22,19 @@ struct screen_text {
 void screen_add(struct screen_text *t, enum screen_style style,
                 const char *format, ...) __attribute__((format(printf, 3, 4)));
 void screen_clear(struct screen_text *t);
-/* On standard output, line after line. */
+/* Prints the lines to standard output as plain text. */
 void screen_print(const struct screen_text *t);
 
 /* The width of the terminal, or 80 if standard output is not one. */
 size_t screen_columns(void);
 
-/* Standard output is a terminal that can be drawn on. */
-bool screen_is_there(void);
-/* key(): somebody typed; Ctrl-C is 3.  The text is drawn again when the size
- * changes. */
+/* Returns true if standard output is a terminal that supports drawing. */
+bool screen_is_available(void);
+/* Enters full-screen mode. key() is called for each key press; Ctrl-C is 3. The
+ * text is redrawn when the window is resized. */
 void screen_begin(struct loop *l, void (*key)(char typed));
 void screen_draw(const struct screen_text *t);
-/* Harmless when there is none. */
+/* Restores the terminal. Does nothing outside full-screen mode. */
 void screen_end(void);
 
 #endif

@@ -1,4 +1,4 @@
-/* top: what members do at the moment, round after round. */
+/* `top` reports the members' current activity at regular intervals. */
 
 #include <inttypes.h>
 #include <math.h>
@@ -25,7 +25,7 @@ const struct ctl_flag ctl_top_flags[] = {
     {0},
 };
 
-#define ANSWER_MS_MAX  1000 /* for those who are late */
+#define ROUND_MS_MAX   1000 /* how long a round waits for slow members */
 #define PREFIXES_MAX   1000
 #define NAME_WIDTH_MIN 10
 
@@ -36,41 +36,42 @@ struct busy {
     double passed_s;
 };
 
-/* --- what all say together --- */
+/* --- the whole cluster --- */
 
-struct cluster_view {
+struct cluster_summary {
     const Etcdserverpb__StatusResponse *newest;
-    uint64_t leader, index; /* the leader's, or the highest */
-    double figures[ROUND_FIGURES];
+    uint64_t leader, index; /* the leader's ID; the highest log index */
+    double metrics[ROUND_METRICS];
 };
 
-/* Each member applies all writes, but answers its own clients. */
-static void add_figures(struct cluster_view *v, const double *more)
+/* Every member applies all writes, so the cluster's write rates are the
+ * maximum. Each serves its own clients, so reads and events are summed. */
+static void add_metrics(struct cluster_summary *v, const double *more)
 {
-    v->figures[ROUND_PUTS] = fmax(v->figures[ROUND_PUTS], more[ROUND_PUTS]);
-    v->figures[ROUND_TXNS] = fmax(v->figures[ROUND_TXNS], more[ROUND_TXNS]);
-    static const enum round_figure sums[] = {ROUND_GETS, ROUND_EVENTS};
+    v->metrics[ROUND_PUTS] = fmax(v->metrics[ROUND_PUTS], more[ROUND_PUTS]);
+    v->metrics[ROUND_TXNS] = fmax(v->metrics[ROUND_TXNS], more[ROUND_TXNS]);
+    static const enum round_metric sums[] = {ROUND_GETS, ROUND_EVENTS};
     for (size_t i = 0; i < count_of(sums); i++) {
-        double *sum = &v->figures[sums[i]];
+        double *sum = &v->metrics[sums[i]];
         const double one = more[sums[i]];
         *sum = isnan(*sum) ? one : isnan(one) ? *sum : *sum + one;
     }
 }
 
-static struct cluster_view view(void)
+static struct cluster_summary summarize(void)
 {
-    struct cluster_view v = {0};
+    struct cluster_summary v = {0};
     const Etcdserverpb__MemberListResponse *all = round_members();
-    for (size_t i = 0; i < ROUND_FIGURES; i++) {
-        v.figures[i] = NAN;
+    for (size_t i = 0; i < ROUND_METRICS; i++) {
+        v.metrics[i] = NAN;
     }
     for (size_t i = 0; i < all->n_members; i++) {
-        const struct round_place *p = round_place_of(all->members[i]);
+        const struct round_result *p = round_result_of(all->members[i]);
         const Etcdserverpb__StatusResponse *s = p != NULL ? p->status : NULL;
         if (s == NULL) {
             continue;
         }
-        add_figures(&v, p->figures);
+        add_metrics(&v, p->metrics);
         v.index = s->raftindex > v.index ? s->raftindex : v.index;
         if (v.newest == NULL || s->raftterm > v.newest->raftterm ||
             (s->raftterm == v.newest->raftterm &&
@@ -96,9 +97,9 @@ static const char *name_of(uint64_t id, char ret[24])
 
 /* --- one member --- */
 
-static const char *state_of(const struct cluster_view *v,
+static const char *state_of(const struct cluster_summary *v,
                             const Etcdserverpb__Member *m,
-                            const struct round_place *p)
+                            const struct round_result *p)
 {
     return p == NULL ? "unstarted"
            : p->status == NULL
@@ -109,7 +110,7 @@ static const char *state_of(const struct cluster_view *v,
                                     : "follower";
 }
 
-static uint64_t lag_of(const struct cluster_view *v,
+static uint64_t lag_of(const struct cluster_summary *v,
                        const Etcdserverpb__StatusResponse *s)
 {
     const uint64_t at =
@@ -117,13 +118,13 @@ static uint64_t lag_of(const struct cluster_view *v,
     return v->index > at ? v->index - at : 0;
 }
 
-static double quota_of(const struct round_place *p)
+static double quota_of(const struct round_result *p)
 {
     return p->status->dbsizequota > 0 ? (double)p->status->dbsizequota
                                       : p->quota;
 }
 
-/* --- as text --- */
+/* --- text output --- */
 
 static const char *rate_text(double rate, char ret[32])
 {
@@ -155,10 +156,10 @@ static void add_size(struct table *t, double bytes)
     table_add(t, "%s", text);
 }
 
-static void add_activity(struct table *t, const struct cluster_view *v,
+static void add_activity(struct table *t, const struct cluster_summary *v,
                          const Etcdserverpb__Member *m)
 {
-    const struct round_place *p = round_place_of(m);
+    const struct round_result *p = round_result_of(m);
     char id[24], text[32];
     table_add(t, "%s", name_of(m->id, id));
     table_add(t, "%s", state_of(v, m, p));
@@ -169,16 +170,16 @@ static void add_activity(struct table *t, const struct cluster_view *v,
         return;
     }
     table_add(t, "%" PRIu64, lag_of(v, p->status));
-    table_add(t, "%s", rate_text(p->figures[ROUND_GETS], text));
-    table_add(t, "%s", rate_text(p->figures[ROUND_EVENTS], text));
+    table_add(t, "%s", rate_text(p->metrics[ROUND_GETS], text));
+    table_add(t, "%s", rate_text(p->metrics[ROUND_EVENTS], text));
     add_time(t, p->took_s);
-    add_time(t, p->figures[ROUND_CALL_S]);
-    add_time(t, p->figures[ROUND_FSYNC_S]);
+    add_time(t, p->metrics[ROUND_CALL_S]);
+    add_time(t, p->metrics[ROUND_FSYNC_S]);
 }
 
 static void add_storage(struct table *t, const Etcdserverpb__Member *m)
 {
-    const struct round_place *p = round_place_of(m);
+    const struct round_result *p = round_result_of(m);
     const bool is_up = p != NULL && p->status != NULL;
     char id[24];
     table_add(t, "%s", name_of(m->id, id));
@@ -209,7 +210,8 @@ static void add_shortened(struct buf *line, const char *text, size_t width)
     buf_append(line, bytes_of(text + tail));
 }
 
-/* Two columns of names, which shrink to fit the screen, then numbers. */
+/* Adds a table. Its first two columns are names, which shrink to fit the
+ * screen, and the others are numbers. */
 static void add_table(struct screen_text *to, const struct table *t)
 {
     size_t widths[TABLE_COLUMNS_MAX] = {0};
@@ -252,13 +254,14 @@ static void add_table(struct screen_text *to, const struct table *t)
     buf_fini(&line);
 }
 
-/* What members complain of, each thing once, and who is down. */
+/* Lists the members that are down, and the errors that members report, without
+ * duplicates. */
 static void add_alarms(struct screen_text *to)
 {
     const Etcdserverpb__MemberListResponse *all = round_members();
     const size_t first = to->count;
     for (size_t i = 0; i < all->n_members; i++) {
-        const struct round_place *p = round_place_of(all->members[i]);
+        const struct round_result *p = round_result_of(all->members[i]);
         char id[24], text[512];
         if (p != NULL && p->status == NULL) {
             screen_add(
@@ -290,10 +293,10 @@ static void add_alarms(struct screen_text *to)
     }
 }
 
-static void add_summary(struct screen_text *to, const struct cluster_view *v)
+static void add_summary(struct screen_text *to, const struct cluster_summary *v)
 {
     static const struct {
-        enum round_figure figure;
+        enum round_metric metric;
         const char *name;
     } rates[] = {{ROUND_PUTS, "puts"},
                  {ROUND_GETS, "gets"},
@@ -314,7 +317,7 @@ static void add_summary(struct screen_text *to, const struct cluster_view *v)
         const size_t size = strlen(line);
         (void)snprintf(
             line + size, sizeof line - size, "%s %s %s", i > 0 ? "," : "",
-            rate_text(v->figures[rates[i].figure], text), rates[i].name);
+            rate_text(v->metrics[rates[i].metric], text), rates[i].name);
     }
     screen_add(to, SCREEN_PLAIN, "%s", line);
 }
@@ -344,7 +347,7 @@ static void write_report(struct screen_text *to, const struct busy *b)
                                                   "REQUEST", "FSYNC"};
     static const char *const storage_titles[] = {"MEMBER", "ENDPOINT",
                                                  "DB SIZE", "IN USE", "QUOTA"};
-    const struct cluster_view v = view();
+    const struct cluster_summary v = summarize();
     struct table activity = {.titles = activity_titles,
                              .columns = count_of(activity_titles)};
     struct table storage = {.titles = storage_titles,
@@ -366,7 +369,7 @@ static void write_report(struct screen_text *to, const struct busy *b)
     }
 }
 
-/* --- as json --- */
+/* --- JSON output --- */
 
 static void json_number(const char *name, double value)
 {
@@ -377,10 +380,10 @@ static void json_number(const char *name, double value)
     }
 }
 
-static void json_member(const struct cluster_view *v,
+static void json_member(const struct cluster_summary *v,
                         const Etcdserverpb__Member *m)
 {
-    const struct round_place *p = round_place_of(m);
+    const struct round_result *p = round_result_of(m);
     (void)printf("{\"id\":%" PRIu64 ",\"name\":", m->id);
     print_json_text(m->name);
     (void)printf(",\"state\":\"%s\"", state_of(v, m, p));
@@ -393,11 +396,11 @@ static void json_member(const struct cluster_view *v,
         print_json_text(p->why);
     } else if (p != NULL) {
         (void)printf(",\"lag\":%" PRIu64, lag_of(v, p->status));
-        json_number("gets", p->figures[ROUND_GETS]);
-        json_number("watch_events", p->figures[ROUND_EVENTS]);
+        json_number("gets", p->metrics[ROUND_GETS]);
+        json_number("watch_events", p->metrics[ROUND_EVENTS]);
         json_number("answer_seconds", p->took_s);
-        json_number("call_seconds", p->figures[ROUND_CALL_S]);
-        json_number("fsync_seconds", p->figures[ROUND_FSYNC_S]);
+        json_number("call_seconds", p->metrics[ROUND_CALL_S]);
+        json_number("fsync_seconds", p->metrics[ROUND_FSYNC_S]);
         (void)printf(",\"db_size\":%" PRId64 ",\"db_size_in_use\":%" PRId64,
                      p->status->dbsize, p->status->dbsizeinuse);
         const double quota = quota_of(p);
@@ -432,9 +435,9 @@ static void json_prefixes(const struct busy *b)
     }
 }
 
-static void say_json(const struct busy *b)
+static void print_json_report(const struct busy *b)
 {
-    const struct cluster_view v = view();
+    const struct cluster_summary v = summarize();
     const Etcdserverpb__MemberListResponse *all = round_members();
     const Etcdserverpb__StatusResponse *s = v.newest;
     (void)printf("{\"leader\":%" PRIu64, v.leader);
@@ -443,10 +446,10 @@ static void say_json(const struct busy *b)
                      ",\"revision\":%" PRId64,
                      s->header->cluster_id, s->raftterm, s->header->revision);
     }
-    json_number("puts", v.figures[ROUND_PUTS]);
-    json_number("gets", v.figures[ROUND_GETS]);
-    json_number("txns", v.figures[ROUND_TXNS]);
-    json_number("watch_events", v.figures[ROUND_EVENTS]);
+    json_number("puts", v.metrics[ROUND_PUTS]);
+    json_number("gets", v.metrics[ROUND_GETS]);
+    json_number("txns", v.metrics[ROUND_TXNS]);
+    json_number("watch_events", v.metrics[ROUND_EVENTS]);
     (void)fputs(",\"members\":[", stdout);
     for (size_t i = 0; i < all->n_members; i++) {
         (void)fputs(i > 0 ? "," : "", stdout);
@@ -460,43 +463,43 @@ static void say_json(const struct busy *b)
     (void)fflush(stdout);
 }
 
-/* --- round after round --- */
+/* --- the main loop --- */
 
-static bool ends;     /* somebody said so */
-static bool answered; /* all, or it ends */
+static bool quits;      /* the user has asked to quit */
+static bool round_over; /* all have responded, or the user quits */
 
-static void typed(char key)
+static void on_key(char key)
 {
     enum { CTRL_C = 3 };
     if (key == 'q' || key == 'Q' || key == CTRL_C) {
-        ends = answered = true;
+        quits = round_over = true;
     }
 }
 
-/* Whoever is late is down in this report. */
-static void ask_all(int64_t interval_ms, bool has_user)
+/* Runs one round. A member that responds late is reported as down. */
+static void run_round(int64_t interval_ms, bool has_user)
 {
     const int64_t limit_ms =
-        interval_ms < ANSWER_MS_MAX ? interval_ms : ANSWER_MS_MAX;
-    round_ask(&answered);
-    session_wait(&answered, limit_ms);
-    if (has_user && round_is_refused() && !ends) {
+        interval_ms < ROUND_MS_MAX ? interval_ms : ROUND_MS_MAX;
+    round_start(&round_over);
+    session_wait(&round_over, limit_ms);
+    if (has_user && round_is_refused() && !quits) {
         session_log_in();
-        round_ask_again(&answered);
-        session_wait(&answered, limit_ms);
+        round_retry(&round_over);
+        session_wait(&round_over, limit_ms);
     }
     round_end();
 }
 
-static void look_at_prefixes(struct busy *b, size_t most, bool has_user)
+static void sample_prefixes(struct busy *b, size_t most, bool has_user)
 {
     static int64_t last_ns;
     static bool began;
     const int64_t now_ns = loop_now_ns();
     b->passed_s = (double)(now_ns - last_ns) / 1e9;
-    b->count = prefixes_look(b->list, most);
+    b->count = prefixes_sample(b->list, most);
     last_ns = now_ns;
-    if (!prefixes_are_missed() || view().leader == 0) {
+    if (!prefixes_need_watch() || summarize().leader == 0) {
         return;
     }
     if (began && has_user) {
@@ -518,7 +521,8 @@ int ctl_top(const struct args *a)
     const size_t most = (size_t)args_int(a, "prefixes");
     const bool has_user = args_text(a, "user")[0] != '\0';
     int64_t left = args_bool(a, "once") ? 1 : args_int(a, "count");
-    const bool draws = form == FORM_SIMPLE && left == 0 && screen_is_there();
+    const bool draws =
+        form == FORM_SIMPLE && left == 0 && screen_is_available();
     if (a->words_count > 0) {
         ctl_fail(CTL_BAD_ARGS, "top takes no arguments");
     }
@@ -532,30 +536,31 @@ int ctl_top(const struct args *a)
     }
     left = left == 0 && isatty(STDOUT_FILENO) == 0 ? 1 : left;
     session_begin(a);
-    session_heed_signals();
-    /* Not by quorum: it may be what is looked into. */
+    session_catch_signals();
+    /* The member list is read without a quorum, because top may be used to
+     * investigate a lost quorum. */
     rounds_begin(session_members(false));
     if (draws) {
-        screen_begin(session_loop(), typed);
+        screen_begin(session_loop(), on_key);
     }
-    /* Until nobody reads it any more, either. */
+    /* The loop also ends when the reader of standard output has gone. */
     for (bool first = true;
-         !ends && !session_interrupted && ferror(stdout) == 0; first = false) {
+         !quits && !session_interrupted && ferror(stdout) == 0; first = false) {
         const int64_t next_ns = loop_now_ns() + interval_ms * 1000000;
-        ask_all(interval_ms, has_user);
+        run_round(interval_ms, has_user);
         struct busy *b = most > 0 ? &busy : NULL;
         if (b != NULL) {
-            look_at_prefixes(b, most, has_user);
+            sample_prefixes(b, most, has_user);
         }
-        if (ends || session_interrupted) {
+        if (quits || session_interrupted) {
             break;
         }
         if (draws) {
             write_report(&text, b);
             screen_draw(&text);
-        } else if (!first) { /* rates are between two rounds */
+        } else if (!first) { /* rates need two rounds */
             if (form == FORM_JSON) {
-                say_json(b);
+                print_json_report(b);
             } else {
                 (void)fputs(text.count > 0 ? "\n" : "", stdout);
                 write_report(&text, b);
@@ -566,7 +571,7 @@ int ctl_top(const struct args *a)
             }
         }
         const int64_t rest_ms = (next_ns - loop_now_ns()) / 1000000;
-        session_wait(&ends, rest_ms > 0 ? rest_ms : 1);
+        session_wait(&quits, rest_ms > 0 ? rest_ms : 1);
     }
     screen_end();
     return 0;

@@ -1,10 +1,11 @@
-/* Tokens, and the machines that join with them.
+/* Join tokens, and the admission of the machines that use them.
  *
- *   token --the machine's record is created--> claimed by one key
- *         --role granted, learner added, token deleted--> joined
+ * A machine's key claims a token by creating the machine's record. The join is
+ * complete once the role is granted, the learner is added and the token is
+ * deleted.
  *
- * The record has the token's ID, so only one machine can create it.  That
- * machine can repeat its request at any step. */
+ * The record has the token's ID, so only one machine can create it. That
+ * machine can retry its request after any step. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -25,7 +26,7 @@ static enum status refuse_token(struct operation *op)
         "'keelfs token create' on a member to get a new one");
 }
 
-/* --- what the machine is to be --- */
+/* --- building the machine's record --- */
 
 static enum status describe_member(struct operation *op)
 {
@@ -49,8 +50,8 @@ static enum status describe_member(struct operation *op)
 static enum status describe_mount(struct operation *op, const struct buf *token)
 {
     const char *allowed = fields_get(token, "prefix");
-    const char *asked = fields_get(&op->request, "prefix");
-    const char *prefix = asked[0] != '\0' ? asked : allowed;
+    const char *requested = fields_get(&op->request, "prefix");
+    const char *prefix = requested[0] != '\0' ? requested : allowed;
     if (!pki_is_prefix(prefix) ||
         (strcmp(allowed, "/") != 0 &&
          !bytes_starts_with(bytes_of(prefix), bytes_of(allowed)))) {
@@ -86,10 +87,10 @@ static enum status describe(struct operation *op, const struct buf *token)
     return is_member ? describe_member(op) : describe_mount(op, token);
 }
 
-/* --- the steps --- */
+/* --- the steps of a join --- */
 
-/* Removes what an earlier attempt with another token left of this machine, and
- * refuses the name or address of another member. */
+/* Removes this machine's record from an earlier attempt with another token, and
+ * refuses a name or address that another member has. */
 static enum status check_unique(struct agent *a, struct operation *op)
 {
     struct buf ids = {0}, other = {0};
@@ -145,7 +146,7 @@ static enum status claim(struct agent *a, struct operation *op, const char *id,
         return st == ST_USER_EXISTS ? refuse_token(op) : st;
     }
     st = registry_get(a->registry, RECORD_TOKEN, id, token, NULL);
-    if (st == ST_NOT_FOUND) { /* it was revoked meanwhile */
+    if (st == ST_NOT_FOUND) { /* the token was revoked meanwhile */
         st = machine_remove(a, id);
         return st == ST_OK ? refuse_token(op) : st;
     }
@@ -238,7 +239,8 @@ static enum status add_initial_cluster(struct agent *a, struct operation *op)
     size_t count;
     const enum status st = registry_members(a->registry, &all, &count);
     for (size_t i = 0; i < count; i++) {
-        /* The list groups URLs by name, so each member needs its own. */
+        /* The initial cluster groups URLs by name, so each member needs a
+         * unique name. */
         char by_id[32];
         bool is_unique = all[i].name[0] != '\0' &&
                          !fields_has(&op->machine, "name", all[i].name);
@@ -282,7 +284,7 @@ enum status operation_join(struct agent *a, struct operation *op)
     if (st == ST_OK && fields_has(&op->machine, "kind", "member")) {
         struct registry_member member;
         st = machine_member(a, &op->machine, &member);
-        if (st == ST_NOT_FOUND) { /* it was removed a moment ago */
+        if (st == ST_NOT_FOUND) { /* the member has just been removed */
             return refuse_token(op);
         }
         st = st == ST_OK ? add_initial_cluster(a, op) : st;
@@ -319,7 +321,7 @@ enum status operation_token_create(struct agent *a, struct operation *op)
     buf_fini(&address);
     buf_fini(&ids);
     buf_fini(&record);
-    return st == ST_USER_EXISTS ? ST_OK : st; /* a retry */
+    return st == ST_USER_EXISTS ? ST_OK : st; /* a retried request */
 }
 
 enum status operation_token_list(struct agent *a, struct operation *op)

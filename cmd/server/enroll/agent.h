@@ -13,39 +13,41 @@ struct agent {
     struct registry *registry;
     struct server_tls *tls;
 
-    /* From the files. */
+    /* Read from the files in `dir`. */
     struct pki_ca *ca;
     char id[PKI_ID_SIZE], key[PKI_KEY_SIZE];
 };
 
 /* --- identity.c: this member's files --- */
 
-/* Reads them, and rewrites the CA list and the certificate if they are out of
- * date. */
+/* Reads the files, and rewrites the CA list and the certificate if they are out
+ * of date. */
 enum status identity_refresh(struct agent *a, struct fault *reterr) MUST_USE;
-/* Stores and frees `ca`, and refreshes. */
+/* Stores and frees `ca`, and then calls identity_refresh(). */
 enum status identity_replace_ca(struct agent *a, struct pki_ca *ca,
                                 struct fault *reterr) MUST_USE;
 
 /* --- machines.c --- */
 
-/* The member that a machine's record describes; ST_NOT_FOUND if none. */
+/* Finds the member that a machine's record describes, or returns
+ * ST_NOT_FOUND. */
 enum status machine_member(struct agent *a, const struct buf *record,
                            struct registry_member *ret) MUST_USE;
-/* The same, but ST_NOT_FOUND if that member is another machine's.  Needs a
- * quorum. */
+/* Like machine_member(), but returns ST_NOT_FOUND if that member belongs to
+ * another machine. Needs a quorum. */
 enum status machine_own_member(struct agent *a, const struct buf *record,
                                struct registry_member *ret) MUST_USE;
 /* Sets the fields "members" and "endpoints". */
 enum status machine_addresses(struct agent *a, struct buf *to) MUST_USE;
-/* Also removes its member and its token.  It need not exist. */
+/* Removes a machine with its member and its token. The machine need not
+ * exist. */
 enum status machine_remove(struct agent *a, const char *id) MUST_USE;
 
 /* --- reconcile.c --- */
 
 struct generations {
-    int64_t oldest, newest;   /* 0: there are no records */
-    char hash[PKI_HASH_SIZE]; /* of the newest */
+    int64_t oldest, newest;   /* 0 if there are no CA records */
+    char hash[PKI_HASH_SIZE]; /* of the newest CA */
 };
 enum status reconcile_generations(struct agent *a,
                                   struct generations *ret) MUST_USE;
@@ -57,8 +59,8 @@ enum status reconcile_self(struct agent *a, struct fault *reterr) MUST_USE;
 /* Deletes expired tokens, and the records of removed members that are no longer
  * needed. */
 enum status reconcile_cluster(struct agent *a) MUST_USE;
-/* Asks the other members for the CA with that hash or, if it is NULL, for any
- * newer one.  ST_MEMBER_NOT_FOUND: this member was removed. */
+/* Asks the other members for the CA with that hash or, if `hash` is NULL, for
+ * any newer CA. Returns ST_MEMBER_NOT_FOUND if this member was removed. */
 enum status reconcile_fetch_ca(struct agent *a, const char *hash,
                                struct fault *reterr) MUST_USE;
 
@@ -66,13 +68,13 @@ enum status reconcile_fetch_ca(struct agent *a, const char *hash,
 
 struct operation {
     char name[32];
-    char key[PKI_KEY_SIZE]; /* that the caller owns; "": none */
+    char key[PKI_KEY_SIZE]; /* the caller's public key; "" if none */
     struct buf request, response;
     struct buf machine; /* the caller's record, if the operation needs one */
-    struct fault why;   /* "": the text of the status */
+    struct fault why;   /* if empty, the status's text is sent */
 };
 
-/* operations.c: checks access, and runs it. */
+/* operations.c: checks the caller's access, and runs the operation. */
 enum status operation_run(struct agent *a, struct operation *op) MUST_USE;
 
 #define OPERATION(name)                                                        \
@@ -93,8 +95,8 @@ OPERATION(ca_key);
 OPERATION(rotate_begin);
 OPERATION(rotate_finish);
 
-/* issuance.c: adds to the response what that machine needs in its directory.
- * It gets a certificate unless the request has one that is current. */
+/* issuance.c: adds to the response the files for that machine's PKI directory.
+ * A certificate is issued unless the request has a current one. */
 enum status issuance_equip(struct agent *a, struct operation *op,
                            const char *id) MUST_USE;
 

@@ -16,8 +16,9 @@
 
 #define SECOND_NS INT64_C(1000000000)
 #define TICK_NS   (SECOND_NS / 2)
-#define CHECK_NS  (60 * SECOND_NS) /* when nothing seems to have changed */
-/* Without a leader, between requests to the others for a newer CA. */
+#define CHECK_NS  (60 * SECOND_NS) /* between checks of unchanged files */
+/* While there is no leader, the time between requests to the other members for
+ * a newer CA. */
 #define FETCH_NS (3 * SECOND_NS)
 
 #define JOBS_MAX         64
@@ -26,7 +27,8 @@
 
 struct job {
     struct list link;
-    struct grpc_http_request *http; /* the loop's; NULL: the client is gone */
+    /* Used only by the loop. NULL once the client has disconnected. */
+    struct grpc_http_request *http;
     struct operation op;
     enum status status;
 };
@@ -34,7 +36,7 @@ struct job {
 struct enroll {
     struct loop *loop;
     struct auth *auth;
-    char user[RECORD_NAME_SIZE]; /* this member's */
+    char user[RECORD_NAME_SIZE]; /* this member's user name */
     struct tls *tls;
     struct grpc_http http;
     struct grpc_server *server;
@@ -45,13 +47,13 @@ struct enroll {
     pthread_t thread;
     bool has_thread;
 
-    /* The thread's. */
+    /* These fields belong to the thread. */
     struct agent agent;
-    uint64_t version; /* that was last reconciled; 0: none */
+    uint64_t version; /* the last one reconciled; 0 if none */
     struct timespec dir_changed;
     int64_t check_ns, fetch_ns, warned_ns;
 
-    pthread_mutex_t lock; /* of what follows */
+    pthread_mutex_t lock; /* protects the fields below */
     pthread_cond_t wake;
     struct list waiting, finished;
     bool is_stopped;
@@ -76,7 +78,7 @@ static void check_files(struct enroll *e, struct fault *why)
     const int64_t tenth_ns =
         e->agent.options->cert_lifetime_s * (SECOND_NS / 10);
     struct stat dir = {0};
-    (void)stat(e->agent.dir, &dir); /* the refresh reports an error */
+    (void)stat(e->agent.dir, &dir); /* identity_refresh() reports errors */
     if (loop_now_ns() < e->check_ns &&
         dir.st_mtim.tv_sec == e->dir_changed.tv_sec &&
         dir.st_mtim.tv_nsec == e->dir_changed.tv_nsec) {
@@ -109,13 +111,14 @@ static void maintain(struct enroll *e)
     if (fetches && reconcile_fetch_ca(a, NULL, &why) == ST_MEMBER_NOT_FOUND) {
         loop_post(e->loop, &e->removal);
     }
-    if (fetches || now.has_leader) { /* with jitter: fetching blocks serving */
+    /* jitter, because fetching blocks serving. */
+    if (fetches || now.has_leader) {
         e->fetch_ns = loop_now_ns() + FETCH_NS + loop_now_ns() % 1000 * 1000000;
     }
     warn(e, &why);
 }
 
-/* Waits for at most a tick.  False: the thread is to end. */
+/* Waits at most one tick for a job. Returns false if the thread must exit. */
 static bool next_job(struct enroll *e, struct job **ret)
 {
     const int64_t until_ns = loop_now_ns() + TICK_NS;
@@ -162,7 +165,8 @@ static void finish(struct enroll *e, struct job *j)
                    has_text ? op->why.text : status_text(j->status));
     }
     if (j->http != NULL) {
-        /* A status of the store is no verdict on the request. */
+        /* An error without a message comes from the store and is not the
+         * request's fault, so the client is asked to retry. */
         grpc_http_answer(j->http,
                          pki_http_status(j->status == ST_OK || has_text
                                              ? j->status
@@ -265,10 +269,11 @@ static enum status open_port(struct enroll *e, const struct server_options *o,
     return st;
 }
 
-/* --- the other ports --- */
+/* --- access to the client and peer ports --- */
 
-/* Only users, even while authentication is disabled.  A member that has no data
- * yet knows no users, and cannot tell who was removed. */
+/* Admits only known users, even while authentication is disabled. A member that
+ * has no data yet admits everyone, because it knows no users and no
+ * removals. */
 static bool admits_client(void *arg, const char *name)
 {
     const struct enroll *e = arg;
@@ -304,10 +309,10 @@ static void set_gates(struct enroll *e, struct server_tls *t)
     tls_set_gate(t->connected, &t->peers_gate);
 }
 
-/* --- start and end --- */
+/* --- startup and shutdown --- */
 
-/* The first member's settings say "new cluster" for ever.  Without its data it
- * would start a second, empty cluster that has the same CA. */
+/* The first member's settings always say "new cluster". Without its data, it
+ * would start a second, empty cluster with the same CA. */
 static bool has_lost_data(const struct server_options *o)
 {
     struct buf members = {0};
@@ -347,7 +352,8 @@ enum status enroll_prepare(const struct server_options *o, struct fault *reterr)
             o->data_dir);
     }
     const enum status st = identity_refresh(&a, reterr);
-    /* On a full disk the old certificate may still be valid. */
+    /* If renewal failed, as on a full disk, the old certificate may still be
+     * valid. */
     const bool is_usable = a.id[0] != '\0';
     pki_ca_free(a.ca);
     return is_usable ? ST_OK : st;

@@ -9,7 +9,8 @@
 struct enroll;
 struct node;
 
-/* Before the certificates are read: renews one that is due or has expired. */
+/* Renews a certificate that is due or has expired. Call it before the
+ * certificates are read. */
 enum status enroll_prepare(const struct server_options *o,
                            struct fault *reterr) MUST_USE;
 
@@ -19,7 +20,8 @@ enum status enroll_start(struct loop *loop, struct node *node,
                          const struct server_options *o, struct server_tls *tls,
                          void (*removed)(void *arg), void *arg,
                          struct enroll **ret, struct fault *reterr) MUST_USE;
-/* Before and after node_stop().  NULL is fine. */
+/* Call enroll_stop() before node_stop(), and enroll_free() after it. Both
+ * accept NULL. */
 void enroll_stop(struct enroll *e);
 void enroll_free(struct enroll *e);
 

@@ -1,5 +1,5 @@
-/* This member's CA and certificate.  ca.key decides: the other files are
- * derived from it, so a crash between two writes repairs itself. */
+/* This member's CA and certificate. The other files are derived from ca.key, so
+ * the next refresh repairs a crash between two writes. */
 
 #include <stdio.h>
 
@@ -92,7 +92,8 @@ static enum status write_trusted(struct agent *a, struct fault *reterr)
 {
     struct buf old = {0}, trusted = {0};
     pki_ca_write_trusted(a->ca, &trusted);
-    /* New CAs come first, so the old list is the end of one that only grew. */
+    /* New CAs are prepended, so a list that has only grown still contains the
+     * old list. */
     const bool shrinks =
         pki_read(a->dir, PKI_TRUSTED, &old, NULL) == ST_OK &&
         strstr(fields_text(&trusted), fields_text(&old)) == NULL;

@@ -1,4 +1,4 @@
-/* Certificates for other machines and for clients, and replacing the CA. */
+/* Issues certificates to other machines and to clients, and rotates the CA. */
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -74,7 +74,7 @@ enum status operation_renew(struct agent *a, struct operation *op)
         fields_number(&op->machine, "generation") >= generation) {
         return st;
     }
-    /* It has installed a certificate of the new CA. */
+    /* The machine has installed a certificate from the new CA. */
     fields_set_number(&op->machine, "generation", generation);
     return registry_update(a->registry, RECORD_MACHINE, id, &op->machine);
 }
@@ -124,10 +124,11 @@ enum status operation_issue(struct agent *a, struct operation *op)
     return st;
 }
 
-/* --- replacing the CA --- */
+/* --- CA rotation --- */
 
-/* Needs no quorum, which may depend on the caller.  A member that has applied
- * its CA's record has also applied every removal before that CA was made. */
+/* Sends the CA's key to another member. It needs no quorum, because the quorum
+ * may depend on the caller. That is safe: a member that has applied its CA's
+ * record has also applied every removal that preceded that CA. */
 enum status operation_ca_key(struct agent *a, struct operation *op)
 {
     struct buf record = {0}, id = {0};
@@ -153,7 +154,8 @@ enum status operation_ca_key(struct agent *a, struct operation *op)
     return st;
 }
 
-/* Whether a member was removed after that CA was made. */
+/* Sets *ret if a member was removed after that CA was created, and so may have
+ * its key. */
 static enum status is_exposed(struct agent *a, int64_t generation, bool *ret)
 {
     struct buf ids = {0}, record = {0};
@@ -178,14 +180,15 @@ static enum status make_ca(struct agent *a, struct operation *op,
                            int64_t generation)
 {
     struct buf ids = {0};
-    /* Tokens pin the old CA. */
+    /* Tokens contain the old CA's hash, so they are revoked. */
     enum status st = registry_list(a->registry, RECORD_TOKEN, &ids);
     registry_each (id, &ids) {
         st = st == ST_OK ? machine_remove(a, id) : st;
     }
     buf_fini(&ids);
     struct pki_ca *ca = pki_ca_new(a->ca, generation);
-    /* The record comes first: of two members, only one can create it. */
+    /* The record comes first: if two members rotate at once, only one can
+     * create it. */
     if (st == ST_OK) {
         st = reconcile_publish_ca(a, ca);
     }
@@ -197,7 +200,8 @@ static enum status make_ca(struct agent *a, struct operation *op,
     return identity_replace_ca(a, ca, &op->why);
 }
 
-/* Continues an unfinished replacement, unless its key is lost or exposed. */
+/* Resumes an unfinished rotation, unless the new CA's key is lost or exposed.
+ * Otherwise it creates a new CA. */
 enum status operation_rotate_begin(struct agent *a, struct operation *op)
 {
     struct generations all = {0};

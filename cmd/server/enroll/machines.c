@@ -1,4 +1,4 @@
-/* Machines in the registry: which member each is, listing and removal. */
+/* Maps machine records to members, and lists and removes machines. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,9 +14,10 @@ static bool has_member_id(const struct buf *record, uint64_t id)
     return fields_has(record, "member", text);
 }
 
-/* By member ID.  A record has none before the member's first start or if it
- * runs 0.3.0, and a restore changes the IDs.  Then the URL counts, which is
- * unique, and last the name, unless several members have it. */
+/* Matches by member ID first. A record has no ID before the member's first
+ * start or if it runs 0.3.0, and a restore changes the IDs. The match then
+ * falls back to the URL, which is unique, and finally to the name, unless
+ * several members share it. */
 enum status machine_member(struct agent *a, const struct buf *record,
                            struct registry_member *ret)
 {
@@ -89,8 +90,9 @@ enum status machine_addresses(struct agent *a, struct buf *to)
     return st;
 }
 
-/* The peer port cannot refuse unknown machines: a lagging member has not heard
- * of the newest.  It refuses those that have this record. */
+/* Records the removal. The peer port cannot refuse unknown machines, because a
+ * lagging member does not know the newest ones. It refuses only those that have
+ * this record. */
 static enum status mark_removed(struct agent *a, const char *id)
 {
     struct generations all;
@@ -131,14 +133,15 @@ enum status machine_remove(struct agent *a, const char *id)
 {
     struct buf record = {0};
     struct registry_member member = {.id = 0};
-    /* First, or the token could admit a second machine. */
+    /* The token is deleted first, or it could admit a second machine. */
     enum status st = registry_delete(a->registry, RECORD_TOKEN, id);
     if (st == ST_OK) {
         st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
     }
     if (st == ST_OK) {
         st = machine_own_member(a, &record, &member);
-        /* After a restore, another machine's record can have our name. */
+        /* After a restore, another machine's record can have this member's
+         * name. */
         if (st == ST_OK && (!member.is_self || strcmp(id, a->id) == 0)) {
             st = registry_change_member(a->registry, ADMIN_MEMBER_REMOVE,
                                         member.id, "");
@@ -178,7 +181,8 @@ enum status operation_machine_list(struct agent *a, struct operation *op)
     return st;
 }
 
-/* A machine chooses its name, so what has the form of an ID is only an ID. */
+/* Finds a machine by ID or name. A machine chooses its own name, so an argument
+ * in the form of an ID is never matched as a name. */
 static enum status find_wanted(struct agent *a, struct operation *op,
                                const char *wanted, char ret[PKI_ID_SIZE])
 {

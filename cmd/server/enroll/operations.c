@@ -1,4 +1,4 @@
-/* The operations of the enrollment port, and who may call each. */
+/* The operations of the enrollment port, and their access rules. */
 
 #include "cmd/server/enroll/agent.h"
 
@@ -41,10 +41,10 @@ static const struct row {
     enum status (*run)(struct agent *a, struct operation *op);
 } rows[] = {
     {"ca", ANYONE, false, trusted},
-    {"join", ANYONE, true, operation_join}, /* it checks the token */
+    {"join", ANYONE, true, operation_join}, /* checks the token */
     {"status", MACHINE, false, status},
     {"renew", MACHINE, false, operation_renew},
-    {"ca-key", MACHINE, false, operation_ca_key}, /* it checks for a member */
+    {"ca-key", MACHINE, false, operation_ca_key}, /* checks membership */
     {"leave", MACHINE, true, operation_leave},
     {"token-create", LOCAL, true, operation_token_create},
     {"token-list", LOCAL, true, operation_token_list},
@@ -69,7 +69,7 @@ static enum status identify(struct agent *a, struct operation *op)
                          "this member was removed from the cluster: run "
                          "'keelfs leave' on this machine to clean up");
     }
-    if (st == ST_NOT_FOUND) { /* or this member lags */
+    if (st == ST_NOT_FOUND) { /* this member may lag, so catch up and retry */
         st = registry_barrier(a->registry);
         if (st == ST_OK) {
             st = registry_get(a->registry, RECORD_MACHINE, id, &op->machine,

@@ -1,5 +1,5 @@
-/* Background work.  Every step compares what is with what should be, so it can
- * be interrupted anywhere and repeated. */
+/* The enrollment thread's background work. Every step compares the actual state
+ * with the desired state, so it can be interrupted anywhere and repeated. */
 
 #include <dirent.h>
 #include <inttypes.h>
@@ -48,7 +48,7 @@ enum status reconcile_publish_ca(struct agent *a, const struct pki_ca *ca)
     return st;
 }
 
-/* NULL unless that member has the wanted CA. */
+/* Returns NULL unless that member has the wanted CA. */
 static struct pki_ca *fetch_from(struct agent *a, const char *address,
                                  const char *hash, enum status *ret,
                                  struct fault *reterr)
@@ -63,7 +63,7 @@ static struct pki_ca *fetch_from(struct agent *a, const char *address,
                                          .body = buf_bytes(&request),
                                          .timeout_ms = FETCH_MS},
                    &response, &why);
-    if (*ret == ST_DENIED) { /* such as a removed member whose record is gone */
+    if (*ret == ST_DENIED) { /* as for a removed member without a record */
         *reterr = why;
     }
     struct pki_ca *ca = pki_ca_parse(bytes_of(fields_get(&response, PKI_CA)));
@@ -105,8 +105,9 @@ enum status reconcile_fetch_ca(struct agent *a, const char *hash,
     return identity_replace_ca(a, ca, reterr);
 }
 
-/* is_new: the data does not know this machine.  It is empty, or was restored
- * from a snapshot, perhaps of a cluster with other CAs. */
+/* Creates the record of this member's CA if it is missing. `is_new` means that
+ * the store has no record of this machine: it is empty, or was restored from a
+ * snapshot, perhaps of a cluster with other CAs. */
 static enum status publish_own_ca(struct agent *a, bool is_new)
 {
     struct generations all;
@@ -162,8 +163,10 @@ static void describe_self(const struct agent *a,
     fields_set_number(to, "oldest", pki_ca_oldest(a->ca));
 }
 
-/* This member's role comes last: it marks the rest as done. */
-static enum status close_cluster(struct agent *a, const struct buf *record)
+/* Creates the root user and this member's record, and enables authentication.
+ * This member's role is granted last, because it marks the other steps as
+ * done. */
+static enum status secure_cluster(struct agent *a, const struct buf *record)
 {
     char name[RECORD_NAME_SIZE];
     const struct bytes root = bytes_of("root");
@@ -246,7 +249,7 @@ static enum status import_token(struct agent *a, const char *file,
                : st;
 }
 
-/* `keelfs init` makes tokens before a server runs. */
+/* Imports the tokens that `keelfs init` wrote to files before a server ran. */
 static enum status import_tokens(struct agent *a, struct fault *reterr)
 {
     DIR *dir = opendir(a->dir);
@@ -275,7 +278,8 @@ enum status reconcile_self(struct agent *a, struct fault *reterr)
             registry_get(a->registry, RECORD_MACHINE, a->id, &stored, &is_root);
         is_new = st == ST_NOT_FOUND;
     }
-    /* After the record: a removal changes the members first. */
+    /* The member list is read after the record, because a removal changes the
+     * membership before it deletes the record. */
     if (st == ST_OK || is_new) {
         st = find_self(a, &self);
     }
@@ -284,7 +288,7 @@ enum status reconcile_self(struct agent *a, struct fault *reterr)
     }
     if (st == ST_OK && !is_root) {
         describe_self(a, &self, &stored);
-        st = close_cluster(a, &stored);
+        st = secure_cluster(a, &stored);
     }
     if (st == ST_OK) {
         st = import_tokens(a, reterr);
@@ -309,7 +313,9 @@ enum status reconcile_self(struct agent *a, struct fault *reterr)
 
 /* --- the cluster --- */
 
-/* A machine whose token is still there has not finished joining. */
+/* Returns true if the record describes a member that is no longer in the
+ * cluster. A machine whose token still exists is joining, and does not
+ * count. */
 static bool is_gone(struct agent *a, const char *id, struct buf *record)
 {
     struct registry_member member = {.id = 0};
@@ -354,7 +360,9 @@ static enum status purge_removed(struct agent *a)
     buf_fini(&ids);
     buf_fini(&record);
     return st == ST_NOT_FOUND ? ST_OK
-                              : st; /* the removal starts another pass */
+                              /* ST_NOT_FOUND means that a machine was removed
+                               * meanwhile, which triggers another pass. */
+                              : st;
 }
 
 enum status reconcile_cluster(struct agent *a)

@@ -6,13 +6,13 @@
 
 #include "lib/base/arena.h"
 
-/* One call at a time.  A stop abandons it, so it borrows nothing from the
- * thread. */
+/* One call runs at a time. registry_stop() abandons the call, so the call must
+ * not point into the thread's memory. */
 struct registry {
     struct loop *loop;
     struct node *node;
     struct loop_post post;
-    struct arena arena; /* of the request */
+    struct arena arena; /* holds the request's data */
     struct auth_call auth;
     struct admin_members members;
     struct bytes peer_url;
@@ -24,7 +24,7 @@ struct registry {
     struct registry_member *list;
     size_t count;
 
-    pthread_mutex_t lock; /* of what follows */
+    pthread_mutex_t lock; /* protects the fields below */
     pthread_cond_t changed;
     bool is_done, is_stopped;
 };
@@ -36,7 +36,7 @@ char *record_name(const char *prefix, const char *id,
     return ret;
 }
 
-/* --- between the threads --- */
+/* --- passing calls between the thread and the loop --- */
 
 static void raise_flag(struct registry *r, bool *flag)
 {
@@ -52,7 +52,8 @@ static void finish(struct registry *r, enum status st)
     raise_flag(r, &r->is_done);
 }
 
-/* False: stopped, and the request must not be touched. */
+/* Prepares for a new call. Returns false after registry_stop(), when the loop
+ * may still be using the previous request. */
 static bool begin(struct registry *r)
 {
     must(pthread_mutex_lock(&r->lock) == 0);
@@ -264,7 +265,8 @@ static void submit_auth(struct loop_post *p)
     auth_submit(node_auth(r->node), &r->auth);
 }
 
-static enum status ask(struct registry *r, const struct auth_spec *spec)
+static enum status auth_request(struct registry *r,
+                                const struct auth_spec *spec)
 {
     if (!begin(r)) {
         return ST_STOPPED;
@@ -282,13 +284,13 @@ static enum status ask(struct registry *r, const struct auth_spec *spec)
 
 enum status registry_barrier(struct registry *r)
 {
-    return ask(r, &(struct auth_spec){.op = AUTH_STATUS});
+    return auth_request(r, &(struct auth_spec){.op = AUTH_STATUS});
 }
 
 enum status registry_list(struct registry *r, const char *prefix,
                           struct buf *ret)
 {
-    const enum status st = ask(
+    const enum status st = auth_request(
         r, &(struct auth_spec){.op = AUTH_USER_LIST, .user = bytes_of(prefix)});
     buf_clear(ret);
     if (st == ST_OK) {
@@ -302,7 +304,7 @@ static enum status store(struct registry *r, enum auth_op op,
                          const struct buf *fields)
 {
     char name[RECORD_NAME_SIZE];
-    return ask(
+    return auth_request(
         r, &(struct auth_spec){.op = op,
                                .user = bytes_of(record_name(prefix, id, name)),
                                .secret = buf_bytes(fields),
@@ -333,7 +335,7 @@ enum status registry_delete(struct registry *r, const char *prefix,
 
 enum status registry_ensure(struct registry *r, const struct auth_spec *spec)
 {
-    const enum status st = ask(r, spec);
+    const enum status st = auth_request(r, spec);
     const bool was_so =
         st == ST_USER_EXISTS || st == ST_ROLE_EXISTS ||
         (st == ST_USER_NOT_FOUND && spec->op == AUTH_USER_DELETE) ||

@@ -1,9 +1,10 @@
 /* The replicated records of machines, tokens and CAs, for the enrollment
- * thread.  Each function runs on the event loop, and blocks until it is done.
+ * thread. Each function does its work on the event loop, and blocks the calling
+ * thread until that is done.
  *
  * A record is a user of the store that has fields (lib/pki/fields.h) in place
- * of a password hash.  So only root can change it, it has no history, every
- * kind of snapshot has it, and creating it is atomic. */
+ * of a password hash. As a result, only root can change it, it has no history,
+ * every kind of snapshot includes it, and creating it is atomic. */
 #ifndef CMD_SERVER_ENROLL_REGISTRY_H
 #define CMD_SERVER_ENROLL_REGISTRY_H
 
@@ -11,7 +12,7 @@
 #include "lib/pki/fields.h"
 #include "node/node.h"
 
-/* The names are a prefix and an ID.  README.md lists the fields. */
+/* A record's name is a prefix and an ID. README.md lists the fields. */
 #define RECORD_ANY     "keelfs."
 #define RECORD_MACHINE PKI_MACHINE_USER
 #define RECORD_TOKEN   "keelfs.token."
@@ -26,8 +27,8 @@ char *record_name(const char *prefix, const char *id,
 
 struct registry;
 
-/* These three are for the loop's thread.  After the stop every call returns
- * ST_STOPPED; the free comes after node_stop(). */
+/* Call these three on the loop's thread. After registry_stop(), every call
+ * returns ST_STOPPED. Call registry_free() after node_stop(). */
 struct registry *registry_new(struct loop *loop, struct node *node);
 void registry_stop(struct registry *r);
 void registry_free(struct registry *r);
@@ -38,13 +39,14 @@ struct registry_status {
     uint64_t version; /* changes with users, roles, members and the leader */
     uint64_t applied;
     bool
-        is_unlisted; /* it has applied its own removal; then it has no leader */
+        /* This member has applied its own removal. has_leader is then false. */
+        is_unlisted;
     bool has_leader, is_leader, is_learner, is_enabled;
 };
 enum status registry_status(struct registry *r,
                             struct registry_status *ret) MUST_USE;
 
-/* ST_NOT_FOUND.  ret_is_root may be NULL. */
+/* Returns ST_NOT_FOUND if there is no such record. ret_is_root may be NULL. */
 enum status registry_get(struct registry *r, const char *prefix, const char *id,
                          struct buf *ret, bool *ret_is_root) MUST_USE;
 
@@ -53,16 +55,17 @@ struct registry_member {
     char name[256], peer_url[300], client_url[300];
     bool is_self, is_learner;
 };
-/* Valid until the next call of this function. */
+/* The list is valid until the next call of this function. */
 enum status registry_members(struct registry *r,
                              const struct registry_member **ret,
                              size_t *ret_count) MUST_USE;
 
-/* --- with a quorum --- */
+/* --- calls that need a quorum --- */
 
-/* Afterwards this member's state has all earlier changes. */
+/* Waits until this member has applied all earlier changes. */
 enum status registry_barrier(struct registry *r) MUST_USE;
-/* The IDs that follow the prefix, each ended by a NUL.  Also a barrier. */
+/* Lists the IDs of the records with that prefix, each terminated by a NUL. It
+ * also acts as a barrier. */
 enum status registry_list(struct registry *r, const char *prefix,
                           struct buf *ret) MUST_USE;
 #define registry_each(id, list)                                                \
@@ -70,20 +73,20 @@ enum status registry_list(struct registry *r, const char *prefix,
          (id) != NULL && (id) < (const char *)(list)->data + (list)->size;     \
          (id) += strlen(id) + 1)
 
-/* ST_USER_EXISTS */
+/* Returns ST_USER_EXISTS if the record exists. */
 enum status registry_create(struct registry *r, const char *prefix,
                             const char *id, const struct buf *fields) MUST_USE;
 enum status registry_update(struct registry *r, const char *prefix,
                             const char *id, const struct buf *fields) MUST_USE;
-/* A missing record is no error. */
+/* A missing record is not an error. */
 enum status registry_delete(struct registry *r, const char *prefix,
                             const char *id) MUST_USE;
 
-/* Changes users or roles.  It is no error that what is added exists, or that
- * what is deleted does not. */
+/* Changes users or roles. Adding one that exists, or deleting one that does
+ * not, succeeds. */
 enum status registry_ensure(struct registry *r,
                             const struct auth_spec *spec) MUST_USE;
-/* ADD (a learner with that URL), REMOVE or PROMOTE. */
+/* `op` is ADD (which adds a learner with that URL), REMOVE or PROMOTE. */
 enum status registry_change_member(struct registry *r, enum admin_member_op op,
                                    uint64_t id, const char *peer_url) MUST_USE;
 

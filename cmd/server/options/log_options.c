@@ -1,4 +1,4 @@
-/* The flags of the log. */
+/* Parses the logging flags. */
 
 #include <stdlib.h>
 #include <string.h>
@@ -9,7 +9,7 @@
 #include "lib/base/must.h"
 
 #define MEGABYTE      (INT64_C(1) << 20)
-#define MEGABYTES     100 /* when nothing else is said */
+#define MEGABYTES     100 /* the default maxsize */
 #define MEGABYTES_MAX (1 << 20)
 
 static enum log_level level_of(const char *name)
@@ -23,17 +23,17 @@ static enum log_level level_of(const char *name)
             return levels[i].level;
         }
     }
-    return LOG_ERROR; /* error, and what etcd calls worse */
+    return LOG_ERROR; /* "error", and etcd's higher levels */
 }
 
-/* --- places --- */
+/* --- outputs --- */
 
-bool server_options_is_log_file(const char *place)
+bool server_options_is_log_file(const char *output)
 {
     static const char *const names[] = {"default", "stderr", "stdout",
                                         LOG_PLACE_JOURNAL};
     for (size_t i = 0; i < count_of(names); i++) {
-        if (strcmp(place, names[i]) == 0) {
+        if (strcmp(output, names[i]) == 0) {
             return false;
         }
     }
@@ -56,8 +56,8 @@ static enum status outputs_from(const struct flags *f, struct server_options *o,
                              "--log-outputs has more than %d outputs",
                              LOG_OUTPUTS_MAX);
         }
-        char *place = server_options_own(o, strndup(part, size));
-        o->log_outputs[o->log_outputs_count++] = place;
+        char *output = server_options_own(o, strndup(part, size));
+        o->log_outputs[o->log_outputs_count++] = output;
     }
     if (o->log_outputs_count == 0) {
         o->log_outputs[o->log_outputs_count++] = "default";
@@ -67,7 +67,7 @@ static enum status outputs_from(const struct flags *f, struct server_options *o,
 
 /* --- rotation --- */
 
-/* JSON is YAML. */
+/* The JSON is parsed with libyaml, since JSON is a subset of YAML. */
 static bool read_rotation(yaml_document_t *document, struct log_rotation *ret)
 {
     const yaml_node_t *root = yaml_document_get_root_node(document);
