@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the manual pages: what the program says of itself, as roff.
+"""Generates the manual pages, as roff, from the program's help.
 
 man.py PROGRAM PAGE: keelfs.1 has all commands, keelfs-server.8 the
 server's flags.
@@ -35,13 +35,13 @@ A flag overrides its variable.
 
 
 def roff(text: str) -> str:
-    """Text in which nothing is an instruction."""
+    """Escapes the text, so that roff interprets none of it."""
     text = text.replace("\\", "\\e").replace("-", "\\-")
     return re.sub(r"^([.'])", r"\\&\1", text, flags=re.M)
 
 
 def entry(name: str, text: str) -> str:
-    """A line of a list: what it is called, and what it does."""
+    """Formats one list item, with its name and description."""
     return f".TP\n.B {roff(name)}\n{roff(text)}\n"
 
 
@@ -55,31 +55,31 @@ def entries(lines: list[str]) -> str:
 
 
 def blocks(text: str) -> list[list[str]]:
-    """Its lines, in the groups that empty lines make."""
+    """Splits the text at empty lines into lists of lines."""
     return [block.splitlines() for block in text.strip().split("\n\n")]
 
 
 def page(name: str, section: int, version: str, about: str) -> str:
-    """What every page begins with."""
+    """Returns the header of a page."""
     return (f'.TH {name.upper()} {section} "" "keelfs {version}" "keelfs"\n'
             f".SH NAME\n{roff(name)} \\- {roff(about)}\n.SH SYNOPSIS\n")
 
 
 class Program:
-    """What is asked."""
+    """The keelfs program whose help is converted."""
 
     def __init__(self, path: str) -> None:
         self.path = path
-        self.version = self.says("version").split()[2]
+        self.version = self.output("version").split()[2]
 
-    def says(self, *words: str) -> str:
-        """What it prints."""
+    def output(self, *words: str) -> str:
+        """Runs the program and returns its output."""
         return subprocess.run([self.path, *words], check=True, text=True,
                               stdout=subprocess.PIPE).stdout
 
     def commands(self) -> str:
         """keelfs.1"""
-        first, _, *groups, _ = blocks(self.says("--help"))
+        first, _, *groups, _ = blocks(self.output("--help"))
         text = page("keelfs", 1, self.version, first[0].partition(": ")[2])
         text += ".B keelfs\n.I COMMAND\n[flags]\n.SH COMMANDS\n"
         flags = ""
@@ -87,17 +87,17 @@ class Program:
             text += f".SS {roff(title.rstrip(':'))}\n{entries(lines)}"
             for name in re.findall(r"^  (\S+(?: \S+)?)", "\n".join(lines), re.M):
                 flags += self.flags_of(name)
-        for title, *lines in blocks(self.says("help", "mount")):
+        for title, *lines in blocks(self.output("help", "mount")):
             if title == "Mount options:":
                 text += ".SH MOUNT OPTIONS\n" + entries(lines)
         text += ".SH GLOBAL FLAGS\n"
-        text += entries(self.says("options").splitlines())
+        text += entries(self.output("options").splitlines())
         return (text + ".SH COMMAND FLAGS\n" + flags + ENVIRONMENT +
                 SEE_ALSO % "keelfs\\-server (8)")
 
     def flags_of(self, command: str) -> str:
-        """Those that only this command has."""
-        usage, *groups = blocks(self.says("help", *command.split()))
+        """Formats the command's own flags."""
+        usage, *groups = blocks(self.output("help", *command.split()))
         if command == "server" or not groups or groups[0][0] != "Flags:":
             return ""
         usage_of = usage[0].removeprefix("Usage: ")
@@ -105,7 +105,7 @@ class Program:
 
     def server(self) -> str:
         """keelfs-server.8"""
-        usage, *groups = blocks(self.says("server", "--help"))
+        usage, *groups = blocks(self.output("server", "--help"))
         text = page("keelfs-server", 8, self.version,
                     "run a member of a keelfs cluster and mount its keystore")
         text += roff(usage[0].removeprefix("Usage: ")) + "\n.SH DESCRIPTION\n"
@@ -119,7 +119,7 @@ class Program:
 
 
 def main() -> None:
-    """The page, to standard output."""
+    """Writes the page to standard output."""
     program = Program(sys.argv[1])
     pages = {"keelfs.1": program.commands, "keelfs-server.8": program.server}
     sys.stdout.write(pages[sys.argv[2]]())

@@ -1,4 +1,4 @@
-# What 'meson install' brings beside the program, which writes some of it itself.
+# The files that 'meson install' adds to the program. The program generates some of them.
 keelfs_paths = {'bindir': get_option('prefix') / get_option('bindir')}
 foreach unit : ['keelfs.service', 'keelfs-mount.service']
   configure_file(input: unit + '.in', output: unit, configuration: keelfs_paths,

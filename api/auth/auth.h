@@ -41,7 +41,7 @@ struct api_early {
     void (*take)(struct grpc_call *grpc, struct bytes message);
     struct buf messages;
     int64_t since_ns;
-    bool *gone; /* Set during delivery, to detect that take() ended the call. */
+    bool *gone; /* set during delivery, to detect that take() ended the call */
 };
 /* Returns true if the message was buffered. take() receives it once the login
  * is applied or the wait times out. */

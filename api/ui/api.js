@@ -38,16 +38,16 @@ export const isQuorumError = error => error.code === UNAVAILABLE || error.code =
 
 export const session = {
   token: "",
-  signIn: null, // asks who it is; set by session.js
+  signIn: null, // shows the sign-in dialog; set by session.js
 };
 
-async function refusal(answer) {
-  const text = await answer.text();
+async function refusal(response) {
+  const text = await response.text();
   try {
     const { message, code } = JSON.parse(text);
     return new Refused(message, code);
   } catch {
-    return new Refused(text.trim() || `The member responded with HTTP status ${answer.status}.`, 0);
+    return new Refused(text.trim() || `The member responded with HTTP status ${response.status}.`, 0);
   }
 }
 
@@ -57,9 +57,9 @@ const isNobody = e => e.code === 16 || (e.code === 3 && e.message === "etcdserve
 async function open(path, body, { signal, local = false, quiet = false }) {
   for (;;) {
     const used = session.token;
-    let answer;
+    let response;
     try {
-      answer = await fetch("/v3/" + path, {
+      response = await fetch("/v3/" + path, {
         method: "POST",
         headers: {
           "Content-Type": "application/json",
@@ -72,15 +72,15 @@ async function open(path, body, { signal, local = false, quiet = false }) {
     } catch (error) {
       throw error.name === "AbortError" ? error : new Refused("The member does not respond. Check that it is running.", 0);
     }
-    if (answer.ok) {
-      return answer;
+    if (response.ok) {
+      return response;
     }
-    const why = await refusal(answer);
+    const why = await refusal(response);
     if (!isNobody(why) || quiet) {
       why.message = messages[why.message] || why.message.replace(/^etcdserver: /, "");
       throw why;
     }
-    if (used === session.token) { // else somebody has signed in meanwhile
+    if (used === session.token) { // otherwise the user has signed in meanwhile
       await session.signIn();
     }
   }
@@ -104,32 +104,32 @@ async function read(request, signal) {
   return call("kv/range", { ...request, serializable: true }, { signal, local: true });
 }
 
-// Keys with what is known of them, values as they were asked for.
+// Reads a range of keys with their metadata.  `options` are further fields of the RangeRequest.
 export async function range(from, end, { signal, ...options } = {}) {
   const request = { key: encode(from), extended: true, authors: !options.scan, ...options };
   if (end !== null) {
     request.range_end = encode(end);
   }
-  const answer = await read(request, signal);
-  const keys = (answer.kvs || []).map((kv, i) => ({
+  const response = await read(request, signal);
+  const keys = (response.kvs || []).map((kv, i) => ({
     key: decode(kv.key),
     value: options.keys_only || options.scan ? null : decode(kv.value),
     revision: Number(kv.mod_revision),
     created: Number(kv.create_revision),
     version: Number(kv.version),
     lease: kv.lease || "0",
-    size: Number(answer.extras?.[i]?.value_size || 0),
-    time: answer.extras?.[i]?.mtime_ns,
-    author: answer.authors?.[i]?.text ?? "",
-    sum: answer.extras?.[i]?.value_sum ?? 0,
-    attrs: decode(answer.extras?.[i]?.attrs),
+    size: Number(response.extras?.[i]?.value_size || 0),
+    time: response.extras?.[i]?.mtime_ns,
+    author: response.authors?.[i]?.text ?? "",
+    sum: response.extras?.[i]?.value_sum ?? 0,
+    attrs: decode(response.extras?.[i]?.attrs),
   }));
   return {
     keys,
-    more: !!answer.more,
-    next: answer.next_key ? decode(answer.next_key) : null,
-    count: Number(answer.count || 0),
-    revision: Number(answer.header.revision),
+    more: !!response.more,
+    next: response.next_key ? decode(response.next_key) : null,
+    count: Number(response.count || 0),
+    revision: Number(response.header.revision),
   };
 }
 
@@ -141,14 +141,14 @@ export const valueAt = async (key, revision = 0) => (await range(key, null, { re
 export const facts = async (key, revision = 0) =>
   (await range(key, null, { keys_only: true, revision })).keys[0];
 
-// The compare that a key is still as it was seen; seen: its revision, 0: not there.
+// Builds a compare that succeeds if the key's revision is still `seen`; 0 means that the key does not exist.
 export const unchanged = (key, seen) => ({ key: encode(key), result: "EQUAL", target: "MOD", mod_revision: seen });
 
-// Changes a key if it is still as it was seen.
-// Returns the new revision, 0 when somebody else was first.
+// Changes a key if its revision is still `seen`.
+// Returns the new revision, or 0 if another client changed the key first.
 async function change(key, seen, operation) {
-  const answer = await call("kv/txn", { compare: [unchanged(key, seen)], success: [operation] });
-  return answer.succeeded ? Number(answer.header.revision) : 0;
+  const response = await call("kv/txn", { compare: [unchanged(key, seen)], success: [operation] });
+  return response.succeeded ? Number(response.header.revision) : 0;
 }
 
 // The key keeps its attribute record unless `attrs` replaces it.
@@ -160,10 +160,10 @@ export function put(key, value, seen, attrs = null) {
 export const remove = (key, seen) =>
   change(key, seen, { request_delete_range: { key: encode(key) } });
 
-// Messages of a stream, as they come; body: requests, one behind the other.
+// Sends the requests on a stream, and yields its responses as they arrive.
 export async function* stream(path, requests, signal) {
-  const answer = await open(path, requests.map(r => JSON.stringify(r)).join("\n"), { signal, local: true });
-  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+  const response = await open(path, requests.map(r => JSON.stringify(r)).join("\n"), { signal, local: true });
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let parts = [];
   try {
     for (let read; !(read = await reader.read()).done;) {
@@ -179,6 +179,6 @@ export async function* stream(path, requests, signal) {
       parts.push(read.value.slice(at));
     }
   } finally {
-    reader.cancel().catch(() => {}); // who has heard enough leaves no connection behind
+    reader.cancel().catch(() => {}); // close the connection if the caller stops early
   }
 }

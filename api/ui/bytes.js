@@ -1,6 +1,6 @@
-// Keys and values are strings of bytes: one character each, 0 to 255, in their order.
+// Keys and values are byte strings: one character from 0 to 255 per byte, so they sort in byte order.
 
-export const INTERNAL = "\0keelfs/"; // what mounts keep beside the files
+export const INTERNAL = "\0keelfs/"; // the prefix of the mounts' internal keys
 export const encode = btoa;
 export const decode = text => atob(text || "");
 
@@ -21,7 +21,7 @@ export function arrayOf(bytes) {
   return data;
 }
 
-// The text, or null: it is none.
+// Decodes the bytes as text, or returns null if they are binary.
 export function textOf(bytes) {
   if (bytes.includes("\0")) {
     return null;
@@ -33,7 +33,7 @@ export function textOf(bytes) {
   }
 }
 
-// A name for people: what could not be seen, or would move its neighbours, is written out.
+// Formats a key for display, escaping characters that are invisible or would reorder the surrounding text.
 export function nameOf(bytes) {
   const text = textOf(bytes);
   if (text === null) {
@@ -42,7 +42,7 @@ export function nameOf(bytes) {
   return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, c => "\\u{" + c.codePointAt(0).toString(16) + "}");
 }
 
-// The end of all keys that begin with it.
+// Returns the range end that selects all keys with this prefix.
 export function endOf(prefix) {
   const rest = prefix.replace(/\xff+$/, "");
   return rest === "" ? "\0" : rest.slice(0, -1) + String.fromCharCode(rest.charCodeAt(rest.length - 1) + 1);
@@ -50,7 +50,7 @@ export function endOf(prefix) {
 
 export const isIn = (key, from, end) => key >= from && (end === "\0" || key < end);
 
-// The address of a key on this page, and back.
+// Convert a key to a URL fragment of this page, and back.
 export const linkTo = (key, kind = "keys") =>
   `#/${kind}/` + key.replace(/[^\w\-.~/:@!$&'()*+,;=]/g, c => "%" + c.charCodeAt(0).toString(16).padStart(2, "0"));
 export const fromLink = text =>

@@ -1,14 +1,14 @@
-// What changed between two values, line by line.
+// Shows the differences between two values, line by line.
 import { textOf } from "./bytes.js";
 import { count, el, size } from "./dom.js";
 import { describe } from "./file.js";
 
 const TEXT_MAX = 1 << 20; // bytes
-const CELLS_MAX = 4e6; // of the table below
+const CELLS_MAX = 4e6; // in the longest-common-subsequence table
 const LINES_MAX = 1000; // shown
 const AROUND = 3;
 
-// ["=", "-" or "+", line] each: the fewest that differ, when it is not too much work.
+// Returns a list of ["=", "-" or "+", line].  The diff is minimal unless that would exceed CELLS_MAX.
 export function compare(old, now) {
   let begin = 0;
   let end = 0;

@@ -1,4 +1,4 @@
-// Making elements. Text becomes text and nothing else, whatever is in it.
+// Builds DOM elements.  Strings always become text nodes, never markup (api-U1).
 
 export function el(name, properties = {}, ...children) {
   const [tag, ...classes] = name.split(".");
@@ -15,7 +15,7 @@ export function el(name, properties = {}, ...children) {
   return element;
 }
 
-// Instead of what was in it; what is null is left out.
+// Replaces the element's children, skipping those that are null.
 export const fill = (element, ...children) =>
   element.replaceChildren(...children.flat().filter(child => child !== null && child !== undefined));
 
@@ -35,7 +35,7 @@ export function size(bytes) {
 
 export const count = (n, one, many = one + "s") => `${Number(n).toLocaleString("en")} ${Number(n) === 1 ? one : many}`;
 
-// Of nanoseconds since 1970, as the server writes them; null: not known.
+// Formats a time that the server sent as nanoseconds since 1970.  Returns null if it is unknown.
 export function time(ns) {
   if (!ns) {
     return null;
@@ -61,7 +61,7 @@ export function notice(text) {
   }
 }
 
-// A dialog with a form; submit() may throw: its reason is shown, and the dialog stays.
+// Opens a dialog with a form.  If submit() throws, the error is shown and the dialog stays open.
 // Resolves to what submit() returned, or to undefined when it was cancelled.
 export function ask(title, fields, action, submit, properties = {}) {
   return new Promise(resolve => {

@@ -10,11 +10,11 @@ import { mayRead, mayWrite } from "./session.js";
 import { list } from "./tree.js";
 import { revert } from "./value.js";
 
-const PAGE = 1000; // keys asked for at a time
+const PAGE = 1000; // keys per request
 const SHOWN = 200; // differences
 const ENTRIES = 50;
 
-// All keys of that revision in order; its number comes first.
+// Yields the range's keys in order, all from one revision: the given one, or else the current one.
 async function* keysAt(from, end, revision) {
   for (let more = true; more;) {
     const part = await scan(from, end, { limit: PAGE, revision });
@@ -25,7 +25,7 @@ async function* keysAt(from, end, revision) {
   }
 }
 
-// { key, old, now }: facts of before and after, one of them perhaps undefined.
+// Yields { key, old, now } for each changed key.  `old` or `now` is undefined if the key did not exist then.
 async function* differences(from, end, before, after) {
   const sides = [keysAt(from, end, before), keysAt(from, end, after)];
   let [old, now] = await Promise.all(sides.map(side => side.next()));

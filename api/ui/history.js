@@ -1,4 +1,4 @@
-// The revisions of a key: comparing two, and going back to one.
+// Lists the revisions of a key, compares two of them, and restores one.
 import { COMPACTED, facts, stream, valueAt } from "./api.js";
 import { encode } from "./bytes.js";
 import { difference } from "./diff.js";

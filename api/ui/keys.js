@@ -1,4 +1,4 @@
-// The tree beside what is chosen in it.
+// The Keys view: the tree of keys, next to the selected key or folder.
 import { put } from "./api.js";
 import { bytesOf, endOf, linkTo, nameOf, textOf } from "./bytes.js";
 import { ask, button, el, field, fill, notice } from "./dom.js";
@@ -23,7 +23,7 @@ const roots = () => (user.isRoot ? [{ label: "All keys", prefix: "", from: "\0",
 export class KeysView {
   constructor() {
     this.detail = el("div.detail");
-    this.typed = new Map(); // views of keys that were left in the middle of an edit
+    this.typed = new Map(); // views that the user left with an unsaved edit
     this.place = el("div.place");
     const find = el("input", { type: "search", placeholder: "Part of a name", "aria-label": "Search keys", autocapitalize: "none", spellcheck: "false" });
     find.addEventListener("input", () => find.value === "" && this.find(""));
@@ -47,7 +47,7 @@ export class KeysView {
     if (found.length === 1) {
       const [root] = this.tree.roots;
       this.tree.open(root).then(() => {
-        const top = root.children.find(child => child.key === "/"); // what mounts show
+        const top = root.children.find(child => child.key === "/"); // the root of a default mount
         return top && this.tree.open(top);
       });
     }
@@ -82,7 +82,7 @@ export class KeysView {
     this.view?.load();
   }
 
-  // kind: keys or folder, as in the address.
+  // `kind` is "keys" or "folder", as in the URL fragment.
   async show(kind, key) {
     this.element.classList.toggle("chosen", kind === "folder" || key !== "");
     if (kind === "keys" && key === "") {

@@ -1,4 +1,4 @@
-// Leases with their keys, and the locks and elections among those.
+// The Leases view: leases with their keys, and the locks and elections that those keys represent.
 import { DENIED, call, range } from "./api.js";
 import { INTERNAL, decode, endOf, linkTo, nameOf } from "./bytes.js";
 import { button, count, el, fill, table } from "./dom.js";
@@ -8,7 +8,7 @@ const KEYS_SHOWN = 5;
 
 const hexOf = id => BigInt(id).toString(16);
 
-// "job/694d…": in the queue for "job", with that lease; of Lock and of Campaign.
+// Lock and Campaign create keys such as "job/694d", which end with the lease ID.  Returns "job", or null for other keys.
 function queueOf(key, lease) {
   const end = "/" + hexOf(lease);
   return key.endsWith(end) ? key.slice(0, -end.length) : null;
@@ -32,7 +32,7 @@ function leaseRow(lease) {
       mount ? "file locks of a mount" : keys.length === 0 && !lease.error ? "no keys" : null));
 }
 
-// Who came first has it.
+// The client with the oldest key holds the lock or is the leader.
 async function lockRow(queue) {
   const { keys: [first], count: size } = await range(queue + "/", endOf(queue + "/"),
     { limit: 1, sort_target: "CREATE", sort_order: "ASCEND" });

@@ -1,4 +1,4 @@
-// Which view is shown, by the address behind '#'.
+// Selects the view from the URL fragment.
 import { call } from "./api.js";
 import { fromLink, nameOf } from "./bytes.js";
 import { el, fill } from "./dom.js";
@@ -49,6 +49,6 @@ async function start() {
   }
 }
 
-// One that was kept while others were looked at had stopped in the middle of things.
+// A page restored from the browser's back/forward cache was frozen in the middle of its requests, so reload it.
 addEventListener("pageshow", event => event.persisted && location.reload());
 start();

@@ -1,5 +1,5 @@
-// The members of the cluster, and how this one does: from its own figures, since
-// the page asks no other host.
+// The Members view: the cluster's members, and the metrics of the member that served the page.  It shows
+// no other member's metrics, because the page contacts no other host (api-U2).
 import { call } from "./api.js";
 import { count, el, fill, notice, size } from "./dom.js";
 import { checkStatus } from "./status.js";
@@ -9,11 +9,11 @@ const POINTS = 90;
 const WIDTH = 240;
 const HEIGHT = 56;
 
-// "name{label=\"x\"}" and its number, for each line.
+// Fetches /metrics.  Samples are looked up by their full name, such as name{label="x"}.
 async function readMetrics() {
-  const answer = await fetch("/metrics");
+  const response = await fetch("/metrics");
   const found = new Map();
-  for (const line of (await answer.text()).split("\n")) {
+  for (const line of (await response.text()).split("\n")) {
     const at = line.lastIndexOf(" ");
     if (at > 0 && !line.startsWith("#")) {
       found.set(line.slice(0, at), Number(line.slice(at + 1)));
@@ -24,7 +24,7 @@ async function readMetrics() {
 
 const rate = (...names) => (now, old) =>
   names.reduce((sum, name) => sum + Math.max(0, now.get(name) - old.get(name)), 0) / ((now.at - old.at) / 1000);
-// Of a histogram: how long one took.
+// The mean of a histogram's observations between two readings.
 const mean = name => (now, old) => {
   const n = now.get(name + "_count") - old.get(name + "_count");
   return n > 0 ? (now.get(name + "_sum") - old.get(name + "_sum")) / n : null;

@@ -1,4 +1,4 @@
-# The page is served as it lies here; there is no other build step.
+# The page's files are embedded unchanged; there is no other build step.
 ui_pages = files('index.html', 'style.css', 'icon.svg', 'api.js', 'bytes.js', 'dom.js',
   'diff.js', 'feed.js', 'file.js', 'folder.js', 'history.js', 'keys.js', 'leases.js', 'live.js', 'main.js', 'members.js',
   'restore.js', 'search.js', 'session.js', 'status.js', 'tree.js', 'value.js')

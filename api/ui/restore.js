@@ -1,14 +1,14 @@
-// Puts a key back with its mode, owner and kind, and with the directories above it that are gone,
+// Restores a key with its mode, owner and kind, and with any parent directories that were deleted,
 // in one transaction.  The rules are those of cmd/ctl/commands/revert.c; the record's format is in fs/core/attr_record.h.
 import { DENIED, call, facts, unchanged } from "./api.js";
 import { encode, nameOf } from "./bytes.js";
 import { GID, MODE, NUMBER, UID, fieldsFor, fieldsOf, recordOf } from "./file.js";
 
 const field = (key, tag) => fieldsOf(key).find(one => one.tag === tag)?.number;
-const modeOf = key => field(key, MODE) ?? 0o777; // the mount's default may be anything
+const modeOf = key => field(key, MODE) ?? 0o777; // the mount's default is unknown, so assume the widest mode
 const isPrivate = directory => (modeOf(directory) & 0o011) !== 0o011;
 
-// Whether a private directory lets in users that it kept out then.
+// True if a directory that was private at the old revision would admit users that it excluded then.
 function hasOpened(old, after) {
   const mode = modeOf(after);
   const differs = tag => (field(old, tag) ?? 0) !== (field(after, tag) ?? 0);
@@ -16,7 +16,7 @@ function hasOpened(old, after) {
     (differs(GID) && (mode >> 3 & 1) !== (mode & 1)));
 }
 
-// The inode number is the present one, or a new one: the old one may belong to a file that was renamed.
+// Uses the current inode number, or a new one, because the old number may now belong to a renamed file.
 function putOf(old, now, value) {
   const fields = [...fieldsOf(now).filter(one => one.tag === NUMBER), ...fieldsFor(old, value).filter(one => one.tag !== NUMBER)];
   const attrs = recordOf(fields);
@@ -25,14 +25,14 @@ function putOf(old, now, value) {
   };
 }
 
-// The last one is the key with a slash: if that exists, the key is its %value.
+// Lists the key's parent directories.  For a file, the last is the key plus "/": if that exists, the key is its %value.
 function directoriesOf(key) {
   const path = key.endsWith("/") ? key.slice(0, -1) : key + "/";
   return [...path.matchAll(/\//g)].map(slash => path.slice(0, slash.index + 1));
 }
 
-// Gives the key that value and the attributes it had at that revision, if it is still as it was seen.
-// Returns { revision, warning }; revision 0: somebody else was first.
+// Writes the value with the attributes that the key had at that revision, if the key's revision is still `seen`.
+// Returns { revision, warning }; the revision is 0 if another client changed the key first.
 export async function restore(key, revision, value, seen) {
   const [old, now] = await Promise.all([facts(key, revision), facts(key)]);
   const compare = [unchanged(key, seen)];
@@ -68,6 +68,6 @@ export async function restore(key, revision, value, seen) {
     throw new Error(`This key was private at revision ${revision}, and its directory ${nameOf(opened)} is open to more ` +
       "users now. Restore the directory's mode and owner first.");
   }
-  const answer = await call("kv/txn", { compare, success });
-  return { revision: answer.succeeded ? Number(answer.header.revision) : 0, warning };
+  const response = await call("kv/txn", { compare, success });
+  return { revision: response.succeeded ? Number(response.header.revision) : 0, warning };
 }

@@ -6,7 +6,7 @@ import { ask, button, el, field } from "./dom.js";
 const ALL = { from: "\0", end: "\0", read: true, write: true };
 export const user = { name: "", rights: [ALL], isRoot: true };
 
-// "" as an end is the key alone.
+// Converts a permission to a range.  An empty range end means the single key.
 const rightOf = ({ permType = "READ", key, range_end: end }) => {
   const from = decode(key);
   return {
@@ -26,7 +26,7 @@ async function learnRights() {
   keep();
 }
 
-// What may be read, as ranges that do not touch.
+// Returns the keys that the user may read, as disjoint ranges.
 export function readable() {
   const ranges = [];
   for (const { from, end, read } of user.rights) {
@@ -86,7 +86,7 @@ async function dialog() {
   await learnRights();
   show();
   if (before && before !== user.name) {
-    location.reload(); // all that is shown was another's
+    location.reload(); // the page still shows the previous user's data
   }
 }
 

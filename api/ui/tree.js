@@ -1,5 +1,4 @@
-// The tree of keys: what is behind a '/' is asked for when its folder is opened,
-// and a page at a time.
+// The tree of keys.  A folder's entries are requested when it is opened, one page at a time.
 import { scan } from "./api.js";
 import { INTERNAL, endOf, isIn, linkTo, nameOf } from "./bytes.js";
 import { button, el, fill, size } from "./dom.js";
@@ -7,7 +6,7 @@ import { fileOf, showTarget } from "./file.js";
 
 const PAGE = 200;
 
-// The next names below a prefix: keys, and folders with all their keys as one.
+// Lists the next entries under a prefix.  A subfolder is one entry, however many keys it has.
 export async function list(prefix, from, end, most) {
   const found = [];
   let limit = 500;
@@ -17,7 +16,7 @@ export async function list(prefix, from, end, most) {
     for (const item of part.keys) {
       const slash = item.key.indexOf("/", prefix.length);
       const name = slash < 0 ? item.key : item.key.slice(0, slash + 1);
-      const isMarker = item.key === prefix && item.size === 0; // what mounts make of a directory
+      const isMarker = item.key === prefix && item.size === 0; // a directory marker
       if (found.at(-1)?.key === name || name === INTERNAL || isMarker) {
         from = slash < 0 ? item.key + "\0" : endOf(name);
         continue;
@@ -32,7 +31,7 @@ export async function list(prefix, from, end, most) {
     if (!part.more || !isIn(from, from, end)) {
       return { found, next: null };
     }
-    limit = found.length - before < 3 ? 20 : 500; // among large folders most would be skipped
+    limit = found.length - before < 3 ? 20 : 500; // in large subfolders, most fetched keys would be skipped
   }
   return { found, next: from };
 }
@@ -110,13 +109,13 @@ export class Tree {
     if (node.next === undefined) {
       node.loading ??= this.load(node, PAGE);
       await node.loading;
-      node.loading = null; // it may have failed
+      node.loading = null; // so that a failed load can be retried
     } else if (!wasOpen) {
       this.changed(node);
     }
   }
 
-  // As many names as there were, and `more`; what was open stays so.
+  // Reloads as many entries as were shown, plus `more`.  Open subfolders stay open.
   async load(node, more) {
     const known = new Map(node.children.map(child => [child.key, child]));
     node.row.setAttribute("aria-busy", "true");
@@ -148,20 +147,20 @@ export class Tree {
     node.row.removeAttribute("aria-busy");
   }
 
-  // Soon, and not for each of many changes.
+  // Schedules a reload of the folder, so that a burst of changes causes only one.
   changed(node) {
     node.isOld = true;
     node.timer ||= setTimeout(async () => {
       node.isOld = false;
       await this.load(node, 0);
       node.timer = null;
-      if (node.isOld) { // changed again, perhaps behind what was read
+      if (node.isOld) { // it changed again during the load
         this.changed(node);
       }
     }, 300);
   }
 
-  // The deepest open folder that shows something of that key.
+  // Returns the deepest open folder that contains the key.
   above(key) {
     let at = this.roots.find(root => isIn(key, root.from, root.end) && key.startsWith(root.key));
     for (let below = at; below; below = at.children.find(c => c.isFolder && key.startsWith(c.key))) {
@@ -181,7 +180,7 @@ export class Tree {
     }
   }
 
-  // Opens what is above a key, as far as it is there.
+  // Opens the key's parent folders, as far as they exist.
   async reveal(key) {
     let at = this.roots.find(root => key.startsWith(root.key) && (key === root.key || isIn(key, root.from, root.end)));
     while (at && at.key !== key) {

@@ -1,4 +1,4 @@
-// One key: its value, and changing it.
+// The view of one key, which shows and edits its value.
 import { cluster, put, range, remove, valueAt } from "./api.js";
 import { arrayOf, bytesOf, dump, nameOf, textOf } from "./bytes.js";
 import { difference } from "./diff.js";
@@ -29,7 +29,7 @@ async function readFile(file) {
   return parts.join("");
 }
 
-// A text area knows one kind of line ends.
+// True if the value can be edited as text.  A textarea cannot preserve mixed line endings.
 const isTyped = value => value.length <= TYPED_MAX && textOf(value) !== null &&
   (!value.includes("\r") || !/[\r\n]/.test(value.replaceAll("\r\n", "")));
 
@@ -232,8 +232,8 @@ export class KeyView {
   }
 }
 
-// Gives a key the value and the attributes it had, if it is still as it was seen; says how that went.
-// at: a later revision that has the same value, whose directories count.
+// Restores a key's old value and attributes if its revision is still `seen`, and reports the result to the user.
+// `at` is a later revision with the same value; the parent directories are restored from that revision.
 export async function revert(key, revision, seen, at = revision) {
   try {
     const old = await valueAt(key, at);

@@ -1,4 +1,4 @@
-# cmd/ links it into the binary: the objects here call some of cmd's.
+# cmd/meson.build links this library into the program, because it calls functions of cmd/.
 ctl_lib = static_library('ctl',
   'completion.c',
   'help.c',

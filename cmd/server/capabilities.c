@@ -11,15 +11,16 @@
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 
-static const int kept[] = {
-    CAP_SYS_ADMIN,  /* mounting and unmounting */
-    CAP_SYS_PTRACE, /* finding the processes that have a file open */
-    CAP_KILL,       /* lost_locks=kill */
-    /* Other users' data and certificates. Replays need this and the next
-     * five. */
-    CAP_DAC_OVERRIDE,
-    CAP_DAC_READ_SEARCH, /* opening directories by file handle */
-    CAP_CHOWN, CAP_FOWNER, CAP_FSETID, CAP_MKNOD,
+static const int retained[] = {
+    CAP_SYS_ADMIN,       /* mounting and unmounting */
+    CAP_SYS_PTRACE,      /* finding the processes that have a file open */
+    CAP_KILL,            /* lost_locks=kill */
+    CAP_DAC_OVERRIDE,    /* other users' data and certificates; replays */
+    CAP_DAC_READ_SEARCH, /* replays open directories by file handle */
+    CAP_CHOWN,
+    CAP_FOWNER,
+    CAP_FSETID,
+    CAP_MKNOD,
     CAP_NET_BIND_SERVICE, /* ports below 1024 */
     CAP_IPC_LOCK,         /* --memory-mlock */
 };
@@ -30,8 +31,8 @@ void capabilities_reduce(void)
                                                 _LINUX_CAPABILITY_VERSION_3};
     struct __user_cap_data_struct sets[_LINUX_CAPABILITY_U32S_3];
     uint32_t keep[_LINUX_CAPABILITY_U32S_3] = {0};
-    for (size_t i = 0; i < count_of(kept); i++) {
-        keep[CAP_TO_INDEX(kept[i])] |= CAP_TO_MASK(kept[i]);
+    for (size_t i = 0; i < count_of(retained); i++) {
+        keep[CAP_TO_INDEX(retained[i])] |= CAP_TO_MASK(retained[i]);
     }
     if (syscall(SYS_capget, &head, sets) != 0 ||
         (sets[0].effective & CAP_TO_MASK(CAP_SYS_PTRACE)) == 0) {

@@ -3,7 +3,8 @@
  *
  * 1. The old process starts the new one with its own arguments.
  * 2. The new process checks its settings, loads its keys and reports ready.
- * 3. The old process quiesces its mounts, stops its member and sends them.
+ * 3. The old process quiesces its mounts, stops its member and sends the
+ * mounts.
  * 4. The new process starts its member, serves the mounts and reports that.
  * 5. The old process exits.
  *

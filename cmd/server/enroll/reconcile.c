@@ -359,10 +359,8 @@ static enum status purge_removed(struct agent *a)
     }
     buf_fini(&ids);
     buf_fini(&record);
-    return st == ST_NOT_FOUND ? ST_OK
-                              /* ST_NOT_FOUND means that a machine was removed
-                               * meanwhile, which triggers another pass. */
-                              : st;
+    /* A machine that was removed meanwhile triggers another pass. */
+    return st == ST_NOT_FOUND ? ST_OK : st;
 }
 
 enum status reconcile_cluster(struct agent *a)

@@ -38,9 +38,8 @@ void registry_free(struct registry *r);
 struct registry_status {
     uint64_t version; /* changes with users, roles, members and the leader */
     uint64_t applied;
-    bool
-        /* This member has applied its own removal. has_leader is then false. */
-        is_unlisted;
+    /* This member has applied its own removal. has_leader is then false. */
+    bool is_unlisted;
     bool has_leader, is_leader, is_learner, is_enabled;
 };
 enum status registry_status(struct registry *r,
