@@ -1,17 +1,17 @@
-/* Changes of users and roles.
+/* Applies changes of users and roles.
  *
- * A change is made to a shallow copy of what there is: arrays that differ are
- * new ones, in memory of its own.  The copy is written as the record, and the
- * record read again. */
+ * A change is made to a shallow copy of the current state; modified arrays are
+ * allocated in the copy's arena. The copy is then encoded as the `auth` record,
+ * and the state is reloaded from that record. */
 
 #include "lib/base/must.h"
 #include "store/auth_state.h"
 #include "store/command.h"
 #include "store/internal.h"
 
-/* The list with one element more, or one less. */
-static void *with(struct arena *a, const void *list, size_t count, size_t size,
-                  size_t at, const void *element)
+/* Return a copy of the array with one element inserted, or removed. */
+static void *array_with(struct arena *a, const void *list, size_t count,
+                        size_t size, size_t at, const void *element)
 {
     uint8_t *to = arena_get(a, (count + 1) * size);
     if (at > 0) {
@@ -25,8 +25,8 @@ static void *with(struct arena *a, const void *list, size_t count, size_t size,
     return to;
 }
 
-static void *without(struct arena *a, const void *list, size_t count,
-                     size_t size, size_t at)
+static void *array_without(struct arena *a, const void *list, size_t count,
+                           size_t size, size_t at)
 {
     uint8_t *to = arena_get(a, count * size);
     memcpy(to, list, at * size);
@@ -53,7 +53,7 @@ static enum status user_add(struct auth_state *a, const struct auth_spec *c)
                                    .no_password = c->no_password,
                                    .since = a->revision + 1};
     a->users =
-        with(&a->arena, a->users, a->users_count, sizeof user, at, &user);
+        array_with(&a->arena, a->users, a->users_count, sizeof user, at, &user);
     a->users_count++;
     return ST_OK;
 }
@@ -68,8 +68,8 @@ static enum status user_delete(struct auth_state *a, const struct auth_spec *c)
     if (!found) {
         return ST_USER_NOT_FOUND;
     }
-    a->users =
-        without(&a->arena, a->users, a->users_count, sizeof *a->users, at);
+    a->users = array_without(&a->arena, a->users, a->users_count,
+                             sizeof *a->users, at);
     a->users_count--;
     return ST_OK;
 }
@@ -90,7 +90,7 @@ static enum status user_password(struct auth_state *a,
     return ST_OK;
 }
 
-/* *ret_same: it had the role already. */
+/* Sets *ret_same if the user already had the role. */
 static enum status user_grant(struct auth_state *a, const struct auth_spec *c,
                               bool *ret_same)
 {
@@ -107,23 +107,23 @@ static enum status user_grant(struct auth_state *a, const struct auth_spec *c,
     const size_t place =
         auth_find_name(user->roles, user->roles_count, c->role, ret_same);
     if (!*ret_same) {
-        user->roles = with(&a->arena, user->roles, user->roles_count,
-                           sizeof c->role, place, &c->role);
+        user->roles = array_with(&a->arena, user->roles, user->roles_count,
+                                 sizeof c->role, place, &c->role);
         user->roles_count++;
     }
     return ST_OK;
 }
 
-/* False: it did not have the role. */
-static bool take_role(struct auth_state *a, struct auth_user *user,
-                      struct bytes role)
+/* Returns false if the user did not have the role. */
+static bool remove_role(struct auth_state *a, struct auth_user *user,
+                        struct bytes role)
 {
     bool found;
     const size_t at =
         auth_find_name(user->roles, user->roles_count, role, &found);
     if (found) {
-        user->roles =
-            without(&a->arena, user->roles, user->roles_count, sizeof role, at);
+        user->roles = array_without(&a->arena, user->roles, user->roles_count,
+                                    sizeof role, at);
         user->roles_count--;
     }
     return found;
@@ -140,7 +140,7 @@ static enum status user_revoke(struct auth_state *a, const struct auth_spec *c)
     if (!found) {
         return ST_USER_NOT_FOUND;
     }
-    return take_role(a, &a->users[at], c->role) ? ST_OK : ST_ROLE_NOT_GRANTED;
+    return remove_role(a, &a->users[at], c->role) ? ST_OK : ST_ROLE_NOT_GRANTED;
 }
 
 /* --- roles --- */
@@ -149,9 +149,9 @@ static void set_role(struct auth_state *a, size_t at,
                      const struct auth_role *role)
 {
     const struct auth_role *shorter =
-        without(&a->arena, a->roles, a->roles_count, sizeof *role, at);
-    a->roles =
-        with(&a->arena, shorter, a->roles_count - 1, sizeof *role, at, role);
+        array_without(&a->arena, a->roles, a->roles_count, sizeof *role, at);
+    a->roles = array_with(&a->arena, shorter, a->roles_count - 1, sizeof *role,
+                          at, role);
 }
 
 static enum status role_add(struct auth_state *a, const struct auth_spec *c)
@@ -166,7 +166,7 @@ static enum status role_add(struct auth_state *a, const struct auth_spec *c)
     }
     const struct auth_role role = {.name = c->role};
     a->roles =
-        with(&a->arena, a->roles, a->roles_count, sizeof role, at, &role);
+        array_with(&a->arena, a->roles, a->roles_count, sizeof role, at, &role);
     a->roles_count++;
     return ST_OK;
 }
@@ -181,11 +181,11 @@ static enum status role_delete(struct auth_state *a, const struct auth_spec *c)
     if (!found) {
         return ST_ROLE_NOT_FOUND;
     }
-    a->roles =
-        without(&a->arena, a->roles, a->roles_count, sizeof *a->roles, at);
+    a->roles = array_without(&a->arena, a->roles, a->roles_count,
+                             sizeof *a->roles, at);
     a->roles_count--;
     for (size_t i = 0; i < a->users_count; i++) {
-        (void)take_role(a, &a->users[i], c->role);
+        (void)remove_role(a, &a->users[i], c->role);
     }
     return ST_OK;
 }
@@ -196,7 +196,8 @@ static int compare_keys(const struct kv_keys *a, const struct kv_keys *b)
     return order != 0 ? order : bytes_compare(a->end, b->end);
 }
 
-/* The place of the permission for exactly these keys, or where it belongs. */
+/* Returns the index of the permission for exactly these keys, or the index at
+ * which to insert it. */
 static size_t find_permission(const struct auth_role *role,
                               const struct kv_keys *keys, bool *ret_found)
 {
@@ -210,7 +211,7 @@ static size_t find_permission(const struct auth_role *role,
     return at;
 }
 
-/* A range without keys is no permission. */
+/* A permission must cover at least one key. */
 static bool has_keys(const struct kv_keys *k)
 {
     return k->key.size > 0 && (keys_single(k) || keys_unbounded(k) ||
@@ -231,11 +232,13 @@ static enum status role_grant(struct auth_state *a, const struct auth_spec *c)
     struct auth_role role = a->roles[at];
     const size_t place = find_permission(&role, &p->keys, &found);
     if (found) {
-        role.permissions = without(&a->arena, role.permissions,
-                                   role.permissions_count--, sizeof *p, place);
+        role.permissions =
+            array_without(&a->arena, role.permissions, role.permissions_count--,
+                          sizeof *p, place);
     }
-    role.permissions = with(&a->arena, role.permissions,
-                            role.permissions_count++, sizeof *p, place, p);
+    role.permissions =
+        array_with(&a->arena, role.permissions, role.permissions_count++,
+                   sizeof *p, place, p);
     set_role(a, at, &role);
     return ST_OK;
 }
@@ -253,13 +256,13 @@ static enum status role_revoke(struct auth_state *a, const struct auth_spec *c)
         return ST_PERMISSION_NOT_GRANTED;
     }
     role.permissions =
-        without(&a->arena, role.permissions, role.permissions_count--,
-                sizeof c->permission, place);
+        array_without(&a->arena, role.permissions, role.permissions_count--,
+                      sizeof c->permission, place);
     set_role(a, at, &role);
     return ST_OK;
 }
 
-/* --- authentication itself --- */
+/* --- enabling, and applying commands --- */
 
 static enum status enable(struct auth_state *a)
 {
@@ -275,8 +278,8 @@ static enum status enable(struct auth_state *a)
     return ST_OK;
 }
 
-/* *ret_kept: nothing is to be written; *ret_counts: it is a change of its own
- * revision (as in etcd, switching on is none). */
+/* Sets *ret_same if nothing changed, and *ret_counts if the change increments
+ * the auth revision. As in etcd, enabling authentication does not. */
 static enum status change(struct auth_state *a, const struct auth_spec *c,
                           bool *ret_same, bool *ret_counts)
 {
@@ -320,8 +323,8 @@ static enum status change(struct auth_state *a, const struct auth_spec *c,
     return ST_INVALID;
 }
 
-/* Nothing of it is kept: every member remembers the token as long as it
- * likes. */
+/* A login changes no replicated state. Each member keeps the token in memory,
+ * and decides when it expires. */
 static enum status login(const struct store *s, const struct command *c,
                          struct store_outcome *ret)
 {
@@ -338,9 +341,9 @@ static enum status login(const struct store *s, const struct command *c,
     return ST_OK;
 }
 
-/* The changed state takes the place of the store's. */
-static enum status keep(struct store *s, const struct auth_state *next,
-                        struct store_outcome *ret, struct fault *reterr)
+/* Stores `next` as the `auth` record, and reloads the store's state from it. */
+static enum status save_state(struct store *s, const struct auth_state *next,
+                              struct store_outcome *ret, struct fault *reterr)
 {
     struct buf record = {0};
     enum status st = ST_OK;
@@ -363,7 +366,7 @@ enum status auth_apply(struct store *s, const struct command *c,
     }
     struct auth_state next = *s->auth;
     next.arena = (struct arena){0};
-    /* A copy of the users, whose fields are changed in place. */
+    /* Copy the users, because their fields are changed in place. */
     next.users = arena_get(&next.arena, next.users_count * sizeof *next.users);
     if (next.users_count > 0) {
         memcpy(next.users, s->auth->users,
@@ -374,7 +377,7 @@ enum status auth_apply(struct store *s, const struct command *c,
     ret->status = change(&next, &c->auth, &same, &counts);
     if (ret->status == ST_OK && !same) {
         next.revision += counts;
-        st = keep(s, &next, ret, reterr);
+        st = save_state(s, &next, ret, reterr);
     }
     arena_fini(&next.arena);
     return st;

@@ -1,4 +1,4 @@
-/* Who may do what, and what is told of users and roles. */
+/* Authorizes requests, and serves queries about users and roles. */
 
 #include "store/auth_state.h"
 
@@ -11,7 +11,7 @@
 
 /* --- a user's permissions, merged --- */
 
-/* The end of a key's own span: the next key there could be. */
+/* Returns the smallest key above `key`, which is `key` plus a zero byte. */
 static struct bytes after_key(struct arena *a, struct bytes key)
 {
     return (struct bytes){(const uint8_t *)arena_text(a, key), key.size + 1};
@@ -38,7 +38,7 @@ static bool reaches(const struct auth_span *a, struct bytes key)
     return a->open || bytes_compare(a->to, key) >= 0;
 }
 
-/* All that the user's roles give him of that access. */
+/* Merges the ranges on which the user's roles grant that access. */
 static struct auth_spans merge(struct auth_state *a, const struct auth_user *u,
                                enum auth_access access)
 {
@@ -88,7 +88,7 @@ static const struct auth_rights *rights_of(struct auth_state *a,
 
 static bool covers(const struct auth_spans *spans, const struct kv_keys *keys)
 {
-    /* No key is empty, so a range may begin before the first there can be. */
+    /* No key is empty, so a range from "" really begins at "\0". */
     static const uint8_t zero[1] = {0};
     const struct bytes key =
         keys->key.size > 0 ? keys->key : (struct bytes){zero, 1};
@@ -122,9 +122,9 @@ static struct auth_user *find(const struct store *s, struct bytes name)
 }
 
 static enum status check(const struct store *s, const struct kv_caller *caller,
-                         struct checked *ret)
+                         struct auth_context *ret)
 {
-    *ret = (struct checked){.state = s->auth, .rules = AUTH_RULES_GUARDED};
+    *ret = (struct auth_context){.state = s->auth, .rules = AUTH_RULES_GUARDED};
     if (caller == NULL || !s->auth->enabled) {
         return ST_OK;
     }
@@ -145,7 +145,8 @@ static enum status check(const struct store *s, const struct kv_caller *caller,
     return ST_OK;
 }
 
-enum status auth_allows_keys(const struct checked *c, enum auth_access access,
+enum status auth_allows_keys(const struct auth_context *c,
+                             enum auth_access access,
                              const struct kv_keys *keys)
 {
     if (c->user == NULL) {
@@ -157,7 +158,7 @@ enum status auth_allows_keys(const struct checked *c, enum auth_access access,
     return may ? ST_OK : ST_DENIED;
 }
 
-bool auth_is_read_only(const struct checked *c)
+bool auth_is_read_only(const struct auth_context *c)
 {
     return c->user != NULL && rights_of(c->state, c->user)->write.count == 0;
 }
@@ -168,7 +169,8 @@ enum store_trust store_trust(const struct store *s,
     if (caller == NULL || !s->auth->enabled) {
         return STORE_TRUST_FULL;
     }
-    const struct checked c = {.state = s->auth, .user = find(s, caller->user)};
+    const struct auth_context c = {.state = s->auth,
+                                   .user = find(s, caller->user)};
     return c.user == NULL          ? STORE_TRUST_NONE
            : auth_is_root(c.user)  ? STORE_TRUST_FULL
            : auth_is_read_only(&c) ? STORE_TRUST_READER
@@ -178,7 +180,7 @@ enum store_trust store_trust(const struct store *s,
 enum status store_allows(const struct store *s, const struct kv_caller *caller,
                          enum auth_access access, const struct kv_keys *keys)
 {
-    struct checked c;
+    struct auth_context c;
     const enum status st = check(s, caller, &c);
     return st == ST_OK ? auth_allows_keys(&c, access, keys) : st;
 }
@@ -187,7 +189,7 @@ enum status store_allows_lease(const struct store *s,
                                const struct kv_caller *caller,
                                enum auth_access access, int64_t id)
 {
-    struct checked c;
+    struct auth_context c;
     const enum status st = check(s, caller, &c);
     return st == ST_OK ? auth_allows_lease(s, &c, access, id) : st;
 }
@@ -195,11 +197,12 @@ enum status store_allows_lease(const struct store *s,
 enum status store_allows_user(const struct store *s,
                               const struct kv_caller *caller)
 {
-    struct checked c;
+    struct auth_context c;
     return check(s, caller, &c);
 }
 
-/* Whose role it is does not depend on what else has changed. */
+/* Unlike check(), this accepts a caller with an old auth revision: it uses only
+ * the user's current roles. */
 enum status store_allows_root(const struct store *s,
                               const struct kv_caller *caller)
 {
@@ -221,10 +224,12 @@ enum status store_allows_root(const struct store *s,
 
 /* --- transactions --- */
 
-static enum status allows_txn(const struct store *s, const struct checked *c,
+static enum status allows_txn(const struct store *s,
+                              const struct auth_context *c,
                               const struct kv_txn_spec *txn);
 
-static enum status allows_put(const struct store *s, const struct checked *c,
+static enum status allows_put(const struct store *s,
+                              const struct auth_context *c,
                               const struct kv_put *p)
 {
     enum status st =
@@ -232,12 +237,13 @@ static enum status allows_put(const struct store *s, const struct checked *c,
     if (st == ST_DENIED) {
         return auth_allows_lock_put(s, c, p);
     }
-    /* Who gives a key a lease lets it go with all that the lease has, and them
-     * with it. */
+    /* Attaching a key to a lease needs write access to all keys of the lease,
+     * because they are deleted together. */
     return st == ST_OK ? auth_allows_lease(s, c, AUTH_WRITE, p->lease) : st;
 }
 
-static enum status allows_delete(const struct store *s, const struct checked *c,
+static enum status allows_delete(const struct store *s,
+                                 const struct auth_context *c,
                                  const struct kv_delete_range *d)
 {
     const enum status st =
@@ -247,9 +253,11 @@ static enum status allows_delete(const struct store *s, const struct checked *c,
                : st;
 }
 
-/* What is moved can be read where it comes to be; what stood there is gone.
- * With `along`, the two directories change places. */
-static enum status allows_move(const struct checked *c, const struct kv_move *m)
+/* A move needs read access to the source, whose values become readable at the
+ * target, and write access to both. A move with `along` is part of an exchange,
+ * so it needs read and write access to both whole directories. */
+static enum status allows_move(const struct auth_context *c,
+                               const struct kv_move *m)
 {
     enum status st;
     struct arena scratch = {0};
@@ -269,7 +277,8 @@ static enum status allows_move(const struct checked *c, const struct kv_move *m)
     return st;
 }
 
-static enum status allows_op(const struct store *s, const struct checked *c,
+static enum status allows_op(const struct store *s,
+                             const struct auth_context *c,
                              const struct kv_op *op)
 {
     switch (op->type) {
@@ -284,10 +293,11 @@ static enum status allows_op(const struct store *s, const struct checked *c,
     case KV_OP_MOVE:
         return allows_move(c, &op->move);
     }
-    return ST_DENIED; /* until somebody says what it takes */
+    return ST_DENIED; /* deny unknown operations */
 }
 
-static enum status allows_txn(const struct store *s, const struct checked *c,
+static enum status allows_txn(const struct store *s,
+                              const struct auth_context *c,
                               const struct kv_txn_spec *txn)
 {
     enum status st = ST_OK;
@@ -311,11 +321,11 @@ static enum status check_txn_by(const struct store *s, enum auth_rules rules,
                                 const struct kv_caller *caller,
                                 const struct kv_txn_spec *txn)
 {
-    struct checked c;
+    struct auth_context c;
     const enum status st = check(s, caller, &c);
     if (st == ST_USER_EMPTY && txn->compares_count == 0 &&
         txn->success_count == 0 && txn->failure_count == 0) {
-        return ST_OK; /* it asks for nothing */
+        return ST_OK; /* the transaction is empty */
     }
     c.rules = rules;
     return st == ST_OK && c.user != NULL ? allows_txn(s, &c, txn) : st;
@@ -341,8 +351,8 @@ enum status store_allows_auth(const struct store *s,
     if (st == ST_OK || st == ST_AUTH_TOKEN) {
         return st;
     }
-    /* Everybody may look at himself, and at the roles he has (and, as in etcd,
-     * nobody at the user without a name, who is not there). */
+    /* Every user may read its own entry and its own roles. As in etcd, a caller
+     * without a name may read the user "", which does not exist. */
     const struct auth_user *user = find(s, caller->user);
     const bool own =
         (spec->op == AUTH_USER_GET && bytes_equal(spec->user, caller->user)) ||
@@ -354,7 +364,7 @@ enum status store_allows_auth(const struct store *s,
 static enum status check_revoke(const struct store *s, enum auth_rules rules,
                                 const struct kv_caller *caller, int64_t id)
 {
-    struct checked c;
+    struct auth_context c;
     const enum status st = check(s, caller, &c);
     c.rules = rules;
     return st == ST_OK ? auth_allows_lease(s, &c, AUTH_WRITE, id) : st;
@@ -366,7 +376,8 @@ enum status auth_check_command(const struct store *s, const struct command *c)
         return ST_OK;
     }
     const struct kv_caller *caller = command_caller(c);
-    /* Leaders' own; and what nobody sees before a transaction names it. */
+    /* A leader's own commands need no authorization. Neither do staged chunks,
+     * which are invisible until a transaction refers to them. */
     if (c->type == COMMAND_LEASE_CHECKPOINT ||
         (c->type == COMMAND_LEASE_REVOKE && c->lease_term != 0) ||
         c->type == COMMAND_STAGE || c->type == COMMAND_UNSTAGE) {
@@ -399,7 +410,7 @@ enum status auth_check_command(const struct store *s, const struct command *c)
     return store_allows_root(s, caller);
 }
 
-/* --- facts --- */
+/* --- queries --- */
 
 bool store_auth_enabled(const struct store *s)
 {

@@ -1,5 +1,5 @@
-/* Who may use a lease or a lock record.  A user who may read a file may lock
- * it, under a short lease of its own. */
+/* Authorizes access to leases and lock records. A user who may read a file may
+ * lock it, under a short lease that the user owns. */
 
 #include "lib/kv/author.h"
 #include "lib/kv/locks.h"
@@ -19,7 +19,8 @@ enum owner {
     OWNER_OTHER
 };
 
-static enum owner owner_of(const struct checked *c, const struct lease_row *row)
+static enum owner owner_of(const struct auth_context *c,
+                           const struct lease_row *row)
 {
     if (!row->live || !lease_owner_is_known(&row->owner)) {
         return OWNER_UNKNOWN;
@@ -28,9 +29,9 @@ static enum owner owner_of(const struct checked *c, const struct lease_row *row)
     return lease_owner_is(&row->owner, &caller) ? OWNER_CALLER : OWNER_OTHER;
 }
 
-/* Whether another user's name is the same once an author has shortened both.
- * Users are sorted, so such names are adjacent. */
-static bool is_ambiguous(const struct checked *c)
+/* Whether another user has the same name after truncation to the size of an
+ * author field. Users are sorted, so such names are adjacent. */
+static bool is_ambiguous(const struct auth_context *c)
 {
     const struct auth_user *users = c->state->users;
     const size_t at = (size_t)(c->user - users);
@@ -42,7 +43,8 @@ static bool is_ambiguous(const struct checked *c)
              bytes_starts_with(users[at + 1].name, stem)));
 }
 
-/* The author is unknown, or is a client from before authentication was on. */
+/* Whether the author is unknown, or is a client that wrote before
+ * authentication was enabled. */
 static bool is_anonymous(struct bytes author)
 {
     return author.size == 0 || (kv_author_has(author, KV_AUTHOR_ADDRESS) &&
@@ -51,16 +53,16 @@ static bool is_anonymous(struct bytes author)
 
 /* --- records --- */
 
-/* The key of a lock record, and what the store has there. */
+/* The fields of a lock record's key, with its lease and its current version. */
 struct lock {
     uint64_t file;
     int64_t lease;
     struct lease_row session;
     bool exists;
-    struct version version; /* without the pieces of a large value */
+    struct version version; /* a large value's chunks are not loaded */
 };
 
-/* ST_DENIED: the key is not one that users may use for locks. */
+/* Returns ST_DENIED unless the key is a lock record that users may access. */
 static enum status find_lock(const struct store *s, struct bytes key,
                              struct lock *ret)
 {
@@ -74,12 +76,13 @@ static enum status find_lock(const struct store *s, struct bytes key,
                        : st;
 }
 
-static enum status allows_name(const struct checked *c, struct bytes name)
+static enum status allows_name(const struct auth_context *c, struct bytes name)
 {
     return name.size == 0 ? ST_DENIED : auth_allows_key(c, AUTH_READ, name);
 }
 
-/* ST_DENIED unless that key was that file at that revision. */
+/* Returns ST_DENIED unless the key `name` had the inode number `file` at that
+ * revision. */
 static enum status is_file(const struct store *s, struct bytes name,
                            int64_t revision, uint64_t file)
 {
@@ -91,9 +94,9 @@ static enum status is_file(const struct store *s, struct bytes name,
                : ST_DENIED;
 }
 
-/* ST_DENIED unless the record's name is that of the file.  An open file may be
- * locked after it was renamed or removed, so a record may give a revision at
- * which the file had its name. */
+/* Returns ST_DENIED unless the name in the record refers to the file. An open
+ * file may be locked after it was renamed or removed, so a record may give a
+ * revision at which the file had that name. */
 static enum status names_file(const struct store *s, struct bytes record,
                               uint64_t file)
 {
@@ -108,9 +111,10 @@ static enum status names_file(const struct store *s, struct bytes record,
         s, name, seen > n->compact_revision ? seen : n->compact_revision, file);
 }
 
-/* If its lease has no owner, a record belongs to its author.  An anonymous one
- * belongs to those who can still read its file under the recorded name. */
-static enum status is_own(const struct store *s, const struct checked *c,
+/* Returns ST_DENIED unless the record belongs to the user. A record belongs to
+ * its lease's owner or, without one, to its author. An anonymous record belongs
+ * to every user who can still read its file under the recorded name. */
+static enum status is_own(const struct store *s, const struct auth_context *c,
                           const struct lock *l)
 {
     const struct version *v = &l->version;
@@ -126,9 +130,10 @@ static enum status is_own(const struct store *s, const struct checked *c,
                                    : ST_DENIED;
 }
 
-/* A record that takes another name could outlive the right to read its file. */
+/* If the new record has another name, that name must refer to the file.
+ * Otherwise a user could keep a lock after losing read access to the file. */
 static enum status allows_successor(const struct store *s,
-                                    const struct checked *c,
+                                    const struct auth_context *c,
                                     const struct lock *l, struct bytes record)
 {
     static const uint8_t zero[1];
@@ -140,10 +145,10 @@ static enum status allows_successor(const struct store *s,
     return is_plain ? ST_OK : names_file(s, record, l->file);
 }
 
-/* Whether the user may delete the record, or put `successor` in its place. */
-static enum status allows_record(const struct store *s, const struct checked *c,
-                                 struct bytes key, struct lock l,
-                                 struct bytes successor)
+/* Whether the user may delete the record, or replace it by `successor`. */
+static enum status allows_record(const struct store *s,
+                                 const struct auth_context *c, struct bytes key,
+                                 struct lock l, struct bytes successor)
 {
     struct arena scratch = {0};
     struct version *v = &l.version;
@@ -160,13 +165,15 @@ static enum status allows_record(const struct store *s, const struct checked *c,
 
 /* Whether the user may create a record under this lease. */
 static enum status allows_session(const struct store *s,
-                                  const struct checked *c,
+                                  const struct auth_context *c,
                                   const struct lease_row *row)
 {
     if (c->rules == AUTH_RULES_RELEASED) {
         return ST_OK;
     }
-    if (!row->live) { /* a log that is not guarded may yet grant a long one */
+    /* Before STORE_GUARDS_FORMAT, a lease with this ID and a long TTL could be
+     * granted before the put is applied. */
+    if (!row->live) {
         return store_format(s) >= STORE_GUARDS_FORMAT ? ST_OK
                                                       : ST_LEASE_NOT_FOUND;
     }
@@ -181,7 +188,8 @@ static enum status allows_session(const struct store *s,
                : ST_DENIED;
 }
 
-enum status auth_allows_lock_put(const struct store *s, const struct checked *c,
+enum status auth_allows_lock_put(const struct store *s,
+                                 const struct auth_context *c,
                                  const struct kv_put *p)
 {
     struct lock l;
@@ -200,17 +208,18 @@ enum status auth_allows_lock_put(const struct store *s, const struct checked *c,
         st = names_file(s, p->value, l.file);
         st = st == ST_OK ? allows_session(s, c, &l.session) : st;
     }
-    /* The user's own lock session holds nothing but the user's records. */
+    /* The user's own lock session holds only the user's records, so its keys
+     * need no check. */
     return st != ST_OK || (l.session.for_locks &&
                            owner_of(c, &l.session) == OWNER_CALLER)
                ? st
                : auth_allows_lease(s, c, AUTH_WRITE, p->lease);
 }
 
-/* A missing record is judged by its lease, so that the refusal does not show
- * which files are locked. */
-enum status auth_allows_lock(const struct store *s, const struct checked *c,
-                             struct bytes key)
+/* For a missing record, the check uses its lease, so that a refusal does not
+ * reveal which files are locked. */
+enum status auth_allows_lock(const struct store *s,
+                             const struct auth_context *c, struct bytes key)
 {
     struct lock l;
     const enum status st = find_lock(s, key, &l);
@@ -225,7 +234,7 @@ enum status auth_allows_lock(const struct store *s, const struct checked *c,
 /* A user may compare one record, or all records of the file whose record the
  * transaction puts. */
 enum status auth_allows_lock_compare(const struct store *s,
-                                     const struct checked *c,
+                                     const struct auth_context *c,
                                      const struct kv_txn_spec *txn,
                                      const struct kv_keys *keys)
 {
@@ -245,9 +254,10 @@ enum status auth_allows_lock_compare(const struct store *s,
 
 /* --- leases --- */
 
-/* For a key of a lease that the user's roles do not cover. */
+/* Checks a key of a lease if the user's roles do not cover that key. */
 static enum status allows_leased_lock(const struct store *s,
-                                      const struct checked *c, struct bytes key)
+                                      const struct auth_context *c,
+                                      struct bytes key)
 {
     struct lock l;
     const enum status st = find_lock(s, key, &l);
@@ -255,10 +265,11 @@ static enum status allows_leased_lock(const struct store *s,
                                    : st;
 }
 
-/* As in etcd, writers share a lease that has no keys.  A read-only user has no
- * use for another user's lease, and nobody has for another's lock session. */
+/* As in etcd, users with write permissions may share an empty lease. A
+ * read-only user may not use another user's lease, and another user's lock
+ * session needs write access to all lock records. */
 static enum status allows_sharing(const struct store *s,
-                                  const struct checked *c, int64_t id)
+                                  const struct auth_context *c, int64_t id)
 {
     struct lease_row row;
     const enum status st = lease_find(s, id, &row, NULL);
@@ -270,7 +281,8 @@ static enum status allows_sharing(const struct store *s,
                                 : ST_OK;
 }
 
-enum status auth_allows_lease(const struct store *s, const struct checked *c,
+enum status auth_allows_lease(const struct store *s,
+                              const struct auth_context *c,
                               enum auth_access access, int64_t id)
 {
     if (c->user == NULL || id == 0) {

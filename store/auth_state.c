@@ -1,4 +1,4 @@
-/* The record `auth` (docs/internals/FORMATS.md), and finding things in it. */
+/* Encodes, decodes and searches the `auth` record (store/FORMAT.md). */
 
 #include "store/auth_state.h"
 
@@ -11,7 +11,7 @@
 #define RECORD        "auth"
 #define RECORD_FORMAT 1
 
-/* --- finding --- */
+/* --- searching --- */
 
 typedef struct bytes name_at(const void *list, size_t i);
 
@@ -73,7 +73,8 @@ bool auth_has_role(const struct auth_user *u, struct bytes role)
 
 /* --- reading --- */
 
-/* A count of things that take at least size_min bytes each. */
+/* Reads an element count. Fails if the remaining bytes cannot hold that many
+ * elements of size_min bytes each. */
 static size_t read_count(struct reader *r, size_t size_min)
 {
     const uint64_t count = read_varint(r);
@@ -84,7 +85,7 @@ static size_t read_count(struct reader *r, size_t size_min)
     return (size_t)count;
 }
 
-/* False: not a name, or not behind the one before. */
+/* Returns false if the name is empty, or does not sort after `before`. */
 static bool read_name(struct reader *r, struct bytes before, struct bytes *ret)
 {
     *ret = read_sized(r);
@@ -224,7 +225,7 @@ void auth_state_free(struct auth_state *a)
     }
 }
 
-/* --- of a store --- */
+/* --- loading --- */
 
 enum status auth_load(struct store *s, struct fault *reterr)
 {

@@ -1,19 +1,19 @@
-/* Users and roles in memory: what the record `auth` says, read once. */
+/* Users and roles in memory: the decoded form of the `auth` record. */
 #ifndef STORE_AUTH_STATE_H
 #define STORE_AUTH_STATE_H
 
 #include "lib/base/arena.h"
 #include "store/auth.h"
 
-#define AUTH_ROOT "root" /* the user, and the role that may do everything */
+#define AUTH_ROOT "root" /* the superuser's name and role */
 
-/* Keys from `from` on, up to and without `to`; no upper bound when open. */
+/* The key range [from, to). If `open` is set, it has no upper bound. */
 struct auth_span {
     struct bytes from, to;
     bool open;
 };
 
-/* In order, apart from each other: what touches is one. */
+/* Sorted ranges. Ranges that overlap or touch have been merged. */
 struct auth_spans {
     const struct auth_span *list;
     size_t count;
@@ -25,38 +25,40 @@ struct auth_rights {
 
 struct auth_user {
     struct bytes name;
-    struct bytes secret; /* a bcrypt hash; empty: there is none */
+    struct bytes secret; /* a bcrypt hash, or empty */
     bool no_password;
-    uint64_t since;            /* as of the last change of its password */
-    const struct bytes *roles; /* in order */
+    uint64_t since;            /* auth revision of the last password change */
+    const struct bytes *roles; /* sorted */
     size_t roles_count;
-    const struct auth_rights *rights; /* NULL: not needed yet */
+    const struct auth_rights *rights; /* computed on first use */
 };
 
 struct auth_role {
     struct bytes name;
-    const struct auth_permission *permissions; /* by key, then by end */
+    /* Sorted by key, then by range end. */
+    const struct auth_permission *permissions;
     size_t permissions_count;
 };
 
 struct auth_state {
-    struct arena arena; /* everything below is in it */
+    struct arena arena; /* holds everything below */
     bool enabled;
-    uint64_t revision; /* from 1 on */
-    uint64_t ended;    /* the revision that ended authentication last */
+    uint64_t revision; /* the auth revision; starts at 1 */
+    uint64_t ended;    /* auth revision of the last AUTH_DISABLE */
     struct auth_user *users;
     size_t users_count;
     const struct auth_role *roles;
     size_t roles_count;
 };
 
-/* Reads a record; an empty one is that of a new cluster.  False: nobody writes
- * such a one.  *ret is to be freed in any case. */
+/* Decodes a record; an empty record is the state of a new cluster. Returns
+ * false if the record is malformed. The caller frees *ret in either case. */
 bool auth_state_read(struct bytes record, struct auth_state *ret);
 void auth_state_write(const struct auth_state *a, struct buf *to);
-void auth_state_free(struct auth_state *a); /* NULL is fine */
+void auth_state_free(struct auth_state *a); /* accepts NULL */
 
-/* The place of the name, or where it belongs; *ret_found says which. */
+/* Each returns the index of the name. If *ret_found is false, it returns the
+ * index at which to insert the name. */
 size_t auth_find_user(const struct auth_state *a, struct bytes name,
                       bool *ret_found);
 size_t auth_find_role(const struct auth_state *a, struct bytes name,
@@ -69,13 +71,14 @@ static inline bool auth_is_root(const struct auth_user *u)
     return auth_has_role(u, bytes_of(AUTH_ROOT));
 }
 
-/* --- of a store --- */
+/* --- for the store itself --- */
 
 struct command;
 
-/* Takes over what the store's record says; ST_CORRUPT when it is none. */
+/* Loads s->auth from the store's record. ST_CORRUPT: the record is
+ * malformed. */
 enum status auth_load(struct store *s, struct fault *reterr) MUST_USE;
-/* Whether the command may do what it wants; see store_allows_txn(). */
+/* Authorizes a command that is being applied; see store_allows_txn(). */
 enum status auth_check_command(const struct store *s,
                                const struct command *c) MUST_USE;
 enum status auth_apply(struct store *s, const struct command *c,

@@ -4,7 +4,7 @@
 #include "store/command.h"
 #include "store/lease.h"
 
-#define LEASE_KEYS_MAX 256 /* a lease with more counts as everything */
+#define LEASE_KEYS_MAX 256 /* a larger lease may affect any read */
 
 struct visit {
     void (*each)(void *arg, const struct kv_change *change);
@@ -42,7 +42,7 @@ static void visit_ops(struct visit *v, const struct kv_op *ops, size_t count)
         case KV_OP_DELETE_RANGE:
             report(v, op->delete_range.keys, false, true);
             break;
-        case KV_OP_MOVE: /* it ends the life of a key at the target */
+        case KV_OP_MOVE: /* it also deletes a key at the target */
             report(v, moved_keys(v, &op->move, op->move.from),
                    op->move.exchange, true);
             report(v, moved_keys(v, &op->move, op->move.to), true, true);
@@ -70,7 +70,7 @@ static bool visit_lease(const struct visit *v, const struct store *s,
     lease_name_write(bytes, id);
     const struct bytes lease = {bytes, sizeof bytes};
     struct lease_scan scan = {0};
-    struct fault fault; /* applying the command reports it */
+    struct fault fault; /* ignored; applying the command reports it */
     enum status st = lease_scan_open(&scan, s, lease, &fault);
     bool found = true;
     for (size_t i = 0; st == ST_OK && found && i <= LEASE_KEYS_MAX + 1; i++) {

@@ -69,7 +69,8 @@ static enum status check_along(const struct kv_move *m)
                : ST_INVALID;
 }
 
-/* A session from an earlier release or format is known only by its records. */
+/* A lock session from an earlier release or format can be recognized only by
+ * its lock records. */
 static enum status has_lock_records(const struct store *s, int64_t id,
                                     bool *ret, struct fault *reterr)
 {
@@ -168,7 +169,7 @@ static enum status add_count(const struct store *s, struct kv_keys keys,
 }
 
 /* No two moves name the same key (claims.c), so the directories are exchanged
- * whole if they hold as many keys as the moves take. */
+ * whole if they hold as many keys as the moves cover. */
 static enum status check_exchange(const struct store *s,
                                   const struct path *path, struct arena *arena,
                                   struct fault *reterr)

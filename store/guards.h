@@ -1,8 +1,9 @@
-/* Rules that keep one user's transactions away from another's files, beyond
- * what roles say.  They hold with or without authentication, unless noted.
+/* Rules that keep one user's transactions away from another's files, in
+ * addition to roles (store-S20). They hold with or without authentication,
+ * unless noted.
  *
  * From STORE_GUARDS_FORMAT on, the store enforces them when it applies a
- * transaction.  Until then a member enforces them on what it proposes. */
+ * transaction. Until then a member enforces them on what it proposes. */
 #ifndef STORE_GUARDS_H
 #define STORE_GUARDS_H
 

@@ -6,26 +6,26 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/kv/author.h"
 
-#define ROW_BY_NUMBER 3 /* head: the count; value: the record */
-#define ROW_BY_RECORD 4 /* head: the number */
+#define ROW_BY_NUMBER 3 /* head: reference count; value: author */
+#define ROW_BY_RECORD 4 /* head: the author's number */
 #define PREFIX_SIZE   9U
 
 struct author_count {
     struct hmap_node number_node, record_node;
     struct author_count *next;
     uint64_t number;
-    struct bytes record; /* empty: not known yet */
-    int64_t change;      /* of the count */
-    bool is_new;         /* in a flush: the table does not have it */
-    bool is_unused;      /* in a flush: no row names it any more */
-    bool is_indexed;     /* in an import: its ROW_BY_RECORD has come */
+    struct bytes record; /* empty if not yet read */
+    int64_t change;      /* change of the reference count */
+    bool is_new;         /* in a flush: not yet in the table */
+    bool is_unused;      /* in a flush: no row refers to it any more */
+    bool is_indexed;     /* in an import: its ROW_BY_RECORD was seen */
 };
 
 struct row_key {
     uint8_t data[PREFIX_SIZE + KV_AUTHOR_SIZE_MAX];
 };
 
-/* The highest number sorts first, where a seek finds it. */
+/* The number is inverted, so that one seek finds the highest number. */
 static struct bytes key_of_number(struct row_key *k, uint64_t number)
 {
     put_u64_be(k->data, 0);
@@ -34,7 +34,7 @@ static struct bytes key_of_number(struct row_key *k, uint64_t number)
     return (struct bytes){k->data, PREFIX_SIZE + 8};
 }
 
-/* 0: it is not such a key. */
+/* Returns 0 if this is not the key of a ROW_BY_NUMBER. */
 static uint64_t number_of_key(struct bytes key)
 {
     return key.size == PREFIX_SIZE + 8 && authors_has_key(key) &&
@@ -58,7 +58,8 @@ bool authors_has_key(struct bytes key)
            (key.data[8] == ROW_BY_NUMBER || key.data[8] == ROW_BY_RECORD);
 }
 
-/* The count or the number; 0: the head is malformed. */
+/* Decodes the row's head: a reference count or an author number. Returns 0 if
+ * the head is malformed. */
 static uint64_t head_of(const struct row *row)
 {
     struct reader r = reader_of(row->head);
@@ -124,7 +125,7 @@ void author_counts_fini(struct author_counts *c)
     *c = (struct author_counts){.all = NULL};
 }
 
-/* Adds it if it is missing. */
+/* Returns the entry for the number, and creates it if it is missing. */
 static struct author_count *count_by_number(struct author_counts *c,
                                             uint64_t number)
 {
@@ -165,7 +166,7 @@ void author_counts_add(struct author_counts *c, uint64_t number, int change)
     }
 }
 
-/* --- a flush --- */
+/* --- flushing --- */
 
 static enum status find_highest(struct author_counts *c, const struct tree *t,
                                 struct fault *reterr)
@@ -183,7 +184,7 @@ static enum status find_highest(struct author_counts *c, const struct tree *t,
     return st;
 }
 
-/* The first time that this flush meets the record. */
+/* Finds or assigns the number of an author that is new to this flush. */
 static enum status look_up(struct author_counts *c, const struct tree *t,
                            struct bytes record, struct fault *reterr)
 {
@@ -204,7 +205,7 @@ static enum status look_up(struct author_counts *c, const struct tree *t,
         return tree_corrupt(t, key_of_record(&k, record),
                             "an author's ID is wrong", reterr);
     }
-    a->record = record; /* the frozen memtable outlives the run */
+    a->record = record; /* the frozen memtable outlives the flush */
     a->is_new = !found;
     hmap_insert(&c->by_record, &a->record_node, hash_bytes(record, 0));
     c->last = a;
@@ -228,7 +229,7 @@ enum status authors_number(struct author_counts *c, const struct tree *t,
     return st;
 }
 
-/* Turns the change into the new count. */
+/* Adds the stored reference count to a->change, which becomes the new count. */
 static enum status add_stored(struct author_counts *c, const struct tree *t,
                               struct author_count *a, struct fault *reterr)
 {
@@ -319,7 +320,7 @@ enum status authors_write(struct author_counts *c, struct tree *t,
     return st == ST_OK && count > 0 ? write_rows(t, list, count, reterr) : st;
 }
 
-/* --- an import --- */
+/* --- importing --- */
 
 bool authors_check_row(struct author_counts *c, const struct row *row)
 {

@@ -1,31 +1,32 @@
 /* The table of authors (lib/kv/author.h).
  *
- * A version in a memtable holds its author's record.  Its row holds only a
+ * A version in a memtable holds its author's record. Its row holds only a
  * number, which the flush assigns: numbers belong to one file and are not part
- * of the replicated state.  The table counts the rows that name each author,
- * and the flush that deletes the last of them deletes the author.
+ * of the replicated state. The table counts the rows that refer to each author,
+ * and the flush that deletes the last of them deletes the author (store-S18).
  *
- * The rows are in the database `leases`, after the pieces (store/FORMAT.md).
- */
+ * The rows are in the database `leases`, after the chunks (store/FORMAT.md). */
 #ifndef STORE_BACKEND_AUTHORS_H
 #define STORE_BACKEND_AUTHORS_H
 
 #include "store/internal.h"
 
-/* Replaces the number in a version that was read from a row by the record,
- * which is borrowed from the view. */
+/* Replaces the author number of a version that was read from a row by the
+ * author's record, which is borrowed from the read transaction. */
 enum status version_find_author(const struct store *s, struct version *v,
                                 struct fault *reterr) MUST_USE;
 
-/* The authors that one flush or one import meets.  A zeroed one is empty. */
+/* Reference counts of the authors in one flush or import. Zero-initialize
+ * it. */
 struct author_counts {
     struct hmap by_number, by_record;
     struct author_count *all, *last;
-    uint64_t highest; /* number so far; 0: not looked up yet */
+    uint64_t highest; /* highest author number; 0 until looked up */
     struct arena arena;
 };
 void author_counts_fini(struct author_counts *c);
-/* Counts one row more, or one less.  Number 0 is no author. */
+/* Adds `change` to the author's count. Ignores number 0, which means no
+ * author. */
 void author_counts_add(struct author_counts *c, uint64_t number, int change);
 
 /* --- in a flush; `t` is the database `leases` --- */
@@ -34,7 +35,7 @@ void author_counts_add(struct author_counts *c, uint64_t number, int change);
 enum status authors_number(struct author_counts *c, const struct tree *t,
                            struct bytes record, uint64_t *ret,
                            struct fault *reterr) MUST_USE;
-/* Writes what was counted. */
+/* Writes the changed reference counts, and adds and deletes authors. */
 enum status authors_write(struct author_counts *c, struct tree *t,
                           struct fault *reterr) MUST_USE;
 
@@ -43,7 +44,7 @@ enum status authors_write(struct author_counts *c, struct tree *t,
 bool authors_has_key(struct bytes key);
 /* Whether a row of the table agrees with the versions and the earlier rows. */
 bool authors_check_row(struct author_counts *c, const struct row *row) MUST_USE;
-/* Whether every author that a version names had both of its rows. */
+/* Whether both rows were seen for every author that a version refers to. */
 bool authors_are_complete(const struct author_counts *c) MUST_USE;
 
 #endif

@@ -102,7 +102,7 @@ enum status deletion_scan_run(struct store_flush *f, struct fault *reterr)
 void deletion_scan_end(struct store *s, const struct store_flush *f)
 {
     const struct buf *b = state_records_find(&f->records, DELETIONS_RECORD);
-    if (b != NULL) { /* it can fail only as deletions_write() does */
+    if (b != NULL) { /* as in deletions_write(), a failure means no summary */
         (void)!state_records_set(&s->state.records, DELETIONS_RECORD,
                                  buf_bytes(b));
     }

@@ -1,13 +1,13 @@
 /* A bounded summary of the deletions that the history budget has compacted.
  *
- * The keys that are live at a revision show when each of them last changed.
- * The summary covers the rest: keys that were deleted before that revision, and
- * versions that were replaced exactly at it.  It is a list of key intervals,
- * each with the newest revision of such a change.  Merging two intervals loses
+ * The keys that are live at a revision show when each of them last changed. The
+ * summary covers the rest: keys that were deleted before that revision, and
+ * versions that were replaced exactly at it. It is a list of key intervals,
+ * each with the newest revision of such a change. Merging two intervals loses
  * precision, but never a change.
  *
  * Each member builds its own summary in its flushes, ahead of garbage
- * collection (README, S19).  It is a named record, so it is committed with the
+ * collection (store-S19). It is a named record, so it is committed with the
  * rows, and snapshots for other members include it. */
 #ifndef STORE_BACKEND_DELETION_SUMMARY_H
 #define STORE_BACKEND_DELETION_SUMMARY_H
@@ -23,7 +23,7 @@ struct deletion_span {
     int64_t since, until;
 };
 
-/* False: there is no summary. */
+/* Returns false if there is no summary. */
 bool deletions_span(const struct state_records *r, struct deletion_span *ret);
 /* Whether one of the keys may have been deleted at or after the revision. */
 bool deletions_overlap(const struct state_records *r,
@@ -33,22 +33,23 @@ void deletions_reset(struct state_records *r, int64_t revision);
 /* For a state that was just loaded: resets a summary that cannot be trusted. */
 void deletions_validate(struct state *s);
 
-/* --- extending it --- */
+/* --- extending the summary --- */
 
 struct deletion_interval {
     struct bytes first, last; /* inclusive */
     int64_t revision;
 };
 
-/* Borrows from the record, and borrows the added keys. */
+/* A decoded summary. Its keys are borrowed from the record and from the callers
+ * of deletions_add(). */
 struct deletion_summary {
     struct deletion_span span;
     struct deletion_interval *list;
     size_t count, capacity;
 };
 
-/* False: there is none, or it is damaged.  Call deletions_fini() in any case.
- */
+/* Returns false if the summary is missing or damaged. Call deletions_fini() in
+ * either case. */
 bool deletions_read(const struct state_records *r,
                     struct deletion_summary *ret);
 void deletions_add(struct deletion_summary *d, struct bytes key,

@@ -8,8 +8,8 @@
 
 #include "store/backend/record.h"
 
-#define PERIOD         64  /* versions of a key */
-#define OLDER_ROWS     256 /* are packed along with those of the flush */
+#define PERIOD         64  /* versions of a key between two packings */
+#define OLDER_ROWS     256 /* rows repacked in addition to the new ones */
 #define VALUE_SIZE_MAX 256
 
 enum pass { PASS_DELETE, PASS_SPARSE, PASS_FILL };

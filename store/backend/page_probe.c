@@ -1,12 +1,20 @@
-/* LMDB's pages (format 1 of LMDB 0.9), looked at beside it.
+/* Walks LMDB's pages (format 1 of LMDB 0.9) without calling LMDB.
  *
- * A page:  0 u64 its number;  10 u16 what it is;  12 u16 the end of the table
- *          that follows the head: u16 16.., where in the page each node is
- * A node:  0 u32 size of the data;  4 u16 flags;  6 u16 size of the key;  8 the
- *          key, the data.  In a branch the first six bytes are a page's number,
- *          and the first key counts as less than all others.
- * Data that is BIG is the number of the first of the pages that have it.
- */
+ * A page has these fields, by offset:
+ *   0   u64 page number
+ *   10  u16 flags
+ *   12  u16 end of the node table
+ *   16  the node table: a u16 offset for each node
+ *
+ * A node has these:
+ *   0   u32 data size
+ *   4   u16 flags
+ *   6   u16 key size
+ *   8   the key, then the data
+ *
+ * In a branch page, a node's first six bytes are a child's page number, and the
+ * first key sorts below all others. With NODE_BIG, the data is the number of
+ * the first overflow page. */
 
 #include "store/backend/page_probe.h"
 
@@ -19,7 +27,8 @@
 #define PAGE_LEAF   2u
 #define NODE_BIG    1u
 
-/* Asked for at once when the beginning of large data is missing. */
+/* How much of an overflow value is requested if its first page is not
+ * resident. */
 #define BIG_BYTES ((size_t)128 << 10)
 
 static uint32_t get_u16(const uint8_t *at)
@@ -29,7 +38,8 @@ static uint32_t get_u16(const uint8_t *at)
 
 /* --- the map --- */
 
-static bool has(const struct file_map *m, const uint8_t *at, size_t size)
+static bool is_resident(const struct file_map *m, const uint8_t *at,
+                        size_t size)
 {
     const bool all =
         m->memory->has(m->memory, at, (uint64_t)(at - m->base), size);
@@ -40,15 +50,15 @@ static bool has(const struct file_map *m, const uint8_t *at, size_t size)
 bool file_map_has(const struct file_map *m, struct bytes bytes)
 {
     if (m->memory == NULL || m->base == NULL || bytes.size < m->page_size / 4) {
-        return true; /* what is small has been seen with its row */
+        return true; /* small values were probed with their row */
     }
     const uint64_t offset = (uintptr_t)bytes.data - (uintptr_t)m->base;
     const uint64_t end = m->pages * m->page_size;
     return offset >= end || bytes.size > end - offset ||
-           has(m, bytes.data, bytes.size);
+           is_resident(m, bytes.data, bytes.size);
 }
 
-/* NULL: there is no such page. */
+/* Returns NULL if there is no such page. */
 static const uint8_t *page_at(const struct file_map *m, uint64_t number)
 {
     return number < m->pages ? m->base + number * m->page_size : NULL;
@@ -56,7 +66,7 @@ static const uint8_t *page_at(const struct file_map *m, uint64_t number)
 
 /* --- nodes --- */
 
-/* NULL: it lies outside its page. */
+/* Returns NULL if the node lies outside its page. */
 static const uint8_t *node_at(const struct file_map *m, const uint8_t *page,
                               uint32_t i)
 {
@@ -72,7 +82,8 @@ static uint64_t child_of(const uint8_t *node)
     return get_u32(node) | (uint64_t)get_u16(node + 4) << 32;
 }
 
-/* Of the nodes from `from` on, how many there are before the key. */
+/* Returns the index of the first node in [from, count) whose key is not less
+ * than `key`, or `count`. */
 static uint32_t find(const struct file_map *m, const uint8_t *page,
                      uint32_t from, uint32_t count, struct bytes key,
                      bool *ret_exact)
@@ -98,10 +109,10 @@ static uint32_t find(const struct file_map *m, const uint8_t *page,
     return high < low ? low : high;
 }
 
-/* Whether memory has the beginning of a node's large data, so many bytes of it
- * at most; small data is in the page. */
-static bool has_data(const struct file_map *m, const uint8_t *page, uint32_t i,
-                     size_t size_max)
+/* Whether the first size_max bytes of a node's overflow pages are resident.
+ * Returns true for data that is stored in the node itself. */
+static bool data_is_resident(const struct file_map *m, const uint8_t *page,
+                             uint32_t i, size_t size_max)
 {
     const uint8_t *node = node_at(m, page, i);
     if (node == NULL || (get_u16(node + 4) & NODE_BIG) == 0) {
@@ -119,13 +130,14 @@ static bool has_data(const struct file_map *m, const uint8_t *page, uint32_t i,
     const uint64_t left = (m->pages - number) * m->page_size;
     size_t size = PAGE_HEAD + (size_t)get_u32(node);
     size = size < size_max ? size : size_max;
-    return has(m, data, size < left ? size : left);
+    return is_resident(m, data, size < left ? size : left);
 }
 
-/* --- places --- */
+/* --- moving the cursor --- */
 
-/* There is nothing more to say: an end, or what LMDB has to judge. */
-static bool lose(struct glance *g)
+/* Ends the probe at the end of the tree, or at a page that looks damaged.
+ * Returns true ("resident"), so that LMDB reads the page and decides. */
+static bool stop_probe(struct glance *g)
 {
     g->depth = 0;
     return true;
@@ -133,9 +145,10 @@ static bool lose(struct glance *g)
 
 enum side { SIDE_KEY, SIDE_FIRST, SIDE_LAST };
 
-/* From that page down to a row: the first at or behind the key, the first of
- * all, or the last; or no deeper than that. */
-static bool go_down(struct glance *g, uint64_t number, unsigned depth_max,
+/* Descends from page `number`, at most to depth_max. `side` selects the first
+ * row at or after the key, the first row or the last row. Returns false if a
+ * page is not resident. */
+static bool descend(struct glance *g, uint64_t number, unsigned depth_max,
                     enum side side, struct bytes key, bool *ret_exact)
 {
     const struct file_map *m = g->map;
@@ -143,9 +156,9 @@ static bool go_down(struct glance *g, uint64_t number, unsigned depth_max,
     for (;;) {
         const uint8_t *page = page_at(m, number);
         if (page == NULL || g->depth == GLANCE_DEPTH_MAX) {
-            return lose(g);
+            return stop_probe(g);
         }
-        if (!has(m, page, m->page_size)) {
+        if (!is_resident(m, page, m->page_size)) {
             return false;
         }
         const uint32_t table = get_u16(page + 12);
@@ -153,7 +166,7 @@ static bool go_down(struct glance *g, uint64_t number, unsigned depth_max,
         const bool is_leaf = (flags & PAGE_LEAF) != 0;
         if (get_u64(page) != number || table <= PAGE_HEAD ||
             table > m->page_size || (flags & (PAGE_LEAF | PAGE_BRANCH)) == 0) {
-            return lose(g);
+            return stop_probe(g);
         }
         struct glance_level *l = &g->levels[g->depth++];
         *l = (struct glance_level){page, 0, (table - PAGE_HEAD) / 2};
@@ -170,15 +183,15 @@ static bool go_down(struct glance *g, uint64_t number, unsigned depth_max,
         }
         const uint8_t *node = node_at(m, page, l->at);
         if (node == NULL) {
-            return lose(g);
+            return stop_probe(g);
         }
         number = child_of(node);
     }
 }
 
-/* To the next place of that level, or the one before; to the first or last one
- * below it. */
-static bool go_aside(struct glance *g, unsigned depth_max, bool forward)
+/* Moves to the next or previous node at depth_max, climbing up and descending
+ * again where a page ends. Returns false if a page is not resident. */
+static bool move_sideways(struct glance *g, unsigned depth_max, bool forward)
 {
     bool exact;
     for (; g->depth > 0; g->depth--) {
@@ -191,64 +204,66 @@ static bool go_aside(struct glance *g, unsigned depth_max, bool forward)
             return true;
         }
         const uint8_t *node = node_at(g->map, l->page, l->at);
-        return node == NULL ? lose(g)
-                            : go_down(g, child_of(node), depth_max,
+        return node == NULL ? stop_probe(g)
+                            : descend(g, child_of(node), depth_max,
                                       forward ? SIDE_FIRST : SIDE_LAST,
                                       BYTES_NONE, &exact);
     }
-    return lose(g);
+    return stop_probe(g);
 }
 
-/* It stands above a page that is missing: asks for those behind that. */
-static void ask_ahead(struct glance *g)
+/* Read-ahead: the cursor is at the parent of a page that is not resident, and
+ * this requests the following sibling pages. */
+static void read_ahead(struct glance *g)
 {
     const struct file_map *m = g->map;
     const unsigned parents = g->depth;
     for (unsigned i = 0; i < m->ahead; i++) {
-        if (!go_aside(g, parents, true) || g->depth == 0) {
+        if (!move_sideways(g, parents, true) || g->depth == 0) {
             return;
         }
         const struct glance_level *l = &g->levels[g->depth - 1];
         const uint8_t *node = node_at(m, l->page, l->at);
         const uint8_t *page = node == NULL ? NULL : page_at(m, child_of(node));
         if (page != NULL) {
-            (void)has(m, page, m->page_size);
+            (void)is_resident(m, page, m->page_size);
         }
     }
 }
 
-/* Whether memory has the head of the row there.  If not, it is asked for all
- * that whoever reads on will want, and the place is lost. */
-static bool has_row(struct glance *g)
+/* Whether the header of the current row is resident. If not, requests that row
+ * and the following ones for a scan, and leaves the cursor undefined. */
+static bool row_is_resident(struct glance *g)
 {
     const struct file_map *m = g->map;
     const struct glance_level *l = &g->levels[g->depth - 1];
-    if (has_data(m, l->page, l->at, PAGE_HEAD + 1)) {
+    if (data_is_resident(m, l->page, l->at, PAGE_HEAD + 1)) {
         return true;
     }
     for (unsigned i = 0; i <= m->ahead && g->depth > 0; i++) {
         l = &g->levels[g->depth - 1];
-        (void)has_data(m, l->page, l->at, BIG_BYTES);
-        if (!go_aside(g, g->depth, true)) {
-            ask_ahead(g);
+        (void)data_is_resident(m, l->page, l->at, BIG_BYTES);
+        if (!move_sideways(g, g->depth, true)) {
+            read_ahead(g);
             break;
         }
     }
     return false;
 }
 
-/* Behind the last row of a leaf stands the first one of the next. */
-static bool settle(struct glance *g)
+/* If the cursor is past the end of a leaf, moves it to the next leaf. Returns
+ * whether the current row is resident. */
+static bool probe_row(struct glance *g)
 {
     if (g->depth == 0) {
         return true;
     }
     const struct glance_level *leaf = &g->levels[g->depth - 1];
-    if (leaf->at >= leaf->count && !go_aside(g, g->depth, true)) {
-        ask_ahead(g);
+    if (leaf->at >= leaf->count && !move_sideways(g, g->depth, true)) {
+        read_ahead(g);
         return false;
     }
-    return g->depth == 0 || has_row(g);
+    return g->depth == 0 || row_is_resident(g);
 }
 
 bool glance_seek(struct glance *g, const struct file_map *m, uint64_t root,
@@ -260,23 +275,24 @@ bool glance_seek(struct glance *g, const struct file_map *m, uint64_t root,
     if (m->memory == NULL || m->base == NULL || root == UINT64_MAX) {
         return true;
     }
-    if (!go_down(g, root, GLANCE_DEPTH_MAX, SIDE_KEY, key, &exact)) {
-        ask_ahead(g);
+    if (!descend(g, root, GLANCE_DEPTH_MAX, SIDE_KEY, key, &exact)) {
+        read_ahead(g);
         return false;
     }
     struct glance before;
     if (!exact) {
         before = *g;
     }
-    if (!settle(g)) {
+    if (!probe_row(g)) {
         return false;
     }
     if (exact || before.depth == 0) {
         return true;
     }
-    /* Rows are linked: that a key has none is seen from its neighbours. */
-    return go_aside(&before, before.depth, false) &&
-           (before.depth == 0 || has_row(&before));
+    /* To verify that a key is absent, the reader checks the link between its
+     * neighbors (store-S10), so it needs the previous row too. */
+    return move_sideways(&before, before.depth, false) &&
+           (before.depth == 0 || row_is_resident(&before));
 }
 
 bool glance_next(struct glance *g)
@@ -285,5 +301,5 @@ bool glance_next(struct glance *g)
         return true;
     }
     g->levels[g->depth - 1].at++;
-    return settle(g);
+    return probe_row(g);
 }

@@ -1,48 +1,48 @@
-/* Which pages of the store's file a look-up is going to read, found without
- * reading any that memory lacks.
+/* Finds out whether the pages that a lookup will read are resident in memory,
+ * without touching any page that is not.
  *
- * LMDB reads through a map of its file: what is not in memory holds whoever
- * reads until the disk has answered.  Who must not be held asks the trees here
- * first (store.h: struct store_memory), in LMDB's own order of pages.  A glance
- * decides nothing: what it finds odd it calls present, and LMDB and the
- * checksums of rows judge it.
- */
+ * LMDB reads through a memory map, so a page fault blocks the reader until the
+ * disk responds. A reader that must not block probes the tree here first
+ * (struct store_memory in store.h). The probe visits the same pages as LMDB.
+ *
+ * The probe never decides a result. It reports a page that looks damaged as
+ * resident, and leaves the error to LMDB and the rows' checksums. */
 #ifndef STORE_BACKEND_PAGE_PROBE_H
 #define STORE_BACKEND_PAGE_PROBE_H
 
 #include "store/backend/lmdb_env.h"
 #include "store/store.h"
 
-/* Deeper trees are looked at no further. */
+/* Deeper levels of a tree are not probed. */
 #define GLANCE_DEPTH_MAX 10
 
-/* The file as a view has it. */
+/* The mapped file, as one read transaction sees it. */
 struct file_map {
-    struct store_memory *memory; /* NULL: whoever reads may be held */
-    unsigned ahead;              /* pages to ask for beside a missing one */
-    const uint8_t *base;         /* NULL: not known */
-    uint64_t pages;              /* how many there are */
+    struct store_memory *memory; /* NULL if readers may block */
+    unsigned ahead;              /* pages to read ahead after a missing one */
+    const uint8_t *base;         /* NULL if unknown */
+    uint64_t pages;              /* number of pages */
     size_t page_size;
 };
 
-/* A place among the rows: a page of each level, and where it stands there. */
+/* The probe's cursor: a page and a node index for each level of the tree. */
 struct glance {
     const struct file_map *map;
-    unsigned depth; /* 0: nowhere */
+    unsigned depth; /* 0 if the cursor has no position */
     struct glance_level {
         const uint8_t *page;
         uint32_t at, count;
     } levels[GLANCE_DEPTH_MAX];
 };
 
-/* Whether memory has what lies there. Bytes that are not the map's it has. */
+/* Whether the bytes are resident. Bytes outside the map always are. */
 bool file_map_has(const struct file_map *m, struct bytes bytes);
 
-/* To the first row at or behind the key, as LMDB has keys.  False: memory lacks
- * something of it, or of the row before it where the key has none. */
+/* Moves to the first row at or after the LMDB key. Returns false if that row is
+ * not resident or, for an absent key, if the previous row is not. */
 bool glance_seek(struct glance *g, const struct file_map *m, uint64_t root,
                  struct bytes key);
-/* To the next row; likewise. */
+/* Moves to the next row. Returns false if it is not resident. */
 bool glance_next(struct glance *g);
 
 #endif

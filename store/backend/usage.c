@@ -6,11 +6,12 @@
 #include "store/budget.h"
 #include "store/large/chunks.h"
 
-/* LMDB's and the store's headers and the short key of a row in `leases`. */
+/* Size of LMDB's and the store's headers, plus the short key of a row in
+ * `leases`. */
 #define ROW_OVERHEAD 52u
 /* A key is surveyed much faster than a version is garbage-collected. */
 #define SURVEY_FACTOR 8u
-/* Below this part of the quota, `leases` is not worth a survey. */
+/* If `leases` takes less than 1/50 of the quota, it is not surveyed. */
 #define NEGLIGIBLE_PART 50u
 
 /* A large row gets whole pages, and other pages are about two thirds full. */
@@ -26,7 +27,8 @@ static uint64_t list_bytes(const struct lmdb_env *e, struct bytes list)
     struct reader r = reader_of(list);
     struct piece p;
     uint64_t sum = 0;
-    while (pieces_read(&r, &p)) { /* its data and its reference count */
+    /* One row for the chunk, and one for its reference count. */
+    while (pieces_read(&r, &p)) {
         sum += row_bytes(e, p.size) + row_bytes(e, 0);
     }
     return sum;
@@ -89,7 +91,8 @@ enum status survey_run(struct store_flush *f, struct fault *reterr)
         v->phase = SURVEY_DONE;
     }
     tree_cursor_close(&c);
-    /* A damaged row only spoils the estimate; a read of it reports it. */
+    /* A damaged row only spoils the estimate. Readers of the row report the
+     * damage. */
     return st == ST_CORRUPT ? ST_OK : st;
 }
 

@@ -1,9 +1,9 @@
-/* How many of the store's bytes are history (store_history_bytes()).
+/* Estimates how many of the store's bytes are history (store_history_bytes()).
  *
- * LMDB knows the size of the databases `history` and `events`.  The database
- * `leases` also holds the chunks of large values, old and current alike.  To
- * tell them apart, the flushes survey the live keys once, in slices, and from
- * then on adjust the sum for each key that they write.  Nothing is stored. */
+ * LMDB knows the size of the databases `history` and `events`. The database
+ * `leases` also holds the chunks of large values, old and current alike. To
+ * separate them, the flushes survey the live keys once, in slices, and from
+ * then on adjust the sum for each key that they write. Nothing is stored. */
 #ifndef STORE_BACKEND_USAGE_H
 #define STORE_BACKEND_USAGE_H
 
@@ -17,14 +17,16 @@ struct store_flush;
 struct survey {
     enum { SURVEY_OFF, SURVEY_RUNNING, SURVEY_DONE } phase;
     struct buf next;     /* RUNNING: the first key that is not yet counted */
-    uint64_t live_bytes; /* in `leases`, of the keys that are counted */
+    uint64_t live_bytes; /* bytes in `leases` of the counted keys */
 };
 
 void survey_copy(struct survey *to, const struct survey *from);
-/* The flush replaces the key's live version, which may be NULL. */
+/* Accounts for a flush that replaces the key's live version. Either version may
+ * be NULL. */
 void survey_replace(struct store_flush *f, struct bytes key,
                     const struct version *old, const struct version *now);
-/* One slice, within the flush's transaction, after its keys are written. */
+/* Surveys one slice of keys. Runs in the flush's transaction, after its keys
+ * are written. */
 enum status survey_run(struct store_flush *f, struct fault *reterr) MUST_USE;
 
 #endif

@@ -1,6 +1,6 @@
-/* LMDB has no hook in a commit, but calls writev(2) and fdatasync(2), which are
- * those below, since a program comes before its libraries; if they were not,
- * commits would be as LMDB makes them. */
+/* LMDB has no hook in its commit, but it calls writev(2) and fdatasync(2). This
+ * file defines both for the whole process: the linker prefers a program's
+ * symbols to those of libc. If that ever fails, commits are just not paced. */
 
 #include "store/backend/write_pacing.h"
 
@@ -16,24 +16,22 @@
 
 #include "lib/base/must.h"
 
-#define WORK_NS     1000000 /* between two rests */
-#define REST_NS_MAX 10000000
-#define COPY_SIZE                                                              \
-    ((size_t)64 << 10)                /* of one write, unless it is one value  \
-                                       */
-#define PIECE_SIZE ((off_t)128 << 10) /* that the disk is given */
-#define PIECES_MIN 32                 /* less than that is soon written */
-#define PIECES_MAX 16384
-/* In a hurry: */
-#define HURRY_SIZE_MIN ((off_t)1 << 20)
-#define HURRY_PIECES   512
-#define WRITE_PIECE                                                            \
+#define WORK_NS      1000000 /* work time between two sleeps */
+#define SLEEP_NS_MAX 10000000
+#define COPY_SIZE    ((size_t)64 << 10) /* per write, or one larger part */
+#define CHUNK_SIZE   ((off_t)128 << 10) /* per sync_file_range() */
+#define CHUNKS_MIN   32                 /* smaller files are synced at once */
+#define CHUNKS_MAX   16384
+/* Limits for larger chunks, used when the thread may not sleep. */
+#define URGENT_SIZE_MIN ((off_t)1 << 20)
+#define URGENT_CHUNKS   512
+#define WRITE_CHUNK                                                            \
     (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |                     \
      SYNC_FILE_RANGE_WAIT_AFTER)
 
 static _Thread_local struct {
-    const atomic_bool *may_rest; /* NULL: not begun */
-    int64_t since_ns;            /* it has worked; 0: not counted */
+    const atomic_bool *may_rest; /* NULL outside pace_begin()/pace_end() */
+    int64_t since_ns;            /* start of the current work; 0 if not timed */
 } pace;
 
 static int64_t now_ns(void)
@@ -56,27 +54,28 @@ void pace_end(void)
     pace.may_rest = NULL;
 }
 
-static bool has_time(void)
+static bool may_sleep(void)
 {
     return pace.may_rest != NULL && atomic_load(pace.may_rest);
 }
 
-/* It may rest at other times. */
-static bool hurries(void)
+/* Whether sleeping is forbidden now, in a thread that may sleep at other
+ * times. */
+static bool is_urgent(void)
 {
-    return pace.may_rest != &never && !has_time();
+    return pace.may_rest != &never && !may_sleep();
 }
 
 void pace_rest(void)
 {
-    if (!has_time() || pace.since_ns == 0) {
-        pace.since_ns = has_time() ? now_ns() : 0;
+    if (!may_sleep() || pace.since_ns == 0) {
+        pace.since_ns = may_sleep() ? now_ns() : 0;
         return;
     }
     const int64_t took_ns = now_ns() - pace.since_ns;
     if (took_ns >= WORK_NS) {
         const struct timespec rest = {
-            .tv_nsec = 2 * took_ns < REST_NS_MAX ? 2 * took_ns : REST_NS_MAX};
+            .tv_nsec = 2 * took_ns < SLEEP_NS_MAX ? 2 * took_ns : SLEEP_NS_MAX};
         (void)nanosleep(&rest, NULL);
         pace.since_ns = now_ns();
     }
@@ -84,7 +83,7 @@ void pace_rest(void)
 
 ssize_t writev(int fd, const struct iovec *parts, int count)
 {
-    if (!has_time()) {
+    if (!may_sleep()) {
         return syscall(SYS_writev, fd, parts, count);
     }
     ssize_t done = 0;
@@ -108,29 +107,30 @@ ssize_t writev(int fd, const struct iovec *parts, int count)
     return done;
 }
 
-static int write_pieces(int fd)
+static int write_chunks(int fd)
 {
     struct stat file;
     if (fstat(fd, &file) != 0) {
         return -1;
     }
-    off_t size = PIECE_SIZE;
-    while (file.st_size / size >= PIECES_MAX) {
+    off_t size = CHUNK_SIZE;
+    while (file.st_size / size >= CHUNKS_MAX) {
         size *= 2;
     }
-    if (file.st_size < PIECES_MIN * PIECE_SIZE) {
+    if (file.st_size < CHUNKS_MIN * CHUNK_SIZE) {
         return 0;
     }
-    /* In a large file each piece has only a few pages to write: one by one
-     * that takes seconds, for which writers cannot wait. */
-    off_t hurry_size = HURRY_SIZE_MIN;
-    while (file.st_size / hurry_size > HURRY_PIECES) {
-        hurry_size *= 2;
+    /* In a large file each chunk has only a few dirty pages. Syncing them one
+     * by one takes seconds, too long if writers are waiting for the flush. */
+    off_t urgent_size = URGENT_SIZE_MIN;
+    while (file.st_size / urgent_size > URGENT_CHUNKS) {
+        urgent_size *= 2;
     }
     for (off_t at = 0, step; at < file.st_size; at += step) {
-        step = hurries() ? hurry_size : size;
-        if (sync_file_range(fd, at, step, WRITE_PIECE) != 0) {
-            /* What it has told of lost pages, fdatasync() does not repeat. */
+        step = is_urgent() ? urgent_size : size;
+        if (sync_file_range(fd, at, step, WRITE_CHUNK) != 0) {
+            /* fdatasync() would not report a write error again, so fail now,
+             * unless the call itself is unavailable. */
             return errno == ENOSYS || errno == EPERM ? 0 : -1;
         }
         pace_rest();
@@ -140,7 +140,7 @@ static int write_pieces(int fd)
 
 int fdatasync(int fd)
 {
-    return pace.may_rest != NULL && write_pieces(fd) != 0
+    return pace.may_rest != NULL && write_chunks(fd) != 0
                ? -1
                : (int)syscall(SYS_fdatasync, fd);
 }

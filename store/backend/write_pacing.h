@@ -1,23 +1,23 @@
-/* Writing to LMDB so that others hardly feel it.
+/* Paces writes to LMDB, so that they barely delay other threads.
  *
- * A flush fills, writes and syncs tens of megabytes.  Done at once, that keeps
- * a core for whole ticks of the scheduler, and syncs of the log wait behind it,
- * some for a tenth of a second.  So it is done in pieces, and when there is no
- * hurry others have twice the time between two.  In a hurry the pieces are
- * larger.
+ * A flush fills, writes and syncs tens of megabytes. Done at once, that
+ * occupies a core for whole scheduler ticks, and delays syncs of the WAL by up
+ * to 0.1 s. The work is therefore split into chunks, and after each the thread
+ * sleeps for twice as long as it worked. If the flush is urgent, the chunks are
+ * larger and the thread does not sleep.
  *
- * All of this is about the calling thread, and changes nothing but when.
- */
+ * Pacing affects only the calling thread, and only its timing. */
 #ifndef STORE_BACKEND_WRITE_PACING_H
 #define STORE_BACKEND_WRITE_PACING_H
 
 #include <stdatomic.h>
 
-/* Until pace_end().  It rests while *may_rest, which others may change; NULL:
- * never. */
+/* Paces the calling thread until pace_end(). The thread sleeps only while
+ * *may_rest is true, which other threads may change. With NULL it never
+ * sleeps. */
 void pace_begin(const atomic_bool *may_rest);
 void pace_end(void);
-/* Between two pieces of work: sleeps, when that is due. */
+/* Call this between two units of work. It sleeps if a sleep is due. */
 void pace_rest(void);
 
 #endif

@@ -1,4 +1,4 @@
-/* etcd's buckets. */
+/* Reads the buckets of etcd's database file. */
 
 #include "store/etcd/db.h"
 
@@ -19,14 +19,14 @@ static enum status damaged(const char *what, struct fault *reterr)
         "the database file is damaged: %s; use another copy of the file", what);
 }
 
-/* --- walking --- */
+/* --- iterating --- */
 
-/* Every row of a bucket to take(); none when there is no such bucket. */
-typedef enum status take_row(void *arg, const struct bolt_item *row,
-                             struct fault *reterr);
+/* The callback of for_each_row(). A missing bucket has no rows. */
+typedef enum status row_callback(void *arg, const struct bolt_item *row,
+                                 struct fault *reterr);
 
-static enum status begin(struct bolt_cursor *c, const struct bolt_file *f,
-                         const char *name, struct fault *reterr)
+static enum status open_bucket(struct bolt_cursor *c, const struct bolt_file *f,
+                               const char *name, struct fault *reterr)
 {
     struct bolt_bucket bucket;
     bool found;
@@ -39,17 +39,18 @@ static enum status begin(struct bolt_cursor *c, const struct bolt_file *f,
     return st;
 }
 
-static enum status each(const struct bolt_file *f, const char *name,
-                        take_row *take, void *arg, struct fault *reterr)
+static enum status for_each_row(const struct bolt_file *f, const char *name,
+                                row_callback *on_row, void *arg,
+                                struct fault *reterr)
 {
     struct bolt_cursor c;
     struct bolt_item row;
     bool found = true;
-    enum status st = begin(&c, f, name, reterr);
+    enum status st = open_bucket(&c, f, name, reterr);
     while (st == ST_OK && found) {
         st = bolt_cursor_next(&c, &found, &row, reterr);
         if (st == ST_OK && found) {
-            st = take(arg, &row, reterr);
+            st = on_row(arg, &row, reterr);
         }
     }
     bolt_cursor_end(&c);
@@ -58,8 +59,8 @@ static enum status each(const struct bolt_file *f, const char *name,
 
 /* --- small buckets --- */
 
-static enum status take_removed(void *arg, const struct bolt_item *row,
-                                struct fault *reterr)
+static enum status on_removed(void *arg, const struct bolt_item *row,
+                              struct fault *reterr)
 {
     const struct etcd_db_ids *ids = arg;
     char hex[17] = "";
@@ -76,11 +77,11 @@ static enum status take_removed(void *arg, const struct bolt_item *row,
 enum status etcd_db_removed(const struct etcd_db *db, struct etcd_db_ids ids,
                             struct fault *reterr)
 {
-    return each(&db->file, "members_removed", take_removed, &ids, reterr);
+    return for_each_row(&db->file, "members_removed", on_removed, &ids, reterr);
 }
 
-static enum status take_meta(void *arg, const struct bolt_item *row,
-                             struct fault *reterr)
+static enum status on_meta(void *arg, const struct bolt_item *row,
+                           struct fault *reterr)
 {
     struct etcd_db_info *info = arg;
     struct etcd_revision r;
@@ -91,8 +92,8 @@ static enum status take_meta(void *arg, const struct bolt_item *row,
                 "the database's record of its last compaction is invalid",
                 reterr);
         }
-        /* A compaction that was scheduled counts: what is left of it is
-         * garbage. */
+        /* A scheduled compaction counts as done: the rows that it has not yet
+         * removed are garbage. */
         if (r.main > info->compact_revision) {
             info->compact_revision = r.main;
         }
@@ -106,8 +107,8 @@ static enum status take_meta(void *arg, const struct bolt_item *row,
     return ST_OK;
 }
 
-static enum status take_auth(void *arg, const struct bolt_item *row,
-                             struct fault *reterr)
+static enum status on_auth(void *arg, const struct bolt_item *row,
+                           struct fault *reterr)
 {
     struct etcd_db_info *info = arg;
     (void)reterr;
@@ -130,21 +131,22 @@ static enum status count_one(void *arg, const struct bolt_item *row,
     return ST_OK;
 }
 
-/* The first row of what is ours. */
-static enum status read_kept_head(const struct bolt_file *f, bool *ret_found,
-                                  struct kept_head *ret, struct fault *reterr)
+/* Reads the header row of the bucket "keelfs". */
+static enum status read_header(const struct bolt_file *f, bool *ret_found,
+                               struct metadata_header *ret,
+                               struct fault *reterr)
 {
     struct bolt_cursor c;
     struct bolt_item row;
-    enum status st = begin(&c, f, KEPT_BUCKET, reterr);
-    *ret = (struct kept_head){0};
+    enum status st = open_bucket(&c, f, METADATA_BUCKET, reterr);
+    *ret = (struct metadata_header){0};
     *ret_found = false;
     if (st == ST_OK) {
         st = bolt_cursor_next(&c, ret_found, &row, reterr);
     }
     if (st == ST_OK && *ret_found &&
-        (row.key.size != 1 || row.key.data[0] != KEPT_HEAD ||
-         !kept_head_read(row.value, ret))) {
+        (row.key.size != 1 || row.key.data[0] != METADATA_HEADER ||
+         !metadata_header_read(row.value, ret))) {
         st = fault_set(reterr, ST_INVALID,
                        "the snapshot was saved in a format that this version "
                        "of keelfs cannot read; use the version that saved it");
@@ -153,32 +155,35 @@ static enum status read_kept_head(const struct bolt_file *f, bool *ret_found,
     return st;
 }
 
-/* The last revision is that of the last row, which is found when all are read;
- * until then it is at least the compact one. */
+/* The current revision is that of the last row, and is known only after all
+ * rows are read. Until then, info->revision is the compact revision. */
 enum status etcd_db_open(struct etcd_db *ret, const struct bolt_source *source,
                          struct fault *reterr)
 {
     struct etcd_db_info *info = &ret->info;
-    struct kept_head head = {0};
+    struct metadata_header head = {0};
     *ret = (struct etcd_db){0};
     enum status st = bolt_open(&ret->file, source, reterr);
     if (st == ST_OK) {
-        st = each(&ret->file, "meta", take_meta, info, reterr);
+        st = for_each_row(&ret->file, "meta", on_meta, info, reterr);
     }
     if (st == ST_OK) {
-        st = each(&ret->file, "auth", take_auth, info, reterr);
+        st = for_each_row(&ret->file, "auth", on_auth, info, reterr);
     }
     if (st == ST_OK) {
-        st = each(&ret->file, "authUsers", count_one, &info->users, reterr);
+        st = for_each_row(&ret->file, "authUsers", count_one, &info->users,
+                          reterr);
     }
     if (st == ST_OK) {
-        st = each(&ret->file, "authRoles", count_one, &info->roles, reterr);
+        st = for_each_row(&ret->file, "authRoles", count_one, &info->roles,
+                          reterr);
     }
     if (st == ST_OK) {
-        st = each(&ret->file, "alarm", count_one, &info->alarms, reterr);
+        st =
+            for_each_row(&ret->file, "alarm", count_one, &info->alarms, reterr);
     }
     if (st == ST_OK) {
-        st = read_kept_head(&ret->file, &info->is_ours, &head, reterr);
+        st = read_header(&ret->file, &info->saved_by_keelfs, &head, reterr);
     }
     info->cluster_id = head.cluster_id;
     info->member_id = head.member_id;
@@ -193,16 +198,16 @@ struct loading {
     const struct etcd_db *db;
     const struct etcd_db_progress *progress;
     struct store_load *load;
-    struct kept_head head;
+    struct metadata_header head;
 
-    struct bolt_cursor kept; /* rows of ours */
+    struct bolt_cursor metadata; /* over the bucket "keelfs" */
     struct bolt_item next;
-    bool has_next, is_used; /* it has been matched */
+    bool has_next, is_used; /* is_used: `next` has matched a version */
     int64_t revision;       /* the newest seen */
     uint64_t bytes;
 };
 
-static void move(struct loading *l, const struct bolt_item *row)
+static void report_progress(struct loading *l, const struct bolt_item *row)
 {
     const struct etcd_db_progress *p = l->progress;
     l->bytes += row->key.size + row->value.size;
@@ -211,9 +216,9 @@ static void move(struct loading *l, const struct bolt_item *row)
     }
 }
 
-/* lease: F1 id, F2 TTL, F3 what was left of it when it was last written. */
-static enum status take_lease(void *arg, const struct bolt_item *row,
-                              struct fault *reterr)
+/* leasepb.Lease: 1 ID, 2 TTL, 3 remaining TTL at the last checkpoint. */
+static enum status on_lease(void *arg, const struct bolt_item *row,
+                            struct fault *reterr)
 {
     const struct loading *l = arg;
     struct store_lease lease = {0};
@@ -260,17 +265,17 @@ static bool read_key_value(struct bytes from, struct store_load_version *to)
             to->lease = (int64_t)f.value;
             break;
         default:
-            break; /* 3 is the revision, which the row's key says too */
+            break; /* field 3, the revision, is also in the row's key */
         }
     }
     return !r.failed;
 }
 
-static enum status next_kept(struct loading *l, struct fault *reterr)
+static enum status next_metadata(struct loading *l, struct fault *reterr)
 {
     l->is_used = false;
     const enum status st =
-        bolt_cursor_next(&l->kept, &l->has_next, &l->next, reterr);
+        bolt_cursor_next(&l->metadata, &l->has_next, &l->next, reterr);
     return st == ST_OK && l->has_next && l->next.key.size == 0
                ? damaged("the database's table of keelfs metadata has a row "
                          "with an empty key",
@@ -278,8 +283,8 @@ static enum status next_kept(struct loading *l, struct fault *reterr)
                : st;
 }
 
-/* Whether a row that is not in "key" may be missing there: a compaction takes
- * rows away, and nothing else does. */
+/* Whether this revision may be missing from the bucket "key". Only a compaction
+ * removes rows there. */
 static bool may_be_gone(const struct loading *l, struct bytes revision)
 {
     struct etcd_revision r;
@@ -287,13 +292,15 @@ static bool may_be_gone(const struct loading *l, struct bytes revision)
            r.main <= l->db->info.compact_revision;
 }
 
-/* What was kept of this very version; etcd has made others since. */
-static enum status find_kept(struct loading *l, const struct bolt_item *row,
-                             struct bytes *ret, struct fault *reterr)
+/* Finds keelfs's metadata for this version. *ret is empty if etcd wrote the
+ * version. */
+static enum status find_metadata(struct loading *l, const struct bolt_item *row,
+                                 struct bytes *ret, struct fault *reterr)
 {
-    enum status st = l->is_used ? next_kept(l, reterr) : ST_OK;
+    enum status st = l->is_used ? next_metadata(l, reterr) : ST_OK;
     *ret = BYTES_NONE;
-    while (st == ST_OK && l->has_next && l->next.key.data[0] == KEPT_VERSION) {
+    while (st == ST_OK && l->has_next &&
+           l->next.key.data[0] == METADATA_VERSION) {
         const struct bytes revision = bytes_after(l->next.key, 1);
         const int order = bytes_compare(revision, row->key);
         if (order > 0) {
@@ -304,7 +311,7 @@ static enum status find_kept(struct loading *l, const struct bolt_item *row,
             const uint32_t sum = read_u32(&r);
             *ret = r.left;
             l->is_used = true;
-            return sum == kept_sum(revision, row->value, r.left)
+            return sum == metadata_sum(revision, row->value, r.left)
                        ? ST_OK
                        : damaged("a key in the database does not match its "
                                  "checksum",
@@ -315,23 +322,23 @@ static enum status find_kept(struct loading *l, const struct bolt_item *row,
                            "itself is missing",
                            reterr);
         }
-        st = next_kept(l, reterr);
+        st = next_metadata(l, reterr);
     }
     return st;
 }
 
-static enum status take_version(void *arg, const struct bolt_item *row,
-                                struct fault *reterr)
+static enum status on_version(void *arg, const struct bolt_item *row,
+                              struct fault *reterr)
 {
     struct loading *l = arg;
     struct etcd_revision r;
     if (!etcd_revision_read(row->key, &r)) {
         return damaged("a revision cannot be read", reterr);
     }
-    move(l, row);
+    report_progress(l, row);
     l->revision = r.main;
     if (row->value.size == 0) {
-        return ST_OK; /* 'restore --bump-revision' says no more than that */
+        return ST_OK; /* a marker of 'restore --bump-revision' */
     }
     struct store_load_version v = {
         .mod_revision = r.main, .sub = r.sub, .tombstone = r.tombstone};
@@ -342,11 +349,11 @@ static enum status take_version(void *arg, const struct bolt_item *row,
         v.create_revision = v.version = v.lease = 0;
         v.value = BYTES_NONE;
     }
-    const enum status st = find_kept(l, row, &v.kept, reterr);
+    const enum status st = find_metadata(l, row, &v.metadata, reterr);
     return st == ST_OK ? store_load_version(l->load, &v, reterr) : st;
 }
 
-static enum status take_group(const struct loading *l, struct fault *reterr)
+static enum status load_group(const struct loading *l, struct fault *reterr)
 {
     struct reader r = reader_of(l->next.value);
     const struct bytes name = read_sized(&r);
@@ -354,30 +361,30 @@ static enum status take_group(const struct loading *l, struct fault *reterr)
                          : damaged("a directory cannot be read", reterr);
 }
 
-/* Behind the last key. */
-static enum status take_rest(struct loading *l, struct fault *reterr)
+/* Reads the rows of "keelfs" that remain after the last version. */
+static enum status load_rest(struct loading *l, struct fault *reterr)
 {
     enum status st = ST_OK;
     while (st == ST_OK && l->has_next) {
         const struct bytes key = l->next.key;
-        if (key.data[0] == KEPT_GROUP) {
-            st = take_group(l, reterr);
-        } else if (key.data[0] == KEPT_VERSION && !l->is_used &&
+        if (key.data[0] == METADATA_GROUP) {
+            st = load_group(l, reterr);
+        } else if (key.data[0] == METADATA_VERSION && !l->is_used &&
                    !may_be_gone(l, bytes_after(key, 1))) {
             st = damaged("the database has metadata for a key, but the key "
                          "itself is missing",
                          reterr);
         }
         if (st == ST_OK) {
-            st = next_kept(l, reterr);
+            st = next_metadata(l, reterr);
         }
     }
     return st;
 }
 
 /* AlarmMember: 1 member, 2 type. */
-static enum status take_alarm(void *arg, const struct bolt_item *row,
-                              struct fault *reterr)
+static enum status on_alarm(void *arg, const struct bolt_item *row,
+                            struct fault *reterr)
 {
     const struct loading *l = arg;
     struct admin_alarm_member alarm = {0};
@@ -395,14 +402,14 @@ static enum status take_alarm(void *arg, const struct bolt_item *row,
                : damaged("an alarm cannot be read", reterr);
 }
 
-static enum status take_user(void *arg, const struct bolt_item *row,
-                             struct fault *reterr)
+static enum status on_user(void *arg, const struct bolt_item *row,
+                           struct fault *reterr)
 {
     return etcd_users_add_user(arg, row->value, reterr);
 }
 
-static enum status take_role(void *arg, const struct bolt_item *row,
-                             struct fault *reterr)
+static enum status on_role(void *arg, const struct bolt_item *row,
+                           struct fault *reterr)
 {
     return etcd_users_add_role(arg, row->value, reterr);
 }
@@ -416,9 +423,10 @@ static enum status load_users(const struct loading *l, struct fault *reterr)
     if (info->users + info->roles == 0 && !info->auth_enabled) {
         return ST_OK;
     }
-    enum status st = each(&l->db->file, "authRoles", take_role, &u, reterr);
+    enum status st =
+        for_each_row(&l->db->file, "authRoles", on_role, &u, reterr);
     if (st == ST_OK) {
-        st = each(&l->db->file, "authUsers", take_user, &u, reterr);
+        st = for_each_row(&l->db->file, "authUsers", on_user, &u, reterr);
     }
     etcd_users_record(&u, &record);
     if (st == ST_OK && !store_load_auth(l->load, buf_bytes(&record))) {
@@ -433,23 +441,23 @@ static enum status load_users(const struct loading *l, struct fault *reterr)
 static enum status load_rows(struct loading *l, struct fault *reterr)
 {
     const struct bolt_file *f = &l->db->file;
-    enum status st = each(f, "lease", take_lease, l, reterr);
+    enum status st = for_each_row(f, "lease", on_lease, l, reterr);
     if (st == ST_OK) {
-        st = begin(&l->kept, f, KEPT_BUCKET, reterr);
-    }
-    if (st == ST_OK) {
-        st = bolt_cursor_next(&l->kept, &l->has_next, &l->next, reterr);
-    }
-    if (st == ST_OK && l->has_next) { /* that was the head */
-        st = next_kept(l, reterr);
+        st = open_bucket(&l->metadata, f, METADATA_BUCKET, reterr);
     }
     if (st == ST_OK) {
-        st = each(f, "key", take_version, l, reterr);
+        st = bolt_cursor_next(&l->metadata, &l->has_next, &l->next, reterr);
     }
-    return st == ST_OK ? take_rest(l, reterr) : st;
+    if (st == ST_OK && l->has_next) { /* skip the header row */
+        st = next_metadata(l, reterr);
+    }
+    if (st == ST_OK) {
+        st = for_each_row(f, "key", on_version, l, reterr);
+    }
+    return st == ST_OK ? load_rest(l, reterr) : st;
 }
 
-/* Where the revisions end. */
+/* Computes the final revision and compact revision of the loaded store. */
 static enum status find_end(const struct loading *l,
                             const struct etcd_db_how *how,
                             struct store_load_end *ret, struct fault *reterr)
@@ -475,8 +483,8 @@ static enum status find_end(const struct loading *l,
     return ST_OK;
 }
 
-static enum status take_setting(void *arg, const struct bolt_item *row,
-                                struct fault *reterr)
+static enum status on_setting(void *arg, const struct bolt_item *row,
+                              struct fault *reterr)
 {
     if (bytes_equal(row->key, bytes_of(ETCD_META_READ_LEASES))) {
         return store_set_record(arg, STORE_READ_LEASES_RECORD, row->value,
@@ -493,7 +501,7 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
     struct loading l = {.db = db, .progress = &how->progress, .revision = 1};
     struct store_load_end end;
     bool ours;
-    enum status st = read_kept_head(&db->file, &ours, &l.head, reterr);
+    enum status st = read_header(&db->file, &ours, &l.head, reterr);
     const struct store_load_start start = {.ino_next = l.head.ino_next,
                                            .lease_clock_ms =
                                                l.head.lease_clock_ms,
@@ -503,10 +511,10 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
         st = store_load_begin(s, &start, &l.load, reterr);
     }
     if (st == ST_OK && how->with_alarms) {
-        st = each(&db->file, "alarm", take_alarm, &l, reterr);
+        st = for_each_row(&db->file, "alarm", on_alarm, &l, reterr);
     }
     if (st == ST_OK && how->with_settings) {
-        st = each(&db->file, "meta", take_setting, s, reterr);
+        st = for_each_row(&db->file, "meta", on_setting, s, reterr);
     }
     if (st == ST_OK) {
         st = load_users(&l, reterr);
@@ -520,15 +528,15 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
     if (st == ST_OK) {
         st = store_load_end(l.load, &end, reterr);
     }
-    bolt_cursor_end(&l.kept);
+    bolt_cursor_end(&l.metadata);
     store_load_free(l.load);
     return st;
 }
 
 /* --- members --- */
 
-static enum status take_member(void *arg, const struct bolt_item *row,
-                               struct fault *reterr)
+static enum status on_member_row(void *arg, const struct bolt_item *row,
+                                 struct fault *reterr)
 {
     struct etcd_member *m = arg;
     struct etcd_member one = {0};
@@ -553,7 +561,7 @@ static enum status take_member(void *arg, const struct bolt_item *row,
 enum status etcd_db_member(const struct etcd_db *db, struct etcd_member *m,
                            struct fault *reterr)
 {
-    return each(&db->file, "members", take_member, m, reterr);
+    return for_each_row(&db->file, "members", on_member_row, m, reterr);
 }
 
 /* --- counting --- */
@@ -565,8 +573,8 @@ struct counting {
     uint64_t bytes;
 };
 
-/* After a compaction each row up to its revision is a live key of then, but for
- * tombstones of that very revision. */
+/* Counts live keys. Every row up to the compact revision is a key that was live
+ * at that revision, except for tombstones of exactly that revision. */
 static void count_version(struct counting *c, const struct bolt_item *row)
 {
     struct etcd_revision r;
@@ -656,5 +664,5 @@ static enum status pass_member(void *arg, const struct bolt_item *row,
 enum status etcd_db_members(const struct etcd_db *db, struct etcd_db_members to,
                             struct fault *reterr)
 {
-    return each(&db->file, "members", pass_member, &to, reterr);
+    return for_each_row(&db->file, "members", pass_member, &to, reterr);
 }

@@ -1,8 +1,7 @@
-/* What is in the file that etcd keeps its state in (a bbolt file, bolt/), be it
- * a member's own or a snapshot.
+/* Reads etcd's database (a bbolt file, see bolt/), either from a member's data
+ * directory or from a snapshot.
  *
- * Threads: none; everything blocks on the source that the file is read from.
- */
+ * All functions block on the file's source. No threads are used. */
 #ifndef STORE_ETCD_DB_H
 #define STORE_ETCD_DB_H
 
@@ -11,14 +10,13 @@
 #include "store/store.h"
 
 struct etcd_db_info {
-    int64_t revision, compact_revision; /* 1, 0: nothing was ever done */
-    uint64_t index, term;               /* raft's, of what is in it; 0: it does
-                                           not say */
+    int64_t revision, compact_revision; /* 1 and 0 in a new database */
+    uint64_t index, term; /* of the last applied Raft entry; 0 if unknown */
     bool auth_enabled;
     uint64_t auth_revision;
-    uint64_t users, roles, alarms; /* how many */
-    /* Of files that keelfs has made. */
-    bool is_ours;
+    uint64_t users, roles, alarms; /* row counts */
+    /* These fields are set only for files that keelfs saved. */
+    bool saved_by_keelfs;
     uint64_t cluster_id, member_id;
     int64_t made_ns; /* Unix time */
 };
@@ -28,38 +26,39 @@ struct etcd_db {
     struct etcd_db_info info;
 };
 
-/* Reads all but the keys and leases.
- *   ST_CORRUPT  it is damaged, or no such file
- *   others      the source's                                                 */
+/* Opens the file, and reads everything but the keys and leases.
+ *   ST_CORRUPT  it is damaged, or is not a bbolt file
+ *   other       an error of the source */
 enum status etcd_db_open(struct etcd_db *ret, const struct bolt_source *source,
                          struct fault *reterr) MUST_USE;
 
 struct etcd_db_progress {
-    void (*moved)(void *arg, uint64_t done, uint64_t all); /* bytes; or NULL */
+    /* Reports progress in bytes. May be NULL. */
+    void (*moved)(void *arg, uint64_t done, uint64_t all);
     void *arg;
 };
 
 struct etcd_db_how {
-    uint64_t index, term;   /* that the state is to be of */
+    uint64_t index, term;   /* the applied entry of the loaded store */
     uint64_t bump_revision; /* added to the revision */
-    bool mark_compacted;    /* the revision after that is the compact one */
-    bool with_alarms;       /* it goes on as the same cluster */
-    bool with_settings;     /* the cluster's, if keelfs saved any */
+    bool mark_compacted;    /* compact up to the bumped revision */
+    bool with_alarms;       /* keep alarms, for the same cluster */
+    bool with_settings;     /* keep cluster settings that keelfs saved */
     bool shares;            /* as in store_load_start */
-    int64_t time_ns;        /* of keys whose time is not known */
+    int64_t time_ns;        /* for keys without a saved time */
     struct etcd_db_progress progress;
 };
 
-/* Fills a new store with the keys at their revisions, the leases, users and
- * roles.
- *   ST_INVALID  there is no such revision
+/* Loads the keys with their revisions, the leases, the users and the roles into
+ * a new store.
+ *   ST_INVALID  the bumped revision is too large
  *   ST_CORRUPT, ST_NO_SPACE, ST_IO */
 enum status etcd_db_load(const struct etcd_db *db, struct store *s,
                          const struct etcd_db_how *how,
                          struct fault *reterr) MUST_USE;
 
-/* Fills in what the db says of a member: name and URLs, unless these are known.
- *   ST_CORRUPT, and the source's */
+/* Fills in the empty name and URL fields of member m->id from the database.
+ * Fails with ST_CORRUPT or an error of the source. */
 enum status etcd_db_member(const struct etcd_db *db, struct etcd_member *m,
                            struct fault *reterr) MUST_USE;
 
@@ -79,11 +78,12 @@ struct etcd_db_ids {
 enum status etcd_db_removed(const struct etcd_db *db, struct etcd_db_ids ids,
                             struct fault *reterr) MUST_USE;
 
-/* As 'etcdctl snapshot status' sees it; every page in use is looked at. */
+/* The statistics of 'etcdctl snapshot status'. Computing them reads every page
+ * in use. */
 struct etcd_db_count {
     uint32_t hash;       /* CRC-32C of buckets' names, keys and values */
     uint64_t rows;       /* in all buckets */
-    uint64_t keys_count; /* live ones */
+    uint64_t keys_count; /* live keys */
     int64_t revision;
 };
 enum status etcd_db_count(const struct etcd_db *db,

@@ -1,4 +1,4 @@
-/* InternalRaftRequest becomes a command of the store. */
+/* Translates etcd's InternalRaftRequest into a command of the store. */
 
 #include "store/etcd/entry.h"
 
@@ -14,7 +14,8 @@ enum request {
     LEASE_GRANT = 8,
     LEASE_REVOKE = 9,
     ALARM = 10,
-    /* From here on users and roles; these only ask: */
+    /* Requests about users and roles. The named ones in this range are
+     * read-only. */
     AUTH_FIRST = 1000,
     AUTHENTICATE = 1012,
     AUTH_STATUS = 1013,
@@ -83,8 +84,8 @@ static bool may_put(const struct kv_txn_spec *txn)
     return false;
 }
 
-/* With the alarm up etcd refuses what takes room when it is applied; here that
- * is done before it is proposed. */
+/* During a NOSPACE alarm, etcd refuses a put when it applies it. keelfs refuses
+ * it before proposing, so applying would not; drop it here. */
 static void encode_txn(const struct store *s, const struct store_stamp *stamp,
                        const struct kv_txn_spec *txn, struct buf *to)
 {
@@ -100,7 +101,7 @@ static void encode_op(const struct store *s, const struct store_stamp *stamp,
     encode_txn(s, stamp, &txn, to);
 }
 
-/* Up to three numbers: fields 1 to 3. */
+/* Reads the numeric fields 1 to 3 into ret[0] to ret[2]. */
 static enum status read_numbers(struct bytes from, uint64_t *ret)
 {
     struct wire_reader r = wire_reader_of(from);
@@ -186,13 +187,14 @@ static enum status encode(const struct store *s, uint32_t request,
     }
 }
 
-/* What depends on users and roles, or changes them, is not repeated here. */
+/* Whether the request changes users or roles, or needs authorization. Such
+ * requests cannot be replayed here. */
 static bool needs_auth(uint32_t request, bool auth)
 {
-    static const uint32_t asks[] = {AUTHENTICATE, AUTH_STATUS, USER_GET,
-                                    USER_LIST,    ROLE_LIST,   ROLE_GET};
-    for (size_t i = 0; i < count_of(asks); i++) {
-        if (request == asks[i]) {
+    static const uint32_t read_only[] = {AUTHENTICATE, AUTH_STATUS, USER_GET,
+                                         USER_LIST,    ROLE_LIST,   ROLE_GET};
+    for (size_t i = 0; i < count_of(read_only); i++) {
+        if (request == read_only[i]) {
             return false;
         }
     }
@@ -200,9 +202,9 @@ static bool needs_auth(uint32_t request, bool auth)
            (auth && request >= PUT && request <= ALARM);
 }
 
-/* Up to 3.5 there are requests of the old API too, whose method is in field 2,
- * where the others have a message that is not used any more. */
-static bool is_old(struct bytes data)
+/* Whether this is a request of the v2 API, which etcd logs up to 3.5. Its field
+ * 2 is the method; in an InternalRaftRequest that field is no longer used. */
+static bool is_v2_request(struct bytes data)
 {
     struct wire_reader r = wire_reader_of(data);
     struct wire_field f;
@@ -216,7 +218,7 @@ static bool is_old(struct bytes data)
 enum status etcd_entry_apply(const struct etcd_entry *e, struct store *s,
                              bool auth, struct fault *reterr)
 {
-    const bool changes_nothing = e->is_conf || is_old(e->data);
+    const bool changes_nothing = e->is_conf || is_v2_request(e->data);
     struct wire_reader r =
         wire_reader_of(changes_nothing ? BYTES_NONE : e->data);
     struct wire_field f;
@@ -248,7 +250,7 @@ enum status etcd_entry_apply(const struct etcd_entry *e, struct store *s,
                        (unsigned long long)e->index, why.text);
     }
     if (st == ST_OK && outcome.status == ST_DUPLICATE_KEY) {
-        /* etcd overlooks some of these. */
+        /* etcd accepts some transactions with duplicate keys. */
         st = fault_set(
             reterr, ST_INVALID,
             "entry %llu of etcd's WAL changes a key twice in one transaction, "

@@ -1,4 +1,4 @@
-/* Entries of etcd's raft log, and what they do to the state. */
+/* Decodes entries of etcd's Raft log, and applies them to the store. */
 #ifndef STORE_ETCD_ENTRY_H
 #define STORE_ETCD_ENTRY_H
 
@@ -7,12 +7,12 @@
 
 struct etcd_entry {
     uint64_t index, term;
-    bool is_conf;      /* it changes the members */
+    bool is_conf;      /* a membership change */
     struct bytes data; /* borrowed */
 };
 bool etcd_entry_read(struct bytes from, struct etcd_entry *ret);
 
-/* The numbers are etcd's. */
+/* The values are those of etcd's ConfChangeType. */
 enum etcd_conf_op {
     ETCD_CONF_ADD, /* or promote */
     ETCD_CONF_REMOVE,
@@ -22,13 +22,13 @@ enum etcd_conf_op {
 struct etcd_conf_change {
     enum etcd_conf_op op;
     uint64_t id;
-    struct etcd_member member; /* the caller's to finish, also on failure */
+    /* The caller calls etcd_member_fini() on this, even after a failure. */
+    struct etcd_member member;
 };
 bool etcd_conf_change_read(struct bytes from, struct etcd_conf_change *ret);
 
-/* As etcd would have applied it, with the same revision.
- *   ST_INVALID  it cannot be done here in the same way
- *   and those of store_apply()                                               */
+/* Applies the entry as etcd would have, with the same revision (store-E4).
+ * Returns ST_INVALID if that is impossible, or an error of store_apply(). */
 enum status etcd_entry_apply(const struct etcd_entry *e, struct store *s,
                              bool auth, struct fault *reterr) MUST_USE;
 

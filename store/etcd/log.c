@@ -1,4 +1,5 @@
-/* Reading etcd's log: frames, records, and which entries count. */
+/* Reads the frames and records of etcd's WAL, and finds the entries to
+ * apply. */
 
 #include "store/etcd/log.h"
 
@@ -19,7 +20,7 @@
 #include "store/snapshot/load.h"
 
 #define PATH_SIZE  4096
-#define NAME_SIZE  38u /* "%016x-%016x.wal" and its end */
+#define NAME_SIZE  38u /* "%016x-%016x.wal" and a NUL */
 #define RECORD_MAX ((uint64_t)1 << 30)
 #define SECTOR     512u
 
@@ -31,11 +32,11 @@ struct file {
     uint64_t size;
 };
 
-/* An entry that is to be applied, or changes the members. */
-struct place {
+/* The location of an entry that must be applied, or of a membership change. */
+struct location {
     uint64_t index;
     size_t file;
-    uint64_t at; /* in it */
+    uint64_t at; /* offset in the file */
     size_t size;
 };
 
@@ -44,10 +45,10 @@ struct etcd_log {
     struct file *files;
     size_t files_count;
     struct etcd_log_info info;
-    uint64_t from;        /* entries up to here are in the db */
+    uint64_t from;        /* the last index that the database has */
     struct buf snapshots; /* pairs of u64: index, term */
-    struct place *places;
-    size_t places_count, places_capacity;
+    struct location *locations;
+    size_t locations_count, locations_capacity;
     struct etcd_member *members;
     size_t members_count;
 };
@@ -136,25 +137,25 @@ static enum status read_at(const struct etcd_log *l, const struct file *f,
 
 /* --- records --- */
 
-struct reading {
+struct wal_reader {
     struct etcd_log *l;
     size_t file;
-    uint64_t next; /* where the next frame is in it */
-    uint32_t crc;  /* of the record before */
+    uint64_t next; /* file offset of the next frame */
+    uint32_t crc;  /* of the previous record */
     bool any;
-    struct buf bytes; /* the record, ... */
-    uint64_t at;      /* ... which is there in the file */
+    struct buf bytes; /* the current record */
+    uint64_t at;      /* its file offset */
     struct fault *reterr;
 };
 
-static enum status bad_record(const struct reading *r, const char *why)
+static enum status bad_record(const struct wal_reader *r, const char *why)
 {
     return damaged(r->l, r->l->files[r->file].name, why, r->reterr);
 }
 
-/* A record with a whole sector of zeros in it was being written when the power
- * failed. */
-static bool is_torn(const struct reading *r)
+/* A record that contains a whole sector of zeros is a torn write from a power
+ * failure. */
+static bool is_torn(const struct wal_reader *r)
 {
     const struct bytes b = buf_bytes(&r->bytes);
     size_t size;
@@ -172,8 +173,8 @@ static bool is_torn(const struct reading *r)
     return false;
 }
 
-/* The next frame of the file; *ret_found false: there is none. */
-static enum status next_frame(struct reading *r, bool *ret_found)
+/* Reads the file's next frame. *ret_found is false at the end. */
+static enum status next_frame(struct wal_reader *r, bool *ret_found)
 {
     const struct file *f = &r->l->files[r->file];
     uint8_t head[8];
@@ -191,7 +192,7 @@ static enum status next_frame(struct reading *r, bool *ret_found)
     r->at = r->next + sizeof head;
     if (size > RECORD_MAX || size + padding > f->size - r->at) {
         return r->file + 1 == r->l->files_count && size <= RECORD_MAX
-                   ? ST_OK /* it was being written */
+                   ? ST_OK /* a torn last record */
                    : bad_record(r, "a WAL record extends past the end of the "
                                    "file, or is too large");
     }
@@ -205,9 +206,9 @@ static enum status next_frame(struct reading *r, bool *ret_found)
 
 static void drop_from(struct etcd_log *l, uint64_t index)
 {
-    while (l->places_count > 0 &&
-           l->places[l->places_count - 1].index >= index) {
-        l->places_count--;
+    while (l->locations_count > 0 &&
+           l->locations[l->locations_count - 1].index >= index) {
+        l->locations_count--;
     }
 }
 
@@ -220,7 +221,7 @@ static void note_last(struct etcd_log *l, uint64_t index, uint64_t term)
     }
 }
 
-static enum status take_entry(const struct reading *r, struct bytes data)
+static enum status add_entry(const struct wal_reader *r, struct bytes data)
 {
     struct etcd_log *l = r->l;
     struct etcd_entry e;
@@ -230,22 +231,22 @@ static enum status take_entry(const struct reading *r, struct bytes data)
     if (l->info.last_index != 0 && e.index > l->info.last_index + 1) {
         return bad_record(r, "entries are missing");
     }
-    drop_from(l, e.index); /* it takes their place */
+    drop_from(l, e.index); /* it overwrites conflicting entries */
     note_last(l, e.index, e.term);
     if (e.index <= l->from && !e.is_conf) {
         return ST_OK;
     }
-    array_grow(l->places, l->places_count, l->places_capacity);
-    l->places[l->places_count++] =
-        (struct place){.index = e.index,
-                       .file = r->file,
-                       .at = r->at + (uint64_t)(data.data - r->bytes.data),
-                       .size = data.size};
+    array_grow(l->locations, l->locations_count, l->locations_capacity);
+    l->locations[l->locations_count++] =
+        (struct location){.index = e.index,
+                          .file = r->file,
+                          .at = r->at + (uint64_t)(data.data - r->bytes.data),
+                          .size = data.size};
     return ST_OK;
 }
 
-/* The first two fields of metadata, states and snapshots. */
-static void take_numbers(struct bytes data, uint64_t *ret_first,
+/* Reads fields 1 and 2 of a metadata, hard state or snapshot record. */
+static void read_numbers(struct bytes data, uint64_t *ret_first,
                          uint64_t *ret_second)
 {
     struct wire_reader w = wire_reader_of(data);
@@ -259,39 +260,39 @@ static void take_numbers(struct bytes data, uint64_t *ret_first,
     }
 }
 
-static void take_snapshot(struct etcd_log *l, uint64_t index, uint64_t term)
+static void add_snapshot(struct etcd_log *l, uint64_t index, uint64_t term)
 {
     write_u64(&l->snapshots, index);
     write_u64(&l->snapshots, term);
-    if (index > l->info.last_index) { /* it took the place of the log */
+    if (index > l->info.last_index) { /* the snapshot replaced the log */
         drop_from(l, 0);
         note_last(l, index, term);
     }
 }
 
-static enum status take_data(const struct reading *r, uint64_t type,
-                             struct bytes data)
+static enum status decode_data(const struct wal_reader *r, uint64_t type,
+                               struct bytes data)
 {
     struct etcd_log_info *info = &r->l->info;
     uint64_t first = 0, second = 0;
     if (type == ENTRY) {
-        return take_entry(r, data);
+        return add_entry(r, data);
     }
-    take_numbers(data, &first, &second);
+    read_numbers(data, &first, &second);
     if (type == METADATA) {
         info->member_id = first;
         info->cluster_id = second;
     } else if (type == STATE) {
         info->term = first;
     } else if (type == SNAPSHOT) {
-        take_snapshot(r->l, first, second);
+        add_snapshot(r->l, first, second);
     }
     return ST_OK;
 }
 
-/* Checksums go on from one record to the next, and over files; the first one
- * says where they begin. */
-static enum status take_record(struct reading *r, bool *ret_torn)
+/* Each record's checksum continues that of the previous record, even across
+ * files. The first CRC record gives the initial value. */
+static enum status decode_record(struct wal_reader *r, bool *ret_torn)
 {
     struct wire_reader w = wire_reader_of(buf_bytes(&r->bytes));
     struct wire_field f;
@@ -314,12 +315,12 @@ static enum status take_record(struct reading *r, bool *ret_torn)
     }
     r->any = true;
     r->crc = (uint32_t)crc;
-    return take_data(r, type, data);
+    return decode_data(r, type, data);
 }
 
 static enum status read_files(struct etcd_log *l, struct fault *reterr)
 {
-    struct reading r = {.l = l, .reterr = reterr};
+    struct wal_reader r = {.l = l, .reterr = reterr};
     enum status st = ST_OK;
     for (; r.file < l->files_count && st == ST_OK; r.file++) {
         bool found = true, torn = false;
@@ -327,7 +328,7 @@ static enum status read_files(struct etcd_log *l, struct fault *reterr)
         while (st == ST_OK && found && !torn) {
             st = next_frame(&r, &found);
             if (st == ST_OK && found) {
-                st = take_record(&r, &torn);
+                st = decode_record(&r, &torn);
             }
         }
     }
@@ -355,7 +356,7 @@ static struct etcd_member *find_member(struct etcd_log *l, uint64_t id,
 }
 
 /* ConfState: 1 voters, 2 learners. */
-static void take_conf_state(struct etcd_log *l, struct bytes conf)
+static void read_conf_state(struct etcd_log *l, struct bytes conf)
 {
     struct wire_reader w = wire_reader_of(conf);
     struct wire_field f;
@@ -366,7 +367,8 @@ static void take_conf_state(struct etcd_log *l, struct bytes conf)
     }
 }
 
-static bool was_noted(const struct etcd_log *l, uint64_t index, uint64_t term)
+static bool wal_has_snapshot(const struct etcd_log *l, uint64_t index,
+                             uint64_t term)
 {
     for (struct reader r = reader_of(buf_bytes(&l->snapshots));
          r.left.size > 0;) {
@@ -378,10 +380,11 @@ static bool was_noted(const struct etcd_log *l, uint64_t index, uint64_t term)
     return false;
 }
 
-/* A snapshot: 1 CRC-32C of 2; that: 2 {1 ConfState, 2 index, 3 term}.
- * *ret_index 0: it does not count. */
-static void take_snap_file(struct etcd_log *l, struct bytes all,
-                           uint64_t *ret_index)
+/* Reads the members from a .snap file. Its field 1 is the CRC-32C of field 2,
+ * whose own field 2 is the metadata {1 ConfState, 2 index, 3 term}. *ret_index
+ * is 0 if the file is damaged, or the WAL has no record of it. */
+static void decode_snap_file(struct etcd_log *l, struct bytes all,
+                             uint64_t *ret_index)
 {
     struct wire_reader w = wire_reader_of(all);
     struct wire_field f;
@@ -403,8 +406,8 @@ static void take_snap_file(struct etcd_log *l, struct bytes all,
         index = f.number == 2 ? f.value : index;
         term = f.number == 3 ? f.value : term;
     }
-    if (was_noted(l, index, term)) {
-        take_conf_state(l, conf);
+    if (wal_has_snapshot(l, index, term)) {
+        read_conf_state(l, conf);
         *ret_index = index;
     }
 }
@@ -431,8 +434,8 @@ static enum status read_file(const char *path, struct buf *to,
                       : fault_sys(reterr, error, "cannot read '%s'", path);
 }
 
-/* The newest snapshot that the log speaks of. Names are in order of terms and
- * indexes. */
+/* Reads the newest .snap file of which the WAL has a record. The file names
+ * sort by term and index. */
 static enum status read_snaps(struct etcd_log *l, const char *member,
                               uint64_t *ret_index, struct fault *reterr)
 {
@@ -453,7 +456,7 @@ static enum status read_snaps(struct etcd_log *l, const char *member,
                            names[count]->d_name);
             st = read_file(path, &all, reterr);
             if (st == ST_OK) {
-                take_snap_file(l, buf_bytes(&all), ret_index);
+                decode_snap_file(l, buf_bytes(&all), ret_index);
             }
         }
         free(names[count]);
@@ -463,9 +466,9 @@ static enum status read_snaps(struct etcd_log *l, const char *member,
     return st;
 }
 
-static enum status read_place(const struct etcd_log *l, const struct place *p,
-                              struct buf *to, struct etcd_entry *ret,
-                              struct fault *reterr)
+static enum status read_location(const struct etcd_log *l,
+                                 const struct location *p, struct buf *to,
+                                 struct etcd_entry *ret, struct fault *reterr)
 {
     buf_clear(to);
     const enum status st = read_at(l, &l->files[p->file], p->at,
@@ -518,12 +521,12 @@ static enum status find_members(struct etcd_log *l, const char *member,
     uint64_t index;
     struct buf bytes = {0};
     enum status st = read_snaps(l, member, &index, reterr);
-    for (size_t i = 0; i < l->places_count && st == ST_OK; i++) {
+    for (size_t i = 0; i < l->locations_count && st == ST_OK; i++) {
         struct etcd_entry e;
-        st = read_place(l, &l->places[i], &bytes, &e, reterr);
+        st = read_location(l, &l->locations[i], &bytes, &e, reterr);
         if (st == ST_OK && e.is_conf && e.index > index &&
             change_members(l, e.data) != ST_OK) {
-            st = damaged(l, l->files[l->places[i].file].name,
+            st = damaged(l, l->files[l->locations[i].file].name,
                          "a membership change cannot be read", reterr);
         }
     }
@@ -531,7 +534,7 @@ static enum status find_members(struct etcd_log *l, const char *member,
     return st;
 }
 
-/* --- all of it --- */
+/* --- the interface --- */
 
 enum status etcd_log_open(const char *member, uint64_t index,
                           struct etcd_log **ret, struct fault *reterr)
@@ -570,7 +573,7 @@ void etcd_log_free(struct etcd_log *l)
     }
     for (size_t i = 0; i < l->files_count; i++) {
         if (l->files[i].fd >= 0) {
-            (void)close(l->files[i].fd); /* it was only read */
+            (void)close(l->files[i].fd); /* read-only, so no data is lost */
         }
     }
     for (size_t i = 0; i < l->members_count; i++) {
@@ -578,7 +581,7 @@ void etcd_log_free(struct etcd_log *l)
     }
     free(l->members);
     free(l->files);
-    free(l->places);
+    free(l->locations);
     buf_fini(&l->snapshots);
     free(l);
 }
@@ -601,14 +604,14 @@ enum status etcd_log_apply(const struct etcd_log *l, struct store *s, bool auth,
     struct buf bytes = {0};
     uint64_t next = l->from + 1;
     enum status st = ST_OK;
-    for (size_t i = 0; i < l->places_count && st == ST_OK; i++) {
+    for (size_t i = 0; i < l->locations_count && st == ST_OK; i++) {
         struct etcd_entry e;
-        if (l->places[i].index <= l->from) {
+        if (l->locations[i].index <= l->from) {
             continue;
         }
-        st = read_place(l, &l->places[i], &bytes, &e, reterr);
+        st = read_location(l, &l->locations[i], &bytes, &e, reterr);
         if (st == ST_OK && e.index != next++) {
-            st = damaged(l, l->files[l->places[i].file].name,
+            st = damaged(l, l->files[l->locations[i].file].name,
                          "entries are missing", reterr);
         }
         if (st == ST_OK) {

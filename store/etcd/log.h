@@ -1,12 +1,11 @@
-/* The log of a stopped etcd member: DIR/member/wal, and the newest of
- * DIR/member/snap, as far as it says who the members were.
+/* Reads the WAL of a stopped etcd member (DIR/member/wal), and its member list
+ * from the newest snapshot in DIR/member/snap.
  *
- * The db file is behind the log by what was not committed to it yet, and those
- * entries were acknowledged.  So they are carried out on what was loaded.
+ * etcd's database may lack the last entries of the WAL, although they were
+ * acknowledged. They are therefore applied after the database is loaded.
  *
- * Blocks; nothing is changed.  Memory: some bytes for each entry that is to be
- * applied, and the largest one.
- */
+ * The functions block, and never modify etcd's files. They keep a few bytes in
+ * memory for each entry to apply, and one entry at a time. */
 #ifndef STORE_ETCD_LOG_H
 #define STORE_ETCD_LOG_H
 
@@ -17,29 +16,29 @@ struct etcd_log;
 
 struct etcd_log_info {
     uint64_t cluster_id, member_id;
-    uint64_t term;                  /* the newest that the member has seen */
-    uint64_t from_term;             /* of the entry up to which the db is */
-    uint64_t last_index, last_term; /* of its last entry */
+    uint64_t term;                  /* the member's current term */
+    uint64_t from_term;             /* term of the database's last entry */
+    uint64_t last_index, last_term; /* of the WAL's last entry */
 };
 
-/* `member` is the directory of that name.  Entries up to `index` are in the db.
- *   ST_NOT_FOUND  there is no log
- *   ST_CORRUPT    it is damaged, or entries behind the index are missing
- *   ST_IO, ST_DENIED                                                         */
+/* `member` is the path DIR/member. The database has the entries up to `index`.
+ *   ST_NOT_FOUND  there is no WAL
+ *   ST_CORRUPT    it is damaged, or entries after `index` are missing
+ *   ST_IO, ST_DENIED */
 enum status etcd_log_open(const char *member, uint64_t index,
                           struct etcd_log **ret, struct fault *reterr) MUST_USE;
 void etcd_log_info(const struct etcd_log *l, struct etcd_log_info *ret);
-void etcd_log_free(struct etcd_log *l); /* NULL is fine */
+void etcd_log_free(struct etcd_log *l); /* accepts NULL */
 
-/* Who the members are behind its last entry; borrowed. What is not in the log
- * of them (names, URLs) is in the db. */
+/* Returns the members as of the last entry; the array is borrowed. Names and
+ * URLs that the WAL lacks are in the database. */
 const struct etcd_member *etcd_log_members(const struct etcd_log *l,
                                            size_t *ret_count);
 
-/* Applies the entries behind that index to the store, up to the last. auth:
- * with authentication enabled, when nobody knows here whom etcd let do what.
- *   ST_INVALID  one cannot be carried out here: the fault says which, and what
- *               to do
+/* Applies all entries after `index` to the store. Set `auth` if authentication
+ * is enabled: writes are then refused, because keelfs cannot know which of them
+ * etcd would have authorized.
+ *   ST_INVALID  an entry cannot be replayed; *reterr has the remedy
  *   ST_CORRUPT, ST_IO, ST_NO_SPACE */
 enum status etcd_log_apply(const struct etcd_log *l, struct store *s, bool auth,
                            struct fault *reterr) MUST_USE;

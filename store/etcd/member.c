@@ -1,4 +1,4 @@
-/* Members as JSON, as much of it as etcd uses for them. */
+/* Reads and writes members in the subset of JSON that etcd uses for them. */
 
 #include "store/etcd/member.h"
 
@@ -66,7 +66,8 @@ struct json {
     bool failed;
 };
 
-/* The next byte that is no space, without taking it; 0 at the end. */
+/* Skips whitespace, and returns the next byte without consuming it; 0 at the
+ * end. */
 static uint8_t peek(struct json *j)
 {
     static const char spaces[] = {' ', '\t', '\r', '\n'};
@@ -99,7 +100,7 @@ static uint8_t next_byte(struct json *j)
     return byte;
 }
 
-/* Four hexadecimal digits: a UTF-16 code unit. */
+/* Reads four hexadecimal digits as a UTF-16 code unit. */
 static unsigned read_unit(struct json *j)
 {
     unsigned code = 0;
@@ -169,7 +170,7 @@ static void read_string(struct json *j, struct buf *to)
     }
 }
 
-/* Joined by ','. */
+/* Reads an array of strings, and joins them with ','. */
 static void read_list(struct json *j, struct buf *to)
 {
     buf_clear(to);
@@ -196,7 +197,7 @@ static uint64_t read_number(struct json *j)
     return number;
 }
 
-/* Any value but what is within objects. */
+/* Skips any value except an object. Returns whether it was `true`. */
 static bool skip_value(struct json *j)
 {
     struct buf text = {0};

@@ -1,11 +1,11 @@
-/* A member as etcd writes it down: JSON, under its id in hexadecimal. */
+/* A member as etcd stores it: JSON, with its ID in hexadecimal as the key. */
 #ifndef STORE_ETCD_MEMBER_H
 #define STORE_ETCD_MEMBER_H
 
 #include "lib/base/buf.h"
 #include "lib/base/must.h"
 
-/* A zeroed one is empty. */
+/* Zero-initialize it. */
 struct etcd_member {
     uint64_t id;
     bool is_learner;
@@ -13,8 +13,8 @@ struct etcd_member {
 };
 void etcd_member_fini(struct etcd_member *m);
 
-/* Takes what it knows; false: it cannot be read. *ret is empty before, and the
- * caller's to finish in any case. */
+/* Parses the JSON and ignores unknown fields; returns false if it is malformed.
+ * *ret must be empty. Call etcd_member_fini() in either case. */
 bool etcd_member_read(struct bytes json, struct etcd_member *ret) MUST_USE;
 void etcd_member_write(struct buf *to, const struct etcd_member *m);
 

@@ -1,5 +1,5 @@
-/* Names and keys in etcd's buckets, and in the one that is ours
- * (docs/internals/FORMATS.md, "Snapshot files"). */
+/* Names and keys in etcd's buckets, and in the bucket "keelfs"
+ * (store/snapshot/FORMAT.md, "Snapshot files"). */
 #ifndef STORE_ETCD_NAMES_H
 #define STORE_ETCD_NAMES_H
 
@@ -17,7 +17,7 @@ struct etcd_revision {
     bool tombstone;
 };
 
-/* Returns the size. */
+/* Returns the number of bytes written. */
 static inline size_t etcd_revision_write(uint8_t *to,
                                          const struct etcd_revision *r)
 {
@@ -44,43 +44,46 @@ static inline bool etcd_revision_read(struct bytes from,
     return is_one && ret->main >= 0;
 }
 
-/* Rows of "meta" that etcd ignores: the store's records of these settings. */
+/* Keys in "meta" that hold keelfs's cluster settings. etcd ignores them. */
 #define ETCD_META_BUDGET      "keelfsBudget"
 #define ETCD_META_READ_LEASES "keelfsReadLeases"
 
 /* --- rows of "keelfs", which etcd leaves alone --- */
 
-#define KEPT_BUCKET "keelfs"
-#define KEPT_FORMAT 1u
+#define METADATA_BUCKET "keelfs"
+#define METADATA_FORMAT 1u
 
-enum kept_row {
-    KEPT_HEAD = 0,    /* nothing behind it */
-    KEPT_VERSION = 1, /* a revision, as in "key"; the value begins with
-                         kept_sum() */
-    KEPT_GROUP = 2    /* u64 BE: a number */
+enum metadata_row {
+    METADATA_HEADER = 0, /* the key has no further bytes */
+    /* Followed by a key of the bucket "key". The value begins with
+     * metadata_sum(). */
+    METADATA_VERSION = 1,
+    METADATA_GROUP = 2 /* followed by a u64 BE sequence number */
 };
 
-/* CRC-32C of a row of "key" and of what is kept of it. */
-static inline uint32_t kept_sum(struct bytes revision, struct bytes key_value,
-                                struct bytes kept)
+/* Returns the CRC-32C of a row of "key" and of keelfs's metadata for it. */
+static inline uint32_t metadata_sum(struct bytes revision,
+                                    struct bytes key_value,
+                                    struct bytes metadata)
 {
-    return crc32c(crc32c(crc32c(0, revision), key_value), kept);
+    return crc32c(crc32c(crc32c(0, revision), key_value), metadata);
 }
 
-#define KEPT_HEAD_SIZE 68u /* written */
+#define METADATA_HEADER_SIZE 68u /* encoded size */
 
-struct kept_head {
-    uint64_t cluster_id, member_id; /* of the member that made it */
+struct metadata_header {
+    uint64_t cluster_id, member_id; /* of the member that saved the file */
     uint64_t index, term;
     int64_t made_ns; /* Unix time */
     uint64_t ino_next;
     int64_t lease_clock_ms;
-    uint64_t keys_count; /* live ones */
+    uint64_t keys_count; /* live keys */
 };
 
-static inline void kept_head_write(struct buf *to, const struct kept_head *h)
+static inline void metadata_header_write(struct buf *to,
+                                         const struct metadata_header *h)
 {
-    write_u32(to, KEPT_FORMAT);
+    write_u32(to, METADATA_FORMAT);
     write_u64(to, h->cluster_id);
     write_u64(to, h->member_id);
     write_u64(to, h->index);
@@ -91,8 +94,9 @@ static inline void kept_head_write(struct buf *to, const struct kept_head *h)
     write_u64(to, h->keys_count);
 }
 
-/* Later formats may have more behind it. */
-static inline bool kept_head_read(struct bytes from, struct kept_head *ret)
+/* Ignores trailing bytes, which later formats may add. */
+static inline bool metadata_header_read(struct bytes from,
+                                        struct metadata_header *ret)
 {
     struct reader r = reader_of(from);
     const uint32_t format = read_u32(&r);
@@ -104,8 +108,10 @@ static inline bool kept_head_read(struct bytes from, struct kept_head *ret)
     ret->ino_next = read_u64(&r);
     ret->lease_clock_ms = (int64_t)read_u64(&r);
     ret->keys_count = read_u64(&r);
-    return reader_ok(&r) && format == KEPT_FORMAT && ret->lease_clock_ms >= 0 &&
-           ret->lease_clock_ms <= INT64_MAX / 2; /* leases end after it */
+    return reader_ok(&r) && format == METADATA_FORMAT &&
+           ret->lease_clock_ms >= 0 &&
+           /* Deadlines must not overflow. */
+           ret->lease_clock_ms <= INT64_MAX / 2;
 }
 
 #endif

@@ -1,4 +1,4 @@
-/* etcd's buckets out of a store. */
+/* Writes a store as etcd's buckets. */
 
 #include "store/etcd/save.h"
 
@@ -16,17 +16,18 @@
 #include "store/etcd/users.h"
 #include "store/snapshot/scan.h"
 
-#define PIECE_BYTES  ((size_t)256 << 10)
+#define CHUNK_BYTES  ((size_t)256 << 10)
 #define LEASES_SLICE 1024u
 
-/* In order, as bbolt wants them: the place is the number of the plan. */
+/* Sorted by name, as bbolt requires. The value is the index of the bucket's
+ * plan. */
 enum bucket {
     ALARM,
     AUTH,
     AUTH_ROLES,
     AUTH_USERS,
     CLUSTER,
-    KEPT,
+    KEELFS,
     KEY,
     LEASE,
     MEMBERS,
@@ -39,7 +40,7 @@ static const char *const names[] = {[ALARM] = "alarm",
                                     [AUTH_ROLES] = "authRoles",
                                     [AUTH_USERS] = "authUsers",
                                     [CLUSTER] = "cluster",
-                                    [KEPT] = KEPT_BUCKET,
+                                    [KEELFS] = METADATA_BUCKET,
                                     [KEY] = "key",
                                     [LEASE] = "lease",
                                     [MEMBERS] = "members",
@@ -58,8 +59,8 @@ struct etcd_save {
     struct bolt_writer *writer;
     struct sha256 sha;
     enum step step;
-    int64_t lease; /* the next id */
-    uint64_t groups_count, given;
+    int64_t lease; /* ID of the next lease to write */
+    uint64_t groups_count, produced;
     struct buf row;
 };
 
@@ -113,7 +114,7 @@ uint64_t etcd_save_remaining(const struct etcd_save *s)
     }
     return s->writer == NULL
                ? 1
-               : bolt_writer_size(s->writer) + SHA256_SIZE - s->given;
+               : bolt_writer_size(s->writer) + SHA256_SIZE - s->produced;
 }
 
 /* --- rows --- */
@@ -158,7 +159,7 @@ static enum status put(struct etcd_save *s, enum bucket b, struct bytes key,
                      names[b]);
 }
 
-/* --- the beginning --- */
+/* --- the start of the file --- */
 
 static void add_size(struct bolt_plan *p, uint64_t key, uint64_t value)
 {
@@ -172,7 +173,7 @@ static void measure(void *arg, const struct store_load_version *v)
 {
     struct bolt_plan *plans = arg;
     add_size(&plans[KEY], ETCD_REVISION_SIZE_MAX, key_value_size(v));
-    add_size(&plans[KEPT], 1 + ETCD_REVISION_SIZE_MAX, 4 + v->kept.size);
+    add_size(&plans[KEELFS], 1 + ETCD_REVISION_SIZE_MAX, 4 + v->metadata.size);
 }
 
 static enum status measure_groups(struct etcd_save *s, struct bolt_plan *plans,
@@ -181,20 +182,20 @@ static enum status measure_groups(struct etcd_save *s, struct bolt_plan *plans,
     bool found = true;
     enum status st = ST_OK;
     while (st == ST_OK && found) {
-        struct bytes name, kept;
-        st = store_scan_group(s->scan, &found, &name, &kept, reterr);
+        struct bytes name, metadata;
+        st = store_scan_group(s->scan, &found, &name, &metadata, reterr);
         if (st == ST_OK && found) {
-            add_size(&plans[KEPT], 1 + 8, 10 + name.size + kept.size);
+            add_size(&plans[KEELFS], 1 + 8, 10 + name.size + metadata.size);
         }
     }
     return st;
 }
 
-/* Small buckets: their rows, and the bytes that these borrow, which do not move
- * until all are there. */
+/* The rows of a small bucket. They are kept as offsets until all are added,
+ * because `bytes` may be reallocated. */
 struct rows {
     struct bolt_row *list;
-    size_t (*begins)[2]; /* of key and value */
+    size_t (*begins)[2]; /* offsets of key and value */
     size_t count, capacity;
     struct buf bytes;
 };
@@ -226,7 +227,7 @@ static int by_key(const void *a, const void *b)
     return bytes_compare(x->key, y->key);
 }
 
-static void settle(struct rows *r, struct bolt_plan *p)
+static void finish_rows(struct rows *r, struct bolt_plan *p)
 {
     if (r->count == 0) {
         return;
@@ -266,7 +267,7 @@ static void list_ids(const struct etcd_save *s, bool learners, struct buf *to)
 
 static void fill_meta(const struct etcd_save *s, struct rows *r)
 {
-    const int64_t compacted = store_compact_revision(store_scan_view(s->scan));
+    const int64_t compacted = store_compact_revision(store_scan_store(s->scan));
     struct buf conf = {0};
     buf_append(&conf, bytes_of("{\"voters\":["));
     list_ids(s, false, &conf);
@@ -279,12 +280,12 @@ static void fill_meta(const struct etcd_save *s, struct rows *r)
     add_number(r, "term", s->info.term);
     add_row(r, "storageVersion", bytes_of("3.6.0"));
     const struct bytes budget =
-        store_record(store_scan_view(s->scan), STORE_BUDGET_RECORD);
+        store_record(store_scan_store(s->scan), STORE_BUDGET_RECORD);
     if (budget.size > 0) {
         add_row(r, ETCD_META_BUDGET, budget);
     }
     const struct bytes read_leases =
-        store_record(store_scan_view(s->scan), STORE_READ_LEASES_RECORD);
+        store_record(store_scan_store(s->scan), STORE_READ_LEASES_RECORD);
     if (read_leases.size > 0) {
         add_row(r, ETCD_META_READ_LEASES, read_leases);
     }
@@ -313,7 +314,7 @@ static void fill_members(const struct etcd_save *s, struct rows *r)
 static void fill_alarms(const struct etcd_save *s, struct rows *r)
 {
     struct admin_alarm_member list[STORE_ALARMS_MAX];
-    const size_t count = store_alarms(store_scan_view(s->scan), list);
+    const size_t count = store_alarms(store_scan_store(s->scan), list);
     for (size_t i = 0; i < count; i++) {
         const size_t begin = r->bytes.size;
         wire_add_number(&r->bytes, 1, list[i].member);
@@ -327,9 +328,9 @@ static void fill_users(const struct etcd_save *s, struct rows *auth,
 {
     struct auth_state *a = xcalloc(1, sizeof *a);
     struct buf row = {0};
-    /* The store was opened with it: it can be read. */
+    /* The record is valid: it was decoded when the store was opened. */
     const bool good =
-        auth_state_read(store_record(store_scan_view(s->scan), "auth"), a);
+        auth_state_read(store_record(store_scan_store(s->scan), "auth"), a);
     for (size_t i = 0; i < a->roles_count && good; i++) {
         buf_clear(&row);
         etcd_role_write(&row, &a->roles[i]);
@@ -347,24 +348,25 @@ static void fill_users(const struct etcd_save *s, struct rows *auth,
     auth_state_free(a);
 }
 
-/* What is ours begins with who made it. */
-static enum status put_kept_head(struct etcd_save *s, struct buf *to,
-                                 struct fault *reterr)
+/* Writes the first row of "keelfs", which identifies the member that saved the
+ * file. */
+static enum status put_header(struct etcd_save *s, struct buf *to,
+                              struct fault *reterr)
 {
-    static const uint8_t key[] = {KEPT_HEAD};
-    const struct kept_head head = {.cluster_id = s->info.identity.cluster_id,
-                                   .member_id = s->info.identity.member_id,
-                                   .index = s->info.index,
-                                   .term = s->info.term,
-                                   .made_ns = s->made_ns,
-                                   .ino_next = s->info.start.ino_next,
-                                   .lease_clock_ms =
-                                       s->info.start.lease_clock_ms,
-                                   .keys_count = s->info.keys_count};
+    static const uint8_t key[] = {METADATA_HEADER};
+    const struct metadata_header head = {
+        .cluster_id = s->info.identity.cluster_id,
+        .member_id = s->info.identity.member_id,
+        .index = s->info.index,
+        .term = s->info.term,
+        .made_ns = s->made_ns,
+        .ino_next = s->info.start.ino_next,
+        .lease_clock_ms = s->info.start.lease_clock_ms,
+        .keys_count = s->info.keys_count};
     buf_clear(&s->row);
-    kept_head_write(&s->row, &head);
-    return put(s, KEPT, (struct bytes){key, sizeof key}, buf_bytes(&s->row), to,
-               reterr);
+    metadata_header_write(&s->row, &head);
+    return put(s, KEELFS, (struct bytes){key, sizeof key}, buf_bytes(&s->row),
+               to, reterr);
 }
 
 /* Refuses a small bucket that exceeds bbolt's limits. */
@@ -402,24 +404,24 @@ static enum status begin_file(struct etcd_save *s, struct buf *to,
     if (st == ST_OK) {
         st = measure_groups(s, plans, reterr);
     }
-    add_size(&plans[KEPT], 1, KEPT_HEAD_SIZE);
-    plans[LEASE].rows_max = store_leases_count(store_scan_view(s->scan));
+    add_size(&plans[KEELFS], 1, METADATA_HEADER_SIZE);
+    plans[LEASE].rows_max = store_leases_count(store_scan_store(s->scan));
     plans[LEASE].key_max = 8;
     plans[LEASE].row_max = 8 + 3 * 11;
     plans[LEASE].bytes_max = plans[LEASE].rows_max * plans[LEASE].row_max;
     plans[KEY].rows_min = s->info.keys_count;
-    plans[KEPT].rows_min = s->info.keys_count + 1;
+    plans[KEELFS].rows_min = s->info.keys_count + 1;
     fill_alarms(s, &small[ALARM]);
     fill_users(s, &small[AUTH], &small[AUTH_ROLES], &small[AUTH_USERS]);
     fill_members(s, &small[MEMBERS]);
     fill_meta(s, &small[META]);
     for (size_t i = 0; i < count_of(plans) && st == ST_OK; i++) {
-        settle(&small[i], &plans[i]);
+        finish_rows(&small[i], &plans[i]);
         st = check_small(&plans[i], reterr);
     }
     if (st == ST_OK) {
         s->writer = bolt_writer_new(plans, count_of(plans), to);
-        st = put_kept_head(s, to, reterr);
+        st = put_header(s, to, reterr);
     }
     for (size_t i = 0; i < count_of(plans); i++) {
         buf_fini(&small[i].bytes);
@@ -455,7 +457,7 @@ static enum status put_leases(struct etcd_save *s, struct buf *to,
 {
     struct store_lease list[LEASES_SLICE];
     size_t count;
-    enum status st = store_leases(store_scan_view(s->scan), s->lease, list,
+    enum status st = store_leases(store_scan_store(s->scan), s->lease, list,
                                   LEASES_SLICE, &count, reterr);
     for (size_t i = 0; i < count && st == ST_OK; i++) {
         st = put_lease(s, &list[i], to, reterr);
@@ -471,14 +473,15 @@ static enum status put_version(struct etcd_save *s,
                                const struct store_load_version *v,
                                struct buf *to, struct fault *reterr)
 {
-    uint8_t key[1 + ETCD_REVISION_SIZE_MAX] = {KEPT_VERSION};
+    uint8_t key[1 + ETCD_REVISION_SIZE_MAX] = {METADATA_VERSION};
     const struct etcd_revision r = {
         .main = v->mod_revision, .sub = v->sub, .tombstone = v->tombstone};
     const size_t size = etcd_revision_write(key + 1, &r);
     const struct bytes revision = {key + 1, size};
     buf_clear(&s->row);
     write_key_value(&s->row, v);
-    const uint32_t sum = kept_sum(revision, buf_bytes(&s->row), v->kept);
+    const uint32_t sum =
+        metadata_sum(revision, buf_bytes(&s->row), v->metadata);
     const enum status st =
         put(s, KEY, revision, buf_bytes(&s->row), to, reterr);
     if (st != ST_OK) {
@@ -486,8 +489,8 @@ static enum status put_version(struct etcd_save *s,
     }
     buf_clear(&s->row);
     write_u32(&s->row, sum);
-    buf_append(&s->row, v->kept);
-    return put(s, KEPT, (struct bytes){key, 1 + size}, buf_bytes(&s->row), to,
+    buf_append(&s->row, v->metadata);
+    return put(s, KEELFS, (struct bytes){key, 1 + size}, buf_bytes(&s->row), to,
                reterr);
 }
 
@@ -497,7 +500,7 @@ static enum status put_versions(struct etcd_save *s, struct buf *to,
     const size_t begin = to->size;
     bool found = true;
     enum status st = ST_OK;
-    while (st == ST_OK && found && to->size - begin < PIECE_BYTES) {
+    while (st == ST_OK && found && to->size - begin < CHUNK_BYTES) {
         struct store_load_version v;
         st = store_scan_version(s->scan, &found, &v, reterr);
         if (st == ST_OK && found) {
@@ -514,16 +517,16 @@ static enum status put_groups(struct etcd_save *s, struct buf *to,
     const size_t begin = to->size;
     bool found = true;
     enum status st = ST_OK;
-    while (st == ST_OK && found && to->size - begin < PIECE_BYTES) {
-        uint8_t key[1 + 8] = {KEPT_GROUP};
-        struct bytes name, kept;
-        st = store_scan_group(s->scan, &found, &name, &kept, reterr);
+    while (st == ST_OK && found && to->size - begin < CHUNK_BYTES) {
+        uint8_t key[1 + 8] = {METADATA_GROUP};
+        struct bytes name, metadata;
+        st = store_scan_group(s->scan, &found, &name, &metadata, reterr);
         if (st == ST_OK && found) {
             put_u64_be(key + 1, s->groups_count++);
             buf_clear(&s->row);
             write_sized(&s->row, name);
-            buf_append(&s->row, kept);
-            st = put(s, KEPT, (struct bytes){key, sizeof key},
+            buf_append(&s->row, metadata);
+            st = put(s, KEELFS, (struct bytes){key, sizeof key},
                      buf_bytes(&s->row), to, reterr);
         }
     }
@@ -545,8 +548,8 @@ static enum status end_file(struct etcd_save *s, struct buf *to,
     return ST_OK;
 }
 
-static enum status go_on(struct etcd_save *s, struct buf *to,
-                         struct fault *reterr)
+static enum status run_step(struct etcd_save *s, struct buf *to,
+                            struct fault *reterr)
 {
     switch (s->step) {
     case BEGIN:
@@ -572,8 +575,8 @@ enum status etcd_save_next(struct etcd_save *s, struct buf *to, bool *ret_done,
     const size_t begin = to->size;
     enum status st;
     do {
-        st = go_on(s, to, reterr);
-    } while (st == ST_OK && s->step != DONE && to->size - begin < PIECE_BYTES);
+        st = run_step(s, to, reterr);
+    } while (st == ST_OK && s->step != DONE && to->size - begin < CHUNK_BYTES);
     *ret_done = st == ST_OK && s->step == DONE;
     sha256_add(&s->sha, bytes_after(buf_bytes(to), begin));
     if (*ret_done) {
@@ -581,6 +584,6 @@ enum status etcd_save_next(struct etcd_save *s, struct buf *to, bool *ret_done,
         sha256_end(&s->sha, digest);
         buf_append(to, (struct bytes){digest, sizeof digest});
     }
-    s->given += to->size - begin;
+    s->produced += to->size - begin;
     return st;
 }

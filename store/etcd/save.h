@@ -1,10 +1,9 @@
-/* The state as a snapshot that etcd's tools and servers take: a bbolt file and
- * its SHA-256.  What only keelfs knows is in a bucket of its own, which etcd
- * leaves alone, so that nothing is lost on the way back
- * (docs/internals/FORMATS.md, "Snapshot files").
+/* Saves the state as a snapshot that etcd's tools and servers accept: a bbolt
+ * file and its SHA-256. Metadata that only keelfs has goes into a separate
+ * bucket, which etcd leaves alone, so a restore loses nothing (store-E2).
  *
- * The whole file is a function of the view and of what begin was given.
- */
+ * The file's bytes depend only on the read transaction and on the arguments of
+ * etcd_save_begin(). */
 #ifndef STORE_ETCD_SAVE_H
 #define STORE_ETCD_SAVE_H
 
@@ -13,23 +12,23 @@
 
 struct etcd_save;
 
-/* Takes a view of what is durable, as store_export_begin(), with its rules.
- * Loop thread; does not block.  The members are copied.  unflushed: as in
- * store_scan_begin(). */
+/* Opens a read transaction on the durable state, under the rules of
+ * store_export_begin(). Call it on the event loop; it does not block. `members`
+ * is copied. For `unflushed`, see store_scan_begin(). */
 enum status etcd_save_begin(struct store *s, bool unflushed, int64_t made_ns,
                             const struct etcd_member *members, size_t count,
                             struct etcd_save **ret,
                             struct fault *reterr) MUST_USE;
-/* Appends the next piece of the file; *ret_done: there is none
- * after it.  On any one thread at a time; blocks.  After a failure it can only
- * be freed.
+/* Appends the next chunk of the file, and sets *ret_done after the last. It
+ * blocks, and may run on any thread, one call at a time. After a failure, only
+ * etcd_save_free() is allowed.
  *   ST_TOO_LARGE  users or roles exceed the limits of etcd's format
  *   ST_CORRUPT, ST_IO */
 enum status etcd_save_next(struct etcd_save *s, struct buf *to, bool *ret_done,
                            struct fault *reterr) MUST_USE;
-/* Bytes that are still to come; before the first piece a guess, and never less
- * than 1 until the last one was given out. */
+/* Returns the number of bytes still to come. Before the first chunk this is
+ * only a placeholder; it is 0 only after the last chunk. */
 uint64_t etcd_save_remaining(const struct etcd_save *s);
-void etcd_save_free(struct etcd_save *s); /* NULL is fine */
+void etcd_save_free(struct etcd_save *s); /* accepts NULL */
 
 #endif

@@ -1,19 +1,20 @@
-/* Users and roles between etcd's buckets and the store's record `auth`
- * (docs/internals/FORMATS.md). */
+/* Converts users and roles between etcd's buckets and the store's `auth` record
+ * (store/FORMAT.md). */
 #ifndef STORE_ETCD_USERS_H
 #define STORE_ETCD_USERS_H
 
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
 
-/* What is read of the three buckets. A zeroed one is empty. */
+/* Collects the contents of "auth", "authRoles" and "authUsers". Zero-initialize
+ * it. */
 struct etcd_users {
     bool enabled;
     uint64_t revision;
     uint64_t roles_count, users_count;
-    struct buf roles, users; /* as in the record */
+    struct buf roles, users; /* encoded as in the record */
 };
-/* One row each; ST_CORRUPT. */
+/* Each adds one row of its bucket. ST_CORRUPT: the row is malformed. */
 enum status etcd_users_add_role(struct etcd_users *u, struct bytes row,
                                 struct fault *reterr) MUST_USE;
 enum status etcd_users_add_user(struct etcd_users *u, struct bytes row,
@@ -21,7 +22,7 @@ enum status etcd_users_add_user(struct etcd_users *u, struct bytes row,
 void etcd_users_record(const struct etcd_users *u, struct buf *to);
 void etcd_users_fini(struct etcd_users *u);
 
-/* The values of a user's and a role's row. */
+/* These encode a user or a role as the value of its row. */
 struct auth_user;
 struct auth_role;
 void etcd_user_write(struct buf *to, const struct auth_user *u);

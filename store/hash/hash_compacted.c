@@ -1,4 +1,4 @@
-/* Hashing what a compaction will sweep. */
+/* Hashes the versions that a compaction will garbage-collect. */
 
 #include "store/hash/hash_compacted.h"
 
@@ -19,7 +19,8 @@ static void write_record(struct state_records *to, const struct compacted *c)
     write_u8(&b, (uint8_t)(c->is_hashed | c->is_all << 1));
     write_u32(&b, c->crc);
     write_u64(&b, c->size);
-    /* Without it (there are too many) a hash is what it is after the sweep. */
+    /* This fails only if there are too many records. HashKV then covers only
+     * the versions that remain after garbage collection. */
     (void)!state_records_set(to, RECORD, buf_bytes(&b));
     buf_fini(&b);
 }
@@ -37,8 +38,8 @@ struct compacted compacted_read(const struct state_numbers *n,
     c.is_all = (flags & 2) != 0;
     c.crc = read_u32(&r);
     c.size = read_u64(&r);
-    /* Members of 0.1.0 compact without a word here, and sweep
-     * without a hash. */
+    /* Release 0.1.0 compacted without updating this record, and collected
+     * garbage without hashing it first. */
     const bool is_good = reader_done(&r) && c.to == n->compact_revision &&
                          c.from >= 0 && c.from <= c.to &&
                          (c.is_hashed || local->sweep_next <= c.from);
@@ -58,7 +59,7 @@ int64_t compacted_limit(const struct store *s, int64_t revision)
     return c.to == 0 || c.is_hashed || revision < c.from ? revision : c.from;
 }
 
-/* --- the flush's part --- */
+/* --- in a flush --- */
 
 static enum status is_any_live(const struct store *s, int64_t revision,
                                bool *ret, struct fault *reterr)
@@ -79,7 +80,9 @@ static enum status is_any_live(const struct store *s, int64_t revision,
     return st;
 }
 
-/* The versions are hashed: then where nothing is live, what was older too. */
+/* Records the hash of the versions between the two compactions. If no key is
+ * live at the latest compaction, the hash must include the older versions
+ * too. */
 static enum status finish(struct store_hasher *h, struct compacted *c,
                           struct fault *reterr)
 {
@@ -134,8 +137,9 @@ enum status compacted_run(struct store_flush *f, struct fault *reterr)
     struct fault why = {{0}};
     const enum status st = hash_slice(f, &c, &why);
     if (st == ST_CORRUPT) {
-        /* One of them had begun to sweep; or it is damaged, which others will
-         * find.  What is left is hashed as if nothing were known. */
+        /* Either a release that does not hash had begun to collect garbage, or
+         * the store is damaged, which readers will report. Record an empty
+         * range, so that HashKV covers only the remaining versions. */
         c = (struct compacted){.from = c.to, .to = c.to, .is_hashed = true};
     } else if (st != ST_OK) {
         *reterr = why;

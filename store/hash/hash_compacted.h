@@ -1,40 +1,43 @@
-/* What a compaction takes away of HashKV (hashes.h).
+/* Preserves the part of HashKV (hashes.h) that a compaction removes.
  *
- * HashKV of a revision is over what was written since the latest compaction,
- * and over what is live of the time before.  A compaction at that very revision
- * moves the border, and makes garbage of versions that counted.  So that the
- * answer is the same before and after it, on every member, whenever each
- * sweeps, the flushes hash what was written between the two compactions before
- * any of it is swept: in slices, as they sweep, for as much work.  What is
- * older and live stays, and is read by who asks.
+ * HashKV of a revision covers the versions written since the latest compaction,
+ * and the older versions that are still live. A compaction at exactly that
+ * revision turns some of those versions into garbage. The hash must be the same
+ * before and after, on every member, whenever each collects its garbage. The
+ * flushes therefore hash the versions between the two compactions before they
+ * collect any, in slices as large as those of the collection. Older live
+ * versions remain, and are read when the hash is requested.
  *
- * Kept as a record of the state, which goes where the state goes: it has either
- * the versions or their hash.
- */
+ * The result is a named record of the state, so every copy of the state has
+ * either the versions or their hash. */
 #ifndef STORE_HASH_HASH_COMPACTED_H
 #define STORE_HASH_HASH_COMPACTED_H
 
 #include "store/backend/flush.h"
 
 struct compacted {
-    int64_t from, to; /* the compaction before, and the latest */
-    bool is_hashed;   /* the rest */
-    bool is_all;      /* of what was older, too: nothing of it is live */
-    uint32_t crc;     /* of the versions after from up to to, ... */
-    uint64_t size;    /* ... which is of so many bytes */
+    int64_t from, to; /* the previous and the latest compaction */
+    bool is_hashed;   /* the fields below are valid */
+    bool is_all;      /* crc includes older versions; none is live */
+    uint32_t crc;     /* of the versions in (from, to] */
+    uint64_t size;    /* number of bytes hashed */
 };
 
-/* The latest compaction; to: 0 when nothing is known of it. */
+/* Returns the record of the latest compaction; `to` is 0 if there is no valid
+ * one. */
 struct compacted compacted_read(const struct state_numbers *n,
                                 const struct state_local *local,
                                 const struct state_records *records);
-/* A compaction is applied: from the one before to this one. */
+/* Records a compaction at `to` that is being applied. `from` is the previous
+ * one. */
 void compacted_begin(struct store *s, int64_t from, int64_t to);
-/* Up to where garbage may be swept, of what the compaction allows. */
+/* Returns how far garbage may be collected: `revision`, or less while the
+ * compacted versions are not yet hashed. */
 int64_t compacted_limit(const struct store *s, int64_t revision);
-/* One slice, within the flush's transaction, before it sweeps. */
+/* Hashes one slice. Runs in the flush's transaction, before garbage
+ * collection. */
 enum status compacted_run(struct store_flush *f, struct fault *reterr) MUST_USE;
-/* The flush is durable. */
+/* Adopts the flush's progress, once the flush is durable. */
 void compacted_end(struct store *s, const struct store_flush *f);
 
 #endif

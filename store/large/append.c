@@ -1,29 +1,29 @@
 /* Appends that cost only the appended bytes (format 3).
  *
- * The bytes extend the value's last piece, of which older versions name a
- * prefix.  All pieces before the last one are named through one nested list,
- * which is written when a piece is full.  So a version's list has at most two
- * entries at any size, and a read looks up two rows for each full piece however
- * many appends there were. */
+ * The bytes extend the value's last chunk; older versions refer to a prefix of
+ * it. All earlier chunks are reached through one nested list, which is written
+ * when a chunk is full. So a version's list has at most two entries at any
+ * size, and a read looks up two rows for each full chunk, however many appends
+ * there were. */
 
 #include "lib/base/hash/crc32c.h"
 #include "store/apply.h"
 #include "store/large/chunks.h"
 
-/* A flush rewrites the piece that grew, so it is smaller than other pieces.
+/* A flush rewrites the chunk that grew, so it is smaller than other chunks.
  * With the row's overhead it fills whole pages. */
 #define GROWING_SIZE_MAX (((size_t)64 << 10) - 64)
 
-struct appending {
+struct appender {
     struct apply *a;
     struct buf front; /* the entries before the last one */
     size_t front_count;
-    struct piece last; /* size 0: none */
+    struct piece last; /* its size is 0 if there is none */
     uint64_t size;
     uint32_t crc;
 };
 
-static void add_entry(struct appending *m, const struct piece *p)
+static void add_entry(struct appender *m, const struct piece *p)
 {
     if (m->last.size > 0) {
         pieces_write(&m->front, &m->last);
@@ -32,7 +32,7 @@ static void add_entry(struct appending *m, const struct piece *p)
     m->last = *p;
 }
 
-static void add_entries(struct appending *m, struct bytes list, uint64_t size,
+static void add_entries(struct appender *m, struct bytes list, uint64_t size,
                         uint32_t crc)
 {
     struct reader r = reader_of(list);
@@ -44,8 +44,8 @@ static void add_entries(struct appending *m, struct bytes list, uint64_t size,
     m->size += size;
 }
 
-/* The last piece can grow unless it is full, or another value extended it. */
-static enum status can_grow(const struct appending *m, bool *ret)
+/* The last chunk can grow unless it is full, or another value extended it. */
+static enum status can_grow(const struct appender *m, bool *ret)
 {
     size_t length = 0;
     *ret = false;
@@ -58,7 +58,7 @@ static enum status can_grow(const struct appending *m, bool *ret)
     return st;
 }
 
-static enum status add_bytes(struct appending *m, struct bytes more)
+static enum status add_bytes(struct appender *m, struct bytes more)
 {
     m->crc = crc32c(m->crc, more);
     m->size += more.size;
@@ -83,7 +83,7 @@ static enum status add_bytes(struct appending *m, struct bytes more)
     return ST_OK;
 }
 
-static void nest_front(struct appending *m)
+static void nest_front(struct appender *m)
 {
     const struct piece list = {.id = apply_piece_id(m->a),
                                .size = m->size - m->last.size,
@@ -98,7 +98,7 @@ enum status value_append(struct apply *a, const struct version *prev,
                          const struct staged *staged, struct bytes more,
                          struct version *ret)
 {
-    struct appending m = {.a = a};
+    struct appender m = {.a = a};
     enum status st = ST_OK;
     if (prev->pieced) {
         add_entries(&m, prev->value, prev->value_size, prev->whole_crc);

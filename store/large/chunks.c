@@ -1,4 +1,4 @@
-/* Lists of pieces, and the values that they are. */
+/* Reads and builds values that are stored as lists of chunks. */
 
 #include "store/large/chunks.h"
 
@@ -41,7 +41,9 @@ bool pieces_are_valid(struct bytes list, uint64_t size)
     uint64_t sum = 0;
     while (pieces_read(&r, &p)) {
         if (p.is_list && (sum > 0 || p.size >= size)) {
-            return false; /* only first, and never alone: nesting ends */
+            /* A nested list must come first and must not be alone, so nesting
+             * ends. */
+            return false;
         }
         sum += p.size;
     }
@@ -164,7 +166,7 @@ enum status piece_find(const struct store *s, struct arena *a,
     return ST_OK;
 }
 
-/* The checksum of the list has been compared. */
+/* Reports a list that passed its checksum but is malformed. */
 static enum status bad_list(const struct store *s, struct bytes key,
                             struct fault *reterr)
 {
@@ -213,8 +215,8 @@ enum status value_flatten(const struct store *s, struct arena *a,
     return ST_OK;
 }
 
-/* Its pieces one after the other, into `to`. Where memory lacks one it is asked
- * for all of them. */
+/* Copies the value's chunks into `to`. If one is not resident (ST_BUSY), it
+ * still visits the rest, so that all are requested from the disk at once. */
 static enum status each_piece(const struct store *s, struct bytes key,
                               struct version v, uint8_t *to,
                               struct fault *reterr)
@@ -261,9 +263,10 @@ enum status pieces_check(const struct store *s, const atomic_bool *stop,
     return st;
 }
 
-/* Memory lacks the value.  The read goes on, to ask for the others as well; it
- * will come to nothing, and nobody sees the bytes. */
-static void leave_out(struct arena *a, struct version *v)
+/* Substitutes uninitialized bytes for a value that is not resident. The read
+ * continues only to request its other values: it ends with ST_BUSY, so no
+ * caller sees these bytes. */
+static void skip_value(struct arena *a, struct version *v)
 {
     v->value = (struct bytes){arena_get(a, v->value_size), v->value_size};
     v->value_unchecked = false;
@@ -275,7 +278,7 @@ enum status value_whole(const struct store *s, struct arena *a,
                         struct fault *reterr)
 {
     if (v->value_unchecked && !file_map_has(&s->view.map, v->value)) {
-        leave_out(a, v);
+        skip_value(a, v);
         return ST_OK;
     }
     enum status st = version_check(key, v, reterr);
@@ -285,7 +288,7 @@ enum status value_whole(const struct store *s, struct arena *a,
     uint8_t *whole = arena_get(a, v->value_size);
     st = each_piece(s, key, *v, whole, reterr);
     if (st == ST_BUSY) {
-        leave_out(a, v);
+        skip_value(a, v);
         return ST_OK;
     }
     if (st == ST_OK) {
@@ -296,30 +299,30 @@ enum status value_whole(const struct store *s, struct arena *a,
     return st;
 }
 
-/* --- making a value --- */
+/* --- building a value --- */
 
-/* A list that grows at its end: pieces that are there already, and bytes that
- * become new ones. */
-struct making {
+/* Builds a chunk list from existing chunks and from bytes that become new
+ * chunks. */
+struct list_builder {
     struct apply *a;
     struct piece *list;
     size_t count, capacity;
-    struct buf fresh; /* behind the list, in no piece yet */
+    struct buf fresh; /* trailing bytes that are not yet in a chunk */
     uint64_t size;
     uint32_t crc;
 };
 
-static void add_piece(struct making *m, const struct piece *p)
+static void add_piece(struct list_builder *m, const struct piece *p)
 {
     m->list = arena_grow(m->a->arena, m->list, m->count, &m->capacity,
                          sizeof *m->list);
     m->list[m->count++] = *p;
 }
 
-/* What is fresh becomes pieces.  It takes along those before it that are no
- * longer than it is: so values that grow by little have few of them, and each
- * byte is written again only as often as what is behind it doubles. */
-static enum status close_fresh(struct making *m)
+/* Turns the `fresh` bytes into chunks, and merges in preceding chunks that are
+ * no larger. A value that grows in small steps thus has few chunks, and a byte
+ * is rewritten only when the data after it has doubled. */
+static enum status close_fresh(struct list_builder *m)
 {
     struct apply *a = m->a;
     size_t take = m->count, taken = 0;
@@ -359,16 +362,16 @@ static enum status close_fresh(struct making *m)
     return ST_OK;
 }
 
-static void add_bytes(struct making *m, struct bytes more)
+static void add_bytes(struct list_builder *m, struct bytes more)
 {
     buf_append(&m->fresh, more);
     m->crc = crc32c(m->crc, more);
     m->size += more.size;
 }
 
-/* Whole pieces, of which all together have that checksum. */
-static enum status add_list(struct making *m, struct bytes list, uint64_t size,
-                            uint32_t crc)
+/* Appends whole chunks. `size` and `crc` cover all of them together. */
+static enum status add_list(struct list_builder *m, struct bytes list,
+                            uint64_t size, uint32_t crc)
 {
     struct reader r = reader_of(list);
     struct piece p;
@@ -381,8 +384,9 @@ static enum status add_list(struct making *m, struct bytes list, uint64_t size,
     return st;
 }
 
-/* The bytes [from, to) of a value: what is not a whole piece is copied. */
-static enum status add_part(struct making *m, const struct version *v,
+/* Appends the bytes [from, to) of a value. Whole chunks are shared, and partial
+ * chunks are copied. */
+static enum status add_part(struct list_builder *m, const struct version *v,
                             uint64_t from, uint64_t to)
 {
     struct reader r = reader_of(v->value);
@@ -420,13 +424,14 @@ static enum status add_part(struct making *m, const struct version *v,
     return st;
 }
 
-/* Edits here and there leave small pieces behind. */
-static bool is_scattered(const struct making *m)
+/* Whether scattered edits have left so many small chunks that the value should
+ * be rewritten. */
+static bool is_scattered(const struct list_builder *m)
 {
     return m->count > 64 + 4 * (m->size / PIECE_SIZE_MAX);
 }
 
-static enum status gather(struct making *m)
+static enum status rewrite_chunks(struct list_builder *m)
 {
     const size_t count = m->count;
     m->count = 0;
@@ -443,7 +448,7 @@ static enum status gather(struct making *m)
     return close_fresh(m);
 }
 
-static enum status add_parts(struct making *m, const struct kv_put *put,
+static enum status add_parts(struct list_builder *m, const struct kv_put *put,
                              struct version prev, const struct staged *staged)
 {
     const struct store_splice *splice = put->splice;
@@ -469,11 +474,11 @@ static enum status edit(struct apply *a, const struct kv_put *put,
                         const struct version *prev, const struct staged *staged,
                         struct version *ret)
 {
-    struct making m = {.a = a};
+    struct list_builder m = {.a = a};
     struct buf list = {0};
     enum status st = add_parts(&m, put, *prev, staged);
     if (st == ST_OK && is_scattered(&m)) {
-        st = gather(&m);
+        st = rewrite_chunks(&m);
     }
     for (size_t i = 0; i < m.count; i++) {
         pieces_write(&list, &m.list[i]);

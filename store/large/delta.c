@@ -1,11 +1,12 @@
-/* What a new value has in common with the one that is there. */
+/* Finds the bytes that a new value shares with the stored one. */
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 #include "store/command.h"
 #include "store/large/chunks.h"
 
-/* Bytes are compared in blocks, and in the block that differs one by one. */
+/* Bytes are compared in blocks, and one by one within the block that
+ * differs. */
 #define BLOCK ((size_t)256)
 
 static size_t common_begin(struct bytes a, struct bytes b)
@@ -37,7 +38,7 @@ static size_t common_end(struct bytes a, struct bytes b)
     return at;
 }
 
-/* The pieces of the value that is there, one for a small one. */
+/* The chunks of the stored value. A small value counts as one chunk. */
 struct parts {
     struct bytes *list;
     size_t count;
@@ -66,31 +67,32 @@ static enum status find_parts(const struct store *s, struct arena *a,
     return st;
 }
 
-static void compare(const struct parts *there, struct bytes value,
+static void compare(const struct parts *stored, struct bytes value,
                     struct store_splice *ret)
 {
     struct bytes left = value;
-    for (size_t i = 0; i < there->count; i++) {
-        const size_t same = common_begin(there->list[i], left);
+    for (size_t i = 0; i < stored->count; i++) {
+        const size_t same = common_begin(stored->list[i], left);
         ret->head += same;
         left = bytes_after(left, same);
-        if (same < there->list[i].size) {
+        if (same < stored->list[i].size) {
             break;
         }
     }
-    uint64_t room = 0; /* of what is there, behind the head */
-    for (size_t i = 0; i < there->count; i++) {
-        room += there->list[i].size;
+    uint64_t unmatched = 0; /* stored bytes after the common head */
+    for (size_t i = 0; i < stored->count; i++) {
+        unmatched += stored->list[i].size;
     }
-    room -= ret->head;
-    for (size_t i = there->count; i > 0 && room > 0; i--) {
-        struct bytes part = there->list[i - 1];
-        const size_t skip = part.size > room ? part.size - (size_t)room : 0;
+    unmatched -= ret->head;
+    for (size_t i = stored->count; i > 0 && unmatched > 0; i--) {
+        struct bytes part = stored->list[i - 1];
+        const size_t skip =
+            part.size > unmatched ? part.size - (size_t)unmatched : 0;
         part = bytes_after(part, skip);
         const size_t same = common_end(part, left);
         ret->tail += same;
         left.size -= same;
-        room -= same;
+        unmatched -= same;
         if (same < part.size) {
             break;
         }
@@ -102,17 +104,17 @@ enum status value_compare(const struct store *s, struct bytes key,
                           struct store_splice *ret, struct fault *reterr)
 {
     struct arena arena = {0};
-    struct parts there = {.count = 0};
+    struct parts stored = {.count = 0};
     *ret = (struct store_splice){.base = 0};
     enum status st = version_check(key, &v, reterr);
     if (st == ST_OK && v.pieced) {
         st = value_flatten(s, &arena, key, &v, reterr);
     }
     if (st == ST_OK) {
-        st = find_parts(s, &arena, &v, &there, reterr);
+        st = find_parts(s, &arena, &v, &stored, reterr);
     }
     if (st == ST_OK) {
-        compare(&there, value, ret);
+        compare(&stored, value, ret);
         ret->base = ret->head + ret->tail > 0 ? v.mod_revision : 0;
     }
     arena_fini(&arena);
@@ -134,7 +136,7 @@ enum status store_find_splice(const struct store *s, const struct kv_put *put,
     return value_compare(s, put->key, v, put->value, ret, reterr);
 }
 
-/* The mod revision that the transaction requires of the key; 0: none. */
+/* Returns the mod revision that the transaction requires of the key, or 0. */
 static int64_t required_revision(const struct kv_txn_spec *txn,
                                  struct bytes key)
 {
@@ -157,7 +159,7 @@ bool store_find_append(const struct store *s, const struct store_stamp *stamp,
     }
     const struct kv_put *put = &txn->success[0].put;
     const int64_t base = required_revision(txn, put->key);
-    struct fault fault; /* reported by the readers of the value */
+    struct fault fault; /* ignored; readers of the value report it */
     struct version v;
     bool found;
     return put->value.size >= APPENDED_SIZE_MIN && put->key.size > 0 &&

@@ -1,4 +1,4 @@
-/* A part of a value, read at a cost that does not depend on the other parts. */
+/* Reads part of a value, at a cost that does not depend on the other parts. */
 
 #include "store/large/chunks.h"
 
@@ -14,7 +14,7 @@ static enum status open_list(const struct store *s, struct arena *a,
     return st == ST_OK ? value_flatten(s, a, key, v, reterr) : st;
 }
 
-/* A piece grows only at its end, so equal IDs mean equal leading bytes. */
+/* A chunk grows only at its end, so equal IDs mean equal leading bytes. */
 static uint64_t shared_size(struct bytes one, struct bytes other)
 {
     struct reader r = reader_of(one), q = reader_of(other);

@@ -1,8 +1,8 @@
-/* Counting who names a piece.
+/* Reference counts of chunks.
  *
- * A flush knows of each version whose row it writes or takes away; what it does
- * to the counts is added up and written at its end, in the order of the rows:
- * first the pieces, then the counts. */
+ * A flush adds up the references of all version rows that it writes or deletes.
+ * At its end it writes the changes in key order: first the chunks, then their
+ * counts. */
 
 #include "store/large/refcount.h"
 
@@ -84,7 +84,7 @@ enum status counted_forget(struct counted *c, const struct tree *t,
     return st;
 }
 
-/* Writes a new piece, or appends to the row of an old one.  The checksum is
+/* Writes a new chunk, or appends to the row of an old one.  The checksum is
  * continued, so that damage to the old bytes is still detected. */
 static enum status put_data(struct tree_writer *w, const struct mem_piece *m,
                             struct fault *reterr)
@@ -123,8 +123,8 @@ static int mem_pieces_by_id(const void *a, const void *b)
     return x->id < y->id ? -1 : x->id > y->id;
 }
 
-/* The pieces to write, sorted: those that were extended, and the new ones that
- * are named.  The caller frees the array. */
+/* Returns the chunks to write, sorted: extended chunks, and new chunks that are
+ * referenced. The caller frees the array. */
 static struct mem_piece *pieces_to_write(struct store_flush *f,
                                          size_t *ret_count, bool *ret_valid)
 {
@@ -136,7 +136,7 @@ static struct mem_piece *pieces_to_write(struct store_flush *f,
     struct mem_piece *list = xmalloc(count * sizeof *list);
     *ret_count = 0;
     *ret_valid = true;
-    /* Newest first, so a list comes before the new pieces that it names. */
+    /* Newest first, so a list comes before the new chunks that it refers to. */
     for (const struct mem_piece *m = memtable_pieces(f->frozen); m != NULL;
          m = m->next) {
         struct counted_piece *p = counted_find(f->counted, m->id);
@@ -161,7 +161,7 @@ enum status counted_write_new(struct store_flush *f, struct fault *reterr)
     for (const struct mem_naming *n = memtable_namings(f->frozen); n != NULL;
          n = n->next) {
         const bool ok = counted_add(f->counted, n->list, n->count);
-        must(ok); /* it was made here */
+        must(ok); /* this process encoded the list */
     }
     if (memtable_pieces(f->frozen) == NULL) {
         return ST_OK;
@@ -184,25 +184,25 @@ enum status counted_write_new(struct store_flush *f, struct fault *reterr)
     return st;
 }
 
-/* --- the end --- */
+/* --- writing the counts --- */
 
-/* A piece whose count changes. */
-struct change_of_count {
+/* A chunk whose count changes. */
+struct count_change {
     uint64_t id;
     uint64_t before, now;
-    bool is_there;
+    bool is_stored;
 };
 
 static int by_id(const void *a, const void *b)
 {
-    const struct change_of_count *x = a;
-    const struct change_of_count *y = b;
+    const struct count_change *x = a;
+    const struct count_change *y = b;
     return x->id < y->id ? -1 : x->id > y->id;
 }
 
 static enum status read_count(const struct tree *t,
                               const struct counted_piece *p,
-                              struct change_of_count *ret, struct fault *reterr)
+                              struct count_change *ret, struct fault *reterr)
 {
     uint8_t bytes[PIECE_KEY_SIZE];
     piece_key_write(bytes, PIECE_COUNT, p->piece.id);
@@ -216,20 +216,19 @@ static enum status read_count(const struct tree *t,
     struct reader r = reader_of(found ? row.head : BYTES_NONE);
     const uint64_t before = found ? read_varint(&r) : 0;
     const int64_t now = (int64_t)before + p->count;
-    *ret = (struct change_of_count){.id = p->piece.id,
-                                    .before = before,
-                                    .now = (uint64_t)now,
-                                    .is_there =
-                                        found || (p->rows & PIECE_DATA) != 0};
-    if (!reader_done(&r) || now < 0 || (now > 0 && !ret->is_there)) {
+    *ret = (struct count_change){.id = p->piece.id,
+                                 .before = before,
+                                 .now = (uint64_t)now,
+                                 .is_stored =
+                                     found || (p->rows & PIECE_DATA) != 0};
+    if (!reader_done(&r) || now < 0 || (now > 0 && !ret->is_stored)) {
         return tree_corrupt(t, key, "a chunk's reference count is wrong",
                             reterr);
     }
     return ST_OK;
 }
 
-static enum status write_counts(struct tree *t,
-                                const struct change_of_count *list,
+static enum status write_counts(struct tree *t, const struct count_change *list,
                                 size_t count, struct fault *reterr)
 {
     struct tree_writer w = {0};
@@ -239,7 +238,7 @@ static enum status write_counts(struct tree *t,
     bool found;
     enum status st = tree_writer_begin(&w, t, reterr);
     for (size_t i = 0; i < count && st == ST_OK; i++) {
-        if (list[i].now == 0 && list[i].is_there) {
+        if (list[i].now == 0 && list[i].is_stored) {
             piece_key_write(bytes, PIECE_DATA, list[i].id);
             st = tree_delete(&w, key, &found, reterr);
         }
@@ -262,17 +261,17 @@ static enum status write_counts(struct tree *t,
     return st;
 }
 
-/* A list that is no longer named releases its entries, of which the first may
- * be the next such list. */
+/* A nested list without references releases its entries. The first of them may
+ * be another nested list. */
 static enum status release_lists(struct counted *c, const struct tree *t,
                                  struct counted_piece *p, struct fault *reterr)
 {
     while (p->piece.is_list && !p->released) {
-        struct change_of_count count;
+        struct count_change count;
         struct row row;
         struct piece first;
         enum status st = read_count(t, p, &count, reterr);
-        if (st != ST_OK || count.now > 0 || !count.is_there) {
+        if (st != ST_OK || count.now > 0 || !count.is_stored) {
             return st;
         }
         st = piece_row_find(t, p->piece.id, &row, reterr);
@@ -303,7 +302,7 @@ enum status counted_settle(struct store_flush *f, struct fault *reterr)
     if (max == 0) {
         return st;
     }
-    struct change_of_count *list = xmalloc(max * sizeof *list);
+    struct count_change *list = xmalloc(max * sizeof *list);
     for (const struct counted_piece *p = f->counted->all;
          p != NULL && st == ST_OK; p = p->next) {
         if (p->count != 0 || (p->rows & PIECE_DATA) != 0) {

@@ -1,5 +1,5 @@
-/* How often pieces are named: what a flush changes, or what an incoming state
- * has. */
+/* Counts references to chunks: the changes in one flush, or the totals in an
+ * imported snapshot. */
 #ifndef STORE_LARGE_REFCOUNT_H
 #define STORE_LARGE_REFCOUNT_H
 
@@ -8,39 +8,41 @@
 
 struct counted_piece {
     struct hmap_node node;
-    struct counted_piece *next; /* of all */
-    struct piece piece;         /* the longest prefix that is named */
-    struct piece row;           /* of an incoming state: what its row holds */
+    struct counted_piece *next; /* in counted.all */
+    struct piece piece;         /* the longest referenced prefix */
+    struct piece row;           /* in an import: what the chunk's row holds */
     bool released;              /* a list whose entries are no longer counted */
-    int64_t count;              /* named more often by so many; less: below 0 */
-    unsigned rows;              /* of enum piece_row: those that were seen */
+    int64_t count;              /* references added; negative if removed */
+    unsigned rows;              /* bit set of the enum piece_row rows seen */
 };
 
-/* A zeroed one is empty. */
+/* Zero-initialize it. */
 struct counted {
     struct hmap by_id;
     struct counted_piece *all;
     struct arena arena;
 };
 void counted_fini(struct counted *c);
-/* NULL: not named. */
+/* Returns NULL if the chunk has no entry. */
 struct counted_piece *counted_find(const struct counted *c, uint64_t id);
-/* Adds it if it is missing. */
+/* Returns the chunk's entry, and creates it if it is missing. */
 struct counted_piece *counted_get(struct counted *c, uint64_t id);
-/* All pieces of a list; false: it names one as another than before. */
+/* Adds `count` references to each chunk of the list. Returns false if the list
+ * is malformed, or contradicts an earlier reference to the same chunk. */
 bool counted_add(struct counted *c, struct bytes list, int count);
 
-/* Those of stagings (staged.c); false: the record cannot be read. */
+/* Counts the references of staged values (staged.c). Returns false if their
+ * record is malformed. */
 bool staged_count(const struct state_records *records, struct counted *c);
 
-/* The version in this row goes. */
+/* Subtracts the references of a version row that is being deleted. */
 enum status counted_forget(struct counted *c, const struct tree *t,
                            const struct row *row,
                            struct fault *reterr) MUST_USE;
 
-/* Within the flush's transaction: the pieces that are new and named are
- * written; later, when all is counted, the counts are, and what nobody names
- * goes. */
+/* Both run in the flush's transaction. The first writes the new chunks that are
+ * referenced. The second runs after all references are counted: it writes the
+ * counts, and deletes the unreferenced chunks. */
 enum status counted_write_new(struct store_flush *f,
                               struct fault *reterr) MUST_USE;
 enum status counted_settle(struct store_flush *f,

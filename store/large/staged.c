@@ -1,8 +1,9 @@
-/* Values on their way through the log, piece by piece: a record of the state,
- * which says whose they are and what is there.
+/* Staged values: large values that are uploaded through the log chunk by chunk,
+ * before their transaction.
  *
- * u64 member, varint id, varint size, u32 checksum, sized list of pieces; one
- * behind the other, the one that grew last at the end. */
+ * The record `staged` has an entry for each: u64 member, varint ID, varint
+ * size, u32 checksum, sized chunk list. The most recently extended one is
+ * last. */
 
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
@@ -59,8 +60,8 @@ bool staged_find(const struct store *s, uint64_t member, uint64_t id,
     return false;
 }
 
-/* Puts `now` in the place of the one with its name; of one without pieces
- * nothing is left. */
+/* Replaces the entry with the member and ID of `now`, or removes it if `now` is
+ * empty. */
 static enum status replace(struct store *s, const struct staged *now)
 {
     struct reader r = reader_of(store_record(s, RECORD));
@@ -87,7 +88,7 @@ void staged_remove(struct store *s, uint64_t member, uint64_t id)
         memtable_add_naming(s->active, old.list, -1);
         const enum status st =
             replace(s, &(struct staged){.member = member, .id = id});
-        must(st == ST_OK); /* it has become smaller */
+        must(st == ST_OK); /* the record only shrinks */
     }
 }
 
@@ -120,7 +121,7 @@ static enum status add(struct store *s, const struct command *c)
     }
     buf_fini(&list);
     buf_fini(&one);
-    return st == ST_OK ? ST_OK : ST_TOO_MANY; /* on their way at once */
+    return st == ST_OK ? ST_OK : ST_TOO_MANY; /* too many uploads at once */
 }
 
 enum status staged_apply(struct store *s, const struct command *c)

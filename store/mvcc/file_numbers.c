@@ -9,8 +9,8 @@
 /* --- the set --- */
 
 struct entry {
-    struct hmap_node node; /* its hash stands for the number */
-    uint64_t keys;         /* that have it; root may give it to several */
+    struct hmap_node node; /* its hash identifies the number */
+    uint64_t keys;         /* keys with the number; root may reuse one */
 };
 
 struct file_numbers {
@@ -165,7 +165,7 @@ static enum status may_claim(struct filter *f, struct bytes key,
     }
     for (const struct claim *c = f->claims; c != NULL; c = c->next) {
         if (c->number == number) {
-            *ret = bytes_equal(c->key, key); /* in the other branch */
+            *ret = bytes_equal(c->key, key); /* same key in the other branch */
             return ST_OK;
         }
     }
@@ -189,8 +189,8 @@ static enum status filter_put(struct filter *f, struct kv_put *put)
     const enum status st =
         number != 0 ? may_claim(f, put->key, number, &keeps) : ST_OK;
     if (st == ST_OK && !keeps) {
-        /* The number 0 means none.  Without the field, a second one would take
-         * its place. */
+        /* Write the number 0, which means none. If the field were removed, a
+         * duplicate of it would become the first field. */
         static const uint8_t none[] = {1, 1, 1, 0};
         uint8_t *attrs = arena_get(f->arena, sizeof none + rest.size);
         memcpy(attrs, none, sizeof none);

@@ -8,9 +8,10 @@
 
 #include "store/internal.h"
 
-void file_numbers_free(struct file_numbers *set); /* NULL is fine */
+void file_numbers_free(struct file_numbers *set); /* accepts NULL */
 
-/* A key's live version changes; NULL: it had none, or has none. */
+/* Updates the set when a key's live version changes. `from` is NULL for a new
+ * key, and `to` for a deleted one. */
 void file_numbers_change(struct store *s, const struct version *from,
                          const struct version *to);
 

@@ -1,11 +1,11 @@
-/* What a command is going to read, asked for before it is applied. */
+/* Prefetches the data that a command will read, before it is applied. */
 
 #include "lib/base/must.h"
 #include "store/command.h"
 #include "store/internal.h"
 
-/* Its newest version, and the group that it is in. */
-static void expect_key(const struct store *s, struct bytes key)
+/* Prefetches the key's newest version, and its entry in the directory index. */
+static void prefetch_key(const struct store *s, struct bytes key)
 {
     struct version v;
     struct group g;
@@ -21,41 +21,41 @@ static void expect_key(const struct store *s, struct bytes key)
     }
 }
 
-static void expect_txn(const struct store *s, const struct kv_txn_spec *txn);
+static void prefetch_txn(const struct store *s, const struct kv_txn_spec *txn);
 
-static void expect_ops(const struct store *s, const struct kv_op *ops,
-                       size_t count)
+static void prefetch_ops(const struct store *s, const struct kv_op *ops,
+                         size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         switch (ops[i].type) {
         case KV_OP_PUT:
-            expect_key(s, ops[i].put.key);
+            prefetch_key(s, ops[i].put.key);
             break;
         case KV_OP_RANGE:
-            expect_key(s, ops[i].range.keys.key);
+            prefetch_key(s, ops[i].range.keys.key);
             break;
         case KV_OP_DELETE_RANGE:
-            expect_key(s, ops[i].delete_range.keys.key);
+            prefetch_key(s, ops[i].delete_range.keys.key);
             break;
         case KV_OP_MOVE:
-            expect_key(s, ops[i].move.from);
-            expect_key(s, ops[i].move.to);
+            prefetch_key(s, ops[i].move.from);
+            prefetch_key(s, ops[i].move.to);
             break;
         case KV_OP_TXN:
-            expect_txn(s, ops[i].txn);
+            prefetch_txn(s, ops[i].txn);
             break;
         }
     }
 }
 
-/* Which branch it takes is not known before its turn. */
-static void expect_txn(const struct store *s, const struct kv_txn_spec *txn)
+/* Prefetches both branches, because the outcome is not known in advance. */
+static void prefetch_txn(const struct store *s, const struct kv_txn_spec *txn)
 {
     for (size_t i = 0; i < txn->compares_count; i++) {
-        expect_key(s, txn->compares[i].keys.key);
+        prefetch_key(s, txn->compares[i].keys.key);
     }
-    expect_ops(s, txn->success, txn->success_count);
-    expect_ops(s, txn->failure, txn->failure_count);
+    prefetch_ops(s, txn->success, txn->success_count);
+    prefetch_ops(s, txn->failure, txn->failure_count);
 }
 
 void store_expect(const struct store *s, struct bytes command)
@@ -64,7 +64,7 @@ void store_expect(const struct store *s, struct bytes command)
     struct command c;
     if (command.size > 0 && command_decode(command, &arena, &c) == ST_OK &&
         c.type == COMMAND_TXN) {
-        expect_txn(s, &c.txn);
+        prefetch_txn(s, &c.txn);
     }
     arena_fini(&arena);
 }

@@ -1,6 +1,7 @@
-/* Which revision there was at a time.  Every change has its commit time; those
- * of revisions do not fall, but for clocks that were wrong
- * (docs/internals/FORMATS.md), so the one wanted is found by halving. */
+/* Finds the revision that was current at a given time, by binary search.
+ *
+ * Every change has its commit time, and these times do not decrease with the
+ * revision, unless a clock was wrong. */
 
 #include "lib/base/must.h"
 #include "store/budget.h"
@@ -25,7 +26,7 @@ static enum status time_of(const struct store *s, int64_t revision,
 int64_t store_revision_time_ns(const struct store *s, int64_t revision)
 {
     struct arena a = {0};
-    struct fault fault; /* a read of that revision reports it */
+    struct fault fault; /* ignored; a read of the revision reports it */
     int64_t at;
     if (revision < 1 || revision < s->state.numbers.compact_revision ||
         revision > s->state.numbers.revision) {
@@ -41,7 +42,7 @@ enum status store_revision_at(const struct store *s, int64_t time_ns,
 {
     const int64_t compacted = s->state.numbers.compact_revision;
     struct arena a = {0};
-    int64_t low = compacted > 0 ? compacted : 1; /* 1: nothing was written */
+    int64_t low = compacted > 0 ? compacted : 1; /* 1 is the empty store */
     int64_t high = s->state.numbers.revision;
     int64_t at = INT64_MIN;
     enum status st = low > 1 ? time_of(s, low, &a, &at, reterr) : ST_OK;

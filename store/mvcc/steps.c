@@ -99,11 +99,11 @@ bool steps_go_on(struct store *s)
 
 enum status steps_wait(struct steps *t)
 {
-    if (!t->given_up) {
+    if (!t->aborted) {
         fiber_wait();
         t->keys_left = t->s->options.apply_keys_max;
     }
-    return t->given_up ? ST_STOPPED : ST_OK;
+    return t->aborted ? ST_STOPPED : ST_OK;
 }
 
 void steps_free(struct store *s)
@@ -112,8 +112,8 @@ void steps_free(struct store *s)
     if (t == NULL) {
         return;
     }
-    if (t->command != NULL) { /* it holds memory, and cursors */
-        t->given_up = true;
+    if (t->command != NULL) { /* let it free its memory and cursors */
+        t->aborted = true;
         must(steps_go_on(s));
     }
     fiber_free(t->fiber);

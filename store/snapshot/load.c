@@ -1,7 +1,7 @@
-/* Versions of other programs' files become a state.
+/* Builds a store from the versions in an etcd database file.
  *
- * They go the way of the log's: into the memtable, whence flushes take them to
- * LMDB; only their revisions are given, not made. */
+ * Like applied commands, the versions go into the memtable and are flushed to
+ * LMDB. Their revisions come from the file instead of being assigned. */
 
 #include "store/snapshot/load.h"
 
@@ -16,16 +16,16 @@
 #include "store/large/chunks.h"
 #include "store/lease.h"
 
-/* Pieces are numbered by log index (apply_piece_id), so a load that makes more
+/* Chunks are numbered by log index (apply_piece_id), so a load that makes more
  * than this continues with the next index. */
-#define PIECES_OF_INDEX (1U << 19)
+#define CHUNKS_PER_INDEX (1U << 19)
 
 struct store_load {
     struct store *s;
-    int64_t revision; /* of the latest version, ... */
-    uint64_t sub;     /* ... and its place */
+    int64_t revision; /* of the latest version */
+    uint64_t sub;     /* its position within the revision */
     bool any;
-    uint32_t pieces; /* numbered under the store's index so far */
+    uint32_t pieces; /* chunks numbered under the current index */
     struct store_load_start start;
 };
 
@@ -61,7 +61,7 @@ enum status store_flush_all(struct store *s, struct fault *reterr)
 {
     s->dirty = true;
     struct store_flush *f = store_flush_begin(s);
-    must(f != NULL); /* it is dirty, and nobody else flushes */
+    must(f != NULL); /* it is dirty, and no other flush is running */
     const enum status st = store_flush_run(f, reterr);
     return st == ST_OK ? store_flush_end(s, f, reterr) : st;
 }
@@ -106,8 +106,8 @@ enum status store_load_lease(struct store_load *l,
     return flush_when_full(s, reterr);
 }
 
-/* Keys with a lease that is none stay, as etcd has it, and are attached to
- * nothing. */
+/* Handles keys whose lease does not exist. As in etcd, they stay, but are not
+ * attached to any lease. */
 static enum status detach_strays(struct store *s, struct fault *reterr)
 {
     struct lease_scan scan = {0};
@@ -185,20 +185,22 @@ static enum status check(const struct store_load *l,
         return refuse(v, "a key's revisions and version are inconsistent",
                       reterr);
     }
-    /* No flush comes between the changes of one revision. */
+    /* No flush happens within a revision, so a duplicate would be in the active
+     * memtable. */
     k = memtable_find(l->s->active, v->key);
     return k != NULL && k->newest->v.mod_revision == v->mod_revision
                ? refuse(v, "a key changes twice", reterr)
                : ST_OK;
 }
 
-/* What the store said of the same version, if it did. */
-static bool take_kept(const struct store_load *l,
-                      const struct store_load_version *from,
-                      struct version *ret)
+/* Decodes the version's saved metadata. Returns false if there is none, or if
+ * it does not match the version. */
+static bool read_metadata(const struct store_load *l,
+                          const struct store_load_version *from,
+                          struct version *ret)
 {
     struct version v;
-    if (from->kept.size == 0 || !record_read_version(from->kept, &v) ||
+    if (from->metadata.size == 0 || !record_read_version(from->metadata, &v) ||
         v.mod_revision != from->mod_revision || v.sub != from->sub ||
         v.tombstone != from->tombstone ||
         v.create_revision != from->create_revision ||
@@ -212,7 +214,7 @@ static bool take_kept(const struct store_load *l,
 }
 
 static enum status put(struct apply *a, const struct store_load_version *from,
-                       const struct version *prev, bool is_kept,
+                       const struct version *prev, bool has_metadata,
                        struct version *v)
 {
     uint32_t changed = 0;
@@ -223,22 +225,22 @@ static enum status put(struct apply *a, const struct store_load_version *from,
     } else {
         v->ino = prev->ino;
     }
-    v->groups_changed = is_kept ? v->groups_changed : changed;
+    v->groups_changed = has_metadata ? v->groups_changed : changed;
     lease_change(a, from->key, prev == NULL ? 0 : prev->lease, v->lease);
     return st;
 }
 
-static enum status take_away(struct apply *a,
-                             const struct store_load_version *from,
-                             const struct version *prev, bool is_kept,
-                             struct version *v)
+static enum status remove_key(struct apply *a,
+                              const struct store_load_version *from,
+                              const struct version *prev, bool has_metadata,
+                              struct version *v)
 {
     uint32_t changed = 0;
     if (prev == NULL) {
-        return ST_OK; /* what it ended was compacted */
+        return ST_OK; /* the deleted version was compacted */
     }
     const enum status st = groups_remove(a, from->key, &changed);
-    if (!is_kept) {
+    if (!has_metadata) {
         v->ino = prev->ino;
         v->groups_changed = changed;
     }
@@ -247,7 +249,7 @@ static enum status take_away(struct apply *a,
     return st;
 }
 
-/* Stores the value as a running member would have: it shares pieces with the
+/* Stores the value as a running member would have: it shares chunks with the
  * key's previous value, or with the value that was moved here. */
 static enum status share_value(struct apply *a, struct bytes key,
                                const struct version *prev, struct version *v)
@@ -301,7 +303,7 @@ enum status store_load_version(struct store_load *l,
     if (st != ST_OK) {
         return st;
     }
-    if (l->pieces >= PIECES_OF_INDEX) {
+    if (l->pieces >= CHUNKS_PER_INDEX) {
         s->state.numbers.index++;
         l->pieces = 0;
     }
@@ -319,11 +321,11 @@ enum status store_load_version(struct store_load *l,
                         .lease = from->lease,
                         .mtime_ns = found ? apply_time_after(&a, prev.mtime_ns)
                                           : a.time_ns};
-    const bool is_kept = take_kept(l, from, &v);
+    const bool has_metadata = read_metadata(l, from, &v);
     v.value = from->value;
     const struct version *before = found ? &prev : NULL;
-    st = from->tombstone ? take_away(&a, from, before, is_kept, &v)
-                         : put(&a, from, before, is_kept, &v);
+    st = from->tombstone ? remove_key(&a, from, before, has_metadata, &v)
+                         : put(&a, from, before, has_metadata, &v);
     if (st == ST_OK && (v.written_ns != 0 || v.changed_ns != 0 ||
                         v.along != 0 || v.attrs_older || v.author.size > 0)) {
         st = format_seen(s, FORMAT_TIMES, reterr);
@@ -348,11 +350,11 @@ enum status store_load_version(struct store_load *l,
 }
 
 enum status store_load_group(struct store_load *l, struct bytes name,
-                             struct bytes kept, struct fault *reterr)
+                             struct bytes metadata, struct fault *reterr)
 {
     struct store *s = l->s;
     struct group now, then;
-    if (name.size == 0 || !record_read_group(kept, &then) ||
+    if (name.size == 0 || !record_read_group(metadata, &then) ||
         then.ino >= l->start.ino_next) {
         return fault_set(reterr, ST_CORRUPT,
                          "a directory's metadata cannot be read");
@@ -369,7 +371,7 @@ enum status store_load_group(struct store_load *l, struct bytes name,
     now.written_ns = now.entries == then.entries ? then.written_ns : 0;
     now.changed_ns = now.entries == then.entries ? then.changed_ns : 0;
     if (!now.marker && then.ino != 0) {
-        now.ino = then.ino; /* of a marker it is the key's */
+        now.ino = then.ino; /* a marker has its key's inode number */
     }
     memtable_set_group(s->active, name, &now, s->state.numbers.revision);
     return flush_when_full(s, reterr);

@@ -1,15 +1,13 @@
-/* A state made of versions that come in order of their revisions, as other
- * programs keep them (etcdfile/), for a store that is new.
+/* Loads a new store from versions in revision order, as etcd stores them
+ * (store/etcd/). Call, in this order: store_open(), store_load_begin(), the
+ * functions for leases, versions and groups, store_load_end(), store_close().
  *
- *     store_open(), begin, lease…, version…, group…, end, store_close()
+ * The result depends only on the input, so several members can each build the
+ * same state from the same file (store-E1). Memory use is that of the
+ * memtables. All input is validated.
  *
- * The result depends on what is loaded and on nothing else, so that several
- * members may each make the same state of the same file.  Memory is that of the
- * memtables; what comes is checked, since it was in a file.
- *
- * What etcd does not know of a version (attributes, numbers, times) is kept in
- * words of the store's own: store_load_version.kept, written by store_scan.
- */
+ * Metadata that etcd lacks (attributes, inode numbers, times) is passed in the
+ * store's own encoding, as store_load_version.metadata. scan.h produces it. */
 #ifndef STORE_SNAPSHOT_LOAD_H
 #define STORE_SNAPSHOT_LOAD_H
 
@@ -18,65 +16,70 @@
 struct store_load;
 
 struct store_load_start {
-    uint64_t ino_next;      /* above all numbers in what was kept; 0: nothing
-                               was */
-    int64_t lease_clock_ms; /* 0 */
-    int64_t time_ns;        /* of versions of which nothing was kept */
-    bool shares; /* versions share their bytes; this may need format 3, and
-                    raise the index above store_load_end.index */
+    uint64_t ino_next;      /* above all saved inode numbers; 0 if none */
+    int64_t lease_clock_ms; /* 0 if none was saved */
+    int64_t time_ns;        /* for versions without metadata */
+    /* Versions share chunks. This may need format 3, and may raise the index
+     * above store_load_end.index. */
+    bool shares;
 };
-/* The store has nothing in it yet, and is used by nobody else until the end.
- * When that does not come it is of no use. */
+/* The store must be empty, and must have no other user until store_load_end().
+ * If the load does not finish, the store is unusable. */
 enum status store_load_begin(struct store *s,
                              const struct store_load_start *start,
                              struct store_load **ret,
                              struct fault *reterr) MUST_USE;
-void store_load_free(struct store_load *l); /* NULL is fine */
+void store_load_free(struct store_load *l); /* accepts NULL */
 
-/* One lease. Those that keys are attached to come before them. */
+/* Adds a lease. Load leases before the keys that are attached to them. */
 enum status store_load_lease(struct store_load *l,
                              const struct store_lease *lease,
                              struct fault *reterr) MUST_USE;
 
-/* False: there is no such one, or it is there. */
+/* Raises an alarm. Returns false if its type is unknown or it cannot be
+ * stored. */
 bool store_load_alarm(struct store_load *l,
                       const struct admin_alarm_member *alarm) MUST_USE;
 
-/* Users and roles, as the record `auth` has them. False: they cannot be. */
+/* Sets the users and roles from an `auth` record. Returns false if the record
+ * is invalid. */
 bool store_load_auth(struct store_load *l, struct bytes record) MUST_USE;
 
 struct store_load_version {
     struct bytes key;
     int64_t mod_revision;
-    uint64_t sub; /* place within it */
+    uint64_t sub; /* position within the revision */
     bool tombstone;
-    int64_t create_revision, version, lease; /* 0 of tombstones */
+    int64_t create_revision, version, lease; /* 0 for a tombstone */
     struct bytes value;
-    struct bytes kept; /* empty: nothing is known; what does not fit the rest
-                          does not count */
+    /* Empty if unknown. It is ignored if it does not match the other fields. */
+    struct bytes metadata;
 };
-/*   ST_CORRUPT  it is out of order, or no version could be so
- *   ST_NO_SPACE, ST_IO                                                       */
+/* Adds a version.
+ *   ST_CORRUPT  it is out of order or inconsistent
+ *   ST_NO_SPACE, ST_IO */
 enum status store_load_version(struct store_load *l,
                                const struct store_load_version *v,
                                struct fault *reterr) MUST_USE;
 
-/* What was kept of a directory, after all versions; nothing when there is no
- * such one now. ST_CORRUPT, ST_NO_SPACE, ST_IO */
+/* Restores a directory's metadata, after all versions. Does nothing if the
+ * directory does not exist.
+ *   ST_CORRUPT, ST_NO_SPACE, ST_IO */
 enum status store_load_group(struct store_load *l, struct bytes name,
-                             struct bytes kept, struct fault *reterr) MUST_USE;
+                             struct bytes metadata,
+                             struct fault *reterr) MUST_USE;
 
 struct store_load_end {
     uint64_t index, term;
-    int64_t revision, compact_revision; /* at least; 0: none */
+    int64_t revision, compact_revision; /* `revision` is a minimum */
 };
-/* All is durable when it returns. */
+/* Finishes the load. Everything is durable when it returns. */
 enum status store_load_end(struct store_load *l,
                            const struct store_load_end *end,
                            struct fault *reterr) MUST_USE;
 
-/* Everything that was applied is durable when it returns; in a store that
- * nobody else uses. */
+/* Makes everything that was applied durable, on the calling thread. The store
+ * must have no other user. */
 enum status store_flush_all(struct store *s, struct fault *reterr) MUST_USE;
 
 #endif

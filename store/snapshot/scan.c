@@ -1,5 +1,5 @@
-/* A view's versions in order of revisions: first what a compaction has left of
- * the time before it (scan_compacted.h), then what `events` lists. */
+/* Reads the versions of a read transaction in revision order: first those that
+ * survived the last compaction (scan_compacted.h), then those in `events`. */
 
 #include "store/snapshot/scan.h"
 
@@ -18,19 +18,19 @@
 struct store_scan {
     struct store *shadow;
     struct older older;
-    bool older_over;
+    bool older_done;
 
-    struct arena arena; /* of the changes */
+    struct arena arena; /* holds `changes` */
     struct changes changes;
     size_t next_change;
-    int64_t next; /* the revision that follows on them */
+    int64_t next; /* the first revision after `changes` */
 
-    struct arena value; /* one that was in pieces */
+    struct arena value; /* holds an assembled chunked value */
 
     struct tree_cursor groups;
     const struct mem_group *mem_group; /* the next one in the memtable */
     bool groups_open;
-    struct buf kept;
+    struct buf metadata;
 };
 
 enum status store_scan_begin(struct store *s, bool unflushed,
@@ -45,7 +45,7 @@ enum status store_scan_begin(struct store *s, bool unflushed,
     const int64_t compacted = scan->shadow->state.numbers.compact_revision;
     scan->older = (struct older){
         .s = scan->shadow, .at = compacted, .until = compacted - 1};
-    scan->older_over = compacted == 0;
+    scan->older_done = compacted == 0;
     scan->next = compacted > 0 ? compacted : 1;
     *ret = scan;
     return ST_OK;
@@ -58,13 +58,13 @@ void store_scan_free(struct store_scan *s)
         older_fini(&s->older);
         arena_fini(&s->arena);
         arena_fini(&s->value);
-        buf_fini(&s->kept);
+        buf_fini(&s->metadata);
         shadow_close(s->shadow);
         free(s);
     }
 }
 
-struct store *store_scan_view(const struct store_scan *s)
+struct store *store_scan_store(const struct store_scan *s)
 {
     return s->shadow;
 }
@@ -82,10 +82,10 @@ void store_scan_info(const struct store_scan *s, struct store_scan_info *ret)
 }
 
 static struct store_load_version
-row_of(struct bytes key, const struct version *v, struct buf *kept)
+row_of(struct bytes key, const struct version *v, struct buf *metadata)
 {
-    buf_clear(kept);
-    record_write_version(kept, v);
+    buf_clear(metadata);
+    record_write_version(metadata, v);
     return (struct store_load_version){.key = key,
                                        .mod_revision = v->mod_revision,
                                        .sub = v->sub,
@@ -94,7 +94,7 @@ row_of(struct bytes key, const struct version *v, struct buf *kept)
                                        .version = v->version,
                                        .lease = v->lease,
                                        .value = v->value,
-                                       .kept = buf_bytes(kept)};
+                                       .metadata = buf_bytes(metadata)};
 }
 
 /* --- measuring --- */
@@ -104,15 +104,15 @@ struct measuring {
     void (*add)(void *arg, const struct store_load_version *v);
     void *arg;
     int64_t compacted;
-    struct buf kept, key, scratch;
-    int64_t superseded; /* by the row before, of the same key; 0: not known */
+    struct buf metadata, key, scratch;
+    int64_t superseded; /* revision of the key's next newer version, or 0 */
 };
 
 static void measure_version(struct measuring *m, struct bytes key,
                             struct version v)
 {
     v.value.size = (size_t)v.value_size;
-    const struct store_load_version one = row_of(key, &v, &m->kept);
+    const struct store_load_version one = row_of(key, &v, &m->metadata);
     m->add(m->arg, &one);
 }
 
@@ -181,7 +181,7 @@ enum status store_scan_measure(const struct store_scan *s,
         const struct mem_version *mv = memtable_change(unflushed, i);
         measure_version(&m, mv->key->key, mv->v);
     }
-    buf_fini(&m.kept);
+    buf_fini(&m.metadata);
     buf_fini(&m.key);
     buf_fini(&m.scratch);
     return st;
@@ -197,7 +197,7 @@ static enum status next_older(struct store_scan *s, bool *ret_found,
     struct version v;
     enum status st = older_next(&s->older, &k, reterr);
     *ret_found = st == ST_OK && k != NULL;
-    s->older_over = k == NULL;
+    s->older_done = k == NULL;
     if (*ret_found && k->mod_revision > s->shadow->view.revision) {
         const struct mem_key *in = memtable_find(s->shadow->active, k->key);
         v = mem_key_at(in, k->mod_revision)->v;
@@ -210,7 +210,7 @@ static enum status next_older(struct store_scan *s, bool *ret_found,
     if (st == ST_OK && *ret_found) {
         arena_clear(&s->value);
         st = value_whole(s->shadow, &s->value, k->key, &v, reterr);
-        *ret = row_of(k->key, &v, &s->kept);
+        *ret = row_of(k->key, &v, &s->metadata);
     }
     return st;
 }
@@ -238,7 +238,7 @@ enum status store_scan_version(struct store_scan *s, bool *ret_found,
 {
     *ret_found = false;
     enum status st =
-        s->older_over ? ST_OK : next_older(s, ret_found, ret, reterr);
+        s->older_done ? ST_OK : next_older(s, ret_found, ret, reterr);
     if (st == ST_OK && !*ret_found) {
         st = next_slice(s, reterr);
     }
@@ -251,16 +251,17 @@ enum status store_scan_version(struct store_scan *s, bool *ret_found,
     if (st == ST_OK && !c->version.tombstone) {
         st = value_whole(s->shadow, &s->value, c->key, &c->version, reterr);
     }
-    *ret = row_of(c->key, &c->version, &s->kept);
+    *ret = row_of(c->key, &c->version, &s->metadata);
     *ret_found = st == ST_OK;
     return st;
 }
 
 /* --- directories --- */
 
-/* Moves past the least name in the memtable and the view; the memtable's state
- * of it counts.  The name stays valid: it is in the map, or the memtable. */
-static enum status take_group(struct store_scan *s, bool *ret_live,
+/* Advances past the smallest name in the memtable and the file; the memtable
+ * takes precedence. The name stays valid, because it points into one of
+ * them. */
+static enum status next_group(struct store_scan *s, bool *ret_live,
                               struct bytes *ret_name, struct fault *reterr)
 {
     const struct mem_group *g = s->mem_group;
@@ -268,16 +269,16 @@ static enum status take_group(struct store_scan *s, bool *ret_live,
                       : s->groups.at_end
                           ? -1
                           : bytes_compare(g->key, s->groups.row.key);
-    buf_clear(&s->kept);
+    buf_clear(&s->metadata);
     if (order > 0) {
         *ret_live = true;
         *ret_name = s->groups.row.key;
-        buf_append(&s->kept, s->groups.row.head);
+        buf_append(&s->metadata, s->groups.row.head);
     } else {
         *ret_live = g->g.live;
         *ret_name = g->key;
         if (g->g.live) {
-            record_write_group(&s->kept, &g->g);
+            record_write_group(&s->metadata, &g->g);
         }
         s->mem_group = mem_group_next(g);
     }
@@ -285,7 +286,7 @@ static enum status take_group(struct store_scan *s, bool *ret_live,
 }
 
 enum status store_scan_group(struct store_scan *s, bool *ret_found,
-                             struct bytes *ret_name, struct bytes *ret_kept,
+                             struct bytes *ret_name, struct bytes *ret_metadata,
                              struct fault *reterr)
 {
     enum status st = ST_OK;
@@ -301,11 +302,11 @@ enum status store_scan_group(struct store_scan *s, bool *ret_found,
     bool live = false;
     while (st == ST_OK && !live &&
            (s->mem_group != NULL || !s->groups.at_end)) {
-        st = take_group(s, &live, ret_name, reterr);
+        st = next_group(s, &live, ret_name, reterr);
     }
     *ret_found = st == ST_OK && live;
     if (*ret_found) {
-        *ret_kept = buf_bytes(&s->kept);
+        *ret_metadata = buf_bytes(&s->metadata);
     } else {
         tree_cursor_close(&s->groups);
         s->groups = (struct tree_cursor){0};

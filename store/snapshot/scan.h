@@ -1,8 +1,9 @@
-/* The state as other programs keep it: every version in order of revisions, as
- * they are after a compaction at the compact revision.  What load.h takes.
+/* Reads the state as etcd stores it: every version that survives a compaction
+ * at the compact revision, in revision order. load.h accepts this sequence.
  *
- * A scan has a view of what is durable, as an export has (transfer.h), with the
- * same rules: begin on the loop; the rest on any one thread at a time. */
+ * A scan has a read transaction on the durable state, under the same rules as
+ * an export (transfer.h): begin it on the event loop, and call the other
+ * functions from any thread, one at a time. */
 #ifndef STORE_SNAPSHOT_SCAN_H
 #define STORE_SNAPSHOT_SCAN_H
 
@@ -10,40 +11,41 @@
 
 struct store_scan;
 
-/* unflushed: it also has what is not durable yet, for when a flush has failed.
- * That copies the memtables; not while a flush is running or
- * store_is_applying().
+/* With `unflushed`, the scan includes changes that are not yet durable, for use
+ * after a failed flush. That copies the memtables, and is not allowed while a
+ * flush is running or store_is_applying().
  *   ST_IO, ST_CORRUPT */
 enum status store_scan_begin(struct store *s, bool unflushed,
                              struct store_scan **ret,
                              struct fault *reterr) MUST_USE;
-void store_scan_free(struct store_scan *s); /* NULL is fine */
+void store_scan_free(struct store_scan *s); /* accepts NULL */
 
-/* The view as a store, for reading. */
-struct store *store_scan_view(const struct store_scan *s);
+/* Returns the scan's read transaction as a read-only store. */
+struct store *store_scan_store(const struct store_scan *s);
 struct store_scan_info {
     struct store_identity identity;
     uint64_t index, term;
-    uint64_t keys_count; /* live ones */
+    uint64_t keys_count; /* live keys */
     struct store_load_start start;
 };
 void store_scan_info(const struct store_scan *s, struct store_scan_info *ret);
 
-/* Each version once, in any order and with `value` having a size only; a few
- * more may be among them. */
+/* Calls `add` once for each version, in any order, and possibly for a few that
+ * the scan will omit. Only the size of `value` is valid. */
 enum status store_scan_measure(const struct store_scan *s,
                                void (*add)(void *arg,
                                            const struct store_load_version *v),
                                void *arg, struct fault *reterr) MUST_USE;
-/* In order; bytes are valid until the next call.  *ret_found false: no more.
+/* Returns the next version, which is valid until the next call. *ret_found is
+ * false at the end.
  *   ST_CORRUPT, ST_IO */
 enum status store_scan_version(struct store_scan *s, bool *ret_found,
                                struct store_load_version *ret,
                                struct fault *reterr) MUST_USE;
-/* The directories, likewise, in order of names; after the last one it begins
- * again. */
+/* Returns the next directory in name order, like store_scan_version(). After
+ * the end, the next call starts over. */
 enum status store_scan_group(struct store_scan *s, bool *ret_found,
-                             struct bytes *ret_name, struct bytes *ret_kept,
+                             struct bytes *ret_name, struct bytes *ret_metadata,
                              struct fault *reterr) MUST_USE;
 
 #endif

@@ -1,4 +1,4 @@
-/* Gathering and sorting, pass by pass. */
+/* Collects and sorts the versions, in several passes over the keys. */
 
 #include "store/snapshot/scan_compacted.h"
 
@@ -22,7 +22,7 @@ struct kept kept_of(struct bytes key, const struct version *v)
                          .value_crc = v->value_crc};
 }
 
-static int by_place(const void *a, const void *b)
+static int by_revision(const void *a, const void *b)
 {
     const struct kept *x = a;
     const struct kept *y = b;
@@ -34,19 +34,20 @@ static int by_place(const void *a, const void *b)
 
 static bool is_in(const struct older *o, const struct kept *k)
 {
-    return (!o->has_after || by_place(&o->after, k) < 0) &&
-           (!o->has_before || by_place(k, &o->before) < 0);
+    return (!o->has_after || by_revision(&o->after, k) < 0) &&
+           (!o->has_before || by_revision(k, &o->before) < 0);
 }
 
 static void sort(struct older *o)
 {
     if (o->count > 1) {
-        qsort(o->list, o->count, sizeof *o->list, by_place);
+        qsort(o->list, o->count, sizeof *o->list, by_revision);
     }
 }
 
-/* Keeps the older half, and from then on looks for nothing younger. */
-static void make_room(struct older *o)
+/* Keeps the older half of the list. The rest of this pass skips newer
+ * versions. */
+static void halve_batch(struct older *o)
 {
     sort(o);
     o->count /= 2;
@@ -64,11 +65,11 @@ static void note(struct older *o, struct bytes key, const struct version *v)
     array_grow(o->list, o->count, o->capacity);
     o->list[o->count++] = k;
     if (o->count == (o->max > 0 ? o->max : OLDER_MAX)) {
-        make_room(o);
+        halve_batch(o);
     }
 }
 
-static enum status go_on(const struct older *o, struct fault *reterr)
+static enum status check_stop(const struct older *o, struct fault *reterr)
 {
     return o->stop != NULL && atomic_load(o->stop)
                ? fault_set(reterr, ST_CANCELED, "the scan was canceled")
@@ -89,7 +90,7 @@ static enum status gather(struct older *o, struct fault *reterr)
         st = merge_next(&m, &found, &key, &v, reterr);
         if (st == ST_OK && found) {
             note(o, key, &v);
-            st = go_on(o, reterr);
+            st = check_stop(o, reterr);
         }
     }
     merge_close(&m);
@@ -122,7 +123,7 @@ enum status older_next(struct older *o, const struct kept **ret,
     }
     if (st == ST_OK && o->next < o->count) {
         *ret = &o->list[o->next++];
-        st = go_on(o, reterr);
+        st = check_stop(o, reterr);
     }
     return st;
 }

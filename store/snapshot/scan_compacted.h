@@ -1,8 +1,8 @@
-/* What is live at a revision of the time before another one, in the order in
- * which it was made: as etcd's rows are after a compaction.
+/* Iterates in revision order over the old versions that are still live at a
+ * revision, which is how etcd's rows are ordered after a compaction.
  *
- * Our rows are in order of keys, so these are gathered and sorted, so many at a
- * time; each pass over the keys takes the next ones. */
+ * The store's rows are in key order, so each pass over the keys collects and
+ * sorts the next batch of versions. */
 #ifndef STORE_SNAPSHOT_SCAN_COMPACTED_H
 #define STORE_SNAPSHOT_SCAN_COMPACTED_H
 
@@ -10,10 +10,11 @@
 
 #define OLDER_MAX ((size_t)512 << 10)
 
-/* A live version; bytes are the map's, or the walk's. */
+/* A live version. Its bytes are borrowed from the mapped file or the
+ * iterator. */
 struct kept {
     int64_t mod_revision, create_revision, version, lease;
-    struct bytes key, value; /* not checked yet, and perhaps in pieces */
+    struct bytes key, value; /* not yet verified; possibly a chunk list */
     uint64_t value_size;
     uint32_t sub, value_crc, whole_crc;
     bool pieced;
@@ -21,25 +22,25 @@ struct kept {
 struct kept kept_of(struct bytes key, const struct version *v);
 
 struct older {
-    const struct store *s;   /* nothing of it is in memtables */
-    int64_t at;              /* live then, ... */
-    int64_t until;           /* ... and made up to this revision */
-    size_t max;              /* at once: 0 is OLDER_MAX, some 40 MB */
-    const atomic_bool *stop; /* true: ends with ST_CANCELED; may be NULL */
+    const struct store *s;
+    int64_t at;              /* versions are live at this revision */
+    int64_t until;           /* and were written no later than this one */
+    size_t max;              /* batch size; 0 means OLDER_MAX, about 40 MB */
+    const atomic_bool *stop; /* cancels the scan when true; may be NULL */
 
-    bool any_live; /* when it is over: at all, the younger ones too */
+    bool any_live; /* set if any key was live, even a newer one */
 
-    /* Of the present pass. */
+    /* The state of the current pass. */
     struct kept *list;
     size_t count, capacity, next;
-    struct kept after, before; /* only those between, both not included */
+    struct kept after, before; /* exclusive bounds of the batch */
     bool has_after, has_before, begun;
     struct arena arena;
 };
 
-/* *ret: NULL when there are no more; else valid until the next call. */
+/* *ret is valid until the next call, and NULL at the end. */
 enum status older_next(struct older *o, const struct kept **ret,
                        struct fault *reterr) MUST_USE;
-void older_fini(struct older *o); /* a zeroed one is fine */
+void older_fini(struct older *o); /* accepts a zeroed one */
 
 #endif

@@ -1,10 +1,11 @@
-/* A watcher sees all records of a file, or none (lib/kv/locks.h). */
+/* A watcher sees all lock records of a file, or none (lib/kv/locks.h). */
 
 #include "store/watch/lock_events.h"
 
 #include "lib/kv/locks.h"
 
-/* The revisions may be compacted: their rows stay until they are delivered. */
+/* The revisions may be compacted, but their rows stay until they are delivered
+ * (store-S9). */
 enum status lock_change_read(const struct store *s, struct arena *a,
                              struct bytes key, int64_t revision,
                              struct lock_change *ret)

@@ -65,7 +65,7 @@ void ready_make(struct store *s)
     s->ready = r;
     for (size_t i = 0; i < count; i++) {
         if (add(s, r, memtable_change(m, from + i)) != ST_OK) {
-            ready_free(s); /* whoever reads the changes will say why */
+            ready_free(s); /* the normal delivery will report the error */
             return;
         }
     }

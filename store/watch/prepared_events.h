@@ -1,6 +1,9 @@
-/* The events of one large revision, made while its command is carried out
- * (steps.h): gathering them takes longer than the changes did, and once the
- * revision is there nobody may be answered before first watches are told. */
+/* Prepares the events of a large revision while its command is applied in steps
+ * (steps.h).
+ *
+ * Building the events takes longer than applying the changes. Once the revision
+ * exists, no response may be sent until the `first` watches have its events
+ * (store-S14), so building them only then would stall all requests. */
 #ifndef STORE_WATCH_PREPARED_EVENTS_H
 #define STORE_WATCH_PREPARED_EVENTS_H
 
@@ -11,18 +14,19 @@ struct ready {
     int64_t revision;
     struct kv_event *events; /* without `prev` */
     size_t count;
-    struct bytes least, greatest; /* of their keys */
-    bool whole;                   /* else large values were left out */
+    struct bytes least, greatest; /* the smallest and largest key */
+    bool whole;                   /* false if chunked values may be omitted */
     struct arena arena;
 };
 
-/* A change as an event; without `prev`.  `bare`: large values are left out. */
+/* Converts a change to an event without `prev`. With `bare`, large values are
+ * omitted. */
 enum status event_of_change(const struct store *s, struct arena *a,
                             struct change *c, bool bare, struct kv_event *ret,
                             struct fault *reterr) MUST_USE;
 
-/* For the revision that the command has made, at its end: s->ready, or NULL
- * when it is small or nobody is told. */
+/* Prepares s->ready for the revision that the command has just created. It
+ * stays NULL if the revision is small, or has no `first` or range watcher. */
 void ready_make(struct store *s);
 void ready_free(struct store *s);
 

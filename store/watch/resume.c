@@ -9,12 +9,14 @@
 #include "store/budget.h"
 #include "store/internal.h"
 
-/* Of the keys put at the start revision.  A watcher with more is cancelled. */
+/* Limits the keys put at the start revision. A watcher with more is
+ * canceled. */
 #define PUT_KEYS_BYTES_MAX ((size_t)64 << 10)
 
 bool resume_is_possible(const struct store *s, const struct watcher *w)
 {
-    /* Mounts use the last two, and reload their keys if the watch ends. */
+    /* Mounts use with_locks and `first`, and reload their keys if the watch
+     * ends. */
     return w->next_revision < store_compact_revision(s) &&
            w->next_revision > 0 &&
            w->next_revision >= budget_requested_revision(s) && !w->with_locks &&
@@ -31,7 +33,8 @@ void resume_reset(struct watcher *w)
 /* Whether the event can be delivered although its previous version is gone. */
 static bool is_complete(const struct watcher *w, const struct version *v)
 {
-    const bool is_new = v->version == 1 && !v->moved; /* a move may replace */
+    /* A move may replace a key. */
+    const bool is_new = v->version == 1 && !v->moved;
     return !w->prev_kv || (!v->tombstone && (is_new || w->no_puts));
 }
 
@@ -78,7 +81,8 @@ static enum status check_key(const struct store *s, struct watcher *w,
     return st == ST_OK ? check_deletions(s, w) : st;
 }
 
-/* One slice of the live keys.  The range is done when next_key is empty. */
+/* Checks one slice of the live keys. The range is done when next_key is
+ * empty. */
 static enum status check_range(struct store *s, struct watcher *w,
                                int64_t horizon)
 {
@@ -88,7 +92,7 @@ static enum status check_range(struct store *s, struct watcher *w,
     struct merge m = {0};
     struct bytes key;
     bool found = !w->no_puts;
-    /* In every slice, because the horizon may have moved past a deletion. */
+    /* Check this in every slice: the horizon may have moved past a deletion. */
     enum status st = check_deletions(s, w);
     if (st == ST_OK) {
         st = merge_open_on(&m, s, horizon, &rest, &s->hub.arena, NULL);
@@ -117,7 +121,8 @@ static int by_position(const void *a, const void *b)
            (x->version.sub < y->version.sub);
 }
 
-/* The changes of the start revision, from the keys that check_live() noted. */
+/* Reads the changes of the start revision, for the keys that check_live()
+ * noted. */
 static enum status read_puts(struct store *s, struct watcher *w,
                              int64_t horizon, struct changes *ret)
 {

@@ -19,8 +19,8 @@ bool resume_is_possible(const struct store *s, const struct watcher *w);
 /* Discards the progress of a check. */
 void resume_reset(struct watcher *w);
 
-/* One bounded step, with the results of changes_read().  *ret_next stays at the
- * watcher's next revision until all of its keys are checked.
+/* Runs one bounded step, with the results of changes_read(). *ret_next stays at
+ * the watcher's next revision until all of its keys are checked.
  *   ST_COMPACTED  the watcher may have missed a change
  *   ST_CORRUPT, ST_IO */
 enum status resume_step(struct store *s, struct watcher *w, struct changes *ret,

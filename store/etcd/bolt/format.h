@@ -1,5 +1,5 @@
-/* The layout of bbolt's pages (docs/internals/FORMATS.md, "Snapshot files"), as
- * bbolt has it on machines that are little-endian. */
+/* The layout of bbolt's pages on little-endian machines
+ * (store/snapshot/FORMAT.md, "Snapshot files"). */
 #ifndef STORE_ETCD_BOLT_FORMAT_H
 #define STORE_ETCD_BOLT_FORMAT_H
 
@@ -9,7 +9,7 @@
 #define BOLT_VERSION      2u
 #define BOLT_HEAD_SIZE    16u
 #define BOLT_ELEMENT_SIZE 16u
-#define BOLT_META_SIZE    64u /* behind the page's head */
+#define BOLT_META_SIZE    64u /* follows the page header */
 #define BOLT_BUCKET_SIZE  16u /* a bucket's value: root, sequence */
 #define BOLT_ELEMENTS_MAX 0xfffeu
 #define BOLT_NO_FREELIST  UINT64_MAX

@@ -1,4 +1,4 @@
-/* Files, their meta pages, and walking through a tree of pages. */
+/* Reads a bbolt file's meta pages, and iterates over its B+trees. */
 
 #include "store/etcd/bolt/read.h"
 
@@ -35,10 +35,11 @@ static bool read_meta(const uint8_t *page, struct bolt_file *ret)
            (ret->page_size & (ret->page_size - 1)) == 0;
 }
 
-/* *ret_good false: there is no whole one at that place. */
-static enum status look(const struct bolt_source *source, uint64_t at,
-                        bool *ret_good, struct bolt_file *ret,
-                        struct fault *reterr)
+/* Reads the meta page at that offset. *ret_good is false if it is missing or
+ * invalid. */
+static enum status try_meta(const struct bolt_source *source, uint64_t at,
+                            bool *ret_good, struct bolt_file *ret,
+                            struct fault *reterr)
 {
     uint8_t page[BOLT_HEAD_SIZE + BOLT_META_SIZE];
     *ret_good = false;
@@ -56,15 +57,16 @@ enum status bolt_open(struct bolt_file *ret, const struct bolt_source *source,
 {
     struct bolt_file first = {0}, second = {0};
     bool has_first, has_second = false;
-    enum status st = look(source, 0, &has_first, &first, reterr);
+    enum status st = try_meta(source, 0, &has_first, &first, reterr);
     if (st == ST_OK && has_first) {
-        st = look(source, first.page_size, &has_second, &second, reterr);
+        st = try_meta(source, first.page_size, &has_second, &second, reterr);
     }
-    /* Without the first one nobody knows how large a page is. */
+    /* If the first meta page is invalid, the page size is unknown: try each
+     * size. */
     for (uint64_t at = PAGE_SIZE_MIN;
          st == ST_OK && !has_first && !has_second && at <= PAGE_SIZE_MAX;
          at *= 2) {
-        st = look(source, at, &has_second, &second, reterr);
+        st = try_meta(source, at, &has_second, &second, reterr);
         has_second = has_second && second.page_size == at;
     }
     if (st != ST_OK) {
@@ -91,9 +93,9 @@ enum status bolt_open(struct bolt_file *ret, const struct bolt_source *source,
 
 /* --- pages --- */
 
-/* Takes the head apart. */
-static enum status enter(struct bolt_level *l, uint64_t number,
-                         struct fault *reterr)
+/* Decodes and validates the header of the level's page. */
+static enum status read_header(struct bolt_level *l, uint64_t number,
+                               struct fault *reterr)
 {
     const struct bytes page = buf_bytes(&l->page);
     if (page.size < BOLT_HEAD_SIZE || get_u64(page.data) != number) {
@@ -143,7 +145,7 @@ static enum status read_page(struct bolt_cursor *c, uint64_t number,
     uint8_t *to = buf_extend(&l->page, (size_t)size);
     st = s->read(s->arg, at, to, (size_t)size, reterr);
     if (st == ST_OK) {
-        st = enter(l, number, reterr);
+        st = read_header(l, number, reterr);
     }
     c->depth += st == ST_OK;
     return st;
@@ -151,7 +153,8 @@ static enum status read_page(struct bolt_cursor *c, uint64_t number,
 
 /* --- cursors --- */
 
-/* A part of the level's page, which begins `pos` behind the element. */
+/* Returns `size` bytes of the level's page, starting `pos` bytes after the
+ * element. Returns false if they lie outside the page. */
 static bool part_of(const struct bolt_level *l, size_t element, uint64_t pos,
                     uint64_t size, struct bytes *ret)
 {
@@ -163,8 +166,8 @@ static bool part_of(const struct bolt_level *l, size_t element, uint64_t pos,
     return true;
 }
 
-/* Of a level with elements left. */
-static bool take_leaf(struct bolt_level *l, struct bolt_item *ret)
+/* Reads the next element of a leaf, which must have one left. */
+static bool next_leaf_item(struct bolt_level *l, struct bolt_item *ret)
 {
     const size_t at = BOLT_HEAD_SIZE + (size_t)l->next++ * BOLT_ELEMENT_SIZE;
     const uint8_t *e = l->page.data + at;
@@ -175,7 +178,7 @@ static bool take_leaf(struct bolt_level *l, struct bolt_item *ret)
            part_of(l, at, pos + key_size, get_u32(e + 12), &ret->value);
 }
 
-static uint64_t take_branch(struct bolt_level *l)
+static uint64_t next_child(struct bolt_level *l)
 {
     const size_t at = BOLT_HEAD_SIZE + (size_t)l->next++ * BOLT_ELEMENT_SIZE;
     return get_u64(l->page.data + at + 8);
@@ -193,7 +196,7 @@ enum status bolt_cursor_begin(struct bolt_cursor *c, const struct bolt_file *f,
     }
     buf_append(&c->levels[0].page, buf_bytes(&b->page));
     c->depth = 1;
-    const enum status st = enter(&c->levels[0], 0, reterr);
+    const enum status st = read_header(&c->levels[0], 0, reterr);
     return st == ST_OK && !c->levels[0].is_leaf
                ? corrupt(0,
                          "a bucket (table) in the etcd database has an invalid "
@@ -211,8 +214,9 @@ void bolt_cursor_end(struct bolt_cursor *c)
     *c = (struct bolt_cursor){0};
 }
 
-/* Keys rise through the whole tree: so no page can be there twice. */
-static bool comes_next(struct bolt_cursor *c, struct bytes key)
+/* Checks that keys ascend through the whole tree, which also rules out a page
+ * that occurs twice. */
+static bool key_ascends(struct bolt_cursor *c, struct bytes key)
 {
     const bool rises = !c->any || bytes_compare(buf_bytes(&c->last), key) < 0;
     buf_clear(&c->last);
@@ -232,19 +236,19 @@ enum status bolt_cursor_next(struct bolt_cursor *c, bool *ret_found,
             continue;
         }
         if (!l->is_leaf) {
-            const enum status st = read_page(c, take_branch(l), reterr);
+            const enum status st = read_page(c, next_child(l), reterr);
             if (st != ST_OK) {
                 return st;
             }
             continue;
         }
         const uint64_t page = get_u64(l->page.data);
-        if (!take_leaf(l, ret)) {
+        if (!next_leaf_item(l, ret)) {
             return corrupt(page,
                            "an entry extends past the end of its database page",
                            reterr);
         }
-        if (!comes_next(c, ret->key)) {
+        if (!key_ascends(c, ret->key)) {
             return corrupt(
                 page, "the keys on the database page are out of order", reterr);
         }

@@ -1,16 +1,14 @@
-/* Trees of pages, from their leaves up.
+/* Builds B+trees bottom-up. The file has, in this order:
+ *   - the meta pages 0 and 1;
+ *   - from page 2, the list of buckets, with the smallest buckets inline;
+ *   - one page for each other small bucket;
+ *   - the pages of the large buckets, in the order in which they fill up;
+ *   - empty pages, for space that was planned but not needed;
+ *   - the roots of the large buckets, at their planned page numbers.
  *
- *   0, 1      meta pages
- *   2         the list of buckets, with the smallest ones in it
- *   then      small buckets, a page each
- *   then      pages of the large ones, as they become full
- *   then      nothing, as much as was planned and did not come
- *   the end   the roots of the large ones, each in its place
- *
- * bbolt needs two children in every branch page.  A full leaf is therefore
+ * bbolt needs two children in every branch page. A full leaf is therefore
  * written only when another row follows, and a full branch page only when two
- * more children follow.  The lowest level with no page written is the root.
- */
+ * more children follow. The lowest level with no page written is the root. */
 
 #include "store/etcd/bolt/write.h"
 
@@ -20,18 +18,20 @@
 #include "store/etcd/bolt/read.h"
 
 #define PAGE_SIZE  4096u
-#define INLINE_MAX 1000u /* bytes of a bucket's page within another */
+#define INLINE_MAX 1000u /* maximum size of an inline bucket */
 #define LEVELS_MAX 16u
 #define FILL_MAX   (48u << 10)
-#define END_BYTES  ((uint64_t)1 << 20) /* that one bolt_writer_end() appends */
+#define END_BYTES  ((uint64_t)1 << 20) /* padding per bolt_writer_end() */
 
-/* A page that fills up: elements, and what they point to. */
-struct filling {
+/* A page under construction: its elements, and the keys and values that they
+ * point to. */
+struct page_builder {
     struct buf elements, bytes;
     size_t count;
-    struct buf first; /* its least key */
-    bool written;     /* others of its level were */
-    /* The one child that has followed a full branch page; page 0: none. */
+    struct buf first; /* its smallest key */
+    bool written;     /* a page of this level has been written */
+    /* A child that is held back because the branch page is full. held_page is 0
+     * if there is none. */
     struct buf held_key;
     uint64_t held_page;
 };
@@ -39,18 +39,18 @@ struct filling {
 struct tree {
     bool is_large;
     uint64_t root, root_pages;
-    uint64_t rows_left, bytes_left, row_max; /* of the plan */
+    uint64_t rows_left, bytes_left, row_max; /* limits from the plan */
     size_t key_max;
     size_t root_level;
-    struct filling levels[LEVELS_MAX]; /* leaves first */
+    struct page_builder levels[LEVELS_MAX]; /* leaves first */
 };
 
 struct bolt_writer {
     struct tree trees[BOLT_BUCKETS_MAX];
     size_t count;
-    size_t fill;          /* a page is closed when it has so many bytes */
-    uint64_t next;        /* page */
-    uint64_t roots_begin; /* page */
+    size_t fill;          /* a page is closed at this size */
+    uint64_t next;        /* number of the next page to write */
+    uint64_t roots_begin; /* number of the first root page */
     uint64_t pages_count;
     bool ending;
 };
@@ -68,8 +68,8 @@ static void put_u16(uint8_t *at, uint16_t value)
     at[1] = (uint8_t)(value >> 8);
 }
 
-static void write_head(uint8_t *at, uint64_t number, enum bolt_page_type type,
-                       size_t count, uint64_t pages)
+static void write_header(uint8_t *at, uint64_t number, enum bolt_page_type type,
+                         size_t count, uint64_t pages)
 {
     put_u64(at, number);
     put_u16(at + 8, (uint16_t)type);
@@ -77,12 +77,12 @@ static void write_head(uint8_t *at, uint64_t number, enum bolt_page_type type,
     put_u32(at + 12, (uint32_t)(pages - 1));
 }
 
-static size_t filling_size(const struct filling *f)
+static size_t builder_size(const struct page_builder *f)
 {
     return f->elements.size + f->bytes.size;
 }
 
-static void add_leaf(struct filling *f, uint32_t flags, struct bytes key,
+static void add_leaf(struct page_builder *f, uint32_t flags, struct bytes key,
                      struct bytes value)
 {
     must(key.size > 0);
@@ -91,7 +91,7 @@ static void add_leaf(struct filling *f, uint32_t flags, struct bytes key,
         buf_append(&f->first, key);
     }
     write_u32(&f->elements, flags);
-    write_u32(&f->elements, (uint32_t)f->bytes.size); /* the rest: see close */
+    write_u32(&f->elements, (uint32_t)f->bytes.size); /* see fix_offsets() */
     write_u32(&f->elements, (uint32_t)key.size);
     write_u32(&f->elements, (uint32_t)value.size);
     buf_append(&f->bytes, key);
@@ -99,7 +99,7 @@ static void add_leaf(struct filling *f, uint32_t flags, struct bytes key,
     f->count++;
 }
 
-static void add_branch(struct filling *f, struct bytes key, uint64_t page)
+static void add_branch(struct page_builder *f, struct bytes key, uint64_t page)
 {
     if (f->count == 0) {
         buf_append(&f->first, key);
@@ -111,7 +111,7 @@ static void add_branch(struct filling *f, struct bytes key, uint64_t page)
     f->count++;
 }
 
-static void add_held(struct filling *f)
+static void add_held(struct page_builder *f)
 {
     if (f->held_page != 0) {
         add_branch(f, buf_bytes(&f->held_key), f->held_page);
@@ -120,8 +120,9 @@ static void add_held(struct filling *f)
     }
 }
 
-/* Places count from the element itself: known when their number is. */
-static void place(struct filling *f, size_t pos_at)
+/* bbolt's offsets are relative to their element, so they can be computed only
+ * when the number of elements is known. */
+static void fix_offsets(struct page_builder *f, size_t pos_at)
 {
     for (size_t i = 0; i < f->count; i++) {
         uint8_t *pos = f->elements.data + i * BOLT_ELEMENT_SIZE + pos_at;
@@ -130,13 +131,13 @@ static void place(struct filling *f, size_t pos_at)
     }
 }
 
-/* Appends it as a page, without anything behind it. */
-static void write_filling(struct filling *f, uint64_t number, bool is_leaf,
-                          uint64_t pages, struct buf *to)
+/* Appends the page to `to` without padding, and empties the builder. */
+static void write_page(struct page_builder *f, uint64_t number, bool is_leaf,
+                       uint64_t pages, struct buf *to)
 {
-    place(f, is_leaf ? 4 : 0);
-    write_head(buf_extend(to, BOLT_HEAD_SIZE), number,
-               is_leaf ? BOLT_LEAF : BOLT_BRANCH, f->count, pages);
+    fix_offsets(f, is_leaf ? 4 : 0);
+    write_header(buf_extend(to, BOLT_HEAD_SIZE), number,
+                 is_leaf ? BOLT_LEAF : BOLT_BRANCH, f->count, pages);
     buf_append(to, buf_bytes(&f->elements));
     buf_append(to, buf_bytes(&f->bytes));
     buf_clear(&f->elements);
@@ -145,15 +146,15 @@ static void write_filling(struct filling *f, uint64_t number, bool is_leaf,
     f->count = 0;
 }
 
-static void write_whole_pages(struct filling *f, uint64_t number, bool is_leaf,
-                              uint64_t pages, struct buf *to)
+static void write_whole_pages(struct page_builder *f, uint64_t number,
+                              bool is_leaf, uint64_t pages, struct buf *to)
 {
     const size_t begin = to->size;
-    write_filling(f, number, is_leaf, pages, to);
+    write_page(f, number, is_leaf, pages, to);
     buf_resize(to, begin + (size_t)pages * PAGE_SIZE);
 }
 
-static void filling_fini(struct filling *f)
+static void builder_fini(struct page_builder *f)
 {
     buf_fini(&f->elements);
     buf_fini(&f->bytes);
@@ -163,15 +164,16 @@ static void filling_fini(struct filling *f)
 
 /* --- the plan --- */
 
-/* Pages that so many bytes of elements take at most, when all of them but the
- * first and the last have `fill` bytes; *ret_count: how many there are. */
+/* Returns the most file pages that `bytes` of elements can need, if every tree
+ * page but the first and last holds at least `fill` bytes. *ret_count is the
+ * most tree pages. */
 static uint64_t pages_for(uint64_t bytes, size_t fill, uint64_t *ret_count)
 {
     *ret_count = bytes / fill + 2;
     return (bytes + *ret_count * BOLT_HEAD_SIZE) / PAGE_SIZE + *ret_count;
 }
 
-/* All but the root. */
+/* Returns the most file pages that the tree can need, without its root. */
 static uint64_t plan_tree(const struct bolt_plan *p, size_t fill)
 {
     uint64_t pages = 0;
@@ -184,7 +186,8 @@ static uint64_t plan_tree(const struct bolt_plan *p, size_t fill)
     return pages;
 }
 
-/* A full branch page with its held child, or a leaf with a single row. */
+/* Returns the pages to reserve for the root: enough for a full branch page with
+ * its held child, or for a leaf with a single row. */
 static uint64_t plan_root(const struct bolt_plan *p, size_t fill)
 {
     const uint64_t branch = fill + 2 * (BOLT_ELEMENT_SIZE + p->key_max);
@@ -192,7 +195,8 @@ static uint64_t plan_root(const struct bolt_plan *p, size_t fill)
     return pages_of(BOLT_HEAD_SIZE + (leaf > branch ? leaf : branch));
 }
 
-/* Larger pages waste less, and small files are to stay small. */
+/* Chooses the page fill size. Larger pages waste less of a large file, but
+ * would inflate a small one. */
 static size_t choose_fill(const struct bolt_plan *plans, size_t count)
 {
     uint64_t bytes = 0;
@@ -206,7 +210,7 @@ static size_t choose_fill(const struct bolt_plan *plans, size_t count)
     return fill;
 }
 
-/* --- the beginning --- */
+/* --- the start of the file --- */
 
 static void write_meta(const struct bolt_writer *w, uint64_t number,
                        struct buf *to)
@@ -215,29 +219,30 @@ static void write_meta(const struct bolt_writer *w, uint64_t number,
     buf_resize(to, begin + PAGE_SIZE);
     uint8_t *page = to->data + begin;
     uint8_t *meta = page + BOLT_HEAD_SIZE;
-    write_head(page, number, BOLT_META, 0, 1);
+    write_header(page, number, BOLT_META, 0, 1);
     put_u32(meta, BOLT_MAGIC);
     put_u32(meta + 4, BOLT_VERSION);
     put_u32(meta + 8, PAGE_SIZE);
     put_u64(meta + 16, 2); /* the list of buckets */
     put_u64(meta + 32, BOLT_NO_FREELIST);
     put_u64(meta + 40, w->pages_count);
-    put_u64(meta + 48, 2 - number); /* transactions alternate between them */
+    put_u64(meta + 48, 2 - number); /* transaction ID */
     put_u64(meta + 56, bolt_meta_sum(meta));
 }
 
-static void small_page(const struct bolt_plan *p, struct filling *ret)
+static void small_page(const struct bolt_plan *p, struct page_builder *ret)
 {
-    *ret = (struct filling){0};
+    *ret = (struct page_builder){0};
     for (size_t i = 0; i < p->rows_count; i++) {
         add_leaf(ret, 0, p->rows[i].key, p->rows[i].value);
     }
     must(ret->count <= BOLT_ELEMENTS_MAX);
 }
 
-/* One bucket in the list; pages of its own go to `pages`. */
+/* Adds a bucket to the list. A small bucket that is not inline is appended to
+ * `pages`. */
 static void add_bucket(struct bolt_writer *w, size_t i,
-                       const struct bolt_plan *p, struct filling *list,
+                       const struct bolt_plan *p, struct page_builder *list,
                        struct buf *pages)
 {
     struct buf value = {0};
@@ -246,26 +251,26 @@ static void add_bucket(struct bolt_writer *w, size_t i,
         write_u64(&value, t->root);
         write_u64(&value, 0);
     } else {
-        struct filling page;
+        struct page_builder page;
         small_page(p, &page);
-        const size_t size = BOLT_HEAD_SIZE + filling_size(&page);
+        const size_t size = BOLT_HEAD_SIZE + builder_size(&page);
         const bool is_inline = size <= INLINE_MAX;
         write_u64(&value, is_inline ? 0 : w->next);
         write_u64(&value, 0);
         if (is_inline) {
-            write_filling(&page, 0, true, 1, &value);
+            write_page(&page, 0, true, 1, &value);
         } else {
             write_whole_pages(&page, w->next, true, pages_of(size), pages);
             w->next += pages_of(size);
         }
-        filling_fini(&page);
+        builder_fini(&page);
     }
     add_leaf(list, BOLT_IS_BUCKET, bytes_of(p->name), buf_bytes(&value));
     buf_fini(&value);
 }
 
-/* What the list takes: small buckets are in it or not, all the same to its
- * pages' number, which is that of its largest possible size. */
+/* Returns the pages to reserve for the list of buckets, assuming that every
+ * small bucket is inline. */
 static uint64_t list_pages(const struct bolt_plan *plans, size_t count)
 {
     uint64_t bytes = BOLT_HEAD_SIZE;
@@ -277,7 +282,8 @@ static uint64_t list_pages(const struct bolt_plan *plans, size_t count)
     return pages_of(bytes);
 }
 
-/* The places of the large ones' roots, and so the size of the file. */
+/* Assigns page numbers to the large buckets' roots, which fixes the file's
+ * size. */
 static void lay_out(struct bolt_writer *w, const struct bolt_plan *plans,
                     uint64_t begin)
 {
@@ -303,7 +309,7 @@ struct bolt_writer *bolt_writer_new(const struct bolt_plan *plans, size_t count,
                                     struct buf *to)
 {
     struct bolt_writer *w = xcalloc(1, sizeof *w);
-    struct filling list = {0};
+    struct page_builder list = {0};
     struct buf pages = {0};
     const uint64_t list_size = list_pages(plans, count);
     uint64_t small = 0;
@@ -320,11 +326,11 @@ struct bolt_writer *bolt_writer_new(const struct bolt_plan *plans, size_t count,
         t->key_max = p->key_max;
         must(t->key_max <= BOLT_LARGE_KEY_MAX);
         if (!t->is_large) {
-            struct filling page;
+            struct page_builder page;
             small_page(p, &page);
-            const size_t size = BOLT_HEAD_SIZE + filling_size(&page);
+            const size_t size = BOLT_HEAD_SIZE + builder_size(&page);
             small += size <= INLINE_MAX ? 0 : pages_of(size);
-            filling_fini(&page);
+            builder_fini(&page);
         }
     }
     w->next = 2 + list_size;
@@ -336,7 +342,7 @@ struct bolt_writer *bolt_writer_new(const struct bolt_plan *plans, size_t count,
     write_meta(w, 1, to);
     write_whole_pages(&list, 2, true, list_size, to);
     buf_append(to, buf_bytes(&pages));
-    filling_fini(&list);
+    builder_fini(&list);
     buf_fini(&pages);
     return w;
 }
@@ -348,7 +354,7 @@ void bolt_writer_free(struct bolt_writer *w)
     }
     for (size_t i = 0; i < w->count; i++) {
         for (size_t level = 0; level < LEVELS_MAX; level++) {
-            filling_fini(&w->trees[i].levels[level]);
+            builder_fini(&w->trees[i].levels[level]);
         }
     }
     free(w);
@@ -364,13 +370,14 @@ uint64_t bolt_writer_size(const struct bolt_writer *w)
 static bool close_page(struct bolt_writer *w, struct tree *t, size_t level,
                        struct buf *to);
 
-/* A page's first key and number for the level above. */
+/* Adds a written page, by its first key and number, to the branch page at
+ * `level`. */
 static bool add_child(struct bolt_writer *w, struct tree *t, size_t level,
                       struct bytes key, uint64_t page, struct buf *to)
 {
     must(level < LEVELS_MAX);
-    struct filling *f = &t->levels[level];
-    if (filling_size(f) >= w->fill && f->held_page == 0) {
+    struct page_builder *f = &t->levels[level];
+    if (builder_size(f) >= w->fill && f->held_page == 0) {
         buf_append(&f->held_key, key);
         f->held_page = page;
         return true;
@@ -386,8 +393,8 @@ static bool add_child(struct bolt_writer *w, struct tree *t, size_t level,
 static bool close_page(struct bolt_writer *w, struct tree *t, size_t level,
                        struct buf *to)
 {
-    struct filling *f = &t->levels[level];
-    const uint64_t pages = pages_of(BOLT_HEAD_SIZE + filling_size(f));
+    struct page_builder *f = &t->levels[level];
+    const uint64_t pages = pages_of(BOLT_HEAD_SIZE + builder_size(f));
     const uint64_t number = w->next;
     if (pages > w->roots_begin - w->next) {
         return false;
@@ -416,10 +423,10 @@ bool bolt_writer_put(struct bolt_writer *w, size_t plan, struct bytes key,
     }
     t->rows_left--;
     t->bytes_left -= size;
-    struct filling *f = &t->levels[0];
+    struct page_builder *f = &t->levels[0];
     /* The first leaf may become the root, so only a single row overfills it. */
     const uint64_t growth = f->written ? 0 : BOLT_ELEMENT_SIZE + size;
-    if (f->count > 0 && filling_size(f) + growth >= w->fill &&
+    if (f->count > 0 && builder_size(f) + growth >= w->fill &&
         !close_page(w, t, 0, to)) {
         return false;
     }
@@ -432,7 +439,7 @@ bool bolt_writer_put(struct bolt_writer *w, size_t plan, struct bytes key,
 /* Writes the last page of each level below the root. */
 static bool close_tree(struct bolt_writer *w, struct tree *t, struct buf *to)
 {
-    struct filling *f = t->levels;
+    struct page_builder *f = t->levels;
     while (f->written) {
         if (!close_page(w, t, t->root_level, to)) {
             return false;
@@ -440,7 +447,7 @@ static bool close_tree(struct bolt_writer *w, struct tree *t, struct buf *to)
         f = &t->levels[++t->root_level];
         add_held(f);
     }
-    return pages_of(BOLT_HEAD_SIZE + filling_size(f)) <= t->root_pages;
+    return pages_of(BOLT_HEAD_SIZE + builder_size(f)) <= t->root_pages;
 }
 
 static void write_roots(struct bolt_writer *w, struct buf *to)

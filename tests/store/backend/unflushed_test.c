@@ -58,7 +58,8 @@ static void change(struct rig *r, struct prng *prng)
 
 static void measure(void *arg, const struct store_load_version *v)
 {
-    *(int64_t *)arg += (int64_t)(v->key.size + v->value.size + v->kept.size);
+    *(int64_t *)arg +=
+        (int64_t)(v->key.size + v->value.size + v->metadata.size);
 }
 
 /* Appends all that a snapshot is made of, and frees the scan. */
@@ -66,7 +67,7 @@ static void read_scan(struct rig *r, struct store_scan *scan, struct buf *to)
 {
     struct store_scan_info info;
     struct store_load_version v;
-    struct bytes name, kept;
+    struct bytes name, metadata;
     struct store_lease leases[4];
     size_t count;
     int64_t measured = 0, used = 0;
@@ -81,19 +82,19 @@ static void read_scan(struct rig *r, struct store_scan *scan, struct buf *to)
             measure(&used, &v);
             write_sized(to, v.key);
             write_sized(to, v.value);
-            write_sized(to, v.kept);
+            write_sized(to, v.metadata);
         }
     } while (found);
     EXPECT(used <= measured);
     for (int pass = 0; pass < 2; pass += !found) { /* it begins again */
-        EXPECT_INT(store_scan_group(scan, &found, &name, &kept, &r->fault),
+        EXPECT_INT(store_scan_group(scan, &found, &name, &metadata, &r->fault),
                    ST_OK);
         if (found) {
             write_sized(to, name);
-            write_sized(to, kept);
+            write_sized(to, metadata);
         }
     }
-    EXPECT_INT(store_leases(store_scan_view(scan), 0, leases, count_of(leases),
+    EXPECT_INT(store_leases(store_scan_store(scan), 0, leases, count_of(leases),
                             &count, &r->fault),
                ST_OK);
     for (size_t i = 0; i < count; i++) {

@@ -43,16 +43,16 @@ TEST(log, an_entry_that_cannot_be_read_is_refused)
 }
 
 /* Leases end some time after it. */
-TEST(kept, a_clock_near_its_end_is_damage)
+TEST(metadata, a_clock_near_its_end_is_damage)
 {
-    struct kept_head head = {.lease_clock_ms = 5};
+    struct metadata_header head = {.lease_clock_ms = 5};
     struct buf row = {0};
-    kept_head_write(&row, &head);
-    EXPECT(kept_head_read(buf_bytes(&row), &head));
+    metadata_header_write(&row, &head);
+    EXPECT(metadata_header_read(buf_bytes(&row), &head));
     head.lease_clock_ms = INT64_MAX - 5;
     buf_clear(&row);
-    kept_head_write(&row, &head);
-    EXPECT(!kept_head_read(buf_bytes(&row), &head));
+    metadata_header_write(&row, &head);
+    EXPECT(!metadata_header_read(buf_bytes(&row), &head));
     buf_fini(&row);
 }
 
