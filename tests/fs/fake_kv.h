@@ -1,6 +1,7 @@
-/* A small keystore in memory that implements kv.h for tests: all revisions are
- * kept, answers come when the test says so, and every failure can be asked for.
- */
+/* The keystore interface (lib/kv/kv.h) for tests, on a real store (store/).
+ * The store produces all results and events, as it does in a member.  The fake
+ * replaces Raft and the clocks: the test decides when a request is answered,
+ * whether it fails, and what kv_status() reports. */
 #ifndef TESTS_FS_FAKE_KV_H
 #define TESTS_FS_FAKE_KV_H
 
@@ -8,107 +9,98 @@
 #include "lib/base/list.h"
 #include "lib/kv/kv.h"
 
-struct fake_version {
-    struct bytes value, attrs; /* owned */
-    int64_t create_revision, mod_revision, version, lease;
-    uint64_t ino;
-    int64_t mtime_ns;
-    bool deleted;
-};
-
-struct fake_key {
-    struct bytes key; /* owned */
-    struct fake_version *versions;
-    size_t count, capacity;
+enum fake_server {
+    FAKE_MEMBER,
+    /* Stock etcd as client/ presents it: no moves, attributes, inode numbers
+     * or times. */
+    FAKE_ETCD,
+    /* Stock etcd as client/mirror presents it to a mount: a key's inode number
+     * is a hash, which changes when the key moves, and so does its time. */
+    FAKE_MIRRORED_ETCD
 };
 
 #define FAKE_LEASES 8
 
+/* The leader's timer of a lease.  Only the test makes it run down. */
 struct fake_lease {
-    int64_t id; /* 0: a free place */
+    int64_t id; /* 0: the slot is free */
     int64_t ttl_s, left_s;
-};
-
-struct fake_event {
-    struct bytes key, moved_from, moved_to; /* owned */
-    int64_t revision;
-    enum kv_event_type type;
-    struct fake_version version;
-    uint32_t groups_changed;
-    bool attrs_only;
 };
 
 struct fake_kv {
     struct kv kv;
-    struct kv_status status; /* what kv_status() says; revision is kept */
+    /* What kv_status() returns.  The fake updates the two revisions. */
+    struct kv_status status;
 
-    /* How it answers. */
-    bool hold;               /* nothing is answered */
-    bool hold_events;        /* watches that are not first are told nothing */
-    bool without_extensions; /* inos and mtimes are 0, moves unsupported */
-    enum status fail;        /* of everything, without doing it; ST_OK: no */
-    enum status lie;         /* of writes, after doing them */
-    size_t lies;             /* how many more times */
-    /* Whether the caller may; NULL: everybody may do everything. */
+    /* Behavior. */
+    enum fake_server server;
+    bool hold;        /* no request is answered */
+    bool hold_events; /* only `first` watches receive events */
+    enum status fail; /* every request fails so, without effect; ST_OK: none */
+    enum status lie;  /* writes fail so after they have been applied, ... */
+    size_t lies;      /* ... this many more times */
+    /* Authorizes a request.  NULL allows everything. */
     enum status (*judge)(struct fake_kv *f, const struct kv_caller *caller,
                          const struct kv_txn_spec *txn);
+    /* Called once, just before the next write, to let another client win. */
+    void (*before_txn)(struct fake_kv *f);
 
-    /* What was asked. */
-    size_t asked, linearizable, writes, cancelled;
+    /* Counters. */
+    size_t asked, linearizable, writes, cancelled, renewals;
     size_t fetched, sent; /* bytes of values */
 
     struct fake_lease leases[FAKE_LEASES];
-    size_t renewals;
+    struct list watches; /* kv_watch.link */
 
-    /* Before a transaction runs: somebody else is faster. Called once. */
-    void (*before_txn)(struct fake_kv *f);
-
-    /* private */
-    struct fake_key **keys; /* sorted */
-    size_t keys_count, keys_capacity;
-    struct fake_event *events;
-    size_t events_count, events_capacity;
-    struct list requests; /* kv_call.link, in order */
-    struct list watches;
-    uint64_t ino_next;
-    void **arena;
-    size_t arena_count, arena_capacity;
-    int64_t writing;   /* the revision being made; 0: none yet */
-    const void *maker; /* whose call is being run; NULL: nobody's */
+    /* Private. */
+    struct store *store;
+    struct store_results *results; /* of the request that is being answered */
+    struct store_results *gotten;  /* of fake_get(), until fake_kv_fini() */
+    struct buf command;
+    struct list requests; /* kv_call.link, oldest first */
 };
 
 void fake_kv_init(struct fake_kv *f);
 void fake_kv_fini(struct fake_kv *f);
 
-/* Answers what is not held back, then delivers events; true when there was
- * anything. */
+/* Answers the requests that are not held, then delivers events.  Returns true
+ * if it did anything. */
 bool fake_kv_pump(struct fake_kv *f);
-/* Something that is asked beside the keystore, and answered in turn:
- * `call->done` finds the answer. */
+/* Queues a call that is no keystore request.  Its `done` runs in turn. */
 void fake_kv_queue(struct fake_kv *f, struct kv_call *call);
-/* Answers the oldest request, held or not; false: there is none. */
+/* Answers the oldest request, even a held one.  False: there is none. */
 bool fake_kv_answer_one(struct fake_kv *f);
 size_t fake_kv_waiting(const struct fake_kv *f);
 
-/* Changes from elsewhere. Text keys; return the revision. */
+/* Writes of another client.  Each returns the store's revision after it. */
 int64_t fake_put(struct fake_kv *f, const char *key, const char *value);
 int64_t fake_put_bytes(struct fake_kv *f, struct bytes key, struct bytes value);
+/* Grants the lease first, if necessary. */
 int64_t fake_put_lease(struct fake_kv *f, const char *key, const char *value,
                        int64_t lease);
 int64_t fake_put_attrs(struct fake_kv *f, const char *key, struct bytes attrs);
 int64_t fake_delete(struct fake_kv *f, const char *key);
-/* A lease that was granted elsewhere; and one that ends, with its keys. */
-void fake_grant(struct fake_kv *f, int64_t id, int64_t ttl_s);
-enum status fake_revoke(struct fake_kv *f, int64_t id);
 int64_t fake_move(struct fake_kv *f, const char *from, const char *to,
                   bool prefix, bool keep_target);
 int64_t fake_exchange(struct fake_kv *f, const char *a, const char *b);
-/* A compaction: what the watches have not been told they never are. */
-void fake_miss(struct fake_kv *f);
+/* Any operations, in one transaction. */
+int64_t fake_apply(struct fake_kv *f, const struct kv_op *ops, size_t count);
 
-/* The newest live version; NULL: none. */
-const struct fake_version *fake_get(const struct fake_kv *f, const char *key);
-const struct fake_version *fake_get_bytes(const struct fake_kv *f,
-                                          struct bytes key);
+void fake_grant(struct fake_kv *f, int64_t id, int64_t ttl_s);
+enum status fake_revoke(struct fake_kv *f, int64_t id);
+/* Compacts up to the current revision. */
+void fake_compact(struct fake_kv *f);
+/* Ends all watches.  Events that they have not received yet are lost. */
+void fake_end_watches(struct fake_kv *f, enum status why);
+/* The same with ST_COMPACTED. */
+void fake_miss(struct fake_kv *f);
+/* Makes `ino` the inode number of the next new key. */
+void fake_set_next_ino(struct fake_kv *f, uint64_t ino);
+/* Gives `f` the store of `backup`, which is finished.  Watches stay open. */
+void fake_restore(struct fake_kv *f, struct fake_kv *backup);
+
+/* The key as it is now, valid until fake_kv_fini().  NULL: there is none. */
+const struct kv_item *fake_get(const struct fake_kv *f, const char *key);
+const struct kv_item *fake_get_bytes(const struct fake_kv *f, struct bytes key);
 
 #endif

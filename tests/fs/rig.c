@@ -509,7 +509,7 @@ uint64_t rig_walk(struct rig *r, const char *path)
 const char *rig_value(struct rig *r, const char *key)
 {
     static char text[65536];
-    const struct fake_version *v = fake_get(&r->kv, key);
+    const struct kv_item *v = fake_get(&r->kv, key);
     if (v == NULL) {
         return "-";
     }

@@ -554,7 +554,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     in.left = (struct bytes){data, size};
     const uint8_t how = fuzz_byte(&in);
     kernel_begin(&kernel, options[how % count_of(options)]);
-    kernel.kv.without_extensions = how >= 192;
+    kernel.kv.server = how >= 192 ? FAKE_MIRRORED_ETCD : FAKE_MEMBER;
     (void)fake_put(&kernel.kv, "/a", "first");
     (void)fake_put(&kernel.kv, "/d/c", "second");
     fake_grant(&kernel.kv, 0x1001, 60);

@@ -658,7 +658,7 @@ static void check_store(void)
             const struct file *f = names[d][i];
             (void)snprintf(key, sizeof key, "/%s%s%s", directory_names[d],
                            d == 0 ? "" : "/", file_names[i]);
-            const struct fake_version *v = fake_get(&kernel.kv, key);
+            const struct kv_item *v = fake_get(&kernel.kv, key);
             must((v != NULL) == (f != NULL && f->committed));
             must(v == NULL || bytes_equal(v->value, buf_bytes(&f->content)));
         }

@@ -2,8 +2,8 @@
 # where -Dfuzz=true and the compiler is clang.
 fuzz_kernel = files('../fs/fake_kv.c', 'kernel.c')
 fuzz_targets = {
-  'fuse': [fuzz_kernel, [fs_dep]],
-  'fuse_model': [fuzz_kernel, [fs_dep]],
+  'fuse': [fuzz_kernel, [fs_dep, store_dep]],
+  'fuse_model': [fuzz_kernel, [fs_dep, store_dep]],
   'http2': [[grpc_rig], [net_dep, test_dep, nghttp2]],
   'grpc': [[grpc_rig], [net_dep, test_dep, nghttp2]],
   'grpc_client': [[], [net_dep, nghttp2]],

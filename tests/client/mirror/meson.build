@@ -1,6 +1,7 @@
 # A mirror over the filesystem's fake keystore.
 mirror_test = executable('mirror_test', 'mirror_test.c', '../rig.c',
-  '../../fs/fake_kv.c', virtual_time, dependencies: [client_dep, test_dep])
+  '../../fs/fake_kv.c', virtual_time,
+  dependencies: [client_dep, store_dep, test_dep])
 test('mirror', mirror_test, protocol: 'tap', env: tap, suite: 'fast')
 
 # The client and its mirror on virtual time (sim.h). sim_loop.c and

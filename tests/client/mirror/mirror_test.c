@@ -67,7 +67,7 @@ static struct world *begin_on(bool plain)
     struct world *w = xcalloc(1, sizeof *w);
     rig_begin(&w->rig);
     fake_kv_init(&w->fake);
-    w->fake.without_extensions = plain;
+    w->fake.server = plain ? FAKE_ETCD : FAKE_MEMBER;
     (void)fake_put(&w->fake, "/d/a", "one");
     (void)fake_put(&w->fake, "/d/sub/x", "two");
     w->pump = (struct loop_hook){.run = pump, .arg = w};
@@ -203,11 +203,13 @@ TEST(mirror, what_was_compacted_is_told_as_the_difference)
 static void another_history(struct world *w)
 {
     (void)fake_put(&w->fake, "/long", "other");
-    struct fake_version *a = (void *)(uintptr_t)fake_get(&w->fake, "/d/a");
-    struct fake_version *b = (void *)(uintptr_t)fake_get(&w->fake, "/long");
-    const struct bytes value = a->value;
-    a->value = b->value;
-    b->value = value;
+    (void)fake_kv_pump(&w->fake);
+    struct fake_kv backup;
+    fake_kv_init(&backup);
+    (void)fake_put(&backup, "/d/a", "other");
+    (void)fake_put(&backup, "/d/sub/x", "two");
+    (void)fake_put(&backup, "/long", "one");
+    fake_restore(&w->fake, &backup);
 }
 
 /* What the copy says of a key must not be said of another value. */
@@ -228,11 +230,8 @@ TEST(mirror, another_cluster_is_not_answered_for_from_the_copy)
 {
     struct world *w = begin();
     EXPECT_TEXT(listing(w, "/d/"), "/d/a=@2,2,1(3) /d/sub/ 2");
-    struct kv_watch *feed =
-        container_of(w->fake.watches.next, struct kv_watch, link);
     another_history(w);
-    list_remove(&feed->link);
-    feed->on_end(feed, ST_IO, 0);
+    fake_end_watches(&w->fake, ST_IO);
     w->fake.status.header.cluster_id = 77;
     EXPECT_TEXT(listing(w, "/d/"), "/d/a=@2,2,1(5) /d/sub/ /long=@4,4,1(3) 3");
     end(w);

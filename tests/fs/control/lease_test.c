@@ -42,7 +42,7 @@ static int touch(uint64_t node)
 
 static int64_t lease_of(const char *key)
 {
-    const struct fake_version *v = fake_get(&r.kv, key);
+    const struct kv_item *v = fake_get(&r.kv, key);
     return v == NULL ? -1 : v->lease;
 }
 

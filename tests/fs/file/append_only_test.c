@@ -182,7 +182,8 @@ TEST(before, a_compacted_value_begins_the_later_one)
     EXPECT_INT(rig_open(&r, node, O_RDONLY, &reader), 0);
     append("two\n");
     EXPECT_INT(rig_fsync(&r, node, handle), 0);
-    r.kv.status.compact_revision = fake_put(&r.kv, "/log", "one\ntwo\nthree\n");
+    (void)fake_put(&r.kv, "/log", "one\ntwo\nthree\n");
+    fake_compact(&r.kv);
     rig_run(&r);
     const struct rig_reply *reply = rig_pread(&r, node, reader, 4, 4);
     EXPECT_BYTES(((struct bytes){reply->body, reply->size}), bytes_of("two\n"));

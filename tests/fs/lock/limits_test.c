@@ -94,7 +94,7 @@ static struct fs_lock_record recorded(void)
     struct fs_lock_record record = {.all = false};
     fs_lock_key(fs_lock_number(fs_node_of(r.fs, node)), r.fs->locks->session,
                 &key);
-    const struct fake_version *v = fake_get_bytes(&r.kv, buf_bytes(&key));
+    const struct kv_item *v = fake_get_bytes(&r.kv, buf_bytes(&key));
     fs_lock_record_read(v != NULL ? v->value : BYTES_NONE, &record);
     buf_fini(&key);
     return record;

@@ -46,7 +46,7 @@ static void stored(char name, char value[static 16])
 {
     char key[32];
     live_lock(&l);
-    const struct fake_version *item = fake_get(&l.kv, key_of(name, key));
+    const struct kv_item *item = fake_get(&l.kv, key_of(name, key));
     const bool is_directory = fake_get(&l.kv, marker_of(name, key)) != NULL;
     const struct bytes text =
         item != NULL ? item->value : bytes_of(is_directory ? "dir" : "-");

@@ -545,7 +545,7 @@ TEST(lag, a_removed_file_that_is_compacted_is_not_opened_as_its_successor)
     (void)fake_put(&r.kv, "/k", "1");
     node = rig_walk(&r, "k");
     make_anew(&r.kv);
-    r.kv.status.compact_revision = r.kv.status.header.revision;
+    fake_compact(&r.kv);
     EXPECT_INT(rig_open(&r, node, O_RDONLY, &handle), ESTALE);
     rig_end(&r);
 }

@@ -234,7 +234,7 @@ TEST(lookup, store_without_extensions)
 {
     static struct rig r;
     rig_begin(&r, "");
-    r.kv.without_extensions = true;
+    r.kv.server = FAKE_ETCD;
     struct fuse_entry_out first;
     struct fuse_entry_out second;
     (void)fake_put(&r.kv, "/k", "1");

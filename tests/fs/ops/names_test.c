@@ -454,10 +454,10 @@ TEST(rename, too_large_or_unsupported_is_another_device)
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/d/x", "1");
     (void)fake_put(&r.kv, "/f", "1");
-    r.kv.without_extensions = true;
+    r.kv.server = FAKE_ETCD;
     EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "f", FUSE_ROOT_ID, "g", 0), EXDEV);
     EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "d", FUSE_ROOT_ID, "e", 0), EXDEV);
-    r.kv.without_extensions = false;
+    r.kv.server = FAKE_MEMBER;
     r.kv.fail = ST_TOO_MANY_OPS;
     EXPECT_INT(rig_rename(&r, FUSE_ROOT_ID, "d", FUSE_ROOT_ID, "e", 0), EXDEV);
     rig_end(&r);
@@ -745,7 +745,7 @@ TEST(listing, is_one_moment_until_it_is_rewound)
     (void)fake_delete(&r.kv, "/d/000003");
     (void)fake_delete(&r.kv, "/d/003000");
     (void)fake_put(&r.kv, "/d/zz", "");
-    r.kv.status.compact_revision = r.kv.status.header.revision;
+    fake_compact(&r.kv);
     EXPECT_INT(read_names(d, h, 4096, &offset, SIZE_MAX, last), count - 2);
     EXPECT_TEXT(last, "before");
     offset = mark;
@@ -773,7 +773,7 @@ TEST(listing, goes_on_when_the_rest_was_compacted)
     (void)fake_delete(&r.kv, "/d/000000"); /* of the moment that was read */
     (void)fake_delete(&r.kv, "/d/071679");
     (void)fake_put(&r.kv, "/d/zz", "");
-    r.kv.status.compact_revision = r.kv.status.header.revision;
+    fake_compact(&r.kv);
     EXPECT_INT(read_names(d, h, 65536, &offset, SIZE_MAX, last), count);
     EXPECT_TEXT(last, "zz");
     close_directory(d, h);

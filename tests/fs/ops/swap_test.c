@@ -118,7 +118,7 @@ static int set_xattr(uint64_t node)
 
 static bool has_attributes(const char *key)
 {
-    const struct fake_version *v = fake_get(&r.kv, key);
+    const struct kv_item *v = fake_get(&r.kv, key);
     return v != NULL && v->attrs.size > 0;
 }
 

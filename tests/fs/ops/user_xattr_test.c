@@ -119,6 +119,19 @@ TEST(record, what_cannot_be_is_not_given)
 
 #define WRITTEN ((uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN))
 
+static size_t attrs_only_events;
+
+static void count_attrs_only(struct kv_watch *watch,
+                             const struct kv_event *events, size_t count,
+                             struct kv_header header)
+{
+    (void)watch;
+    (void)header;
+    for (size_t i = 0; i < count; i++) {
+        attrs_only_events += events[i].attrs_only;
+    }
+}
+
 TEST(given, a_change_is_one_revision_without_a_value)
 {
     rig_begin(&r, "");
@@ -126,9 +139,13 @@ TEST(given, a_change_is_one_revision_without_a_value)
     const uint64_t k = rig_walk(&r, "k");
     const uint64_t mtime_ns = (uint64_t)fake_get(&r.kv, "/k")->mtime_ns;
     const size_t writes = r.kv.writes;
+    struct kv_watch watch = {.keys.key = bytes_of("/k"),
+                             .on_events = count_attrs_only};
+    kv_watch(&r.kv.kv, &watch);
     EXPECT_INT(set_mode(k, 0600), 0);
+    kv_unwatch(&r.kv.kv, &watch);
     EXPECT_INT(r.kv.writes, writes + 1);
-    EXPECT(r.kv.events[r.kv.events_count - 1].attrs_only);
+    EXPECT_INT(attrs_only_events, 1);
     const struct fuse_attr attr = attr_of("k");
     EXPECT_INT(attr.mode, S_IFREG | 0600);
     EXPECT(attr.mtime * 1000000000 + attr.mtimensec == mtime_ns);
