@@ -5,7 +5,9 @@ The machines are those of operations_test.py, with a script in place of systemd.
 package_test.py does more, under a real systemd."""
 
 import glob
+import gzip
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -57,6 +59,18 @@ def build_packages(base):
     return glob.glob(os.path.join(base, "build-package", "*.deb"))
 
 
+def check_manual(base, packages):
+    """The pages are installed as they are in the tree, and still have the paths that 0.3.0 installed."""
+    for package in packages:
+        subprocess.run(["dpkg-deb", "-x", package, os.path.join(base, "unpacked")], check=True)
+    installed = pathlib.Path(base, "unpacked/usr/share/doc/keelfs")
+    for page in pathlib.Path(TOP, "docs").rglob("*.md"):
+        expect_equal((installed / page.relative_to(TOP)).read_bytes(), page.read_bytes(), page.name)
+    expect_equal((installed / "LOCKS.md").read_bytes(), (installed / "docs/guides/LOCKS.md").read_bytes(), "LOCKS.md")
+    for former, page in (("FILESYSTEM.md.gz", "docs/guides/FILESYSTEM.md"), ("README.md.gz", "README.md")):
+        expect_equal(gzip.decompress((installed / former).read_bytes()), (installed / page).read_bytes(), former)
+
+
 def run(machine, command):
     lines = machine.run("{ %s; } 2>&1 </dev/null; echo $?" % command)
     expect(lines[-1] == "0", "%s: '%s' failed:\n%s" % (machine.name, command, "\n".join(lines)))
@@ -80,6 +94,7 @@ def install(base, machine, packages, command):
 def installed_packages_make_a_member_and_a_cluster(base):
     rig.need_root("making machines")
     packages = build_packages(base)
+    check_manual(base, packages)
     ports.own_network()
     operations_test.ip("link", "add", "hub", "up", "type", "bridge")
     machines = [operations_test.Machine(base, number) for number in (1, 2, 3, 4)]
