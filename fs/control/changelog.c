@@ -1,11 +1,13 @@
-/* The files of .keelfs/log: changes as lines, each once and in order.
+/* The files in .keelfs/log, which show each change as one line, once and in
+ * order.
  *
- * A handle has a watch, which rests while the reader does not keep up and goes
- * on from where it was.  A read waits for the next change; who has asked for
- * the end of the file, as tail(1) does, is told that there is no more yet.
+ * Each open file has a watch, which is paused while the reader does not keep
+ * up, and later resumes where it stopped. A read waits for the next change. If
+ * the reader has asked for the file's size, as tail(1) does, the read returns
+ * end of file instead.
  *
- * A change in a directory that was closed to the reader then, or is closed when
- * the line is read, has no line. */
+ * A change has no line if the reader could not search its directory at that
+ * revision, or cannot when the line is read. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -25,36 +27,36 @@
 #include "fs/core/target.h"
 #include "lib/base/must.h"
 
-/* Bytes nobody has read, then it rests; read ones, for who seeks back. */
-#define WAITING_MAX ((size_t)4 << 20)
-#define KEPT        ((size_t)1 << 20)
-#define BATCH_MAX   ((size_t)16 << 10) /* that is judged for one read */
-#define LOOK_NS     10000000LL
+/* The watch pauses at UNREAD_MAX unread bytes. RETAINED bytes stay after they
+ * were read, for readers that seek back. */
+#define UNREAD_MAX ((size_t)4 << 20)
+#define RETAINED   ((size_t)1 << 20)
+#define BATCH_MAX  ((size_t)16 << 10) /* bytes filtered for one read */
+#define POLL_NS    10000000LL
 
 struct fs_log {
-    struct kv_watch watch;    /* of `key` to `end` */
+    struct kv_watch watch;    /* on the range from `key` to `end` */
     struct kv_watch sentinel; /* see pause_watch() */
     bool has_sentinel;
     struct buf key, end;
     struct fs *fs;
     fuse_ino_t id;
-    uint32_t opener;         /* its thread group */
-    struct fs_reader reader; /* whose that is */
-    struct fs_filter
-        *filter;           /* lines on their way to the text; NULL: stopped */
-    struct fs_vfile *file; /* its text: the stream from `offset` on */
+    uint32_t opener;          /* thread group of the opening process */
+    struct fs_reader reader;  /* the opener's credentials */
+    struct fs_filter *filter; /* holds unchecked lines; NULL once stopped */
+    struct fs_vfile *file;    /* its text is the stream from `offset` on */
     uint64_t offset;
-    uint64_t counted; /* bytes, in fs->logs_bytes */
-    int64_t next;     /* revision that is not told yet */
-    enum { RESTS, WATCHES, ENDED } state;
-    enum status why; /* it has ended */
-    bool grows;      /* reads end where there is no more yet */
-    int64_t until;   /* the end is not before this revision */
+    uint64_t counted; /* bytes counted in fs->logs_bytes */
+    int64_t next;     /* the next revision to deliver */
+    enum { PAUSED, WATCHING, ENDED } state;
+    enum status why; /* why it has ended */
+    bool grows;      /* reads return end of file instead of waiting */
+    int64_t until;   /* no end of file before this revision */
     struct list readers;
-    struct fs_timer look;
+    struct fs_timer poll_timer;
 };
 
-/* What the file had with that value decides, as in at/. */
+/* As in at/, the mode that the file had with this value decides. */
 static bool may_read(const struct fs_log *l, const struct kv_item *item)
 {
     struct stat attr;
@@ -80,7 +82,8 @@ static void on_text(void *arg)
 static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
 {
     const int64_t revision = e.item.mod_revision;
-    /* It may have come from a closed place, or the server has hidden that. */
+    /* Omit the other name of a move: it may be in a directory that the reader
+     * cannot search, or the server may have hidden it. */
     if (!l->reader.sees_all || bytes_starts_with(e.moved_from, FS_RESERVED) ||
         bytes_starts_with(e.moved_to, FS_RESERVED)) {
         e.moved_from = e.moved_to = BYTES_NONE;
@@ -98,7 +101,7 @@ static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
         fs_log_line(&e, false, line);
     }
     const struct bytes redacted = bytes_after(buf_bytes(line), full_size);
-    /* A deletion may take the directories along. */
+    /* A deletion may remove directories too, so check the previous revision. */
     fs_filter_add_change(
         l->filter, e.item.key,
         e.type == KV_EVENT_DELETE ? revision - 1 : revision, revision,
@@ -138,13 +141,14 @@ static void remove_sentinel(struct fs_log *l)
     }
 }
 
-/* A remote cluster may be restored meanwhile, which only the end of a watch
- * reports.  So one stays, whose events are ignored. */
+/* A remote cluster may be restored from a backup during the pause, and only the
+ * end of a watch reports that. A sentinel watch therefore stays open, and its
+ * events are ignored. */
 static void pause_watch(struct fs_log *l)
 {
     struct kv_status status;
     kv_unwatch(l->fs->kv, &l->watch);
-    l->state = RESTS;
+    l->state = PAUSED;
     kv_status(l->fs->kv, &status);
     if (status.role == KV_ROLE_UNKNOWN) {
         l->sentinel = (struct kv_watch){.keys = {.key = buf_bytes(&l->key)},
@@ -164,7 +168,7 @@ static void on_events(struct kv_watch *w, const struct kv_event *events,
     (void)header;
     if (l->fs->logs_bytes > FS_LOGS_BYTES_MAX && list_is_empty(&l->readers)) {
         l->next = events[0].item.mod_revision;
-        pause_watch(l); /* they are told when somebody asks */
+        pause_watch(l); /* the next read resumes the watch */
         return;
     }
     for (size_t i = 0; i < count; i++) {
@@ -174,7 +178,8 @@ static void on_events(struct kv_watch *w, const struct kv_event *events,
         }
     }
     buf_fini(&line);
-    if (l->file->text.size + fs_filter_bytes(l->filter) > WAITING_MAX + KEPT) {
+    if (l->file->text.size + fs_filter_bytes(l->filter) >
+        UNREAD_MAX + RETAINED) {
         pause_watch(l);
     }
     on_text(l);
@@ -186,24 +191,24 @@ static void on_end(struct kv_watch *w, enum status why, int64_t compact)
     set_ended(container_of(w, struct fs_log, watch), why);
 }
 
-static void on_look(struct fs *fs, struct fs_timer *timer)
+static void on_poll(struct fs *fs, struct fs_timer *timer)
 {
     (void)fs;
-    fs_call_wake(&container_of(timer, struct fs_log, look)->readers);
+    fs_call_wake(&container_of(timer, struct fs_log, poll_timer)->readers);
 }
 
-static void go_on(struct fs_log *l)
+static void resume_watch(struct fs_log *l)
 {
-    if (l->state == RESTS) {
+    if (l->state == PAUSED) {
         remove_sentinel(l);
         l->watch = (struct kv_watch){
             .keys = {.key = buf_bytes(&l->key), .end = buf_bytes(&l->end)},
             .start_revision = l->next,
-            .prev_kv = !l->reader.sees_all, /* the mode of a deleted file */
+            .prev_kv = !l->reader.sees_all, /* for the mode of a deleted file */
             .authors = true,
             .on_events = on_events,
             .on_end = on_end};
-        l->state = WATCHES;
+        l->state = WATCHING;
         kv_watch(l->fs->kv, &l->watch);
     }
 }
@@ -216,7 +221,7 @@ static struct fs_log *log_new(struct fs *fs, struct fs_vfile *f)
     l->fs = fs;
     l->file = f;
     l->filter = fs_filter_new(fs, &l->reader, &f->text, on_text, l);
-    l->look.fire = on_look;
+    l->poll_timer.fire = on_poll;
     list_init(&l->readers);
     return l;
 }
@@ -233,7 +238,7 @@ static void opened(struct fs_call *c)
     l->next = c->offset != 0 ? c->offset : l->until + 1;
     buf_append(&l->key, buf_bytes(&c->target.below));
     buf_append(&l->end, buf_bytes(&c->target.end));
-    go_on(l);
+    resume_watch(l);
     fs_vfile_reply_open(c->req, &c->file, f);
     fs_call_replied(c);
 }
@@ -261,11 +266,12 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
                                  buf_bytes(&c->target.end)};
     const struct fs_asker who = fs_asker_of(c->req);
     if (!fs_users_may(&who, AUTH_READ, &keys)) {
-        fs_reply_errno(c, EACCES); /* a watch has no caller */
+        fs_reply_errno(c, EACCES); /* the store does not authorize the watch */
         return;
     }
     c->offset = v->number;
-    /* What now is: all that was acknowledged before is not told. */
+    /* Read the current revision, so that the log starts after every change that
+     * was acknowledged before the open. */
     struct kv_range_spec *range = fs_call_range(c);
     *range =
         fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.below)}).range;
@@ -275,13 +281,14 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
 
 /* --- reading --- */
 
-/* Who waits for as long as it takes leaves room for others' calls. */
-static bool is_crowded(const struct fs *fs)
+/* Reads that wait without limit must leave a quarter of the calls for other
+ * requests. */
+static bool calls_are_scarce(const struct fs *fs)
 {
     return fs->calls_count > fs->calls_max - fs->calls_max / 4;
 }
 
-static void read_on(struct fs_call *c)
+static void continue_read(struct fs_call *c)
 {
     struct fs_vfile *f = fs_opened(c->fs, c->file.fh);
     struct fs_log *l = f->log;
@@ -290,11 +297,11 @@ static void read_on(struct fs_call *c)
     const struct kv_keys keys = {buf_bytes(&l->key), buf_bytes(&l->end)};
     if (!fs_users_may(&who, AUTH_READ, &keys) ||
         fs_past_is_closed(l->fs, l->reader.sees_all)) {
-        fs_reply_errno(c, EACCES); /* no longer */
+        fs_reply_errno(c, EACCES); /* the permission was revoked */
         return;
     }
     if (offset < l->offset) {
-        fs_reply_errno(c, ESPIPE); /* long gone */
+        fs_reply_errno(c, ESPIPE); /* those bytes were discarded */
         return;
     }
     const struct bytes b =
@@ -304,39 +311,39 @@ static void read_on(struct fs_call *c)
         return;
     }
     if (l->filter != NULL) {
-        fs_filter_ask(l->filter, c->size < BATCH_MAX ? c->size : BATCH_MAX);
+        fs_filter_run(l->filter, c->size < BATCH_MAX ? c->size : BATCH_MAX);
     }
     const enum status st =
         l->filter != NULL ? fs_filter_status(l->filter) : l->why;
-    const bool judged = st != ST_OK || fs_filter_next(l->filter) == 0;
-    if (st == ST_OK && judged) {
-        go_on(l);
+    const bool is_checked = st != ST_OK || fs_filter_next(l->filter) == 0;
+    if (st == ST_OK && is_checked) {
+        resume_watch(l);
     }
-    const bool all_told = judged && l->state == WATCHES &&
-                          kv_watched(l->fs->kv, &l->watch) >= l->until;
-    if (st != ST_OK || (l->state == ENDED && judged)) {
+    const bool is_caught_up = is_checked && l->state == WATCHING &&
+                              kv_watched(l->fs->kv, &l->watch) >= l->until;
+    if (st != ST_OK || (l->state == ENDED && is_checked)) {
         fs_reply_status(c, st != ST_OK ? st : l->why);
-    } else if (l->grows && all_told) {
+    } else if (l->grows && is_caught_up) {
         fs_reply_bytes(c, BYTES_NONE);
-    } else if (((c->file.flags & O_NONBLOCK) != 0 && judged) ||
-               is_crowded(l->fs)) {
+    } else if (((c->file.flags & O_NONBLOCK) != 0 && is_checked) ||
+               calls_are_scarce(l->fs)) {
         fs_reply_errno(c, EAGAIN);
     } else {
         if (l->grows) {
-            fs_timer_set(l->fs, &l->look, l->fs->now_ns + LOOK_NS);
+            fs_timer_set(l->fs, &l->poll_timer, l->fs->now_ns + POLL_NS);
         }
-        fs_call_wait(c, &l->readers, read_on);
+        fs_call_wait(c, &l->readers, continue_read);
     }
 }
 
-/* What was read long ago goes. */
+/* Discards old text, except for the last RETAINED bytes before `offset`. */
 static void forget_read(struct fs_log *l, uint64_t offset)
 {
     struct buf *text = &l->file->text;
-    if (offset < l->offset + 2 * KEPT || offset > l->offset + text->size) {
+    if (offset < l->offset + 2 * RETAINED || offset > l->offset + text->size) {
         return;
     }
-    const size_t gone = (size_t)(offset - l->offset) - KEPT;
+    const size_t gone = (size_t)(offset - l->offset) - RETAINED;
     memmove(text->data, text->data + gone, text->size - gone);
     text->size -= gone;
     l->offset += gone;
@@ -349,17 +356,20 @@ void fs_log_read(fuse_req_t req, struct fs_log *l, size_t size, off_t offset,
     if (c == NULL) {
         return;
     }
-    if ((file->flags & O_NONBLOCK) == 0) { /* else it waits only for checks */
+    /* A blocking read has no deadline. A non-blocking one waits only for
+     * permission checks. */
+    if ((file->flags & O_NONBLOCK) == 0) {
         fs_timer_stop(l->fs, &c->request.deadline);
     }
     forget_read(l, (uint64_t)offset);
     c->file = *file;
     c->size = size;
     c->offset = offset;
-    read_on(c);
+    continue_read(c);
 }
 
-static struct fs_log *meant(struct fs *fs, fuse_ino_t id, uint32_t thread)
+static struct fs_log *find_followed(struct fs *fs, fuse_ino_t id,
+                                    uint32_t thread)
 {
     struct fs_log *found = NULL;
     const uint32_t group = fs->system.thread_group(thread);
@@ -372,23 +382,23 @@ static struct fs_log *meant(struct fs *fs, fuse_ino_t id, uint32_t thread)
     return found;
 }
 
-/* Who asks for the end of the file wants to follow it as one that grows, and
- * looks at its size from then on, perhaps without naming the handle.  0 for all
- * others, as in /proc. */
+/* A process that asks for the size of its open log wants to follow it like a
+ * growing file. It then polls the size, perhaps by path, without the handle.
+ * All other callers get size 0, as in /proc. */
 static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
                         const struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
     struct fs_log *l = file != NULL
                            ? ((struct fs_vfile *)fs_opened(fs, file->fh))->log
-                           : meant(fs, v->id, fs_asker_of(req).thread);
+                           : find_followed(fs, v->id, fs_asker_of(req).thread);
     if (l == NULL) {
         return 0;
     }
     struct kv_status status;
     kv_status(fs->kv, &status);
     if (l->filter != NULL) {
-        fs_filter_ask(l->filter, BATCH_MAX); /* or the size would never grow */
+        fs_filter_run(l->filter, BATCH_MAX); /* or the size would never grow */
     }
     l->grows = true;
     l->until = status.header.revision;
@@ -401,16 +411,16 @@ const struct fs_vnode_ops fs_log_ops = {.may = fs_past_may,
                                         .readdir = fs_past_readdir,
                                         .size = size_of};
 
-/* --- the end --- */
+/* --- closing --- */
 
-/* Its readers are told, and it asks the store for nothing any more. */
+/* Fails the waiting reads, and stops all requests to the store. */
 static void end(struct fs_log *l)
 {
-    if (l->state == WATCHES) {
+    if (l->state == WATCHING) {
         kv_unwatch(l->fs->kv, &l->watch);
     }
     remove_sentinel(l);
-    fs_timer_stop(l->fs, &l->look);
+    fs_timer_stop(l->fs, &l->poll_timer);
     fs_filter_free(l->filter);
     l->filter = NULL;
     set_ended(l, ST_STOPPED);
@@ -439,13 +449,14 @@ void fs_log_free(struct fs_log *l)
     free(l);
 }
 
-/* --- to another process --- */
+/* --- handover --- */
 
 void fs_log_carry(struct fs_carry *c, struct fs_vfile *f)
 {
     struct fs_log *l = f->log = c->loads ? log_new(c->fs, f) : f->log;
-    if (!c->loads && l->state == WATCHES) {
-        /* The last change may be so old that it is compacted. */
+    if (!c->loads && l->state == WATCHING) {
+        /* Skip to the watched revision: that of the last change may be
+         * compacted by now. */
         const int64_t watched = kv_watched(l->fs->kv, &l->watch);
         l->next = watched < l->next ? l->next : watched + 1;
     }
@@ -455,11 +466,11 @@ void fs_log_carry(struct fs_carry *c, struct fs_vfile *f)
     CARRY(c, l->opener);
     fs_reader_carry(c, &l->reader);
     CARRY(c, l->offset);
-    /* Lines that wait in the filter are made again.  Only files of one key have
-     * any, so there is one for a revision. */
-    int64_t unjudged = l->filter != NULL ? fs_filter_next(l->filter) : 0;
-    if (unjudged != 0) {
-        CARRY(c, unjudged);
+    /* The new process regenerates the lines that wait in the filter. Only logs
+     * of a single key have such lines, so there is at most one per revision. */
+    int64_t unchecked = l->filter != NULL ? fs_filter_next(l->filter) : 0;
+    if (unchecked != 0) {
+        CARRY(c, unchecked);
     } else {
         CARRY(c, l->next);
     }
@@ -468,8 +479,8 @@ void fs_log_carry(struct fs_carry *c, struct fs_vfile *f)
     CARRY(c, l->grows);
     CARRY(c, l->until);
     if (c->loads) {
-        l->state = l->state == ENDED ? ENDED : RESTS;
-        go_on(l);
+        l->state = l->state == ENDED ? ENDED : PAUSED;
+        resume_watch(l);
         count_bytes(l, f->text.capacity);
     }
 }

@@ -35,7 +35,7 @@ static void put_time(struct buf *to, int64_t ns)
     char text[64], fraction[16];
     if (ns <= 0 || gmtime_r(&seconds, &t) == NULL ||
         strftime(text, sizeof text, ",\"time\":\"%Y-%m-%dT%H:%M:%S", &t) == 0) {
-        return; /* the store has none */
+        return; /* the revision has no time */
     }
     (void)snprintf(fraction, sizeof fraction, ".%09dZ\"", (int)(ns % NS_PER_S));
     put(to, text);

@@ -1,4 +1,4 @@
-/* Names in .keelfs/at and .keelfs/log. */
+/* Looks up names in .keelfs/at and .keelfs/log. */
 
 #include "fs/control/history.h"
 
@@ -15,7 +15,7 @@
 
 #define NS_PER_S INT64_C(1000000000)
 
-/* --- moments --- */
+/* --- revisions and times --- */
 
 static bool read_number(const char *text, const char **ret_rest, int64_t *ret)
 {
@@ -27,7 +27,8 @@ static bool read_number(const char *text, const char **ret_rest, int64_t *ret)
     return *text >= '0' && *text <= '9' && errno == 0;
 }
 
-/* The fraction of a second that the text begins with, if any. */
+/* Consumes a fraction of a second such as ".5", if present, and returns it in
+ * nanoseconds. */
 static int64_t read_fraction(const char **text)
 {
     int64_t ns = 0;
@@ -41,7 +42,8 @@ static int64_t read_fraction(const char **text)
     return ns;
 }
 
-/* RFC 3339, "2026-01-31T12:00:00.5Z" or with an offset, or a day alone. */
+/* Parses an RFC 3339 time ("2026-01-31T12:00:00.5Z", or with an offset), or a
+ * date alone. */
 static bool read_time(const char *text, int64_t *ret_ns)
 {
     struct tm t = {0}, zone = {0};
@@ -57,7 +59,7 @@ static bool read_time(const char *text, int64_t *ret_ns)
     return end != NULL && *end == '\0';
 }
 
-/* "@-10m" */
+/* Parses an age such as "@-10m". */
 static bool read_age(const char *text, int64_t *ret_ns)
 {
     static const struct {
@@ -79,9 +81,10 @@ static bool read_age(const char *text, int64_t *ret_ns)
     return false;
 }
 
-/* The revision that a name in at/ stands for, in the local view.
- *   ST_NOT_FOUND  no such name;  ST_COMPACTED, ST_FUTURE_REVISION
- *   ST_UNSUPPORTED  the store has to be asked about *ret_ns */
+/* Resolves a name in at/ to a revision, without a request to the store.
+ *   ST_NOT_FOUND    the name is malformed
+ *   ST_UNSUPPORTED  the server must resolve the time *ret_ns
+ *   ST_COMPACTED, ST_FUTURE_REVISION */
 static enum status revision_of(struct fs *fs, const char *name, int64_t *ret,
                                int64_t *ret_ns)
 {
@@ -124,7 +127,8 @@ void fs_log_lookup_top(fuse_req_t req, const char *suffix)
                          .key = buf_bytes(&fs->prefix)};
     if (*suffix != '\0' && (!read_number(suffix + 1, &suffix, &v.number) ||
                             *suffix != '\0' || v.number == 0)) {
-        (void)fuse_reply_err(req, ENOENT); /* or aborted, here and below */
+        /* Fails only if the request was aborted. */
+        (void)fuse_reply_err(req, ENOENT);
     } else {
         fs_vnode_reply_entry(req, &v, 0);
     }
@@ -135,8 +139,8 @@ static int errno_of(enum status st)
     return st == ST_FUTURE_REVISION ? EINVAL : status_errno(st);
 }
 
-/* The tree at a revision: when there is such a one. */
-static void moment_found(struct fs_call *c)
+/* Replies with the root directory at that revision, if the revision exists. */
+static void root_found(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
     struct fs_vnode v = {.kind = FS_V_PAST_DIRECTORY,
@@ -149,18 +153,19 @@ static void moment_found(struct fs_call *c)
     if (r->items_count > 0 && r->items[0].group) {
         fs_attr_of_item(c->fs, &r->items[0], &v.attr);
     }
-    fs_vnode_reply_entry(c->req, &v, 0); /* "@-1m" is another one soon */
+    /* Uncached: "@-1m" changes with time. */
+    fs_vnode_reply_entry(c->req, &v, 0);
     fs_call_replied(c);
 }
 
-static void ask_moment(struct fs_call *c, int64_t revision)
+static void read_root(struct fs_call *c, int64_t revision)
 {
     const struct bytes prefix = buf_bytes(&c->fs->prefix);
     fs_path_end(prefix, &c->target.end);
     struct kv_range_spec *range = fs_call_range(c);
     *range = fs_op_group(prefix, buf_bytes(&c->target.end)).range;
     range->revision = revision;
-    fs_call_ask(c, moment_found);
+    fs_call_ask(c, root_found);
 }
 
 static void time_found(struct fs_call *c)
@@ -168,21 +173,22 @@ static void time_found(struct fs_call *c)
     if (fs_call_status(c) != ST_OK) {
         fs_reply_errno(c, errno_of(fs_call_status(c)));
     } else {
-        ask_moment(c, c->range.result.count);
+        read_root(c, c->range.result.count);
     }
 }
 
-static void lookup_moment(fuse_req_t req, struct fs *fs, const char *name)
+static void lookup_revision(fuse_req_t req, struct fs *fs, const char *name)
 {
     int64_t revision = 0, time_ns = 0;
     const enum status st = revision_of(fs, name, &revision, &time_ns);
-    const bool asks = st == ST_UNSUPPORTED && fs->options.original != fs->store;
-    if (st != ST_OK && !asks) {
+    const bool needs_server =
+        st == ST_UNSUPPORTED && fs->options.original != fs->store;
+    if (st != ST_OK && !needs_server) {
         (void)fuse_reply_err(req, errno_of(st));
         return;
     }
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
-    if (c != NULL && asks) {
+    if (c != NULL && needs_server) {
         *fs_call_range(c) =
             (struct kv_range_spec){.keys = {.key = buf_bytes(&fs->prefix)},
                                    .keys_only = true,
@@ -190,13 +196,14 @@ static void lookup_moment(fuse_req_t req, struct fs *fs, const char *name)
                                    .time_ns = time_ns != 0 ? time_ns : 1};
         fs_call_ask(c, time_found);
     } else if (c != NULL) {
-        ask_moment(c, revision);
+        read_root(c, revision);
     }
 }
 
-/* --- below them --- */
+/* --- names below at/REVISION and log/ --- */
 
-/* c->flags: in log/; c->offset: the revision.  item: NULL if there is none. */
+/* c->flags is true in log/, and c->offset is the revision. `item` is NULL if
+ * the key does not exist. */
 static void reply_found(struct fs_call *c, const struct kv_item *item,
                         bool directory)
 {
@@ -214,7 +221,8 @@ static void reply_found(struct fs_call *c, const struct kv_item *item,
         v.attr = fs_vnode_default_attr(c->fs, v.kind);
         v.attr.st_uid = file.st_uid;
         v.attr.st_gid = file.st_gid;
-        v.attr.st_mode &= file.st_mode | S_IFMT; /* who may read it */
+        /* Readable by the file's readers. */
+        v.attr.st_mode &= file.st_mode | S_IFMT;
     }
     fs_vnode_reply_entry(c->req, &v, log ? 0 : fs_past_cache_s(c->fs));
     fs_call_replied(c);
@@ -242,14 +250,15 @@ static void found(struct fs_call *c)
         directory = found.directory != NULL;
     }
     const struct kv_item *item = directory ? found.directory : found.file;
-    /* Who waits for a key need not wait for it to be there. */
+    /* A key's log can be opened before the key exists. */
     if (!directory && item == NULL &&
         (!log || c->target.kind == FS_TARGET_DIRECTORY)) {
         fs_reply_errno(c, ENOENT);
     } else if (!log && item != NULL && item->attrs.size == 0) {
-        /* Over the API a range brings the record, and a transaction not. */
+        /* Through the API, only a range request returns the attributes; a
+         * transaction does not. */
         *fs_call_range(c) = c->success[directory ? 1 : 0].range;
-        c->inner = true; /* the name was permitted */
+        c->inner = true; /* the name is already authorized */
         fs_vnode_ask(c, attributes_found);
     } else {
         reply_found(c, item, directory);
@@ -277,7 +286,7 @@ static void lookup_below(struct fs_call *c, const struct fs_vnode *in,
         txn->success_count = fs_target_look(&c->target, c->success);
     }
     for (size_t i = 0; i < txn->success_count; i++) {
-        /* What was does not change, here or elsewhere. */
+        /* History never changes, so it needs no linearizable read. */
         c->success[i].range.revision = log ? 0 : in->number;
         c->success[i].range.serializable =
             !log || c->fs->options.consistency == FS_SERIALIZABLE;
@@ -289,7 +298,7 @@ void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
     if (v->kind == FS_V_AT) {
-        lookup_moment(req, fs, name);
+        lookup_revision(req, fs, name);
     } else if (v->kind == FS_V_LOG_DIRECTORY &&
                strcmp(name, fs_vkinds[FS_V_LOG_ALL].name) == 0) {
         fs_vnode_lookup(req, v, name);

@@ -1,18 +1,15 @@
-/* .keelfs/at and .keelfs/log: the tree as it was, and what changes in it.
+/* .keelfs/at shows the tree's history, and .keelfs/log its changes.
  *
- *   at/1200/…                  the whole tree at that revision, read-only,
- *   at/2026-01-31T12:00:00Z/…  at a time, or at the beginning of a day,
- *   at/@-10m/…                 so long ago (s, m, h, d)
- *   log/PATH                   a line of JSON for each change of that key from
- *                              now on; reading waits for the next one
- *   log/DIRECTORY/%all         of all keys below
- *   log@1200/…                 from that revision on
+ * at/1200/...                  the tree at that revision, read-only
+ * at/2026-01-31T12:00:00Z/...  at that time, or at the start of a date
+ * at/@-10m/...                 that long ago (s, m, h, d)
+ * log/PATH                     a JSON line for each new change of the key
+ * log/DIRECTORY/%all           the same for all keys below the directory
+ * log@1200/...                 the same, from that revision on
  *
- * ESTALE: compacted.  EINVAL: that is still to come.
- *
- * What was does not change, so the kernel may keep its contents.  Who may read
- * it does change (present.h).
- */
+ * A compacted revision gives ESTALE, and a future one EINVAL. History never
+ * changes, so the kernel may cache its contents. The permission to read it can
+ * change (present.h). */
 #ifndef FS_CONTROL_HISTORY_H
 #define FS_CONTROL_HISTORY_H
 
@@ -20,12 +17,13 @@
 
 /* --- history.c: names --- */
 
-/* Whether all history is closed to the user.  A mount of stock etcd keeps only
- * the present modes, so once any was private it cannot tell what was. */
+/* Whether the user is denied all history. A mount of stock etcd keeps only the
+ * present modes, so once any file was private, it cannot know which old
+ * versions were. */
 bool fs_past_is_closed(const struct fs *fs, bool sees_all);
 int fs_past_may(fuse_req_t req, const struct fs_vnode *v, int mask);
 void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name);
-/* log/ itself.  suffix: what follows "log" in the name. */
+/* Looks up log/ itself. `suffix` is what follows "log" in the name. */
 void fs_log_lookup_top(fuse_req_t req, const char *suffix);
 
 /* How long the kernel may cache at/.  A remote cluster can be restored from a
@@ -35,20 +33,22 @@ static inline double fs_past_cache_s(const struct fs *fs)
     return fs->options.original == fs->store ? FS_CACHE_S : 0;
 }
 
-/* history_files.c.  at/ itself and log/ take every name, and list none. */
+/* In history_files.c. at/ itself and log/ accept any name, but list none. */
 void fs_past_readdir(fuse_req_t req, size_t size, off_t offset,
                      const struct fuse_file_info *file, bool plus);
 
 /* --- changelog.c --- */
 
-/* Changes that all open files keep; beyond, only who reads is told more. */
+/* The memory for changes in all open logs. Above it, a log gets new changes
+ * only while a read is waiting. */
 #define FS_LOGS_BYTES_MAX (UINT64_C(256) << 20)
 
 struct fs_carry;
-/* Replies, now or later. */
+/* Replies to the read, possibly later. */
 void fs_log_read(fuse_req_t req, struct fs_log *l, size_t size, off_t offset,
                  const struct fuse_file_info *file);
-/* Reading, it makes f->log, whose watch goes on with the next revision. */
+/* Saves or restores an open log. Restoring creates f->log, whose watch resumes
+ * at the next revision. */
 void fs_log_carry(struct fs_carry *c, struct fs_vfile *f);
 void fs_log_free(struct fs_log *l);
 

@@ -1,7 +1,9 @@
-/* What is in .keelfs/at: files, links, extended attributes and directories.
+/* The contents of .keelfs/at: files, links, extended attributes and
+ * directories.
  *
- * A file's value is read when it is opened, and stays with the handle whatever
- * is compacted later.  Directories are listed by the loop of the present. */
+ * A file's value is read when it is opened, and stays with the handle even if
+ * its revision is compacted later. Directories are listed by fs_list(), like
+ * current ones. */
 
 #include <errno.h>
 #include <string.h>
@@ -17,7 +19,8 @@
 #include "fs/ops/readdir.h"
 #include "fs/ops/user_xattr.h"
 
-/* A call that reads the node's key; NULL: replied. */
+/* Begins a call that reads the inode's key. Returns NULL if it has replied with
+ * an error. */
 static struct fs_call *begin(fuse_req_t req, const struct fs_vnode *v,
                              bool keys_only)
 {
@@ -30,7 +33,7 @@ static struct fs_call *begin(fuse_req_t req, const struct fs_vnode *v,
             .keys = {.key = buf_bytes(&c->target.key)},
             .revision = v->number,
             .keys_only = keys_only,
-            .serializable = true}; /* what was does not change */
+            .serializable = true}; /* history never changes */
     }
     return c;
 }
@@ -84,7 +87,8 @@ static void got_xattrs(struct fs_call *c)
         return;
     }
     if (r->items_count > 0) {
-        (void)fs_record_read(r->items[0].attrs, &record); /* else it is empty */
+        /* On failure it stays empty. */
+        (void)fs_record_read(r->items[0].attrs, &record);
     }
     fs_xattr_reply_from(c, record.xattrs);
 }
@@ -96,7 +100,8 @@ static void get_xattr(fuse_req_t req, const struct fs_vnode *v,
                       : name == NULL     ? 0
                                          : fs_past_may(req, v, R_OK);
     if (error != 0) {
-        (void)fuse_reply_err(req, error); /* or aborted, here and below */
+        /* Fails only if the request was aborted. */
+        (void)fuse_reply_err(req, error);
         return;
     }
     struct fs_call *c = begin(req, v, true);
@@ -137,10 +142,11 @@ static void open_directory(fuse_req_t req, const struct fs_vnode *v,
         return;
     }
     struct fs_listing *l = fs_listing_past(fs, v->key, v->number);
-    file->cache_readdir = fs_sees_all(&who); /* others are checked each time */
+    /* Others are checked on each read. */
+    file->cache_readdir = fs_sees_all(&who);
     file->keep_cache = fs_past_cache_s(fs) > 0;
     fs_opendir_begin(c, l, file);
-    c->inner = true; /* what is beside its keys is the directory's, too */
+    c->inner = true; /* keys outside its prefix are part of the listing too */
     struct kv_txn_spec *txn = fs_call_txn(c);
     txn->success_count = fs_listing_ask_beside(l, &c->target.key, c->success);
     for (size_t i = 0; i < txn->success_count; i++) {
@@ -162,7 +168,7 @@ static void describe(struct fs_call *c, const struct fs_listing *l,
                          .number = l->revision,
                          .key = buf_bytes(&l->below)};
     if (e != NULL) {
-        /* A name that is listed is one. */
+        /* A listed name always resolves. */
         must(fs_target_resolve_in(c->fs, &c->target, v.key,
                                   fs_listing_name(l, e)) == 0);
         v.kind = e->directory ? FS_V_PAST_DIRECTORY : FS_V_PAST_FILE;

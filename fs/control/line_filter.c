@@ -18,27 +18,27 @@ struct line {
     struct list link;
     int64_t revision, tag;
     size_t key_size, text_size, redacted_size;
-    uint8_t bytes[]; /* the key, a '/', the text, the redacted text */
+    uint8_t bytes[]; /* key, '/', text, redacted text */
 };
 
 struct fs_filter {
     struct fs *fs;
     const struct fs_reader *reader;
     struct buf *to;
-    void (*progress)(void *arg); /* NULL: freed, and waits for the store */
+    void (*progress)(void *arg); /* NULL once freed with a request in flight */
     void *arg;
     struct list lines;
     size_t bytes;
-    size_t wanted; /* bytes still to come out; 0: no line is being judged */
+    size_t wanted; /* bytes still to output; 0 if idle */
     enum status status;
 
-    /* The first line's key is walked from the mount's root down. */
-    struct buf step; /* a directory's marker, or at last the key itself */
+    /* The walk from the mount's root down to the first line's key. */
+    struct buf step; /* a directory's marker, and finally the key */
     bool at_key;
     struct fs_request request;
     struct fs_present *present;
 
-    /* Of fs_filter_of_call(). */
+    /* Used only by fs_filter_of_call(). */
     struct fs_reader caller;
     struct list waiting;
 };
@@ -64,9 +64,10 @@ bool fs_reader_may(const struct fs_reader *r, const struct stat *attr, int want)
     return r->sees_all || fs_credentials_allow(&r->credentials, attr, want);
 }
 
-/* In the format of 0.2.0: the IDs, a count, and at most 256 groups.  A negative
- * count says that the groups are unknown.  Capabilities in a user namespace and
- * further groups are lost, so the reader sees less then, never more. */
+/* Uses the format of 0.2.0: the IDs, a count, and at most 256 groups. A
+ * negative count means that the groups are unknown. Capabilities in a user
+ * namespace and further groups are lost, so after a reload the reader may see
+ * less, but never more. */
 void fs_reader_carry(struct fs_carry *c, struct fs_reader *r)
 {
     enum { GROUPS_MAX = 256, UNKNOWN = -1, SEES_ALL = INT_MIN };
@@ -85,7 +86,7 @@ void fs_reader_carry(struct fs_carry *c, struct fs_reader *r)
                        (struct bytes){(uint8_t *)&gid, sizeof gid});
         }
     }
-    if (c->loads) { /* 0.2.0 wrote no groups for those that see all */
+    if (c->loads) { /* 0.2.0 wrote no groups with sees_all */
         r->sees_all = count == SEES_ALL ||
                       (count == 0 && (who->uid == 0 || who->uid == geteuid()));
         who->has_groups = count >= 0 && count <= GROUPS_MAX;
@@ -99,7 +100,7 @@ static struct line *first(const struct fs_filter *f)
     return container_of(f->lines.next, struct line, link);
 }
 
-static void ask(struct fs_filter *f)
+static void send_read(struct fs_filter *f)
 {
     fs_request_prepare(&f->request, FS_REQUEST_RANGE);
     f->request.range.spec =
@@ -112,7 +113,7 @@ static void ask(struct fs_filter *f)
 
 static void retry(struct fs_request *request)
 {
-    ask(container_of(request, struct fs_filter, request));
+    send_read(container_of(request, struct fs_filter, request));
 }
 
 static void begin_line(struct fs_filter *f)
@@ -120,7 +121,7 @@ static void begin_line(struct fs_filter *f)
     buf_clear(&f->step);
     buf_append(&f->step, buf_bytes(&f->fs->prefix));
     f->at_key = false;
-    ask(f);
+    send_read(f);
 }
 
 static void end_line(struct fs_filter *f, enum fs_verdict verdict)
@@ -129,7 +130,7 @@ static void end_line(struct fs_filter *f, enum fs_verdict verdict)
     const uint8_t *text = l->bytes + l->key_size + 1;
     const struct bytes out =
         verdict == FS_PERMITTED ? (struct bytes){text, l->text_size}
-        : verdict == FS_FILE_CLOSED
+        : verdict == FS_FILE_DENIED
             ? (struct bytes){text + l->text_size, l->redacted_size}
             : BYTES_NONE;
     buf_append(f->to, out);
@@ -152,7 +153,8 @@ static void fail(struct fs_filter *f, enum status why)
     f->progress(f->arg);
 }
 
-static void present_judged(void *arg, enum status st, enum fs_verdict verdict)
+static void on_present_checked(void *arg, enum status st,
+                               enum fs_verdict verdict)
 {
     if (st == ST_OK) {
         end_line(arg, verdict);
@@ -161,8 +163,9 @@ static void present_judged(void *arg, enum status st, enum fs_verdict verdict)
     }
 }
 
-/* The size of the directory below the present one; 0: there is none.  The last
- * one is the key with a '/': if that exists, the key is its %value. */
+/* Returns the length of the next directory's prefix on the key's path, or 0 at
+ * the end. The last one is the key plus '/': if that directory exists, the key
+ * is its %value. */
 static size_t next_directory(const struct fs_filter *f)
 {
     const struct line *l = first(f);
@@ -174,8 +177,8 @@ static size_t next_directory(const struct fs_filter *f)
     return slash == NULL ? 0 : (size_t)(slash - path.data) + 1;
 }
 
-/* marker: NULL if the directory has none. */
-static void judge_directory(struct fs_filter *f, const struct kv_item *marker)
+/* Checks one directory on the path. `marker` is NULL if it has none. */
+static void check_directory(struct fs_filter *f, const struct kv_item *marker)
 {
     const struct line *l = first(f);
     const size_t next = next_directory(f);
@@ -189,7 +192,7 @@ static void judge_directory(struct fs_filter *f, const struct kv_item *marker)
     if ((next != 0 || marker != NULL) &&
         !fs_reader_may(f->reader, &attr,
                        holds_key && l->revision == 0 ? R_OK | X_OK : X_OK)) {
-        end_line(f, FS_DIRECTORY_CLOSED);
+        end_line(f, FS_DIRECTORY_DENIED);
     } else if (next == 0 && l->revision != 0) {
         fs_present_check(f->present, (struct bytes){l->bytes, l->key_size},
                          false, l->revision, R_OK);
@@ -198,7 +201,7 @@ static void judge_directory(struct fs_filter *f, const struct kv_item *marker)
         buf_clear(&f->step);
         buf_append(&f->step,
                    (struct bytes){l->bytes, f->at_key ? l->key_size : next});
-        ask(f);
+        send_read(f);
     }
 }
 
@@ -217,7 +220,7 @@ static void abandoned(struct fs_request *request)
     }
 }
 
-static void answered(struct fs_request *request, enum status st)
+static void on_response(struct fs_request *request, enum status st)
 {
     struct fs_filter *f = container_of(request, struct fs_filter, request);
     const struct kv_range_result *r = &request->range.result;
@@ -229,20 +232,20 @@ static void answered(struct fs_request *request, enum status st)
     } else if (st != ST_OK) {
         fail(f, st);
     } else if (f->at_key) {
-        end_line(f, r->items_count > 0 ? FS_PERMITTED : FS_DIRECTORY_CLOSED);
+        end_line(f, r->items_count > 0 ? FS_PERMITTED : FS_DIRECTORY_DENIED);
     } else {
-        judge_directory(f, r->items_count > 0 ? &r->items[0] : NULL);
+        check_directory(f, r->items_count > 0 ? &r->items[0] : NULL);
     }
 }
 
-/* --- for the owner --- */
+/* --- the interface --- */
 
 struct fs_filter *fs_filter_new(struct fs *fs, const struct fs_reader *reader,
                                 struct buf *to, void (*progress)(void *arg),
                                 void *arg)
 {
     static const struct fs_request_ops ops = {
-        .done = answered, .retry = retry, .abandoned = abandoned};
+        .done = on_response, .retry = retry, .abandoned = abandoned};
     struct fs_filter *f = xmalloc(sizeof *f);
     *f = (struct fs_filter){
         .fs = fs, .reader = reader, .to = to, .progress = progress, .arg = arg};
@@ -282,7 +285,7 @@ void fs_filter_add_change(struct fs_filter *f, struct bytes key,
         bytes_starts_with(key, FS_RESERVED) ||
         (!bytes_starts_with(key, prefix) &&
          !bytes_equal(prefix, bytes_of("/")))) {
-        return; /* the mount does not show it */
+        return; /* the key is outside the mount */
     }
     struct line *l =
         xmalloc(sizeof *l + key.size + 1 + line.size + redacted.size);
@@ -307,16 +310,16 @@ void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
                    int64_t tag, struct bytes line)
 {
     fs_filter_add_change(f, key, revision, tag, line, BYTES_NONE);
-    fs_filter_ask(f, SIZE_MAX);
+    fs_filter_run(f, SIZE_MAX);
 }
 
-void fs_filter_ask(struct fs_filter *f, size_t size)
+void fs_filter_run(struct fs_filter *f, size_t size)
 {
     if (f->wanted > 0 || f->status != ST_OK || list_is_empty(&f->lines)) {
         return;
     }
     if (f->present == NULL) {
-        f->present = fs_present_new(f->fs, f->reader, present_judged, f);
+        f->present = fs_present_new(f->fs, f->reader, on_present_checked, f);
     }
     fs_present_refresh(f->present);
     f->wanted = size > 0 ? size : 1;
@@ -343,9 +346,9 @@ enum status fs_filter_status(const struct fs_filter *f)
     return f->status;
 }
 
-/* --- for a call --- */
+/* --- filters that a call owns --- */
 
-static void free_kept(void *f)
+static void free_filter(void *f)
 {
     fs_filter_free(f);
 }
@@ -375,7 +378,7 @@ struct fs_filter *fs_filter_of_call(struct fs_call *c)
     f->reader = &f->caller;
     fs_reader_of(c->req, &f->caller);
     buf_clear(&c->data);
-    fs_call_keep(c, f, free_kept);
+    fs_call_keep(c, f, free_filter);
     return f;
 }
 

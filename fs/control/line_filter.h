@@ -1,22 +1,21 @@
-/* Lines of text that each name a key, filtered for one local user: a line is
- * passed on only if the user may search every directory above its key.
- *
- * The directories' modes are read from the store, one at a time, so lines come
- * out later than they go in, in order. */
+/* Filters lines of text that each name a key, for one local user. A line is
+ * passed on only if the user may search every directory above its key. The
+ * directories' modes are read from the store one at a time, so lines are output
+ * asynchronously, in their original order. */
 #ifndef FS_CONTROL_LINE_FILTER_H
 #define FS_CONTROL_LINE_FILTER_H
 
 #include "fs/core/attr.h"
 #include "fs/core/call.h"
 
-/* A user's credentials, which outlive the request that they came with. */
+/* A copy of a user's credentials that outlives the FUSE request. */
 struct fs_reader {
     struct fs_credentials credentials;
     bool sees_all;
 };
 void fs_reader_of(fuse_req_t req, struct fs_reader *ret);
-/* A process that may read every file, and the user that runs the mount, who has
- * the store's bytes anyway, unless that is root. */
+/* True for a process that may read every file. Also true for a non-root user
+ * that runs the mount, who can read the store's data anyway. */
 bool fs_sees_all(const struct fs_asker *who);
 /* want: R_OK, X_OK or both. */
 bool fs_reader_may(const struct fs_reader *r, const struct stat *attr,
@@ -26,40 +25,42 @@ void fs_reader_carry(struct fs_carry *c, struct fs_reader *r);
 
 struct fs_filter;
 
-/* Lines that pass are appended to `to`.  progress() is called after each line
- * and after an error, never from inside a call of the owner; it may free the
- * filter.  All three arguments stay where they are until it is freed. */
+/* Lines that pass are appended to `to`. progress() is called after each line
+ * and after an error, never from inside an fs_filter_*() call; it may free the
+ * filter. `reader`, `to` and `arg` must stay valid until the filter is
+ * freed. */
 struct fs_filter *fs_filter_new(struct fs *fs, const struct fs_reader *reader,
                                 struct buf *to, void (*progress)(void *arg),
                                 void *arg);
-/* Drops the lines that wait.  NULL is fine. */
+/* Drops the waiting lines. Accepts NULL. */
 void fs_filter_free(struct fs_filter *f);
 
-/* For a name that the user has not asked for, with revision 0: the key must
- * exist now, and the user must also be allowed to list its directory.  `tag` is
- * not 0. */
+/* Adds a line that reveals a name, and starts checking it. With revision 0, the
+ * key must exist now, and the user must also be allowed to list its directory.
+ * `tag` must not be 0. */
 void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
                    int64_t tag, struct bytes line);
-/* For a change.  The key is judged by the directories of that revision and by
- * the present (present.h); `redacted` comes out if only the file is closed.
- * The line waits until it is asked for. */
+/* Adds the line of a change. The key is checked against the directories at that
+ * revision, and against the present permissions (present.h). If only the file
+ * itself is denied, `redacted` is output instead. The line waits for
+ * fs_filter_run(). */
 void fs_filter_add_change(struct fs_filter *f, struct bytes key,
                           int64_t revision, int64_t tag, struct bytes line,
                           struct bytes redacted);
-/* Judges the lines that wait, by the permissions from now on, until about so
- * many bytes have come out.  Nothing happens if it is busy. */
-void fs_filter_ask(struct fs_filter *f, size_t size);
+/* Checks waiting lines against the permissions as of now, until about `size`
+ * bytes have been output. Does nothing if the filter is busy. */
+void fs_filter_run(struct fs_filter *f, size_t size);
 bool fs_filter_is_busy(const struct fs_filter *f);
-/* The tag of the first line that waits; 0: none does. */
+/* Returns the tag of the first waiting line, or 0 if there is none. */
 int64_t fs_filter_next(const struct fs_filter *f);
-size_t fs_filter_bytes(const struct fs_filter *f); /* of the lines that wait */
-/* ST_OK, or why no more lines come out: ST_COMPACTED, for one. */
+size_t fs_filter_bytes(const struct fs_filter *f); /* of the waiting lines */
+/* Returns ST_OK, or the error that stopped the output, such as ST_COMPACTED. */
 enum status fs_filter_status(const struct fs_filter *f);
 
-/* For the open of a file that lists names.  The call owns the filter, whose
- * lines go to c->data. */
+/* Creates a filter for opening a file that lists names. The call owns the
+ * filter, and the output goes to c->data. */
 struct fs_filter *fs_filter_of_call(struct fs_call *c);
-/* Calls `next` when all lines are judged, or replies with an error. */
+/* Calls `next` when all lines are checked, or replies with an error. */
 void fs_filter_finish(struct fs_call *c, void (*next)(struct fs_call *c));
 
 #endif

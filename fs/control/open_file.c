@@ -1,4 +1,5 @@
-/* What is open below .keelfs, and the handover of that and of the table. */
+/* Open files below .keelfs, and the handover of those files and of the virtual
+ * inodes. */
 
 #include <stdlib.h>
 #include <string.h>
@@ -48,11 +49,12 @@ void fs_vfile_reply_open(fuse_req_t req, struct fuse_file_info *file,
 {
     struct fs *fs = fuse_req_userdata(req);
     file->fh = f->number;
-    /* Or the size, 0, would end it. */
+    /* Without direct I/O, the kernel would stop reading at the reported size,
+     * 0. */
     file->direct_io = f->type != FS_VFILE_VALUE && f->type != FS_VFILE_LEASES;
     file->nonseekable = f->type == FS_VFILE_STREAM || f->type == FS_VFILE_GRANT;
     if (fuse_reply_open(req, file) != 0) {
-        fs_vfile_free(fs, f); /* nobody will release it */
+        fs_vfile_free(fs, f); /* the kernel will send no RELEASE */
     }
 }
 
@@ -63,7 +65,7 @@ void fs_vfile_opened(struct fs_call *c, enum fs_vfile_type type,
     fs_call_replied(c);
 }
 
-/* --- to another process, in the layout that 0.2.0 writes and reads --- */
+/* --- handover, in the layout of release 0.2.0 --- */
 
 static void carry_past(struct fs_carry *c, struct fs_vnode_slot *s)
 {
@@ -138,7 +140,7 @@ static void carry_leases(struct fs_carry *c, struct fs_vfile *f)
     }
 }
 
-/* Reading, f->type is the first of its pair at the start. */
+/* When loading, f->type starts as the first type of its pair. */
 static void carry_file(struct fs_carry *c, struct fs_vfile *f)
 {
     const bool stream = f->type / 2 == FS_VFILE_STREAM / 2;
@@ -161,7 +163,8 @@ static void carry_file(struct fs_carry *c, struct fs_vfile *f)
     }
 }
 
-/* Those of that type, and of the next. */
+/* Saves or restores the open files of one pair of types: `type` and the
+ * next. */
 static void carry_files(struct fs_carry *c, enum fs_vfile_type type)
 {
     void (*const carry)(struct fs_carry *, struct fs_vfile *) =
@@ -171,7 +174,8 @@ static void carry_files(struct fs_carry *c, enum fs_vfile_type type)
         count += container_of(at, struct fs_vfile, link)->type / 2 == type / 2;
     }
     count = fs_carry_count(c, count);
-    list_each (at, &c->fs->controls) { /* reading, there are none yet */
+    /* When loading, none has these types yet. */
+    list_each (at, &c->fs->controls) {
         struct fs_vfile *f = container_of(at, struct fs_vfile, link);
         if (f->type / 2 == type / 2) {
             carry(c, f);

@@ -1,10 +1,9 @@
-/* See present.h.
+/* See present.h. A check goes through these states:
  *
- *   PIN --> FOLLOW <--> PROBE      for each component of the old path
- *             |  ^
- *             v  |
- *             READ                 for each component of its present name
- */
+ * PIN     read the present revision
+ * FOLLOW  find the present name of the old path's next component
+ * PROBE   before collecting renames, check that the revision still exists
+ * READ    check each component of that present name; then FOLLOW again */
 
 #include "fs/control/present.h"
 
@@ -25,19 +24,19 @@ struct fs_present {
     struct fs *fs;
     const struct fs_reader *reader;
     void (*done)(void *arg, enum status st, enum fs_verdict verdict);
-    void *arg; /* NULL: freed, and waits for the store */
+    void *arg; /* NULL once freed with a request in flight */
     struct fs_request request;
     enum { PIN, FOLLOW, PROBE, READ } state;
     int64_t then, now;
 
-    struct buf path; /* at `then` */
+    struct buf path; /* the name at revision `then` */
     bool is_directory;
     int want;
     size_t from, to; /* the component of the path that is being checked */
 
-    struct buf name; /* of that component, at `followed` */
+    struct buf name; /* that component's name at `followed` */
     int64_t followed;
-    struct buf parent;    /* the present name of the component before */
+    struct buf parent;    /* the present name of the previous component */
     struct buf searched;  /* a directory that the user can reach and search */
     struct buf step, end; /* the part of `name` that is being read */
 };
@@ -56,7 +55,8 @@ static void set(struct buf *to, struct bytes b)
     buf_append(to, b);
 }
 
-/* The end of the component that begins at `at`.  The mount's root is one. */
+/* Returns the end of the component that begins at `at`. The mount's root counts
+ * as one component. */
 static size_t component_end(const struct fs *fs, struct bytes name, size_t at)
 {
     if (at == 0 && bytes_starts_with(name, buf_bytes(&fs->prefix))) {
@@ -75,13 +75,13 @@ static bool at_last(const struct fs_present *p)
 static void refuse(struct fs_present *p)
 {
     p->done(p->arg, ST_OK,
-            at_last(p) && !p->is_directory ? FS_FILE_CLOSED
-                                           : FS_DIRECTORY_CLOSED);
+            at_last(p) && !p->is_directory ? FS_FILE_DENIED
+                                           : FS_DIRECTORY_DENIED);
 }
 
 /* --- requests --- */
 
-static void ask(struct fs_present *p, int64_t revision)
+static void send_read(struct fs_present *p, int64_t revision)
 {
     const struct fs_options *o = &p->fs->options;
     const struct bytes key = buf_bytes(&p->step);
@@ -103,7 +103,7 @@ static void pin(struct fs_present *p)
 {
     p->state = PIN;
     set(&p->step, buf_bytes(&p->fs->prefix));
-    ask(p, 0);
+    send_read(p, 0);
 }
 
 /* Reads the first directory above the name that is not known to be searchable,
@@ -122,7 +122,7 @@ static void read_next(struct fs_present *p)
     } while (end <= same && end < name.size);
     p->state = READ;
     set(&p->step, (struct bytes){name.data, end});
-    ask(p, p->now);
+    send_read(p, p->now);
 }
 
 static void follow(struct fs_present *p)
@@ -130,10 +130,10 @@ static void follow(struct fs_present *p)
     struct fs_renames *renames = renames_of(p->fs);
     p->state = FOLLOW;
     switch (fs_renames_follow(renames, &p->name, &p->followed, p->now)) {
-    case FS_RENAMES_UNCOLLECTED: /* unless the revision is compacted */
+    case FS_RENAMES_UNCOLLECTED: /* first check that it is not compacted */
         p->state = PROBE;
         set(&p->step, buf_bytes(&p->fs->prefix));
-        ask(p, p->followed);
+        send_read(p, p->followed);
         return;
     case FS_RENAMES_PENDING:
         fs_request_retry_in(&p->request, POLL_NS);
@@ -161,7 +161,8 @@ static void next_component(struct fs_present *p)
     follow(p);
 }
 
-/* The mount's root, which stays where it is, comes before every path. */
+/* Starts with the mount's root, which is above every path and is never
+ * renamed. */
 static void begin(struct fs_present *p)
 {
     const struct bytes root = buf_bytes(&p->fs->prefix);
@@ -171,14 +172,14 @@ static void begin(struct fs_present *p)
     buf_clear(&p->searched);
     p->state = READ;
     set(&p->step, root);
-    ask(p, p->now);
+    send_read(p, p->now);
 }
 
 /* --- responses --- */
 
-/* The component's own name in its directory's present name.  False: that is
- * the name which was just read. */
-static bool take_old_name(struct fs_present *p)
+/* For a component that no longer exists, tries its old name within its parent's
+ * present name. Returns false if that is the name that was just read. */
+static bool try_old_name(struct fs_present *p)
 {
     set(&p->name, p->from == 0 ? BYTES_NONE : buf_bytes(&p->parent));
     buf_append(&p->name,
@@ -187,8 +188,9 @@ static bool take_old_name(struct fs_present *p)
            !bytes_equal(buf_bytes(&p->name), buf_bytes(&p->step));
 }
 
-/* item: NULL if nothing has that name. */
-static void judge(struct fs_present *p, const struct kv_item *item)
+/* Checks the entry that was just read. `item` is NULL if the name does not
+ * exist. */
+static void check_entry(struct fs_present *p, const struct kv_item *item)
 {
     const bool is_above = p->step.size < p->name.size;
     struct stat attr;
@@ -203,7 +205,7 @@ static void judge(struct fs_present *p, const struct kv_item *item)
     if (fs_key_is_marker(buf_bytes(&p->step))) {
         set(&p->searched, buf_bytes(&p->step));
     }
-    if (is_above || (item == NULL && take_old_name(p))) {
+    if (is_above || (item == NULL && try_old_name(p))) {
         read_next(p);
     } else {
         set(&p->parent, p->to == 0 ? BYTES_NONE : buf_bytes(&p->name));
@@ -217,7 +219,7 @@ static void retry(struct fs_request *request)
     if (p->state == FOLLOW) {
         follow(p);
     } else {
-        ask(p, request->range.spec.revision);
+        send_read(p, request->range.spec.revision);
     }
 }
 
@@ -239,7 +241,7 @@ static void abandoned(struct fs_request *request)
     }
 }
 
-static void answered(struct fs_request *request, enum status st)
+static void on_response(struct fs_request *request, enum status st)
 {
     struct fs_present *p = container_of(request, struct fs_present, request);
     const struct kv_range_result *r = &request->range.result;
@@ -255,21 +257,21 @@ static void answered(struct fs_request *request, enum status st)
                st == ST_TIMEOUT || st == ST_TOO_MANY) {
         fs_request_retry_in(request, RETRY_NS);
     } else if (st != ST_OK) {
-        p->done(p->arg, st, FS_DIRECTORY_CLOSED);
+        p->done(p->arg, st, FS_DIRECTORY_DENIED);
     } else if (p->state == PIN) {
         p->now = request->call.header.revision;
         begin(p);
     } else if (p->state == READ) {
-        judge(p, r->items_count > 0 ? &r->items[0] : NULL);
+        check_entry(p, r->items_count > 0 ? &r->items[0] : NULL);
     } else if ((st = fs_renames_collect(renames_of(p->fs), p->followed,
                                         p->now)) == ST_OK) {
         follow(p);
     } else {
-        p->done(p->arg, st, FS_DIRECTORY_CLOSED);
+        p->done(p->arg, st, FS_DIRECTORY_DENIED);
     }
 }
 
-/* --- for the owner --- */
+/* --- the interface --- */
 
 struct fs_present *fs_present_new(struct fs *fs, const struct fs_reader *reader,
                                   void (*done)(void *arg, enum status st,
@@ -277,7 +279,7 @@ struct fs_present *fs_present_new(struct fs *fs, const struct fs_reader *reader,
                                   void *arg)
 {
     static const struct fs_request_ops ops = {
-        .done = answered, .retry = retry, .abandoned = abandoned};
+        .done = on_response, .retry = retry, .abandoned = abandoned};
     struct fs_present *p = xmalloc(sizeof *p);
     *p = (struct fs_present){
         .fs = fs, .reader = reader, .done = done, .arg = arg};
@@ -316,7 +318,7 @@ void fs_present_refresh(struct fs_present *p)
     p->now = 0;
 }
 
-/* --- for a FUSE request --- */
+/* --- guarding a FUSE request --- */
 
 struct guard {
     struct fs_reader reader;
@@ -345,7 +347,7 @@ static void wake(void *arg, enum status st, enum fs_verdict verdict)
     fs_call_wake(&g->waiting);
 }
 
-/* Passes the request on; the next step begins a call of its own. */
+/* Passes the request on to g->next, which begins its own call. */
 static void resume(struct fs_call *c)
 {
     struct guard *g = c->kept;

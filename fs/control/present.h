@@ -1,30 +1,33 @@
-/* Whether today's permissions let a user read something of the past.
+/* Checks whether the present permissions let a user read a file's history
+ * (fs-F50).
  *
  * The file and each directory that was above it are followed to their present
- * names (renames.h), and each must be permitted there, as must the directories
- * above that name.  For one that is gone, whatever took its name decides. */
+ * names (renames.h). The user needs permission for each of them there, and for
+ * the directories above those names. If one was deleted, the entry that now has
+ * its name decides. */
 #ifndef FS_CONTROL_PRESENT_H
 #define FS_CONTROL_PRESENT_H
 
 #include "fs/control/line_filter.h"
 #include "fs/control/vnode.h"
 
-enum fs_verdict { FS_PERMITTED, FS_FILE_CLOSED, FS_DIRECTORY_CLOSED };
+enum fs_verdict { FS_PERMITTED, FS_FILE_DENIED, FS_DIRECTORY_DENIED };
 
 struct fs_present;
-/* done() is never called from inside a call of the owner, and may free the
- * checker.  The verdict counts only with ST_OK. */
+/* done() is never called from inside an fs_present_*() call, and may free the
+ * checker. The verdict is valid only with ST_OK. */
 struct fs_present *fs_present_new(struct fs *fs, const struct fs_reader *reader,
                                   void (*done)(void *arg, enum status st,
                                                enum fs_verdict verdict),
                                   void *arg);
-void fs_present_free(struct fs_present *p); /* NULL is fine */
+void fs_present_free(struct fs_present *p); /* accepts NULL */
 
-/* One check at a time.  `name` is a key, or a directory's prefix, at that
- * revision (0: now); `want` is as for access(2). */
+/* Starts a check; only one may run at a time. `name` is a key or a directory's
+ * prefix at that revision (0 for now). `want` is as for access(2). */
 void fs_present_check(struct fs_present *p, struct bytes name,
                       bool is_directory, int64_t revision, int want);
-/* Checks share one present revision until this is called. */
+/* Makes the next check read the present revision again. Until then, checks
+ * reuse the same one. */
 void fs_present_refresh(struct fs_present *p);
 
 /* The arguments of a FUSE request that waits for a check. */
@@ -37,8 +40,8 @@ struct fs_vargs {
 };
 typedef void fs_vstep(fuse_req_t req, const struct fs_vnode *v,
                       struct fs_vargs *args);
-/* Calls `next`, at once if the node is not in at/ or log/, or replies with an
- * error. */
+/* Calls `next` if the user has permission, and otherwise replies with an error.
+ * Inodes outside at/ and log/ need no check. */
 void fs_present_guard(fuse_req_t req, const struct fs_vnode *v, int want,
                       struct fs_vargs args, fs_vstep *next);
 

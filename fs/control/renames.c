@@ -9,10 +9,11 @@
 #include "fs/core/request.h"
 #include "fs/notify/watch.h"
 
-#define BYTES_MAX      ((size_t)64 << 20)
-#define NAME_OVERHEAD  256               /* bytes of allocations */
-#define TURN_BYTES_MAX ((size_t)1 << 18) /* of names followed in one call */
-#define FAILURE_NS     100000000LL       /* until a failed watch is retried */
+#define BYTES_MAX     ((size_t)64 << 20)
+#define NAME_OVERHEAD 256 /* allocation overhead per name */
+/* Bytes of names followed in one call. */
+#define STEP_BYTES_MAX ((size_t)1 << 18)
+#define FAILURE_NS     100000000LL /* until a failed watch is retried */
 
 struct rename {
     int64_t revision;
@@ -22,7 +23,7 @@ struct rename {
 
 struct old_name {
     struct hmap_node node;
-    struct buf renames; /* struct rename, by revision */
+    struct buf renames; /* struct rename, sorted by revision */
     size_t size;
     uint8_t name[];
 };
@@ -35,10 +36,10 @@ struct fs_renames {
 
     struct kv_watch watch;
     struct buf end;
-    bool all_keys;       /* are watched; otherwise the prefix */
-    int64_t after, last; /* the renames in (after, last] are here; 0: none */
-    int64_t compacted;   /* when a watch last ended for that reason */
-    int64_t dropped;     /* the renames up to here did not fit */
+    bool all_keys;       /* all keys are watched, not only the prefix */
+    int64_t after, last; /* covers (after, last]; 0 without a watch */
+    int64_t compacted;   /* compact revision that last ended a watch */
+    int64_t dropped;     /* renames up to here exceeded BYTES_MAX */
     enum status failure;
     int64_t failed_until_ns;
 
@@ -49,8 +50,8 @@ struct fs_renames {
 
 /* --- the table --- */
 
-/* Hashes component by component, so that all of a name's directories cost no
- * more than the name.  Returns the end of the component that begins at `at`. */
+/* Adds the component at `at` to the hash, and returns the component's end.
+ * Hashing incrementally yields the hashes of all ancestors at no extra cost. */
 static size_t hash_component(struct bytes name, size_t at, uint64_t *hash)
 {
     const uint8_t *slash = memchr(name.data + at, '/', name.size - at);
@@ -73,7 +74,7 @@ static struct old_name *find(const struct fs_renames *r, struct bytes name,
     return NULL;
 }
 
-/* NULL: the name was not renamed after that revision. */
+/* Returns the name's first rename after that revision, or NULL. */
 static const struct rename *first_after(const struct old_name *o,
                                         int64_t revision)
 {
@@ -115,7 +116,8 @@ static void add(struct fs_renames *r, struct bytes from, struct bytes to,
     }
     const struct rename one = {e->item.mod_revision, r->targets.size, to.size,
                                is_tree};
-    if (first_after(o, one.revision - 1) == NULL) { /* once for all its keys */
+    /* Once per moved directory. */
+    if (first_after(o, one.revision - 1) == NULL) {
         buf_append(&o->renames,
                    (struct bytes){(const uint8_t *)&one, sizeof one});
         buf_append(&r->targets, to);
@@ -233,7 +235,8 @@ enum status fs_renames_collect(struct fs_renames *r, int64_t then, int64_t now)
     if (r->after != 0 && r->after <= then) {
         return ST_OK;
     }
-    /* A restart covers twice the span, so a walk back in time causes few. */
+    /* A restarted watch covers twice the span, so that going back through
+     * history causes few restarts. */
     const int64_t wide =
         later(later(then - (now - then), 1), later(r->compacted, r->dropped));
     const int64_t after = r->after != 0 || r->compacted != 0 ? wide : then;
@@ -266,9 +269,9 @@ static void count_keys(struct fs_renames *r, struct kv_range_spec spec)
     fs_request_send(&r->request);
 }
 
-/* A remote server does not report this watch's progress.  But no event of an
- * older key is outstanding if no key is newer than the last event, and as many
- * keys exist as existed then. */
+/* A remote server does not report this watch's progress, so infer it. No event
+ * is outstanding if no key is newer than the last event, and the number of keys
+ * is the same as at that event. */
 static void compare_states(struct fs_renames *r, int64_t now)
 {
     r->compared = r->last;
@@ -286,12 +289,12 @@ static void counted(struct fs_request *request, enum status st)
     if (st == ST_COMPACTED) {
         r->compared = 0;
         if (request->range.spec.count_only && r->last < r->compared_with) {
-            unwatch(r); /* those who wait find out what is compacted */
+            unwatch(r); /* waiting checks will detect the compaction */
         }
     } else if (st != ST_OK) {
         r->compared = 0;
     } else if (r->compared != r->last || result->items_count > 0) {
-        return; /* events have come, or will */
+        return; /* events have arrived, or will */
     } else if (!request->range.spec.count_only) {
         r->count = result->count;
         count_keys(
@@ -307,7 +310,7 @@ static bool has_reached(struct fs_renames *r, int64_t now)
     if (fs->options.original == fs->store) {
         return kv_watched(fs->kv, &r->watch) >= now;
     }
-    /* The mount's own watch may know that nothing has happened since. */
+    /* The mount's main watch may show that nothing has changed since. */
     if (r->last < now && r->last >= fs->seen_revision && fs->feed != NULL &&
         fs_feed_revision(fs) >= now) {
         r->last = now;
@@ -320,7 +323,7 @@ static bool has_reached(struct fs_renames *r, int64_t now)
     return r->last >= now;
 }
 
-/* --- for the owner --- */
+/* --- the interface --- */
 
 enum fs_renames_state fs_renames_follow(struct fs_renames *r, struct buf *name,
                                         int64_t *revision, int64_t now)
@@ -335,7 +338,7 @@ enum fs_renames_state fs_renames_follow(struct fs_renames *r, struct buf *name,
         return FS_RENAMES_PENDING;
     }
     for (size_t work = 0; *revision < now; work += 64 + name->size) {
-        if (work > TURN_BYTES_MAX) {
+        if (work > STEP_BYTES_MAX) {
             return FS_RENAMES_PENDING;
         }
         follow_one(r, name, revision, now);

@@ -1,8 +1,9 @@
-/* The name that a file or directory of an old revision has in a later one.
+/* Finds the name that a file or directory of an old revision has at a later
+ * one.
  *
  * The store has no index from an inode to its name, so the mount collects the
- * renames with one watch.  It starts when a revision is first asked for.
- * A directory's name ends in '/'. */
+ * renames with one watch, which starts on first use. A directory's name ends in
+ * '/'. */
 #ifndef FS_CONTROL_RENAMES_H
 #define FS_CONTROL_RENAMES_H
 
@@ -11,12 +12,13 @@
 struct fs_renames;
 
 struct fs_renames *fs_renames_new(struct fs *fs);
-/* When the mount closes; the store is asked for nothing more. */
+/* Stops all requests to the store, when the mount closes. */
 void fs_renames_stop(struct fs_renames *r);
 void fs_renames_free(struct fs_renames *r);
 
 /* Starts to collect the renames after `then`, which must not be compacted.
- * ST_COMPACTED: they are too many.  Else why the watch has just failed. */
+ * Returns ST_COMPACTED if there are too many, or the error of a watch that has
+ * just failed. */
 enum status fs_renames_collect(struct fs_renames *r, int64_t then,
                                int64_t now) MUST_USE;
 
@@ -30,7 +32,7 @@ enum fs_renames_state {
 enum fs_renames_state fs_renames_follow(struct fs_renames *r, struct buf *name,
                                         int64_t *revision, int64_t now);
 
-/* Whether renames of that name are seen.  The mount cannot follow a file that
+/* Whether renames of that name can be seen. The mount cannot follow a file that
  * has left its prefix, or whose new name the server hides. */
 bool fs_renames_sees(const struct fs_renames *r, struct bytes name);
 

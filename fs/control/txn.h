@@ -1,36 +1,38 @@
-/* .keelfs/txn: a transaction is written, and its answer read on the same
- * descriptor, as often as wanted.
+/* .keelfs/txn: a process writes a transaction and reads the response on the
+ * same descriptor, any number of times.
  *
- * The text is that of `etcdctl txn` (lib/kv/txn_text.h), or JSON as etcd's
- * gateway takes it at /v3/kv/txn.  It is read while it is written: a write
- * fails as soon as it has a mistake.  Once it is whole, the next read, fsync or
- * close carries it out.  What was written in part does nothing.
+ * The text is that of `etcdctl txn` (lib/kv/txn_text.h), or the JSON of etcd's
+ * gateway at /v3/kv/txn. It is parsed as it is written, so a write fails at the
+ * first syntax error. Once the text is complete, the next read, fsync or close
+ * executes it. An incomplete text has no effect. After a failure the next read
+ * fails too, and the read after that returns the reason; writes are refused
+ * until the read has failed.
  *
- * After a failure the next read fails too, and the one behind it says why;
- * until then nothing more is taken.  Offsets count from where the answer was
- * first read, so whether somebody seeks before is all the same.
+ * Offsets count from the first read of the response, so it does not matter
+ * whether the process seeks first.
  *
- * Modes are those of files, and a transaction has none: it is for root and who
- * runs the mount.  Users of the store are asked for as everywhere (U1). */
+ * A transaction bypasses file modes, so only root and the user that runs the
+ * mount may open the file. The store's roles apply as for any other request. */
 #ifndef FS_CONTROL_TXN_H
 #define FS_CONTROL_TXN_H
 
 #include "fs/core/internal.h"
 
-/* What open files may keep in all. */
+/* The memory limit for all open transaction files. */
 #define FS_TXNS_BYTES_MAX (UINT64_C(256) << 20)
 
 struct fs_txn;
 
 struct fs_txn *fs_txn_new(struct fs *fs);
 struct fs_carry;
-/* To another process: an answer that can be read still. */
+/* Saves or restores the unread response, for a handover. */
 void fs_txn_carry(struct fs_carry *c, struct fs_txn *t);
-/* As soon as nothing is under way. */
+/* If a transaction is in flight, frees it when that has ended. */
 void fs_txn_free(struct fs_txn *t);
 
 void fs_txn_write(fuse_req_t req, struct fs_txn *t, struct bytes data);
-/* Carries out a text that is whole, and replies.  size, offset: of a read. */
+/* Executes the transaction if its text is complete, and replies. `size` and
+ * `offset` are those of a read. */
 enum fs_txn_caller { FS_TXN_READS, FS_TXN_CLOSES, FS_TXN_SYNCS };
 void fs_txn_run(fuse_req_t req, struct fs_txn *t, enum fs_txn_caller caller,
                 size_t size, off_t offset);

@@ -1,10 +1,10 @@
-/* The life of .keelfs/txn for one open file:
+/* The states of one open .keelfs/txn:
  *
- *   GATHERS --text is whole--> WHOLE --read, fsync, close--> RUNS
- *      ^  |                                                    |
- *      |  '--a mistake--> ANSWERED <--the store's answer-------'
- *      '-----the next text-----'
- */
+ * PARSING    --the text is complete-->  COMPLETE
+ * COMPLETE   --read, fsync or close-->  RUNNING
+ * RUNNING    --the store responds---->  RESPONDED
+ * PARSING    --a syntax error-------->  RESPONDED
+ * RESPONDED  --the next write-------->  PARSING */
 
 #include "fs/control/txn.h"
 
@@ -20,36 +20,36 @@
 #include "lib/kv/txn_text.h"
 
 struct run {
-    struct fs_txn *txn; /* NULL: it is over */
+    struct fs_txn *txn; /* NULL once the run has ended */
     struct fs_call *call;
-    bool answered; /* by the store */
+    bool responded; /* the store has responded */
 };
 
 struct fs_txn {
     struct fs *fs;
-    enum { GATHERS, WHOLE, RUNS, ANSWERED } state;
+    enum { PARSING, COMPLETE, RUNNING, RESPONDED } state;
 
-    /* The question: lines, or one JSON value. */
+    /* The request: lines of text, or one JSON value. */
     size_t size; /* bytes written */
     bool json;
-    struct buf rest; /* of a line; or all of the value */
+    struct buf rest; /* the unfinished line, or the JSON so far */
     struct txn_text lines;
-    size_t depth; /* of brackets */
+    size_t depth; /* nesting depth of JSON brackets */
     bool in_string, escaped;
     struct kv_txn_spec spec;
-    void *memory; /* the host's, of the value */
+    void *memory; /* the host's memory for the parsed JSON */
 
-    /* The answer. */
-    struct buf answer;
-    int error; /* of the next read; 0: none */
+    /* The response. */
+    struct buf response;
+    int error; /* errno for the next read, or 0 */
     bool begun;
-    uint64_t begin; /* offset of its first byte */
+    uint64_t begin; /* file offset of the response's first byte */
     struct list waiters;
-    uint64_t counted; /* bytes, in fs->txns_bytes */
-    bool closed;      /* nobody has it any more */
+    uint64_t counted; /* bytes counted in fs->txns_bytes */
+    bool closed;      /* closed while the transaction was in flight */
 };
 
-/* --- life --- */
+/* --- creating and freeing --- */
 
 static void count_bytes(struct fs_txn *t, uint64_t now)
 {
@@ -57,7 +57,7 @@ static void count_bytes(struct fs_txn *t, uint64_t now)
     t->counted = now;
 }
 
-static void forget_question(struct fs_txn *t)
+static void clear_request(struct fs_txn *t)
 {
     txn_text_fini(&t->lines);
     if (t->memory != NULL) {
@@ -80,35 +80,35 @@ struct fs_txn *fs_txn_new(struct fs *fs)
 
 void fs_txn_free(struct fs_txn *t)
 {
-    if (t->state == RUNS) {
+    if (t->state == RUNNING) {
         t->closed = true;
         return;
     }
     must(list_is_empty(&t->waiters));
-    forget_question(t);
-    buf_fini(&t->answer);
+    clear_request(t);
+    buf_fini(&t->response);
     count_bytes(t, 0);
     free(t);
 }
 
-/* --- the end of one --- */
+/* --- finishing a transaction --- */
 
-/* What is in t->answer is what there is to read. */
-static void answered(struct fs_txn *t, int error)
+/* Makes t->response available to reads. */
+static void responded(struct fs_txn *t, int error)
 {
-    forget_question(t);
-    t->state = ANSWERED;
+    clear_request(t);
+    t->state = RESPONDED;
     t->error = error;
     t->begun = false;
-    count_bytes(t, t->answer.capacity);
+    count_bytes(t, t->response.capacity);
 }
 
 static void fail(struct fs_txn *t, int error, const char *why)
 {
-    buf_clear(&t->answer);
-    buf_append(&t->answer, bytes_of(why));
-    buf_append_byte(&t->answer, '\n');
-    answered(t, error);
+    buf_clear(&t->response);
+    buf_append(&t->response, bytes_of(why));
+    buf_append_byte(&t->response, '\n');
+    responded(t, error);
 }
 
 static int errno_of(enum status st)
@@ -129,8 +129,9 @@ static bool is_blank(struct bytes data)
     return true;
 }
 
-/* Takes what belongs to the value off *data, and sees whether it ends there. */
-static void take_json(struct fs_txn *t, struct bytes *data)
+/* Consumes the bytes of *data that belong to the JSON value, and detects the
+ * value's end. */
+static void scan_json(struct fs_txn *t, struct bytes *data)
 {
     size_t at = 0;
     bool over = false;
@@ -149,7 +150,7 @@ static void take_json(struct fs_txn *t, struct bytes *data)
     }
     buf_append(&t->rest, (struct bytes){data->data, at});
     *data = bytes_after(*data, at);
-    t->state = over ? WHOLE : GATHERS;
+    t->state = over ? COMPLETE : PARSING;
 }
 
 static enum status read_json(struct fs_txn *t, struct bytes *data,
@@ -161,10 +162,10 @@ static enum status read_json(struct fs_txn *t, struct bytes *data,
                          "this mount does not support JSON transactions: use "
                          "the text format of 'etcdctl txn'");
     }
-    take_json(t, data);
-    return t->state == WHOLE ? host->read_txn(buf_bytes(&t->rest), &t->spec,
-                                              &t->memory, reterr)
-                             : ST_OK;
+    scan_json(t, data);
+    return t->state == COMPLETE ? host->read_txn(buf_bytes(&t->rest), &t->spec,
+                                                 &t->memory, reterr)
+                                : ST_OK;
 }
 
 static enum status read_lines(struct fs_txn *t, struct bytes *data,
@@ -185,13 +186,14 @@ static enum status read_lines(struct fs_txn *t, struct bytes *data,
         }
     }
     if (t->lines.part == TXN_WHOLE) {
-        t->state = WHOLE;
+        t->state = COMPLETE;
         t->spec = txn_text_spec(&t->lines);
     }
     return st;
 }
 
-/* Base64 takes a third more, and a key is written twice by who compares it. */
+/* Allows twice the request limit: base64 adds a third, and a compared key
+ * appears twice. */
 static size_t size_max(const struct fs *fs)
 {
     struct kv_status status;
@@ -211,14 +213,14 @@ static bool begins_json(struct bytes *data)
     return is_json;
 }
 
-static void take(struct fs_txn *t, struct bytes data)
+static void parse(struct fs_txn *t, struct bytes data)
 {
     struct fault fault;
     enum status st = ST_OK;
-    if (t->state == ANSWERED) {
-        buf_fini(&t->answer);
-        t->answer = (struct buf){.size = 0};
-        t->state = GATHERS;
+    if (t->state == RESPONDED) {
+        buf_fini(&t->response);
+        t->response = (struct buf){.size = 0};
+        t->state = PARSING;
     }
     t->size += data.size;
     if (t->size > size_max(t->fs)) {
@@ -232,12 +234,12 @@ static void take(struct fs_txn *t, struct bytes data)
             "responses from the open .keelfs/txn files, and close those files");
         return;
     }
-    if (t->state == GATHERS) {
+    if (t->state == PARSING) {
         t->json = t->json || (t->size == data.size && begins_json(&data));
         st = t->json ? read_json(t, &data, &fault)
                      : read_lines(t, &data, &fault);
     }
-    if (st == ST_OK && t->state == WHOLE && !is_blank(data)) {
+    if (st == ST_OK && t->state == COMPLETE && !is_blank(data)) {
         st = fault_set(
             &fault, ST_INVALID,
             "unexpected data after the transaction: write one transaction at a "
@@ -246,29 +248,30 @@ static void take(struct fs_txn *t, struct bytes data)
     if (st != ST_OK) {
         fail(t, errno_of(st), fault.text);
     }
-    count_bytes(t, t->answer.capacity + 2 * t->size);
+    count_bytes(t, t->response.capacity + 2 * t->size);
 }
 
 void fs_txn_write(fuse_req_t req, struct fs_txn *t, struct bytes data)
 {
     const size_t size = data.size;
     int error = t->error;
-    if (t->state == RUNS) {
+    if (t->state == RUNNING) {
         error = EBUSY;
     } else if (error == 0 && size > 0 &&
-               /* Empty lines behind a text belong to it. */
-               !(t->state == ANSWERED && !t->begun && is_blank(data))) {
-        take(t, data);
+               /* Ignore empty lines after a transaction. */
+               !(t->state == RESPONDED && !t->begun && is_blank(data))) {
+        parse(t, data);
         error = t->error;
     }
     if (error != 0) {
-        (void)fuse_reply_err(req, error); /* or aborted, here and below */
+        /* Fails only if the request was aborted. */
+        (void)fuse_reply_err(req, error);
     } else {
         (void)fuse_reply_write(req, size);
     }
 }
 
-/* --- carrying it out --- */
+/* --- executing --- */
 
 static struct fs_txn *txn_of(const struct fs_call *c)
 {
@@ -289,22 +292,22 @@ static void reply(struct fs_call *c)
         t->begin = offset;
         t->begun = true;
     }
-    fs_reply_bytes(c,
-                   fs_slice(buf_bytes(&t->answer), offset - t->begin, c->size));
+    fs_reply_bytes(
+        c, fs_slice(buf_bytes(&t->response), offset - t->begin, c->size));
 }
 
-static void run_over(struct run *r)
+static void end_run(struct run *r)
 {
     struct fs_txn *t = r->txn;
     r->txn = NULL;
-    t->state = ANSWERED;
+    t->state = RESPONDED;
     fs_call_wake(&t->waiters);
     if (t->closed) {
         fs_txn_free(t);
     }
 }
 
-/* The call ends, with or without the store's word. */
+/* Runs when the call ends, whether or not the store has responded. */
 static void run_free(void *memory)
 {
     struct run *r = memory;
@@ -313,16 +316,16 @@ static void run_free(void *memory)
              "the transaction was refused, because this process runs under a "
              "lock that was lost: release that lock");
         r->txn->error = r->call->flags == FS_TXN_READS ? 0 : EIO;
-    } else if (r->txn != NULL && !r->answered) {
-        const bool told = r->call->flags == FS_TXN_READS &&
-                          r->call->request.canceled == ST_TIMEOUT;
+    } else if (r->txn != NULL && !r->responded) {
+        const bool reported = r->call->flags == FS_TXN_READS &&
+                              r->call->request.canceled == ST_TIMEOUT;
         fail(r->txn, ETIMEDOUT,
              "the transaction was interrupted or timed out after it was sent: "
              "it may or may not have been applied; read its keys to find out");
-        r->txn->error = told ? 0 : r->txn->error;
+        r->txn->error = reported ? 0 : r->txn->error;
     }
     if (r->txn != NULL) {
-        run_over(r);
+        end_run(r);
     }
     free(r);
 }
@@ -333,25 +336,26 @@ static void done(struct fs_call *c)
     struct fs_txn *t = r->txn;
     const struct fs_host *host = t->fs->options.host;
     const enum status st = fs_call_status(c);
-    r->answered = true;
+    r->responded = true;
     if (st != ST_OK) {
         fail(t, errno_of(st), status_text(st));
         reply(c);
         return;
     }
-    buf_clear(&t->answer);
+    buf_clear(&t->response);
     if (t->json) {
-        host->write_txn(&t->answer, &c->txn.call.header, &c->txn.result);
+        host->write_txn(&t->response, &c->txn.call.header, &c->txn.result);
     } else {
-        txn_text_result(&t->answer, &c->txn.result);
+        txn_text_result(&t->response, &c->txn.result);
     }
-    answered(t, 0);
+    responded(t, 0);
     if (t->fs->options.original == t->fs->store) {
         reply(c);
         return;
     }
-    /* Who has the answer finds it in the files, too. */
-    t->state = RUNS;
+    /* On a remote mount, wait until the mirror has the transaction, so that the
+     * files show it once the response can be read. */
+    t->state = RUNNING;
     c->verbatim = false;
     struct kv_range_spec *range = fs_call_range(c);
     range->keys.key = buf_bytes(&t->fs->prefix);
@@ -361,7 +365,8 @@ static void done(struct fs_call *c)
 
 static bool is_inside(const struct fs *fs, const struct kv_txn_spec *spec);
 
-/* What the mount does not show is not its users' affair. */
+/* Whether the keys are within the mount's prefix. Its users may not reach other
+ * keys. */
 static bool keys_inside(const struct fs *fs, const struct kv_keys *keys)
 {
     struct buf end = {.size = 0};
@@ -408,11 +413,12 @@ static bool is_inside(const struct fs *fs, const struct kv_txn_spec *spec)
            ops_inside(fs, spec->failure, spec->failure_count);
 }
 
-/* The first range's word counts for all: it is never the member's own. */
+/* The first range's `serializable` flag applies to the whole transaction. Clear
+ * it, so that the reads are linearizable. */
 static void linearize(const struct kv_txn_spec *spec)
 {
     if (spec->success_count > 0 && spec->success[0].type == KV_OP_RANGE) {
-        /* The array is of this file's making. */
+        /* The cast is safe: the parser allocated the array for this file. */
         ((struct kv_op *)(uintptr_t)spec->success)->range.serializable = false;
     }
 }
@@ -428,23 +434,23 @@ static void run(struct fs_call *c, struct fs_txn *t)
     }
     struct run *r = xcalloc(1, sizeof *r);
     *r = (struct run){.txn = t, .call = c};
-    t->state = RUNS;
+    t->state = RUNNING;
     linearize(&t->spec);
     fs_call_keep(c, r, run_free);
     *fs_call_txn(c) = t->spec;
     c->verbatim = true;
-    c->txn.call.maker = NULL; /* files change that no system call has named */
+    c->txn.call.maker = NULL; /* so that this mount gets inotify events too */
     fs_call_ask(c, done);
 }
 
-static void go_on(struct fs_call *c)
+static void continue_call(struct fs_call *c)
 {
     struct fs_txn *t = txn_of(c);
-    if (t->state == RUNS) {
-        fs_call_wait(c, &t->waiters, go_on);
+    if (t->state == RUNNING) {
+        fs_call_wait(c, &t->waiters, continue_call);
         return;
     }
-    if (t->state == GATHERS && t->size > 0 && c->flags != FS_TXN_CLOSES) {
+    if (t->state == PARSING && t->size > 0 && c->flags != FS_TXN_CLOSES) {
         fail(t, EINVAL,
              t->json
                  ? "the JSON value is incomplete"
@@ -452,7 +458,7 @@ static void go_on(struct fs_call *c)
                    "(comparisons, success operations, failure operations) must "
                    "end with an empty line, even if the part is empty");
     }
-    if (t->state == WHOLE) {
+    if (t->state == COMPLETE) {
         run(c, t);
     } else {
         reply(c);
@@ -472,27 +478,28 @@ void fs_txn_run(fuse_req_t req, struct fs_txn *t, enum fs_txn_caller caller,
         c->flags = (int)caller;
         c->size = size;
         c->offset = offset;
-        go_on(c);
+        continue_call(c);
     }
 }
 
-/* --- to another process --- */
+/* --- handover --- */
 
-/* A question that is not whole goes: its writer is told. */
+/* A transaction that was written but not executed is discarded, and its writer
+ * gets EIO. */
 void fs_txn_carry(struct fs_carry *c, struct fs_txn *t)
 {
-    bool asks = t->size > 0;
-    CARRY(c, asks);
-    CARRY(c, t->answer);
+    bool has_request = t->size > 0;
+    CARRY(c, has_request);
+    CARRY(c, t->response);
     CARRY(c, t->error);
     CARRY(c, t->begun);
     CARRY(c, t->begin);
-    if (c->loads && asks) {
+    if (c->loads && has_request) {
         fail(t, EIO,
              "the transaction was discarded, because keelfs was reloaded while "
              "you were writing it; write the whole transaction again");
-    } else if (c->loads && t->answer.size > 0) {
-        t->state = ANSWERED;
-        count_bytes(t, t->answer.capacity);
+    } else if (c->loads && t->response.size > 0) {
+        t->state = RESPONDED;
+        count_bytes(t, t->response.capacity);
     }
 }

@@ -34,8 +34,8 @@ const struct fs_vkind_row fs_vkinds[FS_VKINDS] = {
     [FS_V_PAST_FILE] = {.ops = &fs_past_ops, .mode = TEXT},
     [FS_V_LOG_DIRECTORY] = {&fs_log_ops, DIRECTORY, FS_V_CONTROL, "log"},
     [FS_V_LOG_FILE] = {.ops = &fs_log_ops, .mode = TEXT},
-    /* It tells of everybody's files and directories: only who has the store's
-     * bytes anyway may read it. */
+    /* This log shows every user's files and directories. Only the user that
+     * runs the mount, who can read the store's data anyway, may read it. */
     [FS_V_LOG_ALL] = {&fs_log_ops, S_IFREG | 0400, FS_V_LOG_DIRECTORY, "%all"},
 };
 
@@ -53,7 +53,8 @@ static uint64_t hash_of(const struct fs_vnode *v)
 
 uint64_t fs_vnode_ino(const struct fs_vnode *v)
 {
-    /* The tree's are below 2^52 (fs_number_of_directory()). */
+    /* The numbers of real files are below 2^53, so setting bit 61 avoids
+     * them. */
     return hash_of(v) >> 2 | UINT64_C(1) << 61;
 }
 
@@ -80,7 +81,7 @@ void fs_vnode_insert(struct fs *fs, struct fs_vnode_slot *s)
               &s->link);
 }
 
-/* Its slot, which is made if there is none. */
+/* Returns the inode's slot, and creates it if there is none. */
 static struct fs_vnode_slot *slot_for(struct fs *fs, struct fs_vnode v)
 {
     struct fs_vnodes *t = fs->vnodes;
@@ -153,8 +154,8 @@ void fs_control_fini(struct fs *fs)
 
 struct stat fs_vnode_default_attr(const struct fs *fs, enum fs_vkind kind)
 {
-    /* What a file will say is not known before it is opened: no size, as in
-     * /proc, and programs read to the end. */
+    /* A file's contents are unknown until it is opened. As in /proc, its size
+     * is 0, and programs read until end of file. */
     const int64_t now_ns = fs_wall_ns(fs);
     const mode_t mode = fs_vkinds[kind].mode;
     struct stat attr = {
@@ -197,7 +198,8 @@ void fs_vnode_entry(struct fs *fs, const struct fs_vnode *v, double cache_s,
         .attr =
             v->attr.st_mode != 0 ? v->attr : fs_vnode_default_attr(fs, v->kind),
         .attr_timeout = cache_s,
-        /* Each user's walk is checked against the present permissions. */
+        /* With allow_other, names are not cached, so that each user's path walk
+         * is checked against the present permissions (fs-F50). */
         .entry_timeout =
             fs_names_may_stay(fs) && !fs->options.allow_other ? cache_s : 0};
     if (v->kind <= FS_V_TXN) {
@@ -222,7 +224,8 @@ void fs_vnode_reply_entry(fuse_req_t req, const struct fs_vnode *v,
     struct fuse_entry_param entry;
     fs_vnode_entry(fs, v, cache_s, &entry);
     if (fuse_reply_entry(req, &entry) != 0) {
-        fs_control_forget(fs, entry.ino, 1); /* the kernel has not got it */
+        /* The kernel did not receive the entry. */
+        fs_control_forget(fs, entry.ino, 1);
     }
 }
 
@@ -242,7 +245,7 @@ void fs_vnode_lookup(fuse_req_t req, const struct fs_vnode *directory,
                          strlen(name) > FS_NAME_MAX ? ENAMETOOLONG : ENOENT);
 }
 
-static void answered(struct fs_call *c)
+static void on_response(struct fs_call *c)
 {
     if (fs_call_status(c) != ST_OK) {
         fs_reply_status(c, fs_call_status(c));
@@ -254,5 +257,5 @@ static void answered(struct fs_call *c)
 void fs_vnode_ask(struct fs_call *c, void (*next)(struct fs_call *c))
 {
     c->after = next;
-    fs_call_ask(c, answered);
+    fs_call_ask(c, on_response);
 }

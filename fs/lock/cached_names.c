@@ -1,16 +1,18 @@
-/* Where the kernel caches names and attributes, only replays update them, and a
- * new holder must not see the state before its predecessor's changes.
+/* Keeps the kernel's cache from hiding the previous holder's changes from a new
+ * lock holder (fs-L1).
  *
- * Most queued replays need no wait: the kernel has not cached their names, or
+ * If the kernel caches names and attributes, only replays update them. Most
+ * queued replays need no wait: either the kernel has not cached their names, or
  * invalidating the attributes makes it ask again. The reply to a grant waits
- * only for those that take a cached name away from an inode that still answers.
- */
+ * only for replays that remove a cached name from an inode that would still
+ * serve requests. */
 
 #include "fs/core/attr.h"
 #include "fs/lock/state.h"
 #include "fs/notify/replay.h"
 
-/* Replays can also be dropped or paused, which wakes nobody. */
+/* Polling is needed because a replay that is dropped or paused wakes no
+ * call. */
 #define RECHECK_NS 10000000LL
 
 /* An entry of fs_locks.awaited: a replay in a directory's queue. */
@@ -24,7 +26,8 @@ static const struct fs_op *op_at(struct list *at)
     return container_of(at, struct fs_place, turn)->op;
 }
 
-/* The kernel answers ENOTDIR by itself for a path through a cached file. */
+/* For a path through a cached file, the kernel returns ENOTDIR without asking
+ * the mount. */
 static bool has_become_directory(struct fs *fs, const struct fs_node *n)
 {
     struct buf below = {.size = 0};
@@ -36,7 +39,8 @@ static bool has_become_directory(struct fs *fs, const struct fs_node *n)
     return exists;
 }
 
-/* False: only the replay can correct what the kernel has of the inode. */
+/* Invalidates the kernel's cache of the inode. Returns false if only the replay
+ * can correct it. */
 static bool correct(struct fs *fs, const struct fs_op *op,
                     const struct fs_node *n)
 {
@@ -64,7 +68,7 @@ static void scan(struct fs *fs, const struct fs_node *directory)
          at != fs_replay_queue(directory); at = at->prev) {
         const struct fs_op *op = op_at(at);
         if (op->added <= s->scanned && op->rested == 0) {
-            break; /* only paced ones are out of order */
+            break; /* only rate-limited replays are out of order */
         }
         const bool is_correct = correct(fs, op, op->node) &&
                                 correct(fs, op, op->other_node) &&
@@ -78,7 +82,8 @@ static void scan(struct fs *fs, const struct fs_node *directory)
     }
 }
 
-/* Whether an awaited replay up to that number is queued. Forgets the done. */
+/* Whether an awaited replay up to number `added` is still queued. Removes the
+ * entries of finished replays. */
 static bool awaits(struct fs *fs, uint64_t added)
 {
     struct buf *entries = &fs->locks->awaited;
@@ -100,14 +105,16 @@ static bool awaits(struct fs *fs, uint64_t added)
 static void on_recheck(struct fs *fs, struct fs_timer *timer)
 {
     (void)fs;
-    fs_call_wake_one(container_of(timer, struct fs_lock_ask, recheck)->call);
+    fs_call_wake_one(
+        container_of(timer, struct fs_lock_request, recheck)->call);
 }
 
-/* A reload pauses the replays, and waits for this call. */
+/* Replies, or keeps waiting for replays. A reload ends the wait, because it
+ * pauses the replays and waits for this call. */
 static void reply(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    struct fs_lock_ask *a = c->kept;
+    struct fs_lock_request *a = c->kept;
     if (fs_replays(fs) && awaits(fs, a->replays) && !fs->pauses &&
         fs->now_ns < a->replays_until_ns) {
         fs_timer_set(fs, &a->recheck, fs->now_ns + RECHECK_NS);
@@ -120,12 +127,12 @@ static void reply(struct fs_call *c)
 void fs_lock_reply_granted(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    struct fs_lock_ask *a = c->kept;
+    struct fs_lock_request *a = c->kept;
     if (fs_cache_s(fs) > 0) {
         list_each (at, &fs->replay->busy) {
             scan(fs, fs_replay_directory(at));
         }
-        c->kind = FS_CALL_CLOSES; /* which ignores signals */
+        c->kind = FS_CALL_CLOSES; /* this kind ignores signals */
         fs_timer_stop(fs, &c->request.deadline);
         a->replays = fs->locks->scanned = fs->replay->added;
         a->replays_until_ns = fs->now_ns + fs->options.timeout_ms * 1000000;

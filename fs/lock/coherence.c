@@ -1,11 +1,11 @@
-/* What locks do to open files (filesystem.md V2, V3, G2): who gets one finds
- * what its last holder wrote, and has published all when the next one gets it.
+/* The effect of locks on open files (fs-L1): a new holder sees what the
+ * previous holder wrote, and a holder's writes are published before its lock is
+ * released.
  *
- * A lock is often asked for by a child that is gone at once (`flock 9` in a
- * script), and kept by whoever has the descriptor.  So its holders are noted
- * when it is granted: the process, and those of its ancestors that use the
- * locked file.  Their descendants count as well.
- */
+ * Often a short-lived child requests the lock (`flock 9` in a script), and the
+ * processes that share the descriptor keep it. The holders are therefore
+ * recorded at the grant: the requesting process, and those of its ancestors
+ * that use the locked file. Their descendants count as holders too. */
 
 #include <stdlib.h>
 
@@ -13,16 +13,16 @@
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
 
-#define IDLE_GRANTS_MAX 1024 /* processes; then those without a lock go */
+#define IDLE_GRANTS_MAX 1024 /* new grants between cleanups */
 
 struct fs_grant {
     struct list link;
     uint32_t process;               /* thread group */
-    uint32_t holders[FS_USERS_MAX]; /* the process is the first */
+    uint32_t holders[FS_USERS_MAX]; /* holders[0] is `process` */
     size_t holders_count;
-    uint64_t locked;   /* the file's node number; 0: no more */
-    uint64_t sequence; /* what was written later is under it */
-    bool holds;        /* only within forget_idle() */
+    uint64_t locked;   /* the locked inode's ID; 0 after the unlock */
+    uint64_t sequence; /* later writes are made under the lock */
+    bool holds;        /* used only in forget_idle() */
 };
 
 static struct fs_grant *find(const struct fs *fs, uint32_t process)
@@ -120,7 +120,7 @@ static struct fs_grant *note(struct fs *fs, const struct fs_node *locked,
     return g;
 }
 
-/* Whether a holder uses the view, or an ancestor of who uses it is one. */
+/* Whether a holder, or a descendant of one, uses the handle. */
 static bool is_theirs(const struct fs_grant *g, const struct fs_handle *h)
 {
     for (size_t i = 0; i < h->users_count; i++) {
@@ -171,8 +171,9 @@ bool fs_views_lock(const struct fs_writing *w)
     return false;
 }
 
-/* What the holders have written since, and nobody has published; or could not
- * be published.  NULL: none. */
+/* Returns a write buffer with unpublished writes that the holders made since
+ * the grant, or NULL. `failed` selects the buffers whose publication has
+ * failed. */
 static struct fs_writing *next_of(const struct fs *fs, const struct fs_grant *g,
                                   bool failed)
 {
@@ -191,7 +192,8 @@ static struct fs_writing *next_of(const struct fs *fs, const struct fs_grant *g,
     return NULL;
 }
 
-/* Its holders' time is over. */
+/* Ends the grant, and discards the holders' writes that could not be
+ * published. */
 static void end_grant(struct fs *fs, struct fs_grant *g, enum status why)
 {
     struct fs_writing *w;
@@ -204,7 +206,8 @@ static void end_grant(struct fs *fs, struct fs_grant *g, enum status why)
 
 static void settled(struct fs_call *c);
 
-/* why: what writers are told of buffers that have to be dropped. */
+/* Publishes the holders' write buffers one by one. `why` is the error for
+ * writers whose buffers must be discarded. */
 static void settle(struct fs_call *c, enum status why)
 {
     struct fs_grant *g = find(c->fs, c->op.settle.process);

@@ -1,5 +1,5 @@
-/* Circles of those who wait for each other's ranges, on this mount and others.
- * As in the kernel, an owner that waits in one thread waits. */
+/* Detects deadlocks among fcntl() waiters, on this mount and others. As in the
+ * kernel, an owner counts as waiting if one of its threads waits. */
 
 #include <stdlib.h>
 
@@ -12,15 +12,15 @@ struct waiter {
     bool reached;
 };
 
-/* All who wait for a range, and came before `a`. */
-static size_t gather(struct fs *fs, const struct fs_lock_ask *a,
+/* Collects the fcntl() waiters that arrived before `a`. */
+static size_t gather(struct fs *fs, const struct fs_lock_request *a,
                      struct waiter *to)
 {
     size_t count = 0;
     list_each (f, &fs->locks->all) {
         struct fs_locked *l = container_of(f, struct fs_locked, link);
-        list_each (at, &l->asks) {
-            const struct fs_lock_ask *w = fs_lock_ask_at(at);
+        list_each (at, &l->queue) {
+            const struct fs_lock_request *w = fs_lock_request_at(at);
             if (w != a && w->sleeps && w->lock.kind == FS_LOCK_RANGE &&
                 (!a->recorded || w->order < a->order)) {
                 to[count++] = (struct waiter){.file = l, .lock = &w->lock};
@@ -53,8 +53,8 @@ static size_t waiters_count(const struct fs *fs)
     return count;
 }
 
-/* Those who have what this lock needs are reached, and with them all for which
- * they wait; true: `mine` is among them. */
+/* Marks the waiters whose owners hold a lock that conflicts with `wanted`.
+ * Returns true if the owner of `mine` holds such a lock. */
 static bool reaches(const struct fs_locked *l, const struct fs_lock *wanted,
                     const struct fs_lock *mine, struct waiter *all,
                     size_t count)
@@ -81,7 +81,8 @@ static bool reaches(const struct fs_locked *l, const struct fs_lock *wanted,
     }
 }
 
-bool fs_lock_closes_circle(struct fs_locked *l, const struct fs_lock_ask *a)
+bool fs_lock_would_deadlock(struct fs_locked *l,
+                            const struct fs_lock_request *a)
 {
     const size_t most = waiters_count(l->fs);
     if (a->lock.kind != FS_LOCK_RANGE || most == 0) {
@@ -95,7 +96,7 @@ bool fs_lock_closes_circle(struct fs_locked *l, const struct fs_lock_ask *a)
         for (size_t i = 0; i < count && !found; i++) {
             if (all[i].reached && all[i].file != NULL) {
                 found = reaches(all[i].file, all[i].lock, &a->lock, all, count);
-                all[i].file = NULL; /* seen */
+                all[i].file = NULL; /* visited */
                 more = true;
             }
         }

@@ -1,11 +1,11 @@
-/* Which locks a process runs under (fs/core/fence.h).
+/* Determines which locks a process runs under (fs/core/fence.h).
  *
  * A lock's holders are the process that took it and the one that opened the
  * file. A process runs under the lock if it is a holder or descends from one,
  * or if it has inherited the descriptor of a flock() lock: an orphan has no
  * other link to its ancestors. Processes outside our pid namespace cannot be
- * told apart, so they run under the locks of all such processes of their user.
- */
+ * distinguished, so they run under the locks of all such processes of their
+ * user. */
 
 #include <stdlib.h>
 
@@ -17,17 +17,17 @@
 /* An entry of fs_fence.locks. */
 struct noted {
     uint64_t file;
-    int64_t revision;         /* at which its record was created */
+    int64_t revision;         /* create revision of the lock record */
     uint32_t process, opener; /* the holders */
 };
 
-/* A process, and what /proc has said about it so far. */
+/* A process that is being checked, with cached results from /proc. */
 struct subject {
     struct fs *fs;
     uint32_t uid, process;
-    uint32_t waits;       /* its thread that waits for our reply; 0: none */
-    struct buf lineage;   /* the process and its ancestors; empty: not read */
-    struct buf sightings; /* fs_file.seen */
+    uint32_t waits;       /* its thread that waits for our reply, or 0 */
+    struct buf lineage;   /* the process and its ancestors; read lazily */
+    struct buf sightings; /* the cache for fs_file.seen */
 };
 
 static void subject_fini(struct subject *s)
@@ -69,7 +69,8 @@ static const struct fs_handle *handle_of(const struct fs *fs,
     return NULL;
 }
 
-/* The process has the file open, but neither it nor an ancestor opened it. */
+/* Whether the process has the file open, although neither it nor an ancestor
+ * opened it. */
 static bool has_inherited(struct subject *s, struct fs_lock *lock)
 {
     struct fs *fs = s->fs;
@@ -99,7 +100,7 @@ static bool has_inherited(struct subject *s, struct fs_lock *lock)
             ? 0
             : fs->system.descriptors(s->process, &file, &any, 1);
     if (count == FS_UNSEEN) {
-        s->waits = 0; /* the other files would cost as much */
+        s->waits = 0; /* skip the other files: they would fail too */
     }
     lock->stranger = count == 1 ? lock->stranger : s->process;
     return count == 1;
@@ -109,13 +110,13 @@ static bool is_holder(const struct subject *s, const struct fs_lock *lock)
 {
     if (s->process == 0) {
         return lock->process == 0 &&
-               (lock->uid == s->uid || lock->uid == FS_LOCK_NOBODY);
+               (lock->uid == s->uid || lock->uid == FS_LOCK_NO_USER);
     }
     return lock->process == s->process || lock->opener == s->process;
 }
 
-/* A lock of the table that the process runs under; NULL: none. The tests that
- * need no system call come first. */
+/* Returns a lock in the table that the process runs under, or NULL. The tests
+ * that need no system call come first. */
 static const struct fs_lock *lock_over(struct subject *s,
                                        const struct fs_lock_table *t)
 {
@@ -131,7 +132,7 @@ static const struct fs_lock *lock_over(struct subject *s,
         }
     }
     for (size_t i = 0; i < t->count; i++) {
-        if (t->locks[i].kind == FS_LOCK_WHOLE) { /* all are of one file */
+        if (t->locks[i].kind == FS_LOCK_WHOLE) { /* one check covers the file */
             return has_inherited(s, &t->locks[i]) ? &t->locks[i] : NULL;
         }
     }
@@ -170,7 +171,8 @@ static struct noted *noted_of(const struct fs_fence *f, size_t *ret_count)
     return (void *)f->locks.data;
 }
 
-/* Only the first `count` entries are searched, which are from earlier calls. */
+/* Adds the entry, unless it is among the first `count`, which earlier calls
+ * added. */
 static void note(struct fs_fence *f, size_t count, const struct noted *entry)
 {
     const struct noted *all = (const void *)f->locks.data;
@@ -261,7 +263,9 @@ enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f)
             l->create_revision == all[i].revision) {
             held = &all[i];
             f->is_lost |= held->revision == f->refused;
-        } else { /* it was released, unless something was lost since */
+            /* The lock is gone. It was released, unless a lock was lost
+             * meanwhile. */
+        } else {
             f->is_lost |= f->losses != locks->losses;
         }
     }
@@ -270,7 +274,7 @@ enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f)
     }
     fs_lock_key(held->file, locks->session, &f->key);
     f->revision = held->revision;
-    return !locks->loaded                ? FS_FENCE_LOADING
-           : fs_lock_session_is_sure(fs) ? FS_FENCE_HELD
-                                         : FS_FENCE_OVERDUE;
+    return !locks->loaded                 ? FS_FENCE_LOADING
+           : fs_lock_session_is_valid(fs) ? FS_FENCE_HELD
+                                          : FS_FENCE_OVERDUE;
 }

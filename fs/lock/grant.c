@@ -1,14 +1,13 @@
-/* Who gets a file's locks: decided for all that ask at once, in the order in
- * which they came.
+/* Grants a file's locks. All pending requests are decided together, in order of
+ * arrival.
  *
- *   a mount that has the file to itself     decides, and asks nobody
- *   others                                  decide, and write it down: if no
- *                                           other record has changed since they
- *                                           looked, that is how it is
+ * A mount that has the file to itself (`all`) decides without the store.
+ * Otherwise the mount commits its decision to its record, on the condition that
+ * no other record of the file has changed since it saw them (fs-L4).
  *
- * What cannot be had waits.  Others are told so only where there are others:
- * that makes a mount that has the file to itself write down who holds what.
- */
+ * A request that cannot be granted waits. It is recorded as a waiter only if
+ * other mounts have records. That makes a mount that had the file to itself
+ * record its locks. */
 
 #include <errno.h>
 #include <stdlib.h>
@@ -32,7 +31,7 @@ struct fs_locked *fs_locked_find(const struct fs *fs, uint64_t number)
 
 static void retry(struct fs_request *r)
 {
-    fs_lock_turn(container_of(r, struct fs_locked, request));
+    fs_lock_process(container_of(r, struct fs_locked, request));
 }
 
 static void written(struct fs_request *r, enum status st);
@@ -50,7 +49,7 @@ struct fs_locked *fs_locked_of(struct fs *fs, uint64_t number)
         fs_request_init(&l->request, fs, &request_ops);
         list_init(&l->changed_link);
         list_init(&l->others);
-        list_init(&l->asks);
+        list_init(&l->queue);
         hmap_insert(&fs->locks->files, &l->by_number, hash_u64(number));
         list_push(&fs->locks->all, &l->link);
     }
@@ -75,7 +74,7 @@ void fs_locked_forget_others(struct fs_locked *l)
 
 void fs_locked_free(struct fs_locked *l)
 {
-    must(!l->request.sent && list_is_empty(&l->asks));
+    must(!l->request.sent && list_is_empty(&l->queue));
     fs_locked_forget_others(l);
     fs_request_stop(&l->request);
     hmap_remove(&l->fs->locks->files, &l->by_number);
@@ -91,14 +90,14 @@ void fs_locked_free(struct fs_locked *l)
     free(l);
 }
 
-/* --- who is in the way --- */
+/* --- conflicts --- */
 
-enum way {
-    WAY_FREE,
-    WAY_HERE,      /* a lock of this mount */
-    WAY_ELSEWHERE, /* one of another */
-    WAY_UNKNOWN,   /* another mount has the file to itself */
-    WAY_LATER      /* somebody came earlier, elsewhere */
+enum conflict {
+    CONFLICT_NONE,
+    CONFLICT_LOCAL,   /* with a lock on this mount */
+    CONFLICT_REMOTE,  /* with a lock on another mount */
+    CONFLICT_UNKNOWN, /* another mount has the file to itself */
+    CONFLICT_QUEUED   /* an earlier waiter on another mount goes first */
 };
 
 static const struct fs_lock *held_elsewhere(const struct fs_locked *l,
@@ -114,8 +113,9 @@ static const struct fs_lock *held_elsewhere(const struct fs_locked *l,
     return NULL;
 }
 
-/* Whether somebody elsewhere waits longer for what could be had. */
-static bool others_come_first(struct fs_locked *l, struct fs_lock_ask *a,
+/* Whether a waiter on another mount arrived earlier and could be granted now.
+ * The request defers to it for at most FS_LOCK_DEFER_NS. */
+static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
                               const struct fs_lock_table *own)
 {
     const int64_t now_ns = l->fs->now_ns;
@@ -142,39 +142,41 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_ask *a,
     return false;
 }
 
-/* No record of the file is known. */
+/* Whether no record of the file is known. */
 static bool is_blank(const struct fs_locked *l)
 {
     return l->mod_revision == 0 && list_is_empty(&l->others);
 }
 
-/* A file that was moved here may have records under its old name only.  They
- * are sent once this mount has a record too, so it writes one as a waiter: when
- * taking a lock has failed for no visible reason, and for every test. */
-static bool must_probe(const struct fs_locked *l, const struct fs_lock_ask *a)
+/* A file that was moved into the mount's prefix may have records only under its
+ * old name. The server sends those once this mount has a record too, so the
+ * mount writes one as a waiter (fs-L6). It does so when taking a lock has
+ * failed for no visible reason, and for every F_GETLK. */
+static bool must_probe(const struct fs_locked *l,
+                       const struct fs_lock_request *a)
 {
     return is_blank(l) && fs_locks_are_scoped(l->fs) &&
-           (l->probes || a->wish == FS_LOCK_TESTS);
+           (l->probes || a->action == FS_LOCK_TEST);
 }
 
-static enum way way_of(struct fs_locked *l, struct fs_lock_ask *a,
-                       const struct fs_lock_table *own)
+static enum conflict conflict_of(struct fs_locked *l, struct fs_lock_request *a,
+                                 const struct fs_lock_table *own)
 {
     if (must_probe(l, a)) {
-        return WAY_UNKNOWN;
+        return CONFLICT_UNKNOWN;
     }
     list_each (at, &l->others) {
         if (fs_lock_other_at(at)->record.all) {
-            return WAY_UNKNOWN;
+            return CONFLICT_UNKNOWN;
         }
     }
-    return fs_lock_table_conflict(own, &a->lock, 0) != NULL ? WAY_HERE
-           : held_elsewhere(l, &a->lock) != NULL            ? WAY_ELSEWHERE
-           : others_come_first(l, a, own)                   ? WAY_LATER
-                                                            : WAY_FREE;
+    return fs_lock_table_conflict(own, &a->lock, 0) != NULL ? CONFLICT_LOCAL
+           : held_elsewhere(l, &a->lock) != NULL            ? CONFLICT_REMOTE
+           : others_come_first(l, a, own)                   ? CONFLICT_QUEUED
+                                                            : CONFLICT_NONE;
 }
 
-/* --- what there is to show --- */
+/* --- for .keelfs/locks --- */
 
 struct bytes fs_locked_name(const struct fs_locked *l)
 {
@@ -185,16 +187,16 @@ struct bytes fs_locked_name(const struct fs_locked *l)
 
 void fs_locked_waiters(const struct fs_locked *l, struct fs_lock_table *to)
 {
-    list_each (at, &l->asks) {
-        if (fs_lock_ask_at(at)->sleeps) {
-            fs_lock_table_add(to, &fs_lock_ask_at(at)->lock);
+    list_each (at, &l->queue) {
+        if (fs_lock_request_at(at)->sleeps) {
+            fs_lock_table_add(to, &fs_lock_request_at(at)->lock);
         }
     }
 }
 
 /* --- decisions --- */
 
-static void leave(struct fs_lock_ask *a)
+static void leave(struct fs_lock_request *a)
 {
     a->file = NULL;
     a->in_txn = false;
@@ -202,64 +204,64 @@ static void leave(struct fs_lock_ask *a)
     list_remove(&a->call->waiting);
 }
 
-static void hold(struct fs_locked *l, const struct fs_lock_ask *a)
+static void hold(struct fs_locked *l, const struct fs_lock_request *a)
 {
     fs_lock_table_set(&l->own, &a->lock);
     l->fs->locks->grants++;
 }
 
-static void conclude(struct fs_lock_ask *a, int error, struct list *over)
+static void conclude(struct fs_lock_request *a, int error, struct list *over)
 {
     leave(a);
-    a->recorded = false; /* or will not be: the caller sees to that */
+    a->recorded = false; /* the caller marks the record dirty */
     a->error = error;
     list_push(over, &a->call->waiting);
 }
 
 void fs_lock_refuse(struct fs_locked *l, int error, struct list *over)
 {
-    list_each_safe (at, &l->asks) {
-        struct fs_lock_ask *a = fs_lock_ask_at(at);
-        conclude(a, a->wish == FS_LOCK_GIVES ? 0 : error, over);
+    list_each_safe (at, &l->queue) {
+        struct fs_lock_request *a = fs_lock_request_at(at);
+        conclude(a, a->action == FS_LOCK_UNLOCK ? 0 : error, over);
     }
 }
 
-bool fs_lock_look_for_circles(struct fs *fs)
+bool fs_lock_break_deadlock(struct fs *fs)
 {
     list_each (f, &fs->locks->all) {
         struct fs_locked *l = container_of(f, struct fs_locked, link);
-        list_each (at, &l->asks) {
-            struct fs_lock_ask *a = fs_lock_ask_at(at);
+        list_each (at, &l->queue) {
+            struct fs_lock_request *a = fs_lock_request_at(at);
             if (a->sleeps && a->revision != 0 && !a->in_txn &&
-                fs_lock_closes_circle(l, a)) {
+                fs_lock_would_deadlock(l, a)) {
                 struct list over;
                 list_init(&over);
                 l->dirty = true;
                 conclude(a, EDEADLK, &over);
                 fs_call_wake(&over);
-                fs_lock_turn(l);
-                return true; /* much may have changed */
+                fs_lock_process(l);
+                return true; /* the lists may have changed */
             }
         }
     }
     return false;
 }
 
-static void on_patience(struct fs *fs, struct fs_timer *timer)
+static void on_grace_timer(struct fs *fs, struct fs_timer *timer)
 {
-    const struct fs_lock_ask *a =
-        container_of(timer, struct fs_lock_ask, patience);
+    const struct fs_lock_request *a =
+        container_of(timer, struct fs_lock_request, grace_timer);
     must(a->fs == fs);
     if (a->file != NULL) {
-        fs_lock_turn(a->file);
+        fs_lock_process(a->file);
     }
 }
 
-/* The answer of the store is no older than this question: nor is what the
- * watch has told. */
+/* A linearizable read has returned, so the watch has delivered every record
+ * that was committed before the request. */
 static void confirmed(struct fs_call *c)
 {
-    struct fs_lock_ask *a = c->kept;
+    struct fs_lock_request *a = c->kept;
     const enum status st = fs_call_status(c);
     if (st == ST_TOO_MANY) {
         fs_request_retry_in(&c->request, FS_LOCK_BUSY_NS);
@@ -271,7 +273,7 @@ static void confirmed(struct fs_call *c)
     }
 }
 
-static void confirm(const struct fs_locked *l, struct fs_lock_ask *a)
+static void confirm(const struct fs_locked *l, struct fs_lock_request *a)
 {
     leave(a);
     struct kv_range_spec *range = fs_call_range(a->call);
@@ -282,37 +284,40 @@ static void confirm(const struct fs_locked *l, struct fs_lock_ask *a)
     fs_call_ask(a->call, confirmed);
 }
 
-/* It cannot be had now: waits, or is over. */
-static void decline(struct fs_locked *l, struct fs_lock_ask *a, enum way way,
-                    struct list *over)
+/* Handles a request that cannot be granted now: it keeps waiting, or fails. */
+static void decline(struct fs_locked *l, struct fs_lock_request *a,
+                    enum conflict conflict, struct list *over)
 {
     if (a->sleeps) {
-        if (!a->checked && fs_lock_closes_circle(l, a)) {
+        if (!a->checked && fs_lock_would_deadlock(l, a)) {
             conclude(a, EDEADLK, over);
         }
         a->checked = true;
-    } else if (way == WAY_UNKNOWN) {
-        /* Whoever has the file to itself will say; or its lease ends. */
+    } else if (conflict == CONFLICT_UNKNOWN) {
+        /* Wait until the mount that has the file to itself records its locks,
+         * or its lease expires. */
         if (!a->recorded) {
             fs_timer_set(l->fs, &a->call->request.deadline,
                          l->fs->now_ns + 2 * FS_LOCK_TTL_S * 1000000000LL);
         }
         a->confirmed = false;
-    } else if (way == WAY_ELSEWHERE && !a->confirmed) {
+    } else if (conflict == CONFLICT_REMOTE && !a->confirmed) {
         confirm(l, a);
     } else if (a->lock.kind == FS_LOCK_RANGE ||
-               (a->patience.fire != NULL && l->fs->now_ns >= a->patient_ns)) {
+               (a->grace_timer.fire != NULL &&
+                l->fs->now_ns >= a->grace_until_ns)) {
         l->dirty |= a->recorded;
         conclude(a, EAGAIN, over);
-    } else if (a->patience.fire == NULL) {
-        a->patience.fire = on_patience;
-        a->patient_ns = l->fs->now_ns + FS_LOCK_PATIENCE_NS;
-        fs_timer_set(l->fs, &a->patience, a->patient_ns);
+    } else if (a->grace_timer.fire == NULL) {
+        a->grace_timer.fire = on_grace_timer;
+        a->grace_until_ns = l->fs->now_ns + FS_LOCK_GRACE_NS;
+        fs_timer_set(l->fs, &a->grace_timer, a->grace_until_ns);
     }
 }
 
-/* What the file has now that this one tests for is in its `lock`. */
-static void test(struct fs_locked *l, struct fs_lock_ask *a, struct list *over)
+/* Completes F_GETLK. A conflicting lock replaces a->lock. */
+static void test(struct fs_locked *l, struct fs_lock_request *a,
+                 struct list *over)
 {
     const struct fs_lock *there = fs_lock_table_conflict(&l->own, &a->lock, 0);
     there = there != NULL ? there : held_elsewhere(l, &a->lock);
@@ -324,26 +329,27 @@ static void test(struct fs_locked *l, struct fs_lock_ask *a, struct list *over)
     conclude(a, 0, over);
 }
 
-/* This mount has the file to itself. False: the store must accept the rest. */
+/* Decides requests locally, while this mount has the file to itself. Returns
+ * false if the rest must go through the store. */
 static bool decide(struct fs_locked *l, struct list *over)
 {
     for (bool more = true; more;) {
         more = false;
-        list_each_safe (at, &l->asks) {
-            struct fs_lock_ask *a = fs_lock_ask_at(at);
-            if (a->wish == FS_LOCK_GIVES) {
+        list_each_safe (at, &l->queue) {
+            struct fs_lock_request *a = fs_lock_request_at(at);
+            if (a->action == FS_LOCK_UNLOCK) {
                 conclude(a, 0, over);
-            } else if (a->wish == FS_LOCK_TESTS) {
+            } else if (a->action == FS_LOCK_TEST) {
                 test(l, a, over);
             } else if (fs_lock_table_conflict(&l->own, &a->lock, 0) != NULL) {
-                decline(l, a, WAY_HERE, over);
+                decline(l, a, CONFLICT_LOCAL, over);
             } else if (!fs_lock_has_room(l, &l->own, a)) {
                 conclude(a, ENOLCK, over);
             } else if (fs_lock_may_outgrow(l)) {
                 return false;
             } else {
                 l->unwritten = true;
-                /* Who gets less than it had lets others in. */
+                /* Downgrading a lock may unblock other waiters. */
                 more |= fs_lock_table_gives_up(&l->own, &a->lock, false);
                 hold(l, a);
                 conclude(a, 0, over);
@@ -353,42 +359,44 @@ static bool decide(struct fs_locked *l, struct list *over)
     return true;
 }
 
-/* --- with others --- */
+/* --- deciding through the store --- */
 
-static void note_waiter(struct fs_lock_record *r, const struct fs_lock_ask *a)
+static void note_waiter(struct fs_lock_record *r,
+                        const struct fs_lock_request *a)
 {
     struct fs_lock w = a->lock;
     w.arrival = (uint64_t)a->revision;
     fs_lock_table_add(&r->waits, &w);
 }
 
-/* Fills in what is to be written; false: nothing is. */
+/* Decides the requests tentatively, and fills in the new record. Returns false
+ * if nothing needs to be written. */
 static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
                  struct list *over)
 {
     bool writes = false;
     *ret_takes = false;
-    list_each (at, &l->asks) {
-        const struct fs_lock_ask *a = fs_lock_ask_at(at);
+    list_each (at, &l->queue) {
+        const struct fs_lock_request *a = fs_lock_request_at(at);
         l->probes |= must_probe(l, a);
-        writes |= a->wish != FS_LOCK_GIVES && must_probe(l, a);
+        writes |= a->action != FS_LOCK_UNLOCK && must_probe(l, a);
     }
     const bool alone = list_is_empty(&l->others) && !writes;
     for (size_t i = 0; i < l->own.count; i++) {
         fs_lock_table_add(&r->held, &l->own.locks[i]);
     }
-    list_each_safe (at, &l->asks) {
-        struct fs_lock_ask *a = fs_lock_ask_at(at);
-        enum way way;
-        if (a->wish == FS_LOCK_GIVES) {
+    list_each_safe (at, &l->queue) {
+        struct fs_lock_request *a = fs_lock_request_at(at);
+        enum conflict conflict;
+        if (a->action == FS_LOCK_UNLOCK) {
             a->in_txn = true;
-        } else if (a->wish == FS_LOCK_MARKS) {
+        } else if (a->action == FS_LOCK_TOKEN) {
             a->in_txn = writes = true;
-        } else if (a->wish == FS_LOCK_SPLITS) {
+        } else if (a->action == FS_LOCK_SPLIT) {
             fs_lock_table_clear(&r->held, &a->lock);
             a->in_txn = writes = true;
-        } else if ((way = way_of(l, a, &r->held)) == WAY_FREE &&
-                   a->wish == FS_LOCK_TAKES) {
+        } else if ((conflict = conflict_of(l, a, &r->held)) == CONFLICT_NONE &&
+                   a->action == FS_LOCK_ACQUIRE) {
             if (fs_lock_has_room(l, &r->held, a)) {
                 fs_lock_table_set(&r->held, &a->lock);
                 a->in_txn = *ret_takes = true;
@@ -396,24 +404,25 @@ static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
                 l->dirty |= a->recorded;
                 conclude(a, ENOLCK, over);
             }
-        } else if (a->wish == FS_LOCK_TESTS && way != WAY_UNKNOWN) {
+        } else if (a->action == FS_LOCK_TEST && conflict != CONFLICT_UNKNOWN) {
             a->confirmed ? test(l, a, over) : confirm(l, a);
         } else {
-            decline(l, a, way, over);
+            decline(l, a, conflict, over);
         }
     }
-    list_each (at, &l->asks) {
-        struct fs_lock_ask *a = fs_lock_ask_at(at);
-        if (!a->in_txn && !alone && a->wish != FS_LOCK_GIVES) {
+    list_each (at, &l->queue) {
+        struct fs_lock_request *a = fs_lock_request_at(at);
+        if (!a->in_txn && !alone && a->action != FS_LOCK_UNLOCK) {
             writes |= !a->recorded;
             a->recorded = true;
             note_waiter(r, a);
         }
     }
-    r->all = alone && !(l->rests && r->held.count == 0) &&
+    r->all = alone && !(l->must_write && r->held.count == 0) &&
              l->fs->now_ns >= l->shared_until_ns;
-    /* Also when somebody who is in the record has left. */
-    return writes || l->dirty || *ret_takes || l->rests || (l->all && !r->all);
+    /* l->dirty covers a recorded holder or waiter that has left. */
+    return writes || l->dirty || *ret_takes || l->must_write ||
+           (l->all && !r->all);
 }
 
 static void propose(struct fs_locked *l, const struct fs_lock_record *r,
@@ -441,7 +450,8 @@ static void propose(struct fs_locked *l, const struct fs_lock_record *r,
     }
     buf_clear(&l->value);
     if (r->held.count == 0 && r->waits.count == 0) {
-        spec.compares_count = 1; /* leaving depends on nobody else */
+        /* A deletion needs no check of other records. */
+        spec.compares_count = 1;
         l->writes_all = false;
         l->change = (struct kv_op){.type = KV_OP_DELETE_RANGE,
                                    .delete_range = {.keys = key}};
@@ -473,11 +483,11 @@ static void share(struct fs_locked *l, struct list *over)
     if (writes && (l->mod_revision != 0 || r.held.count + r.waits.count > 0)) {
         propose(l, &r, takes);
     } else {
-        l->dirty = l->rests = false;
-        list_each_safe (at, &l->asks) {
-            if (fs_lock_ask_at(at)->in_txn) {
-                conclude(fs_lock_ask_at(at), 0,
-                         over); /* there is nothing to write */
+        l->dirty = l->must_write = false;
+        list_each_safe (at, &l->queue) {
+            if (fs_lock_request_at(at)->in_txn) {
+                conclude(fs_lock_request_at(at), 0,
+                         over); /* nothing to write */
             }
         }
     }
@@ -485,14 +495,14 @@ static void share(struct fs_locked *l, struct list *over)
     fs_lock_table_fini(&r.waits);
 }
 
-/* What was decided is how it is. */
+/* Applies the tentative decisions, now that the record is committed. */
 static void take_effect(struct fs_locked *l, int64_t revision,
                         struct list *over)
 {
     const bool there = l->value.size > 0;
     l->all = l->writes_all;
-    l->dirty |= l->unwritten && !l->all; /* given up meanwhile */
-    l->rests = l->probes = false;
+    l->dirty |= l->unwritten && !l->all; /* unlocked meanwhile */
+    l->must_write = l->probes = false;
     if (l->value.size > l->accepted_size) {
         l->accepted_size = l->value.size;
     }
@@ -500,19 +510,20 @@ static void take_effect(struct fs_locked *l, int64_t revision,
     if (!there || l->create_revision == 0) { /* the watch may have ended */
         l->create_revision = l->mod_revision;
     }
-    list_each_safe (at, &l->asks) {
-        struct fs_lock_ask *a = fs_lock_ask_at(at);
+    list_each_safe (at, &l->queue) {
+        struct fs_lock_request *a = fs_lock_request_at(at);
         if (!a->in_txn) {
-            /* Who has come since is in no record yet. */
+            /* A request that arrived during the transaction is not recorded
+             * yet. */
             if (a->recorded && a->revision == 0) {
                 a->revision = revision;
             }
             continue;
         }
         a->in_txn = false;
-        if (a->wish == FS_LOCK_TAKES) {
+        if (a->action == FS_LOCK_ACQUIRE) {
             hold(l, a);
-        } else if (a->wish == FS_LOCK_SPLITS) {
+        } else if (a->action == FS_LOCK_SPLIT) {
             fs_lock_table_clear(&l->own, &a->lock);
         }
         a->revision = revision;
@@ -520,14 +531,15 @@ static void take_effect(struct fs_locked *l, int64_t revision,
     }
 }
 
-/* The store is busy. Every request stays, until its deadline. */
+/* The store is busy. Retries later, and keeps every request until its
+ * deadline. */
 static void slow_down(struct fs_locked *l, struct list *over)
 {
-    list_each_safe (at, &l->asks) {
-        struct fs_lock_ask *a = fs_lock_ask_at(at);
+    list_each_safe (at, &l->queue) {
+        struct fs_lock_request *a = fs_lock_request_at(at);
         a->in_txn = false;
         /* An unlock cannot fail, so it has no timer. */
-        if (a->wish == FS_LOCK_GIVES &&
+        if (a->action == FS_LOCK_UNLOCK &&
             l->fs->now_ns >= a->call->request.deadline_ns) {
             conclude(a, 0, over);
         }
@@ -535,8 +547,10 @@ static void slow_down(struct fs_locked *l, struct list *over)
     fs_request_retry_in(&l->request, FS_LOCK_BUSY_NS);
 }
 
-/* The outcome is unknown, there is no quorum, or the record was refused. */
-static void put_off(struct fs_locked *l, enum status st, struct list *over)
+/* Handles a failed transaction: its outcome is unknown, there is no quorum, or
+ * the record was refused. */
+static void handle_failure(struct fs_locked *l, enum status st,
+                           struct list *over)
 {
     const bool is_limit =
         st == ST_TOO_LARGE || st == ST_LOCK_LIMIT ||
@@ -549,12 +563,13 @@ static void put_off(struct fs_locked *l, enum status st, struct list *over)
     if (st == ST_DENIED && !is_limit) {
         fs_lock_refuse(l, EACCES, over);
     }
-    list_each_safe (at, &l->asks) {
-        struct fs_lock_ask *a = fs_lock_ask_at(at);
+    list_each_safe (at, &l->queue) {
+        struct fs_lock_request *a = fs_lock_request_at(at);
         const bool was = a->in_txn;
         a->in_txn = false;
-        if (was && a->wish == FS_LOCK_GIVES) {
-            conclude(a, 0, over); /* it will be written, or the lease ends */
+        if (was && a->action == FS_LOCK_UNLOCK) {
+            /* A retry or the lease's expiry releases it. */
+            conclude(a, 0, over);
         } else if (is_limit && (was || (a->recorded && a->revision == 0))) {
             conclude(a, ENOLCK, over);
         } else if (was && !a->sleeps) {
@@ -562,106 +577,108 @@ static void put_off(struct fs_locked *l, enum status st, struct list *over)
                      over);
         }
     }
-    fs_request_retry_in(&l->request, FS_LOCK_AGAIN_NS);
+    fs_request_retry_in(&l->request, FS_LOCK_RETRY_NS);
 }
 
 static void written(struct fs_request *r, enum status st)
 {
     struct fs_locked *l = container_of(r, struct fs_locked, request);
     struct list over;
-    bool is_put_off = false;
+    bool has_failed = false;
     list_init(&over);
     if (st == ST_OK) {
         fs_lock_charge(l);
     }
     if (l->voided) {
-        l->voided = false; /* with the lease that it was for */
+        l->voided = false; /* its lease has been lost */
     } else if (st == ST_LEASE_NOT_FOUND) {
         fs_lock_session_is_lost(l->fs);
     } else if (st != ST_OK) {
-        put_off(l, st, &over);
-        is_put_off = true;
+        handle_failure(l, st, &over);
+        has_failed = true;
     } else if (r->txn.result.succeeded) {
         take_effect(l, r->call.header.revision, &over);
     } else {
-        l->dirty = true; /* others were faster: the watch has told how */
+        /* Another mount wrote first; the watch has its record. */
+        l->dirty = true;
         l->probes = is_blank(l);
-        list_each (at, &l->asks) {
-            fs_lock_ask_at(at)->in_txn = false;
+        list_each (at, &l->queue) {
+            fs_lock_request_at(at)->in_txn = false;
         }
     }
-    l->turns++;
+    l->depth++;
     fs_call_wake(&over);
-    l->turns--;
-    if (!is_put_off) { /* the same at once would be refused as fast */
-        fs_lock_turn(l);
+    l->depth--;
+    if (!has_failed) { /* an immediate retry would fail too */
+        fs_lock_process(l);
     }
 }
 
-/* Whether it takes the store to decide what is asked. */
+/* Whether a pending request or the record's state needs the store. */
 static bool needs_store(const struct fs_locked *l)
 {
-    list_each (at, &l->asks) {
-        if (fs_lock_ask_at(at)->wish != FS_LOCK_GIVES) {
+    list_each (at, &l->queue) {
+        if (fs_lock_request_at(at)->action != FS_LOCK_UNLOCK) {
             return true;
         }
     }
-    return l->mod_revision != 0 &&
-           (l->dirty || l->rests || (l->all && !list_is_empty(&l->others)));
+    return l->mod_revision != 0 && (l->dirty || l->must_write ||
+                                    (l->all && !list_is_empty(&l->others)));
 }
 
-/* Whether somebody wants a commit, not a decision. */
+/* Whether a request needs a commit even if the mount could decide alone. */
 static bool wants_commit(const struct fs_locked *l)
 {
-    list_each (at, &l->asks) {
-        const enum fs_lock_wish wish = fs_lock_ask_at(at)->wish;
-        if (wish == FS_LOCK_MARKS || wish == FS_LOCK_SPLITS) {
+    list_each (at, &l->queue) {
+        const enum fs_lock_action action = fs_lock_request_at(at)->action;
+        if (action == FS_LOCK_TOKEN || action == FS_LOCK_SPLIT) {
             return true;
         }
     }
     return false;
 }
 
-static void let_go(struct fs_locked *l, struct list *over)
+static void finish_unlocks(struct fs_locked *l, struct list *over)
 {
-    list_each_safe (at, &l->asks) {
-        if (fs_lock_ask_at(at)->wish == FS_LOCK_GIVES) {
-            conclude(fs_lock_ask_at(at), 0, over);
+    list_each_safe (at, &l->queue) {
+        if (fs_lock_request_at(at)->action == FS_LOCK_UNLOCK) {
+            conclude(fs_lock_request_at(at), 0, over);
         }
     }
 }
 
-static bool is_of_use(const struct fs_locked *l)
+static bool is_in_use(const struct fs_locked *l)
 {
-    return l->turns > 0 || l->request.sent || l->own.count > 0 ||
+    return l->depth > 0 || l->request.sent || l->own.count > 0 ||
            l->lost.count > 0 || l->mod_revision != 0 || l->dirty ||
-           !list_is_empty(&l->others) || !list_is_empty(&l->asks);
+           !list_is_empty(&l->others) || !list_is_empty(&l->queue);
 }
 
-void fs_lock_turn(struct fs_locked *l)
+void fs_lock_process(struct fs_locked *l)
 {
     struct fs *fs = l->fs;
     struct list over;
     list_init(&over);
-    l->asked_again = l->turns > 0;
-    if (l->request.sent || l->turns > 0) {
-        return; /* it comes again */
+    l->process_again = l->depth > 0;
+    if (l->request.sent || l->depth > 0) {
+        return; /* it runs again when that has ended */
     }
-    l->turns++;
-    const bool is_decided =
-        l->all && !l->rests && !wants_commit(l) && list_is_empty(&l->others) &&
-        fs_lock_session_is_sure(fs) && !fs_is_cut_off(fs) && decide(l, &over);
+    l->depth++;
+    const bool is_decided = l->all && !l->must_write && !wants_commit(l) &&
+                            list_is_empty(&l->others) &&
+                            fs_lock_session_is_valid(fs) &&
+                            !fs_is_cut_off(fs) && decide(l, &over);
     if (!is_decided && needs_store(l) && fs_lock_session_is_ready(fs)) {
         share(l, &over);
     } else if (!is_decided) {
-        let_go(l, &over);
+        finish_unlocks(l, &over);
         l->dirty = l->dirty && l->mod_revision != 0;
     }
     fs_call_wake(&over);
-    l->turns--;
-    if (l->asked_again) {
-        fs_lock_turn(l);
-    } else if (!is_of_use(l)) {
+    l->depth--;
+    if (l->process_again) {
+        fs_lock_process(l);
+    } else if (!is_in_use(l)) {
         fs_locked_free(l);
     }
 }

@@ -1,10 +1,12 @@
-/* lost_locks=kill: the holders of locks are ended before others can have them.
+/* lost_locks=kill: kills the holders of locks before other mounts can get those
+ * locks.
  *
- * Holders are found as they are in /proc: who has the file open, and asked for
- * the lock, opened the file, or descends from who did; and all that descend
- * from them.  When nobody is left who opened it, it was handed on: then whoever
- * has the file open, and did not open it himself, is one.  A process whose
- * descriptors cannot be seen is one only if it opened the file for the lock. */
+ * Holders are found in /proc. A holder has the file open, and either requested
+ * the lock, opened the file for it, or descends from a process that did. If
+ * there is no such process, the descriptor was passed on: then every process
+ * that has the file open without having opened it is a holder. A process whose
+ * descriptors are hidden is a holder only if it opened the file for the lock.
+ * The holders' descendants are killed too. */
 
 #include <signal.h>
 #include <stdlib.h>
@@ -36,7 +38,7 @@ static bool has(const struct groups *g, uint32_t id)
     return false;
 }
 
-/* Whether the process is one of them, or descends from one. */
+/* Whether the process is in the set, or descends from a process in it. */
 static bool descends(const struct fs *fs, uint32_t id, const struct groups *g)
 {
     for (size_t i = 0; id > 1 && i < FS_LOCK_GENERATIONS_MAX; i++) {
@@ -48,7 +50,7 @@ static bool descends(const struct fs *fs, uint32_t id, const struct groups *g)
     return false;
 }
 
-/* 1, 0 or FS_UNSEEN. */
+/* Whether the process has the file open: 1, 0 or FS_UNSEEN. */
 static size_t has_open(const struct fs *fs, uint32_t id, uint64_t number)
 {
     const struct fs_file file = {.number = number, .device = fs->device};
@@ -67,10 +69,11 @@ static void all_processes(struct groups *ret)
     fs_proc_close(&all);
 }
 
-/* Who asked for locks on the file and who opened it for them; and who opened it
- * for himself.  The number of the file, 0 when it is not open. */
-static uint64_t sort_out(const struct fs_locked *l, struct groups *holders,
-                         struct groups *others)
+/* Adds the processes that requested the file's locks, or opened the file for
+ * them, to `holders`, and the file's other users to `others`. Returns the
+ * inode's ID, or 0 if the file is not open. */
+static uint64_t classify_users(const struct fs_locked *l,
+                               struct groups *holders, struct groups *others)
 {
     const struct fs *fs = l->fs;
     uint64_t number = 0;
@@ -94,7 +97,8 @@ static uint64_t sort_out(const struct fs_locked *l, struct groups *holders,
     return number;
 }
 
-/* Whether this very process opened the file, not an earlier one of that ID. */
+/* Whether this process opened the file, and not an earlier one with the same
+ * ID. */
 static bool has_opened(const struct fs_locked *l, uint32_t id)
 {
     list_each (at, &l->fs->handles) {
@@ -116,7 +120,7 @@ static void kill_holders(const struct fs_locked *l)
     struct groups others = {.count = 0};
     struct groups found = {.count = 0};
     all_processes(&all);
-    const uint64_t number = sort_out(l, &holders, &others);
+    const uint64_t number = classify_users(l, &holders, &others);
     for (size_t i = 0; number != 0 && i < l->own.count; i++) {
         const uint32_t id = l->own.locks[i].opener;
         if (has(&all, id) && has_open(fs, id, number) == FS_UNSEEN &&

@@ -7,14 +7,15 @@
 #include "fs/core/access/users.h"
 #include "fs/file/handle.h"
 
-/* A reload waits for delayed requests, and wakes nobody when it begins. */
+/* Delayed requests poll, because a reload waits for them but does not wake
+ * them. */
 #define RECHECK_NS 100000000LL
 
 struct fs_lock_user {
     struct list link; /* in fs_locks.users */
     uint32_t uid;
     size_t requests, reader_requests;
-    int64_t paid_ns; /* its commits have used up the rate until then */
+    int64_t paid_ns; /* its commits have used up its rate until then */
     struct list delayed;
     struct fs_timer timer;
 };
@@ -27,7 +28,7 @@ static bool is_within_share(size_t own, size_t used, size_t pool)
 bool fs_lock_is_reader(const struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    const struct fs_lock_ask *a = c->kept;
+    const struct fs_lock_request *a = c->kept;
     const struct kv_keys key = {.key = fs_node_key(c->node)};
     struct kv_caller storage;
     struct stat attr;
@@ -52,7 +53,7 @@ static bool must_wait(const struct fs *fs, const struct fs_lock_user *u)
 static void wake_delayed(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_lock_user *u = container_of(timer, struct fs_lock_user, timer);
-    u->requests++; /* keeps `u` */
+    u->requests++; /* keeps `u` from being freed */
     while (!list_is_empty(&u->delayed) && !must_wait(fs, u)) {
         fs_call_wake_one(
             container_of(u->delayed.next, struct fs_call, waiting));
@@ -73,7 +74,7 @@ static void user_free(struct fs *fs, struct fs_lock_user *u)
     free(u);
 }
 
-/* Forgets the idle users that it passes. */
+/* Finds or creates the user's entry, and frees idle entries on the way. */
 static struct fs_lock_user *user_of(struct fs *fs, uint32_t uid)
 {
     list_each_safe (at, &fs->locks->users) {
@@ -103,7 +104,7 @@ void fs_lock_users_free(struct fs *fs)
 void fs_lock_admit(struct fs_call *c, fs_step *next)
 {
     struct fs *fs = c->fs;
-    struct fs_lock_ask *a = c->kept;
+    struct fs_lock_request *a = c->kept;
     struct fs_lock_user *u = user_of(fs, a->lock.uid);
     const bool is_reader = a->lock.is_reader;
     if (!is_within_share(u->requests, fs->locks->requests_count,
@@ -124,7 +125,7 @@ void fs_lock_admit(struct fs_call *c, fs_step *next)
     }
 }
 
-void fs_lock_dismiss(struct fs_lock_ask *a)
+void fs_lock_dismiss(struct fs_lock_request *a)
 {
     if (a->user != NULL) {
         a->user->requests--;
@@ -156,7 +157,8 @@ static size_t ranges_pool(const struct fs_locked *l)
     return lines < FS_LOCK_RANGES_POOL ? (size_t)lines : FS_LOCK_RANGES_POOL;
 }
 
-/* An upper bound of what the user's locks as a reader take up in the store. */
+/* Returns an upper bound on the bytes that the user's locks as a reader take in
+ * the store. */
 static size_t reader_bytes(const struct fs *fs, uint32_t uid)
 {
     size_t bytes = 0;
@@ -176,14 +178,14 @@ static size_t reader_bytes(const struct fs *fs, uint32_t uid)
 
 bool fs_lock_has_room(const struct fs_locked *l,
                       const struct fs_lock_table *held,
-                      const struct fs_lock_ask *a)
+                      const struct fs_lock_request *a)
 {
     const ptrdiff_t growth =
-        fs_lock_table_growth(held, &a->lock, a->wish == FS_LOCK_TAKES);
+        fs_lock_table_growth(held, &a->lock, a->action == FS_LOCK_ACQUIRE);
     if (growth <= 0) {
         return true;
     }
-    const size_t others = (size_t)growth - 1; /* before the last new range */
+    const size_t others = (size_t)growth - 1; /* new ranges except the last */
     size_t own = others;
     for (size_t i = 0; i < held->count; i++) {
         own += held->locks[i].uid == a->lock.uid;
@@ -195,8 +197,8 @@ bool fs_lock_has_room(const struct fs_locked *l,
                  FS_LOCK_READER_BYTES));
 }
 
-/* The store refuses a larger record from a user who may only read the file, and
- * a remote mount does not know the rights of its user. */
+/* The store refuses a record above KV_LOCK_RECORD_MAX from a user who may only
+ * read the file, and a remote mount does not know its user's permissions. */
 bool fs_lock_may_outgrow(const struct fs_locked *l)
 {
     const struct fs_lock_record r = {.held = l->own,

@@ -1,4 +1,4 @@
-/* What one local user may ask of a mount's locks.
+/* Limits on the lock requests of each local user.
  *
  * Users share two pools: the mount's pending requests, and each file's ranges.
  * A user may have twice as much of a pool as is still free, so one user cannot
@@ -16,8 +16,8 @@
 #define FS_LOCK_READER_RANGES   512        /* in one file */
 #define FS_LOCK_READER_BYTES    (1U << 20) /* in the records of all files */
 
-/* A commit costs a reader this much time, and as much again for each
- * FS_LOCK_COMMIT_BYTES of the record. */
+/* The rate limit for readers. A commit is charged this much time, and as much
+ * again for each FS_LOCK_COMMIT_BYTES of the record. */
 #define FS_LOCK_COMMIT_NS    20000000LL
 #define FS_LOCK_COMMIT_BYTES 512
 #define FS_LOCK_BURST_NS     (500 * FS_LOCK_COMMIT_NS)
@@ -28,8 +28,8 @@ bool fs_lock_is_reader(const struct fs_call *c);
 /* Counts the request, and calls `next` once its user may cause a commit. Beyond
  * the user's limits, the call fails with ENOLCK. */
 void fs_lock_admit(struct fs_call *c, fs_step *next);
-/* The request has ended, admitted or not. */
-void fs_lock_dismiss(struct fs_lock_ask *a);
+/* Stops counting a request that has ended, whether or not it was admitted. */
+void fs_lock_dismiss(struct fs_lock_request *a);
 /* Charges the commit of l->value to the file's last user. */
 void fs_lock_charge(const struct fs_locked *l);
 void fs_lock_users_free(struct fs *fs);
@@ -37,7 +37,7 @@ void fs_lock_users_free(struct fs *fs);
 /* Whether the user's limits let the request change `held`. */
 bool fs_lock_has_room(const struct fs_locked *l,
                       const struct fs_lock_table *held,
-                      const struct fs_lock_ask *a);
+                      const struct fs_lock_request *a);
 /* Whether one more request could give the record a size that the store may
  * refuse. The mount must then commit the request before it takes effect. */
 bool fs_lock_may_outgrow(const struct fs_locked *l);

@@ -1,11 +1,11 @@
-/* Requests for locks.
+/* Handles the FUSE requests for locks. A request goes through these steps:
  *
- *   asked -> (a new file is made) -> (what is given up is published first)
- *         -> among those who ask for the file (fs/lock/grant.c)
- *         -> had: its holders' views move on; or not: why
+ * 1. If the file is new, publish it.
+ * 2. If the request releases a lock, publish the holders' writes.
+ * 3. Join the file's queue, where grant.c decides it.
+ * 4. After a grant, move the holders' open files to the newest revision.
  *
- * Who waits stands in the way of nobody.
- */
+ * A waiter never blocks another request (fs-L3). */
 
 #include "fs/lock/lock.h"
 
@@ -19,7 +19,7 @@
 #include "fs/lock/limits.h"
 #include "lib/base/must.h"
 
-static struct fs_lock_ask *ask_of(const struct fs_call *c)
+static struct fs_lock_request *request_of(const struct fs_call *c)
 {
     return c->kept;
 }
@@ -29,12 +29,12 @@ static struct fs_locked *file_of(const struct fs *fs, const struct fs_node *n)
     return fs_locked_find(fs, fs_lock_number(n));
 }
 
-/* The end of the call; perhaps before its time. */
-static void ask_free(void *memory)
+/* Runs when the call ends, which may be early: by a signal or a timeout. */
+static void request_free(void *memory)
 {
-    struct fs_lock_ask *a = memory;
+    struct fs_lock_request *a = memory;
     struct fs_locked *l = a->file;
-    fs_timer_stop(a->fs, &a->patience);
+    fs_timer_stop(a->fs, &a->grace_timer);
     fs_timer_stop(a->fs, &a->recheck);
     fs_lock_dismiss(a);
     if (l != NULL) {
@@ -46,7 +46,8 @@ static void ask_free(void *memory)
         l = fs_locked_find(a->fs, a->number);
     }
     if (l != NULL) {
-        /* What is recorded of it, or was decided with it, is taken back. */
+        /* Remove the request from the record, including a grant that is in
+         * flight. */
         l->dirty |= a->recorded || a->in_txn;
         if (!a->fs->stopping) {
             fs_request_retry_in(&l->request, 0);
@@ -59,7 +60,7 @@ static void ask_free(void *memory)
 
 static void reply_test(struct fs_call *c)
 {
-    const struct fs_lock_ask *a = ask_of(c);
+    const struct fs_lock_request *a = request_of(c);
     struct flock reply = {.l_type = F_UNLCK, .l_whence = SEEK_SET};
     if (a->found) {
         reply.l_type = a->lock.exclusive ? F_WRLCK : F_RDLCK;
@@ -69,26 +70,27 @@ static void reply_test(struct fs_call *c)
                           : (off_t)(a->lock.end - a->lock.start + 1);
         reply.l_pid = a->lock.mount == 0 ? (pid_t)a->lock.pid : 0;
     }
-    (void)fuse_reply_lock(c->req, &reply); /* or aborted */
+    /* Fails only if the request was aborted. */
+    (void)fuse_reply_lock(c->req, &reply);
     fs_call_replied(c);
 }
 
 static void concluded(struct fs_call *c)
 {
-    const struct fs_lock_ask a = *ask_of(c);
+    const struct fs_lock_request a = *request_of(c);
     if (a.close != NULL && (a.releases || c->op.settle.status == ST_OK)) {
         const fuse_req_t req = c->req;
-        fs_call_replied(c); /* by the handler */
+        fs_call_replied(c); /* a.close() replies */
         a.close(req, a.handle);
     } else if (a.close != NULL ||
                (a.error == 0 &&
-                (a.wish == FS_LOCK_GIVES || a.wish == FS_LOCK_SPLITS))) {
+                (a.action == FS_LOCK_UNLOCK || a.action == FS_LOCK_SPLIT))) {
         fs_reply_status(c, c->op.settle.status);
     } else if (a.error != 0) {
         fs_reply_errno(c, a.error);
-    } else if (a.wish == FS_LOCK_TESTS) {
+    } else if (a.action == FS_LOCK_TEST) {
         reply_test(c);
-    } else if (a.wish == FS_LOCK_MARKS) {
+    } else if (a.action == FS_LOCK_TOKEN) {
         fs_lock_token_made(c, a.revision);
     } else {
         fs_views_renew(c->fs, c->node, a.thread);
@@ -101,7 +103,7 @@ void fs_lock_enqueue(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     struct fs_locks *locks = fs->locks;
-    struct fs_lock_ask *a = ask_of(c);
+    struct fs_lock_request *a = request_of(c);
     struct fs_node *n = c->node;
     if (fs->plain && n->locked_as == 0) {
         n->locked_as = hash_bytes(fs_node_key(n), 0) | 1;
@@ -120,115 +122,119 @@ void fs_lock_enqueue(struct fs_call *c)
     a->number = l->number;
     a->order = a->order != 0 ? a->order : fs_lock_place_of(a);
     locks->waiters_count++;
-    struct list *at = l->asks.prev;
-    while (at != &l->asks && fs_lock_ask_at(at)->order > a->order) {
+    struct list *at = l->queue.prev;
+    while (at != &l->queue && fs_lock_request_at(at)->order > a->order) {
         at = at->prev;
     }
     fs_call_wait(c, at->next, concluded);
-    fs_lock_turn(l);
+    fs_lock_process(l);
 }
 
-static struct fs_lock_ask *ask_new(struct fs_call *c, enum fs_lock_wish wish)
+static struct fs_lock_request *request_new(struct fs_call *c,
+                                           enum fs_lock_action action)
 {
-    struct fs_lock_ask *a = xcalloc(1, sizeof *a);
+    struct fs_lock_request *a = xcalloc(1, sizeof *a);
     a->fs = c->fs;
     a->call = c;
-    a->wish = wish;
+    a->action = action;
     a->thread = c->who.thread;
-    fs_call_keep(c, a, ask_free);
+    fs_call_keep(c, a, request_free);
     return a;
 }
 
 static void set_user(struct fs_call *c)
 {
-    ask_of(c)->lock.uid = c->who.uid;
-    ask_of(c)->lock.is_reader = fs_lock_is_reader(c);
+    request_of(c)->lock.uid = c->who.uid;
+    request_of(c)->lock.is_reader = fs_lock_is_reader(c);
 }
 
 void fs_lock_enqueue_token(struct fs_call *c)
 {
-    ask_new(c, FS_LOCK_MARKS)->lock.end = FS_LOCK_END;
+    request_new(c, FS_LOCK_TOKEN)->lock.end = FS_LOCK_END;
     set_user(c);
     fs_lock_admit(c, fs_lock_enqueue);
 }
 
-/* --- giving up --- */
+/* --- unlocking --- */
 
-static void given_up(struct fs_call *c)
+static void release_locks(struct fs_call *c)
 {
-    struct fs_lock_ask *a = ask_of(c);
+    struct fs_lock_request *a = request_of(c);
     struct fs_locked *l = file_of(c->fs, c->node);
-    const bool splits = l != NULL && a->wish == FS_LOCK_GIVES &&
+    const bool splits = l != NULL && a->action == FS_LOCK_UNLOCK &&
                         fs_lock_table_growth(&l->own, &a->lock, false) > 0;
     if (splits && !fs_lock_has_room(l, &l->own, a)) {
         fs_reply_errno(c, ENOLCK);
         return;
     }
     if (splits && fs_lock_may_outgrow(l)) {
-        a->wish = FS_LOCK_SPLITS;
+        a->action = FS_LOCK_SPLIT;
         fs_request_start(&c->request,
                          fs_call_deadline_ns(c->fs, FS_CALL_WRITES));
     } else if (l != NULL && a->releases) {
         fs_lock_table_drop_handle(&l->own, a->lock.handle);
         fs_lock_table_drop_handle(&l->lost, a->lock.handle);
     } else if (l != NULL &&
-               (a->wish == FS_LOCK_GIVES || a->lock.kind == FS_LOCK_WHOLE)) {
+               (a->action == FS_LOCK_UNLOCK || a->lock.kind == FS_LOCK_WHOLE)) {
         fs_lock_table_clear(&l->own, &a->lock);
         fs_lock_table_clear(&l->lost, &a->lock);
     }
     if (l != NULL) {
         l->dirty |= !l->all;
         l->unwritten = true;
-        /* What may still be on its way to the store comes before the next
-         * holder there, if he is written down behind it. */
-        l->rests |= c->op.settle.status != ST_OK;
+        /* A publication may still be in flight. Commit the record before
+         * granting again, so that the next holder comes after it in the log. */
+        l->must_write |= c->op.settle.status != ST_OK;
     }
     fs_lock_enqueue(c);
 }
 
-/* The process that asked has published; the one that opened the file is another
- * where a lock is taken for its parent: flock(1). */
+/* The requesting process's writes are published. Now publish those of the
+ * file's opener, which is another process if flock(1) locks for its parent. */
 static void settled(struct fs_call *c)
 {
-    const struct fs_lock_ask *a = ask_of(c);
+    const struct fs_lock_request *a = request_of(c);
     if (a->opener == a->thread) {
-        given_up(c);
+        release_locks(c);
     } else {
-        fs_views_settle(c, a->opener, given_up);
+        fs_views_settle(c, a->opener, release_locks);
     }
 }
 
 static void settle(struct fs_call *c)
 {
-    fs_views_settle(c, ask_of(c)->thread, settled);
+    fs_views_settle(c, request_of(c)->thread, settled);
 }
 
 /* --- requests --- */
 
-/* A file that is being made has no name that others could lock it by. */
+/* Continues the request once a new file is published. Before that, other mounts
+ * cannot lock the file, because it has no key. */
 static void made(struct fs_call *c)
 {
-    const struct fs_lock_ask *a = ask_of(c);
+    const struct fs_lock_request *a = request_of(c);
     fs_node_drop(c->fs, c->node);
     c->node =
-        fs_node_hold(a->handle->node); /* somebody else may have made it */
+        /* The inode changes if another client created the file first. */
+        fs_node_hold(a->handle->node);
     struct fs_locked *l = file_of(c->fs, c->node);
-    const bool gives = a->wish == FS_LOCK_GIVES;
+    const bool unlocks = a->action == FS_LOCK_UNLOCK;
     if (a->handle->node->state == FS_NODE_NEW && c->outcome != ST_OK) {
         /* EAGAIN would mean that the file is locked. */
         c->outcome == ST_TOO_MANY ? fs_reply_errno(c, ENOLCK)
                                   : fs_reply_status(c, c->outcome);
     } else if (l == NULL) {
-        gives ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
-    } else if (!gives && fs_lock_is_lost(a->handle)) {
+        unlocks ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
+    } else if (!unlocks && fs_lock_is_lost(a->handle)) {
         fs_reply_errno(c, EIO);
-    } else if (!gives && fs_lock_table_has(&l->own, &a->lock)) {
+    } else if (!unlocks && fs_lock_table_has(&l->own, &a->lock)) {
         fs_reply_errno(c, 0);
     } else if (fs_lock_table_gives_up(&l->own, &a->lock,
-                                      gives || a->lock.kind == FS_LOCK_WHOLE) ||
-               (gives && fs_lock_table_gives_up(&l->lost, &a->lock, true))) {
-        settle(c); /* what was written under a lost one is void */
-    } else if (gives) {
+                                      unlocks ||
+                                          a->lock.kind == FS_LOCK_WHOLE) ||
+               (unlocks && fs_lock_table_gives_up(&l->lost, &a->lock, true))) {
+        settle(c); /* this also discards writes under a lost lock */
+    } else if (unlocks) {
         fs_reply_errno(c, 0);
     } else {
         fs_lock_enqueue(c);
@@ -237,11 +243,12 @@ static void made(struct fs_call *c)
 
 static void make(struct fs_call *c)
 {
-    const struct fs_handle *h = ask_of(c)->handle;
+    const struct fs_handle *h = request_of(c)->handle;
     struct fs_writing *w = NULL;
-    if (ask_of(c)->wish != FS_LOCK_GIVES && h->node->state == FS_NODE_NEW) {
+    if (request_of(c)->action != FS_LOCK_UNLOCK &&
+        h->node->state == FS_NODE_NEW) {
         w = fs_writing_making(h->node);
-        w = w != NULL ? w : h->writing; /* that failed: once more */
+        w = w != NULL ? w : h->writing; /* retry a failed publication */
     }
     c->outcome = ST_OK;
     if (w == NULL) {
@@ -251,9 +258,9 @@ static void make(struct fs_call *c)
     }
 }
 
-/* NULL: answered, there are too many calls. */
+/* Returns NULL if there are too many calls; it has then replied. */
 static struct fs_call *begin(fuse_req_t req, const struct fuse_file_info *file,
-                             struct fs_lock lock, enum fs_lock_wish wish,
+                             struct fs_lock lock, enum fs_lock_action action,
                              bool sleeps)
 {
     struct fs *fs = fuse_req_userdata(req);
@@ -262,11 +269,11 @@ static struct fs_call *begin(fuse_req_t req, const struct fuse_file_info *file,
     if (c == NULL) {
         return NULL;
     }
-    if (sleeps || wish == FS_LOCK_GIVES) {
-        /* A lock may take for ever; and what gives one up ends by itself. */
+    if (sleeps || action == FS_LOCK_UNLOCK) {
+        /* A blocking request may wait forever, and an unlock ends by itself. */
         fs_timer_stop(fs, &c->request.deadline);
     }
-    struct fs_lock_ask *a = ask_new(c, wish);
+    struct fs_lock_request *a = request_new(c, action);
     a->handle = fs_handle_of(fs, file);
     a->lock = lock;
     a->lock.owner = file->lock_owner;
@@ -274,7 +281,8 @@ static struct fs_call *begin(fuse_req_t req, const struct fuse_file_info *file,
     a->sleeps = sleeps;
     a->opener = a->handle->users[0];
     a->lock.opener = a->opener;
-    a->lock.process = wish == FS_LOCK_TAKES ? fs_group_of(fs, a->thread) : 0;
+    a->lock.process =
+        action == FS_LOCK_ACQUIRE ? fs_group_of(fs, a->thread) : 0;
     fs_call_hold_node(c, a->handle->node);
     return c;
 }
@@ -295,30 +303,31 @@ static struct fs_lock lock_of(const struct flock *f)
 static bool only_trims(const struct fs_call *c)
 {
     const struct fs_locked *l = file_of(c->fs, c->node);
-    const struct fs_lock *range = &ask_of(c)->lock;
+    const struct fs_lock *range = &request_of(c)->lock;
     return l != NULL && fs_lock_table_gives_up(&l->own, range, true) &&
            fs_lock_table_growth(&l->own, range, false) >= 0;
 }
 
-static void ask(fuse_req_t req, const struct fuse_file_info *file,
-                struct fs_lock lock, enum fs_lock_wish wish, bool sleeps)
+static void handle_request(fuse_req_t req, const struct fuse_file_info *file,
+                           struct fs_lock lock, enum fs_lock_action action,
+                           bool sleeps)
 {
-    sleeps = sleeps && wish == FS_LOCK_TAKES;
-    if (!sleeps && wish != FS_LOCK_GIVES &&
+    sleeps = sleeps && action == FS_LOCK_ACQUIRE;
+    if (!sleeps && action != FS_LOCK_UNLOCK &&
         fs_is_cut_off(fuse_req_userdata(req))) {
         (void)fuse_reply_err(req, ETIMEDOUT);
         return;
     }
-    struct fs_call *c = begin(req, file, lock, wish, sleeps);
+    struct fs_call *c = begin(req, file, lock, action, sleeps);
     if (c == NULL) {
         return;
     }
     set_user(c);
-    if (wish == FS_LOCK_GIVES &&
-        !(ask_of(c)->lock.is_reader && only_trims(c))) {
+    if (action == FS_LOCK_UNLOCK &&
+        !(request_of(c)->lock.is_reader && only_trims(c))) {
         make(c);
     } else {
-        fs_lock_admit(c, wish == FS_LOCK_TESTS ? fs_lock_enqueue : make);
+        fs_lock_admit(c, action == FS_LOCK_TEST ? fs_lock_enqueue : make);
     }
 }
 
@@ -326,8 +335,9 @@ void fs_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
               struct flock *lock, int sleep)
 {
     (void)id;
-    ask(req, file, lock_of(lock),
-        lock->l_type == F_UNLCK ? FS_LOCK_GIVES : FS_LOCK_TAKES, sleep != 0);
+    handle_request(req, file, lock_of(lock),
+                   lock->l_type == F_UNLCK ? FS_LOCK_UNLOCK : FS_LOCK_ACQUIRE,
+                   sleep != 0);
 }
 
 void fs_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
@@ -338,16 +348,17 @@ void fs_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
                                  .exclusive = (operation & LOCK_EX) != 0,
                                  .pid = fs_asker_of(req).thread,
                                  .end = FS_LOCK_END};
-    ask(req, file, lock,
-        (operation & LOCK_UN) != 0 ? FS_LOCK_GIVES : FS_LOCK_TAKES,
-        (operation & LOCK_NB) == 0);
+    handle_request(req, file, lock,
+                   (operation & LOCK_UN) != 0 ? FS_LOCK_UNLOCK
+                                              : FS_LOCK_ACQUIRE,
+                   (operation & LOCK_NB) == 0);
 }
 
 void fs_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
               struct flock *lock)
 {
     (void)id;
-    ask(req, file, lock_of(lock), FS_LOCK_TESTS, false);
+    handle_request(req, file, lock_of(lock), FS_LOCK_TEST, false);
 }
 
 /* --- closes --- */
@@ -357,8 +368,8 @@ static void close_after(fuse_req_t req, const struct fuse_file_info *file,
                         bool releases)
 {
     /* A close is never refused. */
-    struct fs_call *c = begin(req, file, lock, FS_LOCK_GIVES, false);
-    struct fs_lock_ask *a = ask_of(c);
+    struct fs_call *c = begin(req, file, lock, FS_LOCK_UNLOCK, false);
+    struct fs_lock_request *a = request_of(c);
     a->thread = releases ? a->opener : a->thread;
     a->close = close;
     a->releases = releases;

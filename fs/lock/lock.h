@@ -1,9 +1,8 @@
-/* Locks that programs take: flock(2) and fcntl(2) on open files.
+/* flock(2) and fcntl(2) locks on open files.
  *
- * The kernel keeps none of its own for this mount; it asks, and a request that
- * must wait is a parked call: it holds no thread, has no deadline, and ends
- * with EINTR when a signal comes.
- */
+ * The kernel keeps no locks of its own for this mount, and sends every request
+ * here. A request that must wait is a suspended call: it holds no thread, has
+ * no deadline, and ends with EINTR on a signal. */
 #ifndef FS_LOCK_LOCK_H
 #define FS_LOCK_LOCK_H
 
@@ -14,14 +13,15 @@ struct fs_writing;
 struct fs_locks;
 
 struct fs_locks *fs_locks_new(struct fs *fs);
-/* From now on it is known who has which locks. */
+/* Starts loading and watching the cluster's lock records. */
 void fs_locks_begin(struct fs *fs);
-/* Continues the call when that is known, or cannot be. */
+/* Continues the call once the records are loaded, or cannot be. */
 struct fs_call;
 void fs_locks_await(struct fs_call *c, void (*next)(struct fs_call *c));
-/* Gives everything up; requests for that may still be in flight. */
+/* Releases all locks. The requests for that may still be in flight on
+ * return. */
 void fs_locks_end(struct fs *fs);
-/* Whether no request of theirs is in flight. */
+/* Whether no store request for locks is in flight. */
 bool fs_locks_are_idle(const struct fs *fs);
 void fs_locks_free(struct fs *fs);
 
@@ -32,28 +32,30 @@ void fs_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
 void fs_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
               int operation);
 
-/* Locks that end with this close: what their holders wrote is published, they
- * are given up, and then `close` handles the request; at once if there are
- * none. */
+/* These release the locks that end with this close, after publishing their
+ * holders' writes. Then `close` handles the request, immediately if there are
+ * no such locks. */
 typedef void fs_close_handler(fuse_req_t req, struct fs_handle *h);
 void fs_lock_flush(fuse_req_t req, const struct fuse_file_info *file,
                    fs_close_handler *close);
 void fs_lock_release(fuse_req_t req, const struct fuse_file_info *file,
                      fs_close_handler *close);
 
-/* Whether the caller runs under a lock that is lost. */
+/* Whether the caller runs under a lost lock. */
 bool fs_lock_has_lost(struct fs *fs, const struct fs_asker *who);
-/* Adds the locks that the caller runs under. It may exit before its change is
- * sent, and then /proc no longer shows its ancestors. */
+/* Adds the locks that the caller runs under to the fence. This must happen now:
+ * the caller may exit before its change is sent, and then /proc no longer shows
+ * its ancestors. */
 void fs_lock_note(struct fs *fs, struct fs_fence *f,
                   const struct fs_asker *who);
-/* The same for the processes that share the writers' descriptors, and for locks
- * that were granted since they wrote. */
+/* Like fs_lock_note(), for the processes that share the writers' descriptors,
+ * and for locks that were granted after they wrote. */
 void fs_lock_note_writers(struct fs_writing *w);
-/* The state of the locks that were noted. Chooses the record to compare. */
+/* Returns the state of the fence's locks, and chooses the lock record that the
+ * transaction must compare. */
 enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f);
 
-/* Whether somebody who writes it holds a lock on the file. */
+/* Whether a writer of the buffer holds a lock on its file. */
 bool fs_views_lock(const struct fs_writing *w);
 void fs_views_fini(struct fs *fs);
 
@@ -61,8 +63,8 @@ void fs_views_fini(struct fs *fs);
 #define FS_LOCK_TOKEN_NAME "user.keelfs.lock_revision"
 void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size);
 
-/* Whether the file is open here by who had a lock on it and lost it with the
- * lease: until that lock is let go, reads and writes are EIO. */
+/* Whether the handle's user had a lock on the file, and lost it with the lease.
+ * Reads and writes then fail with EIO until that lock is released. */
 bool fs_lock_is_lost(const struct fs_handle *h);
 
 #endif

@@ -1,13 +1,14 @@
-/* After its handler has run, an interrupted system call makes a new request.
- * That request gets the place in the queue that the interrupted one had. */
+/* Keeps a waiter's place in the queue across a signal. After the signal handler
+ * has run, the restarted system call sends a new request, which gets the place
+ * of the interrupted one. */
 
 #include <stdlib.h>
 
 #include "fs/core/serialize.h"
 #include "fs/lock/limits.h"
 
-#define PLACE_NS 10000000000LL /* how long a signal's handler may run */
-#define CARRIED  64            /* places in a handover, used or not */
+#define PLACE_NS 10000000000LL /* how long a place is kept */
+#define CARRIED  64            /* fixed number of places in a handover */
 
 struct place {
     struct list link;
@@ -29,7 +30,7 @@ static void forget(struct fs_locks *s, struct place *p)
     free(p);
 }
 
-/* Puts a copy before `at`. */
+/* Inserts a copy of `place` before `at`. */
 static void add(struct fs_locks *s, struct list *at, const struct place *place)
 {
     struct place *p = xmalloc(sizeof *p);
@@ -39,7 +40,7 @@ static void add(struct fs_locks *s, struct list *at, const struct place *place)
     s->places_count++;
 }
 
-/* The thread's place; NULL: none. Forgets expired places on the way. */
+/* Returns the thread's place, or NULL. Frees expired places on the way. */
 static struct place *find(struct fs_locks *s, uint32_t thread)
 {
     list_each_safe (at, &s->places) {
@@ -53,7 +54,7 @@ static struct place *find(struct fs_locks *s, uint32_t thread)
     return NULL;
 }
 
-void fs_lock_keep_place(const struct fs_lock_ask *a)
+void fs_lock_keep_place(const struct fs_lock_request *a)
 {
     struct fs_locks *s = a->fs->locks;
     if (a->thread == 0) {
@@ -70,7 +71,7 @@ void fs_lock_keep_place(const struct fs_lock_ask *a)
                         .until_ns = a->fs->now_ns + PLACE_NS});
 }
 
-uint64_t fs_lock_place_of(const struct fs_lock_ask *a)
+uint64_t fs_lock_place_of(const struct fs_lock_request *a)
 {
     struct fs_locks *s = a->fs->locks;
     const struct place *p = find(s, a->thread);
@@ -83,7 +84,7 @@ uint64_t fs_lock_place_of(const struct fs_lock_ask *a)
     return ++s->arrivals;
 }
 
-/* The newest come first. */
+/* Saves or restores the newest places, newest first. */
 void fs_lock_places_carry(struct fs_carry *c)
 {
     struct fs_locks *s = c->fs->locks;

@@ -1,4 +1,4 @@
-/* Keys and values of locks, as text. */
+/* Encodes and parses the keys and values of lock records. */
 
 #include "fs/lock/record.h"
 
@@ -18,7 +18,8 @@ static void add_number(struct buf *to, const char *format, uint64_t number)
     buf_append(to, (struct bytes){(const uint8_t *)text, (size_t)size});
 }
 
-/* A hexadecimal number before the byte `end`; false: there is none. */
+/* Consumes a hexadecimal number and the byte `end` after it. Returns false if
+ * there is no such number. */
 static bool take_number(struct bytes *from, uint8_t end, uint64_t *ret)
 {
     uint64_t number = 0;

@@ -1,13 +1,12 @@
-/* What the cluster knows of the locks on one file: for each mount that has an
- * interest in it, one key with that mount's lease, so that all of it ends with
- * the mount.
+/* Lock records: the locks on one file, as the cluster stores them. Each mount
+ * that holds or waits for a lock has one key. The key is attached to the
+ * mount's lease, so it disappears with the mount:
  *
- *     \0keelfs/locks/FILE/SESSION
+ * \0keelfs/locks/FILE/SESSION
  *
- * FILE is the file's number (st_ino), SESSION the lease, both with 16
- * hexadecimal digits.  The value is text, a line for each fact, and the name of
- * the file behind the last one.  Pure.
- */
+ * FILE is the file's st_ino and SESSION the lease ID, each with 16 hexadecimal
+ * digits. The value is text, with one field per line and the file's name last.
+ * This module has no state and does no I/O. */
 #ifndef FS_LOCK_RECORD_H
 #define FS_LOCK_RECORD_H
 
@@ -20,28 +19,30 @@
 #define FS_LOCK_LINE_MAX    ((size_t)95) /* bytes for one lock or waiter */
 
 struct fs_lock_record {
-    bool all; /* the mount alone decides who has the file: its locks need not be
-                 here, until somebody else waits */
-    uint64_t member; /* through which it is mounted */
-    int64_t seen;    /* kv_lock_revision(); only written */
+    /* The mount decides alone, and need not record its locks until another
+     * mount waits. */
+    bool all;
+    uint64_t member; /* the member that serves the mount */
+    int64_t seen;    /* for kv_lock_revision(); not parsed here */
     struct fs_lock_table held;
-    struct fs_lock_table waits; /* in order */
-    struct bytes name;          /* the file's key; in `read`, borrowed */
+    struct fs_lock_table waits; /* in order of arrival */
+    struct bytes name;          /* the file's key; borrowed from the value */
 };
 
-/* The key, or with session 0 the beginning of all keys of the file; ret is
- * replaced. */
+/* Sets `ret` to the record's key or, with session 0, to the prefix of all
+ * records of the file. */
 void fs_lock_key(uint64_t file, uint64_t session, struct buf *ret);
-/* False: it is none. */
+/* Returns false if this is not the key of a lock record. */
 bool fs_lock_key_parse(struct bytes key, uint64_t *ret_file,
                        uint64_t *ret_session);
 
-/* ret is replaced. */
+/* Replaces the contents of `ret` by the encoded record. */
 void fs_lock_record_write(const struct fs_lock_record *r, struct buf *ret);
-/* At most one line more than the size that it has without waiters. */
+/* Returns an upper bound on the record's size without waiters, which is too
+ * high by at most one line. */
 size_t fs_lock_record_size_max(const struct fs_lock_record *r);
-/* Whatever is there; lines that are not understood are left out.  The tables
- * are the caller's to free, and must be empty before. */
+/* Parses any value, and skips lines that it does not understand. The tables in
+ * *ret must be empty, and the caller frees them. */
 void fs_lock_record_read(struct bytes value, struct fs_lock_record *ret);
 
 #endif

@@ -1,8 +1,10 @@
-/* What the locks of a mount live on: a lease, and a watch of all records.
+/* The lock session: the lease that a mount's locks depend on, and a watch on
+ * all lock records.
  *
- * Both begin with the first lock that somebody asks for.  The lease is renewed
- * as long as the mount has a record.  When it has ended its locks are others';
- * only the store can say so: as long as it is silent, nobody else gets them. */
+ * Both start with the first lock request. The lease is renewed as long as the
+ * mount has a record. When it expires, other mounts can take its locks. Only
+ * the store decides that it has expired: while the store has no quorum, no
+ * other mount gets the locks either. */
 
 #include <errno.h>
 #include <stdlib.h>
@@ -14,20 +16,21 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
-#define CIRCLES_NS 20000000LL /* after others have changed something */
+#define DEADLOCK_CHECK_NS 20000000LL /* delay of the deadlock check */
 
-/* The file gets a turn soon, from the timer. */
+/* Schedules fs_lock_process() for the file. */
 static void schedule(struct fs_locked *l)
 {
     struct fs *fs = l->fs;
     if (list_is_empty(&l->changed_link)) {
         list_push(&fs->locks->changed, &l->changed_link);
     }
-    fs_timer_set(fs, &fs->locks->tells, fs->now_ns);
+    fs_timer_set(fs, &fs->locks->process_timer, fs->now_ns);
 }
 
-/* What a turn does may free any file, and make new ones at the end. */
-static void turn_all(struct fs *fs)
+/* Schedules every file. Processing them here could free files or add new ones
+ * during the iteration. */
+static void schedule_all(struct fs *fs)
 {
     list_each (at, &fs->locks->all) {
         schedule(container_of(at, struct fs_locked, link));
@@ -36,20 +39,20 @@ static void turn_all(struct fs *fs)
 
 /* --- the watch --- */
 
-static void on_tells(struct fs *fs, struct fs_timer *timer)
+static void on_process_timer(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_locks *s = fs->locks;
     struct list *at;
     (void)timer;
     while ((at = list_pop(&s->changed)) != NULL) {
-        fs_lock_turn(container_of(at, struct fs_locked, changed_link));
+        fs_lock_process(container_of(at, struct fs_locked, changed_link));
     }
 }
 
-static void on_circles(struct fs *fs, struct fs_timer *timer)
+static void on_deadlock_timer(struct fs *fs, struct fs_timer *timer)
 {
-    if (fs_lock_look_for_circles(fs)) {
-        fs_timer_set(fs, timer, fs->now_ns + CIRCLES_NS);
+    if (fs_lock_break_deadlock(fs)) {
+        fs_timer_set(fs, timer, fs->now_ns + DEADLOCK_CHECK_NS);
     }
 }
 
@@ -58,7 +61,8 @@ static void changed(struct fs_locked *l)
     struct fs *fs = l->fs;
     schedule(l);
     if (fs->locks->waiters_count > 0) {
-        fs_timer_set(fs, &fs->locks->circles, fs->now_ns + CIRCLES_NS);
+        fs_timer_set(fs, &fs->locks->deadlock_timer,
+                     fs->now_ns + DEADLOCK_CHECK_NS);
     }
 }
 
@@ -117,7 +121,7 @@ static void learn_other(struct fs_locked *l, uint64_t session,
         struct fs_lock *w = &o->record.waits.locks[i];
         w->mount = session;
         if (w->arrival == 0 && !is_waiting_there(&was.waits, w, &w->arrival)) {
-            w->arrival = (uint64_t)item->mod_revision; /* it is new */
+            w->arrival = (uint64_t)item->mod_revision; /* a new waiter */
         }
     }
     fs_lock_table_fini(&was.held);
@@ -125,7 +129,8 @@ static void learn_other(struct fs_locked *l, uint64_t session,
     l->shared_until_ns = l->fs->now_ns + FS_LOCK_SHARED_NS;
 }
 
-/* An event leaves a large value out. */
+/* Whether the item has this value. An event omits a large value, so compare its
+ * size and checksum. */
 static bool has_value(const struct kv_item *item, struct bytes value)
 {
     return item->value.size < item->value_size
@@ -139,7 +144,7 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
     uint64_t number;
     uint64_t session;
     if (!fs_lock_key_parse(item->key, &number, &session)) {
-        return; /* somebody's idea of a lock */
+        return; /* not a lock record */
     }
     struct fs_locked *l =
         there ? fs_locked_of(fs, number) : fs_locked_find(fs, number);
@@ -150,7 +155,7 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
         struct fs_lock_other *o = other_of(l, session);
         if (o != NULL &&
             o->mod_revision - o->is_partial >= item->mod_revision) {
-            return; /* it was loaded */
+            return; /* the load has seen it already */
         }
         if (there) {
             learn_other(l, session, item);
@@ -162,7 +167,7 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
     } else if (there) {
         l->mod_revision = item->mod_revision;
         l->create_revision = item->create_revision;
-        /* An attempt that was given up took place after all. */
+        /* A write that the mount had given up on was committed after all. */
         l->dirty |= !l->request.sent || !has_value(item, buf_bytes(&l->value));
     } else {
         l->mod_revision = l->create_revision = 0;
@@ -224,10 +229,11 @@ static void fetched(struct fs_request *r, enum status st)
             learn(r->fs, &result->items[0], true);
         }
     }
-    fs_request_retry_in(r, found ? 0 : FS_LOCK_AGAIN_NS);
+    fs_request_retry_in(r, found ? 0 : FS_LOCK_RETRY_NS);
 }
 
-/* What others had is unknown until it is loaded again. */
+/* Without the watch, other mounts' records are unknown until they are loaded
+ * again. */
 static void on_end(struct kv_watch *watch, enum status why,
                    int64_t compact_revision)
 {
@@ -238,7 +244,7 @@ static void on_end(struct kv_watch *watch, enum status why,
     fs_timer_set(s->fs, &s->renew, s->fs->now_ns);
 }
 
-/* The next request for a lock tries again. */
+/* Fails all pending requests. The next lock request tries again. */
 static void refuse_all(struct fs *fs, int error)
 {
     struct list over;
@@ -259,7 +265,7 @@ static void loaded(struct fs_request *r, enum status st)
         return;
     }
     if (st != ST_OK || !s->watches) {
-        fs_request_retry_in(r, FS_LOCK_AGAIN_NS);
+        fs_request_retry_in(r, FS_LOCK_RETRY_NS);
         return;
     }
     list_each (at, &s->all) {
@@ -269,7 +275,7 @@ static void loaded(struct fs_request *r, enum status st)
         learn(fs, &r->range.result.items[i], true);
     }
     s->loaded = true;
-    turn_all(fs);
+    schedule_all(fs);
     fs_call_wake(&s->awaiting);
 }
 
@@ -302,7 +308,8 @@ void fs_locks_begin(struct fs *fs)
         s->watches = true;
         kv_watch(fs->kv, &s->watch);
     }
-    /* What is applied here is enough: whoever takes a lock compares. */
+    /* A serializable read is enough, because taking a lock compares the
+     * records. */
     fs_request_prepare(&s->load, FS_REQUEST_RANGE);
     s->load.call.timeout_ms = fs->options.timeout_ms;
     s->load.range.spec =
@@ -312,7 +319,8 @@ void fs_locks_begin(struct fs *fs)
 
 /* --- the lease --- */
 
-/* The lease goes on while this machine sleeps. */
+/* This clock includes suspend, because the lease keeps running while the
+ * machine sleeps. */
 static int64_t fs_lock_clock_ns(const struct fs *fs)
 {
     return fs->system.awake_ns != NULL ? fs->system.awake_ns() : fs->now_ns;
@@ -327,11 +335,12 @@ void fs_locked_lose(struct fs_locked *l)
     l->fs->locks->may_have_lost |= l->own.count > 0;
     fs_lock_table_fini(&l->own);
     l->mod_revision = l->create_revision = 0;
-    l->all = l->dirty = l->unwritten = l->rests = false;
+    l->all = l->dirty = l->unwritten = l->must_write = false;
     l->accepted_size = 0;
     l->voided = l->request.sent;
-    list_each (at, &l->asks) {
-        struct fs_lock_ask *a = container_of(at, struct fs_call, waiting)->kept;
+    list_each (at, &l->queue) {
+        struct fs_lock_request *a =
+            container_of(at, struct fs_call, waiting)->kept;
         a->recorded = a->in_txn = false;
         a->revision = 0;
     }
@@ -344,43 +353,44 @@ void fs_lock_session_is_lost(struct fs *fs)
     list_each (at, &s->all) {
         fs_locked_lose(container_of(at, struct fs_locked, link));
     }
-    turn_all(fs);
+    schedule_all(fs);
 }
 
-static void ask_for_lease(struct fs *fs, enum kv_lease_op op);
+static void send_lease_request(struct fs *fs, enum kv_lease_op op);
 
 static bool has_records(const struct fs *fs)
 {
     list_each (at, &fs->locks->all) {
         const struct fs_locked *l = container_of(at, struct fs_locked, link);
-        /* Who asked may have left a record that is on its way. */
+        /* A request may have left a record that is still in flight. */
         if (l->mod_revision != 0 || l->request.sent ||
-            !list_is_empty(&l->asks)) {
+            !list_is_empty(&l->queue)) {
             return true;
         }
     }
     return false;
 }
 
-/* What a mount decides by itself is written down when it has come to rest: who
- * has the lock, for others to see, or that nobody has. */
-static void write_down(struct fs *fs)
+/* Schedules a write for idle files whose locks this mount has decided alone.
+ * The record then shows the holders to other mounts, or is deleted if there are
+ * none. */
+static void record_idle_files(struct fs *fs)
 {
     list_each (at, &fs->locks->all) {
         struct fs_locked *l = container_of(at, struct fs_locked, link);
         if (l->all && (l->unwritten || l->own.count == 0) &&
-            list_is_empty(&l->asks) &&
+            list_is_empty(&l->queue) &&
             fs->now_ns - l->used_ns > FS_LOCK_IDLE_NS) {
-            l->rests = true;
+            l->must_write = true;
             changed(l);
         }
     }
 }
 
 /* With a stalled disk, a mount sees neither the requests of others nor whether
- * its records were removed.  Once it holds no lock it lets its lease expire, so
- * that they block nobody.  A revocation would not be safe: its outcome would be
- * unknown while fs_lock_session_is_sure() still holds. */
+ * its records were removed. Once it holds no lock it lets its lease expire, so
+ * that its records block no other mount. A revocation would not be safe: its
+ * outcome would be unknown while fs_lock_session_is_valid() still holds. */
 static bool lets_lease_expire(const struct fs *fs)
 {
     list_each (at, &fs->locks->all) {
@@ -396,19 +406,19 @@ static void on_renew(struct fs *fs, struct fs_timer *timer)
     struct fs_locks *s = fs->locks;
     (void)timer;
     fs_locks_begin(fs);
-    write_down(fs);
+    record_idle_files(fs);
     if (s->lease.sent) {
-        return; /* its answer goes on */
+        return; /* its response schedules the next step */
     }
     if (s->session == 0) {
         if (has_records(fs)) {
-            ask_for_lease(fs, KV_LEASE_GRANT);
+            send_lease_request(fs, KV_LEASE_GRANT);
         }
     } else if (lets_lease_expire(fs)) {
         fs_timer_set(fs, &s->renew, fs->now_ns + FS_LOCK_RENEW_NS);
     } else {
-        ask_for_lease(fs,
-                      has_records(fs) ? KV_LEASE_KEEPALIVE : KV_LEASE_REVOKE);
+        send_lease_request(fs, has_records(fs) ? KV_LEASE_KEEPALIVE
+                                               : KV_LEASE_REVOKE);
     }
 }
 
@@ -417,13 +427,13 @@ static void retry(struct fs_request *r)
     on_renew(r->fs, NULL);
 }
 
-/* Others may have the locks when the lease, as of the last renewal that was
- * sent, has ended. */
-static void on_dooms(struct fs *fs, struct fs_timer *timer)
+/* Kills the holders shortly before the lease can expire, counted from when the
+ * last successful renewal was sent. */
+static void on_kill_timer(struct fs *fs, struct fs_timer *timer)
 {
     const struct fs_locks *s = fs->locks;
     const int64_t left_ns =
-        s->renewed_ns + s->lasts_ns - FS_LOCK_DOOM_NS - fs_lock_clock_ns(fs);
+        s->renewed_ns + s->lasts_ns - FS_LOCK_KILL_NS - fs_lock_clock_ns(fs);
     if (s->session == 0) {
         return;
     }
@@ -441,11 +451,11 @@ static void leased(struct fs_request *request, enum status st)
     int64_t next_ns = FS_LOCK_RENEW_NS;
     if (st == ST_LOCK_LIMIT && request->lease.op == KV_LEASE_GRANT) {
         refuse_all(fs, ENOLCK);
-        turn_all(fs); /* frees them */
+        schedule_all(fs); /* frees the unused files */
         return;
     }
     if (st != ST_OK && st != ST_LEASE_NOT_FOUND) {
-        fs_request_retry_in(request, FS_LOCK_AGAIN_NS);
+        fs_request_retry_in(request, FS_LOCK_RETRY_NS);
         return;
     }
     if (s->lease.lease.op == KV_LEASE_GRANT) {
@@ -453,11 +463,11 @@ static void leased(struct fs_request *request, enum status st)
         s->renewed_ns = s->leases_ns;
         s->lasts_ns = r->ttl_s * 1000000000;
         if (fs->options.kills_holders) {
-            fs_timer_set(fs, &s->dooms, fs->now_ns);
+            fs_timer_set(fs, &s->kill_timer, fs->now_ns);
         }
-        turn_all(fs);
+        schedule_all(fs);
     } else if (s->lease.lease.op == KV_LEASE_REVOKE) {
-        fs_lock_session_is_lost(fs); /* and there was nothing to lose */
+        fs_lock_session_is_lost(fs); /* no lock was held */
         return;
     } else if (r->ttl_s > 0) {
         s->renewed_ns = s->leases_ns;
@@ -468,11 +478,11 @@ static void leased(struct fs_request *request, enum status st)
     fs_timer_set(fs, &s->renew, fs->now_ns + next_ns);
 }
 
-static void ask_for_lease(struct fs *fs, enum kv_lease_op op)
+static void send_lease_request(struct fs *fs, enum kv_lease_op op)
 {
     struct fs_locks *s = fs->locks;
     struct kv_lease *lease = &s->lease.lease;
-    fs_request_stop(&s->lease); /* this is the retry */
+    fs_request_stop(&s->lease); /* cancel a pending retry */
     fs_request_prepare(&s->lease, FS_REQUEST_LEASE);
     lease->call.essential = true;
     lease->call.timeout_ms = op == KV_LEASE_KEEPALIVE
@@ -495,21 +505,21 @@ bool fs_lock_session_is_ready(struct fs *fs)
     }
     fs_locks_begin(fs);
     if (!s->lease.sent && s->session == 0) {
-        ask_for_lease(fs, KV_LEASE_GRANT);
+        send_lease_request(fs, KV_LEASE_GRANT);
     }
     return false;
 }
 
-bool fs_lock_session_is_sure(const struct fs *fs)
+bool fs_lock_session_is_valid(const struct fs *fs)
 {
     const struct fs_locks *s = fs->locks;
     /* Once holders are being killed, a new one might be killed too late. */
-    const int64_t margin_ns = fs->options.kills_holders ? FS_LOCK_DOOM_NS : 0;
+    const int64_t margin_ns = fs->options.kills_holders ? FS_LOCK_KILL_NS : 0;
     return s->session != 0 && s->loaded &&
            fs_lock_clock_ns(fs) < s->renewed_ns + s->lasts_ns - margin_ns;
 }
 
-/* --- life --- */
+/* --- starting and stopping --- */
 
 struct fs_locks *fs_locks_new(struct fs *fs)
 {
@@ -529,13 +539,14 @@ struct fs_locks *fs_locks_new(struct fs *fs)
     list_init(&s->changed);
     list_init(&s->awaiting);
     s->renew.fire = on_renew;
-    s->tells.fire = on_tells;
-    s->circles.fire = on_circles;
-    s->dooms.fire = on_dooms;
+    s->process_timer.fire = on_process_timer;
+    s->deadlock_timer.fire = on_deadlock_timer;
+    s->kill_timer.fire = on_kill_timer;
     return s;
 }
 
-/* The end of the mount: its locks end with it, not with the lease. */
+/* On unmount, revokes the lease, so that the locks end now and not when it
+ * expires. */
 void fs_locks_end(struct fs *fs)
 {
     struct fs_locks *s = fs->locks;
@@ -547,11 +558,11 @@ void fs_locks_end(struct fs *fs)
     fs_request_stop(&s->fetch);
     fs_request_stop(&s->lease);
     fs_timer_stop(fs, &s->renew);
-    fs_timer_stop(fs, &s->tells);
-    fs_timer_stop(fs, &s->circles);
-    fs_timer_stop(fs, &s->dooms);
+    fs_timer_stop(fs, &s->process_timer);
+    fs_timer_stop(fs, &s->deadlock_timer);
+    fs_timer_stop(fs, &s->kill_timer);
     if (s->session != 0 && !s->lease.sent && !fs->goes_on) {
-        ask_for_lease(fs, KV_LEASE_REVOKE);
+        send_lease_request(fs, KV_LEASE_REVOKE);
     }
 }
 
@@ -580,9 +591,9 @@ void fs_locks_free(struct fs *fs)
     free(s);
 }
 
-/* --- to another process --- */
+/* --- handover --- */
 
-/* The state of a handover lacks the inodes of the locks. */
+/* Restores each lock's inode, which the handover state lacks. */
 static void find_inodes(struct fs *fs)
 {
     list_each (at, &fs->handles) {
@@ -597,8 +608,8 @@ static void find_inodes(struct fs *fs)
     }
 }
 
-/* What others have is loaded again; so is this mount's record, which is written
- * anew unless it says the same. */
+/* The new process reloads the records of other mounts. It also reloads this
+ * mount's records, and rewrites those that differ. */
 void fs_locks_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;
@@ -620,7 +631,7 @@ void fs_locks_carry(struct fs_carry *c)
         CARRY(c, l->all);
         CARRY(c, l->dirty);
         CARRY(c, l->unwritten);
-        CARRY(c, l->rests);
+        CARRY(c, l->must_write);
         CARRY(c, l->used_ns);
         CARRY(c, l->shared_until_ns);
         at = &l->link;
@@ -637,7 +648,7 @@ void fs_locks_carry(struct fs_carry *c)
     if (c->loads && s->session != 0) {
         fs_timer_set(fs, &s->renew, fs->now_ns);
         if (fs->options.kills_holders) {
-            fs_timer_set(fs, &s->dooms, fs->now_ns);
+            fs_timer_set(fs, &s->kill_timer, fs->now_ns);
         }
     }
 }

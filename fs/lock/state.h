@@ -1,12 +1,12 @@
-/* The locks that this mount knows of: its own, and what other mounts of the
- * cluster have and wait for.
+/* The locks that this mount knows of: its own, and those that other mounts hold
+ * and wait for.
  *
- * The truth of a file's locks is in the store, one record for each mount that
- * takes part (fs/lock/record.h); whoever takes a lock compares that no other
- * record has changed since it looked.  What is there is known from a watch that
- * is told before anything is answered.  A mount that is alone with a file has
- * it to itself (`all`) and asks the store nothing until somebody else comes.
- */
+ * The store is authoritative. It has one record for each mount that takes part
+ * in a file's locks (fs/lock/record.h), and taking a lock compares that no
+ * other record has changed (fs-L4). The mount learns the records from a watch
+ * that gets each revision before any response shows it. A mount that is alone
+ * with a file has it to itself (`all`), and makes no store request until
+ * another mount takes part. */
 #ifndef FS_LOCK_STATE_H
 #define FS_LOCK_STATE_H
 
@@ -14,69 +14,78 @@
 #include "fs/lock/lock.h"
 #include "fs/lock/record.h"
 
-#define FS_LOCK_TTL_S           KV_LOCK_TTL_S
-#define FS_LOCK_RENEW_NS        3000000000LL
-#define FS_LOCK_DOOM_NS         1500000000LL /* before the lease can end */
-#define FS_LOCK_AGAIN_NS        250000000LL /* after what the store has refused */
-#define FS_LOCK_PATIENCE_NS     50000000LL /* RELEASE comes after close returns */
-#define FS_LOCK_DEFER_NS        1000000000LL /* to who came earlier, elsewhere */
-#define FS_LOCK_SHARED_NS       2000000000LL /* nobody's, after others were there */
-#define FS_LOCK_IDLE_NS         3000000000LL
-#define FS_LOCK_GENERATIONS_MAX 4096 /* of processes; it only ends a cycle */
-#define FS_LOCK_BUSY_NS         100000000LL /* after ST_TOO_MANY */
+#define FS_LOCK_TTL_S    KV_LOCK_TTL_S
+#define FS_LOCK_RENEW_NS 3000000000LL
+/* How long before the lease can expire lost_locks=kill kills the holders. */
+#define FS_LOCK_KILL_NS 1500000000LL
+/* The delay before a failed store request is retried. */
+#define FS_LOCK_RETRY_NS 250000000LL
+/* How long a non-blocking flock() waits, because the RELEASE that unlocks
+ * arrives after close() has returned. */
+#define FS_LOCK_GRACE_NS 50000000LL
+/* How long a request defers to an earlier waiter on another mount. */
+#define FS_LOCK_DEFER_NS 1000000000LL
+/* How long after another mount's change this mount does not claim `all`. */
+#define FS_LOCK_SHARED_NS 2000000000LL
+#define FS_LOCK_IDLE_NS   3000000000LL
+/* The most ancestors of a process that are followed; it guards against
+ * cycles. */
+#define FS_LOCK_GENERATIONS_MAX 4096
+/* The delay before a retry after ST_TOO_MANY. */
+#define FS_LOCK_BUSY_NS 100000000LL
 
-enum fs_lock_wish {
-    FS_LOCK_TAKES,
-    FS_LOCK_GIVES,
-    FS_LOCK_SPLITS, /* an unlock that the store must accept first */
-    FS_LOCK_TESTS,
-    FS_LOCK_MARKS /* commits a revision under what is held */
+enum fs_lock_action {
+    FS_LOCK_ACQUIRE,
+    FS_LOCK_UNLOCK,
+    FS_LOCK_SPLIT, /* an unlock that the store must accept first */
+    FS_LOCK_TEST,
+    FS_LOCK_TOKEN /* commits a revision under the held locks */
 };
 
-/* A request, for as long as its call lasts; c->kept. */
-struct fs_lock_ask {
+/* A lock request. It is c->kept of its call, and ends with that call. */
+struct fs_lock_request {
     struct fs *fs;
     struct fs_call *call;
     struct fs_handle *handle;
     struct fs_lock lock;
-    enum fs_lock_wish wish;
-    bool sleeps;               /* until it is granted */
-    uint32_t thread;           /* who asks; 0: of another pid namespace */
-    uint32_t opener;           /* who opened the file */
-    struct fs_lock_user *user; /* whose limits it counts against; or NULL */
+    enum fs_lock_action action;
+    bool sleeps;               /* it blocks until it is granted */
+    uint32_t thread;           /* the caller; 0 in another pid namespace */
+    uint32_t opener;           /* the process that opened the file */
+    struct fs_lock_user *user; /* whose limits it counts against, or NULL */
 
-    struct fs_locked *file; /* among whose `asks` it is; NULL: not */
-    uint64_t number;        /* the file's */
-    uint64_t order;         /* of arrival, on this mount */
-    bool in_txn;            /* decided with the transaction under way */
-    bool recorded;          /* others see that it waits, since ... */
-    int64_t revision;       /* ... this revision; 0: that is not known yet */
-    bool confirmed;         /* what others have is what there is */
-    bool checked;           /* it closes no circle */
-    int error;              /* the outcome */
-    bool found;             /* of a test: `lock` is in the way */
+    struct fs_locked *file; /* the file in whose queue it is, or NULL */
+    uint64_t number;        /* the file's number */
+    uint64_t order;         /* order of arrival on this mount */
+    bool in_txn;            /* decided by the transaction in flight */
+    bool recorded;          /* it is a waiter in this mount's record */
+    int64_t revision;       /* when it was recorded; 0 if not yet known */
+    bool confirmed;         /* the other records are known to be current */
+    bool checked;           /* it has been checked for a deadlock */
+    int error;              /* the outcome: 0 or an errno */
+    bool found;             /* for F_GETLK: `lock` is a conflicting lock */
     int64_t defers_until_ns;
-    int64_t patient_ns; /* until then, what may not wait does */
-    struct fs_timer patience;
+    int64_t grace_until_ns; /* when a non-blocking flock() gives up */
+    struct fs_timer grace_timer;
 
     /* After the grant, the reply waits for replays up to this number. */
     uint64_t replays;
     int64_t replays_until_ns;
     struct fs_timer recheck;
 
-    /* A close, which is handled when the locks are given up; else NULL. */
+    /* For a close, the handler to call after the unlock. Otherwise NULL. */
     fs_close_handler *close;
-    bool releases; /* it is a RELEASE */
+    bool releases; /* the close is a RELEASE, not a FLUSH */
 };
 
-/* Another mount's part in a file. */
+/* Another mount's record of a file. */
 struct fs_lock_other {
     struct list link;
     uint64_t session;
     struct fs_lock_record record;
     struct buf name;
     int64_t mod_revision;
-    bool is_partial; /* its value is yet to be read, so `all` is assumed */
+    bool is_partial; /* its value is not yet read, so `all` is assumed */
 };
 
 /* A file on which there are locks. */
@@ -84,35 +93,35 @@ struct fs_locked {
     struct hmap_node by_number;
     struct list link, changed_link; /* in fs_locks */
     struct fs *fs;
-    uint64_t number; /* the file's: st_ino */
-    struct buf name; /* its key, when it was locked last */
+    uint64_t number; /* the file's st_ino */
+    struct buf name; /* its key when it was last locked */
     int64_t seen;    /* a revision at which it had that key */
 
-    struct fs_lock_table own;  /* what this mount's processes have */
-    struct fs_lock_table lost; /* had, until the lease ended */
+    struct fs_lock_table own;  /* locks held on this mount */
+    struct fs_lock_table lost; /* locks that were lost with the lease */
     struct list others;
-    struct list asks; /* calls, in order of arrival */
-    size_t turns;     /* that are under way: it may not be freed */
-    bool asked_again; /* for one, meanwhile */
+    struct list queue;  /* calls, in order of arrival */
+    size_t depth;       /* nesting of calls that use it; prevents freeing */
+    bool process_again; /* fs_lock_process() was called while nested */
     struct {
         uint32_t uid;
         bool is_reader;
     } last; /* the user of the last request, who pays for commits */
 
     /* This mount's record. */
-    int64_t mod_revision, create_revision; /* 0: there is none */
-    bool all;                              /* it says so */
-    bool dirty;                            /* it is not what it should be */
-    bool unwritten; /* `own` is newer, which is allowed as long as `all` */
-    bool rests;     /* it is to be written down, or to go */
+    int64_t mod_revision, create_revision; /* 0 if there is no record */
+    bool all;                              /* the record is marked `all` */
+    bool dirty;                            /* the record must be rewritten */
+    bool unwritten;  /* `own` is newer than the record; fine with `all` */
+    bool must_write; /* write or delete the record, even with `all` */
     int64_t used_ns, shared_until_ns;
-    size_t accepted_size; /* of the largest value that the store took */
+    size_t accepted_size; /* the largest value that the store accepted */
 
-    /* The transaction that changes it. */
-    struct fs_request request; /* a retry is another turn */
+    /* The transaction that changes the record. */
+    struct fs_request request; /* a retry calls fs_lock_process() */
     bool writes_all;
-    bool voided; /* whatever comes of it */
-    bool probes; /* there may be records that this mount is not sent */
+    bool voided; /* ignore its outcome: the lease was lost */
+    bool probes; /* the server may be hiding records (fs-L6) */
     struct kv_compare compares[2];
     struct kv_op change;
     struct buf key, range, range_end, value;
@@ -121,40 +130,40 @@ struct fs_locked {
 struct fs_locks {
     struct fs *fs;
     struct hmap files;
-    struct list all;     /* the same */
-    struct list changed; /* of them, that the watch has told of */
+    struct list all;     /* the same files, as a list */
+    struct list changed; /* files scheduled for fs_lock_process() */
     size_t waiters_count;
-    struct list users;     /* fs/lock/limits.c */
-    size_t requests_count; /* of them all */
-    size_t killed_count;   /* processes, since their locks could not be kept */
+    struct list users;     /* see fs/lock/limits.c */
+    size_t requests_count; /* of all users */
+    size_t killed_count;   /* processes killed by lost_locks=kill */
     uint64_t arrivals;
-    uint64_t grants, losses; /* so far; the former begins at 1 */
-    bool may_have_lost;      /* false: no file has lost locks */
-    size_t grants_kept;      /* fs/lock/coherence.c */
-    struct list places;      /* oldest first */
+    uint64_t grants, losses; /* counters; `grants` starts at 1 */
+    bool may_have_lost;      /* false if no file has lost locks */
+    size_t grants_kept;      /* grants left by the last forget_idle() */
+    struct list places;      /* of interrupted waiters, oldest first */
     size_t places_count;
 
     /* fs/lock/cached_names.c */
-    uint64_t scanned; /* replays up to this number */
+    uint64_t scanned; /* replays up to this number were scanned */
     struct buf awaited;
 
     /* fs/lock/session.c */
     struct kv_watch watch;
     struct fs_request load, lease;
-    struct fs_request fetch; /* of a record that is partial */
+    struct fs_request fetch; /* reads a partial record */
     struct buf fetch_key;
     bool watches, loaded;
     struct list awaiting; /* calls that wait for the load */
     int64_t leases_ns;    /* when the lease request was sent */
-    uint64_t session;     /* the lease; 0: none */
+    uint64_t session;     /* the lease ID, or 0 */
     int64_t renewed_ns;
     int64_t lasts_ns;
-    struct fs_timer renew, tells, circles;
-    struct fs_timer dooms; /* when the lease may end, with lost_locks=kill */
+    struct fs_timer renew, process_timer, deadlock_timer;
+    struct fs_timer kill_timer; /* for lost_locks=kill */
 };
 
-/* By what the file is known in all mounts; one that was never published has a
- * number of its own. */
+/* Returns the number that identifies the file on all mounts. A file that was
+ * never published has only a local one. */
 static inline uint64_t fs_lock_number(const struct fs_node *n)
 {
     return n->locked_as != 0 ? n->locked_as
@@ -169,7 +178,7 @@ static inline bool fs_locks_are_scoped(const struct fs *fs)
            !bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"));
 }
 
-static inline struct fs_lock_ask *fs_lock_ask_at(struct list *at)
+static inline struct fs_lock_request *fs_lock_request_at(struct list *at)
 {
     return container_of(at, struct fs_call, waiting)->kept;
 }
@@ -181,57 +190,59 @@ static inline struct fs_lock_other *fs_lock_other_at(struct list *at)
 
 /* fs/lock/cached_names.c */
 
-/* Replies once the kernel's cache hides no earlier change. The lock is held
- * already, so the call succeeds even if that takes too long. */
+/* Replies once the kernel's cache hides no earlier change. The lock is already
+ * held, so the call succeeds even if the wait times out. */
 void fs_lock_reply_granted(struct fs_call *c);
 
 /* fs/lock/coherence.c */
 
-/* A lock on `locked` was granted to that process (a thread of it, as a request
- * names it; 0: of another pid namespace).  Its views, and those of who shares
- * the descriptor, show what is newest from their next use on, also of other
- * files; a file that is being read from its beginning is read on as it is. */
+/* Handles a grant on `locked` to `process`, which is a thread ID from a
+ * request, or 0 in another pid namespace. The open files of that process, and
+ * of those that share the descriptor, show the newest revision from their next
+ * use on. An exception is another file that is being read sequentially from its
+ * start, which keeps its value. */
 void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process);
-/* Before a lock is given up: publishes what its holders have written since it
- * was granted; what cannot be published goes, as others may have the lock next.
- * Then `next` is called, with any failure in c->op.settle.status, unless the
- * call has ended early meanwhile. */
+/* Before an unlock, publishes what the holders have written since the grant.
+ * Writes that cannot be published are discarded, because another process may
+ * get the lock next. Then calls `next`, with any failure in
+ * c->op.settle.status, unless the call has ended early. */
 void fs_views_settle(struct fs_call *c, uint32_t process, fs_step *next);
 
 /* fs/lock/deadlock.c */
 
-/* Whether those who are in the way wait, directly or not, for what this one
- * has. */
-bool fs_lock_closes_circle(struct fs_locked *l, const struct fs_lock_ask *a);
+/* Whether the holders of conflicting locks wait, directly or indirectly, for a
+ * lock of this request's owner. */
+bool fs_lock_would_deadlock(struct fs_locked *l,
+                            const struct fs_lock_request *a);
 
 /* fs/lock/grant.c */
 
-/* The file of that number, made when it was unknown. */
+/* Returns the file with that number, and creates it if it is unknown. */
 struct fs_locked *fs_locked_of(struct fs *fs, uint64_t number);
 struct fs_locked *fs_locked_find(const struct fs *fs, uint64_t number);
 void fs_locked_free(struct fs_locked *l);
-/* The key that it had when somebody locked it last. */
+/* Returns the key that the file had when it was last locked. */
 struct bytes fs_locked_name(const struct fs_locked *l);
-/* Adds those of this mount who wait for it, in order. */
+/* Adds this mount's waiters for the file to the table, in order. */
 void fs_locked_waiters(const struct fs_locked *l, struct fs_lock_table *to);
-/* Decides whatever can be decided, or asks the store to; it may free the file.
- * Calls that are decided go on with their ask's `error`. */
-void fs_lock_turn(struct fs_locked *l);
-/* The store refuses the mount's requests: waiting calls end with that error,
- * and go to `over`. */
+/* Decides the file's pending requests, locally or through the store. May free
+ * the file. A decided call continues with its request's `error` set. */
+void fs_lock_process(struct fs_locked *l);
+/* Fails the file's pending requests with `error`, except unlocks, which
+ * succeed. Their calls move to `over`. */
 void fs_lock_refuse(struct fs_locked *l, int error, struct list *over);
-/* An own waiter that closed a circle with others elsewhere is told so; false:
- * there is none. */
-bool fs_lock_look_for_circles(struct fs *fs);
+/* Fails one local waiter that is deadlocked with other mounts, with EDEADLK.
+ * Returns false if there is none. */
+bool fs_lock_break_deadlock(struct fs *fs);
 void fs_lock_other_free(struct fs_lock_other *o);
 void fs_locked_forget_others(struct fs_locked *l);
 
 /* fs/lock/lock.c */
-/* The call asks for its lock, which nothing that it gives up is in the way of
- * any more. */
+/* Adds the call to its file's queue. Any lock that the request releases must be
+ * released already. */
 void fs_lock_enqueue(struct fs_call *c);
-/* The call wants a revision that is committed while the file's locks are held;
- * fs_lock_token_made() is called with it. */
+/* Queues a request for a revision that is committed while the file's locks are
+ * held. fs_lock_token_made() receives it. */
 void fs_lock_enqueue_token(struct fs_call *c);
 
 /* fs/lock/kill.c */
@@ -242,9 +253,10 @@ void fs_lock_kill_holders(struct fs *fs);
 bool fs_lock_is_noted(const struct fs_fence *f, uint32_t holder);
 
 /* fs/lock/places.c */
-void fs_lock_keep_place(const struct fs_lock_ask *a);
-/* The place that the request had before a signal, or else the last one. */
-uint64_t fs_lock_place_of(const struct fs_lock_ask *a);
+void fs_lock_keep_place(const struct fs_lock_request *a);
+/* Returns the place that the request had before a signal, or else a new place
+ * at the end. */
+uint64_t fs_lock_place_of(const struct fs_lock_request *a);
 void fs_lock_places_carry(struct fs_carry *c);
 void fs_lock_places_free(struct fs_locks *s);
 
@@ -253,13 +265,13 @@ void fs_lock_token_made(struct fs_call *c, int64_t revision);
 
 /* fs/lock/session.c */
 
-/* Whether locks can be asked for; if not, all files have their turn when they
- * can. */
+/* Whether the session is ready for lock requests. If not, starts it; all files
+ * are processed once it is ready. */
 bool fs_lock_session_is_ready(struct fs *fs);
-/* Whether the lease is known to last, by this side's clock. */
-bool fs_lock_session_is_sure(const struct fs *fs);
+/* Whether the lease is certain to be valid, by this machine's clock. */
+bool fs_lock_session_is_valid(const struct fs *fs);
 void fs_lock_session_is_lost(struct fs *fs);
-/* The file's own locks are not its holders' any more. */
+/* Marks this mount's locks on the file as lost. */
 void fs_locked_lose(struct fs_locked *l);
 
 #endif

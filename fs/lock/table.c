@@ -1,4 +1,4 @@
-/* Ranges that are split, merged and replaced. */
+/* Splits, merges and replaces locked ranges. */
 
 #include "fs/lock/table.h"
 
@@ -47,13 +47,14 @@ const struct fs_lock *fs_lock_table_conflict(const struct fs_lock_table *t,
     return NULL;
 }
 
-/* Of what the owner has, `lock` takes its range out; where `holds`, it stands
- * there itself. */
+/* Removes the range of `lock` from its owner's locks. With `holds`, inserts
+ * `lock` there. */
 static void replace(struct fs_lock_table *t, struct fs_lock lock, bool holds)
 {
     struct fs_lock_table old = *t;
     *t = (struct fs_lock_table){.count = 0};
-    /* What touches it and is of its kind becomes one with it. */
+    /* Merge the owner's adjacent or overlapping locks of the same mode into
+     * it. */
     for (size_t i = 0; i < old.count; i++) {
         const struct fs_lock *l = &old.locks[i];
         if (holds && fs_lock_same_owner(l, &lock) &&
@@ -63,7 +64,7 @@ static void replace(struct fs_lock_table *t, struct fs_lock lock, bool holds)
             lock.end = l->end > lock.end ? l->end : lock.end;
         }
     }
-    bool among = false; /* its owner's others */
+    bool among = false; /* the previous lock had the same owner */
     for (size_t i = 0; i < old.count; i++) {
         struct fs_lock l = old.locks[i];
         const bool mine = fs_lock_same_owner(&l, &lock);
@@ -178,7 +179,7 @@ void fs_carry_locks(struct fs_carry *c, struct fs_lock_table *t)
     const size_t count = fs_carry_count(c, t->count);
     for (size_t i = 0; i < count; i++) {
         struct fs_lock l =
-            c->loads ? (struct fs_lock){.uid = FS_LOCK_NOBODY} : t->locks[i];
+            c->loads ? (struct fs_lock){.uid = FS_LOCK_NO_USER} : t->locks[i];
         CARRY(c, l.kind);
         CARRY(c, l.exclusive);
         CARRY(c, l.pid);

@@ -1,11 +1,11 @@
-/* The locks on one file: which are held, and what that forbids.
+/* The table of locks on one file, and their conflicts. It uses no request,
+ * store or clock.
  *
- * Pure: no request, store or clock.  The rules are the kernel's, to the order
- * in which conflicts are named (tests/fs/lock/lock_table_test.c holds both side
- * by side): flock(2) and fcntl(2) locks do not see each other, an owner never
- * conflicts with itself, what it locks replaces what it had there, and its
- * touching locks of one kind become one.
- */
+ * The rules are the kernel's, including the order in which conflicts are
+ * reported (tests/fs/lock/lock_table_test.c compares the two). flock(2) and
+ * fcntl(2) locks are independent, and an owner never conflicts with itself. A
+ * new lock replaces the owner's locks in its range, and the owner's adjacent
+ * locks of the same mode are merged. */
 #ifndef FS_LOCK_TABLE_H
 #define FS_LOCK_TABLE_H
 
@@ -13,35 +13,35 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define FS_LOCK_END    ((uint64_t)INT64_MAX) /* of a file: its last offset */
-#define FS_LOCK_NOBODY UINT32_MAX
+#define FS_LOCK_END     ((uint64_t)INT64_MAX) /* a file's last offset */
+#define FS_LOCK_NO_USER UINT32_MAX
 
 enum fs_lock_kind {
     FS_LOCK_WHOLE, /* flock(2) */
-    FS_LOCK_RANGE  /* fcntl(2): a process's, or a description's */
+    FS_LOCK_RANGE  /* fcntl(2), including OFD locks */
 };
 
 struct fs_lock {
     enum fs_lock_kind kind;
     bool exclusive;
     bool is_reader;      /* its user may not write the file */
-    uint32_t uid;        /* of that user; FS_LOCK_NOBODY after a reload */
-    uint32_t process;    /* the thread group of `pid`; 0: elsewhere */
-    uint32_t pid;        /* who asked for it ... */
-    uint32_t opener;     /* ... and who opened the file; 0: elsewhere */
-    uint64_t mount;      /* whose owner it is; 0: this one's */
-    uint64_t owner;      /* as the kernel names it */
-    uint64_t handle;     /* through which it was asked for */
-    uint64_t inode;      /* of that handle */
+    uint32_t uid;        /* that user; FS_LOCK_NO_USER after a reload */
+    uint32_t process;    /* the thread group of `pid`; 0 if not local */
+    uint32_t pid;        /* the thread that requested it */
+    uint32_t opener;     /* the file's opener; 0 if not local */
+    uint64_t mount;      /* the owner's lock session; 0 for this mount */
+    uint64_t owner;      /* the kernel's lock owner ID */
+    uint64_t handle;     /* the file handle of the request */
+    uint64_t inode;      /* that handle's inode */
     uint32_t stranger;   /* the last process found not to share the handle */
     uint64_t start, end; /* the first and the last byte */
-    uint64_t arrival;    /* of who waits: a revision; 0: not known */
-    uint64_t token;      /* a revision committed under it; 0: none yet */
+    uint64_t arrival;    /* a waiter's revision of arrival; 0 if unknown */
+    uint64_t token;      /* a revision committed under it, or 0 */
 };
 
-/* Zeroed is empty. */
+/* Zero-initialize it. */
 struct fs_lock_table {
-    struct fs_lock *locks; /* an owner's stand together, by their start */
+    struct fs_lock *locks; /* grouped by owner, then sorted by start */
     size_t count, capacity;
 };
 
@@ -53,31 +53,32 @@ static inline bool fs_lock_same_owner(const struct fs_lock *a,
     return a->kind == b->kind && a->owner == b->owner && a->mount == b->mount;
 }
 
-/* Whether the one forbids the other. */
 bool fs_lock_conflicts(const struct fs_lock *a, const struct fs_lock *b);
-/* The first lock that forbids this one, at or after the place `from`; NULL:
- * none. */
+/* Returns the first lock at or after index `from` that conflicts with `wanted`,
+ * or NULL. */
 const struct fs_lock *fs_lock_table_conflict(const struct fs_lock_table *t,
                                              const struct fs_lock *wanted,
                                              size_t from);
-/* Adds it as it is, whatever is there. */
+/* Appends the lock without merging or checking for conflicts. */
 void fs_lock_table_add(struct fs_lock_table *t, const struct fs_lock *lock);
-/* Whether the owner has just that, or more. */
+/* Whether the owner has a lock of the same mode that covers the range. */
 bool fs_lock_table_has(const struct fs_lock_table *t,
                        const struct fs_lock *wanted);
 bool fs_lock_table_has_handle(const struct fs_lock_table *t, uint64_t handle);
-/* The owner has it, in the place of what it had there; nothing conflicts. */
+/* Sets the lock, replacing its owner's locks in that range. It must not
+ * conflict. */
 void fs_lock_table_set(struct fs_lock_table *t, const struct fs_lock *lock);
-/* The owner has nothing in that range. */
+/* Removes the owner's locks from the range. */
 void fs_lock_table_clear(struct fs_lock_table *t, const struct fs_lock *range);
-/* By how many locks the table grows if the range is set, or else cleared. */
+/* Returns by how many locks the table grows if the range is set (is_set) or
+ * cleared. */
 ptrdiff_t fs_lock_table_growth(const struct fs_lock_table *t,
                                const struct fs_lock *range, bool is_set);
-/* Whether the owner has something in that range that it would lose by unlocking
- * it; or, by taking this lock, whose hold on others is weaker. */
+/* Whether the owner would release anything in that range: any lock if
+ * `unlocks`, and otherwise a write lock that is downgraded. */
 bool fs_lock_table_gives_up(const struct fs_lock_table *t,
                             const struct fs_lock *range, bool unlocks);
-/* All that was taken through the handle. */
+/* Removes all locks that were taken through the handle. */
 void fs_lock_table_drop_handle(struct fs_lock_table *t, uint64_t handle);
 
 struct fs_carry;

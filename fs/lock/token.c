@@ -1,17 +1,18 @@
-/* user.keelfs.lock_revision: a number that grows with every holder of a file's
- * locks, for storage outside of the tree to tell a late write by.
+/* user.keelfs.lock_revision: a fencing token, which grows with every holder of
+ * a file's locks. External storage can use it to reject a late write of an
+ * earlier holder.
  *
- * It is a revision committed while the lock was held, made when a holder first
- * asks.  Holders are who asked for the lock, who opened the file, and their
- * descendants: a script's getfattr.
- */
+ * The token is a revision that is committed while the lock is held, when a
+ * holder first reads the attribute. The holders are the process that requested
+ * the lock, the one that opened the file, and their descendants, such as a
+ * script's getfattr. */
 
 #include <errno.h>
 
 #include "fs/lock/lock.h"
 #include "fs/lock/state.h"
 
-/* The asker's own lock, or that of an ancestor; NULL: it has none. */
+/* Returns a lock of the caller or of one of its ancestors, or NULL. */
 static struct fs_lock *lock_of(const struct fs *fs, struct fs_lock_table *t,
                                uint32_t thread)
 {
@@ -36,7 +37,7 @@ void fs_lock_token_made(struct fs_call *c, int64_t revision)
     struct fs_lock *lock =
         l == NULL ? NULL : lock_of(c->fs, &l->own, c->who.thread);
     if (lock == NULL) {
-        fs_reply_errno(c, EIO); /* lost meanwhile */
+        fs_reply_errno(c, EIO); /* the lock was lost meanwhile */
         return;
     }
     lock->token = (uint64_t)revision;
@@ -63,7 +64,7 @@ void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size)
     }
     c->size = size;
     fs_call_hold_node(c, n);
-    if (lock->token != 0 && fs_lock_session_is_sure(fs)) {
+    if (lock->token != 0 && fs_lock_session_is_valid(fs)) {
         fs_xattr_reply_number(c, (int64_t)lock->token);
     } else {
         fs_lock_enqueue_token(c);

@@ -34,9 +34,10 @@ void fs_read_groups(uint32_t thread, struct fs_credentials *c)
     fs_proc_close(&p);
 }
 
-/* The ranges of our IDs that the thread's user namespace maps.  A line is
- * "INSIDE OUTSIDE COUNT"; OUTSIDE is ours, unless the namespace is ours too.
- * That is so, or makes no difference, if the two maps read the same. */
+/* Reads the ranges of our IDs that the thread's user namespace maps. A line is
+ * "INSIDE OUTSIDE COUNT". OUTSIDE is in our namespace, unless the thread shares
+ * that namespace. If the two maps are equal, it does share it, or the
+ * difference does not matter. */
 static bool read_map(uint32_t thread, const char *name, struct buf *ret,
                      bool *nested)
 {
@@ -60,7 +61,7 @@ static bool read_map(uint32_t thread, const char *name, struct buf *ret,
     return seen;
 }
 
-/* The real, effective, saved and filesystem user ID. */
+/* Reads the real, effective, saved and filesystem user IDs. */
 static bool read_uids(uint32_t thread, uint32_t ret[4])
 {
     struct fs_proc p = fs_proc_open_thread(thread, "status");
@@ -82,7 +83,7 @@ bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c)
     if (thread == 0 || syscall(SYS_capget, &head, sets) != 0) {
         return false;
     }
-    uint64_t set = sets[0].effective; /* has all that concern files */
+    uint64_t set = sets[0].effective; /* word 0 has all file capabilities */
     const bool root = c->uid == 0;
     const bool overrides = (set & CAP_TO_MASK(CAP_DAC_OVERRIDE)) != 0;
     /* The request may come with other credentials than the thread's own: for
@@ -98,7 +99,8 @@ bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c)
         }
     }
     /* Any user has all capabilities in a new user namespace, so they count only
-     * where that is seen; but root's are taken as the kernel reports them. */
+     * if the thread's namespace can be inspected. Root's are accepted as the
+     * kernel reports them. */
     if (set != 0 && !fs_proc_shares_users(thread) &&
         !(read_map(thread, "uid_map", &c->uids, &c->nested) &&
           read_map(thread, "gid_map", &c->gids, &c->nested)) &&

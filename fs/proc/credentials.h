@@ -6,22 +6,22 @@
 
 #define FS_CAPABILITIES_ALL UINT64_MAX
 
-/* With only the IDs set, it has no other group for certain and no capability.
- * All IDs are those of the mount's user namespace. */
+/* If only the IDs are set, the supplementary groups are unknown and there are
+ * no capabilities. All IDs are those of the mount's user namespace. */
 struct fs_credentials {
-    uint32_t uid, gid; /* of the request */
-    bool has_groups;   /* they are known */
-    struct buf groups; /* uint32_t */
+    uint32_t uid, gid; /* from the FUSE request */
+    bool has_groups;   /* `groups` is known */
+    struct buf groups; /* an array of uint32_t */
     uint64_t capabilities;
-    /* In a nested user namespace they apply only to files whose IDs are mapped
-     * there: ranges of two uint32_t, the first ID and the count. */
+    /* In a nested user namespace, capabilities apply only to files whose IDs
+     * are mapped there. A range is two uint32_t: the first ID and the count. */
     bool nested;
     struct buf uids, gids;
 };
 void fs_credentials_fini(struct fs_credentials *c);
 
-/* The thread must be waiting for the answer to a request.  What cannot be seen
- * stays as it is; false then. */
+/* The thread must be waiting for the reply to a request. Fields that /proc
+ * hides stay unchanged, and fs_read_capabilities() then returns false. */
 void fs_read_groups(uint32_t thread, struct fs_credentials *c);
 bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c);
 /* Whether /proc hides the caller's descriptors for certain: it is outside the

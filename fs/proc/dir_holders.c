@@ -1,5 +1,6 @@
-/* The links of a process in execve() wait for whatever mount it closes a file
- * of.  It is scanned when that is over, and may hold all if it hangs there. */
+/* Reading the links of a process in execve() blocks while it closes a file, on
+ * any mount. The scan therefore waits until execve() is over. If the process
+ * hangs there, every directory counts as held. */
 
 #include "fs/proc/dir_holders.h"
 
@@ -14,7 +15,7 @@
 #include "fs/proc/procfs.h"
 
 #define PAUSE_NS   2000000
-#define PAUSES_MAX 250 /* of one look */
+#define PAUSES_MAX 250 /* per scan */
 
 static void found(struct fs_look *look, uint64_t id)
 {
@@ -23,10 +24,10 @@ static void found(struct fs_look *look, uint64_t id)
     }
 }
 
-/* A link is followed only if it ends in one of the names.  True: it is a
- * descriptor that has marks. */
-static bool see_link(struct fs_look *look, dev_t device, int directory,
-                     const char *link)
+/* Checks one link, and follows it only if its target ends in one of the
+ * directories' names. Returns true for an inotify or fanotify descriptor. */
+static bool check_link(struct fs_look *look, dev_t device, int directory,
+                       const char *link)
 {
     char text[PATH_MAX];
     struct statx stx;
@@ -47,15 +48,15 @@ static bool see_link(struct fs_look *look, dev_t device, int directory,
            strcmp(text, "anon_inode:[fanotify]") == 0;
 }
 
-static void see_process(struct fs_look *look, dev_t device, uint32_t process)
+static void check_process(struct fs_look *look, dev_t device, uint32_t process)
 {
     struct fs_proc fds = fs_proc_open(process, "fd");
-    (void)see_link(look, device, fds.fd, "../cwd");
-    (void)see_link(look, device, fds.fd, "../root");
+    (void)check_link(look, device, fds.fd, "../cwd");
+    (void)check_link(look, device, fds.fd, "../root");
     for (uint32_t fd; fs_proc_next_id(&fds, &fd);) {
         char link[16];
         (void)snprintf(link, sizeof link, "%u", fd);
-        if (see_link(look, device, fds.fd, link)) {
+        if (check_link(look, device, fds.fd, link)) {
             struct fs_proc info = fs_proc_open_fdinfo(process, fd);
             for (struct fs_mark m; fs_proc_next_mark(&info, &m);) {
                 found(look, m.device == device ? m.inode : 0);
@@ -69,7 +70,7 @@ static void see_process(struct fs_look *look, dev_t device, uint32_t process)
 void fs_holders_look(struct fs_look *look)
 {
     static const struct timespec pause = {.tv_nsec = PAUSE_NS};
-    const long hung = look->hung; /* it is not waited for again */
+    const long hung = look->hung; /* do not wait for it again */
     struct fs_proc all = fs_proc_open(0, "");
     unsigned pauses = 0;
     look->hung = 0;
@@ -79,7 +80,7 @@ void fs_holders_look(struct fs_look *look)
             (void)nanosleep(&pause, NULL);
         }
         if (look->hung == 0) {
-            see_process(look, look->device, id);
+            check_process(look, look->device, id);
         }
     }
     for (size_t i = 0; look->hung != 0 && i < look->count; i++) {

@@ -13,18 +13,19 @@
 
 struct fs_look {
     dev_t device;
-    long hung; /* the process that hung in execve() at the last look, or 0 */
+    long hung; /* the process that hung in execve() in the last scan, or 0 */
     size_t count;
     struct fs_looked_at {
-        struct fs_node *node; /* held; the thread does not touch it */
+        struct fs_node *node; /* a reference that the worker does not use */
         uint64_t id;
         char name[NAME_MAX + 1];
-        bool held;     /* the answer */
-        bool outdated; /* the loop's: the directory has had a key since */
+        bool held; /* the result */
+        /* Set by the loop if the directory got a key meanwhile. */
+        bool outdated;
     } at[FS_LOOK_MAX];
 };
 
-/* Scans all processes, so never on the loop's thread. */
+/* Scans all processes, so it must not run on the event loop. */
 void fs_holders_look(struct fs_look *look);
 
 #endif

@@ -23,8 +23,9 @@ struct login_lookup {
     struct fs_identity found;
 };
 
-/* getpwuid() may ask the network, or a service that waits for this mount, so
- * only the local file is read.  A symbolic link could lead into the mount. */
+/* getpwuid() may query the network, or a service that waits for this mount, so
+ * only the local file is read. O_NOFOLLOW is needed because a symbolic link
+ * could lead into the mount. */
 static void read_login(struct offload *o)
 {
     struct login_lookup *l = container_of(o, struct login_lookup, offload);
@@ -96,8 +97,8 @@ void fs_read_identity(uint32_t uid, uint32_t thread, int64_t now_ns,
     if (thread == 0) {
         return;
     }
-    /* Other threads have names of their own, such as "worker-3".  The name
-     * cannot be cached, because execve() changes it. */
+    /* Use the main thread's name; other threads have names such as "worker-3".
+     * The name cannot be cached, because execve() changes it. */
     struct fs_proc comm =
         fs_proc_reopen(fs_system_real.thread_group(thread), FS_PROC_COMM);
     if (comm.text.size > 0) { /* it ends with a newline */

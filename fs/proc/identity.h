@@ -4,14 +4,15 @@
 
 #include <stdint.h>
 
-/* An empty name is not known. */
+/* A name is empty if it is unknown. */
 struct fs_identity {
     char host[65];
     char login[65];
     char program[17]; /* as ps(1) shows it; the process can change it */
 };
 
-/* Thread 0 is unknown. */
+/* With thread 0, which is an unknown process, the program's name stays
+ * empty. */
 void fs_read_identity(uint32_t uid, uint32_t thread, int64_t now_ns,
                       struct fs_identity *ret);
 

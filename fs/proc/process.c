@@ -1,5 +1,6 @@
-/* What processes are and have.  All of this runs on the loop's thread, while
- * they may wait for it: fs/proc/procfs.h says what may be read then. */
+/* Reads the state, ancestry and descriptors of processes. All of this runs on
+ * the event loop, while those processes may be waiting for the loop.
+ * fs/proc/procfs.h says which files are safe to read then (fs-F26). */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -31,7 +32,7 @@ static bool spend(size_t *budget, size_t cost)
     return budget == NULL;
 }
 
-/* The number in a line of "status", or `unknown`. */
+/* Returns the number in a line of "status", or `unknown`. */
 static uint64_t status_of(uint32_t thread, const char *name, int base,
                           uint64_t unknown)
 {
@@ -42,20 +43,20 @@ static uint64_t status_of(uint32_t thread, const char *name, int base,
     return ret;
 }
 
-/* Signal 0 finds a thread only by the group it is in. */
+/* tgkill() with signal 0 finds a thread only in its own thread group. */
 static bool is_in_group(uint32_t thread, uint32_t group)
 {
     return syscall(SYS_tgkill, group, thread, 0) == 0 || errno == EPERM;
 }
 
-/* The file in /proc costs more than all the rest of a request, so where a
- * thread was is tried first. */
+/* Reading "status" costs more than all the rest of a request, so try the
+ * thread's cached group first. */
 static uint32_t thread_group(uint32_t thread)
 {
     static _Thread_local struct {
         uint32_t thread, group;
     } seen[256];
-    static _Thread_local uint32_t leaders[16]; /* that have asked lately */
+    static _Thread_local uint32_t leaders[16]; /* recent callers */
     const size_t at = thread % count_of(seen);
     if (seen[at].thread == thread && is_in_group(thread, seen[at].group)) {
         return seen[at].group;
@@ -66,14 +67,15 @@ static uint32_t thread_group(uint32_t thread)
     }
     uint32_t group = (uint32_t)status_of(thread, "Tgid:", 10, 0);
     for (size_t i = 0; group == 0 && i < count_of(leaders); i++) {
-        group = is_in_group(thread, leaders[i]) ? leaders[i] : 0; /* hidepid */
+        /* For hidepid. */
+        group = is_in_group(thread, leaders[i]) ? leaders[i] : 0;
     }
     seen[at].thread = thread;
     seen[at].group = group != 0 ? group : thread;
     return seen[at].group;
 }
 
-/* A deadly signal is pending as SIGKILL in every thread of its group. */
+/* A fatal signal is pending as SIGKILL in every thread of the group. */
 static bool is_dying(uint32_t thread)
 {
     const uint64_t deadly = 1ULL << (SIGKILL - 1);
@@ -87,7 +89,7 @@ static uint32_t parent(uint32_t group)
 
 static uint32_t newest(void)
 {
-    static _Thread_local struct fs_proc last; /* open for good */
+    static _Thread_local struct fs_proc last; /* stays open */
     char text[16] = "";
     if (last.fd == 0) {
         last = fs_proc_hides() ? (struct fs_proc){.fd = -1}
@@ -123,7 +125,7 @@ static struct exit exit_of(uint32_t thread, const char *name)
     return ret;
 }
 
-/* A signal that ends a process without a core dump stays pending. */
+/* A signal that kills a process without a core dump stays pending. */
 static bool has_deadly_signal(uint32_t thread)
 {
     static const char *const lines[] = {
@@ -142,8 +144,9 @@ static bool has_deadly_signal(uint32_t thread)
 
 static bool was_killed(uint32_t thread)
 {
-    enum { EXITING = 0x4, SIGNALED = 0x400 }; /* PF_... */
-    /* A process that exits has given up its memory, and is not in execve(). */
+    enum { EXITING = 0x4, SIGNALED = 0x400 }; /* the kernel's PF_ flags */
+    /* An exiting process has released its memory. That also rules out execve(),
+     * during which reading "stat" would block. */
     if (memory_of_caller(thread) != FS_MEMORY_NONE) {
         return false;
     }
@@ -154,9 +157,10 @@ static bool was_killed(uint32_t thread)
     if ((all.flags & EXITING) == 0 || all.code != 0) {
         return (all.flags & EXITING) != 0 && (all.code & 0x7f) != 0;
     }
-    /* Without the right to trace it the code reads 0.  But exit() ends the
-     * other threads by a signal, too; if there were any, they have page faults
-     * of their own. */
+    /* Without permission to trace the process, its exit code reads as 0.
+     * PF_SIGNALED alone proves nothing, because exit() also ends the other
+     * threads by a signal. If there were other threads, the process has more
+     * page faults than this thread. */
     struct fs_proc traced = fs_proc_open_thread(thread, "syscall");
     (void)fs_proc_next(&traced, '\n');
     const bool hidden = traced.error == EACCES || traced.error == EPERM;
@@ -165,8 +169,9 @@ static bool was_killed(uint32_t thread)
            (own.faults == all.faults || has_deadly_signal(thread));
 }
 
-/* process_mrelease(2) needs no rights and refuses a process that lives, with
- * EINVAL.  All it does to one that exits is to free its memory sooner. */
+/* Detects the exit of a process that /proc hides. process_mrelease(2) needs no
+ * permission, and fails with EINVAL for a live process. Its only effect on an
+ * exiting one is to free the memory sooner. */
 static bool exits_unseen(uint32_t thread)
 {
     if (status_of(thread, "Tgid:", 10, 0) != 0) {
@@ -202,8 +207,8 @@ bool fs_process_is_older(uint32_t process, int64_t age_ns)
 
 /* --- children --- */
 
-/* Its directory's time is when somebody first looked there: no sooner than it
- * began. */
+/* Whether the process may be younger than age_ns. The ctime of /proc/PID is
+ * that of the first access, which is never before the process started. */
 static bool is_younger(uint32_t process, int64_t age_ns)
 {
     const int64_t tick_ns = 1000000000LL / sysconf(_SC_CLK_TCK);
@@ -225,7 +230,7 @@ static size_t children_of_thread(uint32_t group, uint32_t thread,
     (void)snprintf(name, sizeof name, "task/%u/children", thread);
     struct fs_proc p = fs_proc_open_thread(group, name);
     bool seen = spend(budget, FS_FILE_COST);
-    /* The kernel needs about as long for each as for a system call. */
+    /* Listing a child costs the kernel about as much as a system call. */
     for (const char *word; seen && (word = fs_proc_next(&p, ' ')) != NULL;) {
         const uint32_t id = (uint32_t)strtoul(word, NULL, 10);
         buf_append(&list, (struct bytes){(const uint8_t *)&id, sizeof id});
@@ -273,7 +278,8 @@ static size_t children(uint32_t group, int64_t age_ns, uint32_t *ret,
 
 /* --- descriptors --- */
 
-/* The device of a mount that the process sees; 0: it sees none of that id. */
+/* Returns the device of the mount with that ID in the process's mount
+ * namespace, or 0. */
 static uint64_t device_of(uint32_t group, uint64_t mount)
 {
     char id[24];
@@ -287,14 +293,15 @@ static uint64_t device_of(uint32_t group, uint64_t mount)
     return makedev(high, low);
 }
 
-/* A descriptor that may be of a file on the device. */
+/* A descriptor that may refer to a file on the mount's device. */
 struct sighting {
     uint32_t group;
-    int descriptor;  /* -1: all of the group's have come */
-    uint64_t number; /* of the file; 0: it was not looked at */
+    int descriptor;  /* -1 ends the group's entries */
+    uint64_t number; /* the file's inode number; 0 if not read */
 };
 
-/* By what costs least to see.  `follows`: its link may be followed. */
+/* A cheap first test of whether the descriptor may refer to the file. `follows`
+ * says whether its link may be followed. */
 static bool may_be_of(int directory, const struct fs_file *file, bool follows,
                       struct sighting *s)
 {
@@ -324,9 +331,10 @@ static void add_sighting(struct buf *to, struct sighting s)
     buf_append(to, (struct bytes){(const uint8_t *)&s, sizeof s});
 }
 
-/* One system call for each descriptor.  False: they cannot be seen. */
-static bool look(uint32_t group, const struct fs_file *file, bool follows,
-                 struct buf *to)
+/* Collects the process's candidate descriptors, at one system call each.
+ * Returns false if they are hidden or exceed the budget. */
+static bool scan_descriptors(uint32_t group, const struct fs_file *file,
+                             bool follows, struct buf *to)
 {
     const uint32_t thread = file->waits != 0 ? file->waits : group;
     const size_t before = to->size;
@@ -339,7 +347,8 @@ static bool look(uint32_t group, const struct fs_file *file, bool follows,
         }
         seen = spend(file->budget, 1);
     }
-    /* The directory of a process that exits is root's, but it has no table. */
+    /* The fd directory of an exiting process belongs to root, but such a
+     * process has no descriptors. */
     seen = seen && (!fs_proc_failed(&fds, thread) ||
                     status_of(thread, "FDSize:", 10, 1) == 0);
     fs_proc_close(&fds);
@@ -351,7 +360,7 @@ static bool look(uint32_t group, const struct fs_file *file, bool follows,
     return seen;
 }
 
-/* The first of the group's; NULL: it was not looked at. */
+/* Returns the group's first entry, or NULL if the group was not scanned. */
 static const struct sighting *sightings_of(const struct buf *seen,
                                            uint32_t group)
 {
@@ -373,7 +382,7 @@ mode_t fs_rights_of(int flags)
     return rights[flags & O_ACCMODE];
 }
 
-/* 1 if it is of the file, 0 if not, or FS_UNSEEN. */
+/* Returns 1 if the descriptor refers to the file, 0 if not, or FS_UNSEEN. */
 static size_t is_of(const struct sighting *s, const struct fs_file *file,
                     struct fs_descriptor *ret)
 {
@@ -410,11 +419,14 @@ static size_t descriptors(uint32_t group, const struct fs_file *file,
         file->seen != NULL && file->waits != 0 ? file->seen : &own;
     size_t count = 0;
     if (sightings_of(seen, group) == NULL) {
-        /* A process that waits for our answer begins no execve() before. */
+        /* A process that waits for our reply cannot begin an execve()
+         * meanwhile. */
         const bool follows = file->waits != 0 &&
                              memory_of_caller(file->waits) != FS_MEMORY_EXECVE;
-        seen = follows ? seen : &own; /* else it is of this file's rights */
-        count = look(group, file, follows, seen) ? 0 : FS_UNSEEN;
+        /* Without `follows`, the result depends on this file's access mode, so
+         * it is not cached. */
+        seen = follows ? seen : &own;
+        count = scan_descriptors(group, file, follows, seen) ? 0 : FS_UNSEEN;
     }
     for (const struct sighting *s = sightings_of(seen, group);
          s != NULL && s->descriptor >= 0 && count < max; s++) {
@@ -429,9 +441,9 @@ static size_t descriptors(uint32_t group, const struct fs_file *file,
 
 #define SYSCALL_SIZE 256
 
-/* This does not wait.  The file is guarded by a lock that only an execve() in
- * the thread's group takes, when all its other threads are gone; and a thread
- * whose request was read goes nowhere before the answer, not even killed. */
+/* This read cannot block. Only an execve() in the thread's group takes the
+ * file's lock, and only after all other threads have exited. A thread whose
+ * FUSE request was read cannot exit before the reply, even if it is killed. */
 static const char *syscall_of(uint32_t thread, char ret[SYSCALL_SIZE])
 {
     struct fs_proc p = fs_proc_open_thread(thread, "syscall");
@@ -472,7 +484,8 @@ static int64_t wall_ns(void)
     return now.tv_sec * 1000000000LL + now.tv_nsec;
 }
 
-/* From the random bytes that the kernel gives to each new program. */
+/* Derives a secret from the random bytes that the kernel gives each new
+ * program. */
 static uint64_t secret(void)
 {
     uint64_t halves[2] = {0, 0};

@@ -23,7 +23,8 @@ static bool links_to(const char *path, const char *target)
            strcmp(text, target) == 0;
 }
 
-/* False in a pid namespace without a /proc of its own: the IDs are others'. */
+/* Whether /proc belongs to our pid namespace. If not, its IDs name other
+ * processes. */
 static bool is_ours(void)
 {
     static atomic_int ours = -1;
@@ -37,7 +38,8 @@ static bool is_ours(void)
 
 static const char *path_of(uint32_t id, const char *name, char ret[PATH_SIZE])
 {
-    (void)snprintf(ret, PATH_SIZE, "/proc/%.0u/%s", id, name); /* 0: nothing */
+    /* Id 0 prints as "". */
+    (void)snprintf(ret, PATH_SIZE, "/proc/%.0u/%s", id, name);
     return ret;
 }
 
@@ -87,7 +89,7 @@ bool fs_proc_failed(const struct fs_proc *p, uint32_t thread)
            (kill((pid_t)thread, 0) == 0 || errno == EPERM);
 }
 
-/* Drops what was consumed and reads more.  False at the end. */
+/* Drops the consumed bytes and reads more. Returns false at the end. */
 static bool fill(struct fs_proc *p, ssize_t (*reader)(int, void *, size_t))
 {
     if (p->ended) {
@@ -106,15 +108,15 @@ static bool fill(struct fs_proc *p, ssize_t (*reader)(int, void *, size_t))
     return !p->ended;
 }
 
-/* An open file shows its thread's present state, and fails once the thread has
- * ended, even if the ID is reused. */
+/* An open file in /proc shows its thread's current state, and fails once the
+ * thread has ended, even if the ID is reused. */
 struct fs_proc fs_proc_reopen(uint32_t thread, enum fs_proc_file file)
 {
     static const char *const names[FS_PROC_FILES] = {[FS_PROC_COMM] = "comm",
                                                      [FS_PROC_STATM] = "statm",
                                                      [FS_PROC_FD] = "fd"};
     static _Thread_local struct open_file {
-        uint32_t thread; /* 0: the slot is empty */
+        uint32_t thread; /* 0 for an empty slot */
         int fd;
     } cache[FS_PROC_FILES][4];
     struct open_file *f = &cache[file][thread % count_of(cache[file])];
@@ -146,7 +148,7 @@ char *fs_proc_next(struct fs_proc *p, char delimiter)
         if (size == 0) {
             return NULL;
         }
-        buf_append_byte(&p->text, 0); /* the last one has no delimiter */
+        buf_append_byte(&p->text, 0); /* the last record has no delimiter */
     }
     char *record = (char *)p->text.data + p->at;
     record[size] = '\0';
@@ -184,8 +186,8 @@ static uint64_t hex_after(const char *line, const char *name)
     return at == NULL ? 0 : strtoull(at + strlen(name), NULL, 16);
 }
 
-/* "inotify wd:1 ino:HEX sdev:HEX ...", "fanotify ino:HEX sdev:HEX ...",
- * "fanotify sdev:HEX ...", "fanotify mnt_id:HEX ..." */
+/* Parses lines such as "inotify wd:1 ino:HEX sdev:HEX ...", "fanotify ino:HEX
+ * sdev:HEX ...", "fanotify sdev:HEX ..." and "fanotify mnt_id:HEX ...". */
 bool fs_proc_next_mark(struct fs_proc *fdinfo, struct fs_mark *ret)
 {
     for (const char *line; (line = fs_proc_next(fdinfo, '\n')) != NULL;) {
@@ -209,7 +211,7 @@ uint64_t fs_proc_column(const char *text, int skip)
     return text == NULL ? 0 : strtoull(text, NULL, 10);
 }
 
-/* "SIZE RESIDENT SHARED TEXT ..." */
+/* statm is "SIZE RESIDENT SHARED TEXT ...". */
 enum fs_memory fs_statm_memory(const char *statm)
 {
     return fs_proc_column(statm, 3) > 0   ? FS_MEMORY_PROGRAM
@@ -246,7 +248,8 @@ bool fs_proc_hides(void)
 bool fs_proc_shows_all(void)
 {
     return !fs_proc_hides() &&
-           links_to("/proc/self/ns/pid", "pid:[4026531836]"); /* the first */
+           /* The initial one. */
+           links_to("/proc/self/ns/pid", "pid:[4026531836]");
 }
 
 dev_t fs_device_of(const char *path)

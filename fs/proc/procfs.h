@@ -1,12 +1,13 @@
-/* The one reader of /proc: files record by record, and directories of
- * processes, threads or descriptors number by number.
+/* The only reader of /proc. It reads files record by record, and the numeric
+ * entries of directories of processes, threads or descriptors.
  *
  * Processes may be waiting for the caller, so nothing here sends a request to a
- * mount.  And a process in execve() keeps a lock while it closes files, which
- * kcmp(2), its links (fd/N, cwd), "stat" and whatever shows its memory wait
- * for.  "status", "statm", "mountinfo" and the "fdinfo" of files never do; that
- * of an epoll waits while one of its files is polled, which is not by us after
- * fs_replay_first_poll(). */
+ * mount (fs-F26). A process in execve() holds a lock while it closes files.
+ * That lock blocks kcmp(2) and reads of its links (fd/N, cwd), of "stat" and of
+ * the files that show its memory. Reads of "status", "statm", "mountinfo" and
+ * the "fdinfo" of files never block. The "fdinfo" of an epoll descriptor blocks
+ * while one of its files is being polled, but after fs_replay_first_poll() no
+ * poll waits for this mount. */
 #ifndef FS_PROC_PROCFS_H
 #define FS_PROC_PROCFS_H
 
@@ -14,7 +15,8 @@
 
 #include "lib/base/buf.h"
 
-/* If it cannot be opened or read, it has no more records and `error` is set. */
+/* An open file or directory in /proc. If opening or reading fails, it has no
+ * more records and `error` is set. */
 struct fs_proc {
     int fd;
     int error;
@@ -24,58 +26,62 @@ struct fs_proc {
     size_t at;
 };
 
-/* /proc/ID/NAME; /proc/NAME if `id` is 0.  Always to be closed. */
+/* Opens /proc/ID/NAME, or /proc/NAME if `id` is 0. Close the result even after
+ * an error. */
 struct fs_proc fs_proc_open(uint32_t id, const char *name);
-/* The same by an ID from a request, which is of our pid namespace. */
+/* The same for a thread ID from a FUSE request. Fails with EACCES if the ID is
+ * 0, or if /proc belongs to another pid namespace. */
 struct fs_proc fs_proc_open_thread(uint32_t thread, const char *name);
 struct fs_proc fs_proc_open_fdinfo(uint32_t id, uint32_t descriptor);
 /* Files that each write or close needs.  They stay open for the last few
  * threads, because opening one costs several times as much as reading it. */
 enum fs_proc_file { FS_PROC_COMM, FS_PROC_STATM, FS_PROC_FD, FS_PROC_FILES };
-/* Like fs_proc_open_thread(), and `text` has the first chunk already.  Close it
+/* Like fs_proc_open_thread(), but `text` already has the first chunk. Close it
  * before the next call for the same kind of file. */
 struct fs_proc fs_proc_reopen(uint32_t thread, enum fs_proc_file file);
 void fs_proc_close(struct fs_proc *p);
 bool fs_proc_stat(uint32_t id, const char *name, struct stat *ret);
 
-/* Whether it could not be read for another reason than that the thread, or its
- * descriptor, is gone: no right to, hidepid, a lack of descriptors. */
+/* Whether the read failed although the thread or descriptor still exists: for
+ * lack of permission, because of hidepid, or for lack of descriptors. */
 bool fs_proc_failed(const struct fs_proc *p, uint32_t thread);
 
-/* The next record, without its delimiter, valid until the next call; NULL at
- * the end. */
+/* Returns the next record without its delimiter, or NULL at the end. It is
+ * valid until the next call. */
 char *fs_proc_next(struct fs_proc *p, char delimiter);
-/* The rest of the next line that begins with `name`; "" if there is none. */
+/* Returns the rest of the next line that begins with `name`, or "". */
 char *fs_proc_find(struct fs_proc *p, const char *name);
-/* The next entry of a directory whose name is a number. */
+/* Reads the directory's next entry whose name is a number. */
 bool fs_proc_next_id(struct fs_proc *p, uint32_t *ret);
 
 /* A mark of inotify or fanotify (proc_pid_fdinfo(5)). */
 struct fs_mark {
-    dev_t device;   /* 0: it is on a mount, which may be of any device */
-    uint64_t inode; /* 0: it is on more than one */
+    dev_t device;   /* 0 for a mount mark, which may be on any device */
+    uint64_t inode; /* 0 for a mount or filesystem mark */
 };
 bool fs_proc_next_mark(struct fs_proc *fdinfo, struct fs_mark *ret);
 
 enum fs_memory {
-    FS_MEMORY_NONE,    /* the process is exiting, or cannot be seen */
-    FS_MEMORY_EXECVE,  /* no program yet: it may be closing files */
-    FS_MEMORY_PROGRAM, /* it runs */
+    FS_MEMORY_NONE,    /* the process is exiting or hidden */
+    FS_MEMORY_EXECVE,  /* in execve(); it may be closing files */
+    FS_MEMORY_PROGRAM, /* it is running a program */
 };
 enum fs_memory fs_proc_memory(uint32_t id);
 enum fs_memory fs_statm_memory(const char *statm);
-/* The number after `skip` others that are separated by spaces; 0: none. */
+/* Returns the number after the first `skip` space-separated fields, or 0. */
 uint64_t fs_proc_column(const char *text, int skip);
 
-/* Whether the thread is seen to be in our user namespace. */
+/* Whether the thread is known to be in our user namespace. */
 bool fs_proc_shares_users(uint32_t thread);
-/* Whether it hides processes of our pid namespace, as hidepid does. */
+/* Whether /proc hides processes of our pid namespace, as with hidepid. */
 bool fs_proc_hides(void);
-/* Whether it lists every process of the machine. */
+/* Whether /proc lists every process of the machine. */
 bool fs_proc_shows_all(void);
 
-/* Without a request to the filesystem; 0: unknown. */
+/* Returns the path's device without a request to its filesystem, or 0 on
+ * failure. */
 dev_t fs_device_of(const char *path);
-dev_t fs_device_at(int directory, const char *path); /* "": the directory */
+/* The same, relative to a directory; "" means the directory itself. */
+dev_t fs_device_at(int directory, const char *path);
 
 #endif

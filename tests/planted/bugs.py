@@ -462,8 +462,8 @@ BUGS = [
     ("unlocked-before-published",
      "the next holder does not see what the last one wrote",
      "fs/lock/lock.c",
-     "    fs_views_settle(c, ask_of(c)->thread, settled);",
-     "    BUG ? settled(c) : fs_views_settle(c, ask_of(c)->thread, settled);"),
+     "    fs_views_settle(c, request_of(c)->thread, settled);",
+     "    BUG ? settled(c) : fs_views_settle(c, request_of(c)->thread, settled);"),
     ("lock-shows-the-old", "who gets a lock reads what was there before",
      "fs/lock/coherence.c", "            h->renews = true;", "            h->renews = !BUG;"),
     ("lost-lock-writes-on", "who has lost a lock changes what it guards",
@@ -472,7 +472,7 @@ BUGS = [
      "fence = BUG ? FS_FENCE_NONE : fs->hooks->check_locks(fs, &p->fence);"),
     ("lock-stays-recorded", "a lock that nobody has is never free",
      "fs/lock/grant.c",
-     "    l->dirty |= l->unwritten && !l->all; /* given up meanwhile */",
+     "    l->dirty |= l->unwritten && !l->all; /* unlocked meanwhile */",
      "    l->dirty |= !BUG && l->unwritten && !l->all;"),
 
     # --- leases ---
