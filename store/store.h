@@ -214,7 +214,7 @@ struct store_outcome {
 
 /* Formats of commands and of the state they produce (store/FORMAT.md): 1 is
  * that of 0.1.0, 2 of 0.2.0, 3 of 0.3.0, 4 of 0.4.0.  A command is proposed
- * only in a format that replica_may_use() allows. */
+ * only in the format that replica_format() returns. */
 #define STORE_FORMAT_MAX 4
 /* From this format on, leases have owners, and the rules of store/guards.h hold
  * for every command that is applied. */

@@ -168,17 +168,9 @@ void api_alarm(struct api_call *c, struct bytes message)
 static void budget_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, history.call);
-    if (call->status != ST_OLD_MEMBER) {
-        if (api_call_back(c)) {
-            kv_response_header(api_begin(c), &call->header);
-            api_send_end(c);
-        }
-    } else if (api_call_returned(c)) {
-        api_fail(c, (struct api_error){
-                        GRPC_FAILED_PRECONDITION,
-                        "keelfs: cannot set the history budget (automatic "
-                        "compaction): a member is older than 0.3.0 or not "
-                        "connected; upgrade and start all members first"});
+    if (api_call_back(c)) {
+        kv_response_header(api_begin(c), &call->header);
+        api_send_end(c);
     }
 }
 

@@ -109,15 +109,6 @@ static int hear(int fd, int fds[MOUNTS_MAX + 1], size_t *ret_count)
 
 /* --- the old process --- */
 
-/* A reload ignores this flag, but one that goes back to 0.2.0 would not. */
-static bool is_force_flag(const char *word)
-{
-    static const char name[] = "force-new-cluster";
-    const size_t dashes = strspn(word, "-");
-    return dashes > 0 && strcspn(word + dashes, "=") == sizeof name - 1 &&
-           strncmp(word + dashes, name, sizeof name - 1) == 0;
-}
-
 /* The words of /proc/self/cmdline, each ended by a NUL. */
 static char **own_words(struct buf *text)
 {
@@ -135,9 +126,7 @@ static char **own_words(struct buf *text)
     size_t count = 0;
     for (size_t at = 0; at < text->size;
          at += strlen((char *)text->data + at) + 1) {
-        if (!is_force_flag((char *)text->data + at)) {
-            words[count++] = (char *)text->data + at;
-        }
+        words[count++] = (char *)text->data + at;
     }
     return words;
 }
@@ -145,9 +134,9 @@ static char **own_words(struct buf *text)
 /* Ours, and where the socket is; not whom the service manager watches. */
 static char **their_environment(char *socket, char *const variables[3])
 {
-    static const char *const left_out[] = {
-        "WATCHDOG_PID=", VARIABLE "=",    OTHERS "=",
-        OWN_URLS "=",    LISTEN_URLS "=", "ETCD_FORCE_NEW_CLUSTER="};
+    static const char *const left_out[] = {"WATCHDOG_PID=", VARIABLE "=",
+                                           OTHERS "=", OWN_URLS "=",
+                                           LISTEN_URLS "="};
     size_t count = 0;
     while (environ[count] != NULL) {
         count++;

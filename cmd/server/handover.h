@@ -53,7 +53,7 @@ struct successor {
 };
 
 /* Starts the new process from the same program path, with the same arguments
- * and environment, except for --force-new-cluster. Returns ST_UNSUPPORTED if
+ * and environment. Returns ST_UNSUPPORTED if
  * this is process 1 of a container, because the container would end with it.
  * The new process gets the three strings from handover_others(),
  * handover_own_urls() and handover_listen_urls(). */

@@ -133,11 +133,9 @@ void node_report_blocked_joins(struct node *n)
                      "'keelfs move-leader'",
                      (unsigned long long)id);
         }
-        if (node_peer_version(n, id) >= 3) {
-            struct buf frame = {0};
-            write_u8(&frame, TOPIC_DISK_FULL);
-            node_say(n, id, &frame);
-        }
+        struct buf frame = {0};
+        write_u8(&frame, TOPIC_DISK_FULL);
+        node_say(n, id, &frame);
     }
 }
 

@@ -14,6 +14,7 @@
 #include "lib/net/peer/peer.h"
 #include "node/peer/lazy.h"
 #include "node/peer/raft_codec.h"
+#include "node/replica/replica.h"
 #include "store/store.h"
 
 /* What one member is told without hurry. */
@@ -24,11 +25,13 @@ struct slow_lane {
 
 /* A warning that was given lately: attempts that fail for one reason come
  * several times a second. */
-#define WARNED_MAX 8
+#define WARNED_MAX (2 * RAFT_MEMBERS_MAX)
 #define WARNED_NS  (INT64_C(10) * 1000000000)
+/* A member keeps its version until an operator replaces the program. */
+#define WARNED_VERSION_NS (INT64_C(3600) * 1000000000)
 struct warned {
     uint64_t hash;
-    int64_t at_ns;
+    int64_t until_ns;
 };
 
 struct peers {
@@ -149,20 +152,20 @@ static void on_query(void *arg, struct bytes question, struct buf *to)
 }
 
 /* "connection from 10.0.0.1:5555: why": the port differs each time. */
-static bool is_news(struct peers *p, uint64_t member, const char *text)
+static bool is_news(struct peers *p, uint64_t member, const char *text,
+                    int64_t quiet_ns)
 {
     const char *why = strstr(text, ": ");
     const uint64_t hash =
         hash_bytes(bytes_of(why != NULL ? why : text), member);
     const int64_t now_ns = loop_now_ns();
     for (size_t i = 0; i < WARNED_MAX; i++) {
-        if (p->warned[i].hash == hash &&
-            now_ns - p->warned[i].at_ns < WARNED_NS) {
+        if (p->warned[i].hash == hash && now_ns < p->warned[i].until_ns) {
             return false;
         }
     }
     p->warned[p->warned_next++ % WARNED_MAX] =
-        (struct warned){.hash = hash, .at_ns = now_ns};
+        (struct warned){.hash = hash, .until_ns = now_ns + quiet_ns};
     return true;
 }
 
@@ -188,7 +191,10 @@ static void on_event(void *arg, enum peer_event what, uint64_t member,
     case PEER_EVENT_REJECTED:
     case PEER_EVENT_REFUSED:
     case PEER_EVENT_MALFORMED:
-        if (!is_news(p, member, why->text)) {
+    case PEER_EVENT_VERSION:
+        if (!is_news(p, member, why->text,
+                     what == PEER_EVENT_VERSION ? WARNED_VERSION_NS
+                                                : WARNED_NS)) {
             log_debug("member %llx: %s", (unsigned long long)member, why->text);
         } else if (member != 0) {
             log_warn("member %llx: %s", (unsigned long long)member, why->text);
@@ -334,6 +340,9 @@ int64_t peers_connected_ms(const struct peers *p, uint64_t member)
 _Static_assert(
     PEER_VERSION_MAX == STORE_FORMAT_MAX,
     "the newest peer protocol version must equal the newest store format");
+
+_Static_assert(PEER_VERSION_MIN >= REPLICA_FORMAT_MIN,
+               "every peer must support the oldest format that is proposed");
 
 unsigned peers_version(const struct peers *p, uint64_t member)
 {

@@ -4,7 +4,7 @@
  *   frame    u8 topic, body
  *
  * node/peer/README.md has who sends what to whom, and the
- * rules. Members of the first release know the topics below TOPIC_NEW. */
+ * rules. */
 #ifndef NODE_PEER_TOPIC_H
 #define NODE_PEER_TOPIC_H
 

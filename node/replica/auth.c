@@ -6,7 +6,6 @@
  * knew that authentication had begun, did nothing, and is proposed again. */
 
 #include "store/auth.h"
-#include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "lib/kv/author.h"
 #include "node/replica/replica_internal.h"
@@ -108,13 +107,11 @@ static bool log_decides(const struct replica *r, const struct pending *p,
 
 enum status replica_name_caller(struct replica *r, const struct pending *p)
 {
-    struct fault fault;
     if (!store_auth_enabled(r->store)) {
         /* The member's own say so as soon as authentication can begin: what was
          * on its way then need not be made again, behind what came later. */
         if (p->call->caller == NULL && p->kind != PENDING_MEMBERS &&
-            store_has_users(r->store) &&
-            replica_may_use(r, 2, &fault) == ST_OK) {
+            store_has_users(r->store)) {
             store_encode_caller(NULL, &r->command);
         }
         return ST_OK;
@@ -165,19 +162,11 @@ void replica_auth(struct replica *r, struct auth_call *call)
                          is_write ? replica_has_leader(r) : ST_OK);
 }
 
-enum status replica_encode_auth(struct replica *r,
-                                const struct store_stamp *stamp,
-                                const struct pending *p)
+void replica_encode_auth(struct replica *r, const struct store_stamp *stamp,
+                         const struct pending *p)
 {
     const struct auth_call *call = call_of(p);
-    struct fault fault;
-    const enum status st = replica_may_use(r, 2, &fault);
-    if (st != ST_OK) {
-        log_warn("cannot change users or roles: %s", fault.text);
-        return st;
-    }
     store_encode_auth(stamp, &call->spec, call->result.revision, &r->command);
-    return ST_OK;
 }
 
 enum status replica_answer_auth(struct replica *r, const struct pending *p)

@@ -21,8 +21,8 @@
 #define WARN_EVERY_NS (3600 * SECOND_NS)
 
 /* Set by a leader that finds the cluster empty.  It stands in for the setting
- * until format 3 can start, which needs every member.  Members need not agree
- * on it, and applying a command never reads it. */
+ * until that is applied, which under 0.3.0 could wait for an absent member.
+ * Members need not agree on it, and applying a command never reads it. */
 #define NEW_CLUSTER_RECORD "new-cluster"
 
 static uint64_t percent(const struct store_stats *stats, unsigned part)
@@ -59,27 +59,13 @@ static bool has_unset_flags(const struct replica *r)
            (flags->mode != KV_BUDGET_UNSET || flags->sets_min_age);
 }
 
-static bool has_older_peer(const struct replica *r)
-{
-    for (size_t i = 0; i < r->membership->count; i++) {
-        const uint64_t id = r->membership->members[i].id;
-        const unsigned version =
-            id == r->options.member_id ? 0 : replica_peer_version(r, id);
-        if (version != 0 && version < STORE_BUDGET_FORMAT) {
-            return true;
-        }
-    }
-    return false;
-}
-
 void replica_budget_term_began(struct replica *r, uint64_t term)
 {
     if (r->options.budget_by_default && store_revision(r->store) == 1 &&
         replica_leads(r) && term == raft_term(r->raft) &&
-        store_budget(r->store).mode == KV_BUDGET_UNSET && !has_older_peer(r)) {
+        store_budget(r->store).mode == KV_BUDGET_UNSET) {
         set_new_cluster(r, true);
         r->budget.due = true;
-        r->flush_wanted |= replica_format(r) < STORE_BUDGET_FORMAT;
         r->submitted = true;
     }
 }
@@ -93,9 +79,8 @@ void replica_budget(struct replica *r, struct admin_budget *call)
                          is_valid ? replica_has_leader(r) : ST_INVALID);
 }
 
-enum status replica_encode_budget(struct replica *r,
-                                  const struct store_stamp *stamp,
-                                  const struct pending *p)
+void replica_encode_budget(struct replica *r, const struct store_stamp *stamp,
+                           const struct pending *p)
 {
     const struct admin_budget *call =
         container_of(p->call, struct admin_budget, call);
@@ -103,14 +88,7 @@ enum status replica_encode_budget(struct replica *r,
         call == &r->budget.call
             ? r->budget.command
             : (struct store_budget_command){.change = call->change};
-    if (stamp->format >= STORE_BUDGET_FORMAT) {
-        store_encode_budget(stamp, &c, &r->command);
-    } else if (c.op == STORE_BUDGET_COMPACT) {
-        store_encode_compact(stamp, c.revision, &r->command);
-    } else {
-        return ST_OLD_MEMBER;
-    }
-    return ST_OK;
+    store_encode_budget(stamp, &c, &r->command);
 }
 
 static void own_done(struct kv_call *call)
@@ -151,22 +129,16 @@ static void propose(struct replica *r, const struct store_budget_command *c)
 
 static void watch_setting(struct replica *r)
 {
-    const bool may_set = replica_format(r) >= STORE_BUDGET_FORMAT;
     if (is_new_cluster(r) && !store_is_applying(r->store) &&
-        (store_budget(r->store).mode != KV_BUDGET_UNSET || has_older_peer(r))) {
+        store_budget(r->store).mode != KV_BUDGET_UNSET) {
         set_new_cluster(r, false);
     }
-    if (may_set && has_unset_flags(r)) {
+    if (has_unset_flags(r)) {
         propose(r, &(struct store_budget_command){.change =
                                                       r->options.budget_flags});
-    } else if (may_set && is_new_cluster(r)) {
+    } else if (is_new_cluster(r)) {
         propose(r, &(struct store_budget_command){.op = STORE_BUDGET_DEFAULT,
                                                   .change.mode = KV_BUDGET_ON});
-    } else if (has_unset_flags(r) && !r->budget.flags_warned &&
-               has_older_peer(r)) {
-        r->budget.flags_warned = true;
-        log_warn("--history-budget and --history-min-age take effect once "
-                 "every member runs 0.3.0 or later");
     }
 }
 
@@ -174,8 +146,7 @@ static void watch_setting(struct replica *r)
 
 static bool may_compact(const struct replica *r)
 {
-    return is_on(r) && !r->disk_full && replica_may_serve(r) == ST_OK &&
-           !(has_unset_flags(r) && replica_format(r) < STORE_BUDGET_FORMAT);
+    return is_on(r) && !r->disk_full && replica_may_serve(r) == ST_OK;
 }
 
 static bool is_sweeping(const struct replica *r)

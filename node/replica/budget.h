@@ -21,9 +21,8 @@ struct budget {
     struct admin_budget call; /* the member's own; in flight when `out` */
     struct store_budget_command command;
     bool out;
-    bool due;       /* a tick has passed */
-    bool flags_set; /* the cluster has what the member's flags say */
-    bool flags_warned;
+    bool due;         /* a tick has passed */
+    bool flags_set;   /* the cluster has what the member's flags say */
     int64_t retry_ns; /* no call of its own before then */
 
     /* Measured each tick; 0 while the store is far from full, or unmeasured. */
@@ -50,9 +49,8 @@ struct budget {
 void replica_watch_budget(struct replica *r);
 /* The first entry of that term has been applied. */
 void replica_budget_term_began(struct replica *r, uint64_t term);
-enum status replica_encode_budget(struct replica *r,
-                                  const struct store_stamp *stamp,
-                                  const struct pending *p) MUST_USE;
+void replica_encode_budget(struct replica *r, const struct store_stamp *stamp,
+                           const struct pending *p);
 
 /* The quota or an alarm leaves no space for a write of `room` bytes.  The
  * caller passes that write to replica_refuse() next. */

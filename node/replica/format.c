@@ -12,42 +12,18 @@ unsigned replica_peer_version(const struct replica *r, uint64_t member)
                : r->options.peer_version(r->options.host, member);
 }
 
-/* A member that is not known to support the format; NULL: there is none. */
-static const struct membership_member *held_back_by(const struct replica *r,
-                                                    unsigned format)
-{
-    if (format <= store_format(r->store)) {
-        return NULL;
-    }
-    for (size_t i = 0; i < r->membership->count; i++) {
-        const struct membership_member *m = &r->membership->members[i];
-        if (m->id != r->options.member_id &&
-            replica_peer_version(r, m->id) < format) {
-            return m;
-        }
-    }
-    return NULL;
-}
-
 uint8_t replica_format(const struct replica *r)
 {
-    uint8_t format = STORE_FORMAT_MAX;
-    while (held_back_by(r, format) != NULL) {
-        format--;
+    const unsigned stored = store_format(r->store);
+    const unsigned lowest =
+        stored > REPLICA_FORMAT_MIN ? stored : REPLICA_FORMAT_MIN;
+    unsigned format = STORE_FORMAT_MAX;
+    for (size_t i = 0; i < r->membership->count && format > lowest; i++) {
+        const uint64_t id = r->membership->members[i].id;
+        if (id != r->options.member_id) {
+            const unsigned version = replica_peer_version(r, id);
+            format = version < format ? version : format;
+        }
     }
-    return format;
-}
-
-enum status replica_may_use(const struct replica *r, unsigned format,
-                            struct fault *reterr)
-{
-    const struct membership_member *m = held_back_by(r, format);
-    return m == NULL
-               ? ST_OK
-               : fault_set(
-                     reterr, ST_OLD_MEMBER,
-                     "this feature requires support from every member, but "
-                     "member %llx (%s) is not connected or runs an older "
-                     "version of keelfs: start and upgrade all members first",
-                     (unsigned long long)m->id, m->name);
+    return (uint8_t)(format > lowest ? format : lowest);
 }

@@ -4,10 +4,7 @@
  * neither says so.  So a follower sends again what it does not find in its own
  * log soon, in the same term, to the same leader; that one takes each once
  * (dedup.h), whoever doubled it.  What a term leaves undone is begun anew in a
- * later one (replica_write.c).
- *
- * Leaders of version 1 of the peers' protocol take everything they get: those
- * are sent nothing twice. */
+ * later one (replica_write.c). */
 
 #include "lib/base/must.h"
 #include "node/replica/members/membership.h"
@@ -47,7 +44,7 @@ void replica_send_again(struct replica *r)
     const bool due = r->again_due;
     r->again_due = false;
     if (!due || list_is_empty(&r->pending.proposed) || replica_leads(r) ||
-        !replica_has_way(r) || !replica_speaks_2(r, leader)) {
+        !replica_has_way(r)) {
         return;
     }
     const int64_t linked_ns =

@@ -227,17 +227,10 @@ static void ask_first(struct replica *r, struct large *l,
 
 bool replica_stages(struct replica *r, struct pending *p)
 {
-    struct fault fault;
     const struct kv_put *put =
         p->kind == PENDING_TXN ? large_put(r, &txn_of(p)->spec) : NULL;
     if (put == NULL) {
         return false;
-    }
-    if (replica_may_use(r, 2, &fault) != ST_OK) {
-        if (put->behind != 0) {
-            pending_finish(&r->pending, p, ST_OLD_MEMBER);
-        }
-        return put->behind != 0;
     }
     struct large *l = large_of(r, p);
     l = l != NULL ? l : begin(r, p);
@@ -324,8 +317,8 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
         (l != NULL && l->splice.staged != 0 && !r->disk_full &&
          !store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE));
     enum status st = has_room ? ST_OK : replica_check_room(r, txn);
-    if (st == ST_OK) {
-        st = replica_may_use(r, store_txn_format(txn), &fault);
+    if (st == ST_OK && store_txn_format(txn) > stamp->format) {
+        st = ST_OLD_MEMBER;
     }
     struct arena copies = {0};
     if (st == ST_OK && store_format(r->store) < STORE_GUARDS_FORMAT) {

@@ -7,7 +7,7 @@
  *   TOPIC_ORDERS
  *     u8 1, command (node/replica/members/membership.h) of who sends it
  *     u8 2, u64 number, sized name of a status: refused
- *     u8 3, command of anybody: of the first release, from one that led before
+ *     (3 is retired: only 0.1.0 sent it)
  *
  * All questions of a turn about leases share a frame, and so do the answers.
  */
@@ -174,7 +174,7 @@ void questions_route(struct replica *r)
         list_splice(&t->queued, &t->forwarded);
     }
     if (r->clock.now_ns >= t->order_again_ns && leader != RAFT_NONE &&
-        !replica_leads(r) && replica_speaks_2(r, leader)) {
+        !replica_leads(r) && replica_peer_version(r, leader) != 0) {
         list_splice(&t->queued, &t->ordered); /* it takes each once */
     }
     if (list_is_empty(&t->queued) || leader == RAFT_NONE) {
@@ -316,7 +316,7 @@ static void take_questions(struct replica *r, uint64_t from, struct reader *in)
 static void send_refusal(struct replica *r, uint64_t to, uint64_t number,
                          enum status st)
 {
-    if (to == r->options.member_id) { /* another passed it on to us */
+    if (to == r->options.member_id) { /* tests/sim makes such requests */
         take_refusal(r, number, st);
         return;
     }
@@ -358,7 +358,7 @@ static void take_order(struct replica *r, uint64_t from, struct bytes command)
     struct membership_change changes[RAFT_CHANGES_MAX];
     size_t count;
     if (membership_decode(command, &stamp, changes, &count) != ST_OK ||
-        (from != 0 && from != stamp.member)) {
+        from != stamp.member) {
         return;
     }
     count = 0;
@@ -477,8 +477,8 @@ static void hear_about_members(struct replica *r, uint64_t from,
                                struct reader *in)
 {
     const uint8_t what = read_u8(in);
-    if (what == ORDER_ASKED || what == ORDER_PASSED) {
-        take_order(r, what == ORDER_ASKED ? from : 0, in->left);
+    if (what == ORDER_ASKED) {
+        take_order(r, from, in->left);
     } else if (what == ORDER_REFUSED) {
         const uint64_t number = read_u64(in);
         const struct bytes name = read_sized(in);

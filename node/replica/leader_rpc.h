@@ -10,8 +10,7 @@
  * - About a lease it answers as of now, and is asked again after a while, too.
  *   The answer counts when as much is applied here as was there.
  * - A change of members is judged once in a term, when all before it is
- *   applied, however often it is asked for (a leader of the first release would
- *   judge it again: that one is asked once); and none can be made twice.  Who
+ *   applied, however often it is asked for; and none can be made twice.  Who
  *   asked sees it when it is applied here.  A refusal may mean that a leader
  *   before has made it: so it counts when all that was committed by then is
  *   applied here (replica_confirm()).
@@ -24,7 +23,7 @@
 #include "node/replica/replica.h"
 
 /* Second in frames of TOPIC_ORDERS. */
-enum order_frame { ORDER_ASKED = 1, ORDER_REFUSED = 2, ORDER_PASSED = 3 };
+enum order_frame { ORDER_ASKED = 1, ORDER_REFUSED = 2 };
 
 #define QUESTIONS_REFUSALS_MAX 64
 

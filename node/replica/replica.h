@@ -204,12 +204,10 @@ bool replica_end_read_leases(struct replica *r);
 /* How many reads this member has answered as a follower by itself. */
 uint64_t replica_leased_reads(const struct replica *r);
 
-/* Before a command of that format (store_format()) is proposed: members that
- * do not know it would stop.  ST_OK: the state has seen such a one, or every
- * member knows it now.  ST_OLD_MEMBER: the fault names one that does not, or
- * is not there to say so. */
-enum status replica_may_use(const struct replica *r, unsigned format,
-                            struct fault *reterr) MUST_USE;
+/* Every member that can connect supports this format of commands, so none is
+ * proposed in an older one.  A member that is absent and older has to be
+ * upgraded before it can return. */
+#define REPLICA_FORMAT_MIN 3
 
 /* True when there is more to do at once.  Anything but ST_OK means that the
  * state can no longer be trusted or kept: the host stops the member. */

@@ -170,7 +170,6 @@ struct replica {
     bool
         hands_on; /* the leadership, for the first order (replica_handover.c) */
     struct admin_members publish; /* under way when publish_out */
-    struct kv_txn start_format;   /* or this, before a long name */
     bool publish_out, publish_due;
     int64_t
         step_down_ns; /* when an heir was last chosen for a stop; 0: never */
@@ -271,9 +270,8 @@ enum status replica_name_caller(struct replica *r,
                                 const struct pending *p) MUST_USE;
 /* True: its entry did nothing for want of a name, and is made again. */
 bool replica_name_later(struct replica *r, struct pending *p, enum status st);
-enum status replica_encode_auth(struct replica *r,
-                                const struct store_stamp *stamp,
-                                const struct pending *p) MUST_USE;
+void replica_encode_auth(struct replica *r, const struct store_stamp *stamp,
+                         const struct pending *p);
 enum status replica_answer_auth(struct replica *r,
                                 const struct pending *p) MUST_USE;
 void replica_auth_applied(struct replica *r,
@@ -319,7 +317,7 @@ bool replica_is_order(const struct replica *r, const struct pending *p);
 void replica_order(struct replica *r, struct pending *p);
 void replica_lead_orders(struct replica *r);
 /* True: the order waits until the leadership is handed on, or cannot be. */
-bool replica_hands_on(struct replica *r, uint64_t asker,
+bool replica_hands_on(struct replica *r,
                       const struct membership_change *changes, size_t count);
 /* Transfers the leadership if the other voters are a quorum that keeps up. */
 void replica_leave_to_others(struct replica *r);
@@ -336,11 +334,8 @@ void replica_hasten(struct replica *r);
 /* The protocol version (lib/net/peer/peer.h) of that member; 0: it is not
  * connected. */
 unsigned replica_peer_version(const struct replica *r, uint64_t member);
-static inline bool replica_speaks_2(const struct replica *r, uint64_t member)
-{
-    return replica_peer_version(r, member) >= 2;
-}
-/* The highest format that replica_may_use() allows. */
+/* The format in which commands are proposed: the highest that every member is
+ * known to support. */
 uint8_t replica_format(const struct replica *r);
 
 /* forward.c */

@@ -77,18 +77,8 @@ static void replica_range(struct kv *kv, struct kv_range *range)
 static uint64_t replica_value_max(const struct replica *r)
 {
     const uint64_t max = r->options.value_bytes_max;
-    struct fault fault;
-    return max > r->options.request_bytes_max &&
-                   replica_may_use(r, 2, &fault) == ST_OK
-               ? max
-               : r->options.request_bytes_max;
-}
-
-static uint64_t behind_min(const struct replica *r)
-{
-    struct fault fault;
-    return replica_may_use(r, 2, &fault) == ST_OK ? r->options.large_bytes_min
-                                                  : 0;
+    return max > r->options.request_bytes_max ? max
+                                              : r->options.request_bytes_max;
 }
 
 static void replica_txn(struct kv *kv, struct kv_txn *txn)
@@ -229,7 +219,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .log_written_bytes = log.bytes_written,
         .request_bytes_max = r->options.request_bytes_max,
         .value_bytes_max = replica_value_max(r),
-        .behind_min = behind_min(r),
+        .behind_min = r->options.large_bytes_min,
     };
     replica_contact_status(r, ret);
 }

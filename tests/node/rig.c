@@ -71,7 +71,7 @@ static unsigned peer_version(void *arg, uint64_t member)
 {
     const struct rig *r = arg;
     (void)member;
-    return r->old_leader ? 1 : STORE_FORMAT_MAX - r->versions_behind;
+    return STORE_FORMAT_MAX - r->versions_behind;
 }
 
 static int64_t record_caches(void *arg, int64_t until_ns, uint64_t index)

@@ -16,9 +16,8 @@ struct rig {
     uint64_t life;     /* counts starts */
     bool log_full;     /* reserve() refuses */
     bool of_three;     /* before rig_start: 8 and 9 are the test's to play, */
-    int64_t linked_ns; /* connected since then (< 0: not), */
-    bool old_leader;   /* and of the first version */
-    unsigned versions_behind; /* else: how far the others are behind */
+    int64_t linked_ns; /* connected since then (< 0: not) */
+    unsigned versions_behind; /* how far the others are behind */
     int64_t read_lease_ns;    /* 0: none */
     uint64_t quota_bytes;     /* 0: the store's default, as here: */
     uint64_t memtable_bytes_max;

@@ -52,12 +52,12 @@ enum peer_stream { PEER_MESSAGES = 0, PEER_BULK = 1 };
 
 /* Of the handshake. A hub speaks all versions from MIN to MAX.  A member that
  * speaks version N applies commands up to format N (store/store.h).
- *   1  0.1.0
- *   2  0.2.0: as leader it takes a proposal once (node/replica/forward.c)
+ *   1  0.1.0, refused
+ *   2  0.2.0, refused
  *   3  0.3.0
  *   4  0.4.0
  */
-#define PEER_VERSION_MIN 1
+#define PEER_VERSION_MIN 3
 #define PEER_VERSION_MAX 4
 
 #define PEER_ADDRESSES_MAX      8 /* of one peer */
@@ -102,7 +102,8 @@ enum peer_event {
     PEER_EVENT_REFUSED,   /* we refused an incoming connection */
     PEER_EVENT_MALFORMED, /* we closed one for the bytes that came on it */
     PEER_EVENT_ACCEPTED,  /* a member has connected to us */
-    PEER_EVENT_CLOSED     /* that connection ended */
+    PEER_EVENT_CLOSED,    /* that connection ended */
+    PEER_EVENT_VERSION    /* either side refused the other's version */
 };
 
 /* All but on_message may be NULL. */

@@ -40,7 +40,8 @@ static void end(struct peer_incoming *i, enum peer_event event,
     const uint64_t from = i->from;
     struct fault fault;
     peer_why(&fault, "connection from %s: %s", i->address, what);
-    h->stats.refused += event == PEER_EVENT_REFUSED;
+    h->stats.refused +=
+        event == PEER_EVENT_REFUSED || event == PEER_EVENT_VERSION;
     h->stats.malformed += event == PEER_EVENT_MALFORMED;
     peer_incoming_close(i);
     peer_say(h, event, from, &fault);
@@ -88,7 +89,10 @@ static void refuse(struct peer_incoming *i, enum peer_reason reason,
     /* A few bytes into an empty socket: they go at once, or there is nobody to
      * read them. */
     if (peer_conn_flush(i->conn)) {
-        end(i, PEER_EVENT_REFUSED, why);
+        end(i,
+            reason == PEER_REASON_VERSION ? PEER_EVENT_VERSION
+                                          : PEER_EVENT_REFUSED,
+            why);
     }
 }
 

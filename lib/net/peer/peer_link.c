@@ -270,8 +270,9 @@ static void rejected(struct peer_link *l, struct bytes body)
         return;
     }
     peer_link_fail(l,
-                   r.reason == PEER_REASON_REMOVED ? PEER_EVENT_REMOVED
-                                                   : PEER_EVENT_REJECTED,
+                   r.reason == PEER_REASON_REMOVED   ? PEER_EVENT_REMOVED
+                   : r.reason == PEER_REASON_VERSION ? PEER_EVENT_VERSION
+                                                     : PEER_EVENT_REJECTED,
                    "refused by", r.text);
 }
 

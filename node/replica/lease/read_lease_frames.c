@@ -5,8 +5,7 @@
  *     varint index; varint nanoseconds that leases last for who says it
  *
  * A member with another duration takes no part: it would read for longer, or
- * as a leader wait for less, than the others assume.  Frames of 0.2.0 end
- * before the duration, and it drops frames that have one.
+ * as a leader wait for less, than the others assume.
  */
 
 #include "lib/base/codec.h"
@@ -18,8 +17,8 @@ static void say(void *arg, const struct read_lease_message *m)
 {
     struct replica *r = arg;
     struct buf frame = {0};
-    if (!replica_speaks_2(r, m->member)) {
-        return; /* the first release */
+    if (replica_peer_version(r, m->member) == 0) {
+        return; /* not connected */
     }
     if (m->word <= READ_LEASE_LEFT) { /* it supersedes a follower's last one */
         r->read_leases->deferred.member = RAFT_NONE;
@@ -131,7 +130,7 @@ void replica_hear_about_reads(struct replica *r, uint64_t from,
         m.term = read_varint(in);
         m.index = read_varint(in);
     }
-    const uint64_t lease_ns = reader_done(in) ? 0 : read_varint(in);
+    const uint64_t lease_ns = read_varint(in);
     if (r->read_leases == NULL || !reader_done(in) || word > READ_LEASE_ENDED) {
         return;
     }

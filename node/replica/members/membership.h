@@ -28,10 +28,9 @@
 #define MEMBERSHIP_URLS_MAX    1024 /* bytes: "http://host:port,…" */
 #define MEMBERSHIP_URLS_COUNT  16   /* of one member and kind */
 
-/* Releases up to 0.2.0 refuse a longer name in a command or a record, so longer
- * ones are stored only once that format of commands has started. */
-#define MEMBERSHIP_SHORT_NAME_MAX   128
-#define MEMBERSHIP_LONG_NAME_FORMAT 3
+/* The members of a new cluster all build the same first list, with names cut to
+ * this size as in earlier releases.  Each then publishes its whole name. */
+#define MEMBERSHIP_SHORT_NAME_MAX 128
 
 /* The name under which the store keeps the record. */
 #define MEMBERSHIP_RECORD "members"

@@ -1,8 +1,7 @@
 /* A leader that is to be removed hands the leadership on first, and whoever
  * wants it removed asks the heir: that one has the whole log, and leads within
  * a round trip, where an election would have waited for its timeout.  What has
- * not worked within the time that raft gives a hand-over is done without it,
- * and so is what a member of the first release wants, which does not ask again.
+ * not worked within the time that raft gives a hand-over is done without it.
  *
  * A leader that is stopped, or whose disk has stalled, transfers its leadership
  * too.
@@ -44,11 +43,10 @@ static uint64_t heir_of(const struct replica *r, const struct raft_status *s,
     return best.id;
 }
 
-bool replica_hands_on(struct replica *r, uint64_t asker,
+bool replica_hands_on(struct replica *r,
                       const struct membership_change *changes, size_t count)
 {
-    if (!removes(changes, count, r->options.member_id) ||
-        (asker != 0 && !replica_speaks_2(r, asker))) {
+    if (!removes(changes, count, r->options.member_id)) {
         return false;
     }
     struct raft_status s;

@@ -95,11 +95,7 @@ static uint64_t new_id(struct replica *r, const struct bytes *peer_urls,
     return get_u64_be(hash);
 }
 
-/* Members of an older format cannot connect to a unix socket. */
-#define UNIX_URLS_FORMAT 3
-
-static enum status check_urls(const struct replica *r, const struct bytes *urls,
-                              size_t count)
+static enum status check_urls(const struct bytes *urls, size_t count)
 {
     char joined[MEMBERSHIP_URLS_MAX + 1] = "";
     char stripped[MEMBERSHIP_URLS_MAX + 1];
@@ -115,10 +111,6 @@ static enum status check_urls(const struct replica *r, const struct bytes *urls,
             size + url.size + 1 >= sizeof joined) {
             return ST_MEMBER_BAD_URLS;
         }
-        if (bytes_starts_with(url, bytes_of("unix")) &&
-            replica_may_use(r, UNIX_URLS_FORMAT, &fault) != ST_OK) {
-            return ST_OLD_MEMBER;
-        }
         size += (size_t)snprintf(joined + size, sizeof joined - size, "%s%.*s",
                                  i > 0 ? "," : "", (int)url.size,
                                  (const char *)url.data);
@@ -130,11 +122,10 @@ static enum status check_urls(const struct replica *r, const struct bytes *urls,
 }
 
 /* What can be said without asking anybody. */
-static enum status check_call(const struct replica *r,
-                              const struct admin_members *call)
+static enum status check_call(const struct admin_members *call)
 {
     if (call->op == ADMIN_MEMBER_ADD || call->op == ADMIN_MEMBER_UPDATE) {
-        return check_urls(r, call->peer_urls, call->peer_urls_count);
+        return check_urls(call->peer_urls, call->peer_urls_count);
     }
     if (call->op != ADMIN_MEMBER_CHANGE) {
         return ST_OK;
@@ -147,7 +138,7 @@ static enum status check_call(const struct replica *r,
     for (size_t i = 0; i < call->changes_count && st == ST_OK; i++) {
         const struct admin_member_change *c = &call->changes[i];
         if (c->op == ADMIN_MEMBER_ADD) {
-            st = check_urls(r, c->peer_urls, c->peer_urls_count);
+            st = check_urls(c->peer_urls, c->peer_urls_count);
         } else if (c->op != ADMIN_MEMBER_REMOVE &&
                    c->op != ADMIN_MEMBER_PROMOTE) {
             st = ST_UNSUPPORTED;
@@ -165,7 +156,7 @@ void replica_members(struct replica *r, struct admin_members *call)
         return;
     }
     enum status st = replica_has_leader(r);
-    const enum status bad = check_call(r, call);
+    const enum status bad = check_call(call);
     st = bad != ST_OK ? bad : st;
     replica_submit(r, &call->call, PENDING_MEMBERS, true, st);
 }
@@ -213,23 +204,11 @@ static void encode_several(struct replica *r,
 static struct membership_change own_words(const struct replica *r)
 {
     const struct replica_options *o = &r->options;
-    const size_t max = store_format(r->store) >= MEMBERSHIP_LONG_NAME_FORMAT
-                           ? MEMBERSHIP_NAME_MAX
-                           : MEMBERSHIP_SHORT_NAME_MAX;
     return (struct membership_change){
         .op = MEMBERSHIP_PUBLISH,
         .id = o->member_id,
-        .name = membership_cut_name(bytes_of(o->name), max),
+        .name = membership_cut_name(bytes_of(o->name), MEMBERSHIP_NAME_MAX),
         .client_urls = bytes_of(o->client_urls)};
-}
-
-/* This member's name is long, and all members support the format that allows
- * it, but no write has started that format yet. */
-static bool needs_format(const struct replica *r)
-{
-    return strlen(r->options.name) > MEMBERSHIP_SHORT_NAME_MAX &&
-           store_format(r->store) < MEMBERSHIP_LONG_NAME_FORMAT &&
-           replica_format(r) >= MEMBERSHIP_LONG_NAME_FORMAT;
 }
 
 bool replica_is_published(const struct replica *r)
@@ -237,7 +216,7 @@ bool replica_is_published(const struct replica *r)
     const struct membership_member *own =
         membership_find(r->membership, r->options.member_id);
     const struct membership_change words = own_words(r);
-    if (own == NULL || needs_format(r)) {
+    if (own == NULL) {
         return false;
     }
     return (own->started && bytes_equal(bytes_of(own->name), words.name) &&
@@ -328,7 +307,7 @@ static bool lead_one(struct replica *r)
     enum status st = membership_decode(command, &stamp, changes, &count);
     must(st == ST_OK); /* it was, when it came */
     st = replica_judge(r, changes, count);
-    if (st == ST_OK && replica_hands_on(r, q->from, changes, count)) {
+    if (st == ST_OK && replica_hands_on(r, changes, count)) {
         return false;
     }
     if (st == ST_OK) {
@@ -380,11 +359,6 @@ static void published(struct kv_call *call)
     r->publish_out = false; /* what failed is tried at the next tick */
 }
 
-static void format_started(struct kv_call *call)
-{
-    container_of(call, struct replica, start_format.call)->publish_out = false;
-}
-
 void replica_publish(struct replica *r)
 {
     const struct replica_options *o = &r->options;
@@ -401,11 +375,6 @@ void replica_publish(struct replica *r)
         return;
     }
     r->publish_out = true;
-    if (needs_format(r)) { /* an empty transaction changes no revision */
-        r->start_format = (struct kv_txn){.call = {.done = format_started}};
-        replica_submit(r, &r->start_format.call, PENDING_TXN, true, ST_OK);
-        return;
-    }
     r->publish = (struct admin_members){.call = {.done = published},
                                         .op = ADMIN_MEMBER_UPDATE};
     replica_submit(r, &r->publish.call, PENDING_MEMBERS, true, ST_OK);

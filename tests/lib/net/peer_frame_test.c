@@ -121,8 +121,9 @@ TEST(frame, versions_without_overlap_are_told_apart_from_nonsense)
     const struct {
         uint16_t min, max;
         enum status st;
-    } cases[] = {{1, 1, ST_OK},
-                 {0, 1, ST_OK},
+    } cases[] = {{1, 1, ST_UNSUPPORTED}, /* 0.1.0 */
+                 {1, 2, ST_UNSUPPORTED}, /* 0.2.0 */
+                 {1, 3, ST_OK},          /* 0.3.0 */
                  {1, UINT16_MAX, ST_OK},
                  {2, 3, ST_OK},
                  {PEER_VERSION_MAX + 1, PEER_VERSION_MAX + 2, ST_UNSUPPORTED},

@@ -102,7 +102,7 @@ TEST(hostile, another_version_is_told_which_are_spoken)
     EXPECT(rig_run_ticking(&s.rig, is_closed, &e));
     const char *why = "incompatible peer protocol: the connecting member "
                       "supports versions 5 to 9, but the listening member "
-                      "supports 1 to 4; upgrade the older member";
+                      "supports 3 to 4; upgrade the older member";
     struct peer_header header;
     struct peer_reject reject;
     EXPECT(e.said.size > PEER_HEADER_SIZE);
@@ -121,7 +121,7 @@ TEST(hostile, another_version_is_told_which_are_spoken)
     scene_end(&s);
 }
 
-/* A hub that speaks 1 to 2 accepts a later one that still speaks 1. */
+/* A hub accepts a later one that still speaks one of its versions. */
 TEST(hostile, a_later_version_that_speaks_ours_is_welcome)
 {
     struct scene s;
@@ -470,9 +470,19 @@ TEST(hostile, answers_are_not_believed_either)
     buf_append(&b, bytes_of("220 smtp.example ESMTP\r\n"));
     expect_answer_refused(&s, &b, "malformed 9: unknown frame type\n");
     const struct peer_welcome wrong[] = {
-        {.version = 1, .cluster_id = 0xbad, .from = 9, .to = 1},
-        {.version = 1, .cluster_id = CLUSTER, .from = 8, .to = 1},
-        {.version = 1, .cluster_id = CLUSTER, .from = 9, .to = 2},
+        {.version = PEER_VERSION_MIN, .cluster_id = 0xbad, .from = 9, .to = 1},
+        {.version = PEER_VERSION_MIN,
+         .cluster_id = CLUSTER,
+         .from = 8,
+         .to = 1},
+        {.version = PEER_VERSION_MIN,
+         .cluster_id = CLUSTER,
+         .from = 9,
+         .to = 2},
+        {.version = PEER_VERSION_MIN - 1,
+         .cluster_id = CLUSTER,
+         .from = 9,
+         .to = 1},
         {.version = PEER_VERSION_MAX + 1,
          .cluster_id = CLUSTER,
          .from = 9,

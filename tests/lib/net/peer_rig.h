@@ -171,7 +171,7 @@ static inline void member_event(void *arg, enum peer_event what, uint64_t from,
 {
     static const char *const names[] = {"failed",  "rejected",  "removed",
                                         "refused", "malformed", "accepted",
-                                        "closed"};
+                                        "closed",  "version"};
     struct member *m = arg;
     if (what == PEER_EVENT_ACCEPTED ||
         (what <= PEER_EVENT_REJECTED && m->no_failures)) {
@@ -402,8 +402,8 @@ static inline void raw_frame(struct buf *to, enum peer_frame_type type,
 
 static inline struct peer_hello raw_hello(uint64_t from, uint64_t to)
 {
-    return (struct peer_hello){.version_min = 1,
-                               .version_max = 1,
+    return (struct peer_hello){.version_min = PEER_VERSION_MIN,
+                               .version_max = PEER_VERSION_MIN,
                                .cluster_id = CLUSTER,
                                .from = from,
                                .to = to,

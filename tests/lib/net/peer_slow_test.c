@@ -46,7 +46,7 @@ static void deaf_greeted(void *arg, int fd)
     must(recv(fd, bytes, left, 0) == (ssize_t)left);
     must(peer_hello_read((struct bytes){bytes + PEER_HEADER_SIZE, header.size},
                          &hello, NULL) == ST_OK);
-    const struct peer_welcome w = {.version = 1,
+    const struct peer_welcome w = {.version = PEER_VERSION_MIN,
                                    .cluster_id = hello.cluster_id,
                                    .from = c->deaf->id,
                                    .to = hello.from};

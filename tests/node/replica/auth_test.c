@@ -127,21 +127,6 @@ TEST(auth, a_client_that_was_on_its_way_is_checked_then)
     rig_end(&r);
 }
 
-/* Danger: the first user stops all members of the first release. */
-TEST(auth, there_are_no_users_beside_members_that_know_none)
-{
-    struct rig r = {.of_three = true};
-    struct asked a;
-    rig_start(&r);
-    rig_elect(&r);
-    (void)rig_trace(&r);
-    r.old_leader = true;
-    ask(&r, &a, AUTH_USER_ADD, "root", "");
-    rig_settle(&r);
-    EXPECT_TEXT(rig_trace(&r), "auth OLD_MEMBER\n");
-    rig_end(&r);
-}
-
 /* An entry of the leader that changes users, by itself. */
 static void add_change(struct raft_entries *to, const struct auth_spec *spec,
                        bool named)

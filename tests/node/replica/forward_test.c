@@ -93,19 +93,6 @@ TEST(forward, a_write_that_nobody_took_is_sent_again)
     rig_end(&r);
 }
 
-/* One of the first version would make two entries of it. */
-TEST(forward, an_old_leader_is_sent_nothing_twice)
-{
-    struct rig r;
-    struct rig_put p;
-    follow(&r);
-    r.old_leader = true;
-    rig_put(&r, &p, "/a", "1");
-    pass(&r, 20);
-    EXPECT_TEXT(rig_sent(&r), HEARD);
-    rig_end(&r);
-}
-
 static struct payload *command_of(struct rig *r, uint64_t member,
                                   uint64_t ticket, const char *key)
 {
@@ -237,27 +224,13 @@ TEST(forward, a_format_starts_once_every_member_supports_it)
     struct rig r;
     begin(&r);
     rig_elect(&r);
-    r.versions_behind = STORE_FORMAT_MAX; /* not connected */
-    EXPECT_INT(format_after_write(&r, "/a"), 1);
-    for (unsigned version = 1; version <= STORE_FORMAT_MAX; version++) {
+    r.versions_behind = STORE_FORMAT_MAX;        /* not connected */
+    EXPECT_INT(format_after_write(&r, "/a"), 3); /* that of 0.3.0 */
+    for (unsigned version = 3; version <= STORE_FORMAT_MAX; version++) {
         r.versions_behind = STORE_FORMAT_MAX - version;
         EXPECT_INT(format_after_write(&r, "/a"), version);
     }
     r.versions_behind = STORE_FORMAT_MAX;
     EXPECT_INT(replica_format(r.replica), STORE_FORMAT_MAX);
-    rig_end(&r);
-}
-
-/* Danger: a command that an old member does not know stops it. */
-TEST(forward, what_an_old_member_does_not_know_is_not_used)
-{
-    struct rig r;
-    struct fault fault = {{0}};
-    begin(&r);
-    EXPECT_INT(replica_may_use(r.replica, 2, &fault), ST_OK);
-    r.old_leader = true;
-    EXPECT_INT(replica_may_use(r.replica, 1, &fault), ST_OK);
-    EXPECT_INT(replica_may_use(r.replica, 2, &fault), ST_OLD_MEMBER);
-    EXPECT(strstr(fault.text, "member 8 ") != NULL);
     rig_end(&r);
 }

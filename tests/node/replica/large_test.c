@@ -324,33 +324,3 @@ TEST(large, what_is_appended_is_all_that_is_sent)
     free(whole);
     rig_end(&r);
 }
-
-/* Danger: members of the last release stop at a command that they do not know.
- */
-TEST(large, beside_a_member_of_the_last_release_all_is_as_it_was)
-{
-    struct rig r = {
-        .of_three = true, .old_leader = true, .large_bytes_min = 1000};
-    struct rig_put put, other;
-    struct kv_status status;
-    char *value = text_of(SIZE, 'A');
-    rig_start(&r);
-    rig_elect(&r);
-    kv_status(r.kv, &status);
-    EXPECT_INT(status.value_bytes_max, status.request_bytes_max);
-    EXPECT_INT(status.behind_min, 0);
-    rig_put(&r, &put, "/k", value);
-    rig_settle(&r);
-    EXPECT(largest_entry(&r) > SIZE); /* one entry, of the first format */
-    EXPECT_INT(r.disk.list[r.disk.count - 1].payload->data[0], 1);
-    char *more = text_of(70000, 'B');
-    rig_put(&r, &other, "/k", more);
-    rig_settle(&r);
-    EXPECT_TEXT(rig_trace(&r), "put /k TOO_LARGE @0\n");
-    append(&r, &other, "line\n", 2, SIZE);
-    rig_settle(&r);
-    EXPECT_TEXT(rig_trace(&r), "put /k OLD_MEMBER @0\n");
-    rig_end(&r);
-    free(value);
-    free(more);
-}

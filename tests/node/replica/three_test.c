@@ -213,7 +213,7 @@ TEST(three, a_follower_with_a_lease_asks_nobody)
     rig_end(&r);
 }
 
-/* A follower's frame that asks for a lease; 0.2.0 names no duration (0). */
+/* A follower's frame that asks for a lease. */
 static void ask_for_lease(struct rig *r, uint64_t from, uint64_t number,
                           int64_t lease_ns)
 {
@@ -222,9 +222,7 @@ static void ask_for_lease(struct rig *r, uint64_t from, uint64_t number,
     write_u8(&frame, READ_LEASE_WANTED);
     write_u64(&frame, from); /* its life */
     write_varint(&frame, number);
-    if (lease_ns > 0) {
-        write_varint(&frame, (uint64_t)lease_ns);
-    }
+    write_varint(&frame, (uint64_t)lease_ns);
     replica_hear(r->replica, from, buf_bytes(&frame));
     buf_fini(&frame);
     rig_turn(r);
@@ -234,7 +232,7 @@ static void ask_for_lease(struct rig *r, uint64_t from, uint64_t number,
  * less than another reads. */
 TEST(three, no_lease_is_granted_beside_a_member_with_another_duration)
 {
-    static const int64_t durations[] = {300000000, 3000000000, 30000000, 0};
+    static const int64_t durations[] = {300000000, 3000000000, 30000000};
     for (size_t i = 0; i < count_of(durations); i++) {
         struct rig r = {.of_three = true, .read_lease_ns = durations[0]};
         rig_start(&r);
@@ -419,10 +417,6 @@ TEST(three, the_next_leader_is_asked_for_a_change_of_members)
     struct rig r;
     struct admin_members call;
     begin_order(&r, &call);
-    r.old_leader = true;
-    r.clock.now_ns += 501 * INT64_C(1000000);
-    rig_turn(&r); /* this one would judge it twice */
-    EXPECT_TEXT(rig_sent(&r), "");
     rig_hear(&r, heartbeat(9, 2));
     EXPECT_TEXT(rig_sent(&r), "to 9: topic 16, 1\n"
                               "to 9: MsgHeartbeatResp index 0 commit 0\n");

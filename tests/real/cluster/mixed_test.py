@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Members of the previous release and of this one form one cluster, so that it
-can be upgraded member by member while it serves.
+can be upgraded member by member while it serves. Older members are refused.
 
 release.py builds the releases from the history, once, into the build folder."""
 
@@ -10,6 +10,7 @@ import mmap
 import os
 import random
 import re
+import signal
 import struct
 import subprocess
 import time
@@ -30,7 +31,7 @@ IN_PLACE = re.compile(r"(the state of entry|the Raft snapshot at index) \d+ is i
 NEW = None  # as a member's binary: rig.keelfs()
 WRITES = 10  # of each writer, before and after an event
 FIRST_RELEASE = "needs a build of 0.1.0"
-SECOND_RELEASE = "the same with 0.2.0"
+ADVICE = "upgrade every member to 0.3.0 first, or stop all members"
 
 
 def old_binary(version: str = release.PREVIOUS) -> str:
@@ -59,7 +60,7 @@ class Writer:
                 calls.put("%s/%s/%d" % (root, self.folder, number), cluster.value_of(self.folder, number))
                 struct.pack_into("Q", self.shared, 0, number + 1)
             except OSError as error:
-                if error.errno not in cluster.PASSING - cluster.GONE:  # 0.1.0 refuses writes during an election
+                if error.errno not in cluster.PASSING - cluster.GONE:
                     raise
             time.sleep(0.02)  # every file is read again on each member
 
@@ -168,23 +169,18 @@ def rename_keeps_time(root: str) -> bool:
     return os.stat(folder + "-moved").st_mtime_ns == before
 
 
-def upgrade(base: str, version: str) -> None:
-    old, has_format_2, has_format_3 = old_binary(version), version != "0.1.0", version not in ("0.1.0", "0.2.0")
+def upgrade(base: str, old: str) -> None:
     with Mixed(base, old, old, old) as c:
         leader, (first, second) = c.followers()
-        if has_format_2:
-            calls.put(leader.root + "/large", bytes(70000))  # format 2 is in use
+        calls.put(leader.root + "/large", bytes(70000))
         c.write([leader, second], lambda: c.restart(first, NEW))
         c.led_by(leader)
         c.write(c.members)                     # the old release leads a new member
         touch_everything(first.root, "one")
         c.expect_same()
         link = second.root + "/one-moved/4-link"
-        if has_format_2:
-            expect_equal(os.readlink(link), "there", "a link, on an old member")
-            os.unlink(link)
-        else:
-            expect_equal(calls.read(link), b"there", "a link, which 0.1.0 shows as a file")
+        expect_equal(os.readlink(link), "there", "a link, on an old member")
+        os.unlink(link)
         calls.put(link, b"elsewhere")
         c.led_by(first)
         c.write(c.members)                     # and is led by it
@@ -194,15 +190,13 @@ def upgrade(base: str, version: str) -> None:
         c.led_by(leader)
         c.write(c.members)                     # the last old member leads the others
         touch_everything(second.root, "three")
-        expect_equal(rename_keeps_time(second.root), has_format_3, "whether format 3 is used beside an old member")
+        expect(rename_keeps_time(second.root), "format 3 is not used beside an old member")
         c.expect_same()
         c.write([first, second], lambda: c.restart(leader, NEW))
         touch_everything(leader.root, "four")
-        tap.wait_until(lambda: rename_keeps_time(leader.root), 60, "format 3 after the last upgrade", pause=0.1)
         calls.put(first.root + "/signed", b"1")
         expect(calls.attribute(leader.root + "/signed", "author").startswith("member=" + first.name), "no author")
-        expect_equal(calls.errno_of(calls.attribute, link, "author"), "ok" if has_format_3 else "ENODATA",
-                     "the author of an older revision")
+        expect_equal(calls.errno_of(calls.attribute, link, "author"), "ok", "the author of an older revision")
         c.expect_same()
         expect(not os.path.islink(leader.root + "/one-moved/4-link"), "written to, it is a file")
         expect_equal(calls.read(leader.root + "/one-moved/4-link"), b"elsewhere", "after the upgrade")
@@ -253,7 +247,7 @@ def exchange_snapshots(base: str, old_release: str) -> None:
 
 @test(limit=600, needs=NEEDS)
 def a_cluster_is_upgraded_member_by_member_under_writes(base):
-    upgrade(base, release.PREVIOUS)
+    upgrade(base, old_binary())
 
 
 @test(limit=600, needs=NEEDS)
@@ -401,50 +395,131 @@ def the_previous_release_restores_a_snapshot_file_of_a_mixed_cluster(base):
         expect_equal(node.stop(60), 0, "exit status")
 
 
-@test(limit=1200, needs=NEEDS, soak=SECOND_RELEASE)
-def a_cluster_of_the_second_release_is_upgraded_under_writes(base):
-    upgrade(base, "0.2.0")
+def warnings(m: cluster.Member, words: str) -> list:
+    return [line for line in m.output().splitlines() if words in line and "warn" in line.lower()]
 
 
-@test(limit=1200, needs=NEEDS, soak=SECOND_RELEASE)
-def mounts_are_handed_over_from_the_second_release_and_back(base):
-    reload_and_go_back(base, old_binary("0.2.0"))
+def is_refused(base: str, old: str) -> None:
+    with Mixed(base, old, old, old) as c:
+        early, second, last = c.members
+        c.write(c.members)
+        expect_equal(early.stop(60), 0, "exit status")
+        early.binary = NEW
+        early.arguments += ["--log-level", "debug"]
+        early.spawn()
+        tap.wait_until(lambda: early.output().count(ADVICE) >= 20, 60, "twenty refusals")
+        expect_equal(len(warnings(early, ADVICE)), 1, "warnings with the advice")
+        expect(len(warnings(early, "refused by")) <= 2, "more than one warning for each member:\n" + early.output())
+        expect(not early.is_ready(), "the new member serves")
+        tap.wait_until(lambda: second.said(ADVICE), 60, "the advice in the log of an old member")
+        c.write([second, last])
+
+        early.kill()
+        early.binary = old_binary()  # the advice can still be followed
+        early.start(60)
+        c.restart(second, old_binary())
+        c.led_by(early)
+        c.restart(second, NEW)       # too early again: its writes reach the last old member through 0.3.0
+        c.write([early, second])
+        expect_equal(last.reap(60), 1, "exit status of the last old member")
+        last.binary = NEW
+        last.start(60)
+        c.expect_same()
+        c.expect_kept()
+        c.stop()
+
+
+def stop_all_and_upgrade(base: str, old: str) -> None:
+    with Mixed(base, old, old, old) as c:
+        first, second, late = c.members
+        c.write(c.members)
+        for m in c.members:
+            m.kill()  # so that the new program replays the old log
+            m.binary = NEW
+        c.start([first, second])
+        expect(rename_keeps_time(first.root), "format 3 waits for the absent member")
+        calls.put(second.root + "/large", bytes(3000000))
+        late.start(60)
+        c.write(c.members)
+        c.expect_same()
+        c.expect_kept()
+        expect_equal(late.stop(60), 0, "exit status")
+        late.binary = old_binary()
+        late.spawn()
+        expect_equal(late.reap(60), 1, "exit status of the previous release")
+        expect("the store has format 4" in late.output(), "it said: " + late.output())
+
+
+@test(limit=300, needs=NEEDS)
+def a_member_of_the_second_release_is_refused_with_advice(base):
+    is_refused(base, old_binary("0.2.0"))
+
+
+@test(limit=300, needs=NEEDS)
+def a_stopped_cluster_of_the_second_release_starts_with_this_one(base):
+    stop_all_and_upgrade(base, old_binary("0.2.0"))
 
 
 @test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
-def a_cluster_of_the_first_release_is_upgraded_under_writes(base):
-    upgrade(base, "0.1.0")
+def a_member_of_the_first_release_is_refused_with_advice(base):
+    is_refused(base, old_binary("0.1.0"))
 
 
 @test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
-def a_partly_upgraded_cluster_goes_back_to_the_first_release(base):
-    go_back(base, old_binary("0.1.0"))
+def a_stopped_cluster_of_the_first_release_starts_with_this_one(base):
+    stop_all_and_upgrade(base, old_binary("0.1.0"))
 
 
-@test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
-def snapshots_are_exchanged_with_the_first_release(base):
-    exchange_snapshots(base, old_binary("0.1.0"))
+@test(limit=300, needs=NEEDS)
+def the_previous_release_at_an_older_format_works_beside_this_one(base):
+    with Mixed(base, *[old_binary("0.2.0")] * 3) as c:
+        old, new, late = c.members
+        c.write(c.members)
+        c.stop()
+        for m in c.members:
+            m.binary = old_binary()
+        c.start([old, new])
+        expect(not rename_keeps_time(old.root), "0.3.0 started format 3 without the absent member")
+        c.restart(new, NEW)
+        for leader in (old, new):
+            c.led_by(leader)
+            for m in (new, old):
+                touch_everything(m.root, "%s-under-%s" % (m.name, leader.name))
+                expect(rename_keeps_time(m.root), "no format 3 on " + m.name)
+        late.start(60)
+        c.write(c.members)
+        c.expect_same()
+        c.expect_kept()
+        c.stop()
 
 
-@test(limit=120, needs=NEEDS)
-def a_long_name_is_cut_until_every_member_is_upgraded(base):
-    name = "x" + "\u00e9" * 100
-    c = Mixed(base, NEW, old_binary("0.2.0"), NEW)
-    for m in c.members:
-        m.arguments = [re.sub(r"^n1(?==|$)", name, word) for word in m.arguments]
+@test(limit=300, needs=NEEDS)
+def a_reload_from_the_second_release_works_and_one_back_is_refused(base):
+    program = os.path.join(base, "keelfs")
+    os.symlink(old_binary("0.2.0"), program)
+    m = cluster.Member(base, 1, free_ports(1), ["--listen-client-urls", "http://127.0.0.1:0",
+                                                "--advertise-client-urls", "http://127.0.0.1:1"])
+    m.binary = program
 
-    def names(m):
-        return {one.get("name") for one in json.loads(c.etcdctl("member", "list", "-w", "json", at=[m]))["members"]}
-
-    with c:
-        old = c.members[1]
-        tap.wait_until(lambda: names(old) == {name[:64], "n2", "n3"}, 30, "127 bytes of the name")
-        old.stop()
-        old.start(60)  # on what it has stored
-        old.stop()
-        old.binary = NEW
-        old.start(60)
-        tap.wait_until(lambda: name in names(old), 30, "the whole name")
+    def install(binary: str) -> None:
+        os.unlink(program)
+        os.symlink(binary, program)
+    with contextlib.closing(m):
+        m.start(60)
+        touch_everything(m.root, "before")
+        with open(m.root + "/log", "ab", buffering=0) as log:
+            log.write(b"old\n")
+            install(rig.keelfs())
+            hand_over(m)
+            touch_everything(m.root, "after")  # in format 4
+            for failures, version in enumerate((release.PREVIOUS, "0.2.0"), 1):
+                install(old_binary(version))
+                os.kill(m.pid, signal.SIGUSR2)
+                tap.wait_until(lambda n=failures: m.output().count("the old server process keeps running") == n, 60,
+                               "the failure of the reload")
+                log.write(b"new\n")
+        expect_equal(calls.read(m.root + "/log"), b"old\nnew\nnew\n", "the file that stayed open")
+        expect_equal(m.stop(60), 0, "exit status")
 
 
 def surroundings(_: object) -> rig.NoNode:

@@ -170,16 +170,6 @@ def a_member_joins_and_reloads_over_unix_sockets_with_tls(base):
             expect_equal(ask(second, "put", "a", "b") + ask(first, "get", "a"), "OK\na\nb\n")
 
 
-@test(limit=900)
-def a_unix_peer_url_waits_for_old_members(base):
-    new, old = cluster_of(base, "keelfs", ["http://127.0.0.1:%d" % port for port in free_ports(2)])
-    old.binary = old_binary()
-    with running(new, old):
-        said = ask(new, "member", "add", "n2", "--learner", "--peer-urls", "unix://localhost:3")
-        expect("Error" in said and "version" in said, said)
-        expect_equal(len(ask(new, "member", "list").splitlines()), 2, "members")
-
-
 @test(limit=120)
 def missing_tls_flags_are_named_and_no_member_is_called_down(base):
     authority = certs.Authority(os.path.join(base, "certs"))

@@ -249,14 +249,10 @@ def data_of_the_second_release_keeps_its_history_until_the_budget_is_turned_on(b
         m.binary = previous
     with c:
         rewrite(c.members[0], 3)
+        c.stop()
         for m in c.members:
-            if m is c.members[2]:
-                expect("0.3.0" in keelfs(c.members[0], "history-budget", "on", fails=True), "the error of a new member")
-                expect("0.3.0" in keelfs(m, "history-budget", fails=True), "the error of the old member")
-            m.stop()
             m.binary = None
-            m.start()
-            c.leader()
+        c.start()
         m = c.members[0]
         fill(m, lambda _: "/file")
         expect_equal((facts(m)["history_budget"], facts(m)["compact_revision"]), ("off", "0"), "after the upgrade")

@@ -150,7 +150,6 @@ def a_reload_does_not_force_a_new_cluster_again(base):
         install(first, None)
         hand_over(first)
         expect_equal(members_count(first), 2, "members after a reload")
-        expect(FORCE.encode() not in calls.read("/proc/%d/cmdline" % first.pid), "0.2.0 would apply the flag again")
 
 
 @test(limit=90, needs=("etcdctl",))
