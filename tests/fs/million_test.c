@@ -1,5 +1,6 @@
 /* A directory of a million names, over the socket pair. */
 
+#include <malloc.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -31,6 +32,9 @@ static size_t heap_bytes(void)
 TEST(million, listed_with_bounded_memory)
 {
     static struct rig r;
+    /* Fixed at glibc's initial value.  Otherwise the store's large blocks raise
+     * it, and memory that the listing frees stays resident. */
+    (void)mallopt(M_MMAP_THRESHOLD, 128 * 1024);
     rig_begin(&r, "timeout=60s");
     for (int i = 0; i < NAMES; i++) {
         char key[32];
