@@ -12,7 +12,7 @@
 #include "lib/base/arena.h"
 #include "lib/base/hmap.h"
 #include "lib/base/must.h"
-#include "store/internal.h"
+#include "store/store.h"
 
 #define TIME_NS 1700000000000000000LL
 
@@ -54,6 +54,7 @@ static void adapt_item(const struct fake_kv *f, struct bytes key,
                        struct kv_item *item)
 {
     if (f->server == FAKE_MEMBER) {
+        item->ino += item->ino == 0 ? 0 : f->ino_offset;
         return;
     }
     item->written_ns = item->changed_ns = 0;
@@ -333,7 +334,7 @@ static enum status run_lease(struct fake_kv *f, struct kv_lease *lease)
         r->granted_ttl_s = l == NULL ? 0 : l->ttl_s;
         return l != NULL && lease->with_keys ? list_keys(f, l->id, r) : ST_OK;
     case KV_LEASE_LIST: {
-        int64_t *ids = arena_new(&f->results->arena, FAKE_LEASES, sizeof *ids);
+        int64_t *ids = f->listed;
         for (size_t i = 0; i < FAKE_LEASES; i++) {
             if (f->leases[i].id != 0) {
                 ids[r->ids_count++] = f->leases[i].id;
@@ -652,11 +653,6 @@ void fake_end_watches(struct fake_kv *f, enum status why)
 void fake_miss(struct fake_kv *f)
 {
     fake_end_watches(f, ST_COMPACTED);
-}
-
-void fake_set_next_ino(struct fake_kv *f, uint64_t ino)
-{
-    f->store->state.numbers.ino_next = ino;
 }
 
 void fake_restore(struct fake_kv *f, struct fake_kv *backup)

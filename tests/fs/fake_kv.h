@@ -34,6 +34,8 @@ struct fake_kv {
 
     /* Behavior. */
     enum fake_server server;
+    /* Added to the store's inode numbers, which begin at 2. */
+    uint64_t ino_offset;
     bool hold;        /* no request is answered */
     bool hold_events; /* only `first` watches receive events */
     enum status fail; /* every request fails so, without effect; ST_OK: none */
@@ -50,6 +52,7 @@ struct fake_kv {
     size_t fetched, sent; /* bytes of values */
 
     struct fake_lease leases[FAKE_LEASES];
+    int64_t listed[FAKE_LEASES]; /* the result of KV_LEASE_LIST */
     struct list watches; /* kv_watch.link */
 
     /* Private. */
@@ -94,8 +97,6 @@ void fake_compact(struct fake_kv *f);
 void fake_end_watches(struct fake_kv *f, enum status why);
 /* The same with ST_COMPACTED. */
 void fake_miss(struct fake_kv *f);
-/* Makes `ino` the inode number of the next new key. */
-void fake_set_next_ino(struct fake_kv *f, uint64_t ino);
 /* Gives `f` the store of `backup`, which is finished.  Watches stay open. */
 void fake_restore(struct fake_kv *f, struct fake_kv *backup);
 

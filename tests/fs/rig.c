@@ -513,7 +513,10 @@ const char *rig_value(struct rig *r, const char *key)
     if (v == NULL) {
         return "-";
     }
-    memcpy(text, v->value.data, v->value.size);
+    EXPECT(v->value.size < sizeof text);
+    if (v->value.size > 0) {
+        memcpy(text, v->value.data, v->value.size);
+    }
     text[v->value.size] = 0;
     return text;
 }

@@ -53,8 +53,9 @@ class Checker:
 
     def _folder_of(self, path):
         """The folder whose rules apply to a source or to its test.  The tests of
-        the mirror combine several folders, as the simulator does."""
-        if path.startswith("tests/client/mirror/"):
+        the mirror combine several folders, as the simulator does, and the
+        filesystem's fake keystore runs on the store."""
+        if path.startswith("tests/client/mirror/") or path == "tests/fs/fake_kv.c":
             return None
         return self.table.folder_of(path.removeprefix("tests/"))
 

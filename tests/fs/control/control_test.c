@@ -295,7 +295,7 @@ TEST(control, no_key_has_its_numbers)
 {
     begin("");
     struct fuse_entry_out entry;
-    fake_set_next_ino(&r.kv, walk(NULL));
+    r.kv.ino_offset = walk(NULL) - 2;
     for (int i = 0; i < 20; i++) {
         char key[8];
         uint64_t handle;
