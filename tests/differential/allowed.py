@@ -12,7 +12,7 @@ TABLE = {
              "Setting an extended attribute to its present value updates ctime."),
     "refused": ("missing features",
                 "Hard links, O_TMPFILE, opening devices and shared mappings are [refused](../reference/LIMITS.md)."),
-    "errors": ("error codes", "If a call is wrong in two ways, it may report either error. "
+    "errors": ("error codes", "A call with two errors may report either. "
                "Opening another user's fifo or socket as a directory may fail with EACCES."),
     "size": ("file size", "If processes see different sizes of a file, an O_APPEND write may leave a wrong file offset, "
              "and `copy_file_range` within the file may fail with EINVAL."),
