@@ -75,8 +75,11 @@ static enum status bad_piece(const struct tree *t, uint64_t id,
 {
     uint8_t key[PIECE_KEY_SIZE];
     piece_key_write(key, PIECE_DATA, id);
-    return tree_corrupt(t, (struct bytes){key, sizeof key},
-                        "a chunk of a value is missing", reterr);
+    const enum status st =
+        tree_corrupt(t, (struct bytes){key, sizeof key},
+                     "a chunk of a value is missing", reterr);
+    must(st != ST_OK);
+    return st;
 }
 
 enum status piece_row_find(const struct tree *t, uint64_t id, struct row *ret,
