@@ -867,22 +867,6 @@ static void carry_references(struct fs_carry *c, struct fs_node *n,
     }
 }
 
-bool fs_nodes_outgrow_first_version(const struct fs *fs)
-{
-    const struct hmap *all = &fs->nodes_by_id;
-    for (size_t i = 0; i < all->buckets_count; i++) {
-        for (struct hmap_node *at = all->buckets[i]; at != NULL;
-             at = at->next) {
-            const struct fs_node *n = container_of(at, struct fs_node, by_id);
-            if (n->written_ns != 0 || n->state == FS_NODE_REWRITTEN ||
-                n->state == FS_NODE_NOT_CREATED) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
 void fs_nodes_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;

@@ -154,8 +154,6 @@ bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning);
 bool fs_has_pending_below(const struct fs *fs, struct bytes below);
 /* %root, and the directories of continued names: no key stands for them. */
 bool fs_directory_is_virtual(const struct fs *fs, const struct fs_node *n);
-/* Whether any inode has state that the handover of 0.2.0 cannot hold. */
-bool fs_nodes_outgrow_first_version(const struct fs *fs);
 
 /* Whether it has no name on this mount. */
 static inline bool fs_node_is_gone(const struct fs_node *n)
