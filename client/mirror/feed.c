@@ -6,8 +6,7 @@
  * revisions with other contents.  So the keys are loaded at the copy's own
  * revision: whatever the history, the watch then resumes from a true state, and
  * without a restore it misses no event.  No key is read if a native member
- * confirms the revision's commit time (struct client_stamp).  With a member of
- * 0.2.0, one key is enough if the revision is a put (struct mirror_witness).
+ * confirms the revision's commit time (struct client_stamp).
  * If the cluster lacks the revision, the newest one is loaded.
  *
  * Nobody is answered until a load is complete; then the difference is told.
@@ -63,29 +62,6 @@ static bool is_kept(const struct mirror *m, struct bytes key)
         }
     }
     return false;
-}
-
-/* --- the witness --- */
-
-static void set_witness(struct mirror *m, const struct kv_item *item)
-{
-    struct mirror_witness *w = &m->witness;
-    if (item->ino != 0 && item->mtime_ns != 0 &&
-        keys_contain(&m->options.keys[0], item->key)) {
-        buf_clear(&w->key);
-        buf_append(&w->key, item->key);
-        w->revision = item->mod_revision;
-        w->mtime_ns = item->mtime_ns;
-        w->sum = item->value_sum;
-    }
-}
-
-static bool is_witness(const struct mirror_witness *w,
-                       const struct kv_range_result *r)
-{
-    return r->items_count == 1 && r->items[0].mod_revision == w->revision &&
-           r->items[0].mtime_ns == w->mtime_ns &&
-           r->items[0].value_sum == w->sum;
 }
 
 /* --- one change --- */
@@ -303,9 +279,6 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
     struct buf moved = moved_groups(m, events, count);
     m->keys.revision = revision;
     for (size_t i = 0; i < count; i++) {
-        if (events[i].type == KV_EVENT_PUT && m->witness.revision != revision) {
-            set_witness(m, &events[i].item);
-        }
         if (is_kept(m, events[i].item.key)) {
             told[told_count++] = events[i];
         }
@@ -477,10 +450,6 @@ static void take_item(struct mirror *m, const struct kv_item *item,
     if (kv_is_lock(item->key) != loads_locks(m)) {
         return;
     }
-    /* An intact copy must not get a witness before all of it is verified. */
-    if (item->mod_revision == m->load_revision && !m->is_intact) {
-        set_witness(m, item);
-    }
     if (old != NULL && mirror_is_version(old, item)) {
         old->load = m->load;
         return;
@@ -596,20 +565,6 @@ static void skip_keys(struct mirror *m)
     continue_load(m);
 }
 
-static void witness_came(struct kv_call *call)
-{
-    struct mirror *m = container_of(call, struct mirror, page.call);
-    if (!accept_response(m)) {
-        return;
-    }
-    if (is_witness(&m->witness, &m->page.result)) {
-        skip_keys(m);
-    } else {
-        m->is_intact = false; /* another history */
-        begin_load(m);
-    }
-}
-
 /* Anything but a confirmation leads to the comparison of the keys. */
 static void stamp_came(struct kv_call *call)
 {
@@ -674,18 +629,6 @@ struct kv_keys mirror_lock_scope(const struct mirror *m, struct kv_keys keys)
                : (struct kv_keys){.key = BYTES_NONE};
 }
 
-static void ask_keys(struct mirror *m, struct kv_keys keys,
-                     void (*done)(struct kv_call *call))
-{
-    ask_load(m,
-             (struct kv_range_spec){.keys = keys,
-                                    .limit = m->page_limit,
-                                    .keys_only = !m->plain && !loads_locks(m),
-                                    .revision = m->load_revision,
-                                    .lock_scope = mirror_lock_scope(m, keys)},
-             done);
-}
-
 static void ask_page(struct mirror *m)
 {
     struct kv_keys keys =
@@ -693,7 +636,13 @@ static void ask_page(struct mirror *m)
     if (m->page_key.size > 0) {
         keys.key = buf_bytes(&m->page_key);
     }
-    ask_keys(m, keys, page_came);
+    ask_load(m,
+             (struct kv_range_spec){.keys = keys,
+                                    .limit = m->page_limit,
+                                    .keys_only = !m->plain && !loads_locks(m),
+                                    .revision = m->load_revision,
+                                    .lock_scope = mirror_lock_scope(m, keys)},
+             page_came);
 }
 
 static void reset_load(struct mirror *m)
@@ -737,13 +686,7 @@ static void begin_load(struct mirror *m)
         return;
     }
     m->stamp.time_ns = 0;
-    if (m->load_revision > 0 && m->witness.revision == m->load_revision) {
-        ask_keys(m, (struct kv_keys){.key = buf_bytes(&m->witness.key)},
-                 witness_came);
-    } else {
-        m->witness.revision = 0;
-        ask_page(m);
-    }
+    ask_page(m);
 }
 
 /* --- what no revision stands for --- */

@@ -192,13 +192,6 @@ struct mirror_ask {
     } inner;
 };
 
-/* A put on a keelfs server. Its commit time identifies the history up to it. */
-struct mirror_witness {
-    struct buf key;
-    int64_t revision, mtime_ns; /* revision 0: there is none */
-    uint32_t sum;
-};
-
 /* The versions that a reload has found, and that the copy lacks. */
 struct mirror_difference {
     struct arena arena;
@@ -259,7 +252,6 @@ struct mirror {
     bool feeds, loads, is_loaded, was_loaded;
     int64_t denied_until_ns; /* the status reports a denial until then */
     bool is_intact; /* the copy is the state at `revision`, in some history */
-    struct mirror_witness witness;
     struct client_stamp stamp;
     uint64_t page_epoch;
     int64_t loaded_ns; /* when the last load ended */

@@ -1172,7 +1172,6 @@ void mirror_free(struct mirror *m)
     loop_timer_free(m->refresh_timer);
     mirror_difference_clear(&m->difference);
     buf_fini(&m->page_key);
-    buf_fini(&m->witness.key);
     mirror_keys_fini(&m->keys);
     free(m);
 }
