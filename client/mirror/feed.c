@@ -110,51 +110,6 @@ static struct kv_event removal(struct mirror *m, struct mirror_entry *entry,
 
 /* --- moves --- */
 
-#define MOVED_MAX 256
-
-static bool is_marker(struct bytes key)
-{
-    return key.size > 0 && key.data[key.size - 1] == '/';
-}
-
-/* The key that a put took its value from, in the same revision: the first that
- * goes with that value and has not been taken.  Etcd has no moves; whoever puts
- * what he deletes elsewhere means one. */
-static size_t source_of(const struct mirror *m, const struct kv_event *events,
-                        size_t count, size_t put, const bool *taken)
-{
-    const struct kv_item *to = &events[put].item;
-    for (size_t i = 0; i < count; i++) {
-        const struct mirror_entry *from =
-            events[i].type == KV_EVENT_DELETE && !taken[i]
-                ? mirror_find(&m->keys, events[i].item.key)
-                : NULL;
-        if (from != NULL && from->size == to->value_size &&
-            from->sum == to->value_sum && from->lease == to->lease &&
-            is_marker(from->node.key) == is_marker(to->key)) {
-            return i;
-        }
-    }
-    return count;
-}
-
-/* Of others' revisions: fills in moved_from and moved_to. */
-static void find_moves(const struct mirror *m, struct kv_event *events,
-                       size_t count)
-{
-    bool taken[MOVED_MAX] = {false};
-    for (size_t i = 0; count > 1 && count <= MOVED_MAX && i < count; i++) {
-        const size_t from = events[i].type == KV_EVENT_PUT
-                                ? source_of(m, events, count, i, taken)
-                                : count;
-        if (from < count) {
-            taken[from] = true;
-            events[i].moved_from = events[from].item.key;
-            events[from].moved_to = events[i].item.key;
-        }
-    }
-}
-
 /* What is known here of the key that it was; the own call's change has that. */
 static void take_along(const struct mirror *m, struct kv_event *e)
 {
@@ -218,7 +173,7 @@ static void add_moved_groups(struct mirror *m, const struct kv_event *e,
     for (; from.size > 0 && to.size > above &&
            from.data[from.size - 1] == to.data[to.size - 1];
          from.size--, to.size--) {
-        if (!is_marker(to)) {
+        if (!mirror_is_marker(to)) {
             continue;
         }
         const bool by_marker = to.size == e->item.key.size;
@@ -285,9 +240,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
     }
     count = told_count;
     told_count = 0;
-    if (own == NULL && m->plain) {
-        find_moves(m, told, count);
-    }
+    mirror_complete_moves(m, own == NULL ? NULL : &own->plan, told, count);
     for (size_t i = 0; i < count; i++) {
         const struct kv_event e = told[i];
         const struct mirror_change *c =
@@ -301,7 +254,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
         }
         if (e.type == KV_EVENT_PUT) {
             *to = mirror_put(m, &e.item, c, now_ns);
-            to->moved_from = c != NULL ? c->moved_from : e.moved_from;
+            to->moved_from = e.moved_from;
             to->along = e.along;
             if (m->plain) {
                 take_along(m, to);
@@ -313,7 +266,7 @@ static void take(struct mirror *m, const struct kv_event *events, size_t count)
             *to = removal(m, there, revision,
                           m->plain ? now_ns : e.item.mtime_ns, &unused);
             to->item.key = e.item.key; /* lives as long as the events */
-            to->moved_to = c != NULL ? c->moved_to : e.moved_to;
+            to->moved_to = e.moved_to;
             to->along = e.along;
             told_count++;
         }

@@ -59,6 +59,11 @@ struct mirror_keys {
     int64_t revision; /* of the change that is being made to the copy */
 };
 
+static inline bool mirror_is_marker(struct bytes key)
+{
+    return key.size > 0 && key.data[key.size - 1] == '/';
+}
+
 void mirror_keys_init(struct mirror_keys *k);
 void mirror_keys_fini(struct mirror_keys *k);
 struct mirror_entry *mirror_find(const struct mirror_keys *k, struct bytes key);
@@ -115,7 +120,13 @@ struct mirror_level {
     bool beside; /* others: whichever way it takes is right */
 };
 
+/* The move of a directory.  Both names end in '/'; empty: there is none. */
+struct mirror_move {
+    struct bytes from, to;
+};
+
 struct mirror_plan {
+    struct mirror_move directory;
     struct mirror_change *changes;
     size_t changes_count, changes_capacity;
     struct mirror_level levels[KV_TXN_DEPTH_MAX];
@@ -320,6 +331,14 @@ void mirror_difference_add(struct mirror_difference *d,
                            const struct kv_item *item);
 /* Also removes the keys that the load has not seen, and tells the watchers. */
 void mirror_difference_apply(struct mirror *m);
+
+/* --- moves.c --- */
+/* Sets moved_from, moved_to and along in the events of one revision, where the
+ * server has not.  The copy does not have that revision yet.  `own` is the plan
+ * of the write that made it; NULL for another client's. */
+void mirror_complete_moves(const struct mirror *m,
+                           const struct mirror_plan *own,
+                           struct kv_event *events, size_t count);
 
 /* --- feed.c --- */
 void mirror_tell(struct mirror *m, const struct kv_event *events, size_t count,

@@ -341,8 +341,25 @@ static enum status move_prefix(struct planning *p, const struct kv_move *m,
     return st;
 }
 
+/* Records the directory that the operation moves, if any. */
+static void note_directory(struct planning *p, const struct kv_move *m)
+{
+    const size_t path = m->prefix ? 1 : m->along;
+    if (path == 0 || path > m->from.size || path > m->to.size ||
+        p->plan->directory.to.size > 0) {
+        return;
+    }
+    const struct bytes from = {m->from.data, m->from.size - path + 1};
+    const struct bytes to = {m->to.data, m->to.size - path + 1};
+    if (mirror_is_marker(from) && mirror_is_marker(to)) {
+        p->plan->directory = (struct mirror_move){arena_copy(p->arena, from),
+                                                  arena_copy(p->arena, to)};
+    }
+}
+
 static enum status move(struct planning *p, const struct kv_move *m)
 {
+    note_directory(p, m);
     int64_t moved = 0;
     const enum status st =
         m->exchange ? exchange(p, m, &moved)
@@ -563,6 +580,9 @@ static enum status copy(struct planning *p, const struct kv_txn_spec *spec,
         } else if (from[i].type != KV_OP_RANGE) {
             ops[kept++] = from[i];
             p->plan->writes = true;
+            if (from[i].type == KV_OP_MOVE) {
+                note_directory(p, &from[i].move);
+            }
         }
     }
     *ret = (struct kv_txn_spec){.compares = spec->compares,

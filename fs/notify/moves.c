@@ -1,4 +1,4 @@
-/* Recognizes the move of a directory in the moves of its keys. */
+/* Reads the move of a directory from the events of its keys. */
 
 #include "fs/core/call.h"
 #include "fs/core/target.h"
@@ -31,27 +31,6 @@ struct bytes fs_key_group(struct bytes key, size_t i)
     return BYTES_NONE;
 }
 
-/* Whether this revision made (removed) the directory. */
-static bool group_changed(const struct fs_revision *t, enum kv_event_type type,
-                          struct bytes group)
-{
-    for (size_t i = 0; i < t->count; i++) {
-        const struct kv_event *e = &t->events[i];
-        if (e->type != type || e->groups_changed == 0 ||
-            !bytes_starts_with(e->item.key, group)) {
-            continue;
-        }
-        size_t below = 0; /* directories between it and the key */
-        for (size_t j = group.size; j < e->item.key.size; j++) {
-            below += e->item.key.data[j] == '/' ? 1 : 0;
-        }
-        if (below < e->groups_changed) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Whether anything moved from below the one to below the other. */
 static bool any_moved(const struct fs_revision *t, struct bytes from,
                       struct bytes to)
@@ -61,20 +40,6 @@ static bool any_moved(const struct fs_revision *t, struct bytes from,
         if (e->type == KV_EVENT_PUT && e->moved_from.size > 0 &&
             bytes_starts_with(e->moved_from, from) &&
             bytes_starts_with(e->item.key, to)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Whether the directory's marker moved from the one to the other. */
-static bool marker_moved(const struct fs_revision *t, struct bytes from,
-                         struct bytes to)
-{
-    for (size_t i = 0; i < t->count; i++) {
-        const struct kv_event *e = &t->events[i];
-        if (e->type == KV_EVENT_PUT && bytes_equal(e->item.key, to) &&
-            bytes_equal(e->moved_from, from)) {
             return true;
         }
     }
@@ -132,9 +97,9 @@ static bool keeps_directory(const struct fs_revision *t, struct bytes from,
     return keeps;
 }
 
-/* Whether the revision bears out the move: any client can move single keys so
- * that they look like a directory.  Of a directory from outside the prefix, the
- * mount knows nothing and has no inodes. */
+/* Whether the revision bears out the move: a transaction can change more, and a
+ * member of 0.3.0 does not validate `along`.  Of a directory from outside the
+ * prefix, the mount knows nothing and has no inodes. */
 static bool is_whole(const struct fs_revision *t, const struct fs_move *m)
 {
     struct kv_item item;
@@ -157,44 +122,50 @@ static bool is_whole(const struct fs_revision *t, const struct fs_move *m)
            !keeps_directory(t, m->to, m->from);
 }
 
-/* The directory that this moved key came along with: the topmost one whose
- * marker moved, or that appeared under the new name while the old one
- * disappeared. Since format 3 the event says how far up it can be. Before, two
- * without markers that change places look like all their files doing so. */
-static bool guess_moved_directory(struct fs_revision *t,
-                                  const struct kv_event *e)
+/* Whether the event puts the directory at its new name: it moves the marker, or
+ * brings the first key.  Without its marker, a directory from outside the
+ * prefix arrives file by file. */
+static bool arrives(const struct fs *fs, const struct kv_event *e,
+                    const struct fs_move *m)
+{
+    return bytes_equal(e->item.key, m->to) ||
+           (e->groups_changed > 0 && !fs_is_outside(fs, m->from) &&
+            fs_key_group(e->item.key, e->groups_changed - 1).size <=
+                m->to.size);
+}
+
+/* `along` names the directory.  But another client can move a prefix into an
+ * existing directory, or over the mount's root.  Such a directory is not
+ * renamed, although a subdirectory may be. */
+bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e)
 {
     const struct bytes from = e->moved_from;
     const struct bytes to = e->item.key;
-    /* Where the store keeps times, a key that came along keeps its ctime. */
-    const bool alone = e->item.written_ns != 0 && e->item.changed_ns == 0;
-    size_t same = 0; /* bytes at the end */
-    while (same < from.size && same < to.size &&
-           (e->along == 0 || same < e->along) &&
-           from.data[from.size - 1 - same] == to.data[to.size - 1 - same]) {
-        same++;
+    if (e->along > from.size || e->along > to.size) {
+        return false;
     }
-    for (; same > 0 && !alone && t->searches < SEARCHES_MAX; same--) {
-        const struct bytes old = {from.data, from.size - same + 1};
-        const struct bytes new = {to.data, to.size - same + 1};
-        if (!fs_key_is_marker(new) || fs_holds_root(t->fs, old) ||
-            fs_holds_root(t->fs, new)) {
+    for (size_t path = e->along; path > 0 && t->searches < SEARCHES_MAX;
+         path--) {
+        struct fs_move m = {.from = {from.data, from.size - path + 1},
+                            .to = {to.data, to.size - path + 1}};
+        if (!fs_key_is_marker(m.to) || !fs_key_is_marker(m.from)) {
+            continue;
+        }
+        const bool is_new = t->own || arrives(t->fs, e, &m);
+        if ((!is_new && path < e->along) || fs_holds_root(t->fs, m.from) ||
+            fs_holds_root(t->fs, m.to)) {
             continue;
         }
         t->searches++;
-        if (bytes_starts_with(old, new) || bytes_starts_with(new, old)) {
+        if (bytes_starts_with(m.from, m.to) ||
+            bytes_starts_with(m.to, m.from) || !is_part_of(&m, e)) {
             continue;
         }
-        const bool back = any_moved(t, new, old);
-        const bool seems_moved =
-            marker_moved(t, old, new) ||
-            (back ? same == e->along || marker_moved(t, new, old)
-                  : group_changed(t, KV_EVENT_PUT, new) &&
-                        group_changed(t, KV_EVENT_DELETE, old));
-        if (seems_moved && is_whole(t, &(struct fs_move){old, new, back})) {
-            t->from = old;
-            t->to = new;
-            t->swaps = back;
+        m.swaps = any_moved(t, m.to, m.from);
+        if (t->own || ((is_new || m.swaps) && is_whole(t, &m))) {
+            t->from = m.from;
+            t->to = m.to;
+            t->swaps = m.swaps;
             return true;
         }
     }
@@ -207,37 +178,11 @@ struct fs_move fs_feed_find_move(struct fs *fs, const struct kv_event *events,
     struct fs_revision t = {.fs = fs, .events = events, .count = count};
     for (size_t i = 0; i < count; i++) {
         if (events[i].type == KV_EVENT_PUT && events[i].moved_from.size > 0 &&
-            guess_moved_directory(&t, &events[i])) {
+            fs_revision_finds_move(&t, &events[i])) {
             break;
         }
     }
     return (struct fs_move){t.from, t.to, t.swaps};
-}
-
-bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e)
-{
-    if (!t->own) {
-        return guess_moved_directory(t, e);
-    }
-    list_each (at, &t->fs->calls) {
-        const struct fs_call *c = container_of(at, struct fs_call, link);
-        const struct bytes from = buf_bytes(&c->target.below);
-        const struct bytes to = buf_bytes(&c->other.below);
-        if (!c->moves_directory) {
-            continue;
-        }
-        const bool there = bytes_starts_with(e->moved_from, from) &&
-                           bytes_starts_with(e->item.key, to);
-        const bool back = bytes_starts_with(e->moved_from, to) &&
-                          bytes_starts_with(e->item.key, from);
-        if (there || back) {
-            t->from = there ? from : to;
-            t->to = there ? to : from;
-            t->swaps = any_moved(t, t->to, t->from);
-            return true;
-        }
-    }
-    return false;
 }
 
 bool fs_revision_replaces_here(const struct fs_revision *t,

@@ -95,12 +95,14 @@ static struct kv_event deletion(const struct fs_overlay *o, struct bytes key,
 }
 
 static void notify_move(struct fs_overlay *o, struct bytes from,
-                        const struct overlay_entry *to, uint32_t groups_made)
+                        const struct overlay_entry *to, uint32_t groups_made,
+                        uint32_t along)
 {
     const struct kv_event events[] = {
         {.type = KV_EVENT_PUT,
          .item = overlay_item(to),
          .moved_from = from,
+         .along = along,
          .groups_changed = groups_made},
         deletion(o, from, to->mod_revision, to->node.key)};
     notify(o, events, count_of(events), o->fs);
@@ -131,7 +133,7 @@ static void apply_move(struct fs_overlay *o, struct bytes from, struct bytes to)
     if (e != NULL) {
         const uint32_t groups = groups_missing(o, to);
         overlay_rename(o, e, to);
-        notify_move(o, from, e, groups);
+        notify_move(o, from, e, groups, 0);
     }
 }
 
@@ -149,7 +151,7 @@ static int64_t apply_move_prefix(struct fs_overlay *o, struct arena *a,
         groups += old.data[i] == '/' ? 1 : 0;
     }
     const int64_t count = overlay_move_prefix(o, from, to);
-    notify_move(o, old, first, groups);
+    notify_move(o, old, first, groups, (uint32_t)(old.size - from.size + 1));
     return count;
 }
 
@@ -171,7 +173,7 @@ static void apply_hold(struct fs_overlay *o, const struct kv_item *item,
     h->lease = item->lease;
     h->backup = e->ino;
     h->due_ns = o->fs->now_ns + OVERLAY_HOLD_NS;
-    notify_move(o, item->key, e, groups);
+    notify_move(o, item->key, e, groups, 0);
 }
 
 void overlay_apply(struct fs_overlay *o, struct arena *a,

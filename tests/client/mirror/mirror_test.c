@@ -15,7 +15,7 @@ struct world {
     struct loop_timer *ticks; /* the store's answers come by themselves */
     struct kv_watch watch;
     bool loaded;
-    char told[4096]; /* "put a<b delete b>a " and "!" behind what was ours */
+    char told[4096]; /* see on_events() */
     char text[4096];
 };
 
@@ -47,6 +47,8 @@ static void say_key(char *text, const char *before, struct bytes key)
     }
 }
 
+/* Appends "put NEW<OLD " or "delete OLD>NEW ", with "+PATH" if the key moved
+ * with a directory, and "!" if this mirror made the change. */
 static void on_events(struct kv_watch *watch, const struct kv_event *events,
                       size_t count, struct kv_header header)
 {
@@ -58,6 +60,10 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
         say_key(w->told, put ? "put " : "delete ", e->item.key);
         say_key(w->told, "<", e->moved_from);
         say_key(w->told, ">", e->moved_to);
+        if (e->along != 0) {
+            say_key(w->told, "+",
+                    bytes_after(e->item.key, e->item.key.size - e->along));
+        }
         say_key(w->told, "", bytes_of(watch->maker == w ? "! " : " "));
     }
 }
@@ -164,6 +170,59 @@ TEST(mirror, a_move_is_told_as_one_and_as_ours_before_it_is_answered)
     EXPECT_TEXT(listing(w, "/e/"), "/e/x=@5,5,1(3) /e/y=@5,5,1(3) 2");
     EXPECT_INT(move(w, "/d/none", "/x"), 0);
     EXPECT_INT(move(w, "/e/", "/e/below/"), -1);
+    end(w);
+}
+
+/* Its last file leaving a directory looks the same to etcd. */
+TEST(mirror, an_own_move_says_whether_a_directory_moved)
+{
+    struct world *w = begin();
+    EXPECT_INT(move(w, "/d/sub/", "/e/"), 1);
+    EXPECT_TEXT(w->told, "put /e/x</d/sub/x+/x! delete /d/sub/x>/e/x+/x! ");
+    w->told[0] = 0;
+    EXPECT_INT(move(w, "/e/x", "/f/x"), 1);
+    EXPECT_TEXT(w->told, "put /f/x</e/x! delete /e/x>/f/x! ");
+    end(w);
+}
+
+/* Another client renames keys as etcd allows, by puts and deletes in one
+ * revision.  `names` has pairs of old and new.  Returns the events. */
+static const char *renamed_by_other(struct world *w, const char *const *names,
+                                    size_t count)
+{
+    struct kv_op ops[4];
+    must(count <= count_of(ops));
+    for (size_t i = 0; i < count; i += 2) {
+        ops[i] = (struct kv_op){
+            .type = KV_OP_PUT,
+            .put = {.key = bytes_of(names[i + 1]),
+                    .value = fake_get(&w->fake, names[i])->value}};
+        ops[i + 1] =
+            (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                           .delete_range.keys.key = bytes_of(names[i])};
+    }
+    (void)listing(w, "/");
+    w->told[0] = 0;
+    (void)fake_apply(&w->fake, ops, count);
+    (void)listing(w, "/");
+    return w->told;
+}
+
+TEST(mirror, another_client_moves_a_directory_if_all_its_keys_move)
+{
+    static const char *const all[] = {"/d/a", "/e/a", "/d/sub/x", "/e/sub/x"};
+    static const char *const sub[] = {"/e/sub/x", "/f/sub/x"};
+    static const char *const one[] = {"/e/a", "/f/a"};
+    struct world *w = begin();
+    EXPECT_TEXT(renamed_by_other(w, all, count_of(all)),
+                "put /e/a</d/a+/a delete /d/a>/e/a+/a "
+                "put /e/sub/x</d/sub/x+/sub/x "
+                "delete /d/sub/x>/e/sub/x+/sub/x ");
+    EXPECT_TEXT(renamed_by_other(w, sub, count_of(sub)),
+                "put /f/sub/x</e/sub/x+/x delete /e/sub/x>/f/sub/x+/x ");
+    /* /f/ exists, so only the file has moved. */
+    EXPECT_TEXT(renamed_by_other(w, one, count_of(one)),
+                "put /f/a</e/a delete /e/a>/f/a ");
     end(w);
 }
 
