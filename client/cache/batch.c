@@ -46,7 +46,7 @@ static void hold_events(struct cache *c, bool hold)
     }
 }
 
-/* --- what the mirror receives --- */
+/* --- input from the feed --- */
 
 static struct cache_batch *open_batch(struct cache *c)
 {
@@ -161,7 +161,8 @@ static void add_load(struct cache *c)
     }
 }
 
-/* The state fits again, after the mirror has dropped values. */
+/* The state fits into cache_max again: fetches the values that the mirror
+ * has evicted. */
 static void add_refills(struct cache *c)
 {
     struct cache_batch *b = c->busy;
@@ -205,7 +206,7 @@ static void begin(struct cache *c)
 
 /* --- values --- */
 
-static bool take_value(struct cache *c, const struct fetch *f)
+static bool accept_value(struct cache *c, const struct fetch *f)
 {
     const struct kv_range_result *r = &f->range.result;
     const struct mirror_entry *e = mirror_find(&c->mirror->keys, f->item->key);
@@ -238,7 +239,7 @@ static void fetched(struct kv_call *call)
         if (call->status != ST_OK) {
             cache_on_response(&c->gate, call->status);
             mirror_on_gap(c->mirror); /* drops the batch, and starts over */
-        } else if (!take_value(c, f)) {
+        } else if (!accept_value(c, f)) {
             c->mirror->is_intact = false;
             mirror_on_gap(c->mirror);
         }
@@ -267,7 +268,7 @@ static void fetch(struct cache *c, struct kv_item *item)
     kv_range(m->remote, &f->range);
 }
 
-/* --- the end --- */
+/* --- applying a batch --- */
 
 static void apply(struct cache *c)
 {

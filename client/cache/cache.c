@@ -1,6 +1,6 @@
-/* The saved state: reading it at the start, and keeping it equal to the
- * mirror's.  A file that cannot follow is erased, because it would show an
- * older state after a restart. */
+/* Reads the saved state at startup, and keeps it equal to the mirror's. A
+ * file that cannot be updated is erased, because it would show an older state
+ * after a restart. */
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -173,7 +173,8 @@ static bool share_endpoint(struct bytes one, struct bytes other)
     return false;
 }
 
-/* NULL, or why the state cannot be used. */
+/* Loads the saved state into the mirror. Returns NULL, or the reason why it
+ * cannot be used. */
 static const char *restore(struct cache *c, struct bytes state)
 {
     struct mirror *m = c->mirror;
@@ -236,7 +237,7 @@ static void read_file(struct cache *c)
     buf_fini(&state);
 }
 
-/* --- life --- */
+/* --- creation and shutdown --- */
 
 struct cache *cache_new(struct mirror *m, const struct cache_options *options)
 {

@@ -20,8 +20,8 @@ struct cache_options {
      * and if the comma-separated endpoints have one in common.  Borrowed. */
     struct bytes owner, endpoints;
     void (*log)(bool is_warning, const char *text);
-    /* True: the client's refusal may end by itself, so it erases nothing.
-     * May be NULL. */
+    /* Returns true if the cluster's refusal may end by itself; the saved
+     * state is then not erased. May be NULL. */
     bool (*awaits_renewal)(void *arg);
     void *arg;
 };
@@ -33,10 +33,11 @@ enum status cache_open_directory(const char *path, int *ret,
 /* Call it before the loop runs: it reads the saved state into the mirror, which
  * must be new and have a client and one range. */
 struct cache *cache_new(struct mirror *m, const struct cache_options *options);
-/* After the end of the client, before mirror_free().  NULL is fine. */
+/* Call it after the client has stopped, and before mirror_free(). It accepts
+ * NULL. */
 void cache_free(struct cache *c);
 
-/* The mirror has a state that it may show, verified or not. */
+/* Whether the mirror has a state that it may serve, verified or not. */
 bool cache_has_state(const struct cache *c);
 bool cache_is_stale(const struct cache *c);
 /* The cluster has refused the user: erases the saved state. */

@@ -6,11 +6,12 @@
 
 #define TICK_NS (250 * NS_PER_MS)
 #define IDLE_NS (5000 * NS_PER_MS)
-/* The client leaves a member that lets a request time out, which leaves time to
- * try another one. */
+/* The client switches endpoints after a timeout, so this is short enough to
+ * try a second one. */
 #define PROBE_MS 2000
 
-/* Only once the client knows the leader, so that writes work too. */
+/* Stale mode ends only once the client knows the leader, so that writes work
+ * too. */
 static void end_staleness(struct cache *c)
 {
     if (client_reach(c->mirror->options.client, NULL) == CLIENT_CONNECTED) {
@@ -25,7 +26,7 @@ void cache_on_response(struct mirror_gate *gate, enum status st)
     if (st == ST_DENIED || st == ST_USER_EMPTY || st == ST_AUTH_FAILED) {
         cache_refuse(c);
     } else if (st == ST_OK) {
-        c->doubt_ns = 0;
+        c->unanswered_ns = 0;
         c->contact_ns = mirror_wall_ns();
         if (gate->unreachable_since_ns != 0) {
             end_staleness(c);
@@ -41,7 +42,7 @@ static void probed(struct kv_call *call)
     cache_on_response(&c->gate, call->status);
 }
 
-/* It covers the whole range, so it also checks the permission. */
+/* The probe covers the whole range, so it also checks the permission. */
 static void probe(struct cache *c, int64_t now_ns)
 {
     const struct mirror *m = c->mirror;
@@ -54,7 +55,7 @@ static void probe(struct cache *c, int64_t now_ns)
                                    .count_bounded = true}};
     c->is_probing = true;
     c->probed_ns = now_ns;
-    c->doubt_ns = c->doubt_ns != 0 ? c->doubt_ns : now_ns;
+    c->unanswered_ns = c->unanswered_ns != 0 ? c->unanswered_ns : now_ns;
     kv_range(m->remote, &c->probe);
 }
 
@@ -67,12 +68,13 @@ void cache_check_contact(void *cache)
     }
     const int64_t now_ns = loop_now_ns();
     const enum client_reach reach = client_reach(m->options.client, NULL);
-    const bool is_calm = reach == CLIENT_CONNECTED && c->doubt_ns == 0 &&
+    const bool is_calm = reach == CLIENT_CONNECTED && c->unanswered_ns == 0 &&
                          c->gate.unreachable_since_ns == 0 &&
-                         !c->gate.is_refused && list_is_empty(&m->asks);
-    /* A process that was stopped has not been trying meanwhile. */
-    if (c->doubt_ns != 0 && now_ns - c->ticked_ns > 4 * TICK_NS) {
-        c->doubt_ns += now_ns - c->ticked_ns;
+                         !c->gate.is_refused && list_is_empty(&m->requests);
+    /* Time during which this process was suspended does not count as
+     * trying. */
+    if (c->unanswered_ns != 0 && now_ns - c->ticked_ns > 4 * TICK_NS) {
+        c->unanswered_ns += now_ns - c->ticked_ns;
     }
     c->ticked_ns = now_ns;
     if (!c->is_probing && (!is_calm || now_ns - c->probed_ns >= IDLE_NS)) {
@@ -82,8 +84,9 @@ void cache_check_contact(void *cache)
         c->gate.unreachable_since_ns = 0;
     } else if (c->gate.unreachable_since_ns == 0 && !c->gate.is_refused &&
                (reach == CLIENT_UNREACHABLE ||
-                (c->doubt_ns != 0 &&
-                 now_ns - c->doubt_ns >= MIRROR_UNREACHABLE_MS * NS_PER_MS))) {
+                (c->unanswered_ns != 0 &&
+                 now_ns - c->unanswered_ns >=
+                     MIRROR_UNREACHABLE_MS * NS_PER_MS))) {
         c->gate.unreachable_since_ns = c->contact_ns;
         if (cache_has_state(c)) {
             cache_log(
@@ -92,7 +95,7 @@ void cache_check_contact(void *cache)
                 "and serves the last known state of the files (revision %lld)",
                 (long long)m->revision);
         }
-        mirror_look(m);
+        mirror_schedule(m);
     }
     loop_timer_at(c->timer, now_ns + TICK_NS); /* also wakes cache_advance() */
 }

@@ -19,7 +19,7 @@
 /* Pages may be half empty, and a replacement needs room for two states. */
 #define MAP_FACTOR 4
 #define MAP_SLACK  (UINT64_C(4) << 20)
-/* Of the transaction number in a meta page of LMDB 0.9. */
+/* The offset of the transaction ID in a meta page of LMDB 0.9. */
 #define META_TXN_AT 144
 
 struct database {
@@ -58,7 +58,8 @@ static int erase(struct database *d)
                                                       : errno;
 }
 
-/* LMDB would take a damaged transaction number for a reason to go back. */
+/* With a damaged transaction ID, LMDB would silently use the older meta
+ * page. */
 static int check_file(const struct database *d)
 {
     uint8_t even[8], odd[8];

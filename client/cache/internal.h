@@ -1,4 +1,4 @@
-/* What the cache's files share. */
+/* Declarations shared by the cache's files. */
 #ifndef CLIENT_CACHE_INTERNAL_H
 #define CLIENT_CACHE_INTERNAL_H
 
@@ -23,7 +23,7 @@ struct cache_batch {
     bool is_load;     /* it stands for mirror.difference, and has no events */
 
     struct omap changes;
-    int64_t revision; /* of the state after it */
+    int64_t revision; /* of the state after the batch */
     uint64_t size;    /* of that state */
     struct omap_node *next_fetch;
     bool is_sent; /* to the writer */
@@ -37,7 +37,8 @@ struct cache {
     struct loop_timer *timer;
 
     /* batch.c */
-    struct cache_batch *open, *busy; /* collects; is fetched and saved */
+    struct cache_batch *open, *busy; /* `open` collects new changes; `busy` is
+                                        being fetched and saved */
     struct list fetches;
     size_t fetches_count;
     bool holds_events;
@@ -46,9 +47,9 @@ struct cache {
 
     /* cache.c */
     struct cache_writer writer;
-    bool is_erasing;                  /* the last request to the writer */
-    bool may_exist;                   /* the file */
-    bool is_saved;                    /* the file has the mirror's state */
+    bool is_erasing; /* the writer's last request was to erase */
+    bool may_exist;  /* the file may exist */
+    bool is_saved;   /* the file has the mirror's state */
     int64_t retry_ns, retry_pause_ns; /* after a failure of the disk */
     struct fault error;               /* that failure; "": none */
 
@@ -56,7 +57,8 @@ struct cache {
     struct kv_range probe;
     bool is_probing;
     int64_t probed_ns, ticked_ns;
-    int64_t doubt_ns;   /* when the first unanswered probe was sent; 0: none */
+    int64_t
+        unanswered_ns;  /* when the first unanswered probe was sent; 0: none */
     int64_t contact_ns; /* Unix time */
 };
 
@@ -71,7 +73,7 @@ static inline uint64_t cache_size_of(const struct kv_item *item)
     return 128 + item->key.size + item->value_size;
 }
 
-/* As the cluster sent it, with the value if the mirror has that. */
+/* The item as the cluster sent it, with the value if the mirror has that. */
 static inline struct kv_item cache_item_of(const struct mirror_entry *e)
 {
     struct kv_item item = mirror_item(e);
@@ -82,16 +84,16 @@ static inline struct kv_item cache_item_of(const struct mirror_entry *e)
 
 /* --- batch.c --- */
 void cache_batches_init(struct cache *c);
-/* Makes the next step, if one is possible; a loop hook. */
+/* A loop hook that advances the current batch, if possible. */
 bool cache_advance(void *cache);
 
 /* --- cache.c --- */
 void cache_log(const struct cache *c, bool is_warning, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* The file has to be written or erased even if nothing changes. */
+/* Whether the file must be written even if nothing changes. */
 bool cache_file_is_due(const struct cache *c);
-/* Brings the file to the state after the batch, or erases it.  False: there is
- * nothing to wait for. */
+/* Starts writing the state after the batch to the file, or erasing the file.
+ * Returns false if there is nothing to wait for. */
 bool cache_save(struct cache *c, const struct cache_batch *b);
 
 /* --- contact.c --- */

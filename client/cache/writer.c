@@ -145,8 +145,9 @@ static void abandon_process(struct cache_writer *w)
     offload_release(&r->offload, free_reaper);
 }
 
-/* A new process erases the file before the failure is reported.  If that one
- * dies too, the loop does: it must not show a state newer than the file's. */
+/* A new process erases the file before the failure is reported. If that one
+ * dies too, the event loop erases it, because the mount must not show a state
+ * newer than the file's. */
 static void crashed(struct cache_writer *w)
 {
     const bool is_second = w->has_crashed;

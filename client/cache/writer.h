@@ -1,4 +1,5 @@
-/* The loop's end of the process of database.h.  One request at a time. */
+/* The event loop's side of the process that database.h describes. It handles
+ * one request at a time. */
 #ifndef CLIENT_CACHE_WRITER_H
 #define CLIENT_CACHE_WRITER_H
 
@@ -11,7 +12,7 @@ struct cache_writer {
     struct loop *loop;
     int directory;
     uint64_t size_max;
-    /* error NULL: success.  Otherwise the file has been erased. */
+    /* `error` is NULL on success. Otherwise the file has been erased. */
     void (*done)(struct cache_writer *w, const char *error);
 
     bool is_busy; /* read-only */

@@ -1,6 +1,7 @@
-/* What a reload finds.  The copy changes only when the load is complete, and
- * watchers get the difference as a member's mount does after a snapshot
- * (store/watch/difference.h): the deletions, then the puts by revision. */
+/* The differences that a reload finds. The copy changes only when the load
+ * is complete. Watchers then get the events that a member's mount gets after a
+ * snapshot (store/watch/difference.h): the deletions, then the puts by
+ * revision. */
 
 #include "client/mirror/internal.h"
 #include "lib/kv/locks.h"
@@ -78,8 +79,9 @@ static void remove_entry(struct mirror *m, struct deletions *gone,
     event->groups_changed = mirror_remove(&m->keys, e, now_ns);
 }
 
-/* A directory whose marker is gone, or is another one, was removed or moved
- * away. Its changed keys go first, so that what has the name now is new. */
+/* If a directory's marker is gone or has another identity, the directory was
+ * removed or moved away. Its changed keys are deleted first, so that a
+ * directory that has the name now appears as a new one. */
 static void remove_replaced_directories(struct mirror *m,
                                         struct deletions *gone, int64_t now_ns)
 {
@@ -89,7 +91,7 @@ static void remove_replaced_directories(struct mirror *m,
         if (old != NULL && (old->ino != 0 ? old->ino == d->items[i].ino
                                           : old->create_revision ==
                                                 d->items[i].create_revision)) {
-            old->lasts = m->load;
+            old->survived_load = m->load;
         }
     }
     struct bytes directory = BYTES_NONE;
@@ -104,7 +106,7 @@ static void remove_replaced_directories(struct mirror *m,
         }
         if (directory.size == 0 || !bytes_starts_with(key, directory)) {
             const bool ends = key.size > 1 && key.data[key.size - 1] == '/' &&
-                              e->lasts != m->load;
+                              e->survived_load != m->load;
             directory =
                 ends ? arena_copy(&m->difference.arena, key) : BYTES_NONE;
         }
@@ -149,7 +151,8 @@ void mirror_difference_apply(struct mirror *m)
         if (old != NULL && is_replaced(old, item)) {
             (void)add_deletion(m, &gone, old, now_ns);
         }
-        /* Etcd has no attributes: a mode set here outlives only a restore. */
+        /* With stock etcd, attributes exist only here. They survive a
+         * restore, but not the key's recreation. */
         if (old != NULL && old->create_revision != item->create_revision) {
             mirror_set_attrs(old, BYTES_NONE);
         }
@@ -161,14 +164,14 @@ void mirror_difference_apply(struct mirror *m)
         mirror_find(&m->keys, item->key)->load = m->load;
     }
     remove_unseen(m, &gone, now_ns);
-    mirror_tell(m, gone.all, gone.count, NULL);
+    mirror_notify(m, gone.all, gone.count, NULL);
     size_t count = 0;
     for (size_t i = 0; i < d->count; i++) {
         if (puts[i].type == KV_EVENT_PUT) {
             puts[count++] = puts[i];
         }
     }
-    mirror_tell(m, puts, count, NULL);
+    mirror_notify(m, puts, count, NULL);
     free(puts);
     mirror_difference_clear(d);
 }

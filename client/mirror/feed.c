@@ -1,19 +1,19 @@
-/* What feeds the copy: a load in pages, then a watch from there on.
+/* Fills the copy: a load in pages, and then a watch from that revision on.
  *
- *   load --complete--> watch --missed something, or a gap--> load
+ *   load --complete--> watch --missed events, or a gap--> load
  *
  * After a gap the cluster may have been restored, and may have reached the same
  * revisions with other contents.  So the keys are loaded at the copy's own
- * revision: whatever the history, the watch then resumes from a true state, and
- * without a restore it misses no event.  No key is read if a native member
- * confirms the revision's commit time (struct client_stamp).
- * If the cluster lacks the revision, the newest one is loaded.
+ * revision: the watch then resumes from a true state in any case, and without a
+ * restore it misses no event.  No key is read if a native member confirms the
+ * revision's commit time (struct client_stamp).  If the cluster lacks the
+ * revision, the newest one is loaded.
  *
- * Nobody is answered until a load is complete; then the difference is told.
+ * Requests wait until a load is complete and watchers have its difference.
  *
- * A native member feeds only the copy's keys, without values.  Any other server
- * is watched whole, so that every revision has an event; if the user may not do
- * that, only the copy's keys are (progress.c).
+ * A native member sends only the copy's keys, without values.  On any other
+ * server all keys are watched, so that every revision has an event.  If the
+ * user may not do that, only the copy's keys are watched (progress.c).
  */
 
 #include "client/mirror/internal.h"
@@ -25,14 +25,14 @@
 #define PAGE_KEYS_MIN 16
 #define PAGE_KEYS_MAX 4096
 #define PAGE_BYTES    (UINT64_C(2) << 20)
-#define AGAIN_MS      300
+#define RETRY_MS      300
 
 static const uint8_t zero[1];
 
-/* --- telling --- */
+/* --- notifying watchers --- */
 
-void mirror_tell(struct mirror *m, const struct kv_event *events, size_t count,
-                 const void *maker)
+void mirror_notify(struct mirror *m, const struct kv_event *events,
+                   size_t count, const void *maker)
 {
     struct kv_event *wanted = xcalloc(count + 1, sizeof *wanted);
     list_each_safe (at, &m->watches) {
@@ -51,7 +51,7 @@ void mirror_tell(struct mirror *m, const struct kv_event *events, size_t count,
     free(wanted);
 }
 
-static bool is_kept(const struct mirror *m, struct bytes key)
+static bool is_copied(const struct mirror *m, struct bytes key)
 {
     if (kv_is_lock(key)) {
         return m->has_locks;
@@ -110,8 +110,9 @@ static struct kv_event removal(struct mirror *m, struct mirror_entry *entry,
 
 /* --- moves --- */
 
-/* What is known here of the key that it was; the own call's change has that. */
-static void take_along(const struct mirror *m, struct kv_event *e)
+/* Stock etcd has no attributes, so a moved key gets those that the copy has
+ * for its old name. This mirror's own moves have them from the plan. */
+static void copy_moved_attrs(const struct mirror *m, struct kv_event *e)
 {
     const struct mirror_entry *from =
         e->moved_from.size == 0 ? NULL : mirror_find(&m->keys, e->moved_from);
@@ -125,7 +126,7 @@ static void take_along(const struct mirror *m, struct kv_event *e)
 
 /* --- the watch --- */
 
-/* The feed has no values, but the writer need not fetch its own. */
+/* Caches the values that this mirror has written, which the feed omits. */
 static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
 {
     const bool holds = sent->success_count > 0;
@@ -146,8 +147,8 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
     }
 }
 
-/* What a directory keeps when it moves. One that is removed before a stat has
- * fetched its times shows this estimate. */
+/* The time and inode number that a directory keeps when it moves. If it is
+ * removed before a stat has fetched its times, it shows this estimate. */
 struct moved_group {
     struct bytes from, to;
     bool by_marker; /* else it has moved only if `from` is gone afterwards */
@@ -156,15 +157,16 @@ struct moved_group {
 };
 
 /* Adds the directories that may have moved with the key: its own if it is a
- * marker, and the new ones above it. Those that the move `before` had are
- * skipped. */
+ * marker, and the new ones above it. Skips those that the previous move,
+ * `before`, has added. */
 static void add_moved_groups(struct mirror *m, const struct kv_event *e,
                              const struct kv_event *before, struct buf *all)
 {
     struct bytes from = e->moved_from;
     struct bytes to = e->item.key;
     const struct mirror_entry *moved = mirror_find(&m->keys, from);
-    /* A marker that leaves its directory behind gets another number. */
+    /* A marker that moves without its directory gets another inode
+     * number. */
     if (moved == NULL || moved->ino != e->item.ino) {
         return;
     }
@@ -222,71 +224,73 @@ static void finish_moved_groups(struct mirror *m, struct buf *all)
     buf_fini(all);
 }
 
-/* All events of one revision. */
-static void take(struct mirror *m, const struct kv_event *events, size_t count)
+/* Applies all events of one revision, and notifies the watchers. */
+static void apply_revision(struct mirror *m, const struct kv_event *events,
+                           size_t count)
 {
     const int64_t revision = events[0].item.mod_revision;
     const int64_t now_ns = mirror_wall_ns();
-    struct mirror_ask *own = mirror_written(m, revision);
-    struct kv_event *told = xcalloc(count, sizeof *told);
+    struct mirror_request *own = mirror_written(m, revision);
+    struct kv_event *applied = xcalloc(count, sizeof *applied);
     struct buf unused = {0};
-    size_t told_count = 0;
+    size_t applied_count = 0;
     struct buf moved = moved_groups(m, events, count);
     m->keys.revision = revision;
     for (size_t i = 0; i < count; i++) {
-        if (is_kept(m, events[i].item.key)) {
-            told[told_count++] = events[i];
+        if (is_copied(m, events[i].item.key)) {
+            applied[applied_count++] = events[i];
         }
     }
-    count = told_count;
-    told_count = 0;
-    mirror_complete_moves(m, own == NULL ? NULL : &own->plan, told, count);
+    count = applied_count;
+    applied_count = 0;
+    mirror_complete_moves(m, own == NULL ? NULL : &own->plan, applied, count);
     for (size_t i = 0; i < count; i++) {
-        const struct kv_event e = told[i];
+        const struct kv_event e = applied[i];
         const struct mirror_change *c =
             own == NULL || !m->plain
                 ? NULL
                 : mirror_plan_change(&own->plan, e.item.key);
-        struct mirror_entry *there = mirror_find(&m->keys, e.item.key);
-        struct kv_event *to = &told[told_count];
+        struct mirror_entry *exists = mirror_find(&m->keys, e.item.key);
+        struct kv_event *to = &applied[applied_count];
         if (e.moved_from.size > 0 || e.moved_to.size > 0) {
-            mirror_doubt_groups(&m->keys, e.item.key);
+            mirror_invalidate_times(&m->keys, e.item.key);
         }
         if (e.type == KV_EVENT_PUT) {
             *to = mirror_put(m, &e.item, c, now_ns);
             to->moved_from = e.moved_from;
             to->along = e.along;
             if (m->plain) {
-                take_along(m, to);
+                copy_moved_attrs(m, to);
             } else {
                 to->attrs_only = e.attrs_only;
             }
-            told_count++;
-        } else if (there != NULL) {
-            *to = removal(m, there, revision,
+            applied_count++;
+        } else if (exists != NULL) {
+            *to = removal(m, exists, revision,
                           m->plain ? now_ns : e.item.mtime_ns, &unused);
             to->item.key = e.item.key; /* lives as long as the events */
             to->moved_to = e.moved_to;
             to->along = e.along;
-            told_count++;
+            applied_count++;
         }
     }
     finish_moved_groups(m, &moved);
     m->revision = revision;
     m->header.revision = revision;
-    m->same_until = m->asked_revision = 0;
+    m->same_until = m->progress_revision = 0;
     if (own != NULL && own->call != NULL && m->is_native) {
         keep_written(m, &own->plan.sent);
     }
-    if (told_count > 0) {
-        mirror_tell(m, told, told_count, own == NULL ? NULL : own->maker);
+    if (applied_count > 0) {
+        mirror_notify(m, applied, applied_count,
+                      own == NULL ? NULL : own->maker);
     }
     buf_fini(&unused);
-    free(told);
+    free(applied);
     if (own != NULL) {
-        mirror_write_is_over(own);
+        mirror_finish_write(own);
     }
-    mirror_moved_on(m);
+    mirror_revision_advanced(m);
 }
 
 void mirror_apply_events(struct mirror *m, const struct kv_event *events,
@@ -301,7 +305,7 @@ void mirror_apply_events(struct mirror *m, const struct kv_event *events,
         while (i < count && events[i].item.mod_revision == revision) {
             i++;
         }
-        take(m, events + first, i - first);
+        apply_revision(m, events + first, i - first);
     }
 }
 
@@ -318,9 +322,10 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
 
 static void report_failure(struct mirror *m, enum status st)
 {
-    /* An accepted watch is silent, so a denial lasts while retries renew it. */
+    /* The success of a watch is not reported, so a denial expires unless a
+     * retry renews it. */
     if (st == ST_DENIED || st == ST_USER_EMPTY) {
-        m->denied_until_ns = loop_now_ns() + (AGAIN_MS + 2000) * NS_PER_MS;
+        m->denied_until_ns = loop_now_ns() + (RETRY_MS + 2000) * NS_PER_MS;
     }
     if (m->gate != NULL) {
         m->gate->on_response(m->gate, st);
@@ -335,7 +340,7 @@ static void begin_load(struct mirror *m);
 
 static void retry_at(struct mirror *m, int64_t at_ns)
 {
-    m->again_ns = at_ns;
+    m->retry_ns = at_ns;
     mirror_wake_at(m, at_ns);
 }
 
@@ -361,7 +366,7 @@ static void on_end(struct kv_watch *watch, enum status why,
         return;
     }
     report_failure(m, why);
-    retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
+    retry_at(m, loop_now_ns() + RETRY_MS * NS_PER_MS);
 }
 
 static void begin_watch(struct mirror *m)
@@ -378,14 +383,14 @@ static void begin_watch(struct mirror *m)
         .on_events = on_events,
         .on_end = on_end};
     m->feeds = true;
-    m->same_until = m->asked_revision = 0;
+    m->same_until = m->progress_revision = 0;
     if (m->is_native) {
-        client_watch_feed(m->options.client, &m->feed, mirror_progress_came,
+        client_watch_feed(m->options.client, &m->feed, mirror_on_progress,
                           &m->stamp);
     } else {
         kv_watch(m->remote, &m->feed);
     }
-    mirror_look(m);
+    mirror_schedule(m);
 }
 
 /* --- the load --- */
@@ -395,8 +400,9 @@ static bool loads_locks(const struct mirror *m)
     return m->page_range == m->options.keys_count;
 }
 
-/* A version that the copy does not have; what it has keeps its age. */
-static void take_item(struct mirror *m, const struct kv_item *item,
+/* Handles one loaded key. The first load stores it at once, unless there is
+ * a cache; otherwise it joins the difference if the copy lacks this version. */
+static void load_item(struct mirror *m, const struct kv_item *item,
                       int64_t now_ns)
 {
     struct mirror_entry *old = mirror_find(&m->keys, item->key);
@@ -407,17 +413,18 @@ static void take_item(struct mirror *m, const struct kv_item *item,
         old->load = m->load;
         return;
     }
-    m->is_intact &= loads_locks(m); /* those differ with the server's version */
+    m->is_intact &= loads_locks(
+        m); /* the set of lock records depends on the server's version */
     if (m->was_loaded || old != NULL || m->gate != NULL) {
         mirror_difference_add(&m->difference, item);
         return;
     }
     const struct kv_event e = mirror_put(m, item, NULL, now_ns);
     mirror_find(&m->keys, item->key)->load = m->load;
-    mirror_tell(m, &e, 1, NULL);
+    mirror_notify(m, &e, 1, NULL);
 }
 
-static void ask_page(struct mirror *m);
+static void request_page(struct mirror *m);
 
 void mirror_apply_load(struct mirror *m)
 {
@@ -430,7 +437,7 @@ void mirror_apply_load(struct mirror *m)
     m->is_loaded = m->was_loaded = m->is_intact = true;
     m->loaded_ns = loop_now_ns();
     m->keys.loads = false;
-    mirror_doubt_all_groups(&m->keys);
+    mirror_invalidate_all_times(&m->keys);
     m->revision = m->load_revision;
     if (m->options.client != NULL) {
         client_release_watches(m->options.client,
@@ -440,7 +447,7 @@ void mirror_apply_load(struct mirror *m)
     if (m->options.on_state != NULL) {
         m->options.on_state(m->options.arg, ST_OK);
     }
-    mirror_moved_on(m);
+    mirror_revision_advanced(m);
 }
 
 static void loaded(struct mirror *m)
@@ -452,7 +459,8 @@ static void loaded(struct mirror *m)
     }
 }
 
-/* Ends a request of the load.  False: the load starts over, now or later. */
+/* Checks a response of the load. Returns false if the load does not continue
+ * from it. */
 static bool accept_response(struct mirror *m)
 {
     const struct kv_call *call = &m->page.call;
@@ -480,7 +488,7 @@ static bool accept_response(struct mirror *m)
         if (!is_missing) {
             report_failure(m, call->status);
         }
-        retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
+        retry_at(m, loop_now_ns() + RETRY_MS * NS_PER_MS);
         return false;
     }
     struct kv_status status;
@@ -496,7 +504,7 @@ static bool accept_response(struct mirror *m)
     return true;
 }
 
-/* The next page, if there is one. */
+/* Requests the next page, or finishes the load. */
 static void continue_load(struct mirror *m)
 {
     if (loads_locks(m)) {
@@ -504,13 +512,14 @@ static void continue_load(struct mirror *m)
     }
     if (m->page_range < m->options.keys_count ||
         (loads_locks(m) && m->has_locks)) {
-        ask_page(m);
+        request_page(m);
     } else {
         loaded(m);
     }
 }
 
-/* All keys but the lock records are known to be right. */
+/* Continues with the lock records: the other keys are known to be
+ * correct. */
 static void skip_keys(struct mirror *m)
 {
     m->skips_keys = true;
@@ -518,8 +527,8 @@ static void skip_keys(struct mirror *m)
     continue_load(m);
 }
 
-/* Anything but a confirmation leads to the comparison of the keys. */
-static void stamp_came(struct kv_call *call)
+/* Unless the server confirms the commit time, the keys are compared. */
+static void stamp_done(struct kv_call *call)
 {
     struct mirror *m = container_of(call, struct mirror, page.call);
     const enum status st = call->status;
@@ -535,7 +544,7 @@ static void stamp_came(struct kv_call *call)
     }
 }
 
-static void page_came(struct kv_call *call)
+static void page_done(struct kv_call *call)
 {
     struct mirror *m = container_of(call, struct mirror, page.call);
     const struct kv_range_result *r = &m->page.result;
@@ -545,7 +554,7 @@ static void page_came(struct kv_call *call)
     const int64_t now_ns = mirror_wall_ns();
     uint64_t size = 0;
     for (size_t i = 0; i < r->items_count; i++) {
-        take_item(m, &r->items[i], now_ns);
+        load_item(m, &r->items[i], now_ns);
         size += r->items[i].key.size + r->items[i].value_size + 64;
     }
     m->page_limit *= size < PAGE_BYTES / 4 ? 4 : 1;
@@ -564,8 +573,8 @@ static void page_came(struct kv_call *call)
     continue_load(m);
 }
 
-static void ask_load(struct mirror *m, struct kv_range_spec spec,
-                     void (*done)(struct kv_call *call))
+static void send_load_request(struct mirror *m, struct kv_range_spec spec,
+                              void (*done)(struct kv_call *call))
 {
     m->page = (struct kv_range){.call = {.done = done}, .spec = spec};
     m->page_epoch = m->epoch;
@@ -582,20 +591,21 @@ struct kv_keys mirror_lock_scope(const struct mirror *m, struct kv_keys keys)
                : (struct kv_keys){.key = BYTES_NONE};
 }
 
-static void ask_page(struct mirror *m)
+static void request_page(struct mirror *m)
 {
     struct kv_keys keys =
         loads_locks(m) ? KV_LOCKS : m->options.keys[m->page_range];
     if (m->page_key.size > 0) {
         keys.key = buf_bytes(&m->page_key);
     }
-    ask_load(m,
-             (struct kv_range_spec){.keys = keys,
-                                    .limit = m->page_limit,
-                                    .keys_only = !m->plain && !loads_locks(m),
-                                    .revision = m->load_revision,
-                                    .lock_scope = mirror_lock_scope(m, keys)},
-             page_came);
+    send_load_request(
+        m,
+        (struct kv_range_spec){.keys = keys,
+                               .limit = m->page_limit,
+                               .keys_only = !m->plain && !loads_locks(m),
+                               .revision = m->load_revision,
+                               .lock_scope = mirror_lock_scope(m, keys)},
+        page_done);
 }
 
 static void reset_load(struct mirror *m)
@@ -612,7 +622,7 @@ static void reset_load(struct mirror *m)
     m->load_revision = m->is_intact ? m->revision : 0;
     m->page_range = 0;
     m->page_limit = PAGE_KEYS_MIN;
-    m->again_ns = 0;
+    m->retry_ns = 0;
     buf_clear(&m->page_key);
 }
 
@@ -629,37 +639,38 @@ static void begin_load(struct mirror *m)
     reset_load(m);
     if (m->load_revision > 0 && m->stamp.time_ns != 0 &&
         m->stamp.revision >= m->load_revision) {
-        ask_load(m,
-                 (struct kv_range_spec){.keys = {.key = m->options.keys[0].key},
-                                        .keys_only = true,
-                                        .count_only = true,
-                                        .revision = m->stamp.revision,
-                                        .time_ns = m->stamp.time_ns},
-                 stamp_came);
+        send_load_request(
+            m,
+            (struct kv_range_spec){.keys = {.key = m->options.keys[0].key},
+                                   .keys_only = true,
+                                   .count_only = true,
+                                   .revision = m->stamp.revision,
+                                   .time_ns = m->stamp.time_ns},
+            stamp_done);
         return;
     }
     m->stamp.time_ns = 0;
-    ask_page(m);
+    request_page(m);
 }
 
-/* --- what no revision stands for --- */
+/* --- changes without a revision --- */
 
-void mirror_feed_attrs(struct mirror *m, struct mirror_ask *a)
+void mirror_feed_attrs(struct mirror *m, struct mirror_request *req)
 {
-    for (size_t i = 0; i < a->plan.changes_count; i++) {
-        const struct mirror_change *c = &a->plan.changes[i];
+    for (size_t i = 0; i < req->plan.changes_count; i++) {
+        const struct mirror_change *c = &req->plan.changes[i];
         struct mirror_entry *entry = mirror_find(&m->keys, c->key);
         if (entry != NULL && !c->attrs_kept) {
             mirror_set_attrs(entry, c->attrs);
             const struct kv_event e = {.type = KV_EVENT_PUT,
                                        .item = mirror_item(entry),
                                        .attrs_only = true};
-            mirror_tell(m, &e, 1, a->maker);
+            mirror_notify(m, &e, 1, req->maker);
         }
     }
 }
 
-/* --- life --- */
+/* --- starting and stopping --- */
 
 void mirror_feed_verify(struct mirror *m)
 {
@@ -669,20 +680,20 @@ void mirror_feed_verify(struct mirror *m)
     } else if (m->is_loaded) { /* otherwise a retry is scheduled */
         m->is_loaded = false;
         /* A server that ends every watch must not be read in a tight loop. */
-        retry_at(m, m->loaded_ns + AGAIN_MS * NS_PER_MS);
+        retry_at(m, m->loaded_ns + RETRY_MS * NS_PER_MS);
     }
 }
 
 void mirror_feed_on_time(struct mirror *m, int64_t now_ns)
 {
-    if (m->again_ns == 0) {
+    if (m->retry_ns == 0) {
         return;
     }
-    if (now_ns < m->again_ns) {
-        mirror_wake_at(m, m->again_ns);
+    if (now_ns < m->retry_ns) {
+        mirror_wake_at(m, m->retry_ns);
         return;
     }
-    m->again_ns = 0;
+    m->retry_ns = 0;
     if (m->is_loaded) {
         begin_watch(m);
     } else {
@@ -705,7 +716,7 @@ void mirror_resume_from(struct mirror *m, int64_t revision)
 void mirror_feed_stop(struct mirror *m)
 {
     if (m->gate != NULL && m->gate->drop(m->gate) && !m->stopping) {
-        retry_at(m, loop_now_ns() + AGAIN_MS * NS_PER_MS);
+        retry_at(m, loop_now_ns() + RETRY_MS * NS_PER_MS);
     }
     if (m->feeds) {
         kv_unwatch(m->remote, &m->feed);

@@ -1,4 +1,5 @@
-/* What the mirror's files share. */
+/* Declarations shared by the mirror's files and client/cache/. A "group" is
+ * a directory: all keys with a common prefix that ends in '/'. */
 #ifndef CLIENT_MIRROR_INTERNAL_H
 #define CLIENT_MIRROR_INTERNAL_H
 
@@ -15,36 +16,35 @@
 
 #define NS_PER_MS INT64_C(1000000)
 
-#define MIRROR_VALUES_SIZE_MAX ((size_t)64 << 20) /* that the copy keeps */
+#define MIRROR_VALUES_SIZE_MAX ((size_t)64 << 20) /* cached values */
 #define MIRROR_REFRESH_NS      (30000 * NS_PER_MS)
 
 /* --- keys.c: the copy --- */
 
 struct mirror_entry {
     struct omap_node node;
-    struct list recent;    /* while its value is kept */
-    struct payload *value; /* NULL: not kept, unless it is empty */
-    int64_t value_base;    /* not 0: `value` is that of this older revision */
+    struct list recent;    /* in mirror_keys.recent, if it has a value */
+    struct payload *value; /* NULL: not cached, or empty */
+    int64_t value_base;    /* if not 0, `value` is from this older revision */
     struct payload *attrs;
     int64_t create_revision, mod_revision, version, lease;
     int64_t mtime_ns, written_ns, changed_ns;
     bool attrs_older;
-    uint64_t size, ino; /* ino: 0 where the store has none */
+    uint64_t size, ino; /* ino is 0 with stock etcd */
     uint32_t sum;
-    uint32_t load; /* the last one that has seen it */
-    uint32_t
-        lasts; /* the last one that has found it changed, but not replaced */
+    uint32_t load;          /* the last load that saw this key */
+    uint32_t survived_load; /* the last load that found the same file changed */
     uint8_t key[];
 };
 
-/* When the entries of a directory last changed: an estimate from the events,
- * until a keelfs server has been asked. */
+/* A directory's times. They are estimated from events until they have been
+ * fetched from a keelfs member. */
 struct mirror_group {
     struct hmap_node node;
     int64_t mtime_ns, written_ns, changed_ns;
     int64_t revision; /* of the last event that may have changed them */
-    bool exact;       /* the server has been asked since */
-    uint64_t ino;     /* see number_groups(); 0: its marker's, or none */
+    bool exact;       /* they were fetched after that event */
+    uint64_t ino;     /* see number_groups(); 0: use the marker's */
     size_t size;
     uint8_t name[];
 };
@@ -52,10 +52,10 @@ struct mirror_group {
 struct mirror_keys {
     struct omap entries;
     struct hmap groups;
-    struct list recent; /* the one used last at the end */
+    struct list recent; /* entries with a value, least recently used first */
     size_t recent_size;
-    bool keeps_all;   /* values, however many */
-    bool loads;       /* what comes was there before */
+    bool keeps_all;   /* values are never evicted */
+    bool loads;       /* the first load is in progress */
     int64_t revision; /* of the change that is being made to the copy */
 };
 
@@ -67,46 +67,49 @@ static inline bool mirror_is_marker(struct bytes key)
 void mirror_keys_init(struct mirror_keys *k);
 void mirror_keys_fini(struct mirror_keys *k);
 struct mirror_entry *mirror_find(const struct mirror_keys *k, struct bytes key);
-/* Any key begins with it. */
+/* Whether any key has this prefix. */
 bool mirror_has_below(const struct mirror_keys *k, struct bytes beginning);
 struct mirror_group *mirror_group_find(const struct mirror_keys *k,
                                        struct bytes name);
-/* The times of all directories above the key have to be asked for again. */
-void mirror_doubt_groups(struct mirror_keys *k, struct bytes key);
-void mirror_doubt_all_groups(struct mirror_keys *k);
-/* Takes over a version; returns how many groups it made (kv_event). */
+/* Marks the times of all directories above the key as estimates. */
+void mirror_invalidate_times(struct mirror_keys *k, struct bytes key);
+void mirror_invalidate_all_times(struct mirror_keys *k);
+/* Stores a version of a key, without its value. Returns the number of groups
+ * that this created (kv_event.groups_changed). */
 uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
                     int64_t now_ns, bool same_bytes, struct mirror_entry **ret);
 uint32_t mirror_remove(struct mirror_keys *k, struct mirror_entry *e,
                        int64_t now_ns);
 void mirror_keep_value(struct mirror_keys *k, struct mirror_entry *e,
                        struct bytes value);
-/* The same with bytes that follow the first `shared` ones of the older value.
- * If the checksum differs, the entry has no value afterwards. */
+/* Caches a value made of the first `shared` bytes of the older value and
+ * `rest`. If the checksum is wrong, the entry has no value afterwards. */
 void mirror_extend_value(struct mirror_keys *k, struct mirror_entry *e,
                          uint64_t shared, struct bytes rest);
 void mirror_drop_value(struct mirror_keys *k, struct mirror_entry *e);
 void mirror_set_attrs(struct mirror_entry *e, struct bytes attrs);
-/* The same version, and not one of another history with its revision. */
+/* Whether the entry is this very version. The revision alone does not show
+ * that after a restore. */
 bool mirror_is_version(const struct mirror_entry *e,
                        const struct kv_item *item);
 bool mirror_has_value(const struct mirror_entry *e);
-/* Without value. */
+/* The item has no value. */
 struct kv_item mirror_item(const struct mirror_entry *e);
 bool mirror_peek(const struct mirror_keys *k, struct bytes key,
                  struct kv_item *ret);
-/* False: a value is not there; all that spec asks for is to be fetched. */
+/* Runs a range request on the copy. Returns false if a value is not cached;
+ * the caller then fetches the whole range. */
 bool mirror_query(struct mirror_keys *k, struct arena *a,
                   const struct kv_range_spec *spec,
                   struct kv_range_result *ret);
 
-/* --- plan.c: a transaction, tried on the copy --- */
+/* --- plan.c: evaluating a transaction on the copy --- */
 
-/* What becomes of one key. */
+/* The state of one key after the transaction. */
 struct mirror_change {
     struct bytes key;
-    bool there;
-    bool value_kept, lease_kept; /* those that the key has */
+    bool exists;
+    bool value_kept, lease_kept; /* the transaction leaves it unchanged */
     bool attrs_kept;
     struct bytes value;
     int64_t lease;
@@ -117,7 +120,8 @@ struct mirror_change {
 struct mirror_level {
     const struct kv_txn_spec *spec;
     bool holds;
-    bool beside; /* others: whichever way it takes is right */
+    bool is_independent; /* nested among other writes: either branch is
+                            acceptable */
 };
 
 /* The move of a directory.  Both names end in '/'; empty: there is none. */
@@ -140,61 +144,64 @@ struct mirror_plan {
     struct kv_txn_spec sent; /* what to send */
 };
 
-/* ST_OK; ST_NOT_FOUND: the values of p->missing are to be fetched;
- * ST_UNSUPPORTED, ST_TOO_MANY_OPS.  Everything is a's. */
+/* Plans a transaction for stock etcd, allocating from `a`. ST_NOT_FOUND
+ * means that the values of ret->missing must be fetched first. Other errors,
+ * such as ST_TOO_MANY_OPS, are the transaction's result. */
 enum status mirror_plan(struct mirror_keys *k, struct arena *a,
                         const struct kv_txn_spec *spec,
                         struct mirror_plan *ret) MUST_USE;
-/* The answer took the way that was planned. */
+/* Whether the server took the planned branches. */
 bool mirror_plan_was_taken(const struct mirror_plan *p,
-                           const struct kv_txn_result *answer);
-/* For a store that knows moves and attribute records: the same way, with the
- * operations as they are. */
+                           const struct kv_txn_result *response);
+/* Plans a transaction for a keelfs member. The branches are chosen on the
+ * copy too, but their operations are sent unchanged. */
 enum status mirror_plan_whole(struct mirror_keys *k, struct arena *a,
                               const struct kv_txn_spec *spec,
                               struct mirror_plan *ret) MUST_USE;
 bool mirror_plan_was_done(struct mirror_plan *p, struct arena *a,
-                          const struct kv_txn_result *answer,
+                          const struct kv_txn_result *response,
                           bool *ret_changed);
 const struct mirror_change *mirror_plan_change(const struct mirror_plan *p,
                                                struct bytes key);
-/* The results, from what there is now.  False: as mirror_query(); *missing. */
+/* Builds the transaction's results from the copy. Returns false if the
+ * values of *missing must be fetched first. */
 bool mirror_plan_results(struct mirror_keys *k, struct arena *a,
                          const struct mirror_plan *p, struct kv_txn_result *ret,
                          struct kv_keys *missing);
 
-/* --- mirror.c: what is asked --- */
+/* --- mirror.c: requests --- */
 
 enum mirror_stage {
-    ASK_NEW,
-    ASK_SYNCING, /* for the cluster's revision */
-    ASK_WAITING, /* for the copy to have a revision */
-    ASK_FETCHING,
-    ASK_SENT,   /* to the cluster */
-    ASK_WRITTEN /* its events are to come */
+    REQUEST_NEW,
+    REQUEST_SYNCING, /* waits to learn the cluster's revision */
+    REQUEST_WAITING, /* waits for the copy to reach a revision */
+    REQUEST_FETCHING,
+    REQUEST_SENT,   /* waits for the cluster's response */
+    REQUEST_WRITTEN /* waits for its events */
 };
 
-struct mirror_ask {
-    struct list link; /* in mirror.asks */
+struct mirror_request {
+    struct list link; /* in mirror.requests */
     struct mirror *mirror;
-    struct kv_call *call; /* NULL: answered, but its events are awaited */
+    struct kv_call *call; /* NULL: completed, but its events are still due */
     const void *maker;
     enum mirror_stage stage;
     bool is_txn;
-    bool plain; /* as the store was when the transaction was planned */
+    bool plain; /* mirror.plain when the transaction was planned */
     bool synced;
     bool is_recalled; /* its fetch was cancelled for the last known state */
     bool has_failed;  /* the cluster found a compare of lock records false */
-    bool asked_times; /* of the directory that it is about */
-    bool fetched;     /* it has asked for values before */
-    bool holds;       /* events back, so that its fetch cannot be overtaken */
-    bool done;        /* it changed nothing: only its results are missing */
-    int64_t needs;    /* revision */
-    uint64_t epoch;   /* of the mirror, when the cluster was last asked */
+    bool requested_times; /* it has requested directory times */
+    bool fetched;         /* it has fetched values before */
+    bool holds;    /* it pauses the feed, so that no event outdates its fetch */
+    bool done;     /* it changed nothing: only its results are missing */
+    int64_t needs; /* the revision that it waits for; while SYNCING, the number
+                      of its sync */
+    uint64_t epoch; /* mirror.epoch when it last ran or synchronized */
     int64_t deadline_ns;
     struct arena arena;
     struct mirror_plan plan;
-    struct buf from, end; /* of what is fetched */
+    struct buf from, end; /* the range that is being fetched */
     union {
         struct kv_range range;
         struct kv_txn txn;
@@ -212,19 +219,21 @@ struct mirror_difference {
 
 #define MIRROR_UNREACHABLE_MS 5000
 
-/* A cache (client/cache/).  The feed hands it what arrives, and it calls the
- * mirror_apply_...() functions later, in the same order. */
+/* The interface of a cache (client/cache/). The feed passes its input to the
+ * cache, which calls the mirror_apply_...() functions later, in the same
+ * order. */
 struct mirror_gate {
     void (*on_events)(struct mirror_gate *gate, const struct kv_event *events,
                       size_t count, struct kv_header header);
     void (*on_progress)(struct mirror_gate *gate, int64_t revision);
     void (*on_load)(struct mirror_gate *gate);
-    /* Forgets what is not applied yet.  True: that was a load. */
+    /* Discards the input that is not applied yet. Returns true if that
+     * included a load. */
     bool (*drop)(struct mirror_gate *gate);
     /* The outcome of a linearizable read, or a failure of the feed. */
     void (*on_response)(struct mirror_gate *gate, enum status st);
     int64_t unreachable_since_ns; /* as in kv_status */
-    bool is_refused;              /* there is no last known state meanwhile */
+    bool is_refused;              /* the user is refused: no last known state */
 };
 
 struct mirror {
@@ -237,24 +246,24 @@ struct mirror {
     struct loop_timer *timer;
     int64_t timer_ns; /* 0: off */
     bool stopping;
-    bool plain;     /* the store knows nothing of lib/proto/extension.h */
+    bool plain;     /* the server lacks lib/proto/extension.h */
     bool is_native; /* client_is_native(), as of the last load */
-    /* Not native, and the user may not read all keys: the feed has only the
-     * first range, and no lock records. */
+    /* The server is not native, and the user may not read all keys. The feed
+     * then covers only the first range, and no lock records. */
     bool is_narrow;
-    /* Lock records are loaded when they are first asked for. */
+    /* Lock records are loaded at the first request for them. */
     bool wants_locks, has_locks;
 
     struct mirror_keys keys;
-    int64_t revision; /* everything up to here is in the copy, and told */
+    int64_t revision; /* applied to the copy and delivered to watchers */
     struct kv_header header;
     /* Counts gaps. Revisions from an earlier epoch may be of a lost history. */
     uint64_t epoch;
 
-    struct list asks;    /* all that are under way */
-    struct list over;    /* kv_call.link: to be told so */
-    struct list watches; /* kv_watch.link */
-    bool looks;          /* some of asks can go on */
+    struct list requests; /* all that are in progress */
+    struct list finished; /* kv_call.link: calls whose `done` is due */
+    struct list watches;  /* kv_watch.link */
+    bool is_scheduled;    /* a request may be able to proceed */
 
     /* The feed; see feed.c. */
     struct kv_watch feed;
@@ -262,31 +271,32 @@ struct mirror {
     struct buf page_key;
     bool feeds, loads, is_loaded, was_loaded;
     int64_t denied_until_ns; /* the status reports a denial until then */
-    bool is_intact; /* the copy is the state at `revision`, in some history */
+    bool is_intact; /* the copy is a whole state at `revision`, though perhaps
+                       of a lost history */
     struct client_stamp stamp;
     uint64_t page_epoch;
     int64_t loaded_ns; /* when the last load ended */
-    size_t page_range; /* of options.keys; after those, the lock records */
-    bool skips_keys;   /* this load is of the lock records alone */
+    size_t page_range; /* index in options.keys; then the lock records */
+    bool skips_keys;   /* this load reads only lock records */
     struct mirror_difference difference;
     int64_t page_limit;
     int64_t load_revision;
     uint32_t load;
-    int64_t again_ns; /* 0: nothing is to be tried again */
+    int64_t retry_ns; /* 0: no retry is scheduled */
 
     int64_t times_ns; /* serializable reads fetch no times before this */
 
     /* See progress.c. */
     int64_t same_until; /* the copy is also the state at this revision */
-    int64_t asked_revision, asked_ns;
+    int64_t progress_revision, progress_ns;
     struct kv_range check;
     bool checks;
     uint64_t check_epoch;
     struct loop_timer *refresh_timer;
 };
 
-/* The newest revision whose state the copy is known to be. */
-static inline int64_t mirror_has(const struct mirror *m)
+/* The newest revision at which the copy is known to be current. */
+static inline int64_t mirror_current_revision(const struct mirror *m)
 {
     return m->same_until > m->revision ? m->same_until : m->revision;
 }
@@ -301,35 +311,37 @@ static inline bool mirror_is_stale(const struct mirror *m)
     return mirror_has_last_known(m) && m->gate->unreachable_since_ns != 0;
 }
 
-/* Requests are looked at at the end of the turn. */
-void mirror_look(struct mirror *m);
+/* Makes the requests run at the end of this loop iteration. */
+void mirror_schedule(struct mirror *m);
 
-/* The copy has moved on: who waits for that. */
-void mirror_moved_on(struct mirror *m);
-/* The write that made the revision; NULL: none of ours. */
-struct mirror_ask *mirror_written(struct mirror *m, int64_t revision);
-/* Its events have been told. */
-void mirror_write_is_over(struct mirror_ask *a);
-/* A load is complete. Ends the writes whose events will never come. */
+/* Wakes the requests that wait for the copy's new revision. */
+void mirror_revision_advanced(struct mirror *m);
+/* This mirror's write that made the revision; NULL if there is none. */
+struct mirror_request *mirror_written(struct mirror *m, int64_t revision);
+/* Completes a write after its events have been delivered. */
+void mirror_finish_write(struct mirror_request *req);
+/* After a load, fails the writes whose events will never arrive. */
 void mirror_end_lost_writes(struct mirror *m);
-/* The cluster may have another history now. */
+/* Starts a verification, because the cluster may have been restored. */
 void mirror_on_gap(void *mirror);
 void mirror_wake_at(struct mirror *m, int64_t at_ns);
 int64_t mirror_wall_ns(void);
 
 /* --- progress.c --- */
-/* Somebody waits for the copy to have that revision. */
-void mirror_progress_ask(struct mirror *m, int64_t revision);
-void mirror_progress_came(struct kv_watch *watch, int64_t revision);
+/* Checks with the server whether the copy is current up to this revision. */
+void mirror_request_progress(struct mirror *m, int64_t revision);
+void mirror_on_progress(struct kv_watch *watch, int64_t revision);
 void mirror_apply_progress(struct mirror *m, int64_t revision);
-/* A timer: the feed must not resume from a revision that is long compacted. */
+/* A timer callback. It advances the revision of an idle feed, which could
+ * otherwise be compacted before the feed resumes from it. */
 void mirror_progress_refresh(void *mirror);
 
 /* --- difference.c --- */
 void mirror_difference_clear(struct mirror_difference *d);
 void mirror_difference_add(struct mirror_difference *d,
                            const struct kv_item *item);
-/* Also removes the keys that the load has not seen, and tells the watchers. */
+/* Applies the difference to the copy, removes the keys that the load has not
+ * seen, and notifies the watchers. */
 void mirror_difference_apply(struct mirror *m);
 
 /* --- moves.c --- */
@@ -341,27 +353,29 @@ void mirror_complete_moves(const struct mirror *m,
                            struct kv_event *events, size_t count);
 
 /* --- feed.c --- */
-void mirror_tell(struct mirror *m, const struct kv_event *events, size_t count,
-                 const void *maker);
-/* `c`: what this mirror's own call did to the key; NULL: somebody else, who
- * leaves the attributes alone. */
+void mirror_notify(struct mirror *m, const struct kv_event *events,
+                   size_t count, const void *maker);
+/* Applies a put to the copy, and returns its event. `c` is the planned
+ * change if this mirror wrote it to stock etcd; otherwise NULL. */
 struct kv_event mirror_put(struct mirror *m, const struct kv_item *item,
                            const struct mirror_change *c, int64_t now_ns);
 void mirror_apply_events(struct mirror *m, const struct kv_event *events,
                          size_t count, struct kv_header header);
 void mirror_apply_load(struct mirror *m);
-/* The copy of a new mirror has been filled with the state at that revision. */
+/* Starts a new mirror whose copy the caller has filled with the state at
+ * this revision. */
 void mirror_resume_from(struct mirror *m, int64_t revision);
-/* For kv_range_spec.lock_scope of a request for these keys. */
+/* Returns kv_range_spec.lock_scope for a request of these keys. */
 struct kv_keys mirror_lock_scope(const struct mirror *m, struct kv_keys keys);
-/* Loads the lock records, and feeds them from then on. */
+/* Loads the lock records, and includes them in the feed from then on. */
 void mirror_feed_locks(struct mirror *m);
 void mirror_feed_begin(struct mirror *m);
 void mirror_feed_stop(struct mirror *m);
 void mirror_feed_on_time(struct mirror *m, int64_t now_ns);
 /* Stops the watch until the copy has been compared with the cluster. */
 void mirror_feed_verify(struct mirror *m);
-/* Tells of changes that no revision stands for. */
-void mirror_feed_attrs(struct mirror *m, struct mirror_ask *a);
+/* Applies and reports attribute changes on stock etcd, which make no
+ * revision. */
+void mirror_feed_attrs(struct mirror *m, struct mirror_request *req);
 
 #endif

@@ -1,9 +1,11 @@
-/* The copy: keys in order, when their directories changed, the last values. */
+/* The copy: sorted keys, the times of their directories, and recently used
+ * values. */
 
 #include "client/mirror/internal.h"
 #include "lib/base/hash/crc32c.h"
 
-/* Directories of one key that are looked at: one made of slashes has many. */
+/* Limits on the directories that are tracked for one key, which may consist
+ * of slashes. */
 #define LEVELS_MAX     512u
 #define GROUP_SIZE_MAX 4096u
 
@@ -68,7 +70,7 @@ static void group_touch(struct mirror_keys *k, struct bytes name,
     g->exact = false;
 }
 
-void mirror_doubt_groups(struct mirror_keys *k, struct bytes key)
+void mirror_invalidate_times(struct mirror_keys *k, struct bytes key)
 {
     for (size_t size = 1; size <= key.size && size <= GROUP_SIZE_MAX; size++) {
         struct mirror_group *g =
@@ -82,7 +84,7 @@ void mirror_doubt_groups(struct mirror_keys *k, struct bytes key)
     }
 }
 
-void mirror_doubt_all_groups(struct mirror_keys *k)
+void mirror_invalidate_all_times(struct mirror_keys *k)
 {
     for (size_t i = 0; i < k->groups.buckets_count; i++) {
         for (struct hmap_node *at = k->groups.buckets[i]; at != NULL;
@@ -104,10 +106,11 @@ static void group_end(struct mirror_keys *k, struct bytes name)
     }
 }
 
-/* An entry has come to, or gone from, the directories of a key that is not in
- * the copy at the moment. */
+/* Updates the directories above a key that is being added (`is_added`) or
+ * removed, and is not in the copy during the call. Returns how many of them
+ * appear or disappear. */
 static uint32_t groups_changed(struct mirror_keys *k, struct bytes key,
-                               bool comes, int64_t now_ns)
+                               bool is_added, int64_t now_ns)
 {
     uint32_t count = 0;
     bool marker = key.size > 0 && key.data[key.size - 1] == '/';
@@ -118,7 +121,7 @@ static uint32_t groups_changed(struct mirror_keys *k, struct bytes key,
             continue;
         }
         const bool others = mirror_has_below(k, name);
-        if (others || comes) {
+        if (others || is_added) {
             if (!others || !marker) {
                 group_touch(k, name, now_ns);
             }
@@ -224,9 +227,10 @@ static struct mirror_entry *entry_new(struct mirror_keys *k, struct bytes key)
     return e;
 }
 
-/* Events do not carry the store's number of a directory without a marker. Each
- * of the `made` new ones above the key gets a number here, which it keeps when
- * a marker comes or goes. A load gives the same numbers every time. */
+/* Events do not carry the inode number of a directory without a marker. So
+ * each of the `made` new directories above the key gets a number here, which it
+ * keeps when a marker is added or deleted. A load always gives the same
+ * numbers. */
 static void number_groups(struct mirror_keys *k, const struct kv_item *item,
                           uint32_t made)
 {
@@ -253,9 +257,9 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
         made = groups_changed(k, item->key, true, now_ns);
         e = entry_new(k, item->key);
     }
-    if (item->ino != 0) { /* the store knows better */
-        /* A marker that is loaded late, or replaces one, brings its number too.
-         */
+    if (item->ino != 0) { /* a keelfs member sends times and attributes */
+        /* A marker that is loaded late, or replaces another, gives its inode
+         * number to the directory. */
         const bool replaced = (e->ino != 0 || k->loads) &&
                               e->ino != item->ino &&
                               mirror_group_find(k, item->key) != NULL;
@@ -317,7 +321,7 @@ void mirror_keys_fini(struct mirror_keys *k)
     hmap_fini(&k->groups);
 }
 
-/* --- what there is --- */
+/* --- queries --- */
 
 struct kv_item mirror_item(const struct mirror_entry *e)
 {
@@ -372,7 +376,8 @@ bool mirror_peek(const struct mirror_keys *k, struct bytes key,
     return e != NULL;
 }
 
-/* The group that the key is shown in; empty: none. */
+/* The group that stands for the key in a grouped range; empty if none
+ * does. */
 static struct bytes group_of(const struct kv_range_spec *spec, struct bytes key)
 {
     if (!spec->grouped || spec->group_from >= key.size) {
@@ -385,12 +390,13 @@ static struct bytes group_of(const struct kv_range_spec *spec, struct bytes key)
                : (struct bytes){key.data, (size_t)(slash - key.data) + 1};
 }
 
-/* The first key behind all that begin with it. */
-static struct omap_node *behind(const struct mirror_keys *k, struct bytes group)
+/* The first key after all keys of the group. */
+static struct omap_node *first_after(const struct mirror_keys *k,
+                                     struct bytes group)
 {
     struct buf end = {0};
     buf_append(&end, group);
-    end.data[end.size - 1]++; /* '/' and no more */
+    end.data[end.size - 1]++; /* it is '/', so this cannot overflow */
     struct omap_node *node = omap_from(&k->entries, buf_bytes(&end));
     buf_fini(&end);
     return node;
@@ -407,7 +413,7 @@ static void add_item(struct arena *a, struct items *to, struct kv_item item)
     to->all[to->count++] = item;
 }
 
-/* The entry is used: its value stays longer. */
+/* Returns the value, and marks it as recently used. */
 static struct bytes value_of(struct mirror_keys *k, struct mirror_entry *e)
 {
     if (e->value != NULL) {
@@ -443,7 +449,7 @@ bool mirror_query(struct mirror_keys *k, struct arena *a,
             }
             add_item(a, &items, item);
         }
-        node = group.size > 0 ? behind(k, group) : omap_next(node);
+        node = group.size > 0 ? first_after(k, group) : omap_next(node);
     }
     ret->items = items.all;
     ret->items_count = items.count;

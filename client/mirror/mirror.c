@@ -1,11 +1,11 @@
-/* What is asked of a mirror:
+/* The mirror's requests, and their stages:
  *
- *   NEW --> SYNCING --revision known--> WAITING --copy has it--> answered
+ *   NEW --> SYNCING --revision known--> WAITING --copy has it--> completed
  *    |                                     ^  |
  *    |                    a value is missing  '--> FETCHING
- *    '--a change--> SENT --done--> WRITTEN --its events told--> answered
+ *    '--a write--> SENT --done--> WRITTEN --events delivered--> completed
  *                    |
- *                    '--something had changed--> WAITING, and tried again
+ *                    '--a compare failed--> WAITING, and retried
  */
 
 #include "client/mirror/internal.h"
@@ -24,7 +24,8 @@
 #define TIMES_PAUSE_MS 5000
 #define TICK_MS        200 /* how late a request may end */
 
-/* One question for the cluster's revision, for all that were asked before. */
+/* A read of the cluster's revision, shared by all requests that were waiting
+ * when it was sent. */
 struct sync {
     struct mirror *mirror;
     struct kv_range range;
@@ -52,19 +53,20 @@ void mirror_wake_at(struct mirror *m, int64_t at_ns)
     }
 }
 
-void mirror_look(struct mirror *m)
+void mirror_schedule(struct mirror *m)
 {
-    m->looks = true;
+    m->is_scheduled = true;
     loop_hook_want(&m->hook);
 }
 
-void mirror_moved_on(struct mirror *m)
+void mirror_revision_advanced(struct mirror *m)
 {
-    list_each (at, &m->asks) {
-        const struct mirror_ask *a = container_of(at, struct mirror_ask, link);
-        if (a->stage == ASK_WAITING &&
-            (a->needs <= m->revision || m->is_narrow)) {
-            mirror_look(m);
+    list_each (at, &m->requests) {
+        const struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
+        if (req->stage == REQUEST_WAITING &&
+            (req->needs <= m->revision || m->is_narrow)) {
+            mirror_schedule(m);
             return;
         }
     }
@@ -72,76 +74,76 @@ void mirror_moved_on(struct mirror *m)
 
 /* --- the end of a request --- */
 
-static void hold_events(struct mirror_ask *a, bool hold)
+static void hold_events(struct mirror_request *req, bool hold)
 {
-    if (a->holds != hold && !a->mirror->stopping) {
-        client_hold_events(a->mirror->options.client, hold);
+    if (req->holds != hold && !req->mirror->stopping) {
+        client_hold_events(req->mirror->options.client, hold);
     }
-    a->holds = hold;
+    req->holds = hold;
 }
 
-static void ask_free(struct mirror_ask *a)
+static void request_free(struct mirror_request *req)
 {
-    hold_events(a, false);
-    list_remove(&a->link);
-    arena_fini(&a->arena);
-    buf_fini(&a->from);
-    buf_fini(&a->end);
-    free(a);
+    hold_events(req, false);
+    list_remove(&req->link);
+    arena_fini(&req->arena);
+    buf_fini(&req->from);
+    buf_fini(&req->end);
+    free(req);
 }
 
-/* A read that may get the last known state outlasts its failed attempts. */
-static bool retries(const struct mirror_ask *a, enum status st)
+/* A read that accepts the last known state is retried until its deadline. */
+static bool retries(const struct mirror_request *req, enum status st)
 {
-    const struct mirror *m = a->mirror;
+    const struct mirror *m = req->mirror;
     return (st == ST_NO_LEADER || st == ST_TIMEOUT ||
-            (st == ST_CANCELED && a->is_recalled)) &&
-           (a->stage == ASK_SYNCING || a->stage == ASK_FETCHING) &&
-           a->call != NULL && a->call->last_known && !m->stopping &&
-           mirror_has_last_known(m) && loop_now_ns() < a->deadline_ns;
+            (st == ST_CANCELED && req->is_recalled)) &&
+           (req->stage == REQUEST_SYNCING || req->stage == REQUEST_FETCHING) &&
+           req->call != NULL && req->call->last_known && !m->stopping &&
+           mirror_has_last_known(m) && loop_now_ns() < req->deadline_ns;
 }
 
-/* `done` may begin others, and free the call. */
-static void answer(struct mirror_ask *a, enum status st)
+/* The call's `done` may submit other calls, and free this one. */
+static void respond(struct mirror_request *req, enum status st)
 {
-    struct kv_call *call = a->call;
-    if (retries(a, st)) {
-        hold_events(a, false);
-        a->stage = ASK_NEW;
-        a->needs = 0;
-        a->is_recalled = false;
-        mirror_look(a->mirror);
+    struct kv_call *call = req->call;
+    if (retries(req, st)) {
+        hold_events(req, false);
+        req->stage = REQUEST_NEW;
+        req->needs = 0;
+        req->is_recalled = false;
+        mirror_schedule(req->mirror);
         return;
     }
-    list_remove(&a->link); /* nobody finds it while `done` runs */
+    list_remove(&req->link); /* hides it while `done` runs */
     if (call != NULL) {
         call->status = st;
-        call->header = a->mirror->header;
-        if (mirror_is_stale(a->mirror)) { /* a load may be half done */
-            call->header.revision = a->mirror->revision;
+        call->header = req->mirror->header;
+        if (mirror_is_stale(req->mirror)) { /* a load may be half done */
+            call->header.revision = req->mirror->revision;
         }
         call->state = NULL;
         call->done(call);
     }
-    ask_free(a);
+    request_free(req);
 }
 
-/* At the end of the turn: from inside a call of the owner.  The rest of the
- * request stays. */
-static void end_soon(struct mirror_ask *a, enum status st)
+/* Completes the call at the end of the loop iteration, because `done` must
+ * not run inside the owner's own call. The request is not freed. */
+static void end_soon(struct mirror_request *req, enum status st)
 {
-    a->call->status = st;
-    a->call->state = NULL;
-    list_push(&a->mirror->over, &a->call->link);
-    a->call = NULL;
-    mirror_look(a->mirror);
+    req->call->status = st;
+    req->call->state = NULL;
+    list_push(&req->mirror->finished, &req->call->link);
+    req->call = NULL;
+    mirror_schedule(req->mirror);
 }
 
 static bool end_calls(struct mirror *m)
 {
     struct list *at;
     bool any = false;
-    while ((at = list_pop(&m->over)) != NULL) {
+    while ((at = list_pop(&m->finished)) != NULL) {
         struct kv_call *call = container_of(at, struct kv_call, link);
         call->header = m->header;
         call->done(call);
@@ -152,41 +154,42 @@ static bool end_calls(struct mirror *m)
 
 /* --- reads --- */
 
-static struct kv_range *range_of(const struct mirror_ask *a)
+static struct kv_range *range_of(const struct mirror_request *req)
 {
-    return container_of(a->call, struct kv_range, call);
+    return container_of(req->call, struct kv_range, call);
 }
 
-static struct kv_txn *txn_of(const struct mirror_ask *a)
+static struct kv_txn *txn_of(const struct mirror_request *req)
 {
-    return container_of(a->call, struct kv_txn, call);
+    return container_of(req->call, struct kv_txn, call);
 }
 
-static int64_t left_ms(const struct mirror_ask *a)
+static int64_t left_ms(const struct mirror_request *req)
 {
-    const int64_t ms = (a->deadline_ns - loop_now_ns()) / NS_PER_MS;
+    const int64_t ms = (req->deadline_ns - loop_now_ns()) / NS_PER_MS;
     return ms > 0 ? ms : 1;
 }
 
-static void note_progress(struct mirror_ask *a)
+static void note_progress(struct mirror_request *req)
 {
     const int64_t at_ns =
-        loop_now_ns() + a->mirror->options.request_ms * NS_PER_MS;
-    if (a->stage == ASK_FETCHING && a->inner.range.call.progress > 0) {
-        a->inner.range.call.progress = 0;
-        a->call->progress++;
-        a->deadline_ns = at_ns > a->deadline_ns ? at_ns : a->deadline_ns;
+        loop_now_ns() + req->mirror->options.request_ms * NS_PER_MS;
+    if (req->stage == REQUEST_FETCHING && req->inner.range.call.progress > 0) {
+        req->inner.range.call.progress = 0;
+        req->call->progress++;
+        req->deadline_ns = at_ns > req->deadline_ns ? at_ns : req->deadline_ns;
     }
 }
 
-static void wait_for(struct mirror_ask *a, int64_t revision)
+static void wait_for(struct mirror_request *req, int64_t revision)
 {
-    a->needs = revision > a->needs ? revision : a->needs;
-    a->stage = ASK_WAITING;
-    if (a->needs > a->mirror->revision || a->epoch != a->mirror->epoch) {
-        hold_events(a, false);
+    req->needs = revision > req->needs ? revision : req->needs;
+    req->stage = REQUEST_WAITING;
+    if (req->needs > req->mirror->revision ||
+        req->epoch != req->mirror->epoch) {
+        hold_events(req, false);
     }
-    mirror_look(a->mirror);
+    mirror_schedule(req->mirror);
 }
 
 /* The cluster contradicts the copy, although no gap was seen. */
@@ -196,20 +199,21 @@ static void distrust(struct mirror *m)
     mirror_on_gap(m);
 }
 
-static void sync(struct mirror_ask *a);
+static void sync(struct mirror_request *req);
 
-/* The request was made for the member before the gap. */
-static bool is_outdated(const struct mirror_ask *a, enum status st)
+/* Whether the error may be due to a change of server or history since the
+ * request was sent. */
+static bool is_outdated(const struct mirror_request *req, enum status st)
 {
-    return a->epoch != a->mirror->epoch &&
+    return req->epoch != req->mirror->epoch &&
            (st == ST_UNSUPPORTED || st == ST_FUTURE_REVISION || st == ST_IO);
 }
 
-static void take_value(struct mirror_ask *a, struct mirror_entry *e,
-                       const struct kv_item *item)
+static void accept_value(struct mirror_request *req, struct mirror_entry *e,
+                         const struct kv_item *item)
 {
-    struct mirror_keys *k = &a->mirror->keys;
-    const struct kv_range *r = &a->inner.range;
+    struct mirror_keys *k = &req->mirror->keys;
+    const struct kv_range *r = &req->inner.range;
     if (r->result.value_offset == 0) {
         mirror_keep_value(k, e, item->value);
     } else if (e->value_base == r->spec.value_base) {
@@ -219,21 +223,21 @@ static void take_value(struct mirror_ask *a, struct mirror_entry *e,
 
 static void fetched(struct kv_call *call)
 {
-    struct mirror_ask *a =
-        container_of(call, struct mirror_ask, inner.range.call);
-    struct mirror *m = a->mirror;
-    const struct kv_range_result *r = &a->inner.range.result;
-    if (a->call == NULL) {
-        ask_free(a);
+    struct mirror_request *req =
+        container_of(call, struct mirror_request, inner.range.call);
+    struct mirror *m = req->mirror;
+    const struct kv_range_result *r = &req->inner.range.result;
+    if (req->call == NULL) {
+        request_free(req);
         return;
     }
     if (call->status == ST_COMPACTED || call->status == ST_FUTURE_REVISION ||
-        is_outdated(a, call->status)) {
-        sync(a);
+        is_outdated(req, call->status)) {
+        sync(req);
         return;
     }
     if (call->status != ST_OK) {
-        answer(a, call->status);
+        respond(req, call->status);
         return;
     }
     bool is_same = r->items_count > 0;
@@ -241,165 +245,169 @@ static void fetched(struct kv_call *call)
         const struct kv_item *item = &r->items[i];
         struct mirror_entry *e = mirror_find(&m->keys, item->key);
         if (e != NULL && mirror_is_version(e, item)) {
-            take_value(a, e, item);
+            accept_value(req, e, item);
             continue;
         }
         is_same = false;
         if (e != NULL && e->mod_revision == item->mod_revision &&
-            a->epoch == m->epoch && m->is_loaded && !kv_is_lock(item->key)) {
+            req->epoch == m->epoch && m->is_loaded && !kv_is_lock(item->key)) {
             distrust(m);
         }
     }
-    /* Otherwise events are to come. */
-    is_same &= a->holds || keys_single(&a->inner.range.spec.keys);
-    wait_for(a, is_same ? 0 : call->header.revision);
+    /* If the values are not the copy's, wait for the events that explain
+     * that. */
+    is_same &= req->holds || keys_single(&req->inner.range.spec.keys);
+    wait_for(req, is_same ? 0 : call->header.revision);
 }
 
-static void ask_range(struct mirror_ask *a, struct kv_range_spec spec,
-                      void (*done)(struct kv_call *call))
+static void send_range(struct mirror_request *req, struct kv_range_spec spec,
+                       void (*done)(struct kv_call *call))
 {
-    buf_clear(&a->from);
-    buf_append(&a->from, spec.keys.key);
-    buf_clear(&a->end);
-    buf_append(&a->end, spec.keys.end);
-    spec.keys = (struct kv_keys){buf_bytes(&a->from), buf_bytes(&a->end)};
-    spec.lock_scope = mirror_lock_scope(a->mirror, spec.keys);
-    int64_t ms = left_ms(a);
+    buf_clear(&req->from);
+    buf_append(&req->from, spec.keys.key);
+    buf_clear(&req->end);
+    buf_append(&req->end, spec.keys.end);
+    spec.keys = (struct kv_keys){buf_bytes(&req->from), buf_bytes(&req->end)};
+    spec.lock_scope = mirror_lock_scope(req->mirror, spec.keys);
+    int64_t ms = left_ms(req);
     if ((spec.group_itself || spec.grouped) &&
         spec.serializable) { /* the estimate will do */
         ms = ms / 2 < TIMES_MS ? (ms + 1) / 2 : TIMES_MS;
     }
-    a->inner.range = (struct kv_range){.call = {.done = done, .timeout_ms = ms},
-                                       .spec = spec};
-    a->stage = ASK_FETCHING;
-    kv_range(a->mirror->remote, &a->inner.range);
+    req->inner.range = (struct kv_range){
+        .call = {.done = done, .timeout_ms = ms}, .spec = spec};
+    req->stage = REQUEST_FETCHING;
+    kv_range(req->mirror->remote, &req->inner.range);
 }
 
-/* The values are somewhere else than in memory.  A native feed has none, so a
- * key that changes often could overtake every fetch: from the second attempt on
- * the copy stands still meanwhile. */
-static void fetch(struct mirror_ask *a, struct kv_keys keys, int64_t limit)
+/* Fetches values that are not cached. A native feed carries no values, so a
+ * key that changes often could outdate every fetch. From the second attempt on,
+ * the feed is therefore paused meanwhile. */
+static void fetch(struct mirror_request *req, struct kv_keys keys,
+                  int64_t limit)
 {
-    struct mirror *m = a->mirror;
+    struct mirror *m = req->mirror;
     const struct mirror_entry *e =
         keys_single(&keys) ? mirror_find(&m->keys, keys.key) : NULL;
-    hold_events(a, a->fetched && m->is_native && m->is_loaded);
-    a->fetched = true;
-    ask_range(
-        a,
+    hold_events(req, req->fetched && m->is_native && m->is_loaded);
+    req->fetched = true;
+    send_range(
+        req,
         (struct kv_range_spec){.keys = keys,
                                .limit = limit,
-                               .revision = a->holds ? m->revision : 0,
+                               .revision = req->holds ? m->revision : 0,
                                .serializable = m->is_native,
                                .value_base = e == NULL ? 0 : e->value_base},
         fetched);
 }
 
-/* --- the past: the cluster has it --- */
+/* --- older revisions, which the cluster serves --- */
 
-/* Directories have the numbers that they have today. */
-static void copy_items(struct mirror_ask *a, struct kv_range_result *r)
+/* Copies the items, and gives each directory its current marker's inode
+ * number. */
+static void copy_items(struct mirror_request *req, struct kv_range_result *r)
 {
     struct kv_item *items =
         r->items_count == 0
             ? NULL
-            : arena_new(&a->arena, r->items_count, sizeof items[0]);
+            : arena_new(&req->arena, r->items_count, sizeof items[0]);
     for (size_t i = 0; i < r->items_count; i++) {
         items[i] = r->items[i];
         if (items[i].group) {
             const struct mirror_entry *marker =
-                mirror_find(&a->mirror->keys, items[i].key);
+                mirror_find(&req->mirror->keys, items[i].key);
             items[i].ino = marker == NULL ? 0 : marker->ino;
         }
     }
     r->items = items;
 }
 
-static void past_range_came(struct kv_call *call)
+static void forward_range_done(struct kv_call *call)
 {
-    struct mirror_ask *a =
-        container_of(call, struct mirror_ask, inner.range.call);
-    if (a->call == NULL) {
-        ask_free(a);
+    struct mirror_request *req =
+        container_of(call, struct mirror_request, inner.range.call);
+    if (req->call == NULL) {
+        request_free(req);
         return;
     }
-    if (is_outdated(a, call->status)) {
-        wait_for(a, 0);
+    if (is_outdated(req, call->status)) {
+        wait_for(req, 0);
         return;
     }
-    range_of(a)->result = a->inner.range.result;
-    copy_items(a, &range_of(a)->result);
-    answer(a, call->status);
+    range_of(req)->result = req->inner.range.result;
+    copy_items(req, &range_of(req)->result);
+    respond(req, call->status);
 }
 
-static void past_txn_came(struct kv_call *call)
+static void forward_txn_done(struct kv_call *call)
 {
-    struct mirror_ask *a =
-        container_of(call, struct mirror_ask, inner.txn.call);
-    if (a->call == NULL) {
-        ask_free(a);
+    struct mirror_request *req =
+        container_of(call, struct mirror_request, inner.txn.call);
+    if (req->call == NULL) {
+        request_free(req);
         return;
     }
-    if (is_outdated(a, call->status)) {
-        wait_for(a, 0);
+    if (is_outdated(req, call->status)) {
+        wait_for(req, 0);
         return;
     }
-    txn_of(a)->result = a->inner.txn.result;
+    txn_of(req)->result = req->inner.txn.result;
     for (size_t i = 0;
-         call->status == ST_OK && i < txn_of(a)->result.results_count; i++) {
+         call->status == ST_OK && i < txn_of(req)->result.results_count; i++) {
         /* The client has allocated the results for this call. */
         struct kv_op_result *r =
-            (struct kv_op_result *)(uintptr_t)&txn_of(a)->result.results[i];
+            (struct kv_op_result *)(uintptr_t)&txn_of(req)->result.results[i];
         if (r->type == KV_OP_RANGE) {
-            copy_items(a, &r->range);
+            copy_items(req, &r->range);
         }
     }
-    answer(a, call->status);
+    respond(req, call->status);
 }
 
-static bool is_past(const struct mirror_ask *a)
+static bool reads_history(const struct mirror_request *req)
 {
-    const struct kv_txn_spec *spec = &txn_of(a)->spec;
+    const struct kv_txn_spec *spec = &txn_of(req)->spec;
     for (size_t i = 0; i < spec->success_count; i++) {
         const struct kv_op *op = &spec->success[i];
         if (op->type == KV_OP_RANGE && op->range.revision > 0 &&
-            op->range.revision != a->mirror->revision) {
+            op->range.revision != req->mirror->revision) {
             return true;
         }
     }
     return false;
 }
 
-static void ask_past_range(struct mirror_ask *a)
+static void forward_range(struct mirror_request *req)
 {
-    a->inner.range = (struct kv_range){
-        .call = {.done = past_range_came, .timeout_ms = left_ms(a)},
-        .spec = range_of(a)->spec};
-    a->stage = ASK_FETCHING;
-    kv_range(a->mirror->remote, &a->inner.range);
+    req->inner.range = (struct kv_range){
+        .call = {.done = forward_range_done, .timeout_ms = left_ms(req)},
+        .spec = range_of(req)->spec};
+    req->stage = REQUEST_FETCHING;
+    kv_range(req->mirror->remote, &req->inner.range);
 }
 
-static void ask_past_txn(struct mirror_ask *a)
+static void forward_txn(struct mirror_request *req)
 {
-    a->inner.txn = (struct kv_txn){
-        .call = {.done = past_txn_came, .timeout_ms = left_ms(a)},
-        .spec = txn_of(a)->spec};
-    a->stage = ASK_SENT;
-    kv_txn(a->mirror->remote, &a->inner.txn);
+    req->inner.txn = (struct kv_txn){
+        .call = {.done = forward_txn_done, .timeout_ms = left_ms(req)},
+        .spec = txn_of(req)->spec};
+    req->stage = REQUEST_SENT;
+    kv_txn(req->mirror->remote, &req->inner.txn);
 }
 
-/* --- the present --- */
+/* --- the current revision --- */
 
 /* `item`: NULL if the server does not know the times. */
-static void take_times(struct mirror *m, struct bytes name,
-                       const struct kv_item *item, int64_t revision)
+static void accept_times(struct mirror *m, struct bytes name,
+                         const struct kv_item *item, int64_t revision)
 {
     struct mirror_group *g = mirror_group_find(&m->keys, name);
     if (g == NULL || g->revision > revision) {
         return;
     }
     g->exact = true;
-    /* A group that was deleted since has no number, and only a rough time. */
+    /* A directory deleted since has no inode number, and only a rough
+     * time. */
     if (item != NULL && item->mtime_ns != 0 && item->ino != 0) {
         g->mtime_ns = item->mtime_ns;
         g->written_ns = item->written_ns;
@@ -408,35 +416,35 @@ static void take_times(struct mirror *m, struct bytes name,
 }
 
 /* If the server does not know the times, or refuses, the estimate stays. */
-static void times_came(struct kv_call *call)
+static void times_done(struct kv_call *call)
 {
-    struct mirror_ask *a =
-        container_of(call, struct mirror_ask, inner.range.call);
-    struct mirror *m = a->mirror;
-    const struct kv_range_spec *spec = &a->inner.range.spec;
-    const struct kv_range_result *r = &a->inner.range.result;
-    if (a->call == NULL) {
-        ask_free(a);
+    struct mirror_request *req =
+        container_of(call, struct mirror_request, inner.range.call);
+    struct mirror *m = req->mirror;
+    const struct kv_range_spec *spec = &req->inner.range.spec;
+    const struct kv_range_result *r = &req->inner.range.result;
+    if (req->call == NULL) {
+        request_free(req);
         return;
     }
     if (spec->serializable && call->status != ST_OK &&
         call->status != ST_CANCELED && !m->stopping) {
         m->times_ns = loop_now_ns() + TIMES_PAUSE_MS * NS_PER_MS;
     } else if (call->status != ST_OK && call->status != ST_DENIED) {
-        answer(a, call->status);
+        respond(req, call->status);
         return;
-    } else if (call->status == ST_OK && a->epoch == m->epoch) {
+    } else if (call->status == ST_OK && req->epoch == m->epoch) {
         if (spec->group_itself) {
-            take_times(m, spec->keys.key, NULL, call->header.revision);
+            accept_times(m, spec->keys.key, NULL, call->header.revision);
         }
         for (size_t i = 0; i < r->items_count; i++) {
             const struct kv_item *item = &r->items[i];
             if (item->group) {
-                take_times(m, item->key, item, call->header.revision);
+                accept_times(m, item->key, item, call->header.revision);
             }
         }
     }
-    wait_for(a, 0);
+    wait_for(req, 0);
 }
 
 static bool is_estimate(const struct mirror *m, struct bytes name)
@@ -462,11 +470,11 @@ static bool lists_estimate(struct mirror *m, const struct kv_range_spec *page)
  * is about one directory alone.  The kernel caches what serializable reads
  * return, so those fetch them for listings too, while a server responds.
  * True: the request waits. */
-static bool fetches_times(struct mirror_ask *a,
+static bool fetches_times(struct mirror_request *req,
                           const struct kv_range_spec *spec, bool serializable)
 {
-    struct mirror *m = a->mirror;
-    if (m->plain || a->asked_times || !spec->grouped ||
+    struct mirror *m = req->mirror;
+    if (m->plain || req->requested_times || !spec->grouped ||
         (serializable &&
          (!m->is_loaded || !m->is_native || loop_now_ns() < m->times_ns ||
           client_reach(m->options.client, NULL) != CLIENT_CONNECTED))) {
@@ -477,55 +485,57 @@ static bool fetches_times(struct mirror_ask *a,
     if (spec->group_from + 1 == spec->keys.key.size &&
         is_estimate(m, spec->keys.key)) {
         page.limit = 1;
-        page.group_itself = a->asked_times = true;
+        page.group_itself = req->requested_times = true;
     } else if (serializable && spec->limit > 0 &&
                spec->limit <= EXTENSION_PAGE_MAX) {
         page.limit = spec->limit;
         page.grouped = page.count_bounded = true;
         page.group_from = spec->group_from;
-        a->asked_times = lists_estimate(m, &page);
+        req->requested_times = lists_estimate(m, &page);
     }
-    if (a->asked_times) {
-        ask_range(a, page, times_came);
+    if (req->requested_times) {
+        send_range(req, page, times_done);
     }
-    return a->asked_times;
+    return req->requested_times;
 }
 
-/* They are loaded at the copy's revision, which must not be compacted. */
-static void load_locks(struct mirror_ask *a)
+/* Lock records are loaded at the copy's revision, so the copy catches up
+ * first: that revision must not be compacted. */
+static void load_locks(struct mirror_request *req)
 {
-    struct mirror *m = a->mirror;
-    if (a->fetched || m->is_narrow) {
-        answer(a, ST_DENIED);
-    } else if (a->needs == 0 || !m->is_loaded) {
-        sync(a);
+    struct mirror *m = req->mirror;
+    if (req->fetched || m->is_narrow) {
+        respond(req, ST_DENIED);
+    } else if (req->needs == 0 || !m->is_loaded) {
+        sync(req);
     } else {
-        a->fetched = true;
+        req->fetched = true;
         mirror_feed_locks(m);
     }
 }
 
-static void read_range(struct mirror_ask *a)
+static void read_range(struct mirror_request *req)
 {
-    struct mirror *m = a->mirror;
-    struct kv_range *range = range_of(a);
+    struct mirror *m = req->mirror;
+    struct kv_range *range = range_of(req);
     const int64_t revision = range->spec.revision;
     if (kv_are_locks(&range->spec.keys) && !m->has_locks) {
-        load_locks(a);
+        load_locks(req);
     } else if (range->spec.time_ns != 0) {
-        m->is_native ? ask_past_range(a) : answer(a, ST_UNSUPPORTED);
-    } else if (revision > mirror_has(m)) {
-        answer(a, ST_FUTURE_REVISION);
+        m->is_native ? forward_range(req) : respond(req, ST_UNSUPPORTED);
+    } else if (revision > mirror_current_revision(m)) {
+        respond(req, ST_FUTURE_REVISION);
     } else if ((revision > 0 && revision != m->revision) ||
-               (range->spec.authors && !m->plain)) { /* the copy has none */
-        ask_past_range(a);
-    } else if (fetches_times(a, &range->spec, range->spec.serializable)) {
+               (range->spec.authors &&
+                !m->plain)) { /* authors are not copied */
+        forward_range(req);
+    } else if (fetches_times(req, &range->spec, range->spec.serializable)) {
         return;
-    } else if (mirror_query(&m->keys, &a->arena, &range->spec,
+    } else if (mirror_query(&m->keys, &req->arena, &range->spec,
                             &range->result)) {
-        answer(a, ST_OK);
+        respond(req, ST_OK);
     } else {
-        fetch(a, range->spec.keys, range->spec.limit);
+        fetch(req, range->spec.keys, range->spec.limit);
     }
 }
 
@@ -544,45 +554,49 @@ static bool compares_lock_range(const struct kv_txn_spec *spec)
 
 static void written(struct kv_call *call)
 {
-    struct mirror_ask *a =
-        container_of(call, struct mirror_ask, inner.txn.call);
+    struct mirror_request *req =
+        container_of(call, struct mirror_request, inner.txn.call);
     const enum status st = call->status;
-    const struct kv_txn_result *r = &a->inner.txn.result;
+    const struct kv_txn_result *r = &req->inner.txn.result;
     bool changed = true;
     const bool taken =
         st == ST_OK &&
-        (a->plain ? mirror_plan_was_taken(&a->plan, r)
-                  : mirror_plan_was_done(&a->plan, &a->arena, r, &changed));
-    const bool withdrawn = st == ST_NO_LEADER && a->epoch != a->mirror->epoch;
-    if (taken && changed && call->header.revision <= a->mirror->revision) {
-        answer(a, ST_TIMEOUT); /* a load has passed over its events */
+        (req->plain
+             ? mirror_plan_was_taken(&req->plan, r)
+             : mirror_plan_was_done(&req->plan, &req->arena, r, &changed));
+    const bool withdrawn =
+        st == ST_NO_LEADER && req->epoch != req->mirror->epoch;
+    if (taken && changed && call->header.revision <= req->mirror->revision) {
+        respond(req, ST_TIMEOUT); /* a reload has skipped its events */
     } else if (taken && changed) {
-        a->needs = call->header.revision;
-        a->stage = ASK_WRITTEN;
-    } else if (a->call == NULL) {
-        ask_free(a);
-    } else if (withdrawn && left_ms(a) > 1) {
-        wait_for(a, 0); /* to be planned again, on the verified copy */
+        req->needs = call->header.revision;
+        req->stage = REQUEST_WRITTEN;
+    } else if (req->call == NULL) {
+        request_free(req);
+    } else if (withdrawn && left_ms(req) > 1) {
+        wait_for(req, 0); /* to be planned again, on the verified copy */
     } else if (st == ST_OK) {
-        a->done = taken;
-        a->has_failed = !taken && !r->succeeded &&
-                        txn_of(a)->spec.failure_count == 0 &&
-                        compares_lock_range(&txn_of(a)->spec);
-        wait_for(a, call->header.revision);
+        req->done = taken;
+        req->has_failed = !taken && !r->succeeded &&
+                          txn_of(req)->spec.failure_count == 0 &&
+                          compares_lock_range(&txn_of(req)->spec);
+        wait_for(req, call->header.revision);
     } else {
-        /* What is moved is sent, and may be too much at once. */
-        answer(a, st == ST_TOO_LARGE && a->plan.counts_count > 0
-                      ? ST_TOO_MANY_OPS
-                      : st);
+        /* A move on stock etcd sends the values, which may exceed the
+         * request limit. */
+        respond(req, st == ST_TOO_LARGE && req->plan.counts_count > 0
+                         ? ST_TOO_MANY_OPS
+                         : st);
     }
 }
 
-struct mirror_ask *mirror_written(struct mirror *m, int64_t revision)
+struct mirror_request *mirror_written(struct mirror *m, int64_t revision)
 {
-    list_each (at, &m->asks) {
-        struct mirror_ask *a = container_of(at, struct mirror_ask, link);
-        if (a->stage == ASK_WRITTEN && a->needs == revision) {
-            return a;
+    list_each (at, &m->requests) {
+        struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
+        if (req->stage == REQUEST_WRITTEN && req->needs == revision) {
+            return req;
         }
     }
     return NULL;
@@ -590,46 +604,46 @@ struct mirror_ask *mirror_written(struct mirror *m, int64_t revision)
 
 void mirror_end_lost_writes(struct mirror *m)
 {
-    list_each_safe (at, &m->asks) {
-        struct mirror_ask *a = container_of(at, struct mirror_ask, link);
-        if (a->stage == ASK_WRITTEN && !m->is_intact) {
-            if (a->call != NULL) {
-                end_soon(a, ST_TIMEOUT);
+    list_each_safe (at, &m->requests) {
+        struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
+        if (req->stage == REQUEST_WRITTEN && !m->is_intact) {
+            if (req->call != NULL) {
+                end_soon(req, ST_TIMEOUT);
             }
-            ask_free(a);
+            request_free(req);
         }
     }
 }
 
-void mirror_write_is_over(struct mirror_ask *a)
+void mirror_finish_write(struct mirror_request *req)
 {
-    struct mirror *m = a->mirror;
+    struct mirror *m = req->mirror;
     struct kv_keys missing;
     enum status st = ST_OK;
-    if (a->call != NULL && a->is_txn &&
-        !mirror_plan_results(&m->keys, &a->arena, &a->plan, &txn_of(a)->result,
-                             &missing)) {
-        st = ST_TIMEOUT; /* it is done, but what was asked with it is not known
-                          */
+    if (req->call != NULL && req->is_txn &&
+        !mirror_plan_results(&m->keys, &req->arena, &req->plan,
+                             &txn_of(req)->result, &missing)) {
+        st = ST_TIMEOUT; /* committed, but its reads lack values */
     }
-    answer(a, st);
+    respond(req, st);
 }
 
 /* A request to the cluster may outlive the call that it was made for. */
-static struct bytes author_of(struct mirror_ask *a)
+static struct bytes author_of(struct mirror_request *req)
 {
-    return arena_copy(&a->arena, a->call->author);
+    return arena_copy(&req->arena, req->call->author);
 }
 
-static void send(struct mirror_ask *a)
+static void send(struct mirror_request *req)
 {
-    a->inner.txn = (struct kv_txn){.call = {.done = written,
-                                            .timeout_ms = left_ms(a),
-                                            .author = author_of(a)},
-                                   .large = txn_of(a)->large,
-                                   .spec = a->plan.sent};
-    a->stage = ASK_SENT;
-    kv_txn(a->mirror->remote, &a->inner.txn);
+    req->inner.txn = (struct kv_txn){.call = {.done = written,
+                                              .timeout_ms = left_ms(req),
+                                              .author = author_of(req)},
+                                     .large = txn_of(req)->large,
+                                     .spec = req->plan.sent};
+    req->stage = REQUEST_SENT;
+    kv_txn(req->mirror->remote, &req->inner.txn);
 }
 
 static bool compares_locks(const struct kv_txn_spec *spec)
@@ -642,13 +656,13 @@ static bool compares_locks(const struct kv_txn_spec *spec)
     return false;
 }
 
-static void run_txn(struct mirror_ask *a)
+static void run_txn(struct mirror_request *req)
 {
-    struct mirror *m = a->mirror;
-    struct kv_txn *txn = txn_of(a);
+    struct mirror *m = req->mirror;
+    struct kv_txn *txn = txn_of(req);
     struct kv_keys missing = {.key = BYTES_NONE};
-    if (is_past(a)) {
-        ask_past_txn(a);
+    if (reads_history(req)) {
+        forward_txn(req);
         return;
     }
     const struct kv_op *ops = txn->spec.success;
@@ -656,41 +670,42 @@ static void run_txn(struct mirror_ask *a)
                            message_txn_is_read(&txn->spec) &&
                            ops[0].range.serializable;
     for (size_t i = 0; is_lookup && i < txn->spec.success_count; i++) {
-        if (fetches_times(a, &ops[i].range, true)) {
+        if (fetches_times(req, &ops[i].range, true)) {
             return;
         }
     }
     if (!m->has_locks && compares_locks(&txn->spec)) {
-        answer(a, ST_DENIED); /* the caller has not seen the others' locks */
+        respond(req, ST_DENIED); /* the caller has not seen the others' locks */
         return;
     }
     if (!m->is_native && message_txn_append(&txn->spec) != NULL) {
-        answer(a, ST_OLD_MEMBER);
+        respond(req, ST_OLD_MEMBER);
         return;
     }
-    arena_fini(&a->arena);
-    a->arena = (struct arena){0};
-    a->plain = m->plain;
+    arena_fini(&req->arena);
+    req->arena = (struct arena){0};
+    req->plain = m->plain;
     const enum status st =
-        a->plain ? mirror_plan(&m->keys, &a->arena, &txn->spec, &a->plan)
-                 : mirror_plan_whole(&m->keys, &a->arena, &txn->spec, &a->plan);
+        req->plain
+            ? mirror_plan(&m->keys, &req->arena, &txn->spec, &req->plan)
+            : mirror_plan_whole(&m->keys, &req->arena, &txn->spec, &req->plan);
     if (st == ST_NOT_FOUND) {
-        fetch(a, a->plan.missing, 0);
+        fetch(req, req->plan.missing, 0);
     } else if (st != ST_OK) {
-        answer(a, st);
-    } else if (a->plan.writes) {
-        send(a);
-    } else if (!a->synced) {
-        sync(a); /* what it found must be how it is */
-    } else if (!mirror_plan_results(&m->keys, &a->arena, &a->plan, &txn->result,
-                                    &missing)) {
-        fetch(a, missing, 0);
+        respond(req, st);
+    } else if (req->plan.writes) {
+        send(req);
+    } else if (!req->synced) {
+        sync(req); /* the copy must be current for this result */
+    } else if (!mirror_plan_results(&m->keys, &req->arena, &req->plan,
+                                    &txn->result, &missing)) {
+        fetch(req, missing, 0);
     } else {
-        mirror_feed_attrs(m, a);
+        mirror_feed_attrs(m, req);
         /* Items show the new attributes. */
-        must(mirror_plan_results(&m->keys, &a->arena, &a->plan, &txn->result,
-                                 &missing));
-        answer(a, ST_OK);
+        must(mirror_plan_results(&m->keys, &req->arena, &req->plan,
+                                 &txn->result, &missing));
+        respond(req, ST_OK);
     }
 }
 
@@ -704,19 +719,20 @@ void mirror_on_gap(void *mirror)
     }
     m->epoch++;
     m->is_narrow = false;
-    list_each (at, &m->asks) {
-        struct mirror_ask *a = container_of(at, struct mirror_ask, link);
+    list_each (at, &m->requests) {
+        struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
         /* It may carry values and revisions of a lost history. */
-        if (m->options.client != NULL && a->stage == ASK_SENT &&
-            a->inner.txn.call.done == written) {
-            client_withdraw(&a->inner.txn.call);
+        if (m->options.client != NULL && req->stage == REQUEST_SENT &&
+            req->inner.txn.call.done == written) {
+            client_withdraw(&req->inner.txn.call);
         }
     }
     mirror_feed_verify(m);
     if (m->options.client != NULL) {
         client_suspend_watches(m->options.client); /* until it is verified */
     }
-    mirror_look(m);
+    mirror_schedule(m);
 }
 
 static void sync_done(struct kv_call *call)
@@ -737,33 +753,37 @@ static void sync_done(struct kv_call *call)
     bool more = true;
     while (more) { /* `done` may do anything to the list */
         more = false;
-        list_each (at, &m->asks) {
-            struct mirror_ask *a = container_of(at, struct mirror_ask, link);
-            if (a->stage != ASK_SYNCING || (uint64_t)a->needs != s->number) {
+        list_each (at, &m->requests) {
+            struct mirror_request *req =
+                container_of(at, struct mirror_request, link);
+            if (req->stage != REQUEST_SYNCING ||
+                (uint64_t)req->needs != s->number) {
                 continue;
             }
             if (st != ST_OK) {
-                answer(a, st);
+                respond(req, st);
                 more = true;
                 break;
             }
-            a->synced = true;
-            a->needs = 0;
-            a->epoch = s->epoch;
-            wait_for(a, revision);
+            req->synced = true;
+            req->needs = 0;
+            req->epoch = s->epoch;
+            wait_for(req, revision);
         }
     }
     free(s);
 }
 
-/* Those that have not been sent yet wait for the next one. */
+/* Sends one read of the revision for the requests that have none in
+ * flight. */
 static void send_syncs(struct mirror *m)
 {
     static uint64_t numbers;
     struct sync *s = NULL;
-    list_each (at, &m->asks) {
-        struct mirror_ask *a = container_of(at, struct mirror_ask, link);
-        if (a->stage != ASK_SYNCING || a->needs != 0) {
+    list_each (at, &m->requests) {
+        struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
+        if (req->stage != REQUEST_SYNCING || req->needs != 0) {
             continue;
         }
         if (s == NULL) {
@@ -778,129 +798,133 @@ static void send_syncs(struct mirror *m)
                 .spec = {.keys = {.key = m->options.keys[0].key},
                          .count_only = true}};
         }
-        a->needs = (int64_t)s->number;
+        req->needs = (int64_t)s->number;
     }
     if (s != NULL) {
         kv_range(m->remote, &s->range);
     }
 }
 
-static void sync(struct mirror_ask *a)
+static void sync(struct mirror_request *req)
 {
-    hold_events(a, false);
-    a->stage = ASK_SYNCING;
-    a->needs = 0;
-    mirror_look(a->mirror);
+    hold_events(req, false);
+    req->stage = REQUEST_SYNCING;
+    req->needs = 0;
+    mirror_schedule(req->mirror);
 }
 
-/* --- at the end of a turn --- */
+/* --- at the end of a loop iteration --- */
 
-static void run(struct mirror_ask *a)
+static void run(struct mirror_request *req)
 {
-    a->epoch = a->mirror->epoch;
-    hold_events(a, false); /* they come after this hook */
-    if (a->done) {
-        mirror_write_is_over(a);
-    } else if (a->has_failed) {
-        /* The cause may be a record that the copy is not sent. */
-        txn_of(a)->result = (struct kv_txn_result){.succeeded = false};
-        answer(a, ST_OK);
-    } else if (a->is_txn) {
-        run_txn(a);
+    req->epoch = req->mirror->epoch;
+    hold_events(req, false); /* the feed resumes after this hook */
+    if (req->done) {
+        mirror_finish_write(req);
+    } else if (req->has_failed) {
+        /* The cause may be a lock record that the feed omits, so a retry
+         * would fail too. */
+        txn_of(req)->result = (struct kv_txn_result){.succeeded = false};
+        respond(req, ST_OK);
+    } else if (req->is_txn) {
+        run_txn(req);
     } else {
-        read_range(a);
+        read_range(req);
     }
 }
 
-static bool is_serializable(const struct mirror_ask *a)
+static bool is_serializable(const struct mirror_request *req)
 {
-    if (a->mirror->gate != NULL && a->mirror->gate->is_refused) {
+    if (req->mirror->gate != NULL && req->mirror->gate->is_refused) {
         return false; /* the cluster decides */
     }
-    if (!a->is_txn) {
-        return range_of(a)->spec.serializable;
+    if (!req->is_txn) {
+        return range_of(req)->spec.serializable;
     }
-    const struct kv_txn_spec *spec = &txn_of(a)->spec;
+    const struct kv_txn_spec *spec = &txn_of(req)->spec;
     return spec->success_count > 0 && spec->compares_count == 0 &&
            spec->failure_count == 0 && spec->success[0].type == KV_OP_RANGE &&
            spec->success[0].range.serializable;
 }
 
-/* Serializable reads do not wait for a verification that has no leader to ask.
- */
-static bool can_run(const struct mirror_ask *a)
+/* Serializable reads do not wait for a verification while there is no
+ * leader. */
+static bool can_run(const struct mirror_request *req)
 {
-    const struct mirror *m = a->mirror;
+    const struct mirror *m = req->mirror;
     struct kv_status status;
     if (m->is_loaded) {
-        return a->needs <= mirror_has(m);
+        return req->needs <= mirror_current_revision(m);
     }
     kv_status(m->remote, &status);
-    return m->is_intact && !status.writable && a->needs == 0 &&
-           is_serializable(a) &&
-           (!a->is_txn || message_txn_is_read(&txn_of(a)->spec));
+    return m->is_intact && !status.writable && req->needs == 0 &&
+           is_serializable(req) &&
+           (!req->is_txn || message_txn_is_read(&txn_of(req)->spec));
 }
 
-/* From the copy as it is, or not at all. */
-static bool read_last_known(struct mirror_ask *a)
+/* Serves a read from the unverified copy. Returns false if it cannot. */
+static bool read_last_known(struct mirror_request *req)
 {
-    struct mirror *m = a->mirror;
+    struct mirror *m = req->mirror;
     struct kv_keys missing;
-    if (!a->is_txn) {
-        struct kv_range *r = range_of(a);
+    if (!req->is_txn) {
+        struct kv_range *r = range_of(req);
         return !kv_are_locks(&r->spec.keys) && r->spec.time_ns == 0 &&
                (r->spec.revision <= 0 || r->spec.revision == m->revision) &&
-               mirror_query(&m->keys, &a->arena, &r->spec, &r->result);
+               mirror_query(&m->keys, &req->arena, &r->spec, &r->result);
     }
-    struct kv_txn *t = txn_of(a);
-    return !is_past(a) && !compares_locks(&t->spec) &&
+    struct kv_txn *t = txn_of(req);
+    return !reads_history(req) && !compares_locks(&t->spec) &&
            (m->plain ? mirror_plan : mirror_plan_whole)(
-               &m->keys, &a->arena, &t->spec, &a->plan) == ST_OK &&
-           !a->plan.writes && a->plan.changes_count == 0 &&
-           mirror_plan_results(&m->keys, &a->arena, &a->plan, &t->result,
+               &m->keys, &req->arena, &t->spec, &req->plan) == ST_OK &&
+           !req->plan.writes && req->plan.changes_count == 0 &&
+           mirror_plan_results(&m->keys, &req->arena, &req->plan, &t->result,
                                &missing);
 }
 
-/* True: the request has been answered. */
-static bool run_stale(struct mirror_ask *a)
+/* Returns true if the request has been completed. */
+static bool run_stale(struct mirror_request *req)
 {
-    if (a->call == NULL || a->stage >= ASK_SENT || a->done ||
-        !(a->call->last_known || is_serializable(a))) {
+    if (req->call == NULL || req->stage >= REQUEST_SENT || req->done ||
+        !(req->call->last_known || is_serializable(req))) {
         return false;
     }
-    if (a->stage == ASK_FETCHING) {
-        if (a->call->last_known) {
-            a->is_recalled = true;
-            kv_cancel(a->mirror->remote, &a->inner.range.call);
+    if (req->stage == REQUEST_FETCHING) {
+        if (req->call->last_known) {
+            req->is_recalled = true;
+            kv_cancel(req->mirror->remote, &req->inner.range.call);
         }
         return false;
     }
-    a->stage = ASK_WAITING;
-    answer(a, read_last_known(a) ? ST_OK : ST_TIMEOUT);
+    req->stage = REQUEST_WAITING;
+    respond(req, read_last_known(req) ? ST_OK : ST_TIMEOUT);
     return true;
 }
 
-/* Whatever can go on does; one at a time, since `done` may end others. */
+/* Runs one request that can proceed. Only one, because its `done` may end
+ * others. */
 static bool run_one(struct mirror *m)
 {
-    list_each (at, &m->asks) {
-        struct mirror_ask *a = container_of(at, struct mirror_ask, link);
-        if (mirror_is_stale(m) && run_stale(a)) {
+    list_each (at, &m->requests) {
+        struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
+        if (mirror_is_stale(m) && run_stale(req)) {
             return true;
         }
-        if (a->stage == ASK_NEW) {
-            a->synced = is_serializable(a);
-            if (!a->is_txn && !a->synced) {
-                sync(a);
+        if (req->stage == REQUEST_NEW) {
+            req->synced = is_serializable(req);
+            if (!req->is_txn && !req->synced) {
+                sync(req);
             } else {
-                a->stage = ASK_WAITING;
+                req->stage = REQUEST_WAITING;
             }
         }
-        if (a->stage == ASK_WAITING && a->needs > 0 && a->epoch != m->epoch) {
-            sync(a); /* that revision may be of a lost history */
+        if (req->stage == REQUEST_WAITING && req->needs > 0 &&
+            req->epoch != m->epoch) {
+            sync(req); /* that revision may be of a lost history */
         }
-        if (a->stage == ASK_WAITING && can_run(a)) {
-            run(a);
+        if (req->stage == REQUEST_WAITING && can_run(req)) {
+            run(req);
             return true;
         }
     }
@@ -910,46 +934,47 @@ static bool run_one(struct mirror *m)
 static int64_t most_needed(const struct mirror *m)
 {
     int64_t revision = 0;
-    list_each (at, &m->asks) {
-        const struct mirror_ask *a = container_of(at, struct mirror_ask, link);
-        if (a->stage == ASK_WAITING && a->needs > revision) {
-            revision = a->needs;
+    list_each (at, &m->requests) {
+        const struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
+        if (req->stage == REQUEST_WAITING && req->needs > revision) {
+            revision = req->needs;
         }
     }
     return revision;
 }
 
-static bool end_of_turn(void *arg)
+static bool run_requests(void *arg)
 {
     struct mirror *m = arg;
-    if (!m->looks) {
+    if (!m->is_scheduled) {
         return false;
     }
-    m->looks = false;
+    m->is_scheduled = false;
     while (end_calls(m) || run_one(m)) {
     }
     send_syncs(m);
-    mirror_progress_ask(m, most_needed(m));
+    mirror_request_progress(m, most_needed(m));
     return true;
 }
 
-static void give_up(struct mirror_ask *a, enum status st)
+static void abort_request(struct mirror_request *req, enum status st)
 {
-    switch (a->stage) {
-    case ASK_FETCHING:
-        kv_cancel(a->mirror->remote, &a->inner.range.call);
+    switch (req->stage) {
+    case REQUEST_FETCHING:
+        kv_cancel(req->mirror->remote, &req->inner.range.call);
         break;
-    case ASK_SENT:
-        kv_cancel(a->mirror->remote, &a->inner.txn.call);
+    case REQUEST_SENT:
+        kv_cancel(req->mirror->remote, &req->inner.txn.call);
         break;
-    case ASK_WRITTEN: /* who made it is remembered until its events come */
-        end_soon(a, st);
+    case REQUEST_WRITTEN: /* the request stays until its events arrive */
+        end_soon(req, st);
         break;
-    case ASK_NEW:
-    case ASK_SYNCING:
-    case ASK_WAITING:
-        end_soon(a, st);
-        ask_free(a);
+    case REQUEST_NEW:
+    case REQUEST_SYNCING:
+    case REQUEST_WAITING:
+        end_soon(req, st);
+        request_free(req);
         break;
     }
 }
@@ -960,52 +985,55 @@ static void on_time(void *arg)
     const int64_t now_ns = loop_now_ns();
     bool any = false;
     m->timer_ns = 0;
-    list_each_safe (at, &m->asks) {
-        struct mirror_ask *a = container_of(at, struct mirror_ask, link);
-        if (a->call != NULL) {
+    list_each_safe (at, &m->requests) {
+        struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
+        if (req->call != NULL) {
             any = true;
-            note_progress(a);
-            if (a->deadline_ns <= now_ns) {
-                give_up(a, a->synced || a->is_txn ? ST_TIMEOUT : ST_NO_LEADER);
+            note_progress(req);
+            if (req->deadline_ns <= now_ns) {
+                abort_request(req, req->synced || req->is_txn ? ST_TIMEOUT
+                                                              : ST_NO_LEADER);
             }
         }
     }
     if (any) {
-        mirror_look(m); /* the leader may be gone: see can_run() */
+        mirror_schedule(m); /* the leader may be gone: see can_run() */
         mirror_wake_at(m, now_ns + TICK_MS * NS_PER_MS);
     }
     mirror_feed_on_time(m, now_ns);
 }
 
-/* --- the keystore's face --- */
+/* --- the keystore interface --- */
 
-static struct mirror_ask *ask_new(struct mirror *m, struct kv_call *call)
+static struct mirror_request *request_new(struct mirror *m,
+                                          struct kv_call *call)
 {
     must(!m->stopping);
-    struct mirror_ask *a = xcalloc(1, sizeof *a);
+    struct mirror_request *req = xcalloc(1, sizeof *req);
     const int64_t ms =
         call->timeout_ms > 0 ? call->timeout_ms : m->options.request_ms;
-    a->mirror = m;
-    a->call = call;
-    a->maker = call->maker;
-    a->deadline_ns = loop_now_ns() + ms * NS_PER_MS;
-    call->state = a;
-    list_push(&m->asks, &a->link);
+    req->mirror = m;
+    req->call = call;
+    req->maker = call->maker;
+    req->deadline_ns = loop_now_ns() + ms * NS_PER_MS;
+    call->state = req;
+    list_push(&m->requests, &req->link);
     mirror_wake_at(m, loop_now_ns() + TICK_MS * NS_PER_MS);
-    mirror_look(m);
-    return a;
+    mirror_schedule(m);
+    return req;
 }
 
 static void range(struct kv *kv, struct kv_range *r)
 {
     r->result = (struct kv_range_result){0};
-    (void)ask_new(mirror_of(kv), &r->call);
+    (void)request_new(mirror_of(kv), &r->call);
 }
 
 static void txn(struct kv *kv, struct kv_txn *t)
 {
     t->result = (struct kv_txn_result){0};
-    ask_new(mirror_of(kv), &t->call)->is_txn = true;
+    request_new(mirror_of(kv), &t->call)->is_txn = true;
 }
 
 static void compact(struct kv *kv, struct kv_compact *c)
@@ -1015,41 +1043,42 @@ static void compact(struct kv *kv, struct kv_compact *c)
 
 static void lease_done(struct kv_call *call)
 {
-    struct mirror_ask *a =
-        container_of(call, struct mirror_ask, inner.lease.call);
+    struct mirror_request *req =
+        container_of(call, struct mirror_request, inner.lease.call);
     const enum status st = call->status;
-    if (a->call == NULL) {
-        ask_free(a);
+    if (req->call == NULL) {
+        request_free(req);
         return;
     }
-    struct kv_lease *lease = container_of(a->call, struct kv_lease, call);
-    lease->result = a->inner.lease.result;
-    answer(a, st);
+    struct kv_lease *lease = container_of(req->call, struct kv_lease, call);
+    lease->result = req->inner.lease.result;
+    respond(req, st);
 }
 
-/* What a revocation deletes is told in time by the watch. */
+/* A revocation does not wait for its deletions, which the feed delivers
+ * later. */
 static void lease(struct kv *kv, struct kv_lease *l)
 {
-    struct mirror_ask *a = ask_new(mirror_of(kv), &l->call);
-    if (l->call.last_known && mirror_is_stale(a->mirror)) {
-        give_up(a, ST_NO_LEADER);
+    struct mirror_request *req = request_new(mirror_of(kv), &l->call);
+    if (l->call.last_known && mirror_is_stale(req->mirror)) {
+        abort_request(req, ST_NO_LEADER);
         return;
     }
-    a->inner.lease = *l;
-    a->inner.lease.call = (struct kv_call){.done = lease_done,
-                                           .timeout_ms = l->call.timeout_ms,
-                                           .essential = l->call.essential,
-                                           .author = author_of(a)};
-    a->stage = ASK_SENT;
-    kv_lease(a->mirror->remote, &a->inner.lease);
+    req->inner.lease = *l;
+    req->inner.lease.call = (struct kv_call){.done = lease_done,
+                                             .timeout_ms = l->call.timeout_ms,
+                                             .essential = l->call.essential,
+                                             .author = author_of(req)};
+    req->stage = REQUEST_SENT;
+    kv_lease(req->mirror->remote, &req->inner.lease);
 }
 
 static void cancel(struct kv *kv, struct kv_call *call)
 {
-    struct mirror_ask *a = call->state;
+    struct mirror_request *req = call->state;
     (void)kv;
-    if (a != NULL && a->call == call) {
-        give_up(a, ST_CANCELED);
+    if (req != NULL && req->call == call) {
+        abort_request(req, ST_CANCELED);
     }
 }
 
@@ -1088,7 +1117,7 @@ static void status(struct kv *kv, struct kv_status *ret)
     const struct mirror *m = mirror_of(kv);
     kv_status(m->remote, ret);
     ret->header.revision = m->revision;
-    ret->role = KV_ROLE_UNKNOWN; /* a copy knows less than a leader */
+    ret->role = KV_ROLE_UNKNOWN; /* a mirror is no member */
     ret->plain = m->plain;
     ret->denied = loop_now_ns() < m->denied_until_ns;
     if (!m->is_native) {
@@ -1117,7 +1146,7 @@ static const struct kv_ops ops = {.range = range,
                                   .peek = peek,
                                   .status = status};
 
-/* --- life --- */
+/* --- creation and shutdown --- */
 
 struct mirror *mirror_new(struct loop *l, struct kv *remote,
                           const struct mirror_options *options)
@@ -1130,11 +1159,11 @@ struct mirror *mirror_new(struct loop *l, struct kv *remote,
     if (m->options.request_ms == 0) {
         m->options.request_ms = REQUEST_MS;
     }
-    list_init(&m->asks);
-    list_init(&m->over);
+    list_init(&m->requests);
+    list_init(&m->finished);
     list_init(&m->watches);
     mirror_keys_init(&m->keys);
-    m->hook = (struct loop_hook){.run = end_of_turn, .arg = m};
+    m->hook = (struct loop_hook){.run = run_requests, .arg = m};
     loop_hook_add(l, &m->hook);
     m->timer = loop_timer_new(l, on_time, m);
     m->refresh_timer = loop_timer_new(l, mirror_progress_refresh, m);
@@ -1164,8 +1193,9 @@ void mirror_free(struct mirror *m)
     }
     must(m->stopping);
     (void)end_calls(m);
-    while (!list_is_empty(&m->asks)) {
-        answer(container_of(m->asks.next, struct mirror_ask, link), ST_STOPPED);
+    while (!list_is_empty(&m->requests)) {
+        respond(container_of(m->requests.next, struct mirror_request, link),
+                ST_STOPPED);
     }
     loop_hook_remove(&m->hook);
     loop_timer_free(m->timer);

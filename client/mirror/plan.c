@@ -1,11 +1,11 @@
-/* A transaction tried on the copy, and what etcd is to be asked for it.
+/* Evaluates a transaction on the copy, and builds the request for the server.
  *
- * The way through compares and branches is found here, and all operations on it
- * are carried out on an overlay: what is left is at most one change for each
- * key.  What is sent has the same compares, nested as they were, in the branch
- * that was taken the changes, and in the other nothing; and, as guards,
- * compares of what the changes were made from.  So either the cluster goes the
- * same way and does the same, or it does nothing.
+ * The compares are evaluated here.  For stock etcd, the operations of the
+ * chosen branches are then simulated, which leaves at most one change for each
+ * key.  The request has the same nested compares, with the changes in the
+ * chosen branch and nothing in the other.  Further compares, the guards, check
+ * the keys that the changes were computed from.  So the server either makes the
+ * same changes, or none.
  */
 
 #include "client/mirror/internal.h"
@@ -53,8 +53,9 @@ static void add_guard(struct planning *p, struct bytes key,
                  .keys = {.key = key}, .target = target, .number = number});
 }
 
-/* The key is as the copy has it: there in this life, or not there. */
-static void guard_life(struct planning *p, struct bytes key)
+/* Requires that the key has not been created or deleted since the copy saw
+ * it. */
+static void guard_create_revision(struct planning *p, struct bytes key)
 {
     const struct mirror_entry *e = mirror_find(p->keys, key);
     add_guard(p, key, KV_COMPARE_CREATE, e == NULL ? 0 : e->create_revision);
@@ -62,8 +63,7 @@ static void guard_life(struct planning *p, struct bytes key)
 
 /* --- compares --- */
 
-/* Sizes and checksums decide what is another value; the order of two values
- * takes the values. */
+/* Size and checksum decide equality. Ordering needs the value itself. */
 static enum status compare_value(const struct mirror_entry *e,
                                  const struct kv_compare *c, bool *ret)
 {
@@ -135,7 +135,8 @@ const struct mirror_change *mirror_plan_change(const struct mirror_plan *p,
     return changed(p, key);
 }
 
-/* What the key is by now; good until the next call. */
+/* The key's state so far in this transaction. The pointer is valid until the
+ * next call. */
 static struct mirror_change *change_of(struct planning *p, struct bytes key)
 {
     struct mirror_plan *plan = p->plan;
@@ -148,7 +149,7 @@ static struct mirror_change *change_of(struct planning *p, struct bytes key)
                    &plan->changes_capacity, sizeof plan->changes[0]);
     c = &plan->changes[plan->changes_count++];
     *c = (struct mirror_change){.key = arena_copy(p->arena, key),
-                                .there = mirror_find(p->keys, key) != NULL,
+                                .exists = mirror_find(p->keys, key) != NULL,
                                 .value_kept = true,
                                 .lease_kept = true,
                                 .attrs_kept = true};
@@ -162,36 +163,36 @@ static enum status put(struct planning *p, const struct kv_put *put)
     if (put->prev_kv) {
         return ST_UNSUPPORTED;
     }
-    if (!c->there && needed) {
+    if (!c->exists && needed) {
         return ST_KEY_NOT_FOUND;
     }
-    if (!c->there) {
+    if (!c->exists) {
         *c = (struct mirror_change){.key = c->key};
     }
     if (!put->ignore_value) {
         c->value_kept = false;
         c->value = put->value;
     }
-    if ((!put->keep_lease || !c->there) && !put->ignore_lease) {
+    if ((!put->keep_lease || !c->exists) && !put->ignore_lease) {
         c->lease_kept = false;
         c->lease = put->lease;
     }
     if (put->keep_lease || needed) {
-        guard_life(p, c->key);
+        guard_create_revision(p, c->key);
     }
     if (put->set_attrs) {
         c->attrs_kept = false;
         c->attrs = put->attrs;
     }
-    c->there = true;
+    c->exists = true;
     return ST_OK;
 }
 
 static void delete_one(struct planning *p, struct bytes key, int64_t *count)
 {
     struct mirror_change *c = change_of(p, key);
-    if (c->there) {
-        guard_life(p, c->key);
+    if (c->exists) {
+        guard_create_revision(p, c->key);
         *c = (struct mirror_change){.key = c->key};
         (*count)++;
     }
@@ -221,14 +222,14 @@ static enum status delete_range(struct planning *p,
 
 /* --- moves --- */
 
-/* All that goes along with a key, in its own memory. */
-static enum status take(struct planning *p, struct bytes key,
-                        struct mirror_change *ret)
+/* Copies the value, lease and attributes that move with the key. */
+static enum status read_source(struct planning *p, struct bytes key,
+                               struct mirror_change *ret)
 {
     const struct mirror_change *c = change_of(p, key);
     const struct mirror_entry *e = mirror_find(p->keys, key);
     *ret = *c;
-    if (c->there && c->value_kept) {
+    if (c->exists && c->value_kept) {
         if (!mirror_has_value(e)) {
             p->plan->missing.key = c->key;
             return ST_NOT_FOUND;
@@ -236,26 +237,26 @@ static enum status take(struct planning *p, struct bytes key,
         ret->value = arena_copy(p->arena, payload_bytes(e->value));
         add_guard(p, c->key, KV_COMPARE_MOD, e->mod_revision);
     }
-    if (c->there && c->lease_kept) {
+    if (c->exists && c->lease_kept) {
         ret->lease = e->lease;
         add_guard(p, c->key, KV_COMPARE_MOD, e->mod_revision);
     }
-    if (c->there && c->attrs_kept) {
+    if (c->exists && c->attrs_kept) {
         ret->attrs = arena_copy(p->arena, payload_bytes(e->attrs));
     }
     return ST_OK;
 }
 
-static void give(struct planning *p, struct bytes key,
-                 const struct mirror_change *what, bool keep_target)
+static void write_target(struct planning *p, struct bytes key,
+                         const struct mirror_change *what, bool keep_target)
 {
     struct mirror_change *c = change_of(p, key);
-    guard_life(p, c->key);
-    if (!c->there || !keep_target || what->lease != 0) {
+    guard_create_revision(p, c->key);
+    if (!c->exists || !keep_target || what->lease != 0) {
         c->lease_kept = false;
         c->lease = what->lease;
     }
-    c->there = true;
+    c->exists = true;
     c->value_kept = c->attrs_kept = false;
     c->value = what->value;
     c->attrs = what->attrs;
@@ -266,12 +267,12 @@ static enum status move_one(struct planning *p, struct bytes from,
                             struct bytes to, bool keep_target, int64_t *moved)
 {
     struct mirror_change what;
-    const enum status st = take(p, from, &what);
-    if (st != ST_OK || !what.there || bytes_equal(from, to)) {
+    const enum status st = read_source(p, from, &what);
+    if (st != ST_OK || !what.exists || bytes_equal(from, to)) {
         return st;
     }
     to = arena_copy(p->arena, to);
-    give(p, to, &what, keep_target);
+    write_target(p, to, &what, keep_target);
     *change_of(p, from) =
         (struct mirror_change){.key = what.key, .moved_to = to};
     (*moved)++;
@@ -282,13 +283,13 @@ static enum status exchange(struct planning *p, const struct kv_move *m,
                             int64_t *moved)
 {
     struct mirror_change a, b;
-    enum status st = take(p, m->from, &a);
+    enum status st = read_source(p, m->from, &a);
     if (st == ST_OK) {
-        st = take(p, m->to, &b);
+        st = read_source(p, m->to, &b);
     }
-    if (st == ST_OK && a.there && b.there) {
-        give(p, b.key, &a, false);
-        give(p, a.key, &b, false);
+    if (st == ST_OK && a.exists && b.exists) {
+        write_target(p, b.key, &a, false);
+        write_target(p, a.key, &b, false);
         change_of(p, a.key)->moved_to = b.key;
         change_of(p, b.key)->moved_to = a.key;
         *moved = 2;
@@ -321,7 +322,7 @@ static enum status move_prefix(struct planning *p, const struct kv_move *m,
         newest = revision > newest ? revision : newest;
         from[count++] = node->key;
     }
-    if (count > 0) { /* nothing has come since */
+    if (count > 0) { /* no key was added or changed since */
         guard(p, (struct kv_compare){.keys = below(p->arena, m->from),
                                      .target = KV_COMPARE_MOD,
                                      .result = KV_COMPARE_LESS,
@@ -336,7 +337,8 @@ static enum status move_prefix(struct planning *p, const struct kv_move *m,
         buf_fini(&to);
     }
     if (st == ST_NOT_FOUND) {
-        p->plan->missing = below(p->arena, m->from); /* all of them at once */
+        p->plan->missing =
+            below(p->arena, m->from); /* fetch all values at once */
     }
     return st;
 }
@@ -369,7 +371,7 @@ static enum status move(struct planning *p, const struct kv_move *m)
     return st;
 }
 
-/* --- the way --- */
+/* --- branches --- */
 
 static enum status walk(struct planning *p, const struct kv_txn_spec *spec);
 
@@ -377,7 +379,7 @@ static enum status run(struct planning *p, const struct kv_op *op)
 {
     switch (op->type) {
     case KV_OP_RANGE:
-        return ST_OK; /* answered when all is over */
+        return ST_OK; /* its result is built after the write */
     case KV_OP_PUT:
         return put(p, &op->put);
     case KV_OP_DELETE_RANGE:
@@ -390,9 +392,9 @@ static enum status run(struct planning *p, const struct kv_op *op)
     unreachable("no such operation");
 }
 
-/* Which branch it is, which becomes a level. */
-static enum status take_level(struct planning *p,
-                              const struct kv_txn_spec *spec, bool *ret_holds)
+/* Evaluates the compares, and records the chosen branch as a new level. */
+static enum status add_level(struct planning *p, const struct kv_txn_spec *spec,
+                             bool *ret_holds)
 {
     struct mirror_plan *plan = p->plan;
     if (plan->levels_count == KV_TXN_DEPTH_MAX) {
@@ -412,7 +414,7 @@ static enum status take_level(struct planning *p,
 static enum status walk(struct planning *p, const struct kv_txn_spec *spec)
 {
     bool holds = false;
-    enum status st = take_level(p, spec, &holds);
+    enum status st = add_level(p, spec, &holds);
     const struct kv_op *ops = holds ? spec->success : spec->failure;
     const size_t count = holds ? spec->success_count : spec->failure_count;
     for (size_t i = 0; st == ST_OK && i < count; i++) {
@@ -421,14 +423,15 @@ static enum status walk(struct planning *p, const struct kv_txn_spec *spec)
     return st;
 }
 
-/* --- what is sent --- */
+/* --- the request --- */
 
-/* False: nothing that the cluster would keep. */
+/* Builds the operation for a change. Returns false if the server would store
+ * nothing of it. */
 static bool write_change(const struct planning *p,
                          const struct mirror_change *c, struct kv_op *ret)
 {
     const bool was = mirror_find(p->keys, c->key) != NULL;
-    if (!c->there) {
+    if (!c->exists) {
         *ret = (struct kv_op){.type = KV_OP_DELETE_RANGE,
                               .delete_range = {.keys = {.key = c->key}}};
         return was;
@@ -450,7 +453,8 @@ static struct kv_op nested(struct arena *a, const struct kv_txn_spec *inside)
     return (struct kv_op){.type = KV_OP_TXN, .txn = txn};
 }
 
-/* Around `inside`, which is to run: the compares of one level. */
+/* Wraps `inside` in the compares of one level, in the branch that was
+ * chosen. */
 static struct kv_txn_spec wrap(struct arena *a, const struct mirror_level *l,
                                const struct kv_txn_spec *inside)
 {
@@ -468,8 +472,7 @@ static struct kv_txn_spec wrap(struct arena *a, const struct mirror_level *l,
     return txn;
 }
 
-/* First what comes, then what goes, in the order of keys: so it looks like the
- * move that it is (feed.c). */
+/* Puts come before deletions, as in the events of a member's move. */
 static void write_plan(struct planning *p)
 {
     struct mirror_plan *plan = p->plan;
@@ -478,9 +481,9 @@ static void write_plan(struct planning *p)
             ? NULL
             : arena_new(p->arena, plan->changes_count, sizeof ops[0]);
     size_t count = 0;
-    for (int there = 1; there >= 0; there--) {
+    for (int exists = 1; exists >= 0; exists--) {
         for (size_t i = 0; i < plan->changes_count; i++) {
-            if (plan->changes[i].there == (there == 1)) {
+            if (plan->changes[i].exists == (exists == 1)) {
                 count += write_change(p, &plan->changes[i], &ops[count]);
             }
         }
@@ -508,21 +511,22 @@ enum status mirror_plan(struct mirror_keys *k, struct arena *a,
 }
 
 bool mirror_plan_was_taken(const struct mirror_plan *p,
-                           const struct kv_txn_result *answer)
+                           const struct kv_txn_result *response)
 {
     for (size_t i = 0; i < p->levels_count; i++) {
-        if (answer->succeeded != p->levels[i].holds) {
+        if (response->succeeded != p->levels[i].holds) {
             return false;
         }
-        must(answer->results_count == 1);
-        answer = answer->results[0].txn;
+        must(response->results_count == 1);
+        response = response->results[0].txn;
     }
-    return answer->succeeded;
+    return response->succeeded;
 }
 
-/* --- for a store that can do it all --- */
+/* --- for a keelfs member --- */
 
-/* It can go beside other operations, whichever way it takes. */
+/* Such a nested transaction may run among other operations, whichever branch
+ * it takes. */
 static bool only_puts(const struct kv_txn_spec *t)
 {
     for (size_t i = 0; i < t->success_count; i++) {
@@ -547,13 +551,12 @@ static size_t count_writes(const struct kv_op *ops, size_t count)
     return writes;
 }
 
-/* The compares, and in the branch that is taken the operations, without what is
- * only read. */
+/* Copies the compares, and the writes of the chosen branch. */
 static enum status copy(struct planning *p, const struct kv_txn_spec *spec,
                         struct kv_txn_spec *ret)
 {
     bool holds = false;
-    enum status st = take_level(p, spec, &holds);
+    enum status st = add_level(p, spec, &holds);
     if (st != ST_OK) {
         return st;
     }
@@ -566,12 +569,11 @@ static enum status copy(struct planning *p, const struct kv_txn_spec *spec,
     for (size_t i = 0; st == ST_OK && i < count; i++) {
         if (from[i].type == KV_OP_TXN && !alone) {
             if (!only_puts(from[i].txn)) {
-                return ST_UNSUPPORTED; /* part of it might be done, and the rest
-                                          not */
+                return ST_UNSUPPORTED; /* it could be applied only in part */
             }
             bool likely;
-            st = take_level(p, from[i].txn, &likely);
-            p->plan->levels[p->plan->levels_count - 1].beside = true;
+            st = add_level(p, from[i].txn, &likely);
+            p->plan->levels[p->plan->levels_count - 1].is_independent = true;
             ops[kept++] = from[i];
         } else if (from[i].type == KV_OP_TXN) {
             struct kv_txn_spec *inside = arena_new(p->arena, 1, sizeof *inside);
@@ -603,17 +605,17 @@ enum status mirror_plan_whole(struct mirror_keys *k, struct arena *a,
     return copy(&p, spec, &ret->sent);
 }
 
-static bool was_done(struct planning *p, const struct kv_txn_result *answer,
+static bool was_done(struct planning *p, const struct kv_txn_result *response,
                      size_t *level, bool *ret_changed)
 {
     struct mirror_level *l = &p->plan->levels[(*level)++];
-    if (l->beside) {
-        l->holds = answer->succeeded;
-    } else if (answer->succeeded != l->holds) {
+    if (l->is_independent) {
+        l->holds = response->succeeded;
+    } else if (response->succeeded != l->holds) {
         return false;
     }
-    for (size_t i = 0; i < answer->results_count; i++) {
-        const struct kv_op_result *r = &answer->results[i];
+    for (size_t i = 0; i < response->results_count; i++) {
+        const struct kv_op_result *r = &response->results[i];
         if (r->type == KV_OP_TXN) {
             if (!was_done(p, r->txn, level, ret_changed)) {
                 return false;
@@ -631,28 +633,30 @@ static bool was_done(struct planning *p, const struct kv_txn_result *answer,
 }
 
 bool mirror_plan_was_done(struct mirror_plan *p, struct arena *a,
-                          const struct kv_txn_result *answer, bool *ret_changed)
+                          const struct kv_txn_result *response,
+                          bool *ret_changed)
 {
     struct planning planning = {.arena = a, .plan = p};
     size_t level = 0;
     *ret_changed = false;
-    return was_done(&planning, answer, &level, ret_changed);
+    return was_done(&planning, response, &level, ret_changed);
 }
 
 /* --- results --- */
 
-struct answering {
+struct result_builder {
     struct mirror_keys *keys;
     struct arena *arena;
     const struct mirror_plan *plan;
-    size_t level, count; /* the next ones */
+    size_t level, count; /* next indexes in plan->levels and plan->counts */
     struct kv_keys *missing;
 };
 
-static bool answer_txn(struct answering *a, struct kv_txn_result *ret);
+static bool build_txn_result(struct result_builder *a,
+                             struct kv_txn_result *ret);
 
-static bool answer_op(struct answering *a, const struct kv_op *op,
-                      struct kv_op_result *ret)
+static bool build_op_result(struct result_builder *a, const struct kv_op *op,
+                            struct kv_op_result *ret)
 {
     ret->type = op->type;
     switch (op->type) {
@@ -670,13 +674,14 @@ static bool answer_op(struct answering *a, const struct kv_op *op,
     case KV_OP_TXN: {
         struct kv_txn_result *txn = arena_new(a->arena, 1, sizeof *txn);
         ret->txn = txn;
-        return answer_txn(a, txn);
+        return build_txn_result(a, txn);
     }
     }
     unreachable("no such operation");
 }
 
-static bool answer_txn(struct answering *a, struct kv_txn_result *ret)
+static bool build_txn_result(struct result_builder *a,
+                             struct kv_txn_result *ret)
 {
     const struct mirror_level *l = &a->plan->levels[a->level++];
     const struct kv_op *ops = l->holds ? l->spec->success : l->spec->failure;
@@ -685,7 +690,7 @@ static bool answer_txn(struct answering *a, struct kv_txn_result *ret)
     struct kv_op_result *results =
         count == 0 ? NULL : arena_new(a->arena, count, sizeof results[0]);
     for (size_t i = 0; i < count; i++) {
-        if (!answer_op(a, &ops[i], &results[i])) {
+        if (!build_op_result(a, &ops[i], &results[i])) {
             return false;
         }
     }
@@ -698,7 +703,7 @@ bool mirror_plan_results(struct mirror_keys *k, struct arena *a,
                          const struct mirror_plan *p, struct kv_txn_result *ret,
                          struct kv_keys *missing)
 {
-    struct answering answering = {
+    struct result_builder result_builder = {
         .keys = k, .arena = a, .plan = p, .missing = missing};
-    return answer_txn(&answering, ret);
+    return build_txn_result(&result_builder, ret);
 }

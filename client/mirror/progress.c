@@ -1,16 +1,17 @@
-/* A feed of only some keys has no event for most revisions.  This file finds
- * out that the copy is up to date all the same.
+/* Finds out whether the copy is current when the feed covers only some keys,
+ * and so has no event for most revisions.
  *
- * A keelfs member says so in the watch stream when it is asked.  Older servers
- * may answer that request early or never, so there a range request checks that
- * no key is newer than the copy, and that none is missing. */
+ * A native member answers a progress request in the watch stream.  Other
+ * servers may answer it too early or never, so there a range request checks
+ * that no key is newer than the copy, and that none is missing.
+ */
 
 #include "client/client.h"
 #include "client/mirror/internal.h"
 
 #define RETRY_NS (200 * NS_PER_MS)
 
-/* Its answer holds until the next event. */
+/* The result is valid until the next event. */
 static void checked(struct kv_call *call)
 {
     struct mirror *m = container_of(call, struct mirror, check.call);
@@ -21,12 +22,12 @@ static void checked(struct kv_call *call)
     }
     if (m->check_epoch != m->epoch || !m->is_loaded ||
         m->check.spec.min_mod_revision != m->revision + 1) {
-        m->asked_revision = 0;
+        m->progress_revision = 0;
     } else if (call->status == ST_OK && r->items_count == 0 &&
                (uint64_t)r->count == m->keys.entries.count) {
         m->same_until = call->header.revision;
     }
-    mirror_look(m);
+    mirror_schedule(m);
 }
 
 static void check(struct mirror *m)
@@ -42,15 +43,17 @@ static void check(struct mirror *m)
     kv_range(m->remote, &m->check);
 }
 
-void mirror_progress_ask(struct mirror *m, int64_t revision)
+void mirror_request_progress(struct mirror *m, int64_t revision)
 {
     const int64_t now_ns = loop_now_ns();
-    if (m->stopping || !m->feeds || m->checks || revision <= mirror_has(m) ||
-        (revision <= m->asked_revision && now_ns - m->asked_ns < RETRY_NS)) {
+    if (m->stopping || !m->feeds || m->checks ||
+        revision <= mirror_current_revision(m) ||
+        (revision <= m->progress_revision &&
+         now_ns - m->progress_ns < RETRY_NS)) {
         return;
     }
-    m->asked_revision = revision;
-    m->asked_ns = now_ns;
+    m->progress_revision = revision;
+    m->progress_ns = now_ns;
     if (m->is_native) {
         client_ask_progress(m->options.client);
     } else if (m->is_narrow) {
@@ -58,7 +61,7 @@ void mirror_progress_ask(struct mirror *m, int64_t revision)
     }
 }
 
-void mirror_progress_came(struct kv_watch *watch, int64_t revision)
+void mirror_on_progress(struct kv_watch *watch, int64_t revision)
 {
     struct mirror *m = container_of(watch, struct mirror, feed);
     if (m->gate != NULL) {
@@ -72,7 +75,7 @@ void mirror_apply_progress(struct mirror *m, int64_t revision)
 {
     if (revision > m->revision) {
         m->revision = m->header.revision = revision;
-        mirror_moved_on(m);
+        mirror_revision_advanced(m);
     }
 }
 
@@ -82,7 +85,7 @@ void mirror_progress_refresh(void *mirror)
     struct kv_status status;
     kv_status(m->remote, &status);
     if (m->is_native) {
-        mirror_progress_ask(m, status.header.revision);
+        mirror_request_progress(m, status.header.revision);
     }
     loop_timer_at(m->refresh_timer, loop_now_ns() + MIRROR_REFRESH_NS);
 }
