@@ -245,6 +245,19 @@ TEST(inotify, directory_renamed_elsewhere)
     end();
 }
 
+/* As `mv e/in/sub e/in/z d/` does on a disk. */
+TEST(inotify, a_prefix_moved_into_a_directory_brings_its_entries)
+{
+    begin("");
+    ELSEWHERE(fake_put(&l.kv, "/e/in/sub/g", "1"));
+    ELSEWHERE(fake_put(&l.kv, "/e/in/z", "2"));
+    ELSEWHERE(fake_move(&l.kv, "/e/in/", "/d/", true, false));
+    EXPECT_EVENTS(&w, "MOVED_TO sub/=1\nMOVED_TO z=2\n");
+    EXPECT_TEXT(live_read(live_path(&l, 0, "d/old")), "1");
+    EXPECT_TEXT(live_read(live_path(&l, 0, "d/sub/g")), "1");
+    end();
+}
+
 TEST(inotify, moves_from_and_to_directories_that_were_never_looked_up)
 {
     begin("");
