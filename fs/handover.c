@@ -78,10 +78,15 @@ static bool is_quiet(const struct fs *fs)
 
 enum fs_pause fs_pause(struct fs *fs)
 {
-    fs->pauses = true;
-    fs->paused = fs->paused || (fs_cache_drain(fs) && fs->init.size > 0 &&
-                                !fs_replay_works(fs));
-    return !fs->paused ? FS_SERVES : is_quiet(fs) ? FS_QUIET : FS_SETTLES;
+    if (fs->phase < FS_PHASE_PAUSED) {
+        fs->phase = FS_PHASE_DRAINING;
+        if (fs_cache_drain(fs) && fs->init.size > 0 && !fs_replay_works(fs)) {
+            fs->phase = FS_PHASE_PAUSED;
+        }
+    }
+    return fs->phase < FS_PHASE_PAUSED ? FS_SERVES
+           : is_quiet(fs)              ? FS_QUIET
+                                       : FS_SETTLES;
 }
 
 /* --- what is said --- */
@@ -183,7 +188,7 @@ static void save(struct fs *fs, struct buf *ret)
 
 void fs_resume(struct fs *fs, int64_t now_ns)
 {
-    fs->pauses = fs->paused = false;
+    fs->phase = FS_PHASE_SERVING;
     fs_on_time(fs, now_ns);
     if (fs->mount_point != NULL) {
         fs_poll_leader(fs);
@@ -193,7 +198,7 @@ void fs_resume(struct fs *fs, int64_t now_ns)
 
 void fs_leave(struct fs *fs)
 {
-    fs->goes_on = true;
+    fs->phase = FS_PHASE_HANDED_OVER;
     fs_close(fs);
 }
 
@@ -327,7 +332,7 @@ enum status fs_take_over_with(struct kv *kv, int fd, struct bytes state,
     struct terms t = {.revision = 0};
     carry_terms(&c, &t);
     fs->now_ns = now_ns;
-    fs->pauses = fs->paused = true;
+    fs->phase = FS_PHASE_PAUSED;
     fs->lacks_root_name = true;
     if (t.mount_point.size > 0) {
         fs->mount_point = xcalloc(1, t.mount_point.size + 1);

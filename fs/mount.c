@@ -15,6 +15,7 @@
 
 #include "fs/cache/cache.h"
 #include "fs/core/access/users.h"
+#include "fs/core/quorum.h"
 #include "fs/noopen/noopen.h"
 #include "fs/notify/watch.h"
 #include "fs/proc/procfs.h"
@@ -156,7 +157,7 @@ out:
 static void revoke_leases(struct fs *fs)
 {
     const int64_t end_ns = clock_ns(CLOCK_MONOTONIC) + REVOKE_NS;
-    fs->pauses = true;
+    fs->phase = fs->phase > FS_PHASE_DRAINING ? fs->phase : FS_PHASE_DRAINING;
     while (!fs_cache_drain(fs) && !fs_ended(fs) && fs->now_ns < end_ns) {
         struct pollfd polled[] = {
             {.fd = fuse_session_fd(fs->session), .events = POLLIN},

@@ -149,7 +149,7 @@ static void destroy_when_idle(struct fs *fs)
 void fs_close(struct fs *fs)
 {
     fs->stopping = true;
-    if (fs->goes_on) {
+    if (fs->phase == FS_PHASE_HANDED_OVER) {
         fs_calls_abandon(fs); /* before anything else can answer them */
     }
     fs_feed_end(fs);
@@ -193,6 +193,7 @@ enum status fs_session_open(struct fs *fs, struct fault *reterr)
     /* Only root's helpers may do whatever has to be replayed. */
     fs->kernel_checks =
         fs->options.consistency == FS_SERIALIZABLE && geteuid() == 0;
+    fs->cache_policy = fs_cache_policy_of(fs);
     add_option(&options, "nosuid,nodev,subtype=keelfs", true);
     add_option(&options, ",allow_other", fs->options.allow_other);
     add_option(&options, ",default_permissions", fs->kernel_checks);
@@ -244,7 +245,7 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
     struct list closes;
     list_init(&closes);
     fs->closes = &closes;
-    while (count < FS_READ_BATCH && !fs->paused &&
+    while (count < FS_READ_BATCH && fs->phase < FS_PHASE_PAUSED &&
            !fuse_session_exited(fs->session)) {
         const int size = fuse_session_receive_buf(fs->session, &fs->input);
         if (size == -EINTR) {

@@ -142,22 +142,12 @@ size_t fs_cache_on_readable(struct fs *fs)
 
 /* --- life --- */
 
-/* Roles, link counts and the names of keys=plain change without a change of the
- * key.  The replay of a rename puts a moved dentry to rest. */
-static bool is_possible(const struct fs *fs)
-{
-    const struct fs_options *o = &fs->options;
-    return o->kernel_cache && o->consistency == FS_LINEARIZABLE &&
-           kv_allows_caches(fs->store) && fs_helpers_private_root(fs) != NULL &&
-           fs->users == NULL && !o->copies_links && fs->overlay == NULL &&
-           fs_replays(fs);
-}
-
 void fs_cache_start(struct fs *fs)
 {
     struct rlimit files;
-    if (!is_possible(fs) || getrlimit(RLIMIT_NOFILE, &files) != 0 ||
-        files.rlim_cur <= OTHER_FDS) {
+    if (fs->cache_policy != FS_CACHES_UNDER_LEASES ||
+        fs_helpers_private_root(fs) == NULL || !fs_replays(fs) ||
+        getrlimit(RLIMIT_NOFILE, &files) != 0 || files.rlim_cur <= OTHER_FDS) {
         return;
     }
     struct fs_cache *cache = xcalloc(1, sizeof *cache);

@@ -10,8 +10,8 @@
 void fs_cache_start(struct fs *fs);
 /* After the device was closed, or the cache drained. */
 void fs_cache_stop(struct fs *fs);
-/* Revokes everything.  True: no lease or descriptor is left.  The caller has
- * set fs->pauses, so nothing is granted. */
+/* Revokes everything.  True: no lease or descriptor is left.  The mount is
+ * draining, so nothing is granted. */
 bool fs_cache_drain(struct fs *fs);
 /* The mount has left this namespace: there are no leases from now on. */
 void fs_cache_unmounted(struct fs *fs);

@@ -140,7 +140,7 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
     const struct fs *fs = cache->fs;
     /* The modes of fifos and sockets are checked by LOOKUP, and so is a watch
      * on a private directory. */
-    if (fs->pauses || n->state != FS_NODE_STORED ||
+    if (fs->phase != FS_PHASE_SERVING || n->state != FS_NODE_STORED ||
         (n->special != 0 && !S_ISLNK(n->special)) || !is_quiet(fs, n) ||
         awaits_replay(parent, name, n) ||
         (!n->directory && has_special_handle(fs, n)) ||

@@ -12,6 +12,7 @@
 #include "fs/control/history.h"
 #include "fs/control/txn.h"
 #include "fs/core/access/users.h"
+#include "fs/core/quorum.h"
 #include "fs/lock/lock.h"
 
 static int may(fuse_req_t req, const struct fs_vnode *v, int mask)

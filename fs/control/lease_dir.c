@@ -22,6 +22,7 @@
 #include "fs/control/line_filter.h"
 #include "fs/control/vnode.h"
 #include "fs/core/fh_table.h"
+#include "fs/core/quorum.h"
 #include "fs/ops/lease.h"
 
 /* Writing is granting, renewing and revoking. */

@@ -12,26 +12,6 @@
 #define BLOCK_SIZE 512
 #define NS_PER_S   INT64_C(1000000000)
 
-double fs_cache_s(const struct fs *fs)
-{
-    /* What is cached is brought up to date by replaying changes; how many links
-     * there are is no change, nor is who may know. */
-    return fs->options.consistency == FS_SERIALIZABLE && fs_replays(fs) &&
-                   !fs->options.copies_links && fs->users == NULL
-               ? FS_CACHE_S
-               : 0.0;
-}
-
-bool fs_names_may_stay(const struct fs *fs)
-{
-    return fs->users == NULL && (fs->kernel_checks || !fs->options.allow_other);
-}
-
-double fs_names_cache_s(const struct fs *fs)
-{
-    return fs_names_may_stay(fs) ? fs_cache_s(fs) : 0.0;
-}
-
 static struct timespec time_of(int64_t ns)
 {
     const int64_t rest = ns % NS_PER_S;

@@ -10,13 +10,6 @@
 /* Of the nearest time that can be counted so: some 290 years around 1970. */
 int64_t fs_ns_of(struct timespec t);
 
-/* How long the kernel may keep attributes, and names, in seconds. */
-double fs_cache_s(const struct fs *fs);
-double fs_names_cache_s(const struct fs *fs);
-/* Who finds a name in the kernel's cache does not ask us whether they may
- * search its directory. */
-bool fs_names_may_stay(const struct fs *fs);
-
 /* For how long the kernel may keep these attributes. Not at all while a
  * directory has unpublished files, because the kernel is not told of their
  * publication; nor while a file is open, because a stat may move its handles.

@@ -7,12 +7,11 @@
 
 #define TICK_S 1e-6 /* rounded up */
 
-/* How many links there are is no change, nor is who may know. */
 static bool may_keep(const struct fs *fs)
 {
-    if (fs->mount_point == NULL || fs->users != NULL ||
-        fs->options.copies_links ||
-        fs->options.consistency != FS_LINEARIZABLE) {
+    if (fs->mount_point == NULL ||
+        (fs->cache_policy != FS_CACHES_WITHIN_CALLS &&
+         fs->cache_policy != FS_CACHES_UNDER_LEASES)) {
         return false;
     }
     const struct kv_status status = fs_status(fs);

@@ -620,7 +620,7 @@ void fs_calls_abandon(struct fs *fs)
     while ((at = list_pop(&left)) != NULL) {
         struct fs_call *c = container_of(at, struct fs_call, link);
         list_push(&fs->calls, &c->link);
-        if (c->req != NULL && fs->goes_on) {
+        if (c->req != NULL && fs->phase == FS_PHASE_HANDED_OVER) {
             fuse_reply_none(c->req);
         } else if (c->req != NULL) {
             (void)fuse_reply_err(c->req, ENOTCONN); /* the session has ended */

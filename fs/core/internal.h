@@ -10,6 +10,7 @@
 
 #include <fuse_lowlevel.h>
 
+#include "fs/core/cache_policy.h"
 #include "fs/fs.h"
 #include "fs/proc/system.h"
 #include "lib/base/buf.h"
@@ -85,6 +86,14 @@ enum fs_fence_state {
     FS_FENCE_OVERDUE, /* held, but the lease was not renewed in time */
     FS_FENCE_LOADING, /* a remote mount cannot compare its records yet */
     FS_FENCE_LOST
+};
+
+/* The steps of a handover to another process (fs/handover.c), in order. */
+enum fs_phase {
+    FS_PHASE_SERVING,
+    FS_PHASE_DRAINING,   /* no replay begins, and no lease is granted */
+    FS_PHASE_PAUSED,     /* no request is read either */
+    FS_PHASE_HANDED_OVER /* another process answers the waiting requests */
 };
 
 struct fs_asker;
@@ -176,9 +185,7 @@ struct fs {
     bool kernel_checks;    /* modes, too, by the attributes that it keeps */
     char stray_maker;      /* only its address is used: fs_maker() */
     bool stopping;
-    bool pauses;  /* fs/handover.c: no replay begins, ... */
-    bool paused;  /* ... and no request is read any more */
-    bool goes_on; /* in another process, what is left here is nobody's */
+    enum fs_phase phase;
 
     struct hmap nodes_by_id;
     struct omap nodes_by_key;
@@ -229,6 +236,7 @@ struct fs {
     struct fs_noopen *noopen; /* NULL without that option */
     bool lacks_root_name;     /* the kernel may list the root without %root */
 
+    enum fs_cache_policy cache_policy;
     struct fs_cache *cache; /* NULL: the kernel gets no leases */
     struct fs_feed *feed;
     struct fs_linger *linger;
@@ -293,12 +301,6 @@ static inline uint32_t fs_group_of(const struct fs *fs, uint32_t thread)
 void fs_timer_set(struct fs *fs, struct fs_timer *timer, int64_t at_ns);
 void fs_timer_stop(struct fs *fs, struct fs_timer *timer);
 
-/* True when a write begun now may succeed: there is a leader, or there will be
- * one soon, for which calls wait (fs/core/call.c); else it is EROFS at once. */
-bool fs_is_writable(struct fs *fs);
-/* Polls for a leader from now on, so that fs_is_writable() knows how long it
- * has been gone even if the store does not say. */
-void fs_poll_leader(struct fs *fs);
 /* The largest value that one request can carry for this key. */
 uint64_t fs_value_size_max(struct fs *fs, struct bytes key);
 

@@ -8,6 +8,7 @@
 #include "fs/core/target.h"
 
 #define SECOND_NS INT64_C(1000000000)
+#define POLL_NS   (SECOND_NS / 4) /* for a leader, while there is one */
 
 /* How long the mount point waits for the store; and if that has no leader, or
  * has just failed to respond. */
@@ -15,6 +16,49 @@
 #define HURRY_SILENT_NS (SECOND_NS / 10)
 /* The next request of a system call comes sooner than this. */
 #define SAME_CALL_NS SECOND_NS
+
+/* Notices the loss and the return of a leader, even while no call arrives. */
+static void on_poll(struct fs *fs, struct fs_timer *timer)
+{
+    if (!fs->stopping) {
+        (void)fs_is_writable(fs);
+        if (fs->stale_since_s != 0 && fs_status(fs).writable) {
+            fs->stale_since_s = 0;
+        }
+        if (fs->leaderless_ns != 0) {
+            fs_timer_set(fs, timer, fs->now_ns + 5 * FS_ELECTION_LOOK_NS);
+        } else if (fs->mount_point != NULL) {
+            fs_timer_set(fs, timer, fs->now_ns + POLL_NS);
+        }
+    }
+}
+
+void fs_poll_leader(struct fs *fs)
+{
+    fs->leaderless.fire = on_poll;
+    fs_timer_set(fs, &fs->leaderless, fs->now_ns + FS_ELECTION_LOOK_NS);
+}
+
+bool fs_is_writable(struct fs *fs)
+{
+    if (fs->options.read_only) {
+        return false;
+    }
+    const struct kv_status status = fs_status(fs);
+    if (status.writable) {
+        fs->leaderless_ns = 0;
+        return true;
+    }
+    if (fs->leaderless_ns == 0) {
+        fs->leaderless_ns = fs->now_ns;
+        fs_poll_leader(fs);
+    }
+    if (fs->options.available && status.unreachable_since_ns != 0) {
+        return false;
+    }
+    return status.leaderless_ms < fs->options.timeout_ms &&
+           fs->now_ns - fs->leaderless_ns < fs->options.timeout_ms * 1000000;
+}
 
 int64_t fs_stale_since_s(const struct fs *fs, const struct kv_status *status)
 {

@@ -4,6 +4,13 @@
 
 #include "fs/core/call.h"
 
+/* Whether a write that begins now may succeed: there is a leader, or one is
+ * expected soon and calls wait for it.  Otherwise writes fail with EROFS. */
+bool fs_is_writable(struct fs *fs);
+/* Polls for a leader from now on, so that fs_is_writable() knows how long it
+ * has been gone even if the store does not say. */
+void fs_poll_leader(struct fs *fs);
+
 /* The Unix time in seconds since which the mount shows the last known state;
  * 0: it does not. */
 int64_t fs_stale_since_s(const struct fs *fs, const struct kv_status *status);

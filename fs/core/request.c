@@ -3,6 +3,7 @@
 #include "fs/core/request.h"
 
 #include "fs/core/access/users.h"
+#include "fs/core/quorum.h"
 
 static void on_deadline(struct fs *fs, struct fs_timer *timer)
 {
@@ -179,4 +180,16 @@ void fs_request_abandon(struct fs_request *r)
 {
     fs_request_stop(r);
     (void)fs_request_cancel(r, ST_STOPPED);
+}
+
+uint64_t fs_value_size_max(struct fs *fs, struct bytes key)
+{
+    const struct kv_status status = fs_status(fs);
+    /* A publication names the key a few times beside the value. */
+    const uint64_t rest = FS_REQUEST_OVERHEAD + 4 * key.size;
+    if (status.value_bytes_max > status.request_bytes_max) {
+        return status.value_bytes_max;
+    }
+    return status.request_bytes_max > rest ? status.request_bytes_max - rest
+                                           : 0;
 }

@@ -115,8 +115,8 @@ static void reply(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     struct fs_lock_request *a = c->kept;
-    if (fs_replays(fs) && awaits(fs, a->replays) && !fs->pauses &&
-        fs->now_ns < a->replays_until_ns) {
+    if (fs_replays(fs) && awaits(fs, a->replays) &&
+        fs->phase == FS_PHASE_SERVING && fs->now_ns < a->replays_until_ns) {
         fs_timer_set(fs, &a->recheck, fs->now_ns + RECHECK_NS);
         fs_call_wait(c, &fs->replay->execs, reply);
     } else {

@@ -47,7 +47,8 @@ bool fs_lock_is_reader(const struct fs_call *c)
 
 static bool must_wait(const struct fs *fs, const struct fs_lock_user *u)
 {
-    return u->paid_ns - FS_LOCK_BURST_NS > fs->now_ns && !fs->pauses;
+    return u->paid_ns - FS_LOCK_BURST_NS > fs->now_ns &&
+           fs->phase == FS_PHASE_SERVING;
 }
 
 static void wake_delayed(struct fs *fs, struct fs_timer *timer)

@@ -561,7 +561,8 @@ void fs_locks_end(struct fs *fs)
     fs_timer_stop(fs, &s->process_timer);
     fs_timer_stop(fs, &s->deadlock_timer);
     fs_timer_stop(fs, &s->kill_timer);
-    if (s->session != 0 && !s->lease.sent && !fs->goes_on) {
+    if (s->session != 0 && !s->lease.sent &&
+        fs->phase != FS_PHASE_HANDED_OVER) {
         send_lease_request(fs, KV_LEASE_REVOKE);
     }
 }

@@ -331,8 +331,9 @@ void fs_replay_dispatch(struct fs *fs)
 {
     struct fs_replay *r = fs->replay;
     struct fs_helper *h;
-    while (r != NULL && !fs->stopping && !fs->pauses && !r->yields &&
-           !list_is_empty(&r->busy) && (h = idle_helper(r)) != NULL) {
+    while (r != NULL && !fs->stopping && fs->phase == FS_PHASE_SERVING &&
+           !r->yields && !list_is_empty(&r->busy) &&
+           (h = idle_helper(r)) != NULL) {
         struct fs_op *op = next_op(fs);
         if (op == NULL) {
             break;

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <sys/stat.h>
 
+#include "fs/core/access/sticky.h"
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
 #include "fs/notify/empty_dirs.h"

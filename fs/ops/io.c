@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/lock/lock.h"

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "lib/base/must.h"

@@ -14,10 +14,6 @@ bool fs_names_refused(struct fs_call *c);
 /* Both of those, for a call with one name.  NULL: answered. */
 struct fs_call *fs_names_begin(fuse_req_t req, fuse_ino_t parent,
                                const char *name);
-/* Whether the name may not be taken from what has it: only its owner, the
- * directory's, and root take anything from a sticky one.  True: EPERM has been
- * replied. */
-bool fs_names_stick(struct fs_call *c, const struct fs_target *t);
 
 /* The call's transaction has changed its name or names: ends it with success.
  */

@@ -16,6 +16,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/attr_record.h"
 #include "fs/core/path.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/core/temp_names.h"
 #include "fs/file/handle.h"

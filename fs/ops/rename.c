@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "fs/core/access/sticky.h"
 #include "fs/core/attr.h"
 #include "fs/core/attr_record.h"
 #include "fs/core/target.h"

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/lookup_directory.h"

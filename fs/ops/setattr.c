@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "fs/file/handle.h"

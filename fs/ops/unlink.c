@@ -4,7 +4,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "fs/core/access/sticky.h"
 #include "fs/core/attr.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
@@ -55,29 +57,6 @@ struct fs_call *fs_names_begin(fuse_req_t req, fuse_ino_t parent,
 {
     struct fs_call *c = fs_names_resolve(req, parent, name);
     return c == NULL || fs_names_refused(c) ? NULL : c;
-}
-
-bool fs_names_stick(struct fs_call *c, const struct fs_target *t)
-{
-    const struct fs *fs = c->fs;
-    struct stat in;
-    struct stat attr;
-    fs_attr_of(fs, t->parent, &in);
-    const struct fs_node *n =
-        t->kind == FS_TARGET_VALUE
-            ? NULL
-            : fs_node_find(c->fs, true, buf_bytes(&t->below));
-    if (n == NULL && t->kind != FS_TARGET_DIRECTORY) {
-        n = fs_target_file(c->fs, t);
-    }
-    if ((in.st_mode & S_ISVTX) == 0 || n == NULL || c->who.uid == in.st_uid) {
-        return false;
-    }
-    fs_attr_for(fs, n, &c->who, &attr);
-    return fs_call_fails(c, c->who.uid == attr.st_uid ||
-                                    fs_is_capable(&c->who, CAP_FOWNER, &attr)
-                                ? 0
-                                : EPERM);
 }
 
 /* True as for fs_replay_overtake(). */

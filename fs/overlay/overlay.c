@@ -49,7 +49,8 @@ static void commit_next_hold(struct fs_overlay *o)
     }
     list_each (at, &o->holds) {
         struct overlay_hold *h = container_of(at, struct overlay_hold, link);
-        if (h->due_ns <= fs->now_ns && (fs->pauses || is_being_written(o, h))) {
+        if (h->due_ns <= fs->now_ns &&
+            (fs->phase != FS_PHASE_SERVING || is_being_written(o, h))) {
             h->due_ns = fs->now_ns + RETRY_NS;
         }
         if (h->due_ns <= fs->now_ns) {

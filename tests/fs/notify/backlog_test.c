@@ -116,7 +116,7 @@ static bool pause_replays(bool paused)
 {
     live_lock(&l);
     (void)fake_kv_pump(&l.kv);
-    l.fs[0]->pauses = paused;
+    l.fs[0]->phase = paused ? FS_PHASE_DRAINING : FS_PHASE_SERVING;
     fs_replay_dispatch(l.fs[0]);
     const bool queued = l.fs[0]->replay->queued > 0;
     live_unlock(&l);

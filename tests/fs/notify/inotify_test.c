@@ -287,7 +287,7 @@ TEST(inotify, moves_from_and_to_directories_that_were_never_looked_up)
 static void pause_replays(bool paused)
 {
     live_lock(&l);
-    l.fs[0]->pauses = paused;
+    l.fs[0]->phase = paused ? FS_PHASE_DRAINING : FS_PHASE_SERVING;
     fs_replay_dispatch(l.fs[0]);
     live_unlock(&l);
 }

@@ -170,7 +170,7 @@ static void begin_with_queued_exchange(uint64_t *ret_a, uint64_t *ret_b)
     (void)rest();
     *ret_a = rig_walk(&r, "a");
     *ret_b = rig_walk(&r, "b");
-    r.fs->pauses = true;
+    r.fs->phase = FS_PHASE_DRAINING;
     r.on_take_over = take_over;
     (void)fake_exchange(&r.kv, "/a", "/b");
     rig_run(&r);
@@ -469,7 +469,7 @@ TEST(overtake, a_notice_of_lost_events_is_given_once_across_a_reload)
 {
     begin("");
     r.fs->ops_max = 1;
-    r.fs->pauses = true;
+    r.fs->phase = FS_PHASE_DRAINING;
     (void)fake_put(&r.kv, "/a", "1");
     (void)fake_put(&r.kv, "/b", "1");
     rig_run(&r);

@@ -1,0 +1,42 @@
+/* See cache_policy.h. */
+
+#include "fs/core/cache_policy.h"
+
+#include "fs/core/internal.h"
+
+enum fs_cache_policy fs_cache_policy_of(const struct fs *fs)
+{
+    const struct fs_options *o = &fs->options;
+    const bool replays = o->events != FS_EVENTS_OFF;
+    /* Roles and link counts change without a change of the key, so nothing
+     * would invalidate the cache. */
+    if (fs->users != NULL || o->copies_links) {
+        return FS_CACHES_NOTHING;
+    }
+    if (o->consistency == FS_SERIALIZABLE) {
+        return replays ? FS_CACHES_UNTIL_REPLAYED : FS_CACHES_NOTHING;
+    }
+    /* So do the local names of keys=plain.  Under a lease, only the replay of a
+     * rename moves the kernel's entry. */
+    return o->kernel_cache && replays && fs->overlay == NULL &&
+                   kv_allows_caches(fs->store)
+               ? FS_CACHES_UNDER_LEASES
+               : FS_CACHES_WITHIN_CALLS;
+}
+
+double fs_cache_s(const struct fs *fs)
+{
+    return fs->cache_policy == FS_CACHES_UNTIL_REPLAYED && fs_replays(fs)
+               ? FS_CACHE_S
+               : 0.0;
+}
+
+bool fs_names_may_stay(const struct fs *fs)
+{
+    return fs->users == NULL && (fs->kernel_checks || !fs->options.allow_other);
+}
+
+double fs_names_cache_s(const struct fs *fs)
+{
+    return fs_names_may_stay(fs) ? fs_cache_s(fs) : 0.0;
+}
