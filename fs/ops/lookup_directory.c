@@ -10,6 +10,9 @@
  *   an alias  a second inode, which needs no move. It gets no events, so it is
  *             for calls that keep nothing, or follow no link.
  *
+ * Aliases alone would avoid the wait, but a process that enters the directory
+ * through one can watch it in vain, and its getcwd() fails later.
+ *
  * A call that gives a name looks it up under the locks that a move needs, and
  * cannot count on a second walk. It gets an alias until the kernel has moved
  * the directory.
