@@ -33,6 +33,8 @@ test('tidy words', python, protocol: 'tap', suite: 'tree',
   args: [files('check_words.py'), tidy_root, layers])
 test('tidy links', python, protocol: 'tap', suite: 'tree',
   args: [files('check_links.py'), tidy_root, layers])
+test('tidy citations', python, protocol: 'tap', suite: 'tree',
+  args: [files('check_citations.py'), tidy_root])
 test('tidy headers', python, protocol: 'tap', suite: 'tree',
   args: [files('check_headers.py'), tidy_root, layers, cc.cmd_array(),
          header_flags], timeout: compiles_s)

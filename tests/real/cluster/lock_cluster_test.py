@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""filesystem.md section 7, G3 to G5: locks of a cluster, while its nodes die,
+"""Locks of a cluster, while its nodes die,
 sleep and are alone.
 
 --seconds N: how long counters are counted among faults (default 45)."""

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""filesystem.md sections 2 and 6: what is copied in and out is what it was, extended attributes too, and modes hold
+"""What is copied in and out is what it was, extended attributes too, and modes hold
 for other users however much the kernel keeps.
 
 What is expected comes from a local disk: the same script runs there."""

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""filesystem.md section 2: files keep the mode, owner, group and times that programs give them, and links
+"""Files keep the mode, owner, group and times that programs give them, and links
 their targets.
 
 The same script runs on a local disk and on the tree, and must print the same; then the other mount

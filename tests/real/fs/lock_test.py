@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""filesystem.md section 7: flock(2) and fcntl(2) locks, as programs use them.
+"""Locks of flock(2) and fcntl(2), as programs use them.
 
 All of it must hold on any file system; there the two mounts are one directory."""
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""filesystem.md section 8: the tree as it was, and its changes as lines of text, with ordinary programs.
+"""The tree as it was, and its changes as lines of text, with ordinary programs.
 
 What was is compared with a copy that was taken then, on a local disk."""
 

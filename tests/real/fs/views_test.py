@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""filesystem.md section 3: ordinary programs, which know nothing of revisions,
+"""Ordinary programs, which know nothing of revisions,
 behave on a mount as they do on a local disk."""
 
 import os
