@@ -1,4 +1,4 @@
-/* The words between an old process and its successor. */
+/* The protocol between an old server process and its successor. */
 
 #include "cmd/server/handover.h"
 
@@ -23,12 +23,12 @@
 #define OTHERS       "MEMBERS_OF_KEELFS"
 #define OWN_URLS     "PEER_URLS_OF_KEELFS"
 #define LISTEN_URLS  "PEER_LISTENERS_OF_KEELFS"
-#define THEIR_FD     3
+#define SUCCESSOR_FD 3
 #define MOUNTS_MAX   64 /* descriptors in one message */
 #define WAIT_MS      1000
 #define EXIT_POLL_MS 10
 
-enum word { READY = 'r', TAKE = 't', SERVED = 's' };
+enum message { READY = 'r', TAKE = 't', SERVED = 's' };
 
 struct handover_mount *handover_add(struct handover *h, const char *path)
 {
@@ -62,13 +62,14 @@ void handover_fini(struct handover *h)
     *h = (struct handover){.count = 0};
 }
 
-/* --- a word, and the descriptors that come with it --- */
+/* --- one-byte messages, with file descriptors attached --- */
 
-static bool say(int fd, enum word word, const int *fds, size_t count)
+static bool send_message(int fd, enum message message, const int *fds,
+                         size_t count)
 {
     _Alignas(struct cmsghdr) char
         space[CMSG_SPACE((MOUNTS_MAX + 1) * sizeof(int))] = {0};
-    uint8_t byte = (uint8_t)word;
+    uint8_t byte = (uint8_t)message;
     struct iovec part = {&byte, 1};
     struct msghdr m = {.msg_iov = &part, .msg_iovlen = 1};
     if (count > 0) {
@@ -83,8 +84,8 @@ static bool say(int fd, enum word word, const int *fds, size_t count)
     return sendmsg(fd, &m, MSG_NOSIGNAL) == 1;
 }
 
-/* 0: the other side has ended. */
-static int hear(int fd, int fds[MOUNTS_MAX + 1], size_t *ret_count)
+/* Returns the message, or 0 if the other process has closed its socket. */
+static int receive_message(int fd, int fds[MOUNTS_MAX + 1], size_t *ret_count)
 {
     _Alignas(struct cmsghdr) char
         space[CMSG_SPACE((MOUNTS_MAX + 1) * sizeof(int))] = {0};
@@ -109,8 +110,8 @@ static int hear(int fd, int fds[MOUNTS_MAX + 1], size_t *ret_count)
 
 /* --- the old process --- */
 
-/* The words of /proc/self/cmdline, each ended by a NUL. */
-static char **own_words(struct buf *text)
+/* Returns this process's arguments. They point into `text`. */
+static char **own_arguments(struct buf *text)
 {
     const int fd = open("/proc/self/cmdline", O_RDONLY | O_CLOEXEC);
     ssize_t size = 0;
@@ -122,17 +123,18 @@ static char **own_words(struct buf *text)
     if (fd >= 0) {
         (void)close(fd);
     }
-    char **words = (char **)xcalloc(text->size + 1, sizeof *words);
+    char **arguments = (char **)xcalloc(text->size + 1, sizeof *arguments);
     size_t count = 0;
     for (size_t at = 0; at < text->size;
          at += strlen((char *)text->data + at) + 1) {
-        words[count++] = (char *)text->data + at;
+        arguments[count++] = (char *)text->data + at;
     }
-    return words;
+    return arguments;
 }
 
-/* Ours, and where the socket is; not whom the service manager watches. */
-static char **their_environment(char *socket, char *const variables[3])
+/* Returns this process's environment plus the handover's variables. It omits
+ * WATCHDOG_PID, which names this process and not the new one. */
+static char **successor_environment(char *socket, char *const variables[3])
 {
     static const char *const left_out[] = {"WATCHDOG_PID=", VARIABLE "=",
                                            OTHERS "=", OWN_URLS "=",
@@ -163,7 +165,7 @@ static char **their_environment(char *socket, char *const variables[3])
 /* Spawns from an intermediate process that exits at once, so that the service
  * manager or init adopts the new one. Returns 0 or an errno value. */
 static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
-                        char **words, char **environment)
+                        char **arguments, char **environment)
 {
     struct {
         pid_t pid;
@@ -175,8 +177,8 @@ static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
     }
     const pid_t intermediate = fork();
     if (intermediate == 0) {
-        result.error = posix_spawnp(&result.pid, words[0], actions, NULL, words,
-                                    environment);
+        result.error = posix_spawnp(&result.pid, arguments[0], actions, NULL,
+                                    arguments, environment);
         _exit(write(ends[1], &result, sizeof result) < 0);
     }
     if (intermediate < 0) {
@@ -184,7 +186,8 @@ static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
     } else {
         while (waitpid(intermediate, NULL, 0) < 0 && errno == EINTR) {
         }
-        (void)!read(ends[0], &result, sizeof result); /* or ECHILD stays */
+        (void)!read(ends[0], &result,
+                    sizeof result); /* on failure the error stays ECHILD */
     }
     (void)close(ends[0]);
     (void)close(ends[1]);
@@ -219,18 +222,21 @@ enum status handover_begin(const char *others, const char *own_urls,
                          "cannot create a socket pair to communicate with the "
                          "new server process");
     }
-    (void)snprintf(socket, sizeof socket, VARIABLE "=%d", THEIR_FD);
-    char **words = own_words(&text);
+    (void)snprintf(socket, sizeof socket, VARIABLE "=%d", SUCCESSOR_FD);
+    char **arguments = own_arguments(&text);
     char *variables[] = {new_variable(OTHERS, others),
                          new_variable(OWN_URLS, own_urls),
                          new_variable(LISTEN_URLS, listen_urls)};
-    char **environment = their_environment(socket, variables);
+    char **environment = successor_environment(socket, variables);
     must(posix_spawn_file_actions_init(&actions) == 0);
-    must(posix_spawn_file_actions_adddup2(&actions, pair[1], THEIR_FD) == 0);
-    must(posix_spawn_file_actions_addclosefrom_np(&actions, THEIR_FD + 1) == 0);
-    const int error = words[0] == NULL ? ENOENT
-                                       : spawn_orphan(&ret->pid, &actions,
-                                                      words, environment);
+    must(posix_spawn_file_actions_adddup2(&actions, pair[1], SUCCESSOR_FD) ==
+         0);
+    must(posix_spawn_file_actions_addclosefrom_np(&actions, SUCCESSOR_FD + 1) ==
+         0);
+    const int error =
+        arguments[0] == NULL
+            ? ENOENT
+            : spawn_orphan(&ret->pid, &actions, arguments, environment);
     ret->pidfd = error == 0 ? (int)syscall(SYS_pidfd_open, ret->pid, 0) : -1;
     (void)posix_spawn_file_actions_destroy(&actions);
     (void)close(pair[1]);
@@ -239,13 +245,13 @@ enum status handover_begin(const char *others, const char *own_urls,
     if (error != 0) {
         (void)close(pair[0]);
         st = fault_sys(reterr, error, "cannot start '%s'",
-                       words[0] == NULL ? "" : words[0]);
+                       arguments[0] == NULL ? "" : arguments[0]);
     }
     buf_fini(&text);
     free(variables[0]);
     free(variables[1]);
     free(variables[2]);
-    free((void *)words);
+    free((void *)arguments);
     free((void *)environment);
     return st;
 }
@@ -258,7 +264,7 @@ static bool has_exited(const struct successor *s)
 
 static void kill_successor(const struct successor *s)
 {
-    if (!has_exited(s)) { /* or its pid may be another process's by now */
+    if (!has_exited(s)) { /* otherwise its pid may have been reused */
         (void)kill(s->pid, SIGKILL);
     }
 }
@@ -290,15 +296,15 @@ bool handover_is_wanted(struct successor *s)
 {
     int fds[MOUNTS_MAX + 1];
     size_t count;
-    if (hear(s->fd, fds, &count) == READY) {
+    if (receive_message(s->fd, fds, &count) == READY) {
         return true;
     }
     handover_cancel(s);
     return false;
 }
 
-/* All but the descriptors, in a file that has no name. */
-static int write_down(const struct handover *h)
+/* Writes the mounts' paths and states to a memfd. Returns the memfd, or -1. */
+static int serialize_mounts(const struct handover *h)
 {
     struct buf text = {.size = 0};
     const int fd = memfd_create("keelfs-handover", MFD_CLOEXEC);
@@ -326,22 +332,23 @@ bool handover_give(struct successor *s, const struct handover *h, int timeout_s,
     int fds[MOUNTS_MAX + 1];
     size_t count;
     must(h->count <= MOUNTS_MAX);
-    fds[0] = write_down(h);
+    fds[0] = serialize_mounts(h);
     for (size_t i = 0; i < h->count; i++) {
         fds[i + 1] = h->mounts[i].fd;
     }
-    bool served = fds[0] >= 0 && say(s->fd, TAKE, fds, h->count + 1);
+    bool served = fds[0] >= 0 && send_message(s->fd, TAKE, fds, h->count + 1);
     if (fds[0] >= 0) {
         (void)close(fds[0]);
     }
-    struct pollfd answer = {.fd = s->fd, .events = POLLIN};
-    for (int i = 0; served && i < timeout_s && poll(&answer, 1, WAIT_MS) <= 0;
+    struct pollfd response = {.fd = s->fd, .events = POLLIN};
+    for (int i = 0; served && i < timeout_s && poll(&response, 1, WAIT_MS) <= 0;
          i++) {
         waits(s);
     }
-    /* From here on its answer fails to be sent, so both agree on who serves. */
+    /* After this the new process cannot send SERVED, so both processes agree on
+     * which of them serves the mounts. */
     (void)shutdown(s->fd, SHUT_RD);
-    served = served && hear(s->fd, fds, &count) == SERVED;
+    served = served && receive_message(s->fd, fds, &count) == SERVED;
     if (!served) {
         kill_successor(s);
         handover_wait(s); /* it may hold the data directory and the ports */
@@ -369,10 +376,11 @@ const char *handover_listen_urls(void)
 
 pid_t handover_old_process(void)
 {
-    struct ucred maker; /* of the socket pair */
-    socklen_t size = sizeof maker;
-    return getsockopt(THEIR_FD, SOL_SOCKET, SO_PEERCRED, &maker, &size) == 0
-               ? maker.pid
+    struct ucred creator; /* of the process that created the socket pair */
+    socklen_t size = sizeof creator;
+    return getsockopt(SUCCESSOR_FD, SOL_SOCKET, SO_PEERCRED, &creator, &size) ==
+                   0
+               ? creator.pid
                : 0;
 }
 
@@ -383,11 +391,11 @@ bool handover_is_offered(void)
 
 void handover_close_inherited(void)
 {
-    closefrom(THEIR_FD + 1);
+    closefrom(SUCCESSOR_FD + 1);
 }
 
-static bool read_down(int fd, struct handover *ret, const int *fds,
-                      size_t count)
+static bool parse_mounts(int fd, struct handover *ret, const int *fds,
+                         size_t count)
 {
     struct buf text = {.size = 0};
     ssize_t size = 0;
@@ -415,14 +423,14 @@ enum status handover_receive(struct handover *ret, struct fault *reterr)
 {
     int fds[MOUNTS_MAX + 1];
     size_t count;
-    (void)fcntl(THEIR_FD, F_SETFD, FD_CLOEXEC);
-    if (!say(THEIR_FD, READY, NULL, 0) || hear(THEIR_FD, fds, &count) != TAKE ||
-        count == 0) {
+    (void)fcntl(SUCCESSOR_FD, F_SETFD, FD_CLOEXEC);
+    if (!send_message(SUCCESSOR_FD, READY, NULL, 0) ||
+        receive_message(SUCCESSOR_FD, fds, &count) != TAKE || count == 0) {
         return fault_set(reterr, ST_CANCELED,
                          "the old server process canceled the reload; its log "
                          "gives the reason");
     }
-    const bool is_known = read_down(fds[0], ret, fds + 1, count - 1);
+    const bool is_known = parse_mounts(fds[0], ret, fds + 1, count - 1);
     (void)close(fds[0]);
     return is_known
                ? ST_OK
@@ -435,12 +443,13 @@ enum status handover_receive(struct handover *ret, struct fault *reterr)
 
 bool handover_done(void)
 {
-    /* A hang-up means that the old process is gone: nobody else will serve. */
-    struct pollfd old = {.fd = THEIR_FD};
-    if (!say(THEIR_FD, SERVED, NULL, 0) && poll(&old, 1, 0) <= 0) {
+    /* A hang-up means that the old process has exited, so this one must
+     * serve. */
+    struct pollfd old = {.fd = SUCCESSOR_FD};
+    if (!send_message(SUCCESSOR_FD, SERVED, NULL, 0) && poll(&old, 1, 0) <= 0) {
         return false;
     }
-    (void)close(THEIR_FD);
+    (void)close(SUCCESSOR_FD);
     (void)unsetenv(VARIABLE);
     return true;
 }
