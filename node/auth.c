@@ -1,15 +1,14 @@
-/* lib/kv/auth.h as the node keeps it: passwords, beside the replica.
+/* Implements lib/kv/auth.h for a member. Passwords are hashed and checked on
+ * worker threads, so that the event loop continues. The steps are:
  *
- * A password is hashed, or checked, on a thread; the loop goes on meanwhile.
+ *   change  hash the password, if there is one -> linearizable read, if a user
+ *           is calling -> write through the replica
+ *   login   linearizable read -> check the password -> login through the
+ *           replica; start again if the users have changed meanwhile
  *
- *   a change   HASHING, if it has a password -> ASKING (that the state is the
- *              newest), if a user calls -> the replica's write
- *   LOGIN      ASKING -> CHECKING -> the replica's login; again from the start
- *              when users have changed in between
- *
- * A change asks because applying it checks the caller's role and not the token:
- * a member that lags must not propose it for a token that is revoked.
- * Everything else goes to the replica at once. */
+ * A change needs the read because applying it checks the caller's role but not
+ * the token, and a lagging member must not propose it for a revoked token. All
+ * other calls go straight to the replica. */
 
 #include "node/auth.h"
 
@@ -22,12 +21,12 @@
 #include "node/password.h"
 #include "store/auth.h"
 
-/* So many passwords are looked at side by side, and may wait. */
+/* The number of worker threads, and of calls that may be in progress. */
 #define LANES_COUNT 4
 #define WORKS_MAX   1024
 
 struct node_auth {
-    struct auth auth; /* first: the vtable's self */
+    struct auth auth; /* must be the first field */
     struct node *node;
     int cost;
     struct lane lanes[LANES_COUNT];
@@ -36,13 +35,14 @@ struct node_auth {
     size_t works_count;
 };
 
-/* What is done for one call, which may give up meanwhile. */
+/* The work for one call. It outlives the call if that is canceled. */
 struct work {
-    struct lane_job job; /* on its thread: password, hash, is_right, status */
+    struct lane_job
+        job; /* its thread uses password, hash, is_right and status */
     struct list link;
     struct node_auth *auth;
-    struct auth_call *call; /* NULL: it gave up */
-    struct auth_call inner; /* the replica's */
+    struct auth_call *call; /* NULL once the call is canceled */
+    struct auth_call inner; /* the call submitted to the replica */
     int cost;
     bool is_login, is_right;
     enum status status;
@@ -56,7 +56,7 @@ static struct node_auth *auth_of(struct auth *a)
     return container_of(a, struct node_auth, auth);
 }
 
-/* --- the end --- */
+/* --- completion --- */
 
 static void work_free(struct work *w)
 {
@@ -66,8 +66,9 @@ static void work_free(struct work *w)
     free(w);
 }
 
-/* Answers with the node's turn, never from inside a submission. */
-static void answer(struct node_auth *a, struct auth_call *call, enum status st)
+/* Completes the call from the event loop, never from inside submit(). */
+static void complete(struct node_auth *a, struct auth_call *call,
+                     enum status st)
 {
     upkeep_finish(a->node->upkeep, &call->call, st);
 }
@@ -76,19 +77,19 @@ static void finish(struct work *w, enum status st)
 {
     if (w->call != NULL) {
         w->call->result = w->inner.result;
-        answer(w->auth, w->call, st);
+        complete(w->auth, w->call, st);
     }
     work_free(w);
 }
 
-/* --- the way --- */
+/* --- the steps of a call --- */
 
 static void run(struct lane_job *job)
 {
     struct work *w = container_of(job, struct work, job);
     const struct bytes password = {w->password, w->password_size};
     if (w->is_login) {
-        /* An empty one opens nothing, though a user may have been given it. */
+        /* An empty password never matches, even if the user was given one. */
         w->is_right =
             password_is(password, w->hash, w->cost) && password.size > 0;
     } else {
@@ -96,20 +97,20 @@ static void run(struct lane_job *job)
     }
 }
 
-static void ask(struct work *w);
+static void sync_state(struct work *w);
 
 static void written(struct kv_call *call)
 {
     struct work *w = container_of(call, struct work, inner.call);
     if (call->status == ST_AUTH_OLD_REVISION && w->is_login &&
         w->call != NULL) {
-        ask(w);
+        sync_state(w);
         return;
     }
     finish(w, call->status);
 }
 
-/* Passes the call on, with what the password has become. */
+/* Submits the call to the replica, with the hash in place of the password. */
 static void write(struct work *w)
 {
     const uint64_t checked = w->inner.result.revision;
@@ -130,7 +131,7 @@ static bool has_user(const struct auth_call *call)
     return call->call.caller != NULL && call->call.caller->user.size > 0;
 }
 
-static void worked(struct lane_job *job)
+static void password_done(struct lane_job *job)
 {
     struct work *w = container_of(job, struct work, job);
     if (w->call == NULL || w->auth->node->broken) {
@@ -142,18 +143,18 @@ static void worked(struct lane_job *job)
     } else if (w->status != ST_OK) {
         finish(w, w->status);
     } else if (!w->is_login && has_user(w->call)) {
-        ask(w);
+        sync_state(w);
     } else {
         write(w);
     }
 }
 
-static void begin(struct work *w)
+static void start_password_job(struct work *w)
 {
     struct node_auth *a = w->auth;
     struct fault fault;
     a->lane_next = (a->lane_next + 1) % LANES_COUNT;
-    w->job = (struct lane_job){.run = run, .done = worked};
+    w->job = (struct lane_job){.run = run, .done = password_done};
     const enum status st = lane_run(&a->lanes[a->lane_next], &w->job, &fault);
     if (st != ST_OK) {
         log_error("cannot check a password: %s", fault.text);
@@ -161,8 +162,9 @@ static void begin(struct work *w)
     }
 }
 
-/* The state here is the newest, or was when the login was asked for. */
-static void asked(struct kv_call *call)
+/* The linearizable read has finished, so the store has every change from before
+ * the call. */
+static void state_synced(struct kv_call *call)
 {
     struct work *w = container_of(call, struct work, inner.call);
     struct auth_facts facts;
@@ -183,19 +185,19 @@ static void asked(struct kv_call *call)
     }
     store_auth_facts(s, w->call->spec.user, &facts);
     w->inner.result.revision = facts.revision;
-    /* Without one it takes as long, and fails. */
+    /* Without a stored hash the check takes just as long, and fails. */
     const size_t size = hash.size < sizeof w->hash ? hash.size : 0;
     memset(w->hash, 0, sizeof w->hash);
     if (size > 0) {
         memcpy(w->hash, hash.data, size);
     }
-    begin(w);
+    start_password_job(w);
 }
 
-static void ask(struct work *w)
+static void sync_state(struct work *w)
 {
     w->inner = (struct auth_call){
-        .call = {.done = asked, .timeout_ms = w->call->call.timeout_ms},
+        .call = {.done = state_synced, .timeout_ms = w->call->call.timeout_ms},
         .spec.op = AUTH_STATUS};
     replica_auth(w->auth->node->replica, &w->inner);
 }
@@ -227,11 +229,12 @@ static void submit(struct auth *base, struct auth_call *call)
         st = is_login ? ST_AUTH_FAILED : ST_PASSWORD_SIZE;
     }
     if (st == ST_OK && hashes && !is_login) {
-        /* Nobody makes this member work who may not have it done. */
+        /* Check permission first, so that an unauthorized caller cannot cause
+         * hashing. */
         st = store_allows_auth(a->node->store, call->call.caller, &call->spec);
     }
     if (st != ST_OK) {
-        answer(a, call, st);
+        complete(a, call, st);
         return;
     }
     struct work *w = xcalloc(1, sizeof *w);
@@ -247,24 +250,24 @@ static void submit(struct auth *base, struct auth_call *call)
     a->works_count++;
     call->call.state = w;
     if (is_login || !hashes) {
-        ask(w);
+        sync_state(w);
     } else {
-        begin(w);
+        start_password_job(w);
     }
 }
 
-static void give_up(struct work *w, enum status st)
+static void abort_work(struct work *w, enum status st)
 {
     struct auth_call *call = w->call;
     w->call = NULL;
-    if (w->inner.call.state != NULL) { /* it borrows from the call */
+    if (w->inner.call.state != NULL) { /* it borrows the call's memory */
         kv_cancel(node_kv(w->auth->node), &w->inner.call);
     }
     struct node_auth *a = w->auth;
     if (w->job.lane != NULL && lane_withdraw(w->job.lane, &w->job)) {
-        work_free(w); /* it had not begun */
+        work_free(w); /* the job had not started */
     }
-    answer(a, call, st);
+    complete(a, call, st);
 }
 
 static void cancel(struct auth *base, struct auth_call *call)
@@ -273,12 +276,13 @@ static void cancel(struct auth *base, struct auth_call *call)
     list_each (link, &a->works) {
         struct work *w = container_of(link, struct work, link);
         if (w->call == call) {
-            give_up(w, ST_CANCELED);
+            abort_work(w, ST_CANCELED);
             return;
         }
     }
     if (call->call.state != NULL) {
-        kv_cancel(node_kv(a->node), &call->call); /* the replica has it */
+        kv_cancel(node_kv(a->node),
+                  &call->call); /* the call is in the replica */
     }
 }
 
@@ -304,7 +308,7 @@ static const struct auth_ops ops = {.submit = submit,
                                     .allows = allows,
                                     .listen = listen};
 
-/* --- life --- */
+/* --- start and stop --- */
 
 struct node_auth *node_auth_new(struct node *n, int cost)
 {
@@ -324,7 +328,7 @@ void node_auth_stop(struct node_auth *a)
     list_each_safe (link, &a->works) {
         struct work *w = container_of(link, struct work, link);
         if (w->call != NULL) {
-            give_up(w, ST_STOPPED);
+            abort_work(w, ST_STOPPED);
         }
     }
 }

@@ -13,10 +13,11 @@
 #include "lib/base/must.h"
 #include "lib/net/loop.h"
 
-/* The end, the time of writing, the index, and a CRC-32C. */
+/* The leases' end time, the time of writing, the applied index and a
+ * CRC-32C. */
 #define RECORD_SIZE  28
 #define SECOND_NS    INT64_C(1000000000)
-#define LEASE_MAX_NS (3600 * SECOND_NS) /* beyond any flags */
+#define LEASE_MAX_NS (3600 * SECOND_NS) /* longer than any flags allow */
 
 /* The next process may run in another time namespace. */
 static int64_t monotonic_offset_ns(void)
@@ -57,11 +58,11 @@ void cache_record_read(struct cache_record *c, const struct data_dir *d,
     (void)close(fd);
     if (size != sizeof record ||
         get_u32(record + 24) != crc32c(0, (struct bytes){record, 24})) {
-        return; /* only a crash of the machine tears it */
+        return; /* only a machine crash tears the record */
     }
     const uint64_t until = get_u64(record), written = get_u64(record + 8);
     const uint64_t now = (uint64_t)(loop_now_ns() - c->offset_ns);
-    /* A record from the future is of an earlier boot. */
+    /* A record with a future timestamp was written before a reboot. */
     if (written <= now && now < until && until - written <= LEASE_MAX_NS) {
         *ret_until_ns = (int64_t)until + c->offset_ns;
         *ret_index = get_u64(record + 16);

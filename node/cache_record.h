@@ -1,6 +1,6 @@
-/* DIR/store/cache-lease: until when the kernel may answer from the caches of
- * this member's mounts, for the process that follows a crash.  It is never
- * synced, because those caches do not outlive the kernel either. */
+/* DIR/store/cache-lease records until when the kernel may serve reads from the
+ * caches of this member's mounts. The next process needs that after a crash.
+ * The file is never synced, because those caches do not survive a reboot. */
 #ifndef NODE_CACHE_RECORD_H
 #define NODE_CACHE_RECORD_H
 
@@ -17,7 +17,7 @@ struct cache_record {
     int64_t offset_ns; /* of this time namespace's monotonic clock */
     struct lane lane;
     struct cache_record_value wanted;
-    int64_t written_ns; /* the file has at least this end */
+    int64_t written_ns; /* the end time in the file is at least this */
 
     /* The lane's thread owns these while the job runs. */
     struct lane_job job;
@@ -27,10 +27,10 @@ struct cache_record {
 };
 
 void cache_record_init(struct cache_record *c, struct loop *loop);
-/* As replica_options.cached_until_ns and cached_index. */
+/* Reads the values for replica_options.cached_until_ns and cached_index. */
 void cache_record_read(struct cache_record *c, const struct data_dir *d,
                        int64_t *ret_until_ns, uint64_t *ret_index);
-/* As replica_options.record_caches. */
+/* Implements replica_options.record_caches. */
 int64_t cache_record_write(struct cache_record *c, int64_t until_ns,
                            uint64_t index);
 /* Waits until the last value is written. */

@@ -1,6 +1,6 @@
-/* Changes to the data directory's marker files while the member runs.  The
- * store thread makes them, ahead of its next flush: the number of undone adds
- * has to be saved before a removal becomes durable. */
+/* Updates the data directory's marker files while the member runs. The store
+ * thread writes them before its next flush, because the number of undone member
+ * additions must be saved before a removal becomes durable. */
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
@@ -12,7 +12,8 @@ static bool prepare(struct node *n)
     struct markers_job *j = &n->markers;
     j->undone_adds = replica_undone_adds(n->replica);
     j->sets_undone_adds = j->undone_adds != n->undone_adds;
-    /* All that the log had lost is durable again. */
+    /* The repair ends when all the entries that the log lost are durable
+     * again. */
     j->ends_mending = n->mending && !replica_has_lost(n->replica);
     j->ends_promoting = n->promoting.wanted && n->promoting.is_voter;
     return j->sets_undone_adds || j->ends_mending || j->ends_promoting;

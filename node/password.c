@@ -1,4 +1,4 @@
-/* bcrypt by libxcrypt. */
+/* Password hashing with libxcrypt's bcrypt. */
 
 #include "node/password.h"
 
@@ -41,7 +41,8 @@ static void key_of(struct bytes password, const char *setting,
     explicit_bzero(digest, sizeof digest);
 }
 
-/* bcrypt's hash under that setting (a hash is one); false: it is none. */
+/* Computes the bcrypt hash. `setting` gives the cost and salt, and may be a
+ * whole hash. Returns false if it is invalid. */
 static bool hash(struct bytes password, const char *setting,
                  char ret[PASSWORD_HASH_SIZE])
 {
@@ -71,7 +72,7 @@ enum status password_hash(struct bytes password, int cost,
     return hash(password, setting, ret) ? ST_OK : ST_IO;
 }
 
-/* Without saying by the time it takes where the first difference is. */
+/* Compares in constant time. */
 static bool is_equal(const char *a, const char *b, size_t size)
 {
     unsigned difference = 0;

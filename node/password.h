@@ -1,5 +1,5 @@
-/* Passwords and their bcrypt hashes, as etcd keeps them.  Both take a tenth of
- * a second and more, by intent: never on the loop. */
+/* Passwords and their bcrypt hashes, in etcd's format. Both functions are slow
+ * by design, 100 ms or more, so never call them on the event loop. */
 #ifndef NODE_PASSWORD_H
 #define NODE_PASSWORD_H
 
@@ -11,13 +11,14 @@
 
 #define PASSWORD_COST_MIN  4
 #define PASSWORD_COST_MAX  31
-#define PASSWORD_SIZE_MAX  72 /* bcrypt looks at no more */
+#define PASSWORD_SIZE_MAX  72 /* bcrypt ignores further bytes */
 #define PASSWORD_HASH_SIZE 61 /* with its NUL */
 
-/* ST_IO: the system has no bcrypt, or no randomness. */
+/* Returns ST_IO if the system has no bcrypt or no source of randomness. */
 enum status password_hash(struct bytes password, int cost,
                           char ret[PASSWORD_HASH_SIZE]) MUST_USE;
-/* Takes as long for what is no hash as for one of that cost. */
+/* Returns true if the password matches. With an invalid hash it takes as long
+ * as with a valid one of that cost. */
 bool password_is(struct bytes password, const char *hash, int cost);
 
 #endif

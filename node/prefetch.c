@@ -1,4 +1,4 @@
-/* Pages of the store's file, from the disk into memory. */
+/* Loads pages of the store's file into the page cache; see prefetch.h. */
 
 #include "node/prefetch.h"
 
@@ -13,27 +13,31 @@
 #include "lib/base/must.h"
 #include "node/worker.h"
 
-#define THREADS    4
-#define CHUNK      ((size_t)64 << 10)
-#define BYTES_MAX  ((size_t)1 << 20)         /* of struct part */
-#define PAGES_MAX  256u                      /* of one question to the kernel */
-#define LOOK_NS    (10 * INT64_C(1000000))   /* whether the loop was held */
-#define ASK_NS     (1000 * INT64_C(1000000)) /* since it was */
-#define TRY_NS     (10 * INT64_C(1000000))   /* since it may have been */
+#define THREADS   4
+#define CHUNK     ((size_t)64 << 10)
+#define BYTES_MAX ((size_t)1 << 20) /* of queued struct parts */
+#define PAGES_MAX 256u              /* per mincore() call */
+#define FAULT_POLL_NS                                                          \
+    (10 * INT64_C(1000000)) /* between checks for major faults */
+#define CHECK_NS                                                               \
+    (1000 * INT64_C(1000000)) /* check residency for this long after a fault   \
+                               */
+#define BRIEF_CHECK_NS                                                         \
+    (10 * INT64_C(1000000)) /* likewise, if the fault read nothing */
 #define SEEN_NS    (1000 * INT64_C(1000000))
 #define SEEN_COUNT ((size_t)1 << 14)
 
-/* Of the file. */
+/* A byte range of the file. */
 struct part {
     uint64_t offset, size;
 };
 
-struct reading {
+struct prefetch_job {
     struct worker_job job;
     struct fetcher *fetcher;
     struct worker *worker;
     int fd;
-    struct buf parts, numbers; /* struct part, uint64_t */
+    struct buf parts, numbers; /* arrays of struct part and of uint64_t */
 };
 
 struct fetcher {
@@ -41,36 +45,38 @@ struct fetcher {
     struct loop *loop;
     void (*fetched)(void *arg, uint64_t number);
     void *arg;
-    size_t page; /* its size */
+    size_t page; /* the page size */
 
-    struct reading readings[THREADS];
+    struct prefetch_job jobs[THREADS];
     bool has_threads;
-    int fd; /* of the file that is asked for next; < 0: nothing is */
+    int fd; /* the file for the queued parts; -1 if none are queued */
     struct buf parts, numbers;
 
-    int64_t now_ns, looked_ns, ask_until_ns;
-    long faults, blocks; /* that held the loop, and what it read, so far */
+    int64_t now_ns, polled_ns, check_until_ns;
+    long faults,
+        blocks; /* the loop's major faults and blocks read, at the last check */
     struct {
         uint64_t page;
         int64_t until_ns;
-    } seen[SEEN_COUNT]; /* in memory a moment ago */
+    } seen[SEEN_COUNT]; /* pages that were recently resident */
 };
 
-/* --- asking --- */
+/* --- residency checks --- */
 
-static void want(struct fetcher *f, uint64_t offset)
+static void queue_page(struct fetcher *f, uint64_t offset)
 {
     struct part *last = NULL;
     if (f->parts.size > 0) {
         last = (void *)(f->parts.data + f->parts.size - sizeof *last);
     }
-    f->ask_until_ns = f->now_ns + ASK_NS;
+    f->check_until_ns = f->now_ns + CHECK_NS;
     if (last != NULL && offset - last->offset < last->size) {
         return;
     }
     if (last != NULL && offset == last->offset + last->size) {
         last->size += f->page;
-    } else if (f->parts.size < BYTES_MAX) { /* else it is asked for again */
+    } else if (f->parts.size <
+               BYTES_MAX) { /* otherwise the retried read queues it */
         const struct part part = {offset, f->page};
         buf_append(&f->parts,
                    (struct bytes){(const uint8_t *)&part, sizeof part});
@@ -90,14 +96,14 @@ static bool has(struct store_memory *m, const void *at, uint64_t offset,
     }
     const uint8_t *from = (const uint8_t *)at - offset % f->page;
     while (page < end) {
-        unsigned char there[PAGES_MAX];
+        unsigned char resident[PAGES_MAX];
         const size_t count = end - page < PAGES_MAX ? end - page : PAGES_MAX;
-        if (mincore((void *)(uintptr_t)from, count * f->page, there) != 0) {
-            return true; /* whoever reads will see */
+        if (mincore((void *)(uintptr_t)from, count * f->page, resident) != 0) {
+            return true; /* let the read proceed, even if it blocks */
         }
         for (size_t i = 0; i < count; i++, page++) {
-            if ((there[i] & 1) == 0) {
-                want(f, page * f->page);
+            if ((resident[i] & 1) == 0) {
+                queue_page(f, page * f->page);
                 all = false;
                 continue;
             }
@@ -111,14 +117,15 @@ static bool has(struct store_memory *m, const void *at, uint64_t offset,
 
 /* --- reading --- */
 
-/* What fails is for those to find who need it. */
+/* Errors are ignored here. The read that needs the page will report them. */
 static void read_parts(struct worker_job *job)
 {
-    struct reading *r = container_of(job, struct reading, job);
+    struct prefetch_job *r = container_of(job, struct prefetch_job, job);
     const struct part *parts = (const struct part *)(void *)r->parts.data;
     const size_t count = r->parts.size / sizeof *parts;
     uint8_t chunk[CHUNK];
-    for (size_t i = 0; i < count && count > 1; i++) { /* the disk sees all */
+    for (size_t i = 0; i < count && count > 1;
+         i++) { /* queue all parts at the disk first */
         (void)posix_fadvise(r->fd, (off_t)parts[i].offset, (off_t)parts[i].size,
                             POSIX_FADV_WILLNEED);
     }
@@ -131,18 +138,18 @@ static void read_parts(struct worker_job *job)
             }
         }
     }
-    /* Here, for it may be the last hold on a large file, which takes time. */
-    (void)close(r->fd); /* only read */
+    /* Close on this thread: dropping the last reference to a large deleted file
+     * is slow. */
+    (void)close(r->fd); /* it was only read */
 }
 
-static void have_read(struct worker_job *job);
+static void parts_read(struct worker_job *job);
 
-/* What gathered while all threads were reading is read by the next that is
- * free. */
+/* Gives all queued parts to an idle thread, if there is one. */
 static void start(struct fetcher *f)
 {
     for (size_t i = 0; i < THREADS && f->numbers.size > 0; i++) {
-        struct reading *r = &f->readings[i];
+        struct prefetch_job *r = &f->jobs[i];
         if (worker_is_busy(r->worker)) {
             continue;
         }
@@ -153,14 +160,14 @@ static void start(struct fetcher *f)
         f->parts = parts;
         f->numbers = numbers;
         f->fd = -1;
-        r->job = (struct worker_job){.run = read_parts, .done = have_read};
+        r->job = (struct worker_job){.run = read_parts, .done = parts_read};
         worker_run(r->worker, &r->job);
     }
 }
 
-static void have_read(struct worker_job *job)
+static void parts_read(struct worker_job *job)
 {
-    struct reading *r = container_of(job, struct reading, job);
+    struct prefetch_job *r = container_of(job, struct prefetch_job, job);
     struct fetcher *f = r->fetcher;
     for (size_t at = 0; at < r->numbers.size; at += sizeof(uint64_t)) {
         f->fetched(f->arg, get_u64(r->numbers.data + at));
@@ -181,13 +188,13 @@ void fetcher_fetch(struct fetcher *f, const struct store *s, uint64_t number)
     start(f);
 }
 
-/* --- whether there is a need --- */
+/* --- deciding whether to check residency --- */
 
 static bool start_threads(struct fetcher *f)
 {
     struct fault fault;
     for (size_t i = 0; i < THREADS && !f->has_threads; i++) {
-        struct reading *r = &f->readings[i];
+        struct prefetch_job *r = &f->jobs[i];
         if (r->worker == NULL &&
             worker_new(f->loop, "keelfs-fetch", &r->worker, &fault) != ST_OK) {
             log_warn("cannot start a prefetch thread, so reads from the disk "
@@ -200,35 +207,36 @@ static bool start_threads(struct fetcher *f)
     return true;
 }
 
-/* The kernel counts a fault as one of the disk's also when the page was there,
- * and locked for a moment: a flush that writes beside it does that many times a
- * second.  So where nothing was read, the next look-ups find out. */
+/* The kernel also counts a major fault when the page was resident but briefly
+ * locked, which a concurrent flush causes many times a second. So after a fault
+ * that read no blocks, residency is checked only briefly; a missing page then
+ * extends that time. */
 void fetcher_turn(struct fetcher *f, int64_t now_ns)
 {
     struct rusage used;
     f->now_ns = now_ns;
-    if (now_ns - f->looked_ns < LOOK_NS) {
+    if (now_ns - f->polled_ns < FAULT_POLL_NS) {
         return;
     }
-    f->looked_ns = now_ns;
+    f->polled_ns = now_ns;
     must(getrusage(RUSAGE_THREAD, &used) == 0);
     if (used.ru_majflt > f->faults) {
         const int64_t until_ns =
-            now_ns + (used.ru_inblock > f->blocks ? ASK_NS : TRY_NS);
+            now_ns + (used.ru_inblock > f->blocks ? CHECK_NS : BRIEF_CHECK_NS);
         f->faults = used.ru_majflt;
         f->blocks = used.ru_inblock;
         if (start_threads(f)) {
-            f->ask_until_ns =
-                until_ns > f->ask_until_ns ? until_ns : f->ask_until_ns;
+            f->check_until_ns =
+                until_ns > f->check_until_ns ? until_ns : f->check_until_ns;
         } else {
-            f->looked_ns = now_ns + ASK_NS;
+            f->polled_ns = now_ns + CHECK_NS;
         }
     }
 }
 
 struct store_memory *fetcher_memory(struct fetcher *f)
 {
-    return f->now_ns < f->ask_until_ns ? &f->memory : NULL;
+    return f->now_ns < f->check_until_ns ? &f->memory : NULL;
 }
 
 struct fetcher *fetcher_new(struct loop *loop,
@@ -243,7 +251,7 @@ struct fetcher *fetcher_new(struct loop *loop,
     f->fd = -1;
     f->page = (size_t)sysconf(_SC_PAGESIZE);
     for (size_t i = 0; i < THREADS; i++) {
-        f->readings[i].fetcher = f;
+        f->jobs[i].fetcher = f;
     }
     return f;
 }
@@ -254,13 +262,13 @@ void fetcher_free(struct fetcher *f)
         return;
     }
     for (size_t i = 0; i < THREADS; i++) {
-        struct reading *r = &f->readings[i];
+        struct prefetch_job *r = &f->jobs[i];
         worker_free(r->worker);
         buf_fini(&r->parts);
         buf_fini(&r->numbers);
     }
     if (f->fd >= 0) {
-        (void)close(f->fd); /* only read */
+        (void)close(f->fd); /* it was only read */
     }
     buf_fini(&f->parts);
     buf_fini(&f->numbers);

@@ -1,14 +1,12 @@
-/* What memory has of the store's file, and threads that read what it lacks.
+/* Keeps page faults on the store's file from blocking the event loop.
  *
- * The loop is not held by the disk: a read asks first, and what is missing is
- * read here; it is in the page cache then, where the loop finds it.  Nothing
- * read here is looked at, so nothing has to be the same when it has come: the
- * file may have been replaced, the call given up.
+ * A read first checks that its pages are resident. Worker threads load the
+ * missing ones into the page cache, and the read is retried. The workers
+ * discard the data, so it does not matter if the file is replaced or the read
+ * is canceled meanwhile.
  *
- * Asking costs system calls.  None is made as long as the loop has not been
- * held for a second, and a page that memory has is asked about once a
- * second.
- */
+ * The checks cost system calls. They stop after a second without a major fault
+ * or a missing page, and a resident page is checked at most once a second. */
 #ifndef NODE_PREFETCH_H
 #define NODE_PREFETCH_H
 
@@ -20,15 +18,16 @@ struct fetcher;
 struct fetcher *fetcher_new(struct loop *loop,
                             void (*fetched)(void *arg, uint64_t number),
                             void *arg);
-/* Waits for reads under way. NULL is fine. */
+/* Waits for the reads in progress. Accepts NULL. */
 void fetcher_free(struct fetcher *f);
 
-/* In each turn of the loop. */
+/* Call this in each loop iteration. */
 void fetcher_turn(struct fetcher *f, int64_t now_ns);
-/* NULL: there is no need to ask. */
+/* Returns NULL while reads need not check residency. */
 struct store_memory *fetcher_memory(struct fetcher *f);
-/* Reads what was asked for in vain since the last call; fetched() comes with
- * the number, on the loop, never from in here. */
+/* Loads the pages that were found missing since the last call. Then fetched()
+ * is called with `number`, on the event loop and never from inside this
+ * function. */
 void fetcher_fetch(struct fetcher *f, const struct store *s, uint64_t number);
 
 #endif

@@ -1,9 +1,9 @@
-/* Whether this member takes part in read leases, and for how long they last.
+/* Decides whether this member participates in read leases, and their duration.
  *
- * Without the flag a record in the store decides, which the first members of a
- * new cluster write.  Snapshots and backups carry it to the members that join
- * or are restored; 0.2.0 keeps it and ignores it.  Members need not agree on
- * it, because leases are granted only while all voters take part. */
+ * Without the flag, a record in the store decides, which the first members of a
+ * new cluster write. Snapshots and backups carry it to the members that join or
+ * are restored; 0.2.0 keeps it and ignores it. Members need not agree, because
+ * leases are granted only while all voters participate. */
 
 #include <errno.h>
 #include <time.h>
@@ -12,7 +12,7 @@
 #include "node/node_internal.h"
 #include "node/replica/lease/read_lease.h"
 
-#define LEASE_INTERVALS 3 /* of heartbeats */
+#define LEASE_INTERVALS 3 /* heartbeat intervals per lease */
 
 static bool is_on_by_default(const struct node *n)
 {
@@ -35,7 +35,9 @@ enum status node_choose_read_leases(struct node *n,
     return st;
 }
 
-/* As a leader this member would not wait for them. */
+/* After a change of the duration, waits until leases of the old duration have
+ * expired. As a leader, this member would no longer wait long enough for
+ * them. */
 enum status node_outwait_read_leases(const struct node *n, struct fault *reterr)
 {
     int64_t earlier_ns;

@@ -121,7 +121,7 @@ static void write_file(void *arg)
     if (b->result.status == ST_OK) {
         b->result.status = save(b, fd);
     }
-    (void)close(fd); /* synced or removed */
+    (void)close(fd); /* the file is already synced or removed */
 }
 
 /* --- on the lane's thread --- */
@@ -139,7 +139,8 @@ static enum status send_backup(struct backup_op *b, struct backup_process *p)
         }
     }
     buf_fini(&chunk);
-    store_backup_free(b->backup); /* LMDB may reuse the view's pages */
+    store_backup_free(
+        b->backup); /* lets LMDB reuse the read transaction's pages */
     b->backup = NULL;
     return st;
 }
@@ -221,7 +222,7 @@ void backup_file_save(struct admin *a, struct backup_file *call)
 {
     struct upkeep *u = upkeep_of(a);
     const size_t size = strlen(call->path);
-    /* For the failures that upkeep reports without this file's knowledge. */
+    /* This text applies to failures that upkeep reports on its own. */
     (void)!fault_set(&call->fault, ST_STOPPED,
                      "the snapshot was not saved: the request was canceled, or "
                      "the member is stopping or busy; retry later");

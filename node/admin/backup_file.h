@@ -1,4 +1,5 @@
-/* A compact snapshot of this member, saved to a file off the loop's thread. */
+/* Saves a compact snapshot of this member to a file, without blocking the event
+ * loop. */
 #ifndef NODE_ADMIN_BACKUP_FILE_H
 #define NODE_ADMIN_BACKUP_FILE_H
 

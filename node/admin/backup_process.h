@@ -1,6 +1,7 @@
-/* A child process for everything that touches the backup disk.  A thread that
- * waits for a stalled disk cannot be interrupted, and keeps its process from
- * ending; a child can be left behind.  For one thread other than the loop. */
+/* A child process for everything that touches the backup disk. A thread that
+ * waits for a stalled disk cannot be interrupted and keeps its process from
+ * exiting, but a child process can be abandoned. Use it from one thread, which
+ * must not be the event loop. */
 #ifndef NODE_ADMIN_BACKUP_PROCESS_H
 #define NODE_ADMIN_BACKUP_PROCESS_H
 
@@ -10,8 +11,9 @@
 #include "lib/base/bytes.h"
 #include "lib/base/fault.h"
 
-#define BACKUP_PROCESS_INPUT 0 /* the child's descriptor for what is sent */
-#define BACKUP_STALL_S       60
+#define BACKUP_PROCESS_INPUT                                                   \
+    0 /* the child reads the sent data from this descriptor */
+#define BACKUP_STALL_S 60
 
 struct backup_process {
     /* Runs in the child, on a copy of the memory and with no file open. */
@@ -33,10 +35,12 @@ enum status backup_process_start(struct backup_process *p,
  *   ST_CANCELED  the child has ended; its result says why */
 enum status backup_process_send(struct backup_process *p, struct bytes data,
                                 struct fault *reterr) MUST_USE;
-/* Ends the input, and waits for the result. limit_s 0: without a limit. */
+/* Closes the child's input and waits for the result, for at most limit_s unless
+ * that is 0. */
 enum status backup_process_finish(struct backup_process *p, int limit_s,
                                   struct fault *reterr) MUST_USE;
-/* After every successful start. Waits a moment at most. */
+/* Call this after every successful start. It waits only briefly for the
+ * child. */
 void backup_process_end(struct backup_process *p);
 
 /* In the child: returns true if its result is no longer wanted. */

@@ -75,7 +75,8 @@ static void name_of(const struct backup_schedule *s, int64_t time_s,
                    (unsigned long long)s->upkeep->node->member_id, text);
 }
 
-/* What follows the name of a backup of this member; NULL: it is none. */
+/* If `name` begins with the name of one of this member's backups, returns the
+ * rest of it. Otherwise returns NULL. */
 static const char *read_name(const struct backup_schedule *s, const char *name,
                              int64_t *ret_time_s)
 {
@@ -167,7 +168,8 @@ static uint64_t spare_bytes(const struct backup_schedule *s, DIR *dir)
     return free_bytes > RESERVE_BYTES ? free_bytes - RESERVE_BYTES : 0;
 }
 
-/* A missing parent is not made: it may be a disk that is not mounted. */
+/* Creates the directory but not a missing parent, which may be a disk that is
+ * not mounted. */
 static void scan_directory(void *arg)
 {
     struct backup_schedule *s = arg;
@@ -249,7 +251,8 @@ static void save_done(struct kv_call *call)
     }
 }
 
-/* A replica that may be old or wrong must not displace good backups. */
+/* Returns the reason to skip a backup, or NULL. A stale or corrupt replica must
+ * not displace good backups. */
 static const char *why_not_now(const struct backup_schedule *s)
 {
     struct kv_status status;
@@ -296,7 +299,8 @@ static void scan_done(struct lane_job *job)
     if (s->found.fault.text[0] != '\0') {
         log_warn("--backup-dir: %s", s->found.fault.text);
     }
-    /* Files may be moved away as soon as they are saved. */
+    /* Do not rely on the scan alone: a backup may be moved away as soon as it
+     * is saved. */
     const int64_t now_s = unix_now_s();
     const int64_t known_s = saved ? s->save.info.head.made_ns / SECOND_NS
                             : s->last_s <= now_s ? s->last_s

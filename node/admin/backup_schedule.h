@@ -1,9 +1,9 @@
-/* Scheduled backups: compact snapshots in a directory, the newest N of them.
+/* Scheduled backups: saves compact snapshots in a directory, and keeps the
+ * newest N.
  *
  * Files are named keelfs-MEMBER-TIME.snapshot, and only this member's are ever
- * removed.  The names are the only state, so a restart keeps the schedule.  The
- * directory is touched off the loop's thread.
- */
+ * removed. The names are the only state, so a restart keeps the schedule. The
+ * event loop never accesses the directory. */
 #ifndef NODE_ADMIN_BACKUP_SCHEDULE_H
 #define NODE_ADMIN_BACKUP_SCHEDULE_H
 
@@ -12,10 +12,11 @@
 struct backup_schedule;
 struct upkeep;
 
-/* NULL without a directory; the other functions accept that. */
+/* Returns NULL if no backup directory is configured. The other functions accept
+ * NULL. */
 struct backup_schedule *backup_schedule_new(struct upkeep *u,
                                             const struct node_options *o);
-/* After upkeep has answered every call and joined its threads. */
+/* Call this after upkeep has completed every call and joined its threads. */
 void backup_schedule_free(struct backup_schedule *s);
 
 void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns);

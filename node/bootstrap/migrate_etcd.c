@@ -1,4 +1,4 @@
-/* From etcd's files to a member. */
+/* Converts an etcd member's files into a keelfs data directory. */
 
 #include "node/bootstrap/migrate_etcd.h"
 
@@ -23,10 +23,10 @@
 #include "store/etcd/log.h"
 #include "store/snapshot/load.h"
 
-#define ANSWERING_MS 1000 /* each round of questions takes, at least */
-#define TELL_ROUNDS  10
+#define ROUND_MS   1000 /* the minimum duration of a round of requests */
+#define LOG_ROUNDS 10
 
-struct taking {
+struct migration {
     const struct node_options *options;
     const struct data_dir *dir;
     char member[DATA_DIR_PATH_MAX]; /* etcd's directory */
@@ -48,12 +48,12 @@ void takeover_fini(struct takeover *t)
     buf_fini(&t->own);
 }
 
-/* --- what is there --- */
+/* --- reading etcd's files --- */
 
 static enum status read_db(void *arg, uint64_t at, uint8_t *to, size_t size,
                            struct fault *reterr)
 {
-    const struct taking *t = arg;
+    const struct migration *t = arg;
     size_t got;
     const int error = file_read_at(t->db_fd, at, to, size, &got);
     if (error != 0) {
@@ -64,7 +64,7 @@ static enum status read_db(void *arg, uint64_t at, uint8_t *to, size_t size,
                : fault_set(reterr, ST_CORRUPT, "'%s' is truncated", t->db_path);
 }
 
-static enum status open_db(struct taking *t, struct fault *reterr)
+static enum status open_db(struct migration *t, struct fault *reterr)
 {
     struct stat info;
     struct fault why;
@@ -82,7 +82,7 @@ static enum status open_db(struct taking *t, struct fault *reterr)
                          "--data-dir is an etcd data directory)",
                          t->db_path);
     }
-    /* etcd holds this lock for as long as it runs; so do we, as readers. */
+    /* etcd holds this lock exclusively while it runs. We hold it shared. */
     if (flock(t->db_fd, LOCK_SH | LOCK_NB) != 0) {
         return fault_set(reterr, ST_BUSY,
                          "etcd is running with its data in '%s': stop etcd "
@@ -103,7 +103,7 @@ static enum status open_db(struct taking *t, struct fault *reterr)
 
 /* etcd logs a `member add` before it refuses it for a peer URL that is in use.
  * Such a member never starts, and so has no name. */
-static bool was_refused(const struct taking *t, const struct etcd_member *m)
+static bool was_refused(const struct migration *t, const struct etcd_member *m)
 {
     bool taken = false;
     for (size_t i = 0; i < t->count; i++) {
@@ -115,7 +115,7 @@ static bool was_refused(const struct taking *t, const struct etcd_member *m)
     return taken && m->name.size == 0 && m->id != t->info.member_id;
 }
 
-static enum status open_log(struct taking *t, struct fault *reterr)
+static enum status open_log(struct migration *t, struct fault *reterr)
 {
     size_t count;
     enum status st =
@@ -153,12 +153,13 @@ static enum status open_log(struct taking *t, struct fault *reterr)
                            (unsigned long long)t->info.member_id, t->dir->path);
 }
 
-static bool is_other_voter(const struct taking *t, const struct etcd_member *m)
+static bool is_other_voter(const struct migration *t,
+                           const struct etcd_member *m)
 {
     return m->id != t->info.member_id && !m->is_learner;
 }
 
-static size_t count_others(const struct taking *t)
+static size_t count_others(const struct migration *t)
 {
     size_t others = 0;
     for (size_t i = 0; i < t->count; i++) {
@@ -167,7 +168,7 @@ static size_t count_others(const struct taking *t)
     return others;
 }
 
-/* --- making the state --- */
+/* --- building the store and the WAL --- */
 
 static void text_of(const struct buf *from, char *to, size_t size)
 {
@@ -175,8 +176,9 @@ static void text_of(const struct buf *from, char *to, size_t size)
                    from->size > 0 ? (const char *)from->data : "");
 }
 
-/* This one alone votes; the others have to come for the state first. */
-static struct membership *first_members(const struct taking *t, bool alone)
+/* Returns the initial membership. Only this member votes; the others are
+ * learners until they have received its snapshot. */
+static struct membership *first_members(const struct migration *t, bool alone)
 {
     struct membership *m = xcalloc(1, sizeof *m);
     for (size_t i = 0; i < t->count; i++) {
@@ -192,10 +194,12 @@ static struct membership *first_members(const struct taking *t, bool alone)
                     sizeof one.client_urls);
         }
         text_of(&from->peer_urls, one.peer_urls, sizeof one.peer_urls);
-        /* Those beyond the most that there can be are added again. */
+        /* A member beyond the size limit is left out, and must be added
+         * again. */
         (void)!membership_add_first(m, &one);
     }
-    /* In order of ids, as raft needs them; etcd's log has any order. */
+    /* Raft needs the IDs sorted. m->members is sorted, but etcd's log is
+     * not. */
     for (size_t i = 0; i < m->count; i++) {
         const uint64_t id = m->members[i].id;
         if (id == t->self->id) {
@@ -207,7 +211,7 @@ static struct membership *first_members(const struct taking *t, bool alone)
     return m;
 }
 
-static enum status fill_store(struct taking *t, struct fault *reterr)
+static enum status fill_store(struct migration *t, struct fault *reterr)
 {
     struct store_options so;
     struct store *store;
@@ -252,8 +256,10 @@ static enum status fill_store(struct taking *t, struct fault *reterr)
     return st;
 }
 
-/* The store comes last: without it all is done again. */
-static enum status give_names(const struct taking *t, struct fault *reterr)
+/* Moves the WAL and the store into place. The store goes last, because a start
+ * without it repeats the migration. */
+static enum status move_into_place(const struct migration *t,
+                                   struct fault *reterr)
 {
     const char *const from[] = {t->building.dir.wal, t->building.dir.store};
     const char *const to[] = {t->dir->wal, t->dir->store};
@@ -278,7 +284,7 @@ static void add_removed(void *arg, uint64_t id)
     }
 }
 
-static enum status take(struct taking *t, struct fault *reterr)
+static enum status convert(struct migration *t, struct fault *reterr)
 {
     char path[DATA_DIR_PATH_MAX + 16];
     (void)snprintf(path, sizeof path, "%s/taking", t->dir->path);
@@ -304,13 +310,13 @@ static enum status take(struct taking *t, struct fault *reterr)
         st = building_make_log(&t->building, &log, reterr);
     }
     if (st == ST_OK) {
-        st = give_names(t, reterr);
+        st = move_into_place(t, reterr);
     }
     building_end(&t->building, true);
     return st;
 }
 
-/* --- who makes it --- */
+/* --- choosing the member that converts its files --- */
 
 struct position {
     uint64_t cluster, member, term, index;
@@ -324,7 +330,7 @@ static bool is_further(const struct position *a, const struct position *b)
     return a->index != b->index ? a->index > b->index : a->member < b->member;
 }
 
-static struct position own_position(const struct taking *t)
+static struct position own_position(const struct migration *t)
 {
     return (struct position){.cluster = t->info.cluster_id,
                              .member = t->info.member_id,
@@ -332,10 +338,10 @@ static struct position own_position(const struct taking *t)
                              .index = t->info.last_index};
 }
 
-static void answer(void *arg, struct bytes question, struct buf *to)
+static void answer(void *arg, struct bytes request, struct buf *to)
 {
     const struct position p = own_position(arg);
-    if (question.size > 0 && question.data[0] == TAKEOVER_QUESTION) {
+    if (request.size > 0 && request.data[0] == TAKEOVER_QUESTION) {
         write_u8(to, TAKEOVER_QUESTION);
         write_u64(to, p.cluster);
         write_u64(to, p.member);
@@ -344,15 +350,15 @@ static void answer(void *arg, struct bytes question, struct buf *to)
     }
 }
 
-/* What a round of questions has brought. */
+/* The result of one round of requests to the other voters. */
 struct round {
-    size_t heard;  /* positions */
-    bool is_first; /* of all those this one's log goes furthest */
-    bool runs;     /* one has begun */
+    size_t responses; /* the number of log positions received */
+    bool is_first;    /* this member's log is the most up to date of them */
+    bool runs;        /* another member has already migrated */
 };
 
-/* Whether the one who answers has the state, and its vote. */
-static bool has_begun(struct bytes record, uint64_t member)
+/* Returns true if the responding member's own member list has it as a voter. */
+static bool has_migrated(struct bytes record, uint64_t member)
 {
     struct membership *m = xcalloc(1, sizeof *m);
     const bool votes =
@@ -361,8 +367,8 @@ static bool has_begun(struct bytes record, uint64_t member)
     return votes;
 }
 
-static void take_answer(const struct taking *t, const struct buf *b,
-                        struct round *r)
+static void handle_response(const struct migration *t, const struct buf *b,
+                            struct round *r)
 {
     const struct position own = own_position(t);
     struct reader in = reader_of(buf_bytes(b));
@@ -374,21 +380,21 @@ static void take_answer(const struct taking *t, const struct buf *b,
         return;
     }
     if (kind != TAKEOVER_QUESTION) {
-        r->runs = r->runs || has_begun(in.left, p.member);
+        r->runs = r->runs || has_migrated(in.left, p.member);
         return;
     }
     p.term = read_u64(&in);
     p.index = read_u64(&in);
     if (reader_ok(&in)) {
-        r->heard++;
+        r->responses++;
         r->is_first = r->is_first && is_further(&own, &p);
     }
 }
 
-static enum status ask_round(const struct taking *t, const char *listen,
+static enum status ask_round(const struct migration *t, const char *listen,
                              struct round *ret, struct fault *reterr)
 {
-    static const uint8_t question[] = {TAKEOVER_QUESTION};
+    static const uint8_t request[] = {TAKEOVER_QUESTION};
     struct asked *list = xcalloc(t->count, sizeof *list);
     char(*addresses)[MEMBERSHIP_URLS_MAX + 1] =
         xcalloc(t->count, sizeof *addresses);
@@ -409,15 +415,15 @@ static enum status ask_round(const struct taking *t, const char *listen,
                                   .listen = listen,
                                   .answer = answer,
                                   .arg = (void *)(uintptr_t)t,
-                                  .least_ms = ANSWERING_MS};
+                                  .least_ms = ROUND_MS};
     if (st == ST_OK) {
-        st = ask_all((struct bytes){question, sizeof question}, list, count,
+        st = ask_all((struct bytes){request, sizeof request}, list, count,
                      &self, &t->options->peer_tls, reterr);
     }
     *ret = (struct round){.is_first = !t->self->is_learner};
     for (size_t i = 0; i < count; i++) {
         if (list[i].status == ST_OK) {
-            take_answer(t, &list[i].answer, ret);
+            handle_response(t, &list[i].answer, ret);
         }
         buf_fini(&list[i].answer);
     }
@@ -426,9 +432,10 @@ static enum status ask_round(const struct taking *t, const char *listen,
     return st;
 }
 
-/* Until all have said how far they are, or one of them runs.  What they say
- * does not change: their etcd has stopped. */
-static enum status choose(const struct taking *t, bool *ret_joins,
+/* Repeats rounds until another member has migrated, or all voters have
+ * responded and this member's log is the most up to date. The logs do not
+ * change, because etcd has stopped. */
+static enum status choose(const struct migration *t, bool *ret_joins,
                           struct fault *reterr)
 {
     char listen[MEMBERSHIP_URLS_MAX + 1];
@@ -443,15 +450,15 @@ static enum status choose(const struct taking *t, bool *ret_joins,
         struct round r;
         st = ask_round(t, listen, &r, reterr);
         *ret_joins = r.runs;
-        if (st != ST_OK || r.runs || (r.heard == others && r.is_first)) {
+        if (st != ST_OK || r.runs || (r.responses == others && r.is_first)) {
             return st;
         }
-        if (r.heard < others && rounds % TELL_ROUNDS == 1) {
+        if (r.responses < others && rounds % LOG_ROUNDS == 1) {
             log_info("migration from etcd is waiting: %zu of the %zu other "
                      "voting members run keelfs; start keelfs on all members, "
                      "or start one member with --force-new-cluster to continue "
                      "without the others",
-                     r.heard, others);
+                     r.responses, others);
         }
     }
     return st;
@@ -462,9 +469,10 @@ static void add_text(struct buf *to, const char *text)
     buf_append(to, bytes_of(text));
 }
 
-/* What a member that joins is told by its flags otherwise. */
-static enum status prepare_to_join(const struct taking *t, struct takeover *ret,
-                                   struct fault *reterr)
+/* Derives from etcd's member list the settings that a joining member normally
+ * gets from its flags. */
+static enum status prepare_to_join(const struct migration *t,
+                                   struct takeover *ret, struct fault *reterr)
 {
     for (size_t i = 0; i < t->count; i++) {
         struct bytes left = buf_bytes(&t->members[i].peer_urls);
@@ -488,12 +496,12 @@ static enum status prepare_to_join(const struct taking *t, struct takeover *ret,
     return t->self->is_learner ? ST_OK : data_dir_set_promoting(t->dir, reterr);
 }
 
-/* --- all of it --- */
+/* --- the migration --- */
 
-/* Whether the directory has a member of ours already.  What has no identity yet
- * was never one. */
-static enum status was_taken(const struct data_dir *dir, bool *ret,
-                             struct fault *reterr)
+/* Sets *ret if the directory already has a keelfs member. A store without an
+ * identity does not count. */
+static enum status was_migrated(const struct data_dir *dir, bool *ret,
+                                struct fault *reterr)
 {
     struct store_options so;
     struct store_identity identity;
@@ -513,7 +521,7 @@ static enum status was_taken(const struct data_dir *dir, bool *ret,
     return st;
 }
 
-static enum status run(struct taking *t, struct takeover *ret,
+static enum status run(struct migration *t, struct takeover *ret,
                        struct fault *reterr)
 {
     bool joins = false;
@@ -534,7 +542,7 @@ static enum status run(struct taking *t, struct takeover *ret,
     if (st != ST_OK) {
         return st;
     }
-    return joins ? prepare_to_join(t, ret, reterr) : take(t, reterr);
+    return joins ? prepare_to_join(t, ret, reterr) : convert(t, reterr);
 }
 
 enum status takeover_run(const struct node_options *o,
@@ -544,7 +552,7 @@ enum status takeover_run(const struct node_options *o,
     struct stat there;
     bool done;
     *ret = (struct takeover){.joins = false};
-    struct taking *t = xcalloc(1, sizeof *t);
+    struct migration *t = xcalloc(1, sizeof *t);
     t->options = o;
     t->dir = dir;
     t->db_fd = -1;
@@ -556,7 +564,7 @@ enum status takeover_run(const struct node_options *o,
         free(t);
         return ST_OK;
     }
-    enum status st = was_taken(dir, &done, reterr);
+    enum status st = was_migrated(dir, &done, reterr);
     if (st == ST_OK && !done) {
         st = run(t, ret, reterr);
     }

@@ -1,16 +1,14 @@
-/* The data directory of a stopped etcd member (3.4 to 3.6) becomes ours: its
- * keys at their revisions, its leases and alarms, its ids.  etcd's files, in
- * DIR/member, are read and left as they are.
+/* Migrates the data directory of a stopped etcd member (3.4 to 3.6): its keys
+ * with their revisions, its leases, alarms and IDs. etcd's files in DIR/member
+ * are only read.
  *
- * Of several members that are taken over together one makes its state of its
- * files: the one whose log goes furthest, so that nothing that was acknowledged
- * is lost.  For that all who vote say how far theirs goes.  The others join it
- * with their ids, as learners that are promoted when they have its state
- * (promote.c).  Who was stopped for good is left out by --force-new-cluster on
- * one of them.
+ * In a cluster, only the member with the most up-to-date log converts its
+ * files, so that no acknowledged write is lost. To find it, all voters exchange
+ * their last log positions. The others join it as learners under their old IDs,
+ * and are promoted once they have its snapshot (promote.c). If a member is gone
+ * for good, start one of the others with --force-new-cluster.
  *
- * Blocks, until the others have been started too.
- */
+ * The migration blocks until the other voters have been started too. */
 #ifndef NODE_BOOTSTRAP_MIGRATE_ETCD_H
 #define NODE_BOOTSTRAP_MIGRATE_ETCD_H
 
@@ -19,22 +17,22 @@
 #include "node/node.h"
 
 struct takeover {
-    bool joins; /* another one has the state; else the directory is ours, or
-                   always was: */
-    struct buf others, own; /* as initial_cluster and advertise_peer_urls, with
-                               their NULs */
+    bool joins; /* another member converted its files, and this one must join it
+                 */
+    struct buf others, own; /* for joining: initial_cluster and
+                               advertise_peer_urls, NUL-terminated */
 };
-void takeover_fini(struct takeover *t); /* a zeroed one is fine */
+void takeover_fini(struct takeover *t); /* accepts a zeroed struct */
 
-/* Does nothing where there is no etcd member, or it was taken over before.
- *   ST_BUSY     etcd is running there
- *   ST_INVALID  it has what the state cannot hold
+/* Does nothing if the directory has no etcd member or was already migrated.
+ *   ST_BUSY     etcd is running in the directory
+ *   ST_INVALID  etcd's data has something that keelfs cannot store
  *   ST_CORRUPT, ST_NO_SPACE, ST_IO */
 enum status takeover_run(const struct node_options *o,
                          const struct data_dir *dir, struct takeover *ret,
                          struct fault *reterr) MUST_USE;
 
-/* The others' questions while they wait: how far the log goes. */
+/* The first byte of a request for a migrating member's last log position. */
 #define TAKEOVER_QUESTION 2u
 
 #endif

@@ -1,4 +1,5 @@
-/* A thread for each question, and a hub that answers others'. */
+/* Runs one thread per request, and a peer hub that serves other members'
+ * requests. */
 
 #include "node/bootstrap/probe_peers.h"
 
@@ -12,80 +13,80 @@
 
 #define LIMIT_MS 2000 /* for each address */
 
-struct asking {
+struct probe {
     struct loop *loop;
     const struct ask_self *self;
     const struct peer_tls *tls;
     size_t open;
 };
 
-struct one {
-    struct asking *asking;
+struct probe_job {
+    struct probe *probe;
     struct asked *asked;
-    struct bytes question;
+    struct bytes request;
     struct worker *worker;
     struct worker_job job;
 };
 
-/* --- the questions --- */
+/* --- outgoing requests --- */
 
 static void run(struct worker_job *job)
 {
-    const struct one *o = container_of(job, struct one, job);
+    const struct probe_job *o = container_of(job, struct probe_job, job);
     struct asked *a = o->asked;
-    a->status = peer_ask(a->addresses, o->question, LIMIT_MS,
-                         o->asking->tls->there, &a->answer, &a->fault);
+    a->status = peer_ask(a->addresses, o->request, LIMIT_MS,
+                         o->probe->tls->there, &a->answer, &a->fault);
 }
 
-/* A question to the clock. */
+/* A job that keeps the loop running for least_ms. */
 static void wait_a_while(struct worker_job *job)
 {
     const int64_t ms =
-        container_of(job, struct one, job)->asking->self->least_ms;
+        container_of(job, struct probe_job, job)->probe->self->least_ms;
     const struct timespec t = {.tv_sec = ms / 1000,
                                .tv_nsec = ms % 1000 * 1000000};
-    (void)nanosleep(&t, NULL); /* a shorter one does no harm */
+    (void)nanosleep(&t, NULL); /* an interrupted sleep does no harm */
 }
 
 static void done(struct worker_job *job)
 {
-    struct asking *all = container_of(job, struct one, job)->asking;
+    struct probe *all = container_of(job, struct probe_job, job)->probe;
     if (--all->open == 0) {
         loop_stop(all->loop);
     }
 }
 
-static enum status ask(struct asking *all, struct bytes question,
+static enum status ask(struct probe *all, struct bytes request,
                        struct asked *list, size_t count, struct fault *reterr)
 {
     const bool waits = all->self != NULL && all->self->least_ms > 0;
     const size_t asked = count;
     count += waits;
-    struct one *ones = xcalloc(count, sizeof *ones);
+    struct probe_job *jobs = xcalloc(count, sizeof *jobs);
     enum status st = ST_OK;
     for (size_t i = 0; i < count && st == ST_OK; i++) {
-        ones[i] = (struct one){
-            .asking = all,
+        jobs[i] = (struct probe_job){
+            .probe = all,
             .asked = i < asked ? &list[i] : NULL,
-            .question = question,
+            .request = request,
             .job = {.run = i < asked ? run : wait_a_while, .done = done}};
-        st = worker_new(all->loop, "keelfs-ask", &ones[i].worker, reterr);
+        st = worker_new(all->loop, "keelfs-ask", &jobs[i].worker, reterr);
         if (st == ST_OK) {
             all->open++;
-            worker_run(ones[i].worker, &ones[i].job);
+            worker_run(jobs[i].worker, &jobs[i].job);
         }
     }
     if (st == ST_OK && count > 0) {
         loop_run(all->loop);
     }
     for (size_t i = 0; i < count; i++) {
-        worker_free(ones[i].worker);
+        worker_free(jobs[i].worker);
     }
-    free(ones);
+    free(jobs);
     return st;
 }
 
-/* --- others' --- */
+/* --- incoming requests --- */
 
 static void on_message(void *arg, uint64_t from, enum peer_stream stream,
                        struct bytes frame)
@@ -93,7 +94,7 @@ static void on_message(void *arg, uint64_t from, enum peer_stream stream,
     (void)arg;
     (void)from;
     (void)stream;
-    (void)frame; /* nobody is let in */
+    (void)frame; /* may_join() refuses every peer */
 }
 
 static enum status may_join(void *arg, uint64_t from, const char *addresses,
@@ -106,13 +107,13 @@ static enum status may_join(void *arg, uint64_t from, const char *addresses,
                      "this member has not finished starting; retry later");
 }
 
-static void on_query(void *arg, struct bytes question, struct buf *to)
+static void on_query(void *arg, struct bytes request, struct buf *to)
 {
-    const struct asking *all = arg;
-    all->self->answer(all->self->arg, question, to);
+    const struct probe *all = arg;
+    all->self->answer(all->self->arg, request, to);
 }
 
-static struct peer_hub *begin_to_answer(struct asking *all)
+static struct peer_hub *start_hub(struct probe *all)
 {
     static const struct peer_hub_callbacks callbacks = {
         .on_message = on_message, .may_join = may_join, .on_query = on_query};
@@ -124,20 +125,20 @@ static struct peer_hub *begin_to_answer(struct asking *all)
     return peer_hub_new(all->loop, &o, &callbacks, all);
 }
 
-enum status ask_all(struct bytes question, struct asked *list, size_t count,
+enum status ask_all(struct bytes request, struct asked *list, size_t count,
                     const struct ask_self *self, const struct peer_tls *tls,
                     struct fault *reterr)
 {
-    struct asking all = {.self = self, .tls = tls};
+    struct probe all = {.self = self, .tls = tls};
     struct peer_hub *hub = NULL;
     const struct loop_options options = {.spin_us = 0};
     enum status st = loop_new(&options, &all.loop, reterr);
     if (st == ST_OK && self != NULL) {
-        hub = begin_to_answer(&all);
+        hub = start_hub(&all);
         st = peer_hub_listen_all(hub, self->listen, reterr);
     }
     if (st == ST_OK) {
-        st = ask(&all, question, list, count, reterr);
+        st = ask(&all, request, list, count, reterr);
     }
     peer_hub_free(hub);
     loop_free(all.loop);

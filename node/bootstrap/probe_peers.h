@@ -1,11 +1,12 @@
-/* Asking other members before this one is one (lib/net/peer/peer_ask.h), all at
- * once.
+/* Sends a request to several members in parallel (lib/net/peer/peer_ask.h),
+ * before this member has started.
  *
- * Those who start at the same time ask each other, and none would answer before
- * it has its own answers.  So whoever asks this member meanwhile is answered.
+ * Members that start together query each other, and would deadlock if each
+ * responded only after getting its own responses. So this member serves
+ * requests while it waits.
  *
- * Blocks; makes a loop and threads of its own, which are gone when it returns.
- */
+ * The call blocks. It uses its own event loop and threads, which end before it
+ * returns. */
 #ifndef NODE_BOOTSTRAP_PROBE_PEERS_H
 #define NODE_BOOTSTRAP_PROBE_PEERS_H
 
@@ -15,22 +16,23 @@
 
 struct asked {
     const char *addresses; /* "host:port,…"; borrowed */
-    struct buf answer;     /* the caller's to free */
-    enum status status;    /* as peer_ask() */
+    struct buf answer;     /* the caller frees it */
+    enum status status;    /* the result of peer_ask() */
     struct fault fault;
 };
 
 struct ask_self {
     uint64_t cluster_id, member_id;
     const char *listen; /* "host:port,…" */
-    void (*answer)(void *arg, struct bytes question, struct buf *to);
+    void (*answer)(void *arg, struct bytes request, struct buf *to);
     void *arg;
-    int64_t least_ms; /* it goes on answering for so long; 0 */
+    int64_t least_ms; /* serve requests for at least this long; may be 0 */
 };
 
-/* Fills in the rest of the list; `self` NULL: nobody is answered.  tls: of
- * both.  Fails as listening does, and when a thread cannot be started. */
-enum status ask_all(struct bytes question, struct asked *list, size_t count,
+/* Sends the request to each member in `list`, and stores the results there. If
+ * `self` is NULL, no requests are served. `tls` applies in both directions.
+ * Fails if it cannot listen or start a thread. */
+enum status ask_all(struct bytes request, struct asked *list, size_t count,
                     const struct ask_self *self, const struct peer_tls *tls,
                     struct fault *reterr) MUST_USE;
 

@@ -1,19 +1,18 @@
-/* A voter of etcd's cluster that came to the member that was taken over first
- * (migrate_etcd.h) votes again as soon as it has the state: it asks for that
- * itself until it does.  Until then it is not ready: a learner refuses
- * requests. */
+/* After a migration (migrate_etcd.h), a former etcd voter that joined as a
+ * learner requests its own promotion until that succeeds. It is not ready
+ * before then, because a learner refuses requests. */
 
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
 
-#define AGAIN_NS INT64_C(1000000000)
+#define RETRY_NS INT64_C(1000000000)
 
 static void done(struct kv_call *call)
 {
     struct admin_members *m = container_of(call, struct admin_members, call);
     struct promoting *p = container_of(m, struct promoting, call);
     p->is_out = false;
-    p->next_ns = loop_now_ns() + AGAIN_NS; /* if not in sync yet, say */
+    p->next_ns = loop_now_ns() + RETRY_NS; /* it may not be in sync yet */
 }
 
 void node_promote(struct node *n, int64_t now_ns)

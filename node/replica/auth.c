@@ -1,9 +1,10 @@
-/* Users and roles in the replica, and whether a call may do what it asks for.
+/* Users and roles in the replica, and the permission checks of calls.
  *
- * A write is checked when it is applied, by the store, and before by a leader
- * that is up to date, so that what he refuses never reaches the log; a read
- * when it is answered. What was proposed without a name, before this member
- * knew that authentication had begun, did nothing, and is proposed again. */
+ * The store checks a write when it applies it. An up-to-date leader also checks
+ * it before proposing, so that a refused write never reaches the log. A read is
+ * checked when it is served. A write that was proposed without a caller, before
+ * this member knew that authentication was enabled, has no effect and is
+ * proposed again. */
 
 #include "store/auth.h"
 #include "lib/base/must.h"
@@ -17,7 +18,7 @@ static struct auth_call *call_of(const struct pending *p)
     return container_of(p->call, struct auth_call, call);
 }
 
-/* --- what may be done --- */
+/* --- permission checks --- */
 
 enum status replica_allows_lease(const struct replica *r,
                                  const struct kv_lease *lease)
@@ -33,7 +34,7 @@ enum status replica_allows_lease(const struct replica *r,
         }
         break;
     case KV_LEASE_GRANT:
-    case KV_LEASE_LIST: /* its leases one by one, in lease_list() */
+    case KV_LEASE_LIST: /* lease_list() checks each lease */
         break;
     }
     return store_allows_user(r->store, caller);
@@ -65,7 +66,7 @@ enum status replica_allows(const struct replica *r, const struct pending *p)
     case PENDING_COMPACT:
     case PENDING_BUDGET:
     case PENDING_MOVE:
-    case PENDING_STAGE: /* what it is for was allowed: large_values.c */
+    case PENDING_STAGE: /* large_values.c has checked its transaction */
     case PENDING_UNSTAGE:
         break;
     case PENDING_MEMBERS:
@@ -86,9 +87,10 @@ bool replica_may_be_behind(const struct replica *r)
            store_applied_index(r->store) != s.hard.commit;
 }
 
-/* Whether a refusal here may be left to the log, which could know more.  A log
- * from before STORE_GUARDS_FORMAT would not refuse all that this member does.
- */
+/* Returns true if a request that this member would refuse may be proposed
+ * anyway, to be checked against newer state when it is applied. Before
+ * STORE_GUARDS_FORMAT, applying does not refuse everything that this member
+ * does. */
 static bool log_decides(const struct replica *r, const struct pending *p,
                         enum status refusal)
 {
@@ -108,16 +110,17 @@ static bool log_decides(const struct replica *r, const struct pending *p,
 enum status replica_name_caller(struct replica *r, const struct pending *p)
 {
     if (!store_auth_enabled(r->store)) {
-        /* The member's own say so as soon as authentication can begin: what was
-         * on its way then need not be made again, behind what came later. */
+        /* Mark the member's own writes as internal as soon as authentication
+         * could be enabled. Otherwise those in flight at that moment would be
+         * proposed again, after later writes. */
         if (p->call->caller == NULL && p->kind != PENDING_MEMBERS &&
             store_has_users(r->store)) {
             store_encode_caller(NULL, &r->command);
         }
         return ST_OK;
     }
-    /* The log refuses a revoked token for keys and leases; the rest it judges
-     * by the role root alone. */
+    /* Applying an entry refuses a revoked token only for keys and leases. For
+     * other requests it checks just the root role, so check the token here. */
     if (p->kind != PENDING_TXN && p->kind != PENDING_LEASE &&
         p->kind != PENDING_STAGE && p->kind != PENDING_UNSTAGE &&
         store_auth_is_revoked(r->store, p->call->caller)) {
@@ -125,13 +128,14 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
     }
     const enum status st = replica_allows(r, p);
     if (st != ST_OK && !log_decides(r, p, st)) {
-        /* A mount takes a missing lease for the end of its locks. */
+        /* A mount treats a missing lease as the loss of its locks, so a member
+         * that may lag asks for a retry instead. */
         return st == ST_LEASE_NOT_FOUND && replica_may_be_behind(r)
                    ? ST_TOO_MANY
                    : st;
     }
-    /* What is refused here may be allowed by what others have applied already:
-     * the log decides. */
+    /* Entries that this member has not applied yet may allow a request that it
+     * would refuse. The check at apply time decides. */
     if (p->kind != PENDING_MEMBERS) {
         store_encode_caller(p->call->caller, &r->command);
     }

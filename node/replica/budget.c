@@ -6,23 +6,25 @@
 
 #define SECOND_NS INT64_C(1000000000)
 
-/* Percent of the quota.  Followers wait longer, so that usually one member
- * compacts. */
+/* Compaction thresholds, in percent of the quota. Followers have a higher one,
+ * so that usually only one member compacts. */
 #define LEADER_STEP   70
 #define FOLLOWER_STEP 73
-#define UNFLUSHED_MAX 3 /* in memtables, above LEADER_STEP */
-#define WARN_FROM     80
-#define WARN_RESET    75
+#define UNFLUSHED_MAX                                                          \
+    3 /* percent in memtables that forces a flush, above LEADER_STEP */
+#define WARN_FROM  80
+#define WARN_RESET 75
 
-/* A write is refused once all history was compacted this often for it: members
- * with a larger quota may add history without end. */
+/* A waiting write is refused after all history has been compacted this many
+ * times for it, because members with a larger quota may keep adding history. */
 #define WAIT_ROUNDS_MAX 8
 
 #define WARN_EVERY_NS (3600 * SECOND_NS)
 
-/* Set by a leader that finds the cluster empty.  It stands in for the setting
- * until that is applied, which under 0.3.0 could wait for an absent member.
- * Members need not agree on it, and applying a command never reads it. */
+/* A leader that finds the cluster empty sets this record. It substitutes for
+ * the setting until that is applied, which under 0.3.0 could wait for an absent
+ * member. Members need not agree on it, and applying a command never reads
+ * it. */
 #define NEW_CLUSTER_RECORD "new-cluster"
 
 static uint64_t percent(const struct store_stats *stats, unsigned part)
@@ -99,7 +101,8 @@ static void own_done(struct kv_call *call)
     b->due = true;
     r->submitted = true;
     if (call->status != ST_OK) {
-        if (call->status != ST_COMPACTED) { /* else another member was first */
+        if (call->status !=
+            ST_COMPACTED) { /* ST_COMPACTED: another member was first */
             b->retry_ns = r->clock.now_ns + r->options.tick_ns;
         }
     } else if (b->command.op == STORE_BUDGET_COMPACT) {
@@ -154,7 +157,8 @@ static bool is_sweeping(const struct replica *r)
     return store_swept_revision(r->store) < store_compact_revision(r->store);
 }
 
-/* The revision of the next step, at most `limit`; 0: there is none. */
+/* Returns the revision to compact to next, at most `limit`, or 0 if there is
+ * none. */
 static int64_t next_step(const struct replica *r, int64_t limit)
 {
     const int64_t compacted = store_compact_revision(r->store);
@@ -163,7 +167,7 @@ static int64_t next_step(const struct replica *r, int64_t limit)
     int64_t to = oldest + (store_revision(r->store) - oldest + 3) / 4;
     to = to < limit ? to : limit;
     if (age_s > 0 && to > oldest) {
-        struct fault fault; /* a read of that revision reports it */
+        struct fault fault; /* a read of that revision will report the error */
         int64_t aged;
         if (store_revision_at(r->store, r->clock.wall_ns - age_s * SECOND_NS,
                               &aged, &fault) != ST_OK) {
@@ -174,7 +178,7 @@ static int64_t next_step(const struct replica *r, int64_t limit)
     return to > oldest ? to : 0;
 }
 
-/* False: nothing may be compacted. */
+/* Proposes one compaction. Returns false if nothing may be compacted. */
 static bool step(struct replica *r, int64_t limit)
 {
     const struct store_budget_command c = {.op = STORE_BUDGET_COMPACT,
@@ -257,7 +261,7 @@ void replica_no_room(struct replica *r, uint64_t room)
     struct budget *b = &r->budget;
     struct store_stats stats;
     store_stats(r->store, &stats);
-    /* History is not given up for a write that could never fit. */
+    /* Do not compact history for a write that could never fit. */
     b->must_wait = may_compact(r) && !b->exhausted && room < stats.quota_bytes;
     if (!b->must_wait) {
         replica_note_full(r);

@@ -1,12 +1,13 @@
-/* Followers that are far behind: the log that a leader retains for those that
- * it sent a snapshot, and how a follower knows that it is behind. */
+/* Followers that are far behind. A leader retains its log for a follower to
+ * which it sent a snapshot, and a follower detects that it is behind. */
 
 #include "node/replica/replica_internal.h"
 
-/* A follower that acknowledges nothing for so long is not catching up. */
+/* A follower that acknowledges nothing for this long is not catching up. */
 #define IDLE_NS (30 * INT64_C(1000000000))
-/* The retained log may grow to the size of the store, since up to there it is
- * cheaper than another snapshot; within these multiples of log_keep_bytes. */
+/* The retained log may grow to the size of the store, because up to that size
+ * it is cheaper than another snapshot. The limit stays between these multiples
+ * of log_keep_bytes. */
 #define RETAINED_MIN 4
 #define RETAINED_MAX 16
 
@@ -46,8 +47,9 @@ void replica_note_sending(struct replica *r, struct raft_message *m)
     if (m->type == RAFT_MSG_SNAPSHOT) {
         begin_catch_up(r, m);
     } else if (m->type == RAFT_MSG_HEARTBEAT) {
-        /* Its own commit field stops at what the follower has.  Raft ignores
-         * these two fields in a heartbeat, in older releases too. */
+        /* A heartbeat's commit field is capped at what the follower has, so use
+         * two fields that Raft ignores in heartbeats, even in older
+         * releases. */
         m->reject_hint = raft_commit(r->raft);
         m->log_term = raft_memory_storage_first_index(r->log) - 1;
     }
@@ -67,7 +69,8 @@ static bool find_follower(const struct replica *r, uint64_t id,
     return false;
 }
 
-/* False once the follower has caught up, or will not from this log. */
+/* Returns false once the follower has caught up, or cannot do so from this
+ * log. */
 static bool update_catch_up(const struct replica *r, struct catch_up *c)
 {
     struct raft_peer_status p;
@@ -114,7 +117,7 @@ void replica_note_received(struct replica *r, const struct raft_message *m)
     }
 }
 
-/* Counts ticks, so that a pause of the process is not taken for lag. */
+/* Counts ticks, so that a pause of the process is not mistaken for lag. */
 void replica_tick_lag(struct replica *r)
 {
     struct lag *l = &r->lag;
@@ -128,7 +131,8 @@ void replica_tick_lag(struct replica *r)
         l->is_slow |= l->target_age_ns > BEHIND_NS;
         return;
     }
-    /* After a slow round it takes a quick one to count as caught up. */
+    /* A slow member counts as caught up only once it reaches a target in time,
+     * or has applied everything committed. */
     l->is_slow = l->target_age_ns > BEHIND_NS && applied < l->committed;
     l->target = l->committed;
     l->target_age_ns = 0;

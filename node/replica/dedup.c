@@ -1,4 +1,4 @@
-/* Tickets as bits in rings. */
+/* Stores the accepted request IDs in circular bitmaps; see dedup.h. */
 
 #include "node/replica/dedup.h"
 
@@ -7,21 +7,21 @@
 
 #include "lib/base/must.h"
 
-/* Two tickets of one life are nearer to each other than this, and two lives
- * begin farther apart. */
-#define LIFE_REACH ((uint64_t)1 << 32)
+/* Request IDs of one incarnation differ by less than this. Two incarnations
+ * almost certainly start farther apart. */
+#define INCARNATION_SPAN ((uint64_t)1 << 32)
 
 #define WORD_BITS 64u
 
-struct taken_life {
+struct dedup_window {
     uint64_t member;
-    uint64_t end; /* the highest ticket, and one more */
-    uint64_t bits[TAKEN_WINDOW / WORD_BITS];
+    uint64_t end; /* the highest request ID plus one */
+    uint64_t bits[DEDUP_WINDOW_SIZE / WORD_BITS];
 };
 
-static uint64_t *word_of(struct taken_life *l, uint64_t ticket)
+static uint64_t *word_of(struct dedup_window *w, uint64_t ticket)
 {
-    return &l->bits[ticket % TAKEN_WINDOW / WORD_BITS];
+    return &w->bits[ticket % DEDUP_WINDOW_SIZE / WORD_BITS];
 }
 
 static uint64_t bit_of(uint64_t ticket)
@@ -29,60 +29,63 @@ static uint64_t bit_of(uint64_t ticket)
     return (uint64_t)1 << ticket % WORD_BITS;
 }
 
-static bool is_of(const struct taken_life *l, uint64_t member, uint64_t ticket)
+static bool is_of(const struct dedup_window *w, uint64_t member,
+                  uint64_t ticket)
 {
-    return l->member == member &&
-           (ticket - l->end < LIFE_REACH || l->end - ticket <= LIFE_REACH);
+    return w->member == member && (ticket - w->end < INCARNATION_SPAN ||
+                                   w->end - ticket <= INCARNATION_SPAN);
 }
 
-/* The life that the ticket is of comes to the front. */
-static struct taken_life *life_of(struct taken *t, uint64_t member,
-                                  uint64_t ticket)
+/* Finds or creates the window for this request ID, and moves it to the front of
+ * the list. */
+static struct dedup_window *window_of(struct taken *t, uint64_t member,
+                                      uint64_t ticket)
 {
     size_t at = 0;
-    while (at < t->count && !is_of(t->lives[at], member, ticket)) {
+    while (at < t->count && !is_of(t->windows[at], member, ticket)) {
         at++;
     }
-    struct taken_life *l;
+    struct dedup_window *w;
     if (at < t->count) {
-        l = t->lives[at];
-    } else if (t->count < TAKEN_LIVES_MAX) {
+        w = t->windows[at];
+    } else if (t->count < DEDUP_WINDOWS_MAX) {
         t->count++;
-        l = xcalloc(1, sizeof *l);
+        w = xcalloc(1, sizeof *w);
     } else {
-        l = t->lives[--at];
-        memset(l, 0, sizeof *l);
+        w = t->windows[--at];
+        memset(w, 0, sizeof *w);
     }
-    if (l->member == 0) {
-        l->member = member;
-        l->end = ticket;
+    if (w->member == 0) {
+        w->member = member;
+        w->end = ticket;
     }
-    memmove(t->lives + 1, t->lives, at * sizeof t->lives[0]);
-    t->lives[0] = l;
-    return l;
+    memmove(t->windows + 1, t->windows, at * sizeof t->windows[0]);
+    t->windows[0] = w;
+    return w;
 }
 
-/* The window ends behind this ticket; nothing new in it is taken. */
-static void move_on(struct taken_life *l, uint64_t ticket)
+/* Advances the window so that `ticket` is its last ID, and clears the new
+ * bits. */
+static void advance(struct dedup_window *w, uint64_t ticket)
 {
-    if (ticket - l->end >= TAKEN_WINDOW) {
-        memset(l->bits, 0, sizeof l->bits);
-        l->end = ticket;
+    if (ticket - w->end >= DEDUP_WINDOW_SIZE) {
+        memset(w->bits, 0, sizeof w->bits);
+        w->end = ticket;
     }
-    while (l->end != ticket + 1) {
-        *word_of(l, l->end) &= ~bit_of(l->end);
-        l->end++;
+    while (w->end != ticket + 1) {
+        *word_of(w, w->end) &= ~bit_of(w->end);
+        w->end++;
     }
 }
 
 bool taken_add(struct taken *t, uint64_t member, uint64_t ticket)
 {
-    struct taken_life *l = life_of(t, member, ticket);
-    if (ticket - l->end < LIFE_REACH) {
-        move_on(l, ticket);
+    struct dedup_window *w = window_of(t, member, ticket);
+    if (ticket - w->end < INCARNATION_SPAN) {
+        advance(w, ticket);
     }
-    uint64_t *word = word_of(l, ticket);
-    if (l->end - ticket > TAKEN_WINDOW || (*word & bit_of(ticket)) != 0) {
+    uint64_t *word = word_of(w, ticket);
+    if (w->end - ticket > DEDUP_WINDOW_SIZE || (*word & bit_of(ticket)) != 0) {
         return false;
     }
     *word |= bit_of(ticket);
@@ -91,15 +94,15 @@ bool taken_add(struct taken *t, uint64_t member, uint64_t ticket)
 
 void taken_remove(struct taken *t, uint64_t member, uint64_t ticket)
 {
-    struct taken_life *l = life_of(t, member, ticket);
-    if (l->end - ticket <= TAKEN_WINDOW) {
-        *word_of(l, ticket) &= ~bit_of(ticket);
+    struct dedup_window *w = window_of(t, member, ticket);
+    if (w->end - ticket <= DEDUP_WINDOW_SIZE) {
+        *word_of(w, ticket) &= ~bit_of(ticket);
     }
 }
 
 void taken_clear(struct taken *t)
 {
     while (t->count > 0) {
-        free(t->lives[--t->count]);
+        free(t->windows[--t->count]);
     }
 }

@@ -1,12 +1,11 @@
-/* What a leader has taken of others' proposals in its term, by their tickets
- * (struct store_stamp): who has not heard of one sends it again, and a network
- * may double it, but it becomes one entry.
+/* Deduplicates forwarded proposals. A follower may resend a proposal and the
+ * network may duplicate it, so the leader remembers the request IDs (`ticket`
+ * in struct store_stamp) that it has accepted in its term.
  *
- * A member counts its tickets, from a random number on at each start
- * (node/replica/pending.h).  So they are kept as bits, in a window for each of
- * its lives that moves on with them; what is behind it counts as taken: nobody
- * asks for so long.
- */
+ * A member numbers its requests consecutively, from a random value at each
+ * start (node/replica/pending.h). So the leader keeps a sliding window of bits
+ * for each incarnation of a member. IDs older than the window count as
+ * accepted, because no request is retried for that long. */
 #ifndef NODE_REPLICA_DEDUP_H
 #define NODE_REPLICA_DEDUP_H
 
@@ -14,21 +13,23 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define TAKEN_WINDOW    ((uint64_t)1 << 20) /* tickets */
-#define TAKEN_LIVES_MAX 64 /* then the one that was silent longest goes */
+#define DEDUP_WINDOW_SIZE ((uint64_t)1 << 20) /* request IDs */
+#define DEDUP_WINDOWS_MAX                                                      \
+    64 /* beyond this, the least recently used one is dropped */
 
-struct taken_life;
+struct dedup_window;
 
 struct taken {
-    struct taken_life *lives[TAKEN_LIVES_MAX]; /* the latest first */
+    struct dedup_window
+        *windows[DEDUP_WINDOWS_MAX]; /* most recently used first */
     size_t count;
 };
 
-/* False: it was there. */
+/* Records a request ID. Returns false if it is a duplicate. */
 bool taken_add(struct taken *t, uint64_t member, uint64_t ticket);
-/* It was not taken after all; one that was added. */
+/* Undoes taken_add() for a proposal that was refused after all. */
 void taken_remove(struct taken *t, uint64_t member, uint64_t ticket);
-/* For another term, and at the end. */
+/* Forgets all IDs and frees the memory, for a new term or at shutdown. */
 void taken_clear(struct taken *t);
 
 #endif

@@ -1,30 +1,32 @@
-/* The first election after a start.
+/* Speeds up the first election after a start.
  *
- * Members that start together need not wait for a leader that may be alive: as
- * soon as each has a quorum around it, and has heard of none for as long as a
- * leader takes to say something, it asks for votes, one after the other by
- * their ids, so that they do not split them.  Who asks beside a leader harms
- * nobody (raft's pre-vote), and asks once. */
+ * Members that start together need not wait a whole election timeout. A member
+ * campaigns once it can reach a quorum and no heartbeat has arrived for a few
+ * ticks. Members campaign in the order of their IDs, to avoid split votes. Each
+ * does so only once, and pre-vote keeps it from disturbing an existing
+ * leader. */
 
 #include "node/replica/replica_internal.h"
 
-#define QUIET_TICKS 2 /* without a leader's heartbeat; likewise between two */
+#define QUIET_TICKS                                                            \
+    2 /* ticks before the first campaign, and between campaigns */
 
-/* Voters that can be reached, this one included; before it by their ids. */
-static size_t count_around(const struct replica *r, size_t *ret_before)
+/* Returns the number of reachable voters, including this one. *ret_before is
+ * the number of them with a lower ID. */
+static size_t count_reachable(const struct replica *r, size_t *ret_before)
 {
     const struct membership_conf *c = &r->membership->conf;
     const uint64_t self = r->options.member_id;
-    size_t around = 0;
+    size_t reachable = 0;
     *ret_before = 0;
     for (size_t i = 0; i < c->voters_count; i++) {
         const uint64_t id = c->voters[i];
         if (id == self || r->options.connected_ms(r->options.host, id) >= 0) {
-            around++;
+            reachable++;
             *ret_before += id < self;
         }
     }
-    return around;
+    return reachable;
 }
 
 void replica_hasten(struct replica *r)
@@ -35,7 +37,7 @@ void replica_hasten(struct replica *r)
         !membership_is_voter(r->membership, r->options.member_id)) {
         return;
     }
-    if (count_around(r, &before) <= r->membership->conf.voters_count / 2) {
+    if (count_reachable(r, &before) <= r->membership->conf.voters_count / 2) {
         r->quiet_ticks = 0;
         return;
     }

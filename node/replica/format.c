@@ -1,6 +1,8 @@
-/* Which format of commands the cluster may use.  A format starts with the first
- * command that is proposed while every member is connected and supports it.
- * From then on the store remembers it, and absent members do not matter. */
+/* Decides which command format the cluster may use.
+ *
+ * A format takes effect with the first command that is proposed while every
+ * member is connected and supports it. From then on the store remembers it, and
+ * absent members do not matter. */
 
 #include "node/replica/members/membership.h"
 #include "node/replica/replica_internal.h"

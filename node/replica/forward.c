@@ -1,19 +1,20 @@
-/* Writes on their way from a follower to the leader.
+/* Forwards writes from a follower to the leader.
  *
- * A connection takes with it what is on it, a leader that hands on refuses, and
- * neither says so.  So a follower sends again what it does not find in its own
- * log soon, in the same term, to the same leader; that one takes each once
- * (dedup.h), whoever doubled it.  What a term leaves undone is begun anew in a
- * later one (replica_write.c). */
+ * A proposal is lost silently if its connection breaks or the leader is
+ * transferring leadership. So within a term, a follower resends each proposal
+ * that does not soon appear in its own log, and the leader drops duplicates
+ * (dedup.h). Proposals left over from an earlier term are proposed again by
+ * replica_write.c. */
 
 #include "lib/base/must.h"
 #include "node/replica/members/membership.h"
 #include "node/replica/replica_internal.h"
 
-#define AGAIN_NS        (500 * INT64_C(1000000)) /* as reads */
-#define AGAIN_BYTES_MAX (4 * 1024 * 1024)        /* in one turn */
+#define RETRY_NS        (500 * INT64_C(1000000)) /* the same as for reads */
+#define RETRY_BYTES_MAX (4 * 1024 * 1024)        /* per loop iteration */
 
-/* For how long there has been a way; < 0: there is none. */
+/* Returns how long the leader has been connected, or a negative value if it is
+ * not. */
 static int64_t connected_ms(const struct replica *r, uint64_t leader)
 {
     return r->options.connected_ms == NULL
@@ -35,7 +36,7 @@ static bool is_due(const struct replica *r, const struct pending *p,
                    int64_t linked_ns)
 {
     return p->term == raft_term(r->raft) &&
-           (p->sent_ns < linked_ns || p->sent_ns + AGAIN_NS <= r->clock.now_ns);
+           (p->sent_ns < linked_ns || p->sent_ns + RETRY_NS <= r->clock.now_ns);
 }
 
 void replica_send_again(struct replica *r)
@@ -53,7 +54,7 @@ void replica_send_again(struct replica *r)
     uint64_t bytes = 0;
     list_each_safe (link, &r->pending.proposed) {
         struct pending *p = container_of(link, struct pending, link);
-        if (bytes >= AGAIN_BYTES_MAX || p->sent_ns >= r->clock.now_ns) {
+        if (bytes >= RETRY_BYTES_MAX || p->sent_ns >= r->clock.now_ns) {
             break;
         }
         if (is_due(r, p, linked_ns)) {
@@ -62,9 +63,9 @@ void replica_send_again(struct replica *r)
             pending_set_sent(&r->pending, p, r->clock.now_ns);
         }
     }
-    r->again_due = bytes >= AGAIN_BYTES_MAX;
+    r->again_due = bytes >= RETRY_BYTES_MAX;
     if (count > 0) {
-        /* Refused: the next tick asks again. */
+        /* If Raft refuses them, a later tick retries. */
         (void)!raft_propose(r->raft, r->proposals, count);
     }
     for (size_t i = 0; i < count; i++) {
@@ -72,7 +73,7 @@ void replica_send_again(struct replica *r)
     }
 }
 
-/* Who proposed it, under which ticket; false: nobody can say. */
+/* Reads an entry's proposer and request ID. Returns false if it has none. */
 static bool read_ticket(const struct raft_entry *e,
                         struct membership_stamp *ret)
 {
@@ -120,9 +121,9 @@ bool replica_takes(struct replica *r, const struct membership_stamp *stamp)
     return taken_add(&r->taken, stamp->member, stamp->ticket);
 }
 
-/* What came of these before is left out of *ret, which holds nothing. */
-static void leave_out_copies(struct replica *r, const struct raft_entries *from,
-                             struct raft_entries *ret)
+/* Adds to *ret, which starts empty, the entries that are not duplicates. */
+static void drop_duplicates(struct replica *r, const struct raft_entries *from,
+                            struct raft_entries *ret)
 {
     for (size_t i = 0; i < from->count; i++) {
         struct membership_stamp stamp;
@@ -132,7 +133,8 @@ static void leave_out_copies(struct replica *r, const struct raft_entries *from,
     }
 }
 
-static void give_back(struct replica *r, const struct raft_entries *refused)
+static void forget_refused(struct replica *r,
+                           const struct raft_entries *refused)
 {
     for (size_t i = 0; i < refused->count; i++) {
         struct membership_stamp stamp;
@@ -148,13 +150,13 @@ enum status replica_take_proposals(struct replica *r,
     must(m->type == RAFT_MSG_PROPOSE && replica_leads(r));
     struct raft_message fresh = *m;
     fresh.entries = (struct raft_entries){NULL, 0, 0};
-    leave_out_copies(r, &m->entries, &fresh.entries);
+    drop_duplicates(r, &m->entries, &fresh.entries);
     enum status st = ST_OK;
     if (fresh.entries.count > 0) {
         st = raft_step(r->raft, &fresh);
     }
     if (st != ST_OK) {
-        give_back(r, &fresh.entries);
+        forget_refused(r, &fresh.entries);
     }
     raft_entries_fini(&fresh.entries);
     return st;

@@ -1,19 +1,19 @@
-/* Large values on their way into the log.
+/* Proposes transactions that put a large value.
  *
- * A put of a large value says only what is new beside the one that is there
- * (store_splice).  What is more than one entry should carry goes before it, in
- * pieces: the transaction waits while each of them becomes an entry, which is
- * proposed among everybody else's, and takes all of them at the end, at one
- * revision.  Nothing is remembered here of how far that is: the store knows.
+ * The put carries only the bytes that differ from the key's current value
+ * (store_splice). If they are too many for one entry, they are first staged in
+ * chunks, one entry each, interleaved with other writes. The transaction waits,
+ * and then commits all chunks at one revision. The store, not this file,
+ * records the progress.
  *
- * Where the key's value is another by then, or what was staged is gone, the
- * transaction does nothing when it is applied, and is made anew.
+ * If the key's value has changed by then, or the staged chunks are gone, the
+ * transaction has no effect when it is applied, and is rebuilt.
  *
- * A smaller put that only appends carries only the new bytes, too
+ * A smaller put that only appends also carries only the new bytes
  * (store_find_append).
  *
- * A staging that nobody goes on with (its member stopped, the call was given
- * up) is ended by the leader. */
+ * The leader discards abandoned chunks, whose member stopped or whose call was
+ * canceled. */
 
 #include <stdlib.h>
 
@@ -23,29 +23,31 @@
 #include "node/replica/replica_internal.h"
 #include "store/guards.h"
 
-/* A staging to which nothing came for so long is ended, or for up to twice that
- * when there are several. */
+/* Staged chunks are discarded after this long without progress, or up to twice
+ * as long if several values are being staged. */
 #define IDLE_NS (20 * INT64_C(1000000000))
-/* Who has asked for something since then is likely to ask again. */
+/* Other clients count as active for this long after one was served. */
 #define OTHERS_NS (100 * INT64_C(1000000))
-/* A piece that took less was mostly its bytes, not the wait for a disk. */
+/* The disk counts as fast if a chunk takes less than this: the time is then
+ * spent mostly on its bytes, not on the sync. */
 #define QUICK_NS (2 * INT64_C(1000000))
 
-/* What is known of one transaction with a large value. */
+/* The state of one transaction with a large value. */
 struct large {
     struct list link; /* in r->larges */
     struct replica *r;
     struct pending *of;
-    uint64_t ticket;     /* of the transaction, while it waits for an answer */
-    struct kv_call call; /* of the next piece, while it is out */
+    uint64_t ticket;     /* the transaction's request ID */
+    struct kv_call call; /* the current chunk's call; in flight if `out` */
     bool out;
-    int64_t out_ns;    /* since then, ... */
-    uint64_t served;   /* ... when others had been served so much */
-    int64_t others_ns; /* when another was, the last time */
-    int64_t due_ns;    /* of the next piece, along with another's write; ... */
-    int64_t latest_ns; /* ... or alone */
-    bool halves;       /* of pieces are what goes */
-    bool known;        /* the splice is */
+    int64_t out_ns;    /* when that chunk was submitted */
+    uint64_t served;   /* replica_served() at that time */
+    int64_t others_ns; /* when another client was last served */
+    int64_t
+        due_ns; /* from then on, the next chunk may accompany another write */
+    int64_t latest_ns; /* from then on, it is proposed even alone */
+    bool halves;       /* use chunks of half the size */
+    bool known;        /* `splice` has been computed */
     struct store_splice splice;
 };
 
@@ -54,17 +56,19 @@ static bool is_wanted(const struct large *l)
     return l->of->ticket == l->ticket && l->of->place != PENDING_FINISHED;
 }
 
-/* What of a value goes into a request beside the rest of it. */
-static uint64_t fitting(const struct replica *r)
+/* Returns how many bytes of a value fit into a request, leaving space for the
+ * request's other fields. */
+static uint64_t value_bytes_max(const struct replica *r)
 {
     return r->options.request_bytes_max - r->options.request_bytes_max / 16;
 }
 
-/* The place of the first put with a large value; the end: there is none. */
-static size_t large_place(const struct replica *r,
-                          const struct kv_txn_spec *txn)
+/* Returns the index of the first put with a large value, or success_count if
+ * there is none. */
+static size_t large_put_index(const struct replica *r,
+                              const struct kv_txn_spec *txn)
 {
-    const uint64_t fits = fitting(r);
+    const uint64_t fits = value_bytes_max(r);
     const uint64_t least = r->options.large_bytes_min;
     const uint64_t min = fits < least ? fits : least;
     size_t i = 0;
@@ -76,8 +80,8 @@ static size_t large_place(const struct replica *r,
     return i;
 }
 
-/* The transaction that a guard wraps as its only operation, in the failure
- * branch (fs/core/guard.h); NULL: `txn` is no guard. */
+/* If `txn` is a guard (fs/core/guard.h), returns the transaction that it wraps
+ * as the only operation of its failure branch. Otherwise returns NULL. */
 static const struct kv_txn_spec *guarded_by(const struct kv_txn_spec *txn)
 {
     return txn->success_count == 0 && txn->failure_count == 1 &&
@@ -98,7 +102,7 @@ static const struct kv_put *large_put(const struct replica *r,
                                       const struct kv_txn_spec *txn)
 {
     txn = unguarded(txn);
-    const size_t i = large_place(r, txn);
+    const size_t i = large_put_index(r, txn);
     return i < txn->success_count ? &txn->success[i].put : NULL;
 }
 
@@ -118,7 +122,7 @@ static struct large *large_of(const struct replica *r, const struct pending *p)
     return NULL;
 }
 
-/* What of the value is new. */
+/* Returns the part of the value that differs from the stored one. */
 static struct bytes fresh_of(const struct large *l, const struct kv_put *put)
 {
     if (put->behind != 0) {
@@ -139,9 +143,10 @@ static struct large *begin(struct replica *r, struct pending *p)
     return l;
 }
 
-/* Compares the value with the one that is there, unless the caller has. */
-static enum status know(struct replica *r, struct large *l,
-                        const struct kv_put *put)
+/* Computes the splice by comparing with the stored value, unless the put
+ * already names its base. */
+static enum status compute_splice(struct replica *r, struct large *l,
+                                  const struct kv_put *put)
 {
     struct fault fault;
     if (l->known) {
@@ -161,15 +166,16 @@ static enum status know(struct replica *r, struct large *l,
 
 static bool is_staged(const struct replica *r, struct bytes fresh)
 {
-    return fresh.size > fitting(r) || fresh.size > r->options.entry_bytes_max;
+    return fresh.size > value_bytes_max(r) ||
+           fresh.size > r->options.entry_bytes_max;
 }
 
-/* Others who are there have the loop and the log for as long as a piece had
- * them, or what they do in several steps would wait for a piece at each of
- * them.  But a disk that hung makes no long rest.  On a quick one a piece takes
- * several times as long as their writes: there it is smaller, comes less often,
- * and shares a sync with one of them. */
-static void rest(struct large *l)
+/* Schedules the next chunk. If other clients are active, pause for as long as
+ * the last chunk took; otherwise each of their requests would wait for a chunk.
+ * The pause is capped, in case the disk stalled. On a fast disk a chunk takes
+ * several times as long as a small write, so chunks are then smaller and rarer,
+ * and share a sync with another write. */
+static void schedule_next_chunk(struct large *l)
 {
     const struct replica *r = l->r;
     const int64_t now_ns = r->clock.now_ns;
@@ -188,7 +194,7 @@ static void rest(struct large *l)
     }
 }
 
-static void piece_done(struct kv_call *call)
+static void chunk_done(struct kv_call *call)
 {
     struct large *l = container_of(call, struct large, call);
     struct replica *r = l->r;
@@ -198,13 +204,13 @@ static void piece_done(struct kv_call *call)
         return;
     }
     if (call->status == ST_OK) {
-        /* replica_watch_staged() goes on with it */
+        /* replica_watch_staged() submits the next chunk. */
         pending_set_deadline(&r->pending, l->of,
                              replica_deadline_of(r, l->of->call));
-        rest(l);
+        schedule_next_chunk(l);
         r->submitted = true;
     } else if (call->status == ST_BUSY || call->status == ST_TIMEOUT) {
-        /* How far it is now, the store says. */
+        /* Retry from the progress that the store has recorded. */
         pending_requeue(&r->pending, l->of);
         r->submitted = true;
     } else {
@@ -212,12 +218,12 @@ static void piece_done(struct kv_call *call)
     }
 }
 
-/* The log decides whether the caller may, before a piece goes there: it is
- * asked for what was never staged.  Who may is answered ST_BUSY, and the
- * transaction is made anew (replica_begin_again()), here with what allowed it.
- */
-static void ask_first(struct replica *r, struct large *l,
-                      const struct kv_put *put)
+/* A member that may lag cannot tell whether the caller has permission. Before
+ * staging anything, it proposes the transaction with chunks that were never
+ * staged. An authorized caller gets ST_BUSY, and the transaction is rebuilt
+ * (replica_begin_again()); by then this member has applied the permission. */
+static void probe_permission(struct replica *r, struct large *l,
+                             const struct kv_put *put)
 {
     l->known = true;
     l->splice = (struct store_splice){.member = r->options.member_id,
@@ -237,10 +243,10 @@ bool replica_stages(struct replica *r, struct pending *p)
     const bool begins = !l->known;
     enum status st = replica_allows(r, p);
     if (st != ST_OK && replica_may_be_behind(r)) {
-        ask_first(r, l, put);
+        probe_permission(r, l, put);
         return false;
     }
-    st = st == ST_OK ? know(r, l, put) : st;
+    st = st == ST_OK ? compute_splice(r, l, put) : st;
     const struct bytes fresh = st == ST_OK ? fresh_of(l, put) : BYTES_NONE;
     if (st == ST_OK && begins && !p->call->essential) {
         struct kv_op op = {.type = KV_OP_PUT, .put = *put};
@@ -270,12 +276,12 @@ bool replica_stages(struct replica *r, struct pending *p)
     }
     pending_set_staging(&r->pending, p);
     if (store_is_filling(r->store)) {
-        return true; /* replica_watch_staged() goes on with it */
+        return true; /* replica_watch_staged() resumes it */
     }
     l->out = true;
     l->out_ns = r->clock.now_ns;
     l->served = replica_served(r);
-    l->call = (struct kv_call){.done = piece_done};
+    l->call = (struct kv_call){.done = chunk_done};
     (void)replica_submit(r, &l->call, PENDING_STAGE, true, ST_OK);
     return true;
 }
@@ -292,7 +298,7 @@ enum status replica_encode_piece(struct replica *r,
     const struct bytes fresh = fresh_of(l, large_put(r, &txn_of(l->of)->spec));
     const uint64_t at = store_staged(r->store, s->member, s->staged);
     if (at >= fresh.size) {
-        return ST_BUSY; /* one that was given up has come through */
+        return ST_BUSY; /* a chunk that timed out was applied after all */
     }
     struct bytes more = bytes_after(fresh, (size_t)at);
     const uint64_t most = l->halves ? (r->options.piece_bytes_max + 1) / 2
@@ -333,8 +339,8 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
     return st;
 }
 
-/* A copy of the guards of `txn` around another change. */
-static const struct kv_txn_spec *guard_again(struct arena *a,
+/* Returns a copy of the guards of `txn` that wraps `change` instead. */
+static const struct kv_txn_spec *copy_guards(struct arena *a,
                                              const struct kv_txn_spec *txn,
                                              const struct kv_txn_spec *change)
 {
@@ -368,7 +374,7 @@ enum status replica_encode_txn(struct replica *r,
     struct kv_op *ops = xmalloc(own.success_count * sizeof *ops);
     memcpy(ops, own.success, own.success_count * sizeof *ops);
     if (is_large) {
-        struct kv_put *spliced = &ops[large_place(r, &own)].put;
+        struct kv_put *spliced = &ops[large_put_index(r, &own)].put;
         spliced->value = l->splice.staged != 0 ? BYTES_NONE : fresh_of(l, put);
         spliced->splice = &l->splice;
     } else {
@@ -377,7 +383,7 @@ enum status replica_encode_txn(struct replica *r,
     }
     own.success = ops;
     struct arena copies = {0};
-    const enum status st = encode(r, stamp, p, guard_again(&copies, txn, &own));
+    const enum status st = encode(r, stamp, p, copy_guards(&copies, txn, &own));
     arena_fini(&copies);
     free(ops);
     return st;
@@ -398,14 +404,14 @@ void replica_begin_again(struct replica *r, struct pending *p)
     r->submitted = true;
 }
 
-/* --- what nobody goes on with --- */
+/* --- abandoned chunks --- */
 
-static void ended(struct kv_call *call)
+static void unstage_done(struct kv_call *call)
 {
     struct replica *r = container_of(call, struct replica, unstage);
     r->unstage_out = false;
     if (call->status != ST_OK) {
-        r->idle_ns = r->clock.now_ns; /* it is tried again, later */
+        r->idle_ns = r->clock.now_ns; /* retry later */
     }
 }
 
@@ -465,7 +471,7 @@ void replica_watch_staged(struct replica *r)
             (unsigned long long)now.member);
         r->idlest = now;
         r->unstage_out = true;
-        r->unstage = (struct kv_call){.done = ended};
+        r->unstage = (struct kv_call){.done = unstage_done};
         (void)replica_submit(r, &r->unstage, PENDING_UNSTAGE, true, ST_OK);
     }
 }

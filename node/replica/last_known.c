@@ -1,20 +1,21 @@
 /* The last known state (lib/kv/kv.h, "Without a quorum"): when the cluster
  * counts as unreachable, and how that state survives a crash.
  *
- * Time is counted in ticks, so that a pause of the process is not taken for
- * silence.  Raft's own view of the leader is not enough: a learner never
+ * Time is counted in ticks, so that a pause of the process is not mistaken for
+ * lost contact. It is not enough that Raft knows a leader: a learner never
  * forgets its leader, and a follower may receive without being able to send.
  *
  * The WAL has every applied entry, but normally records the commit index only
- * with the next one.  A member that restarts alone could then not tell whether
- * its last entries were committed.  With replica_options.keeps_last_known an
+ * with the next one. A member that restarts alone could then not tell whether
+ * its last entries were committed. With replica_options.keeps_last_known an
  * entry is therefore applied only after its commit index is synced. */
 
 #include "node/replica/replica_internal.h"
 
-/* In election timeouts.  An election begins within two. */
+/* The cluster is unreachable after this many election timeouts without contact.
+ * An election begins within two. */
 #define SILENCE_MAX 3
-/* A leader that is cut off steps down within so many. */
+/* An isolated leader steps down within this many election timeouts. */
 #define STEP_DOWN_MAX 2
 
 /* --- contact with a quorum --- */
@@ -81,7 +82,8 @@ void replica_tick_contact(struct replica *r, bool was_leader)
 {
     struct contact *c = &r->contact;
     if (!replica_leads(r)) {
-        /* A leader that steps down has missed its quorum for that long. */
+        /* A leader that steps down has already been without a quorum for an
+         * election timeout. */
         c->silent_ticks += was_leader ? r->options.election_ticks : 1;
     }
     if (r->options.keeps_last_known && r->read_in_flight &&
@@ -129,7 +131,7 @@ bool replica_syncs_commit(const struct replica *r)
     if (r->options.log_stats != NULL) {
         r->options.log_stats(r->options.host, &log);
     }
-    return !log.is_full; /* the remaining space is promised to entries */
+    return !log.is_full; /* the remaining space is reserved for entries */
 }
 
 bool replica_may_apply(const struct replica *r, const struct raft_message *m)
@@ -163,7 +165,7 @@ void replica_check_recovery(struct replica *r)
 
 bool replica_has_last_known(const struct replica *r)
 {
-    /* A WAL that lost entries may have lost some that were shown. */
+    /* A repaired WAL may lack entries whose effects clients have seen. */
     return r->options.keeps_last_known && !r->recovery.in_progress &&
            replica_has_state(r) && !r->recovery.is_mending &&
            store_applied_index(r->store) >= r->recovery.mended_commit;

@@ -1,16 +1,17 @@
-/* Questions to the leader, and the frames that carry them.
+/* Requests to the leader (leader_rpc.h), and their frames:
  *
  *   TOPIC_LEASES
- *     u8 1, then for each question: varint number, u8 op, svarint id
- *     u8 2, varint applied index, then for each answer: varint number,
+ *     u8 1, then for each request: varint number, u8 op, svarint id
+ *     u8 2, varint applied index, then for each response: varint number,
  *           svarint ttl, svarint granted ttl
  *   TOPIC_ORDERS
- *     u8 1, command (node/replica/members/membership.h) of who sends it
- *     u8 2, u64 number, sized name of a status: refused
+ *     u8 1, the sender's membership command
+ *           (node/replica/members/membership.h)
+ *     u8 2, u64 number, sized name of a status: a refusal
  *     (3 is retired: only 0.1.0 sent it)
  *
- * All questions of a turn about leases share a frame, and so do the answers.
- */
+ * The lease requests of one loop iteration share a frame, and so do the
+ * responses. */
 
 #include "node/replica/leader_rpc.h"
 
@@ -20,14 +21,14 @@
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
 
-#define FRAME_QUESTIONS_MAX 4096
-#define OTHERS_MAX          65536 /* that wait here, of all members */
-#define ORDERS_MAX          64    /* likewise */
-#define AGAIN_NS            (500 * INT64_C(1000000))
+#define FRAME_REQUESTS_MAX 4096
+#define OTHERS_MAX         65536 /* other members' requests waiting here */
+#define CHANGES_MAX        64    /* membership requests waiting here */
+#define RETRY_NS           (500 * INT64_C(1000000))
 
-enum { QUESTIONS = 1, ANSWERS = 2 };
+enum { REQUESTS = 1, RESPONSES = 2 };
 
-/* To one member, while a turn lasts. */
+/* The responses to one member, collected during a loop iteration. */
 struct replies {
     struct list link;
     uint64_t to;
@@ -48,7 +49,7 @@ void questions_init(struct questions *t)
     list_init(&t->replies);
 }
 
-/* Of another member. */
+/* Frees a request from another member. */
 static void forget(struct replica *r, struct question *q)
 {
     must(q->from != 0 && r->questions.others_count > 0);
@@ -58,7 +59,7 @@ static void forget(struct replica *r, struct question *q)
     free(q);
 }
 
-static void return_list(struct replica *r, struct list *from)
+static void requeue_list(struct replica *r, struct list *from)
 {
     struct list *link;
     while ((link = list_pop(from)) != NULL) {
@@ -74,20 +75,20 @@ static void return_list(struct replica *r, struct list *from)
     }
 }
 
-/* Leadership is over: ours are asked of the next leader, as others do theirs.
- */
-static void return_all(struct replica *r)
+/* Empties the leader's lists when leadership ends. Local requests are queued
+ * for the next leader; other members resend their own. */
+static void requeue_all(struct replica *r)
 {
-    return_list(r, &r->leases.waiting);
-    return_list(r, &r->leases.confirming);
-    return_list(r, &r->leases.asked);
-    return_list(r, &r->orders);
+    requeue_list(r, &r->leases.waiting);
+    requeue_list(r, &r->leases.confirming);
+    requeue_list(r, &r->leases.asked);
+    requeue_list(r, &r->orders);
 }
 
 void questions_fini(struct replica *r)
 {
     struct list *link;
-    return_all(r); /* others'; ours are gone with their calls */
+    requeue_all(r); /* only other members' requests are left */
     while ((link = list_pop(&r->questions.replies)) != NULL) {
         struct replies *replies = container_of(link, struct replies, link);
         buf_fini(&replies->body);
@@ -96,7 +97,7 @@ void questions_fini(struct replica *r)
     must(r->questions.others_count == 0);
 }
 
-/* --- ours --- */
+/* --- local requests --- */
 
 struct pending *question_call(struct question *q)
 {
@@ -111,8 +112,8 @@ void question_ask(struct replica *r, struct pending *p)
     pending_set_asking(&r->pending, p);
 }
 
-static void send_order(const struct replica *r, uint64_t to,
-                       const struct payload *order)
+static void send_change_request(const struct replica *r, uint64_t to,
+                                const struct payload *order)
 {
     struct buf frame = {0};
     write_u8(&frame, TOPIC_ORDERS);
@@ -121,32 +122,32 @@ static void send_order(const struct replica *r, uint64_t to,
     r->options.say(r->options.host, to, &frame);
 }
 
-static void ask(struct replica *r, uint64_t leader)
+static void send_queued(struct replica *r, uint64_t leader)
 {
     struct questions *t = &r->questions;
     struct buf frame = {0};
     struct list *link;
     size_t count = 0;
     if (list_is_empty(&t->forwarded)) {
-        t->again_ns = r->clock.now_ns + AGAIN_NS;
+        t->again_ns = r->clock.now_ns + RETRY_NS;
     }
     while ((link = list_pop(&t->queued)) != NULL) {
         const struct question *q = question_of(link);
         if (q->order != NULL) {
             list_push(&t->ordered, link);
-            t->order_again_ns = r->clock.now_ns + AGAIN_NS;
-            send_order(r, leader, q->order);
+            t->order_again_ns = r->clock.now_ns + RETRY_NS;
+            send_change_request(r, leader, q->order);
             continue;
         }
         list_push(&t->forwarded, link);
         if (count++ == 0) {
             write_u8(&frame, TOPIC_LEASES);
-            write_u8(&frame, QUESTIONS);
+            write_u8(&frame, REQUESTS);
         }
         write_varint(&frame, q->number);
         write_u8(&frame, (uint8_t)q->op);
         write_svarint(&frame, q->id);
-        if (count == FRAME_QUESTIONS_MAX) {
+        if (count == FRAME_REQUESTS_MAX) {
             r->options.say(r->options.host, leader, &frame);
             count = 0;
         }
@@ -162,7 +163,7 @@ void questions_route(struct replica *r)
     const uint64_t leader = raft_leader(r->raft);
     const uint64_t term = raft_term(r->raft);
     if (term != t->term || !replica_leads(r)) {
-        return_all(r);
+        requeue_all(r);
     }
     if (term != t->term) {
         t->term = term;
@@ -170,18 +171,18 @@ void questions_route(struct replica *r)
         list_splice(&t->queued, &t->ordered);
     }
     if (r->clock.now_ns >= t->again_ns) {
-        list_splice(&t->forwarded, &t->queued); /* these are older */
+        list_splice(&t->forwarded, &t->queued); /* keep the older ones first */
         list_splice(&t->queued, &t->forwarded);
     }
     if (r->clock.now_ns >= t->order_again_ns && leader != RAFT_NONE &&
         !replica_leads(r) && replica_peer_version(r, leader) != 0) {
-        list_splice(&t->queued, &t->ordered); /* it takes each once */
+        list_splice(&t->queued, &t->ordered); /* the leader drops duplicates */
     }
     if (list_is_empty(&t->queued) || leader == RAFT_NONE) {
         return;
     }
     if (!replica_leads(r)) {
-        ask(r, leader);
+        send_queued(r, leader);
         return;
     }
     struct list *link;
@@ -192,8 +193,8 @@ void questions_route(struct replica *r)
     }
 }
 
-/* A call of ours that waits for an answer of that kind; NULL: it gave up, or
- * was answered before. */
+/* Returns the local request with that number and kind, or NULL if it was
+ * canceled or has completed. */
 static struct question *find(struct replica *r, uint64_t number,
                              enum pending_kind kind)
 {
@@ -209,7 +210,7 @@ static void set_answered(struct replica *r, struct question *q)
     list_push(&r->questions.answered, &q->link);
 }
 
-static void take_answers(struct replica *r, struct reader *in)
+static void handle_responses(struct replica *r, struct reader *in)
 {
     const uint64_t index = read_varint(in);
     while (in->left.size > 0) {
@@ -229,18 +230,20 @@ static void take_answers(struct replica *r, struct reader *in)
     }
 }
 
-static void take_refusal(struct replica *r, uint64_t number, enum status st)
+static void handle_refusal(struct replica *r, uint64_t number, enum status st)
 {
     struct question *q = find(r, number, PENDING_MEMBERS);
-    if (q != NULL && st != ST_NO_LEADER) { /* else another is asked */
+    if (q != NULL &&
+        st != ST_NO_LEADER) { /* ST_NO_LEADER: retry with the next leader */
         q->refused = st;
         q->counts_at = replica_confirm(r);
         set_answered(r, q);
     }
 }
 
-/* The leader has found the lease, and its answer needs nothing from this
- * member's store. A mount asks for the TTL to look up .keelfs/leases/ID. */
+/* Returns true if the leader has found the lease and the response needs nothing
+ * from this member's store. A mount requests the TTL to look up
+ * .keelfs/leases/ID. */
 static bool needs_no_store(struct question *q)
 {
     if (q->op == KV_LEASE_KEEPALIVE) {
@@ -251,8 +254,9 @@ static bool needs_no_store(struct question *q)
                 ->with_keys;
 }
 
-/* A client that had to wait for this member's stalled disk would not send its
- * next renewal in time. */
+/* Returns true if the response may be delivered. Lease responses do not wait
+ * for a stalled disk, because the client would then send its next renewal too
+ * late. */
 static bool is_due(const struct replica *r, struct question *q)
 {
     if (q->order != NULL) {
@@ -284,9 +288,10 @@ bool questions_finish(struct replica *r)
     return any;
 }
 
-/* --- others' --- */
+/* --- requests from other members --- */
 
-static void take(struct replica *r, struct list *to, struct question question)
+static void accept_request(struct replica *r, struct list *to,
+                           struct question question)
 {
     struct question *q = xmalloc(sizeof *q);
     *q = question;
@@ -295,7 +300,8 @@ static void take(struct replica *r, struct list *to, struct question question)
     r->questions.others_count++;
 }
 
-static void take_questions(struct replica *r, uint64_t from, struct reader *in)
+static void handle_lease_requests(struct replica *r, uint64_t from,
+                                  struct reader *in)
 {
     while (in->left.size > 0 && r->questions.others_count < OTHERS_MAX) {
         const uint64_t number = read_varint(in);
@@ -305,11 +311,11 @@ static void take_questions(struct replica *r, uint64_t from, struct reader *in)
             (op != KV_LEASE_KEEPALIVE && op != KV_LEASE_TTL)) {
             return;
         }
-        take(r, &r->leases.asked,
-             (struct question){.from = from,
-                               .number = number,
-                               .op = (enum kv_lease_op)op,
-                               .id = id});
+        accept_request(r, &r->leases.asked,
+                       (struct question){.from = from,
+                                         .number = number,
+                                         .op = (enum kv_lease_op)op,
+                                         .id = id});
     }
 }
 
@@ -317,7 +323,7 @@ static void send_refusal(struct replica *r, uint64_t to, uint64_t number,
                          enum status st)
 {
     if (to == r->options.member_id) { /* tests/sim makes such requests */
-        take_refusal(r, number, st);
+        handle_refusal(r, number, st);
         return;
     }
     struct buf frame = {0};
@@ -328,9 +334,10 @@ static void send_refusal(struct replica *r, uint64_t to, uint64_t number,
     r->options.say(r->options.host, to, &frame);
 }
 
-/* What was taken is refused, and that is remembered. */
-static void refuse_taken(struct replica *r, uint64_t from, uint64_t number,
-                         enum status st)
+/* Refuses an accepted request, and remembers the refusal in case the request is
+ * resent. */
+static void refuse_accepted(struct replica *r, uint64_t from, uint64_t number,
+                            enum status st)
 {
     struct questions *t = &r->questions;
     const size_t at = t->refusals_count++ % QUESTIONS_REFUSALS_MAX;
@@ -338,9 +345,9 @@ static void refuse_taken(struct replica *r, uint64_t from, uint64_t number,
     send_refusal(r, from, number, st);
 }
 
-/* What was said in this term, if anything was. */
-static void refuse_again(struct replica *r,
-                         const struct membership_stamp *stamp)
+/* Repeats the refusal of this request, if there was one in this term. */
+static void repeat_refusal(struct replica *r,
+                           const struct membership_stamp *stamp)
 {
     for (size_t i = 0; i < QUESTIONS_REFUSALS_MAX; i++) {
         const struct refusal *f = &r->questions.refusals[i];
@@ -352,7 +359,8 @@ static void refuse_again(struct replica *r,
     }
 }
 
-static void take_order(struct replica *r, uint64_t from, struct bytes command)
+static void handle_change_request(struct replica *r, uint64_t from,
+                                  struct bytes command)
 {
     struct membership_stamp stamp;
     struct membership_change changes[RAFT_CHANGES_MAX];
@@ -368,25 +376,25 @@ static void take_order(struct replica *r, uint64_t from, struct bytes command)
     if (!replica_leads(r)) {
         send_refusal(r, stamp.member, stamp.ticket, ST_NO_LEADER);
     } else if (!replica_takes(r, &stamp)) {
-        refuse_again(r, &stamp);
-    } else if (count >= ORDERS_MAX) {
-        refuse_taken(r, stamp.member, stamp.ticket, ST_TOO_MANY);
+        repeat_refusal(r, &stamp);
+    } else if (count >= CHANGES_MAX) {
+        refuse_accepted(r, stamp.member, stamp.ticket, ST_TOO_MANY);
     } else {
-        take(r, &r->orders,
-             (struct question){.from = stamp.member,
-                               .number = stamp.ticket,
-                               .order = payload_copy_of(command)});
+        accept_request(r, &r->orders,
+                       (struct question){.from = stamp.member,
+                                         .number = stamp.ticket,
+                                         .order = payload_copy_of(command)});
     }
 }
 
-/* --- the leader's answers --- */
+/* --- the leader's responses --- */
 
 void question_refuse(struct replica *r, struct question *q, enum status st)
 {
     if (q->from == 0) {
         pending_finish(&r->pending, question_call(q), st);
     } else {
-        refuse_taken(r, q->from, q->number, st);
+        refuse_accepted(r, q->from, q->number, st);
         forget(r, q);
     }
 }
@@ -437,7 +445,7 @@ void questions_send_replies(struct replica *r)
         struct replies *replies = container_of(link, struct replies, link);
         struct buf frame = {0};
         write_u8(&frame, TOPIC_LEASES);
-        write_u8(&frame, ANSWERS);
+        write_u8(&frame, RESPONSES);
         write_varint(&frame, store_applied_index(r->store));
         buf_append(&frame, buf_bytes(&replies->body));
         r->options.say(r->options.host, replies->to, &frame);
@@ -459,31 +467,31 @@ static enum status status_named(struct bytes name)
             return all[i];
         }
     }
-    return ST_UNHEALTHY; /* of a later version */
+    return ST_UNHEALTHY; /* a status of a later release */
 }
 
-static void hear_about_leases(struct replica *r, uint64_t from,
-                              struct reader *in)
-{
-    const uint8_t what = read_u8(in);
-    if (what == QUESTIONS && replica_leads(r)) {
-        take_questions(r, from, in);
-    } else if (what == ANSWERS) {
-        take_answers(r, in);
-    }
-}
-
-static void hear_about_members(struct replica *r, uint64_t from,
+static void handle_lease_frame(struct replica *r, uint64_t from,
                                struct reader *in)
 {
     const uint8_t what = read_u8(in);
+    if (what == REQUESTS && replica_leads(r)) {
+        handle_lease_requests(r, from, in);
+    } else if (what == RESPONSES) {
+        handle_responses(r, in);
+    }
+}
+
+static void handle_membership_frame(struct replica *r, uint64_t from,
+                                    struct reader *in)
+{
+    const uint8_t what = read_u8(in);
     if (what == ORDER_ASKED) {
-        take_order(r, from, in->left);
+        handle_change_request(r, from, in->left);
     } else if (what == ORDER_REFUSED) {
         const uint64_t number = read_u64(in);
         const struct bytes name = read_sized(in);
         if (reader_done(in) && from == raft_leader(r->raft)) {
-            take_refusal(r, number, status_named(name));
+            handle_refusal(r, number, status_named(name));
         }
     }
 }
@@ -496,9 +504,9 @@ void replica_hear(struct replica *r, uint64_t from, struct bytes frame)
         return;
     }
     if (topic == TOPIC_LEASES && from != r->options.member_id) {
-        hear_about_leases(r, from, &in);
+        handle_lease_frame(r, from, &in);
     } else if (topic == TOPIC_ORDERS) {
-        hear_about_members(r, from, &in);
+        handle_membership_frame(r, from, &in);
     } else if (topic == TOPIC_READ_LEASES && from != r->options.member_id) {
         replica_hear_about_reads(r, from, &in);
     }

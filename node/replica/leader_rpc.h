@@ -1,69 +1,72 @@
-/* Questions to the leader: about a lease, or for a change of the members.
+/* Requests to the leader (struct question): lease renewals, TTL queries and
+ * membership changes (an "order" in names).
  *
- *   ours      queued -> forwarded, to another that leads -> answered -> done
- *                    -> in the leader's own list, when that is this member
- *   others'   -> in the leader's own list -> answered in a frame
+ *   local   queued -> forwarded to the leader -> answered -> done
+ *                  -> in the leader's own list, if this member leads
+ *   remote  in the leader's own list -> response frame
  *
- * What is not answered is asked again at once in each new term, until the
- * call's own deadline.  So a leader may be asked for what another has answered:
+ * A request without a response is resent at once in each new term, until the
+ * call's deadline. So a leader may get a request that another has served:
  *
- * - About a lease it answers as of now, and is asked again after a while, too.
- *   The answer counts when as much is applied here as was there.
- * - A change of members is judged once in a term, when all before it is
- *   applied, however often it is asked for; and none can be made twice.  Who
- *   asked sees it when it is applied here.  A refusal may mean that a leader
- *   before has made it: so it counts when all that was committed by then is
- *   applied here (replica_confirm()).
+ * - A lease request is served from the current state, and is also resent after
+ *   a timeout. The response is delivered once this member has applied as much
+ *   as the leader had.
+ * - A membership change is validated once per term, when all earlier entries
+ *   are applied, and cannot take effect twice. The requester sees success when
+ *   it applies the change. A refusal may mean that an earlier leader made the
+ *   change, so it is delivered only once this member has applied everything
+ *   committed by then (replica_confirm()).
  *
- * Threads: the loop's. */
+ * Only the event loop calls these functions. */
 #ifndef NODE_REPLICA_LEADER_RPC_H
 #define NODE_REPLICA_LEADER_RPC_H
 
 #include "node/replica/pending.h"
 #include "node/replica/replica.h"
 
-/* Second in frames of TOPIC_ORDERS. */
+/* The second byte of a TOPIC_ORDERS frame. */
 enum order_frame { ORDER_ASKED = 1, ORDER_REFUSED = 2 };
 
 #define QUESTIONS_REFUSALS_MAX 64
 
 struct questions {
-    struct list queued;    /* ours, to be sent somewhere */
-    struct list forwarded; /* ours, asked again then: */
+    struct list queued;    /* local requests that are yet to be sent */
+    struct list forwarded; /* local lease requests; resent at again_ns */
     int64_t again_ns;
-    struct list ordered; /* changes that were asked for in this term: */
+    struct list ordered; /* local membership requests made in `term` */
     uint64_t term;
-    int64_t order_again_ns; /* by a leader elsewhere: asked again then */
-    struct list answered;   /* ours, until they count */
-    struct list replies;    /* to other members, being written */
-    size_t others_count;    /* not answered yet */
-    /* Others' changes of members that were refused last, in which term: who
-     * asks again has not heard it. */
+    int64_t order_again_ns; /* when to resend `ordered` to a remote leader */
+    struct list answered;   /* local requests whose response is not due yet */
+    struct list replies;    /* unsent responses to other members */
+    size_t others_count;    /* other members' requests that wait here */
+    /* The latest refusals of other members' membership requests. They are
+     * repeated if a request is resent in the same term. */
     struct refusal {
         uint64_t term, from, number;
         enum status why;
     } refusals[QUESTIONS_REFUSALS_MAX];
-    size_t refusals_count; /* so far */
+    size_t refusals_count; /* the total so far */
 };
 
 void questions_init(struct questions *t);
-/* Before the leases' end. */
+/* Call this before the leases are freed. */
 void questions_fini(struct replica *r);
 
-/* The leader is asked what p->question says. */
+/* Queues p->question for the leader. */
 void question_ask(struct replica *r, struct pending *p);
-struct pending *question_call(struct question *q); /* of ours */
-/* In each turn: those queued go to who can answer them, and those that this
- * member can, to the lists of its own: leases.asked, orders. */
+struct pending *question_call(struct question *q); /* local requests only */
+/* In each loop iteration, sends the queued requests to the leader. On the
+ * leader it moves them to leases.asked and orders. */
 void questions_route(struct replica *r);
-/* Answers: about a lease, what the question says by now; the leader forgets it.
- */
+/* Responds to a lease request with the TTLs stored in `q`. This and
+ * question_refuse() end the request. */
 void question_answer(struct replica *r, struct question *q);
 void question_refuse(struct replica *r, struct question *q, enum status st);
-/* A change of members is in the log. */
+/* Call this when the requested membership change is in the log. */
 void question_granted(struct replica *r, struct question *q);
 void questions_send_replies(struct replica *r);
-/* Ends those whose answers count by now; true: any. */
+/* Completes the requests whose responses are due. Returns true if there were
+ * any. */
 bool questions_finish(struct replica *r);
 
 #endif

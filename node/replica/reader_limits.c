@@ -23,7 +23,8 @@ struct reader {
     struct omap_node node;
     struct buf name;
     int64_t paid_ns; /* when the rate limit will have covered all writes */
-    uint64_t held;   /* at least the bytes of the records under `leases` */
+    uint64_t
+        held; /* an upper bound on the bytes of the records under `leases` */
     struct used_lease *leases;
     size_t leases_count, leases_capacity;
 };
@@ -66,7 +67,8 @@ static size_t count_leases(struct reader *r, const struct store *s,
     return live;
 }
 
-/* False: the user has too many others. */
+/* Records a use of the lease. Returns false if the user has too many other
+ * leases. */
 static bool use_lease(struct reader *r, const struct store *s, int64_t id,
                       int64_t now_ns)
 {
@@ -168,13 +170,13 @@ static uint64_t count_records(const struct reader *r, struct store *s)
     return bytes;
 }
 
-/* What the lock records that a transaction puts amount to, in any branch. */
+/* The cost of the lock records that a transaction puts, in either branch. */
 struct bill {
     struct reader *reader;
     struct store *store;
     int64_t now_ns;
     uint64_t written, growth;
-    bool has_leases; /* false: one of them is beyond the limit */
+    bool has_leases; /* false if a record's lease exceeds the user's limit */
 };
 
 static void add_ops(struct bill *b, const struct kv_op *ops, size_t count)
@@ -196,7 +198,8 @@ static void add_ops(struct bill *b, const struct kv_op *ops, size_t count)
     }
 }
 
-/* The deletion of a record is free: it undoes a put, and must not wait. */
+/* Deleting a lock record is not charged: it undoes a put, and must not be
+ * delayed. */
 static bool is_unlock(struct store *s, const struct kv_txn_spec *t,
                       uint64_t entry_bytes)
 {

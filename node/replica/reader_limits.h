@@ -11,7 +11,7 @@
 #include "lib/base/omap.h"
 #include "store/auth.h"
 
-/* Zeroed is empty. */
+/* A zeroed struct is empty. */
 struct reader_limits {
     struct omap readers; /* by name */
     size_t sweep_at;     /* idle readers are forgotten at this count */
@@ -19,20 +19,21 @@ struct reader_limits {
 
 void reader_limits_fini(struct reader_limits *l);
 
-/* A read-only user's lease lasts no longer, so one that a member has forgotten
- * ends unless a renewal makes the member count it again. */
+/* The longest TTL of a read-only user's lease. A lease that a member has
+ * forgotten therefore expires, unless a renewal makes the member count it
+ * again. */
 #define READER_TTL_MAX_S 3600
 
-/* These return ST_OK for any other caller, and otherwise count the request.
+/* These count a read-only user's request, and return ST_OK for other callers.
  *   ST_TOO_MANY    the user writes too fast, and may retry
- *   ST_LOCK_LIMIT  the user holds too much */
+ *   ST_LOCK_LIMIT  the user holds too many locks or leases */
 enum status reader_limits_txn(struct reader_limits *l, struct store *s,
                               const struct kv_txn *txn, uint64_t entry_bytes,
                               int64_t now_ns) MUST_USE;
 enum status reader_limits_grant(struct reader_limits *l, struct store *s,
                                 const struct kv_caller *caller, int64_t id,
                                 int64_t now_ns) MUST_USE;
-/* Never ST_TOO_MANY. */
+/* Never returns ST_TOO_MANY. */
 enum status reader_limits_renew(struct reader_limits *l, struct store *s,
                                 const struct kv_caller *caller, int64_t id,
                                 int64_t now_ns) MUST_USE;

@@ -1,17 +1,19 @@
-/* A member whose disk has stalled gets out of the way (README.md).
+/* Detects a stalled disk, and keeps this member from delaying the cluster
+ * (README.md).
  *
- * Time is counted in ticks, so that a pause of the process is not taken for a
- * stall. */
+ * Time is counted in ticks, so that a pause of the process is not mistaken for
+ * a stall. */
 
 #include "lib/base/log.h"
 #include "node/replica/replica_internal.h"
 
 #define REPORT_NS INT64_C(1000000000)
 /* A flush may sync for seconds on a healthy disk. Until writes wait for it, it
- * gets so many times as long as a save. */
+ * may take this many times as long as a WAL save. */
 #define FLUSH_FACTOR 5
 
-/* The first tick may have come at once. */
+/* Returns the least time that `ticks` can span: the first may have come at
+ * once. */
 static int64_t at_least_ns(const struct replica *r, uint64_t ticks)
 {
     return ticks > 0 ? (int64_t)(ticks - 1) * r->options.tick_ns : 0;
@@ -38,7 +40,8 @@ static bool has_lasted(const struct replica *r, int64_t ns)
            at_least_ns(r, r->stall.store_ticks) >= flush_ns;
 }
 
-/* The shortest TTL is one and a half election timeouts. */
+/* The threshold is well below the shortest lease TTL, which is one and a half
+ * election timeouts. */
 bool replica_disk_is_slow(const struct replica *r)
 {
     const int64_t ns = blocked_ns(r);
@@ -59,12 +62,13 @@ static void report(struct replica *r)
 void replica_tick_stall(struct replica *r)
 {
     struct stall *s = &r->stall;
-    /* A snapshot waits for other work than the WAL's. */
+    /* Saving a snapshot waits for more than the WAL, so it does not count. */
     const bool waits = s->is_saving || (replica_has_save(r) &&
                                         !replica_next_save_is_snapshot(r));
     s->save_ticks = waits ? s->save_ticks + 1 : 0;
     report(r);
-    /* It could not save its vote, and its new term would depose a leader. */
+    /* A stalled member must not campaign: it could not save its vote, and its
+     * new term would depose the leader. */
     raft_allow_campaigns(r->raft,
                          at_least_ns(r, s->save_ticks) < election_ns(r) / 2 ||
                              s->save_ticks < 2);

@@ -8,7 +8,7 @@
 
 /* A memtable that is this full when the flush ends has outrun it. */
 #define OUTRUN_PPM (STORE_DUE_PPM + STORE_DUE_PPM / 4)
-/* Writers may get ahead of the rate by one in so many parts of the space. */
+/* Writers may exceed the rate by 1/BURST_PARTS of the space. */
 #define BURST_PARTS 8
 
 static void end_flush(struct throttle *t, int64_t now_ns)

@@ -18,19 +18,20 @@
 
 #define THROTTLE_DELAY_MAX_NS INT64_C(1000000000)
 
-/* Zeroed is idle. */
+/* A zeroed struct is idle. */
 struct throttle {
     bool is_flushing;
     int64_t began_ns;
-    int64_t expected_ns; /* the flush's duration; 0: the last one kept up */
+    int64_t expected_ns; /* the expected flush duration; 0 if the last flush
+                            kept up */
     uint64_t fullness;   /* in ppm, at the last update */
     int64_t admitted_ns; /* when writes were last proposed */
     int64_t next_ns;     /* when they may be proposed again */
 };
 
 void throttle_flush_began(struct throttle *t, int64_t now_ns);
-/* Once per loop iteration, with store_is_flushing() and store_fullness_ppm().
- */
+/* Call this once per loop iteration, with store_is_flushing() and
+ * store_fullness_ppm(). */
 void throttle_update(struct throttle *t, bool is_flushing, uint64_t fullness,
                      int64_t now_ns);
 /* Returns true if the queued writes may be proposed now. */

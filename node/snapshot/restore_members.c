@@ -84,7 +84,8 @@ static void write_list(struct restore_members *m)
     buf_append_byte(&m->list, '\0');
 }
 
-/* A member list would merge them into one member with several URLs. */
+/* Returns a name that two members share, or NULL. A "name=url" list would merge
+ * them into one member with several URLs. */
 static const char *repeated_name(const struct restore_members *m)
 {
     for (size_t i = 0; i < m->count; i++) {

@@ -1,27 +1,28 @@
-/* The members of a restored cluster: those given, or else the snapshot's.
+/* Chooses the members of a restored cluster: those in the options, or else the
+ * snapshot's.
  *
- * Of the snapshot's members, learners and those that never started are left
- * out: every member of a new cluster votes, and needs a name. */
+ * The snapshot's learners and members that never started are left out, because
+ * every member of a new cluster votes and needs a name. */
 #ifndef NODE_SNAPSHOT_RESTORE_MEMBERS_H
 #define NODE_SNAPSHOT_RESTORE_MEMBERS_H
 
 #include "node/bootstrap/identity.h"
 #include "node/snapshot/restore.h"
 
-/* A zeroed one is empty. */
+/* A zeroed struct is empty. */
 struct restore_members {
     struct {
-        struct buf name, peer_urls; /* end in NUL */
+        struct buf name, peer_urls; /* NUL-terminated */
     } found[IDENTITY_MEMBERS_MAX];
     size_t count;
     struct buf list; /* "name=url,…" of `found` */
 
-    const char *name, *cluster; /* as chosen */
+    const char *name, *cluster; /* set by restore_members_choose() */
 };
 void restore_members_fini(struct restore_members *m);
 
-/* From the store's record, which may be empty, or from etcd's file.
- * ST_CORRUPT */
+/* These read the members from the store's record, which may be empty, or from
+ * etcd's database. They may return ST_CORRUPT. */
 enum status restore_members_of_record(struct restore_members *m,
                                       struct bytes record,
                                       struct fault *reterr) MUST_USE;

@@ -1,4 +1,4 @@
-/* Building a data directory beside its place. */
+/* Builds a data directory under a temporary name; see temp_data_dir.h. */
 
 #include "node/snapshot/temp_data_dir.h"
 
@@ -107,7 +107,7 @@ void building_end(struct building *b, bool remove)
         if (remove) {
             building_remove_tree(b->path);
         }
-        (void)close(b->lock_fd); /* the lock goes with it */
+        (void)close(b->lock_fd); /* this releases the lock */
     }
     b->lock_fd = -1;
 }

@@ -1,6 +1,6 @@
-/* A member's data directory while it is made of something else: under a name of
- * its own, for this process alone, so that a crash or a failure leaves nothing
- * that looks like a member. */
+/* A data directory that a restore or a migration is building. It is locked and
+ * has a temporary name, so that a crash or a failure leaves nothing that looks
+ * like a member. */
 #ifndef NODE_SNAPSHOT_TEMP_DATA_DIR_H
 #define NODE_SNAPSHOT_TEMP_DATA_DIR_H
 
@@ -10,24 +10,25 @@
 
 struct building {
     char path[DATA_DIR_PATH_MAX];
-    int lock_fd; /* -1: not begun */
+    int lock_fd; /* -1 before building_begin() */
     struct data_dir dir;
 };
 
-/* Makes the directory; what an interrupted process left there goes.
- *   ST_BUSY  another process is at it
- *   and those of data_dir_open()                                             */
+/* Creates the directory, and removes what an interrupted process left in it.
+ * Returns ST_BUSY if another process is using it, or an error of
+ * data_dir_open(). */
 enum status building_begin(struct building *b, const char *path,
                            struct fault *reterr) MUST_USE;
-/* Removes what is still there, if it is to go. */
+/* Releases the lock. With `remove` it also deletes what is left of the
+ * directory. */
 void building_end(struct building *b, bool remove);
 
-/* The store is there: gives it its members. */
+/* Writes the member list into the store, which must exist. */
 enum status building_set_members(const struct building *b,
                                  const struct membership *m,
                                  struct fault *reterr) MUST_USE;
-/* A log that begins behind the state's entry; `term` is the newest that the
- * member has seen. */
+/* Describes an empty log that starts after the store's last entry, `index`.
+ * `term` is the highest term that the member has seen. */
 struct building_log {
     struct store_identity identity;
     uint64_t index, index_term, term;
@@ -36,8 +37,8 @@ enum status building_make_log(const struct building *b,
                               const struct building_log *log,
                               struct fault *reterr) MUST_USE;
 
-/* ST_OK when nothing is there, or a directory that is empty but for lost+found
- * and DATA_DIR_RESTORING; else ST_EXISTS. */
+/* Returns ST_OK if `path` does not exist, or is a directory with nothing but
+ * lost+found and DATA_DIR_RESTORING in it. Otherwise returns ST_EXISTS. */
 enum status building_check_free(const char *path,
                                 struct fault *reterr) MUST_USE;
 void building_remove_tree(const char *path);

@@ -98,8 +98,8 @@ static void deliver_word(struct walk *w)
                 (w->words_count - at) * sizeof word);
     }
     if (is_up(to) && to->knows && !w->c->cut[word.m.member][to->id]) {
-        read_leases_hear(&to->leases, cluster_raft(w->c, to->id), &word.m,
-                         clock_of(to));
+        read_leases_receive(&to->leases, cluster_raft(w->c, to->id), &word.m,
+                            clock_of(to));
     }
 }
 
@@ -109,8 +109,8 @@ static void begin_life(struct host *h)
 {
     h->term = 0;
     read_leases_init(&h->leases, h->walk->lease, h->id << 32 | ++h->life);
-    h->leases.grantor.shunned_ns = h->walk->lease / 8; /* all are slow here */
-    h->leases.say = say;
+    h->leases.grantor.penalty_ns = h->walk->lease / 8; /* all are slow here */
+    h->leases.send = say;
     h->leases.arg = h;
 }
 

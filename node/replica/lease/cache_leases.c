@@ -4,10 +4,12 @@
 #include "node/replica/replica_internal.h"
 #include "store/footprint.h"
 
-/* A lease is refused rather than checked against more unapplied entries. */
+/* With more unapplied entries than this, a lease is refused without checking
+ * them. */
 #define PENDING_MAX       128
 #define PENDING_BYTES_MAX (UINT64_C(1) << 20)
-/* So long after its last lease a cache is asked to confirm that it is empty. */
+/* This long after its last lease, a cache is asked to confirm that it is
+ * empty. */
 #define IDLE_NS (1000 * INT64_C(1000000))
 
 static int64_t now(const struct replica *r)
@@ -28,7 +30,7 @@ static void hold_commits_from(struct replica *r, uint64_t index)
     }
 }
 
-/* As store_footprint(). */
+/* Like store_footprint(), for any Raft entry. */
 static bool footprint(const struct replica *r, const struct raft_entry *e,
                       void (*each)(void *arg, const struct kv_change *change),
                       void *arg)
@@ -41,7 +43,8 @@ static bool footprint(const struct replica *r, const struct raft_entry *e,
 
 /* --- the record for the next process --- */
 
-/* Returns the end that is on record so far. */
+/* Asks the host to record until_ns. Returns the end time that is recorded so
+ * far. */
 static int64_t record(struct replica *r, int64_t until_ns)
 {
     r->caches.recorded_ns = until_ns;
@@ -94,7 +97,8 @@ static void find_conflict(void *arg, const struct kv_change *change)
                 keys_overlap(&change->keys, &c->unless->keys);
 }
 
-/* Such an entry may be acknowledged already, and is not revoked again. */
+/* Returns true if an unapplied entry may make the change `unless`. Such an
+ * entry may be acknowledged already, and causes no second revocation. */
 static bool may_be_pending(const struct replica *r,
                            const struct kv_change *unless)
 {
@@ -126,8 +130,9 @@ static bool is_only_voter(const struct replica *r)
            conf.voters[0] == r->options.member_id;
 }
 
-/* The end of the time in which no such change commits without this member.  The
- * record runs ahead in steps, so that few leases have to write it. */
+/* Returns the time until which the change `unless` cannot commit without this
+ * member. The recorded end time advances in large steps, so that few leases
+ * have to write it. */
 static int64_t lease_end(struct replica *r, const struct kv_change *unless)
 {
     const int64_t now_ns = now(r);
@@ -250,8 +255,9 @@ bool replica_empty_caches(struct replica *r)
     return !is_waiting(&r->caches);
 }
 
-/* The acknowledgement of the highest index stands for the others.  One without
- * an index only informs an earlier leader of the term. */
+/* Only the acknowledgement with the highest index is kept, since it implies the
+ * others. One without an index passes: it only reports the term to an earlier
+ * leader. */
 bool replica_withholds(struct replica *r, struct raft_message *response)
 {
     struct raft_message *ack = &r->caches.ack;
@@ -326,7 +332,8 @@ void replica_tick_caches(struct replica *r)
     const int64_t now_ns = now(r);
     if (c->recorded_ns > now_ns &&
         c->recorded_index < store_applied_index(r->store)) {
-        (void)record(r, c->recorded_ns); /* a restart need not hold these */
+        (void)record(
+            r, c->recorded_ns); /* a restart need not hold these entries back */
     }
     list_each_safe (link, &c->caches) {
         struct kv_cache *cache = container_of(link, struct kv_cache, link);

@@ -1,5 +1,5 @@
-/* Leases of local caches (struct kv_cache in lib/kv/kv.h).  README.md has the
- * rules.  Times are of replica_options.now_ns. */
+/* Leases of local caches (struct kv_cache in lib/kv/kv.h). README.md has the
+ * rules. Times come from replica_options.now_ns. */
 #ifndef NODE_REPLICA_LEASE_CACHE_LEASES_H
 #define NODE_REPLICA_LEASE_CACHE_LEASES_H
 
@@ -9,22 +9,24 @@
 struct replica;
 
 struct cache_leases {
-    struct list caches;  /* those that may hold something */
-    size_t revoking;     /* how many of them owe kv_cache_revoked() */
-    int64_t orphaned_ns; /* leases that cannot be revoked end then; 0: none */
-    uint64_t term;       /* in which the caches got their leases */
-    uint64_t held_from;  /* the first entry that may not commit; 0: none */
+    struct list caches; /* the caches that may hold data */
+    size_t revoking;    /* how many of them owe kv_cache_revoked() */
+    int64_t
+        orphaned_ns; /* when the irrevocable leases end; 0 if there are none */
+    uint64_t term;   /* the term in which the leases were granted */
+    uint64_t held_from;      /* the first entry that may not commit; 0: none */
     struct raft_message ack; /* withheld, unless ack.to is RAFT_NONE */
-    int64_t recorded_ns;     /* the last replica_options.record_caches() */
+    int64_t recorded_ns;     /* the last value given to
+                                replica_options.record_caches() */
     uint64_t recorded_index;
 };
 
-/* For how long a cache may keep an answer at the only voter. */
+/* The duration of a cache lease on a cluster's only voter. */
 #define CACHE_LEASE_ALONE_NS (2000 * INT64_C(1000000))
 
-/* Once Raft has started. */
+/* Call this once Raft has started. */
 void replica_begin_caches(struct replica *r);
-/* Of struct kv_ops. */
+/* These implement the cache operations of struct kv_ops. */
 int64_t replica_cache_until(struct kv *kv, struct kv_cache *cache,
                             const struct kv_change *unless);
 void replica_cache_revoked(struct kv *kv, struct kv_cache *cache);
@@ -32,11 +34,13 @@ void replica_cache_close(struct kv *kv, struct kv_cache *cache, bool is_empty);
 
 /* Starts the revocations for a save, before any of it is acknowledged. */
 void replica_revoke_for(struct replica *r, const struct raft_message *save);
-/* True: it has taken this response of a save, and sends it later. */
+/* Returns true if it has withheld this response to a save. It sends the
+ * response once the caches are revoked. */
 bool replica_withholds(struct replica *r, struct raft_message *response);
-/* True: no cache holds anything.  Otherwise that is brought about. */
+/* Returns true if all caches are empty, and otherwise starts to empty them. */
 bool replica_empty_caches(struct replica *r);
-/* At the start of each turn: releases what has waited. */
+/* At the start of each loop iteration, releases the commits and
+ * acknowledgements that no longer have to wait. */
 void replica_turn_caches(struct replica *r);
 void replica_tick_caches(struct replica *r);
 

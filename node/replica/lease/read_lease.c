@@ -1,4 +1,4 @@
-/* A member's read leases, those that it has and those that it grants. */
+/* Connects a member's reader and grantor to its Raft (read_lease.h). */
 
 #include "node/replica/lease/read_lease.h"
 
@@ -32,7 +32,8 @@ static struct read_lease_log log_of(const struct raft *r, uint64_t applied)
                                                     : raft_last_index(r)};
 }
 
-/* A log that has lost its end lacks entries that the leader counts on. */
+/* A follower whose log lost entries must not read: the leader assumes that it
+ * has them. */
 static bool may_read(struct read_leases *l, const struct raft *r,
                      const struct read_lease_log *log, int64_t now_ns)
 {
@@ -68,30 +69,30 @@ bool read_leases_hold(const struct read_leases *l, const struct raft *r,
            term == raft_term(r);
 }
 
-static void say_to_leader(const struct read_leases *l, const struct raft *r,
-                          struct read_lease_message m)
+static void send_to_leader(const struct read_leases *l, const struct raft *r,
+                           struct read_lease_message m)
 {
     m.member = raft_leader(r);
     if (m.member != RAFT_NONE) {
-        l->say(l->arg, &m);
+        l->send(l->arg, &m);
     }
 }
 
-/* A change that is in the log of a new leader, and not applied, may have made a
- * voter whom an earlier one has granted a lease. */
-static struct read_lease_view view(struct read_leases *l, const struct raft *r,
-                                   uint64_t applied)
+/* A new leader's log may have an unapplied membership change. That change may
+ * add a voter to which an earlier leader has granted a lease. */
+static struct read_lease_leader_state
+leader_state(struct read_leases *l, const struct raft *r, uint64_t applied)
 {
     struct raft_status s;
     raft_status(r, &s);
-    struct read_lease_view v = {.term = s.hard.term,
-                                .applied = applied,
-                                .last = s.last_index,
-                                .committed = s.hard.commit,
-                                .quorum = raft_quorum_index(r),
-                                .voters = l->voters,
-                                .settled = l->grantor.term == s.hard.term ||
-                                           !raft_conf_may_change(r)};
+    struct read_lease_leader_state v = {
+        .term = s.hard.term,
+        .applied = applied,
+        .last = s.last_index,
+        .committed = s.hard.commit,
+        .quorum = raft_quorum_index(r),
+        .voters = l->voters,
+        .settled = l->grantor.term == s.hard.term || !raft_conf_may_change(r)};
     for (size_t i = 0; i < s.peers_count; i++) {
         struct raft_peer_status p;
         raft_peer(r, i, &p);
@@ -109,8 +110,9 @@ static struct read_lease_view view(struct read_leases *l, const struct raft *r,
     return v;
 }
 
-/* First whom commits wait for, then the confirmation that counts on it. */
-static void carry_out(struct read_leases *l, struct raft *r)
+/* Makes commits wait for the holders first, because the confirmation of
+ * leadership that follows relies on that. */
+static void apply_outputs(struct read_leases *l, struct raft *r)
 {
     struct read_lease_grantor *g = &l->grantor;
     if (g->required_changed) {
@@ -118,33 +120,33 @@ static void carry_out(struct read_leases *l, struct raft *r)
     }
     if (g->wants_round) {
         struct payload *context = payload_new(CONTEXT_SIZE);
-        put_u64(context->data, l->reader.life);
+        put_u64(context->data, l->reader.incarnation);
         put_u64(context->data + 8, g->round);
         put_u64(context->data + 16, CONTEXT_TAG);
-        (void)!raft_read_index(r, context); /* a leader takes it */
+        (void)!raft_read_index(r, context); /* cannot fail on a leader */
         payload_drop(context);
     }
     g->required_changed = g->wants_round = false;
 }
 
-static void say_all(struct read_leases *l)
+static void send_outbox(struct read_leases *l)
 {
     struct read_lease_grantor *g = &l->grantor;
-    for (size_t i = 0; i < g->say_count; i++) {
-        l->say(l->arg, &g->say[i]);
+    for (size_t i = 0; i < g->outbox_count; i++) {
+        l->send(l->arg, &g->outbox[i]);
     }
-    g->say_count = 0;
+    g->outbox_count = 0;
 }
 
 void read_leases_tick(struct read_leases *l, const struct raft *r,
                       int64_t now_ns)
 {
     if (leads(r)) {
-        const struct read_lease_view v = view(l, r, 0);
+        const struct read_lease_leader_state v = leader_state(l, r, 0);
         read_lease_lead_tick(&l->grantor, &v, now_ns);
-        say_all(l);
+        send_outbox(l);
     } else {
-        say_to_leader(l, r, read_lease_say(&l->reader, now_ns));
+        send_to_leader(l, r, read_lease_next_message(&l->reader, now_ns));
     }
 }
 
@@ -155,26 +157,26 @@ void read_leases_turn(struct read_leases *l, struct raft *r, uint64_t applied,
         read_lease_follow(&l->grantor);
         return;
     }
-    const struct read_lease_view v = view(l, r, applied);
+    const struct read_lease_leader_state v = leader_state(l, r, applied);
     read_lease_lead(&l->grantor, &v, now_ns);
-    carry_out(l, r);
-    say_all(l);
+    apply_outputs(l, r);
+    send_outbox(l);
 }
 
-void read_leases_hear(struct read_leases *l, const struct raft *r,
-                      const struct read_lease_message *m, int64_t now_ns)
+void read_leases_receive(struct read_leases *l, const struct raft *r,
+                         const struct read_lease_message *m, int64_t now_ns)
 {
-    if (m->word == READ_LEASE_GRANTED) {
+    if (m->type == READ_LEASE_GRANTED) {
         read_lease_granted(&l->reader, m);
-    } else if (m->word != READ_LEASE_ENDED) {
+    } else if (m->type != READ_LEASE_ENDED) {
         if (leads(r)) {
-            read_lease_heard(&l->grantor, m, now_ns);
+            read_lease_receive(&l->grantor, m, now_ns);
         }
-    } else if (m->life == l->reader.life) {
+    } else if (m->incarnation == l->reader.incarnation) {
         struct read_lease_message back =
             read_lease_give_back(&l->reader, false);
         back.member = m->member;
-        l->say(l->arg, &back);
+        l->send(l->arg, &back);
     }
 }
 
@@ -186,7 +188,7 @@ bool read_leases_on_read_state(struct read_leases *l,
         get_u64(context.data + 16) != CONTEXT_TAG) {
         return false;
     }
-    if (get_u64(context.data) == l->reader.life) {
+    if (get_u64(context.data) == l->reader.incarnation) {
         read_lease_confirmed(&l->grantor, get_u64(context.data + 8),
                              state->index);
     }
@@ -197,8 +199,8 @@ void read_leases_end(struct read_leases *l, const struct raft *r)
 {
     if (leads(r)) {
         read_lease_end_all(&l->grantor);
-        say_all(l);
+        send_outbox(l);
     } else {
-        say_to_leader(l, r, read_lease_give_back(&l->reader, true));
+        send_to_leader(l, r, read_lease_give_back(&l->reader, true));
     }
 }

@@ -1,25 +1,23 @@
-/* Read leases: while it has one, a follower answers linearizable reads itself
- * (node/replica/lease/README.md has the protocol, and why it is
- * right).
+/* Read leases: a member that holds one serves linearizable reads locally.
+ * README.md has the protocol and the argument for its correctness.
  *
- * Two state machines, pure: what was heard and what time it is go in; what to
- * say, and whom commits have to wait for, come out.  A reader asks for leases,
- * and a grantor, which each leader is, gives them.  read_leases_…() are both of
- * one member, with its consensus.
+ * There are two pure state machines. The reader, a follower, requests leases;
+ * the grantor, a leader, grants them. Their inputs are received messages and
+ * the time. Their outputs are messages to send and the members that commits
+ * must wait for. struct read_leases connects both to one member's Raft.
  *
- * All times are of a clock that goes on while the machine sleeps, read after
- * what they are given with: a word that has come, a call that was submitted, an
- * election that was won.
- */
+ * All times come from a clock that keeps running during suspend. The caller
+ * must read it after the event that it reports: the arrival of a message, the
+ * submission of a read, or an election. */
 #ifndef NODE_REPLICA_LEASE_READ_LEASE_H
 #define NODE_REPLICA_LEASE_READ_LEASE_H
 
 #include "lib/base/times.h"
 #include "raft/raft.h"
 
-/* A grantor counts a lease for longer than its reader, whose clock may be the
- * slower one: right while no clock runs more than 1.1 times as fast as another.
- */
+/* The grantor counts a lease as 10% longer than the reader does, because the
+ * reader's clock may be slower. This is safe while no clock runs more than 1.1
+ * times as fast as another. */
 #define READ_LEASE_HOLD_NS(lease_ns) ((lease_ns) + (lease_ns) / 10)
 
 /* How long a member that ran with leases of earlier_ns (0: none) must stay away
@@ -27,57 +25,61 @@
  * after this member's last message, and the last grant lasts one more. */
 int64_t read_lease_change_delay_ns(int64_t earlier_ns, int64_t lease_ns);
 
-enum read_lease_word {
-    /* A follower's, which takes part: when it leads it will wait, too. */
-    READ_LEASE_IDLE = 0,   /* has no lease */
-    READ_LEASE_WANTED = 1, /* asks for one, or for more time */
-    READ_LEASE_LEFT = 2,   /* has no lease, and takes part no more */
-    /* A leader's. */
+enum read_lease_message_type {
+    /* Sent by a follower. IDLE and WANTED also promise that it will wait for
+     * earlier leases if it becomes the leader. */
+    READ_LEASE_IDLE = 0,   /* it holds no lease */
+    READ_LEASE_WANTED = 1, /* it requests or renews a lease */
+    READ_LEASE_LEFT = 2,   /* it holds no lease and stops participating */
+    /* Sent by a leader. */
     READ_LEASE_GRANTED = 3,
-    READ_LEASE_ENDED = 4 /* to be given back */
+    READ_LEASE_ENDED = 4 /* the follower must return its lease */
 };
 
 struct read_lease_message {
-    enum read_lease_word word;
-    uint64_t member; /* who is to hear it, or who said it */
-    uint64_t life;   /* of the reader: another one at each start */
-    uint64_t number; /* counts a life's words; of a leader: which it answers */
-    uint64_t term, index; /* READ_LEASE_GRANTED: by the leader of that term, who
-                             had committed so much */
+    enum read_lease_message_type type;
+    uint64_t member;      /* the recipient when sending, otherwise the sender */
+    uint64_t incarnation; /* of the reader; changes at each start */
+    uint64_t number;      /* the reader's sequence number; a leader echoes it */
+    uint64_t term, index; /* in a grant: the leader's term and commit index */
 };
 
 /* --- the reader: a follower --- */
 
 struct read_lease_reader {
     int64_t lease_ns;
-    uint64_t life, number;
-    int64_t asked_ns; /* when the last word was said */
-    bool asks;        /* for a lease, with that */
-    bool has_read;    /* or would have, since then */
-    unsigned idle;    /* words since it last had */
+    uint64_t incarnation, number;
+    int64_t asked_ns; /* when the last periodic message was sent */
+    bool asks;        /* the last message requested a lease */
+    bool has_read;    /* a read was attempted since asked_ns */
+    unsigned idle;    /* periodic messages since the last read */
     int64_t until_ns;
     uint64_t term, index; /* of the lease */
 };
 
 void read_lease_reader_init(struct read_lease_reader *r, int64_t lease_ns,
-                            uint64_t life);
+                            uint64_t incarnation);
 
-/* What is in this member's log. */
+/* The state of this member's log. */
 struct read_lease_log {
-    uint64_t term;       /* of the member, now */
-    uint64_t conf_index; /* the last applied change of the members */
+    uint64_t term;       /* the member's current term */
+    uint64_t conf_index; /* the last applied membership change */
     uint64_t applied, last;
 };
-/* Whether the applied state answers a read that was submitted before now_ns. */
+/* Returns true if a read submitted before now_ns may be served from the applied
+ * state. */
 bool read_lease_covers(const struct read_lease_reader *r,
                        const struct read_lease_log *log, int64_t now_ns);
-/* The same for such a read, which makes it want a lease. */
+/* Like read_lease_covers(), and records the read so that a lease is
+ * requested. */
 bool read_lease_may_read(struct read_lease_reader *r,
                          const struct read_lease_log *log, int64_t now_ns);
-/* Regularly, at least three times in lease_ns: the next word to the leader. */
-struct read_lease_message read_lease_say(struct read_lease_reader *r,
-                                         int64_t now_ns);
-/* Gives back what it has: the last word, or because the leader wants it. */
+/* Returns the next periodic message to the leader. Call it at least three times
+ * per lease_ns. */
+struct read_lease_message read_lease_next_message(struct read_lease_reader *r,
+                                                  int64_t now_ns);
+/* Ends the lease, and returns the message that reports this to the leader. With
+ * `leaves` the member also stops participating. */
 struct read_lease_message read_lease_give_back(struct read_lease_reader *r,
                                                bool leaves);
 void read_lease_granted(struct read_lease_reader *r,
@@ -85,18 +87,18 @@ void read_lease_granted(struct read_lease_reader *r,
 
 /* --- the grantor: a leader --- */
 
-/* What members have said, the last of each. */
-struct read_lease_said {
+/* The last message from one follower. */
+struct read_lease_report {
     struct read_lease_message m;
     int64_t at_ns;
-    bool is_new;     /* not looked at yet */
-    int64_t slow_ns; /* commits waited for it: no leases until then */
+    bool is_new;     /* not processed yet */
+    int64_t slow_ns; /* it delayed commits, and gets no lease until then */
 };
 
-/* Somebody who may be answering reads. */
+/* A member that may be serving reads under a lease. */
 struct read_lease_hold {
-    uint64_t member; /* RAFT_NONE: somebody unknown */
-    uint64_t life;   /* 0: by the word of an earlier leader */
+    uint64_t member;      /* RAFT_NONE: the holder is unknown */
+    uint64_t incarnation; /* 0: an earlier leader may have granted it */
     uint64_t number;
     int64_t until_ns;
     enum { HOLD_KEPT, HOLD_ASKED, HOLD_CONFIRMING } state;
@@ -104,76 +106,79 @@ struct read_lease_hold {
 
 struct read_lease_voter {
     uint64_t id;
-    uint64_t match; /* what it has acknowledged in this term; 0: nothing */
+    uint64_t match; /* last index acknowledged in this term, or 0 */
 };
 
-/* Consensus as its leader sees it. */
-struct read_lease_view {
+/* The leader's Raft state, as far as the grantor needs it. */
+struct read_lease_leader_state {
     uint64_t term, applied, last;
-    uint64_t committed, quorum;            /* how much a quorum has */
-    const struct read_lease_voter *voters; /* but for this member */
+    uint64_t committed, quorum; /* quorum: the last index that a quorum has */
+    const struct read_lease_voter *voters; /* without this member */
     size_t voters_count;
-    /* These are all that an earlier leader can have granted leases to: its log
-     * has no change of them that is not applied. */
+    /* The log has no unapplied membership change, so `voters` includes every
+     * member to which an earlier leader can have granted a lease. */
     bool settled;
-    bool is_voter; /* this member: a removed one may lead for a while */
+    bool is_voter; /* false if this leader has been removed */
 };
 
 struct read_lease_grantor {
-    int64_t lease_ns, shunned_ns;
-    uint64_t term; /* that it grants in; 0: it does not lead */
-    struct read_lease_said said[RAFT_MEMBERS_MAX];
-    size_t said_count;
+    int64_t lease_ns, penalty_ns;
+    uint64_t term; /* 0 while this member is not the leader */
+    struct read_lease_report reports[RAFT_MEMBERS_MAX];
+    size_t reports_count;
     struct read_lease_hold holds[RAFT_MEMBERS_MAX];
     size_t holds_count;
-    uint64_t round; /* counts confirmations */
+    uint64_t round; /* counts the rounds that confirm leadership */
     bool confirming, confirmed;
-    int64_t round_ns; /* when it began */
+    int64_t round_ns; /* when the current round began */
     uint64_t confirmed_index;
-    /* Its own lease: from the last round that was confirmed. */
+    /* The leader's own lease, which starts with the last confirmed round. */
     bool has_read, wants_own;
     int64_t own_until_ns;
     uint64_t own_index;
-    uint64_t mark; /* the end of the log, an interval ago */
-    /* A quorum has that entry, somebody with a lease has not; 0: none. */
+    uint64_t mark; /* the last index at the previous tick */
+    /* An entry that a quorum has but a lease holder lacks; 0 if there is
+     * none. */
     uint64_t waits_for;
     int64_t waits_since_ns;
     struct times waits;
-    /* To be carried out after read_lease_lead(), and forgotten: */
-    struct read_lease_message say[2 * RAFT_MEMBERS_MAX];
-    size_t say_count;
-    /* Whom commits wait for; changed: raft_require() them. */
+    /* Outputs of read_lease_lead(). The caller acts on them and clears them. */
+    struct read_lease_message outbox[2 * RAFT_MEMBERS_MAX];
+    size_t outbox_count;
+    /* The members that commits wait for. If required_changed is set, the caller
+     * passes them to raft_require(). */
     uint64_t required[RAFT_MEMBERS_MAX];
     size_t required_count;
     bool required_changed;
-    bool wants_round; /* after that: a read index, for read_lease_confirmed() */
+    bool
+        wants_round; /* then request a read index, for read_lease_confirmed() */
 };
 
 void read_lease_grantor_init(struct read_lease_grantor *g, int64_t lease_ns);
-/* This member does not lead. */
+/* Call this while the member is not the leader. */
 void read_lease_follow(struct read_lease_grantor *g);
-/* Whether a leader's applied state answers a read that was submitted before
- * now_ns.  Of the log, last is what it has committed. */
+/* Like read_lease_covers(), for a leader. log->last is its commit index. */
 bool read_lease_covers_leading(const struct read_lease_grantor *g,
                                const struct read_lease_log *log,
                                int64_t now_ns);
-/* The same for such a read, which makes it want a lease. */
+/* Like read_lease_may_read(), for a leader. */
 bool read_lease_may_read_leading(struct read_lease_grantor *g,
                                  const struct read_lease_log *log,
                                  int64_t now_ns);
-/* A follower's word. */
-void read_lease_heard(struct read_lease_grantor *g,
-                      const struct read_lease_message *m, int64_t now_ns);
-/* Leading, after anything happened. */
+/* Records a follower's message for the next read_lease_lead(). */
+void read_lease_receive(struct read_lease_grantor *g,
+                        const struct read_lease_message *m, int64_t now_ns);
+/* Advances the grantor. A leader calls it after every event. */
 void read_lease_lead(struct read_lease_grantor *g,
-                     const struct read_lease_view *v, int64_t now_ns);
-/* The same regularly. */
+                     const struct read_lease_leader_state *v, int64_t now_ns);
+/* A leader calls this at each tick. */
 void read_lease_lead_tick(struct read_lease_grantor *g,
-                          const struct read_lease_view *v, int64_t now_ns);
-/* A quorum has confirmed this leader since that round began. */
+                          const struct read_lease_leader_state *v,
+                          int64_t now_ns);
+/* Reports that a quorum has confirmed this leader since `round` began. */
 void read_lease_confirmed(struct read_lease_grantor *g, uint64_t round,
                           uint64_t index);
-/* Before this member stops: all that it has granted shall end. */
+/* Asks all holders to return their leases, before this member stops. */
 void read_lease_end_all(struct read_lease_grantor *g);
 
 /* --- a member --- */
@@ -182,41 +187,43 @@ struct read_leases {
     struct read_lease_reader reader;
     struct read_lease_grantor grantor;
     struct read_lease_voter voters[RAFT_MEMBERS_MAX];
-    /* The host's: a lease is not given back yet, unless `member` is 0. */
+    /* A message that returns the lease, which the host delays until its caches
+     * are empty. There is none if `member` is 0. */
     struct read_lease_message deferred;
-    /* Takes a word for m->member; it may be lost. */
-    void (*say)(void *arg, const struct read_lease_message *m);
+    /* Sends a message to m->member. It may be lost. */
+    void (*send)(void *arg, const struct read_lease_message *m);
     void *arg;
 };
 
-/* seed: another one at each start.  Consensus has host_requires. */
+/* `seed` must differ at each start. Raft must have host_requires set. */
 void read_leases_init(struct read_leases *l, int64_t lease_ns, uint64_t seed);
-/* Whether what is applied answers the reads that were submitted before now_ns.
- * Asking makes it want a lease. */
+/* Returns true if reads submitted before now_ns may be served from the applied
+ * state. The call also makes the member request a lease. */
 bool read_leases_may_read(struct read_leases *l, const struct raft *r,
                           uint64_t applied, int64_t now_ns);
-/* For how long no entry commits that is not in this member's log, and none that
- * it has not acknowledged; 0 or less: that is not known.  Asking makes it want
- * a lease. */
+/* Returns for how long no entry can commit unless this member has logged and
+ * acknowledged it; 0 or less if there is no such guarantee. The call also makes
+ * the member request a lease. */
 int64_t read_leases_left_ns(struct read_leases *l, const struct raft *r,
                             uint64_t applied, int64_t now_ns);
-/* Whether it has one, of use or not. */
+/* Returns true if the member holds a lease, even one that it cannot use now. */
 bool read_leases_hold(const struct read_leases *l, const struct raft *r,
                       int64_t now_ns);
-/* At least three times in lease_ns. */
+/* Call this at least three times per lease_ns. */
 void read_leases_tick(struct read_leases *l, const struct raft *r,
                       int64_t now_ns);
-/* After anything happened, and before what raft_ready() says then. */
+/* Call this after every event, before raft_ready(). */
 void read_leases_turn(struct read_leases *l, struct raft *r, uint64_t applied,
                       int64_t now_ns);
-/* m->member said that. */
-void read_leases_hear(struct read_leases *l, const struct raft *r,
-                      const struct read_lease_message *m, int64_t now_ns);
-/* False: it answers no question of these. */
+/* Handles a message from m->member. */
+void read_leases_receive(struct read_leases *l, const struct raft *r,
+                         const struct read_lease_message *m, int64_t now_ns);
+/* Returns false if the read index was not requested for read leases. */
 bool read_leases_on_read_state(struct read_leases *l,
                                const struct raft_read_state *state);
-/* Before a stop in good order: nobody has to wait for what this member has or
- * has granted.  It may not read after that. */
+/* Before a clean shutdown, ends the leases that this member holds or has
+ * granted, so that the others need not wait for them. It must serve no reads
+ * afterwards. */
 void read_leases_end(struct read_leases *l, const struct raft *r);
 
 #endif

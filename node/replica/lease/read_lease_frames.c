@@ -1,38 +1,38 @@
-/* A replica's read leases (read_lease.h), and the frames that they travel in:
+/* Connects read leases (read_lease.h) to the replica, and encodes their
+ * messages:
  *
  *   TOPIC_READ_LEASES
- *     u8 word, u64 life, varint number; of a grant also varint term,
- *     varint index; varint nanoseconds that leases last for who says it
+ *     u8 type, u64 incarnation, varint number; in a grant also varint term,
+ *     varint index; then varint the sender's lease duration in nanoseconds
  *
- * A member with another duration takes no part: it would read for longer, or
- * as a leader wait for less, than the others assume.
- */
+ * A member with a different duration counts as not participating: it would read
+ * for longer, or as a leader wait for less time, than the others assume. */
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 #include "node/replica/lease/read_lease.h"
 #include "node/replica/replica_internal.h"
 
-static void say(void *arg, const struct read_lease_message *m)
+static void send_message(void *arg, const struct read_lease_message *m)
 {
     struct replica *r = arg;
     struct buf frame = {0};
     if (replica_peer_version(r, m->member) == 0) {
         return; /* not connected */
     }
-    if (m->word <= READ_LEASE_LEFT) { /* it supersedes a follower's last one */
+    if (m->type <= READ_LEASE_LEFT) { /* it supersedes a deferred message */
         r->read_leases->deferred.member = RAFT_NONE;
     }
-    if ((m->word == READ_LEASE_IDLE || m->word == READ_LEASE_LEFT) &&
+    if ((m->type == READ_LEASE_IDLE || m->type == READ_LEASE_LEFT) &&
         !replica_empty_caches(r)) {
         r->read_leases->deferred = *m;
         return;
     }
     write_u8(&frame, TOPIC_READ_LEASES);
-    write_u8(&frame, m->word);
-    write_u64(&frame, m->life);
+    write_u8(&frame, m->type);
+    write_u64(&frame, m->incarnation);
     write_varint(&frame, m->number);
-    if (m->word == READ_LEASE_GRANTED) {
+    if (m->type == READ_LEASE_GRANTED) {
         write_varint(&frame, m->term);
         write_varint(&frame, m->index);
     }
@@ -46,7 +46,7 @@ void replica_resume_read_leases(struct replica *r)
         r->read_leases->deferred.member != RAFT_NONE) {
         const struct read_lease_message m = r->read_leases->deferred;
         r->read_leases->deferred.member = RAFT_NONE;
-        say(r, &m);
+        send_message(r, &m);
     }
 }
 
@@ -56,7 +56,7 @@ void replica_init_read_leases(struct replica *r)
         r->read_leases = xcalloc(1, sizeof *r->read_leases);
         read_leases_init(r->read_leases, r->options.read_lease_ns,
                          r->options.seed);
-        r->read_leases->say = say;
+        r->read_leases->send = send_message;
         r->read_leases->arg = r;
     }
 }
@@ -121,26 +121,26 @@ void replica_tick_read_leases(struct replica *r)
 void replica_hear_about_reads(struct replica *r, uint64_t from,
                               struct reader *in)
 {
-    const uint8_t word = read_u8(in);
-    struct read_lease_message m = {.word = (enum read_lease_word)word,
+    const uint8_t type = read_u8(in);
+    struct read_lease_message m = {.type = (enum read_lease_message_type)type,
                                    .member = from};
-    m.life = read_u64(in);
+    m.incarnation = read_u64(in);
     m.number = read_varint(in);
-    if (word == READ_LEASE_GRANTED) {
+    if (type == READ_LEASE_GRANTED) {
         m.term = read_varint(in);
         m.index = read_varint(in);
     }
     const uint64_t lease_ns = read_varint(in);
-    if (r->read_leases == NULL || !reader_done(in) || word > READ_LEASE_ENDED) {
+    if (r->read_leases == NULL || !reader_done(in) || type > READ_LEASE_ENDED) {
         return;
     }
     if (lease_ns != (uint64_t)r->options.read_lease_ns) {
-        if (word > READ_LEASE_LEFT) {
+        if (type > READ_LEASE_LEFT) {
             return;
         }
-        m.word = READ_LEASE_LEFT; /* overrides what it sent before a restart */
+        m.type = READ_LEASE_LEFT; /* overrides what it sent before a restart */
     }
-    read_leases_hear(r->read_leases, r->raft, &m, now(r));
+    read_leases_receive(r->read_leases, r->raft, &m, now(r));
 }
 
 bool replica_end_read_leases(struct replica *r)

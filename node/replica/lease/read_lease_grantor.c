@@ -1,17 +1,19 @@
-/* A leader and those who may be answering reads. */
+/* The leader's side of read leases: granting them and tracking their
+ * holders. */
 
 #include "lib/base/must.h"
 #include "node/replica/lease/read_lease.h"
 
-/* Who was slow gets none for so long. */
-#define SHUNNED_NS (5000 * INT64_C(1000000))
-/* A quarter of a heartbeat interval: no commit shall wait longer for it. */
+/* A follower that delayed a commit gets no lease for this long. */
+#define PENALTY_NS (5000 * INT64_C(1000000))
+/* A holder is slow if it delays a commit by a quarter of a heartbeat
+ * interval. */
 #define SLOW_NS(lease_ns) ((lease_ns) / 12)
 
 void read_lease_grantor_init(struct read_lease_grantor *g, int64_t lease_ns)
 {
     *g = (struct read_lease_grantor){.lease_ns = lease_ns,
-                                     .shunned_ns = SHUNNED_NS,
+                                     .penalty_ns = PENALTY_NS,
                                      .waits = times_of(1000000, 12)};
 }
 
@@ -20,7 +22,8 @@ void read_lease_follow(struct read_lease_grantor *g)
     g->term = 0;
 }
 
-/* It knows what is committed, for nobody else commits. */
+/* A leader knows what is committed, because no other member commits during its
+ * lease. */
 bool read_lease_covers_leading(const struct read_lease_grantor *g,
                                const struct read_lease_log *log, int64_t now_ns)
 {
@@ -36,36 +39,37 @@ bool read_lease_may_read_leading(struct read_lease_grantor *g,
     return read_lease_covers_leading(g, log, now_ns);
 }
 
-static struct read_lease_said *find_said(struct read_lease_grantor *g,
-                                         uint64_t member)
+static struct read_lease_report *find_report(struct read_lease_grantor *g,
+                                             uint64_t member)
 {
     size_t i = 0;
-    while (i < g->said_count && g->said[i].m.member != member) {
+    while (i < g->reports_count && g->reports[i].m.member != member) {
         i++;
     }
-    return i < g->said_count ? &g->said[i] : NULL;
+    return i < g->reports_count ? &g->reports[i] : NULL;
 }
 
-/* Of whom nothing was heard for longest. */
-static struct read_lease_said *oldest(struct read_lease_grantor *g)
+/* Returns the record of the follower that has been silent longest. */
+static struct read_lease_report *oldest(struct read_lease_grantor *g)
 {
-    struct read_lease_said *s = g->said;
-    for (size_t i = 1; i < g->said_count; i++) {
-        s = g->said[i].at_ns < s->at_ns ? &g->said[i] : s;
+    struct read_lease_report *s = g->reports;
+    for (size_t i = 1; i < g->reports_count; i++) {
+        s = g->reports[i].at_ns < s->at_ns ? &g->reports[i] : s;
     }
     return s;
 }
 
-void read_lease_heard(struct read_lease_grantor *g,
-                      const struct read_lease_message *m, int64_t now_ns)
+void read_lease_receive(struct read_lease_grantor *g,
+                        const struct read_lease_message *m, int64_t now_ns)
 {
-    struct read_lease_said *s = find_said(g, m->member);
-    if (m->life == 0) {
-        return; /* no reader's */
+    struct read_lease_report *s = find_report(g, m->member);
+    if (m->incarnation == 0) {
+        return; /* no reader has that incarnation */
     }
     if (s == NULL) {
-        s = g->said_count < RAFT_MEMBERS_MAX ? &g->said[g->said_count++]
-                                             : oldest(g);
+        s = g->reports_count < RAFT_MEMBERS_MAX
+                ? &g->reports[g->reports_count++]
+                : oldest(g);
         s->slow_ns = 0;
     }
     s->m = *m;
@@ -73,7 +77,7 @@ void read_lease_heard(struct read_lease_grantor *g,
     s->is_new = true;
 }
 
-/* --- who may be answering reads --- */
+/* --- lease holders --- */
 
 static void drop(struct read_lease_grantor *g, size_t at)
 {
@@ -81,7 +85,7 @@ static void drop(struct read_lease_grantor *g, size_t at)
 }
 
 static const struct read_lease_voter *
-find_voter(const struct read_lease_view *v, uint64_t id)
+find_voter(const struct read_lease_leader_state *v, uint64_t id)
 {
     size_t i = 0;
     while (i < v->voters_count && v->voters[i].id != id) {
@@ -90,15 +94,15 @@ find_voter(const struct read_lease_view *v, uint64_t id)
     return i < v->voters_count ? &v->voters[i] : NULL;
 }
 
-/* Earlier leaders may have granted leases to anybody, up to this election, and
- * had their own. */
-static void take_over(struct read_lease_grantor *g,
-                      const struct read_lease_view *v, int64_t now_ns)
+/* Starts a term as leader. Until this election, earlier leaders may have
+ * granted a lease to any voter, including themselves. */
+static void begin_term(struct read_lease_grantor *g,
+                       const struct read_lease_leader_state *v, int64_t now_ns)
 {
     struct read_lease_hold h = {.until_ns =
                                     now_ns + READ_LEASE_HOLD_NS(g->lease_ns)};
     g->term = v->term;
-    g->said_count = 0; /* what they said to an earlier one */
+    g->reports_count = 0; /* forget the messages of earlier terms */
     g->holds_count = 0;
     g->confirming = g->confirmed = g->wants_own = false;
     g->own_until_ns = 0;
@@ -106,11 +110,11 @@ static void take_over(struct read_lease_grantor *g,
     g->waits_for = 0;
     g->required_changed = true;
     if (v->last == 1) {
-        return; /* its own entry: no earlier leader has committed, or granted */
+        return; /* the log was empty, so no earlier leader granted a lease */
     }
     if (!v->settled) {
         g->holds[g->holds_count++] = h;
-        return; /* who it is, nobody knows: commits wait, whoever answers */
+        return; /* the holders are unknown, so commits wait the full time */
     }
     for (size_t i = 0; i < v->voters_count; i++) {
         must(g->holds_count < RAFT_MEMBERS_MAX);
@@ -119,20 +123,21 @@ static void take_over(struct read_lease_grantor *g,
     }
 }
 
-/* Whoever is no voter any more acknowledged the change, or was granted nothing
- * that does not depend on it.  Whoever has acknowledged anything in this term
- * has left all earlier ones, with their leases. */
+/* A hold ends early in two cases. A member that is no longer a voter has
+ * acknowledged that change, or its grant requires the change. A member that has
+ * acknowledged anything in this term has dropped the leases of earlier
+ * terms. */
 static bool is_over(const struct read_lease_hold *h,
-                    const struct read_lease_view *v, int64_t now_ns)
+                    const struct read_lease_leader_state *v, int64_t now_ns)
 {
     const struct read_lease_voter *voter = find_voter(v, h->member);
     return now_ns >= h->until_ns ||
            (h->member != RAFT_NONE && v->settled &&
-            (voter == NULL || (h->life == 0 && voter->match > 0)));
+            (voter == NULL || (h->incarnation == 0 && voter->match > 0)));
 }
 
 static void end_holds(struct read_lease_grantor *g,
-                      const struct read_lease_view *v, int64_t now_ns)
+                      const struct read_lease_leader_state *v, int64_t now_ns)
 {
     for (size_t i = g->holds_count; i-- > 0;) {
         if (is_over(&g->holds[i], v, now_ns)) {
@@ -164,16 +169,17 @@ static void require(struct read_lease_grantor *g)
     }
 }
 
-/* --- questions and answers --- */
+/* --- requests and grants --- */
 
-static void say(struct read_lease_grantor *g, enum read_lease_word word,
-                const struct read_lease_hold *to)
+static void queue_message(struct read_lease_grantor *g,
+                          enum read_lease_message_type type,
+                          const struct read_lease_hold *to)
 {
-    if (g->say_count < count_of(g->say)) {
-        g->say[g->say_count++] =
-            (struct read_lease_message){.word = word,
+    if (g->outbox_count < count_of(g->outbox)) {
+        g->outbox[g->outbox_count++] =
+            (struct read_lease_message){.type = type,
                                         .member = to->member,
-                                        .life = to->life,
+                                        .incarnation = to->incarnation,
                                         .number = to->number,
                                         .term = g->term,
                                         .index = g->confirmed_index};
@@ -184,17 +190,18 @@ static struct read_lease_hold *find_hold(struct read_lease_grantor *g,
                                          const struct read_lease_message *m)
 {
     size_t i = 0;
-    while (i < g->holds_count &&
-           (g->holds[i].member != m->member || g->holds[i].life != m->life)) {
+    while (i < g->holds_count && (g->holds[i].member != m->member ||
+                                  g->holds[i].incarnation != m->incarnation)) {
         i++;
     }
     return i < g->holds_count ? &g->holds[i] : NULL;
 }
 
-/* From now on commits wait for it, whether it is granted the lease or not. */
-static void take_question(struct read_lease_grantor *g,
-                          const struct read_lease_said *s,
-                          const struct read_lease_view *v)
+/* Once a request is accepted, commits wait for its sender, even if the lease is
+ * never granted. */
+static void accept_request(struct read_lease_grantor *g,
+                           const struct read_lease_report *s,
+                           const struct read_lease_leader_state *v)
 {
     const struct read_lease_voter *voter = find_voter(v, s->m.member);
     struct read_lease_hold *h = find_hold(g, &s->m);
@@ -204,7 +211,8 @@ static void take_question(struct read_lease_grantor *g,
     }
     if (h == NULL) {
         h = &g->holds[g->holds_count++];
-        *h = (struct read_lease_hold){.member = s->m.member, .life = s->m.life};
+        *h = (struct read_lease_hold){.member = s->m.member,
+                                      .incarnation = s->m.incarnation};
     }
     if (s->m.number > h->number) {
         h->number = s->m.number;
@@ -213,46 +221,49 @@ static void take_question(struct read_lease_grantor *g,
     }
 }
 
-static void read_words(struct read_lease_grantor *g,
-                       const struct read_lease_view *v)
+static void process_reports(struct read_lease_grantor *g,
+                            const struct read_lease_leader_state *v)
 {
-    for (size_t i = 0; i < g->said_count; i++) {
-        struct read_lease_said *s = &g->said[i];
+    for (size_t i = 0; i < g->reports_count; i++) {
+        struct read_lease_report *s = &g->reports[i];
         struct read_lease_hold *h = find_hold(g, &s->m);
         if (!s->is_new) {
             continue;
         }
         s->is_new = false;
-        if (s->m.word == READ_LEASE_WANTED) {
-            take_question(g, s, v);
+        if (s->m.type == READ_LEASE_WANTED) {
+            accept_request(g, s, v);
         } else if (h != NULL && h->number < s->m.number) {
             drop(g, (size_t)(h - g->holds));
         }
     }
 }
 
-/* Every voter may lead next, and has to know that it must wait. */
-static bool all_take_part(struct read_lease_grantor *g,
-                          const struct read_lease_view *v, int64_t now_ns)
+/* Any voter may be the next leader, so each must know that it has to wait for
+ * earlier leases. */
+static bool all_participate(struct read_lease_grantor *g,
+                            const struct read_lease_leader_state *v,
+                            int64_t now_ns)
 {
     bool all = true;
     for (size_t i = 0; i < v->voters_count; i++) {
-        const struct read_lease_said *s = find_said(g, v->voters[i].id);
-        all = all && s != NULL && s->m.word != READ_LEASE_LEFT &&
+        const struct read_lease_report *s = find_report(g, v->voters[i].id);
+        all = all && s != NULL && s->m.type != READ_LEASE_LEFT &&
               now_ns - s->at_ns < g->lease_ns;
     }
     return all;
 }
 
-/* What a quorum confirmed counts when this member has applied as much: then the
- * voters are those of that index. */
-static void answer(struct read_lease_grantor *g,
-                   const struct read_lease_view *v, int64_t now_ns)
+/* Grants the leases of a confirmed round. It waits until this member has
+ * applied the round's index, so that the voters are those at that index. */
+static void grant_confirmed(struct read_lease_grantor *g,
+                            const struct read_lease_leader_state *v,
+                            int64_t now_ns)
 {
     if (!g->confirmed || v->applied < g->confirmed_index) {
         return;
     }
-    const bool grants = v->settled && all_take_part(g, v, now_ns);
+    const bool grants = v->settled && all_participate(g, v, now_ns);
     g->confirming = g->confirmed = false;
     if (grants && v->is_voter) { /* the next leader waits only for voters */
         g->own_until_ns = g->round_ns + g->lease_ns;
@@ -263,7 +274,7 @@ static void answer(struct read_lease_grantor *g,
         if (h->state == HOLD_CONFIRMING) {
             h->state = HOLD_KEPT;
             if (grants) {
-                say(g, READ_LEASE_GRANTED, h);
+                queue_message(g, READ_LEASE_GRANTED, h);
             }
         }
     }
@@ -298,24 +309,25 @@ void read_lease_confirmed(struct read_lease_grantor *g, uint64_t round,
     }
 }
 
-/* Who keeps commits waiting has to give its lease back. */
+/* Asks the holders that delay a commit to return their leases. */
 static void end_slow(struct read_lease_grantor *g,
-                     const struct read_lease_view *v, int64_t now_ns)
+                     const struct read_lease_leader_state *v, int64_t now_ns)
 {
     for (size_t i = 0; i < g->holds_count; i++) {
         const struct read_lease_hold *h = &g->holds[i];
         const struct read_lease_voter *voter = find_voter(v, h->member);
-        struct read_lease_said *s = find_said(g, h->member);
-        if (h->life != 0 && voter != NULL && voter->match < g->waits_for &&
-            s != NULL && now_ns >= s->slow_ns) {
-            s->slow_ns = now_ns + g->shunned_ns;
-            say(g, READ_LEASE_ENDED, h);
+        struct read_lease_report *s = find_report(g, h->member);
+        if (h->incarnation != 0 && voter != NULL &&
+            voter->match < g->waits_for && s != NULL && now_ns >= s->slow_ns) {
+            s->slow_ns = now_ns + g->penalty_ns;
+            queue_message(g, READ_LEASE_ENDED, h);
         }
     }
 }
 
 static void watch_commits(struct read_lease_grantor *g,
-                          const struct read_lease_view *v, int64_t now_ns)
+                          const struct read_lease_leader_state *v,
+                          int64_t now_ns)
 {
     if (g->waits_for != 0 && v->committed >= g->waits_for) {
         times_note(&g->waits, now_ns - g->waits_since_ns);
@@ -332,21 +344,22 @@ static void watch_commits(struct read_lease_grantor *g,
 }
 
 void read_lease_lead(struct read_lease_grantor *g,
-                     const struct read_lease_view *v, int64_t now_ns)
+                     const struct read_lease_leader_state *v, int64_t now_ns)
 {
     if (g->term != v->term) {
-        take_over(g, v, now_ns);
+        begin_term(g, v, now_ns);
     }
-    read_words(g, v);
+    process_reports(g, v);
     end_holds(g, v, now_ns);
     watch_commits(g, v, now_ns);
-    answer(g, v, now_ns);
+    grant_confirmed(g, v, now_ns);
     begin_round(g, now_ns);
     require(g);
 }
 
 void read_lease_lead_tick(struct read_lease_grantor *g,
-                          const struct read_lease_view *v, int64_t now_ns)
+                          const struct read_lease_leader_state *v,
+                          int64_t now_ns)
 {
     if (g->term == v->term) {
         watch_commits(g, v, now_ns);
@@ -359,8 +372,8 @@ void read_lease_lead_tick(struct read_lease_grantor *g,
 void read_lease_end_all(struct read_lease_grantor *g)
 {
     for (size_t i = 0; i < g->holds_count && g->term != 0; i++) {
-        if (g->holds[i].life != 0) {
-            say(g, READ_LEASE_ENDED, &g->holds[i]);
+        if (g->holds[i].incarnation != 0) {
+            queue_message(g, READ_LEASE_ENDED, &g->holds[i]);
         }
     }
 }

@@ -1,18 +1,21 @@
-/* A follower with a lease, or without. */
+/* The follower's side of read leases. */
 
 #include "node/replica/lease/read_lease.h"
 
-#define IDLE_WORDS 3 /* without a read between them: no lease is wanted */
+#define IDLE_MESSAGES                                                          \
+    3 /* messages without a read, after which no lease is requested */
 
 void read_lease_reader_init(struct read_lease_reader *r, int64_t lease_ns,
-                            uint64_t life)
+                            uint64_t incarnation)
 {
-    *r = (struct read_lease_reader){
-        .lease_ns = lease_ns, .life = life, .idle = IDLE_WORDS};
+    *r = (struct read_lease_reader){.lease_ns = lease_ns,
+                                    .incarnation = incarnation,
+                                    .idle = IDLE_MESSAGES};
 }
 
-/* What this member has acknowledged may be committed, and its writer answered,
- * before it hears of that: such a read is for the leader. */
+/* An entry that this member has acknowledged may be committed, and its writer
+ * notified, before this member learns of the commit. So while any entry is
+ * unapplied, reads go to the leader. */
 bool read_lease_covers(const struct read_lease_reader *r,
                        const struct read_lease_log *log, int64_t now_ns)
 {
@@ -29,25 +32,26 @@ bool read_lease_may_read(struct read_lease_reader *r,
 }
 
 static struct read_lease_message next(struct read_lease_reader *r,
-                                      enum read_lease_word word)
+                                      enum read_lease_message_type type)
 {
-    r->asks = word == READ_LEASE_WANTED;
+    r->asks = type == READ_LEASE_WANTED;
     if (!r->asks) {
         r->until_ns = 0;
     }
     return (struct read_lease_message){
-        .word = word, .life = r->life, .number = ++r->number};
+        .type = type, .incarnation = r->incarnation, .number = ++r->number};
 }
 
-struct read_lease_message read_lease_say(struct read_lease_reader *r,
-                                         int64_t now_ns)
+struct read_lease_message read_lease_next_message(struct read_lease_reader *r,
+                                                  int64_t now_ns)
 {
-    r->idle = r->has_read             ? 0
-              : r->idle == IDLE_WORDS ? IDLE_WORDS
-                                      : r->idle + 1;
+    r->idle = r->has_read                ? 0
+              : r->idle == IDLE_MESSAGES ? IDLE_MESSAGES
+                                         : r->idle + 1;
     r->has_read = false;
     r->asked_ns = now_ns;
-    return next(r, r->idle < IDLE_WORDS ? READ_LEASE_WANTED : READ_LEASE_IDLE);
+    return next(r,
+                r->idle < IDLE_MESSAGES ? READ_LEASE_WANTED : READ_LEASE_IDLE);
 }
 
 struct read_lease_message read_lease_give_back(struct read_lease_reader *r,
@@ -56,11 +60,12 @@ struct read_lease_message read_lease_give_back(struct read_lease_reader *r,
     return next(r, leaves ? READ_LEASE_LEFT : READ_LEASE_IDLE);
 }
 
-/* It counts from when it was asked for: the leader's count began later. */
+/* The lease counts from the request, so it starts before the leader's count
+ * does. */
 void read_lease_granted(struct read_lease_reader *r,
                         const struct read_lease_message *m)
 {
-    if (r->asks && m->life == r->life && m->number == r->number) {
+    if (r->asks && m->incarnation == r->incarnation && m->number == r->number) {
         r->until_ns = r->asked_ns + r->lease_ns;
         r->term = m->term;
         r->index = m->index;

@@ -25,20 +25,20 @@ TEST(taken, a_ticket_is_new_once)
  * numbers begin anew. */
 TEST(taken, what_is_too_old_was_taken)
 {
-    static const uint64_t firsts[] = {5, TAKEN_WINDOW - 1, UINT64_MAX - 2};
+    static const uint64_t firsts[] = {5, DEDUP_WINDOW_SIZE - 1, UINT64_MAX - 2};
     for (size_t i = 0; i < count_of(firsts); i++) {
         const uint64_t first = firsts[i];
         struct taken t = {.count = 0};
         EXPECT(taken_add(&t, 8, first));
-        EXPECT(taken_add(&t, 8, first + TAKEN_WINDOW - 1));
+        EXPECT(taken_add(&t, 8, first + DEDUP_WINDOW_SIZE - 1));
         EXPECT(!taken_add(&t, 8, first));
         EXPECT(taken_add(&t, 8, first + 1));
-        EXPECT(taken_add(&t, 8, first + TAKEN_WINDOW));
+        EXPECT(taken_add(&t, 8, first + DEDUP_WINDOW_SIZE));
         EXPECT(!taken_add(&t, 8, first));
-        EXPECT(taken_add(&t, 8, first + 5 * TAKEN_WINDOW));
-        EXPECT(!taken_add(&t, 8, first + TAKEN_WINDOW));
+        EXPECT(taken_add(&t, 8, first + 5 * DEDUP_WINDOW_SIZE));
+        EXPECT(!taken_add(&t, 8, first + DEDUP_WINDOW_SIZE));
         EXPECT(!taken_add(&t, 8, first + 2));
-        EXPECT(taken_add(&t, 8, first + 5 * TAKEN_WINDOW - 1));
+        EXPECT(taken_add(&t, 8, first + 5 * DEDUP_WINDOW_SIZE - 1));
         EXPECT_INT(t.count, 1);
         taken_clear(&t);
     }
@@ -56,18 +56,18 @@ TEST(taken, lives_of_a_member_are_apart)
     EXPECT(!taken_add(&t, 8, far));
     EXPECT(taken_add(&t, 8, far + 1));
     /* Only so many are kept; those that speak stay. */
-    for (uint64_t i = 0; i < 3 * TAKEN_LIVES_MAX; i++) {
+    for (uint64_t i = 0; i < 3 * DEDUP_WINDOWS_MAX; i++) {
         EXPECT(taken_add(&t, 9, i * far));
         EXPECT(!taken_add(&t, 8, far));
     }
-    EXPECT_INT(t.count, TAKEN_LIVES_MAX);
+    EXPECT_INT(t.count, DEDUP_WINDOWS_MAX);
     taken_clear(&t);
 }
 
 /* Beside a plain list of what was added. */
 TEST(taken, is_a_set_of_what_is_near)
 {
-    static bool has[4 * TAKEN_WINDOW];
+    static bool has[4 * DEDUP_WINDOW_SIZE];
     struct taken t = {.count = 0};
     struct prng p;
     uint64_t highest = 0;

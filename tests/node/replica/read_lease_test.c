@@ -14,8 +14,8 @@
 static struct read_lease_message granted(const struct read_lease_message *to,
                                          uint64_t term, uint64_t index)
 {
-    return (struct read_lease_message){.word = READ_LEASE_GRANTED,
-                                       .life = to->life,
+    return (struct read_lease_message){.type = READ_LEASE_GRANTED,
+                                       .incarnation = to->incarnation,
                                        .number = to->number,
                                        .term = term,
                                        .index = index};
@@ -28,8 +28,8 @@ static struct read_lease_reader reader_with_lease(int64_t at)
     const struct read_lease_log log = {.term = 2, .applied = 9, .last = 9};
     read_lease_reader_init(&r, LEASE, 77);
     EXPECT(!read_lease_may_read(&r, &log, at));
-    const struct read_lease_message q = read_lease_say(&r, at);
-    EXPECT_INT(q.word, READ_LEASE_WANTED);
+    const struct read_lease_message q = read_lease_next_message(&r, at);
+    EXPECT_INT(q.type, READ_LEASE_WANTED);
     const struct read_lease_message a = granted(&q, 2, 7);
     read_lease_granted(&r, &a);
     return r;
@@ -69,11 +69,11 @@ TEST(read_lease, is_asked_for_while_there_are_reads)
     const struct read_lease_log log = {.term = 2, .applied = 9, .last = 9};
     struct read_lease_reader r;
     read_lease_reader_init(&r, LEASE, 77);
-    EXPECT_INT(read_lease_say(&r, 0).word, READ_LEASE_IDLE);
+    EXPECT_INT(read_lease_next_message(&r, 0).type, READ_LEASE_IDLE);
     r = reader_with_lease(0);
-    EXPECT_INT(read_lease_say(&r, 1).word, READ_LEASE_WANTED);
-    EXPECT_INT(read_lease_say(&r, 2).word, READ_LEASE_WANTED);
-    EXPECT_INT(read_lease_say(&r, 3).word, READ_LEASE_IDLE);
+    EXPECT_INT(read_lease_next_message(&r, 1).type, READ_LEASE_WANTED);
+    EXPECT_INT(read_lease_next_message(&r, 2).type, READ_LEASE_WANTED);
+    EXPECT_INT(read_lease_next_message(&r, 3).type, READ_LEASE_IDLE);
     EXPECT(!read_lease_may_read(&r, &log, 4)); /* the leader counts on that */
 }
 
@@ -82,7 +82,7 @@ TEST(read_lease, is_not_taken_for_an_old_question)
 {
     const struct read_lease_log log = {.term = 2, .applied = 9, .last = 9};
     struct read_lease_reader r = reader_with_lease(0);
-    const struct read_lease_message q = read_lease_say(&r, 1);
+    const struct read_lease_message q = read_lease_next_message(&r, 1);
     struct read_lease_message a = granted(&q, 2, 7);
     EXPECT_INT(read_lease_give_back(&r, false).number, q.number + 1);
     read_lease_granted(&r, &a);
@@ -91,9 +91,9 @@ TEST(read_lease, is_not_taken_for_an_old_question)
     a.number++; /* the last word was no question */
     read_lease_granted(&r, &a);
     EXPECT(!read_lease_may_read(&r, &log, 2));
-    const struct read_lease_message again = read_lease_say(&r, 3);
+    const struct read_lease_message again = read_lease_next_message(&r, 3);
     a = granted(&again, 2, 7);
-    a.life--; /* before a restart */
+    a.incarnation--; /* before a restart */
     read_lease_granted(&r, &a);
     EXPECT(!read_lease_may_read(&r, &log, 4));
 }
@@ -103,25 +103,25 @@ TEST(read_lease, is_not_taken_for_an_old_question)
 struct lead {
     struct read_lease_grantor g;
     struct read_lease_voter voters[3];
-    struct read_lease_view v;
+    struct read_lease_leader_state v;
 };
 
 static void begin(struct lead *l, uint64_t term)
 {
     *l = (struct lead){.voters = {{.id = 2}, {.id = 3}, {.id = 4}}};
-    l->v = (struct read_lease_view){.term = term,
-                                    .applied = 9,
-                                    .last = 9,
-                                    .voters = l->voters,
-                                    .voters_count = 2,
-                                    .settled = true,
-                                    .is_voter = true};
+    l->v = (struct read_lease_leader_state){.term = term,
+                                            .applied = 9,
+                                            .last = 9,
+                                            .voters = l->voters,
+                                            .voters_count = 2,
+                                            .settled = true,
+                                            .is_voter = true};
     read_lease_grantor_init(&l->g, LEASE);
 }
 
 static void forget(struct lead *l)
 {
-    l->g.say_count = 0;
+    l->g.outbox_count = 0;
     l->g.wants_round = l->g.required_changed = false;
 }
 
@@ -136,12 +136,14 @@ static void settle(struct lead *l)
     forget(l);
 }
 
-static void hear(struct lead *l, uint64_t member, enum read_lease_word word,
-                 uint64_t number, int64_t at)
+static void hear(struct lead *l, uint64_t member,
+                 enum read_lease_message_type word, uint64_t number, int64_t at)
 {
-    const struct read_lease_message m = {
-        .word = word, .member = member, .life = 70 + member, .number = number};
-    read_lease_heard(&l->g, &m, at);
+    const struct read_lease_message m = {.type = word,
+                                         .member = member,
+                                         .incarnation = 70 + member,
+                                         .number = number};
+    read_lease_receive(&l->g, &m, at);
     read_lease_lead(&l->g, &l->v, at);
 }
 
@@ -168,14 +170,14 @@ TEST(read_lease, commits_wait_for_who_asked_before_it_is_granted)
     hear(&l, 2, READ_LEASE_WANTED, 4, 20);
     EXPECT(l.g.required_changed);
     expect_required(&l, 1, 2);
-    EXPECT_INT(l.g.say_count, 0);
+    EXPECT_INT(l.g.outbox_count, 0);
     confirm(&l, 30);
-    EXPECT_INT(l.g.say_count, 1);
-    EXPECT_INT(l.g.say[0].word, READ_LEASE_GRANTED);
-    EXPECT_INT(l.g.say[0].member, 2);
-    EXPECT_INT(l.g.say[0].number, 4);
-    EXPECT_INT(l.g.say[0].term, 5);
-    EXPECT_INT(l.g.say[0].index, 9);
+    EXPECT_INT(l.g.outbox_count, 1);
+    EXPECT_INT(l.g.outbox[0].type, READ_LEASE_GRANTED);
+    EXPECT_INT(l.g.outbox[0].member, 2);
+    EXPECT_INT(l.g.outbox[0].number, 4);
+    EXPECT_INT(l.g.outbox[0].term, 5);
+    EXPECT_INT(l.g.outbox[0].index, 9);
     read_lease_lead(&l.g, &l.v, 20 + HOLD - 1);
     expect_required(&l, 1, 2);
     read_lease_lead(&l.g, &l.v, 20 + HOLD);
@@ -196,16 +198,16 @@ TEST(read_lease, a_confirmation_is_for_what_was_asked_before_it)
     l.v.applied = 8; /* its members may not be the last ones yet */
     read_lease_confirmed(&l.g, first, 9);
     read_lease_lead(&l.g, &l.v, 30);
-    EXPECT_INT(l.g.say_count, 0);
+    EXPECT_INT(l.g.outbox_count, 0);
     l.v.applied = 9;
     read_lease_lead(&l.g, &l.v, 40);
-    EXPECT_INT(l.g.say_count, 1);
-    EXPECT_INT(l.g.say[0].member, 2);
+    EXPECT_INT(l.g.outbox_count, 1);
+    EXPECT_INT(l.g.outbox[0].member, 2);
     EXPECT(l.g.wants_round);
     forget(&l);
     read_lease_confirmed(&l.g, first, 9); /* once more */
     read_lease_lead(&l.g, &l.v, 50);
-    EXPECT_INT(l.g.say_count, 0);
+    EXPECT_INT(l.g.outbox_count, 0);
 }
 
 /* Danger: a member that knows nothing of leases, or was started without them,
@@ -216,25 +218,25 @@ TEST(read_lease, none_unless_all_voters_take_part)
     settle(&l);
     hear(&l, 2, READ_LEASE_WANTED, 1, 10);
     confirm(&l, 20); /* nothing was heard of 3 */
-    EXPECT_INT(l.g.say_count, 0);
+    EXPECT_INT(l.g.outbox_count, 0);
     hear(&l, 3, READ_LEASE_IDLE, 1, 30);
     hear(&l, 2, READ_LEASE_WANTED, 2, 30 + LEASE);
     confirm(&l, 30 + LEASE); /* too long ago */
-    EXPECT_INT(l.g.say_count, 0);
+    EXPECT_INT(l.g.outbox_count, 0);
     hear(&l, 3, READ_LEASE_IDLE, 2, 40 + LEASE);
     hear(&l, 2, READ_LEASE_WANTED, 3, 40 + LEASE);
     confirm(&l, 50 + LEASE);
-    EXPECT_INT(l.g.say_count, 1);
+    EXPECT_INT(l.g.outbox_count, 1);
     forget(&l);
     hear(&l, 3, READ_LEASE_LEFT, 3, 60 + LEASE);
     hear(&l, 2, READ_LEASE_WANTED, 4, 60 + LEASE);
     confirm(&l, 70 + LEASE);
-    EXPECT_INT(l.g.say_count, 0);
+    EXPECT_INT(l.g.outbox_count, 0);
     l.v.voters_count = 3; /* 4 is new */
     hear(&l, 3, READ_LEASE_IDLE, 4, 80 + LEASE);
     hear(&l, 2, READ_LEASE_WANTED, 5, 80 + LEASE);
     confirm(&l, 90 + LEASE);
-    EXPECT_INT(l.g.say_count, 0);
+    EXPECT_INT(l.g.outbox_count, 0);
 }
 
 TEST(read_lease, who_gives_it_back_is_waited_for_no_longer)
@@ -242,11 +244,11 @@ TEST(read_lease, who_gives_it_back_is_waited_for_no_longer)
     struct lead l;
     settle(&l);
     hear(&l, 2, READ_LEASE_WANTED, 5, 10);
-    hear(&l, 2, READ_LEASE_IDLE, 4, 20); /* late: said before the question */
+    hear(&l, 2, READ_LEASE_IDLE, 4, 20); /* late: sent before the request */
     expect_required(&l, 1, 2);
     const struct read_lease_message other = {
-        .word = READ_LEASE_LEFT, .member = 2, .life = 1, .number = 99};
-    read_lease_heard(&l.g, &other, 25); /* in another life */
+        .type = READ_LEASE_LEFT, .member = 2, .incarnation = 1, .number = 99};
+    read_lease_receive(&l.g, &other, 25); /* from another incarnation */
     read_lease_lead(&l.g, &l.v, 25);
     expect_required(&l, 1, 2);
     hear(&l, 2, READ_LEASE_IDLE, 6, 30);
@@ -269,8 +271,8 @@ TEST(read_lease, a_new_leader_waits_for_those_of_earlier_ones)
     EXPECT(l.g.required_changed);
     expect_required(&l, 2, 2);
     const struct read_lease_message nobody = {
-        .word = READ_LEASE_IDLE, .member = 2, .number = 9};
-    read_lease_heard(&l.g, &nobody, 15);
+        .type = READ_LEASE_IDLE, .member = 2, .number = 9};
+    read_lease_receive(&l.g, &nobody, 15);
     read_lease_lead(&l.g, &l.v, 15);
     expect_required(&l, 2, 2);
     l.voters[0].match = 1; /* has left all earlier terms */
@@ -356,11 +358,11 @@ TEST(read_lease, who_keeps_commits_waiting_has_to_give_it_back)
     l.v.last = l.v.quorum = 15; /* more comes, and it has some of that */
     l.v.committed = l.voters[0].match = 11;
     read_lease_lead(&l.g, &l.v, 20 + LEASE / 12);
-    EXPECT_INT(l.g.say_count, 0); /* it has had no time */
+    EXPECT_INT(l.g.outbox_count, 0); /* it has had no time */
     read_lease_lead_tick(&l.g, &l.v, 21 + LEASE / 12);
-    EXPECT_INT(l.g.say_count, 1);
-    EXPECT_INT(l.g.say[0].word, READ_LEASE_ENDED);
-    EXPECT_INT(l.g.say[0].life, 72);
+    EXPECT_INT(l.g.outbox_count, 1);
+    EXPECT_INT(l.g.outbox[0].type, READ_LEASE_ENDED);
+    EXPECT_INT(l.g.outbox[0].incarnation, 72);
     hear(&l, 2, READ_LEASE_IDLE, 2, 40 + LEASE / 12);
     expect_required(&l, 0, 0);
     l.v.committed = l.voters[0].match = 15;
@@ -377,12 +379,12 @@ TEST(read_lease, a_leader_that_stops_ends_them)
     begin(&l, 5);
     read_lease_lead(&l.g, &l.v, 10);
     read_lease_end_all(&l.g);
-    EXPECT_INT(l.g.say_count, 0); /* it has granted none */
+    EXPECT_INT(l.g.outbox_count, 0); /* it has granted none */
     settle(&l);
     hear(&l, 2, READ_LEASE_WANTED, 1, 10);
     read_lease_end_all(&l.g);
-    EXPECT_INT(l.g.say_count, 1);
-    EXPECT_INT(l.g.say[0].word, READ_LEASE_ENDED);
+    EXPECT_INT(l.g.outbox_count, 1);
+    EXPECT_INT(l.g.outbox[0].type, READ_LEASE_ENDED);
 }
 
 /* In true time a reader ends before its grantor, and before a leader that was
