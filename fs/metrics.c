@@ -1,4 +1,4 @@
-/* Figures for who watches over a mount.  Asked now and then: some are added up
+/* The metrics of a mount. They are read rarely, so some totals are computed
  * only here. */
 
 #include "fs/cache/cache.h"

@@ -1,5 +1,5 @@
-/* The router: the session's operations, each of which finds the room that the
- * request belongs to, by its node number, its name, and who asks. */
+/* See router.h. The inode number, the name and the calling thread decide which
+ * table of operations handles a request. */
 
 #include <errno.h>
 
@@ -12,11 +12,11 @@
 
 /* clang-format off */
 #define FS_FILE struct fuse_file_info *file
-/* Whether it is of .keelfs, which decides if a request has two sides. */
+/* Whether the request is for .keelfs. One with two operands is if either is. */
 #define NODE fs_control_has(id)
 #define NAME fs_control_is_name(id, name)
 
-/* X(operation, room, error where .keelfs lacks it, parameters, arguments) */
+/* X(operation, table, error if the table lacks it, parameters, arguments) */
 #define FS_OPERATIONS(X) \
     X(lookup, of(req, NAME), ENOENT, (fuse_req_t req, fuse_ino_t id, const char *name), (req, id, name)) \
     X(mknod, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode, dev_t device), (req, id, name, mode, device)) \
@@ -53,16 +53,16 @@
     X(fsyncdir, of(req, NODE), 0, (fuse_req_t req, fuse_ino_t id, int data_only, FS_FILE), (req, id, data_only, file))
 /* clang-format on */
 
-typedef const struct fuse_lowlevel_ops *room;
+typedef const struct fuse_lowlevel_ops *op_table;
 
-static room of_programs(const struct fs *fs, bool control)
+static op_table of_programs(const struct fs *fs, bool control)
 {
     return fs->options.no_open ? &fs_noopen_operations
            : control           ? &fs_control_operations
                                : &fs_tree_operations;
 }
 
-static room of(fuse_req_t req, bool control)
+static op_table of(fuse_req_t req, bool control)
 {
     struct fs *fs = fuse_req_userdata(req);
     if (!control && fs_cache_is_own(fs, req)) {
@@ -72,9 +72,9 @@ static room of(fuse_req_t req, bool control)
                                                      : of_programs(fs, control);
 }
 
-/* What a helper has opened may be closed by another thread. */
-static room of_file(fuse_req_t req, bool control,
-                    const struct fuse_file_info *file)
+/* A file that a worker has opened may be closed by another thread. */
+static op_table of_file(fuse_req_t req, bool control,
+                        const struct fuse_file_info *file)
 {
     const struct fs *fs = fuse_req_userdata(req);
     return file->fh == 0 && !control && !fs->options.no_open
@@ -82,10 +82,10 @@ static room of_file(fuse_req_t req, bool control,
                : of(req, control);
 }
 
-#define ROUTE(operation, room_of, error, parameters, arguments)                \
+#define ROUTE(operation, table_of, error, parameters, arguments)               \
     static void route_##operation parameters                                   \
     {                                                                          \
-        room r = room_of;                                                      \
+        op_table r = table_of;                                                 \
         if (r->operation != NULL) {                                            \
             r->operation arguments;                                            \
         } else if (r != &fs_replay_operations && r != &fs_cache_operations) {  \
@@ -125,7 +125,7 @@ static void forget_multi(fuse_req_t req, size_t count,
     fuse_reply_none(req);
 }
 
-#define ROW(operation, room_of, error, parameters, arguments)                  \
+#define ROW(operation, table_of, error, parameters, arguments)                 \
     .operation = route_##operation,
 
 const struct fuse_lowlevel_ops fs_operations = {

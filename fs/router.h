@@ -1,12 +1,13 @@
-/* The router.  Each request belongs to one part of the mounted filesystem:
+/* Routes each FUSE request to one table of operations:
  *
- *   tree     the keys                    fs/ops/handlers.h
- *   replay   what a replay helper asks   fs/notify/answers.c
- *   control  .keelfs                     fs/control/control.h
+ *   tree     the keys                      fs/ops/handlers.h
+ *   replay   requests of replay workers    fs/notify/answers.c
+ *   cache    requests of lease threads     fs/cache/cache.h
+ *   control  .keelfs                       fs/control/control.h
  *   noopen   in place of tree and control  fs/noopen/noopen.h
  *
- * An operation that replay lacks is the tree's; one that control or noopen
- * lacks is refused. */
+ * An operation that replay or cache lacks goes to tree. One that control or
+ * noopen lacks is refused. */
 #ifndef FS_ROUTER_H
 #define FS_ROUTER_H
 

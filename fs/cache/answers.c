@@ -10,7 +10,8 @@ static double seconds(int64_t ns)
     return ns > 0 ? (double)ns / 1e9 : 0;
 }
 
-/* FS_CACHE_THREADS: none of the threads that have a job. */
+/* Returns the index of the busy thread that sent the request, or
+ * FS_CACHE_THREADS if none did. */
 static size_t sender(const struct fs_cache *cache, fuse_req_t req)
 {
     const uint32_t thread = (uint32_t)fuse_req_ctx(req)->pid;
@@ -88,8 +89,8 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     const size_t who = sender(cache, req);
     (void)id;
     (void)file;
-    /* After ESTALE the kernel walks again and ignores the name's timeout.  Any
-     * other error ends the system call, whose result nobody needs. */
+    /* After ESTALE the kernel repeats the path walk and ignores the name's
+     * timeout. Any other error ends the system call, whose result is unused. */
     const bool repeats = who == FS_CACHE_KEEPER && !cache->jobs[who].looked_up;
     (void)fuse_reply_err(req, repeats ? ESTALE : ECANCELED);
 }

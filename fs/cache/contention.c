@@ -1,10 +1,9 @@
-/* Grants to names that programs look up without pause.
+/* Helps to grant leases for names that programs look up constantly.
  *
  * A program's LOOKUP that is in flight when the pinner sets the timeout resets
- * it, and a thread in a tight loop nearly always has one in flight.  So once a
- * lease was lost that way, the next request of each such thread is held until
- * the pinner has tried again.  This affects only speed.
- */
+ * that timeout, and a thread in a tight loop nearly always has one in flight.
+ * So once a lease was lost that way, the next request of each such thread is
+ * delayed until the pinner has retried. This affects only speed. */
 
 #include <linux/fuse.h>
 #include <stdlib.h>
@@ -12,8 +11,8 @@
 
 #include "fs/cache/state.h"
 
-#define HOLD_NS    10000000LL  /* at most: the pinner may be blocked */
-#define BACKOFF_NS 100000000LL /* without holding, after that has happened */
+#define HOLD_NS    10000000LL  /* longest delay: the pinner may block */
+#define BACKOFF_NS 100000000LL /* no delays for this long after that */
 #define FILES_MAX  16          /* see provoke_requests() */
 
 struct held {
@@ -31,8 +30,9 @@ static size_t index_of(const struct fs_contention *c, uint32_t thread)
     return i;
 }
 
-/* A walk through the directory sends no further request if it ends at a cached
- * file, unless that has lost its attributes. */
+/* A path walk through the directory that ends at a cached file sends no further
+ * request that could be delayed. Invalidating the file's attributes forces
+ * one. */
 static void provoke_requests(const struct fs_pin *directory)
 {
     struct omap_node *at = omap_next(&directory->by_key);

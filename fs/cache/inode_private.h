@@ -1,4 +1,5 @@
-/* The part of an inode that decides on its lease. A handover resets it. */
+/* The fields of an inode that decide whether it gets a lease. A handover resets
+ * them. */
 #ifndef FS_CACHE_INODE_PRIVATE_H
 #define FS_CACHE_INODE_PRIVATE_H
 

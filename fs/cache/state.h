@@ -9,8 +9,8 @@
 /* The kernel rounds a timeout up to a tick, and its clock may lag by one. */
 #define FS_CACHE_TICKS_NS 20000000LL
 
-/* A name that is pinned or leased, or about to be.  Only its own timer and the
- * threads' reports free it. */
+/* A name that is pinned or leased, or about to be. It is freed only when its
+ * own timer fires or a thread reports. */
 struct fs_pin {
     struct fs_cache *cache;
     struct fs_node *node;  /* held */
@@ -23,17 +23,17 @@ struct fs_pin {
     struct list queued;    /* for the pinner, or if `dropping` for the keeper */
     struct list contended; /* in cache->contention.pins */
     struct fs_timer timer;
-    bool pinning; /* a pinner has it */
-    int fd;       /* in the threads' table; -1: none */
+    bool pinning; /* a pinner is working on it */
+    int fd;       /* in the threads' descriptor table; -1: none */
 
-    /* The lease.  The kernel keeps the name at least until `valid_ns`, and
-     * not beyond `end_ns`, which is 0 while there is none. */
+    /* The lease. The kernel keeps the name at least until `valid_ns` and at
+     * most until `end_ns`, which is 0 if there is no lease. */
     int64_t valid_ns, end_ns;
     int64_t term_ns;  /* the timeout that the kernel was given */
     int64_t limit_ns; /* what the store allows */
     bool granting;    /* the kernel may not have recorded the timeout yet */
     bool overtaken;   /* a program's LOOKUP has reset it meanwhile */
-    bool is_witness;  /* its key exists, and a deletion would be announced */
+    bool is_witness;  /* its key exists, and a deletion would be reported */
 
     int64_t idle_ns; /* when it is dropped, if it has no lease or children */
     bool dropping;   /* its lease is to be revoked, its descriptor closed */
@@ -44,8 +44,8 @@ struct fs_pin {
 
 /* Private to contention.c. */
 struct fs_contention {
-    struct list pins;     /* that the pinner is to try again */
-    uint32_t threads[64]; /* whose requests wait for that */
+    struct list pins;     /* that the pinner must retry */
+    uint32_t threads[64]; /* whose requests are delayed until then */
     size_t threads_count;
     struct list held;
     struct fs_timer timer;
@@ -69,8 +69,8 @@ struct fs_cache {
     struct fs_contention contention;
 
     size_t blocking;       /* leases that a change waits for */
-    bool owes;             /* kv_cache_revoked() */
-    struct fs_timer grace; /* the change stops waiting for descriptors */
+    bool owes;             /* the store waits for kv_cache_revoked() */
+    struct fs_timer grace; /* ends a change's wait for pins to close */
     int64_t grace_ns;
     struct list openers; /* calls of fs_cache_waits() */
 
@@ -87,16 +87,15 @@ int64_t fs_cache_now_ns(void);
 
 void fs_pins_init(struct fs_cache *cache);
 void fs_pins_fini(struct fs_cache *cache);
-/* Asks the pinner to pin and lease the inode's name, and the directories above.
- */
+/* Asks a pinner to pin and lease the inode's name and its ancestors. */
 void fs_pin_want(struct fs_cache *cache, struct fs_node *n);
-/* The pinner is being told to keep the name for that long. */
+/* Records that the reply to the pinner's LOOKUP has the timeout `term_ns`. */
 void fs_pin_grant(struct fs_pin *p, int64_t term_ns, int64_t limit_ns);
 /* Also makes the kernel discard replies that are in flight. */
 void fs_pin_invalidate_attr(const struct fs_pin *p);
-/* Revokes the lease and closes the pin.  True: that is not finished. */
+/* Revokes the lease and closes the pin. Returns true if that is in progress. */
 bool fs_pin_drop(struct fs_pin *p);
-/* The same for a change, which kv_cache_revoked() continues. */
+/* The same for a change, which waits until kv_cache_revoked() is called. */
 bool fs_pin_revoke(struct fs_pin *p);
 void fs_pin_job_done(struct fs_cache *cache, size_t who);
 
@@ -117,7 +116,7 @@ void fs_contention_release(struct fs_cache *cache);
 
 /* --- policy.c --- */
 
-/* For how long the kernel may keep the name from now on; 0: not at all. */
+/* Returns how long the kernel may cache the name from now; 0: not at all. */
 int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
                          const char *name, const struct fs_node *n,
                          int64_t *ret_limit_ns);

@@ -22,7 +22,8 @@ static void close_if_open(int fd)
 
 /* --- jobs --- */
 
-/* The path is a link in /proc that ends with the private mount. */
+/* The path is a link in /proc, which is valid only while the private mount
+ * exists. So the device is checked. */
 static int open_root(const struct fs_cache_threads *all)
 {
     const int fd = open(all->root, O_PATH | O_CLOEXEC);
@@ -127,7 +128,7 @@ static bool isolate(const struct fs_cache_threads *all)
     }
 }
 
-/* The pinners inherit its descriptor table, signal mask and name. */
+/* The pinners inherit the keeper's descriptor table, signal mask and name. */
 static void *keeper_main(void *arg)
 {
     struct fs_cache_threads *all = arg;

@@ -1,5 +1,5 @@
-/* The keeper and the pinners: threads that make system calls on the mount.
- * They share a descriptor table that nobody else has. */
+/* The keeper and the pinners: threads that make system calls on the mount. They
+ * share a descriptor table that is separate from the process's. */
 #ifndef FS_CACHE_THREADS_H
 #define FS_CACHE_THREADS_H
 
@@ -8,8 +8,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-/* The index of the keeper.  All others are pinners: several, to keep up with
- * programs that stat in parallel, as git does. */
+/* The index of the keeper. All other threads are pinners. There are several, to
+ * keep up with programs that stat in parallel, as git does. */
 #define FS_CACHE_KEEPER  0
 #define FS_CACHE_THREADS 9
 
@@ -44,7 +44,8 @@ struct fs_cache_threads {
     struct fs_cache_thread of[FS_CACHE_THREADS];
 };
 
-/* False: they cannot run here.  fs_cache_threads_stop() follows either way. */
+/* Returns false if the threads cannot be started. The caller must call
+ * fs_cache_threads_stop() in either case. */
 bool fs_cache_threads_start(struct fs_cache_threads *all, const char *root,
                             dev_t device);
 void fs_cache_threads_stop(struct fs_cache_threads *all);

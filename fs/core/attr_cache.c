@@ -1,11 +1,11 @@
-/* Attributes that the kernel keeps; see fs/core/attr_cache.h. */
+/* See attr_cache.h. */
 
 #include "fs/core/attr_cache.h"
 
 #include <errno.h>
 #include <sys/stat.h>
 
-#define TICK_S 1e-6 /* rounded up */
+#define TICK_S 1e-6 /* the kernel rounds it up to one tick */
 
 static bool may_keep(const struct fs *fs)
 {

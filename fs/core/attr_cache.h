@@ -1,21 +1,20 @@
-/* Attributes that the kernel takes from the answer to a look-up.
+/* Lets the kernel use the attributes in a LOOKUP reply.
  *
- * stat(2) is a look-up and a GETATTR.  Where this side is all of its cluster,
- * the look-up's answer is as good as the other's would be, if nobody has the
- * file open: then it holds for a tick of the kernel's clock, and there is no
- * GETATTR.  What asks by name looks up again; for all others a change takes the
- * attributes back before anybody hears of it.
- */
+ * stat(2) sends a LOOKUP and a GETATTR. In a single-node cluster both would
+ * return the same attributes, unless the file is open. So the attributes in the
+ * LOOKUP reply are valid for one tick of the kernel's clock, which saves the
+ * GETATTR. Any later call by path sends a new LOOKUP. For calls by descriptor,
+ * a change invalidates the attributes before it is acknowledged. */
 #ifndef FS_CORE_ATTR_CACHE_H
 #define FS_CORE_ATTR_CACHE_H
 
 #include "fs/core/inode.h"
 
-/* For how many seconds they hold; 0: GETATTR is to ask. */
+/* Returns the attribute timeout in seconds; 0 makes the kernel send GETATTR. */
 double fs_kept_attr_s(struct fs *fs, struct fs_node *n);
-/* Another has changed the file, or it is opened after a change that came before
- * the kernel knew it.  The notification takes no lock that a request may hold,
- * and waits for nobody. */
+/* Invalidates the cached attributes. Called when another client has changed the
+ * file, and at an open if that change came before the kernel had the inode. The
+ * notification takes no lock that a request may hold, and never blocks. */
 void fs_kept_attr_end(struct fs *fs, struct fs_node *n);
 
 #endif

@@ -1,4 +1,4 @@
-/* The attribute record as bytes. */
+/* Encodes and decodes the attribute record. */
 
 #include "fs/core/attr_record.h"
 
@@ -8,7 +8,7 @@
 #define MODE_ALL 07777
 #define KIND_MAX 15
 
-/* In the order in which they are written; what is newer comes behind them. */
+/* Fields are written in this order. New tags go at the end. */
 enum tag {
     TAG_NUMBER = 1,
     TAG_MODE,
@@ -22,7 +22,8 @@ enum tag {
     TAG_CALL
 };
 
-/* A field that is one varint, up to that; false: it is not. */
+/* Reads a field that is one varint of at most `max`. Returns false
+ * otherwise. */
 static bool read_number(struct bytes field, uint64_t max, uint64_t *ret)
 {
     struct reader r = {.left = field};
@@ -77,8 +78,8 @@ static void read_call(struct bytes field, struct fs_record *ret)
     }
 }
 
-/* A field that says nothing that can be is as if it were not there.  False: it
- * is an unknown one. */
+/* A field with an invalid value is ignored. Returns false for an unknown
+ * tag. */
 static bool read_field(uint64_t tag, struct bytes field, struct fs_record *ret)
 {
     uint32_t given = 0;

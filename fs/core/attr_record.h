@@ -1,11 +1,10 @@
-/* The attribute record of a key (kv_item.attrs): what a filesystem keeps beside
- * a value.  It is replicated with the key, moves with it, and is kept by a put
- * of the API.
+/* The attribute record of a key (kv_item.attrs), which holds a file's metadata.
+ * It is replicated with the key, moves with it, and survives a put through the
+ * API.
  *
  *   format 1:  u8 1, then fields, each: varint tag, varint size, bytes
  *
- * A field that this version does not know is kept as it is.  Pure.
- */
+ * Unknown fields are preserved. This module does no I/O. */
 #ifndef FS_CORE_ATTR_RECORD_H
 #define FS_CORE_ATTR_RECORD_H
 
@@ -13,13 +12,13 @@
 
 #include "lib/base/buf.h"
 
-/* What it may say; for the rest the mount's defaults hold. */
+/* The attributes that a record sets. The others have the mount's defaults. */
 enum fs_given {
     FS_GIVEN_MODE = 1,
     FS_GIVEN_UID = 2,
     FS_GIVEN_GID = 4,
     FS_GIVEN_TIMES = 8,
-    FS_GIVEN_WRITTEN = 16 /* with TIMES: a clock gave them, not a program */
+    FS_GIVEN_WRITTEN = 16 /* with TIMES: set by a write, not by utimes() */
 };
 
 /* The inotify events of the call that wrote a record, where its revision does
@@ -29,34 +28,34 @@ enum fs_raises {
     FS_RAISES_MODIFY = 2, /* it set mtime alone */
     FS_RAISES_ACCESS = 4, /* it set atime alone */
     FS_RAISES_CLOSE_WRITE = 8,
-    FS_RAISES_NOTHING = 16, /* but CREATE, of a new file */
+    FS_RAISES_NOTHING = 16, /* except CREATE, for a new file */
     FS_RAISES_ALL = 31
 };
 
 struct fs_record {
-    uint64_t number; /* st_ino, chosen by the mount that made the file; 0:
-                        none, then it follows from the store's identity */
-    uint32_t given;  /* of enum fs_given */
+    uint64_t number; /* st_ino, chosen by the mount that created the file; 0:
+                        derived from the key's identity in the store */
+    uint32_t given;  /* bits of enum fs_given */
     uint32_t mode;   /* permissions, setuid, setgid, sticky: 07777 */
     uint32_t uid, gid;
-    uint32_t kind;     /* as directories have it, DT_LNK; 0: an ordinary file */
-    uint32_t kind_sum; /* of the value with which it is that kind, as below */
+    uint32_t kind;     /* the file type, such as DT_LNK; 0: a regular file */
+    uint32_t kind_sum; /* checksum of the value for which `kind` is valid */
     uint32_t device;   /* st_rdev of DT_CHR and DT_BLK */
-    int64_t mtime_ns, atime_ns; /* Unix; as they were set */
-    uint32_t sum; /* of the value to which the times belong: kv_item's.  They
-                     end with it, whoever changes it */
+    int64_t mtime_ns, atime_ns; /* Unix time */
+    uint32_t sum; /* checksum of the value for which the times are valid, so
+                     that any change of the value voids them */
     int64_t changed_ns;  /* ctime; 0: not known */
-    uint32_t raises;     /* of enum fs_raises */
-    int64_t version;     /* of the key, to which those two belong: writers that
-                            do not know them keep them; 0: any */
-    struct bytes xattrs; /* a set of fs/core/xattr_codec.h; borrowed */
+    uint32_t raises;     /* bits of enum fs_raises */
+    int64_t version;     /* the key's version for which those two are valid, as
+                            older writers copy them unchanged; 0: any */
+    struct bytes xattrs; /* encoded as in xattr_codec.h; borrowed */
     struct bytes others; /* unknown fields, as they were read; borrowed */
 };
 
-/* Empty bytes are an empty record.  False: it is none of ours, or damaged; then
- * *ret is empty too. */
+/* Empty input is an empty record. Returns false, with *ret empty, if the record
+ * is damaged or has an unknown format. */
 bool fs_record_read(struct bytes from, struct fs_record *ret);
-/* What is given in `more` takes the place of what is there. */
+/* Overwrites the attributes in `r` with those that `more` sets. */
 void fs_record_give(struct fs_record *r, const struct fs_record *more);
 /* Appends the record; nothing when it is empty. */
 void fs_record_write(const struct fs_record *r, struct buf *to);

@@ -6,15 +6,15 @@
 
 #define FS_AUTHOR_XATTR "user.keelfs.author"
 
-/* Replaces `to` by the host, the user and the program.  The thread must be
- * waiting for a reply; 0: the program is left out. */
+/* Sets `to` to the host, the user and the program. The thread must be waiting
+ * for a reply. If it is 0, the program is left out. */
 void fs_author_of(struct fs *fs, uint32_t uid, uint32_t thread, struct buf *to);
 /* Sets the author of the call's request, if that may make a revision. */
 void fs_author_attach(struct fs_call *c);
-/* Makes an authorized request the mount's own, with its store user still in the
- * author, which is then stored in `storage`. */
+/* Makes an authorized request one of the mount's own. Its store user moves into
+ * the author, whose bytes are kept in `storage`. */
 void fs_author_drop_caller(struct kv_call *call, struct buf *storage);
-/* Ends a call for FS_AUTHOR_XATTR; `item` may be NULL. */
+/* Replies to a GETXATTR of FS_AUTHOR_XATTR. `item` may be NULL. */
 void fs_author_reply(struct fs_call *c, const struct kv_item *item);
 
 #endif

@@ -16,8 +16,9 @@ enum fs_cache_policy fs_cache_policy_of(const struct fs *fs)
     if (o->consistency == FS_SERIALIZABLE) {
         return replays ? FS_CACHES_UNTIL_REPLAYED : FS_CACHES_NOTHING;
     }
-    /* So do the local names of keys=plain.  Under a lease, only the replay of a
-     * rename moves the kernel's entry. */
+    /* The local names of keys=plain also change without a change of a key.
+     * Leases need replays, because only the replay of a rename moves the
+     * kernel's entry. */
     return o->kernel_cache && replays && fs->overlay == NULL &&
                    kv_allows_caches(fs->store)
                ? FS_CACHES_UNDER_LEASES

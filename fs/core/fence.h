@@ -11,13 +11,13 @@
 
 struct fs_request;
 
-/* Zeroed is empty. */
+/* A zeroed struct is an empty fence. */
 struct fs_fence {
     /* Filled in by fs_hooks.note_locks. */
     struct buf locks;
-    uint32_t thread; /* that was noted last, and its process */
+    uint32_t thread; /* the last one noted, and its process */
     uint32_t process;
-    uint64_t grants; /* the mount's counts at that time; 0: never */
+    uint64_t grants; /* the mount's counters at that time; 0: never noted */
     uint64_t losses;
     bool is_lost;
 
@@ -33,12 +33,12 @@ struct fs_fence {
     struct buf author;
 };
 
-/* The compare that holds while the record exists. */
+/* Returns a compare that is true while the lock record exists. */
 struct kv_compare fs_fence_compare(const struct fs_fence *f);
-/* Puts the fence around the request's transaction, just before it is sent. */
+/* Wraps the request's transaction in the fence, just before it is sent. */
 void fs_fence_put(struct fs_fence *f, struct fs_request *r);
-/* Restores the transaction, and makes the response that of the change alone.
- * False: nothing was done, so check the locks and send it again. */
+/* Unwraps the transaction and its response. Returns false if nothing was
+ * changed; the caller then checks the locks and resends it. */
 bool fs_fence_take(struct fs_fence *f, struct fs_request *r);
 void fs_fence_fini(struct fs_fence *f);
 

@@ -1,4 +1,4 @@
-/* Numbers are given again, those that were free last first. */
+/* See fh_table.h. The most recently freed number is reused first. */
 
 #include "fs/core/fh_table.h"
 

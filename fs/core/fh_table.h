@@ -1,20 +1,19 @@
-/* What the kernel has open, by the numbers that it keeps for us
- * (fuse_file_info.fh).  Not by address: another process may go on with them
- * (fs/handover.h).
- */
+/* Maps the numbers that the kernel keeps for open files and directories
+ * (fuse_file_info.fh) to their objects. Addresses would not survive a handover
+ * to another process (fs/handover.h). */
 #ifndef FS_CORE_FH_TABLE_H
 #define FS_CORE_FH_TABLE_H
 
 #include "fs/core/internal.h"
 
-/* Its number, never 0, until it is removed. */
+/* Returns the object's number, which is never 0. */
 uint64_t fs_opened_add(struct fs *fs, void *thing);
-/* The same with a number that the kernel has already, and nothing else. */
+/* Adds an object under an unused number that the kernel already has. */
 void fs_opened_put(struct fs *fs, uint64_t number, void *thing);
-void fs_opened_remove(struct fs *fs, uint64_t number); /* 0 is fine */
+void fs_opened_remove(struct fs *fs, uint64_t number); /* accepts 0 */
 void fs_opened_fini(struct fs *fs);
 
-/* NULL: 0, which stands for what there is nothing to remember of. */
+/* Returns NULL for 0, the number of an open that needs no state. */
 static inline void *fs_opened(const struct fs *fs, uint64_t number)
 {
     must(number <= fs->opened.count);

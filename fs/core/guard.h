@@ -1,11 +1,11 @@
-/* Changes that need a directory to be there still.
+/* Guards a change that requires its directory to still exist.
  *
- * A name made in a directory that was removed or renamed meanwhile would bring
- * the old one back, or land in another that has its name by now.  So the change
- * is made inside transactions that ask two things first: whether there is no
- * key, and whether all keys are newer than what the mount has seen, as they are
- * after a move.  The change runs when both compares fail, because the store
- * can stop reading at the first key that fails one. */
+ * A name created in a directory that was just removed or renamed would recreate
+ * that directory, or end up in another one that now has its name. So the change
+ * is nested in transactions with two compares: that the directory has no key,
+ * and that all its keys are newer than what the mount has seen, as they are
+ * after a move. The change runs when both compares fail, because the store can
+ * stop reading at the first key that fails one. */
 #ifndef FS_CORE_GUARD_H
 #define FS_CORE_GUARD_H
 
@@ -18,26 +18,28 @@ struct fs_guard_layer {
 };
 
 struct fs_guard {
-    struct buf below, end; /* of the directory */
-    uint64_t directory;    /* its inode; 0: whether keys are new is not asked */
+    struct buf below, end; /* the directory's key range */
+    uint64_t directory;    /* its inode; 0: the second compare is left out */
     struct fs_guard_layer layers[2]; /* the innermost first */
     /* MISSED: the directory was not there, and nothing was done. */
     enum { FS_GUARD_NONE, FS_GUARD_SET, FS_GUARD_MISSED } state;
 };
 
-/* The change is made unless the create revisions of all keys compare so. */
+/* Wraps the change so that it runs unless the create revision of every key in
+ * `keys` has the relation `result` to `revision`. */
 void fs_guard_wrap(struct fs_guard_layer *layer, struct kv_keys keys,
                    enum kv_compare_result result, int64_t revision,
                    struct kv_txn_spec *change);
-/* The response of a change that its layer has let pass. */
-void fs_guard_unwrap(struct kv_txn_result *answer);
+/* Strips one layer from the response of a change that has run. */
+void fs_guard_unwrap(struct kv_txn_result *response);
 
-/* Puts the guard around the change; `below` is the directory's beginning.
- * Does nothing if the directory cannot go, or needs no key to be there. */
+/* Wraps the change in the guard. `below` is the directory's key prefix. Does
+ * nothing if the directory cannot be removed, or exists without any key. */
 void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
                   struct kv_txn_spec *change);
-/* Makes the response that of the change alone, or sets FS_GUARD_MISSED. False:
- * nothing was done although the directory is the same, so send it again. */
+/* Unwraps the response, or sets FS_GUARD_MISSED. Returns false if the change
+ * did not run although the directory is the same; the caller then resends
+ * it. */
 bool fs_guard_take(struct fs *fs, struct fs_guard *g, struct kv_txn *txn);
 void fs_guard_fini(struct fs_guard *g);
 

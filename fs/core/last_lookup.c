@@ -1,6 +1,6 @@
-/* What each thread looked up last. A request does not say whether it came by a
- * path or by a descriptor; one that follows a LOOKUP of its node is taken to be
- * by path. */
+/* Records each thread's last LOOKUP. A request does not show whether it came by
+ * path or by descriptor, so one that follows a LOOKUP of its inode is assumed
+ * to be by path. */
 
 #include "fs/core/call.h"
 

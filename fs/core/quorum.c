@@ -10,11 +10,11 @@
 #define SECOND_NS INT64_C(1000000000)
 #define POLL_NS   (SECOND_NS / 4) /* for a leader, while there is one */
 
-/* How long the mount point waits for the store; and if that has no leader, or
- * has just failed to respond. */
-#define HURRY_NS        (SECOND_NS / 2)
-#define HURRY_SILENT_NS (SECOND_NS / 10)
-/* The next request of a system call comes sooner than this. */
+/* How long a call on the mount point waits for the store. The shorter time
+ * applies if the store has no leader, or has just failed to respond. */
+#define BRIEF_WAIT_NS   (SECOND_NS / 2)
+#define BRIEFER_WAIT_NS (SECOND_NS / 10)
+/* Two requests of one system call are less than this far apart. */
 #define SAME_CALL_NS SECOND_NS
 
 /* Notices the loss and the return of a leader, even while no call arrives. */
@@ -106,7 +106,7 @@ void fs_stale_carry(struct fs_carry *c)
 
 int64_t fs_read_timeout_ms(const struct fs *fs)
 {
-    /* A read must outlast the time in which a loss goes unnoticed. */
+    /* A read must not time out before the loss of the quorum is detected. */
     return fs->options.available && fs->detection_ms > fs->options.timeout_ms
                ? fs->detection_ms
                : fs->options.timeout_ms;
@@ -126,7 +126,8 @@ void fs_call_hurry(struct fs_call *c, fs_fallback *fallback)
     const bool responds =
         fs_status(fs).writable &&
         (fs->fallback_ns == 0 || fs->now_ns - fs->fallback_ns > SAME_CALL_NS);
-    const int64_t at_ns = fs->now_ns + (responds ? HURRY_NS : HURRY_SILENT_NS);
+    const int64_t at_ns =
+        fs->now_ns + (responds ? BRIEF_WAIT_NS : BRIEFER_WAIT_NS);
     c->fallback = fallback;
     if (at_ns < c->request.deadline_ns) {
         fs_request_start(&c->request, at_ns);

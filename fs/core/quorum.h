@@ -7,12 +7,12 @@
 /* Whether a write that begins now may succeed: there is a leader, or one is
  * expected soon and calls wait for it.  Otherwise writes fail with EROFS. */
 bool fs_is_writable(struct fs *fs);
-/* Polls for a leader from now on, so that fs_is_writable() knows how long it
- * has been gone even if the store does not say. */
+/* Starts polling for a leader, so that fs_is_writable() knows how long there
+ * has been none even if the store does not report that. */
 void fs_poll_leader(struct fs *fs);
 
-/* The Unix time in seconds since which the mount shows the last known state;
- * 0: it does not. */
+/* Returns the Unix time, in seconds, since which the mount has shown the last
+ * known state, or 0 if it shows the current one. */
 int64_t fs_stale_since_s(const struct fs *fs, const struct kv_status *status);
 /* Whether consistency=available has fallen back to the last known state. */
 bool fs_is_stale(const struct fs *fs);
@@ -25,8 +25,8 @@ int64_t fs_read_timeout_ms(const struct fs *fs);
 /* The deadline of a call that begins now. */
 int64_t fs_call_deadline_ns(struct fs *fs, enum fs_call_kind kind);
 
-/* For a call on the mount point that df or stat makes: it waits only briefly,
- * and then goes to `fallback`. */
+/* Shortens the deadline of a call on the mount point, such as those of df and
+ * stat. When it passes, the call continues with `fallback`. */
 void fs_call_hurry(struct fs_call *c, fs_fallback *fallback);
 
 #endif

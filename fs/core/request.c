@@ -66,7 +66,7 @@ static void note_denial(const struct fs_request *r)
     }
 }
 
-/* Nothing was done, and another attempt may succeed at once. */
+/* Retries at once a request that changed nothing, unless it was canceled. */
 static void repeat(struct fs_request *r)
 {
     if (r->canceled == ST_OK) {
@@ -169,7 +169,7 @@ bool fs_request_cancel(struct fs_request *r, enum status why)
     if (r->sent) {
         kv_cancel(r->kv, &r->call); /* the response follows */
     } else if (busy) {
-        /* It has waited for a leader all that time. */
+        /* It spent all its time waiting for a leader. */
         fs_request_stop(r);
         r->ops->done(r, why == ST_TIMEOUT ? ST_NO_LEADER : why);
     }
@@ -185,7 +185,7 @@ void fs_request_abandon(struct fs_request *r)
 uint64_t fs_value_size_max(struct fs *fs, struct bytes key)
 {
     const struct kv_status status = fs_status(fs);
-    /* A publication names the key a few times beside the value. */
+    /* Besides the value, a publication contains the key several times. */
     const uint64_t rest = FS_REQUEST_OVERHEAD + 4 * key.size;
     if (status.value_bytes_max > status.request_bytes_max) {
         return status.value_bytes_max;

@@ -39,15 +39,15 @@ struct fs_request {
     enum fs_request_type type;
     struct kv_caller caller; /* storage for call.caller */
     struct fs_guard guard;   /* of a transaction */
-    struct fs_fence *fence;  /* around that, while it is sent; or NULL */
+    struct fs_fence *fence;  /* wraps the transaction in flight; or NULL */
 
     struct fs *fs;
     struct kv *kv; /* fs->kv, unless the owner changes it while idle */
     const struct fs_request_ops *ops;
     bool sent;
-    enum status canceled; /* the reason; ST_OK: it is not */
+    enum status canceled; /* the reason; ST_OK: not canceled */
     int64_t deadline_ns;  /* 0: only call.timeout_ms limits it */
-    uint32_t progress;    /* call.progress when that was set */
+    uint32_t progress;    /* call.progress when the deadline was set */
     struct fs_timer deadline, retry;
 };
 
@@ -72,10 +72,10 @@ static inline bool fs_request_is_busy(const struct fs_request *r)
     return r->sent || heap_has(&r->retry.node);
 }
 
-/* False: it was not busy, so done() is not called.  A canceled write may still
- * take place. */
+/* Returns false if the request was not busy; done() is then not called. A
+ * canceled write may still be committed. */
 bool fs_request_cancel(struct fs_request *r, enum status why);
-/* When the mount closes: stops the timers and cancels what is sent. */
+/* Called when the mount closes. Stops the timers and cancels the request. */
 void fs_request_abandon(struct fs_request *r);
 
 #endif

@@ -1,4 +1,4 @@
-/* Numbers, bytes, and what refers to something else. */
+/* Serializes numbers, byte strings and references for a handover. */
 
 #include "fs/core/serialize.h"
 
@@ -92,7 +92,8 @@ static uint64_t number_of(struct fs_carry *c, const struct payload *p)
     return 0;
 }
 
-/* 0: none; 1: bytes that follow; else those that followed as the so-manieth. */
+/* A payload is written only once. The varint is 0 for NULL, 1 if the bytes
+ * follow, and otherwise 2 plus the index of an earlier payload. */
 void fs_carry_payload(struct fs_carry *c, struct payload **p)
 {
     if (!c->loads) {
@@ -149,7 +150,8 @@ void fs_carry_record(struct fs_carry *c, struct fs_record *r)
 size_t fs_carry_count(struct fs_carry *c, size_t count)
 {
     CARRY(c, count);
-    if (c->loads && count > c->from.left.size) { /* each takes a byte */
+    if (c->loads &&
+        count > c->from.left.size) { /* an item needs 1 byte or more */
         c->from.failed = true;
         return 0;
     }

@@ -1,4 +1,4 @@
-/* The timers of a mount, driven by its owner's clock. */
+/* The timers of a mount. Its owner drives them by calling fs_on_time(). */
 
 #include "fs/core/internal.h"
 

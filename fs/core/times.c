@@ -5,7 +5,8 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 
-/* A clock that is further ahead is taken for broken, and is not followed. */
+/* A clock that is further ahead than this is assumed to be wrong, and
+ * ignored. */
 #define SKEW_MAX_NS INT64_C(600000000000)
 
 #define TIMES ((uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN))
@@ -116,7 +117,7 @@ void fs_times_keep(const struct fs *fs, const struct fs_node *n,
 {
     r->changed_ns = fs_ctime_of(n);
     r->raises = n->record.raises;
-    /* On stock etcd a change of attributes makes no version. */
+    /* On stock etcd, changing attributes does not increase the version. */
     r->version = fs->plain || n->directory ? 0
                  : n->state == FS_NODE_NEW ? 1
                  : n->version == 0         ? 0
@@ -145,7 +146,8 @@ void fs_times_merge(const struct fs_node *n, const struct fs_record *pending,
     const int64_t ctime_ns = fs_ctime_of(n);
     r->changed_ns = ctime_ns;
     fs_record_give(r, pending);
-    /* An mtime beyond ctime was set by a program, and orders nothing. */
+    /* An mtime later than the ctime was set by a program, so it says nothing
+     * about the order of writes. */
     if (fs_node_exists(n) && (pending->given & FS_GIVEN_WRITTEN) != 0 &&
         pending->mtime_ns <= mtime_ns && mtime_ns <= ctime_ns) {
         r->mtime_ns = r->atime_ns = after(ctime_ns);

@@ -1,4 +1,4 @@
-/* Extended attributes as bytes. */
+/* See xattr_codec.h. */
 
 #include "fs/core/xattr_codec.h"
 

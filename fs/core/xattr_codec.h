@@ -1,9 +1,8 @@
-/* Extended attributes as bytes: a set of them, as the record beside a key has
- * it (fs/core/attr_record.h), or changes to be made to one.
+/* Encodes a file's set of extended attributes for the attribute record
+ * (fs/core/attr_record.h), and lists of changes to such a set.
  *
- *   each: sized name; varint, 0: removed, else the value's size and 1; value
- *
- * Pure. */
+ * Each entry is the name with its size, a varint, and the value. The varint is
+ * the value's size plus 1, or 0 for a removal. This module does no I/O. */
 #ifndef FS_CORE_XATTR_CODEC_H
 #define FS_CORE_XATTR_CODEC_H
 
@@ -11,25 +10,28 @@
 
 #include "lib/base/codec.h"
 
-/* Bytes of a file's names, with NULs, and values. */
+/* The limit on the total size of a file's names, with their NULs, and
+ * values. */
 #define FS_XATTRS_MAX 65536
 
 struct fs_xattr {
     struct bytes name, value; /* borrowed */
-    bool removed;             /* only among changes */
+    bool removed;             /* only in a list of changes */
 };
 
-/* The next one; false: there is none, or what comes is damaged. */
+/* Reads the next entry. Returns false at the end, or if the entry is
+ * damaged. */
 bool fs_xattrs_next(struct reader *r, struct fs_xattr *ret);
 bool fs_xattrs_find(struct bytes set, struct bytes name, struct fs_xattr *ret);
 /* Appends all names, each ended by a NUL. */
 void fs_xattrs_names(struct bytes set, struct buf *to);
 void fs_xattrs_add(const struct fs_xattr *x, struct buf *to);
-/* Appends what the set, or the changes, become by later changes. */
+/* The first function appends the set that results from applying `changes`. The
+ * second merges two lists of changes, and so keeps the removals. */
 void fs_xattrs_change(struct bytes set, struct bytes changes, struct buf *to);
 void fs_xattrs_change_more(struct bytes before, struct bytes changes,
                            struct buf *to);
-/* What of FS_XATTRS_MAX it takes. */
+/* Returns the size of the set, as counted against FS_XATTRS_MAX. */
 size_t fs_xattrs_size(struct bytes set);
 
 #endif

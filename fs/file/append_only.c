@@ -1,12 +1,10 @@
-/* Large values of which only the end matters.
+/* Appends to a large value without fetching it.
  *
- * Who opens a file to append to it, and not to read, sees nothing of what is
- * there.  So a large value is not fetched for that: the view, and the writing
- * that begins with it, know the size and the checksum of what stands before
- * them, and what is published is what was appended (kv_put.behind).  Whoever
- * needs more of it, as a process that reads its own log, or cuts it, fetches
- * the bytes then.
- */
+ * A process that opens a file only to append cannot read it, so a large value
+ * is not fetched at that open. The handle and its write buffer know only the
+ * size and checksum of the existing bytes, and only the appended bytes are
+ * published (kv_put.behind). The value is fetched later if it is needed, for
+ * example when the process reads its own log or truncates it. */
 
 #include <fcntl.h>
 
@@ -54,9 +52,10 @@ static int64_t revision_of(const struct fs_handle *h)
     return h->writing != NULL ? h->writing->base_revision : h->pinned_revision;
 }
 
-/* The very bytes, with which a later revision may begin, when they are
- * compacted or had another name then; or all of that one, when the view has
- * shown nothing. */
+/* Handles the response to a fetch. If the handle's revision was compacted, or
+ * the file had another name then, the newest revision is tried. Its start is
+ * used if that matches the checksum; otherwise all of it is, provided that the
+ * handle has not shown any bytes. */
 static void fetched(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -70,7 +69,7 @@ static void fetched(struct fs_call *c)
     const bool is_newest = range->revision == newest;
     if (!fs_node_shows(c->node, h) || fs_handle_before(h)->size == 0 ||
         (!is_newest && range->revision != revision_of(h))) {
-        c->after(c); /* which asks for another, if it has to */
+        c->after(c); /* which fetches again if necessary */
         return;
     }
     struct kv_item item = {0};
@@ -109,6 +108,6 @@ void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
     }
     struct kv_range_spec *range = fs_call_read(c, h->node);
     range->revision = revision_of(h);
-    range->serializable = true; /* what is known here already */
+    range->serializable = true; /* this mount has seen the revision */
     fs_call_ask(c, fetched);
 }

@@ -1,20 +1,19 @@
-/* Who has an open file description still.
+/* Finds out whether any process still has a handle's open file description.
  *
- * The kernel tells each close of a copy and the last one alike, and nobody
- * waits for what comes after.  So the descriptors of those who may have a copy
- * are looked at: who opened it, wrote it or closes it now, and what they have
- * forked since it was opened.  The one that is being closed is out of its
- * table.  A process whose parent has exited is in nobody's list of children: it
- * is found as an ancestor of the closer, or among the processes that are newer
- * than the open.
+ * The kernel sends the same FLUSH for every close, including the last, and
+ * close(2) does not wait for the RELEASE that follows. So this file searches
+ * the descriptors of the processes that may have a copy: those that opened the
+ * file, wrote to it or are closing it, and their children since the open. The
+ * descriptor being closed has already left its table. A process whose parent
+ * has exited is in no list of children. It is found as an ancestor of the
+ * closing process, or among the processes that are newer than the open.
  *
- * Descriptions of one file are told apart by their access mode and position,
- * which copies share.  (kcmp(2) would tell them apart for certain, but waits
- * for a process that is in execve(), which may be closing this very file.)
+ * Descriptions of one file are distinguished by their access mode and offset,
+ * which copies share. (kcmp(2) would be exact, but it waits for a process that
+ * is in execve(), which may be closing this very file.)
  *
- * The search runs on the loop's thread, so it has a budget.  If that is used
- * up, or a process cannot be seen, the answer is "unknown", never "nobody".
- */
+ * The search runs on the event loop, so it has a budget. If that runs out, or a
+ * process is hidden, the result is FS_HELD_UNKNOWN, never FS_HELD_NOT. */
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -24,9 +23,9 @@
 
 #define PROCESSES_MAX   64
 #define DESCRIPTORS_MAX 32
-#define BUDGET          1500 /* system calls, about: a few milliseconds */
-#define CHEAP           64   /* of them, for the first try to find children */
-#define ORPHANS_BUDGET  300  /* at most, to look at unrelated processes */
+#define BUDGET          1500 /* roughly in system calls: a few ms */
+#define CHEAP           64   /* for the first attempt to find children */
+#define ORPHANS_BUDGET  300  /* at most, for unrelated processes */
 
 struct search {
     const struct fs *fs;
@@ -35,10 +34,9 @@ struct search {
     size_t groups_count;
     struct fs_descriptor found[DESCRIPTORS_MAX];
     size_t found_count;
-    uint32_t
-        newest; /* no thread up to this one is left to be found; 0: unknown */
+    uint32_t newest; /* thread IDs up to this one are checked; 0: unknown */
     size_t budget;
-    bool blind; /* a process or its descriptors were not seen */
+    bool incomplete; /* a process or its descriptors could not be read */
 };
 
 static bool has(const struct search *s, uint32_t group)
@@ -59,7 +57,7 @@ static void add_group(struct search *s, uint32_t group)
     if (group != 0 && s->groups_count < PROCESSES_MAX) {
         s->groups[s->groups_count++] = group;
     } else {
-        s->blind = true;
+        s->incomplete = true;
     }
 }
 
@@ -78,7 +76,7 @@ static void add_descriptor(struct search *s, const struct fs_descriptor *d)
     }
 }
 
-static void look_at(struct search *s, uint32_t group, uint32_t waits)
+static void scan_descriptors(struct search *s, uint32_t group, uint32_t waits)
 {
     const struct fs_system *system = &s->fs->system;
     const struct fs_file file = {.number = s->of->node->id,
@@ -90,14 +88,15 @@ static void look_at(struct search *s, uint32_t group, uint32_t waits)
     struct fs_descriptor some[DESCRIPTORS_MAX];
     const size_t count =
         system->descriptors(group, &file, some, count_of(some));
-    s->blind = s->blind || count >= count_of(some);
+    s->incomplete = s->incomplete || count >= count_of(some);
     for (size_t i = 0; count != FS_UNSEEN && i < count; i++) {
         add_descriptor(s, &some[i]);
     }
 }
 
-/* How many views of the file these processes have opened the same way. */
-static size_t count_views(const struct search *s)
+/* Counts the file's handles that the processes of the search use with the same
+ * access mode. */
+static size_t count_handles(const struct search *s)
 {
     size_t count = 0;
     list_each (at, &s->of->node->handles) {
@@ -117,8 +116,8 @@ static size_t count_views(const struct search *s)
     return count;
 }
 
-/* Whether no other view of the file was opened the same way. */
-static bool is_only_view(const struct fs_handle *of)
+/* Whether no other handle of the file has the same access mode. */
+static bool is_only_handle(const struct fs_handle *of)
 {
     list_each (at, &of->node->handles) {
         const struct fs_handle *h =
@@ -131,8 +130,8 @@ static bool is_only_view(const struct fs_handle *of)
     return true;
 }
 
-/* Asks all threads that began since the open for their parents.  False: that
- * would take more than `limit`. */
+/* Finds children by reading the parent of every thread that started since the
+ * open. Returns false if that would cost more than `limit`. */
 static bool add_newer(struct search *s, size_t limit)
 {
     const struct fs_system *system = &s->fs->system;
@@ -150,7 +149,8 @@ static bool add_newer(struct search *s, size_t limit)
     return true;
 }
 
-/* Reads the list of children of each of its threads.  False: likewise. */
+/* Finds children by reading the list of each thread of the process. Returns
+ * false if that fails or would cost more than `limit`. */
 static bool add_children(struct search *s, uint32_t group, size_t limit)
 {
     uint32_t children[PROCESSES_MAX];
@@ -165,7 +165,8 @@ static bool add_children(struct search *s, uint32_t group, size_t limit)
     return count != FS_UNSEEN;
 }
 
-/* Either way may be the short one.  `threaded`: it is known to have threads. */
+/* Either method may be the cheaper one, so each is first tried with a small
+ * budget. `threaded`: the process is known to have several threads. */
 static bool add_forked(struct search *s, uint32_t group, bool threaded)
 {
     const size_t cheap = s->budget < CHEAP ? s->budget : CHEAP;
@@ -174,7 +175,8 @@ static bool add_forked(struct search *s, uint32_t group, bool threaded)
            add_children(s, group, s->budget);
 }
 
-/* Whether the process began after the open, by its number. */
+/* Whether the process started between the open and the closing process, judged
+ * by its ID, which may have wrapped around. */
 static bool is_newer(const struct search *s, uint32_t group, uint32_t closer)
 {
     const uint32_t from = s->of->newest;
@@ -182,24 +184,26 @@ static bool is_newer(const struct search *s, uint32_t group, uint32_t closer)
                                        : group > from || group < closer);
 }
 
-/* The closer has inherited its descriptor from these. */
+/* Adds the ancestors from which the closing process inherited its
+ * descriptor. */
 static void add_ancestors(struct search *s, uint32_t closer)
 {
     uint32_t up = closer;
-    while (!s->blind && !fs_handle_has_user(s->of, up) &&
+    while (!s->incomplete && !fs_handle_has_user(s->of, up) &&
            (up = s->fs->system.parent(up)) > 1 && is_newer(s, up, closer)) {
         add_group(s, up);
     }
 }
 
-/* Whether a process that no list of children has led to has the description.
- * Most of those are unrelated, and on a busy machine no close would publish if
- * each counted. So an unfinished search holds back only an empty value. */
+/* Searches the newer processes that were in no list of children. Most of them
+ * are unrelated, and on a busy machine no close would publish if all had to be
+ * checked. So an unfinished search only delays a write that empties the
+ * file. */
 static enum fs_held held_by_orphan(struct search *s)
 {
     const struct fs_system *system = &s->fs->system;
     const uint32_t from = s->of->newest;
-    if (from == 0 || !is_only_view(s->of)) {
+    if (from == 0 || !is_only_handle(s->of)) {
         return FS_HELD_NOT;
     }
     const uint32_t newest = system->newest();
@@ -210,7 +214,7 @@ static enum fs_held held_by_orphan(struct search *s)
         s->budget -= FS_FILE_COST;
         if (!has(s, id) && system->parent(id) != 0 &&
             system->thread_group(id) == id) {
-            look_at(s, id, 0);
+            scan_descriptors(s, id, 0);
         }
     }
     const struct fs_writing *w = s->of->writing;
@@ -231,16 +235,16 @@ enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
         add_group(&s, h->users[i]);
     }
     add_ancestors(&s, closer);
-    for (size_t i = 0; i < s.groups_count && !s.blind; i++) {
-        look_at(&s, s.groups[i], s.groups[i] == closer ? thread : 0);
-        if (s.found_count > 0 && s.found_count >= count_views(&s)) {
+    for (size_t i = 0; i < s.groups_count && !s.incomplete; i++) {
+        scan_descriptors(&s, s.groups[i], s.groups[i] == closer ? thread : 0);
+        if (s.found_count > 0 && s.found_count >= count_handles(&s)) {
             return FS_HELD;
         }
-        if (!s.blind && !add_forked(&s, s.groups[i], thread != closer)) {
-            s.blind = true;
+        if (!s.incomplete && !add_forked(&s, s.groups[i], thread != closer)) {
+            s.incomplete = true;
         }
     }
-    if (s.blind) {
+    if (s.incomplete) {
         return FS_HELD_UNKNOWN;
     }
     return held_by_orphan(&s);

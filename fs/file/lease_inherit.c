@@ -1,4 +1,4 @@
-/* What a file leaves behind with its name. */
+/* See lease_inherit.h. */
 
 #include "fs/file/lease_inherit.h"
 
@@ -11,14 +11,15 @@
 #define KEPT_MAX 256
 
 struct fs_behind {
-    struct list link; /* in fs->behind, oldest first */
+    struct list link; /* in fs->inheritances, oldest first */
     struct buf key;
     struct buf backup; /* empty: none */
-    int64_t lease;     /* 0: it has ended */
+    int64_t lease;     /* 0: it has expired */
     uint32_t process;
     int64_t until_ns;
 
-    /* What takes the lease from the backup, if that has it still. */
+    /* The transaction that detaches the lease from the backup, if the backup
+     * still has it. */
     struct kv_compare has_it;
     struct kv_op detach;
     struct kv_txn_spec take;
@@ -48,7 +49,7 @@ void fs_behind_fini(struct fs *fs)
     }
 }
 
-/* After it has forgotten what is too old. */
+/* Also drops the entries that have expired. */
 static struct fs_behind *find(struct fs *fs, struct bytes key)
 {
     struct fs_behind *found = NULL;
@@ -163,7 +164,7 @@ void fs_behind_carry(struct fs_carry *c)
             at = &b->link;
         }
     }
-    /* New files that have taken theirs already. */
+    /* Unpublished new files that have already inherited a lease. */
     const size_t taken = fs_carry_list(c, &fs->pending);
     at = &fs->pending;
     for (size_t i = 0; i < taken; i++) {

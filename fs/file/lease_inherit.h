@@ -1,13 +1,12 @@
-/* What a file leaves behind with its name.
+/* Passes a file's lease on to the file that replaces it.
  *
- * Programs that save a file rename the old one to a backup, or remove it, and
- * make its name again, each in its own way.  The lease belongs to the name:
- * when the same process makes it again soon, the new file gets the lease, and
- * the backup loses it, in one transaction.
+ * Many programs save a file by removing it or renaming it to a backup, and then
+ * creating the name again. The lease belongs to the name: if the same process
+ * recreates the name soon, the new file gets the lease and the backup loses it,
+ * in one transaction.
  *
- * What is called after the file is a backup of it.  Any other name is one that
- * the file was moved to, with all it has.
- */
+ * A new name counts as a backup if it contains the old name. A file that is
+ * renamed to any other name takes its lease along. */
 #ifndef FS_FILE_LEASE_INHERIT_H
 #define FS_FILE_LEASE_INHERIT_H
 
@@ -15,22 +14,23 @@
 
 struct fs_behind;
 
-/* The call is about to take the file c->target from its name; to c->other, or
- * for good. */
+/* Remembers the lease of the file c->target, which the call is about to remove
+ * or to rename to c->other. */
 void fs_behind_leave(struct fs_call *c);
-/* What there is for a thread that makes the name again: the caller's from now
- * on.  NULL: nothing. */
+/* Returns what the thread's process remembered for `key`, or NULL. The caller
+ * owns the result. */
 struct fs_behind *fs_behind_take(struct fs *fs, struct bytes key,
                                  uint32_t thread);
-/* The new file takes `b`, which may be NULL, for its first publication. */
+/* Gives `b`, which may be NULL, to a new file for its first publication. */
 void fs_behind_inherit(struct fs_node *n, struct fs_behind *b);
-/* The put, of the new file, attaches the lease; returns how many operations
- * take it from the backup: 0 or 1.  They refer to b until they are answered. */
+/* Attaches the lease to the new file's put. Returns the number of operations, 0
+ * or 1, that it has put in `ret` to detach the lease from the backup. They
+ * point into `b`, which must outlive the request. */
 size_t fs_behind_give(struct fs_behind *b, struct kv_put *put,
                       struct kv_op *ret);
-/* The store says that the lease has ended: there is nothing to give. */
+/* Called when the store reports that the lease has expired. */
 void fs_behind_end(struct fs_behind *b);
-void fs_behind_free(void *behind); /* NULL is fine */
+void fs_behind_free(void *behind); /* accepts NULL */
 void fs_behind_fini(struct fs *fs);
 
 #endif

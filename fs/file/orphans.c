@@ -18,7 +18,7 @@
 struct fs_orphans {
     struct fs_request request;
     struct buf key;   /* of the request */
-    uint64_t fetched; /* the node that the request is for */
+    uint64_t fetched; /* the inode that the request is for */
     size_t first, count;
     struct {
         uint64_t id;
@@ -26,7 +26,8 @@ struct fs_orphans {
     } queue[QUEUE_MAX];
 };
 
-/* The node, if its value is still wanted and there is room for it; or NULL. */
+/* Returns the inode if its value is still needed and fits the memory limit, and
+ * otherwise NULL. */
 static struct fs_node *wanted(struct fs *fs, uint64_t id)
 {
     struct fs_node *n = fs_node_numbered(fs, id);
@@ -66,7 +67,7 @@ static void fetch_next(struct fs_request *r)
     }
 }
 
-/* After a failure an open asks the store itself. */
+/* If the fetch fails, a later open reads the value from the store. */
 static void on_value(struct fs_request *r, enum status st)
 {
     struct fs_orphans *o = r->fs->orphans;

@@ -8,17 +8,18 @@
 
 #include "fs/core/call.h"
 
-/* The file has just lost its name. */
+/* Called when the file has just lost its name. */
 void fs_orphan_add(struct fs *fs, struct fs_node *n);
 /* Calls `next` with the last value of c->node, or ends the call. */
 void fs_orphan_read(struct fs_call *c,
                     void (*next)(struct fs_call *c,
                                  const struct kv_item *item));
-/* Whether the call may begin to write c->node: it found the file by its name,
- * or the file is open. Through a bind mount alone it may not, since its caller
- * would take the write for stored. */
+/* Whether the call may start writing to c->node: it found the file by name, or
+ * the file is open. A write through a bind mount alone is refused, because the
+ * caller would assume that the data was stored. */
 bool fs_orphan_takes_writes(const struct fs_call *c);
-/* When the mount closes, and after its nodes were freed. */
+/* The first is called when the mount closes, the second after its inodes were
+ * freed. */
 void fs_orphans_stop(struct fs *fs);
 void fs_orphans_free(struct fs *fs);
 

@@ -60,7 +60,7 @@ bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread, struct stat *attr)
     const bool resizes =
         size > (uint64_t)attr->st_size ||
         (size < (uint64_t)attr->st_size && !shows_committed(n, thread));
-    /* The next open drops the pages of a file that nobody has open. */
+    /* If the file is not open, the next open drops its pages. */
     const bool stale = n->file->stale_pages && !list_is_empty(&n->handles);
     n->file->stale_pages = false;
     if (resizes) {

@@ -21,7 +21,7 @@ struct fs_reading {
     bool in_order;     /* this pass began at 0 and has skipped nothing */
     uint64_t read_to;  /* the offset after the last read */
     int64_t read_ns;   /* when that was; 0: there was none */
-    int64_t waited_ns; /* since when reads at the end find nothing; or 0 */
+    int64_t waited_ns; /* since when reads have hit the end; or 0 */
     bool renews;       /* it moves at the next use, as after a lock's grant */
     /* A stat by name moved it to a value that does not continue at `read_to`.
      * A handover clears this. */

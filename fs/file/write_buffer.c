@@ -1,4 +1,5 @@
-/* Writings: what a family has written and not published, and who shares it. */
+/* Write buffers: the unpublished edits of a process and its descendants, and
+ * the handles that share them. */
 
 #include <fcntl.h>
 #include <stdlib.h>
@@ -12,7 +13,7 @@
 
 #define GENERATIONS_MAX 64
 
-/* --- whose it is --- */
+/* --- finding a process's buffer --- */
 
 static bool has_user(const struct fs_writing *w, uint32_t group)
 {
@@ -25,7 +26,8 @@ static bool has_user(const struct fs_writing *w, uint32_t group)
     return false;
 }
 
-/* The file's first writing that fits (NULL: any); NULL: there is none. */
+/* Returns the file's first write buffer for which `fits` is true, or NULL. If
+ * `fits` is NULL, any buffer matches. */
 static struct fs_writing *first_of(const struct fs_node *n,
                                    bool (*fits)(const struct fs_writing *w))
 {
@@ -47,7 +49,8 @@ struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread)
     }
     const struct fs_system *system = &first->fs->system;
     if (thread == 0) {
-        /* It may be anybody: good values are not risked for a guess. */
+        /* The caller is unknown. Guess only if the file was empty, so that a
+         * wrong guess cannot damage a value. */
         return first->had == 0 && has_user(first, 0) ? first : NULL;
     }
     uint32_t group = system->thread_group(thread);
@@ -113,7 +116,7 @@ void fs_writing_drop_setid(struct fs_writing *w)
     w->given.mode = fs_mode_unprivileged(w->given.mode); /* an earlier chmod */
 }
 
-/* What counts is who writes, not who opened the file. */
+/* The privileges of the writing process count, not those of the opener. */
 static void note_privilege(struct fs_handle *h, const struct fs_asker *who)
 {
     struct fs_writing *w = h->writing;
@@ -127,7 +130,7 @@ static void note_privilege(struct fs_handle *h, const struct fs_asker *who)
     }
 }
 
-/* --- its life --- */
+/* --- creating and freeing --- */
 
 static void on_due(struct fs *fs, struct fs_timer *timer)
 {
@@ -138,7 +141,7 @@ static void on_due(struct fs *fs, struct fs_timer *timer)
     }
 }
 
-static struct fs_writing *writing_new(struct fs *fs)
+static struct fs_writing *buffer_new(struct fs *fs)
 {
     struct fs_writing *w = xcalloc(1, sizeof *w);
     w->fs = fs;
@@ -149,7 +152,7 @@ static struct fs_writing *writing_new(struct fs *fs)
     return w;
 }
 
-static void writing_free(struct fs_writing *w)
+static void buffer_free(struct fs_writing *w)
 {
     must(!w->publication.request.sent);
     must(list_is_empty(&w->waiters));
@@ -187,14 +190,14 @@ void fs_writing_leave(struct fs_handle *h)
     h->shows = FS_SHOWS_PINNED;
     list_remove(&h->shown);
     if (list_is_empty(&w->views)) {
-        writing_free(w);
+        buffer_free(w);
     }
 }
 
 void fs_writing_drop(struct fs_writing *w, enum status why)
 {
     must(!fs_writing_is_publishing(w));
-    for (bool last = false; !last;) { /* `w` goes with it */
+    for (bool last = false; !last;) { /* `w` is freed with its last handle */
         struct fs_handle *h =
             container_of(w->views.next, struct fs_handle, shown);
         last = h->shown.next == &w->views;
@@ -218,8 +221,8 @@ static void set_writer(struct fs_writing *w, const struct fs_asker *who)
     w->fs->hooks->note_locks(w->fs, &w->publication.fence, who);
 }
 
-/* All that this process has open shows what it writes, as anywhere; laid over
- * the newest value that one of them shows. */
+/* As on a local disk, all handles of the writing process show its writes. The
+ * buffer starts from the newest value that any of them shows. */
 struct fs_writing *fs_writing_begin(struct fs_handle *h,
                                     const struct fs_asker *who)
 {
@@ -239,7 +242,7 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
         note_privilege(h, who);
         return h->writing;
     }
-    struct fs_writing *w = writing_new(fs);
+    struct fs_writing *w = buffer_new(fs);
     w->node = fs_node_hold(h->node);
     set_writer(w, who);
     fs_writing_join(w, h);
@@ -272,8 +275,8 @@ bool fs_writing_is_dirty(const struct fs_writing *w)
     if (fs_draft_is_dirty(&w->draft)) {
         return true;
     }
-    /* Somebody else has created the file that this one emptied. Its views must
-     * not move to their value. */
+    /* Another client has created the file that this buffer emptied. The
+     * buffer's handles must not move to that client's value. */
     if (fs_node_exists(n)) {
         return w->draft.fresh;
     }
@@ -289,7 +292,7 @@ bool fs_writing_is_ready(const struct fs_writing *w)
            fs_writing_spoils(w) == ST_OK;
 }
 
-/* --- when it goes out by itself (V3, rules 3 and 4) --- */
+/* --- publishing by timer (fs-P4) --- */
 
 static int64_t due_ns(const struct fs_writing *w)
 {
@@ -306,7 +309,7 @@ static int64_t due_ns(const struct fs_writing *w)
 }
 
 /* Whether an open handle of the file shows something else. */
-static bool has_other_view(const struct fs_writing *w)
+static bool has_other_handle(const struct fs_writing *w)
 {
     list_each (at, &w->node->handles) {
         if (container_of(at, struct fs_handle, node_link)->writing != w) {
@@ -316,7 +319,7 @@ static bool has_other_view(const struct fs_writing *w)
     return false;
 }
 
-/* Some of it waits by now. */
+/* Records an edit, and schedules its publication. */
 void fs_writing_edited(struct fs_writing *w)
 {
     struct fs *fs = w->fs;
@@ -334,9 +337,9 @@ void fs_writing_edited(struct fs_writing *w)
         (fs_writing_is_dirty(w) || w->draft.fresh)) {
         fs_timer_set(fs, &w->due, due_ns(w));
     }
-    /* The kernel's size is right for those that show the buffer, and a refresh
-     * could change it between two steps of their lseek(SEEK_END). */
-    if (has_other_view(w)) {
+    /* The kernel's size is right for the handles that show the buffer, and a
+     * refresh could change it between two steps of their lseek(SEEK_END). */
+    if (has_other_handle(w)) {
         fs_feed_refresh(fs, w->node);
     }
 }
@@ -384,7 +387,7 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
     if (size == fs_writing_size(w) && (!empties || emptied) &&
         w->base_revision >= w->node->mod_revision) {
         if (size == 0 && !fs_draft_is_dirty(&w->draft)) {
-            w->draft.fresh = true; /* what is written will be all of it */
+            w->draft.fresh = true; /* later writes replace the whole value */
         }
         fs_writing_edited(w);
         return;
@@ -399,7 +402,8 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
     fs_writing_edited(w);
 }
 
-/* Whether it adds about as much as one step of the history budget frees. */
+/* Whether the buffer adds about as much as one step of the history budget
+ * frees. */
 static bool displaces_history(const struct fs_writing *w)
 {
     const struct kv_status status = fs_status(w->fs);
@@ -420,7 +424,7 @@ enum status fs_writing_spoils(const struct fs_writing *w)
     return w->refused != ST_OK ? w->refused : w->killed ? ST_CANCELED : ST_OK;
 }
 
-/* --- to another process --- */
+/* --- handover --- */
 
 static void carry_draft(struct fs_carry *c, struct fs_draft *d)
 {
@@ -444,7 +448,7 @@ static void carry_draft(struct fs_carry *c, struct fs_draft *d)
     }
 }
 
-static void carry_views(struct fs_carry *c, struct fs_writing *w)
+static void carry_handles(struct fs_carry *c, struct fs_writing *w)
 {
     const size_t count = fs_carry_list(c, &w->views);
     struct list *at = &w->views;
@@ -489,9 +493,9 @@ static void carry_state(struct fs_carry *c, struct fs_writing *w)
 void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
 {
     if (c->loads) {
-        w = writing_new(c->fs);
+        w = buffer_new(c->fs);
     }
-    carry_views(c, w);
+    carry_handles(c, w);
     fs_carry_held(c, &w->node);
     carry_draft(c, &w->draft);
     CARRY(c, w->given);

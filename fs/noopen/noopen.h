@@ -4,7 +4,8 @@
 
 #include "fs/core/internal.h"
 
-/* For all requests but a worker's. An operation that it lacks is refused. */
+/* Handles all requests except those of workers. Missing operations are
+ * refused. */
 extern const struct fuse_lowlevel_ops fs_noopen_operations;
 
 void fs_noopen_init(struct fs *fs);

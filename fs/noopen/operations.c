@@ -28,8 +28,9 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 {
     struct fs *fs = userdata;
     fs_tree_operations.init(userdata, conn);
-    /* Without OPEN, an atomic O_TRUNC would empty the kernel's copy unasked.
-     * An inode's value never changes, so its pages and target stay valid. */
+    /* Without OPEN, an atomic O_TRUNC would empty the kernel's copy without any
+     * request. An inode's value never changes, so its cached pages and link
+     * target stay valid. */
     conn->want &=
         ~(unsigned)(FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_AUTO_INVAL_DATA |
                     FUSE_CAP_READDIRPLUS | FUSE_CAP_READDIRPLUS_AUTO);
@@ -78,7 +79,7 @@ static void never_again(fuse_req_t req, fuse_ino_t id,
     (void)fuse_reply_err(req, ENOSYS); /* or aborted */
 }
 
-/* True: it is of .keelfs, and the request has been refused. */
+/* Refuses the request and returns true if the inode belongs to .keelfs. */
 static bool lacks_xattrs(fuse_req_t req, fuse_ino_t id)
 {
     const bool lacks =

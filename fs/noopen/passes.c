@@ -2,8 +2,8 @@
  *
  * The kernel caches listings and shares them among readers, and any reader may
  * continue at any offset much later. So an offset is the hash of a name, and
- * names are listed in that order. A pass is only a cache of that order.
- */
+ * names are listed in that order. A `struct pass` only caches one directory's
+ * names in that order. */
 
 #include <errno.h>
 #include <stdlib.h>
@@ -36,7 +36,7 @@ struct pass {
     struct fs_listing *listing;
     struct omap order;
     struct chunk *chunks;
-    size_t ordered; /* entries of the listing */
+    size_t ordered; /* entries of the listing that are in `order` */
 };
 
 static void pass_free(void *arg)
@@ -86,7 +86,8 @@ static const char *name_at(const struct pass *p, const struct position *at)
     return fs_listing_name(p->listing, &p->listing->entries[at->entry]);
 }
 
-/* A directory comes later than a file of its name, and hides that file. */
+/* If a file and a directory have the same name, the directory is inserted later
+ * and hides the file. */
 static void insert(struct pass *p, struct position *at)
 {
     const char *name = name_at(p, at);
@@ -123,7 +124,7 @@ static void order_new_entries(struct pass *p)
 
 /* --- replies --- */
 
-/* False: it does not fit. */
+/* Returns false if the entry does not fit in the reply. */
 static bool add_entry(struct fs_call *c, const char *name, uint64_t number,
                       mode_t type, off_t next)
 {
@@ -137,7 +138,8 @@ static bool add_entry(struct fs_call *c, const char *name, uint64_t number,
     return true;
 }
 
-/* A new value can have another inode number than its key. */
+/* After a put, the inode's number can differ from the one in the listing
+ * (fs-O1). */
 static uint64_t number_of(struct fs_call *c, const struct fs_listing_entry *e,
                           const char *name)
 {
@@ -174,7 +176,7 @@ static bool add_dots(struct fs_call *c, const struct pass *p)
                       S_IFDIR, p->order.count > 0 ? FS_DOTS : OFFSET_END));
 }
 
-/* The pass is in the list, and stays there unless this reply finishes it. */
+/* The pass must be in the list. It is freed if this reply finishes it. */
 static void reply(struct fs_call *c, struct pass *p)
 {
     uint8_t after[8];
@@ -232,7 +234,7 @@ static void finish_pass(struct fs_call *c, struct pass *p)
 }
 
 static void begin_pass(struct fs_call *c);
-static void ask_page(struct fs_call *c);
+static void request_page(struct fs_call *c);
 
 static void on_page(struct fs_call *c)
 {
@@ -265,11 +267,11 @@ static void on_page(struct fs_call *c)
             fs_request_start(&c->request,
                              fs->now_ns + fs->options.timeout_ms * 1000000);
         }
-        ask_page(c);
+        request_page(c);
     }
 }
 
-static void ask_page(struct fs_call *c)
+static void request_page(struct fs_call *c)
 {
     const struct pass *p = c->kept;
     struct kv_txn_spec *txn = fs_call_txn(c);
@@ -299,7 +301,7 @@ static void begin_pass(struct fs_call *c)
         p->listing = fs_listing_past(c->fs, fs_node_key(c->node), 0);
         fs_call_keep(c, p, pass_free);
         fs_call_locks(c, c->node);
-        ask_page(c);
+        request_page(c);
     }
 }
 

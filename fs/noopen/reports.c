@@ -1,6 +1,6 @@
-/* .keelfs of a noopen mount. Without OPEN a file can only have one text, so
- * each look-up makes a new inode with the text of that moment. Files that need
- * a handle or the caller's identity are absent. */
+/* The .keelfs directory of a noopen mount. Without OPEN an inode can have only
+ * one text, so each look-up creates a new inode with the current text. Files
+ * that need a handle or the caller's identity are absent. */
 
 #include <errno.h>
 #include <string.h>
@@ -13,7 +13,7 @@
 static const enum fs_vkind kinds[] = {FS_V_STATUS,   FS_V_LEADER, FS_V_MEMBERS,
                                       FS_V_REVISION, FS_V_HEALTH, FS_V_METRICS};
 
-/* n->number is its kind. */
+/* n->number holds the file's enum fs_vkind. */
 void fs_report_attr(const struct fs *fs, const struct fs_node *n,
                     struct stat *ret)
 {
@@ -24,8 +24,9 @@ void fs_report_attr(const struct fs *fs, const struct fs_node *n,
 
 static void reply_entry(struct fs *fs, fuse_req_t req, enum fs_vkind kind)
 {
-    if (fs->last_values_bytes > 2 * fs->views_max) { /* beyond all values */
-        (void)fuse_reply_err(req, ENOMEM);           /* or aborted */
+    if (fs->last_values_bytes >
+        2 * fs->views_max) {               /* values stay below this */
+        (void)fuse_reply_err(req, ENOMEM); /* or aborted */
         return;
     }
     struct buf text = {.size = 0};

@@ -8,9 +8,10 @@
 #include "fs/noopen/state.h"
 
 #define CACHE_BYTES_MAX (UINT64_C(64) << 20)
-#define CACHE_COUNT_MIN 4 /* however large they are */
+#define CACHE_COUNT_MIN 4 /* kept even beyond that size */
 
-/* A replaced value may be compacted, so it stays while memory allows. */
+/* A replaced value may be compacted and then cannot be fetched again, so it is
+ * kept while memory allows. */
 static void evict_oldest(struct fs *fs)
 {
     struct fs_noopen *s = fs->noopen;
@@ -60,8 +61,8 @@ static void reply_slice(struct fs_call *c)
 
 static void on_value(struct fs_call *c);
 
-/* c->flags counts the attempts. The first asks for the present value, which
- * needs no history; the next for the inode's revision. */
+/* c->flags counts the attempts. The first reads the current value, which needs
+ * no history. Later ones read at the inode's revision. */
 static void fetch(struct fs_call *c)
 {
     struct kv_range_spec *range = fs_call_read(c, c->node);
@@ -83,7 +84,7 @@ static void on_value(struct fs_call *c)
     const enum status st = fs_call_status(c);
     const struct kv_item *item =
         st == ST_OK ? fs_first(&c->range.result) : NULL;
-    const int64_t asked = c->range.spec.revision;
+    const int64_t requested = c->range.spec.revision;
     if (!has_value(n) && is_value_of(n, item)) {
         cache_value(c->fs, n, item->value);
     }
@@ -91,7 +92,7 @@ static void on_value(struct fs_call *c)
         reply_slice(c);
     } else if (st != ST_OK && st != ST_COMPACTED && st != ST_FUTURE_REVISION) {
         fs_reply_status(c, st);
-    } else if (asked != n->mod_revision) {
+    } else if (requested != n->mod_revision) {
         fetch(c); /* also if a rename or chmod has given it a new revision */
     } else {
         fs_node_invalidate(c->fs, n);

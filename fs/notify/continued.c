@@ -1,14 +1,15 @@
-/* Directories that continue a long name, as their keys come and go.
+/* Events for the `%+` directories that continue a long name.
  *
- * The store does not know these directories, so no event says that one has
- * appeared or vanished. Watchers of the parent are told to scan it again. */
+ * The store does not know these directories, so no event reports that one has
+ * appeared or vanished. Watchers of the parent get the notice of lost events,
+ * so that they rescan it. */
 
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/revision.h"
 
-/* Whether the file or directory whose name includes the key's byte `at` has
- * come or gone. */
+/* Whether the event creates or removes the file or directory whose name
+ * includes byte `at` of the key. */
 static bool changes_entry(const struct kv_event *e, size_t at)
 {
     const struct bytes key = e->item.key;

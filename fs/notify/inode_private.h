@@ -5,7 +5,7 @@
 #include "fs/core/inode.h"
 
 struct fs_notify_part {
-    struct fs_op *resting; /* a modification that waits for its turn, or NULL */
+    struct fs_op *resting; /* a modification delayed by pace.h, or NULL */
     uint64_t named_by; /* fs_op.added of the last replay that gives it a name */
     bool refresh_queued; /* a worker is going to look it up */
 

@@ -5,14 +5,14 @@
 
 #include "fs/notify/replay.h"
 
-/* Whether the kernel caches attributes until it is told of a change. */
+/* Whether the kernel caches attributes until they are invalidated. */
 bool fs_needs_invalidation(const struct fs *fs);
 
-/* Called for each event, before the inode table has it. */
+/* Called for each event, before it is applied to the inode table. */
 void fs_invalidate_for_event(struct fs *fs, const struct kv_event *e);
 /* Called for each named inode when the mount loses its watch. */
 void fs_invalidate_lost(struct fs *fs, struct fs_node *n);
-/* The operation was dropped, or its system call failed. */
+/* Called when the operation was dropped, or its system call failed. */
 void fs_invalidate_for_failure(struct fs *fs, const struct fs_op *op);
 
 #endif

@@ -1,8 +1,9 @@
 /* Finds the queued and delayed replays of one name, however long its
  * directory's queue is.
  *
- * The places of a name form a ring in the order in which they were added. The
- * oldest one is in the hash map. */
+ * A place (struct fs_place) is a directory and a name that a replay acts on.
+ * The places with one name form a circular list, in the order in which they
+ * were added. The oldest is in the hash map. */
 #ifndef FS_NOTIFY_NAME_INDEX_H
 #define FS_NOTIFY_NAME_INDEX_H
 
@@ -12,8 +13,8 @@
 void fs_name_index_add(struct fs_replay *r, struct fs_place *p);
 /* Does nothing if the place is not in the index. */
 void fs_name_index_remove(struct fs_replay *r, struct fs_place *p);
-/* The oldest place with the target's name, and the one after `p`; NULL: none.
- * A place may be removed once its successor has been asked for. */
+/* Return the oldest place with the target's name, and the one after `p`, or
+ * NULL. An iteration may remove a place once it has fetched the next. */
 struct fs_place *fs_name_index_first(const struct fs *fs,
                                      const struct fs_target *t);
 struct fs_place *fs_name_index_next(const struct fs_place *p);

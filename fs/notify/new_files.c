@@ -8,8 +8,9 @@
 #include "fs/file/handle.h"
 #include "fs/notify/replay.h"
 
-/* Whether the open, and what was set through it, would have been allowed. */
-static bool may_go_on(const struct fs_handle *h, const struct stat *theirs)
+/* Whether the open, and any chmod or chown through the handle, would have been
+ * allowed on the other client's file. */
+static bool may_continue(const struct fs_handle *h, const struct stat *theirs)
 {
     const int access = h->flags & O_ACCMODE;
     const int want =
@@ -38,7 +39,8 @@ bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
 {
     struct stat ours;
     struct stat theirs;
-    /* It may be this file's own commit, which a plain store does not show. */
+    /* The item may be this file's own commit, and stock etcd stores no inode
+     * number to recognize it by. */
     if (fs->plain || fs_number_of(item) == n->id) {
         return true;
     }
@@ -47,7 +49,7 @@ bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
     list_each (at, &n->handles) {
         const struct fs_handle *h =
             container_of(at, struct fs_handle, node_link);
-        if (!may_go_on(h, &theirs) ||
+        if (!may_continue(h, &theirs) ||
             (fs_handle_writes(h) && discloses(&ours, &theirs))) {
             return false;
         }
@@ -55,7 +57,7 @@ bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
     return true;
 }
 
-/* Watchers here have heard of its creation. */
+/* Local watchers saw the file's creation, so its removal is replayed. */
 static void end(struct fs *fs, struct fs_node *n, enum fs_node_state why)
 {
     fs_replay_add(fs, fs_op_on(fs, FS_OP_UNLINK, fs_node_hold(n)));

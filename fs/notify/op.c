@@ -1,4 +1,4 @@
-/* Making and freeing the operations of replays. */
+/* Creates and frees the operations of replays. */
 
 #include "fs/notify/op.h"
 
@@ -16,7 +16,8 @@ void fs_place_in(struct fs_op *op, struct fs_place *p, struct fs_node *in,
     p->op = op;
 }
 
-/* False when nobody here has looked at the key's directory, unless `always`. */
+/* Sets `p` to the key's directory and name. Returns false if no local program
+ * has looked up that directory, unless `always` is set and it exists. */
 static bool place_set(struct fs *fs, struct fs_op *op, struct fs_place *p,
                       struct bytes key, bool value, bool always)
 {
@@ -136,7 +137,8 @@ struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
     op->type = type;
     fs_op_set_node(fs, &op->node, node);
     fs_op_set_node(fs, &op->other_node, replaced);
-    /* What the kernel holds goes to its true place, for getcwd() and "..". */
+    /* An inode that the kernel holds is moved to its real directory, not to the
+     * stand-in, so that getcwd() and ".." stay right. */
     const bool source = place_set(fs, op, &op->place, from.key, from.value,
                                   exchange && fs_node_is_seen(fs, replaced));
     const bool target = place_set(fs, op, &op->other, to.key, to.value,

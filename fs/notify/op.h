@@ -1,10 +1,11 @@
-/* The parts of a replay's operation, for the files that make and change one. */
+/* Building blocks of a replay's operation, for the files that create or change
+ * one. */
 #ifndef FS_NOTIFY_OP_H
 #define FS_NOTIFY_OP_H
 
 #include "fs/notify/replay.h"
 
-/* Whether a program may hold or watch it. NULL is fine. */
+/* Whether a program may hold or watch the inode. Accepts NULL. */
 static inline bool fs_node_is_seen(const struct fs *fs, const struct fs_node *n)
 {
     return n != NULL && (n->seen || n == fs->root);
@@ -13,18 +14,18 @@ static inline bool fs_node_is_seen(const struct fs *fs, const struct fs_node *n)
 struct fs_op *fs_op_alloc(void);
 /* Holds `n` in one of the operation's fields, and drops what was there. */
 void fs_op_set_node(struct fs *fs, struct fs_node **field, struct fs_node *n);
-/* Whether its helper takes write access to the file. */
+/* Whether the worker opens the file for writing. */
 bool fs_op_opens_for_writing(const struct fs_op *op);
 /* Whether it is one of the two operations of fs_replay_lost(). */
 bool fs_op_is_notice(const struct fs_op *op);
-/* Queues it even if the queues are full, and starts nothing. */
+/* Queues the operation even if the queues are full, without dispatching it. */
 void fs_replay_add_notice(struct fs *fs, struct fs_op *op);
 
 void fs_place_in(struct fs_op *op, struct fs_place *p, struct fs_node *in,
                  struct bytes name);
-/* Sets it to a name in the stand-in directory. */
+/* Sets the place to a name in the stand-in directory (fs-F15). */
 void fs_place_away(struct fs *fs, struct fs_op *op, struct fs_place *p);
-/* Takes it out of its directory's queue. */
+/* Removes the place from its directory's queue. */
 void fs_place_leave(struct fs *fs, struct fs_place *p);
 void fs_place_fini(struct fs *fs, struct fs_place *p);
 

@@ -1,5 +1,5 @@
-/* What remains of a replay that a local call has overtaken, or that has failed
- * (F24). */
+/* Decides what remains of a replay that has failed, or that a local call has
+ * overtaken by changing the same name first (fs-F24). */
 
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
@@ -13,9 +13,10 @@
 /* Attempts at a rename: see retries(). */
 #define RENAME_ATTEMPTS 20
 
-/* Moves one end of a rename to the stand-in directory. It takes no turn there:
- * the operation could then wait for a younger one. */
-static void send_away(struct fs *fs, struct fs_op *op, struct fs_place *p)
+/* Moves one end of a rename to the stand-in directory. It is not queued there,
+ * because the operation could then wait for a younger one. */
+static void move_to_stand_in(struct fs *fs, struct fs_op *op,
+                             struct fs_place *p)
 {
     struct fs_place *rest = p == &op->place ? &op->other : &op->place;
     if (rest->in == p->in && list_is_empty(&rest->turn)) {
@@ -26,15 +27,16 @@ static void send_away(struct fs *fs, struct fs_op *op, struct fs_place *p)
     fs_place_away(fs, op, p);
 }
 
-/* Takes one name out of the operation, or both; false: that was all. */
+/* Removes the operation's first or second name, or both. Returns false if
+ * nothing is left to replay. */
 static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
 {
     if (op->other.in == NULL || (first && second) ||
         fs_node_is_away(first ? op->other.in : op->place.in)) {
         return false;
     }
-    send_away(fs, op, first ? &op->place : &op->other);
-    /* What has had the overtaken name lives elsewhere, or not at all. */
+    move_to_stand_in(fs, op, first ? &op->place : &op->other);
+    /* The inode that had the overtaken name has moved or was removed. */
     if (second) {
         fs_op_set_node(fs, &op->node, fs_node_ghost(fs, op->node->directory));
     }
@@ -61,7 +63,8 @@ static void keep_removal(struct fs *fs, const struct fs_op *op, bool second)
     }
 }
 
-/* An operation under the inode's present name; NULL: it has none. */
+/* Returns a MODIFY or ATTRIB under the inode's current name, or NULL if it has
+ * none. */
 static struct fs_op *change_of(struct fs *fs, struct fs_node *n, bool writes)
 {
     struct fs_op *op = fs_op_on(
@@ -89,7 +92,8 @@ struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
     return next;
 }
 
-/* Whether watchers have yet to hear that the name has lost its owner. */
+/* Whether the operation has yet to report that the name's file or directory was
+ * removed, moved or replaced. */
 static bool displaces(const struct fs_op *op, bool first)
 {
     return !op->told &&
@@ -180,11 +184,14 @@ static bool is_out_of_reach(const struct fs *fs, const struct fs_node *d)
            !fs_node_is_away(d);
 }
 
-/* A rename fails if a local look-up has moved the directory to its new name
- * already: the kernel does not move it back while it holds the rename's locks.
- * The helper does that first at the next attempt. It also fails if one of its
- * directories cannot be opened any more; then the other half is told.
- * *ret_unmoved gets a held directory that this replay will no longer move. */
+/* Decides whether a failed rename is retried.
+ *
+ * A rename fails if a local look-up has already moved the directory to its new
+ * name, because the kernel does not move it back while it holds the rename's
+ * locks. At the next attempt the worker first moves it back. A rename also
+ * fails if one of its directories can no longer be opened; then only the other
+ * half is replayed. *ret_unmoved is set to a held directory that this replay
+ * will no longer move. */
 static bool retries(struct fs *fs, struct fs_op *op,
                     struct fs_node **ret_unmoved)
 {
@@ -196,8 +203,9 @@ static bool retries(struct fs *fs, struct fs_op *op,
         fs_replay_lost(fs, op->other.in);
         return false;
     }
-    /* Local calls may have moved the old parent into the directory. A stand-in
-     * makes no loop; a cached name would have it replace the real one. */
+    /* Local calls may have moved the old parent into the directory. Moving a
+     * stand-in instead avoids the cycle. That is not done if names are cached,
+     * because the stand-in would then replace the real directory. */
     if (op->failures == RENAME_ATTEMPTS / 2 && op->type == FS_OP_RENAME &&
         op->node->directory && fs_names_cache_s(fs) == 0) {
         *ret_unmoved = fs_node_hold(op->node);
@@ -209,7 +217,8 @@ static bool retries(struct fs *fs, struct fs_op *op,
            reduce(fs, op, first, second);
 }
 
-/* The kernel has the directory's name, unless it has moved again. */
+/* Records that the kernel has the directory's current name, unless a later
+ * replay moves it again. */
 static void note_moved(const struct fs_op *op, const struct fs_place *to,
                        struct fs_node *n)
 {

@@ -14,7 +14,7 @@ static int by_order(const void *a, const void *b)
     return x->added < y->added ? -1 : x->added > y->added;
 }
 
-/* All that wait for their turn, in the order in which they came. */
+/* Returns all queued and delayed operations, oldest first. */
 static struct fs_op **all_of(const struct fs_replay *r, size_t *ret_count)
 {
     struct fs_op **all = (struct fs_op **)xcalloc(r->queued + 1, sizeof *all);
@@ -54,15 +54,15 @@ static void note_renamed(const struct fs *fs, const struct fs_op *op,
     }
 }
 
-/* They have their turn anew, once all are there: what one lets go another may
- * hold. */
+/* The operations are queued only after all are loaded, because dropping one may
+ * free an inode that a later one refers to. */
 void fs_ops_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;
     size_t count = 0;
     struct fs_op **all =
         c->loads || fs->replay == NULL ? NULL : all_of(fs->replay, &count);
-    /* The next process makes its own poll. */
+    /* The next process queues its own FS_OP_POLL. */
     size_t carried = 0;
     for (size_t i = 0; i < count; i++) {
         if (all[i]->type != FS_OP_POLL) {

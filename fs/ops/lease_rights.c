@@ -1,7 +1,9 @@
-/* Revoking a lease removes its files, and attaching a file to it gives the
- * right to renew it.  So a local user may do these things only to a lease whose
- * files are all at the user's disposal.  `touch` needs only its own file:
- * otherwise one file out of reach would make a service lose all the others. */
+/* Checks which local users may renew or revoke a lease, or attach a file to it.
+ *
+ * Revoking a lease removes its files, and attaching a file to it gives the
+ * right to renew it. So a user may do these things only if it can write or
+ * remove every file of the lease. `touch` needs access only to its own file:
+ * otherwise one inaccessible file would make a service lose all the others. */
 
 #include <errno.h>
 #include <unistd.h>
@@ -42,7 +44,7 @@ static bool may_change(const struct fs_call *c, struct bytes key)
     const bool is_inside = bytes_starts_with(key, prefix);
     if (bytes_starts_with(key, FS_RESERVED) || fs_key_is_marker(key) ||
         (!is_inside && !bytes_equal(prefix, bytes_of("/")))) {
-        return false; /* it is no file of this mount */
+        return false; /* it is not a file of this mount */
     }
     struct stat in, file;
     fs_attr_of(fs, fs->root, &in);
@@ -77,7 +79,7 @@ int fs_lease_refusal(const struct fs_call *c, int ended)
     bool may = !r->for_locks &&
                (r->keys_count > 0 || fs_may(c->fs, c->fs->root, &c->who, W_OK));
     for (size_t i = 0; i < r->keys_count && may; i++) {
-        /* The call's own file has been checked, perhaps as an open one. */
+        /* The call's own file was already checked, perhaps at its open. */
         may = (c->node != NULL &&
                bytes_equal(r->keys[i], fs_node_key(c->node))) ||
               may_change(c, r->keys[i]);

@@ -1,9 +1,9 @@
-/* LOOKUP, MKDIR and RMDIR of directories that continue a long name.
+/* LOOKUP, MKDIR and RMDIR of the `%+` directories that continue a long name.
  *
- * Such a directory has no marker key.  It exists while it holds a key or the
- * kernel knows it, and a new one is kept like an emptied directory.  Not every
- * key with its prefix is in it: shorter names are beside it.
- */
+ * Such a directory has no marker key. It exists while it holds a key or the
+ * kernel knows it, and a new one is kept like an emptied directory. Not every
+ * key with its prefix is in it: keys with shorter names belong to its
+ * parent. */
 
 #include <errno.h>
 
@@ -13,9 +13,9 @@
 #include "fs/ops/handlers.h"
 #include "fs/ops/names.h"
 
-static void ask(struct fs_call *c, bool serializable);
+static void request_page(struct fs_call *c, bool serializable);
 
-/* Whether the answer has a key that is in there. */
+/* Whether the response has a key that is in the directory. */
 static bool is_found(const struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
@@ -29,7 +29,7 @@ static bool is_found(const struct fs_call *c)
     return false;
 }
 
-static void answered(struct fs_call *c)
+static void on_page(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
     if (!r->more || is_found(c)) {
@@ -44,11 +44,11 @@ static void answered(struct fs_call *c)
         buf_append(&c->data, last->key);
         buf_append_byte(&c->data, 0);
     }
-    ask(c, c->range.spec.serializable);
+    request_page(c, c->range.spec.serializable);
 }
 
-/* Asks from the key in c->data on. */
-static void ask(struct fs_call *c, bool serializable)
+/* Requests a page of keys, starting at the key in c->data. */
+static void request_page(struct fs_call *c, bool serializable)
 {
     struct kv_range_spec *range = fs_call_range(c);
     *range = fs_op_group(buf_bytes(&c->target.below), buf_bytes(&c->target.end))
@@ -56,16 +56,16 @@ static void ask(struct fs_call *c, bool serializable)
     range->keys.key = buf_bytes(&c->data);
     range->limit = FS_LISTING_PAGE;
     range->serializable = serializable;
-    fs_call_ask_or_fail(c, answered);
+    fs_call_ask_or_fail(c, on_page);
 }
 
-static void look(struct fs_call *c, bool serializable,
-                 void (*next)(struct fs_call *c))
+static void search(struct fs_call *c, bool serializable,
+                   void (*next)(struct fs_call *c))
 {
     c->after = next;
     buf_clear(&c->data);
     buf_append(&c->data, buf_bytes(&c->target.below));
-    ask(c, serializable);
+    request_page(c, serializable);
 }
 
 static struct fs_node *known(const struct fs_call *c)
@@ -79,7 +79,7 @@ static void reply_entry(struct fs_call *c)
         c, fs_node_of_directory(c->fs, buf_bytes(&c->target.below), NULL));
 }
 
-static void looked(struct fs_call *c)
+static void finish_lookup(struct fs_call *c)
 {
     if (is_found(c) || known(c) != NULL) {
         reply_entry(c);
@@ -90,10 +90,10 @@ static void looked(struct fs_call *c)
 
 void fs_continued_lookup(struct fs_call *c)
 {
-    look(c, c->fs->options.consistency == FS_SERIALIZABLE, looked);
+    search(c, c->fs->options.consistency == FS_SERIALIZABLE, finish_lookup);
 }
 
-static void made(struct fs_call *c)
+static void finish_mkdir(struct fs_call *c)
 {
     if (is_found(c) || known(c) != NULL) {
         fs_reply_errno(c, EEXIST);
@@ -105,10 +105,10 @@ static void made(struct fs_call *c)
 
 void fs_continued_mkdir(struct fs_call *c)
 {
-    look(c, false, made);
+    search(c, false, finish_mkdir);
 }
 
-static void removed(struct fs_call *c)
+static void finish_rmdir(struct fs_call *c)
 {
     struct fs_node *n = known(c);
     if (is_found(c)) {
@@ -123,5 +123,5 @@ static void removed(struct fs_call *c)
 
 void fs_continued_rmdir(struct fs_call *c)
 {
-    look(c, false, removed);
+    search(c, false, finish_rmdir);
 }

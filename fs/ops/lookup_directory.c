@@ -1,22 +1,23 @@
-/* The kernel keeps one name for a directory. Told another, it moves the old
- * one, for which it only tries the rename mutex and the old parent's lock. If a
- * replay or another call has either, the walk fails with ESTALE and is repeated
- * once. So the repeated walk keeps replays from starting and waits for the
- * locks. Their holder may in turn wait for a lock of this very look-up. There
- * are two ways out:
+/* Replies to the LOOKUP of a directory, which may have been renamed.
+ *
+ * The kernel keeps one name for a directory. If a LOOKUP finds it under
+ * another, the kernel moves the dentry, but only if it gets the rename mutex
+ * and the old parent's lock without waiting. If a replay or another call holds
+ * either, the path walk fails with ESTALE and is repeated once. So during the
+ * second walk no replay starts, and the reply waits for the locks. Their holder
+ * may in turn wait for a lock that this look-up holds. There are two ways out:
  *
  *   a detour  a symbolic link to the same name. The kernel releases the lock to
- *             read it, and that reply waits for the replays.
+ *             read it, and the READLINK reply waits for the replays.
  *   an alias  a second inode, which needs no move. It gets no events, so it is
- *             for calls that keep nothing, or follow no link.
+ *             for calls that keep no reference, or follow no link.
  *
  * Aliases alone would avoid the wait, but a process that enters the directory
- * through one can watch it in vain, and its getcwd() fails later.
+ * through one would get no events from a watch, and its getcwd() fails later.
  *
- * A call that gives a name looks it up under the locks that a move needs, and
+ * A call that creates a name looks it up under the locks that a move needs, and
  * cannot count on a second walk. It gets an alias until the kernel has moved
- * the directory.
- */
+ * the directory. */
 
 #include "fs/ops/lookup_directory.h"
 
@@ -30,8 +31,8 @@
 #include "fs/notify/replay.h"
 #include "lib/base/payload.h"
 
-/* Older kernels drop a name whose look-up fails, also for those who may use it.
- * A directory gets it back, so that getcwd() keeps working there. */
+/* Older kernels drop a name whose look-up fails, even for users who may access
+ * it. A replay restores a directory's name, so that getcwd() keeps working. */
 void fs_lookup_deny(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -41,14 +42,14 @@ void fs_lookup_deny(struct fs_call *c)
             : fs_node_find(fs, true, buf_bytes(&c->target.below));
     if (n != NULL) {
         fs_replay_relink(fs, fs_node_hold(n));
-        fs_node_drop(fs, n); /* nobody else may want it */
+        fs_node_drop(fs, n); /* frees it if it is otherwise unused */
     }
     fs_reply_errno(c, EACCES);
 }
 
 /* --- detours --- */
 
-/* What the thread's next request is to remember. */
+/* The state that the thread's next request needs after a detour. */
 static struct fs_last_lookup after_detour(const struct fs_call *c)
 {
     return (struct fs_last_lookup){.thread = c->who.thread,
@@ -107,10 +108,10 @@ bool fs_lookup_reads_detour(fuse_req_t req, struct fs_node *link)
 
 /* --- the reply --- */
 
-static void look_again(struct fs_call *c, struct fs_node *n)
+static void retry_lookup(struct fs_call *c, struct fs_node *n)
 {
     fs_request_retry_in(&c->request, FS_SIGHT_NS);
-    fs_node_drop(c->fs, fs_node_hold(n)); /* nobody else may want it */
+    fs_node_drop(c->fs, fs_node_hold(n)); /* frees it if it is unused */
 }
 
 static struct fs_node *alias_of(const struct fs_call *c, struct fs_node *n)
@@ -137,7 +138,7 @@ static void reply(struct fs_call *c, struct fs_node *n, int does)
         return;
     }
     if (contended && fs->now_ns - moved_ns < FS_YIELD_NS) {
-        look_again(c, n);
+        retry_lookup(c, n);
         return;
     }
     if (moved == n->id) {
@@ -161,21 +162,22 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
 {
     struct fs *fs = c->fs;
     const int64_t began_ns = c->op.lookup.began_ns;
-    /* The walk holds the name that was moved, and its `..` would be the old
-     * one. */
+    /* A replay has moved the directory back during this walk, which holds that
+     * dentry and would find the old `..`. */
     const bool moves_back = fs_replay_moved_back(fs, n, began_ns);
     const bool awaits = c->op.lookup.awaits_replays && fs->replay != NULL &&
                         fs->replay->queued > 0;
     if ((moves_back || awaits) && fs->now_ns - began_ns < FS_YIELD_NS) {
-        look_again(c, n);
+        retry_lookup(c, n);
         return;
     }
-    /* A watch shows the names in it, and the kernel adds one without asking. */
+    /* A watch reveals the names in the directory, and the kernel adds a watch
+     * without a permission check by the mount. */
     const bool private = !fs->kernel_checks && !fs_may(fs, n, &c->who, X_OK) &&
                          !fs_may(fs, n, &c->who, R_OK);
-    /* Whether the kernel knows it by another name, as a failed walk shows too.
-     * One that no program has seen may have a name from a replay in any queue.
-     */
+    /* Whether the kernel knows the directory by another name, which a failed
+     * walk also proves. If no program has seen it, a replay in any queue may
+     * have given it a name. */
     const bool due = c->op.lookup.moved == n->id ||
                      (n->renamed_ns != 0 &&
                       (c->op.lookup.moved != 0 || !fs_replays(fs) ||
@@ -187,7 +189,7 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
                    ? fs->system.doing(c->who.thread)
                    : 0;
     if (does == FS_OPENS_UNSEEN && c->op.lookup.sights++ < FS_SIGHTS_MAX) {
-        look_again(c, n); /* the thread is not asleep yet */
+        retry_lookup(c, n); /* the thread is not asleep yet */
         return;
     }
     does = does == FS_OPENS_UNSEEN ? 0 : does;

@@ -4,19 +4,21 @@
 
 #include "fs/core/call.h"
 
-/* How often, and how long, a thread's system call is waited for. */
+/* How many times a look-up is retried, FS_SIGHT_NS apart, until /proc shows the
+ * caller's system call. */
 #define FS_SIGHTS_MAX 5
 
-/* How long replays give way to a repeated walk, and how long that waits for the
- * locks that failed the first. */
+/* How long replays pause for a repeated walk, and how long that walk waits for
+ * the locks that made the first one fail. */
 #define FS_YIELD_NS 100000000LL
 #define FS_SIGHT_NS 1000000
 
-/* Replies, or has the look-up repeated. */
+/* Replies, or schedules a retry of the look-up. */
 void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n);
-/* Replies EACCES, whatever has the name. */
+/* Replies EACCES, whether the name is a file or a directory. */
 void fs_lookup_deny(struct fs_call *c);
-/* True: the link is a detour, and the READLINK is or will be answered. */
+/* Returns true if the link is a detour. It then replies to the READLINK, now or
+ * later. */
 bool fs_lookup_reads_detour(fuse_req_t req, struct fs_node *link);
 
 #endif

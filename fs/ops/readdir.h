@@ -6,7 +6,7 @@
 
 #define FS_DOTS 2 /* "." and ".." */
 
-/* An OPENDIR: the call owns the listing until it ends with the reply. */
+/* Begin and end an OPENDIR. The call owns the listing until the reply. */
 void fs_opendir_begin(struct fs_call *c, struct fs_listing *l,
                       const struct fuse_file_info *file);
 void fs_opendir_end(struct fs_call *c);

@@ -9,7 +9,7 @@
 #include "fs/notify/replay.h"
 #include "fs/ops/lookup_directory.h"
 
-/* The kernel's next request for a system call comes sooner than that. */
+/* Two requests of one system call are less than this far apart. */
 #define WALK_NS 1000000000LL
 
 /* Whether the caller may have found the file under its old name. */

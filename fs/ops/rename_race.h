@@ -1,25 +1,26 @@
-/* A local rename of names that another machine has just changed.
+/* Protects a local rename of names that another machine has just changed.
  *
  * The kernel decides two things from the inodes that it has for the two names,
  * and those may be out of date:
  *
- *   If both are the same inode, it reports success without a request. So the
- *   lookup of a file that may still have its old name gets a second inode.
+ * If both are the same inode, it reports success without a request. So the
+ * lookup of a file that may still have its old name gets a second inode.
  *
- *   After a success, it gives the new name the inode of the old one, with the
- *   same timeout. So where names are cached, a rename of a name that has lost
- *   its owner fails with ESTALE, and the kernel's second walk is not cached. */
+ * After a success, it gives the new name the inode of the old one, with the
+ * same timeout. So if names are cached, a rename fails with ESTALE when its
+ * source was moved, removed or replaced remotely, and the kernel's second walk
+ * is not cached. */
 #ifndef FS_OPS_RENAME_RACE_H
 #define FS_OPS_RENAME_RACE_H
 
 #include "fs/core/call.h"
 
-/* The lookup has found this file. True: the call has ended, or is asked again.
- */
+/* Called when a lookup has found the file `n`. Returns true if it has replied
+ * with a second inode, or has scheduled a retry. */
 bool fs_rename_takes_lookup(struct fs_call *c, struct fs_node *n);
 /* Whether the lookup may belong to the second walk of a rename. */
 bool fs_rename_is_repeated(const struct fs_call *c);
-/* Goes on with `next`, unless the rename has to fail with ESTALE. */
+/* Continues with `next`, unless the rename must fail with ESTALE. */
 void fs_rename_check_cached(struct fs_call *c, fs_step *next);
 
 #endif

@@ -1,13 +1,13 @@
-/* `user.*` attributes that programs give files. */
+/* The `user.*` extended attributes that programs set on files. */
 #ifndef FS_OPS_USER_XATTR_H
 #define FS_OPS_USER_XATTR_H
 
 #include "fs/core/attr.h"
 #include "fs/core/xattr_codec.h"
 
-/* Whether what stands for it can have any. */
+/* Whether the inode can have such attributes. */
 bool fs_has_xattrs(const struct fs *fs, const struct fs_node *n);
-/* Appends those that the file has for who asks. */
+/* Appends the file's attributes as the caller sees them. */
 void fs_xattrs_shown(const struct fs_node *n, const struct fs_asker *who,
                      struct buf *to);
 /* Answers SETXATTR and REMOVEXATTR. */
@@ -17,8 +17,8 @@ void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
  * the kernel raises IN_ATTRIB if it succeeds. */
 void fs_xattr_ignore(fuse_req_t req, fuse_ino_t id);
 
-/* xattr.c: a call that reads the attribute, or all names if `name` is NULL, and
- * its reply from a set of attributes. */
+/* Defined in xattr.c. The first starts a call that reads one attribute, or all
+ * names if `name` is NULL. The second replies to it from an encoded set. */
 struct fs_call;
 void fs_xattr_begin(struct fs_call *c, const char *name, size_t size);
 void fs_xattr_reply_from(struct fs_call *c, struct bytes set);

@@ -122,7 +122,7 @@ bool fs_attr_allows(const struct stat *attr, const struct fs_asker *who,
 {
     struct fs_credentials c = {.uid = who->uid, .gid = who->gid};
     if (mode_allows(&c, attr, want)) {
-        return true; /* whatever else the caller has */
+        return true; /* groups and capabilities cannot take that away */
     }
     c = with_capabilities(who);
     bool allows = overrides(&c, attr, want);
@@ -167,8 +167,8 @@ bool fs_acts_as_owner(const struct fs_asker *who, const struct stat *attr)
     return acts;
 }
 
-/* Only root can keep bits that the file gets later, so that other users' opens
- * of ordinary files cost nothing. */
+/* Only root is checked if the file has neither bit yet, so that other users'
+ * opens of ordinary files need no read of /proc. */
 bool fs_keeps_setid(const struct fs_asker *who, uint32_t mode)
 {
     return (who->uid == 0 || (mode & (S_ISUID | S_ISGID)) != 0) &&

@@ -1,10 +1,11 @@
 /* The kernel's rules for modes, groups and capabilities (capabilities(7),
  * user_namespaces(7)).
  *
- * The mount applies them itself: with default_permissions the kernel would ask
- * for the attributes of every directory of a path.  Groups and capabilities are
- * read only when they decide.  A caller that cannot be seen has no capability,
- * and gets what the mode gives it both in and outside of the file's group. */
+ * The mount applies them itself, because with default_permissions the kernel
+ * would request the attributes of every directory in a path. Groups and
+ * capabilities are read only when the result depends on them. A hidden process
+ * has no capability, and gets only the access that the mode grants both to the
+ * file's group and to others. */
 #ifndef FS_CORE_ACCESS_MODES_H
 #define FS_CORE_ACCESS_MODES_H
 
@@ -16,7 +17,7 @@
 /* The caller of a request. */
 struct fs_asker {
     const struct fs *fs;
-    fuse_req_t req; /* NULL once it is answered */
+    fuse_req_t req; /* NULL after the reply */
     uint32_t uid, gid, thread;
 };
 struct fs_asker fs_asker_of(fuse_req_t req);
@@ -25,12 +26,13 @@ struct fs_asker fs_asker_of(fuse_req_t req);
 bool fs_attr_allows(const struct stat *attr, const struct fs_asker *who,
                     int want);
 bool fs_is_in_group(const struct fs_asker *who, uint32_t gid);
-/* CAP_..., for that file; NULL: for every file. */
+/* Whether the caller has the CAP_... capability for the file with `attr`, or
+ * for every file if `attr` is NULL. */
 bool fs_is_capable(const struct fs_asker *who, int capability,
                    const struct stat *attr);
-/* It is the owner, or has CAP_FOWNER. */
+/* Whether the caller owns the file or has CAP_FOWNER. */
 bool fs_acts_as_owner(const struct fs_asker *who, const struct stat *attr);
-/* Whether its writes leave the setuid and setgid bits of that mode alone. */
+/* Whether the caller's writes preserve the setuid and setgid bits of `mode`. */
 bool fs_keeps_setid(const struct fs_asker *who, uint32_t mode);
 
 /* For checks that outlive the request. */

@@ -10,17 +10,17 @@ struct fs_span {
     struct buf key, end; /* as struct kv_keys */
 };
 
-/* The user's roles, and then the permissions of one after the other. */
-struct fs_roles_question {
+/* Fetches a user's roles, and then the permissions of each role in turn. */
+struct fs_roles_fetch {
     struct auth_call call;
     struct auth *auth;
     int64_t timeout_ms;
     bool last_known;
-    struct fs_permissions *for_whom; /* NULL: nobody wants to know any more */
+    struct fs_permissions *owner; /* NULL: the result is no longer wanted */
     struct buf user;
     uint64_t revision;
     struct buf *roles;
-    size_t roles_count, roles_asked;
+    size_t roles_count, roles_requested;
     struct fs_span *spans;
     size_t spans_count;
 };
@@ -34,89 +34,89 @@ static void free_spans(struct fs_span *spans, size_t count)
     free(spans);
 }
 
-static void free_question(struct fs_roles_question *q)
+static void free_fetch(struct fs_roles_fetch *f)
 {
-    for (size_t i = 0; i < q->roles_count; i++) {
-        buf_fini(&q->roles[i]);
+    for (size_t i = 0; i < f->roles_count; i++) {
+        buf_fini(&f->roles[i]);
     }
-    free(q->roles);
-    free_spans(q->spans, q->spans_count);
-    buf_fini(&q->user);
-    free(q);
+    free(f->roles);
+    free_spans(f->spans, f->spans_count);
+    buf_fini(&f->user);
+    free(f);
 }
 
-static void take_answer(struct fs_roles_question *q)
+static void store_response(struct fs_roles_fetch *f)
 {
-    const struct auth_result *r = &q->call.result;
-    if (q->call.spec.op == AUTH_USER_GET) {
-        q->roles = xcalloc(r->names_count + 1, sizeof *q->roles);
-        q->roles_count = r->names_count;
+    const struct auth_result *r = &f->call.result;
+    if (f->call.spec.op == AUTH_USER_GET) {
+        f->roles = xcalloc(r->names_count + 1, sizeof *f->roles);
+        f->roles_count = r->names_count;
         for (size_t i = 0; i < r->names_count; i++) {
-            buf_append(&q->roles[i], r->names[i]);
+            buf_append(&f->roles[i], r->names[i]);
         }
         return;
     }
-    q->spans = xrealloc(q->spans, (q->spans_count + r->permissions_count + 1) *
-                                      sizeof *q->spans);
+    f->spans = xrealloc(f->spans, (f->spans_count + r->permissions_count + 1) *
+                                      sizeof *f->spans);
     for (size_t i = 0; i < r->permissions_count; i++) {
-        struct fs_span *s = &q->spans[q->spans_count++];
+        struct fs_span *s = &f->spans[f->spans_count++];
         *s = (struct fs_span){.key = {.size = 0}};
         buf_append(&s->key, r->permissions[i].keys.key);
         buf_append(&s->end, r->permissions[i].keys.end);
     }
 }
 
-static void take_all(struct fs_permissions *p, struct fs_roles_question *q)
+static void install_spans(struct fs_permissions *p, struct fs_roles_fetch *f)
 {
     free_spans(p->spans, p->spans_count);
-    p->spans = q->spans;
-    p->spans_count = q->spans_count;
-    p->revision = q->revision;
-    q->spans = NULL;
-    q->spans_count = 0;
+    p->spans = f->spans;
+    p->spans_count = f->spans_count;
+    p->revision = f->revision;
+    f->spans = NULL;
+    f->spans_count = 0;
 }
 
-static void ask_on(struct fs_roles_question *q);
+static void send_next(struct fs_roles_fetch *f);
 
-static void answered(struct kv_call *call)
+static void on_response(struct kv_call *call)
 {
-    struct fs_roles_question *q =
-        container_of(call, struct fs_roles_question, call.call);
-    struct fs_permissions *p = q->for_whom;
-    /* Who, or what, is not there any more permits nothing. */
+    struct fs_roles_fetch *f =
+        container_of(call, struct fs_roles_fetch, call.call);
+    struct fs_permissions *p = f->owner;
+    /* A user or role that no longer exists grants no permission. */
     const bool gone =
         call->status == ST_USER_NOT_FOUND || call->status == ST_ROLE_NOT_FOUND;
     if (p != NULL && call->status == ST_OK) {
-        take_answer(q);
+        store_response(f);
     }
     if (p != NULL && (call->status == ST_OK || gone)) {
-        if (q->roles_asked < q->roles_count) {
-            ask_on(q);
+        if (f->roles_requested < f->roles_count) {
+            send_next(f);
             return;
         }
-        take_all(p, q);
+        install_spans(p, f);
     }
     if (p != NULL) {
         p->status = gone ? ST_OK : call->status;
-        p->question = NULL;
+        p->fetch = NULL;
         fs_call_wake(&p->waiters);
     }
-    free_question(q);
+    free_fetch(f);
 }
 
-static void ask_on(struct fs_roles_question *q)
+static void send_next(struct fs_roles_fetch *f)
 {
-    struct auth_spec spec = {.op = AUTH_USER_GET, .user = buf_bytes(&q->user)};
-    if (q->roles != NULL) {
-        spec =
-            (struct auth_spec){.op = AUTH_ROLE_GET,
-                               .role = buf_bytes(&q->roles[q->roles_asked++])};
+    struct auth_spec spec = {.op = AUTH_USER_GET, .user = buf_bytes(&f->user)};
+    if (f->roles != NULL) {
+        spec = (struct auth_spec){
+            .op = AUTH_ROLE_GET,
+            .role = buf_bytes(&f->roles[f->roles_requested++])};
     }
-    q->call = (struct auth_call){.call = {.done = answered,
-                                          .timeout_ms = q->timeout_ms,
-                                          .last_known = q->last_known},
+    f->call = (struct auth_call){.call = {.done = on_response,
+                                          .timeout_ms = f->timeout_ms,
+                                          .last_known = f->last_known},
                                  .spec = spec};
-    auth_submit(q->auth, &q->call);
+    auth_submit(f->auth, &f->call);
 }
 
 void fs_permissions_init(struct fs_permissions *p)
@@ -129,22 +129,22 @@ void fs_permissions_await(struct fs_permissions *p, struct auth *auth,
                           struct bytes user, uint64_t revision,
                           struct fs_call *c, void (*next)(struct fs_call *c))
 {
-    if (p->question == NULL && p->status != ST_OK) {
+    if (p->fetch == NULL && p->status != ST_OK) {
         const enum status st = p->status;
-        p->status = ST_OK; /* who comes next asks again */
+        p->status = ST_OK; /* the next caller retries */
         fs_reply_status(c, st);
         return;
     }
-    if (p->question == NULL) {
-        struct fs_roles_question *q = xcalloc(1, sizeof *q);
-        q->auth = auth;
-        q->timeout_ms = fs_read_timeout_ms(c->fs);
-        q->last_known = fs_reads_without_quorum(&c->fs->options);
-        q->for_whom = p;
-        q->revision = revision;
-        buf_append(&q->user, user);
-        p->question = q;
-        ask_on(q);
+    if (p->fetch == NULL) {
+        struct fs_roles_fetch *f = xcalloc(1, sizeof *f);
+        f->auth = auth;
+        f->timeout_ms = fs_read_timeout_ms(c->fs);
+        f->last_known = fs_reads_without_quorum(&c->fs->options);
+        f->owner = p;
+        f->revision = revision;
+        buf_append(&f->user, user);
+        p->fetch = f;
+        send_next(f);
     }
     fs_call_wait(c, &p->waiters, next);
 }
@@ -155,8 +155,8 @@ static bool begins_within(struct bytes key, const struct kv_keys *k)
                           : keys_unbounded(k) || bytes_compare(key, k->end) < 0;
 }
 
-bool fs_permissions_touch(const struct fs_permissions *p,
-                          const struct kv_keys *keys)
+bool fs_permissions_overlap(const struct fs_permissions *p,
+                            const struct kv_keys *keys)
 {
     for (size_t i = 0; i < p->spans_count; i++) {
         const struct kv_keys span = {buf_bytes(&p->spans[i].key),
@@ -168,11 +168,11 @@ bool fs_permissions_touch(const struct fs_permissions *p,
     return false;
 }
 
-void fs_permissions_end(struct fs_permissions *p)
+void fs_permissions_detach(struct fs_permissions *p)
 {
-    if (p->question != NULL) {
-        p->question->for_whom = NULL;
-        p->question = NULL;
+    if (p->fetch != NULL) {
+        p->fetch->owner = NULL;
+        p->fetch = NULL;
     }
 }
 

@@ -5,7 +5,8 @@
 
 #include "fs/core/call.h"
 
-/* True: the caller may not, and the call has been answered with EPERM. */
+/* Returns true if the sticky bit forbids the call, which has then failed with
+ * EPERM. */
 bool fs_names_stick(struct fs_call *c, const struct fs_target *t);
 
 #endif

@@ -7,8 +7,8 @@
 
 #define WORD_MAX 256
 
-/* The next word of the line; false: there is none. */
-static bool take_word(struct bytes *line, char ret[WORD_MAX])
+/* Removes the next word from the line. Returns false if there is none. */
+static bool next_word(struct bytes *line, char ret[WORD_MAX])
 {
     size_t at = 0, size = 0;
     while (at < line->size && strchr(" \t", line->data[at]) != NULL) {
@@ -36,20 +36,20 @@ static bool uid_from(const char *word,
     return *end == 0 && uid < UINT32_MAX;
 }
 
-static const char *take_line(struct fs_usermap *m, struct bytes line,
-                             bool (*uid_of)(const char *name, uint32_t *ret))
+static const char *parse_line(struct fs_usermap *m, struct bytes line,
+                              bool (*uid_of)(const char *name, uint32_t *ret))
 {
     char local[WORD_MAX], name[WORD_MAX], more[WORD_MAX];
     struct fs_usermap_line l = {.at = m->names.size};
-    if (!take_word(&line, local) || local[0] == '#') {
+    if (!next_word(&line, local) || local[0] == '#') {
         return NULL;
     }
-    const bool has_name = take_word(&line, name);
+    const bool has_name = next_word(&line, name);
     if (strlen(local) == WORD_MAX - 1) {
         return "the Linux user name in this line of the usermap file is too "
                "long";
     }
-    if (!has_name || take_word(&line, more)) {
+    if (!has_name || next_word(&line, more)) {
         return "each line of the usermap file must have two fields: a Linux "
                "user, then a keelfs user";
     }
@@ -102,7 +102,7 @@ enum status fs_usermap_parse(struct bytes text,
         const size_t size = line.size;
         const char *why = memchr(line.data, 0, size) != NULL
                               ? "the line is not text"
-                              : take_line(ret, line, uid_of);
+                              : parse_line(ret, line, uid_of);
         if (why != NULL) {
             fs_usermap_fini(ret);
             return fault_set(reterr, ST_INVALID, "line %zu, '%.*s': %s", number,

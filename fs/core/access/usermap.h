@@ -1,5 +1,5 @@
-/* The file of the option usermap=: which user of the store a local one is.
- * Pure.
+/* Parses the file of the option usermap=, which maps local users to users of
+ * the store. This module does no I/O.
  *
  *     # LOCALUSER STOREUSER
  *     www   web
@@ -7,8 +7,8 @@
  *     bad   -
  *     *     guest
  *
- * The first line that names somebody counts; `*` is everybody else, `-` nobody.
- */
+ * The first line for a local user applies. `*` matches all other local users,
+ * and `-` means no store user. */
 #ifndef FS_CORE_ACCESS_USERMAP_H
 #define FS_CORE_ACCESS_USERMAP_H
 
@@ -17,7 +17,7 @@
 
 struct fs_usermap_line {
     uint32_t uid;
-    size_t at, size; /* of the store's user, in `names`; none: nobody */
+    size_t at, size; /* the store user's name in `names`; size 0: `-` */
 };
 
 struct fs_usermap {
@@ -28,12 +28,12 @@ struct fs_usermap {
     struct buf names;
 };
 
-/* `uid_of` knows local users by name.  ST_INVALID: *ret is empty. */
+/* `uid_of` resolves a local user's name. After ST_INVALID, *ret is empty. */
 enum status fs_usermap_parse(struct bytes text,
                              bool (*uid_of)(const char *name, uint32_t *ret),
                              struct fs_usermap *ret,
                              struct fault *reterr) MUST_USE;
-/* False: no line is about him.  Empty: he is nobody. */
+/* Returns false if no line matches the uid. *ret is empty if it maps to `-`. */
 bool fs_usermap_find(const struct fs_usermap *m, uint32_t uid,
                      struct bytes *ret);
 void fs_usermap_fini(struct fs_usermap *m);

@@ -19,7 +19,7 @@ struct fs_usermap_file {
     struct offload check;
     int directory;
     char *path;
-    const char *file; /* the name at its end */
+    const char *file; /* the last component of `path` */
     struct stat seen;
     struct fault trouble;
     struct fs_usermap newer;
@@ -121,15 +121,15 @@ void fs_usermap_file_check(struct fs_usermap_file *f, struct fs_usermap *map,
                            struct fault *trouble)
 {
     if (!offload_is_busy(&f->check)) {
-        finish_check(f, map, trouble); /* one that ended late */
+        finish_check(f, map, trouble); /* of a check that finished late */
         if (offload_run(&f->check, check_file)) {
             finish_check(f, map, trouble);
         }
     }
 }
 
-/* The directory is opened before anything is mounted: nothing that is asked of
- * it can come back to this process, which could not answer. */
+/* The directory is opened before anything is mounted, so that no later access
+ * to it sends a FUSE request to this process, which would deadlock. */
 enum status fs_usermap_file_open(struct bytes path,
                                  struct fs_usermap_file **ret,
                                  struct fs_usermap *ret_map,

@@ -8,17 +8,17 @@
 
 struct fs_usermap_file;
 
-/* Blocks.  *ret is to be closed even after a failure. */
+/* Blocks. The caller must close *ret even after a failure. */
 enum status fs_usermap_file_open(struct bytes path,
                                  struct fs_usermap_file **ret,
                                  struct fs_usermap *ret_map,
                                  struct fault *reterr) MUST_USE;
-/* Replaces *map if the file has changed and is valid.  *trouble is what is
- * wrong with the file, or "".  If the check stalls, a later call delivers its
+/* Replaces *map if the file has changed and is valid. *trouble is set to the
+ * file's error, or to "". If the check stalls, a later call delivers its
  * result. */
 void fs_usermap_file_check(struct fs_usermap_file *f, struct fs_usermap *map,
                            struct fault *trouble);
-/* NULL is fine. */
+/* Accepts NULL. */
 void fs_usermap_file_close(struct fs_usermap_file *f);
 
 #endif

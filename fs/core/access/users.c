@@ -12,7 +12,7 @@
 #include "fs/core/path.h"
 #include "lib/base/must.h"
 
-#define LOOK_NS   1000000000LL /* how often the map is looked at */
+#define CHECK_NS  1000000000LL /* between checks of the usermap file */
 #define KEY_SHOWN 200
 
 struct user {
@@ -28,8 +28,8 @@ struct fs_users {
 
     struct fs_usermap_file *file; /* NULL: there is none */
     struct fs_usermap map;
-    int64_t looked_ns;
-    struct fault trouble; /* with the map that is there now; "": none */
+    int64_t checked_ns;
+    struct fault trouble; /* the error in the current file; "": none */
 
     size_t refusals;
     char refusal[KEY_SHOWN * 4 + 400];
@@ -37,16 +37,16 @@ struct fs_users {
 
 /* --- the map --- */
 
-static void look_at_map(struct fs *fs)
+static void check_map(struct fs *fs)
 {
     struct fs_users *us = fs->users;
-    if (us->file != NULL && fs->now_ns - us->looked_ns >= LOOK_NS) {
-        us->looked_ns = fs->now_ns;
+    if (us->file != NULL && fs->now_ns - us->checked_ns >= CHECK_NS) {
+        us->checked_ns = fs->now_ns;
         fs_usermap_file_check(us->file, &us->map, &us->trouble);
     }
 }
 
-/* --- who is who --- */
+/* --- from local users to users of the store --- */
 
 static struct user *known(struct fs_users *us, struct bytes name)
 {
@@ -63,19 +63,20 @@ static struct user *known(struct fs_users *us, struct bytes name)
     return u;
 }
 
-/* NULL: nobody. */
+/* Returns NULL if the uid maps to no store user. */
 static struct user *user_of(struct fs *fs, uint32_t uid)
 {
     struct fs_users *us = fs->users;
     struct bytes name;
-    look_at_map(fs);
+    check_map(fs);
     if (!fs_usermap_find(&us->map, uid, &name)) {
         name = buf_bytes(&us->all);
     }
     return name.size > 0 ? known(us, name) : NULL;
 }
 
-/* Roles that change while it is on its way make the store refuse it as old. */
+/* If the roles change while the request is in flight, the store rejects it with
+ * ST_AUTH_OLD_REVISION. */
 static const struct kv_caller *
 caller_of(const struct user *u, uint64_t revision, struct kv_caller *ret)
 {
@@ -103,7 +104,7 @@ const struct kv_caller *fs_users_caller(struct fs *fs, uint32_t uid,
     return caller_of(u, facts_of(fs, u).revision, ret);
 }
 
-/* --- what is missing, for the log --- */
+/* --- missing permissions, for the log --- */
 
 static void note(struct fs_users *us, struct bytes user,
                  enum auth_access access, const struct kv_keys *keys)
@@ -202,7 +203,7 @@ const char *fs_usermap_trouble(const struct fs *fs)
                : NULL;
 }
 
-/* --- judging --- */
+/* --- authorization --- */
 
 bool fs_users_may(const struct fs_asker *who, enum auth_access access,
                   const struct kv_keys *keys)
@@ -237,8 +238,8 @@ bool fs_users_may_use(const struct fs_node *n, const struct fs_asker *who,
            ((want & W_OK) == 0 || fs_users_may(who, AUTH_WRITE, &key));
 }
 
-/* The ranges of a question for names alone, which has nothing else; 0: it is
- * another one. */
+/* If the request only reads names (keys_only ranges), returns the number of its
+ * ranges and puts them in `ret`. Returns 0 for any other request. */
 static size_t ranges_of(const struct fs_call *c,
                         const struct kv_range_spec *ret[count_of(c->success)])
 {
@@ -264,9 +265,11 @@ static size_t ranges_of(const struct fs_call *c,
     return t->success_count;
 }
 
-/* What brings many names needs the permission to read all of them. */
-static bool may_know(struct fs_call *c, struct user *u, uint64_t revision,
-                     const struct kv_range_spec *const *ranges, size_t count)
+/* Authorizes a request for names. A range that can return several names needs
+ * READ for all of it; a single name needs any permission that overlaps. */
+static bool may_read_names(struct fs_call *c, struct user *u, uint64_t revision,
+                           const struct kv_range_spec *const *ranges,
+                           size_t count)
 {
     struct fs *fs = c->fs;
     struct kv_caller caller;
@@ -291,7 +294,7 @@ static bool may_know(struct fs_call *c, struct user *u, uint64_t revision,
         return false;
     }
     for (size_t i = 0; i < count && u != NULL; i++) {
-        if (fs_permissions_touch(&u->permissions, &ranges[i]->keys)) {
+        if (fs_permissions_overlap(&u->permissions, &ranges[i]->keys)) {
             return true;
         }
     }
@@ -300,11 +303,11 @@ static bool may_know(struct fs_call *c, struct user *u, uint64_t revision,
     return false;
 }
 
-bool fs_users_judge(struct fs_call *c, struct kv_call *question)
+bool fs_users_judge(struct fs_call *c, struct kv_call *request)
 {
     struct fs *fs = c->fs;
     const struct kv_range_spec *ranges[count_of(c->success)];
-    question->caller = NULL;
+    request->caller = NULL;
     if (fs->users == NULL || c->inner || fs->hooks->is_replay(fs, c->req)) {
         return true;
     }
@@ -312,13 +315,14 @@ bool fs_users_judge(struct fs_call *c, struct kv_call *question)
     const struct auth_facts facts = facts_of(fs, u);
     const size_t count = ranges_of(c, ranges);
     if (count == 0) {
-        question->caller = caller_of(u, facts.revision, &c->request.caller);
+        request->caller = caller_of(u, facts.revision, &c->request.caller);
         return true;
     }
-    return !facts.enabled || may_know(c, u, facts.revision, ranges, count);
+    return !facts.enabled ||
+           may_read_names(c, u, facts.revision, ranges, count);
 }
 
-/* --- life --- */
+/* --- start and stop --- */
 
 enum status fs_users_begin(struct fs *fs, struct fault *reterr)
 {
@@ -334,7 +338,7 @@ enum status fs_users_begin(struct fs *fs, struct fault *reterr)
     }
     struct fs_users *us = fs->users = xcalloc(1, sizeof *us);
     us->auth = o->auth;
-    us->looked_ns = fs->now_ns;
+    us->checked_ns = fs->now_ns;
     list_init(&us->known);
     buf_append(&us->all, o->user);
     return o->usermap.size > 0
@@ -348,7 +352,8 @@ void fs_users_end(struct fs *fs)
         return;
     }
     list_each (at, &fs->users->known) {
-        fs_permissions_end(&container_of(at, struct user, link)->permissions);
+        fs_permissions_detach(
+            &container_of(at, struct user, link)->permissions);
     }
 }
 

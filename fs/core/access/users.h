@@ -1,12 +1,11 @@
-/* Users of the store on a mount (the options user= and usermap=): in whose name
- * the store is asked.
+/* Decides as which user of the store a mount sends each request (the options
+ * user= and usermap=).
  *
- * What a request of the kernel asks is asked in its caller's name, and the
- * store judges.  Questions for names alone (there is one, and what stat shows)
- * are judged here, by the store's rules: who may do anything to a key walks to
- * it, and who may read all of a directory lists it.  What the mount needs for
- * itself has no name.
- */
+ * A FUSE request's store requests are sent as its caller's store user, and the
+ * store authorizes them. Requests that only read names and attributes are
+ * authorized here, from the store's roles: any permission on a key allows
+ * looking up its path, and READ on all of a directory allows listing it. The
+ * mount's own requests carry no user. */
 #ifndef FS_CORE_ACCESS_USERS_H
 #define FS_CORE_ACCESS_USERS_H
 
@@ -15,31 +14,33 @@
 
 struct fs_call;
 
-/* fs->users; NULL where the options name none.  ST_INVALID: the map, or there
- * is no store whose users they could be. */
+/* Sets up fs->users, which stays NULL without those options. ST_INVALID: the
+ * usermap file is invalid, or the store is remote. */
 enum status fs_users_begin(struct fs *fs, struct fault *reterr) MUST_USE;
-/* Answers of the store that are still to come are for nobody. */
+/* Makes the mount ignore responses that are still in flight. */
 void fs_users_end(struct fs *fs);
 void fs_users_free(struct fs *fs);
 
-/* Before the store is asked: sets the caller of the question.  False: the call
- * has ended with EACCES, or waits and asks again. */
-bool fs_users_judge(struct fs_call *c, struct kv_call *question);
-/* For what goes out later, and has no call: the same by a local user's uid.
- * *ret and the result live as long as the request may take. */
+/* Sets the caller of a store request before it is sent. Returns false if the
+ * call has failed, or waits for the user's roles and is then resent. */
+bool fs_users_judge(struct fs_call *c, struct kv_call *request);
+/* Returns the caller for a request that is sent later without a call, as the
+ * local user `uid`. *ret holds the result, and must outlive the request. */
 const struct kv_caller *fs_users_caller(struct fs *fs, uint32_t uid,
                                         struct kv_caller *ret);
 
-/* Whether the store would let them do that to all of the keys now. */
+/* Whether the store would now grant the caller that access to all of the
+ * keys. */
 bool fs_users_may(const struct fs_asker *who, enum auth_access access,
                   const struct kv_keys *keys);
 bool fs_users_may_list(const struct fs_asker *who, struct bytes directory);
-/* As fs_may() for what the store says of the node's key: reading and writing a
- * file, listing a directory. */
+/* The store's part of fs_may(): whether the caller's roles allow reading or
+ * writing the file, or listing the directory. */
 bool fs_users_may_use(const struct fs_node *n, const struct fs_asker *who,
                       int want);
 
-/* Whether they lack a permission for a part of it; fs_refused() says which. */
+/* Whether the caller lacks a permission for any part of the transaction.
+ * fs_refused() then reports which. */
 bool fs_users_lack(struct fs *fs, const struct kv_caller *caller,
                    const struct kv_txn_spec *txn);
 
