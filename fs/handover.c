@@ -117,9 +117,10 @@ static void carry_own(struct fs_carry *c)
 static void carry_all(struct fs_carry *c)
 {
     static void (*const parts[])(struct fs_carry *) = {
-        carry_own,       fs_nodes_carry,   fs_handles_carry, fs_listings_carry,
-        fs_behind_carry, fs_views_carry,   fs_locks_carry,   fs_control_carry,
-        fs_ops_carry,    fs_overlay_carry, fs_stale_carry};
+        carry_own,         fs_nodes_carry,       fs_handles_carry,
+        fs_listings_carry, fs_inheritance_carry, fs_coherence_carry,
+        fs_locks_carry,    fs_control_carry,     fs_ops_carry,
+        fs_overlay_carry,  fs_stale_carry};
     for (size_t i = 0; i < count_of(parts) && reader_ok(&c->from); i++) {
         parts[i](c);
     }

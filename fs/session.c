@@ -60,7 +60,7 @@ static const struct fs_hooks hooks = {
     .note_locks = fs_lock_note,
     .note_writers_locks = fs_lock_note_writers,
     .check_locks = fs_lock_check,
-    .writer_has_lock = fs_views_lock,
+    .writer_has_lock = fs_writer_has_lock,
 };
 
 struct fs *fs_new(struct kv *kv, const struct fs_options *options)
@@ -91,7 +91,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     }
     list_init(&fs->pending);
     list_init(&fs->aliases);
-    list_init(&fs->behind);
+    list_init(&fs->inheritances);
     list_init(&fs->calls);
     list_init(&fs->calls_idle);
     list_init(&fs->handles);
@@ -119,13 +119,13 @@ static void destroy(struct fs *fs)
     }
     fs_noopen_fini(fs);
     fs_control_fini(fs);
-    fs_views_fini(fs);
+    fs_coherence_fini(fs);
     fs_calls_fini(fs);
     fs_locks_free(fs);
     fs_linger_fini(fs);
     fs_nodes_fini(fs);
     fs_orphans_free(fs);
-    fs_behind_fini(fs);
+    fs_inheritance_fini(fs);
     fs_users_free(fs);
     fs_opened_fini(fs);
     fs_overlay_fini(fs);

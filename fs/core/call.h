@@ -122,7 +122,7 @@ struct fs_call {
         struct {
             enum status status; /* the first failure */
             uint32_t process;
-        } settle;         /* fs_views_settle() */
+        } settle;         /* fs_coherence_settle() */
         struct stat attr; /* SETATTR */
         int use;          /* READ, GETATTR: enum fs_use, of a view that moves */
         bool has_room;    /* WRITE: the store has said so */

@@ -146,7 +146,7 @@ struct fs_hooks {
     void (*alias_used)(struct fs *fs, const struct fs_target *t);
     /* A call that held locks in the kernel has ended. */
     void (*call_unlocked)(struct fs *fs);
-    /* fs_lock_has_lost() to fs_views_lock() of fs/lock/lock.h. */
+    /* fs_lock_has_lost() to fs_writer_has_lock() of fs/lock/lock.h. */
     bool (*has_lost_lock)(struct fs *fs, const struct fs_asker *who);
     void (*note_locks)(struct fs *fs, struct fs_fence *f,
                        const struct fs_asker *who);
@@ -196,8 +196,8 @@ struct fs {
     uint64_t numbers_seed, numbers_count; /* of the numbers given here */
     struct list pending;                  /* nodes that no revision has yet */
     struct list aliases;                  /* FS_NODE_ALIAS */
-    struct list behind; /* fs/file/lease_inherit.h, oldest first */
-    size_t behind_count;
+    struct list inheritances; /* fs/file/lease_inherit.h, oldest first */
+    size_t inheritances_count;
 
     struct list calls;      /* parked */
     struct list calls_idle; /* for reuse */

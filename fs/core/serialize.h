@@ -73,13 +73,13 @@ void fs_carry_held(struct fs_carry *c, struct fs_node **n);
 
 /* --- whose state it is --- */
 
-void fs_nodes_carry(struct fs_carry *c);    /* inode.c; first */
-void fs_handles_carry(struct fs_carry *c);  /* handover_files.c */
-void fs_listings_carry(struct fs_carry *c); /* listing.c */
-void fs_behind_carry(struct fs_carry *c);   /* lease_inherit.c */
-void fs_views_carry(struct fs_carry *c);    /* coherence.c */
-void fs_locks_carry(struct fs_carry *c);    /* session.c */
-void fs_ops_carry(struct fs_carry *c);      /* replay_handover.c */
-void fs_control_carry(struct fs_carry *c);  /* open_file.c */
+void fs_nodes_carry(struct fs_carry *c);       /* inode.c; first */
+void fs_handles_carry(struct fs_carry *c);     /* handover_files.c */
+void fs_listings_carry(struct fs_carry *c);    /* listing.c */
+void fs_inheritance_carry(struct fs_carry *c); /* lease_inherit.c */
+void fs_coherence_carry(struct fs_carry *c);   /* coherence.c */
+void fs_locks_carry(struct fs_carry *c);       /* session.c */
+void fs_ops_carry(struct fs_carry *c);         /* replay_handover.c */
+void fs_control_carry(struct fs_carry *c);     /* open_file.c */
 
 #endif

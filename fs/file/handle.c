@@ -18,7 +18,7 @@
 
 static void fini_part(struct fs_node *n)
 {
-    fs_behind_free(n->file->inherited);
+    fs_inheritance_free(n->file->inherited);
 }
 
 const struct fs_node_part fs_file_part = {.size = sizeof(struct fs_file_part),

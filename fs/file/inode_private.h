@@ -9,7 +9,7 @@ struct fs_file_part {
     uint64_t rewritten; /* fs->uses when this mount last replaced its value */
     bool stale_pages;   /* the kernel has cached pages of another value */
     /* The lease that a new file gets with its name; or NULL. */
-    struct fs_behind *inherited;
+    struct fs_inheritance *inherited;
 };
 
 #endif

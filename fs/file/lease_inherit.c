@@ -10,7 +10,7 @@
 #define KEPT_NS  2000000000LL
 #define KEPT_MAX 256
 
-struct fs_behind {
+struct fs_inheritance {
     struct list link; /* in fs->inheritances, oldest first */
     struct buf key;
     struct buf backup; /* empty: none */
@@ -25,9 +25,9 @@ struct fs_behind {
     struct kv_txn_spec take;
 };
 
-void fs_behind_free(void *behind)
+void fs_inheritance_free(void *inheritance)
 {
-    struct fs_behind *b = behind;
+    struct fs_inheritance *b = inheritance;
     if (b != NULL) {
         buf_fini(&b->key);
         buf_fini(&b->backup);
@@ -35,26 +35,27 @@ void fs_behind_free(void *behind)
     }
 }
 
-static void drop(struct fs *fs, struct fs_behind *b)
+static void drop(struct fs *fs, struct fs_inheritance *b)
 {
     list_remove(&b->link);
-    fs->behind_count--;
-    fs_behind_free(b);
+    fs->inheritances_count--;
+    fs_inheritance_free(b);
 }
 
-void fs_behind_fini(struct fs *fs)
+void fs_inheritance_fini(struct fs *fs)
 {
-    list_each_safe (at, &fs->behind) {
-        drop(fs, container_of(at, struct fs_behind, link));
+    list_each_safe (at, &fs->inheritances) {
+        drop(fs, container_of(at, struct fs_inheritance, link));
     }
 }
 
 /* Also drops the entries that have expired. */
-static struct fs_behind *find(struct fs *fs, struct bytes key)
+static struct fs_inheritance *find(struct fs *fs, struct bytes key)
 {
-    struct fs_behind *found = NULL;
-    list_each_safe (at, &fs->behind) {
-        struct fs_behind *b = container_of(at, struct fs_behind, link);
+    struct fs_inheritance *found = NULL;
+    list_each_safe (at, &fs->inheritances) {
+        struct fs_inheritance *b =
+            container_of(at, struct fs_inheritance, link);
         if (b->until_ns < fs->now_ns) {
             drop(fs, b);
         } else if (bytes_equal(buf_bytes(&b->key), key)) {
@@ -64,12 +65,12 @@ static struct fs_behind *find(struct fs *fs, struct bytes key)
     return found;
 }
 
-void fs_behind_leave(struct fs_call *c)
+void fs_inheritance_leave(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     const struct bytes key = buf_bytes(&c->target.key);
     const struct fs_node *n = fs_node_find(fs, false, key);
-    struct fs_behind *b = find(fs, key);
+    struct fs_inheritance *b = find(fs, key);
     if (b != NULL) {
         drop(fs, b);
     }
@@ -79,8 +80,9 @@ void fs_behind_leave(struct fs_call *c)
                          (const char *)c->target.name.data) == NULL)) {
         return;
     }
-    if (fs->behind_count == KEPT_MAX) {
-        drop(fs, container_of(fs->behind.next, struct fs_behind, link));
+    if (fs->inheritances_count == KEPT_MAX) {
+        drop(fs,
+             container_of(fs->inheritances.next, struct fs_inheritance, link));
     }
     b = xcalloc(1, sizeof *b);
     buf_append(&b->key, key);
@@ -90,24 +92,24 @@ void fs_behind_leave(struct fs_call *c)
     b->lease = n->lease;
     b->process = fs_group_of(fs, c->who.thread);
     b->until_ns = fs->now_ns + KEPT_NS;
-    list_push(&fs->behind, &b->link);
-    fs->behind_count++;
+    list_push(&fs->inheritances, &b->link);
+    fs->inheritances_count++;
 }
 
-struct fs_behind *fs_behind_take(struct fs *fs, struct bytes key,
-                                 uint32_t thread)
+struct fs_inheritance *fs_inheritance_take(struct fs *fs, struct bytes key,
+                                           uint32_t thread)
 {
-    struct fs_behind *b = find(fs, key);
+    struct fs_inheritance *b = find(fs, key);
     if (b == NULL || b->process != fs_group_of(fs, thread)) {
         return NULL;
     }
     list_remove(&b->link);
-    fs->behind_count--;
+    fs->inheritances_count--;
     return b;
 }
 
-size_t fs_behind_give(struct fs_behind *b, struct kv_put *put,
-                      struct kv_op *ret)
+size_t fs_inheritance_give(struct fs_inheritance *b, struct kv_put *put,
+                           struct kv_op *ret)
 {
     if (b == NULL || b->lease == 0) {
         return 0;
@@ -131,14 +133,14 @@ size_t fs_behind_give(struct fs_behind *b, struct kv_put *put,
     return 1;
 }
 
-void fs_behind_end(struct fs_behind *b)
+void fs_inheritance_end(struct fs_inheritance *b)
 {
     if (b != NULL) {
         b->lease = 0;
     }
 }
 
-static void carry_one(struct fs_carry *c, struct fs_behind *b)
+static void carry_one(struct fs_carry *c, struct fs_inheritance *b)
 {
     CARRY(c, b->key);
     CARRY(c, b->backup);
@@ -147,20 +149,20 @@ static void carry_one(struct fs_carry *c, struct fs_behind *b)
     CARRY(c, b->until_ns);
 }
 
-void fs_behind_carry(struct fs_carry *c)
+void fs_inheritance_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;
-    const size_t count = fs_carry_list(c, &fs->behind);
-    struct list *at = &fs->behind;
+    const size_t count = fs_carry_list(c, &fs->inheritances);
+    struct list *at = &fs->inheritances;
     for (size_t i = 0; i < count; i++) {
         at = at->next;
-        struct fs_behind *b = c->loads
-                                  ? xcalloc(1, sizeof *b)
-                                  : container_of(at, struct fs_behind, link);
+        struct fs_inheritance *b =
+            c->loads ? xcalloc(1, sizeof *b)
+                     : container_of(at, struct fs_inheritance, link);
         carry_one(c, b);
         if (c->loads) {
-            list_push(&fs->behind, &b->link);
-            fs->behind_count++;
+            list_push(&fs->inheritances, &b->link);
+            fs->inheritances_count++;
             at = &b->link;
         }
     }
@@ -184,7 +186,7 @@ void fs_behind_carry(struct fs_carry *c)
     }
 }
 
-void fs_behind_inherit(struct fs_node *n, struct fs_behind *b)
+void fs_inheritance_attach(struct fs_node *n, struct fs_inheritance *b)
 {
     n->file->inherited = b;
 }

@@ -12,25 +12,25 @@
 
 #include "fs/core/call.h"
 
-struct fs_behind;
+struct fs_inheritance;
 
 /* Remembers the lease of the file c->target, which the call is about to remove
  * or to rename to c->other. */
-void fs_behind_leave(struct fs_call *c);
+void fs_inheritance_leave(struct fs_call *c);
 /* Returns what the thread's process remembered for `key`, or NULL. The caller
  * owns the result. */
-struct fs_behind *fs_behind_take(struct fs *fs, struct bytes key,
-                                 uint32_t thread);
+struct fs_inheritance *fs_inheritance_take(struct fs *fs, struct bytes key,
+                                           uint32_t thread);
 /* Gives `b`, which may be NULL, to a new file for its first publication. */
-void fs_behind_inherit(struct fs_node *n, struct fs_behind *b);
+void fs_inheritance_attach(struct fs_node *n, struct fs_inheritance *b);
 /* Attaches the lease to the new file's put. Returns the number of operations, 0
  * or 1, that it has put in `ret` to detach the lease from the backup. They
  * point into `b`, which must outlive the request. */
-size_t fs_behind_give(struct fs_behind *b, struct kv_put *put,
-                      struct kv_op *ret);
+size_t fs_inheritance_give(struct fs_inheritance *b, struct kv_put *put,
+                           struct kv_op *ret);
 /* Called when the store reports that the lease has expired. */
-void fs_behind_end(struct fs_behind *b);
-void fs_behind_free(void *behind); /* accepts NULL */
-void fs_behind_fini(struct fs *fs);
+void fs_inheritance_end(struct fs_inheritance *b);
+void fs_inheritance_free(void *inheritance); /* accepts NULL */
+void fs_inheritance_fini(struct fs *fs);
 
 #endif

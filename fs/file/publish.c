@@ -336,7 +336,7 @@ static void failed(struct fs_writing *w, enum status st)
         return;
     }
     if (st == ST_LEASE_NOT_FOUND) {
-        fs_behind_end(w->node->file->inherited);
+        fs_inheritance_end(w->node->file->inherited);
         attempt(w);
         return;
     }
@@ -531,8 +531,8 @@ static void attempt(struct fs_writing *w)
     const size_t changes =
         n->state != FS_NODE_NEW
             ? 2
-            : 2 + fs_behind_give(n->file->inherited, &p->success[0].put,
-                                 &p->success[2]);
+            : 2 + fs_inheritance_give(n->file->inherited, &p->success[0].put,
+                                      &p->success[2]);
     p->failure[0] = (struct kv_op){
         .type = KV_OP_RANGE,
         .range = {.keys = key,

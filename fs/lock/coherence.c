@@ -43,7 +43,7 @@ static void forget(struct fs *fs, struct fs_grant *g)
     free(g);
 }
 
-void fs_views_fini(struct fs *fs)
+void fs_coherence_fini(struct fs *fs)
 {
     while (!list_is_empty(&fs->grants)) {
         forget(fs, container_of(fs->grants.next, struct fs_grant, link));
@@ -140,7 +140,7 @@ static bool is_theirs(const struct fs_grant *g, const struct fs_handle *h)
     return false;
 }
 
-void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
+void fs_coherence_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
 {
     const struct fs_grant *g = note(fs, locked, fs_group_of(fs, process));
     list_each (at, &fs->handles) {
@@ -153,7 +153,7 @@ void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
     }
 }
 
-bool fs_views_lock(const struct fs_writing *w)
+bool fs_writer_has_lock(const struct fs_writing *w)
 {
     list_each (at, &w->fs->grants) {
         const struct fs_grant *g = container_of(at, struct fs_grant, link);
@@ -230,14 +230,14 @@ static void settled(struct fs_call *c)
     settle(c, c->op.settle.status);
 }
 
-void fs_views_settle(struct fs_call *c, uint32_t process, fs_step *next)
+void fs_coherence_settle(struct fs_call *c, uint32_t process, fs_step *next)
 {
     c->op.settle.process = fs_group_of(c->fs, process);
     c->after = next;
     settle(c, ST_OK);
 }
 
-void fs_views_carry(struct fs_carry *c)
+void fs_coherence_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;
     const size_t count = fs_carry_list(c, &fs->grants);

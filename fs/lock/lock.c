@@ -93,8 +93,8 @@ static void concluded(struct fs_call *c)
     } else if (a.action == FS_LOCK_TOKEN) {
         fs_lock_token_made(c, a.revision);
     } else {
-        fs_views_renew(c->fs, c->node, a.thread);
-        fs_views_renew(c->fs, c->node, a.opener);
+        fs_coherence_renew(c->fs, c->node, a.thread);
+        fs_coherence_renew(c->fs, c->node, a.opener);
         fs_lock_reply_granted(c);
     }
 }
@@ -197,13 +197,13 @@ static void settled(struct fs_call *c)
     if (a->opener == a->thread) {
         release_locks(c);
     } else {
-        fs_views_settle(c, a->opener, release_locks);
+        fs_coherence_settle(c, a->opener, release_locks);
     }
 }
 
 static void settle(struct fs_call *c)
 {
-    fs_views_settle(c, request_of(c)->thread, settled);
+    fs_coherence_settle(c, request_of(c)->thread, settled);
 }
 
 /* --- requests --- */

@@ -56,8 +56,8 @@ void fs_lock_note_writers(struct fs_writing *w);
 enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f);
 
 /* Whether a writer of the buffer holds a lock on its file. */
-bool fs_views_lock(const struct fs_writing *w);
-void fs_views_fini(struct fs *fs);
+bool fs_writer_has_lock(const struct fs_writing *w);
+void fs_coherence_fini(struct fs *fs);
 
 /* The attribute user.keelfs.lock_revision. */
 #define FS_LOCK_TOKEN_NAME "user.keelfs.lock_revision"

@@ -201,12 +201,13 @@ void fs_lock_reply_granted(struct fs_call *c);
  * of those that share the descriptor, show the newest revision from their next
  * use on. An exception is another file that is being read sequentially from its
  * start, which keeps its value. */
-void fs_views_renew(struct fs *fs, struct fs_node *locked, uint32_t process);
+void fs_coherence_renew(struct fs *fs, struct fs_node *locked,
+                        uint32_t process);
 /* Before an unlock, publishes what the holders have written since the grant.
  * Writes that cannot be published are discarded, because another process may
  * get the lock next. Then calls `next`, with any failure in
  * c->op.settle.status, unless the call has ended early. */
-void fs_views_settle(struct fs_call *c, uint32_t process, fs_step *next);
+void fs_coherence_settle(struct fs_call *c, uint32_t process, fs_step *next);
 
 /* fs/lock/deadlock.c */
 

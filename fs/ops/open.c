@@ -259,9 +259,9 @@ static struct fs_record record_of_new(const struct fs_call *c)
     return record;
 }
 
-static struct fs_behind *left_here(const struct fs_call *c)
+static struct fs_inheritance *left_here(const struct fs_call *c)
 {
-    return fs_behind_take(c->fs, buf_bytes(&c->target.key), c->who.thread);
+    return fs_inheritance_take(c->fs, buf_bytes(&c->target.key), c->who.thread);
 }
 
 static void create_exclusively(struct fs_call *c);
@@ -270,7 +270,7 @@ static void created_exclusively(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     if (fs_call_status(c) == ST_LEASE_NOT_FOUND) {
-        fs_behind_end(c->kept);
+        fs_inheritance_end(c->kept);
         create_exclusively(c);
         return;
     }
@@ -314,7 +314,7 @@ static void create_exclusively(struct fs_call *c)
     fs_call_then_create(c, key.key, target, &record);
     fs_call_then(c, fs_op_key(key));
     txn->success_count +=
-        fs_behind_give(c->kept, &c->success[0].put, &c->success[2]);
+        fs_inheritance_give(c->kept, &c->success[0].put, &c->success[2]);
     fs_call_within(c, c->target.parent);
     fs_call_ask(c, created_exclusively);
 }
@@ -363,7 +363,7 @@ static void create_looked(struct fs_call *c)
         }
         n = fs_node_create(fs, buf_bytes(&c->target.key));
         n->record = record_of_new(c);
-        fs_behind_inherit(n, left_here(c));
+        fs_inheritance_attach(n, left_here(c));
         fs_replay_overtake(fs, &c->target, fs_call_revision(c) + 1);
     }
     struct fs_handle *h = open_handle(c, n, found.file);
@@ -448,7 +448,7 @@ void fs_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
         /* Without a value a marker's key is a directory, not a file. */
         create_look(c);
     } else {
-        fs_call_keep(c, left_here(c), fs_behind_free);
+        fs_call_keep(c, left_here(c), fs_inheritance_free);
         create_exclusively(c);
     }
 }
@@ -465,7 +465,7 @@ static void make_node(struct fs_call *c, mode_t mode)
         fs_reply_errno(c, EPERM); /* others would see an ordinary file */
     } else {
         c->op.create.mode = mode;
-        fs_call_keep(c, left_here(c), fs_behind_free);
+        fs_call_keep(c, left_here(c), fs_inheritance_free);
         create_exclusively(c);
     }
 }

@@ -332,7 +332,7 @@ static void furnish(struct fs_call *c)
     fs_call_set_record(c, item->mod_revision, &record);
     if (item->lease == 0) {
         c->txn.spec.success_count +=
-            fs_behind_give(c->kept, &c->success[0].put, &c->success[1]);
+            fs_inheritance_give(c->kept, &c->success[0].put, &c->success[1]);
     }
     fs_call_ask(c, furnished);
 }
@@ -354,8 +354,8 @@ static bool is_furnished_first(struct fs_call *c, const struct fs_node *there)
     }
     if (!replaces && n->lease == 0 && c->kept == NULL) {
         fs_call_keep(
-            c, fs_behind_take(fs, buf_bytes(&c->other.key), c->who.thread),
-            fs_behind_free);
+            c, fs_inheritance_take(fs, buf_bytes(&c->other.key), c->who.thread),
+            fs_inheritance_free);
     }
     if (replaces ? !lacks_number(c) : n->lease != 0 || c->kept == NULL) {
         return false;
@@ -444,7 +444,7 @@ static int loop_error(const struct fs_call *c, unsigned int flags)
 static void rename_begin(struct fs_call *c)
 {
     if ((c->flags & RENAME_EXCHANGE) == 0) {
-        fs_behind_leave(c);
+        fs_inheritance_leave(c);
     }
     rename_ask(c);
 }

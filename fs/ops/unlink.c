@@ -155,6 +155,6 @@ void fs_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
     if (fs_names_stick(c, &c->target)) {
         return;
     }
-    fs_behind_leave(c);
+    fs_inheritance_leave(c);
     unlink_ask(c);
 }

@@ -204,14 +204,14 @@ TEST(saves, what_is_remembered_is_bounded)
         (void)rig_walk(&r, name + 1);
         EXPECT_INT(rig_unlink(&r, TOP, name + 1), 0);
     }
-    EXPECT_INT(r.fs->behind_count, 256);
+    EXPECT_INT(r.fs->inheritances_count, 256);
     (void)make("g0", 0);
     (void)make("g299", 0);
     EXPECT_INT(lease_of("/g0"), 0);
     EXPECT_INT(lease_of("/g299"), LEASE);
     rig_pass(&r, 2001);
     (void)make("g298", 0);
-    EXPECT_INT(r.fs->behind_count, 0);
+    EXPECT_INT(r.fs->inheritances_count, 0);
     rig_end(&r);
 }
 
