@@ -1,4 +1,5 @@
-/* Processes without parents, children and copies of descriptors. */
+/* A fake /proc in which processes have no parents, children or shared
+ * descriptors. */
 #ifndef TESTS_FS_ALONE_H
 #define TESTS_FS_ALONE_H
 

@@ -1,4 +1,5 @@
-/* A mount that goes on in another process: what programs have of it stays. */
+/* A mount that is handed over to another process keeps the state that programs
+ * depend on. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -29,7 +30,7 @@ static uint64_t opened(const char *key, const char *value, uint32_t flags,
     return handle;
 }
 
-TEST(handover, open_files_show_what_they_showed)
+TEST(handover, open_files_keep_their_values)
 {
     uint64_t node, gone;
     rig_begin(&r, "");
@@ -47,7 +48,7 @@ TEST(handover, open_files_show_what_they_showed)
     rig_end(&r);
 }
 
-TEST(handover, what_was_written_goes_out_with_the_close)
+TEST(handover, buffered_writes_are_published_by_the_close)
 {
     uint64_t node, made, h, m;
     rig_begin(&r, "");
@@ -62,7 +63,7 @@ TEST(handover, what_was_written_goes_out_with_the_close)
     EXPECT_TEXT(rig_value(&r, "/f"), "new");
     EXPECT_INT(rig_write(&r, made, m, 0, "it", 0), 0);
     hand_over(NULL);
-    rig_pass(&r, 1000); /* by itself, as ever */
+    rig_pass(&r, 1000); /* by the timer, as usual */
     EXPECT_TEXT(rig_value(&r, "/made"), "it");
     EXPECT_INT(rig_release(&r, node, h), 0);
     EXPECT_INT(rig_release(&r, made, m), 0);
@@ -122,8 +123,8 @@ static void change_much(struct rig *rig)
     (void)fake_move(&rig->kv, "/h", "/moved", false, false);
 }
 
-/* What others do while nobody has the mount is known before anything is
- * answered. */
+/* Changes that other clients make during the handover are applied before any
+ * reply. */
 TEST(handover, changes_meanwhile_are_not_missed)
 {
     struct fuse_attr attr;
@@ -146,7 +147,7 @@ TEST(handover, changes_meanwhile_are_not_missed)
     rig_end(&r);
 }
 
-TEST(handover, a_pass_over_a_directory_goes_on)
+TEST(handover, a_directory_listing_continues)
 {
     char name[16];
     rig_begin(&r, "");
@@ -200,7 +201,7 @@ static uint64_t lock(uint64_t node, uint64_t handle, uint32_t type, bool waits)
     return unique;
 }
 
-/* A lock, who waits for it, and the lease that both live on. */
+/* A lock, its waiter, and the lease that both depend on. */
 TEST(handover, locks_are_held_and_waited_for)
 {
     uint64_t node, waits;
@@ -228,9 +229,9 @@ TEST(handover, locks_are_held_and_waited_for)
     rig_end(&r);
 }
 
-/* Files of .keelfs: a text, a value that was, and changes that somebody waits
- * for. */
-TEST(handover, the_control_directory_goes_on)
+/* Open files of .keelfs: a status text, a past value, and a log with a waiting
+ * reader. */
+TEST(handover, files_of_the_control_directory_stay_open)
 {
     uint64_t text, now;
     char path[64];
@@ -268,8 +269,9 @@ TEST(handover, the_control_directory_goes_on)
     rig_end(&r);
 }
 
-/* Whoever asked gets the answer, and nobody reads on before that. */
-TEST(handover, what_was_asked_is_answered_first)
+/* Requests in progress get their replies, and no further request is read until
+ * then. */
+TEST(handover, pending_requests_are_answered_first)
 {
     uint64_t node;
     rig_begin(&r, "");
@@ -306,8 +308,7 @@ TEST(handover, hidden_users_are_remembered)
     rig_end(&r);
 }
 
-/* What is no state of this version is refused, and who has the mount keeps it.
- */
+/* If the state is refused, the old process keeps the mount. */
 TEST(handover, damaged_and_unknown_state_is_refused)
 {
     struct buf saved = {.size = 0};

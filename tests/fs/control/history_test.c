@@ -1,6 +1,5 @@
-/* .keelfs/at and .keelfs/log (fs/control/history.h), where a real mount would
- * need much.
- */
+/* Tests of .keelfs/at and .keelfs/log (fs/control/history.h) that would be hard
+ * to set up on a real mount. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -22,7 +21,7 @@ static uint64_t present(void)
     return rig_walk(&r, path);
 }
 
-TEST(past, a_time_beyond_what_can_be_counted_is_still_to_come)
+TEST(history, a_time_that_overflows_is_in_the_future)
 {
     static const char *const times[] = {"2300-01-01", "2600-01-01",
                                         "9999-12-31T23:59:59.9Z"};
@@ -34,9 +33,9 @@ TEST(past, a_time_beyond_what_can_be_counted_is_still_to_come)
     rig_end(&r);
 }
 
-/* A name of 253 bytes, and the directory in which a longer one with the same
- * beginning goes on, have one key. */
-TEST(past, a_continued_name_is_a_directory_beside_a_file)
+/* A name of 253 bytes has the same key as the directory that continues a longer
+ * name with the same start. */
+TEST(history, a_continued_name_is_listed_as_a_directory_and_a_file)
 {
     char key[400] = "/";
     rig_begin(&r, "");
@@ -53,7 +52,8 @@ TEST(past, a_continued_name_is_a_directory_beside_a_file)
     rig_end(&r);
 }
 
-/* Both list the same, and so do all directories in them; how many there are. */
+/* Checks that both directories list the same names, recursively. Returns the
+ * number of names. */
 static size_t compare(uint64_t now, uint64_t then, bool plus)
 {
     char names[4096], *rest = names;
@@ -75,7 +75,7 @@ static size_t compare(uint64_t now, uint64_t then, bool plus)
     return count;
 }
 
-TEST(past, every_key_has_its_name)
+TEST(history, every_key_has_its_name)
 {
     static const char *const keys[] = {
         "/a",   "/a/",     "/a//",   "/a//b",   "/a/.", "/a/..",
@@ -99,7 +99,7 @@ TEST(past, every_key_has_its_name)
     rig_end(&r);
 }
 
-TEST(past, keys_without_a_leading_slash_are_in_root)
+TEST(history, keys_without_a_leading_slash_are_in_root)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "0", "v");
@@ -118,7 +118,7 @@ TEST(past, keys_without_a_leading_slash_are_in_root)
     rig_end(&r);
 }
 
-TEST(past, directories_keep_no_more_names_than_there_is_room_for)
+TEST(history, listings_stay_within_the_memory_limit)
 {
     const struct fuse_open_in open_in = {.flags = 0};
     struct fuse_open_out out;
@@ -130,7 +130,7 @@ TEST(past, directories_keep_no_more_names_than_there_is_room_for)
            rig_call(&r, FUSE_OPENDIR, node, &open_in, sizeof open_in, NULL, 0)
                ->body,
            sizeof out);
-    r.fs->listings_bytes += FS_LISTINGS_BYTES_MAX + 1; /* others' */
+    r.fs->listings_bytes += FS_LISTINGS_BYTES_MAX + 1; /* used by others */
     const struct fuse_read_in in = {.fh = out.fh, .offset = 2, .size = 4096};
     EXPECT_INT(rig_call(&r, FUSE_READDIR, node, &in, sizeof in, NULL, 0)->error,
                ENOMEM);
@@ -144,9 +144,9 @@ TEST(past, directories_keep_no_more_names_than_there_is_room_for)
     rig_end(&r);
 }
 
-/* Danger: whoever opens changes a thousand times and reads none fills the
- * node's memory. */
-TEST(past, who_reads_no_changes_keeps_them_where_they_are)
+/* Otherwise a process that opens a log a thousand times and never reads could
+ * fill the member's memory. */
+TEST(history, unread_changes_stay_in_the_store)
 {
     uint64_t h[2];
     char big[20000];
@@ -163,11 +163,11 @@ TEST(past, who_reads_no_changes_keeps_them_where_they_are)
     rig_run(&r);
     const uint64_t kept = r.fs->logs_bytes;
     EXPECT(kept > 0);
-    r.fs->logs_bytes += FS_LOGS_BYTES_MAX; /* others' */
+    r.fs->logs_bytes += FS_LOGS_BYTES_MAX; /* used by others */
     (void)fake_put(&r.kv, "/f", big);
     rig_run(&r);
     EXPECT_INT(r.fs->logs_bytes, kept + FS_LOGS_BYTES_MAX);
-    /* Each is told all the same, when it asks. */
+    /* Each reader still gets its changes when it reads. */
     for (size_t i = 0; i < 2; i++) {
         const struct rig_reply *reply = rig_pread(&r, node, h[i], 0, 60000);
         const size_t first = reply->size;
@@ -183,8 +183,9 @@ TEST(past, who_reads_no_changes_keeps_them_where_they_are)
     rig_end(&r);
 }
 
-/* Danger: who waits for changes that never come takes the mount from all. */
-TEST(past, who_waits_for_changes_leaves_room_for_others)
+/* Otherwise readers that wait for changes could use up all of the mount's
+ * calls. */
+TEST(history, waiting_readers_leave_capacity_for_other_calls)
 {
     uint64_t h;
     rig_begin(&r, "");
@@ -211,8 +212,8 @@ TEST(past, who_waits_for_changes_leaves_room_for_others)
     rig_end(&r);
 }
 
-/* Another user's log of /d/f, with two changes whose directories the store has
- * not been asked for to the end. */
+/* Opens another user's log of /d/f, with two changes whose directories are
+ * still being fetched from the store. */
 static uint64_t log_with_waiting_lines(uint64_t *ret_handle)
 {
     rig_begin(&r, "allow_other");
@@ -225,7 +226,8 @@ static uint64_t log_with_waiting_lines(uint64_t *ret_handle)
     (void)fake_put(&r.kv, "/d/f", "1");
     (void)fake_put(&r.kv, "/d/f", "2");
     rig_run(&r);
-    /* Lines are judged when the reader asks, as tail(1) does for the size. */
+    /* Permissions for lines are checked at the reader's request, such as the
+     * stat of tail(1). */
     const struct fuse_getattr_in in = {.getattr_flags = FUSE_GETATTR_FH,
                                        .fh = *ret_handle};
     EXPECT_INT(rig_call(&r, FUSE_GETATTR, node, &in, sizeof in, NULL, 0)->error,
@@ -251,7 +253,7 @@ static void expect_both_lines(uint64_t node, uint64_t handle)
     EXPECT(memmem(reply->body, reply->size, "\"2\"", 3) != NULL);
 }
 
-TEST(past, lines_that_wait_for_their_directories_outlive_a_store_that_is_away)
+TEST(history, lines_that_wait_for_their_directories_survive_a_store_outage)
 {
     uint64_t h;
     const uint64_t node = log_with_waiting_lines(&h);
@@ -263,7 +265,7 @@ TEST(past, lines_that_wait_for_their_directories_outlive_a_store_that_is_away)
     rig_end(&r);
 }
 
-TEST(past, lines_that_wait_for_their_directories_outlive_a_handover)
+TEST(history, lines_that_wait_for_their_directories_outlive_a_handover)
 {
     uint64_t h;
     const uint64_t node = log_with_waiting_lines(&h);
@@ -276,7 +278,7 @@ TEST(past, lines_that_wait_for_their_directories_outlive_a_handover)
     rig_end(&r);
 }
 
-TEST(past, a_line_whose_directories_are_compacted_ends_the_log)
+TEST(history, a_line_whose_directories_are_compacted_ends_the_log)
 {
     uint64_t h;
     const uint64_t node = log_with_waiting_lines(&h);
@@ -287,7 +289,7 @@ TEST(past, a_line_whose_directories_are_compacted_ends_the_log)
     rig_end(&r);
 }
 
-TEST(past, a_log_is_closed_and_a_mount_ends_while_lines_wait)
+TEST(history, a_log_is_closed_and_a_mount_ends_while_lines_wait)
 {
     uint64_t h;
     const uint64_t node = log_with_waiting_lines(&h);

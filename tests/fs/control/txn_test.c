@@ -1,4 +1,4 @@
-/* .keelfs/txn: a transaction is written, and its answer read. */
+/* .keelfs/txn: a program writes a transaction and reads its response. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -63,9 +63,9 @@ static const char *get(void)
     return text;
 }
 
-/* Danger: who writes in a shell, or in a language that seeks first, is answered
- * by nothing, or by a part. */
-TEST(txn, the_answer_is_read_where_the_text_was_written)
+/* A shell, or a language that seeks before it reads, must get the whole
+ * response. */
+TEST(txn, the_response_is_read_from_the_same_descriptor)
 {
     begin("");
     EXPECT_INT(put("value(\"/a\") = \"1\"\n\nput /a 2\nget /a\n\nput /a 3\n\n"),
@@ -83,8 +83,9 @@ TEST(txn, the_answer_is_read_where_the_text_was_written)
     end();
 }
 
-/* Danger: half a transaction is another one. */
-TEST(txn, what_is_written_in_parts_is_one_transaction_or_none)
+/* Half of a transaction would be a different transaction, so it must not
+ * run. */
+TEST(txn, text_written_in_parts_is_one_transaction_or_none)
 {
     begin("");
     static const char text[] =
@@ -92,7 +93,8 @@ TEST(txn, what_is_written_in_parts_is_one_transaction_or_none)
     for (const char *c = text; *c != '\0'; c++) {
         const char one[2] = {*c, '\0'};
         EXPECT_INT(put(one), 0);
-        EXPECT_INT(rig_flush(&r, node, handle), 0); /* somebody's copy */
+        EXPECT_INT(rig_flush(&r, node, handle),
+                   0); /* a copy of the descriptor */
         EXPECT_TEXT(rig_value(&r, "/b"), c[1] == '\0' ? "1" : "-");
     }
     EXPECT_INT(put("\n"), 0); /* of the shell's <<< */
@@ -113,7 +115,7 @@ TEST(txn, a_mistake_fails_the_write_and_the_read_and_is_explained)
 {
     begin("");
     EXPECT_INT(put("mod(/a) > 0\n\n"), EINVAL);
-    /* The rest of the same text is none of its own. */
+    /* The rest of the same text does not start a new transaction. */
     EXPECT_INT(put("\nput /b 1\n\n\n"), EINVAL);
     EXPECT_INT(rig_flush(&r, node, handle), EINVAL);
     EXPECT_TEXT(get(), "errno 22");
@@ -128,7 +130,7 @@ TEST(txn, a_mistake_fails_the_write_and_the_read_and_is_explained)
     EXPECT_INT(put("\nput /b 1\n\n\n\nput /c 1\n\n\n"), EINVAL);
     EXPECT_TEXT(get(), "errno 22");
     EXPECT_TEXT(rig_value(&r, "/b"), "-");
-    /* What the store says. */
+    /* Errors from the store. */
     EXPECT_INT(put("\nput /b 1 --lease 77\n\n\n"), 0);
     EXPECT_TEXT(get(), "errno 2");
     EXPECT_TEXT(get(), "etcdserver: requested lease not found\n");
@@ -137,7 +139,7 @@ TEST(txn, a_mistake_fails_the_write_and_the_read_and_is_explained)
     end();
 }
 
-TEST(txn, a_text_has_a_size)
+TEST(txn, the_size_of_a_transaction_is_limited)
 {
     begin("");
     r.kv.status.request_bytes_max = 15;
@@ -147,8 +149,8 @@ TEST(txn, a_text_has_a_size)
     end();
 }
 
-/* Danger: a file's mode, or a mount's prefix, is walked around. */
-TEST(txn, it_is_for_who_stands_above_modes_and_for_what_is_mounted)
+/* A transaction must not bypass a file's mode or the mount's prefix. */
+TEST(txn, it_requires_privilege_and_stays_within_the_prefix)
 {
     rig_begin(&r, "prefix=/app/");
     r.uid = 5;
@@ -189,9 +191,8 @@ TEST(txn, without_a_leader_or_a_right_to_write_it_is_refused_at_once)
     rig_end(&r);
 }
 
-/* Danger: a read that nobody answers; an answer that is given for a second
- * time carried out. */
-TEST(txn, what_the_store_does_not_answer_ends_in_time_for_all_who_read)
+/* Every read must get a reply, and the transaction must not run twice. */
+TEST(txn, all_readers_time_out_if_the_store_does_not_respond)
 {
     begin("timeout=2s");
     EXPECT_INT(put("\nput /b 1\n\n\n"), 0);
@@ -232,7 +233,7 @@ TEST(txn, open_files_end_with_the_filesystem)
     rig_end(&r);
 }
 
-/* --- JSON, of which the mount knows where it ends and no more --- */
+/* --- JSON, which the mount parses only to find its end --- */
 
 static struct kv_op json_op;
 
@@ -259,7 +260,7 @@ static void write_txn(struct buf *to, const struct kv_header *header,
     buf_append(to, bytes_of(text));
 }
 
-TEST(txn, a_json_value_is_one_too)
+TEST(txn, a_json_value_is_a_transaction_too)
 {
     static const struct fs_host host = {
         .read_txn = read_txn, .free_txn = free, .write_txn = write_txn};

@@ -1,4 +1,4 @@
-/* Attributes that the kernel takes from the answer to a look-up
+/* Attributes that the kernel takes from a LOOKUP reply
  * (fs/core/attr_cache.c). */
 
 #include <fcntl.h>
@@ -7,7 +7,7 @@
 
 static struct rig r;
 
-/* A mount of the only member. */
+/* A mount of a single-node cluster. */
 static void begin(const char *options)
 {
     rig_begin(&r, options);
@@ -28,7 +28,7 @@ static bool is_whole(const char *name)
     return look(name).attr_valid_nsec > 0;
 }
 
-TEST(kept, attributes_come_with_the_name_of_what_nobody_has_open)
+TEST(attr_cache, a_lookup_caches_the_attributes_of_a_file_that_is_not_open)
 {
     uint64_t handle;
     begin("");
@@ -42,7 +42,7 @@ TEST(kept, attributes_come_with_the_name_of_what_nobody_has_open)
     EXPECT(!is_whole("f"));
     EXPECT_INT(rig_release(&r, f.nodeid, handle), 0);
     EXPECT(is_whole("f"));
-    r.kv.status.members_count = 2; /* another may know more */
+    r.kv.status.members_count = 2; /* another member may be ahead */
     EXPECT(!is_whole("f"));
     rig_end(&r);
     begin("links=copy");
@@ -51,9 +51,8 @@ TEST(kept, attributes_come_with_the_name_of_what_nobody_has_open)
     rig_end(&r);
 }
 
-/* Danger: fstat(2) shows the size from before a change that was acknowledged.
- */
-TEST(kept, a_change_elsewhere_takes_them_back_before_it_is_answered)
+/* Otherwise fstat(2) would show the size from before an acknowledged change. */
+TEST(attr_cache, a_remote_change_invalidates_them_before_it_is_acknowledged)
 {
     begin("");
     (void)fake_put(&r.kv, "/f", "1");
@@ -63,7 +62,7 @@ TEST(kept, a_change_elsewhere_takes_them_back_before_it_is_answered)
     EXPECT(told->there);
     EXPECT_INT(told->unique, 0);
     EXPECT_INT(-told->error, FUSE_NOTIFY_INVAL_INODE);
-    (void)fake_put(&r.kv, "/f", "456"); /* it has none any more */
+    (void)fake_put(&r.kv, "/f", "456"); /* nothing is cached any more */
     EXPECT(!rig_reply(&r)->there);
     rig_end(&r);
 }

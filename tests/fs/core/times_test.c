@@ -42,7 +42,7 @@ static uint64_t make(const char *key)
     return rig_walk(&r, key + 1);
 }
 
-TEST(times, a_close_and_a_handover_move_nothing)
+TEST(times, a_close_and_a_handover_change_no_times)
 {
     rig_begin(&r, "");
     const uint64_t k = make("/k");
@@ -59,7 +59,7 @@ TEST(times, a_close_and_a_handover_move_nothing)
     rig_end(&r);
 }
 
-TEST(times, a_write_that_was_overtaken_is_later)
+TEST(times, an_overtaken_write_gets_a_later_mtime)
 {
     rig_begin(&r, "");
     const uint64_t k = make("/k");

@@ -29,7 +29,7 @@ static enum status parse(const char *text, struct fs_usermap *ret,
     return fs_usermap_parse(bytes_of(text), uid_of, ret, fault);
 }
 
-TEST(usermap, the_first_line_about_somebody_counts)
+TEST(usermap, the_first_matching_line_applies)
 {
     struct fs_usermap m;
     struct fault fault;
@@ -39,7 +39,7 @@ TEST(usermap, the_first_line_about_somebody_counts)
                ST_OK);
     EXPECT_TEXT(found(&m, 33), "<web>");
     EXPECT_TEXT(found(&m, 1007), "<deploy>");
-    EXPECT_TEXT(found(&m, 12), "<>"); /* nobody */
+    EXPECT_TEXT(found(&m, 12), "<>"); /* no store user */
     EXPECT_TEXT(found(&m, 0), "<guest>");
     fs_usermap_fini(&m);
     EXPECT_INT(parse("", &m, &fault), ST_OK);
@@ -47,8 +47,8 @@ TEST(usermap, the_first_line_about_somebody_counts)
     fs_usermap_fini(&m);
 }
 
-/* Danger: a mistake lets somebody in as somebody else. */
-TEST(usermap, what_is_no_line_is_refused)
+/* A typo must not map a local user to the wrong store user. */
+TEST(usermap, malformed_lines_are_refused)
 {
     static const char *const bad[] = {
         "www",     "www web more", "nobody-here web",  "-1 web",

@@ -1,7 +1,6 @@
-/* user= and usermap=: in whose name the store is asked, and what it refuses.
- *
- * The store here has the user web, who may do everything below /team/web/, and
- * read /etc/motd; and the user root. */
+/* user= and usermap=: as which user requests are sent, and what the store
+ * refuses. The store has the user root, and the user web, who may read and
+ * write below /team/web/ and read /etc/motd. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -73,7 +72,7 @@ static void facts(struct auth *a, struct bytes user, struct auth_facts *ret)
                                .is_root = bytes_equal(user, bytes_of("root"))};
 }
 
-/* The answers are there from the beginning; `done` comes in its turn. */
+/* The results are filled in at once; `done` is called later. */
 static void submit(struct auth *a, struct auth_call *call)
 {
     static const struct bytes roles[] = {{(const uint8_t *)"app", 3}};
@@ -169,8 +168,8 @@ static uint64_t node_of(uint64_t parent, const char *name)
     return e.nodeid;
 }
 
-/* Danger: what the API refuses is read by way of the mount. */
-TEST(users, somebody_walks_to_what_is_permitted_and_sees_nothing_else)
+/* The mount must not reveal what the API refuses. */
+TEST(users, a_user_reaches_permitted_keys_and_sees_nothing_else)
 {
     struct fuse_attr attr;
     uint64_t h;
@@ -193,17 +192,17 @@ TEST(users, somebody_walks_to_what_is_permitted_and_sees_nothing_else)
     EXPECT_INT(rig_release(&r, 0, h), 0);
     EXPECT_INT(rig_open(&r, node_of(etc, "motd"), O_RDWR, &h), EACCES);
     EXPECT_TEXT(refusal(), "user 'web' lacks WRITE for '/etc/motd'");
-    /* Whose number is known already. */
+    /* The same for an inode whose number is already known. */
     EXPECT_INT(rig_getattr(&r, shadow, &attr), EACCES);
     EXPECT_INT(rig_open(&r, shadow, O_RDONLY, &h), EACCES);
     EXPECT_INT(rig_truncate(&r, shadow, 0, 0), EACCES);
     EXPECT_INT(rig_unlink(&r, etc, "shadow"), EACCES);
     EXPECT_TEXT(rig_value(&r, "/etc/shadow"), "secret");
-    EXPECT_INT(store.questions, 2); /* of one user, and his one role */
+    EXPECT_INT(store.questions, 2); /* for the user, and for its one role */
     rig_end(&r);
 }
 
-TEST(users, nobody_gets_nothing)
+TEST(users, an_unmapped_user_has_no_access)
 {
     struct fuse_attr attr;
     begin("");
@@ -211,15 +210,16 @@ TEST(users, nobody_gets_nothing)
     EXPECT_INT(rig_getattr(&r, FUSE_ROOT_ID, &attr), EACCES);
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "etc", NULL), EACCES);
     EXPECT_TEXT(refusal(), "user '-' lacks READ for '/etc'");
-    store.enabled = false; /* then nothing is asked */
+    store.enabled = false; /* then no request is sent */
     EXPECT_INT(rig_getattr(&r, FUSE_ROOT_ID, &attr), 0);
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "etc", NULL), 0);
     EXPECT_INT(store.questions, 0);
     rig_end(&r);
 }
 
-/* Danger: what is published later goes out as the node, which may do all. */
-TEST(users, what_goes_out_later_goes_out_as_who_wrote)
+/* A delayed publication must not be sent as the member, which may do
+ * anything. */
+TEST(users, a_delayed_publication_is_sent_as_the_writer)
 {
     uint64_t node, h;
     begin(",publish_idle=100ms,dmode=777");
@@ -242,7 +242,7 @@ TEST(users, what_goes_out_later_goes_out_as_who_wrote)
     r.uid = WEB;
     EXPECT_INT(rig_flush(&r, node, h), EACCES);
     EXPECT_INT(rig_release(&r, node, h), 0);
-    /* Neither is a file made where only the node could. */
+    /* Nor is a file created where only the member could create it. */
     store.is_gone = false;
     store.revision++;
     EXPECT_INT(rig_create(&r, team, "other", O_WRONLY, &node, &h), EACCES);
@@ -254,8 +254,8 @@ TEST(users, what_goes_out_later_goes_out_as_who_wrote)
     rig_end(&r);
 }
 
-/* The records of locks are compared, too, which no user may read. */
-TEST(users, what_is_written_under_a_lock_is_judged_as_well)
+/* The transaction also compares lock records, which no user may read. */
+TEST(users, a_write_under_a_lock_is_authorized_too)
 {
     uint64_t h;
     begin(",fmode=666,dmode=777");
@@ -280,8 +280,8 @@ TEST(users, what_is_written_under_a_lock_is_judged_as_well)
     rig_end(&r);
 }
 
-/* Danger: what was, or what comes, is told to who may not know what is. */
-TEST(users, the_past_and_the_log_are_no_way_around)
+/* A user who may not read a key must not see its past or future values. */
+TEST(users, the_history_and_the_log_need_the_same_permissions)
 {
     char now[32];
     uint64_t h;
@@ -308,7 +308,7 @@ TEST(users, the_past_and_the_log_are_no_way_around)
     EXPECT_INT(rig_open(&r, node_of(control, "status"), O_RDONLY, &h), 0);
     EXPECT_INT(rig_release(&r, node_of(control, "status"), h), 0);
     const uint64_t log = node_of(control, "log");
-    write_map("0 web\n"); /* whom modes do not hold */
+    write_map("0 web\n"); /* whom modes do not restrict */
     rig_pass(&r, 1100);
     r.uid = 0;
     EXPECT_INT(rig_open(&r, node_of(log, "%all"), O_RDONLY, &h), EACCES);
@@ -317,7 +317,7 @@ TEST(users, the_past_and_the_log_are_no_way_around)
     EXPECT_INT(rig_open(&r, own, O_RDONLY, &h), 0);
     (void)fake_put(&r.kv, "/team/web/color", "red");
     EXPECT(strstr(rig_read_text(&r, own, h), "\"red\"") != NULL);
-    /* What was permitted when it was opened. */
+    /* The same for a file that was permitted when it was opened. */
     store.is_gone = true;
     store.revision++;
     (void)fake_put(&r.kv, "/team/web/color", "secret");
@@ -332,8 +332,8 @@ static void roles_change(struct fake_kv *f)
     store.revision++;
 }
 
-/* Danger: a change of roles, of whomever, fails what is on its way. */
-TEST(users, roles_that_change_meanwhile_cost_nothing)
+/* A change of any user's roles must not fail the requests in flight. */
+TEST(users, a_concurrent_change_of_roles_causes_no_error)
 {
     begin(",dmode=777");
     r.uid = WEB;
@@ -360,7 +360,7 @@ TEST(users, the_map_is_read_again_when_it_changes)
     write_map("1008 root\n");
     rig_pass(&r, 1100);
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "etc", NULL), 0);
-    write_map("1008\n"); /* a mistake: who was there stays */
+    write_map("1008\n"); /* an invalid file: the old map stays */
     rig_pass(&r, 1100);
     EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "etc", NULL), 0);
     EXPECT(strstr(fs_usermap_trouble(r.fs), "line 1, '1008'") != NULL);
@@ -371,7 +371,7 @@ TEST(users, the_map_is_read_again_when_it_changes)
     rig_end(&r);
 }
 
-TEST(users, a_mount_without_users_has_none_to_choose)
+TEST(users, user_options_are_refused_without_a_local_store)
 {
     struct fs_options o;
     struct fault fault;
@@ -388,9 +388,8 @@ TEST(users, a_mount_without_users_has_none_to_choose)
     fake_kv_fini(&kv);
 }
 
-/* Danger: root of a machine, who is somebody else to the store, is the member
- * to it. */
-TEST(users, a_transaction_is_its_writers)
+/* Local root, if mapped to another store user, must not act as the member. */
+TEST(users, a_transaction_runs_as_its_writer)
 {
     uint64_t h;
     begin("");

@@ -1,6 +1,6 @@
-/* Appending to values that are not fetched for it (fs/file/append_only.c).  All
- * tests that append run like this too: the fake store takes it of every size.
- */
+/* Appending to values without fetching them (fs/file/append_only.c). All other
+ * tests that append use this path too, because the fake store allows it at
+ * every size. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -49,8 +49,8 @@ static void put_another(struct fake_kv *f)
     (void)fake_put(f, "/log", "one\nanother's\n");
 }
 
-/* Danger: a line costs as much as the whole log, in memory, time and log. */
-TEST(before, a_line_costs_what_it_is)
+/* A line must not cost as much memory, time and WAL space as the whole file. */
+TEST(append_only, an_append_costs_only_its_own_size)
 {
     begin();
     append("two\n");
@@ -66,8 +66,8 @@ TEST(before, a_line_costs_what_it_is)
     end();
 }
 
-/* Danger: a log that a daemon began itself is copied for each line. */
-TEST(before, a_log_that_becomes_large)
+/* A log that a daemon created itself must not be copied for each line. */
+TEST(append_only, a_growing_log_switches_to_appends)
 {
     begin_with(8);
     append("two\n");
@@ -75,13 +75,13 @@ TEST(before, a_log_that_becomes_large)
     append("three\n");
     EXPECT_INT(rig_fsync(&r, node, handle), 0);
     EXPECT_TEXT(rig_value(&r, "/log"), "one\ntwo\nthree\n");
-    EXPECT_INT(r.kv.sent, 8 + 6); /* whole while it is small */
+    EXPECT_INT(r.kv.sent, 8 + 6); /* sent whole while it is small */
     end();
 }
 
-/* A process that reads its own log finds what it has written, and goes on in
+/* A process that reads its own log sees what it has written, and continues in
  * the value that it was reading. */
-TEST(before, who_reads_gets_the_bytes)
+TEST(append_only, a_read_fetches_the_value)
 {
     uint64_t reader;
     begin();
@@ -103,8 +103,8 @@ TEST(before, who_reads_gets_the_bytes)
     end();
 }
 
-/* The very descriptor may be used for more: without O_APPEND, or to cut. */
-TEST(before, other_edits_have_the_bytes)
+/* The same descriptor may also write without O_APPEND, or truncate. */
+TEST(append_only, other_edits_fetch_the_value)
 {
     begin();
     append("two\n");
@@ -138,9 +138,9 @@ TEST(before, other_edits_have_the_bytes)
     end();
 }
 
-/* Danger: a log that was opened before a member of the last release came has
- * its lines refused from then on, or replaced by the last of them. */
-TEST(before, a_store_that_unlearns_it_gets_all)
+/* If a member of an older release joins while a log is open, later lines must
+ * neither be refused nor replace the log. */
+TEST(append_only, a_store_that_stops_supporting_appends_gets_the_whole_value)
 {
     begin();
     append("two\n");
@@ -153,9 +153,9 @@ TEST(before, a_store_that_unlearns_it_gets_all)
     end();
 }
 
-/* Danger: what was appended to a file without a name is gone for who has it
+/* Data appended to a removed file must stay visible to those who have it
  * open. */
-TEST(before, a_file_without_a_name_keeps_what_it_got)
+TEST(append_only, a_removed_file_keeps_its_appended_data)
 {
     uint64_t reader;
     begin();
@@ -172,9 +172,9 @@ TEST(before, a_file_without_a_name_keeps_what_it_got)
     end();
 }
 
-/* Danger: a process that reads its own log is told EIO, since somebody else's
- * line came, and the revision that it was reading is compacted. */
-TEST(before, a_compacted_value_begins_the_later_one)
+/* A process that reads its own log must not get EIO when another client has
+ * appended and the revision that it was reading is compacted. */
+TEST(append_only, a_compacted_value_is_read_from_the_start_of_a_later_one)
 {
     uint64_t reader;
     begin();
@@ -191,9 +191,9 @@ TEST(before, a_compacted_value_begins_the_later_one)
     end();
 }
 
-/* Danger: nothing can be logged any more as soon as there is no room for the
- * whole log once again. */
-TEST(before, a_line_needs_room_for_itself)
+/* Logging must continue when the quota has no space for a second copy of the
+ * log. */
+TEST(append_only, an_append_needs_free_space_only_for_itself)
 {
     begin();
     r.kv.status.request_bytes_max = 12;

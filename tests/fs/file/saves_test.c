@@ -1,5 +1,5 @@
-/* What a file has when programs save it in their own ways
- * (fs/file/lease_inherit.h), and the number of one that is renamed over
+/* What a file keeps when programs save it in various ways: its lease
+ * (fs/file/lease_inherit.h), and its inode number if it is renamed over
  * another. */
 
 #include <errno.h>
@@ -26,7 +26,7 @@ static int64_t lease_of(const char *key)
     return v == NULL ? -1 : v->lease;
 }
 
-/* A file as programs make it, closed. */
+/* Creates, writes and closes a file, as a program does. */
 static uint64_t make(const char *name, uint32_t flags)
 {
     uint64_t n, h;
@@ -42,7 +42,8 @@ static void move(const char *from, const char *to)
     EXPECT_INT(rig_rename(&r, TOP, from, TOP, to, 0), 0);
 }
 
-/* The old one goes to "f~", or for good; then the name is made again. */
+/* The old file is renamed to "f~" or removed; then the name is created
+ * again. */
 enum dance {
     CREATES,          /* vim, emacs, logrotate */
     CREATES_EXCL,     /* cp -b */
@@ -98,8 +99,9 @@ TEST(saves, the_name_has_its_lease_and_the_backup_none)
     }
 }
 
-/* Danger: others see the file without its lease, or two files with it. */
-TEST(saves, a_lease_changes_hands_in_one_revision)
+/* Other clients must never see the file without its lease, or two files with
+ * it. */
+TEST(saves, a_lease_moves_in_one_revision)
 {
     begin();
     first_half(CREATES);
@@ -112,8 +114,8 @@ TEST(saves, a_lease_changes_hands_in_one_revision)
     rig_end(&r);
 }
 
-/* Danger: the service has died while its file was saved, and the save fails. */
-TEST(saves, a_lease_that_has_ended_fails_nothing)
+/* The save must succeed even if the lease's service dies meanwhile. */
+TEST(saves, an_expired_lease_causes_no_error)
 {
     for (enum dance d = 0; d < DANCES; d++) {
         begin();
@@ -141,8 +143,8 @@ TEST(saves, a_backup_that_has_gone_or_has_another_lease_is_left_alone)
     }
 }
 
-/* Danger: a file loses its lease to one that has nothing to do with it. */
-TEST(saves, only_who_took_the_file_away_makes_it_again_and_soon)
+/* A file must not lose its lease to an unrelated file. */
+TEST(saves, only_the_same_process_inherits_the_lease_and_only_briefly)
 {
     for (int what = 0; what < 2; what++) {
         for (enum dance d = 0; d < DANCES; d++) {
@@ -161,8 +163,8 @@ TEST(saves, only_who_took_the_file_away_makes_it_again_and_soon)
     }
 }
 
-/* Danger: a service writes its entries by way of one temporary name, and each
- * takes the lease from the one before. */
+/* If a service writes its entries through one temporary name, an entry must not
+ * take the lease from the previous one. */
 TEST(saves, a_file_that_was_moved_to_another_name_keeps_its_lease)
 {
     begin();
@@ -176,7 +178,7 @@ TEST(saves, a_file_that_was_moved_to_another_name_keeps_its_lease)
     rig_end(&r);
 }
 
-/* Danger: a save that is given up leaves the file without its lease. */
+/* An abandoned save must not leave the file without its lease. */
 TEST(saves, a_backup_that_is_put_back_has_the_lease)
 {
     for (int made = 0; made < 2; made++) {
@@ -193,8 +195,8 @@ TEST(saves, a_backup_that_is_put_back_has_the_lease)
     }
 }
 
-/* Danger: files that go by the thousand are remembered for ever. */
-TEST(saves, what_is_remembered_is_bounded)
+/* The mount must not remember every one of thousands of removed files. */
+TEST(saves, the_number_of_remembered_leases_is_bounded)
 {
     char name[16];
     begin();
@@ -215,9 +217,9 @@ TEST(saves, what_is_remembered_is_bounded)
     rig_end(&r);
 }
 
-/* --- numbers --- */
+/* --- inode numbers --- */
 
-/* As a mount shows it that has not seen the file before. */
+/* The number as shown by a mount that has not seen the file before. */
 static uint64_t number_elsewhere(const char *name, uint64_t node)
 {
     struct fuse_entry_out entry;
@@ -226,7 +228,8 @@ static uint64_t number_elsewhere(const char *name, uint64_t node)
     return entry.attr.ino;
 }
 
-/* tail -F, and all that look for replaced files, compare inode numbers. */
+/* Programs that detect replaced files, such as tail -F, compare inode
+ * numbers. */
 TEST(saves, a_file_that_replaces_another_keeps_its_number_on_every_mount)
 {
     for (int made = 0; made < 3; made++) {
@@ -241,7 +244,7 @@ TEST(saves, a_file_that_replaces_another_keeps_its_number_on_every_mount)
         EXPECT_INT(rig_lookup(&r, TOP, "tmp", &entry), 0);
         const size_t writes = r.kv.writes;
         move("tmp", "f");
-        /* What a mount has made has its number already. */
+        /* A file that a mount created already has its number. */
         EXPECT_INT(r.kv.writes - writes, made == 0 ? 2 : 1);
         EXPECT_INT(lease_of("/f"), LEASE);
         EXPECT(entry.attr.ino != old.attr.ino);
@@ -255,8 +258,8 @@ static void put_new(struct fake_kv *f)
     (void)fake_put(f, "/new", "another");
 }
 
-/* The kernel, and so the mount, knew of nothing there. */
-TEST(saves, a_file_that_replaces_what_came_meanwhile_keeps_its_number)
+/* Neither the kernel nor the mount knew that the target existed. */
+TEST(saves, a_file_that_replaces_a_concurrently_created_one_keeps_its_number)
 {
     begin();
     (void)fake_put(&r.kv, "/tmp", "new");

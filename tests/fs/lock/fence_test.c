@@ -150,7 +150,8 @@ static int (*const changes[])(void) = {
 
 static int64_t revision_of_loss;
 
-/* The lease ends when a change has left the mount, just before it is made. */
+/* The lease expires after the mount has sent a change, just before it is
+ * applied. */
 static void lose_in_flight(struct fake_kv *f)
 {
     lose_locks();

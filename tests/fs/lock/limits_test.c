@@ -87,7 +87,7 @@ static void share_file(void)
     rig_run(&r);
 }
 
-/* This mount's record, as the store has it. */
+/* This mount's lock record in the store. */
 static struct fs_lock_record recorded(void)
 {
     struct buf key = {.size = 0};
@@ -203,7 +203,7 @@ TEST(lock_limits, a_refused_lease_ends_the_requests)
     rig_end(&r);
 }
 
-TEST(lock_limits, a_mount_alone_grants_only_what_the_store_would_take)
+TEST(lock_limits, a_lone_mount_grants_only_what_the_store_would_accept)
 {
     begin();
     refuse_records(ST_LOCK_LIMIT, 64 << 10);
@@ -288,7 +288,7 @@ TEST(lock_limits, the_records_of_a_reader_are_bounded_in_all_files)
     rig_end(&r);
 }
 
-/* The store answers only at the end, which saves a commit for each waiter. */
+/* The store responds only at the end, which saves a commit for each waiter. */
 static void wait_in_crowd(size_t user, size_t limit)
 {
     begin();

@@ -1,5 +1,5 @@
-/* The table of locks beside the kernel's own, on a file in memory: the same
- * requests in the same order have the same answers. */
+/* Compares the lock table with the kernel's, on a file in memory: the same
+ * requests in the same order must have the same results. */
 
 #include "fs/lock/record.h"
 
@@ -16,8 +16,8 @@
 
 #define OWNERS 5
 
-/* Descriptions of one file: the owners of flock(2)'s locks, and of fcntl(2)'s
- * with F_OFD_SETLK, which the kernel keeps in the same list as a process's. */
+/* Open file descriptions of one file. They own flock(2) locks and F_OFD_SETLK
+ * locks, which the kernel keeps in the same list as a process's locks. */
 static int owners[OWNERS];
 
 static void open_owners(void)
@@ -54,7 +54,7 @@ static short type_of(const struct fs_lock *l)
     return l->exclusive ? F_WRLCK : F_RDLCK;
 }
 
-/* A lock that any owner could ask for; often at the edges of others. */
+/* Returns a random lock request, often at the edges of other locks. */
 static struct fs_lock random_lock(struct prng *p, enum fs_lock_kind kind)
 {
     struct fs_lock l = {.kind = kind,
@@ -83,7 +83,7 @@ static void same_conflict(const struct fs_lock_table *t,
     }
 }
 
-TEST(lock_table, ranges_as_the_kernel_has_them)
+TEST(lock_table, range_locks_match_the_kernel)
 {
     struct prng p;
     prng_init(&p, test_seed());
@@ -116,9 +116,9 @@ TEST(lock_table, ranges_as_the_kernel_has_them)
     }
 }
 
-/* flock(2) gives the old lock up before it asks for the new one; both kinds in
- * one table, which do not see each other. */
-TEST(lock_table, whole_files_as_the_kernel_has_them)
+/* flock(2) releases the old lock before it requests the new one. Both kinds of
+ * lock are in one table, and do not conflict. */
+TEST(lock_table, whole_file_locks_match_the_kernel)
 {
     struct prng p;
     prng_init(&p, test_seed());
@@ -152,7 +152,7 @@ TEST(lock_table, whole_files_as_the_kernel_has_them)
     fs_lock_table_fini(&t);
 }
 
-TEST(lock_table, what_is_given_up)
+TEST(lock_table, releases_and_downgrades_are_detected)
 {
     struct fs_lock_table t = {.count = 0};
     struct fs_lock l = {
@@ -175,8 +175,7 @@ TEST(lock_table, what_is_given_up)
     fs_lock_table_fini(&t);
 }
 
-/* What mounts tell each other comes back; whatever else is there harms nobody.
- */
+/* A lock record survives encoding and decoding, and invalid ones do no harm. */
 TEST(lock_record, is_read_as_it_was_written)
 {
     struct fs_lock_record r = {

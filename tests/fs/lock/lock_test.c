@@ -1,4 +1,4 @@
-/* Requests for locks: who gets them, who waits, and how waiting ends. */
+/* Lock requests: which are granted, which wait, and how waiting ends. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -32,8 +32,8 @@ static void end(void)
 
 enum { FLOCK = 1, WAITS = 2 };
 
-/* Asks through the handle of that number, as a process that has only that one
- * (its thread, where one process has several). */
+/* Requests a lock through the handle with that number, as a process that has
+ * only that handle, or as one thread if the process has several. */
 static uint64_t ask(size_t who, uint32_t type, uint64_t start, uint64_t last,
                     int how)
 {
@@ -82,7 +82,9 @@ TEST(lock, waits_without_a_deadline_and_is_granted_in_order)
     nothing();
     const uint64_t done = ask(0, F_UNLCK, 0, 4, 0);
     answer(first, 0);
-    answer(third, 0); /* not behind the second, who waits for the first */
+    answer(
+        third,
+        0); /* it does not queue after the second, which waits for the first */
     answer(done, 0);
     answer(ask(1, F_UNLCK, 0, 9, 0), 0);
     nothing();
@@ -112,7 +114,7 @@ TEST(lock, a_signal_ends_waiting_and_the_place_is_kept)
 }
 
 /* RELEASE comes after close(2) has returned. */
-TEST(lock, who_may_not_wait_waits_a_moment_for_a_release)
+TEST(lock, a_nonblocking_request_waits_briefly_for_a_release)
 {
     begin();
     answer(ask(0, F_RDLCK, 0, INT64_MAX, FLOCK), 0);
@@ -133,7 +135,7 @@ TEST(lock, who_may_not_wait_waits_a_moment_for_a_release)
     end();
 }
 
-TEST(lock, who_closes_a_circle_is_told)
+TEST(lock, the_request_that_would_deadlock_fails)
 {
     begin();
     for (size_t i = 0; i < 3; i++) {
@@ -151,9 +153,8 @@ TEST(lock, who_closes_a_circle_is_told)
     end();
 }
 
-/* Who gets the lock finds what its last holder wrote, to that file and to
- * others. */
-TEST(lock, what_was_written_is_published_before_it_is_given_up)
+/* The next holder sees what the last one wrote, to that file and to others. */
+TEST(lock, writes_are_published_before_the_unlock)
 {
     begin();
     uint64_t other;
@@ -181,7 +182,7 @@ TEST(lock, what_was_written_is_published_before_it_is_given_up)
     end();
 }
 
-TEST(lock, closes_end_what_is_theirs)
+TEST(lock, a_close_releases_only_its_own_locks)
 {
     begin();
     answer(ask(0, F_WRLCK, 0, 5, 0), 0);
@@ -207,8 +208,8 @@ TEST(lock, closes_end_what_is_theirs)
     end();
 }
 
-/* A close is never sent away, however many requests there are. */
-TEST(lock, is_given_up_by_a_close_among_too_many_calls)
+/* A close is never refused, however many requests there are. */
+TEST(lock, is_released_by_a_close_despite_the_limit_on_calls)
 {
     begin();
     answer(ask(0, F_WRLCK, 0, 5, 0), 0);
@@ -223,9 +224,9 @@ TEST(lock, is_given_up_by_a_close_among_too_many_calls)
     end();
 }
 
-/* Danger: its making failed once, and it is locked by a number that no other
- * mount knows. */
-TEST(lock, a_new_file_is_made_before_it_is_locked)
+/* If creating the file failed once, it must not be locked under an inode number
+ * that no other mount knows. */
+TEST(lock, a_new_file_is_published_before_it_is_locked)
 {
     rig_begin(&r, "");
     EXPECT_INT(rig_create(&r, FUSE_ROOT_ID, "n", O_RDWR, &node, &handles[0]),
@@ -344,8 +345,9 @@ TEST(lock, a_holder_reads_after_its_earlier_publication)
     end();
 }
 
-/* Danger: its lease has ended, others have the lock, and it writes on. */
-TEST(lock, who_lost_it_changes_nothing)
+/* The holder's lease has expired and others have the lock, so its writes must
+ * fail. */
+TEST(lock, a_holder_that_lost_its_lock_changes_nothing)
 {
     begin();
     answer(ask(0, F_WRLCK, 0, 5, FLOCK), 0);
@@ -358,9 +360,9 @@ TEST(lock, who_lost_it_changes_nothing)
     end();
 }
 
-/* Danger: what failed while it had the lock comes later, over what the next
- * holder has written. */
-TEST(lock, what_cannot_be_published_goes_with_it)
+/* A write that failed under the lock must not be published later, over the next
+ * holder's data. */
+TEST(lock, unpublishable_writes_are_discarded_at_the_unlock)
 {
     begin();
     answer(ask(0, F_WRLCK, 0, 5, FLOCK), 0);
@@ -374,7 +376,8 @@ TEST(lock, what_cannot_be_published_goes_with_it)
     const uint64_t closed =
         rig_ask(&r, FUSE_FLUSH, node, &in, sizeof in, NULL, 0);
     rig_run(&r);
-    answer(closed, ENOSPC); /* not every program looks at what unlocks */
+    answer(closed,
+           ENOSPC); /* not every program checks the result of an unlock */
     EXPECT_TEXT(rig_value(&r, "/k"), "3");
     end();
 }
@@ -401,7 +404,7 @@ TEST(lock, an_unlock_waits_for_the_retry_of_a_failed_fsync)
     end();
 }
 
-/* Another mount takes part in the file's locks: it says this. */
+/* Stores another mount's lock record for the file. */
 static uint64_t others_say(const struct fs_lock_record *record)
 {
     const uint64_t number = fs_lock_number(fs_node_of(r.fs, node));
@@ -415,7 +418,7 @@ static uint64_t others_say(const struct fs_lock_record *record)
     return number;
 }
 
-/* What this mount says. */
+/* Returns this mount's lock record. */
 static bool has_record(uint64_t number)
 {
     struct buf key = {.size = 0};
@@ -425,7 +428,7 @@ static bool has_record(uint64_t number)
     return has;
 }
 
-/* Danger: others wait for who waits no more. */
+/* Other mounts must not wait for a request that has ended. */
 static void ask_in_vain(enum status answers)
 {
     begin();
@@ -440,7 +443,7 @@ static void ask_in_vain(enum status answers)
     r.kv.hold = true;
     const uint64_t number = others_say(&has);
     r.kv.fail = answers;
-    EXPECT(fake_kv_answer_one(&r.kv)); /* whether that is so still */
+    EXPECT(fake_kv_answer_one(&r.kv)); /* it checks whether that still holds */
     r.kv.hold = false;
     r.kv.fail = ST_OK;
     rig_run(&r);
@@ -450,15 +453,15 @@ static void ask_in_vain(enum status answers)
     end();
 }
 
-TEST(lock, who_did_not_get_it_is_no_waiter)
+TEST(lock, a_failed_request_leaves_no_waiter)
 {
     ask_in_vain(ST_OK);
     ask_in_vain(ST_TIMEOUT);
 }
 
-/* Danger: it is given up while it is written down for others, who never hear of
- * that. */
-TEST(lock, what_is_given_up_meanwhile_is_not_recorded)
+/* If a lock is released while its record is being committed, other mounts must
+ * learn of the release. */
+TEST(lock, a_lock_released_during_its_commit_is_not_left_in_the_record)
 {
     begin();
     answer(ask(0, F_WRLCK, 0, 5, 0), 0);
@@ -472,9 +475,9 @@ TEST(lock, what_is_given_up_meanwhile_is_not_recorded)
     end();
 }
 
-/* Danger: an attempt that was given up takes place after all, and the lock is
- * nobody's and never free. */
-TEST(lock, what_is_recorded_late_is_taken_back)
+/* If an abandoned commit succeeds after all, it must not leave a lock that has
+ * no holder and is never released. */
+TEST(lock, a_record_that_is_committed_late_is_withdrawn)
 {
     begin();
     answer(ask(0, F_WRLCK, 0, 5, 0), 0);
@@ -501,9 +504,9 @@ TEST(lock, what_is_recorded_late_is_taken_back)
     end();
 }
 
-/* Danger: a mount that is asked for a lock during an election asks the store
- * again and again, and its node does nothing else. */
-TEST(lock, an_election_is_waited_for_at_rest)
+/* A mount that gets a lock request during an election must not retry in a busy
+ * loop, which would starve its member. */
+TEST(lock, an_election_is_awaited_without_busy_retries)
 {
     begin();
     answer(ask(0, F_WRLCK, 0, 5, 0), 0);

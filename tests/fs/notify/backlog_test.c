@@ -1,5 +1,6 @@
 /* Local calls on names whose remote changes have not been replayed yet. The
- * kernel of a serializable mount still has the old names then (R8). */
+ * kernel of a serializable mount still has the old names then (guarantee
+ * R8). */
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,5 +1,5 @@
-/* Directories whose last key has gone (fs/notify/empty_dirs.h), with a crew
- * whose looks the test answers. */
+/* Directories whose last key has gone (fs/notify/empty_dirs.h). The test plays
+ * the workers that search for processes which hold them. */
 
 #include <errno.h>
 #include <stdio.h>
@@ -35,9 +35,9 @@ static bool is_shown(void)
     return fs_node_find(r.fs, true, bytes_of("/d/")) != NULL;
 }
 
-/* Danger: somebody enters while the directory has a key again, and loses it by
- * a look that had passed him before. */
-TEST(linger, a_look_counts_not_for_a_directory_that_had_a_key_since)
+/* A process may enter the directory while it has a key again. A search that had
+ * passed that process earlier must not remove the directory. */
+TEST(empty_dirs, a_search_is_ignored_if_the_directory_had_a_key_since)
 {
     static struct fs_crew crew = {.perform = perform, .look = look};
     rig_begin(&r, "");
@@ -71,7 +71,7 @@ static void empty_a_b(void)
     rig_pass(&r, 60000);
 }
 
-TEST(linger, what_was_emptied_here_stays_without_a_key)
+TEST(empty_dirs, a_locally_emptied_directory_stays_without_a_key)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/a/x", "1");
@@ -92,7 +92,7 @@ TEST(linger, what_was_emptied_here_stays_without_a_key)
     rig_end(&r);
 }
 
-TEST(linger, what_was_emptied_here_stays_after_keys_came_and_went)
+TEST(empty_dirs, a_locally_emptied_directory_stays_after_keys_came_and_went)
 {
     rig_begin(&r, "");
     empty_a_b();
@@ -104,7 +104,7 @@ TEST(linger, what_was_emptied_here_stays_after_keys_came_and_went)
     rig_end(&r);
 }
 
-TEST(linger, what_was_emptied_here_replaces_an_empty_directory)
+TEST(empty_dirs, a_locally_emptied_directory_replaces_an_empty_directory)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/c/", "");
@@ -116,7 +116,7 @@ TEST(linger, what_was_emptied_here_replaces_an_empty_directory)
     rig_end(&r);
 }
 
-TEST(linger, what_was_emptied_here_goes_with_the_directory_above)
+TEST(empty_dirs, a_locally_emptied_directory_is_removed_with_its_parent)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/a/", "");
@@ -128,7 +128,7 @@ TEST(linger, what_was_emptied_here_goes_with_the_directory_above)
     rig_end(&r);
 }
 
-TEST(linger, the_oldest_goes_beyond_the_limit)
+TEST(empty_dirs, the_oldest_is_removed_beyond_the_limit)
 {
     rig_begin(&r, "");
     for (int i = 0; i <= FS_EMPTY_KEPT_MAX; i++) {

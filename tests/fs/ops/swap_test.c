@@ -1,5 +1,5 @@
-/* Another mount swaps two directories while a call in one of them is on its way
- * to the store. As on a local disk, the call stays in its own directory. After
+/* Another mount swaps two directories while a call in one of them has a request
+ * in flight. As on a local disk, the call stays in its own directory. After
  * ESTALE the kernel repeats it. */
 
 #include <errno.h>
@@ -122,7 +122,7 @@ static bool has_attributes(const char *key)
     return v != NULL && v->attrs.size > 0;
 }
 
-TEST(swap, attributes_are_set_in_the_own_directory)
+TEST(swap, attributes_are_set_in_their_own_directory)
 {
     static const char *const cases[][3] = {{"d/k", "/e/k", "/d/k"},
                                            {"d/s", "/e/s/", "/d/s/"},
@@ -209,7 +209,7 @@ static void delete_common_key(struct fake_kv *f)
     (void)fake_delete(f, "/e/k");
 }
 
-/* The first transaction finds that the two are no files. */
+/* The first transaction finds that the two are not files. */
 static void delete_before_the_second(struct fake_kv *f)
 {
     f->before_txn = delete_common_key;

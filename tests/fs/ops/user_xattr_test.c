@@ -1,5 +1,5 @@
-/* What files are given: mode, owner, group, times (fs/ops/setattr.c, record.c).
- */
+/* Setting a file's mode, owner, group and times (fs/ops/setattr.c,
+ * fs/core/attr_record.c). */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -100,7 +100,7 @@ TEST(record, is_read_as_it_was_written)
     buf_fini(&text);
 }
 
-TEST(record, what_cannot_be_is_not_given)
+TEST(record, invalid_fields_are_ignored)
 {
     static const uint8_t mode[] = {1, 2, 3, 0x80, 0x80, 0x04}; /* 0200000 */
     static const uint8_t uid[] = {1,    3,    5,    0xff,
@@ -132,7 +132,7 @@ static void count_attrs_only(struct kv_watch *watch,
     }
 }
 
-TEST(given, a_change_is_one_revision_without_a_value)
+TEST(attrs, a_change_is_one_revision_without_a_value)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/k", "1");
@@ -154,7 +154,7 @@ TEST(given, a_change_is_one_revision_without_a_value)
     rig_end(&r);
 }
 
-TEST(given, a_new_file_is_its_makers)
+TEST(attrs, a_new_file_belongs_to_its_creator)
 {
     rig_begin(&r, "dmode=777");
     uint64_t node;
@@ -180,7 +180,7 @@ TEST(given, a_new_file_is_its_makers)
 }
 
 /* cp -p: write, set everything, close. */
-TEST(given, what_an_open_file_is_given_goes_out_with_its_bytes)
+TEST(attrs, attributes_of_an_open_file_are_published_with_its_data)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/k", "old");
@@ -206,7 +206,7 @@ TEST(given, what_an_open_file_is_given_goes_out_with_its_bytes)
     rig_end(&r);
 }
 
-TEST(given, times_end_with_the_bytes_that_they_belong_to)
+TEST(attrs, set_times_last_only_until_the_value_changes)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/k", "1");
@@ -236,7 +236,7 @@ TEST(given, times_end_with_the_bytes_that_they_belong_to)
 
 /* A chmod from elsewhere, while this writer replaces the value and sets another
  * attribute: both stay. */
-TEST(given, a_publication_takes_along_what_was_given_meanwhile)
+TEST(attrs, a_publication_keeps_attributes_that_were_set_meanwhile)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/k", "1");
@@ -256,7 +256,7 @@ TEST(given, a_publication_takes_along_what_was_given_meanwhile)
     rig_end(&r);
 }
 
-TEST(given, unknown_fields_stay)
+TEST(attrs, unknown_fields_stay)
 {
     static const uint8_t newer[] = {1, 77, 2, 'h', 'i'};
     rig_begin(&r, "");
@@ -276,7 +276,7 @@ TEST(given, unknown_fields_stay)
     rig_end(&r);
 }
 
-TEST(given, who_may_change_what)
+TEST(attrs, changes_need_the_permissions_of_a_local_disk)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/k", "1");
@@ -333,7 +333,7 @@ static void expect_target(uint64_t link, const char *target)
                        bytes_of(target)));
 }
 
-TEST(given, a_links_target_is_its_keys_value)
+TEST(attrs, a_links_target_is_its_keys_value)
 {
     rig_begin(&r, "");
     char longest[FS_LINK_MAX + 2];
@@ -356,11 +356,11 @@ TEST(given, a_links_target_is_its_keys_value)
     EXPECT_INT(attr_of("l").mode, S_IFLNK | 0777);
     EXPECT_INT(attr_of("l").mtime, 9);
     EXPECT_INT(rig_unlink(&r, FUSE_ROOT_ID, "l"), 0);
-    expect_target(l, longest + 1); /* to who holds it */
+    expect_target(l, longest + 1); /* for its holders */
     rig_end(&r);
 }
 
-TEST(given, a_put_over_a_link_makes_a_file_for_good)
+TEST(attrs, a_put_turns_a_link_into_a_file_permanently)
 {
     rig_begin(&r, "");
     EXPECT_INT(make_link("l", "t"), 0);
@@ -368,7 +368,7 @@ TEST(given, a_put_over_a_link_makes_a_file_for_good)
     (void)fake_put(&r.kv, "/l", "u"); /* over the API */
     EXPECT_INT(attr_of("l").mode, S_IFREG | 0644);
     const uint64_t f = rig_walk(&r, "l");
-    EXPECT(f != l); /* what the kernel has as a link stays one */
+    EXPECT(f != l); /* the kernel's old inode stays a link */
     uint64_t h;
     EXPECT_INT(rig_open(&r, f, O_WRONLY, &h), 0);
     EXPECT_INT(rig_write(&r, f, h, 0, "t", 0), 0);
@@ -390,7 +390,7 @@ static int make_node(const char *name, uint32_t mode, uint32_t device)
         ->error;
 }
 
-TEST(given, special_files_have_no_value)
+TEST(attrs, special_files_have_no_value)
 {
     rig_begin(&r, "");
     const uint32_t kinds[] = {S_IFIFO, S_IFSOCK, S_IFCHR, S_IFBLK};
@@ -414,7 +414,7 @@ TEST(given, special_files_have_no_value)
     rig_end(&r);
 }
 
-TEST(given, who_may_not_use_a_fifo_does_not_find_it)
+TEST(attrs, a_fifo_cannot_be_looked_up_without_permission_to_use_it)
 {
     struct fuse_entry_out entry;
     rig_begin(&r, "allow_other");
@@ -444,7 +444,7 @@ static struct fs_record record_of_group(const char *beginning)
     return record;
 }
 
-TEST(given, a_directorys_record_is_its_markers)
+TEST(attrs, a_directory_keeps_its_record_in_its_marker)
 {
     rig_begin(&r, "");
     uint64_t d;
@@ -463,7 +463,7 @@ TEST(given, a_directorys_record_is_its_markers)
     rig_end(&r);
 }
 
-TEST(given, a_directory_without_a_marker_gets_one_for_it)
+TEST(attrs, setting_attributes_creates_a_missing_marker)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/d/k", "1");
@@ -479,7 +479,7 @@ TEST(given, a_directory_without_a_marker_gets_one_for_it)
 }
 
 /* The file `%` is the marker's value. */
-TEST(given, a_markers_value_has_no_attributes_of_its_own)
+TEST(attrs, a_markers_value_has_no_attributes_of_its_own)
 {
     rig_begin(&r, "");
     uint64_t d;
@@ -511,7 +511,7 @@ TEST(given, a_markers_value_has_no_attributes_of_its_own)
 
 /* A chmod that succeeded would make its caller believe the files are private.
  */
-TEST(given, a_directory_that_cannot_have_a_marker_refuses_a_new_mode_or_owner)
+TEST(attrs, a_directory_that_cannot_have_a_marker_refuses_a_new_mode_or_owner)
 {
     char continued[256] = "%+";
     const char *const names[] = {continued, "%root"};
@@ -537,9 +537,9 @@ TEST(given, a_directory_that_cannot_have_a_marker_refuses_a_new_mode_or_owner)
     rig_end(&r);
 }
 
-/* --- what has no name any more --- */
+/* --- removed files --- */
 
-TEST(given, a_removed_file_is_changed_for_its_holders)
+TEST(attrs, a_removed_file_is_changed_for_its_holders)
 {
     rig_begin(&r, "");
     uint64_t node;
@@ -560,7 +560,7 @@ TEST(given, a_removed_file_is_changed_for_its_holders)
 }
 
 /* As on a local disk, the chmod came first. */
-TEST(given, a_file_that_was_replaced_is_not_changed_by_its_name)
+TEST(attrs, a_file_that_was_replaced_is_not_changed_by_its_name)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/k", "old");

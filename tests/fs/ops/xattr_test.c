@@ -1,5 +1,5 @@
-/* Attributes that programs give files (fs/ops/user_xattr.c,
- * fs/core/xattr_codec.c), and links that are copies (fs/ops/link.c). */
+/* Extended attributes (fs/ops/user_xattr.c, fs/core/xattr_codec.c), and hard
+ * links that are copies (fs/ops/link.c). */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -12,7 +12,7 @@
 
 static struct rig r;
 
-/* --- sets as bytes --- */
+/* --- the encoding of sets --- */
 
 static void add(struct buf *to, const char *name, const char *value)
 {
@@ -67,7 +67,7 @@ static int set(uint64_t node, const char *name, const char *value, int flags)
     struct buf in = {.size = 0};
     const struct fuse_setxattr_in head = {.size = (uint32_t)strlen(value),
                                           .flags = (uint32_t)flags};
-    /* As it is without FUSE_SETXATTR_EXT. */
+    /* The request's layout without FUSE_SETXATTR_EXT. */
     buf_append(&in, (struct bytes){(const uint8_t *)&head,
                                    FUSE_COMPAT_SETXATTR_IN_SIZE});
     buf_append(&in, (struct bytes){(const uint8_t *)name, strlen(name) + 1});
@@ -78,7 +78,7 @@ static int set(uint64_t node, const char *name, const char *value, int flags)
     return error;
 }
 
-/* The errno, or the answer's size. */
+/* Returns the errno, or the reply's size. */
 static int get(uint64_t node, const char *name, const char *wanted)
 {
     const struct fuse_getxattr_in in = {.size = 1000};
@@ -99,7 +99,7 @@ static void remove_one(uint64_t node, const char *name, int error)
         error);
 }
 
-TEST(xattrs, are_kept_beside_the_value)
+TEST(xattrs, are_stored_with_the_value)
 {
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/f", "v");
@@ -135,9 +135,9 @@ TEST(xattrs, are_kept_beside_the_value)
     rig_end(&r);
 }
 
-/* Danger: `cp -a` costs a revision for each attribute, and shows files without
- * them. */
-TEST(xattrs, of_an_open_file_go_out_with_its_bytes)
+/* `cp -a` must not cost a revision for each attribute, or show files without
+ * their attributes. */
+TEST(xattrs, of_an_open_file_are_published_with_its_data)
 {
     uint64_t h;
     uint64_t n;
@@ -183,7 +183,8 @@ TEST(links, are_refused)
     rig_end(&r);
 }
 
-/* Danger: who makes a lock by linking does not see that he has it. */
+/* A program that locks by linking checks the link count to see that it
+ * succeeded. */
 TEST(links, are_copies_that_look_like_one_file_until_one_changes)
 {
     struct fuse_entry_out entry;

@@ -1,4 +1,4 @@
-/* What /proc says of processes. */
+/* Reading information about processes from /proc. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -32,7 +32,7 @@ static pid_t sleeper(void)
     return pid;
 }
 
-TEST(process, children_are_told_completely_or_not_at_all)
+TEST(process, children_are_listed_completely_or_not_at_all)
 {
     const uint32_t self = (uint32_t)getpid();
     const int64_t hour_ns = 3600000000000;
@@ -119,8 +119,9 @@ TEST(process, files_that_stay_open_fail_once_the_process_has_ended)
     }
 }
 
-/* Much of /proc waits for who is in execve(), and that may wait for us. */
-TEST(process, who_may_be_in_execve_is_told_by_its_memory)
+/* Many files in /proc block while the process is in execve(), which may itself
+ * wait for the mount. */
+TEST(process, a_process_that_may_be_in_execve_is_detected_by_its_memory)
 {
     EXPECT_INT(fs_statm_memory("1 0 0 0 0 1 0"), FS_MEMORY_EXECVE);
     EXPECT_INT(fs_statm_memory("607 220 200 4 0 89 0"), FS_MEMORY_PROGRAM);
@@ -128,8 +129,8 @@ TEST(process, who_may_be_in_execve_is_told_by_its_memory)
     EXPECT_INT(fs_proc_memory((uint32_t)getpid()), FS_MEMORY_PROGRAM);
 }
 
-/* Who waits in epoll_wait() for the memory that its answer is written to: the
- * kernel holds the epoll's lock meanwhile, as it does while it polls a file. */
+/* A process in epoll_wait() may block on the memory for its result. The kernel
+ * holds the epoll's lock meanwhile, as it does while it polls a file. */
 struct stuck {
     int epoll, memory;
     struct epoll_event *at;

@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
-"""What the node learns about its callers from the kernel, and what it does when it cannot see them.
-
-Permissions are compared with a local disk."""
+"""What the member learns about its callers from the kernel, and what it does when it cannot see them. Permissions
+are compared with a local disk."""
 
 import contextlib
 import json
@@ -43,7 +42,7 @@ def run(wrap, *command):
 
 @contextlib.contextmanager
 def served(base, wrap=(), options=None):
-    """The node, and the path of its mount."""
+    """Yields the member, and the path of its mount."""
     rig.need_root("becoming another user")
     if run(wrap, "true"):
         raise tap.Skip("%s is not allowed here" % " ".join(wrap))

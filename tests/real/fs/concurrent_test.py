@@ -20,7 +20,8 @@ from tap import expect, expect_equal, test
 WATCHED = ("p", "q")  # these two stay where they are
 PROCESSES = 4
 CALLS = 60  # of each process in one round
-# What a call may get when another process changes its names meanwhile. See R3 and FILESYSTEM.md for the last two.
+# The errors that a call may get when another process changes its names meanwhile. See guarantee R3 and
+# FILESYSTEM.md for the last two.
 RACES = {errno.ENOENT, errno.EEXIST, errno.ENOTEMPTY, errno.EINVAL, errno.ELOOP, errno.EISDIR, errno.ENOTDIR,
          errno.ESTALE, errno.EIO}
 NAME_EVENTS = sum(inotify.MASKS[name] for name in ("CREATE", "DELETE", "MOVED_FROM", "MOVED_TO", "DELETE_SELF"))
@@ -69,7 +70,7 @@ def tree_of(root):
 
 
 def copy_of(events):
-    """The names that a watcher knows of; None if it was told to rescan."""
+    """The names that a watcher knows of; None if it got the notice of lost events."""
     names = set()
     for event in events:
         expect(event.name, "%s of %s, which was never removed" % (event, event.watch))

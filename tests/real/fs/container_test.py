@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
-"""Namespaces: a node in a container, and programs in others, are ordinary users
-of the tree.  What programs print and leave behind is compared with a local disk,
-seen from the same namespaces."""
+"""Namespaces: a mount works normally if the member is in a container, or the programs are. The programs' output and
+files are compared with a local disk, seen from the same namespaces."""
 
 import os
 import subprocess
@@ -14,8 +13,8 @@ import tap
 from tap import expect, expect_equal, test
 
 
-# Who cannot be told from others finds what it has written over a value by name
-# only when it is published: docs/guides/FILESYSTEM.md, "Hidden processes".
+# A hidden process that overwrites a value sees its own writes by name only once they are published: see "Hidden
+# processes" in docs/guides/FILESYSTEM.md.
 ANONYMOUS = [name for name in scripts.SCRIPTS if name != "truncation"]
 
 
@@ -40,12 +39,12 @@ def node_in(base, *wrap):
 
 
 @test(limit=300)
-def a_node_in_a_pid_namespace_serves_those_outside(base):
+def a_member_in_a_pid_namespace_serves_processes_outside_it(base):
     node = node_in(base, "unshare", "--pid", "--fork", "--kill-child")
     try:
         mount = node.mounts[0]
         compare(mount, ANONYMOUS)
-        # A size that is asked for while something is written, and the end.
+        # Checks the size during a write, and at the end.
         with open(mount + "/f", "w+") as f:
             f.write("header\n")
             f.flush()

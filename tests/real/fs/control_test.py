@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`.keelfs`, beside what the client port says."""
+"""Compares `.keelfs` with what the client port reports."""
 
 import os
 import re
@@ -20,7 +20,7 @@ def samples(text):
 
 
 def of_mount(root):
-    """The figures of one mount, by their names."""
+    """The metrics of one mount, by name."""
     found = {}
     for name, value in samples(calls.read(root + "/.keelfs/metrics").decode()).items():
         match = re.fullmatch(r'keelfs_mount_(\w+)\{mount="(.*)"\}', name)

@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
-"""What is copied in and out is what it was, extended attributes too, and modes hold
-for other users however much the kernel keeps.
-
-What is expected comes from a local disk: the same script runs there."""
+"""Copying in and out preserves files and their extended attributes, and modes apply to other users whatever the
+kernel caches. The expected results come from the same script on a local disk."""
 
 import errno
 import os
@@ -20,7 +18,7 @@ MEMBER = "setpriv --reuid 4101 --regid 4102 --groups 4003,4004"
 
 
 class Trees(rig.TwoMounts):
-    """Two mounts that list only what programs have given, and a local directory beside them."""
+    """Two mounts that list only the attributes that programs have set, and a local directory."""
 
     def __init__(self):
         super().__init__(mount_options="allow_other,xattrs=hidden")
@@ -39,7 +37,7 @@ def xattrs(path):
 
 
 def listing(top):
-    """All that a file has beside its bytes, of all that is below."""
+    """The metadata of every file below the directory."""
     found = {}
     for directory, directories, names in os.walk(top):
         for path in [directory] + [os.path.join(directory, name) for name in directories + names]:
@@ -95,7 +93,7 @@ def other_programs_copy_attributes_too(tree, local):
     with open(source + "/file", "w") as f:
         f.write("v")
         os.setxattr(f.fileno(), "user.b", b"2")
-    os.utime(source, (5, 5))  # rsync takes times of one second for equal
+    os.utime(source, (5, 5))  # rsync treats times within one second as equal
     a, b = tree.fresh("others")
     expect_equal(run("rsync -aX %s/ %s/synced; rsync -aXi %s/ %s/synced" % (source, a, source, b), "/"), "",
                  "what is left for a second rsync")
@@ -166,7 +164,7 @@ def attributes_are_in_the_history(tree, _local):
 
 @test(limit=120)
 def modes_hold_in_every_consistency(tree, _local):
-    """Also when the owner has looked before, and the kernel keeps what it saw."""
+    """That holds even if the kernel has cached the attributes from a look-up by the owner."""
     for consistency in ("linearizable", "serializable"):
         node = rig.Node(base=os.path.join(tree.node.base, consistency), mounts=("m",),
                         mount_options="allow_other,consistency=" + consistency)
@@ -192,7 +190,7 @@ def modes_hold_in_every_consistency(tree, _local):
 
 @test(limit=60)
 def a_directorys_time_moves_with_a_file_that_is_written_slowly(tree, _local):
-    """Whoever looks before the file is published, what the kernel keeps is not the old time."""
+    """Even if a process looks before the file is published, the kernel must not keep the old time."""
     node = rig.Node(base=os.path.join(tree.node.base, "slow"), mounts=("m", "n"), mount_options="consistency=serializable")
     try:
         node.start()

@@ -75,7 +75,7 @@ def copies_see_unpublished_writes(tree):
     with opened(a + "/f", os.O_RDWR) as fd, opened(a + "/copy", os.O_RDWR | os.O_CREAT) as copy:
         for value in (b"a" * 70, b"b" * 90):
             os.pwrite(fd, value, 0)
-            calls.errno_of(os.mkdir, a + "/f")  # its look-up tells the kernel a size
+            calls.errno_of(os.mkdir, a + "/f")  # its look-up gives the kernel a size
             expect_equal(by_sendfile(fd, 100), value, "sendfile")
             calls.errno_of(os.mkdir, a + "/f")
             expect_equal(os.copy_file_range(fd, copy, 100, 0, 0), len(value), "copy_file_range")

@@ -35,7 +35,7 @@ KEELFS_ONLY = ["ln -s data symlinkN"]
 
 
 def snapshot(directory):
-    """All that a change could touch."""
+    """Returns everything that a change could affect."""
     seen = {}
     for parent, directories, files in os.walk(directory):
         for path in (os.path.join(parent, name) for name in directories + files):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Whatever is asked on one node shows what was acknowledged on another just before."""
+"""Every read on one member shows what was just acknowledged on another."""
 
 import os
 import stat
@@ -14,7 +14,7 @@ ROUNDS = 15 if tap.SOAK else 5
 
 
 def stale(name, ask):
-    """How many of the answers are not those that are wanted."""
+    """Counts the results that differ from the expected ones."""
     wrong = [(n, got, wanted) for n in range(ROUNDS) for got, wanted in [ask(n)] if got != wanted]
     if wrong:
         note("%s: %d of %d, such as (round, answer, wanted) %r" % (name, len(wrong), ROUNDS, wrong[0]))
@@ -22,8 +22,8 @@ def stale(name, ask):
 
 
 def ask_all(questions):
-    """Each is a function of the round that changes something on one node, and
-    returns what the other says and what it should."""
+    """Each case is a function of the round. It changes something on one member, and returns the other member's
+    actual and expected results."""
     expect_equal(sum(stale(q.__name__, q) for q in questions), 0, "answers that were old")
 
 
@@ -104,7 +104,7 @@ def names(tree):
     folder = os.open(b, os.O_RDONLY)
 
     def seen(name):
-        """By path, in a listing, and in one through a descriptor."""
+        """Checks by path, in a listing, and in a listing through a descriptor."""
         return os.path.exists(b + "/" + name), name in os.listdir(b), name in os.listdir(folder)
 
     def file(n):

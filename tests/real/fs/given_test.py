@@ -1,9 +1,6 @@
 #!/usr/bin/env python3
-"""Files keep the mode, owner, group and times that programs give them, and links
-their targets.
-
-The same script runs on a local disk and on the tree, and must print the same; then the other mount
-must show what the first one does."""
+"""Files keep the mode, owner, group and times that programs set, and links keep their targets. The same script runs
+on a local disk and on a mount, and must print the same. The other mount must then show what the first one does."""
 
 import os
 import re
@@ -24,7 +21,7 @@ ETCDCTL = ("etcdctl", "--dial-timeout=%ds" % (2 * tap.SLOW), "--command-timeout=
 
 
 class Trees(rig.TwoMounts):
-    """Two mounts that others may enter, and a local directory beside them."""
+    """Two mounts that other users may enter, and a local directory."""
 
     def __init__(self):
         super().__init__(mount_options="allow_other")
@@ -38,7 +35,7 @@ class Trees(rig.TwoMounts):
 
 
 def listing(top):
-    """Name, mode, owner, group, time and target of all that is below."""
+    """Name, mode, owner, group, time and target of every file below the directory."""
     found = []
     for directory, directories, names in os.walk(top):
         for path in (os.path.join(directory, name) for name in directories + names):
@@ -63,7 +60,7 @@ def expect_lines(got, wanted):
 
 
 def same(tree, local, script):
-    """Runs the script here and there; returns its path on the tree."""
+    """Runs the script on the local disk and on the mount; returns its directory on both mounts."""
     name = "t%d" % time.monotonic_ns()
     a, b = tree.fresh(name)
     here = os.path.join(local, name)
@@ -89,7 +86,7 @@ def chmod_chown_and_touch_are_kept(tree, local):
 
 
 @test()
-def a_new_file_has_the_mode_that_was_asked_for_and_its_makers_ids(tree, local):
+def a_new_file_has_the_requested_mode_and_its_creators_ids(tree, local):
     same(tree, local, """
         user bash -c 'umask 027; echo v >f; touch t; umask 077; mktemp -p . tmp.XXXX >name; mkdir d 2>/dev/null
                       umask 0; : >zero; set -C; echo v >exclusive; umask 777; echo v >none'
@@ -114,7 +111,7 @@ def other_users_are_held_to_a_files_mode(tree, local):
 
 
 @test()
-def scripts_run_when_they_may(tree, local):
+def scripts_run_only_with_execute_permission(tree, local):
     same(tree, local, """
         printf '#!/bin/sh\necho ran\n' >run; ./run; chmod +x run; ./run; stranger sh -c ./run
         chmod 700 run; ./run; stranger sh -c ./run; chmod 711 run; stranger sh -c ./run; chmod -x run; ./run
@@ -123,7 +120,7 @@ def scripts_run_when_they_may(tree, local):
 
 
 @test()
-def a_programs_bits_go_when_somebody_changes_it(tree, local):
+def changing_a_program_clears_its_setid_bits(tree, local):
     same(tree, local, """
         echo v >f; chown 4001:4002 f; chmod 6777 f; stat -c %a f
         stranger bash -c 'echo more >>f'; stat -c %a f
@@ -190,7 +187,7 @@ def make_rebuilds_what_was_touched(tree, local):
 
 
 @test(limit=90, needs=["vim"])
-def files_that_are_saved_keep_what_they_were_given(tree, local):
+def saved_files_keep_their_attributes(tree, local):
     same(tree, local, """
         export HOME=/nowhere TERM=dumb
         new() { rm -f f f~; echo text >f; chown 4001:4003 f; chmod 750 f; }
@@ -205,7 +202,7 @@ def files_that_are_saved_keep_what_they_were_given(tree, local):
 
 
 @test(limit=60, needs=["git"])
-def a_repository_sees_who_may_run(tree, local):
+def git_sees_the_executable_bit(tree, local):
     same(tree, local, """
         export HOME=/nowhere GIT_CONFIG_NOSYSTEM=1 GIT_AUTHOR_NAME=a GIT_AUTHOR_EMAIL=a GIT_COMMITTER_NAME=a \\
                GIT_COMMITTER_EMAIL=a GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0='*'
@@ -216,7 +213,7 @@ def a_repository_sees_who_may_run(tree, local):
 
 
 @test()
-def open_files_are_given_things_by_their_descriptors(tree, local):
+def attributes_can_be_set_through_descriptors(tree, local):
     same(tree, local, """
         cat >steps.py <<'END'
 import os, tempfile
@@ -247,7 +244,7 @@ def ssh_keys_are_private(tree, local):
 
 
 @test()
-def directories_keep_what_they_are_given(tree, local):
+def directories_keep_their_attributes(tree, local):
     same(tree, local, """
         user bash -c 'umask 027; mkdir d; echo v >d/f; mkdir -m 700 own; mkdir -p a/b'; stat -c '%n %a %u:%g' * a/b
         stranger ls d; stranger cat d/f; stranger bash -c 'cd d'; user cat d/f
@@ -283,7 +280,7 @@ def setgid_and_sticky_directories_work(tree, local):
 
 
 @test()
-def a_directory_keeps_it_on_its_way(tree, local):
+def a_moved_directory_keeps_its_attributes(tree, local):
     """Renamed, exchanged, emptied, and seen on the other mount at once."""
     a, b = tree.fresh("way")
     os.makedirs(a + "/d/e")
@@ -298,8 +295,8 @@ def a_directory_keeps_it_on_its_way(tree, local):
 
 
 @test(limit=60)
-def names_that_the_kernel_keeps_are_held_to_new_modes(tree, local):
-    """On serializable mounts a walk asks the node nothing."""
+def new_modes_apply_to_cached_names(tree, local):
+    """On serializable mounts a path walk sends the member no request."""
     node = rig.Node(base=tree.node.base + "/kept", mount_options="consistency=serializable,allow_other")
     try:
         os.makedirs(node.base, exist_ok=True)
@@ -374,7 +371,7 @@ for f in (lambda: os.truncate("r", 0), lambda: os.open("s", os.O_RDONLY),
 
 @test(limit=60)
 def fifos_and_devices_are_closed_to_others(tree, local):
-    """By us, or by the kernel where it knows the modes."""
+    """The mount enforces that, or the kernel does if it knows the modes."""
     node = rig.Node(base=tree.node.base + "/fifos", mounts=("m",), mount_options="allow_other,consistency=serializable")
     try:
         node.start()
@@ -417,7 +414,7 @@ def a_python_environment_can_be_made(tree, local):
 
 @test(limit=60)
 def keys_made_over_the_api_have_the_mounts_defaults(tree, local):
-    """Until they are given something, which puts keep; but for the time."""
+    """That holds until attributes are set. Later puts keep those, except the times."""
     rig.need_program("etcdctl")
     node = rig.Node(base=tree.node.base + "/defaults", mounts=("m",),
                     arguments=["--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls",
@@ -482,7 +479,7 @@ MOVES = """
 
 
 @test(needs=("make",), limit=60)
-def what_is_renamed_keeps_its_time(tree, local):
+def a_renamed_file_keeps_its_time(tree, local):
     node = rig.Node()
     try:
         node.start()

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""A node that goes on in a new process (SIGUSR2): programs on its mounts do not
-notice.  Each of them was there before, and is asked afterwards."""
+"""Programs on a member's mounts do not notice a reload (SIGUSR2). Each program starts before the reload, and is
+checked after it."""
 
 import contextlib
 import fcntl
@@ -41,7 +41,7 @@ def finish(node):
 
 
 @test(limit=60)
-def what_programs_have_stays(base):
+def programs_keep_their_state(base):
     node = started(base)
     a, b = node.mounts
     os.makedirs(a + "/d/sub")
@@ -84,7 +84,7 @@ def what_programs_have_stays(base):
 
 
 @test(limit=60)
-def locks_are_kept_and_who_waits_gets_them(base):
+def locks_are_kept_and_waiters_get_them(base):
     node = started(base)
     a, b = node.mounts
     calls.put(a + "/f", b"")
@@ -100,7 +100,7 @@ def locks_are_kept_and_who_waits_gets_them(base):
             raise tap.Failure("another has the lock too")
         except BlockingIOError:
             pass
-    time.sleep(11 if tap.SOAK else 0)  # longer than a lease that nobody renews
+    time.sleep(11 if tap.SOAK else 0)  # longer than a lease lasts without renewal
     expect(waits.poll() is None, "who waits has it before it is free")
     fcntl.flock(holds, fcntl.LOCK_UN)
     expect_equal(waits.communicate()[0], b"mine\n")
@@ -108,7 +108,7 @@ def locks_are_kept_and_who_waits_gets_them(base):
 
 
 class Load(threading.Thread):
-    """All that programs do with files, all the time."""
+    """Makes all kinds of file calls continuously."""
 
     def __init__(self, folder):
         super().__init__()
@@ -148,7 +148,7 @@ class Load(threading.Thread):
 
 
 def let_run(loads, soak_seconds):
-    """Until each load has made some more calls."""
+    """Waits until each load has made some more calls."""
     for load, count in [(load, load.count + 20) for load in loads]:
         tap.wait_until(lambda: load.count >= count or not load.is_alive(), 30, "more calls in " + load.folder)
     time.sleep(soak_seconds if tap.SOAK else 0)
@@ -188,7 +188,7 @@ def a_load_sees_no_error(base):
 
 @test(limit=150)
 def members_of_a_cluster_hand_over_one_after_the_other(base):
-    """The leader, too; what others change meanwhile is told."""
+    """That includes the leader. Changes made by others meanwhile still raise events."""
     with cluster.Cluster(base, options=cluster.patient()) as c:
         first = c.members[0].root
         for n in range(len(c.members)):
@@ -220,7 +220,7 @@ def members_of_a_cluster_hand_over_one_after_the_other(base):
 
 
 @test(limit=30)
-def a_service_manager_is_told_who_serves(base):
+def a_service_manager_is_notified_of_the_new_process(base):
     place = os.path.join(base, "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(place)
@@ -241,7 +241,7 @@ def program_of(pid):
 
 @test(limit=60, soak="sends signals at chosen moments of a handover")
 def a_stop_in_the_middle_stops_both(base):
-    """Also when the new process has begun to look at the mounts, and is not told."""
+    """That holds even if the new process has begun to take over the mounts, and gets no signal."""
     for n, pause in enumerate((0, 0.005, 0.03, 0.06, 0.1, 0.2)):
         node = started(os.path.join(base, str(n)))
         calls.put(node.mounts[0] + "/f", b"text")
@@ -256,9 +256,8 @@ def a_stop_in_the_middle_stops_both(base):
 
 
 @test(limit=60)
-def the_old_process_goes_on_when_the_new_one_cannot(base):
-    """Its program is no program any more; then one that ends with the mounts in
-    its hands."""
+def the_old_process_continues_when_the_new_one_fails(base):
+    """The new program first exits at once, and then after it has received the mounts."""
     program = os.path.join(base, "keelfs")
     calls.put(program, calls.read(rig.keelfs()))
     os.chmod(program, 0o755)
@@ -269,7 +268,7 @@ def the_old_process_goes_on_when_the_new_one_cannot(base):
     calls.put(a + "/f", b"text")
     fd = os.open(a + "/f", os.O_RDONLY)
     for script in ("#!/bin/sh\nexit 3\n",
-                   # says that it is ready, takes what it is given, and ends
+                   # reports that it is ready, receives the mounts, and exits
                    "#!/bin/sh\nprintf r >&3\nhead -c 1 <&3 >/dev/null\nexit 3\n"):
         os.unlink(program)
         calls.put(program, script.encode())

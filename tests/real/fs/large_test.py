@@ -1,6 +1,5 @@
 #!/usr/bin/env python3
-"""Large files: whole or not at all, on every member, at the price of what
-changed."""
+"""Large files are written completely or not at all, on every member, and cost only as much as what changed."""
 
 import glob
 import os
@@ -20,7 +19,7 @@ from ports import free_ports
 from tap import expect, expect_equal, test
 
 MB = 1 << 20
-MOST = 64 * MB  # --max-value-bytes when nobody sets it
+MOST = 64 * MB  # the default of --max-value-bytes
 
 
 def some(size, seed=1):
@@ -31,7 +30,7 @@ def some(size, seed=1):
 
 
 class Large(cluster.Cluster):
-    """Members that also answer at client URLs."""
+    """Members that also serve client URLs."""
 
     def __init__(self, base, size):
         self.clients = ["http://127.0.0.1:%d" % port for port in free_ports(size)]
@@ -53,12 +52,12 @@ def measured(m, name):
 
 
 def written(m):
-    """Bytes that its log has taken."""
+    """The bytes written to the member's WAL."""
     return measured(m, "etcd_disk_wal_write_bytes_total")
 
 
 def settled(m):
-    """The same, once it has made the segments that it keeps ready."""
+    """The same, once the member has prepared its spare segments."""
     last = -1
     while last != written(m):
         last = written(m)
@@ -67,8 +66,8 @@ def settled(m):
 
 
 def begin(c, writer, data):
-    """Writes a file through one member; returns when some of it has come to all,
-    with the thread and the list that gets the outcome."""
+    """Starts writing a file through one member, and waits until all members have received part of it. Returns the
+    thread, and the list that gets the outcome."""
     calls.put(writer.root + "/first", data[:MB])
     c.agree()
     name = "etcd_mvcc_db_total_size_in_use_in_bytes"
@@ -85,8 +84,8 @@ def begin(c, writer, data):
 
 @test(limit=200, needs=("etcdctl",), soak="60 MB on three members")
 def a_file_of_60_mb_is_the_same_everywhere(base):
-    """Also through the API, after a restart, under another name; and a watcher
-    is told of it whole."""
+    """It is also the same through the API, after a restart and under another name, and a watcher receives it
+    whole."""
     data = some(60 * MB)
     with Large(base, 3) as c:
         one, two, three = c.members
@@ -117,7 +116,7 @@ def a_new_large_file_fits_in_a_subdirectory(base):
 
 
 @test(limit=100)
-def lines_appended_to_a_log_cost_what_they_are(base):
+def lines_appended_to_a_log_cost_only_their_size(base):
     """Thirty lines appended to a log of 1 MB made the data directory grow by
     25 MB."""
     line = b"Dec 22 02:50:01 host daemon[123]: a line of the log, of about a hundred bytes, as programs write\n"
@@ -226,8 +225,7 @@ def both_snapshot_formats_restore_a_store_of_the_same_size(base):
 
 @test(limit=200, soak="waits until the pieces are dropped, and races with the writer")
 def an_interrupted_large_file_leaves_nothing(base):
-    """The member through which it is written dies in the middle; later nothing
-    is left of what was on its way."""
+    """The member through which it is written dies midway. Its chunks are later removed."""
     data = some(40 * MB)
     with Large(base, 3) as c:
         leader, others = c.followers()
@@ -245,7 +243,7 @@ def an_interrupted_large_file_leaves_nothing(base):
 
 @test(limit=200, soak="40 MB on three members, and races with the writer")
 def a_large_file_survives_a_new_leader(base):
-    """Its pieces went to the old one."""
+    """Its chunks were sent to the old leader."""
     data = some(40 * MB)
     with Large(base, 3) as c:
         leader, others = c.followers()
@@ -261,8 +259,8 @@ def a_large_file_survives_a_new_leader(base):
 
 
 @test(limit=100)
-def others_go_on_while_a_large_file_is_written(base):
-    """A writer of small files beside it."""
+def other_writes_continue_while_a_large_file_is_written(base):
+    """Small files are written concurrently."""
     data = some(MOST if tap.SOAK else 16 * MB)
     with Large(base, 1) as c:
         root = c.members[0].root
@@ -286,7 +284,7 @@ def others_go_on_while_a_large_file_is_written(base):
 
         alone = p99(lambda: time.sleep(3 if tap.SOAK else 0))
         calls.put(base + "/data", data)  # from a pipe this process would feed it, and have its own threads wait
-        for name in ("first", "second"):  # beside the first a new member makes a segment of its log, too
+        for name in ("first", "second"):  # during the first, a new member also creates a WAL segment
             command = ["dd", "if=" + base + "/data", "of=%s/%s" % (root, name), "bs=1M", "status=none"]
             beside = p99(lambda: subprocess.run(command, check=True))
             tap.note("p99 of another writer: %.2f ms alone, %.2f ms beside the %s %d MiB" % (
@@ -305,7 +303,7 @@ def txn(root, text):
 
 
 @test(limit=200, soak="20,000 files, listed in three loops")
-def a_large_directory_moves_and_goes_whole_for_all_who_look(base):
+def a_large_directory_is_moved_and_removed_atomically(base):
     """Members apply that in steps, and serve others between them."""
     count = 20000
     options = {1: "timeout=60s", 2: "timeout=60s,consistency=serializable", 3: "timeout=60s"}

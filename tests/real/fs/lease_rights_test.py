@@ -71,7 +71,7 @@ def a_user_manages_the_leases_of_its_own_files(base):
 
 
 @test(limit=60, needs=NEEDS)
-def nobody_attaches_to_a_lock_session(base):
+def no_user_attaches_a_file_to_a_lock_session(base):
     with served(base) as (_, roots), contextlib.ExitStack() as files:
         expect_equal(shell("chmod 777 .; mkdir -m 1777 tmp; : >0; : >1; : >tmp/root", roots[0]), "")
         for number, root in enumerate(roots):

@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
-"""Locks of flock(2) and fcntl(2), as programs use them.
-
-All of it must hold on any file system; there the two mounts are one directory."""
+"""Locks of flock(2) and fcntl(2), as programs use them. These tests must also pass on any other filesystem, where
+the two mounts are one directory."""
 
 import errno
 import fcntl
@@ -51,8 +50,8 @@ def a_counter_under_flock_is_exact(tree):
 
 @test(limit=60, plain=True)
 def a_counter_under_fcntl_is_exact(tree):
-    """One descriptor for all: the view moves on when the lock is granted.  And
-    one byte of a file that others lock elsewhere."""
+    """One descriptor is used throughout, so its handle must move to the newest revision at each grant. Also locks
+    one byte of a file whose other bytes are locked by others."""
     a, b = tree.fresh("fcntl")
     calls.put(a + "/n", b"%08d" % 0)
 
@@ -71,7 +70,7 @@ def a_counter_under_fcntl_is_exact(tree):
 
 
 @test(plain=True)
-def ranges_are_exact_and_kinds_apart(tree):
+def ranges_are_exact_and_independent_of_flock(tree):
     a, b = tree.fresh("ranges")
     calls.put(a + "/f", b"x" * 100)
     one, two = os.open(a + "/f", os.O_RDWR), os.open(b + "/f", os.O_RDWR)
@@ -85,7 +84,7 @@ def ranges_are_exact_and_kinds_apart(tree):
     asked = lock_struct(fcntl.F_RDLCK, 13, 50)
     there = struct.unpack("hhqqi4x", fcntl.fcntl(two, F_OFD_GETLK, asked))
     expect_equal((there[0], there[2], there[3]), (fcntl.F_WRLCK, 14, 6), "what F_GETLK names")
-    fcntl.flock(one, fcntl.LOCK_EX | fcntl.LOCK_NB)  # they do not see each other
+    fcntl.flock(one, fcntl.LOCK_EX | fcntl.LOCK_NB)  # the two kinds do not conflict
     expect(refused(fcntl.flock, two, fcntl.LOCK_SH | fcntl.LOCK_NB), "flock")
     os.close(one)  # ends both
     fcntl.flock(two, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -109,12 +108,12 @@ def any_close_drops_a_process_s_locks_on_that_file_alone(tree):
 
 
 @test(needs=("flock",), plain=True)
-def a_description_keeps_its_lock_whoever_has_it(tree):
-    """Through a child that asks for it, and through a socket; the lock ends with
-    the last descriptor."""
+def a_lock_belongs_to_the_open_file_description(tree):
+    """The description is shared with a child that takes the lock, and over a socket. The lock ends with the last
+    descriptor."""
     a, b = tree.fresh("handed")
     fd = os.open(a + "/lock", os.O_RDONLY | os.O_CREAT, 0o644)
-    subprocess.run(["flock", str(fd)], pass_fds=[fd], check=True)  # asks and is gone
+    subprocess.run(["flock", str(fd)], pass_fds=[fd], check=True)  # locks and exits
     other = os.open(b + "/lock", os.O_RDONLY)
     expect(refused(fcntl.flock, other, fcntl.LOCK_SH | fcntl.LOCK_NB),
            "the asker has ended, the lock has not")
@@ -145,8 +144,8 @@ def a_description_keeps_its_lock_whoever_has_it(tree):
 
 @test(plain=True)
 def conversions(tree):
-    """flock gives the old lock up first, so two that both want more get it in
-    turn; fcntl changes in one step, so the second of two is told of the circle."""
+    """flock releases the old lock first, so two upgraders get the lock in turn. fcntl converts atomically, so the
+    second upgrader gets EDEADLK."""
     a, b = tree.fresh("convert")
     calls.put(a + "/f", b"x")
     fds = [os.open(d + "/f", os.O_RDWR) for d in (a, b)]
@@ -219,8 +218,8 @@ def waiting_ends_with_a_signal_and_keeps_its_place(tree):
 
 
 @test(plain=True)
-def nobody_waits_behind_a_waiter(tree):
-    """A nested `flock -s` would hang for good."""
+def a_waiter_blocks_no_compatible_request(tree):
+    """Otherwise a nested `flock -s` would hang forever."""
     a, b = tree.fresh("nested")
     fds = [os.open(d + "/lock", os.O_RDWR | os.O_CREAT, 0o644) for d in (a, b, a)]
     fcntl.flock(fds[0], fcntl.LOCK_SH)
@@ -233,8 +232,7 @@ def nobody_waits_behind_a_waiter(tree):
 
 @test(needs=("flock",), plain=True)
 def a_lock_that_was_closed_is_free(tree):
-    """RELEASE comes after close has returned: who does not wait finds the lock
-    free all the same."""
+    """RELEASE arrives after close has returned, but a nonblocking request must still find the lock free."""
     a, b = tree.fresh("late")
     for _ in range(100):
         fd = os.open(a + "/lock", os.O_RDWR | os.O_CREAT, 0o644)
@@ -270,8 +268,8 @@ def holders_can_be_seen_and_have_a_number_that_grows(tree):
 
 @test(limit=200, needs=("sqlite3",), plain=True)
 def sqlite_keeps_every_committed_row(tree):
-    """Python's and the tool, several at once, in every journal mode that needs
-    no shared memory."""
+    """Several of Python's sqlite3 and the command-line tool run at once, in every journal mode that needs no shared
+    memory."""
     a, b = tree.fresh("sqlite")
     for mode in ("delete", "truncate", "persist"):
         name = "/%s.db" % mode
@@ -300,8 +298,8 @@ def sqlite_keeps_every_committed_row(tree):
 
 @test(limit=60, needs=("sqlite3",), plain=True)
 def sqlite_rolls_a_killed_writer_back(tree):
-    """Its hot journal is used by the next reader, also while another one
-    begins: with ranges that are not exact that one would hide the journal."""
+    """The next reader rolls back its hot journal, even while another reader starts. If ranges were not exact, that
+    other reader would hide the journal."""
     import sqlite3
     a, b = tree.fresh("hot")
     db = a + "/hot.db"

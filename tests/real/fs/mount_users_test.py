@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Local users on a member's mount are users of the store, and may do there what it permits them."""
+"""Local users on a member's mount are mapped to users of the store, and have those users' permissions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DENIED = "Permission denied"
 
 
 class Served:
-    """One member with users, and a mount that knows who is who."""
+    """One member with users, and a mount with a usermap."""
 
     def __init__(self, base: str) -> None:
         os.makedirs(base, exist_ok=True)
@@ -61,7 +61,7 @@ class Served:
         return text
 
     def run(self, uid: int, script: str) -> str:
-        """What it prints, as that local user, in the mount's root."""
+        """Runs the command as that local user in the mount's root, and returns its output."""
         command = ["setpriv", "--reuid", str(uid), "--regid", str(uid), "--clear-groups", "bash", "-c", script]
         done = subprocess.run(command, cwd=self.node.mounts[0], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, check=False,
@@ -74,8 +74,8 @@ class Served:
 
 
 @test(limit=90, needs=("setpriv", "flock"))
-def each_local_user_has_what_the_store_permits_him(base: str) -> None:
-    """Danger: whoever has a shell on a member reads what the API keeps from him."""
+def each_local_user_has_the_permissions_of_its_store_user(base: str) -> None:
+    """A user with a shell on a member must not read what the API would refuse."""
     with Served(base) as s:
         expect_equal(s.run(WEB, "cat app/web/color motd; ls app/web"), "greenhellocolor", "what is permitted")
         for script in ("cat app/sql/password", "ls app/sql", "stat app/sql/password", "stat app/nothing", "ls .",
@@ -101,7 +101,7 @@ def each_local_user_has_what_the_store_permits_him(base: str) -> None:
 
 @test(limit=90, needs=("setpriv",))
 def roles_and_the_map_count_as_soon_as_they_change(base: str) -> None:
-    """Danger: who has lost a role keeps what it gave him."""
+    """A user who has lost a role must lose its permissions."""
     with Served(base) as s:
         expect_equal(s.run(WEB, "cat app/web/color"), "green", "with the role")
         s.keelfs("user", "revoke-role", "web", "web")
@@ -123,7 +123,7 @@ def roles_and_the_map_count_as_soon_as_they_change(base: str) -> None:
 
 @test(limit=60)
 def a_map_inside_a_mount_is_refused(base: str) -> None:
-    """Danger: the member waits for itself, for ever."""
+    """The member would wait for itself forever."""
     os.makedirs(os.path.join(base, "a"))
     with open(os.path.join(base, "a", "users"), "w", encoding="utf-8") as f:
         f.write("* -\n")

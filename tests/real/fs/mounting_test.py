@@ -22,7 +22,7 @@ CLONE_NEWNS = 0x20000
 
 
 def sbin(base):
-    """What `meson install` makes of the program, for mount(8)."""
+    """Installs the program for mount(8), as `meson install` does."""
     os.mkdir(base + "/sbin")
     os.symlink(rig.keelfs(), base + "/sbin/mount.fuse.keelfs")
 
@@ -43,7 +43,7 @@ def a_line_of_fstab_is_a_mount(base):
     script = """
         mount --bind sbin /sbin || exit 99
         set -e; export PATH=/usr/bin:/bin
-        mount -T fstab tree; mount -a -T fstab; mount -a -T fstab   # what is there is left alone
+        mount -T fstab tree; mount -a -T fstab; mount -a -T fstab   # an existing mount is left alone
         echo 1 >tree/a; cat tree/a; findmnt -n -o SOURCE,FSTYPE tree | tr -s ' '
         printf '#!/bin/sh\\n' >tree/run; chmod +x tree/run; tree/run 2>&1 | grep -o 'Permission denied'
         ! mount -o remount,ro tree 2>&1 | head -1
@@ -60,7 +60,7 @@ def a_line_of_fstab_is_a_mount(base):
 
 
 @test(limit=60)
-def what_mount_cannot_mount_is_said(base):
+def mount_reports_why_it_failed(base):
     sbin(base)
     os.mkdir(base + "/tree")
     for options, says in (("remount,ro", "then mount again"), ("password=secret", "password-file=FILE"),
@@ -224,7 +224,7 @@ def events_never_reach_the_directory_under_a_detached_mount(base):
 
 
 @test(limit=60)
-def who_mounted_unmounts(base):
+def the_user_who_mounted_can_unmount(base):
     rig.need_root("becoming another user")
     rig.need_program("fusermount3", "setpriv")
     fuse_for_all(base)
@@ -248,7 +248,7 @@ def who_mounted_unmounts(base):
         start_many_events(server)
         done = run("sh", "-c", 'test -e "$1/0/0" && exec fusermount3 -u "$1"', "sh", base + "/theirs")
         expect_equal(done.returncode, 0, done.stderr)
-    else:  # the exception of E7
+    else:  # the exception in guarantee E7
         tap.wait_until(lambda: run("fusermount3", "-u", base + "/theirs").returncode == 0, 10, "fusermount3", 0.05)
     expect_equal(rig.mounts_at(base + "/theirs"), [], "mounts")
     with open(base + "/theirs.log", "w+") as log:  # without root, noopen falls back to ro
@@ -263,7 +263,7 @@ def who_mounted_unmounts(base):
 
 
 @test(limit=60)
-def a_container_hears_of_changes_through_a_bind_mount(base):
+def a_container_gets_events_through_a_bind_mount(base):
     """As `docker run --volume /cluster/app:/config` makes it."""
     rig.need_program("inotifywait")
     if subprocess.run(["unshare", "--mount", "true"], stderr=subprocess.DEVNULL).returncode != 0:

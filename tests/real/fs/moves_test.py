@@ -114,7 +114,7 @@ def getcwd_works_although_the_old_name_was_looked_up_during_the_move(base):
 
 @test(limit=60)
 def changes_that_were_compacted_end_the_old_directory_and_fail_writes(base):
-    """The mount hears only the result of `mv spool done; mkdir spool; mv log log.1`."""
+    """The mount receives only the result of `mv spool done; mkdir spool; mv log log.1`."""
     server = remote.Server(base=base)
     mount = remote.Remote(base, server.endpoint, "m", rig.PATIENT)
     for process in server, mount:

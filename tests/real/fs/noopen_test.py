@@ -69,12 +69,12 @@ class Site(contextlib.ExitStack):
         self.run("compaction", "--physical", str(calls.revision(self.w)))
 
     def metric(self, name):
-        """Of the noopen mount. A member is asked through its other mount."""
+        """Of the noopen mount. On a member it is read through the other mount."""
         text = calls.read((self.w if self.kind == "member" else self.r) + "/.keelfs/metrics").decode()
         return int(re.search(r'^keelfs_mount_%s{[^}]*/r"} (\d+)' % name, text, re.M).group(1))
 
     def settle(self):
-        """Until the mount has all changes, and has replayed them."""
+        """Waits until the mount has received and replayed all changes."""
         revision = calls.revision(self.w)
         tap.wait_until(lambda: self.metric("revision") >= revision and self.metric("replays") == 0, 30, "the replays")
 
@@ -357,7 +357,7 @@ def read_until_stopped(root, seed, stop):
 
 @test(limit=300)
 @on_both
-def readers_beside_a_writer_see_whole_values_and_converge(site):
+def readers_concurrent_with_a_writer_see_whole_values_and_converge(site):
     chance, stop = random.Random(tap.SEED), ctypes.c_int.from_buffer(mmap.mmap(-1, 4))
     for name in "ab":
         os.mkdir(site.w + "/" + name)

@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
-"""The tree as it was, and its changes as lines of text, with ordinary programs.
-
-What was is compared with a copy that was taken then, on a local disk."""
+"""Ordinary programs read past revisions of the tree, and its changes as lines of text. A past revision is compared
+with a copy that was made on a local disk at the time."""
 
 import datetime
 import json
@@ -35,7 +34,7 @@ def shell(script, where):
 
 
 def attributes(top):
-    """Mode, owner, size, time and target of all that is below; of directories no time."""
+    """Mode, owner, size, time and target of every file below; directories have no time."""
     return shell("find . -mindepth 1 -type d -printf '%P %M %U:%G\\n' -o -mindepth 1 -printf "
                  "'%P %M %U:%G %s %T@ %l\\n' | sort", top)
 
@@ -72,7 +71,7 @@ def a_revision_is_a_directory(tree):
 
 
 @test(limit=60, needs=("etcdctl",))
-def what_is_compacted_and_what_is_to_come(_tree):
+def compacted_and_future_revisions_are_refused(_tree):
     port = ports.free_ports(1)[0]
     url = "http://127.0.0.1:%d" % port
     node = rig.Node(mounts=("m",), arguments=["--listen-client-urls", url, "--advertise-client-urls", url])
@@ -104,7 +103,7 @@ def what_is_compacted_and_what_is_to_come(_tree):
 
 
 def lines_of(process, count):
-    """So many lines, as JSON."""
+    """Reads that many lines, and parses them as JSON."""
     return [json.loads(process.stdout.readline()) for _ in range(count)]
 
 
@@ -173,9 +172,9 @@ def stranger(check, *args):
     expect_equal(calls.join(calls.in_child(run)), 0, "a stranger's failures (see stderr)")
 
 
-# Danger: a file that is closed to others is open to them by its changes.
+# A file that other users cannot read must not be readable through its changes.
 @test(limit=60)
-def the_past_and_changes_are_closed_to_those_that_a_file_is_closed_to(tree):
+def the_history_and_the_log_enforce_a_files_mode(tree):
     rig.need_root("becoming another user")
     os.chmod(tree.node.base, 0o755)
     for consistency in ("serializable", "linearizable"):

@@ -128,7 +128,7 @@ def a_save_by_emacs_is_one_put(base):
 
 
 @test(limit=120, needs=["etcd"])
-def directories_are_no_keys(base):
+def directories_create_no_keys(base):
     for application in applications(base):
         with application as app:
             run("mkdir -p a/b/c a/empty; chmod 700 a/b; chown 7 a/b; touch a/b; mv a/b a/d; rmdir a/empty", app.root)
@@ -257,7 +257,7 @@ def changes_made_elsewhere_lose_no_temporary_file(base):
 
 
 @test(limit=120)
-def what_is_local_follows_a_directory_that_moves_elsewhere(base):
+def local_entries_follow_a_directory_that_is_moved_remotely(base):
     with Application(base, "member", None) as app:
         other = remote.Remote(app.server.base, app.server.endpoint, "other", rig.PATIENT + ",keys=plain")
         app.processes.append(other)
@@ -315,7 +315,7 @@ def moving_the_only_file_does_not_move_its_directory(base):
 
 
 @test(limit=120)
-def a_reload_keeps_what_is_local(base):
+def a_reload_keeps_local_entries(base):
     with Application(base, "member", None) as app, contextlib.ExitStack() as files:
         run("mkdir -m 700 d; echo 1 >d/f.tmp; echo 2 >g", app.root)
         swap = files.enter_context(open(app.root + "/d/f.tmp", "ab"))

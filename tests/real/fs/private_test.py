@@ -58,7 +58,7 @@ def log_of(root, path):
             if line.get("value") != "" and not line.get("attributes")]
 
 
-# Danger: a user makes a directory of the name that a private one had, and reads its history.
+# A user must not read a private directory's history by creating a directory with its old name.
 @test(limit=60)
 def the_log_goes_by_the_directories_of_each_revision(base):
     with served(base) as (_, roots):
@@ -80,7 +80,7 @@ def the_log_goes_by_the_directories_of_each_revision(base):
             expect('"one"' in shell("sed /end/q .keelfs/log@1/t/removed/f", root), "root's lines")
 
 
-# Danger: lines that wait for their directories are lost or doubled, or keep the member from stopping.
+# Lines that wait for their directories must not be lost or doubled, or keep the member from stopping.
 @test(limit=60)
 def another_user_follows_every_change_across_a_reload(base):
     with served(base) as (server, roots):
@@ -323,7 +323,7 @@ def a_revert_that_is_too_large_says_how_to_copy_instead(base):
             expect(calls.read(root + "/t/f") == data and shell(LIST, root) == listed, "the copy differs")
 
 
-# Danger: a file of mode 644 comes back without the directory that protected it.
+# A file of mode 644 must not come back without the directory that protected it.
 @test(limit=60)
 def revert_of_one_file_keeps_it_behind_its_directories(base):
     with served(base) as (server, (root, _)):

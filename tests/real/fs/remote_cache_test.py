@@ -79,7 +79,7 @@ class Site(contextlib.ExitStack):
         self.mount.start()
 
     def expect_no_start(self, message, *words):
-        """The mount gives up, and does not leave an empty tree."""
+        """The mount exits, and does not leave an empty tree."""
         done = remote.run("mount", "--patience=100ms", "-o", self.options, *self.mount.arguments,
                           *(words or [self.server.endpoint]), self.root)
         expect(done.returncode != 0 and message in done.stderr, "%d: %s" % (done.returncode, done.stderr))

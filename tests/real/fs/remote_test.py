@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""`keelfs mount`: the tree of a cluster on other machines.  What the tree itself
-does there is tested by the files of the tree, with --store."""
+"""`keelfs mount`: mounting a cluster that runs on other machines. The filesystem's behaviour on such a mount is
+covered by the other test files, run with --store."""
 
 import json
 import os
@@ -54,7 +54,7 @@ def names_seen(watcher, kind):
 
 
 @test(limit=60)
-def it_goes_to_the_background_when_the_tree_is_there(base):
+def it_goes_to_the_background_once_mounted(base):
     server = Server(base=base)
     server.start()
     point, log = os.path.join(base, "tree"), os.path.join(base, "log")
@@ -73,7 +73,7 @@ def it_goes_to_the_background_when_the_tree_is_there(base):
 
 
 @test(limit=60)
-def what_cannot_be_mounted_is_said(base):
+def a_failed_mount_reports_why(base):
     point = os.path.join(base, "tree")
     os.mkdir(point)
     started = tap.clock()
@@ -111,7 +111,7 @@ def signals_unmount(base):
 
 
 @test(limit=120)
-def without_its_server_calls_fail_in_time_and_then_it_goes_on(base):
+def calls_time_out_without_the_server_and_work_again_afterwards(base):
     for kind in KINDS:
         server, mount = mounted(base, kind, mount_options="timeout=2s")
         cluster.retry(calls.put, mount.root + "/f", b"before")
@@ -149,7 +149,7 @@ def a_watcher_misses_nothing_when_endpoints_die(base):
         for number in range(60):
             calls.put("%s/d/%d" % (writer.root, number), b"v")
             if number in (10, 30):
-                # The one that the mount speaks to, unless it is the writer.
+                # The member that the mount is connected to, unless it is the writer.
                 spoken_to = mount.output().rsplit("connected to ", 1)[1].split()[0]
                 member = trio.members[endpoints.index(spoken_to)]
                 if member is not writer:
@@ -164,9 +164,9 @@ def a_watcher_misses_nothing_when_endpoints_die(base):
 
 
 @test(limit=120)
-def what_was_compacted_meanwhile_is_told_as_the_difference(base):
-    """The server is away for the mount, not for others; its history ends behind
-    what the mount has seen."""
+def compacted_changes_are_reported_as_a_difference(base):
+    """The server is unreachable for the mount but not for others, and compacts past the last revision that the
+    mount has seen."""
     for kind in KINDS:
         server, mount = mounted(base, kind)
         os.mkdir(mount.root + "/d")
@@ -206,8 +206,8 @@ def what_was_compacted_meanwhile_is_told_as_the_difference(base):
 
 
 @test(limit=120)
-def a_cluster_that_begins_anew_is_followed(base):
-    """Restored from a backup, or made again: its revisions start over."""
+def a_cluster_whose_history_restarts_is_followed(base):
+    """The cluster is restored from a backup or recreated, so its revisions start over."""
     server, mount = mounted(base, "etcd")
     for number in range(10):
         calls.put(mount.root + "/f", b"%d" % number)
@@ -354,7 +354,7 @@ def a_lock_has_one_holder_on_all_mounts(base):
 
 
 @test(limit=90, needs=["etcd"])
-def it_shows_a_certificate_and_is_a_user(base):
+def it_authenticates_with_a_certificate_and_as_a_user(base):
     """Tokens of stock etcd end after five minutes; a restart ends them at once."""
     if certs is None:
         raise tap.Skip("python3-cryptography is missing")

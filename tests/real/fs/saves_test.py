@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
-"""Programs save a file in their own ways: by a copy, by a backup and a new
-file, by a temporary file.  Whatever they do, the name keeps its lease, and no
-backup has one."""
+"""Programs save a file in various ways: by a copy, by a backup and a new file, or by a temporary file. In each case
+the name keeps its lease, and no backup has one."""
 
 import os
 import subprocess
@@ -37,8 +36,8 @@ def run(command, cwd):
 
 
 def saves(tree, name, commands, backups):
-    """Each command puts an x before the text of f.  It runs twice: the second
-    time there is a backup already.  backups: what is there then besides f."""
+    """Each command puts an x before the text of f. It runs twice, so that a backup already exists the second time.
+    `backups` lists the files expected besides f."""
     for number, command in enumerate(commands):
         a, b = tree.fresh("%s %d" % (name, number))
         calls.put(a + "/f", b"text\n")
@@ -123,8 +122,8 @@ def python_by_a_temporary_file(tree):
 
 
 @test(limit=60)
-def what_is_moved_to_another_name_keeps_its_lease(tree):
-    """Services that register by way of one temporary name."""
+def a_file_moved_to_another_name_keeps_its_lease(tree):
+    """Services register through one temporary name."""
     a, b = tree.fresh("register")
     for name in ("one", "two", "three"):
         calls.put(a + "/new", name.encode())

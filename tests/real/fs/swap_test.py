@@ -71,7 +71,7 @@ class Relay:
                 s.shutdown(socket.SHUT_RDWR)
 
 
-# name: the call, and what a local disk may answer
+# name: the call, and the results that a local disk may give
 CALLS = {
     "stat": (lambda live: os.stat(live + "/x").st_size, (3, 4)),
     "read": (lambda live: calls.read(live + "/sub/x"), (b"old", b"next")),

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-""".keelfs/txn: transactions by shell, python and plain programs, on a node's own
-mount and (--store) on those of other machines."""
+""".keelfs/txn: transactions by the shell, Python and plain programs, on a member's own mount and, with --store, on
+remote mounts."""
 
 import base64
 import json
@@ -16,7 +16,7 @@ import tap
 from inotify import Watcher
 from tap import expect, expect_equal, test
 
-# Of etcdctl's own manual.
+# From etcdctl's own manual.
 EXAMPLE = '''mod("/shell/key1") > "0"
 
 put /shell/key1 "overwrote-key1"
@@ -33,7 +33,7 @@ def shell(tree, script, name="sh"):
 
 
 def ask(root, text):
-    """One transaction, as a plain program asks it."""
+    """Runs one transaction, as a plain program does."""
     fd = os.open(root + "/.keelfs/txn", os.O_RDWR)
     try:
         os.write(fd, text.encode())
@@ -46,7 +46,7 @@ def ask(root, text):
 
 
 @test()
-def a_shell_writes_a_transaction_and_reads_its_answer(tree):
+def a_shell_writes_a_transaction_and_reads_its_response(tree):
     tree.fresh("shell")
     for name in ("sh", "bash"):
         ask(tree.a, "\ndel /shell/key1\ndel /shell/key2\n\n\n")
@@ -83,7 +83,7 @@ def python_seeks_and_reads(tree):
 
 
 @test()
-def json_is_taken_as_etcds_gateway_takes_it(tree):
+def json_is_accepted_as_by_etcds_gateway(tree):
     tree.fresh("json")
 
     def b64(text):
@@ -100,7 +100,7 @@ def json_is_taken_as_etcds_gateway_takes_it(tree):
 
 @test()
 def a_transaction_does_what_etcd_does(tree):
-    """Also on an image of another store, which answers other questions itself."""
+    """That holds even on a remote mount, whose mirror serves other requests locally."""
     tree.fresh("etcd")
     expect_equal(ask(tree.a, "\nput /etcd/a 1\nput /etcd/b 2\n\n\n"), "SUCCESS\n\nOK\n\nOK\n")
     expect_equal(ask(tree.a, "\nget /etcd/a\nput /etcd/a 3 --prev-kv\nget /etcd/a /etcd/c --order DESCEND\n\n\n"),
@@ -111,7 +111,7 @@ def a_transaction_does_what_etcd_does(tree):
 
 
 @test()
-def who_watches_hears_of_a_transaction(tree):
+def a_transaction_raises_inotify_events(tree):
     a, b = tree.fresh("watch")
     watchers = [Watcher(), Watcher()]
     for watcher, path in zip(watchers, (a, b)):
@@ -126,7 +126,7 @@ def who_watches_hears_of_a_transaction(tree):
 
 
 @test(limit=60)
-def transactions_count_right_whoever_runs_them(tree):
+def concurrent_transactions_count_correctly(tree):
     tree.fresh("count")
     ask(tree.a, "\nput /count/n 0\n\n\n")
 
@@ -145,7 +145,7 @@ def transactions_count_right_whoever_runs_them(tree):
 
 
 @test()
-def others_may_not_ask_past_the_modes_of_files(tree):
+def other_users_cannot_bypass_the_modes_of_files(tree):
     rig.need_root("another user")
     os.stat(tree.a + "/.keelfs/txn")
 

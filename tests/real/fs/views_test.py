@@ -31,7 +31,7 @@ def programs_do_what_they_do_on_a_local_disk(tree):
 
 
 @test()
-def a_descriptor_that_is_read_anew_shows_the_news(tree):
+def a_descriptor_that_is_reread_shows_the_newest_value(tree):
     a, b = tree.fresh("anew")
     calls.put(a + "/f", b"old")
     fd = os.open(b + "/f", os.O_RDONLY)
@@ -47,7 +47,7 @@ def a_descriptor_that_is_read_anew_shows_the_news(tree):
 
 
 @test(limit=60)
-def who_reads_on_finds_what_was_written_before(tree):
+def a_reader_at_the_end_sees_earlier_appends(tree):
     a, b = tree.fresh("on")
     calls.put(a + "/f", b"")
     out = os.open(a + "/f", os.O_WRONLY | os.O_APPEND)
@@ -87,7 +87,7 @@ def followers_see_a_log_grow_and_emptied(tree):
 
 
 @test()
-def a_family_sees_what_it_has_not_published(tree):
+def a_writer_and_its_descendants_see_unpublished_writes(tree):
     a, b = tree.fresh("family")
     calls.put(a + "/f", b"old")
     before = os.open(a + "/f", os.O_RDONLY)
@@ -117,9 +117,9 @@ def a_child_uses_what_it_inherited(tree):
 
 
 @test()
-def a_program_that_starts_closes_what_it_may_not_have(tree):
-    """The kernel closes it in execve(), under a lock: who asks for much of what /proc says of
-    that process waits until the close is answered."""
+def exec_closes_a_close_on_exec_descriptor(tree):
+    """The kernel closes it in execve(), under a lock. Reading many of that process's files in /proc blocks until
+    the close is answered."""
     a, b = tree.fresh("starts")
     fd = os.open(a + "/f", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
     for number in range(20):
@@ -130,7 +130,7 @@ def a_program_that_starts_closes_what_it_may_not_have(tree):
 
 
 @test()
-def a_part_never_replaces_a_good_value(tree):
+def a_partial_write_never_replaces_a_good_value(tree):
     a, b = tree.fresh("parts")
     big = rig.directory() + "/big"
     with open(big, "wb") as f:
@@ -151,7 +151,7 @@ def a_part_never_replaces_a_good_value(tree):
 
 
 @test()
-def a_file_is_made_whatever_it_is_opened_for(tree):
+def a_file_is_created_in_every_access_mode(tree):
     a, b = tree.fresh("made")
     fd = os.open(a + "/f", os.O_RDONLY | os.O_CREAT, 0o644)
     number = os.fstat(fd).st_ino
